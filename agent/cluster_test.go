@@ -159,7 +159,8 @@ func (c *fakeCluster) assignments(ctx context.Context, after gpu.Epoch) (model.A
 			return model.AssignmentView{}, errNoLeader
 		}
 		view := model.AssignmentView{Cluster: "cluster-1", At: c.at, Snapshot: after.Incarnation != c.at.Incarnation, NodeOrders: model.NodeOrders{
-			PurgeVolumes: slices.Clone(c.purges), DeleteLogs: slices.Clone(c.expiries), KillOrphans: slices.Clone(c.reaps), ClearedDevices: maps.Clone(c.cleared), TestOrders: c.testOrders, SliceOrders: maps.Clone(c.sliceOrders)}}
+			PurgeVolumes: slices.Clone(c.purges), DeleteLogs: slices.Clone(c.expiries), KillOrphans: slices.Clone(c.reaps),
+			ClearedDevices: maps.Clone(c.cleared), TestOrders: c.testOrders, SliceOrders: maps.Clone(c.sliceOrders)}}
 		view.RepairOrders = c.repairs
 		for run, r := range c.runs {
 			switch {

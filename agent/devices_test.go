@@ -22,7 +22,8 @@ func TestDriverStarts(t *testing.T) {
 		h.gpus.Fail(gpu.ErrStarting)
 		d := h.startDaemon("")
 		advance(time.Minute)
-		if ready := c.nodeReports().ready; ready == nil || ready.Ready || ready.Reason != "gpu_starting" || !strings.Contains(ready.Message, "initialising the GPUs") || d.Stats().Reports > 3 {
+		if ready := c.nodeReports().ready; ready == nil || ready.Ready || ready.Reason != "gpu_starting" ||
+			!strings.Contains(ready.Message, "initialising the GPUs") || d.Stats().Reports > 3 {
 			t.Errorf("readiness: %+v, %d reports", ready, d.Stats().Reports)
 		}
 		h.gpus.Set(inventory)

@@ -115,7 +115,8 @@ func TestWaitingMemberGivesUp(t *testing.T) {
 				test.change(h)
 				advance(time.Minute)
 				r := c.runState("run-1")
-				if r.Phase != model.PhaseStopped || r.reason != test.reason || !strings.Contains(r.message, test.message) || !slices.Equal(r.end.UnreachableRanks, test.ranks) ||
+				if r.Phase != model.PhaseStopped || r.reason != test.reason ||
+					!strings.Contains(r.message, test.message) || !slices.Equal(r.end.UnreachableRanks, test.ranks) ||
 					len(r.starts) > 0 || r.end.ExitCode != nil || r.end.LivedMS != 0 || c.container("run-1") {
 					t.Errorf("the end after %d starts: %+v", len(r.starts), r.end)
 				}

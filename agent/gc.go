@@ -35,5 +35,6 @@ func (a *Agent) newCollector() *gc.Collector {
 func (a *Agent) deletionOrders() (gc.Orders, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return gc.Orders{Volumes: a.view.volumesToDelete, Trims: a.view.volumesToTrim, Logs: a.view.logsToDelete, Images: a.view.imagesToDelete}, a.view.isReceived && a.containersListed
+	return gc.Orders{Volumes: a.view.volumesToDelete, Trims: a.view.volumesToTrim,
+		Logs: a.view.logsToDelete, Images: a.view.imagesToDelete}, a.view.isReceived && a.containersListed
 }

@@ -55,9 +55,11 @@ func TestContainersNobodyKnowsAreLeftRunning(t *testing.T) {
 		advance(time.Hour)
 		since := model.BootTimestamp{BootID: "boot-1", BoottimeMS: time.Hour.Milliseconds()}
 		want := []model.Orphan{
-			{Container: "earlier", Cluster: "cluster-1", Epoch: gpu.Epoch{Incarnation: 1, Index: 900}, Devices: []string{}, Reason: "earlier_incarnation", Started: since},
+			{Container: "earlier", Cluster: "cluster-1", Epoch: gpu.Epoch{Incarnation: 1, Index: 900},
+				Devices: []string{}, Reason: "earlier_incarnation", Started: since},
 			{Container: "foreign", Cluster: "cluster-2", Epoch: gpu.Epoch{Incarnation: 2, Index: 5}, Devices: []string{}, Reason: "other_cluster", Started: since},
-			{Container: "unknown", Cluster: "cluster-1", Epoch: gpu.Epoch{Incarnation: 2, Index: 5}, Devices: []string{uuid(0)}, Reason: "unknown_run", Milli: 1000, Started: since},
+			{Container: "unknown", Cluster: "cluster-1", Epoch: gpu.Epoch{Incarnation: 2, Index: 5},
+				Devices: []string{uuid(0)}, Reason: "unknown_run", Milli: 1000, Started: since},
 		}
 		if diff := cmp.Diff(want, c.nodeReports().orphans); diff != "" {
 			t.Error(diff)

@@ -65,7 +65,8 @@ func (w *worker) reportMovedAddress(in *input) {
 		return
 	}
 	if address := w.agent.checkpoint.MovedAddress(in.assignment); address != "" {
-		w.queueReport(in.assignment, model.PhaseRunning, reasonRunning, model.MessageRunning+"; its ports are now published at "+address+", the new address of its node")
+		w.queueReport(in.assignment, model.PhaseRunning, reasonRunning,
+			model.MessageRunning+"; its ports are now published at "+address+", the new address of its node")
 	}
 }
 
@@ -118,9 +119,10 @@ func (p *preparer) hostPorts(conflict checkpoint.PortConflict) (map[string]int, 
 		return nil, nil
 	}
 	publish := p.agent.cfg.Publish
-	return p.agent.checkpoint.AllocatePorts(p.assignment, checkpoint.PortRange{Address: p.address, First: publish.First, Last: publish.Last}, conflict, func(owner string) bool {
-		return p.agent.locks.IsLocked(locks.Instance(owner), locks.Network(owner))
-	})
+	return p.agent.checkpoint.AllocatePorts(p.assignment,
+		checkpoint.PortRange{Address: p.address, First: publish.First, Last: publish.Last}, conflict, func(owner string) bool {
+			return p.agent.locks.IsLocked(locks.Instance(owner), locks.Network(owner))
+		})
 }
 
 func explainNetworkError(node string, err error) *failure {

@@ -89,7 +89,8 @@ func TestPortsBehindALogin(t *testing.T) {
 		withPorts := func(publish bool) func(a *model.Assignment) {
 			return func(a *model.Assignment) {
 				a.Instance = "instance-1"
-				a.Spec.Ports = []model.Port{{Name: "page", Number: "8888", Protocol: "HTTP", Publish: publish}, {Name: "db", Number: "5432", Protocol: "TCP"}, {Name: "ssh", Number: "22", Protocol: "SSH"}}
+				a.Spec.Ports = []model.Port{{Name: "page", Number: "8888", Protocol: "HTTP", Publish: publish},
+					{Name: "db", Number: "5432", Protocol: "TCP"}, {Name: "ssh", Number: "22", Protocol: "SSH"}}
 			}
 		}
 		names := func(run string) (names []string) {

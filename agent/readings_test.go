@@ -36,7 +36,8 @@ func TestRunsAreMeasured(t *testing.T) {
 			t.Fatalf("%+v, %v", got, err)
 		}
 		history, err := d.ReadingHistory(t.Context(), "run-1")
-		if n := len(history.Times); err != nil || n < 2 || *history.Values[model.RunCPU][n-1] != 0.5 || len(history.GPUs) != 1 || *history.GPUs[0].Values[gpu.Utilization][n-1] != 0.5 {
+		if n := len(history.Times); err != nil || n < 2 || *history.Values[model.RunCPU][n-1] != 0.5 ||
+			len(history.GPUs) != 1 || *history.GPUs[0].Values[gpu.Utilization][n-1] != 0.5 {
 			t.Errorf("%+v, %v", history, err)
 		}
 		h.cluster.stop("run-1", "user_stop")

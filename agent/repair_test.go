@@ -133,7 +133,8 @@ func TestResetStopsOnlyAllowedServices(t *testing.T) {
 			r.open(test.cgroup)
 			r.takeCalls(test.failing)
 			result := r.order(gpu.RepairResetting, "boot-1", test.allowed)
-			if calls := r.takeCalls(""); calls != test.calls || result == nil || (result.Failure == "") != (test.failure == "") || !strings.Contains(result.Failure, test.failure) {
+			if calls := r.takeCalls(""); calls != test.calls || result == nil ||
+				(result.Failure == "") != (test.failure == "") || !strings.Contains(result.Failure, test.failure) {
 				t.Errorf("%+v: calls %q, result %+v", test, calls, result)
 			}
 			d.stop(t)
@@ -177,7 +178,8 @@ func TestRebootOnlyInTheOrderedBoot(t *testing.T) {
 		if result, calls := r.order(gpu.RepairRebooting, "boot-0"), r.takeCalls("reboot"); result != nil || calls != "" {
 			t.Errorf("an order for an earlier boot: %+v, calls %q", result, calls)
 		}
-		if result, calls := r.order(gpu.RepairRebooting, "boot-1"), r.takeCalls(""); result == nil || result.Failure != "the host can't be rebooted: refused" || calls != "reboot" {
+		if result, calls := r.order(gpu.RepairRebooting, "boot-1"), r.takeCalls(""); result == nil ||
+			result.Failure != "the host can't be rebooted: refused" || calls != "reboot" {
 			t.Errorf("a refused reboot: %+v, calls %q", result, calls)
 		}
 		if result, calls := r.order(gpu.RepairRebooting, "boot-1"), r.takeCalls(""); result != nil || calls != "reboot" {

@@ -46,7 +46,8 @@ func resultsDir(volume string) string { return filepath.Join(volume, runtime.Dis
 // the run. After a restart of the host, job is nil for a lost run, so the kind of the run is unknown.
 func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 	a, id := w.agent, w.progress.mountedDisk
-	if id == "" || containerspec.IsTemporary(id) || job != nil && job.Kind != model.KindJob || a.results.IsSaved(w.run) || a.locks.TryLock(w.run, locks.Volume(id)) != "" {
+	if id == "" || containerspec.IsTemporary(id) || job != nil && job.Kind != model.KindJob ||
+		a.results.IsSaved(w.run) || a.locks.TryLock(w.run, locks.Volume(id)) != "" {
 		return
 	}
 	list, err := a.cfg.Volumes.List(ctx)

@@ -87,7 +87,8 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 	case assignment == nil && known == "":
 		return model.Errorf(model.CodeNotFound, "node %s has no run %s", a.cfg.Facts.Name, run)
 	case known == runtime.StateRunning && a.disk.IsFull():
-		return model.Errorf(model.CodeUnavailable, "the container is frozen, because the disk of node %s is full; it continues when the disk has space again", a.cfg.Facts.Name)
+		return model.Errorf(model.CodeUnavailable,
+			"the container is frozen, because the disk of node %s is full; it continues when the disk has space again", a.cfg.Facts.Name)
 	case known == runtime.StateRunning:
 		return nil
 	case known == runtime.StateExited || assignment == nil || assignment.Phase.IsTerminal():

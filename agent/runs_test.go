@@ -26,7 +26,8 @@ func TestImageOfAnAssignmentIsInUse(t *testing.T) {
 	a := wanted(model.PhasePulling)
 	a.Spec.ImageDigest = "1"
 	runs := hostRuns{newIdleWorker(t, a).agent}
-	for image, want := range map[runtime.Image]bool{{Reference: "demo", Digest: "2"}: true, {Reference: "x", Digest: "1"}: true, {Reference: "x", Digest: "2"}: false} {
+	for image, want := range map[runtime.Image]bool{{Reference: "demo", Digest: "2"}: true,
+		{Reference: "x", Digest: "1"}: true, {Reference: "x", Digest: "2"}: false} {
 		if runs.UsesImage(image) != want {
 			t.Errorf("%+v: want %t", image, want)
 		}

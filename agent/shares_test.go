@@ -55,7 +55,8 @@ func TestSharesOfTheHost(t *testing.T) {
 		if specs := h.createdSpecs(); len(specs) != 1 || !slices.Contains(specs[0].Mounts, want) {
 			t.Errorf("the containers are %+v, want one with the mount %+v", specs, want)
 		}
-		if run := c.runState("run-2"); run.reason != reasonNoShare || !strings.Contains(run.message, "share nfs can't be used on node alpha: its file system doesn't answer") {
+		if run := c.runState("run-2"); run.reason != reasonNoShare ||
+			!strings.Contains(run.message, "share nfs can't be used on node alpha: its file system doesn't answer") {
 			t.Errorf("the run without its share is %+v", run)
 		}
 

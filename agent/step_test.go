@@ -174,8 +174,11 @@ func TestStep(t *testing.T) {
 		{"devices taken", wanted(model.PhasePulling), nil, progress{image: "demo", devicesReserved: true}, "prepare"},
 		{"volume and network there", wanted(model.PhasePulling), nil, ready, "ask-go-ahead"},
 		{"GPUs not checked", wanted(model.PhasePulling), nil, changed(ready, func(p *progress) { p.devicesCheckedAt = 0 }), "check-devices"},
-		{"GPUs checked a while ago", wanted(model.PhasePulling), nil, changed(ready, func(p *progress) { p.devicesCheckedAt = beforeNow(deviceCheckValidity) }), "ask-go-ahead"},
-		{"GPUs checked too long ago", wanted(model.PhasePulling), nil, changed(ready, func(p *progress) { p.devicesCheckedAt = beforeNow(deviceCheckValidity + 1) }), "check-devices"},
+		{"GPUs checked a while ago", wanted(model.PhasePulling), nil,
+			changed(ready, func(p *progress) { p.devicesCheckedAt = beforeNow(deviceCheckValidity) }), "ask-go-ahead"},
+		{"GPUs checked too long ago", wanted(model.PhasePulling), nil, changed(ready, func(p *progress) {
+			p.devicesCheckedAt = beforeNow(deviceCheckValidity + 1)
+		}), "check-devices"},
 		{"refused", wanted(model.PhasePulling), nil, changed(ready, func(p *progress) { p.goAhead, p.goAheadAskedAt = no, beforeNow(time.Second) }), "ask-go-ahead"},
 		{"allowed", wanted(model.PhasePulling), nil, granted(0), "create"},
 		{"allowed at the window's end", wanted(model.PhasePulling), nil, granted(model.GoAheadWindow), "create"},
@@ -259,7 +262,8 @@ func TestStep(t *testing.T) {
 			}), ended("failed", model.ReasonExited)},
 		{"ended by the guard, and gone", limited(stampIn(0)), nil,
 			runningProgress(func(p *progress) { withDeadline(-30, 0)(p); p.guard.entry = &guard.Entry{Killed: hourMS} }), "report-end stopped lease_expired"},
-		{"gone, guard not asked yet", limited(stampIn(0)), nil, runningProgress(func(p *progress) { withDeadline(-30, 0)(p); p.guard.isQueried = false }), "query-guard"},
+		{"gone, guard not asked yet", limited(stampIn(0)), nil,
+			runningProgress(func(p *progress) { withDeadline(-30, 0)(p); p.guard.isQueried = false }), "query-guard"},
 		{"something new to read", wanted(model.PhaseRunning), containerIn(runtime.StateRunning),
 			progress{exitWatched: true, noticeText: "old"}, "write-notice"},
 		{"new SSH keys", wanted(model.PhaseRunning), containerIn(runtime.StateRunning),
@@ -298,16 +302,21 @@ func TestStep(t *testing.T) {
 			progress{exitWatched: true, end: &model.RunReport{Reason: reasonNotReady}}, "term"},
 		{"not ready in time, grace over", wanted(model.PhaseStarting), containerIn(runtime.StateRunning),
 			progress{exitWatched: true, end: &model.RunReport{Reason: reasonNotReady}, stop: stopProgress{graceStart: beforeNow(30 * time.Second)}}, "kill"},
-		{"in grace", stopped(model.PhaseStopping), containerIn(runtime.StateRunning), progress{exitWatched: true, stop: stopProgress{graceStart: beforeNow(29 * time.Second), termSent: true}}, "nothing until 1s"},
-		{"in grace, TERM not sent", stopped(model.PhaseStopping), containerIn(runtime.StateRunning), progress{exitWatched: true, stop: stopProgress{graceStart: beforeNow(29 * time.Second)}}, "term"},
-		{"grace over", stopped(model.PhaseStopping), containerIn(runtime.StateRunning), progress{exitWatched: true, stop: stopProgress{graceStart: beforeNow(30 * time.Second)}}, "kill"},
+		{"in grace", stopped(model.PhaseStopping), containerIn(runtime.StateRunning),
+			progress{exitWatched: true, stop: stopProgress{graceStart: beforeNow(29 * time.Second), termSent: true}}, "nothing until 1s"},
+		{"in grace, TERM not sent", stopped(model.PhaseStopping), containerIn(runtime.StateRunning),
+			progress{exitWatched: true, stop: stopProgress{graceStart: beforeNow(29 * time.Second)}}, "term"},
+		{"grace over", stopped(model.PhaseStopping), containerIn(runtime.StateRunning),
+			progress{exitWatched: true, stop: stopProgress{graceStart: beforeNow(30 * time.Second)}}, "kill"},
 		{"just killed", stopped(model.PhaseStopping), containerIn(runtime.StateRunning),
-			progress{exitWatched: true, stop: stopProgress{graceStart: beforeNow(time.Minute), killedAt: beforeNow(time.Second), nextKillAt: tableNow + 9*time.Second}}, "nothing until 9s"},
+			progress{exitWatched: true, stop: stopProgress{graceStart: beforeNow(time.Minute),
+				killedAt: beforeNow(time.Second), nextKillAt: tableNow + 9*time.Second}}, "nothing until 9s"},
 		{"doesn't die", stopped(model.PhaseStopping), containerIn(runtime.StateRunning),
 			progress{exitWatched: true, stop: stopProgress{graceStart: beforeNow(time.Minute), killedAt: beforeNow(killTimeout), nextKillAt: tableNow}}, "report-stuck"},
 		{"still doesn't die", unreleased(model.PhaseFailed), containerIn(runtime.StateRunning),
 			progress{exitWatched: true, stop: stopProgress{killedAt: beforeNow(time.Minute), nextKillAt: tableNow}, stuckReported: true}, "kill"},
-		{"killed and ended", stopped(model.PhaseStopping), containerIn(runtime.StateExited), progress{stop: stopProgress{killedAt: beforeNow(killTimeout)}}, ended("stopped", "user_stop")},
+		{"killed and ended", stopped(model.PhaseStopping), containerIn(runtime.StateExited),
+			progress{stop: stopProgress{killedAt: beforeNow(killTimeout)}}, ended("stopped", "user_stop")},
 		{"can't be deleted", wanted(model.PhaseRunning), containerIn(runtime.StateExited),
 			progress{end: end, stop: stopProgress{deleteFailedAt: beforeNow(killTimeout - 1)}}, ended("failed", "image_missing")},
 		{"can't be deleted for long", wanted(model.PhaseRunning), containerIn(runtime.StateExited),
@@ -316,7 +325,8 @@ func TestStep(t *testing.T) {
 			progress{end: end, stop: stopProgress{deleteFailedAt: beforeNow(killTimeout)}, exitWatched: true}, "kill"},
 		{"can't be deleted, end reported", wanted(model.PhaseRunning), containerIn(runtime.StateExited),
 			progress{end: end, endSent: true, stop: stopProgress{deleteFailedAt: beforeNow(killTimeout)}}, ended("failed", "image_missing")},
-		{"ended after TERM", stopped(model.PhaseStopping), exited(runtime.Exit{Known: true, Code: 143}), progress{stop: stopProgress{graceStart: beforeNow(time.Second)}}, ended("stopped", "user_stop")},
+		{"ended after TERM", stopped(model.PhaseStopping), exited(runtime.Exit{Known: true, Code: 143}),
+			progress{stop: stopProgress{graceStart: beforeNow(time.Second)}}, ended("stopped", "user_stop")},
 		{"ended, nobody saw how, but asked to", stopped(model.PhaseStopping), exited(runtime.Exit{}), progress{}, ended("stopped", "user_stop")},
 		{"stopped and gone", stopped(model.PhaseStopping), nil, progress{}, "report-end stopped user_stop"},
 
@@ -347,7 +357,8 @@ func TestStep(t *testing.T) {
 		{"reassigned", wanted(model.PhaseRunning), containerIn(runtime.StateRunning), progress{orphanReason: "unknown_run"}, "adopt"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			in := input{assignment: test.assignment, container: test.container, clusterID: "cluster-1", bootID: "boot-1", progress: reported(test.assignment, test.progress), now: tableNow}
+			in := input{assignment: test.assignment, container: test.container,
+				clusterID: "cluster-1", bootID: "boot-1", progress: reported(test.assignment, test.progress), now: tableNow}
 			if got := describe(step(in)); got != test.want {
 				t.Errorf("step: %s, want %s", got, test.want)
 			}
@@ -369,7 +380,8 @@ func TestStepKillsOrphans(t *testing.T) {
 		{"ended", nil, containerIn(runtime.StateExited), progress{orphanReason: "unknown_run"}, "delete"},
 		{"assigned since", wanted(model.PhaseRunning), containerIn(runtime.StateRunning), progress{exitWatched: true}, "nothing"},
 	} {
-		in := input{assignment: test.assignment, container: test.container, clusterID: "cluster-1", bootID: "boot-1", killOrphan: true, progress: reported(test.assignment, test.progress), now: tableNow}
+		in := input{assignment: test.assignment, container: test.container, clusterID: "cluster-1",
+			bootID: "boot-1", killOrphan: true, progress: reported(test.assignment, test.progress), now: tableNow}
 		if got := describe(step(in)); got != test.want {
 			t.Errorf("%s: %s, want %s", test.name, got, test.want)
 		}
@@ -410,13 +422,16 @@ func TestStepWithoutARuntime(t *testing.T) {
 		{"running", wanted(model.PhaseRunning), containerIn(runtime.StateRunning), progress{}, "nothing"},
 		{"exited", stopped(model.PhaseStopping), containerIn(runtime.StateExited), progress{}, "nothing"},
 		{"stop", stopped(model.PhaseRunning), containerIn(runtime.StateRunning), progress{}, "term"},
-		{"in grace", stopped(model.PhaseStopping), containerIn(runtime.StateRunning), progress{stop: stopProgress{graceStart: beforeNow(29 * time.Second), termSent: true}}, "nothing until 1s"},
-		{"grace over", stopped(model.PhaseStopping), containerIn(runtime.StateRunning), progress{stop: stopProgress{graceStart: beforeNow(30 * time.Second)}}, "kill"},
+		{"in grace", stopped(model.PhaseStopping), containerIn(runtime.StateRunning),
+			progress{stop: stopProgress{graceStart: beforeNow(29 * time.Second), termSent: true}}, "nothing until 1s"},
+		{"grace over", stopped(model.PhaseStopping), containerIn(runtime.StateRunning),
+			progress{stop: stopProgress{graceStart: beforeNow(30 * time.Second)}}, "kill"},
 		{"ended there", unreleased(model.PhaseLost), containerIn(runtime.StateRunning), progress{}, "kill"},
 		{"orphan", nil, containerIn(runtime.StateRunning), orphan, "kill"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			in := input{assignment: test.assignment, container: test.container, clusterID: "cluster-1", bootID: "boot-1", isContainerStale: true, progress: reported(test.assignment, test.progress), now: tableNow}
+			in := input{assignment: test.assignment, container: test.container, clusterID: "cluster-1",
+				bootID: "boot-1", isContainerStale: true, progress: reported(test.assignment, test.progress), now: tableNow}
 			if got := describe(step(in)); got != test.want {
 				t.Errorf("step: %s, want %s", got, test.want)
 			}
@@ -461,7 +476,8 @@ func TestEndMessages(t *testing.T) {
 			Message: "it exceeded its memory limit of 512 MiB: one of its processes was killed, and its main process " +
 				"ended with exit code 1 after 1.5 s; give it more memory", ExitCode: code(1), OOM: true, LivedMS: 1500}},
 		{runtime.Exit{Known: true, OOM: true}, model.RunReport{Phase: model.PhaseSucceeded, Reason: "exited",
-			Message: "exit code 0 after 1.5 s; one of its processes was killed because the run exceeded its memory limit of 512 MiB", ExitCode: code(0), OOM: true, LivedMS: 1500}},
+			Message:  "exit code 0 after 1.5 s; one of its processes was killed because the run exceeded its memory limit of 512 MiB",
+			ExitCode: code(0), OOM: true, LivedMS: 1500}},
 		{runtime.Exit{Known: true, Code: 137, OOM: true}, model.RunReport{Phase: model.PhaseFailed, Reason: "oom_killed",
 			Message: "it exceeded its memory limit of 512 MiB after 1.5 s; give it more memory", ExitCode: code(137), OOM: true, LivedMS: 1500}},
 		{runtime.Exit{Known: true, Code: 1, PidsExceeded: true}, model.RunReport{Phase: model.PhaseFailed, Reason: "pids_limit_reached",
@@ -520,9 +536,13 @@ func TestBackoffOfTheGuard(t *testing.T) {
 		progress  progress
 		want      verb
 	}{
-		"query":        {containerIn(runtime.StateRunning), runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), doQueryGuard},
-		"set":          {containerIn(runtime.StateRunning), runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.deadlineUnknown = true }), doSetDeadline},
-		"after exit":   {exited(runtime.Exit{Known: true}), changed(progress{}, func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), doQueryGuard},
+		"query": {containerIn(runtime.StateRunning), runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), doQueryGuard},
+		"set": {containerIn(runtime.StateRunning), runningProgress(func(p *progress) {
+			withDeadline(30, 60)(p)
+			p.guard.deadlineUnknown = true
+		}), doSetDeadline},
+		"after exit": {exited(runtime.Exit{Known: true}),
+			changed(progress{}, func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), doQueryGuard},
 		"no container": {nil, runningProgress(func(p *progress) { withDeadline(30, 60)(p); p.guard.isQueried = false }), doQueryGuard},
 	} {
 		for retryAt, want := range map[time.Duration]verb{tableNow: c.want, tableNow + 1: doNothing} {

@@ -46,7 +46,8 @@ func TestVerifyGPUs(t *testing.T) {
 		}
 		d := h.startRun(t, nil)
 		results, err := d.VerifyGPUs(t.Context(), model.VerifyNodeRequest{})
-		if err != nil || len(results) != 2 || results[0].Skipped != "run run-1 uses the GPU" || results[1].Result == nil || results[1].Result.Failure != "it computes nonsense" {
+		if err != nil || len(results) != 2 || results[0].Skipped != "run run-1 uses the GPU" ||
+			results[1].Result == nil || results[1].Result.Failure != "it computes nonsense" {
 			t.Fatalf("results %+v, %v", results, err)
 		}
 		_, health := c.volumeAndHealthReports()

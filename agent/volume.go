@@ -140,7 +140,8 @@ func (p *preparer) findShares(mounts *[]runtime.Mount) *failure {
 	for _, m := range p.assignment.Spec.Shares {
 		share := p.agent.shares.Find(m.Name)
 		if share.Problem != "" {
-			return &failure{reason: reasonNoShare, message: fmt.Sprintf("share %s can't be used on node %s", m.Name, p.agent.cfg.Facts.Name), err: errors.New(share.Problem)}
+			return &failure{reason: reasonNoShare,
+				message: fmt.Sprintf("share %s can't be used on node %s", m.Name, p.agent.cfg.Facts.Name), err: errors.New(share.Problem)}
 		}
 		*mounts = append(*mounts, runtime.Mount{Source: share.Path, Target: m.Target, ReadOnly: share.ReadOnly, Share: true})
 	}

@@ -58,7 +58,9 @@ func withPrecondition[I, O any](op *huma.Operation, handle func(context.Context,
 		case noneMatch == nil && match.Any && req.Method != http.MethodPut:
 			// Only PUT creates the object of its path. Other methods fail for a missing object, as If-Match: * demands.
 		default:
-			return nil, model.Errorf(model.CodeVersionMismatch, "%s %s changes no object with an ETag, so nothing was done: send the request without If-Match and If-None-Match", req.Method, req.Path)
+			return nil, model.Errorf(model.CodeVersionMismatch,
+				"%s %s changes no object with an ETag, so nothing was done: send the request without If-Match and If-None-Match",
+				req.Method, req.Path)
 		}
 		return handle(ctx, v, in)
 	}

@@ -156,7 +156,9 @@ func (raw *RawConnection) CheckArchive() error {
 
 func (u *Upload) checkRate() error {
 	if u.HasMinRate && u.waited > time.Minute && u.received < int64(u.waited.Seconds())*minUploadRate {
-		return model.Errorf(model.CodeUnavailable, "the archive is sent too slowly, less than %s a second: try again over a faster connection, or ask a cluster admin to import it", words.Bytes(minUploadRate))
+		return model.Errorf(model.CodeUnavailable,
+			"the archive is sent too slowly, less than %s a second: try again over a faster connection, or ask a cluster admin to import it",
+			words.Bytes(minUploadRate))
 	}
 	return nil
 }

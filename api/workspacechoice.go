@@ -111,7 +111,8 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 	if len(slugs) > maxNamedWorkspaces {
 		slugs = append(slugs[:maxNamedWorkspaces], "…")
 	}
-	return nil, model.Errorf(model.CodeInvalid, "you are a member of several workspaces (%s), so choose one: add -w %s to the command of berth; in other clients, put %s%[2]s after the host and port of the address",
+	return nil, model.Errorf(model.CodeInvalid, "you are a member of several workspaces (%s), so choose one: "+
+		"add -w %s to the command of berth; in other clients, put %s%[2]s after the host and port of the address",
 		strings.Join(slugs, ", "), slugs[0], WorkspacePrefix)
 }
 

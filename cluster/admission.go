@@ -144,10 +144,12 @@ func (c *Cluster) issueCertificate(nodeID string, key crypto.PublicKey) (certifi
 func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
 	var none model.IssuedJoinToken
 	if c.cfg.Listen == "" {
-		return none, model.Errorf(model.CodeConflict, "other hosts can't connect to this server, because tls_listen is empty: set tls_listen to :7181 and restart berthd")
+		return none, model.Errorf(model.CodeConflict,
+			"other hosts can't connect to this server, because tls_listen is empty: set tls_listen to :7181 and restart berthd")
 	}
 	token := trust.NewToken(in.Role, c.AuthorityHash())
-	res, secret, err := propose(&state.CreateToken{ID: token.ID, Role: in.Role, Hash: token.SecretHash(), Uses: in.Uses, TTLSeconds: in.TTLSeconds, Labels: in.Labels, NoRuns: in.NoRuns}, token.Secret)
+	res, secret, err := propose(&state.CreateToken{ID: token.ID, Role: in.Role, Hash: token.SecretHash(),
+		Uses: in.Uses, TTLSeconds: in.TTLSeconds, Labels: in.Labels, NoRuns: in.NoRuns}, token.Secret)
 	if err != nil {
 		return none, err
 	}
@@ -239,8 +241,9 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 		return joinAnswer{}, err
 	}
 	if c.network.mesh.isAnswering(ctx, peer.Node) {
-		return joinAnswer{}, model.Errorf(model.CodeConflict, "berthd runs as %s and is connected to the cluster: stop berthd first. If berthd is stopped on this host, "+
-			"another host has a copy of its disk", nameOf(c.View(), peer.Node))
+		return joinAnswer{}, model.Errorf(model.CodeConflict,
+			"berthd runs as %s and is connected to the cluster: stop berthd first. If berthd is stopped on this host, "+
+				"another host has a copy of its disk", nameOf(c.View(), peer.Node))
 	}
 	view, err := c.Consistent(ctx)
 	if err != nil {

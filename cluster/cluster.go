@@ -125,7 +125,8 @@ func Open(cfg Config) (*Cluster, error) {
 
 // startMesh keeps the sessions to the other servers, and follows changes of their addresses and of this host's role.
 func (c *Cluster) startMesh() {
-	search := &serverSearch{mesh: c.network.mesh, membership: c.membership, listed: c.listServers, isStranded: func() bool { return c.leader.route().leader == "" }}
+	search := &serverSearch{mesh: c.network.mesh, membership: c.membership,
+		listed: c.listServers, isStranded: func() bool { return c.leader.route().leader == "" }}
 	role := &roleWatcher{mesh: c.network.mesh, membership: c.membership, isPromoted: func() bool { return false },
 		serverAddress: func() (string, error) { return c.Address(), nil }}
 	c.tasks.Go(func() { c.network.mesh.maintain(c.ctx, search.serversToDial) })
@@ -205,7 +206,8 @@ func (c *Cluster) startRaft() error {
 		return c.membership.withAdvice(raftstore.Untrusted(fmt.Errorf("start Raft from %s: %w", c.stores.Dir(), err)))
 	}
 	c.leader = &leaderClient{nodeID: c.cfg.NodeID, raft: c.raft, mesh: c.network.mesh}
-	c.proposer = &proposer{onPanic: c.Panics.Record, lifecycle: c.lifecycle, leader: c.leader, raft: c.raft, fsm: c.fsm, prepare: c.cfg.Prepare, queue: make(chan *proposal)}
+	c.proposer = &proposer{onPanic: c.Panics.Record, lifecycle: c.lifecycle, leader: c.leader,
+		raft: c.raft, fsm: c.fsm, prepare: c.cfg.Prepare, queue: make(chan *proposal)}
 	c.reader = newReader(c)
 	return nil
 }

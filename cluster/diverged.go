@@ -43,7 +43,8 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 		} else if client := a.c.network.mesh.client(id); client != nil {
 			err := stopOther(ctx, client, majority)
 			if err != nil {
-				a.c.log.Error("a server with a wrong state didn't confirm its end; the next report of the server leads to another attempt", "server", id, "index", d.Index, "error", err)
+				a.c.log.Error("a server with a wrong state didn't confirm its end; the next report of the server leads to another attempt",
+					"server", id, "index", d.Index, "error", err)
 			}
 			if model.CodeOf(err) != model.CodeConflict { // the server may end before its answer is sent
 				a.markDiverged(id, d.Index)

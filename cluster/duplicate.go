@@ -75,7 +75,8 @@ func (m *mesh) isAnswering(ctx context.Context, node string) bool {
 
 // refuseDuplicate makes a peer end with errDuplicate, and closes the session.
 func (m *mesh) refuseDuplicate(ctx context.Context, s *link.Session) {
-	m.log.Error("a host was refused, because another host with its identity is connected: one is a copy of the other's disk", "peer", s.Peer(), "address", s.RemoteAddr())
+	m.log.Error("a host was refused, because another host with its identity is connected: one is a copy of the other's disk",
+		"peer", s.Peer(), "address", s.RemoteAddr())
 	_ = link.Call(ctx, s.Client(), pathDuplicate, struct{}{}, nil) // the session ends in any case
 	s.Close()                                                      //nolint:errcheck // as above
 }

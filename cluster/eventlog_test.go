@@ -30,7 +30,8 @@ func TestEventsAreCopiedBetweenServers(t *testing.T) {
 			t.Fatal(err)
 		}
 		complete := eventlog.New(t.TempDir(), slog.Default())
-		first := startUnready(t, Config{Dir: dir, NodeID: id, Name: "host-1", Listen: "127.0.0.1:0", Timers: fastTimers, RaftMultiplier: testMultiplier, EventLog: complete})
+		first := startUnready(t, Config{Dir: dir, NodeID: id, Name: "host-1",
+			Listen: "127.0.0.1:0", Timers: fastTimers, RaftMultiplier: testMultiplier, EventLog: complete})
 		waitReady(t, first.Cluster)
 		first.propose(initCluster(), system)
 		for i := range 20 {

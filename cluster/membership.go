@@ -72,7 +72,8 @@ func LoadMembership(dir string) (Membership, error) {
 		return m, fmt.Errorf("read which cluster this host belongs to: %w", err)
 	}
 	if err := json.Unmarshal(text, &m); err != nil || m.Role != trust.Server && m.Role != trust.Worker {
-		return m, fmt.Errorf("%s doesn't say which cluster this host belongs to (%v): run berthd rejoin ADDRESS, with the address of another server of the cluster", path, err)
+		return m, fmt.Errorf("%s doesn't say which cluster this host belongs to (%v): "+
+			"run berthd rejoin ADDRESS, with the address of another server of the cluster", path, err)
 	}
 	return m, nil
 }
@@ -85,7 +86,8 @@ func CheckMembershipKept(dir string) error {
 	if !errors.Is(missing, fs.ErrNotExist) || err != nil || identity.Peer().Role != trust.Worker {
 		return nil //nolint:nilerr // without a certificate, this host has no cluster
 	}
-	return fmt.Errorf("%s is gone, so this worker doesn't know its cluster: run berthd rejoin ADDRESS, with the address of a server", filepath.Join(dir, membershipFile))
+	return fmt.Errorf("%s is gone, so this worker doesn't know its cluster: run berthd rejoin ADDRESS, with the address of a server",
+		filepath.Join(dir, membershipFile))
 }
 
 func (m *Membership) save(dir string) error {
@@ -149,8 +151,10 @@ func (s *savedMembership) withAdvice(err error) error {
 	if s.get().IsAlone() {
 		return fmt.Errorf("%w: %s", err, restoreAdvice)
 	}
-	return fmt.Errorf("%w. The other servers have the state of the cluster: run berthd rejoin on this host. The host keeps its volumes, and its containers go on. "+
-		"Only if the cluster has no other server: move raft and %s out of %s, start an empty cluster, and restore a snapshot there (berth cluster snapshot restore FILE)",
+	return fmt.Errorf("%w. The other servers have the state of the cluster: run berthd rejoin on this host. "+
+		"The host keeps its volumes, and its containers go on. "+
+		"Only if the cluster has no other server: "+
+		"move raft and %s out of %s, start an empty cluster, and restore a snapshot there (berth cluster snapshot restore FILE)",
 		err, membershipFile, s.dir)
 }
 

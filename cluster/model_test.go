@@ -157,7 +157,9 @@ func (w *simWorld) tryStart(id string) error {
 	wire := w.net.wire(id, w.others(id), done)
 	c, err := Open(Config{Dir: w.dirs[id], NodeID: id, Store: state.New(), Timers: w.timers, Log: testLog(w.t, id),
 		RunLeader: func(ctx context.Context, term uint64) error { return w.runLeader(ctx, id, term) },
-		simulated: &simulated{log: w.logs[id], transport: wire, contact: w.net.contact, wall: func() time.Time { return time.Now().Round(0).Add(time.Duration(w.step.Load())) }}})
+		simulated: &simulated{log: w.logs[id], transport: wire, contact: w.net.contact, wall: func() time.Time {
+			return time.Now().Round(0).Add(time.Duration(w.step.Load()))
+		}}})
 	if err != nil {
 		close(done)
 		return err

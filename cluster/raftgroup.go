@@ -169,8 +169,10 @@ const rebootTime = 10 * time.Minute
 func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 	if c.network.mesh.wasConnected(peer.Node, rebootTime) {
 		return c.refusals.add(peer.Node, func() *model.Error {
-			return model.Errorf(model.CodeConflict, "berthd recover has run on a server or on a copy of its disk while this cluster worked, and %s belongs to the result: "+
-				"if that was a mistake, stop the recovered server now; otherwise the other servers stop within %s", nameOf(c.View(), peer.Node), words.Duration(rebootTime))
+			return model.Errorf(model.CodeConflict,
+				"berthd recover has run on a server or on a copy of its disk while this cluster worked, and %s belongs to the result: "+
+					"if that was a mistake, stop the recovered server now; otherwise the other servers stop within %s",
+				nameOf(c.View(), peer.Node), words.Duration(rebootTime))
 		})
 	}
 	next := successor{Group: group, Reason: "this server has data from before the latest berthd recover, so it has stopped for good: " +

@@ -26,7 +26,8 @@ func listenAs(t *testing.T, authority *trust.Authority, node string, group model
 	if err != nil {
 		t.Fatal(err)
 	}
-	port, err := link.Listen("127.0.0.1:0", link.Config{Identity: func() *trust.Identity { return identity }, Admit: func(trust.Peer, string) error { return nil }})
+	port, err := link.Listen("127.0.0.1:0",
+		link.Config{Identity: func() *trust.Identity { return identity }, Admit: func(trust.Peer, string) error { return nil }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -107,7 +107,8 @@ func (r *Recovery) Recover(now time.Time) error {
 	if r.IsOnlyVoter() {
 		return errors.New("this server is the only voter of its cluster already: there is nothing to recover")
 	}
-	entry, err := state.Encode(&state.RaiseIncarnation{RaftGroup: r.raftGroup.Successor(rand.Text())}, state.Caller{Role: model.RoleSystem, Principal: r.NodeID}, now)
+	entry, err := state.Encode(&state.RaiseIncarnation{RaftGroup: r.raftGroup.Successor(rand.Text())},
+		state.Caller{Role: model.RoleSystem, Principal: r.NodeID}, now)
 	if err != nil {
 		return err
 	}
@@ -192,6 +193,8 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 	if len(running) == 0 {
 		return nil
 	}
-	return fmt.Errorf("berthd still runs on %s, and its data may be newer: nothing was changed. If a majority of the servers can run, start those servers instead. "+
-		"Otherwise compare INDEX in berth cluster status, stop berthd on all other servers, and repeat the recovery", strings.Join(slices.Sorted(maps.Keys(running)), " and "))
+	return fmt.Errorf("berthd still runs on %s, and its data may be newer: nothing was changed. "+
+		"If a majority of the servers can run, start those servers instead. "+
+		"Otherwise compare INDEX in berth cluster status, stop berthd on all other servers, and repeat the recovery",
+		strings.Join(slices.Sorted(maps.Keys(running)), " and "))
 }

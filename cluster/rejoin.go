@@ -80,7 +80,8 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 		servers = m.knownAddresses(j.Dir)
 	}
 	if len(servers) == 0 {
-		return answer, fmt.Errorf("this host knows no other server of its cluster. If there is one, name its address: berthd rejoin ADDRESS. If there is none, %s", restoreAdvice)
+		return answer, fmt.Errorf("this host knows no other server of its cluster. "+
+			"If there is one, name its address: berthd rejoin ADDRESS. If there is none, %s", restoreAdvice)
 	}
 	request := joinRequest{Version: state.Version, Now: time.Now()}
 	for _, address := range servers {

@@ -356,7 +356,8 @@ func TestWhoMayRejoin(t *testing.T) {
 	onMemnet(t, func(t *testing.T) {
 		all := startThree(t)
 		c := all[0]
-		if _, err := Rejoin(t.Context(), rejoinConfig(all[1].restartConfig())); model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "stop berthd first") {
+		if _, err := Rejoin(t.Context(), rejoinConfig(all[1].restartConfig())); model.CodeOf(err) != model.CodeConflict ||
+			!strings.Contains(err.Error(), "stop berthd first") {
 			t.Errorf("a running server rejoins: %v", err)
 		}
 		i, dir := c.invite(trust.Worker, 1), t.TempDir()

@@ -70,7 +70,8 @@ func TestWorkerRenewsAfterClockStep(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := &Worker{dir: t.TempDir(), log: slog.New(slog.DiscardHandler), mesh: &mesh{notifier: &notifier{}, log: slog.New(slog.DiscardHandler)}, membership: membership}
+		w := &Worker{dir: t.TempDir(), log: slog.New(slog.DiscardHandler),
+			mesh: &mesh{notifier: &notifier{}, log: slog.New(slog.DiscardHandler)}, membership: membership}
 		w.identity.Store(identity)
 		w.updateMembership(nodeapi.Membership{Servers: []nodeapi.ServerAddress{{Node: testNode}}})
 		server := link.Handle(func(context.Context, struct{}) (certificateAnswer, error) {

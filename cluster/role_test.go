@@ -76,7 +76,8 @@ func TestRolesSwap(t *testing.T) {
 			}
 		}
 		oldCertificate.Admit = admitServers
-		if err := tryHandshake(t.Context(), second.Address(), oldCertificate); !errors.Is(err, link.ErrRefused) || !strings.Contains(err.Error(), "now has the role worker") {
+		if err := tryHandshake(t.Context(), second.Address(), oldCertificate); !errors.Is(err, link.ErrRefused) ||
+			!strings.Contains(err.Error(), "now has the role worker") {
 			t.Errorf("Raft with the certificate of the former server: %v", err)
 		}
 		eventually(t, "berthd connect", func() bool {
@@ -192,7 +193,8 @@ func TestFailedPromotionGivesNoKeys(t *testing.T) {
 			err = withLeader(func() error {
 				return link.Call(t.Context(), link.JoinClient(c.Address(), c.AuthorityHash(), own), pathRole, roleRequest{joinRequest: request}, &answer)
 			})
-			if n := c.View().Node(own.Peer().Node); err == nil || len(answer.Keys)+len(answer.Chain) > 0 || n.Role != trust.Worker || !strings.Contains(n.RoleProblem, problem) {
+			if n := c.View().Node(own.Peer().Node); err == nil || len(answer.Keys)+len(answer.Chain) > 0 ||
+				n.Role != trust.Worker || !strings.Contains(n.RoleProblem, problem) {
 				t.Fatalf("%s: a %s with the problem %q got %d bytes of keys: %v", problem, n.Role, n.RoleProblem, len(answer.Keys), err)
 			}
 		}
@@ -209,7 +211,8 @@ func TestOtherRaftGroupDemotesNobody(t *testing.T) {
 			t.Fatal(err)
 		}
 		for group, isDemoted := range map[string]bool{c.raftGroup.ID: true, "other": false} {
-			server, err := issueIdentity(c.Authority().WithRaftGroup(model.RaftGroup{ID: group}), worker, trust.Peer{Node: worker.Peer().Node, Role: trust.Server}, c.cfg.Now())
+			server, err := issueIdentity(c.Authority().WithRaftGroup(model.RaftGroup{ID: group}),
+				worker, trust.Peer{Node: worker.Peer().Node, Role: trust.Server}, c.cfg.Now())
 			if err != nil {
 				t.Fatal(err)
 			}

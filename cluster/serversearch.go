@@ -160,13 +160,15 @@ func Connect(ctx context.Context, dir string, addresses []string) ([]Probe, erro
 	}
 	own, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && m.IsAlone() {
-		return nil, fmt.Errorf("the host with the data directory %s has no other server to connect to: a new host needs berthd join, and the only server of a cluster needs nothing", dir)
+		return nil, fmt.Errorf("the host with the data directory %s has no other server to connect to: "+
+			"a new host needs berthd join, and the only server of a cluster needs nothing", dir)
 	} else if err != nil {
 		return nil, err
 	}
 	probes := probeAll(ctx, own, addresses, nil)
 	if !slices.ContainsFunc(probes, func(p Probe) bool { return p.Err == nil && p.Node != own.Peer().Node }) {
-		return probes, errors.New("no other server of this host's cluster answers there, so nothing was changed: check that berthd runs on the server, and that its port (tls_listen) is open")
+		return probes, errors.New("no other server of this host's cluster answers there, so nothing was changed: " +
+			"check that berthd runs on the server, and that its port (tls_listen) is open")
 	}
 	return probes, durablefile.Write(filepath.Join(dir, connectFile), []byte(strings.Join(addresses, "\n")+"\n"))
 }

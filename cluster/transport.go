@@ -127,7 +127,9 @@ func (t idTransport) RequestPreVote(id raft.ServerID, address raft.ServerAddress
 	return t.NetworkTransport.RequestPreVote(id, withRaftID(id, address), in, out)
 }
 
-func (t idTransport) InstallSnapshot(id raft.ServerID, address raft.ServerAddress, in *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t idTransport) InstallSnapshot(
+	id raft.ServerID, address raft.ServerAddress, in *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	return t.NetworkTransport.InstallSnapshot(id, withRaftID(id, address), in, out, data)
 }
 

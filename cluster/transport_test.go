@@ -51,12 +51,14 @@ func TestUnansweredTransferEnds(t *testing.T) {
 	}
 	defer silent.Close()
 	address := raft.ServerAddress(silent.Addr().String())
-	transport, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{ServerAddressProvider: fixedAddress(address), MaxPool: 1, Timeout: time.Hour})
+	transport, err := raft.NewTCPTransportWithConfig("127.0.0.1:0",
+		nil, &raft.NetworkTransportConfig{ServerAddressProvider: fixedAddress(address), MaxPool: 1, Timeout: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer transport.Close()
-	err = limitedTransport{fullTransport: transport, transfer: time.Millisecond}.TimeoutNow("node-2", address, &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{})
+	err = limitedTransport{fullTransport: transport, transfer: time.Millisecond}.TimeoutNow("node-2",
+		address, &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{})
 	if err == nil {
 		t.Error("a server that never answered took over leadership")
 	}

@@ -17,7 +17,8 @@ func TestIsOnlyHost(t *testing.T) {
 	for hosts, want := range []bool{false, true, false} {
 		if hosts > 0 {
 			node := []string{"n1", "n2"}[hosts-1]
-			s.MustPropose(t, &state.Report{Report: model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Facts: &model.NodeFacts{Name: node}}}, statetest.Node(node), now)
+			s.MustPropose(t, &state.Report{Report: model.Report{Node: node,
+				Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Facts: &model.NodeFacts{Name: node}}}, statetest.Node(node), now)
 		}
 		d := Daemon{view: s.View}
 		if d.isOnlyHost() != want {

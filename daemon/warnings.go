@@ -57,7 +57,8 @@ func (d *Daemon) leaderWarning() string {
 
 func (d *Daemon) historyWarning() string {
 	if err := d.leader.HistoryError(); err != nil {
-		return fmt.Sprintf("old history isn't deleted, because its export failed: %v. The directory of history.export must exist, and its disk must have free space", err)
+		return fmt.Sprintf("old history isn't deleted, because its export failed: %v. "+
+			"The directory of history.export must exist, and its disk must have free space", err)
 	}
 	return ""
 }

@@ -26,7 +26,8 @@ func TestSnapshotWarnings(t *testing.T) {
 	d.settings.Store(&ServerSettings{Snapshots: backup.ScheduleConfig{Dir: filepath.Join(d.config.Dir, "snapshots"), Interval: 24 * time.Hour}})
 	want(d.CheckSnapshotPlace(), model.SeverityWarning, "snapshots_unsafe")
 	d.Server = nil
-	d.snapshots = backup.NewSchedule(backup.ScheduleConfig{Dir: "/dev/null/snapshots", Interval: time.Hour}, slog.New(slog.DiscardHandler), d.view, func() uint64 { return 1 })
+	d.snapshots = backup.NewSchedule(backup.ScheduleConfig{Dir: "/dev/null/snapshots", Interval: time.Hour},
+		slog.New(slog.DiscardHandler), d.view, func() uint64 { return 1 })
 	d.snapshots.RunOnce(time.Now())
 	want(d.componentWarnings(), model.SeverityError, "snapshot_failed")
 }

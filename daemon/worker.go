@@ -27,7 +27,8 @@ func (d *Daemon) openWorker() (err error) {
 // workerOverview is the answer of a worker's control socket to `berth status`.
 func (d *Daemon) workerOverview() model.Overview {
 	stats, connected, err := d.Agent.Stats(), d.worker.ConnectedServers(), d.worker.ConnectionError()
-	o := model.Overview{Server: d.config.NodeID, Version: d.config.Version, Role: trust.Worker, Runs: map[string]int{"here": stats.Runs}, Warnings: []model.StatusWarning{}}
+	o := model.Overview{Server: d.config.NodeID, Version: d.config.Version,
+		Role: trust.Worker, Runs: map[string]int{"here": stats.Runs}, Warnings: []model.StatusWarning{}}
 	if len(connected) == 0 {
 		cause := "no server can be reached: runs on this host go on, but no new ones start"
 		if err != nil {
@@ -41,7 +42,8 @@ func (d *Daemon) workerOverview() model.Overview {
 				Advise("run '`%s`' on a server", command)})
 	}
 	if problem := d.Agent.Facts().GangNetworkProblem(); problem.Message != "" {
-		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityInfo, Code: model.WarningGangNetwork, Kind: "node", ID: d.config.NodeID, Text: problem})
+		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityInfo,
+			Code: model.WarningGangNetwork, Kind: "node", ID: d.config.NodeID, Text: problem})
 	}
 	for _, w := range d.warnings() {
 		w.Kind, w.ID = "node", d.config.NodeID

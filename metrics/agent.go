@@ -16,11 +16,12 @@ type Agent struct {
 }
 
 var (
-	agentContainers = counter("agent_containers_total", "Containers that the agent has started, adopted, ended, killed or reaped, since the daemon started.", "action")
-	agentGoAheads   = counter("agent_go_aheads_total", "Permissions to start a run that the agent has asked the leader for.")
-	agentReports    = counter("agent_reports_total", "Batches of reports sent to the cluster.", "result")
-	agentRuns       = gauge("agent_runs", "Runs that the agent manages now.")
-	agentOrphans    = gauge("agent_quarantined_containers", "Containers in quarantine: no run that the cluster knows belongs to them.")
+	agentContainers = counter("agent_containers_total",
+		"Containers that the agent has started, adopted, ended, killed or reaped, since the daemon started.", "action")
+	agentGoAheads = counter("agent_go_aheads_total", "Permissions to start a run that the agent has asked the leader for.")
+	agentReports  = counter("agent_reports_total", "Batches of reports sent to the cluster.", "result")
+	agentRuns     = gauge("agent_runs", "Runs that the agent manages now.")
+	agentOrphans  = gauge("agent_quarantined_containers", "Containers in quarantine: no run that the cluster knows belongs to them.")
 )
 
 func (m *Metrics) collectAgent(ch chan<- prometheus.Metric) {

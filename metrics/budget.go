@@ -13,14 +13,21 @@ var (
 	budgetLimit          = gauge("budget_limit_usd", "Limit of the budget; absent without a budget; sent by the leader.", "workspace", "budget")
 	budgetSpent          = gauge("budget_spent_usd", "Spent money of the budget; sent by the leader.", "workspace", "budget")
 	budgetReserved       = gauge("budget_reserved_usd", "Money of the budget that is reserved for live runs; sent by the leader.", "workspace", "budget")
-	budgetExhaustedUsers = gauge("budget_exhausted_users", "Users who have used up their daily budget; absent without such a budget; sent by the leader.", "workspace")
-	workspaceSpent       = counter("workspace_spent_usd_total", "All money that the workspace has ever spent; absent before the first reservation; sent by the leader.", "workspace")
-	workspaceReserved    = gauge("workspace_reserved_usd", "Money that is reserved for the workspace's live runs; absent before the first reservation; sent by the leader.", "workspace")
-	workspaceIdleGPUs    = counter("workspace_idle_gpu_seconds_total", "GPU time in which runs of the workspace held idle GPUs, as far as the time is charged; absent without such time; sent by the leader.", "workspace")
-	workspaceIdleSpent   = counter("workspace_idle_usd_total", "Part of the spent money for idle GPUs; absent without such time; sent by the leader.", "workspace")
-	monthRuns            = gauge("runs_month", "Runs that count for the workspace's monthly limit; absent without such runs; sent by the leader.", "workspace")
-	admissionDenials     = counter("admission_denials_total", "Starts that admission has refused or delayed, by the limit that was reached; sent by the leader.", "workspace", "code")
-	killSwitch           = gauge("kill_switch", "Whether the kill switch is on: 1 or 0; for a workspace absent while off; sent by the leader.", "scope", "workspace")
+	budgetExhaustedUsers = gauge("budget_exhausted_users",
+		"Users who have used up their daily budget; absent without such a budget; sent by the leader.", "workspace")
+	workspaceSpent = counter("workspace_spent_usd_total",
+		"All money that the workspace has ever spent; absent before the first reservation; sent by the leader.", "workspace")
+	workspaceReserved = gauge("workspace_reserved_usd",
+		"Money that is reserved for the workspace's live runs; absent before the first reservation; sent by the leader.", "workspace")
+	workspaceIdleGPUs = counter("workspace_idle_gpu_seconds_total",
+		"GPU time in which runs of the workspace held idle GPUs, as far as the time is charged; "+
+			"absent without such time; sent by the leader.", "workspace")
+	workspaceIdleSpent = counter("workspace_idle_usd_total", "Part of the spent money for idle GPUs; absent without such time; sent by the leader.", "workspace")
+	monthRuns          = gauge("runs_month", "Runs that count for the workspace's monthly limit; absent without such runs; sent by the leader.", "workspace")
+	admissionDenials   = counter("admission_denials_total",
+		"Starts that admission has refused or delayed, by the limit that was reached; sent by the leader.", "workspace", "code")
+	killSwitch = gauge("kill_switch",
+		"Whether the kill switch is on: 1 or 0; for a workspace absent while off; sent by the leader.", "scope", "workspace")
 )
 
 const microUSD = 1e6

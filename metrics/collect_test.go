@@ -293,7 +293,8 @@ func TestRequests(t *testing.T) {
 		`berth_api_request_duration_seconds_count{method="other"}`:                          1,
 		`berth_api_open_streams`: 0, `berth_api_requests_in_flight`: 0,
 	}
-	got = seriesOf(series(t, scrape(t, m)), "berth_api_requests_total", "berth_api_request_duration_seconds_count", "berth_api_open_streams", "berth_api_requests_in_flight")
+	got = seriesOf(series(t, scrape(t, m)), "berth_api_requests_total",
+		"berth_api_request_duration_seconds_count", "berth_api_open_streams", "berth_api_requests_in_flight")
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}

@@ -12,7 +12,8 @@ import (
 )
 
 var (
-	deviceInfo          = gauge("device_info", "Node, type, model and place of the device; always 1.", "node", "host", "device", "index", "type", "model", "pci_bus_id", "parent")
+	deviceInfo = gauge("device_info", "Node, type, model and place of the device; always 1.",
+		"node", "host", "device", "index", "type", "model", "pci_bus_id", "parent")
 	deviceState         = gauge("device_state", "1 for the device's state, 0 for the other states.", "device", "state")
 	deviceHealthy       = gauge("device_healthy", "Whether the device is healthy, the driver lists it, and runs work there: 1 or 0.", "device")
 	deviceUnhealthyInfo = gauge("device_unhealthy_info", "Why the device is unhealthy; absent for a healthy device.", "device", "reason")

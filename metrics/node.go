@@ -14,11 +14,14 @@ type Disk struct {
 }
 
 var (
-	nodeInfo               = gauge("node_info", "Software and driver of this host; always 1.", "node", "host", "arch", "kernel", "runtime", "gpu_source", "driver_version", "cuda_version")
-	nodeCordoned           = gauge("node_cordoned", "Whether an operator has cordoned this host, so that it gets no new runs: 1 or 0.", "node")
-	nodeDraining           = gauge("node_draining", "Whether this host's runs are being moved away: 1 or 0.", "node")
-	nodeWeakIsolation      = gauge("node_weak_isolation", "Whether containers of this host are isolated less than possible, such as by a runtime with known vulnerabilities: 1 or 0. berth node get says why.", "node")
-	nodeLastReport         = gauge("node_last_report_timestamp_seconds", "Time of this host's latest recorded report. A host without changes sends no reports.", "node")
+	nodeInfo = gauge("node_info", "Software and driver of this host; always 1.",
+		"node", "host", "arch", "kernel", "runtime", "gpu_source", "driver_version", "cuda_version")
+	nodeCordoned      = gauge("node_cordoned", "Whether an operator has cordoned this host, so that it gets no new runs: 1 or 0.", "node")
+	nodeDraining      = gauge("node_draining", "Whether this host's runs are being moved away: 1 or 0.", "node")
+	nodeWeakIsolation = gauge("node_weak_isolation", "Whether containers of this host are isolated less than possible, "+
+		"such as by a runtime with known vulnerabilities: 1 or 0. berth node get says why.", "node")
+	nodeLastReport = gauge("node_last_report_timestamp_seconds",
+		"Time of this host's latest recorded report. A host without changes sends no reports.", "node")
 	nodeCPUAllocatable     = gauge("node_cpu_allocatable_cores", "Cores that this host offers to runs.", "node")
 	nodeCPUAllocated       = gauge("node_cpu_allocated_cores", "Cores of this host's active runs.", "node")
 	nodeMemoryAllocatable  = gauge("node_memory_allocatable_bytes", "Memory that this host offers to runs.", "node")

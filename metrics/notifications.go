@@ -5,9 +5,10 @@ import (
 )
 
 var (
-	notificationAttempts = counter("notification_attempts_total", "Attempts of this server to deliver a message to a notification target; result: delivered or failed.", "service", "result")
-	notificationsQueued  = gauge("notifications_queued", "Notifications that wait for their delivery; sent by the leader.")
-	targetsFailing       = gauge("notification_targets_failing", "Notification targets whose latest delivery has failed; sent by the leader.")
+	notificationAttempts = counter("notification_attempts_total",
+		"Attempts of this server to deliver a message to a notification target; result: delivered or failed.", "service", "result")
+	notificationsQueued = gauge("notifications_queued", "Notifications that wait for their delivery; sent by the leader.")
+	targetsFailing      = gauge("notification_targets_failing", "Notification targets whose latest delivery has failed; sent by the leader.")
 )
 
 // DeliveryCount is the number of attempts to deliver messages to a service, by result.

@@ -22,11 +22,12 @@ type Raft struct {
 }
 
 var (
-	connectedServers  = gauge("worker_connected_servers", "Servers to which this worker is connected; absent on a server.")
-	raftLeader        = gauge("raft_leader", "Whether this server is the leader: 1 or 0.")
-	raftHasLeader     = gauge("raft_has_leader", "Whether this server knows a leader: 1 or 0.")
-	raftTerm          = gauge("raft_term", "Raft term.")
-	raftTermsLed      = counter("raft_terms_led_total", "Terms in which this server was the leader, since the daemon started. The sum over all servers is the number of leader changes.")
+	connectedServers = gauge("worker_connected_servers", "Servers to which this worker is connected; absent on a server.")
+	raftLeader       = gauge("raft_leader", "Whether this server is the leader: 1 or 0.")
+	raftHasLeader    = gauge("raft_has_leader", "Whether this server knows a leader: 1 or 0.")
+	raftTerm         = gauge("raft_term", "Raft term.")
+	raftTermsLed     = counter("raft_terms_led_total",
+		"Terms in which this server was the leader, since the daemon started. The sum over all servers is the number of leader changes.")
 	raftCommitIndex   = gauge("raft_commit_index", "Highest committed index that this server knows.")
 	raftAppliedIndex  = gauge("raft_applied_index", "Highest applied index.")
 	raftSnapshotIndex = gauge("raft_snapshot_index", "Index of the latest snapshot; 0: none.")

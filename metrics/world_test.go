@@ -164,7 +164,8 @@ func config(w *world, n string, r gpu.Driver) metrics.Config {
 		},
 		RunReadings: func() []model.RunReading {
 			return []model.RunReading{
-				{Run: "run-1", Values: map[gpu.Quantity]float64{model.RunCPU: 1.5, model.RunMemoryUsed: 3 << 28, model.RunGPUUtilization: 0.93, model.RunGPUMemoryUsed: 1 << 30}},
+				{Run: "run-1", Values: map[gpu.Quantity]float64{model.RunCPU: 1.5,
+					model.RunMemoryUsed: 3 << 28, model.RunGPUUtilization: 0.93, model.RunGPUMemoryUsed: 1 << 30}},
 				{Run: "run-4", Values: map[gpu.Quantity]float64{model.RunCPU: 0}},
 			}
 		},

@@ -172,7 +172,8 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 	case a.StopReason != "":
 		return StatusFailed, a.StopReason, message
 	}
-	return StatusFailed, ReasonMembersFailed, fmt.Sprintf("%s: berth job ls --array %s --status FAILED shows which, and berth job submit %[2]s --again runs them again", message, i.Name)
+	return StatusFailed, ReasonMembersFailed, fmt.Sprintf(
+		"%s: berth job ls --array %s --status FAILED shows which, and berth job submit %[2]s --again runs them again", message, i.Name)
 }
 
 // textSize returns the bytes that grow with the array; 0 for nil.
@@ -187,7 +188,8 @@ func (a *Array) textSize() int {
 func (i *Instance) validateArray() error {
 	switch {
 	case i.JobArray == nil && i.Budget != nil:
-		return InvalidField("budget_micro_usd", "only an array has a budget of its own: submit the job as an array with one member (--array 0), or limit its time (--max-duration)")
+		return InvalidField("budget_micro_usd",
+			"only an array has a budget of its own: submit the job as an array with one member (--array 0), or limit its time (--max-duration)")
 	case i.JobArray == nil:
 		return nil
 	case i.Kind != KindJob:

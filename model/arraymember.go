@@ -34,7 +34,8 @@ func (i *Instance) Member(l *ArrayLayout, position int) *Instance {
 	m := &Instance{
 		ID: MemberRef(i.ID, number), Name: MemberRef(i.Name, number), Array: i.ID, Workspace: i.Workspace, Project: i.Project, Owner: i.Owner,
 		ClusterID: i.ClusterID, Template: TemplateRef{Name: i.Template.Name}, Resources: i.Resources, Kind: i.Kind, Spec: i.Spec, Secrets: i.Secrets,
-		Policies: i.Policies, SSHKeyBounds: i.SSHKeyBounds, Desired: DesiredRunning, CreatedAt: i.CreatedAt, UpdatedAt: i.UpdatedAt, Since: i.Since, ModifyIndex: i.ModifyIndex,
+		Policies: i.Policies, SSHKeyBounds: i.SSHKeyBounds, Desired: DesiredRunning,
+		CreatedAt: i.CreatedAt, UpdatedAt: i.UpdatedAt, Since: i.Since, ModifyIndex: i.ModifyIndex,
 	}
 	m.StoragePolicy = "delete"
 	return m

@@ -59,7 +59,8 @@ const ReasonEndedBeforeLauncher = "ended_before_launcher"
 // overwrite both.
 func (g Gang) Env() []process.EnvVar {
 	rank, size := strconv.Itoa(g.Rank), strconv.Itoa(g.Size)
-	return []process.EnvVar{{Name: "BERTH_GROUP", Value: g.Group}, {Name: "BERTH_RANK", Value: rank}, {Name: "BERTH_SIZE", Value: size}, {Name: "RANK", Value: rank}, {Name: "WORLD_SIZE", Value: size}}
+	return []process.EnvVar{{Name: "BERTH_GROUP", Value: g.Group}, {Name: "BERTH_RANK", Value: rank},
+		{Name: "BERTH_SIZE", Value: size}, {Name: "RANK", Value: rank}, {Name: "WORLD_SIZE", Value: size}}
 }
 
 // GangMemberSummary is a member in the description of a whole gang.

@@ -15,7 +15,9 @@ type GiveRequest struct {
 // hand-over. The public keys of the old owner are left out, and the environment is that of the template alone.
 // oldSecrets has the secret variables of the old instance. Secrets get random values, because an empty password may let
 // everybody in. The template may have got more variables since the instance was created.
-func (t *Template) RenderForNewOwner(old *Instance, oldSecrets map[string]Secret, random func() string) (variables map[string]string, env []process.EnvVar, secrets map[string]Secret) {
+func (t *Template) RenderForNewOwner(
+	old *Instance, oldSecrets map[string]Secret, random func() string,
+) (variables map[string]string, env []process.EnvVar, secrets map[string]Secret) {
 	variables, secrets = map[string]string{}, map[string]Secret{}
 	for _, v := range t.Variables {
 		value, isKnown := old.Template.Variables[v.Name]

@@ -23,10 +23,14 @@ func TestEarliestEnd(t *testing.T) {
 		"lifetime":            {deletedAt: at.Add(time.Hour), want: time.Hour, reason: ReasonLifetime},
 		"maximum duration":    {deletedAt: at.Add(time.Hour), run: running(func(r *Run) { r.Spec.MaxDuration = 60 }), want: time.Minute, reason: ReasonMaxDuration},
 		"lifetime is shorter": {deletedAt: at.Add(time.Second), run: running(func(r *Run) { r.Spec.MaxDuration = 60 }), want: time.Second, reason: ReasonLifetime},
-		"budget":              {run: running(func(r *Run) { r.Warnings = Warnings{{Reason: "budget", EndsAt: at.Add(time.Minute)}} }), want: time.Minute, reason: "budget"},
-		"idle":                {run: running(func(r *Run) { r.Warnings = Warnings{{Reason: ReasonIdle, EndsAt: at.Add(time.Minute)}} }), want: time.Minute, reason: ReasonIdle},
-		"waits for a limit":   {run: &Run{Phase: PhasePending, ExpiresAt: at.Add(time.Hour)}, want: time.Hour, reason: ReasonStartTimeout},
-		"ended":               {run: &Run{Phase: PhaseFailed, ExpiresAt: at.Add(time.Hour)}},
+		"budget": {run: running(func(r *Run) {
+			r.Warnings = Warnings{{Reason: "budget", EndsAt: at.Add(time.Minute)}}
+		}), want: time.Minute, reason: "budget"},
+		"idle": {run: running(func(r *Run) {
+			r.Warnings = Warnings{{Reason: ReasonIdle, EndsAt: at.Add(time.Minute)}}
+		}), want: time.Minute, reason: ReasonIdle},
+		"waits for a limit": {run: &Run{Phase: PhasePending, ExpiresAt: at.Add(time.Hour)}, want: time.Hour, reason: ReasonStartTimeout},
+		"ended":             {run: &Run{Phase: PhaseFailed, ExpiresAt: at.Add(time.Hour)}},
 	} {
 		inst := &Instance{Desired: DesiredRunning, ToBeDeletedAt: c.deletedAt}
 		end, reason := inst.EarliestEnd(c.run)

@@ -29,7 +29,8 @@ func TestCost(t *testing.T) {
 }
 
 func TestAmountsAsText(t *testing.T) {
-	for text, want := range map[string]int64{"2": 2_000_000, "2.5USD": 2_500_000, "2.5 USD": 2_500_000, "2 EUR": 0, "2USD USD": 0, "2.": 0, ".5": 0, "2.x": 0, "+2": 0} {
+	for text, want := range map[string]int64{"2": 2_000_000, "2.5USD": 2_500_000,
+		"2.5 USD": 2_500_000, "2 EUR": 0, "2USD USD": 0, "2.": 0, ".5": 0, "2.x": 0, "+2": 0} {
 		if got, err := ParseUSD("usd", text); got != want || (err != nil) != (want == 0) {
 			t.Errorf("ParseUSD(%q) = %d, %v; want %d", text, got, err, want)
 		}

@@ -65,7 +65,8 @@ func TestShellWord(t *testing.T) {
 func TestNamesLikeIDs(t *testing.T) {
 	const id = "01980000-0000-7000-800d-000000000007"
 	for _, err := range []error{
-		ValidateLabel("name", id, MaxInstanceName), (&Project{Title: id, Status: ProjectActive}).Validate(), (&Project{Title: strings.ToUpper("abcdef00" + id[8:]), Status: ProjectActive}).Validate(),
+		ValidateLabel("name", id, MaxInstanceName), (&Project{Title: id, Status: ProjectActive}).Validate(),
+		(&Project{Title: strings.ToUpper("abcdef00" + id[8:]), Status: ProjectActive}).Validate(),
 	} {
 		if err == nil || !strings.Contains(err.Error(), "has the form of an id") {
 			t.Errorf("a name like an id: %v", err)

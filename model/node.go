@@ -135,7 +135,9 @@ var hostName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]*$`)
 // not look the same.
 func ValidateNodeName(field, name string) error {
 	if len(name) > MaxName || !hostName.MatchString(name) {
-		return InvalidField(field, "%.80q isn't the name of a host: use 1 to %d letters, digits, hyphens, dots and underscores, and begin with a letter or digit", name, MaxName)
+		return InvalidField(field,
+			"%.80q isn't the name of a host: use 1 to %d letters, digits, hyphens, dots and underscores, and begin with a letter or digit",
+			name, MaxName)
 	}
 	return nil
 }

@@ -53,12 +53,13 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 	}
 	have, want := i.Resources, next.Resources
 	have.GPUShare, want.GPUShare = have.MilliPerGPU(), want.MilliPerGPU() // 0 and 1000 mean the same
-	all = slices.Concat(all, ChangesTo(&have, &want, &ResourceRequest{}), ChangesTo(&i.Spec, &next.Spec, &i.Spec), ChangesTo(&i.Policies, &next.Policies, &i.Policies), []Change{
-		{Flag: "upload", Has: path.Base(i.Spec.WorkDir), Wants: path.Base(next.Spec.WorkDir)},
-		{Flag: "lifetime", Has: i.lifetime(), Wants: next.lifetime()},
-		{Flag: "project", Has: i.Project, Wants: next.Project},
-		{Flag: "description", Has: i.Description, Wants: next.Description},
-	})
+	all = slices.Concat(all, ChangesTo(&have, &want, &ResourceRequest{}),
+		ChangesTo(&i.Spec, &next.Spec, &i.Spec), ChangesTo(&i.Policies, &next.Policies, &i.Policies), []Change{
+			{Flag: "upload", Has: path.Base(i.Spec.WorkDir), Wants: path.Base(next.Spec.WorkDir)},
+			{Flag: "lifetime", Has: i.lifetime(), Wants: next.lifetime()},
+			{Flag: "project", Has: i.Project, Wants: next.Project},
+			{Flag: "description", Has: i.Description, Wants: next.Description},
+		})
 	return slices.DeleteFunc(all, func(c Change) bool { return c.Has == c.Wants && c.Item == "" })
 }
 

@@ -63,12 +63,15 @@ func TestLayersHaveTheSameFields(t *testing.T) {
 
 func TestOverlay(t *testing.T) {
 	init := true
-	below := RunSpec{Env: []process.EnvVar{{Name: "A", Value: "1"}, {Name: "B", Value: "1"}}, Secrets: []SecretRef{{Name: "C"}}, IdleTimeout: 600, ShmMiB: 64, Command: []string{"a"}, Stoppable: true,
+	below := RunSpec{Env: []process.EnvVar{{Name: "A", Value: "1"}, {Name: "B", Value: "1"}},
+		Secrets: []SecretRef{{Name: "C"}}, IdleTimeout: 600, ShmMiB: 64, Command: []string{"a"}, Stoppable: true,
 		Page: PagePublic, Probe: &Probe{HTTPPath: "/", Timeout: 5}, Ports: []Port{{Name: "web", Number: "80"}, {Name: "db", Number: "1"}}}
 	got := below
-	Overlay(&got, &Spec{Env: []process.EnvVar{{Name: "B", Value: "2"}, {Name: "C", Value: "2"}}, Secrets: []SecretRef{{Name: "token", Env: "A"}}, IdleTimeout: new(int64(0)), Entrypoint: []string{"e"},
+	Overlay(&got, &Spec{Env: []process.EnvVar{{Name: "B", Value: "2"}, {Name: "C", Value: "2"}},
+		Secrets: []SecretRef{{Name: "token", Env: "A"}}, IdleTimeout: new(int64(0)), Entrypoint: []string{"e"},
 		Stoppable: new(false), Page: "owner", Probe: &Probe{Timeout: 9}, Ports: []Port{{Name: "db", Publish: true}, {Name: "web", Number: "90"}}, Init: &init})
-	want := RunSpec{Env: []process.EnvVar{{Name: "B", Value: "2"}, {Name: "C", Value: "2"}}, Secrets: []SecretRef{{Name: "token", Env: "A"}}, ShmMiB: 64, Entrypoint: []string{"e"},
+	want := RunSpec{Env: []process.EnvVar{{Name: "B", Value: "2"}, {Name: "C", Value: "2"}},
+		Secrets: []SecretRef{{Name: "token", Env: "A"}}, ShmMiB: 64, Entrypoint: []string{"e"},
 		Probe: &Probe{HTTPPath: "/", Timeout: 9}, Ports: []Port{{Name: "web", Number: "90"}, {Name: "db", Number: "1", Publish: true}}, Init: &init}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
@@ -83,7 +86,8 @@ func TestOverlay(t *testing.T) {
 	Overlay(&file, &CreateInstanceRequest{Spec: Spec{Page: "owner"}, Template: TemplateChoice{Variables: map[string]string{"b": "2"}},
 		PolicyRequest: PolicyRequest{RestartPolicy: RestartRequest{MaxRestarts: new(0)}}, Resources: ResourceRequest{GPUType: new("any")}})
 	layered := CreateInstanceRequest{Name: "n", Spec: Spec{Page: "owner"}, Template: TemplateChoice{Variables: map[string]string{"a": "1", "b": "2"}},
-		PolicyRequest: PolicyRequest{RestartPolicy: RestartRequest{Mode: RestartOnFailure, MaxRestarts: new(0)}}, Resources: ResourceRequest{GPUCount: new(2), GPUType: new("any")}}
+		PolicyRequest: PolicyRequest{RestartPolicy: RestartRequest{Mode: RestartOnFailure, MaxRestarts: new(0)}},
+		Resources:     ResourceRequest{GPUCount: new(2), GPUType: new("any")}}
 	if diff := cmp.Diff(layered, file); diff != "" {
 		t.Error(diff)
 	}
@@ -98,7 +102,9 @@ func TestChangesTo(t *testing.T) {
 	got := ChangesTo(&have, &want, &RunSpec{})
 	got = append(got, ChangesTo(&Policies{RestartPolicy: RestartPolicy{MaxRestarts: 1}}, &Policies{}, &Policies{})...)
 	got = append(got, ChangesTo(&Resources{GPUCount: 1}, &Resources{GPUCount: 2}, &ResourceRequest{})...)
-	if diff := cmp.Diff("[{env B <nil> <nil>} {env C <nil> <nil>} {page  members owner} {shm-size  0 64} {idle-timeout  600 0} {max-restarts  1 0} {gpus  1 2}]", fmt.Sprint(got)); diff != "" {
+	if diff := cmp.Diff(
+		"[{env B <nil> <nil>} {env C <nil> <nil>} {page  members owner} {shm-size  0 64} {idle-timeout  600 0} {max-restarts  1 0} {gpus  1 2}]",
+		fmt.Sprint(got)); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -114,7 +120,8 @@ func TestForMembers(t *testing.T) {
 // TestEveryOptionArrives sets each option in a template and in a request, and finds the option in what runs.
 func TestEveryOptionArrives(t *testing.T) {
 	values := map[string]any{
-		"Image": "demo:2", "Command": []string{"a"}, "Entrypoint": []string{"b"}, "Env": []process.EnvVar{{Name: "A", Value: "1"}}, "Secrets": []SecretRef{{Name: "B"}},
+		"Image": "demo:2", "Command": []string{"a"}, "Entrypoint": []string{"b"},
+		"Env": []process.EnvVar{{Name: "A", Value: "1"}}, "Secrets": []SecretRef{{Name: "B"}},
 		"Ports": []Port{{Name: "web", Number: "80", Protocol: "HTTP"}}, "Page": PagePublic, "Probe": &Probe{Port: "80"}, "VolumePath": "/data",
 		"Shares": []ShareMount{{"a", "/a"}}, "Init": new(false), "OnFault": FaultEvict, "Stoppable": new(false),
 	}
@@ -157,7 +164,8 @@ func TestEveryOptionArrives(t *testing.T) {
 }
 
 func BenchmarkTextSize(b *testing.B) {
-	s := RunSpec{Image: "pytorch/pytorch:2", ImageDigest: "sha256:1", Command: []string{"python", "train.py"}, Env: make([]process.EnvVar, 10), Ports: make([]Port, 2)}
+	s := RunSpec{Image: "pytorch/pytorch:2", ImageDigest: "sha256:1",
+		Command: []string{"python", "train.py"}, Env: make([]process.EnvVar, 10), Ports: make([]Port, 2)}
 	for b.Loop() {
 		s.TextSize()
 	}

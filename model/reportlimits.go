@@ -131,7 +131,8 @@ func validateGangAddress(text string) error {
 }
 
 // WithinLimits changes what Validate would refuse. WithinLimits shortens long texts, and the complete lists of GPUs,
-// links, images and quarantined containers; moves numbers into their range; and leaves out GPUs with an invalid id. Lists of changes stay as they are, because no change
+// links, images and quarantined containers; moves numbers into their range; and leaves out GPUs with an invalid
+// id. Lists of changes stay as they are, because no change
 // may be lost: the package agent/reports divides them among several reports.
 func (r Report) WithinLimits() Report {
 	if r.Validate() == nil {

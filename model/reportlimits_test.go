@@ -123,7 +123,8 @@ func TestNamesInCommands(t *testing.T) {
 }
 
 func TestNumbersAreMovedIntoTheirRange(t *testing.T) {
-	r := Report{Facts: &NodeFacts{MemoryMiB: maxNodeCapacity + 1, CPUMilli: -1}, Devices: &gpu.Inventory{Devices: []gpu.Info{{UUID: "a;b"}, {UUID: "GPU-1", MemoryMiB: -1}}}}
+	r := Report{Facts: &NodeFacts{MemoryMiB: maxNodeCapacity + 1, CPUMilli: -1},
+		Devices: &gpu.Inventory{Devices: []gpu.Info{{UUID: "a;b"}, {UUID: "GPU-1", MemoryMiB: -1}}}}
 	short := r.WithinLimits()
 	if err := short.Validate(); err != nil || short.Facts.MemoryMiB != maxNodeCapacity || short.Facts.CPUMilli != 0 || r.Facts.CPUMilli != -1 {
 		t.Errorf("%v: %+v", err, short.Facts)
@@ -138,7 +139,8 @@ func TestNumbersAreMovedIntoTheirRange(t *testing.T) {
 func TestWithinLimits(t *testing.T) {
 	long := strings.Repeat("ü", 700)
 	r := filledReport(long, 2100)
-	r.Runs, r.Released, r.Health, r.Volumes, r.Expired, r.ProgramErrors = r.Runs[:30], r.Released[:30], r.Health[:30], r.Volumes[:30], r.Expired[:30], r.ProgramErrors[:30]
+	r.Runs, r.Released, r.Health, r.Volumes, r.Expired, r.ProgramErrors = r.Runs[:30],
+		r.Released[:30], r.Health[:30], r.Volumes[:30], r.Expired[:30], r.ProgramErrors[:30]
 	r.Devices.Devices, *r.Orphans = r.Devices.Devices[:MaxNodeDevices+1], (*r.Orphans)[:MaxNodeOrphans+1]
 	short := r.WithinLimits()
 	if err := short.Validate(); err != nil {

@@ -88,7 +88,8 @@ func (s *RunSpec) validateShares() error {
 		}
 		for _, other := range used {
 			if containsPath(other.path, m.Target) || containsPath(m.Target, other.path) {
-				return InvalidField("shares", "share %s can't be at %s, because %s is at %s: choose another target, as in %s:/TARGET", m.Name, m.Target, other.owner, other.path, m.Name)
+				return InvalidField("shares", "share %s can't be at %s, because %s is at %s: choose another target, as in %s:/TARGET",
+					m.Name, m.Target, other.owner, other.path, m.Name)
 			}
 		}
 		used = append(used, mountPoint{m.Target, "share " + m.Name})

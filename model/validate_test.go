@@ -78,7 +78,8 @@ func TestStoragePolicy(t *testing.T) {
 		if !good {
 			field = "storage_policy"
 		}
-		i := &Instance{Name: "dev", Kind: KindJob, Spec: RunSpec{Image: "demo"}, Resources: Resources{CPUMilli: 10, MemoryMiB: 16}, Policies: Policies{StoragePolicy: policy}}
+		i := &Instance{Name: "dev", Kind: KindJob, Spec: RunSpec{Image: "demo"},
+			Resources: Resources{CPUMilli: 10, MemoryMiB: 16}, Policies: Policies{StoragePolicy: policy}}
 		check(t, "an instance with "+policy, i.Validate(), field)
 		n := notebook()
 		n.StoragePolicy = policy
@@ -154,7 +155,8 @@ func TestResources(t *testing.T) {
 		t.Error(diff)
 	}
 	zero, share, kind, size := 0, 300, "", int64(0)
-	asked := ResourceRequest{GPUCount: &zero, GPUVendor: &kind, GPUType: &kind, GPUMemoryMiB: &size, GPUShare: &share, CPUMilli: &size, MemoryMiB: &size, StorageMiB: &size}
+	asked := ResourceRequest{GPUCount: &zero, GPUVendor: &kind, GPUType: &kind,
+		GPUMemoryMiB: &size, GPUShare: &share, CPUMilli: &size, MemoryMiB: &size, StorageMiB: &size}
 	got := asked.WithDefaults(template)
 	if diff := cmp.Diff(Resources{GPUShare: 300}, got); diff != "" {
 		t.Error(diff)

@@ -80,7 +80,8 @@ func TestGateScript(t *testing.T) {
 		{"[[ $1 != test-gate ]]", "", false, "FAILED: see the lines above"},
 		{"echo {} >build/test-result.json; [[ $1 != test ]]", "", true, "make test-gate TEST_RESULT=build/test-result.json"},
 	} {
-		dir := newCheckout(t, map[string]string{"bin/make": c.make, "test/need/root.sh": "echo " + c.whyNoContainers, "build/test-result.json": ""}, ".ci/run", "README.md")
+		dir := newCheckout(t, map[string]string{"bin/make": c.make,
+			"test/need/root.sh": "echo " + c.whyNoContainers, "build/test-result.json": ""}, ".ci/run", "README.md")
 		wantOutput(t, exec.Command("bash", dir+"/.ci/run"), c.ok, c.want)
 	}
 }

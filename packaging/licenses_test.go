@@ -16,7 +16,9 @@ func TestLicenses(t *testing.T) {
 	if out, err := exec.Command("package/licenses.sh", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, pattern := range []string{"go/LICENSE", "github.com/caddyserver/certmagic@*/LICENSE*", "github.com/hashicorp/raft@*/LICENSE", "github.com/klauspost/compress@*/zstd/internal/xxhash/LICENSE*", "npm/@preact/signals/LICENSE*"} {
+	for _, pattern := range []string{"go/LICENSE",
+		"github.com/caddyserver/certmagic@*/LICENSE*", "github.com/hashicorp/raft@*/LICENSE",
+		"github.com/klauspost/compress@*/zstd/internal/xxhash/LICENSE*", "npm/@preact/signals/LICENSE*"} {
 		if found, err := filepath.Glob(filepath.Join(dir, pattern)); err != nil || len(found) == 0 {
 			t.Errorf("the package has no %s: %v", pattern, err)
 		}

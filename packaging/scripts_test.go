@@ -28,7 +28,8 @@ func newSystem(t *testing.T) system {
 	need.Root(t)
 	s := system{t, t.TempDir()}
 	s.write("/bin/busybox", readFile(t, ociarchive.Busybox()))
-	s.mustRun("chroot", s.root, "/bin/busybox", "sh", "-c", `for name in sh mkdir rm rmdir id mktemp cp cat grep sed wc sha256sum dirname; do /bin/busybox ln -s busybox /bin/$name; done`)
+	s.mustRun("chroot", s.root, "/bin/busybox", "sh", "-c",
+		`for name in sh mkdir rm rmdir id mktemp cp cat grep sed wc sha256sum dirname; do /bin/busybox ln -s busybox /bin/$name; done`)
 	for _, program := range []string{"systemctl", "systemd-tmpfiles", "getent", "berthd"} {
 		s.record(program, "")
 	}

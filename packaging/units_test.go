@@ -44,7 +44,8 @@ func TestDaemonUnit(t *testing.T) {
 	tier.Gate(t)
 	unit := readFile(t, "systemd/berthd.service")
 	for line := range strings.Lines(unit) {
-		for _, bad := range []string{"Private", "Protect", "ReadOnly", "ReadWrite", "Inaccessible", "TemporaryFileSystem", "Bind", "Mount", "Root", "DeviceAllow", "DevicePolicy", "ProcSubset", "RuntimeDirectory"} {
+		for _, bad := range []string{"Private", "Protect", "ReadOnly", "ReadWrite", "Inaccessible",
+			"TemporaryFileSystem", "Bind", "Mount", "Root", "DeviceAllow", "DevicePolicy", "ProcSubset", "RuntimeDirectory"} {
 			if strings.HasPrefix(line, bad) {
 				t.Errorf("%s: berthd needs the host's mounts and devices", strings.TrimSpace(line))
 			}

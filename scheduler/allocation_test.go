@@ -9,7 +9,8 @@ import (
 )
 
 func TestWarningAdvancesTheLatestEnd(t *testing.T) {
-	run := &model.Run{Phase: model.PhaseRunning, Desired: model.RunDesiredRunning, Warnings: model.Warnings{{Reason: model.ReasonAnyBudget, EndsAt: time.Unix(5, 0)}}}
+	run := &model.Run{Phase: model.PhaseRunning, Desired: model.RunDesiredRunning,
+		Warnings: model.Warnings{{Reason: model.ReasonAnyBudget, EndsAt: time.Unix(5, 0)}}}
 	if got := latestEnd(statetest.New().View(), run); !got.Equal(run.Warnings[0].EndsAt) {
 		t.Errorf("the run ends by %v", got)
 	}

@@ -65,7 +65,9 @@ func newTurnover(hosts, sizes int) *turnover {
 	}
 	nodes := make([]*NodeInfo, hosts)
 	for i := range nodes {
-		n := withChange(newTestNode(fmt.Sprint(i), []string{a100, t4}[i%2], 8), func(n *NodeInfo) { n.Total = fit.Capacity{CPUMilli: 96_000, MemoryMiB: 786_432, StorageMiB: 1 << 20} })
+		n := withChange(newTestNode(fmt.Sprint(i), []string{a100, t4}[i%2], 8), func(n *NodeInfo) {
+			n.Total = fit.Capacity{CPUMilli: 96_000, MemoryMiB: 786_432, StorageMiB: 1 << 20}
+		})
 		nodes[i] = &n
 		for range 12 {
 			h, r := newHost(&n), c.draw()

@@ -102,7 +102,8 @@ func TestLoopFollowsReservations(t *testing.T) {
 		r := newReplica(t, 1)
 		r.clock = time.Now
 		r.apply(model.RoleClusterAdmin, "root", &state.CreateWorkspace{ID: "course", Slug: "course"})
-		r.apply(model.RoleClusterAdmin, "root", &state.CreateReservation{ID: "class", Workspace: "course", GPUCount: 1, From: time.Now().Add(4 * time.Hour), Seconds: 60})
+		r.apply(model.RoleClusterAdmin, "root",
+			&state.CreateReservation{ID: "class", Workspace: "course", GPUCount: 1, From: time.Now().Add(4 * time.Hour), Seconds: 60})
 		r.start("waits", 1, nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {

@@ -31,7 +31,8 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 	if first == nil {
 		return nil
 	}
-	return &Reason{Code: CodeWaitingForReservation, Message: fmt.Sprintf("it waits for its reservation %s, which begins at %s, or for other free GPUs", first.Name, words.Time(first.From))}
+	return &Reason{Code: CodeWaitingForReservation, Message: fmt.Sprintf(
+		"it waits for its reservation %s, which begins at %s, or for other free GPUs", first.Name, words.Time(first.From))}
 }
 
 // explainReservation returns the reason of a run that would start now without reservations, or that reservations keep

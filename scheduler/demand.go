@@ -112,7 +112,8 @@ func (d *demand) acceptsNode(h *host) bool {
 
 // hasRoomOn reports whether the run can have device i of a host now.
 func (d *demand) hasRoomOn(h *host, i int) bool {
-	return h.hasRoom(i, d.milli) && (d.avoids == avoidNothing || !d.haveRunsFailedOnGPU(h, i)) && (!h.devices[i].isFaulty || h.node.OnFault.AcceptsFaults(d.request.OnFault)) &&
+	return h.hasRoom(i, d.milli) && (d.avoids == avoidNothing || !d.haveRunsFailedOnGPU(h, i)) &&
+		(!h.devices[i].isFaulty || h.node.OnFault.AcceptsFaults(d.request.OnFault)) &&
 		!d.isKeptOff(h, i) && h.calendar.allowsGPU(d, h.node.Devices[i].UUID)
 }
 

@@ -192,7 +192,8 @@ func (c candidate) describeGPUs() string {
 		info := &h.node.Devices[i]
 		if c.competesForGPUs(i) && info.IsBeingTested() {
 			tested++
-		} else if c.competesForGPUs(i) && h.devices[i].status&^fit.DeviceReleasing != 0 && info.Unusable == "" && !info.Missing && !info.Unaccepted && !info.IsDrained() {
+		} else if c.competesForGPUs(i) && h.devices[i].status&^fit.DeviceReleasing != 0 &&
+			info.Unusable == "" && !info.Missing && !info.Unaccepted && !info.IsDrained() {
 			broken++
 		}
 	}
@@ -250,7 +251,8 @@ func describeDrainsInTheWay(hosts []host, d *demand) string {
 func (c candidate) describeDrains() string {
 	var drained []*gpu.Device
 	for i := range c.host.devices {
-		if info := &c.host.node.Devices[i]; c.host.devices[i].status&fit.DeviceDrained != 0 && info.Parent == "" && !info.Missing && (c.competesForGPUs(i) || c.offersNewSlice && len(info.MIGProfiles) > 0) {
+		if info := &c.host.node.Devices[i]; c.host.devices[i].status&fit.DeviceDrained != 0 &&
+			info.Parent == "" && !info.Missing && (c.competesForGPUs(i) || c.offersNewSlice && len(info.MIGProfiles) > 0) {
 			drained = append(drained, info)
 		}
 	}
@@ -260,5 +262,6 @@ func (c candidate) describeDrains() string {
 	case 1:
 		return fmt.Sprintf(" (%s/%d is %s)", c.host.node.Name, drained[0].Index, drained[0].DescribeDrains())
 	}
-	return fmt.Sprintf(" (%s/%d is %s, and berth device ls shows %d more with a drain)", c.host.node.Name, drained[0].Index, drained[0].DescribeDrains(), len(drained)-1)
+	return fmt.Sprintf(" (%s/%d is %s, and berth device ls shows %d more with a drain)",
+		c.host.node.Name, drained[0].Index, drained[0].DescribeDrains(), len(drained)-1)
 }

@@ -21,7 +21,8 @@ func (r *replica) join(hosts, devices int) {
 		name := fmt.Sprint("other-", i)
 		inv := &gpu.Inventory{Source: "simulated"}
 		for j := range devices {
-			inv.Devices = append(inv.Devices, gpu.Info{UUID: fmt.Sprintf("%s-GPU-%d", name, j), Type: "T4", Model: "Tesla T4", MemoryMiB: 16000, Index: j, Minor: int64(j)})
+			inv.Devices = append(inv.Devices,
+				gpu.Info{UUID: fmt.Sprintf("%s-GPU-%d", name, j), Type: "T4", Model: "Tesla T4", MemoryMiB: 16000, Index: j, Minor: int64(j)})
 		}
 		r.apply(model.RoleNode, name, &state.Report{Report: model.Report{
 			Node: name, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Devices: inv,
@@ -96,12 +97,14 @@ func BenchmarkDryRun(b *testing.B) {
 	const hosts = 10_000
 	r := newReplica(b, 8)
 	r.join(hosts-1, 8)
-	if res := r.apply(model.RoleClusterAdmin, "root", &state.UpdateWorkspace{ID: "ws", Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(hosts))}}); res.Err != nil {
+	if res := r.apply(model.RoleClusterAdmin, "root",
+		&state.UpdateWorkspace{ID: "ws", Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(hosts))}}); res.Err != nil {
 		b.Fatal(res.Err)
 	}
 	for i := range 2000 {
 		name := fmt.Sprintf("other-%d", i)
-		r.start(fmt.Sprint("run-", i), 1+i%2, &state.Suggestion{Node: name, Devices: []model.DeviceAllocation{{UUID: name + "-GPU-0", Milli: 1000}, {UUID: name + "-GPU-1", Milli: 1000}}[:1+i%2]})
+		r.start(fmt.Sprint("run-", i), 1+i%2, &state.Suggestion{Node: name,
+			Devices: []model.DeviceAllocation{{UUID: name + "-GPU-0", Milli: 1000}, {UUID: name + "-GPU-1", Milli: 1000}}[:1+i%2]})
 	}
 	b.Run("the first", func(b *testing.B) {
 		for b.Loop() {

@@ -197,8 +197,9 @@ func TestRetryGoesElsewhere(t *testing.T) {
 			if test.hasVolume {
 				spec.VolumePath, resources.StorageMiB = "/home", 100
 			}
-			res := r.apply(model.RoleClusterAdmin, "root", &state.CreateInstance{ID: "job", Workspace: "ws", Name: "job", Kind: model.KindJob, Resources: resources, Spec: spec,
-				Start: true, Run: "first", Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartOnFailure}}})
+			res := r.apply(model.RoleClusterAdmin, "root",
+				&state.CreateInstance{ID: "job", Workspace: "ws", Name: "job", Kind: model.KindJob, Resources: resources, Spec: spec,
+					Start: true, Run: "first", Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartOnFailure}}})
 			if res.Err != nil {
 				t.Fatal(res.Err)
 			}
@@ -279,7 +280,8 @@ func (r *replica) fail(t *testing.T, instance string, others ...string) (next *m
 func TestGangLeavesFailedGPU(t *testing.T) {
 	r := newReplica(t, 4)
 	res := r.apply(model.RoleClusterAdmin, "root", &state.CreateGang{Members: []state.GangMember{{ID: "i-0", Run: "r0"}, {ID: "i-1", Run: "r1"}},
-		Job: state.CreateInstance{Workspace: "ws", Name: "gang", Kind: model.KindJob, Resources: resourcesWithGPUs(1), Spec: model.RunSpec{Image: "demo:latest"}, Start: true,
+		Job: state.CreateInstance{Workspace: "ws", Name: "gang", Kind: model.KindJob,
+			Resources: resourcesWithGPUs(1), Spec: model.RunSpec{Image: "demo:latest"}, Start: true,
 			Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartOnFailure}}}})
 	if res.Err != nil {
 		t.Fatal(res.Err)
@@ -308,7 +310,8 @@ func TestRetryLeavesGPUWithSlices(t *testing.T) {
 	resources := resourcesWithGPUs(1)
 	resources.GPUType = "mig-1g.10gb"
 	res := r.apply(model.RoleClusterAdmin, "root", &state.CreateInstance{ID: "job", Workspace: "ws", Name: "job", Kind: model.KindJob, Resources: resources,
-		Spec: model.RunSpec{Image: "demo:latest"}, Start: true, Run: "first", Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartOnFailure}}})
+		Spec: model.RunSpec{Image: "demo:latest"}, Start: true, Run: "first",
+		Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartOnFailure}}})
 	r.apply(model.RoleSystem, "", statetest.PlaceRun("first", state.Suggestion{Node: node, Devices: []model.DeviceAllocation{{UUID: "MIG-a-GPU-0", Milli: 1000}}}))
 	if res.Err != nil || r.View().Run("first").Phase != model.PhaseAssigned {
 		t.Fatalf("%v, %s", res.Err, r.View().Run("first").Message)

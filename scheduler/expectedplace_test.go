@@ -73,7 +73,8 @@ func TestWhyOfOtherStarts(t *testing.T) {
 	l = newLab(t, 1)
 	l.admin(&state.SetMember{Workspace: "lab", User: "bob", Role: model.RoleMember, New: true})
 	l.start("anna/nb", 1, 1, notebook)
-	l.admin(&state.CreateReservation{ID: "res", Name: "course", Workspace: "lab", User: "bob", GPUCount: 8, From: l.now.Add(10 * time.Hour), Until: l.now.Add(14 * time.Hour)})
+	l.admin(&state.CreateReservation{ID: "res", Name: "course", Workspace: "lab",
+		User: "bob", GPUCount: 8, From: l.now.Add(10 * time.Hour), Until: l.now.Add(14 * time.Hour)})
 	l.start("carl/endless", 1, 1)
 	l.expectPlaces(`endless: 1 GPUs of "n1", no end, when the reservation course ends`)
 }

@@ -147,7 +147,8 @@ func (r *round) slotsForMembers(members []*model.Run, startOn func(*host, *deman
 			}
 			sums = append(sums, newDemand(&request))
 		}
-		hosts := slices.DeleteFunc(r.slotsByHost(sums, startOn), func(onHost []gangSlot) bool { // sums doesn't count the members that earlier iterations have put on a host
+		// sums doesn't count the members that earlier iterations have put on a host
+		hosts := slices.DeleteFunc(r.slotsByHost(sums, startOn), func(onHost []gangSlot) bool {
 			return slices.ContainsFunc(all, func(s gangSlot) bool { return s.host == onHost[0].host })
 		})
 		found := earliestSlots(hosts, sameNode)
@@ -242,7 +243,8 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 		}
 		e := *s.earliest
 		s.earliest = &e
-		reservedPlaces = append(reservedPlaces, &reservedPlace{request: s.demand.request, hostIndex: s.host, unreserved: r.hosts[s.host].clone(), earliest: &e, milli: s.demand.milli, spare: e.remaining, isGang: true})
+		reservedPlaces = append(reservedPlaces, &reservedPlace{request: s.demand.request, hostIndex: s.host,
+			unreserved: r.hosts[s.host].clone(), earliest: &e, milli: s.demand.milli, spare: e.remaining, isGang: true})
 	}
 	if !known {
 		start = time.Time{}

@@ -105,7 +105,8 @@ func (h *host) loadParents() {
 // hasRoom reports whether a run can have that many thousandths of device i now.
 func (h *host) hasRoom(i, milli int) bool {
 	d := &h.devices[i]
-	state := fit.Device{Status: d.status, HeldMilli: d.heldMilli, IsExclusive: d.isExclusive, RelatedHeld: d.heldSlices > 0 || d.parent >= 0 && h.devices[d.parent].heldMilli > 0}
+	state := fit.Device{Status: d.status, HeldMilli: d.heldMilli, IsExclusive: d.isExclusive,
+		RelatedHeld: d.heldSlices > 0 || d.parent >= 0 && h.devices[d.parent].heldMilli > 0}
 	return state.Check(milli) == 0
 }
 

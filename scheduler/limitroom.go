@@ -126,7 +126,8 @@ func (r *limitRooms) checkKept(request *Request) *Reason {
 		case request.TimeLimit > 0 && (k.start.IsZero() || !r.now.Add(request.TimeLimit).After(k.start)):
 		default:
 			return &Reason{Code: CodeWaitingForTurn,
-				Message: "the GPUs that the limit of the workspace or of the cluster still allows are kept for a larger run before it in the queue; a run with a short --max-duration may start earlier"}
+				Message: "the GPUs that the limit of the workspace or of the cluster still allows are kept for a larger run before it in the queue; " +
+					"a run with a short --max-duration may start earlier"}
 		}
 	}
 	return nil

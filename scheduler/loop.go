@@ -158,7 +158,8 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		}
 	}
 	waiting := queue.Sort(view, queue.Eligible(view, now, addReason))
-	entries := make(chan []state.Placement, (len(waiting)+maxRoundReasons)/maxEntryPlacements+1) // large enough for all entries, so that Suggest never waits for the log
+	// large enough for all entries, so that Suggest never waits for the log
+	entries := make(chan []state.Placement, (len(waiting)+maxRoundReasons)/maxEntryPlacements+1)
 	var proposing errgroup.Group
 	proposing.Go(func() error { return l.proposeEntries(ctx, entries) })
 	defer func() { // also after a panic of the planner

@@ -71,7 +71,8 @@ func (c *moveCase) start(t *testing.T) *statetest.Store {
 			Facts: &model.NodeFacts{Name: fmt.Sprint("host", node), BootID: "boot", CPUMilli: 8000, MemoryMiB: 8000, StorageMiB: 8000, GPUSource: "nvml",
 				GangAddress: fmt.Sprint("10.0.0.", node+1)}})
 	}
-	job := state.CreateInstance{ID: "i0", Run: "r0", Workspace: "ws", Name: "a", Kind: model.KindJob, Start: true, Policies: model.Policies{FailoverAfter: c.failover},
+	job := state.CreateInstance{ID: "i0", Run: "r0", Workspace: "ws", Name: "a",
+		Kind: model.KindJob, Start: true, Policies: model.Policies{FailoverAfter: c.failover},
 		Spec: model.RunSpec{Image: "demo", VolumePath: c.volume}, Resources: model.Resources{GPUCount: 1, CPUMilli: 100, MemoryMiB: 100, StorageMiB: 100}}
 	place := &state.PlaceRuns{}
 	for i := range max(1, c.members) {
@@ -89,7 +90,9 @@ func (c *moveCase) start(t *testing.T) *statetest.Store {
 	if c.isBusy {
 		job.ID, job.Run, job.Name = "i9", "r9", "b"
 		s.MustPropose(t, &job, statetest.Admin("root"), at)
-		s.MustPropose(t, statetest.PlaceRun("r9", state.Suggestion{Node: "n1", Devices: []model.DeviceAllocation{{UUID: uuid(1, 0), Milli: 1000}}}), state.Caller{Role: model.RoleSystem}, at)
+		s.MustPropose(t,
+			statetest.PlaceRun("r9", state.Suggestion{Node: "n1", Devices: []model.DeviceAllocation{{UUID: uuid(1, 0), Milli: 1000}}}),
+			state.Caller{Role: model.RoleSystem}, at)
 	}
 	for i := range max(1, c.broken) {
 		report(0, model.Report{Health: []model.DeviceHealth{{Device: uuid(0, i), Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Severity: gpu.Broken}}})

@@ -184,7 +184,8 @@ func TestExpectedStartAfterADrain(t *testing.T) {
 	if e := l.entry("anna/all"); !e.StartsAt.IsZero() || !strings.Contains(e.Why, "drain") {
 		t.Errorf("without an end: %+v", e)
 	}
-	if got := l.loop.Planner.DryRun(l.View(), scheduler.RequestForRun(l.View(), l.runOf("anna/all")), 1, nil); got[0].Reason == nil || !strings.Contains(got[0].Reason.Message, "Xid 48") {
+	if got := l.loop.Planner.DryRun(l.View(), scheduler.RequestForRun(l.View(), l.runOf("anna/all")),
+		1, nil); got[0].Reason == nil || !strings.Contains(got[0].Reason.Message, "Xid 48") {
 		t.Errorf("the dry run: %+v", got[0].Reason)
 	}
 }
@@ -274,7 +275,8 @@ func TestAdviceIsTrue(t *testing.T) {
 		}, []string{"--max-duration 4h now"}},
 		"another type": {func(l *lab) {
 			l.node("n2", 0)
-			l.report("n2", model.Report{Devices: &gpu.Inventory{Source: "simulated", Devices: []gpu.Info{{UUID: "t4", Type: "T4", Model: "Tesla T4", MemoryMiB: 16000}}}})
+			l.report("n2", model.Report{Devices: &gpu.Inventory{Source: "simulated",
+				Devices: []gpu.Info{{UUID: "t4", Type: "T4", Model: "Tesla T4", MemoryMiB: 16000}}}})
 			l.start("anna/nb", 1, 8, notebook)
 			l.start("carl/mine", 1, 1, needs(func(r *model.Resources) { r.GPUType = "H100" }))
 		}, []string{"--gpu-type T4 now"}},

@@ -150,12 +150,14 @@ func TestReasons(t *testing.T) {
 			n.Devices[1].Parent, n.Devices[1].Type = n.Devices[0].UUID, "A100-SXM4-80GB-MIG-3G.40GB"
 			n.Devices[2].Parent, n.Devices[2].Type = n.Devices[0].UUID, "A100-SXM4-80GB-MIG-3G.40GB"
 		})}, Request{Resources: gpus(1, "a100-sxm4-80gb-mig-1g.10gb")}, CodeKindAbsent,
-			"no node has A100-SXM4-80GB-MIG-1G.10GB: no GPU has a MIG slice of this profile; the cluster has 2 × A100-SXM4-80GB-MIG-3G.40GB on 1 node, 1 × A100-SXM4-80GB that can't be used (MIG is enabled)"},
+			"no node has A100-SXM4-80GB-MIG-1G.10GB: no GPU has a MIG slice of this profile; " +
+				"the cluster has 2 × A100-SXM4-80GB-MIG-3G.40GB on 1 node, 1 × A100-SXM4-80GB that can't be used (MIG is enabled)"},
 		{"a slice that is left out", []NodeInfo{withChange(newTestNode("a", a100, 2), func(n *NodeInfo) {
 			n.Devices[0].Unusable = "MIG is enabled"
 			n.Devices[1].Parent, n.Devices[1].Type, n.Devices[1].Unusable = n.Devices[0].UUID, "A100-MIG-3G.40GB", "left out by [gpu] exclude"
 		})}, Request{Resources: gpus(1, "a100-mig-3g.40gb")}, CodeKindAbsent,
-			"no node has A100-MIG-3G.40GB; the cluster has 1 × A100-MIG-3G.40GB that can't be used (left out by [gpu] exclude), 1 × A100-SXM4-80GB that can't be used (MIG is enabled)"},
+			"no node has A100-MIG-3G.40GB; the cluster has 1 × A100-MIG-3G.40GB that can't be used (left out by [gpu] exclude), " +
+				"1 × A100-SXM4-80GB that can't be used (MIG is enabled)"},
 		{"count over any node", []NodeInfo{newTestNode("a", a100, 8), newTestNode("b", a100, 4)}, Request{Resources: gpus(12, "a100")},
 			CodeCountImpossible, "no node has 12 A100, the most on one node is 8; the cluster has 12 × A100-SXM4-80GB on 2 nodes"},
 		{"some nodes too small", []NodeInfo{full("a", a100), newTestNode("b", a100, 1)}, Request{Resources: gpus(2, "a100")},
@@ -165,7 +167,8 @@ func TestReasons(t *testing.T) {
 		{"cores of a node that has reported nothing yet", []NodeInfo{withChange(newTestNode("a", "", 0), func(n *NodeInfo) {
 			n.HasReportedDevices, n.Total = false, fit.Capacity{}
 		})}, Request{Resources: model.Resources{CPUMilli: 1000}}, CodeWaitingForCPU, "a has no cores free, and the run needs 1 core"},
-		{"memory over the nodes with the GPU", []NodeInfo{newTestNode("a", a100, 1), withChange(newTestNode("b", "", 0), func(n *NodeInfo) { n.Total.MemoryMiB *= 4 })},
+		{"memory over the nodes with the GPU",
+			[]NodeInfo{newTestNode("a", a100, 1), withChange(newTestNode("b", "", 0), func(n *NodeInfo) { n.Total.MemoryMiB *= 4 })},
 			Request{Resources: model.Resources{GPUCount: 1, MemoryMiB: 600000}},
 			CodeResourcesImpossible, "no node with 1 GPU offers 585.9 GiB of memory; the most is 512 GiB"},
 		{"storage over any node", []NodeInfo{newTestNode("a", a100, 1)}, Request{Resources: model.Resources{StorageMiB: 2000000}},
@@ -200,18 +203,22 @@ func TestReasons(t *testing.T) {
 			CodeWaitingForGPU, "b is not the node of the volume; a has only 1 free H100, and the run needs 2"},
 		{"volume on a node that is gone", []NodeInfo{newTestNode("b", h100, 8)}, Request{Node: "a"},
 			CodeWaitingForVolume, "its volume is on node a, which is not in the cluster; bring the node back, or start with a fresh volume"},
-		{"volume on a node that takes no runs", []NodeInfo{withChange(newTestNode("a", h100, 8), func(n *NodeInfo) { n.Status = fit.NodeDraining }), newTestNode("b", h100, 8)},
+		{"volume on a node that takes no runs",
+			[]NodeInfo{withChange(newTestNode("a", h100, 8), func(n *NodeInfo) { n.Status = fit.NodeDraining }), newTestNode("b", h100, 8)},
 			Request{Resources: gpus(2, "h100"), Node: "a"}, CodeWaitingForVolume,
 			"its volume is on node a, which is draining: it waits for that node, or starts elsewhere with an empty one (berth instance start %s --fresh-volume)"},
 		{"volume where it can never run", []NodeInfo{newTestNode("a", t4, 8), newTestNode("b", h100, 8)}, Request{Resources: gpus(2, "h100"), Node: "a"},
-			CodeWaitingForVolume, "its volume is on node a, which can never run it, because the node has no H100; ask for less, move the volume, or start with a fresh one"},
+			CodeWaitingForVolume,
+			"its volume is on node a, which can never run it, because the node has no H100; " +
+				"ask for less, move the volume, or start with a fresh one"},
 	} {
 		got := placeAll(clusterInfo{Nodes: test.nodes}, []Request{test.request})[0]
 		if got.Reason == nil {
 			t.Errorf("%s: placed on %s", test.name, got.Node)
 			continue
 		}
-		if diff := cmp.Diff(Reason{Code: test.code, Message: test.message}, Reason{Code: got.Reason.Code, Message: got.Reason.Message + got.Reason.AdviceFormat}); diff != "" {
+		if diff := cmp.Diff(Reason{Code: test.code, Message: test.message},
+			Reason{Code: got.Reason.Code, Message: got.Reason.Message + got.Reason.AdviceFormat}); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", test.name, diff)
 		}
 	}
@@ -362,7 +369,8 @@ func TestHostWithImage(t *testing.T) {
 func TestNodeOf(t *testing.T) {
 	ready := model.Node{ID: "a", Name: "host", Ready: true, Reachable: true,
 		Facts: model.NodeFacts{CPUMilli: 1, MemoryMiB: 2, StorageMiB: 3, GPUSource: "none", Sharing: "timeslice"}}
-	want := NodeInfo{ID: "a", Name: "host", HasReportedDevices: true, AllowsSharing: true, Total: fit.Capacity{CPUMilli: 1, MemoryMiB: 2, StorageMiB: 3}, Used: fit.Capacity{CPUMilli: 1},
+	want := NodeInfo{ID: "a", Name: "host", HasReportedDevices: true, AllowsSharing: true,
+		Total: fit.Capacity{CPUMilli: 1, MemoryMiB: 2, StorageMiB: 3}, Used: fit.Capacity{CPUMilli: 1},
 		Gang: fit.GangHost{ID: "a", Name: "host"}}
 	if diff := cmp.Diff(want, newNodeInfo(&ready, nil, fit.Capacity{CPUMilli: 1}), cmp.AllowUnexported(NodeInfo{}, hostCalendar{})); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

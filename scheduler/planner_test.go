@@ -264,7 +264,8 @@ func TestPlannerLearnsFromTheState(t *testing.T) {
 		if res.Err != nil {
 			t.Fatal(res.Err)
 		}
-		r.apply(model.RoleSystem, "", statetest.PlaceRun(run, state.Suggestion{Node: node, Devices: []model.DeviceAllocation{{UUID: fmt.Sprint("GPU-", i), Milli: 1000}}}))
+		r.apply(model.RoleSystem, "", statetest.PlaceRun(run,
+			state.Suggestion{Node: node, Devices: []model.DeviceAllocation{{UUID: fmt.Sprint("GPU-", i), Milli: 1000}}}))
 	}
 	if got := suggest(); got != "node-2" {
 		t.Errorf("it suggests %q", got)

@@ -23,9 +23,11 @@ type reclaimPlan struct {
 }
 
 func (p *reclaimPlan) reason(node string) *Reason {
-	text := "it is within the guaranteed GPUs of its workspace, and starts on %s when the runs in its way have ended: runs on lent GPUs get a warning of %s, then their grace time"
+	text := "it is within the guaranteed GPUs of its workspace, and starts on %s when the runs in its way have ended: " +
+		"runs on lent GPUs get a warning of %s, then their grace time"
 	if p.demand.request.Run == "" { // a dry run
-		text = "it is within the guaranteed GPUs of its workspace, and would start on %s when the runs in its way have ended: runs on lent GPUs would get a warning of %s, then their grace time"
+		text = "it is within the guaranteed GPUs of its workspace, and would start on %s when the runs in its way have ended: " +
+			"runs on lent GPUs would get a warning of %s, then their grace time"
 	}
 	return &Reason{Code: CodeWaitingForLentGPUs, Message: fmt.Sprintf(text, node, words.Duration(model.ReclaimWarningTime))}
 }

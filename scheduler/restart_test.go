@@ -185,7 +185,8 @@ func TestLoopReclaimsInTime(t *testing.T) {
 		s, began := newScene(t), time.Now()
 		s.clock = func() time.Time { return s.now.Add(time.Since(began)) }
 		s.loop.Now = s.clock
-		for _, line := range []string{"node n1 gpus=1", "workspace vision", "workspace lab", "set vision guaranteed-gpus=1", "submit lab/a gpus=1", "submit vision/b gpus=1"} {
+		for _, line := range []string{"node n1 gpus=1", "workspace vision", "workspace lab",
+			"set vision guaranteed-gpus=1", "submit lab/a gpus=1", "submit vision/b gpus=1"} {
 			s.command(line)
 		}
 		const lead = 7 * time.Second // so that no periodic round is at the end of the warning
@@ -214,7 +215,8 @@ func TestLoopReclaimsInTime(t *testing.T) {
 // An admin reserves the GPU after the scheduler has read the state. The run couldn't start there, so no run is stopped.
 func TestNoReclaimForReservedGPU(t *testing.T) {
 	s := newScene(t)
-	for _, line := range []string{"node n1 gpus=1", "workspace vision", "workspace lab", "set vision guaranteed-gpus=1", "submit lab/a gpus=1", "submit vision/b gpus=1"} {
+	for _, line := range []string{"node n1 gpus=1", "workspace vision",
+		"workspace lab", "set vision guaranteed-gpus=1", "submit lab/a gpus=1", "submit vision/b gpus=1"} {
 		s.command(line)
 	}
 	read := s.View()

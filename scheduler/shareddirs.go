@@ -37,7 +37,9 @@ func explainMissingDirs(hosts []host, d *demand) *Reason {
 		if len(hostsByDir[name]) == 0 {
 			message := fmt.Sprintf("no node has the share %s for this workspace; %s", name, sharedDirsText(slices.Sorted(maps.Keys(hostsByDir)), hostsByDir))
 			if slug := d.request.Shares.UnconfirmedSlug(); slug != "" { // also if no such share exists: the shares of others are hidden
-				message += fmt.Sprintf(". A user has chosen the slug %s, so shares for this slug count only after a cluster admin has checked the owners: berth workspace set %[1]s --confirm-slug", slug)
+				message += fmt.Sprintf(
+					". A user has chosen the slug %s, so shares for this slug count only after a cluster admin has checked the owners: "+
+						"berth workspace set %[1]s --confirm-slug", slug)
 			}
 			return &Reason{Code: CodeShareAbsent, Message: message}
 		}

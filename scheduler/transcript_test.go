@@ -253,7 +253,8 @@ func (s *scene) node(name string, gpus int, change ...func(*model.NodeFacts)) {
 	for i := range gpus {
 		inv.Devices = append(inv.Devices, gpu.Info{UUID: fmt.Sprintf("%s-%d", name, i), Type: "H100", Model: "H100", MemoryMiB: 80000, Minor: int64(i)})
 	}
-	facts := model.NodeFacts{Name: name, BootID: "boot", CPUMilli: 64_000, MemoryMiB: 640_000, StorageMiB: 640_000, GPUSource: "simulated", GangAddress: s.gangAddress(name)}
+	facts := model.NodeFacts{Name: name, BootID: "boot", CPUMilli: 64_000, MemoryMiB: 640_000,
+		StorageMiB: 640_000, GPUSource: "simulated", GangAddress: s.gangAddress(name)}
 	for _, apply := range change {
 		apply(&facts)
 	}

@@ -153,7 +153,9 @@ func (c *RotateKey) apply(t *entryTx) error {
 	n.Hash, n.IssuedBy, n.RotatedAt, n.ModifyIndex = c.Hash, t.keys.peopleBehindCaller(), t.at, t.index
 	if own := t.env.Key; own != "" && own != n.ID && !slices.Contains(n.IssuedWith, own) {
 		if len(n.IssuedWith) >= maxIssuers {
-			return model.Errorf(model.CodeConflict, "%d different API keys have issued the secrets of API key %s, and more aren't stored: revoke the key and create another", maxIssuers, n.ID)
+			return model.Errorf(model.CodeConflict,
+				"%d different API keys have issued the secrets of API key %s, and more aren't stored: revoke the key and create another",
+				maxIssuers, n.ID)
 		}
 		n.IssuedWith = append(slices.Clone(n.IssuedWith), own)
 	}

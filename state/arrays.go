@@ -185,7 +185,8 @@ func (u *arrayUpdate) checkBudget() {
 
 func (u *arrayUpdate) stopForBudget() {
 	u.StopReason = string(model.CodeArrayBudget)
-	u.StopMessage = fmt.Sprintf("its budget pays for no more, %s are spent: to run the other members, raise the budget: berth job submit %s --again --budget AMOUNT",
+	u.StopMessage = fmt.Sprintf("its budget pays for no more, %s are spent: "+
+		"to run the other members, raise the budget: berth job submit %s --again --budget AMOUNT",
 		words.Money(u.books().ArrayAccount(u.inst.ID).Spent), u.inst.Name)
 }
 
@@ -199,7 +200,8 @@ func (u *arrayUpdate) addMembers() {
 			return
 		}
 		if err := u.addMember(position); err != nil {
-			u.StopReason, u.StopMessage = "member_refused", fmt.Sprintf("the next member can't start: %s; then berth start %s continues", model.ErrorOf(err).Message, u.inst.Name)
+			u.StopReason, u.StopMessage = "member_refused",
+				fmt.Sprintf("the next member can't start: %s; then berth start %s continues", model.ErrorOf(err).Message, u.inst.Name)
 		}
 	}
 }
@@ -344,7 +346,9 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 func (t arrayRules) refuseMember(id string) error {
 	arrayID, _, ok := model.SplitMemberRef(id)
 	if array := instances.Get(t, "id", arrayID); ok && array != nil && array.JobArray != nil && t.isMemberOf(array.Workspace) {
-		return model.Errorf(model.CodeConflict, "%s is a member of array %s, and can only be cancelled (berth job cancel %[1]s) or started again (berth start %[1]s): to change or delete the members, name the array",
+		return model.Errorf(model.CodeConflict,
+			"%s is a member of array %s, and can only be cancelled (berth job cancel %[1]s) or started again (berth start %[1]s): "+
+				"to change or delete the members, name the array",
 			array.Name+id[len(arrayID):], array.Name)
 	}
 	return nil
@@ -366,7 +370,8 @@ func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 		return nil
 	}
 	if a := t.books().ArrayAccount(n.ID); *n.Budget < a.Spent+a.Reserved {
-		return model.InvalidField("budget_micro_usd", "%s is less than the %s that are spent and the %s that running members have reserved: berth job cancel %s stops all members",
+		return model.InvalidField("budget_micro_usd",
+			"%s is less than the %s that are spent and the %s that running members have reserved: berth job cancel %s stops all members",
 			words.ExactMoney(*n.Budget), words.ExactMoney(a.Spent), words.ExactMoney(a.Reserved), n.Name)
 	}
 	return nil

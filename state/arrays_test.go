@@ -77,7 +77,8 @@ func TestArrayRunsFailedMembersAgain(t *testing.T) {
 		t.Fatal(out)
 	}
 	w.wantStates("sffc", model.StatusFailed, model.ReasonMembersFailed)
-	if v := w.store.View(); v.Instance("s").JobArray.ExitCode != 3 || v.InstanceByName("w0", "s_2").Status != model.StatusFailed || len(v.NodeOrders("n1").TrimVolumes) != 3 {
+	if v := w.store.View(); v.Instance("s").JobArray.ExitCode != 3 ||
+		v.InstanceByName("w0", "s_2").Status != model.StatusFailed || len(v.NodeOrders("n1").TrimVolumes) != 3 {
 		t.Fatalf("the array is %+v, the orders are %+v", v.Instance("s").JobArray, v.NodeOrders("n1"))
 	}
 	w.want("restore")
@@ -171,7 +172,8 @@ func TestArrayBudget(t *testing.T) {
 
 // The members share the budget, so the reserved money leaves no GPU idle. A minute of a GPU costs 0.06 USD.
 func TestArrayBudgetIsShared(t *testing.T) {
-	for array, minutes := range map[string]int64{"array=0-11 budget=4.80": 20, "array=0-99%4 budget=7.20": 30, "array=0-99 budget=4.80": 10, "array=0-11 budget=99": 60} {
+	for array, minutes := range map[string]int64{"array=0-11 budget=4.80": 20,
+		"array=0-99%4 budget=7.20": 30, "array=0-99 budget=4.80": 10, "array=0-11 budget=99": 60} {
 		w := newArrayWorld(t, "\nprice gpu:A100=3.60", array)
 		for number := range 8 { // members are short
 			w.start(number, 0)
@@ -236,7 +238,8 @@ func TestArrayCostsLittle(t *testing.T) {
 			t.Fatalf("member %d is next, and the queue begins with %s", number, first.Instance)
 		}
 		apply(w.build(parseLine(t, "place "+id+"@n1/GPU-0")), Caller{Role: model.RoleSystem})
-		apply(w.build(parseLine(t, fmt.Sprintf("report n1 run=%s:succeeded exit=0 lived=1s released=GPU-0/%[1]s volume=%[1]s:idle/4", id))), Caller{Role: model.RoleNode, Principal: "n1"})
+		apply(w.build(parseLine(t, fmt.Sprintf("report n1 run=%s:succeeded exit=0 lived=1s released=GPU-0/%[1]s volume=%[1]s:idle/4", id))),
+			Caller{Role: model.RoleNode, Principal: "n1"})
 	}
 	ended := size() - empty
 	t.Logf("1,000 members need %d bytes while they wait, and %d bytes after their end", waiting, ended)

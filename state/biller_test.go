@@ -249,7 +249,8 @@ func (b *biller) compare(t *testing.T, v View) {
 	compareMaps(t, "free time of run", broken, free)
 	sums, books := b.sums(), map[string]money{}
 	for s := range billing.Totals.Scan(v.txn, "id") {
-		name := map[billing.Level]string{billing.ClusterLevel: "c ", billing.WorkspaceLevel: "w " + s.Workspace + " ", billing.UserLevel: "u " + s.Workspace + "/" + s.User + " "}[s.Level]
+		name := map[billing.Level]string{billing.ClusterLevel: "c ", billing.WorkspaceLevel: "w " + s.Workspace + " ",
+			billing.UserLevel: "u " + s.Workspace + "/" + s.User + " "}[s.Level]
 		books[name+s.Day.String()] = money{s.Spent, s.Reserved}
 	}
 	for a := range billing.Accounts.Scan(v.txn, "id") {

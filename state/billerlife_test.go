@@ -98,7 +98,8 @@ func newBillingSim(t *testing.T, seed uint64) *billingSim {
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	l := &billingSim{Rand: rand.New(rand.NewPCG(seed, 1)), t: t, store: New(), biller: newBiller(), wall: begin, at: begin, counts: map[string]int{}}
 	system := Caller{Role: model.RoleSystem}
-	l.mustPropose(&InitCluster{ID: "c1", Name: "berth", Workspace: "w0", Templates: []model.Template{{Name: "shell", Spec: model.Spec{Image: "i"}, Kind: model.KindInteractive}}}, system)
+	l.mustPropose(&InitCluster{ID: "c1", Name: "berth", Workspace: "w0",
+		Templates: []model.Template{{Name: "shell", Spec: model.Spec{Image: "i"}, Kind: model.KindInteractive}}}, system)
 	for n := range billedWorkspaces {
 		l.mustPropose(&CreateWorkspace{ID: fmt.Sprintf("w%d", n+1), Slug: fmt.Sprintf("team-%d", n+1), Plan: model.PlanScale}, l.admin("root"))
 	}

@@ -179,6 +179,7 @@ func (c *AskOwner) apply(t *entryTx) error {
 	n.Asked = &model.Ask{By: by, At: t.at}
 	t.runs.put(&n)
 	t.result.Object, t.result.Run = inst.ID, run.ID
-	t.addEventOf("instance.asked", instances.Get(t, "id", run.Instance), "", by+" asks whether you still need "+inst.Name+". To give its resources back: berth stop "+inst.Name)
+	t.addEventOf("instance.asked", instances.Get(t, "id", run.Instance), "",
+		by+" asks whether you still need "+inst.Name+". To give its resources back: berth stop "+inst.Name)
 	return nil
 }

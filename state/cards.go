@@ -146,7 +146,8 @@ func (t cardRules) faultsOf(d *gpu.Device, endedAt time.Time) (faults []gpu.Faul
 		}
 		// A fault of the host or of a link may be the cause of a failed test.
 		if v := part.Verification; v != nil && v.Failure != "" && v.At.Equal(t.at) && part.Reason != gpu.ReasonVerificationFailed && fault.CountsAgainstCard() {
-			faults = append(faults, gpu.Fault{Reason: gpu.ReasonVerificationFailed, Text: message.Plain("berth's test has failed, " + v.Failure), Severity: part.Severity})
+			faults = append(faults, gpu.Fault{Reason: gpu.ReasonVerificationFailed,
+				Text: message.Plain("berth's test has failed, " + v.Failure), Severity: part.Severity})
 		}
 	}
 	return faults, true

@@ -21,7 +21,8 @@ func showCards(v View, uuid, serial string) (out string) {
 		if uuid != "" && c.UUID != uuid {
 			continue
 		}
-		out += fmt.Sprintf("%s, serial %q, in %s/%d: %v; %d faults, %d recent", c.UUID, c.Board.Serial, c.Place.Host, c.Place.Index, c.LeftAt.IsZero(), c.Faults, c.RecentFaults)
+		out += fmt.Sprintf("%s, serial %q, in %s/%d: %v; %d faults, %d recent",
+			c.UUID, c.Board.Serial, c.Place.Host, c.Place.Index, c.LeftAt.IsZero(), c.Faults, c.RecentFaults)
 		if d := v.Device(c.UUID); d != nil {
 			for _, n := range d.Notices {
 				out += "; notice: " + n.Message
@@ -55,7 +56,8 @@ func (m *modelRun) wearOut(t *rapid.T) {
 	node := one(t, m.nodes, "node")
 	uuid := one(t, hardware[hostOf(node)], "device").UUID
 	for range 1 + upTo(t, 2, "faults") {
-		fault := model.DeviceHealth{Device: uuid, Health: gpu.Unhealthy, Severity: gpu.Worn, Reason: one(t, []string{"xid_48", "xid_95", gpu.ReasonRemapFailed}, "reason")}
+		fault := model.DeviceHealth{Device: uuid, Health: gpu.Unhealthy, Severity: gpu.Worn,
+			Reason: one(t, []string{"xid_48", "xid_95", gpu.ReasonRemapFailed}, "reason")}
 		if rarely(t, "forged notice") {
 			fault.Notices = []gpu.Notice{{Reason: gpu.ReasonReplace, Text: message.New("forged")}}
 		}
@@ -146,7 +148,8 @@ func TestCardsOfRemovedNodes(t *testing.T) {
 	w := newWorld(t)
 	w.play("init\nreport n1 facts ready gpus=GPU-a\nreport small facts ready gpus=GPU-b,GPU-c\nremove small")
 	for round := range maxRemovedNodeCards/maxNodeCards + 1 {
-		w.play(fmt.Sprintf("report big%d facts gpus=%s\nreport big%[1]d health=GPU-%[1]d-0:unhealthy:xid_48:broken\nremove big%[1]d", round, inventedGPUs(round, maxNodeCards)))
+		w.play(fmt.Sprintf("report big%d facts gpus=%s\nreport big%[1]d health=GPU-%[1]d-0:unhealthy:xid_48:broken\nremove big%[1]d",
+			round, inventedGPUs(round, maxNodeCards)))
 	}
 	v := w.store.View()
 	if n := countRows(Cards(v, "", v.At())); n != 1+maxRemovedNodeCards {

@@ -59,7 +59,8 @@ func checkSizeLimits(in memdb.Reader, q admissionRequest) *model.Error {
 			subject = "its gang needs"
 		}
 		holder, command := l.describe(q.workspace)
-		return model.Errorf(model.CodeConcurrency, "it can never start under this limit: %s may have %s at a time, and %s %s: ask for fewer, or ask an admin to raise the limit: %s",
+		return model.Errorf(model.CodeConcurrency,
+			"it can never start under this limit: %s may have %s at a time, and %s %s: ask for fewer, or ask an admin to raise the limit: %s",
 			holder, words.Count(l.value, l.Unit), subject, words.Milli(needs), command)
 	}
 	return nil

@@ -70,7 +70,9 @@ func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested [
 		}
 		d.Condition = condition
 		if jobs := jobsOf(in, d.ID); condition == model.AfterOK && len(jobs) > 0 && jobs[0].Kind != model.KindJob {
-			return nil, model.InvalidField("after", "%s is an interactive instance, which neither succeeds nor fails: to wait until %s is stopped, use %s:any", d.Job, d.Job, d.Job)
+			return nil, model.InvalidField("after",
+				"%s is an interactive instance, which neither succeeds nor fails: to wait until %s is stopped, use %s:any",
+				d.Job, d.Job, d.Job)
 		}
 		if at := indexOfDependency(all, d.ID); at < 0 {
 			all = append(all, d)
@@ -89,14 +91,16 @@ func indexOfDependency(all []model.Dependency, id string) int {
 // workspaces get the same error as unknown jobs.
 func findDependency(in memdb.Reader, workspace, ref string) (model.Dependency, error) {
 	if name, _, isMember := model.SplitMemberRef(ref); isMember {
-		return model.Dependency{}, model.InvalidField("after", "%.80q names a member of an array, but only a whole array can be waited for: use --after %.60s", ref, name)
+		return model.Dependency{}, model.InvalidField("after",
+			"%.80q names a member of an array, but only a whole array can be waited for: use --after %.60s", ref, name)
 	}
 	inst := instanceOrGang(in, ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
 		inst = instanceOrGangByName(in, workspace, ref)
 	}
 	if inst == nil {
-		return model.Dependency{}, model.InvalidField("after", "there is no job %.60q in workspace %s, and jobs of other workspaces can't be waited for: berth job ls shows the jobs",
+		return model.Dependency{}, model.InvalidField("after",
+			"there is no job %.60q in workspace %s, and jobs of other workspaces can't be waited for: berth job ls shows the jobs",
 			ref, workspaces.Get(in, "id", workspace).Slug)
 	}
 	return model.Dependency{Job: inst.JobName(), ID: dependencyID(inst), IsLost: len(gangMembers(in, inst)) < inst.Size}, nil
@@ -142,7 +146,9 @@ func (t dependencyRules) checkStart(inst *model.Instance) error {
 // checkAwaitingInstances refuses one more waiting instance if its owner has model.MaxAwaitingInstances already.
 func (t dependencyRules) checkAwaitingInstances(inst *model.Instance) error {
 	if n := countRows(instances.Scan(t, "awaiting", inst.Workspace, inst.Owner)); n >= model.MaxAwaitingInstances {
-		return model.Errorf(model.CodeConflict, "user %s has %d jobs that wait for other jobs, which is the maximum: cancel some of these jobs, or wait until they have started", inst.Owner, n)
+		return model.Errorf(model.CodeConflict,
+			"user %s has %d jobs that wait for other jobs, which is the maximum: cancel some of these jobs, or wait until they have started",
+			inst.Owner, n)
 	}
 	return nil
 }

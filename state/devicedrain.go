@@ -29,7 +29,8 @@ func (c *DrainDevice) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	request := model.DrainDeviceRequest{Source: c.Source, Reason: c.Reason, DeadlineSeconds: &c.DeadlineSeconds, DurationSeconds: c.DurationSeconds, Until: c.Until}
+	request := model.DrainDeviceRequest{Source: c.Source, Reason: c.Reason,
+		DeadlineSeconds: &c.DeadlineSeconds, DurationSeconds: c.DurationSeconds, Until: c.Until}
 	if err := request.Validate(t.at); err != nil {
 		return err
 	}

@@ -55,7 +55,8 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
 	owner := nodeName(t, devices.Get(t, "id", uuids[0]).Node)
 	t.addEvent(model.Event{Type: "device.conflict", Object: uuids[0], Node: node.ID, Reason: "on_another_node",
-		Message: fmt.Sprintf("node %s lists %s of node %s: nothing was changed. If the hardware was moved: boot %s with at least one other GPU, or run berth node remove %s. Then restart berthd on %s",
+		Message: fmt.Sprintf("node %s lists %s of node %s: nothing was changed. "+
+			"If the hardware was moved: boot %s with at least one other GPU, or run berth node remove %s. Then restart berthd on %s",
 			node.Name, shortList(uuids), owner, owner, owner, node.Name)})
 }
 
@@ -120,7 +121,8 @@ func (c *ForgetDevice) apply(t *entryTx) error {
 	name := t.devices.name(d)
 	switch {
 	case !d.Missing:
-		return model.Errorf(model.CodeConflict, "%s is still there: take it out of the host first, or exclude it with [gpu] exclude in the configuration of the host", name)
+		return model.Errorf(model.CodeConflict,
+			"%s is still there: take it out of the host first, or exclude it with [gpu] exclude in the configuration of the host", name)
 	case len(d.Holders) > 0 || t.devices.isParentOrSliceHeld(d):
 		return model.Errorf(model.CodeConflict, "a run still holds %s", name).
 			Advise("stop the run, or reboot the host; `berth device get %s` shows the run", d.UUID)

@@ -28,7 +28,8 @@ func (c *RepairDevice) apply(t *entryTx) error {
 		return err
 	}
 	node, name := nodes.Get(t, "id", d.Node), t.devices.name(d)
-	o := gpu.RepairOrder{Epoch: t.epoch(), By: t.env.Principal, Step: gpu.RepairWaiting, Since: t.at, GPUs: gpu.ResetGroup(&d.Info, node.Links), BootID: node.Stamp.BootID}
+	o := gpu.RepairOrder{Epoch: t.epoch(), By: t.env.Principal, Step: gpu.RepairWaiting,
+		Since: t.at, GPUs: gpu.ResetGroup(&d.Info, node.Links), BootID: node.Stamp.BootID}
 	if d.RepairOrder.IsActive() {
 		o = *d.RepairOrder
 	}
@@ -42,7 +43,8 @@ func (c *RepairDevice) apply(t *entryTx) error {
 	}
 	switch isNew := !d.RepairOrder.IsActive(); {
 	case c.Reboot && node.Role == model.NodeServer && memdb.Count(nodes.Scan(t, "id"), isServer) == 2:
-		return model.Errorf(model.CodeConflict, "the cluster has two servers, so a reboot of %s may stop the whole cluster: add a third server, or leave out --reboot and reboot the host yourself", node.Name)
+		return model.Errorf(model.CodeConflict, "the cluster has two servers, so a reboot of %s may stop the whole cluster: "+
+			"add a third server, or leave out --reboot and reboot the host yourself", node.Name)
 	case isNew && d.NeedsReboot() && !c.Reboot:
 		return model.Errorf(model.CodeConflict, "only a reboot of the host can repair %s", name).
 			Advise("`berth device repair %s --reboot` drains and reboots the host", d.UUID)

@@ -78,7 +78,8 @@ func (m *modelRun) repairGPU(t *rapid.T) {
 	}
 	if coin.Draw(t, "repairs") {
 		m.do(t, &RepairDevice{UUID: one(t, hardware[hostOf(one(t, m.nodes, "node"))], "device").UUID, Reboot: coin.Draw(t, "reboot"),
-			StopServices: one(t, [][]string{nil, nil, {"all"}, {"a b"}}, "services"), DeadlineSeconds: one(t, []*int64{nil, ptr[int64](0), ptr[int64](60)}, "deadline")}, by)
+			StopServices:    one(t, [][]string{nil, nil, {"all"}, {"a b"}}, "services"),
+			DeadlineSeconds: one(t, []*int64{nil, ptr[int64](0), ptr[int64](60)}, "deadline")}, by)
 	}
 }
 
@@ -96,7 +97,8 @@ func TestModelOfRepairs(t *testing.T) {
 			order := func(t *rapid.T) {
 				m.do(t, &RepairDevice{UUID: one(t, []string{"a", "p", "d"}, "GPU"), Reboot: true, DeadlineSeconds: one(t, []*int64{nil, ptr[int64](0)}, "deadline")}, root)
 			}
-			all := []func(*rapid.T){order, m.followRepair, m.followRepair, m.followRepair, m.repairGPU, m.host, m.create, m.place, m.runs, m.sweep, m.changeReachability, m.operate}
+			all := []func(*rapid.T){order, m.followRepair, m.followRepair, m.followRepair,
+				m.repairGPU, m.host, m.create, m.place, m.runs, m.sweep, m.changeReachability, m.operate}
 			rt.Repeat(map[string]func(*rapid.T){"next": func(t *rapid.T) {
 				m.pass(t)
 				one(t, all, "action")(t)

@@ -74,7 +74,8 @@ const acceptedDeviceProblems = fit.DeviceVendor | fit.DeviceReleasing | fit.Devi
 // check returns why a run can't hold a share of a device now; empty: the run can hold it. milli
 // is the share in thousandths.
 func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, message string) {
-	device := fit.Device{Status: fit.DeviceStatus(d) | fit.SliceStatus(devices.Get(t, "id", d.Parent), d.UUID), HeldMilli: d.HeldMilli(), RelatedHeld: t.isParentOrSliceHeld(d)}
+	device := fit.Device{Status: fit.DeviceStatus(d) | fit.SliceStatus(devices.Get(t, "id", d.Parent), d.UUID),
+		HeldMilli: d.HeldMilli(), RelatedHeld: t.isParentOrSliceHeld(d)}
 	device.IsExclusive = d.IsExclusive()
 	problems := (device.Check(milli) | fit.CheckHardware(&d.Info, &run.Resources)) &^ acceptedDeviceProblems
 	onFault := nodes.Get(t, "id", d.Node).Facts.OnFault
@@ -91,7 +92,8 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 	case fit.IsKeptOff(d, run, onFault):
 		return "device_unhealthy", fmt.Sprintf("%s takes only runs with one GPU: %s", t.name(d), d.Message)
 	case problems&fit.DeviceUnaccepted != 0:
-		return model.ReasonWaitingForAcceptance, fmt.Sprintf("%s is new or has changed, and a cluster admin must accept it first: berth node accept %s", t.name(d), nodeName(t, d.Node))
+		return model.ReasonWaitingForAcceptance, fmt.Sprintf(
+			"%s is new or has changed, and a cluster admin must accept it first: berth node accept %s", t.name(d), nodeName(t, d.Node))
 	case problems&fit.DeviceBlocked != 0:
 		return "device_blocked", fmt.Sprintf("%s is held by the quarantined container %s", t.name(d), d.Blocked)
 	case problems&fit.DeviceRemoved != 0:
@@ -101,7 +103,8 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 	case problems&fit.DeviceFull != 0 && device.IsExclusive:
 		return "waiting_for_gpu", fmt.Sprintf("another run holds %s, whose compute mode allows only one process", t.name(d))
 	case problems&fit.DeviceFull != 0:
-		return "waiting_for_gpu", fmt.Sprintf("other runs hold %s of %s, and the run needs %s", words.Percent(int64(device.HeldMilli)), t.name(d), words.Percent(int64(milli)))
+		return "waiting_for_gpu", fmt.Sprintf("other runs hold %s of %s, and the run needs %s",
+			words.Percent(int64(device.HeldMilli)), t.name(d), words.Percent(int64(milli)))
 	case problems&fit.DeviceRelated != 0:
 		return "waiting_for_gpu", fmt.Sprintf("%s is held through its parent or its slices", t.name(d))
 	}

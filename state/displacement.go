@@ -40,7 +40,8 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 // displace warns a run in the way at once, and again endWarning before its end. Then displace stops the run, so that the
 // grace time ends when the reservation begins.
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged bool) {
-	w := model.Warning{Reason: model.ReasonReserved, EndsAt: d.At, Text: message.New("reservation %s needs the resources of this run on %s", d.For.Name, nodeName(t, run.Node))}
+	w := model.Warning{Reason: model.ReasonReserved, EndsAt: d.At,
+		Text: message.New("reservation %s needs the resources of this run on %s", d.For.Name, nodeName(t, run.Node))}
 	w.Message += describeGrace(stopGrace(run))
 	if !t.at.Before(d.At.Add(-endWarning)) {
 		w.Text = w.Advise("save your work now")

@@ -47,7 +47,8 @@ func drainsHold(before, after View, cmd Command) error {
 // faultPoliciesInherited: a run that hasn't ended has its own fault policy, or the present policy of its workspace.
 func faultPoliciesInherited(_, v View, _ Command) error {
 	for r := range v.AllRuns() {
-		if !r.Phase.IsTerminal() && r.Kind != model.KindExternal && (r.InheritsOnFault || r.Spec.OnFault == "") && r.Spec.OnFault != v.Workspace(r.Workspace).OnFault {
+		if !r.Phase.IsTerminal() && r.Kind != model.KindExternal &&
+			(r.InheritsOnFault || r.Spec.OnFault == "") && r.Spec.OnFault != v.Workspace(r.Workspace).OnFault {
 			return fmt.Errorf("run %s has the fault policy %q, its workspace %q", r.ID, r.Spec.OnFault, v.Workspace(r.Workspace).OnFault)
 		}
 	}

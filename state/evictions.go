@@ -74,7 +74,8 @@ func hasFailingGPUs(run *model.Run, gpus []*gpu.Device) bool {
 // mayRunAgain reports whether a run may start again after the failure of its GPU, which the restart policy treats like
 // the loss of a node. Only the run's own fault policy overrides the restart policy.
 func mayRunAgain(inst *model.Instance, run *model.Run) bool {
-	return !hasStarted(run) || run.Spec.OnFault == model.FaultEvict && !run.InheritsOnFault || inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
+	return !hasStarted(run) || run.Spec.OnFault == model.FaultEvict && !run.InheritsOnFault ||
+		inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
 }
 
 // faultyGPUs returns the faulty GPUs of a run, or of all runs of its gang, the most serious fault first.

@@ -148,7 +148,8 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 }
 
 func halfError(code model.Code, who string, own, left int64, remedy string) *model.Error {
-	return model.Errorf(code, "%s has %d external runs, and only %d runs are left for all: external runs get at most half of what the others leave; %s, or ask an admin to start the run",
+	return model.Errorf(code, "%s has %d external runs, and only %d runs are left for all: "+
+		"external runs get at most half of what the others leave; %s, or ask an admin to start the run",
 		who, own, left, remedy)
 }
 

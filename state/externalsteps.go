@@ -40,7 +40,8 @@ func (c *StartStep) apply(t *entryTx) error {
 		return err
 	}
 	if len(m.Steps) >= model.MaxOpenSteps {
-		return model.Errorf(model.CodeConflict, "external run %s has %d open steps, which is the limit: report the cost of finished steps first", run.ID, len(m.Steps))
+		return model.Errorf(model.CodeConflict,
+			"external run %s has %d open steps, which is the limit: report the cost of finished steps first", run.ID, len(m.Steps))
 	}
 	// Check the storage quota (checkSpace) now: EndStep may add a ledger entry, and the quota must not refuse it.
 	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})

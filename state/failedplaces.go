@@ -60,7 +60,8 @@ func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
 		switch {
 		case mayPlaceBeCause(run) || run.Phase == model.PhaseLost || hasEndedBeforeStart(run):
 			f.add(in, run)
-		case !slices.Contains([]string{model.ReasonPreempted, model.ReasonReclaimed, model.ReasonNodeDrained, model.ReasonGPUDrained, model.ReasonReserved, model.ReasonGangMemberEnded}, run.StopReason):
+		case !slices.Contains([]string{model.ReasonPreempted, model.ReasonReclaimed, model.ReasonNodeDrained,
+			model.ReasonGPUDrained, model.ReasonReserved, model.ReasonGangMemberEnded}, run.StopReason):
 			return
 		}
 		run = runs.Get(in, "id", run.Replaces)

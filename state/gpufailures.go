@@ -25,7 +25,8 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 		counts.gpuFailures++
 	}
 	isEvicted := ended.StopReason == model.ReasonGPUFailed
-	if node := nodes.Get(t, "id", ended.Node); !isEvicted && (counts.gpuFailures > maxGPUFailures || node == nil || node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)) {
+	if node := nodes.Get(t, "id", ended.Node); !isEvicted &&
+		(counts.gpuFailures > maxGPUFailures || node == nil || node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)) {
 		return false
 	}
 	notBefore, when := t.delayAfterUnusableGPUs(ended)

@@ -32,7 +32,8 @@ func describeFault(in memdb.Reader, d *gpu.Device) string {
 func describeSharedGPU(in memdb.Reader, run *model.Run) string {
 	for _, a := range run.Devices {
 		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node && d.Problem().Reason == gpu.ReasonHeldByOther {
-			return fmt.Sprintf("a process that no run has started also uses its %s since %s, so the run may lack GPU memory or speed: ask an admin of the cluster to stop the process",
+			return fmt.Sprintf("a process that no run has started also uses its %s since %s, so the run may lack GPU memory or speed: "+
+				"ask an admin of the cluster to stop the process",
 				d.NameOn(nodeName(in, d.Node)), words.Time(d.FaultySince))
 		}
 	}

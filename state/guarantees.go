@@ -90,7 +90,8 @@ func (t *entryTx) noteGuaranteeChange(was, row any) {
 		old, _ := was.(*model.Run)
 		// A stop counts too: the rest of a gang may fit into the guarantee.
 		isStopped := old != nil && old.Desired != n.Desired
-		if n.Resources.GPUCount > 0 && (isStopped || n.Phase.IsActive() != (old != nil && old.Phase.IsActive())) || old != nil && old.Guaranteed && !old.Phase.IsActive() {
+		if n.Resources.GPUCount > 0 && (isStopped || n.Phase.IsActive() != (old != nil && old.Phase.IsActive())) ||
+			old != nil && old.Guaranteed && !old.Phase.IsActive() {
 			workspace = n.Workspace
 		}
 	}

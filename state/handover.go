@@ -54,7 +54,8 @@ func (c *GiveInstance) apply(t *entryTx) error {
 	if n.Group != "" {
 		t.result.Object = model.GangID(n.Group)
 	}
-	t.addEventOf("instance.given", n, "", fmt.Sprintf("%s has handed instance %s of %s over to %s; it is stopped, and has the programs and files of %s: berth start %s starts it",
+	t.addEventOf("instance.given", n, "", fmt.Sprintf(
+		"%s has handed instance %s of %s over to %s; it is stopped, and has the programs and files of %s: berth start %s starts it",
 		t.env.Principal, n.JobName(), old.Owner, c.To, old.Owner, n.JobName()))
 	return t.checkSpaceOfReceiver(n)
 }
@@ -228,8 +229,9 @@ func (c *GiveVolume) apply(t *entryTx) error {
 	}
 	fate := t.volumes.setPurgeTime(&n)
 	t.result.Object = n.ID
-	t.addEventOf("volume.given", &n, "", fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth instance create NAME --volume %s uses it",
-		t.env.Principal, n.Name, v.Owner, c.To, fate, n.ID))
+	t.addEventOf("volume.given", &n, "",
+		fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth instance create NAME --volume %s uses it",
+			t.env.Principal, n.Name, v.Owner, c.To, fate, n.ID))
 	return t.checkSpaceOfReceiver(&n)
 }
 
@@ -257,7 +259,8 @@ func (t *entryTx) checkSpaceOfReceiver(row any) error {
 		return model.Errorf(model.CodeConflict, "%s has too many %s to get more from others: ask %s to delete some", s.user, limit.what, s.user)
 	}
 	if sum, limit := spaceOf(t, s, ""); sum.Bytes > limit.bytes/2 && !roleOf(t, t.env.Caller, s.workspace).IsManager() {
-		return model.Errorf(model.CodeConflict, "the workspace has too many %s for hand-overs by members: ask an owner or admin of the workspace to run the command", limit.what)
+		return model.Errorf(model.CodeConflict,
+			"the workspace has too many %s for hand-overs by members: ask an owner or admin of the workspace to run the command", limit.what)
 	}
 	return nil
 }

@@ -15,7 +15,8 @@ import (
 func healthOf(l *line) (list []model.DeviceHealth) {
 	for _, v := range l.all("health") {
 		p := strings.Split(v+"::::", ":")
-		list = append(list, model.DeviceHealth{Device: p[0], Health: gpu.Health(p[1]), Reason: p[2], Text: message.Plain(p[2]), Severity: gpu.Severity(p[3]), Repair: gpu.Repair(p[4])})
+		list = append(list, model.DeviceHealth{Device: p[0], Health: gpu.Health(p[1]),
+			Reason: p[2], Text: message.Plain(p[2]), Severity: gpu.Severity(p[3]), Repair: gpu.Repair(p[4])})
 	}
 	for _, v := range l.all("verified") { // DEVICE, or DEVICE:FAILURE
 		device, failure, _ := strings.Cut(v, ":")

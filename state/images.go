@@ -88,7 +88,8 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	if image.Digest == "" {
 		if old != nil {
 			imageNames.Delete(t, old)
-			t.addEvent(model.Event{Type: "image.unnamed", Object: shown, Workspace: scope.Workspace, Message: fmt.Sprintf("image name %s removed by %s", shown, t.env.Principal)})
+			t.addEvent(model.Event{Type: "image.unnamed", Object: shown, Workspace: scope.Workspace,
+				Message: fmt.Sprintf("image name %s removed by %s", shown, t.env.Principal)})
 		}
 		return nil
 	}

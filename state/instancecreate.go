@@ -61,7 +61,8 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, CreatedAt: t.at, UpdatedAt: t.at,
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
-	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority), t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst), t.dependencies.bind(inst, c.After))
+	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority),
+		t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst), t.dependencies.bind(inst, c.After))
 	if err != nil {
 		return err
 	}

@@ -115,7 +115,8 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 		n.JobArray.User = n.Owner
 	}
 	if n.HasFailover() && !old.HasFailover() && n.RestartPolicy.Mode == model.RestartNever {
-		t.result.Notice = "its restart policy is never, so the job ends after the failover time; to let it start elsewhere: berth set " + n.Name + " --restart on-loss"
+		t.result.Notice = "its restart policy is never, so the job ends after the failover time; to let it start elsewhere: berth set " +
+			n.Name + " --restart on-loss"
 	}
 	t.instances.put(n)
 	t.volumes.followInstance(n)
@@ -204,7 +205,8 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 	for _, field := range changed {
 		switch {
 		case !field.CanChange:
-			return model.InvalidField(field.Name, "can't be changed: delete the instance, and create a new instance with the volume of the old instance (berth up --recreate does both)")
+			return model.InvalidField(field.Name,
+				"can't be changed: delete the instance, and create a new instance with the volume of the old instance (berth up --recreate does both)")
 		case old.Group != "" && (field.Name == "name" || field.Name == "preemptible"):
 			return model.InvalidField(field.Name, "can't be changed, because instance %s is a member of a gang: submit a new gang", old.Name)
 		case field.Name == "keep" && old.Kind != model.KindJob:
@@ -247,11 +249,13 @@ func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 	switch {
 	case denial == nil || n.Priority != old.Priority:
 		return denial
-	case n.Resources == old.Resources && n.Preemptible == old.Preemptible && n.Spec.MaxDuration == old.Spec.MaxDuration && n.Spec.IdleTimeout == old.Spec.IdleTimeout:
+	case n.Resources == old.Resources && n.Preemptible == old.Preemptible &&
+		n.Spec.MaxDuration == old.Spec.MaxDuration && n.Spec.IdleTimeout == old.Spec.IdleTimeout:
 		return nil
 	}
-	return t.deniedError(fmt.Sprintf("instance %s has the priority %d, so only cluster admins may change its resources, its time limits and whether it is preemptible: "+
-		"ask a cluster admin, or also set the priority to 0", old.Name, old.Priority))
+	return t.deniedError(fmt.Sprintf(
+		"instance %s has the priority %d, so only cluster admins may change its resources, its time limits and whether it is preemptible: "+
+			"ask a cluster admin, or also set the priority to 0", old.Name, old.Priority))
 }
 
 // checkProject refuses a project that isn't in the workspace. An empty id means no project.

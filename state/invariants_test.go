@@ -23,12 +23,21 @@ var invariantsAll = func() []invariant {
 	return []invariant{
 		{devicesHold, []string{d, r}}, {devicesKept, []string{d}}, {singleGPUOnlyHolds, []string{d}}, {devicesBlocked, []string{d, n}}, {runsForward, []string{r, d}},
 		{runsOfInstances, []string{i, r}}, {concurrencyHolds, []string{r}}, {namesUnique, []string{w, i}}, {timeForward, nil},
-		{volumesAttached, []string{v, i, r}}, {volumesFit, []string{v, r}}, {volumesKept, []string{v}}, {restartsWait, []string{r}}, {gangsWhole, []string{i, r}}, {gangNamesKept, []string{i}},
+		{volumesAttached, []string{v, i, r}}, {volumesFit, []string{v, r}}, {volumesKept, []string{v}},
+		{restartsWait, []string{r}}, {gangsWhole, []string{i, r}}, {gangNamesKept, []string{i}},
 		{repairsHold, []string{d, n, r}}, {launchersEndGangs, []string{i, r}},
 		{dependenciesHold, []string{i, r}}, {gangNetworksApart, []string{r}}, {gangsStartTogether, []string{r, n}},
-		{moneyBalances, append(money, r)}, {metersComplete, []string{r, billing.Meters.Name, runCounts.Name}}, {budgetsHold, money}, {leasesForward, []string{billing.Meters.Name}},
-		{plansHold, nil}, {admissionHolds, nil}, {monthsHold, nil}, {killSwitchStops, nil}, {timesKept, nil}, {waitsBounded, nil}, {preemptionsHold, []string{r}}, {evictionsHold, []string{r}}, {gpuFailuresFree, []string{r}}, {suspensionsHold, []string{d, n}}, {slicesKept, []string{d}}, {externalsHold, nil},
-		{membersKept, nil}, {ownersStay, []string{members.Name}}, {projectsHold, []string{projects.Name, i, r}}, {sshKeysHold, []string{authorizedKeys.Name, workspaces.Name}}, {secretsHold, []string{secrets.Name, i, workspaces.Name}}, {ordersHold, nil}, {placesOpen, nil}, {placesAllowed, nil}, {labelsStay, []string{nodesName}}, {tokensSpent, nil}, {keysKeep, []string{keys.Name}}, {auditGrows, []string{audits.Name}}, {readersDecided, []string{events.Name}},
+		{moneyBalances, append(money, r)}, {metersComplete, []string{r, billing.Meters.Name, runCounts.Name}},
+		{budgetsHold, money}, {leasesForward, []string{billing.Meters.Name}},
+		{plansHold, nil}, {admissionHolds, nil}, {monthsHold, nil}, {killSwitchStops, nil},
+		{timesKept, nil}, {waitsBounded, nil}, {preemptionsHold, []string{r}},
+		{evictionsHold, []string{r}}, {gpuFailuresFree, []string{r}},
+		{suspensionsHold, []string{d, n}}, {slicesKept, []string{d}}, {externalsHold, nil},
+		{membersKept, nil}, {ownersStay, []string{members.Name}}, {projectsHold, []string{projects.Name, i, r}},
+		{sshKeysHold, []string{authorizedKeys.Name, workspaces.Name}},
+		{secretsHold, []string{secrets.Name, i, workspaces.Name}}, {ordersHold, nil},
+		{placesOpen, nil}, {placesAllowed, nil}, {labelsStay, []string{nodesName}}, {tokensSpent, nil},
+		{keysKeep, []string{keys.Name}}, {auditGrows, []string{audits.Name}}, {readersDecided, []string{events.Name}},
 		{drainsAnnounced, []string{d, n, r}}, {stopsAnnounced, []string{r}}, {placesKept, []string{i, r}},
 		{drainsHold, []string{d, r}}, {faultPoliciesInherited, []string{r, w}},
 		{heldTimeCounts, nil}, {jobsFunded, []string{billing.Meters.Name}},
@@ -38,7 +47,8 @@ var invariantsAll = func() []invariant {
 		{savedFilesReturn, []string{r}}, {deletionsAnnounced, []string{v, i}}, {oneClockHolds, []string{i, r, w}},
 		{cardsHold, []string{d, cards.Name}},
 		{removalsHold, []string{removedUsers.Name, members.Name}}, {formerUsersRunNothing, []string{i, r}},
-		{spaceHolds, []string{usedSpaces.Name}}, {grantsHold, nil}, {livesPaid, nil}, {usageFollows, nil}, {ratesFrozen, nil}, {ledgerForward, nil}, {usageTotals, nil},
+		{spaceHolds, []string{usedSpaces.Name}}, {grantsHold, nil}, {livesPaid, nil},
+		{usageFollows, nil}, {ratesFrozen, nil}, {ledgerForward, nil}, {usageTotals, nil},
 	}
 }()
 
@@ -357,7 +367,8 @@ func namesUnique(_, v View, _ Command) error {
 }
 
 func timeForward(before, after View, cmd Command) error {
-	if _, resets := cmd.(*ResetClock); resets && after.ClockResets() == before.ClockResets()+1 && after.At().Before(before.At()) && after.Index() > before.Index() {
+	if _, resets := cmd.(*ResetClock); resets && after.ClockResets() == before.ClockResets()+1 &&
+		after.At().Before(before.At()) && after.Index() > before.Index() {
 		return nil
 	}
 	if after.ClockResets() != before.ClockResets() || after.At().Before(before.At()) || after.Index() < before.Index() {

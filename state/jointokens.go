@@ -44,7 +44,8 @@ func (c *CreateToken) apply(t *entryTx) error {
 		return model.InvalidField("hash", "is required: a token without a secret would let anyone in")
 	}
 	b := model.Bounds{ExpiresAt: t.at.Add(time.Duration(ttl) * time.Second)}
-	if err := cmp.Or(model.ValidateNodeLabels("labels", c.Labels), t.keys.confine("the join token", &b), checkNewID("join token", c.ID, tokens.Get(t, "id", c.ID))); err != nil {
+	if err := cmp.Or(model.ValidateNodeLabels("labels", c.Labels), t.keys.confine("the join token", &b),
+		checkNewID("join token", c.ID, tokens.Get(t, "id", c.ID))); err != nil {
 		return err
 	}
 	for old := range tokens.Scan(t, "id") {

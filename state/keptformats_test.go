@@ -64,7 +64,9 @@ func TestKeptLogs(t *testing.T) {
 		}
 		for _, log := range logs {
 			if err := log.replay(t); err != nil {
-				t.Errorf("the log of %s in %s: %v\nKeep the old behaviour and the old words while t.cluster().Version is that of the release (docs/formats.md)", log.Name, release, err)
+				t.Errorf("the log of %s in %s: %v\n"+
+					"Keep the old behaviour and the old words while t.cluster().Version is that of the release (docs/formats.md)",
+					log.Name, release, err)
 			}
 		}
 	})

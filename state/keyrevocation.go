@@ -74,11 +74,13 @@ func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTok
 		sentences = append(sentences, "To use an SSH key again, its user stores the key again with berth ssh-key add FILE.pub")
 	}
 	if endedTargets > 0 {
-		sentences = append(sentences, "The revocation has removed "+words.Count(endedTargets, "notification target")+": to get notifications again, run berth notify add")
+		sentences = append(sentences, "The revocation has removed "+words.Count(endedTargets, "notification target")+
+			": to get notifications again, run berth notify add")
 	}
 	others := first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key }))[1:]
 	if n := memdb.Count(slices.Values(others), func(k *model.Key) bool { return k.Status(t.at) == "valid" }); n > 0 {
-		sentences = append(sentences, fmt.Sprintf("API key %s has issued %s that you may not revoke. If the key was stolen, ask a cluster admin to run berth key revoke %[1]s",
+		sentences = append(sentences, fmt.Sprintf(
+			"API key %s has issued %s that you may not revoke. If the key was stolen, ask a cluster admin to run berth key revoke %[1]s",
 			first.ID, words.Count(n, "valid key")))
 	}
 	return strings.Join(sentences, ". ")

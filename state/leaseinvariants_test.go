@@ -84,7 +84,8 @@ func grantHolds(after View, cmd Command, old, m *billing.Meter) error {
 	case m.Lease.GrantedMS > max(m.GrantedMS-m.ChargedMS+leaseSlackOf(m), old.Lease.End.BoottimeMS-m.Lease.End.BoottimeMS+m.Lease.GrantedMS):
 		return fmt.Errorf("lease: grant %d of run %s is of %d ms, %d are reserved", m.Lease.GrantNumber, m.Run, m.Lease.GrantedMS, m.GrantedMS-m.ChargedMS)
 	case renews && m.GrantedMS > max(old.GrantedMS, max(reportedLived(c, m.Run)+m.Unused.StartupMS-m.AgeAtAdoptionMS, m.ChargedMS)+maxGrantMS(m)):
-		return fmt.Errorf("lease: grant %d of run %s goes to %d ms after %d, one is of %d at most", m.Lease.GrantNumber, m.Run, m.GrantedMS, old.GrantedMS, maxGrantMS(m))
+		return fmt.Errorf("lease: grant %d of run %s goes to %d ms after %d, one is of %d at most",
+			m.Lease.GrantNumber, m.Run, m.GrantedMS, old.GrantedMS, maxGrantMS(m))
 	case !renews:
 		return fmt.Errorf("lease: %T granted run %s more", cmd, m.Run)
 	case m.Lease.End.BootID != c.Stamp.BootID || after.Node(m.Node).Stamp.BootID != c.Stamp.BootID:
@@ -160,7 +161,8 @@ func livesPaid(before, after View, cmd Command) error {
 	for i := range report.Runs {
 		said := &report.Runs[i]
 		old, now, m := before.Run(said.Run), after.Run(said.Run), billing.Meters.Get(before.txn, said.Run)
-		if m == nil || now == nil || old.Phase.IsTerminal() || now.Phase != said.Phase || isReportedTwice(report, now) || !now.Phase.IsTerminal() || now.Node != report.Node {
+		if m == nil || now == nil || old.Phase.IsTerminal() || now.Phase != said.Phase ||
+			isReportedTwice(report, now) || !now.Phase.IsTerminal() || now.Node != report.Node {
 			continue
 		}
 		lived := min(said.LivedMS-m.AgeAtAdoptionMS, (after.At().Sub(now.Times.Assigned) + clockError).Milliseconds())

@@ -51,7 +51,9 @@ type ExpiredLease struct {
 
 func (c *ExpireLeases) apply(t *entryTx) error {
 	if c.Term != t.term {
-		return model.Errorf(model.CodeConflict, "the leader of term %d found the leases expired, but this is term %d: the present leader must wait for their end again", c.Term, t.term)
+		return model.Errorf(model.CodeConflict,
+			"the leader of term %d found the leases expired, but this is term %d: the present leader must wait for their end again",
+			c.Term, t.term)
 	}
 	for _, e := range c.Runs {
 		m := billing.Meters.Get(t, e.Run)

@@ -62,7 +62,8 @@ func spendingHolds(before, after View, old, w *model.Workspace) error {
 	case w.Generation != old.Generation:
 		return fmt.Errorf("another amount began generation %d of the spending limit of %s", w.Generation, w.ID)
 	case *w.Limits.SpendingLimit != *old.Limits.SpendingLimit && *w.Limits.SpendingLimit < was.GenerationSpent+was.GenerationReserved:
-		return fmt.Errorf("the spending limit of %s became %d, below the %d accrued and %d reserved", w.ID, *w.Limits.SpendingLimit, was.GenerationSpent, was.GenerationReserved)
+		return fmt.Errorf("the spending limit of %s became %d, below the %d accrued and %d reserved",
+			w.ID, *w.Limits.SpendingLimit, was.GenerationSpent, was.GenerationReserved)
 	}
 	return nil
 }
@@ -249,7 +250,8 @@ func preemptionsHold(before, after View, cmd Command) error {
 		c, _ := cmd.(*PlaceRuns)
 		if c == nil || !old.Preemptible || !old.Phase.IsActive() || !slices.ContainsFunc(c.Placements, func(p Placement) bool {
 			x := before.Run(p.Run)
-			return x != nil && x.Priority > old.Priority && (!old.Guaranteed || x.Workspace == old.Workspace) && x.Phase == model.PhasePending && p.Suggestion.Node == old.Node
+			return x != nil && x.Priority > old.Priority && (!old.Guaranteed || x.Workspace == old.Workspace) &&
+				x.Phase == model.PhasePending && p.Suggestion.Node == old.Node
 		}) {
 			return fmt.Errorf("preemption: run %s (priority %d, preemptible: %v) was stopped by %T", r.ID, old.Priority, old.Preemptible, cmd)
 		}
@@ -284,7 +286,8 @@ func timesKept(before, after View, cmd Command) error {
 			return fmt.Errorf("sweep: external run %s was lost at %s, its time was %s", r.ID, after.At(), old.ExpiresAt)
 		case (r.Log == model.LogDeleting || r.Log == model.LogDeleted) && old.Log == model.LogKept && r.LogExpiresAt.After(after.At()):
 			return fmt.Errorf("retention: the results of %s went at %s, their time was %s", r.ID, after.At(), old.LogExpiresAt)
-		case r.Log == model.LogDeleted && old.Log != r.Log && removedNodes.Get(after, "id", r.Node) == nil && (old.Log != model.LogDeleting || report == nil || report.Node != r.Node):
+		case r.Log == model.LogDeleted && old.Log != r.Log && removedNodes.Get(after, "id", r.Node) == nil &&
+			(old.Log != model.LogDeleting || report == nil || report.Node != r.Node):
 			return fmt.Errorf("retention: the results of %s went without an order", r.ID)
 		case swept && old.Phase == model.PhasePending && r.Phase.IsTerminal() && r.Reason != "start_timeout" && r.Reason != "deleted":
 			return fmt.Errorf("sweep: run %s waited and is %s (%s)", r.ID, r.Phase, r.Reason)

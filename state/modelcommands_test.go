@@ -19,7 +19,8 @@ func unixMicro(us int64) time.Time { return time.UnixMicro(us).UTC() }
 func (m *modelRun) actions() map[string]func(*rapid.T) {
 	var all []func(*rapid.T)
 	for often, some := range [][]func(*rapid.T){
-		1: {m.cluster, m.restore, m.changePrice, m.changeClusterLimits, m.people, m.projects, m.secrets, m.sshKeys, m.fold, m.workspaces, m.recovery, m.join, m.issue, m.claimMoney, m.repairGPU, m.drainGPU},
+		1: {m.cluster, m.restore, m.changePrice, m.changeClusterLimits, m.people, m.projects,
+			m.secrets, m.sshKeys, m.fold, m.workspaces, m.recovery, m.join, m.issue, m.claimMoney, m.repairGPU, m.drainGPU},
 		2: {m.host, m.volumes, m.changeExternal, m.changeReachability, m.again, m.sweep, m.operate, m.faults},
 		3: {m.dependents, m.change, m.changeLimits, m.arrays, m.guarantees, m.keepOrPrune},
 		5: {m.create, m.place, m.runs, m.gangs},
@@ -157,7 +158,8 @@ func (m *modelRun) cluster(t *rapid.T) {
 		&PutTemplate{Template: model.Template{Name: name, Spec: model.Spec{Image: "i"}, Kind: model.KindJob}},
 		&InstallTemplates{Templates: []model.Template{{Name: name, Spec: model.Spec{Image: "j"}, Kind: model.KindJob}}},
 		&SetRegistry{Host: name + ".lab", Username: "me", Password: model.SealedSecret{Ciphertext: []byte{1}}}, &RemoveRegistry{Host: name + ".lab"},
-		&SetImageNames{Images: []NamedImage{{Reference: name + ":1", Digest: "sha256:" + strings.Repeat("1", 64)}}}, &SetImageNames{Images: []NamedImage{{Reference: name + ":1"}}},
+		&SetImageNames{Images: []NamedImage{{Reference: name + ":1", Digest: "sha256:" + strings.Repeat("1", 64)}}},
+		&SetImageNames{Images: []NamedImage{{Reference: name + ":1"}}},
 	}, "command")
 	m.do(t, cmd, m.caller(t, model.RoleSystem))
 }
@@ -170,8 +172,11 @@ func (m *modelRun) create(t *rapid.T) {
 		Resources: model.Resources{NodeSelector: drawSelector(t), GPUCount: one(t, []int{0, 1, 1, 1, 2, 3}, "gpus"),
 			CPUMilli: 1000, MemoryMiB: 1000, StorageMiB: 1000},
 		Start: !rarely(t, "created only"), Run: m.newID(t, "r", m.runIDs()),
-		Policies: model.Policies{StoragePolicy: one(t, []string{"", "delete", "retain", "retain:1"}, "policy"), RestartPolicy: model.RestartPolicy{MaxRestarts: upTo(t, 2, "max restarts"),
-			Mode: one(t, []model.RestartMode{"", model.RestartNever, model.RestartAlways, model.RestartOnFailure}, "restart")}, FailoverAfter: one(t, []int{0, 0, 0, 0, 30, 300, 86400}, "failover"), Priority: one(t, []int{0, 0, 0, -5, 5, 101}, "priority"), Preemptible: rapid.Bool().Draw(t, "preemptible")},
+		Policies: model.Policies{StoragePolicy: one(t, []string{"", "delete", "retain", "retain:1"}, "policy"),
+			RestartPolicy: model.RestartPolicy{MaxRestarts: upTo(t, 2, "max restarts"),
+				Mode: one(t, []model.RestartMode{"", model.RestartNever, model.RestartAlways, model.RestartOnFailure}, "restart")},
+			FailoverAfter: one(t, []int{0, 0, 0, 0, 30, 300, 86400}, "failover"),
+			Priority:      one(t, []int{0, 0, 0, -5, 5, 101}, "priority"), Preemptible: rapid.Bool().Draw(t, "preemptible")},
 	}
 	c.Spec.OnFault = one(t, []model.FaultPolicy{"", "", model.FaultObserve, model.FaultEvict}, "on fault")
 	c.Spec.MaxDuration = one(t, []int64{0, 0, 0, 0, 45, 5400}, "max duration")

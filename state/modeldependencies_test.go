@@ -151,7 +151,8 @@ func dependenciesHold(before, after View, cmd Command) error {
 		switch state := expectedState(after, inst, 1000); {
 		case run.AwaitsDependencies && run.Reason != reasons[state]:
 			return fmt.Errorf("I40: the dependencies of run %s are %s, and the run says %s: %s", run.ID, state, run.Reason, run.Message)
-		case run.AwaitsDependencies && (run.Phase != model.PhasePending || run.PlaceReserved || !run.ExpiresAt.IsZero() || slices.Contains(slices.Collect(after.PendingRuns()), run)):
+		case run.AwaitsDependencies && (run.Phase != model.PhasePending || run.PlaceReserved ||
+			!run.ExpiresAt.IsZero() || slices.Contains(slices.Collect(after.PendingRuns()), run)):
 			return fmt.Errorf("I40: run %s waits for dependencies, and holds something: %+v", run.ID, run)
 		case !run.AwaitsDependencies && !run.Phase.IsTerminal() && (isNew || old != nil && old.AwaitsDependencies) && state != model.DependencyMet:
 			return fmt.Errorf("I40: run %s is %s, though its dependencies are %s", run.ID, run.Phase, state)

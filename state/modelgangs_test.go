@@ -49,10 +49,13 @@ func (m *modelRun) gangs(t *rapid.T) {
 
 func (m *modelRun) makeGang(t *rapid.T) {
 	c := &CreateGang{Job: CreateInstance{
-		Workspace: oneOf(t, m.workspaceIDs()), Name: fmt.Sprint(one(t, []string{"gang-", "gang-", "name-"}, "prefix"), upTo(t, 30, "name")), Kind: model.KindJob, Start: true,
+		Workspace: oneOf(t, m.workspaceIDs()),
+		Name:      fmt.Sprint(one(t, []string{"gang-", "gang-", "name-"}, "prefix"), upTo(t, 30, "name")),
+		Kind:      model.KindJob, Start: true,
 		Spec:      model.RunSpec{Image: "i", Stoppable: true},
 		Resources: model.Resources{GPUCount: upTo(t, 1, "gpus"), CPUMilli: 1000, MemoryMiB: 1000, StorageMiB: 100, NodeSelector: drawSelector(t)},
-		Policies:  model.Policies{RestartPolicy: model.RestartPolicy{Mode: one(t, []model.RestartMode{"", model.RestartAlways, model.RestartOnFailure}, "restart")}, Preemptible: rarely(t, "preemptible")},
+		Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: one(t,
+			[]model.RestartMode{"", model.RestartAlways, model.RestartOnFailure}, "restart")}, Preemptible: rarely(t, "preemptible")},
 	}}
 	if rapid.Bool().Draw(t, "volume") {
 		c.Job.Spec.VolumePath, c.Job.Spec.Upload, c.Job.FailoverAfter = "/home", sampleUpload, one(t, []int{0, model.GangFailoverAfter}, "failover")

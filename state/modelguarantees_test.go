@@ -25,7 +25,8 @@ func (m *modelRun) guarantees(t *rapid.T) {
 		}
 	}
 	if len(holders) == 0 || coin.Draw(t, "change") {
-		change := model.LimitChanges{GuaranteedGPUs: one(t, []model.Optional[int64]{some[int64](2), some[int64](1), {Set: true}, some[int64](3), some[int64](6)}, "GPUs")}
+		change := model.LimitChanges{GuaranteedGPUs: one(t,
+			[]model.Optional[int64]{some[int64](2), some[int64](1), {Set: true}, some[int64](3), some[int64](6)}, "GPUs")}
 		m.do(t, &UpdateWorkspace{ID: workspace, Limits: change}, m.caller(t, model.RoleClusterAdmin))
 	}
 	if len(holders) == 0 {
@@ -81,9 +82,11 @@ func guaranteesHold(before, after View, _ Command) error {
 		case r.Phase.IsTerminal():
 		case r.Guaranteed:
 			if left[r.Workspace] -= gpuMilliOf(r); left[r.Workspace] < 0 || r.Warnings.Of(model.ReasonReclaimed) != nil {
-				return fmt.Errorf("I27: run %s is guaranteed with %d thousandths of GPUs left, and the warning %+v", r.ID, left[r.Workspace], r.Warnings.Of(model.ReasonReclaimed))
+				return fmt.Errorf("I27: run %s is guaranteed with %d thousandths of GPUs left, and the warning %+v",
+					r.ID, left[r.Workspace], r.Warnings.Of(model.ReasonReclaimed))
 			}
-		case old != nil && old.Guaranteed && old.Phase.IsActive() && after.Workspace(r.Workspace).GuaranteedMilli() >= before.Workspace(r.Workspace).GuaranteedMilli():
+		case old != nil && old.Guaranteed && old.Phase.IsActive() &&
+			after.Workspace(r.Workspace).GuaranteedMilli() >= before.Workspace(r.Workspace).GuaranteedMilli():
 			return fmt.Errorf("I27: run %s isn't guaranteed any more", r.ID)
 		case r.Phase.IsActive() && r.Desired == model.RunDesiredRunning && r.Group != "":
 			unprotected[[2]string{r.Workspace, r.Group}] += gpuMilliOf(r)
@@ -128,19 +131,23 @@ func reclaimsHold(before, after View, cmd Command) error {
 			continue
 		}
 		if old == nil {
-			if ended := after.Run(r.Replaces); ended != nil && ended.StopReason == model.ReasonReclaimed && ended.Phase == model.PhaseStopped && r.Group == "" && r.Restarts > ended.Restarts {
+			if ended := after.Run(r.Replaces); ended != nil && ended.StopReason == model.ReasonReclaimed &&
+				ended.Phase == model.PhaseStopped && r.Group == "" && r.Restarts > ended.Restarts {
 				return fmt.Errorf("I28: run %s has used up a restart for lent GPUs", r.ID)
 			}
 			continue
 		}
 		isStopped := r.StopReason == model.ReasonReclaimed && old.StopReason != r.StopReason
-		isWarned := r.Warnings.Of(model.ReasonReclaimed) != nil && (old.Warnings.Of(model.ReasonReclaimed) == nil || !old.Warnings.Of(model.ReasonReclaimed).EndsAt.Equal(r.Warnings.Of(model.ReasonReclaimed).EndsAt))
+		isWarned := r.Warnings.Of(model.ReasonReclaimed) != nil && (old.Warnings.Of(model.ReasonReclaimed) == nil ||
+			!old.Warnings.Of(model.ReasonReclaimed).EndsAt.Equal(r.Warnings.Of(model.ReasonReclaimed).EndsAt))
 		switch {
 		case !isStopped && !isWarned:
 		case c == nil || old.Guaranteed || gpuMilliOf(old) == 0 || !slices.ContainsFunc(c.Placements, func(p Placement) bool { return isEntitled(before, &p, old) }):
 			return fmt.Errorf("I28: run %s (guaranteed: %v) loses its GPUs by %T", r.ID, old.Guaranteed, cmd)
-		case isWarned && r.Warnings.Of(model.ReasonReclaimed).EndsAt.Sub(after.At()) < time.Minute, isStopped && (old.Warnings.Of(model.ReasonReclaimed) == nil || old.Warnings.Of(model.ReasonReclaimed).EndsAt.After(after.At())):
-			return fmt.Errorf("I28: run %s loses its GPUs at %s without a full warning: %+v, %+v", r.ID, after.At(), old.Warnings.Of(model.ReasonReclaimed), r.Warnings.Of(model.ReasonReclaimed))
+		case isWarned && r.Warnings.Of(model.ReasonReclaimed).EndsAt.Sub(after.At()) < time.Minute,
+			isStopped && (old.Warnings.Of(model.ReasonReclaimed) == nil || old.Warnings.Of(model.ReasonReclaimed).EndsAt.After(after.At())):
+			return fmt.Errorf("I28: run %s loses its GPUs at %s without a full warning: %+v, %+v",
+				r.ID, after.At(), old.Warnings.Of(model.ReasonReclaimed), r.Warnings.Of(model.ReasonReclaimed))
 		}
 	}
 	return nil
@@ -149,7 +156,8 @@ func reclaimsHold(before, after View, cmd Command) error {
 // isEntitled reports whether a placement is for a run that may take the GPUs of a victim.
 func isEntitled(v View, p *Placement, victim *model.Run) bool {
 	run := v.Run(p.Run)
-	if run == nil || !p.Suggestion.Reclaims || run.Phase != model.PhasePending || run.Workspace == victim.Workspace || victim.Group == "" && p.Suggestion.Node != victim.Node {
+	if run == nil || !p.Suggestion.Reclaims || run.Phase != model.PhasePending ||
+		run.Workspace == victim.Workspace || victim.Group == "" && p.Suggestion.Node != victim.Node {
 		return false
 	}
 	held := heldByScope(v)[RunScope{Workspace: run.Workspace}].Resources.GPUMilli

@@ -61,7 +61,8 @@ func (m *modelRun) liftBudgets(t *rapid.T, id string) {
 	}
 	none := model.Optional[int64]{Set: true}
 	m.do(t, &UpdateCluster{KillSwitch: ptr(false), Limits: model.LimitChanges{DailyBudget: none, MonthlyBudget: none}}, m.caller(t, model.RoleClusterAdmin))
-	m.do(t, &UpdateWorkspace{ID: id, Limits: model.LimitChanges{DailyBudget: none, UserDailyBudget: none, MonthlyBudget: none, SpendingLimit: none}}, m.caller(t, model.RoleClusterAdmin))
+	m.do(t, &UpdateWorkspace{ID: id, Limits: model.LimitChanges{DailyBudget: none, UserDailyBudget: none,
+		MonthlyBudget: none, SpendingLimit: none}}, m.caller(t, model.RoleClusterAdmin))
 	m.now += within(t, 0, 60e6, "minute")
 	m.beatOf(t, node)
 }
@@ -243,7 +244,8 @@ func (m *modelRun) step(t *rapid.T, run string) {
 	cost := one(t, append(amounts, 0, 1, 5_000, model.MaxStepCost+1, -1), "cost")
 	var cmd Command = &StartStep{ID: m.newID(t, "s", open), Run: run, Model: one(t, []string{"gpt", "gpt", "mini", "search", ""}, "model"), Estimate: cost}
 	if len(open) > 3 || len(open) > 0 && coin.Draw(t, "end") {
-		c := &EndStep{ID: oneOf(t, open), Run: run, PromptTokens: one(t, []int64{0, 1, 999_999, model.MaxStepTokens, -1}, "tokens"), CompletionTokens: within(t, 0, 5000, "more tokens")}
+		c := &EndStep{ID: oneOf(t, open), Run: run, PromptTokens: one(t, []int64{0, 1, 999_999, model.MaxStepTokens, -1}, "tokens"),
+			CompletionTokens: within(t, 0, 5000, "more tokens")}
 		if coin.Draw(t, "known cost") {
 			c.Cost = &cost
 		}

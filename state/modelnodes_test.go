@@ -144,7 +144,8 @@ func (m *modelRun) join(t *rapid.T) {
 	case 9:
 		cmd = &DemoteNode{Node: node}
 	case 0:
-		cmd = &CreateToken{ID: m.newID(t, "t", ids), Role: role, Hash: "h", Uses: one(t, []int{0, 0, 3, -1, 1 << 20}, "uses"), TTLSeconds: one(t, []int64{0, 60, 1 << 40}, "ttl")}
+		cmd = &CreateToken{ID: m.newID(t, "t", ids), Role: role, Hash: "h",
+			Uses: one(t, []int{0, 0, 3, -1, 1 << 20}, "uses"), TTLSeconds: one(t, []int64{0, 60, 1 << 40}, "ttl")}
 	case 1:
 		cmd = &RevokeToken{ID: one(t, ids, "token")}
 	case 2:
@@ -166,7 +167,8 @@ func (m *modelRun) issue(t *rapid.T) {
 	if len(all) == 0 || upTo(t, 3, "what") == 0 {
 		m.do(t, &CreateKey{ID: m.newID(t, "k", nil), Kind: one(t, []model.KeyKind{model.KeyAdmin, model.KeyUser, model.KeyWorkspace, model.KeyMetrics}, "kind"),
 			Hash: "h", User: one(t, []string{"", "alice", "bob"}, "user"), Workspace: one(t, append(m.workspaceIDs(), ""), "workspace"),
-			TTLSeconds: one(t, []int64{0, 3600, -1}, "ttl"), ReadOnly: coin.Draw(t, "read only"), Service: upTo(t, 3, "service") == 0, AllowedIPs: one(t, [][]string{nil, nil, {"10.0.0.1"}, {"here"}}, "from")}, by)
+			TTLSeconds: one(t, []int64{0, 3600, -1}, "ttl"), ReadOnly: coin.Draw(t, "read only"),
+			Service: upTo(t, 3, "service") == 0, AllowedIPs: one(t, [][]string{nil, nil, {"10.0.0.1"}, {"here"}}, "from")}, by)
 		return
 	}
 	k := one(t, all, "key")

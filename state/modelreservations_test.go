@@ -103,7 +103,8 @@ func reservationsHold(before, after View, cmd Command) error {
 			return fmt.Errorf("I25: reservation %s is for %s, who is no member", r.ID, r.User)
 		}
 		for _, other := range all[:i] {
-			if r.From.Before(other.Until) && other.From.Before(r.Until) && slices.ContainsFunc(reservedGPUs(r), func(uuid string) bool { return slices.Contains(reservedGPUs(other), uuid) }) {
+			if r.From.Before(other.Until) && other.From.Before(r.Until) &&
+				slices.ContainsFunc(reservedGPUs(r), func(uuid string) bool { return slices.Contains(reservedGPUs(other), uuid) }) {
 				return fmt.Errorf("I25: reservations %+v and %+v have the same GPU at the same time", r, other)
 			}
 		}
@@ -177,7 +178,8 @@ func (p paths) noteReservations(before, after View, cmd Command) {
 	for old, r := range changes(before, after, reservations) {
 		p.count(old == nil, "reserved")
 		p.count(r == nil && swept, "reservation ended")
-		p.count(old != nil && r != nil && slices.ContainsFunc(reservedGPUs(r), func(uuid string) bool { return !slices.Contains(reservedGPUs(old), uuid) }), "reservation moved")
+		p.count(old != nil && r != nil && slices.ContainsFunc(reservedGPUs(r),
+			func(uuid string) bool { return !slices.Contains(reservedGPUs(old), uuid) }), "reservation moved")
 	}
 	for old, run := range changes(before, after, runs) {
 		if old == nil || run == nil {

@@ -23,7 +23,9 @@ func (m *modelRun) recovery(t *rapid.T) {
 			m.restoreSaved(t)
 		}
 	case 1:
-		m.do(t, &LoadSnapshot{Restore: one(t, []string{"", "x", "y"}, "of"), Number: uint64(upTo(t, 2, "number")), Data: []byte{1}[:upTo(t, 1, "data")]}, m.caller(t, model.RoleSystem)) // #nosec G115 -- not negative
+		// #nosec G115 -- not negative
+		m.do(t, &LoadSnapshot{Restore: one(t, []string{"", "x", "y"}, "of"),
+			Number: uint64(upTo(t, 2, "number")), Data: []byte{1}[:upTo(t, 1, "data")]}, m.caller(t, model.RoleSystem))
 	case 2:
 		m.do(t, &RestoreSnapshot{Restore: "x", Parts: 1, SHA256: []byte{1}}, m.caller(t, model.RoleClusterAdmin))
 	case 3:

@@ -26,7 +26,9 @@ func newBusyWorld(b *testing.B) *world {
 		w.applyLine("price " + price)
 	}
 	for n := range busyNodes {
-		w.applyLine(fmt.Sprintf("report n%d facts ready cpu=1000000 memory=1000000 gpus=GPU-%d.0,GPU-%d.1,GPU-%d.2,GPU-%d.3,GPU-%d.4,GPU-%d.5,GPU-%d.6,GPU-%d.7", n, n, n, n, n, n, n, n, n))
+		w.applyLine(fmt.Sprintf(
+			"report n%d facts ready cpu=1000000 memory=1000000 gpus=GPU-%d.0,GPU-%d.1,GPU-%d.2,GPU-%d.3,GPU-%d.4,GPU-%d.5,GPU-%d.6,GPU-%d.7",
+			n, n, n, n, n, n, n, n, n))
 	}
 	for n := range 20 {
 		w.applyLine(fmt.Sprintf("workspace w%d slug=team-%d plan=scale", n+1, n+1))
@@ -117,7 +119,8 @@ func (w *world) benchMoney(b *testing.B) {
 	stamp := w.boots["n1"]
 	var took []time.Duration
 	for b.Loop() {
-		t := withRules(&entryTx{Txn: w.store.db.Load().Begin(), env: Envelope{Caller: Caller{Principal: "alice", Role: model.RoleClusterAdmin}}, index: w.index + 1, at: w.clock})
+		t := withRules(&entryTx{Txn: w.store.db.Load().Begin(),
+			env: Envelope{Caller: Caller{Principal: "alice", Role: model.RoleClusterAdmin}}, index: w.index + 1, at: w.clock})
 		run := t.runs.next(inst, "new")
 		begun := time.Now()
 		ask := newAdmissionRequest(t, run, s, t.at)

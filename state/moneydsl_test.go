@@ -189,7 +189,8 @@ func millis(t testing.TB, text string) int64 {
 
 // limits parses limits. Each has its flag of berth workspace set as its name, or one of the short names.
 func (l *line) limits(prefix string) (c model.LimitChanges) {
-	short := map[string]string{"daily-budget": "daily", "user-daily-budget": "user-daily", "spending-limit": "spending", "monthly-runs": "month", "max-concurrent-runs": "max"}
+	short := map[string]string{"daily-budget": "daily", "user-daily-budget": "user-daily",
+		"spending-limit": "spending", "monthly-runs": "month", "max-concurrent-runs": "max"}
 	for _, limit := range model.Limits {
 		v := l.all(prefix + cmp.Or(short[limit.Flag], limit.Flag))
 		switch {

@@ -47,7 +47,8 @@ var plantedBugs = []struct{ name, invariants string }{
 var plantedEdits = []struct{ file, old, new string }{
 	{"devices.go", "	switch {\n	case problems&fit.DeviceUnusable != 0:",
 		`if planted == "free_device" { problems &^= fit.DeviceFull | fit.DeviceRelated }; switch { case problems&fit.DeviceUnusable != 0:`},
-	{"concurrency.go", "held func(RunScope) RunTotals) *model.Error {", `held func(RunScope) RunTotals) *model.Error { if planted == "concurrency" { return nil }`},
+	{"concurrency.go", "held func(RunScope) RunTotals) *model.Error {",
+		`held func(RunScope) RunTotals) *model.Error { if planted == "concurrency" { return nil }`},
 	{"runcounts.go", `if from != "" {`, `if from != "" && (planted != "counter" || after.Phase != model.PhaseLost) {`},
 	{"issuedby.go", "k != nil {", `k != nil && planted != "forget_issuers" {`},
 	{"userremoval.go", "if !isLive ||", `if planted == "removed_user_runs" || !isLive ||`},
@@ -73,7 +74,8 @@ var plantedEdits = []struct{ file, old, new string }{
 	{"billing/meter.go", "b.addMoney(m, p.Day, p.Generation, -m.Cost(from, p.EndMS), 0)",
 		`if planted != "keep_reservation" { b.addMoney(m, p.Day, p.Generation, -m.Cost(from, p.EndMS), 0) }`},
 	{"billing/meter.go", "early > 0 {", `early > 0 && planted != "day_twice" {`},
-	{"billing/meter.go", "end := lifetime + grant", `if planted == "grace_in_lease" && m.FailoverMS > 0 { grant = min(grant, m.FailoverMS) }; end := lifetime + grant`},
+	{"billing/meter.go", "end := lifetime + grant",
+		`if planted == "grace_in_lease" && m.FailoverMS > 0 { grant = min(grant, m.FailoverMS) }; end := lifetime + grant`},
 	{"apply.go", "t.runs.updatePlaceWarnings()", `if planted != "silent_drain" { t.runs.updatePlaceWarnings() }`},
 	{"instances.go", "!t.needsKeptPlace(&n, run)", `!t.needsKeptPlace(&n, run) && planted != "keep_place"`},
 	{"billing/lease.go", "r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy",
@@ -95,7 +97,8 @@ func TestMutants(t *testing.T) {
 			var out []byte
 			for range mutantRuns {
 				var err error
-				if out, err = runMutant(binary, bug.name); err != nil && regexp.MustCompile(`(?m)(^|: )(`+bug.invariants+`): `).Match(out) && bytes.Contains(out, []byte("--- FAIL: TestModel")) {
+				if out, err = runMutant(binary, bug.name); err != nil &&
+					regexp.MustCompile(`(?m)(^|: )(`+bug.invariants+`): `).Match(out) && bytes.Contains(out, []byte("--- FAIL: TestModel")) {
 					return
 				}
 			}
@@ -110,7 +113,8 @@ const mutantRuns = 10
 
 // runMutant runs TestModel with a planted bug. The run is short and doesn't shrink a failure.
 func runMutant(binary, bug string) ([]byte, error) {
-	run := exec.Command(binary, "-test.run=^TestModel$/^seeds$/^0$", "-test.timeout=5m", "-rapid.nofailfile", "-rapid.shrinktime=0s") // #nosec G204 -- our own test
+	// #nosec G204 -- our own test
+	run := exec.Command(binary, "-test.run=^TestModel$/^seeds$/^0$", "-test.timeout=5m", "-rapid.nofailfile", "-rapid.shrinktime=0s")
 	run.Env = append(os.Environ(), "GOMAXPROCS=1", "BERTH_TORTURE=", "BERTH_BUG="+bug)
 	run.WaitDelay = time.Second
 	return run.CombinedOutput()
@@ -145,7 +149,8 @@ func buildWithBugs(t *testing.T) (binary string) {
 		overlay.Replace[must(filepath.Abs(file))] = write(file, []byte(text))
 	}
 	binary = filepath.Join(temp, "state.test")
-	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay="+write("overlay.json", must(json.Marshal(overlay))), "-o", binary, ".") // #nosec G204 -- our own files
+	// #nosec G204 -- our own files
+	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay="+write("overlay.json", must(json.Marshal(overlay))), "-o", binary, ".")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build with planted bugs: %v\n%s", err, out)
 	}

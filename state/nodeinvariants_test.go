@@ -168,7 +168,8 @@ func keysKeep(before, after View, _ Command) error {
 		if old == nil || k == nil {
 			continue
 		}
-		if old.Kind != k.Kind || old.User != k.User || old.Workspace != k.Workspace || old.ExpiresAt != k.ExpiresAt || !old.RevokedAt.IsZero() && old.RevokedAt != k.RevokedAt {
+		if old.Kind != k.Kind || old.User != k.User || old.Workspace != k.Workspace ||
+			old.ExpiresAt != k.ExpiresAt || !old.RevokedAt.IsZero() && old.RevokedAt != k.RevokedAt {
 			return fmt.Errorf("key %s went from %+v to %+v", k.ID, old, k)
 		}
 	}

@@ -109,7 +109,8 @@ func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToke
 		return nil, model.Errorf(model.CodeDenied, "join token %s expired on %s, it is %s: %s", token.ID,
 			words.ExactTime(token.ExpiresAt), words.Clock(at), createAnother)
 	case !(&model.Bounds{AllowedIPs: token.AllowedIPs}).Covers([]string{c.From}):
-		return nil, model.Errorf(model.CodeDenied, "join token %s isn't valid for a host at %s, because an API key for certain addresses has created the token: on a server, %s",
+		return nil, model.Errorf(model.CodeDenied,
+			"join token %s isn't valid for a host at %s, because an API key for certain addresses has created the token: on a server, %s",
 			token.ID, c.From, createAnother)
 	case token.Role != c.Role:
 		return nil, model.Errorf(model.CodeDenied, "join token %s is for a %s, this host wants to be a %.40q: join as a %s, or %s",

@@ -77,7 +77,8 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	case n.HasWaitingHardware() && policy == model.AutoAcceptAlways:
 		t.acceptOffers(n, "automatically")
 	case len(added) > 0:
-		t.addEventOf("node.hardware_waiting", n, gpu.ReasonUnaccepted, fmt.Sprintf("node %s reports new or changed hardware, which gets no runs yet: %s. If the host has this hardware: berth node accept %s",
+		t.addEventOf("node.hardware_waiting", n, gpu.ReasonUnaccepted, fmt.Sprintf(
+			"node %s reports new or changed hardware, which gets no runs yet: %s. If the host has this hardware: berth node accept %s",
 			n.Name, shortList(model.DescribeOffers(added)), n.Name))
 	}
 }

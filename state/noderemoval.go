@@ -72,7 +72,8 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 		return model.Errorf(model.CodeConflict, "node %s has %s with data, which would be lost: %s",
 			n.Name, words.Count(len(lost), "volume"), shortList(lost)).
 			Then("If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host "+
-				"repairs it, and the volumes stay. Only if the host is gone for good, or you have copied the data (`berth cp INSTANCE:PATH DIRECTORY`), run `berth node remove %s --lose-volumes`",
+				"repairs it, and the volumes stay. Only if the host is gone for good, "+
+				"or you have copied the data (`berth cp INSTANCE:PATH DIRECTORY`), run `berth node remove %s --lose-volumes`",
 				n.Name)
 	}
 	return nil
@@ -112,7 +113,8 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 	t.removeFromInstance(v)
 	volumes.Delete(t, v)
 	if v.MayHaveData() {
-		t.addEventOf("volume.lost", v, model.ReasonVolumeLost, "the detached volume of instance "+v.Name+" was lost with node "+node.Name+", which was removed from the cluster")
+		t.addEventOf("volume.lost", v, model.ReasonVolumeLost,
+			"the detached volume of instance "+v.Name+" was lost with node "+node.Name+", which was removed from the cluster")
 	}
 }
 
@@ -133,6 +135,7 @@ func checkNotRemoved(in memdb.Reader, node string) error {
 		return nil
 	}
 	return model.Errorf(model.CodeDenied,
-		"node %s (%s) was removed from the cluster on %s, and its id can't be used again: to use the host as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join the cluster again",
+		"node %s (%s) was removed from the cluster on %s, and its id can't be used again: "+
+			"to use the host as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join the cluster again",
 		d.Name, d.Node, words.Time(d.At))
 }

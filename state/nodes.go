@@ -77,10 +77,12 @@ func (c *UpdateNode) changeLabels(old map[string]string) (map[string]string, err
 func describeExcluded(in memdb.Reader, n *model.Node) string {
 	var parts, names []string
 	if count := memdb.Count(runs.Scan(in, "node", n.ID), func(r *model.Run) bool { return r.Phase.IsActive() && !mayRunOn(in, r, n) }); count > 0 {
-		parts = append(parts, fmt.Sprintf("%s on, but couldn't start there now (berth node drain %s stops all its runs)", countedForm(count, "run goes", "runs go"), n.Name))
+		parts = append(parts, fmt.Sprintf("%s on, but couldn't start there now (berth node drain %s stops all its runs)",
+			countedForm(count, "run goes", "runs go"), n.Name))
 	}
 	for v := range volumes.Scan(in, "node", n.ID) {
-		if inst := instances.Get(in, "id", v.Instance); inst != nil && !v.Detached && inst.Kind != model.KindJob && !NodeRuleOf(in, inst.Workspace, &inst.Resources).Allows(n) {
+		if inst := instances.Get(in, "id", v.Instance); inst != nil && !v.Detached &&
+			inst.Kind != model.KindJob && !NodeRuleOf(in, inst.Workspace, &inst.Resources).Allows(n) {
 			names = append(names, inst.Name)
 		}
 	}

@@ -20,7 +20,8 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 		shown.Runs = append(shown.Runs, v.describeNodeRun(n, r))
 	}
 	used, f := UsedCapacity(v, n.ID), &n.Facts // more than the node has, if its capacity was lowered
-	shown.Free = model.FreeCapacity{CPUMilli: max(0, f.CPUMilli-used.CPUMilli), MemoryMiB: max(0, f.MemoryMiB-used.MemoryMiB), StorageMiB: max(0, f.StorageMiB-used.StorageMiB)}
+	shown.Free = model.FreeCapacity{CPUMilli: max(0, f.CPUMilli-used.CPUMilli),
+		MemoryMiB: max(0, f.MemoryMiB-used.MemoryMiB), StorageMiB: max(0, f.StorageMiB-used.StorageMiB)}
 	if n.NoRuns {
 		shown.Free = model.FreeCapacity{}
 	}
@@ -113,7 +114,9 @@ func unreachableOutlook(n *model.Node) string {
 		fate = append(fate, fmt.Sprintf("%s there with the lease, by %s", countedForm(ending, "run ends", "runs end"), words.Time(last.EndsAt)))
 	}
 	if lasting > 0 {
-		fate = append(fate, fmt.Sprintf("%s on until the node is reachable again, or is fenced because the host is off (berth node fence %s)", countedForm(lasting, "run goes", "runs go"), n.Name))
+		fate = append(fate,
+			fmt.Sprintf("%s on until the node is reachable again, or is fenced because the host is off (berth node fence %s)",
+				countedForm(lasting, "run goes", "runs go"), n.Name))
 	}
 	return since + ": " + cmp.Or(strings.Join(fate, ", "), "no run is there")
 }
@@ -142,7 +145,8 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 	if n == nil || n.Reachable {
 		return ""
 	}
-	fate := fmt.Sprintf("it goes on there; if the host is off, a cluster admin can fence the node (berth node fence %s), and the instance can start elsewhere", n.Name)
+	fate := fmt.Sprintf("it goes on there; if the host is off, "+
+		"a cluster admin can fence the node (berth node fence %s), and the instance can start elsewhere", n.Name)
 	if m := v.Meter(run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
 		fate = fmt.Sprintf("it ends there with its lease, by %s", words.Time(m.Lease.PaidUntil))
 	}

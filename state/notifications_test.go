@@ -76,7 +76,8 @@ func TestLimitsOfTargets(t *testing.T) {
 		run("delete i%d", i)
 	}
 	target, queue := w.store.View().Target("only"), slices.Collect(w.store.View().QueueOf("only"))
-	expectEqual(t, "queued, rows, dropped", [3]int{target.Queued, len(queue), target.Dropped}, [3]int{model.MaxQueuedNotifications, model.MaxQueuedNotifications, 1})
+	expectEqual(t, "queued, rows, dropped", [3]int{target.Queued, len(queue), target.Dropped},
+		[3]int{model.MaxQueuedNotifications, model.MaxQueuedNotifications, 1})
 	expectEqual(t, "the oldest", queue[0].Event.Notification.Title, "instance i1 was deleted")
 }
 
@@ -123,7 +124,8 @@ func TestFasterInterfaceIsAnnouncedOnce(t *testing.T) {
 		got = append(got, q.Event.Notification.Text)
 	}
 	expectEqual(t, "messages", strings.Join(got, "\n"), "gangs use eth0 (10.0.0.5, 1 Gbit/s, MTU 1500), but ib0 (10.1.0.5, 100 Gbit/s, MTU 4092) is faster; "+
-		`if the other hosts are in that network too, set gang_address = "10.1.0.5" in [network] of berthd.toml on host-n1, and restart berthd. Details: berth node get host-n1`)
+		`if the other hosts are in that network too, set gang_address = "10.1.0.5" in [network] of berthd.toml on host-n1, `+
+		`and restart berthd. Details: berth node get host-n1`)
 }
 
 // wantTitles checks the notifications that the target "all" hasn't received.
@@ -176,7 +178,8 @@ func TestRunsInTheWayAreAnnounced(t *testing.T) {
 		w.apply(&CreateInstance{ID: id, Run: id + "1", Workspace: "w0", Name: id, Kind: model.KindJob, Start: true, Spec: model.RunSpec{Image: "demo"},
 			Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100}, Policies: model.Policies{OnWait: policy}}, Caller{Principal: "bob", Role: model.RoleMember})
 		for range 2 {
-			w.apply(&PlaceRuns{Placements: []Placement{{Run: id + "1", Suggestion: Suggestion{Reason: "waiting_for_cpu", Blockers: blockers}}}}, Caller{Role: model.RoleSystem})
+			w.apply(&PlaceRuns{Placements: []Placement{{Run: id + "1", Suggestion: Suggestion{Reason: "waiting_for_cpu", Blockers: blockers}}}},
+				Caller{Role: model.RoleSystem})
 		}
 	}
 	wait("patient", model.WaitTell)

@@ -24,24 +24,35 @@ var wanted = []string{
 	"denied renewal: " + billing.SpendingLimit, "denied renewal: " + billing.ClusterDaily, "renewed after a denial", "soft became hard", "hard became soft",
 	"soft grant topped up", "granted an end late", "lease expired", "lost with a charge", "ended by its lease", "split at midnight",
 	"split at a generation", "generation begun", "limit lowered below what is taken", "downgraded", "kill switch with runs", "cluster kill switch with runs",
-	"archived with runs", "workspace deleted", "default moved", "start given up", "lifetime warned", "lifetime over", "lifetime moved", "max duration warned", "results expired", "results deleted",
+	"archived with runs", "workspace deleted", "default moved", "start given up", "lifetime warned",
+	"lifetime over", "lifetime moved", "max duration warned", "results expired", "results deleted",
 	"history folded", "history folded with a cost", "external admitted", "external denied", "external renewed", "external lost", "external ended",
-	"denied external forgotten", "step allowed", "step denied by a budget", "step ended above its estimate", "step with too high a cost", "reservation of a step expired", "run ended with open steps", "unpaid time", "restarted", "failover granted", "max duration reached", "answered again", "key reused",
+	"denied external forgotten", "step allowed", "step denied by a budget",
+	"step ended above its estimate", "step with too high a cost",
+	"reservation of a step expired", "run ended with open steps", "unpaid time", "restarted",
+	"failover granted", "max duration reached", "answered again", "key reused",
 	"dependencies met", "dependency failed", "dependency failed up a chain", "failed dependency started again",
 	"array ended", "array ended by its budget", "array started again", "array deleted",
 	"gang placed", "gang kept whole", "gang renewed", "gang stopped for a member", "gang stopped for its launcher", "gang started again",
-	"node drained with runs", "GPU drained with runs", "replaced after a drain", "preempted", "waits anew after a preemption", "evicted from a GPU", "replaced after the failure of a GPU", "node fenced with runs", "node fenced and heard again", "node removed", "host joined anew",
+	"node drained with runs", "GPU drained with runs", "replaced after a drain", "preempted",
+	"waits anew after a preemption", "evicted from a GPU",
+	"replaced after the failure of a GPU", "node fenced with runs",
+	"node fenced and heard again", "node removed", "host joined anew",
 	"data lost with its node", "quarantined container ended", "token refused",
 	"became guaranteed", "warned about lent GPUs", "keeps lent GPUs after a warning", "gave GPUs back", "waits anew after giving GPUs back",
 	"card to be replaced",
 	"slice ordered", "slice ordered in place of others", "slice made", "slice refused", "placed on a made slice",
-	"reserved", "reservation moved", "reservation ended", "kept off a reservation", "placed before a reservation", "placed in an own reservation", "stopped for a reservation",
+	"reserved", "reservation moved", "reservation ended", "kept off a reservation",
+	"placed before a reservation", "placed in an own reservation", "stopped for a reservation",
 	"member added", "role changed", "member removed", "last owner kept", "project in use", "project deleted", "started in a project",
 	"clock went back", "day turned", "month turned", "refused for want of authority", "price set", "price removed",
-	"restored", "restored with runs that have ended", "restored with containers it doesn't know", "adopted", "adopted with a rate", "clock reset", "clock reset with a day opened early",
+	"restored", "restored with runs that have ended",
+	"restored with containers it doesn't know", "adopted", "adopted with a rate", "clock reset",
+	"clock reset with a day opened early",
 	"denied: " + string(model.CodeWorkspaceArchived), "denied: " + string(model.CodeKillSwitch), "denied: " + string(model.CodeUserBlocked),
 	"denied: " + string(model.CodeWorkspaceBudget), "denied: " + string(model.CodeUserBudget), "denied: " + string(model.CodeSpendingLimit),
-	"denied: " + string(model.CodeMonthlyBudget), "denied: " + string(model.CodeMonthlyRuns), "denied: " + string(model.CodeConcurrency), "denied: " + string(model.CodeMissingPrice),
+	"denied: " + string(model.CodeMonthlyBudget), "denied: " + string(model.CodeMonthlyRuns),
+	"denied: " + string(model.CodeConcurrency), "denied: " + string(model.CodeMissingPrice),
 }
 
 func newPaths() paths { return paths{mu: new(sync.Mutex), n: map[string]int{}} }
@@ -201,7 +212,8 @@ func (p paths) noteRun(before, after View, old, r *model.Run, cmd Command) {
 		p.count(!ended && !r.ExpiresAt.Equal(old.ExpiresAt), "external renewed")
 	}
 	stopping := r.Desired == model.RunDesiredStopped && old.Desired != r.Desired
-	p.count(stopping && r.StopReason == "kill_switch" && before.Workspace(r.Workspace).KillSwitch != after.Workspace(r.Workspace).KillSwitch, "kill switch with runs")
+	p.count(stopping && r.StopReason == "kill_switch" &&
+		before.Workspace(r.Workspace).KillSwitch != after.Workspace(r.Workspace).KillSwitch, "kill switch with runs")
 	p.count(stopping && r.StopReason == "workspace_archived", "archived with runs")
 	p.count(stopping && r.StopReason == model.ReasonPreempted, "preempted")
 	p.count(stopping && r.StopReason == model.ReasonGPUFailed, "evicted from a GPU")

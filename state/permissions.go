@@ -57,7 +57,8 @@ func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 	if role.IsManager() || role != "" && o.Owner == by.Principal && !isOfFormerUser(in, x) {
 		return nil
 	}
-	return model.Errorf(model.CodeDenied, "%s belongs to %s: only this user, and owners and admins of the workspace, may change it and read its contents; you are %s",
+	return model.Errorf(model.CodeDenied,
+		"%s belongs to %s: only this user, and owners and admins of the workspace, may change it and read its contents; you are %s",
 		o.Object, cmp.Or(o.Owner, "nobody"), by.Principal)
 }
 
@@ -121,7 +122,8 @@ func (t *entryTx) requireRole(id, why string, allowed ...model.Role) (*model.Wor
 // before the runs of all workspaces, and may preempt them.
 func (t *entryTx) checkPriority(priority int) error {
 	if priority > 0 && !t.env.isClusterAdmin() {
-		return t.deniedError(fmt.Sprintf("only cluster admins may set a priority above 0 (here %d), because such runs go before those of all workspaces: ask a cluster admin, or leave the priority out", priority))
+		return t.deniedError(fmt.Sprintf("only cluster admins may set a priority above 0 (here %d), "+
+			"because such runs go before those of all workspaces: ask a cluster admin, or leave the priority out", priority))
 	}
 	return nil
 }

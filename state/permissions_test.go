@@ -24,22 +24,28 @@ var rolesActions = []rolesAction{
 		"restart i-WHOSE run=new", "extend i-WHOSE", "KeepInstance ID=i-WHOSE", "delete i-WHOSE", "PruneJobs Workspace=w1 Jobs=i-WHOSE"}},
 	{"open the shared pages of others, with an audit record", []string{"EnterInstance ID=i-WHOSE Entrance=page"}},
 	{"ask the owner of an instance whether it is still needed", []string{"AskOwner ID=i-WHOSE"}},
-	{"attach, keep and delete a detached volume", []string{"create new in=w1 home=/home volume=v-WHOSE", "keep-volume v-WHOSE policy=retain", "remove-volume v-WHOSE"}},
+	{"attach, keep and delete a detached volume",
+		[]string{"create new in=w1 home=/home volume=v-WHOSE", "keep-volume v-WHOSE policy=retain", "remove-volume v-WHOSE"}},
 	{"hand an instance or a detached volume over to another member", []string{"GiveInstance ID=i-WHOSE To=tom NewID=new", "GiveVolume ID=v-WHOSE To=tom"}},
-	{"renew and end an external run; start and end its steps", []string{"renew-external x-WHOSE", "end-external x-WHOSE succeeded", "step new of=x-WHOSE", "end-step s-WHOSE of=x-WHOSE"}},
+	{"renew and end an external run; start and end its steps",
+		[]string{"renew-external x-WHOSE", "end-external x-WHOSE succeeded", "step new of=x-WHOSE", "end-step s-WHOSE of=x-WHOSE"}},
 	{"create and rotate own API keys", []string{"issue new workspace workspace=w1"}},
 	{"revoke API keys for the workspace", []string{"revoke-key k-WHOSE"}},
 	{"create, change and delete projects", []string{"project new in=w1", "update-project p1 title=new", "delete-project p1"}},
 	{"set own secrets, and use them and those of the workspace", []string{"secret new in=w1", "create new in=w1 secret=OURS"}},
 	{"add and delete own SSH keys", []string{"ssh-key new in=w1", "remove-ssh-key own in=w1"}},
 	{"add own notification targets", []string{"notify new"}},
-	{"get notifications about hosts; test and remove the notification targets of others", []string{"notify new kind=hosts", "TestTarget ID=ollys", "RemoveTarget ID=ollys"}},
+	{"get notifications about hosts; test and remove the notification targets of others",
+		[]string{"notify new kind=hosts", "TestTarget ID=ollys", "RemoveTarget ID=ollys"}},
 	{"set and delete secrets of the workspace", []string{"secret new in=w1 shared", "remove-secret OURS in=w1 shared"}},
-	{"import images for all instances of the workspace", []string{"name-image ubuntu workspace=w1 digest=sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"}},
+	{"import images for all instances of the workspace",
+		[]string{"name-image ubuntu workspace=w1 digest=sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"}},
 	{"add existing users as members; remove, block and unblock members", []string{"member w1 vera", "remove-member w1 carl", "block w1 carl", "unblock w1 carl"}},
-	{"change the name, settings, budgets, concurrency limit and kill switch", []string{"update w1 name=new slug=new daily=1 user-daily=1 max=2 keep-days=3", "kill-switch w1 on"}},
-	{"appoint and dismiss admins and owners; block admins; revoke the API keys of owners", []string{"role w1 carl admin", "role w1 carl owner", "role w1 tom member",
-		"remove-member w1 tom", "remove-member w1 olly", "block w1 tom", "unblock w1 tom", "revoke-key k-olly"}},
+	{"change the name, settings, budgets, concurrency limit and kill switch",
+		[]string{"update w1 name=new slug=new daily=1 user-daily=1 max=2 keep-days=3", "kill-switch w1 on"}},
+	{"appoint and dismiss admins and owners; block admins; revoke the API keys of owners",
+		[]string{"role w1 carl admin", "role w1 carl owner", "role w1 tom member",
+			"remove-member w1 tom", "remove-member w1 olly", "block w1 tom", "unblock w1 tom", "revoke-key k-olly"}},
 	{"archive and delete the workspace", []string{"archive w1", "delete-workspace w1"}},
 	{"add new users; create and rotate the API keys of other people; remove users from the cluster", []string{"member w1 new",
 		"issue new workspace workspace=w1 user=carl", "rotate k-carl", "rotate k-olly", "RemoveUser User=carl"}},
@@ -48,10 +54,17 @@ var rolesActions = []rolesAction{
 	{"delete a reservation", []string{"DeleteReservation ID=res-WHOSE"}},
 	{"reserve GPUs", []string{"CreateReservation ID=new Workspace=w1 User=WHOSE GPUCount=1 Seconds=60"}},
 	{"set a priority above 0", []string{"create new in=w1 priority=1"}},
-	{"create workspaces; manage the cluster, its nodes, images, templates, prices and registries", []string{"name-image demo digest=sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa", "workspace new", "cluster-set daily=1", "kill-switch on", "reset-clock",
-		"RestoreSnapshot", "cordon n1", "set-node n1 label=pool:a", "SetNodeRole Node=n1 Role=server", "drain n1", "fence n1", "reset-key n1", "remove n1", "reap n1 c1", "adopt n1 c1", "template new", "delete-template shell", "price cpu=1", "unprice cpu", "price-model gpt", "unprice-model gpt",
-		"login ghcr.io", "logout quay.io", "token new", "revoke t1", "issue new admin", "issue new metrics", "AcceptNode Node=n1", "ClearDevice UUID=GPU-0", "ForgetDevice UUID=GPU-0", "RepairDevice UUID=GPU-0", "CancelRepair UUID=GPU-0",
-		"DrainDevice UUID=GPU-0", "EnableDevice UUID=GPU-0", "issue new drain"}},
+	{"create workspaces; manage the cluster, its nodes, images, templates, prices and registries",
+		[]string{"name-image demo digest=sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
+			"workspace new", "cluster-set daily=1", "kill-switch on", "reset-clock",
+			"RestoreSnapshot", "cordon n1", "set-node n1 label=pool:a",
+			"SetNodeRole Node=n1 Role=server", "drain n1", "fence n1", "reset-key n1", "remove n1",
+			"reap n1 c1", "adopt n1 c1", "template new", "delete-template shell",
+			"price cpu=1", "unprice cpu", "price-model gpt", "unprice-model gpt",
+			"login ghcr.io", "logout quay.io", "token new", "revoke t1",
+			"issue new admin", "issue new metrics", "AcceptNode Node=n1", "ClearDevice UUID=GPU-0",
+			"ForgetDevice UUID=GPU-0", "RepairDevice UUID=GPU-0", "CancelRepair UUID=GPU-0",
+			"DrainDevice UUID=GPU-0", "EnableDevice UUID=GPU-0", "issue new drain"}},
 }
 
 // rolesWorld has a workspace with two users of each role, and the same objects of mary and carl.
@@ -150,7 +163,8 @@ func TestRoles(t *testing.T) {
 		}
 	}
 	for kind := range commandKinds {
-		if res := w.apply(newCommand(kind), Caller{Principal: "root", Role: model.RoleClusterAdmin}); !listed[kind] && (res.Err == nil || res.Err.Code != model.CodeDenied) {
+		if res := w.apply(newCommand(kind), Caller{Principal: "root", Role: model.RoleClusterAdmin}); !listed[kind] &&
+			(res.Err == nil || res.Err.Code != model.CodeDenied) {
 			t.Errorf("%s: people may use this command, so it needs a row in rolesActions: %+v", auditActions[kind], res)
 		}
 	}

@@ -95,7 +95,8 @@ func (t workspaceRules) releasePools(old *model.Workspace) error {
 	var parts []string
 	for _, pool := range openedPools(t, old) {
 		if !t.env.isClusterAdmin() {
-			return t.deniedError(fmt.Sprintf("only a cluster admin may archive or delete workspace %s, because all workspaces could then use its pool %s", old.Slug, pool))
+			return t.deniedError(fmt.Sprintf(
+				"only a cluster admin may archive or delete workspace %s, because all workspaces could then use its pool %s", old.Slug, pool))
 		}
 		parts = append(parts, describeOpenedPool(pool))
 	}
@@ -115,7 +116,8 @@ func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 		}
 	}
 	if n, total := w.GuaranteedMilli()/gpu.MilliPerDevice, countGPUs(in, own.Allows); n > 0 && others+n > total {
-		return model.InvalidField("guaranteed_gpus", "%d is too many: the nodes that the workspace may use have %s, and the guarantees of other workspaces take %d there: choose at most %d, or add a pool",
+		return model.InvalidField("guaranteed_gpus", "%d is too many: the nodes that the workspace may use have %s, "+
+			"and the guarantees of other workspaces take %d there: choose at most %d, or add a pool",
 			n, words.Count(int(total), "GPU"), others, max(0, total-others))
 	}
 	return nil

@@ -45,7 +45,8 @@ func (t *entryTx) checkPrecondition(cmd Command) error {
 	row := reflect.ValueOf(t.rowOf(cmd))
 	switch {
 	case !row.IsValid():
-		return model.Errorf(model.CodeVersionMismatch, "%s changes no object with an ETag: send the request without If-Match and If-None-Match", auditActions[typeOf(cmd)])
+		return model.Errorf(model.CodeVersionMismatch,
+			"%s changes no object with an ETag: send the request without If-Match and If-None-Match", auditActions[typeOf(cmd)])
 	case row.IsNil():
 		return t.env.Precondition.Check(0)
 	}

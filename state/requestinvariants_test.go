@@ -106,7 +106,8 @@ func nothingChanged(before, after View, res Result) error {
 	}
 	for _, x := range append(slices.Clip(savedTables), runCounts) {
 		name := x.TableName()
-		if name == meta.Name || (name == outcomes.Name || name == audits.Name || name == auditCounts.Name) && !res.Replay || name == denials.Name && !res.Replay && res.Err.Code.IsAdmission() ||
+		if name == meta.Name || (name == outcomes.Name || name == audits.Name || name == auditCounts.Name) && !res.Replay ||
+			name == denials.Name && !res.Replay && res.Err.Code.IsAdmission() ||
 			name == events.Name && !res.Replay && res.Err.Code == model.CodeCostTooHigh {
 			continue
 		}
@@ -239,7 +240,8 @@ func ownerMayUpdate(w *model.Workspace, c *UpdateWorkspace) bool {
 			}
 		}
 	}
-	needsAdmin := c.Plan != nil && *c.Plan != w.Plan || limits.SpendingLimit.Set || limits.MonthlyRuns.Set || limits.GuaranteedGPUs.Set || ceilings != (model.LimitChanges{}) ||
+	needsAdmin := c.Plan != nil && *c.Plan != w.Plan || limits.SpendingLimit.Set ||
+		limits.MonthlyRuns.Set || limits.GuaranteedGPUs.Set || ceilings != (model.LimitChanges{}) ||
 		c.IsDefault != nil && *c.IsDefault && !w.IsDefault
 	return !needsAdmin && isBelow(w.Limits.Ceilings, &limits)
 }
@@ -255,7 +257,8 @@ func isBelow(most model.LimitValues, c *model.LimitChanges) bool {
 
 func belongs(v View, ws string, by Caller) bool {
 	m := v.Member(ws, by.Principal)
-	return m != nil && m.Role != "" && (by.Workspace == "" || by.Workspace == ws) && slices.Contains([]model.Role{model.RoleOwner, model.RoleAdmin, model.RoleMember}, by.Role)
+	return m != nil && m.Role != "" && (by.Workspace == "" || by.Workspace == ws) &&
+		slices.Contains([]model.Role{model.RoleOwner, model.RoleAdmin, model.RoleMember}, by.Role)
 }
 
 func owns(v View, ws string, by Caller) bool {

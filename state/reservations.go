@@ -164,7 +164,9 @@ func (c *DeleteReservation) apply(t *entryTx) error {
 		return model.Errorf(model.CodeNotFound, "there is no reservation %.40q", c.ID).
 			Advise("`berth reservation ls` shows them")
 	case checkOwner(t, t.env.Caller, r) != nil:
-		return model.Errorf(model.CodeDenied, "reservation %s isn't yours: only its user, owners and admins of its workspace, and cluster admins may delete it; you are %s", r.Name, t.env.Principal)
+		return model.Errorf(model.CodeDenied,
+			"reservation %s isn't yours: only its user, owners and admins of its workspace, and cluster admins may delete it; you are %s",
+			r.Name, t.env.Principal)
 	}
 	t.result.Object = r.ID
 	t.calendar.delete(r, "deleted", "was deleted by "+t.env.Principal)
@@ -191,7 +193,8 @@ func (t calendarRules) deleteOf(workspace, user, why string) (count int) {
 // announce adds an event about a reservation. message follows the name and the holder.
 func (t calendarRules) announce(event string, r *model.Reservation, message string) {
 	holder := cmp.Or(r.User, "workspace "+t.workspace(r.Workspace).Slug)
-	t.addEvent(model.Event{Type: "reservation." + event, Object: r.ID, Workspace: r.Workspace, Message: fmt.Sprintf("reservation %s for %s %s", r.Name, holder, message)})
+	t.addEvent(model.Event{Type: "reservation." + event, Object: r.ID, Workspace: r.Workspace,
+		Message: fmt.Sprintf("reservation %s for %s %s", r.Name, holder, message)})
 }
 
 // describeGPUs returns a text such as "8 H100 on gpu-1".

@@ -67,7 +67,8 @@ type RestoreSnapshot struct {
 
 func (c *RestoreSnapshot) apply(t *entryTx) error {
 	if t.keys.callerBounds().HasLimits() {
-		return t.deniedError("a snapshot can bring API keys without limits, but " + t.keys.callerCredential() + " expires or is for some clients only: restore as root on a server")
+		return t.deniedError("a snapshot can bring API keys without limits, but " + t.keys.callerCredential() +
+			" expires or is for some clients only: restore as root on a server")
 	}
 	content, sum, n := []io.Reader{}, sha256.New(), uint64(0)
 	for p := range parts.Scan(t, "id") {
@@ -118,7 +119,8 @@ func (v View) CheckRestorable(saved *model.Cluster) error {
 
 // isPristine reports whether nothing was created in the cluster yet.
 func (v View) isPristine() bool {
-	return countRows(v.Workspaces("")) == 1 && memdb.First(instances.Scan(v.txn, "id")) == nil && memdb.First(v.AllRuns()) == nil && memdb.First(volumes.Scan(v.txn, "id")) == nil
+	return countRows(v.Workspaces("")) == 1 && memdb.First(instances.Scan(v.txn, "id")) == nil &&
+		memdb.First(v.AllRuns()) == nil && memdb.First(volumes.Scan(v.txn, "id")) == nil
 }
 
 // replaceState continues the entry in the restored database. The index of the entry becomes

@@ -15,20 +15,23 @@ import (
 // a line here.
 var tableBounds = map[string]string{
 	"cluster": "one row", "meta": "one row",
-	"workspaces": "space of the creator", "members": "space", "instances": "space", "volumes": "space", "keys": "space", "projects": "space", "secrets": "space", "authorized_keys": "space",
+	"workspaces": "space of the creator", "members": "space", "instances": "space",
+	"volumes": "space", "keys": "space", "projects": "space", "secrets": "space", "authorized_keys": "space",
 	"runs": "space, with the rows of each run in: meters, ledger", "meters": "with runs, and MaxOpenSteps", "ledger": "with runs, and space for models",
 	"usage": "space", "outcomes": "space of the user; without an Idempotency-Key 10 minutes",
 	"days": "one row for each row in usage", "accounts": "one row for each workspace", "array_accounts": "one row for each array",
 	"months": "one row for each workspace and month, and for each member with external runs", "denials": "one row for each workspace, day and code",
 	"commitments": "for each active run, at most one row for each budget and day of a month",
 	"events":      "MaxEvents", "audits": "the leader deletes the oldest", "audit_counts": "one row for each class, and user or workspace",
-	"templates": "only cluster admins", "registries": "only cluster admins", "prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",
+	"templates": "only cluster admins", "registries": "only cluster admins",
+	"prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",
 	"cards":         "maxNodeCards for each node, and maxRemovedNodeCards",
 	"removed_users": "one row for each workspace and user; only cluster admins add users, and the rows of programs go with their keys",
 	"reservations":  "only cluster admins, and MaxReservations",
 	"reaps":         "only cluster admins", "parts": "only cluster admins",
 	"notification_targets": "space", "notification_queue": "MaxQueuedNotifications for each target, in the space of the target",
-	"image_names": "space; those of cluster admins: maxImageNames", "nodes": "only hosts with a join token", "devices": "reported by nodes", "departures": "only cluster admins",
+	"image_names": "space; those of cluster admins: maxImageNames", "nodes": "only hosts with a join token",
+	"devices": "reported by nodes", "departures": "only cluster admins",
 }
 
 func TestAllTablesHaveBounds(t *testing.T) {
@@ -221,7 +224,8 @@ func TestRequestsWithAKeyAreLimited(t *testing.T) {
 func TestStoredResultsCountWithTheirTexts(t *testing.T) {
 	setSpaceLimit(t, spaceRequests, 4*outcomeSpace)
 	long := strings.Repeat("x", 2*outcomeSpace)
-	for answer, cmd := range map[string]Command{long + long: &StoreAnswer{}, "": &CreateInstance{ID: "i1", Workspace: "w0", Name: "one", Kind: model.RunKind(long)}} {
+	for answer, cmd := range map[string]Command{long + long: &StoreAnswer{},
+		"": &CreateInstance{ID: "i1", Workspace: "w0", Name: "one", Kind: model.RunKind(long)}} {
 		w, _ := newCrowdedWorld(t)
 		by := annCaller
 		by.IdempotencyKey = &IdempotencyKey{Scope: "first", Answer: answer}

@@ -33,7 +33,8 @@ func (l *line) buildTeam() Command {
 		return &CreateProject{ID: id, Workspace: l.get("in", "w0"), Title: l.get("title", "Project "+id), Description: text("description"),
 			Icon: text("icon"), LeadType: text("lead-type"), LeadID: text("lead"), Status: l.get("status", ""), Settings: settings}
 	case "update-project":
-		return &UpdateProject{ID: id, Title: text("title"), Description: text("description"), Icon: text("icon"), LeadType: text("lead-type"), LeadID: text("lead"), Status: text("status"),
+		return &UpdateProject{ID: id, Title: text("title"), Description: text("description"),
+			Icon: text("icon"), LeadType: text("lead-type"), LeadID: text("lead"), Status: text("status"),
 			Settings: settings}
 	case "delete-project":
 		return &DeleteProject{ID: id}

@@ -12,7 +12,8 @@ import (
 
 // serverFields are texts of commands that the leader makes, or the server that took the request.
 // That server checks variables against their template.
-var serverFields = []string{"ID", "Run", "Hash", "ImageDigest", "Spec.ImageDigest", "Impossible", "Template.Name", "Template.Variables", "Secrets", "NewID", "Variables"}
+var serverFields = []string{"ID", "Run", "Hash", "ImageDigest", "Spec.ImageDigest",
+	"Impossible", "Template.Name", "Template.Variables", "Secrets", "NewID", "Variables"}
 
 // textFields calls a function with the path and a setter of each text in a command.
 func textFields(path string, v reflect.Value, visit func(path string, set func(text string))) {

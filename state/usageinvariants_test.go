@@ -61,7 +61,8 @@ func usageFollows(before, after View, cmd Command) error {
 
 func usageOfRow(v View, e *model.LedgerEntry) billing.Usage {
 	if e.Model != "" {
-		return billing.Usage{Workspace: e.Workspace, Day: e.Day, User: e.User, Model: e.Model, Spent: e.Amount, PromptTokens: e.PromptTokens, CompletionTokens: e.CompletionTokens}
+		return billing.Usage{Workspace: e.Workspace, Day: e.Day, User: e.User, Model: e.Model,
+			Spent: e.Amount, PromptTokens: e.PromptTokens, CompletionTokens: e.CompletionTokens}
 	}
 	milli := int64(0)
 	for _, a := range v.Run(e.Run).Devices {
@@ -84,7 +85,8 @@ func ledgerForward(before, after View, cmd Command) error {
 			}
 		case e == nil:
 			m := billing.Meters.Get(after.txn, old.Run)
-			reopened := m != nil && m.OpenEntry.Day == old.Day && m.OpenEntry.Generation == old.Generation && m.OpenEntry.Amount >= old.Amount && m.OpenEntry.MS >= old.MS
+			reopened := m != nil && m.OpenEntry.Day == old.Day && m.OpenEntry.Generation == old.Generation &&
+				m.OpenEntry.Amount >= old.Amount && m.OpenEntry.MS >= old.MS
 			if !reopened && (!folds || after.Run(old.Run) != nil || !before.Run(old.Run).Phase.IsTerminal()) {
 				return fmt.Errorf("I5: %T took the row %+v", cmd, old)
 			}

@@ -34,7 +34,8 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 	n := *old
 	n.Version, n.ModifyIndex = c.To, t.index
 	clusters.Put(t, &n)
-	t.addEventOf("cluster.updated", &n, "", fmt.Sprintf("cluster %s has cluster version %d now, and no node can go back to a berthd without this version", n.Name, c.To))
+	t.addEventOf("cluster.updated", &n, "",
+		fmt.Sprintf("cluster %s has cluster version %d now, and no node can go back to a berthd without this version", n.Name, c.To))
 	return nil
 }
 
@@ -92,7 +93,8 @@ func (v View) DescribeUpgrade() string {
 		return ""
 	}
 	to := newest.Facts.ClusterVersion
-	return fmt.Sprintf("the upgrade to berthd %s isn't finished: the cluster has version %d, so new features are off and a rollback is possible. For cluster version %d, %s",
+	return fmt.Sprintf("the upgrade to berthd %s isn't finished: "+
+		"the cluster has version %d, so new features are off and a rollback is possible. For cluster version %d, %s",
 		newest.Facts.Version, v.Cluster().Version, to, v.nextUpgradeStep(to))
 }
 

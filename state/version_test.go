@@ -59,7 +59,8 @@ func TestRaiseVersion(t *testing.T) {
 	w.reportVersion("n1", Version+1)
 	w.reportVersion("n2", Version+1)
 	_, err := w.store.Apply(w.index+1, must(Encode(raise, systemCaller, time.Unix(0, 0))))
-	wantText(t, err, fmt.Sprintf("the Raft log is from berthd v7.0.0 and has cluster version %d, but this version reads up to cluster version %d: install berthd v7.0.0 or newer", Version+1, Version))
+	wantText(t, err, fmt.Sprintf("the Raft log is from berthd v7.0.0 and has cluster version %d, "+
+		"but this version reads up to cluster version %d: install berthd v7.0.0 or newer", Version+1, Version))
 	expectEqual(t, "version", w.store.View().Cluster().Version, Version)
 }
 
@@ -176,7 +177,8 @@ func TestVersionsWithoutFacts(t *testing.T) {
 func TestNameWithoutFacts(t *testing.T) {
 	w := newWorld(t)
 	w.play("init")
-	report := model.Report{Node: "n1", Stamp: model.BootTimestamp{BootID: "b", BoottimeMS: 1}, BasicFacts: &model.BasicFacts{Name: "gpu-1", ClusterVersion: Version}}
+	report := model.Report{Node: "n1", Stamp: model.BootTimestamp{BootID: "b", BoottimeMS: 1},
+		BasicFacts: &model.BasicFacts{Name: "gpu-1", ClusterVersion: Version}}
 	if res := w.apply(&Report{report}, Caller{Role: model.RoleNode, Principal: "n1"}); res.Err != nil {
 		t.Fatal(res.Err)
 	}

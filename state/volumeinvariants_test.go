@@ -83,7 +83,8 @@ func volumesKept(before, after View, cmd Command) error {
 		report, _ := cmd.(*Report)
 		switch {
 		case now == nil && wentWithNode(before, x, cmd):
-		case now == nil && (report == nil || report.Node != x.Node || !slices.Contains(before.NodeOrders(x.Node).PurgeVolumes, x.ID) && !justEnded(before, report, x)):
+		case now == nil && (report == nil || report.Node != x.Node ||
+			!slices.Contains(before.NodeOrders(x.Node).PurgeVolumes, x.ID) && !justEnded(before, report, x)):
 			return fmt.Errorf("volume %s is gone by %T: it was %+v", x.ID, cmd, x)
 		case now == nil:
 		case now.Node != x.Node || now.SizeMiB < x.SizeMiB || now.Workspace != x.Workspace:

@@ -68,11 +68,15 @@ func blockerOf(in memdb.Reader, v *model.Volume, run *model.Run) (reason, messag
 	node := nodeName(in, v.Node)
 	if v.IsLost() && removedNodes.Get(in, "id", v.Node) != nil {
 		return model.ReasonVolumeLost, fmt.Sprintf(
-			"its volume was lost with node %s, which was removed from the cluster: start the instance with an empty one (berth instance start %s --fresh-volume)", node, instanceName(in, run))
+			"its volume was lost with node %s, which was removed from the cluster: "+
+				"start the instance with an empty one (berth instance start %s --fresh-volume)",
+			node, instanceName(in, run))
 	}
 	if v.IsLost() {
 		return model.ReasonVolumeLost, fmt.Sprintf(
-			"its volume isn't on node %s any more: attach the disk again, or start the instance with an empty one (berth instance start %s --fresh-volume)", node, instanceName(in, run))
+			"its volume isn't on node %s any more: "+
+				"attach the disk again, or start the instance with an empty one (berth instance start %s --fresh-volume)",
+			node, instanceName(in, run))
 	}
 	if user := volumeUser(in, v); user != nil {
 		return reasonVolume, fmt.Sprintf("its volume is in use by an earlier run, which is %s: it waits until node %s has confirmed the end of that run",

@@ -35,9 +35,12 @@ func TestCeilings(t *testing.T) {
 		cmd     UpdateWorkspace
 		isValid bool
 	}{
-		{UpdateWorkspace{Limits: model.LimitChanges{DailyBudget: some[int64](5_000_000)}}, true}, {UpdateWorkspace{Limits: model.LimitChanges{DailyBudget: some[int64](5_000_001)}}, false},
-		{UpdateWorkspace{Limits: model.LimitChanges{UserDailyBudget: some[int64](4_000_000)}}, true}, {UpdateWorkspace{Limits: model.LimitChanges{UserDailyBudget: some[int64](4_000_001)}}, false},
-		{UpdateWorkspace{Limits: model.LimitChanges{MaxConcurrentRuns: some(int64(3))}}, true}, {UpdateWorkspace{Limits: model.LimitChanges{MaxConcurrentRuns: some(int64(4))}}, false},
+		{UpdateWorkspace{Limits: model.LimitChanges{DailyBudget: some[int64](5_000_000)}}, true},
+		{UpdateWorkspace{Limits: model.LimitChanges{DailyBudget: some[int64](5_000_001)}}, false},
+		{UpdateWorkspace{Limits: model.LimitChanges{UserDailyBudget: some[int64](4_000_000)}}, true},
+		{UpdateWorkspace{Limits: model.LimitChanges{UserDailyBudget: some[int64](4_000_001)}}, false},
+		{UpdateWorkspace{Limits: model.LimitChanges{MaxConcurrentRuns: some(int64(3))}}, true},
+		{UpdateWorkspace{Limits: model.LimitChanges{MaxConcurrentRuns: some(int64(4))}}, false},
 		{UpdateWorkspace{Limits: model.LimitChanges{DailyBudget: model.Optional[int64]{Set: true}}}, false},
 	} {
 		c.cmd.ID = "w1"

@@ -94,7 +94,9 @@ func (m *Manager) checkSettings(inventory *gpu.Inventory, readings map[string]gp
 
 // judgeSetting updates the expectation for one setting of a GPU. The first expectation needs two equal values in a row;
 // needsSample asks for the second value.
-func (m *Manager) judgeSetting(h *checkpoint.DeviceHealth, s *setting, d *gpu.Info, inventory *gpu.Inventory, readings map[string]gpu.Reading) (needsSample bool) {
+func (m *Manager) judgeSetting(
+	h *checkpoint.DeviceHealth, s *setting, d *gpu.Info, inventory *gpu.Inventory, readings map[string]gpu.Reading,
+) (needsSample bool) {
 	value, isRead := readings[d.UUID].Values[s.quantity]
 	if !isRead {
 		return false

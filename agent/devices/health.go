@@ -55,7 +55,8 @@ func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHeal
 		if report.Reason == "" || report.Reason == gpu.ReasonVerifying {
 			level = slog.LevelInfo
 		}
-		m.host.Log.Log(context.Background(), level, "the health of a device changed", "device", device, "health", report.Health, "reason", report.Reason, "message", report.Message)
+		m.host.Log.Log(context.Background(), level, "the health of a device changed", "device",
+			device, "health", report.Health, "reason", report.Reason, "message", report.Message)
 		m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{*report}})
 	}
 }

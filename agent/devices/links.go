@@ -46,7 +46,8 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 			case !isJudged:
 				h.Links = gpu.Fault{}
 			case isStarting && float64(links.Up) < e.Normal:
-				h.Links = gpu.Fault{Reason: gpu.ReasonLinksStarting, Severity: gpu.SingleGPUOnly, Text: message.New("the NVLinks aren't up yet, which is normal for some minutes after the start of the driver")}
+				h.Links = gpu.Fault{Reason: gpu.ReasonLinksStarting, Severity: gpu.SingleGPUOnly,
+					Text: message.New("the NVLinks aren't up yet, which is normal for some minutes after the start of the driver")}
 			default:
 				t := m.expected.trendOf(d.UUID, &linksProperty)
 				t.add(float64(links.Up), now)

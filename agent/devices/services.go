@@ -48,7 +48,8 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 		return gpu.RepairResult{Failure: err.Error()}
 	}
 	if i := slices.IndexFunc(units, func(unit string) bool { return !r.isStoppable(unit) }); i >= 0 {
-		return gpu.RepairResult{Failure: fmt.Sprintf("the GPU is open in %s, whose stop would stop %s too: remove that dependency", strings.Join(services, ", "), units[i])}
+		return gpu.RepairResult{Failure: fmt.Sprintf("the GPU is open in %s, whose stop would stop %s too: remove that dependency",
+			strings.Join(services, ", "), units[i])}
 	}
 	if slices.ContainsFunc(units, func(unit string) bool { return !order.MayStop(unit) }) {
 		return gpu.RepairResult{Failure: "a reset needs a stop of " + strings.Join(units, ", "), NeededServices: units[:min(len(units), model.MaxReportChanges)]}
@@ -82,14 +83,16 @@ func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu
 			return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d, which berth has started, still has the GPU open", pid), MayNeedReboot: true}
 		case r.m.ownsCgroup(process.Cgroup): // another run can't open the GPU, but can give any file the name of the GPU's device node
 		case !r.isStoppable(service):
-			return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d (%s) has the GPU open, and is no service that a repair may stop: stop the process", pid, process.Command)}
+			return nil, gpu.RepairResult{Failure: fmt.Sprintf(
+				"process %d (%s) has the GPU open, and is no service that a repair may stop: stop the process", pid, process.Command)}
 		default:
 			main, err := r.m.cfg.Systemd.MainProcess(ctx, service)
 			if err != nil {
 				return nil, gpu.RepairResult{Failure: err.Error()}
 			}
 			if !slices.Contains(pids, main) && !slices.Contains(order.StopServices, service) {
-				return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d (%s) has the GPU open, and isn't the main process of %s: stop the process, or name that service with --stop", pid, process.Command, service)}
+				return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d (%s) has the GPU open, and isn't the main process of %s: "+
+					"stop the process, or name that service with --stop", pid, process.Command, service)}
 			}
 			services = append(services, service)
 		}
@@ -111,7 +114,8 @@ func (r *repairer) isOfHolder(process Process, gpus []gpu.Info) bool {
 
 // protectedServices has the services that berthd or the runs on other GPUs need, and the services to which each user can pass
 // an open file.
-var protectedServices = regexp.MustCompile(`^(berthd|berth-guard|berth-containerd|containerd|nvidia-fabricmanager|nvidia-imex|dbus|dbus-broker|systemd-.*)\.service$`)
+var protectedServices = regexp.MustCompile(
+	`^(berthd|berth-guard|berth-containerd|containerd|nvidia-fabricmanager|nvidia-imex|dbus|dbus-broker|systemd-.*)\.service$`)
 
 // isStoppable reports whether an operator can allow the stop of a unit.
 func (r *repairer) isStoppable(unit string) bool {

@@ -123,7 +123,9 @@ func (s *Shares) check(share model.Share) model.Share {
 		return share
 	}
 	if info.IsPublicOnly {
-		share.Note = fmt.Sprintf("containers can read only the files that all users of the host may read (the directory belongs to root, or %s can't map owners)", info.Type)
+		share.Note = fmt.Sprintf(
+			"containers can read only the files that all users of the host may read (the directory belongs to root, or %s can't map owners)",
+			info.Type)
 	}
 	if info.OpenSockets != "" {
 		share.Note = strings.TrimPrefix(share.Note+"; containers can use some sockets and named pipes of the host there, because "+info.OpenSockets, "; ")

@@ -59,11 +59,12 @@ func TestPullsOfAMemberAreLimited(t *testing.T) {
 		release := fake.Block("Unpack")
 		var started, done atomic.Int32
 		pull := func(member string) {
-			_, err := s.pullForMember(t.Context(), oci.Scope{Workspace: "w", Owner: member}, runtime.ImageSource{Reference: "registry.lab/train:1"}, func(p oci.PullProgress) {
-				if !p.Unpacking {
-					started.Add(1)
-				}
-			})
+			_, err := s.pullForMember(t.Context(), oci.Scope{Workspace: "w", Owner: member},
+				runtime.ImageSource{Reference: "registry.lab/train:1"}, func(p oci.PullProgress) {
+					if !p.Unpacking {
+						started.Add(1)
+					}
+				})
 			if err == nil {
 				done.Add(1)
 			}

@@ -100,7 +100,8 @@ func TestOpenPath(t *testing.T) {
 func TestNoDataWithoutTheRightEcho(t *testing.T) {
 	a, _ := newEnds(t)
 	a.tries = 2
-	third, err := net.DialUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(a.addressOf(1), testPort)), net.UDPAddrFromAddrPort(netip.AddrPortFrom(a.addressOf(0), testPort)))
+	third, err := net.DialUDP("udp4", net.UDPAddrFromAddrPort(netip.AddrPortFrom(a.addressOf(1), testPort)),
+		net.UDPAddrFromAddrPort(netip.AddrPortFrom(a.addressOf(0), testPort)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -226,7 +226,8 @@ func (m *Meter) gpuValues(devices []model.DeviceAllocation) map[gpu.Quantity]flo
 		}
 	}
 	out := map[gpu.Quantity]float64{}
-	for from, to := range map[gpu.Quantity]gpu.Quantity{gpu.Utilization: model.RunGPUUtilization, gpu.MemoryUsed: model.RunGPUMemoryUsed, gpu.MemoryTotal: model.RunGPUMemoryTotal} {
+	for from, to := range map[gpu.Quantity]gpu.Quantity{gpu.Utilization: model.RunGPUUtilization,
+		gpu.MemoryUsed: model.RunGPUMemoryUsed, gpu.MemoryTotal: model.RunGPUMemoryTotal} {
 		if n := len(devices); n > 0 && known[from] == n {
 			out[to] = sums[from]
 		}

@@ -44,7 +44,8 @@ func TestHistory(t *testing.T) {
 		s.Add("run", values{model.RunMemoryUsed: 101})
 		wait(s, 2)
 		s.Add("run", values{model.RunMemoryUsed: 102, model.RunCPU: 1.5})
-		want := fmt.Sprintf(`{"times":[%d,%d,%d],"values":{"cpu":[null,null,1.5],"memory_used":[101,null,102]},"gpus":[{"uuid":"gpu","values":{"utilization":[0,null,null]}}]}`,
+		want := fmt.Sprintf(`{"times":[%d,%d,%d],"values":{"cpu":[null,null,1.5],`+
+			`"memory_used":[101,null,102]},"gpus":[{"uuid":"gpu","values":{"utilization":[0,null,null]}}]}`,
 			start+10, start+20, start+30)
 		if got := text(t, s.History("run", "gpu", "unknown")); got != want {
 			t.Errorf("history %s, want %s", got, want)

@@ -57,7 +57,8 @@ func TestRefusedReport(t *testing.T) {
 		add(model.Report{Ready: &model.Readiness{Ready: true}}, true)
 		add(model.Report{Runs: []model.RunReport{badEnd}, Health: []model.DeviceHealth{{Device: "GPU-1", Health: gpu.Unhealthy, Severity: "new"}},
 			Volumes: []model.VolumeReport{{IdleMiB: -1}}}, true)
-		add(model.Report{Devices: &gpu.Inventory{Devices: []gpu.Info{{MemoryMiB: -1}}}, Runs: []model.RunReport{end}, Released: []model.DeviceRelease{{Run: "a"}}}, false)
+		add(model.Report{Devices: &gpu.Inventory{Devices: []gpu.Info{{MemoryMiB: -1}}},
+			Runs: []model.RunReport{end}, Released: []model.DeviceRelease{{Run: "a"}}}, false)
 		add(model.Report{Devices: &gpu.Inventory{}}, true)
 		got := c.recorded
 		if len(got.Runs) != 2 || got.Runs[0].Phase != badEnd.Phase || got.Runs[0].LivedMS != badEnd.LivedMS || !reflect.DeepEqual(got.Runs[1], end) ||
@@ -69,7 +70,8 @@ func TestRefusedReport(t *testing.T) {
 
 // The cluster evicts runs only if it learns that the GPU is broken.
 func TestRefusedHealthKeepsItsSeverity(t *testing.T) {
-	parts := replaceRefused(model.Report{Health: []model.DeviceHealth{{Device: "GPU-1", Health: gpu.Unhealthy, Severity: gpu.Broken, Text: message.New("refused")}}})
+	parts := replaceRefused(model.Report{
+		Health: []model.DeviceHealth{{Device: "GPU-1", Health: gpu.Unhealthy, Severity: gpu.Broken, Text: message.New("refused")}}})
 	if len(parts) != 1 || parts[0].Health[0].Severity != gpu.Broken || parts[0].Health[0].Message == "refused" {
 		t.Errorf("the replacement is %+v", parts)
 	}

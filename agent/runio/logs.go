@@ -22,7 +22,9 @@ const (
 func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
 	if s.isUnknownRun(run) {
 		return model.Errorf(model.CodeNotFound,
-			"node %s has no output of this run: it has never run there, or its output was deleted because its retention was over or the space for output was used up", s.cfg.Node)
+			"node %s has no output of this run: "+
+				"it has never run there, or its output was deleted because its retention was over or the space for output was used up",
+			s.cfg.Node)
 	}
 	if spec.Follow {
 		if err := s.cfg.Runs.WaitUntilSynced(ctx); err != nil {

@@ -116,7 +116,8 @@ func (s *runState) describe(a *model.Assignment, measured runtime.Shortages, now
 			words.Size(a.Spec.ShmSize(a.Resources.MemoryMiB))))
 	}
 	if s.oomKills.set(measured.OOMKills, when, now) {
-		add(model.ReasonChildOOM, fmt.Sprintf("%s it exceeded its memory limit of %s, and one of its processes was killed (%d since its start): use less, or ask for more with --memory",
+		add(model.ReasonChildOOM, fmt.Sprintf("%s it exceeded its memory limit of %s, "+
+			"and one of its processes was killed (%d since its start): use less, or ask for more with --memory",
 			s.oomKills.when, words.Size(a.Resources.MemoryMiB), s.oomKills.value))
 	}
 	if s.refusals.set(measured.RefusedProcesses, when, now) {

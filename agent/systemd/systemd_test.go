@@ -43,7 +43,8 @@ esac`
 	if units, err := (Systemctl{}).WithDependents(t.Context(), []string{"a.service"}); err != nil || strings.Join(units, " ") != "a.service b.service c.service" {
 		t.Errorf("%v, %v", units, err)
 	}
-	if _, err := (Systemctl{}).WithDependents(t.Context(), []string{"a.service", "run-u1.service"}); err == nil || !strings.Contains(err.Error(), "run-u1.service") {
+	if _, err := (Systemctl{}).WithDependents(t.Context(), []string{"a.service", "run-u1.service"}); err == nil ||
+		!strings.Contains(err.Error(), "run-u1.service") {
 		t.Errorf("a transient unit: %v", err)
 	}
 }

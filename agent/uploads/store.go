@@ -116,9 +116,13 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 				"the uploaded files have more than %s, compressed", words.Bytes(model.MaxUploadBytes)).
 				Advise("copy large data with `berth cp DIRECTORY INSTANCE:`")
 		case size > quota:
-			return size, model.Errorf(model.CodeConflict, "your uploads for unfinished jobs and for instances that haven't started yet take %s, which is the maximum: delete some of these instances", words.Bytes(model.MaxUploadsOfUser))
+			return size, model.Errorf(model.CodeConflict,
+				"your uploads for unfinished jobs and for instances that haven't started yet take %s, which is the maximum: "+
+					"delete some of these instances", words.Bytes(model.MaxUploadsOfUser))
 		case together > model.MaxUploadsTogether:
-			return size, model.Errorf(model.CodeConflict, "the uploads of the workspace, or of all workspaces of its creator, take %s, which is the maximum: delete unfinished jobs, or instances that have never started", words.Bytes(model.MaxUploadsTogether))
+			return size, model.Errorf(model.CodeConflict,
+				"the uploads of the workspace, or of all workspaces of its creator, take %s, which is the maximum: "+
+					"delete unfinished jobs, or instances that have never started", words.Bytes(model.MaxUploadsTogether))
 		case errors.Is(err, io.EOF):
 			return size, nil
 		case err != nil:

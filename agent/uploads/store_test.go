@@ -79,7 +79,8 @@ func TestStore(t *testing.T) {
 		t.Errorf("a spare: %v", err)
 	}
 	expired := time.Now().Add(-maxSpareAge)
-	if err := errors.Join(s.move(ids[2], sparePrefix+ids[2]), os.Chtimes(filepath.Join(dir, sparePrefix+ids[2]), expired, expired), s.RemoveUnused(ids[:1])); err != nil {
+	if err := errors.Join(s.move(ids[2], sparePrefix+ids[2]),
+		os.Chtimes(filepath.Join(dir, sparePrefix+ids[2]), expired, expired), s.RemoveUnused(ids[:1])); err != nil {
 		t.Fatal(err)
 	}
 	if entries, _ := os.ReadDir(dir); len(entries) != 2 {

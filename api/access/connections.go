@@ -20,7 +20,8 @@ func (g *Gate) identifyCaller(r *http.Request) error {
 	if !ok || conn.SetClient(g.limitNames(caller)...) {
 		return nil
 	}
-	return model.Errorf(model.CodeTooManyRequests, "%s has too many open connections to this server, or all callers together have: close some, or use another server", caller.User)
+	return model.Errorf(model.CodeTooManyRequests,
+		"%s has too many open connections to this server, or all callers together have: close some, or use another server", caller.User)
 }
 
 // limitNames returns the names under which the limiters count a caller. Usually the only name is the user. A caller who

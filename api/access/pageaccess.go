@@ -29,7 +29,8 @@ func pagePurpose(r *http.Request, n pageName) string {
 }
 
 // errNoLogin means that a request for a page has no valid login.
-var errNoLogin = model.Errorf(model.CodeUnauthorized, "this page needs a login: open its address in a browser, or send an API key (Authorization: Bearer berth_…)")
+var errNoLogin = model.Errorf(model.CodeUnauthorized,
+	"this page needs a login: open its address in a browser, or send an API key (Authorization: Bearer berth_…)")
 
 // findVisitor returns the caller of a request for an instance's page, with the caller's present rights.
 func (g *Gate) findVisitor(r *http.Request, n pageName, inst *model.Instance) (Principal, session, error) {

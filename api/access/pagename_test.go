@@ -65,7 +65,8 @@ func TestPagesOfADomain(t *testing.T) {
 }
 
 func TestLocalPath(t *testing.T) {
-	for to, want := range map[string]string{"/x?y#z": "/x?y#z", "//evil.example": "/", "https://evil.example": "/", `/\evil.example`: "/", "": "/", "/.berth/login?x": "/"} {
+	for to, want := range map[string]string{"/x?y#z": "/x?y#z", "//evil.example": "/",
+		"https://evil.example": "/", `/\evil.example`: "/", "": "/", "/.berth/login?x": "/"} {
 		if got := localPath(to); got != want {
 			t.Errorf("%q leads to %q, want %q", to, got, want)
 		}

@@ -87,7 +87,8 @@ func newPageRig(t *testing.T, options string) *pageRig {
 	r.As(model.RoleClusterAdmin, admin, &state.SetMember{Workspace: r.View().DefaultWorkspace().ID, User: "ann", Role: model.RoleMember, New: true})
 	r.As(model.RoleClusterAdmin, admin, &state.SetMember{Workspace: r.View().DefaultWorkspace().ID, User: "bob", Role: model.RoleMember, New: true})
 	p.ann = p.signedIn("ann")
-	p.nb = decode[model.Instance](t, p.ann.send("POST", api.BasePath+"/instances", `{"name":"nb","template":{"name":"notebook"}`+options+`}`, "Content-Type", "application/json"), 201)
+	p.nb = decode[model.Instance](t, p.ann.send("POST", api.BasePath+"/instances",
+		`{"name":"nb","template":{"name":"notebook"}`+options+`}`, "Content-Type", "application/json"), 201)
 	r.Place(p.nb.Run)
 	r.SetPhase(p.nb.Run, model.PhaseRunning, "running")
 	return p
@@ -142,10 +143,12 @@ func TestPageLogin(t *testing.T) {
 	if cookies := seen.Header.Get("Cookie"); cookies != "other=2" {
 		t.Errorf("the container gets the cookies %q", cookies)
 	}
-	if "http://"+seen.Host != page.url || seen.Header.Get("X-Forwarded-Host") != seen.Host || seen.Header.Get("X-Forwarded-Proto") != "http" || seen.Header.Get("X-Forwarded-For") != "127.0.0.1" {
+	if "http://"+seen.Host != page.url || seen.Header.Get("X-Forwarded-Host") != seen.Host ||
+		seen.Header.Get("X-Forwarded-Proto") != "http" || seen.Header.Get("X-Forwarded-For") != "127.0.0.1" {
 		t.Errorf("the container gets Host %s and %v", seen.Host, seen.Header)
 	}
-	if cookies := a.Header.Values("Set-Cookie"); len(cookies) != 1 || cookies[0] != "domain_id=1; Path=/" || a.Header.Get("Clear-Site-Data")+a.Header.Get("NEL") != "" {
+	if cookies := a.Header.Values("Set-Cookie"); len(cookies) != 1 ||
+		cookies[0] != "domain_id=1; Path=/" || a.Header.Get("Clear-Site-Data")+a.Header.Get("NEL") != "" {
 		t.Errorf("the container sets %q, and the header %q", cookies, a.Header.Get("Clear-Site-Data"))
 	}
 }
@@ -227,7 +230,8 @@ func TestPagesOfAReusedName(t *testing.T) {
 	if a := p.rig.request("DELETE", "instances/"+p.nb.ID, ""); a.Status >= 300 {
 		t.Fatalf("%d %s", a.Status, a.Body)
 	}
-	inst := decode[model.Instance](t, p.ann.send("POST", api.BasePath+"/instances", `{"name":"nb","template":{"name":"notebook"}}`, "Content-Type", "application/json"), 201)
+	inst := decode[model.Instance](t, p.ann.send("POST", api.BasePath+"/instances",
+		`{"name":"nb","template":{"name":"notebook"}}`, "Content-Type", "application/json"), 201)
 	p.Place(inst.Run)
 	p.SetPhase(inst.Run, model.PhaseRunning, "running")
 	if now, _ := p.visit(p.ann, "/"); now.url == old.url || now.url == "http://nb.localhost:7180" {
@@ -277,9 +281,11 @@ func TestWhoMayOpenPages(t *testing.T) {
 		}
 	}
 	p := newPageRig(t, "")
-	readOnly := &browser{rig: p.rig, url: "http://nb.localhost:7180", header: []string{"Authorization", "Bearer " + p.key(`{"kind":"user","user":"ann","read_only":true}`).Secret}}
+	readOnly := &browser{rig: p.rig, url: "http://nb.localhost:7180",
+		header: []string{"Authorization", "Bearer " + p.key(`{"kind":"user","user":"ann","read_only":true}`).Secret}}
 	wantProblem(t, readOnly.send("GET", "/", ""), 404, model.CodeNotFound)
-	wantProblem(t, p.ann.send("POST", api.BasePath+"/instances", `{"name":"x","template":{"name":"notebook"},"page":"all"}`, "Content-Type", "application/json"), 422, model.CodeInvalid, "page")
+	wantProblem(t, p.ann.send("POST", api.BasePath+"/instances",
+		`{"name":"x","template":{"name":"notebook"},"page":"all"}`, "Content-Type", "application/json"), 422, model.CodeInvalid, "page")
 }
 
 // Rights count at once, also for an open page. A new instance with an old name needs a new login.
@@ -308,7 +314,8 @@ func TestPageRightsEnd(t *testing.T) {
 // A container may have a certificate that nobody can verify, and a port without a server.
 func TestPortsOfPages(t *testing.T) {
 	p := newPageRig(t, `,"page":"public"`)
-	for host, want := range map[string]string{"8443--nb": "page /x", "secure--nb--default": "page /x", "6006--nb": "nothing listens at port 6006", "22--nb": "needs a login", "ssh--nb--default": "needs a login"} {
+	for host, want := range map[string]string{"8443--nb": "page /x", "secure--nb--default": "page /x",
+		"6006--nb": "nothing listens at port 6006", "22--nb": "needs a login", "ssh--nb--default": "needs a login"} {
 		b := &browser{rig: p.rig, url: "http://" + host + ".localhost:7180"}
 		if a := b.send("GET", "/x", ""); !strings.Contains(string(a.Body), want) {
 			t.Errorf("%s: %d %s, want %q", host, a.Status, a.Body, want)

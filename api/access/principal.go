@@ -25,7 +25,8 @@ type Principal struct {
 // CheckContents refuses callers who may read only metadata.
 func (p Principal) CheckContents() error {
 	if p.ReadOnly && !p.ReadContents {
-		return model.Errorf(model.CodeDenied, "this API key can only read metadata: logs, files and other contents need a key without --read-only, or a key with --read-contents")
+		return model.Errorf(model.CodeDenied,
+			"this API key can only read metadata: logs, files and other contents need a key without --read-only, or a key with --read-contents")
 	}
 	return nil
 }

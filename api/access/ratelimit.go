@@ -146,5 +146,7 @@ func (g *Gate) CountRequest(caller string) error {
 }
 
 func tooManyRequests(caller string, limit *rateLimiter) error {
-	return model.Errorf(model.CodeTooManyRequests, "%s sends more than %d requests per second: ask less often, or raise limits.requests_per_second on this server", caller, limit.currentRate())
+	return model.Errorf(model.CodeTooManyRequests,
+		"%s sends more than %d requests per second: ask less often, or raise limits.requests_per_second on this server",
+		caller, limit.currentRate())
 }

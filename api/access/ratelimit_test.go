@@ -46,7 +46,8 @@ func TestRateOfAUser(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	g := newGate(t, 1, &now)
 	request := func(key string) *http.Request {
-		r, _ := http.NewRequestWithContext(withCredential(t.Context(), Principal{User: "ann", Role: model.RoleMember, Key: key}, session{}), http.MethodPost, "/", nil)
+		r, _ := http.NewRequestWithContext(withCredential(t.Context(),
+			Principal{User: "ann", Role: model.RoleMember, Key: key}, session{}), http.MethodPost, "/", nil)
 		return r
 	}
 	allowed := 0

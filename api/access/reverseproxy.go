@@ -106,7 +106,8 @@ func forwardedClient(h http.Header) (netip.Addr, error) {
 	}
 	client, err := netip.ParseAddr(last)
 	if err != nil {
-		return client, model.Errorf(model.CodeDenied, "the header X-Forwarded-For of the reverse proxy doesn't end with the IP address of the client: %s", proxyAdvice)
+		return client, model.Errorf(model.CodeDenied,
+			"the header X-Forwarded-For of the reverse proxy doesn't end with the IP address of the client: %s", proxyAdvice)
 	}
 	return client.Unmap().WithZone(""), nil
 }

@@ -13,7 +13,9 @@ import (
 // code of their owners, often on a neighbouring host name, so SameSite doesn't separate these pages
 // from the page of berth. The headers Sec-Fetch-Site and Origin separate them: no page can change these headers.
 
-var errCrossOrigin = model.Errorf(model.CodeDenied, "the request was caused by a page of another origin, so it can't use your session: open berth's own page, or send an API key. If berth is behind a reverse proxy, %s", proxyAdvice)
+var errCrossOrigin = model.Errorf(model.CodeDenied,
+	"the request was caused by a page of another origin, so it can't use your session: "+
+		"open berth's own page, or send an API key. If berth is behind a reverse proxy, %s", proxyAdvice)
 
 // isSameOrigin reports whether the request was caused by a page of this origin, or by a person who has typed
 // the address. Without the headers Sec-Fetch-Site and Origin, the result is false.

@@ -245,9 +245,11 @@ func TestLimitedKeysInABrowser(t *testing.T) {
 	wantProblem(t, b.signIn(`{"key":"`+r.key(`{"kind":"admin","allowed_ips":["10.0.0.1"]}`).Secret+`"}`), 403, model.CodeDenied, "isn't valid for clients at")
 	metrics := r.key(`{"kind":"metrics"}`).Secret
 	wantProblem(t, b.signIn(`{"key":"`+metrics+`"}`), 403, model.CodeDenied, "/metrics")
-	wantProblem(t, apitest.Request(t.Context(), r.api.Handler(), "POST", api.BasePath+"/login-codes", "", "Authorization", "Bearer "+metrics), 403, model.CodeDenied, "/metrics")
+	wantProblem(t, apitest.Request(t.Context(), r.api.Handler(), "POST", api.BasePath+"/login-codes",
+		"", "Authorization", "Bearer "+metrics), 403, model.CodeDenied, "/metrics")
 
-	answer := apitest.Request(t.Context(), r.api.Handler(), "POST", api.BasePath+"/login-codes", "", "Authorization", "Bearer "+r.key(`{"kind":"user","user":"ann"}`).Secret)
+	answer := apitest.Request(t.Context(), r.api.Handler(), "POST", api.BasePath+"/login-codes", "",
+		"Authorization", "Bearer "+r.key(`{"kind":"user","user":"ann"}`).Secret)
 	code := decode[model.LoginCode](t, answer, 201)
 	if info := decode[access.SessionInfo](t, b.signIn(`{"code":"`+code.Code+`"}`), 200); info.User != "ann" {
 		t.Errorf("signed in by a code: %+v", info)

@@ -36,7 +36,8 @@ func TestRolesOfTokens(t *testing.T) {
 		t.Errorf("the identity provider hasn't confirmed a member that an admin of the workspace had added: %v", err)
 	}
 	c.As(model.RoleClusterAdmin, "root", &state.BlockUser{Workspace: w, User: "bob", Blocked: true})
-	if _, err := g.callerOf(t.Context(), TokenClaims{User: "bob", Workspace: w, Role: model.RoleMember}); err != nil || c.View().Member(w, "bob").Role != model.RoleMember {
+	if _, err := g.callerOf(t.Context(), TokenClaims{User: "bob", Workspace: w, Role: model.RoleMember}); err != nil ||
+		c.View().Member(w, "bob").Role != model.RoleMember {
 		t.Errorf("a blocked user without a role: %v", err)
 	}
 	c.As(model.RoleClusterAdmin, "root", &state.DeleteWorkspace{ID: w})

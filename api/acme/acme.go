@@ -246,7 +246,8 @@ func (m *Manager) Warning(now time.Time) string {
 			effect = fmt.Sprintf("the certificate for %s %s at %s", name, verb, words.Time(c.Leaf.NotAfter))
 		}
 		if err := failures[name]; err != nil {
-			return fmt.Sprintf("%s, and the order at %s failed (%v): berthd tries again by itself, and at once after systemctl reload berthd", effect, m.cfg.Directory, err)
+			return fmt.Sprintf("%s, and the order at %s failed (%v): berthd tries again by itself, and at once after systemctl reload berthd",
+				effect, m.cfg.Directory, err)
 		}
 		if certificates[name] == nil {
 			return effect + ": berthd waits for the answer of " + m.cfg.Directory

@@ -68,8 +68,10 @@ func (c dnsCommand) CleanUp(ctx context.Context, challenge acmez.Challenge) erro
 }
 
 func (c dnsCommand) run(ctx context.Context, action string, challenge acmez.Challenge) error {
-	cmd := exec.CommandContext(ctx, string(c), action, challenge.DNS01TXTRecordName()+".", challenge.DNS01KeyAuthorization()) // #nosec G204 -- the operator names it
-	cmd.WaitDelay = time.Second                                                                                               // children of the program may keep its output open
+	// #nosec G204 -- the operator names it
+	cmd := exec.CommandContext(ctx, string(c), action, challenge.DNS01TXTRecordName()+".", challenge.DNS01KeyAuthorization())
+	// children of the program may keep its output open
+	cmd.WaitDelay = time.Second
 	output, err := cmd.CombinedOutput()
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) {
 		return nil

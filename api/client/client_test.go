@@ -69,7 +69,8 @@ func TestRequests(t *testing.T) {
 		}},
 		{`GET /berth/v1/workspaces/a%2Fb`, func(ctx context.Context, c *Client) error { _, err := c.Workspaces.Get(ctx, "a/b"); return err }},
 		{`PATCH /berth/v1/workspaces/w {"name":null,"limits":{"max_concurrent_runs":4}}`, func(ctx context.Context, c *Client) error {
-			_, err := c.Workspaces.Update(ctx, "w", model.UpdateWorkspaceRequest{Name: model.Optional[string]{Set: true}, WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(4))}}}, 0)
+			_, err := c.Workspaces.Update(ctx, "w", model.UpdateWorkspaceRequest{Name: model.Optional[string]{Set: true},
+				WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(4))}}}, 0)
 			return err
 		}},
 		{`PATCH /berth/v1/workspaces/w {"name":"n"}`, func(ctx context.Context, c *Client) error {
@@ -85,7 +86,8 @@ func TestRequests(t *testing.T) {
 		{`DELETE /berth/v1/templates/t`, func(ctx context.Context, c *Client) error { return c.Templates.Delete(ctx, "t") }},
 		{`GET /berth/v1/templates/t`, func(ctx context.Context, c *Client) error { _, err := c.Templates.Get(ctx, "t"); return err }},
 		{`POST /berth/v1/instances {"name":"i","template":{"name":"t","variables":{"k":"v"}},"start":false}`, func(ctx context.Context, c *Client) error {
-			_, err := c.Instances.Create(ctx, model.CreateInstanceRequest{Name: "i", Template: model.TemplateChoice{Name: "t", Variables: map[string]string{"k": "v"}}, Start: &start})
+			_, err := c.Instances.Create(ctx, model.CreateInstanceRequest{Name: "i",
+				Template: model.TemplateChoice{Name: "t", Variables: map[string]string{"k": "v"}}, Start: &start})
 			return err
 		}},
 		{`GET /berth/v1/instances/i`, func(ctx context.Context, c *Client) error { _, err := c.Instances.Get(ctx, "i"); return err }},
@@ -330,7 +332,8 @@ func TestCertificateAdvice(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	for reason, want := range map[x509.InvalidReason]string{x509.Expired: "renew the certificate", x509.NotAuthorizedToSign: "berth login https://gpu.lab --ca-file FILE"} {
+	for reason, want := range map[x509.InvalidReason]string{x509.Expired: "renew the certificate",
+		x509.NotAuthorizedToSign: "berth login https://gpu.lab --ca-file FILE"} {
 		err := c.connectionError(t.Context(), &tls.CertificateVerificationError{Err: x509.CertificateInvalidError{Cert: &x509.Certificate{}, Reason: reason}})
 		if !strings.Contains(err.Error(), want) || model.CodeOf(err) != model.CodeUnauthorized {
 			t.Errorf("reason %d: %v, want %q", reason, err, want)

@@ -23,7 +23,8 @@ func TestLogsAndFiles(t *testing.T) {
 	}
 	var out bytes.Buffer
 	one := 1
-	if err := errors.Join(c.Logs(t.Context(), "nb", LogOptions{}, &out), c.Logs(t.Context(), "nb", LogOptions{Tail: &one}, &out)); err != nil || out.String() != "one\ntwo\ntwo\n" {
+	if err := errors.Join(c.Logs(t.Context(), "nb", LogOptions{}, &out),
+		c.Logs(t.Context(), "nb", LogOptions{Tail: &one}, &out)); err != nil || out.String() != "one\ntwo\ntwo\n" {
 		t.Errorf("%q, %v", &out, err)
 	}
 	if err := c.Logs(t.Context(), "nb", LogOptions{}, failingWriter{}); !errors.Is(err, errFull) {
@@ -77,7 +78,8 @@ func TestPullImage(t *testing.T) {
 	if err != nil || image.Reference != "registry.test/a:1" {
 		t.Fatalf("%+v, %v", image, err)
 	}
-	if diff := cmp.Diff([]oci.PullProgress{{Reference: "registry.test/a:1", DoneBytes: 2 << 20, TotalBytes: 4 << 20, Layers: 2, LayersDone: 1}}, seen); diff != "" {
+	if diff := cmp.Diff([]oci.PullProgress{{Reference: "registry.test/a:1",
+		DoneBytes: 2 << 20, TotalBytes: 4 << 20, Layers: 2, LayersDone: 1}}, seen); diff != "" {
 		t.Error(diff)
 	}
 	if _, err := c.PullImage(t.Context(), model.PullImageRequest{Reference: "nowhere.test/a:1"}, nil); model.CodeOf(err) != model.CodeNotFound {
@@ -107,7 +109,8 @@ func TestRegistriesAndReadings(t *testing.T) {
 	if volumes, err := c.Volumes.List(t.Context(), ListOptions{}); err != nil || len(volumes.Items) != 0 {
 		t.Errorf("%+v, %v", volumes, err)
 	}
-	for _, err := range []error{c.Volumes.Delete(t.Context(), "none"), errorOf(c.Volumes.Get(t.Context(), "none")), errorOf(c.KeepVolume(t.Context(), "none", ""))} {
+	for _, err := range []error{c.Volumes.Delete(t.Context(), "none"),
+		errorOf(c.Volumes.Get(t.Context(), "none")), errorOf(c.KeepVolume(t.Context(), "none", ""))} {
 		if model.CodeOf(err) != model.CodeNotFound {
 			t.Errorf("%v", err)
 		}

@@ -59,7 +59,8 @@ func TestExec(t *testing.T) {
 		t.Errorf("%d, %v, %d bytes, %q", code, err, out.Len(), &errs)
 	}
 	// All streams are optional.
-	if code, err := c.Exec(t.Context(), "nb", process.ExecSpec{Command: []string{"sh", "-c", "cat; echo x; exit 5"}}, process.ExecStreams{}); code != 5 || err != nil {
+	if code, err := c.Exec(t.Context(), "nb", process.ExecSpec{Command: []string{"sh", "-c", "cat; echo x; exit 5"}},
+		process.ExecStreams{}); code != 5 || err != nil {
 		t.Errorf("%d, %v", code, err)
 	}
 	_, err = c.Exec(t.Context(), "nb", process.ExecSpec{Command: []string{"no-such-program"}}, process.ExecStreams{})

@@ -134,7 +134,8 @@ func (c *Client) Upload(ctx context.Context, archive io.Reader) (*model.Upload, 
 
 // KeepInstance keeps an idle instance running until a time.
 func (c *Client) KeepInstance(ctx context.Context, ref string, until time.Time) (*model.Instance, error) {
-	return requestObject[model.Instance](ctx, c, request{method: http.MethodPost, path: path("instances", ref, "keep"), body: model.KeepInstanceRequest{Until: until.UTC()}})
+	return requestObject[model.Instance](ctx, c,
+		request{method: http.MethodPost, path: path("instances", ref, "keep"), body: model.KeepInstanceRequest{Until: until.UTC()}})
 }
 
 // PutTemplate makes or replaces a template.
@@ -145,7 +146,8 @@ func (c *Client) PutTemplate(ctx context.Context, t model.Template) (*model.Temp
 // KeepVolume changes the storage policy of a detached volume. An empty policy keeps the volume
 // until somebody removes it.
 func (c *Client) KeepVolume(ctx context.Context, id, policy string) (*model.Volume, error) {
-	return requestObject[model.Volume](ctx, c, request{method: http.MethodPost, path: path("volumes", id, "keep"), body: model.UpdateVolumeRequest{Policy: policy}})
+	return requestObject[model.Volume](ctx,
+		c, request{method: http.MethodPost, path: path("volumes", id, "keep"), body: model.UpdateVolumeRequest{Policy: policy}})
 }
 
 // ReadingHistory returns what the current run of an instance has used in the last hour.

@@ -20,14 +20,17 @@ func TestLimitRequests(t *testing.T) {
 		want string
 		call func(ctx context.Context, c *Client) error
 	}{
-		{`PATCH /berth/v1/workspaces/w {"kill_switch":true,"is_default":true,"limits":{"daily_budget_micro_usd":5,"user_daily_budget_micro_usd":null,"monthly_run_limit":0,"ceilings":{"max_concurrent_runs":3}}}`,
+		{`PATCH /berth/v1/workspaces/w {"kill_switch":true,"is_default":true,"limits":{"daily_budget_micro_usd":5,` +
+			`"user_daily_budget_micro_usd":null,"monthly_run_limit":0,"ceilings":{"max_concurrent_runs":3}}}`,
 			func(ctx context.Context, c *Client) error {
-				_, err := c.Workspaces.Update(ctx, "w", model.UpdateWorkspaceRequest{WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{DailyBudget: set, UserDailyBudget: null, MonthlyRuns: model.Some(int64(0))},
-					Ceilings: model.CeilingChanges{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(3))}}}, KillSwitch: &yes, IsDefault: &yes}, 0)
+				_, err := c.Workspaces.Update(ctx, "w", model.UpdateWorkspaceRequest{WorkspaceLimitsChange: model.WorkspaceLimitsChange{
+					LimitTable: model.LimitChanges{DailyBudget: set, UserDailyBudget: null, MonthlyRuns: model.Some(int64(0))},
+					Ceilings:   model.CeilingChanges{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(3))}}}, KillSwitch: &yes, IsDefault: &yes}, 0)
 				return err
 			}},
 		{`POST /berth/v1/workspaces {"slug":"w","limits":{"spending_limit_micro_usd":5}}`, func(ctx context.Context, c *Client) error {
-			_, err := c.Workspaces.Create(ctx, model.CreateWorkspaceRequest{Slug: "w", WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{SpendingLimit: set}}})
+			_, err := c.Workspaces.Create(ctx, model.CreateWorkspaceRequest{Slug: "w",
+				WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{SpendingLimit: set}}})
 			return err
 		}},
 		{`GET /berth/v1/cluster`, func(ctx context.Context, c *Client) error { _, err := c.Cluster(ctx); return err }},
@@ -36,9 +39,15 @@ func TestLimitRequests(t *testing.T) {
 			return err
 		}},
 		{`GET /berth/v1/workspaces/w/kill-switch`, func(ctx context.Context, c *Client) error { _, err := c.KillSwitch(ctx, "w"); return err }},
-		{`POST /berth/v1/workspaces/w/kill-switch {"active":false}`, func(ctx context.Context, c *Client) error { _, err := c.SetKillSwitch(ctx, "w", false); return err }},
+		{`POST /berth/v1/workspaces/w/kill-switch {"active":false}`, func(ctx context.Context, c *Client) error {
+			_, err := c.SetKillSwitch(ctx, "w", false)
+			return err
+		}},
 		{`GET /berth/v1/cluster/kill-switch`, func(ctx context.Context, c *Client) error { _, err := c.ClusterKillSwitch(ctx); return err }},
-		{`POST /berth/v1/cluster/kill-switch {"active":true}`, func(ctx context.Context, c *Client) error { _, err := c.SetClusterKillSwitch(ctx, true); return err }},
+		{`POST /berth/v1/cluster/kill-switch {"active":true}`, func(ctx context.Context, c *Client) error {
+			_, err := c.SetClusterKillSwitch(ctx, true)
+			return err
+		}},
 		{`POST /berth/v1/workspaces/w/members/u%2Fv/block`, func(ctx context.Context, c *Client) error {
 			_, err := c.Members("w").Do(ctx, "u/v", "block")
 			return err

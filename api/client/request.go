@@ -81,7 +81,8 @@ func requestObject[T any](ctx context.Context, c *Client, r request) (*T, error)
 	}
 	if err := json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes)).Decode(answer); err != nil {
 		if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			return nil, model.Errorf(model.CodeConflict, "berthd's answer to %s %s has another form of %q than this client knows: compare the versions with `berth version`, and install the client of the same release as berthd",
+			return nil, model.Errorf(model.CodeConflict, "berthd's answer to %s %s has another form of %q than this client knows: "+
+				"compare the versions with `berth version`, and install the client of the same release as berthd",
 				r.method, r.path, mismatch.Field)
 		}
 		return nil, fmt.Errorf("read the answer to %s %s: %w", r.method, r.path, err)

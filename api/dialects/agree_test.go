@@ -43,7 +43,8 @@ func TestDialectsAgree(t *testing.T) {
 		Status   string          `json:"status"`
 		Decision policy.Decision `json:"decision"`
 	}](t, r.request("POST", "/v1/runs/", `{"user_id":"ann"}`, "X-Berth-Workspace", "shared"), 201)
-	if seen := decode[model.Run](t, r.request("GET", "runs/"+run.ID, ""), 200); seen.User != "ann" || seen.Workspace != made.ID || seen.Kind != model.KindExternal {
+	if seen := decode[model.Run](t, r.request("GET", "runs/"+run.ID, ""), 200); seen.User != "ann" ||
+		seen.Workspace != made.ID || seen.Kind != model.KindExternal {
 		t.Errorf("the native API shows run %+v", seen)
 	}
 	r.request("POST", boltzBase+"/"+made.ID+"/archive", "")

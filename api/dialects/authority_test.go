@@ -71,7 +71,8 @@ func newTenants(t *testing.T) *tenants {
 	w.ids["notification-targets"] = r.As(model.RoleMember, marker+"-bob", &state.AddTarget{Name: marker + "-t",
 		Destination: model.Destination{Service: "webhook", URL: model.SealedSecret{Ciphertext: []byte("u")}}}).Object
 	w.ids["ssh_key_id"], w.ids["node_id"] = w.ids["key"], apitest.NodeID
-	w.ids["reservations"] = r.As(model.RoleClusterAdmin, "root", &state.CreateReservation{Workspace: ours, User: marker + "-bob", GPUCount: 1, From: r.At.Add(48 * time.Hour), Seconds: 60}).Object
+	w.ids["reservations"] = r.As(model.RoleClusterAdmin, "root",
+		&state.CreateReservation{Workspace: ours, User: marker + "-bob", GPUCount: 1, From: r.At.Add(48 * time.Hour), Seconds: 60}).Object
 	w.ids["volumes"] = absent // no volume exists; TestVolumes covers volumes
 	for who, body := range map[string]string{
 		"bound": `{"kind":"workspace","user":"` + marker + `-bob"}`, "metrics": `{"kind":"metrics"}`,
@@ -105,7 +106,8 @@ func (w *tenants) requestAs(caller, method, path, body string) testResponse {
 	w.Restore(w.saved)
 	ctx, cancel := context.WithCancel(w.T.Context())
 	defer cancel()
-	if user := map[string]string{"stranger": "vera", "member": marker + "-bob", "admin": marker + "-anna", "owner": marker + "-olga", "cluster": "root"}[caller]; user != "" {
+	if user := map[string]string{"stranger": "vera", "member": marker + "-bob",
+		"admin": marker + "-anna", "owner": marker + "-olga", "cluster": "root"}[caller]; user != "" {
 		p := access.Principal{User: user, Role: model.RoleMember}
 		if caller == "cluster" {
 			p.Role = model.RoleClusterAdmin
@@ -221,7 +223,8 @@ func TestAuthority(t *testing.T) {
 				}
 				continue
 			case "drain": // the key has the name of an owner, but none of the owner's rights
-				if isPermitted := slices.Contains(drainerRoutes, route); isPermitted != (a.Status == 200) || !isPermitted && a.Status != 403 || strings.Contains(string(a.Body), w.ids["runs"]) {
+				if isPermitted := slices.Contains(drainerRoutes, route); isPermitted != (a.Status == 200) ||
+					!isPermitted && a.Status != 403 || strings.Contains(string(a.Body), w.ids["runs"]) {
 					t.Errorf("%s by a drain key: %d %s", route, a.Status, a.Body)
 				}
 				continue
@@ -274,7 +277,8 @@ func (w *tenants) hidden(route, body string, got testResponse) {
 
 // globalRoutes reports whether a route is about an object outside of all workspaces.
 func globalRoutes(path string) bool {
-	for _, noun := range []string{"nodes", "devices", "templates", "registries", "cluster", "clusters", "model-pricing", "node", "audit", "images", "prices", "reservations"} {
+	for _, noun := range []string{"nodes", "devices", "templates", "registries",
+		"cluster", "clusters", "model-pricing", "node", "audit", "images", "prices", "reservations"} {
 		if strings.Contains(path, "/"+noun+"/") {
 			return true
 		}
@@ -284,7 +288,8 @@ func globalRoutes(path string) bool {
 
 // authorityQueries are the queries that some routes require.
 var authorityQueries = map[string]string{
-	api.BasePath + "/instances/{id}/wait": "?timeout=1ms", api.BasePath + "/nodes/{id}/wait": "?timeout=1ms", api.BasePath + "/prices": "", api.BasePath + "/instances/{id}/files": "?path=/x",
+	api.BasePath + "/instances/{id}/wait": "?timeout=1ms", api.BasePath + "/nodes/{id}/wait": "?timeout=1ms",
+	api.BasePath + "/prices": "", api.BasePath + "/instances/{id}/files": "?path=/x",
 	api.BasePath + "/instances/{id}/files/list": "?path=/x", api.BasePath + "/instances/{id}/files/content": "?path=/x",
 	api.BasePath + "/instances/{id}/forward": "?port=80",
 
@@ -311,8 +316,10 @@ var authorityBodies = map[string]string{
 	api.BasePath + "/nodes/{id}/role POST":    `{"role":"server"}`,
 	api.BasePath + "/keys POST":               `{"kind":"user"}`,
 	api.BasePath + "/placements:dry-run POST": `{"template":"demo","count":3}`, api.BasePath + "/prices PUT": `{"resource":"cpu","amount_micro_usd_per_hour":1}`,
-	api.BasePath + "/registries/{host} PUT": `{"username":"u","password":"p"}`, api.BasePath + "/templates POST": `{"name":"new","image":"demo"}`, api.BasePath + "/templates/{name} PUT": `{"name":"demo","image":"demo"}`,
-	api.BasePath + "/workspaces POST": `{"name":"New"}`, api.BasePath + "/workspaces/{id} PATCH": `{"description":"x"}`,
+	api.BasePath + "/registries/{host} PUT": `{"username":"u","password":"p"}`,
+	api.BasePath + "/templates POST":        `{"name":"new","image":"demo"}`,
+	api.BasePath + "/templates/{name} PUT":  `{"name":"demo","image":"demo"}`,
+	api.BasePath + "/workspaces POST":       `{"name":"New"}`, api.BasePath + "/workspaces/{id} PATCH": `{"description":"x"}`,
 	api.BasePath + "/workspaces/{id}/kill-switch POST": `{"active":true}`, api.BasePath + "/workspaces/{id}/members POST": `{"user":"vera","role":"member"}`,
 	api.BasePath + "/workspaces/{id}/members/{user} PATCH": `{"role":"admin"}`, api.BasePath + "/workspaces/{id}/projects POST": `{"title":"New"}`,
 	api.BasePath + "/workspaces/{id}/ssh-keys POST":            `{"name":"new","public_key":"` + testPublicKey + `"}`,
@@ -331,8 +338,10 @@ var authorityBodies = map[string]string{
 	"/v1/model-pricing/{model} PUT": `{"input_cost_per_token":1e-06,"output_cost_per_token":1e-06}`,
 
 	"/api/v1/workspaces/ POST": `{"name":"New"}`, "/api/v1/workspaces/{workspace_id} PATCH": `{"description":"x"}`,
-	"/api/v1/workspaces/{workspace_id}/members POST": `{"user_id":"vera","role":"member"}`, "/api/v1/workspaces/{workspace_id}/members/{user_id} PATCH": `{"role":"admin"}`,
-	"/api/v1/workspaces/{workspace_id}/projects/ POST": `{"title":"New"}`, "/api/v1/workspaces/{workspace_id}/projects/{project_id} PATCH": `{"title":"Other"}`,
+	"/api/v1/workspaces/{workspace_id}/members POST":                `{"user_id":"vera","role":"member"}`,
+	"/api/v1/workspaces/{workspace_id}/members/{user_id} PATCH":     `{"role":"admin"}`,
+	"/api/v1/workspaces/{workspace_id}/projects/ POST":              `{"title":"New"}`,
+	"/api/v1/workspaces/{workspace_id}/projects/{project_id} PATCH": `{"title":"Other"}`,
 
 	"/v1/management/ssh-keys POST": sshKeyBody(testPublicKey),
 	"/v1/workspaces POST":          `{"name":"new","cluster_id":"CLUSTER","template":{"name":"demo"},"resources":{}}`,

@@ -29,7 +29,8 @@ func TestBoltzKeys(t *testing.T) {
 	team := decode[boltz.Workspace](t, r.request("POST", boltzBase, `{"name":"Team Alpha"}`), 200)
 	k := r.boltzKey(`{"name":"ci","workspace_id":"` + strings.ToUpper(team.ID) + `","allowed_ips":["192.0.2.0/24","2001:DB8::1"],"expires_in_days":30}`)
 	d := k.Details
-	if d.Name != "ci" || d.Type != "workspace" || *d.Workspace != team.ID || !d.IsActive || !d.LiveMode || !slices.Equal(d.AllowedIPs, []string{"192.0.2.0/24", "2001:db8::1"}) ||
+	if d.Name != "ci" || d.Type != "workspace" || *d.Workspace != team.ID || !d.IsActive ||
+		!d.LiveMode || !slices.Equal(d.AllowedIPs, []string{"192.0.2.0/24", "2001:db8::1"}) ||
 		d.ExpiresAt.Sub(d.CreatedAt) != 30*24*time.Hour || d.LastUsedAt != nil || len(d.Prefix) != 12 || !strings.HasPrefix(k.Secret, d.Prefix) {
 		t.Errorf("created %+v", d)
 	}
@@ -37,7 +38,8 @@ func TestBoltzKeys(t *testing.T) {
 		return r.request(method, path, body, "X-Api-Key", k.Secret)
 	}
 	me := decode[boltz.Caller](t, as(k, "GET", boltzMe, ""), 200)
-	if me.Type != "api_key" || me.Key != d.ID || me.KeyType != "workspace" || me.Mode != "live" || *me.Workspace.Value != team.ID || me.Organization != r.View().Cluster().ID {
+	if me.Type != "api_key" || me.Key != d.ID || me.KeyType != "workspace" ||
+		me.Mode != "live" || *me.Workspace.Value != team.ID || me.Organization != r.View().Cluster().ID {
 		t.Errorf("the key is %+v", me)
 	}
 	contains(t, as(k, "GET", boltzBase, ""), `{"first_id":"`+team.ID+`","last_id":"`+team.ID+`"}`)
@@ -125,7 +127,8 @@ func TestBoltzKeyList(t *testing.T) {
 	if me := decode[boltz.Caller](t, r.request("GET", boltzMe, "", "X-Api-Key", user.Secret), 200); me.Type != "user" || me.User != adminPrincipal.User {
 		t.Errorf("a key for all workspaces of a user is %+v", me)
 	}
-	if me := decode[boltz.Caller](t, r.request("GET", boltzMe, "", "X-Api-Key", admin.Secret), 200); me.KeyType != "admin" || !me.Workspace.Set || me.Workspace.Value != nil {
+	if me := decode[boltz.Caller](t, r.request("GET", boltzMe, "", "X-Api-Key", admin.Secret), 200); me.KeyType != "admin" ||
+		!me.Workspace.Set || me.Workspace.Value != nil {
 		t.Errorf("an admin's key is %+v", me)
 	}
 }
@@ -141,14 +144,17 @@ func TestBoltzGoClient(t *testing.T) {
 		"X-Api-Key", decode[model.IssuedKey](t, r.request("POST", "keys", `{"kind":"admin"}`), 201).Secret,
 	}
 	for _, c := range []struct{ request, body, want string }{
-		{"POST /compute/v1/admin/workspaces", `{"data_retention":{"unit":"days","value":7},"name":"Team Alpha","spending_limit":{"limit":{"amount":1500,"currency":"MILLI_USD"},"type":"lifetime"}}`, `{"name":"Team Alpha"}`},
+		{"POST /compute/v1/admin/workspaces", `{"data_retention":{"unit":"days","value":7},"name":"Team Alpha",` +
+			`"spending_limit":{"limit":{"amount":1500,"currency":"MILLI_USD"},"type":"lifetime"}}`, `{"name":"Team Alpha"}`},
 		{"POST /compute/v1/admin/workspaces/TEAM", `{"name":null}`, `{"name":null}`},
-		{"PUT /compute/v1/admin/workspaces/TEAM/spending-limit", `{"limit":{"amount":9007199254740991,"currency":"MILLI_USD"},"type":"lifetime"}`, `{"type":"lifetime"}`},
+		{"PUT /compute/v1/admin/workspaces/TEAM/spending-limit",
+			`{"limit":{"amount":9007199254740991,"currency":"MILLI_USD"},"type":"lifetime"}`, `{"type":"lifetime"}`},
 		{"GET /compute/v1/admin/workspaces/TEAM/spending-limit", "", `{"type":"lifetime"}`},
 		{"GET /compute/v1/admin/workspaces?before_id=TEAM&limit=1", "", `{"has_more":true}`},
 		{"POST /compute/v1/admin/api-keys", `{"allowed_ips":[],"expires_in_days":30,"mode":"live","name":"ci","workspace_id":"TEAM"}`, `{}`},
 		{"GET /compute/v1/admin/api-keys?limit=100&workspace_id=TEAM", "", `{"has_more":false}`},
-		{"GET /compute/v1/admin/usage?applications%5B%5D=adme&ending_at=2026-04-08T18%3A56%3A46%2B02%3A00&group_by%5B%5D=workspace_id&limit=100&starting_at=2026-04-07T18%3A56%3A46Z&window_size=HOUR", "", `{"data":[]}`},
+		{"GET /compute/v1/admin/usage?applications%5B%5D=adme&ending_at=2026-04-08T18%3A56%3A46%2B02%3A00&group_by%5B%5D=workspace_id&limit=100&starting_at=2026-04-07T18%3A56%3A46Z&window_size=HOUR",
+			"", `{"data":[]}`},
 		{"GET /compute/v1/auth/me", "", `{"principal_type":"api_key","key_type":"admin","workspace_id":null}`},
 		{"GET /compute/v1/cli/version?current=0.57.0&platform=linux-amd64", "", `{"update_available":false,"message":null}`},
 		{"POST /compute/v1/admin/workspaces/TEAM/archive", "", `{"name":null}`},

@@ -120,7 +120,8 @@ func writes(text string) func(*rig) {
 func exalsiusRefused(t testing.TB, a testResponse, status int, kind string) string {
 	t.Helper()
 	p := decode[exalsius.Problem](t, a, status).Detail
-	if a.Header.Get("Content-Type") != problemType || p.Status != status || p.Title != http.StatusText(status) || p.Type != "/errors/"+kind || !strings.HasPrefix(p.Instance, "/v1/") {
+	if a.Header.Get("Content-Type") != problemType || p.Status != status ||
+		p.Title != http.StatusText(status) || p.Type != "/errors/"+kind || !strings.HasPrefix(p.Instance, "/v1/") {
 		t.Errorf("%s %+v, want %d %s", a.Header.Get("Content-Type"), p, status, kind)
 	}
 	return p.Detail
@@ -136,7 +137,8 @@ func (r *rig) exalsiusGet(id string, header ...string) exalsius.Workspace {
 func TestExalsiusAndNative(t *testing.T) {
 	r := newRig(t)
 	cluster := r.View().Cluster().ID
-	body := `{"name":"mine","cluster_id":"` + strings.ToUpper(cluster) + `","namespace":"default","description":"d","to_be_deleted_at":"2026-02-01T01:00:00+01:00","storage_policy":"retain:3",
+	body := `{"name":"mine","cluster_id":"` + strings.ToUpper(cluster) +
+		`","namespace":"default","description":"d","to_be_deleted_at":"2026-02-01T01:00:00+01:00","storage_policy":"retain:3",
 		"template":{"name":"demo","description":"","variables":{"port":9000}},
 		"resources":{"gpu_count":1,"gpu_type":"a100","gpu_vendor":"nvidia","gpu_memory":80,"cpu_cores":4,"memory_gb":16,"storage_gb":100}}`
 	id := decode[struct {
@@ -144,7 +146,8 @@ func TestExalsiusAndNative(t *testing.T) {
 	}](t, r.exalsius("POST", "/v1/workspaces", body), 201).ID
 	native := decode[model.Instance](t, r.request("GET", "instances/mine", ""), 200)
 	want := model.Resources{GPUCount: 1, GPUType: "a100", GPUVendor: "nvidia", GPUMemoryMiB: 81920, CPUMilli: 4000, MemoryMiB: 16384, StorageMiB: 102400}
-	if native.ID != id || native.Resources != want || native.Template.Variables["port"] != "9000" || native.StoragePolicy != "retain:3" || native.Description != "d" ||
+	if native.ID != id || native.Resources != want || native.Template.Variables["port"] != "9000" ||
+		native.StoragePolicy != "retain:3" || native.Description != "d" ||
 		!native.ToBeDeletedAt.Equal(time.Date(2026, 2, 1, 0, 0, 0, 0, time.UTC)) || native.Status != model.StatusPending {
 		t.Errorf("the native API has %+v", native)
 	}
@@ -229,7 +232,8 @@ func TestExalsiusGPULimit(t *testing.T) {
 	r := newRig(t)
 	r.request("PATCH", "/berth/v1/workspaces/default", `{"limits":{"user_gpus":0}}`)
 	ask := strings.NewReplacer("CLUSTER", r.View().Cluster().ID, "one", "two", `"resources":{}`, `"resources":{"gpu_count":1}`).Replace(exalsiusBody)
-	if text := exalsiusRefused(t, r.exalsius("POST", "/v1/workspaces", ask), 409, "MAX_CONCURRENT_RUNS_EXCEEDED"); !strings.Contains(text, "may have 0 GPUs at a time") {
+	if text := exalsiusRefused(t, r.exalsius("POST", "/v1/workspaces", ask), 409,
+		"MAX_CONCURRENT_RUNS_EXCEEDED"); !strings.Contains(text, "may have 0 GPUs at a time") {
 		t.Errorf("denied with %q", text)
 	}
 }
@@ -238,8 +242,9 @@ func TestExalsiusGPULimit(t *testing.T) {
 // of exalsius open pages without a login at berth.
 func TestExalsiusPages(t *testing.T) {
 	r := newRig(t)
-	r.putTemplate(model.Template{Name: "pages", Spec: model.Spec{Image: "demo", StopGrace: new(int64(30)), Ports: []model.Port{{Name: "notebook", Number: "8888", Protocol: "HTTP", Path: "/?token=${token}"},
-		{Name: "board", Number: "6006", Protocol: "HTTP", Path: "/?theme=${theme}"}, {Name: "db", Number: "5432", Protocol: "TCP"}}}, Kind: model.KindInteractive,
+	r.putTemplate(model.Template{Name: "pages", Spec: model.Spec{Image: "demo", StopGrace: new(int64(30)),
+		Ports: []model.Port{{Name: "notebook", Number: "8888", Protocol: "HTTP", Path: "/?token=${token}"},
+			{Name: "board", Number: "6006", Protocol: "HTTP", Path: "/?theme=${theme}"}, {Name: "db", Number: "5432", Protocol: "TCP"}}}, Kind: model.KindInteractive,
 		Variables: []model.Variable{{Name: "token", Type: model.VarSecret, Generate: true}, {Name: "theme", Type: model.VarString, Default: "dark"}}})
 	decode[any](t, r.exalsius("POST", "/v1/workspaces", strings.NewReplacer("demo", "pages", "CLUSTER", r.View().Cluster().ID).Replace(exalsiusBody)), 201)
 	var published []string
@@ -263,10 +268,13 @@ func TestExalsiusLife(t *testing.T) {
 		{Type: "NODE_PORT", Protocol: "SSH", Host: "10.0.0.1", Port: 30002, Name: "ssh"},
 	}
 	run := r.View().Run(one.Run)
-	r.Report(model.Report{Runs: []model.RunReport{{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning, Reason: "running", Message: "it runs", Access: published}}})
+	r.Report(model.Report{Runs: []model.RunReport{{Run: run.ID, Epoch: run.Epoch,
+		Phase: model.PhaseRunning, Reason: "running", Message: "it runs", Access: published}}})
 
-	page := exalsius.Access{Type: "NODE_PORT", Protocol: "HTTP", PortName: "page", PortNumber: 30001, ExternalIP: "10.0.0.1", ExternalIPs: []string{"10.0.0.1"}, Description: "http://10.0.0.1:30001/lab"}
-	ssh := exalsius.Access{Type: "NODE_PORT", Protocol: "SSH", PortName: "ssh", PortNumber: 30002, ExternalIP: "10.0.0.1", ExternalIPs: []string{"10.0.0.1"}, Description: "ssh -p 30002 10.0.0.1"}
+	page := exalsius.Access{Type: "NODE_PORT", Protocol: "HTTP", PortName: "page", PortNumber: 30001,
+		ExternalIP: "10.0.0.1", ExternalIPs: []string{"10.0.0.1"}, Description: "http://10.0.0.1:30001/lab"}
+	ssh := exalsius.Access{Type: "NODE_PORT", Protocol: "SSH", PortName: "ssh", PortNumber: 30002,
+		ExternalIP: "10.0.0.1", ExternalIPs: []string{"10.0.0.1"}, Description: "ssh -p 30002 10.0.0.1"}
 	if diff := cmp.Diff([]exalsius.Access{page}, r.exalsiusGet(one.ID).Access); diff != "" {
 		t.Errorf("for 1.23: %s", diff)
 	}
@@ -382,7 +390,8 @@ func TestExalsiusClusters(t *testing.T) {
 	}
 	of := decode[nodes](t, r.exalsius("GET", "/v1/cluster/"+id+"/nodes", ""), 200)
 	all := decode[nodes](t, r.exalsius("GET", "/v1/nodes?node_type=SELF_MANAGED", ""), 200)
-	if diff := cmp.Diff(of.Nodes, all.Nodes); diff != "" || of.TotalNodes != 1 || all.Total != 1 || all.Nodes[0].Status != "DEPLOYED" || *all.Nodes[0].GPUCount != 1 || *all.Nodes[0].CPUCores != 8 {
+	if diff := cmp.Diff(of.Nodes, all.Nodes); diff != "" || of.TotalNodes != 1 || all.Total != 1 ||
+		all.Nodes[0].Status != "DEPLOYED" || *all.Nodes[0].GPUCount != 1 || *all.Nodes[0].CPUCores != 8 {
 		t.Errorf("nodes %+v, %s", all, diff)
 	}
 	if clouds := decode[nodes](t, r.exalsius("GET", "/v1/nodes?node_type=CLOUD", ""), 200); clouds.Total != 0 {
@@ -399,7 +408,9 @@ func TestExalsiusClusters(t *testing.T) {
 func TestExalsiusNode(t *testing.T) {
 	r := newRig(t)
 	for _, price := range []string{
-		`{"resource":"gpu","gpu_type":"*","amount_micro_usd_per_hour":1500000}`, `{"resource":"cpu","amount_micro_usd_per_hour":1}`, `{"resource":"memory","amount_micro_usd_per_hour":100000}`,
+		`{"resource":"gpu","gpu_type":"*","amount_micro_usd_per_hour":1500000}`,
+		`{"resource":"cpu","amount_micro_usd_per_hour":1}`,
+		`{"resource":"memory","amount_micro_usd_per_hour":100000}`,
 	} {
 		decode[any](t, r.request("PUT", "prices", price), 200)
 	}

@@ -33,7 +33,9 @@ func (s *transcript) asks(method, path, body string) testResponse {
 }
 
 // example is the example of the published page, with another cluster_id.
-const example = `{"name":"my-jupyter-workspace","cluster_id":"01980000-0000-7000-8000-000000000001","template":{"name":"jupyter-notebook","variables":{"notebook_port":"8888"}},"resources":{"gpu_count":1,"gpu_type":"A100","gpu_vendor":"NVIDIA","cpu_cores":4,"memory_gb":16,"storage_gb":100},"description":"My machine learning workspace"}`
+const example = `{"name":"my-jupyter-workspace","cluster_id":"01980000-0000-7000-8000-000000000001",` +
+	`"template":{"name":"jupyter-notebook","variables":{"notebook_port":"8888"}},"resources":{"gpu_count":1,"gpu_type":"A100",` +
+	`"gpu_vendor":"NVIDIA","cpu_cores":4,"memory_gb":16,"storage_gb":100},"description":"My machine learning workspace"}`
 
 // The published example works with the built-in template. testdata/exalsiusexample.txt contains
 // the exact responses.

@@ -18,10 +18,13 @@ func FuzzExalsius(f *testing.F) {
 		path, query, _ := strings.Cut(strings.TrimPrefix(c.ask[1], "/v1/"), "?")
 		f.Add(c.ask[0], path, query, c.ask[2])
 	}
-	for _, path := range []string{"clusters", "cluster/CLUSTER", "cluster/CLUSTER/nodes", "cluster/CLUSTER/resources", "nodes", "node/x", "management/ssh-keys", "workspace/", "workspace//x", "workspaces/%zz"} {
+	for _, path := range []string{"clusters", "cluster/CLUSTER", "cluster/CLUSTER/nodes",
+		"cluster/CLUSTER/resources", "nodes", "node/x", "management/ssh-keys", "workspace/", "workspace//x", "workspaces/%zz"} {
 		f.Add("GET", path, "cluster_status=READY&node_type=CLOUD&sort_field=HOSTNAME&api=1.46&cluster_id=CLUSTER", "")
 	}
-	f.Add("POST", "workspaces", "", `{"name":"a","cluster_id":"CLUSTER","template":{"name":"demo","variables":{"port":1e3,"x":null}},"resources":{"gpu_count":1,"gpu_type":"a100|h100","cpu_cores":0,"storage_gb":1048576},"to_be_deleted_at":"2030-01-01T00:00:00.5","namespace":"x"}`)
+	f.Add("POST", "workspaces", "",
+		`{"name":"a","cluster_id":"CLUSTER","template":{"name":"demo","variables":{"port":1e3,"x":null}},"resources":{"gpu_count":1,`+
+			`"gpu_type":"a100|h100","cpu_cores":0,"storage_gb":1048576},"to_be_deleted_at":"2030-01-01T00:00:00.5","namespace":"x"}`)
 	rig := fuzzRig(f, writes("one\ntwo"))
 	f.Fuzz(func(t *testing.T, method, path, query, body string) {
 		r := rig(t)

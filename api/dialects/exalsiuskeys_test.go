@@ -75,7 +75,8 @@ func TestExalsiusSSHKeys(t *testing.T) {
 			Keys  []exalsius.SSHKey `json:"ssh_keys"`
 			Total int
 		}](t, r.exalsius("GET", "/v1/management/ssh-keys", ""), 200)
-		if stored := r.View().AuthorizedKeys(r.View().DefaultWorkspace().ID, apitest.Admin).Keys[0]; all.Total != 1 || all.Keys[0].ID != stored.ID || all.Keys[0].Name != "laptop" || stored.PublicKey != want {
+		if stored := r.View().AuthorizedKeys(r.View().DefaultWorkspace().ID, apitest.Admin).Keys[0]; all.Total != 1 ||
+			all.Keys[0].ID != stored.ID || all.Keys[0].Name != "laptop" || stored.PublicKey != want {
 			t.Errorf("%s: listed %+v, stored %+v", form, all, stored)
 		}
 		if a := r.exalsius("DELETE", "/v1/management/ssh-key/"+strings.ToUpper(all.Keys[0].ID), ""); a.Status != 204 || r.storedKey() != unknownID {
@@ -97,7 +98,8 @@ func TestExalsiusSSHKeys(t *testing.T) {
 // A template with an SSH server needs no value for its public key if the user has stored an SSH key.
 func TestStoredKeyInsteadOfVariable(t *testing.T) {
 	r := newRig(t)
-	r.putTemplate(model.Template{Name: "dev", Spec: model.Spec{Image: "demo:latest"}, Kind: model.KindInteractive, Variables: []model.Variable{{Name: "public_key", Type: model.VarPublicKey, Required: true}}})
+	r.putTemplate(model.Template{Name: "dev", Spec: model.Spec{Image: "demo:latest"}, Kind: model.KindInteractive,
+		Variables: []model.Variable{{Name: "public_key", Type: model.VarPublicKey, Required: true}}})
 	const body = `{"name":"one","template":{"name":"dev"}}`
 	if a := r.request("POST", "instances", body); a.Status != 422 || !strings.Contains(string(a.Body), "berth ssh-key add") {
 		t.Errorf("without any key: %d %s", a.Status, a.Body)

@@ -177,7 +177,8 @@ func TestExalsiusAsPublished(t *testing.T) {
 	for _, c := range exalsiusCases {
 		r := newRig(t)
 		c.given(r)
-		method, target, body := c.ask[0], strings.NewReplacer("KEY", r.storedKey(), "CLUSTER", r.Store.View().Cluster().ID, "ID", r.made()).Replace(c.ask[1]), c.ask[2]
+		method, target, body := c.ask[0],
+			strings.NewReplacer("KEY", r.storedKey(), "CLUSTER", r.Store.View().Cluster().ID, "ID", r.made()).Replace(c.ask[1]), c.ask[2]
 		a := r.exalsius(method, target, strings.ReplaceAll(body, "CLUSTER", r.Store.View().Cluster().ID))
 		if a.Status != c.status {
 			t.Errorf("%s %s: %d %s, want %d", method, target, a.Status, a.Body, c.status)
@@ -227,7 +228,8 @@ func TestDeviationsAsPublished(t *testing.T) {
 		{403, problemType, `{"detail":{"type":"a","title":"b","status":403,"detail":"c","instance":"/d"}}`, true},
 		{403, problemType, `{"detail":"no"}`, false},
 	} {
-		err := validateResponse(docs[0], "POST", "/v1/workspaces", testResponse{Status: c.status, Header: http.Header{"Content-Type": {c.kind}}, Body: []byte(c.body)})
+		err := validateResponse(docs[0], "POST", "/v1/workspaces",
+			testResponse{Status: c.status, Header: http.Header{"Content-Type": {c.kind}}, Body: []byte(c.body)})
 		if (err == nil) != c.fine {
 			t.Errorf("%d %s: %v", c.status, c.body, err)
 		}

@@ -72,7 +72,9 @@ func FuzzBoltz(f *testing.F) {
 func FuzzPolicy(f *testing.F) {
 	for _, body := range []string{
 		`{}`, `{"name":"a","daily_budget_usd":200.0,"user_daily_budget_usd":null,"max_concurrent_runs":20}`, `{"daily_budget_usd":1E-6}`,
-		`{"daily_budget_usd":1e999999999}`, `{"daily_budget_usd":0e-99999999999999999999}`, `{"daily_budget_usd":0.0000010000}`, `{"active":true}`, `{"active":false}`,
+		`{"daily_budget_usd":1e999999999}`,
+		`{"daily_budget_usd":0e-99999999999999999999}`,
+		`{"daily_budget_usd":0.0000010000}`, `{"active":true}`, `{"active":false}`,
 		`{"user_id":"ann","metadata":{"a":[null]}}`, `{"status":"COMPLETED"}`, `[`, "\x00",
 	} {
 		for which := range byte(7) {
@@ -110,7 +112,8 @@ func FuzzCRUD(f *testing.F) {
 		query := "?" + url.Values{"limit": {limit}, "offset": {offset}, name: {path}}.Encode()
 		one := crudBase + "/" + (&url.URL{Path: path}).EscapedPath()
 		requests := []string{"GET " + crudBase + query, "POST " + crudBase}
-		for _, below := range []string{"", "/activity", "/members", "/members/" + url.PathEscape(name), "/projects/", "/projects/" + url.PathEscape(name), "/projects/" + url.PathEscape(name) + "/stats"} {
+		for _, below := range []string{"", "/activity", "/members", "/members/" + url.PathEscape(name),
+			"/projects/", "/projects/" + url.PathEscape(name), "/projects/" + url.PathEscape(name) + "/stats"} {
 			requests = append(requests, "GET "+one+below+query, "POST "+one+below, "PATCH "+one+below, "DELETE "+one+below)
 		}
 		answers[crudRefusal](rig(t), body, which, requests...)

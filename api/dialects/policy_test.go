@@ -91,7 +91,8 @@ func TestPolicyWorkspaceOfKey(t *testing.T) {
 		status int
 		slug   string
 	}{
-		{bound, "", 200, "one"}, {ann, "two", 200, "two"}, {ann, "", 422, ""}, {bound, two.ID, 404, ""}, {adminPrincipal, "", 200, "default"}, {adminPrincipal, "two", 200, "two"},
+		{bound, "", 200, "one"}, {ann, "two", 200, "two"}, {ann, "", 422, ""},
+		{bound, two.ID, 404, ""}, {adminPrincipal, "", 200, "default"}, {adminPrincipal, "two", 200, "two"},
 	} {
 		a := r.requestAs(c.who, "GET", "/v1/workspace/", "", "X-Berth-Workspace", c.header)
 		var got struct{ Slug string }

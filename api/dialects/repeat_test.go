@@ -126,7 +126,8 @@ func TestEveryRouteHeedsIdempotencyKey(t *testing.T) {
 		if again.Status != first.Status || w.lastEvent() != before || !maps.Equal(identityOf(first), identityOf(again)) {
 			t.Errorf("%s: first %d %s, then %d %s", route, first.Status, first.Body, again.Status, again.Body)
 		}
-		if other := w.request(method, path, body, "Idempotency-Key", "k", "X-Berth-Workspace", w.ids["workspaces"]); !bytes.Contains(other.Body, []byte("Idempotency-Key")) {
+		if other := w.request(method, path, body, "Idempotency-Key", "k", "X-Berth-Workspace",
+			w.ids["workspaces"]); !bytes.Contains(other.Body, []byte("Idempotency-Key")) {
 			t.Errorf("%s with a key of another request: %d %s", route, other.Status, other.Body)
 		}
 	})
@@ -164,7 +165,8 @@ func TestRepeatedSecrets(t *testing.T) {
 		if again := identityOf(other.request("POST", path, `{}`, "Idempotency-Key", "k")); !maps.Equal(first, again) {
 			t.Errorf("%s: first %v, then %v", path, first, again)
 		}
-		if a := r.request("POST", path, `{}`, "Idempotency-Key", "k", "Authorization", "Bearer "+weaker.Secret); a.Status != 422 || !bytes.Contains(a.Body, []byte("another credential")) {
+		if a := r.request("POST", path, `{}`, "Idempotency-Key", "k", "Authorization", "Bearer "+weaker.Secret); a.Status != 422 ||
+			!bytes.Contains(a.Body, []byte("another credential")) {
 			t.Errorf("%s with another credential of the same user: %d %s", path, a.Status, a.Body)
 		}
 	}
@@ -229,7 +231,8 @@ func TestTimesWithOffsets(t *testing.T) {
 			}
 		}
 		// The + isn't escaped, so the server reads a blank.
-		for _, path := range []string{"instances/one/logs?since=" + at, "/compute/v1/admin/usage?window_size=DAY&starting_at=" + at + "&ending_at=2030-01-09T00:00:00+00:00"} {
+		for _, path := range []string{"instances/one/logs?since=" + at,
+			"/compute/v1/admin/usage?window_size=DAY&starting_at=" + at + "&ending_at=2030-01-09T00:00:00+00:00"} {
 			if a := r.request("GET", path, ""); a.Status != 200 {
 				t.Errorf("%s: %d %s", path, a.Status, a.Body)
 			}

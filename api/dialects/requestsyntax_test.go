@@ -106,10 +106,13 @@ func TestWholeNumbers(t *testing.T) {
 	r := newRig(t)
 	for _, c := range []struct{ request, body, want string }{
 		{"POST " + boltzBase, `{"name":"a","data_retention":{"unit":"days","value":1.0e1}}`, `{"data_retention":{"unit":"days","value":10}}`},
-		{"PUT " + boltzBase + "/default/spending-limit", `{"type":"lifetime","limit":{"amount":2e1,"currency":"MILLI_USD"}}`, `{"limit":{"amount":20,"currency":"MILLI_USD"}}`},
+		{"PUT " + boltzBase + "/default/spending-limit", `{"type":"lifetime","limit":{"amount":2e1,"currency":"MILLI_USD"}}`,
+			`{"limit":{"amount":20,"currency":"MILLI_USD"}}`},
 		{"PATCH /v1/workspace/", `{"max_concurrent_runs":20.0}`, `{"max_concurrent_runs":20}`},
 		{"PATCH " + crudBase + "/default", `{"settings":{"size":20.0,"text":"2e1"}}`, `{"settings":{"size":20.0,"text":"2e1"}}`},
-		{"PATCH /berth/v1/workspaces/default", `{"limits":{"daily_budget_micro_usd":1.5e1,"max_concurrent_runs":30.00},"description":"2e1 \" 20.0"}`, `{"description":"2e1 \" 20.0"}`},
+		{"PATCH /berth/v1/workspaces/default",
+			`{"limits":{"daily_budget_micro_usd":1.5e1,"max_concurrent_runs":30.00},"description":"2e1 \" 20.0"}`,
+			`{"description":"2e1 \" 20.0"}`},
 	} {
 		method, path, _ := strings.Cut(c.request, " ")
 		contains(t, r.request(method, path, c.body), c.want)
@@ -121,7 +124,8 @@ func TestWholeNumbers(t *testing.T) {
 	r.As(model.RoleClusterAdmin, apitest.Admin, &state.SetPrice{Resource: "gpu", GPUType: "*"}) // the budget needs a price
 	created := decode[struct {
 		ID string `json:"workspace_id"`
-	}](t, r.request("POST", "/v1/workspaces", `{"name":"two","cluster_id":"`+r.View().Cluster().ID+`","template":{"name":"demo"},"resources":{"gpu_count":1.0,"cpu_cores":2.0}}`), 201)
+	}](t, r.request("POST", "/v1/workspaces", `{"name":"two","cluster_id":"`+r.View().Cluster().ID+
+		`","template":{"name":"demo"},"resources":{"gpu_count":1.0,"cpu_cores":2.0}}`), 201)
 	if got := r.View().Instance(created.ID).Resources; got.GPUCount != 1 || got.CPUMilli != 2000 {
 		t.Errorf("resources: %+v", got)
 	}

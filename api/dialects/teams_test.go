@@ -71,7 +71,8 @@ func TestWorkspaceInTheAddress(t *testing.T) {
 	for _, who := range []access.Principal{memberPrincipal("owner"), adminPrincipal} {
 		lists := map[string]string{
 			"/v1/workspaces": "INSTANCE", "/v1/runs/": "RUN", "/api/v1/workspaces/": "ID", "/compute/v1/admin/workspaces": "ID", "/compute/v1/admin/api-keys": "KEY",
-			"/berth/v1/workspaces": "ID", "/berth/v1/instances?workspace=*": "INSTANCE", "/berth/v1/keys": "KEY", "/berth/v1/events?limit=500": "ID", "/berth/v1/audit": "ID",
+			"/berth/v1/workspaces": "ID", "/berth/v1/instances?workspace=*": "INSTANCE",
+			"/berth/v1/keys": "KEY", "/berth/v1/events?limit=500": "ID", "/berth/v1/audit": "ID",
 		}
 		if who.User == "owner" {
 			lists["/v1/management/ssh-keys"] = "SSH"
@@ -83,7 +84,8 @@ func TestWorkspaceInTheAddress(t *testing.T) {
 			r.want(r.send(who, "GET /w/pink"+path, ""), "/w/pink"+path, 404, `there is no workspace \"pink\"`)
 		}
 		for request, status := range map[string]int{
-			"GET /v1/workspace/BLUE_INSTANCE": 404, "DELETE /v1/workspace/BLUE_INSTANCE": 404, "POST /v1/workspace/BLUE_INSTANCE/stop": 404, "GET /v1/runs/BLUE_RUN": 404,
+			"GET /v1/workspace/BLUE_INSTANCE": 404, "DELETE /v1/workspace/BLUE_INSTANCE": 404,
+			"POST /v1/workspace/BLUE_INSTANCE/stop": 404, "GET /v1/runs/BLUE_RUN": 404,
 			"DELETE /v1/management/ssh-key/BLUE_SSH": 404, "DELETE /api/v1/workspaces/BLUE_ID": 403, "POST /compute/v1/admin/workspaces/BLUE_ID/archive": 404,
 			"POST /compute/v1/admin/api-keys/BLUE_KEY/revoke": 404, "DELETE /berth/v1/instances/BLUE_INSTANCE": 404, "DELETE /berth/v1/keys/BLUE_KEY": 404,
 			"POST /berth/v1/keys/BLUE_KEY/rotate": 404, "GET /berth/v1/usage?workspace=blue": 404,

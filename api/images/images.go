@@ -44,8 +44,11 @@ type removeImageInput struct {
 func Register(r *api.Router) {
 	api.AddRoute(r, "GET /images", "list-images", "List the images on the nodes", listImages)
 	api.AddObject(r, "GET /images/{reference}", "get-image", "Get an image on a node", getImage)
-	api.AddRoute(r, "POST /images", "import-image", "Import the images of an archive on a node. Images of members count only in their workspace", api.Once(importImage), api.ReturnCreated,
-		api.TakeStream("what docker save or podman save writes, or another tar archive with an OCI image layout; may be compressed with gzip, zstd or xz", api.TarType, api.BinaryType))
+	api.AddRoute(r, "POST /images", "import-image",
+		"Import the images of an archive on a node. Images of members count only in their workspace",
+		api.Once(importImage), api.ReturnCreated,
+		api.TakeStream("what docker save or podman save writes, or another tar archive with an OCI image layout; "+
+			"may be compressed with gzip, zstd or xz", api.TarType, api.BinaryType))
 	api.AddRoute(r, "POST /images/pull", "pull-image", "Pull an image from its registry to a node", pullImage,
 		api.ReturnContent("one PullEvent per line; the last line contains the image or the error", api.NDJSON, api.SchemaOf[model.PullEvent](r)))
 	api.AddRoute(r, "POST /images/prefetch", "prefetch-image", "Get an image onto several nodes before runs need the image", prefetchImage,

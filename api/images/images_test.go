@@ -72,7 +72,8 @@ func TestReferences(t *testing.T) {
 		}
 		return findDigest(v, scopesOf("", ""), reference)
 	}
-	for _, image := range []string{"demo", "demo:latest", "library/demo", "docker.io/library/demo", "docker.io/library/demo:latest", "docker.io/demo", "demo@" + apitest.Digest} {
+	for _, image := range []string{"demo", "demo:latest", "library/demo", "docker.io/library/demo",
+		"docker.io/library/demo:latest", "docker.io/demo", "demo@" + apitest.Digest} {
 		if got := find(image); got != apitest.Digest {
 			t.Errorf("%s: %q", image, got)
 		}

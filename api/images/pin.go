@@ -31,7 +31,8 @@ func Pin(ctx context.Context, v *api.View, workspace, owner, image string) (stri
 		return digest, err
 	}
 	if digests := digestsOnServers(v, reference, false); len(digests) > 1 {
-		return "", newImageError("image %s is ambiguous, because the servers have different images of this name (%s): import the right one with berth image import FILE",
+		return "", newImageError("image %s is ambiguous, because the servers have different images of this name (%s): "+
+			"import the right one with berth image import FILE",
 			image, strings.Join(digests, ", "))
 	}
 	source, err := Source(v, image)

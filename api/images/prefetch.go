@@ -57,7 +57,9 @@ func prefetchImage(ctx context.Context, v *api.View, in *prefetchInput) (*huma.S
 	}
 	isImported := v.IsImportedImage(source.Digest, owner.Workspace, owner.Owner)
 	if isImported && !v.CanCopyImage(owner, &model.RunSpec{Image: source.Reference, ImageDigest: source.Digest}) {
-		return nil, model.Errorf(model.CodeConflict, "image %s was imported, and no node that has the image can be reached: start the node, or import the image again", source.Reference)
+		return nil, model.Errorf(model.CodeConflict,
+			"image %s was imported, and no node that has the image can be reached: start the node, or import the image again",
+			source.Reference)
 	}
 	source.Scope = v.ImportScope(source.Digest, owner)
 	return v.Stream(ctx, &in.RawConnection, api.NDJSON, "", true, func(ctx context.Context, d *stream.Response) error {

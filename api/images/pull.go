@@ -113,7 +113,8 @@ func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (
 	case err == nil && digest == "":
 		return "", model.Errorf(model.CodeNotFound, "image %s: the registry gives no digest", source.Reference)
 	case errors.Is(err, context.DeadlineExceeded):
-		return "", model.Errorf(model.CodeUnavailable, "image %s: the registry doesn't answer within %s; check the network", source.Reference, words.Duration(resolveTimeout))
+		return "", model.Errorf(model.CodeUnavailable, "image %s: the registry doesn't answer within %s; check the network",
+			source.Reference, words.Duration(resolveTimeout))
 	}
 	return digest, err
 }

@@ -16,13 +16,16 @@ type updateClusterInput struct {
 
 func registerCluster(r *api.Router) {
 	api.AddObject(r, "GET /cluster", "get-cluster", "Get the cluster with its limits", getCluster)
-	api.AddObject(r, "PATCH /cluster", "update-cluster", "Change the cluster's name, its limits or the defaults of new workspaces. Null removes a limit", updateCluster, api.Conditional)
-	api.AddRoute(r, "GET /cluster/servers", "list-servers", "List the servers in order of name, with their roles in Raft, and why a server has no vote", listServers)
+	api.AddObject(r, "PATCH /cluster", "update-cluster",
+		"Change the cluster's name, its limits or the defaults of new workspaces. Null removes a limit", updateCluster, api.Conditional)
+	api.AddRoute(r, "GET /cluster/servers", "list-servers",
+		"List the servers in order of name, with their roles in Raft, and why a server has no vote", listServers)
 	api.AddObject(r, "GET /cluster/servers/{id}", "get-server", "Get a server with its role in Raft", getServer)
 	api.AddObject(r, "POST /cluster/tokens", "create-join-token", "Create a token with which hosts join the cluster", createJoinToken, api.ReturnCreated)
 	api.AddRoute(r, "GET /cluster/tokens", "list-join-tokens", "List the join tokens in order of id, also expired ones, without their secrets", listTokens)
 	api.AddObject(r, "GET /cluster/tokens/{id}", "get-join-token", "Get a join token without its secret", getToken)
-	api.AddRoute(r, "DELETE /cluster/tokens/{id}", "revoke-join-token", "Revoke a join token. Nodes that have joined with the token stay", revokeToken, api.Conditional)
+	api.AddRoute(r, "DELETE /cluster/tokens/{id}", "revoke-join-token",
+		"Revoke a join token. Nodes that have joined with the token stay", revokeToken, api.Conditional)
 }
 
 func getCluster(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Cluster, error) {
@@ -31,7 +34,8 @@ func getCluster(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Clus
 
 func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*model.Cluster, error) {
 	b := &in.Body
-	change := &state.UpdateCluster{Name: b.Name, KillSwitch: b.KillSwitch, Limits: b.LimitTable, Defaults: b.Defaults, Creation: b.Creation, AutoAccept: b.AutoAccept}
+	change := &state.UpdateCluster{Name: b.Name, KillSwitch: b.KillSwitch,
+		Limits: b.LimitTable, Defaults: b.Defaults, Creation: b.Creation, AutoAccept: b.AutoAccept}
 	change.HoldsVersion = b.HoldsVersion
 	change.RequiresLogin = b.RequiresLogin
 	change.ServerAddresses = b.ServerAddresses

@@ -32,7 +32,8 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instan
 	if err != nil {
 		return nil, err
 	}
-	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name, Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: secrets, PageAccess: inst.Spec.Page}
+	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name,
+		Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: secrets, PageAccess: inst.Spec.Page}
 	if inst.Status == model.StatusRunning {
 		for _, e := range allEndpoints(inst, secrets) {
 			e.Page = v.Gate.PageURL(ctx, v.View, inst, e.Name)
@@ -45,7 +46,8 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instan
 // sharedPages returns the endpoints of an instance with shared pages for the other members of the workspace: only the
 // addresses of the pages, without paths and secrets.
 func sharedPages(ctx context.Context, v *api.View, inst *model.Instance) *model.InstanceEndpoints {
-	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name, Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: map[string]string{}, PageAccess: inst.Spec.Page}
+	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name, Status: inst.Status,
+		Endpoints: []model.Endpoint{}, Secrets: map[string]string{}, PageAccess: inst.Spec.Page}
 	for _, port := range inst.Spec.Ports {
 		if page := v.Gate.PageURL(ctx, v.View, inst, port.Name); page != "" && inst.Status == model.StatusRunning {
 			out.Endpoints = append(out.Endpoints, model.Endpoint{Name: port.Name, Protocol: port.Protocol, Page: page})
@@ -63,7 +65,8 @@ func allEndpoints(inst *model.Instance, secrets map[string]string) (all []model.
 		if slices.ContainsFunc(inst.Access, func(i model.AccessInfo) bool { return i.Name == port.Name }) {
 			continue
 		}
-		endpoint := model.Endpoint{Name: port.Name, Protocol: port.Protocol, Command: "berth port-forward " + inst.Name + " " + model.ShellWord(cmp.Or(port.Name, port.Number))}
+		endpoint := model.Endpoint{Name: port.Name, Protocol: port.Protocol,
+			Command: "berth port-forward " + inst.Name + " " + model.ShellWord(cmp.Or(port.Name, port.Number))}
 		if port.HasPage() {
 			endpoint.Path = model.Expand(port.Path, urlEscaped(secrets))
 		}

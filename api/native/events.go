@@ -36,9 +36,11 @@ func registerEvents(r *api.Router) {
 	api.AddRoute(r, "GET /events", "list-events", "List the stored events, oldest first. With Accept: text/event-stream, the response is a stream", listEvents)
 	api.AddObject(r, "GET /events/{id}", "get-event", "Get a stored event", getEvent)
 	api.AddRoute(r, "GET /events/stream", "stream-events", "Stream events as they happen (server-sent events)", streamEvents,
-		api.ReturnContent("the data of each event is an Event; Last-Event-ID resumes the stream. The type stream.gap says that events after this id were deleted", "text/event-stream",
+		api.ReturnContent("the data of each event is an Event; Last-Event-ID resumes the stream. "+
+			"The type stream.gap says that events after this id were deleted", "text/event-stream",
 			&huma.Schema{Type: "string"}))
-	api.AddRoute(r, "GET /audit", "list-audit-records", "List changes and refused changes, latest first. Cluster admins see all of them, other callers those of workspaces that they manage", listAudit)
+	api.AddRoute(r, "GET /audit", "list-audit-records", "List changes and refused changes, latest first. "+
+		"Cluster admins see all of them, other callers those of workspaces that they manage", listAudit)
 	api.AddObject(r, "GET /audit/{number}", "get-audit-record", "Get a record of the audit log", getAuditRecord)
 }
 

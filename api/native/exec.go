@@ -36,16 +36,21 @@ type forwardInput struct {
 
 func registerExec(r *api.Router) {
 	api.AddRoute(r, "GET /instances/{id}/exec", "exec-in-instance", "Run a process in an instance's container (websocket)", exec, returnWebSocket(r, execFrames))
-	api.AddRoute(r, "GET /instances/{id}/forward", "forward-port", "Connect to a port of an instance's container (websocket)", forward, returnWebSocket(r, forwardFrames))
+	api.AddRoute(r, "GET /instances/{id}/forward", "forward-port",
+		"Connect to a port of an instance's container (websocket)", forward, returnWebSocket(r, forwardFrames))
 }
 
 const (
 	frames = "Each binary message is a frame: one byte with the channel, then the content. " +
-		"A sender may send 512 KiB per channel before the receiver acknowledges them by a frame on channel 6: the channel, then the number of bytes as a big-endian uint32. "
+		"A sender may send 512 KiB per channel before the receiver acknowledges them by a frame on channel 6: " +
+		"the channel, then the number of bytes as a big-endian uint32. "
 	execFrames = frames + "The first message is text: an ExecSpec as JSON. Channels: 0 stdin, 1 stdout, 2 stderr, 3 a new terminal size as JSON, " +
-		"4 the end of stdin, 5 the result as JSON: {code}, or {error} with code and message. When the client disconnects, the process and its children end, except programs that ignore SIGHUP. " +
-		"With ?terminal, the process runs in a kept terminal and goes on without a client. The command starts only if you have no terminal with this number; an ExecSpec without a command ends the terminal. " +
-		"The output begins with up to 1 MiB of earlier output, and has marks of the form ESC ] 7180 ; TEXT BEL: replayed after the earlier output, moved when another client takes the terminal, ended;CODE when the process has ended."
+		"4 the end of stdin, 5 the result as JSON: {code}, or {error} with code and message. " +
+		"When the client disconnects, the process and its children end, except programs that ignore SIGHUP. " +
+		"With ?terminal, the process runs in a kept terminal and goes on without a client. " +
+		"The command starts only if you have no terminal with this number; an ExecSpec without a command ends the terminal. " +
+		"The output begins with up to 1 MiB of earlier output, and has marks of the form ESC ] 7180 ; TEXT BEL: " +
+		"replayed after the earlier output, moved when another client takes the terminal, ended;CODE when the process has ended."
 	forwardFrames = frames + "Channels: 0 data in both directions, 4 the end of the sender's data, 5 the end of both directions."
 )
 

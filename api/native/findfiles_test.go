@@ -14,7 +14,8 @@ func TestKeptOutput(t *testing.T) {
 	}
 	run.Log = model.LogDeleted
 	err := checkOutputRetained(run)
-	if model.CodeOf(err) != model.CodeConflict || err.Error() != "conflict: the output of the run was deleted on 2026-01-09 03:00 UTC, at the end of its retention" {
+	if model.CodeOf(err) != model.CodeConflict ||
+		err.Error() != "conflict: the output of the run was deleted on 2026-01-09 03:00 UTC, at the end of its retention" {
 		t.Error(err)
 	}
 }

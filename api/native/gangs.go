@@ -18,7 +18,8 @@ func presentGang(v *api.View, gang *model.Instance, present func(*api.View, *mod
 		members = append(members, present(v, m))
 	}
 	deciding := slices.IndexFunc(members, func(m *model.Instance) bool {
-		return m.Status == gang.Status && slices.Contains([]string{model.ReasonNodeUnreachable, model.ReasonGPUFaulty, model.ReasonGPUDrained, model.ReasonDiskFull}, m.Reason)
+		return m.Status == gang.Status &&
+			slices.Contains([]string{model.ReasonNodeUnreachable, model.ReasonGPUFaulty, model.ReasonGPUDrained, model.ReasonDiskFull}, m.Reason)
 	})
 	if deciding < 0 {
 		deciding = max(0, slices.IndexFunc(members, func(m *model.Instance) bool { return m.Run == gang.Run }))
@@ -44,7 +45,9 @@ func priceOfAll(members []*model.Instance) (sum *model.RunPrice) {
 }
 
 // inFirstMember returns a handler for a request about one container. For a whole gang, handle gets the first member.
-func inFirstMember[I, O any](handle func(context.Context, *api.View, *model.Instance, *I) (*O, error)) func(context.Context, *api.View, *model.Instance, *I) (*O, error) {
+func inFirstMember[I, O any](
+	handle func(context.Context, *api.View, *model.Instance, *I) (*O, error),
+) func(context.Context, *api.View, *model.Instance, *I) (*O, error) {
 	return func(ctx context.Context, v *api.View, inst *model.Instance, in *I) (*O, error) {
 		return handle(ctx, v, state.FirstMember(v.View, inst), in)
 	}

@@ -34,12 +34,16 @@ type revokeKeyInput struct {
 }
 
 func registerKeys(r *api.Router) {
-	api.AddObject(r, "POST /keys", "create-key", "Create an API key. Only this response contains the secret. If the key gets limits from the caller's credential, the header X-Berth-Notice says so", createKey, api.ReturnCreated)
+	api.AddObject(r, "POST /keys", "create-key", "Create an API key. Only this response contains the secret. "+
+		"If the key gets limits from the caller's credential, the header X-Berth-Notice says so", createKey, api.ReturnCreated)
 	api.AddRoute(r, "GET /keys", "list-keys", "List the API keys that you may revoke, in order of id, also expired ones", listKeys)
 	api.AddObject(r, "GET /keys/{id}", "get-key", "Get an API key that you may revoke, without its secret", getKey)
 	api.AddObject(r, "POST /keys/{id}/rotate", "rotate-key", "Replace the secret of an API key. The old secret stops working at once", rotateKey, api.Conditional)
-	api.AddRoute(r, "DELETE /keys/{id}", "revoke-key", "Revoke an API key, and the API keys, SSH keys and join tokens that were issued with it. The key of the request stays, unless the path names it", revokeKey, api.Conditional)
-	api.AddObject(r, "POST /login-codes", "create-login-code", "Create a one-time code, which signs a browser in with your rights", api.Once(createLoginCode), api.ReturnCreated)
+	api.AddRoute(r, "DELETE /keys/{id}", "revoke-key",
+		"Revoke an API key, and the API keys, SSH keys and join tokens that were issued with it. "+
+			"The key of the request stays, unless the path names it", revokeKey, api.Conditional)
+	api.AddObject(r, "POST /login-codes", "create-login-code",
+		"Create a one-time code, which signs a browser in with your rights", api.Once(createLoginCode), api.ReturnCreated)
 }
 
 func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*model.IssuedKey, error) {
@@ -96,7 +100,8 @@ func issueKey(ctx context.Context, v *api.View, cmd state.Command, secret string
 	}
 	k := v.Key(res.Object)
 	if k == nil || k.Hash != model.HashKey(secret) {
-		return nil, model.Errorf(model.CodeConflict, "API key %s was rotated after this request, so the secret of this request is invalid: rotate the key again", res.Object)
+		return nil, model.Errorf(model.CodeConflict,
+			"API key %s was rotated after this request, so the secret of this request is invalid: rotate the key again", res.Object)
 	}
 	return &model.IssuedKey{Key: *k, Secret: model.FormatKey(k.ID, secret)}, nil
 }

@@ -18,10 +18,16 @@ type killSwitchInput struct {
 type clusterKillSwitchInput struct{ Body model.SetKillSwitchRequest }
 
 func registerKillSwitches(r *api.Router) {
-	api.AddObject(r, "GET /workspaces/{id}/kill-switch", "get-kill-switch", "Get a workspace's kill switch, and the runs that the switch would stop now", api.WithTarget(getKillSwitch))
-	api.AddObject(r, "POST /workspaces/{id}/kill-switch", "set-kill-switch", "Turn a workspace's kill switch on or off. While the switch is on, all runs are stopped and no run starts", api.WithTarget(setKillSwitch))
-	api.AddObject(r, "GET /cluster/kill-switch", "get-cluster-kill-switch", "Get the cluster's kill switch, and the runs that the switch would stop now", getClusterKillSwitch)
-	api.AddObject(r, "POST /cluster/kill-switch", "set-cluster-kill-switch", "Turn the cluster's kill switch on or off. While the switch is on, all runs of all workspaces are stopped and no run starts", setClusterKillSwitch)
+	api.AddObject(r, "GET /workspaces/{id}/kill-switch", "get-kill-switch",
+		"Get a workspace's kill switch, and the runs that the switch would stop now", api.WithTarget(getKillSwitch))
+	api.AddObject(r, "POST /workspaces/{id}/kill-switch", "set-kill-switch",
+		"Turn a workspace's kill switch on or off. While the switch is on, all runs are stopped and no run starts",
+		api.WithTarget(setKillSwitch))
+	api.AddObject(r, "GET /cluster/kill-switch", "get-cluster-kill-switch",
+		"Get the cluster's kill switch, and the runs that the switch would stop now", getClusterKillSwitch)
+	api.AddObject(r, "POST /cluster/kill-switch", "set-cluster-kill-switch",
+		"Turn the cluster's kill switch on or off. While the switch is on, all runs of all workspaces are stopped and no run starts",
+		setClusterKillSwitch)
 }
 
 func getKillSwitch(_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput) (*model.KillSwitch, error) {

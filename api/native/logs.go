@@ -56,7 +56,9 @@ func previousRun(v *api.View, inst *model.Instance) (*model.Run, error) {
 }
 
 func registerLogs(r *api.Router) {
-	api.AddRoute(r, "GET /instances/{id}/logs", "get-instance-logs", "Get the output of an instance's run, until the retention time is over", api.WithTarget(getLogs), api.ReturnStream("text/plain; charset=utf-8", &huma.Schema{Type: "string"}))
+	api.AddRoute(r, "GET /instances/{id}/logs", "get-instance-logs",
+		"Get the output of an instance's run, until the retention time is over",
+		api.WithTarget(getLogs), api.ReturnStream("text/plain; charset=utf-8", &huma.Schema{Type: "string"}))
 }
 
 // getLogs returns the output of a run. The run may have ended.

@@ -36,12 +36,15 @@ func registerMembers(r *api.Router) {
 	api.AddObject(r, "GET /users/{user}", "get-user", "Get a user with the memberships in the workspaces that you see", getUser)
 	api.AddRoute(r, "DELETE /users/{user}", "remove-user",
 		"End all access and all runs of a user. Files are kept. The header X-Berth-Notice lists what has ended", removeUser)
-	api.AddRoute(r, "GET /workspaces/{id}/members", "list-members", "List the members of a workspace and blocked users, in order of name", api.WithTarget(listMembers))
+	api.AddRoute(r, "GET /workspaces/{id}/members", "list-members",
+		"List the members of a workspace and blocked users, in order of name", api.WithTarget(listMembers))
 	api.AddObject(r, "POST /workspaces/{id}/members", "add-member", "Add a user to a workspace", api.WithTarget(addMember), api.ReturnCreated)
 	api.AddObject(r, "GET /workspaces/{id}/members/{user}", "get-member", "Get a member of a workspace, or a blocked user", api.WithTarget(getMember))
 	api.AddObject(r, "PATCH /workspaces/{id}/members/{user}", "update-member", "Change the role of a member", api.WithTarget(changeMember))
-	api.AddRoute(r, "DELETE /workspaces/{id}/members/{user}", "remove-member", "End the access and the runs of a user in a workspace. The header X-Berth-Notice lists what has ended", api.WithTarget(removeMember))
-	api.AddObject(r, "POST /workspaces/{id}/members/{user}/block", "block-user", "Block a user in a workspace: the user can't start new runs. Running instances continue", setBlocked(true))
+	api.AddRoute(r, "DELETE /workspaces/{id}/members/{user}", "remove-member",
+		"End the access and the runs of a user in a workspace. The header X-Berth-Notice lists what has ended", api.WithTarget(removeMember))
+	api.AddObject(r, "POST /workspaces/{id}/members/{user}/block", "block-user",
+		"Block a user in a workspace: the user can't start new runs. Running instances continue", setBlocked(true))
 	api.AddObject(r, "POST /workspaces/{id}/members/{user}/unblock", "unblock-user", "Allow a blocked user to start runs again", setBlocked(false))
 }
 

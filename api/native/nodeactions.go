@@ -46,26 +46,31 @@ type waitNodeInput struct {
 }
 
 func registerNodeActions(r *api.Router) {
-	api.AddObject(r, "POST /nodes/{id}/update", "update-node", "Change the labels of a node, or keep all runs off the node. Existing runs continue", updateNode, api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/update", "update-node",
+		"Change the labels of a node, or keep all runs off the node. Existing runs continue", updateNode, api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/accept", "accept-node", "Let runs use the new or changed hardware of a worker", acceptNode, api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/cordon", "cordon-node", "Exclude a node from new runs. Existing runs continue",
 		onNode(func(node string) state.Command { return &state.CordonNode{Node: node, On: true} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/uncordon", "uncordon-node", "Allow new runs on a cordoned or fenced node again",
 		onNode(func(node string) state.Command { return &state.CordonNode{Node: node} }), api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/drain", "drain-node", "Drain a node: no run starts there, and existing runs are stopped at a deadline", drainNode, api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/drain", "drain-node",
+		"Drain a node: no run starts there, and existing runs are stopped at a deadline", drainNode, api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/undrain", "undrain-node", "Cancel a drain",
 		onNode(func(node string) state.Command { return &state.DrainNode{Node: node, Off: true} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/verify", "verify-node", "Test the free GPUs of a node in a container, and wait for the results", verifyNode)
-	api.AddObject(r, "POST /nodes/{id}/verify-path", "verify-path", "Measure the path that the packets of gangs take between two nodes, and wait for the results", verifyPath)
+	api.AddObject(r, "POST /nodes/{id}/verify-path", "verify-path",
+		"Measure the path that the packets of gangs take between two nodes, and wait for the results", verifyPath)
 	api.AddObject(r, "GET /nodes/{id}/wait", "wait-for-node", "Wait until a drained node has no runs, or until its runs change", waitForNode)
 	api.AddObject(r, "POST /nodes/{id}/fence", "fence-node", "Confirm that an unreachable host is powered off. Its runs are lost and may start on other nodes",
 		onNode(func(node string) state.Command { return &state.FenceNode{Node: node} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key", "Refuse the key of a node, and let its host join again as the same node with a new key",
 		onNode(func(node string) state.Command { return &state.ResetNodeKey{Node: node} }), api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/role", "set-node-role", "Make a worker a server, or a server a worker. The node has next_role until the change is complete", setNodeRole, api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/role", "set-node-role",
+		"Make a worker a server, or a server a worker. The node has next_role until the change is complete", setNodeRole, api.Conditional)
 	api.AddRoute(r, "DELETE /nodes/{id}", "remove-node", "Remove an empty node from the cluster. Its id can't be used again", removeNode, api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/orphans/{container}/reap", "reap-orphan", "Stop a quarantined container of a node", reapOrphan, api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/orphans/{container}/adopt", "adopt-orphan", "Adopt a quarantined container as its instance's run", adoptOrphan, api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/orphans/{container}/adopt", "adopt-orphan",
+		"Adopt a quarantined container as its instance's run", adoptOrphan, api.Conditional)
 }
 
 func setNodeRole(ctx context.Context, v *api.View, in *roleInput) (*model.Node, error) {

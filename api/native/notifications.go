@@ -30,11 +30,18 @@ type getTargetInput struct {
 }
 
 func registerNotifications(r *api.Router) {
-	api.AddRoute(r, "GET /notification-targets", "list-notification-targets", "List the caller's notification targets without their URLs, the oldest first. Cluster admins see the targets of all users", listTargets)
-	api.AddObject(r, "POST /notification-targets", "add-notification-target", "Add a chat, a mailbox or a webhook that gets the caller's notifications, for as long as the caller's credential is valid. Only this response contains the signing secret of a webhook", addTarget, api.ReturnCreated)
+	api.AddRoute(r, "GET /notification-targets", "list-notification-targets",
+		"List the caller's notification targets without their URLs, the oldest first. Cluster admins see the targets of all users",
+		listTargets)
+	api.AddObject(r, "POST /notification-targets", "add-notification-target",
+		"Add a chat, a mailbox or a webhook that gets the caller's notifications, for as long as the caller's credential is valid. "+
+			"Only this response contains the signing secret of a webhook", addTarget, api.ReturnCreated)
 	api.AddObject(r, "GET /notification-targets/{id}", "get-notification-target", "Get a notification target without its URL", getTarget)
-	api.AddObject(r, "POST /notification-targets/{id}/test", "test-notification-target", "Let the leader send a test message. Read the target until pending_test is absent: then last_error has the result", testTarget, api.Conditional)
-	api.AddRoute(r, "DELETE /notification-targets/{id}", "remove-notification-target", "Remove a notification target, with the notifications that wait for it", removeTarget, api.Conditional)
+	api.AddObject(r, "POST /notification-targets/{id}/test", "test-notification-target",
+		"Let the leader send a test message. Read the target until pending_test is absent: then last_error has the result",
+		testTarget, api.Conditional)
+	api.AddRoute(r, "DELETE /notification-targets/{id}", "remove-notification-target",
+		"Remove a notification target, with the notifications that wait for it", removeTarget, api.Conditional)
 }
 
 func visibleTargets(v *api.View) iter.Seq[*model.NotificationTarget] {

@@ -126,7 +126,8 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 		return nil, err
 	}
 	addArrayPrice(v, inst)
-	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind, Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
+	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind,
+		Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
 	run.Size = members
 	run.InheritOnFault(w)
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, members), nil).Placement}

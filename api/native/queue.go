@@ -11,7 +11,8 @@ import (
 )
 
 func registerQueue(r *api.Router) {
-	api.AddRoute(r, "GET /queue", "list-queue", "List the waiting runs of the caller's workspaces in the order of the queue, with their expected starts", listQueue)
+	api.AddRoute(r, "GET /queue", "list-queue",
+		"List the waiting runs of the caller's workspaces in the order of the queue, with their expected starts", listQueue)
 }
 
 // acquirePlanner waits until a request may run the scheduler's rounds, which take long if the queue is long. Only one

@@ -104,7 +104,8 @@ type runReadingsInput struct {
 
 func registerReadings(r *api.Router) {
 	api.AddObject(r, "GET /runs/readings", "list-run-readings", "List what the running instances of a workspace (* for all workspaces) use now", listRunReadings)
-	api.AddObject(r, "GET /instances/{id}/readings", "get-instance-readings", "Get what the current run of an instance has used in the last hour", api.WithTarget(inFirstMember(getInstanceReadings)))
+	api.AddObject(r, "GET /instances/{id}/readings", "get-instance-readings",
+		"Get what the current run of an instance has used in the last hour", api.WithTarget(inFirstMember(getInstanceReadings)))
 }
 
 // listRunReadings returns all readings at once, so that a page can show them next to its list of

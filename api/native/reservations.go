@@ -30,9 +30,12 @@ type createReservationInput struct {
 
 func registerReservations(r *api.Router) {
 	api.AddRoute(r, "GET /reservations", "list-reservations", "List the reservations that haven't ended, in order of creation", listReservations)
-	api.AddObject(r, "POST /reservations", "create-reservation", "Reserve GPUs for a user or a workspace. Runs of others that are in the way get a warning, and are stopped at the start", createReservation, api.ReturnCreated)
+	api.AddObject(r, "POST /reservations", "create-reservation",
+		"Reserve GPUs for a user or a workspace. Runs of others that are in the way get a warning, and are stopped at the start",
+		createReservation, api.ReturnCreated)
 	api.AddObject(r, "GET /reservations/{id}", "get-reservation", "Get a reservation, with the runs that are in its way", api.WithTarget(getReservation))
-	api.AddRoute(r, "DELETE /reservations/{id}", "delete-reservation", "Cancel or end a reservation. The runs of its holder go on", deleteReservation, api.Conditional)
+	api.AddRoute(r, "DELETE /reservations/{id}", "delete-reservation",
+		"Cancel or end a reservation. The runs of its holder go on", deleteReservation, api.Conditional)
 }
 
 // Find returns the reservation. All users see all reservations, because a reservation can delay any run.
@@ -86,7 +89,8 @@ func describeLowLimit(v *api.View, r *model.Reservation) string {
 	}{{"berth workspace set " + w.Slug, &w.Limits.LimitTable}, {"berth cluster set", &v.Cluster().Limits}} {
 		for _, l := range model.Limits {
 			if limit := *model.LimitIn(of.limits, l); l.Holds == "gpus" && limit != nil && *limit < int64(r.GPUCount) && (r.User != "" || !l.IsPerUser()) {
-				return fmt.Sprintf("a limit lets the holder use only %d of the %d GPUs at a time; to raise the limit: %s --%s %[2]d", *limit, r.GPUCount, of.command, l.Flag)
+				return fmt.Sprintf("a limit lets the holder use only %d of the %d GPUs at a time; to raise the limit: %s --%s %[2]d",
+					*limit, r.GPUCount, of.command, l.Flag)
 			}
 		}
 	}
@@ -97,7 +101,8 @@ func describeLowLimit(v *api.View, r *model.Reservation) string {
 // other active reservation.
 func warnAboutReservations(v *api.View, s *model.Overview) {
 	for r := range state.Reservations(v.View) {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "reservation", Reason: r.Name, Kind: "reservation", ID: r.ID, Name: r.Name, More: "berth reservation get " + r.Name}
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "reservation", Reason: r.Name,
+			Kind: "reservation", ID: r.ID, Name: r.Name, More: "berth reservation get " + r.Name}
 		switch problem := cmp.Or(r.Problem, presentReservation(v, r).Note); {
 		case problem != "":
 			warn(s, about, message.New("reservation %s, %s: %s", r.Name, r.Period(), problem))
@@ -147,7 +152,8 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 	if err := cmp.Or(fromErr, untilErr, err); err != nil {
 		return nil, err
 	}
-	cmd := &state.CreateReservation{Name: b.Name, Workspace: w.ID, User: b.User, GPUCount: b.GPUCount, GPUType: b.GPUType, From: from, Until: until, Seconds: b.DurationSeconds, Preferred: b.PreferredGPUs}
+	cmd := &state.CreateReservation{Name: b.Name, Workspace: w.ID, User: b.User, GPUCount: b.GPUCount,
+		GPUType: b.GPUType, From: from, Until: until, Seconds: b.DurationSeconds, Preferred: b.PreferredGPUs}
 	if b.Workspace == "" {
 		cmd.User = cmp.Or(b.User, v.Caller.User)
 	}

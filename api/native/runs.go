@@ -49,7 +49,8 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		node = n.ID
 	}
 	rows = api.Filter(rows, func(run *model.Run) bool {
-		return (instance == "" || run.Instance == instance || run.Group != "" && model.GangID(run.Group) == instance) && (in.Phase == "" || string(run.Phase) == in.Phase) &&
+		return (instance == "" || run.Instance == instance || run.Group != "" && model.GangID(run.Group) == instance) &&
+			(in.Phase == "" || string(run.Phase) == in.Phase) &&
 			(node == "" || run.Node == node) && (in.Kind == "" || string(run.Kind) == in.Kind) && (!in.Latest || isLatest(v, run))
 	})
 	return paginateRuns(v, "runs", &in.Paging, rows)

@@ -29,10 +29,13 @@ type removeSecretInput struct {
 }
 
 func registerSecrets(r *api.Router) {
-	api.AddRoute(r, "GET /workspaces/{id}/secrets", "list-secrets", "List the secrets of a workspace, then those of the caller, without their values", api.WithTarget(listSecrets))
+	api.AddRoute(r, "GET /workspaces/{id}/secrets", "list-secrets",
+		"List the secrets of a workspace, then those of the caller, without their values", api.WithTarget(listSecrets))
 	api.AddObject(r, "GET /workspaces/{id}/secrets/{name}", "get-secret", "Get a secret without its value", api.WithTarget(getSecret))
-	api.AddObject(r, "PUT /workspaces/{id}/secrets/{name}", "set-secret", "Create or replace a secret. Containers get the value at their next start", api.WithTarget(setSecret), api.Conditional)
-	api.AddRoute(r, "DELETE /workspaces/{id}/secrets/{name}", "delete-secret", "Delete a secret. Instances that need it can't start any more", api.WithTarget(removeSecret), api.Conditional)
+	api.AddObject(r, "PUT /workspaces/{id}/secrets/{name}", "set-secret",
+		"Create or replace a secret. Containers get the value at their next start", api.WithTarget(setSecret), api.Conditional)
+	api.AddRoute(r, "DELETE /workspaces/{id}/secrets/{name}", "delete-secret",
+		"Delete a secret. Instances that need it can't start any more", api.WithTarget(removeSecret), api.Conditional)
 }
 
 func listSecrets(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.NamedSecret], error) {

@@ -19,8 +19,10 @@ type restoreInput struct {
 }
 
 func registerSnapshots(r *api.Router) {
-	api.AddRoute(r, "GET /cluster/snapshot", "save-snapshot", "Get the whole state of the cluster as a file", saveSnapshot, api.ReturnStream(api.BinaryType, api.Binary()))
-	api.AddObject(r, "POST /cluster/snapshot", "restore-snapshot", "Replace the state of the cluster by a snapshot", api.Once(restoreSnapshot), api.TakeStream("a snapshot from GET, streamed", api.BinaryType))
+	api.AddRoute(r, "GET /cluster/snapshot", "save-snapshot",
+		"Get the whole state of the cluster as a file", saveSnapshot, api.ReturnStream(api.BinaryType, api.Binary()))
+	api.AddObject(r, "POST /cluster/snapshot", "restore-snapshot", "Replace the state of the cluster by a snapshot",
+		api.Once(restoreSnapshot), api.TakeStream("a snapshot from GET, streamed", api.BinaryType))
 	api.AddObject(r, "POST /cluster/clock/reset", "reset-clock", "Set the cluster's time back to the time of the leader's clock", resetClock)
 }
 

@@ -31,8 +31,11 @@ type removeSSHKeyInput struct {
 }
 
 func registerSSHKeys(r *api.Router) {
-	api.AddRoute(r, "GET /workspaces/{id}/ssh-keys", "list-ssh-keys", "List the SSH keys of the caller in a workspace, the oldest first", api.WithTarget(listSSHKeys))
-	api.AddObject(r, "POST /workspaces/{id}/ssh-keys", "add-ssh-key", "Store an SSH key. It opens the caller's instances in the workspace, also running ones, for as long and from the same addresses as the caller's credential", api.WithTarget(addSSHKey), api.ReturnCreated)
+	api.AddRoute(r, "GET /workspaces/{id}/ssh-keys", "list-ssh-keys",
+		"List the SSH keys of the caller in a workspace, the oldest first", api.WithTarget(listSSHKeys))
+	api.AddObject(r, "POST /workspaces/{id}/ssh-keys", "add-ssh-key",
+		"Store an SSH key. It opens the caller's instances in the workspace, also running ones, "+
+			"for as long and from the same addresses as the caller's credential", api.WithTarget(addSSHKey), api.ReturnCreated)
 	api.AddObject(r, "GET /workspaces/{id}/ssh-keys/{key}", "get-ssh-key", "Get an SSH key of the caller", api.WithTarget(getSSHKey))
 	api.AddRoute(r, "DELETE /workspaces/{id}/ssh-keys/{key}", "remove-ssh-key", "Delete an SSH key, and end its connections through the SSH gateway", removeSSHKey)
 }

@@ -33,7 +33,8 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	s := &model.Overview{
 		Cluster: v.Cluster(), User: v.Caller.User, Server: v.NodeID, Version: v.Version, Leader: server.Leader,
 		Term: server.Term, Index: v.Index(),
-		Address: server.Address, Authority: server.Authority, SSH: server.SSH, Devices: map[string]int{}, Runs: map[string]int{}, Instances: map[string]int{}, Warnings: []model.StatusWarning{},
+		Address: server.Address, Authority: server.Authority, SSH: server.SSH, Devices: map[string]int{},
+		Runs: map[string]int{}, Instances: map[string]int{}, Warnings: []model.StatusWarning{},
 	}
 	if ahead := v.At().Sub(v.Now()); ahead > clockWarning {
 		about := model.StatusWarning{Severity: model.SeverityError, Code: "clock_ahead", Kind: "cluster", More: "berth cluster clock reset"}

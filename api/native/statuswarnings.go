@@ -94,7 +94,8 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 	if n.Role != model.NodeServer || n.JoinedFrom == "" || v.Now().Sub(n.CreatedAt) >= newServerTime || !v.IsClusterAdmin() {
 		return
 	}
-	about := model.StatusWarning{Severity: model.SeverityInfo, Code: "server_joined", Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, More: "berth cluster token ls"}
+	about := model.StatusWarning{Severity: model.SeverityInfo, Code: "server_joined",
+		Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, More: "berth cluster token ls"}
 	warn(s, about, message.New("node %s joined from %s on %s, and as a server has the keys for all secrets",
 		n.Name, n.JoinedFrom, words.Time(n.CreatedAt)).
 		Then("If you don't know this host, a join token was stolen: `%s`", about.More))

@@ -33,7 +33,8 @@ func registerTemplates(r *api.Router) {
 	api.AddObject(r, "PUT /templates/{name}", "set-template", "Create or replace a template", putTemplate, api.Conditional)
 	api.AddRoute(r, "GET /templates", "list-templates", "List the templates in order of name", listTemplates)
 	api.AddObject(r, "GET /templates/{name}", "get-template", "Get a template", getTemplate)
-	api.AddRoute(r, "DELETE /templates/{name}", "delete-template", "Delete a template. Instances that were created from the template stay", deleteTemplate, api.Conditional)
+	api.AddRoute(r, "DELETE /templates/{name}", "delete-template",
+		"Delete a template. Instances that were created from the template stay", deleteTemplate, api.Conditional)
 }
 
 // createTemplate accepts an existing name only when the template is the same, so that clients

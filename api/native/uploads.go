@@ -19,7 +19,8 @@ type uploadInput struct {
 const gzipMagic = "\x1f\x8b"
 
 func registerUploads(r *api.Router) {
-	api.AddObject(r, "POST /uploads", "create-upload", "Store the files for a new instance. They are deleted after an hour if no instance is created with them", api.Once(storeUpload),
+	api.AddObject(r, "POST /uploads", "create-upload",
+		"Store the files for a new instance. They are deleted after an hour if no instance is created with them", api.Once(storeUpload),
 		api.ReturnCreated, api.TakeStream("a tar archive compressed with gzip, with at most 1 GiB", api.BinaryType))
 }
 
@@ -73,7 +74,9 @@ func checkCodeExists(ctx context.Context, v *api.View, job *model.Instance) erro
 	}
 	err := uploadcopy.Check(ctx, v.Service.Cluster, job.Code)
 	if model.CodeOf(err) == model.CodeNotFound {
-		return model.Errorf(model.CodeConflict, "no server has the uploaded files of %s any more, so the job can't start on a new volume: submit a new job from your folder", job.Name)
+		return model.Errorf(model.CodeConflict,
+			"no server has the uploaded files of %s any more, so the job can't start on a new volume: submit a new job from your folder",
+			job.Name)
 	}
 	return err
 }

@@ -31,8 +31,10 @@ func registerWorkspaces(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces", "list-workspaces", "List the workspaces in order of creation, also archived ones", listWorkspaces)
 	api.AddObject(r, "GET /workspaces/{id}", "get-workspace", "Get a workspace", api.WithTarget(getWorkspace))
 	api.AddObject(r, "PATCH /workspaces/{id}", "update-workspace", "Change a workspace. Null removes a limit", api.WithTarget(updateWorkspace), api.Conditional)
-	api.AddObject(r, "POST /workspaces/{id}/archive", "archive-workspace", "Archive a workspace for good. Its runs are stopped", api.WithTarget(archiveWorkspace), api.Conditional)
-	api.AddRoute(r, "DELETE /workspaces/{id}", "delete-workspace", "Archive a workspace and remove it from lists. Its ledger stays", deleteWorkspace, api.Conditional)
+	api.AddObject(r, "POST /workspaces/{id}/archive", "archive-workspace",
+		"Archive a workspace for good. Its runs are stopped", api.WithTarget(archiveWorkspace), api.Conditional)
+	api.AddRoute(r, "DELETE /workspaces/{id}", "delete-workspace",
+		"Archive a workspace and remove it from lists. Its ledger stays", deleteWorkspace, api.Conditional)
 }
 
 func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput) (*model.Workspace, error) {
@@ -77,7 +79,9 @@ func archiveWorkspace(ctx context.Context, v *api.View, w *model.Workspace, _ *a
 // ChangeWorkspace proposes a command that creates or changes a workspace, and returns the workspace with its spending.
 func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*model.Workspace, error) {
 	if _, isNew := cmd.(*state.CreateWorkspace); isNew && v.Chosen != "" {
-		return nil, model.Errorf(model.CodeDenied, "this address is only for workspace %s: to create a workspace, use the address without %sWORKSPACE", v.Workspace(v.Chosen).Slug, api.WorkspacePrefix)
+		return nil, model.Errorf(model.CodeDenied,
+			"this address is only for workspace %s: to create a workspace, use the address without %sWORKSPACE",
+			v.Workspace(v.Chosen).Slug, api.WorkspacePrefix)
 	}
 	res, err := v.Propose(ctx, cmd)
 	if err != nil {

@@ -191,7 +191,8 @@ func (v *Verifier) userOf(claims map[string]any) (string, error) {
 	user := userPrefix + names[0]
 	if strings.HasSuffix(claim, "email") { // also claims such as https://lab.example/email
 		if claims[claim+"_verified"] != true { // anyone can enter an unverified address
-			return "", tokenError("the provider hasn't checked the address %.80q: the claim %s_verified must be true. Confirm the address at the provider", names[0], claim)
+			return "", tokenError("the provider hasn't checked the address %.80q: the claim %s_verified must be true. "+
+				"Confirm the address at the provider", names[0], claim)
 		}
 		if user = names[0]; strings.Index(user, "@") < 1 {
 			return "", tokenError("%.80q in the claim %s is no e-mail address", user, claim)

@@ -87,7 +87,8 @@ func measure(ctx context.Context, ends [2]*end) error {
 	}
 	a, b := ends[0], ends[1]
 	if a.opened.GangPort != b.opened.GangPort {
-		return model.Errorf(model.CodeConflict, "node %s uses UDP port %d for gangs, and node %s port %d: set the same gang_port in [network] of berthd.toml on all hosts",
+		return model.Errorf(model.CodeConflict,
+			"node %s uses UDP port %d for gangs, and node %s port %d: set the same gang_port in [network] of berthd.toml on all hosts",
 			a.node.Name, a.opened.GangPort, b.node.Name, b.opened.GangPort)
 	}
 	// TCP uses the smaller MTU of both ends.
@@ -143,7 +144,8 @@ func describe(from, to *end) model.PathDirection {
 	case from.probed.RoundTrip == 0:
 		d.Failure = "packets arrive, but the answers of " + d.To + " don't"
 	case !from.probed.HasFullEcho:
-		d.Failure = fmt.Sprintf("small packets arrive, but full-size packets don't, so trainings hang: allow an MTU of %d on all switches and routers between the hosts, or lower the MTU of both interfaces",
+		d.Failure = fmt.Sprintf("small packets arrive, but full-size packets don't, so trainings hang: "+
+			"allow an MTU of %d on all switches and routers between the hosts, or lower the MTU of both interfaces",
 			min(d.FromInterface.MTU, d.ToInterface.MTU))
 	default:
 		d.Failure = from.sendFailure

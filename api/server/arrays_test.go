@@ -26,12 +26,14 @@ func TestArrayOfOtherMember(t *testing.T) {
 	array := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", body), 201)
 	decode[model.Instance](t, r.requestAs(anna, "POST", "instances/s_0/stop", ""), 200)
 	for _, name := range []string{"s", "s_0", "s_1", "s_11"} {
-		for _, request := range []string{"GET %s/logs", "GET %s/access", "GET %s/metrics", "GET %s/results", "GET %s/files?path=/", "POST %s/start", "POST %s/stop", "POST %s/restart", "DELETE %s"} {
+		for _, request := range []string{"GET %s/logs", "GET %s/access", "GET %s/metrics",
+			"GET %s/results", "GET %s/files?path=/", "POST %s/start", "POST %s/stop", "POST %s/restart", "DELETE %s"} {
 			method, path, _ := strings.Cut(fmt.Sprintf(request, name), " ")
 			wantProblem(t, r.requestAs(eve, method, "instances/"+path, ""), 403, model.CodeDenied, "belongs to anna")
 		}
 		wantProblem(t, r.requestAs(eve, "POST", "instances/"+name+"/again", "{}"), 403, model.CodeDenied, "belongs to anna")
-		for _, path := range []string{"instances/" + name, "instances/" + name + "/runs", "instances/" + name + "/explain", "instances/" + name + "/source", "instances?array=s", "instances?array=*", "runs", "events"} {
+		for _, path := range []string{"instances/" + name, "instances/" + name + "/runs", "instances/" + name + "/explain",
+			"instances/" + name + "/source", "instances?array=s", "instances?array=*", "runs", "events"} {
 			if a := r.requestAs(eve, "GET", path, ""); a.Status != 200 || strings.Contains(string(a.Body), "patients") {
 				t.Errorf("GET %s shows another member: %d %s", path, a.Status, a.Body)
 			}
@@ -58,7 +60,8 @@ func TestArrayOfOtherMember(t *testing.T) {
 func TestMetricsOfAnArray(t *testing.T) {
 	r := newRig(t)
 	agent := r.withAgent()
-	decode[model.Instance](t, r.request("POST", "instances", `{"name":"s","kind":"job","template":{"name":"demo"},"resources":{"gpu_count":0},"job_array":{"indexes":"0-39"}}`), 201)
+	decode[model.Instance](t, r.request("POST", "instances",
+		`{"name":"s","kind":"job","template":{"name":"demo"},"resources":{"gpu_count":0},"job_array":{"indexes":"0-39"}}`), 201)
 	for i := range jobmetrics.MaxRuns + 1 {
 		run := decode[model.Instance](t, r.request("GET", fmt.Sprint("instances/s_", i), ""), 200).Run
 		r.Place(run)
@@ -99,10 +102,13 @@ func TestJobAgain(t *testing.T) {
 	r := newRig(t)
 	r.withAgent()
 	anna, _ := r.twoMembers()
-	r.putTemplate(model.Template{Name: "batch", Kind: model.KindJob, Spec: model.Spec{Image: "demo", VolumePath: "/data"}, Variables: []model.Variable{{Name: "token", Type: model.VarSecret}}})
+	r.putTemplate(model.Template{Name: "batch", Kind: model.KindJob,
+		Spec: model.Spec{Image: "demo", VolumePath: "/data"}, Variables: []model.Variable{{Name: "token", Type: model.VarSecret}}})
 	code := decode[model.Upload](t, r.requestAs(anna, "POST", "uploads", "\x1f\x8barchive", "Content-Type", "application/octet-stream"), 201)
 	job := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", fmt.Sprintf(
-		`{"name":"train","template":{"name":"batch","variables":{"token":"t"}},"command":["echo","{lr}"],"upload":{"id":%q,"size_bytes":9,"node":%q}}`, code.ID, code.Node)), 201)
+		`{"name":"train","template":{"name":"batch","variables":{"token":"t"}},`+
+			`"command":["echo","{lr}"],"upload":{"id":%q,"size_bytes":9,"node":%q}}`,
+		code.ID, code.Node)), 201)
 	r.Place(job.Run)
 	r.SetPhase(job.Run, model.PhaseRunning, "running")
 	r.SetPhase(job.Run, model.PhaseSucceeded, model.ReasonExited)
@@ -115,7 +121,8 @@ func TestJobAgain(t *testing.T) {
 		}
 		return inst
 	}
-	if got := again("train", `{"command":["true"],"resources":{"memory_mib":777}}`, "train-2", "true").Resources; got.MemoryMiB != 777 || got.CPUMilli != job.Resources.CPUMilli {
+	if got := again("train", `{"command":["true"],"resources":{"memory_mib":777}}`,
+		"train-2", "true").Resources; got.MemoryMiB != 777 || got.CPUMilli != job.Resources.CPUMilli {
 		t.Errorf("the resources are %+v", got)
 	}
 	again("train-2", `{"command":["echo","{lr}"],"job_array":{"sweep":[{"name":"lr","values":["1","2"]}]}}`, "train-3", "echo", "{lr}")
@@ -162,7 +169,8 @@ func TestWhatAgainLeavesBehind(t *testing.T) {
 	if !first.HasLauncher {
 		t.Error("the new gang has no launcher")
 	}
-	wantProblem(t, r.request("POST", "instances", `{"name":"alone","template":{"name":"job"},"launcher":true}`), 422, model.CodeInvalid, "only a gang has a launcher")
+	wantProblem(t, r.request("POST", "instances", `{"name":"alone","template":{"name":"job"},"launcher":true}`),
+		422, model.CodeInvalid, "only a gang has a launcher")
 	for rank := range 2 {
 		member, env := r.View().InstanceByName(first.Workspace, fmt.Sprint("gang-again-", rank)), map[string]string{}
 		for _, v := range member.Spec.Env {
@@ -178,7 +186,8 @@ func TestWhatAgainLeavesBehind(t *testing.T) {
 	wantProblem(t, r.requestAs(anna, "PATCH", "instances/grid", `{"visitors":["eve"]}`), 422, model.CodeInvalid, "is an array")
 
 	stolen := r.key(`{"name":"stolen","user":"anna"}`)
-	decode[model.Instance](t, r.requestWithoutPrincipal("POST", api.BasePath+"/instances", `{"name":"door","template":{"name":"batch","variables":{"key":"ssh-ed25519 thief"}}}`,
+	decode[model.Instance](t, r.requestWithoutPrincipal("POST", api.BasePath+"/instances",
+		`{"name":"door","template":{"name":"batch","variables":{"key":"ssh-ed25519 thief"}}}`,
 		"Authorization", "Bearer "+stolen.Secret), 201)
 	if keys, _ := again("door", "{}").Spec.SplitSSHKeys(); len(keys) != 1 {
 		t.Errorf("the copy of a job with a valid SSH key has the keys %q", keys)

@@ -66,7 +66,8 @@ func TestCompression(t *testing.T) {
 			t.Fatalf("%s: %v", path, err)
 		}
 		text, err := io.ReadAll(reader)
-		if err != nil || !bytes.Equal(text, plain.Body) || a.Header.Get("Content-Encoding") != "gzip" || a.Header.Get("Vary") != "Accept-Encoding" || a.Header.Get("ETag") != plain.Header.Get("ETag") {
+		if err != nil || !bytes.Equal(text, plain.Body) || a.Header.Get("Content-Encoding") != "gzip" ||
+			a.Header.Get("Vary") != "Accept-Encoding" || a.Header.Get("ETag") != plain.Header.Get("ETag") {
 			t.Errorf("%s: %v, %v", path, err, a.Header)
 		}
 	}
@@ -86,7 +87,8 @@ func TestSecretsAreNotCompressed(t *testing.T) {
 		r.request("GET", "instances/one/access", "", "Accept-Encoding", "gzip"),
 		r.request("POST", "keys", `{"name":"`+long+`"}`, "Accept-Encoding", "gzip"),
 	} {
-		if a.Status > 201 || len(a.Body) < 1024 || a.Header.Get("Content-Encoding") != "" || a.Header.Get("Cache-Control") != "no-store" || a.Header.Get("No-Gzip-Compression") != "" {
+		if a.Status > 201 || len(a.Body) < 1024 || a.Header.Get("Content-Encoding") != "" ||
+			a.Header.Get("Cache-Control") != "no-store" || a.Header.Get("No-Gzip-Compression") != "" {
 			t.Errorf("status %d, %d bytes, %v", a.Status, len(a.Body), a.Header)
 		}
 	}

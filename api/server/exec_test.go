@@ -137,7 +137,8 @@ func TestExecRefusals(t *testing.T) {
 	wantProblem(t, r.request("GET", "instances/one/exec", "", upgrade...), 409, model.CodeConflict, "no container yet")
 	r.Place(inst.Run)
 	r.SetPhase(inst.Run, model.PhaseRunning, "running")
-	wantProblem(t, r.requestAs(access.Principal{User: "eve", Role: model.RoleMember}, "GET", "instances/"+inst.ID+"/exec", "", upgrade...), 404, model.CodeNotFound)
+	wantProblem(t, r.requestAs(access.Principal{User: "eve", Role: model.RoleMember},
+		"GET", "instances/"+inst.ID+"/exec", "", upgrade...), 404, model.CodeNotFound)
 	for _, c := range []struct {
 		spec any
 		code model.Code

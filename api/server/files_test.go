@@ -270,7 +270,8 @@ func TestAccess(t *testing.T) {
 		t.Errorf("generated %q", other)
 	}
 	reader := access.Principal{User: admin, Role: model.RoleClusterAdmin, ReadOnly: true, ReadContents: true}
-	if a := r.requestAs(reader, "GET", "instances/nb/access", ""); a.Status != 200 || strings.Contains(string(a.Body), other) || strings.Contains(string(a.Body), "a%20b") {
+	if a := r.requestAs(reader, "GET", "instances/nb/access", ""); a.Status != 200 ||
+		strings.Contains(string(a.Body), other) || strings.Contains(string(a.Body), "a%20b") {
 		t.Errorf("a read-only key gets %d: %s", a.Status, a.Body)
 	}
 	want := model.InstanceEndpoints{Instance: inst.ID, Name: "nb", Status: model.StatusRunning,

@@ -11,7 +11,8 @@ import (
 	"berth/state"
 )
 
-const gangRequest = `{"name":"train","kind":"job","members":11,"failover_after_seconds":0,"template":{"name":"demo"},"resources":{"gpu_count":0,"cpu_milli":100,"memory_mib":64,"storage_mib":64},"env":[{"name":"DATA","value":"patients"}]}`
+const gangRequest = `{"name":"train","kind":"job","members":11,"failover_after_seconds":0,"template":{"name":"demo"},` +
+	`"resources":{"gpu_count":0,"cpu_milli":100,"memory_mib":64,"storage_mib":64},"env":[{"name":"DATA","value":"patients"}]}`
 
 // TestGangOfOtherMember sends requests about anna's gang as eve, with a read-only key and from outside of the workspace.
 func TestGangOfOtherMember(t *testing.T) {
@@ -19,7 +20,8 @@ func TestGangOfOtherMember(t *testing.T) {
 	anna, eve := r.twoMembers()
 	id := model.GangID(decode[model.Instance](t, r.requestAs(anna, "POST", "instances", gangRequest), 201).Group)
 	for _, ref := range []string{"train", id} {
-		for _, request := range []string{"GET %s/logs", "GET %s/access", "GET %s/metrics", "GET %s/results", "GET %s/files?path=/", "POST %s/start", "POST %s/stop", "POST %s/restart", "DELETE %s"} {
+		for _, request := range []string{"GET %s/logs", "GET %s/access", "GET %s/metrics",
+			"GET %s/results", "GET %s/files?path=/", "POST %s/start", "POST %s/stop", "POST %s/restart", "DELETE %s"} {
 			method, path, _ := strings.Cut(fmt.Sprintf(request, ref), " ")
 			wantProblem(t, r.requestAs(eve, method, "instances/"+path, ""), 403, model.CodeDenied, "belongs to anna")
 		}
@@ -88,7 +90,8 @@ func TestGangNetwork(t *testing.T) {
 	second.Name, second.GangAddress, second.GangInterface = "host2", slow.Address, slow
 	second.FasterInterface = model.NetworkInterface{Name: "ib0", Address: "10.1.0.2", SpeedMbit: 100000, MTU: 4092}
 	r.Report(model.Report{Facts: &first})
-	r.As(model.RoleNode, "n2", &state.Report{Report: model.Report{Node: "n2", Facts: &second, Ready: &model.Readiness{Ready: true}, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}}})
+	r.As(model.RoleNode, "n2", &state.Report{Report: model.Report{Node: "n2", Facts: &second,
+		Ready: &model.Readiness{Ready: true}, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}}})
 	decode[model.Instance](t, r.request("POST", "instances", strings.Replace(gangRequest, "11", "3", 1)), 201)
 	explain := func() *model.GangNetwork {
 		return decode[model.Explanation](t, r.request("GET", "instances/train/explain", ""), 200).Network
@@ -104,7 +107,8 @@ func TestGangNetwork(t *testing.T) {
 	want := []model.MemberAddress{{Name: "train-0", NodeName: "host1", Address: "10.0.0.1"},
 		{Name: "train-1", NodeName: "host2", Address: slow.Address, Interface: slow}, {Name: "train-2", NodeName: "host2", Address: slow.Address, Interface: slow}}
 	got := explain()
-	if got == nil || got.Summary != "VXLAN over UDP between 2 hosts" || !slices.Equal(got.Members, want) || len(got.Warnings) != 1 || !strings.Contains(got.Warnings[0], "ib0") {
+	if got == nil || got.Summary != "VXLAN over UDP between 2 hosts" ||
+		!slices.Equal(got.Members, want) || len(got.Warnings) != 1 || !strings.Contains(got.Warnings[0], "ib0") {
 		t.Errorf("the network is %+v: %s", got, r.request("GET", "instances/train", "").Body)
 	}
 }

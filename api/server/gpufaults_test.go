@@ -41,7 +41,8 @@ func TestGPUFaultIsShown(t *testing.T) {
 		}
 	}
 	check("running")
-	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Severity: gpu.Broken, Text: message.New("reset it")}}})
+	r.Report(model.Report{Health: []model.DeviceHealth{
+		{Device: gpuUUID, Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Severity: gpu.Broken, Text: message.New("reset it")}}})
 	check(model.ReasonGPUFaulty + "its GPU 0 of host1")
 	check("is lost since ")
 	check("the run goes on there; berth restart nb starts it again on another GPU")
@@ -64,8 +65,10 @@ func TestWaitingEvictionsAreShown(t *testing.T) {
 	}
 	r.Report(model.Report{Devices: &gpu.Inventory{Source: "nvml", Devices: infos}})
 	for i, info := range infos {
-		run := r.As(model.RoleClusterAdmin, admin, &state.CreateInstance{Workspace: r.View().DefaultWorkspace().ID, Name: string(rune('a' + i)), Kind: model.KindJob, Start: true,
-			Spec: model.RunSpec{Image: "demo"}, Resources: model.Resources{GPUCount: 1, CPUMilli: 100, MemoryMiB: 100}, Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartOnFailure}}}).Run
+		run := r.As(model.RoleClusterAdmin, admin,
+			&state.CreateInstance{Workspace: r.View().DefaultWorkspace().ID, Name: string(rune('a' + i)), Kind: model.KindJob, Start: true,
+				Spec: model.RunSpec{Image: "demo"}, Resources: model.Resources{GPUCount: 1, CPUMilli: 100, MemoryMiB: 100},
+				Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartOnFailure}}}).Run
 		runs = append(runs, run)
 		r.As(model.RoleSystem, "leader", statetest.PlaceRun(run, state.Suggestion{Node: nodeID, Devices: []model.DeviceAllocation{{UUID: info.UUID, Milli: 1000}}}))
 	}
@@ -83,7 +86,8 @@ func TestWaitingEvictionsAreShown(t *testing.T) {
 func TestGPUsWithTheSameFaultShareAWarning(t *testing.T) {
 	r := newRig(t)
 	inventory := gpu.Inventory{Source: "nvml", Devices: []gpu.Info{
-		{UUID: "GPU-1", Index: 1, Type: "T4"}, {UUID: "MIG-1", Type: "T4", Parent: "GPU-1"}, {UUID: "GPU-2", Index: 2, Type: "T4"}, {UUID: "GPU-3", Index: 3, Type: "T4"}}}
+		{UUID: "GPU-1", Index: 1, Type: "T4"}, {UUID: "MIG-1", Type: "T4", Parent: "GPU-1"},
+		{UUID: "GPU-2", Index: 2, Type: "T4"}, {UUID: "GPU-3", Index: 3, Type: "T4"}}}
 	var health []model.DeviceHealth
 	for _, info := range inventory.Devices {
 		fault := gputest.LostFault(info.Index).WithClearCommand(info.UUID)
@@ -100,7 +104,8 @@ func TestGPUsWithTheSameFaultShareAWarning(t *testing.T) {
 			got = append(got, subject+" | "+w.More)
 		}
 	}
-	want := []string{"GPU 1 of host1 (T4) and 1 more GPUs there can't be used | berth device ls --node host1", "GPU 3 of host1 (T4) can't be used | berth device get GPU-3"}
+	want := []string{"GPU 1 of host1 (T4) and 1 more GPUs there can't be used | berth device ls --node host1",
+		"GPU 3 of host1 (T4) can't be used | berth device get GPU-3"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
@@ -125,7 +130,8 @@ func TestDrainByAProgram(t *testing.T) {
 	wantProblem(t, post("host1/1/drain", `{}`), 404, model.CodeNotFound, "berth device ls --node host1")
 	wantProblem(t, post("host1/0/drain", `{"reason":"two\nlines"}`), 422, model.CodeInvalid, "control character")
 	wantProblem(t, post("host1/0/clear", ``), 403, model.CodeDenied, "can only list, drain and enable")
-	if got := decode[model.Instance](t, r.request("GET", "instances/nb", ""), 200); got.Reason != model.ReasonGPUDrained || !strings.Contains(got.Message, "the run is stopped at") {
+	if got := decode[model.Instance](t, r.request("GET", "instances/nb", ""), 200); got.Reason != model.ReasonGPUDrained ||
+		!strings.Contains(got.Message, "the run is stopped at") {
 		t.Errorf("the user reads %s: %s", got.Reason, got.Message)
 	}
 	decode[gpu.Device](t, r.request("POST", "devices/host1/0/drain", `{"reason":"fan"}`), 200)

@@ -23,7 +23,8 @@ func TestIdempotencyKey(t *testing.T) {
 	wantProblem(t, r.request("POST", "instances", body, "Idempotency-Key", "k1", "X-Berth-Workspace", "default"), 422, model.CodeIdempotencyKeyReused)
 	wantProblem(t, ask(body, "k2"), 409, model.CodeExists)
 	// The same Idempotency-Key from another caller or on another path is a new request.
-	other := r.requestAs(access.Principal{User: "bob", Role: model.RoleClusterAdmin}, "POST", "instances", `{"name":"bobs","template":{"name":"demo"}}`, "Idempotency-Key", "k1")
+	other := r.requestAs(access.Principal{User: "bob", Role: model.RoleClusterAdmin}, "POST", "instances",
+		`{"name":"bobs","template":{"name":"demo"}}`, "Idempotency-Key", "k1")
 	if i := decode[model.Instance](t, other, 201); i.ID == first.ID {
 		t.Error("bob got root's answer")
 	}

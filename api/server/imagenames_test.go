@@ -42,7 +42,8 @@ func TestWorkersDontNameImages(t *testing.T) {
 	r := newRig(t)
 	agent := r.withAgent()
 	agent.resolve = func(model.ImageSource) (string, error) { return digestOf("a"), nil }
-	r.joinWorker(model.NodeImage{Reference: "docker.io/library/demo:latest", Digest: digestOf("e")}, model.NodeImage{Reference: "lab/train:1", Digest: digestOf("e")})
+	r.joinWorker(model.NodeImage{Reference: "docker.io/library/demo:latest", Digest: digestOf("e")},
+		model.NodeImage{Reference: "lab/train:1", Digest: digestOf("e")})
 	if got := r.pinned("demo"); got != digest {
 		t.Errorf("demo is %s, want the image on the server", got)
 	}
@@ -108,7 +109,8 @@ func TestImportNamesImage(t *testing.T) {
 	if r.View().ImageName(reference.String()) == nil {
 		t.Error("the name was removed, although the worker has an image of this name")
 	}
-	r.As(model.RoleNode, workerID, &state.Report{Report: model.Report{Node: workerID, Stamp: model.BootTimestamp{BootID: "b", BoottimeMS: 2}, Images: &[]model.NodeImage{}}})
+	r.As(model.RoleNode, workerID, &state.Report{Report: model.Report{Node: workerID,
+		Stamp: model.BootTimestamp{BootID: "b", BoottimeMS: 2}, Images: &[]model.NodeImage{}}})
 	r.request("DELETE", "images?reference=lab/train:1", "")
 	if name := r.View().ImageName(reference.String()); name != nil {
 		t.Errorf("after the removal the cluster has the name %+v", name)
@@ -117,7 +119,8 @@ func TestImportNamesImage(t *testing.T) {
 
 func TestServersDisagree(t *testing.T) {
 	r := newRig(t)
-	r.Report(model.Report{Images: &[]model.NodeImage{{Reference: "lab/train:1", Digest: digestOf("b")}, {Reference: "docker.io/lab/train:1", Digest: digestOf("c")}}})
+	r.Report(model.Report{Images: &[]model.NodeImage{{Reference: "lab/train:1", Digest: digestOf("b")},
+		{Reference: "docker.io/lab/train:1", Digest: digestOf("c")}}})
 	r.putTemplate(model.Template{Name: "any", Spec: model.Spec{Image: "lab/train:1"}, Kind: model.KindInteractive})
 	wantProblem(t, r.request("POST", "instances", `{"name":"x","template":{"name":"any"}}`), 422, model.CodeInvalid,
 		"different images", digestOf("b"), digestOf("c"), "berth image import")

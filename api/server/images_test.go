@@ -239,7 +239,8 @@ func TestImportGivenUp(t *testing.T) {
 	}
 	defer conn.Close()
 	const size = 64 << 20
-	if _, err := fmt.Fprintf(conn, "POST %s/images HTTP/1.1\r\nHost: x\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n", api.BasePath, api.TarType, size); err != nil {
+	if _, err := fmt.Fprintf(conn, "POST %s/images HTTP/1.1\r\nHost: x\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n",
+		api.BasePath, api.TarType, size); err != nil {
 		t.Fatal(err)
 	}
 	sent := 0

@@ -61,7 +61,8 @@ func TestImagesOfWorkspaces(t *testing.T) {
 	}
 	pinned := func(user, image string) string {
 		t.Helper()
-		inst := decode[model.Instance](t, r.requestAs(as(user), "POST", "instances", `{"name":"x","template":{"name":"demo"},"start":false,"image":"`+image+`"}`), 201)
+		inst := decode[model.Instance](t,
+			r.requestAs(as(user), "POST", "instances", `{"name":"x","template":{"name":"demo"},"start":false,"image":"`+image+`"}`), 201)
 		digest := r.View().Instance(inst.ID).Spec.ImageDigest
 		r.request("DELETE", "instances/"+inst.ID, "")
 		return digest
@@ -109,7 +110,8 @@ func TestImagesOfWorkspaces(t *testing.T) {
 	r.workspaceOf("zoe", "other")
 	wantProblem(t, r.requestAs(as("zoe"), "POST", "images?workspace=default", "x", "Content-Type", api.TarType), 404, model.CodeNotFound)
 	wantProblem(t, r.requestAs(as("zoe"), "DELETE", "images?reference=demo&workspace=default", ""), 404, model.CodeNotFound)
-	other := decode[model.Instance](t, r.requestAs(as("zoe"), "POST", "instances", `{"name":"x","workspace":"other","template":{"name":"demo"},"start":false,"image":"demo"}`), 201)
+	other := decode[model.Instance](t, r.requestAs(as("zoe"), "POST", "instances",
+		`{"name":"x","workspace":"other","template":{"name":"demo"},"start":false,"image":"demo"}`), 201)
 	if got := r.View().Instance(other.ID).Spec.ImageDigest; got != digest {
 		t.Errorf("another workspace runs %s, want the image of the cluster", got)
 	}

@@ -112,7 +112,8 @@ func TestImageOnNoNode(t *testing.T) {
 	if p.Fields["template.image"] == "" || strings.Contains(p.Detail, "mean") {
 		t.Errorf("%s, fields %v", p.Detail, p.Fields)
 	}
-	wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"demo"},"image":"localhost/demo:2"}`), 422, model.CodeInvalid, ". Did you mean docker.io/library/demo:latest?")
+	wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"demo"},"image":"localhost/demo:2"}`),
+		422, model.CodeInvalid, ". Did you mean docker.io/library/demo:latest?")
 	r.joinWorker(model.NodeImage{Reference: "lost:v1", Digest: digest})
 	wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"other"}}`), 422, model.CodeInvalid, "counts only after berth image import")
 }

@@ -27,7 +27,8 @@ func TestUpdateInstance(t *testing.T) {
 	r.SetPhase(inst.Run, model.PhaseRunning, "running")
 	patch := func(body string) testResponse { return r.requestAs(anna, "PATCH", "instances/"+inst.ID, body) }
 
-	got := decode[model.Instance](t, patch(`{"description":"d","page":"members","storage_policy":"retain","restart_policy":{"max_restarts":3},"resources":{"gpu_count":0}}`), 200)
+	got := decode[model.Instance](t,
+		patch(`{"description":"d","page":"members","storage_policy":"retain","restart_policy":{"max_restarts":3},"resources":{"gpu_count":0}}`), 200)
 	if got.Description != "d" || got.RestartPolicy != (model.RestartPolicy{Mode: model.RestartOnLoss, MaxRestarts: 3}) ||
 		r.View().Run(inst.Run).Spec.Page != model.PageMembers || r.View().Volume(got.Volume).Policy != "retain" {
 		t.Errorf("while running: %+v", got)
@@ -44,23 +45,27 @@ func TestUpdateInstance(t *testing.T) {
 	r.SetPhase(inst.Run, model.PhaseStopped, "stopped")
 
 	for body, says := range map[string]string{
-		`{"image":"other"}`: "image: can't be changed", `{"env":[{"name":"BERTH_SSH_KEY","value":"ssh-ed25519 A"}]}`: "is reserved", `{"owner":"bob"}`: "owner: can't be changed",
+		`{"image":"other"}`: "image: can't be changed",
+		`{"env":[{"name":"BERTH_SSH_KEY","value":"ssh-ed25519 A"}]}`: "is reserved", `{"owner":"bob"}`: "owner: can't be changed",
 		`{"status":"RUNNING"}`: "start, stop or delete", `{"colour":"red"}`: "colour", `{"resources":{"gpus":1}}`: "resources.gpus",
 		`{"priority":null}`: "priority", `{"resources":{"gpu_count":null}}`: "resources.gpu_count", `{"name":"A B"}`: "name", `{"project":"none"}`: "no project",
-		`{"resources":{"storage_mib":99}}`: "can't shrink", `{"resources":{"memory_mib":1}}`: "memory_mib", `{"idle_timeout_seconds":600}`: "only an instance with GPUs",
+		`{"resources":{"storage_mib":99}}`: "can't shrink", `{"resources":{"memory_mib":1}}`: "memory_mib",
+		`{"idle_timeout_seconds":600}`: "only an instance with GPUs",
 	} {
 		wantProblem(t, patch(body), 422, model.CodeInvalid, says)
 	}
 	wantProblem(t, patch(`{"name":"taken"}`), 409, model.CodeExists)
 	wantProblem(t, patch(`{"priority":1}`), 403, model.CodeDenied)
-	if _, err := r.Propose(t.Context(), &state.UpdateInstance{ID: inst.ID, Spec: model.Spec{Image: "other"}}, anna.StateCaller()); model.CodeOf(err) != model.CodeInvalid {
+	if _, err := r.Propose(t.Context(), &state.UpdateInstance{ID: inst.ID, Spec: model.Spec{Image: "other"}},
+		anna.StateCaller()); model.CodeOf(err) != model.CodeInvalid {
 		t.Errorf("the state answers a new image with %v", err)
 	}
 
 	decode[model.Instance](t, patch(`{"name":"two","project":"P","description":null,"resources":{"gpu_count":1,"storage_mib":200}}`), 200)
 	got = decode[model.Instance](t, r.requestAs(anna, "POST", "instances/two/start", ""), 200)
 	run := r.View().Run(got.Run)
-	if got.Description != "" || run.Project != project.ID || run.Resources.GPUCount != 1 || run.Resources.StorageMiB != 200 || run.Spec.IdleTimeout != 3600 || r.View().Volume(got.Volume).Name != "two" {
+	if got.Description != "" || run.Project != project.ID || run.Resources.GPUCount != 1 ||
+		run.Resources.StorageMiB != 200 || run.Spec.IdleTimeout != 3600 || r.View().Volume(got.Volume).Name != "two" {
 		t.Errorf("the next run: %+v", run)
 	}
 	events := decode[api.Page[model.Event]](t, r.requestAs(anna, "GET", "events?object="+inst.ID, ""), 200).Items
@@ -82,12 +87,14 @@ func TestUpdateInstance(t *testing.T) {
 		t.Errorf("from a share to no GPU: %+v", got.Resources)
 	}
 
-	job := state.CreateInstance{Workspace: inst.Workspace, Name: "g", Kind: model.KindJob, Resources: inst.Resources, Spec: model.RunSpec{Image: "demo"}, Start: true}
+	job := state.CreateInstance{Workspace: inst.Workspace, Name: "g", Kind: model.KindJob,
+		Resources: inst.Resources, Spec: model.RunSpec{Image: "demo"}, Start: true}
 	r.As(model.RoleClusterAdmin, admin, &state.CreateGang{Job: job, Members: []state.GangMember{{ID: "g0", Run: "r0"}, {ID: "g1", Run: "r1"}}})
 	wantProblem(t, r.request("PATCH", "instances/g-1", `{"name":"other"}`), 422, model.CodeInvalid, "gang")
 	wantProblem(t, r.request("PATCH", "instances/g-1", `{"preemptible":true}`), 422, model.CodeInvalid, "gang")
 	decode[model.Instance](t, r.request("PATCH", "instances/g-1", `{"restart_policy":{"mode":"always"},"resources":{"memory_mib":64}}`), 200)
-	if v := r.View(); v.Instance("g0").RestartPolicy.Mode != model.RestartAlways || v.Run("r0").Resources.MemoryMiB != 64 || v.Run("r1").Resources.MemoryMiB != 64 {
+	if v := r.View(); v.Instance("g0").RestartPolicy.Mode != model.RestartAlways ||
+		v.Run("r0").Resources.MemoryMiB != 64 || v.Run("r1").Resources.MemoryMiB != 64 {
 		t.Errorf("the other member of the gang: %+v", v.Run("r0"))
 	}
 }
@@ -116,7 +123,8 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 	r.At = r.At.Add(55 * time.Minute)
 	r.As(model.RoleSystem, "leader", &state.Sweep{})
 	r.Report(model.Report{Idle: &[]model.RunIdle{{Run: id, Epoch: r.View().Run(id).Epoch, IsIdle: true}}})
-	if w := decode[model.Instance](t, r.requestAs(anna, "GET", "instances/nb", ""), 200).Warnings; len(w) != 2 || !strings.Contains(fmt.Sprint(w), "berth set nb --max-duration 2h") {
+	if w := decode[model.Instance](t, r.requestAs(anna, "GET", "instances/nb", ""), 200).Warnings; len(w) != 2 ||
+		!strings.Contains(fmt.Sprint(w), "berth set nb --max-duration 2h") {
 		t.Fatalf("warnings %+v", w)
 	}
 	keeps(`{"max_duration_seconds":1800}`, 3600, "the shorter time is over")
@@ -124,7 +132,8 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 	got := decode[model.Instance](t, patch(`{"max_duration_seconds":7200,"idle_timeout_seconds":0,"priority":-1,"preemptible":true,
 		"resources":{"memory_mib":1024},"env":[{"name":"PRIVATE","value":"1"}]}`), 200)
 	run := r.View().Run(id)
-	if run.Spec.MaxDuration != 7200 || run.Spec.IdleTimeout != 0 || run.Priority != -1 || run.Warnings != nil || state.CountRuns(r.View(), state.RunScope{}, state.RunsActive).Preemptible != 1 {
+	if run.Spec.MaxDuration != 7200 || run.Spec.IdleTimeout != 0 || run.Priority != -1 ||
+		run.Warnings != nil || state.CountRuns(r.View(), state.RunScope{}, state.RunsActive).Preemptible != 1 {
 		t.Errorf("at once: %+v", run)
 	}
 	if fmt.Sprint(got.NextStart) != "[{memory  512 1024} {env PRIVATE <nil> <nil>}]" || got.ResourcesInUse().MemoryMiB != 512 || len(run.Spec.Env) > 0 {
@@ -134,13 +143,15 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 		t.Errorf("another member reads %s", a.Body)
 	}
 	lived := (56 * time.Minute).Milliseconds()
-	r.As(model.RoleSystem, "leader", &state.RenewLeases{Node: nodeID, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: lived}, Runs: []model.RunLifetime{{Run: id, LivedMS: lived}}})
+	r.As(model.RoleSystem, "leader", &state.RenewLeases{Node: nodeID,
+		Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: lived}, Runs: []model.RunLifetime{{Run: id, LivedMS: lived}}})
 	if granted := r.View().Meter(id).GrantedMS; granted != lived+3_600_000 {
 		t.Errorf("the lease reaches to %d ms", granted)
 	}
 
 	// A longer max duration is checked like a new start.
-	reservation := r.As(model.RoleClusterAdmin, admin, &state.CreateReservation{Name: "course", Workspace: run.Workspace, User: "eve", GPUCount: 1, From: r.At.Add(3 * time.Hour), Seconds: 3600})
+	reservation := r.As(model.RoleClusterAdmin, admin, &state.CreateReservation{Name: "course",
+		Workspace: run.Workspace, User: "eve", GPUCount: 1, From: r.At.Add(3 * time.Hour), Seconds: 3600})
 	keeps(`{"max_duration_seconds":18000}`, 7200, "overlap reservation course")
 	r.As(model.RoleClusterAdmin, admin, &state.DeleteReservation{ID: reservation.Object})
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":0}}`)
@@ -174,7 +185,8 @@ func TestChangeAfterAPriority(t *testing.T) {
 
 	id = r.create(anna, "waits", "").Run
 	r.request("PATCH", "instances/waits", `{"priority":5}`)
-	r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{{Run: id, Revision: 1, Suggestion: state.Suggestion{Reason: "waiting_for_gpu", PlaceReserved: true}}}})
+	r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{
+		{Run: id, Revision: 1, Suggestion: state.Suggestion{Reason: "waiting_for_gpu", PlaceReserved: true}}}})
 	wasReserved := r.View().Run(id).PlaceReserved
 	if r.requestAs(anna, "PATCH", "instances/waits", `{"priority":0}`); !wasReserved || r.View().Run(id).PlaceReserved {
 		t.Errorf("a place is reserved with the priority: %t, and without: %t", wasReserved, r.View().Run(id).PlaceReserved)
@@ -262,8 +274,13 @@ func TestGiveInstance(t *testing.T) {
 		t.Errorf("notice %q", notice)
 	}
 	stored := r.View().Instance(got.ID)
-	if got.ID == old.ID || got.Owner != "eve" || got.Status != model.StatusStopped || got.Cost != 0 || got.Volume != old.Run || r.View().Volume(got.Volume).Owner != "eve" ||
-		got.Priority != 0 || !got.ToBeDeletedAt.IsZero() || stored.Spec.Page != model.PageOwner || stored.Spec.Secrets != nil || strings.Contains(fmt.Sprintf("%+v", stored.Spec.Ports), "Publish:true") {
+	if got.ID == old.ID || got.Owner != "eve" || got.Status != model.StatusStopped ||
+		got.Cost != 0 || got.Volume != old.Run || r.View().Volume(got.Volume).Owner != "eve" ||
+		got.Priority != 0 ||
+		!got.ToBeDeletedAt.IsZero() ||
+		stored.Spec.Page != model.PageOwner ||
+		stored.Spec.Secrets != nil ||
+		strings.Contains(fmt.Sprintf("%+v", stored.Spec.Ports), "Publish:true") {
 		t.Errorf("the receiver has %+v", stored)
 	}
 	if all := fmt.Sprintf("%+v", stored); strings.Contains(all, "canary") || fmt.Sprint(stored.Spec.Env) != "[{TOKEN ${token}} {BERTH_SSH_KEY } {DATA cats}]" {
@@ -299,8 +316,10 @@ func TestGiveWithAChangedTemplate(t *testing.T) {
 	template := model.Template{Name: "box", Kind: model.KindInteractive, Variables: []model.Variable{{Name: "key", Type: model.VarString}},
 		Spec: model.Spec{Image: "demo", Env: []process.EnvVar{{Name: "BERTH_SSH_KEY", Value: "${key}"}}}}
 	r.putTemplate(template)
-	decode[model.Instance](t, r.requestAs(anna, "POST", "instances", `{"name":"nb","start":false,"template":{"name":"box","variables":{"key":"ssh-ed25519 canary"}}}`), 201)
-	template.Variables = append(template.Variables, model.Variable{Name: "password", Type: model.VarSecret, Generate: true}, model.Variable{Name: "login", Type: model.VarString, Default: "on"})
+	decode[model.Instance](t, r.requestAs(anna, "POST", "instances",
+		`{"name":"nb","start":false,"template":{"name":"box","variables":{"key":"ssh-ed25519 canary"}}}`), 201)
+	template.Variables = append(template.Variables, model.Variable{Name: "password", Type: model.VarSecret, Generate: true},
+		model.Variable{Name: "login", Type: model.VarString, Default: "on"})
 	template.Env = append(template.Env, process.EnvVar{Name: "PASSWORD", Value: "${password}"}, process.EnvVar{Name: "LOGIN", Value: "${login}"})
 	r.putTemplate(template)
 	given := decode[model.Instance](t, r.requestAs(anna, "POST", "instances/nb/give", `{"to":"eve"}`), 200)
@@ -322,7 +341,8 @@ func TestGiveLeavesRoom(t *testing.T) {
 	refusalFor := func(user string) testResponse {
 		for i := range 40 {
 			id := fmt.Sprint(user, "-", i)
-			r.As(model.RoleMember, "anna", &state.CreateInstance{ID: id, Name: id, Workspace: junk.Workspace, Template: junk.Template, Kind: junk.Kind, Resources: junk.Resources, Spec: junk.Spec})
+			r.As(model.RoleMember, "anna", &state.CreateInstance{ID: id, Name: id, Workspace: junk.Workspace,
+				Template: junk.Template, Kind: junk.Kind, Resources: junk.Resources, Spec: junk.Spec})
 			if a := r.requestAs(anna, "POST", "instances/"+id+"/give", `{"to":"`+user+`"}`); a.Status != 200 {
 				return a
 			}
@@ -362,7 +382,8 @@ func TestBudgetEndIsAnnounced(t *testing.T) {
 			for ; lived <= end; lived += 5 * time.Minute {
 				r.At = began.Add(lived)
 				ms := lived.Milliseconds()
-				r.As(model.RoleSystem, "leader", &state.RenewLeases{Node: nodeID, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1000 + ms}, Runs: []model.RunLifetime{{Run: id, LivedMS: ms}}})
+				r.As(model.RoleSystem, "leader", &state.RenewLeases{Node: nodeID,
+					Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1000 + ms}, Runs: []model.RunLifetime{{Run: id, LivedMS: ms}}})
 			}
 			for _, e := range decode[api.Page[model.Event]](t, r.request("GET", "events?object="+id, ""), 200).Items {
 				if e.Type == "run.ends_soon" {
@@ -374,11 +395,13 @@ func TestBudgetEndIsAnnounced(t *testing.T) {
 		listed := func(by access.Principal) *model.Instance {
 			return decode[api.Page[model.Instance]](t, r.requestAs(by, "GET", "instances", ""), 200).Items[0]
 		}
-		if events, inst := runUntil(5*time.Minute), listed(anna); events != nil || inst.Warnings != nil || inst.EndsAt.Sub(began).Round(time.Minute) != 130*time.Minute {
+		if events, inst := runUntil(5*time.Minute), listed(anna); events != nil ||
+			inst.Warnings != nil || inst.EndsAt.Sub(began).Round(time.Minute) != 130*time.Minute {
 			t.Fatalf("%s, at the start: events %q, warnings %v, end %s", c.command, events, inst.Warnings, inst.EndsAt)
 		}
 		events, ofAnna := runUntil(30*time.Minute), listed(anna).Warnings
-		if len(events) != 1 || !strings.Contains(events[0], c.ofMember+c.command) || len(ofAnna) != 1 || !strings.HasPrefix(ofAnna[0].Fix.String(), c.ofMember+c.command) {
+		if len(events) != 1 || !strings.Contains(events[0], c.ofMember+c.command) ||
+			len(ofAnna) != 1 || !strings.HasPrefix(ofAnna[0].Fix.String(), c.ofMember+c.command) {
 			t.Fatalf("%s, 100 minutes before the end: events %q, warnings %v", c.command, events, ofAnna)
 		}
 		if events := runUntil(125 * time.Minute); len(events) != 2 || r.View().Run(id).Warnings.Of(model.ReasonAnyBudget) == nil {

@@ -90,7 +90,8 @@ func TestWorkspaceKey(t *testing.T) {
 	if len(keys.Items) != 1 || keys.Items[0].ID != k.ID {
 		t.Errorf("sees keys %+v", keys.Items)
 	}
-	wantProblem(t, r.requestWithoutPrincipal("GET", api.BasePath+"/status", "", "Authorization", "Bearer "+r.key(`{"kind":"metrics"}`).Secret), 403, model.CodeDenied, "/metrics")
+	wantProblem(t, r.requestWithoutPrincipal("GET", api.BasePath+"/status",
+		"", "Authorization", "Bearer "+r.key(`{"kind":"metrics"}`).Secret), 403, model.CodeDenied, "/metrics")
 	wantProblem(t, r.request("POST", "keys", `{"kind":"user","workspace":"mine"}`), 422, model.CodeInvalid, "workspace")
 }
 
@@ -104,7 +105,8 @@ func TestReadOnlyKey(t *testing.T) {
 		return r.requestWithoutPrincipal(method, api.BasePath+"/"+path, body, append(header, "Authorization", "Bearer "+k.Secret)...)
 	}
 	decode[model.Instance](t, ask("GET", "instances/"+inst.ID, ""), 200)
-	for _, route := range []string{"POST instances/" + inst.ID + "/stop", "DELETE keys/" + k.ID, "PUT instances/" + inst.ID + "/files?path=/x", "POST placements:dry-run"} {
+	for _, route := range []string{"POST instances/" + inst.ID + "/stop", "DELETE keys/" + k.ID,
+		"PUT instances/" + inst.ID + "/files?path=/x", "POST placements:dry-run"} {
 		method, path, _ := strings.Cut(route, " ")
 		wantProblem(t, ask(method, path, `{}`), 403, model.CodeDenied, "can only read")
 	}

@@ -91,7 +91,8 @@ func TestExtend(t *testing.T) {
 	if len(warned.Warnings) != 1 || warned.Warnings[0].Reason != "lifetime" || warned.Warning == nil {
 		t.Fatalf("warnings %+v", warned.Warnings)
 	}
-	for _, a := range []testResponse{r.request("GET", "instances", ""), r.request("GET", "instances/one/wait?timeout=0s", ""), r.request("POST", "instances/one/start", "")} {
+	for _, a := range []testResponse{r.request("GET", "instances", ""),
+		r.request("GET", "instances/one/wait?timeout=0s", ""), r.request("POST", "instances/one/start", "")} {
 		if !strings.Contains(string(a.Body), `"warnings":[{"reason":"lifetime"`) {
 			t.Errorf("without its warnings: %s", a.Body)
 		}

@@ -26,8 +26,10 @@ func TestBadLimits(t *testing.T) {
 	for _, k := range []struct{ method, path, body, field, rule string }{
 		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":-1}}`, money, ">= 0, not -1"},
 		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":1.5}}`, money, "integer, not 1.5"},
-		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":9007199254740992}}`, money, "<= 9007199254740991, not 9007199254740992"},
-		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":9223372036854775808}}`, money, "<= 9007199254740991, not 9223372036854775808"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":9007199254740992}}`, money,
+			"<= 9007199254740991, not 9007199254740992"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":9223372036854775808}}`, money,
+			"<= 9007199254740991, not 9223372036854775808"},
 		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":1e400}}`, "", ""},
 		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":"12"}}`, money, "integer"},
 		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":true}}`, money, "integer"},
@@ -142,7 +144,10 @@ func TestDefaultLimitsBind(t *testing.T) {
 		{"daily_budget_micro_usd":5000000,"max_concurrent_runs":4,"ceilings":{"max_concurrent_runs":8}}}`), 200)
 	mallory := access.Principal{User: "mallory", Role: model.RoleMember}
 	attempts := []string{
-		`"limits":{"daily_budget_micro_usd":null}`, `"limits":{"daily_budget_micro_usd":5000001}`, `"limits":{"max_concurrent_runs":null}`, `"limits":{"max_concurrent_runs":9}`,
+		`"limits":{"daily_budget_micro_usd":null}`,
+		`"limits":{"daily_budget_micro_usd":5000001}`,
+		`"limits":{"max_concurrent_runs":null}`,
+		`"limits":{"max_concurrent_runs":9}`,
 		`"limits":{"ceilings":{"daily_budget_micro_usd":null},"daily_budget_micro_usd":null}`, `"plan":"enterprise","limits":{"daily_budget_micro_usd":null}`,
 	}
 	for _, limit := range attempts {

@@ -145,12 +145,15 @@ func TestNewWorkspaceBeginsWithLimits(t *testing.T) {
 func TestCluster(t *testing.T) {
 	r := newRig(t)
 	tag := r.request("GET", "cluster", "").Header.Get("ETag")
-	c := decode[model.Cluster](t, r.request("PATCH", "cluster", `{"name":"lab","limits":{"daily_budget_micro_usd":5,"max_concurrent_runs":2}}`, "If-Match", tag), 200)
+	c := decode[model.Cluster](t, r.request("PATCH", "cluster",
+		`{"name":"lab","limits":{"daily_budget_micro_usd":5,"max_concurrent_runs":2}}`, "If-Match", tag), 200)
 	if c.Name != "lab" || *c.Limits.DailyBudget != 5 || *c.Limits.MaxConcurrentRuns != 2 {
 		t.Errorf("%+v", c)
 	}
 	wantProblem(t, r.request("PATCH", "cluster", `{"name":"old"}`, "If-Match", tag), 412, model.CodeVersionMismatch)
-	if c = decode[model.Cluster](t, r.request("PATCH", "cluster", `{"limits":{"daily_budget_micro_usd":null,"max_concurrent_runs":null}}`), 200); c.Limits.DailyBudget != nil || c.Limits.MaxConcurrentRuns != nil || c.Name != "lab" {
+	if c = decode[model.Cluster](t,
+		r.request("PATCH", "cluster", `{"limits":{"daily_budget_micro_usd":null,"max_concurrent_runs":null}}`),
+		200); c.Limits.DailyBudget != nil || c.Limits.MaxConcurrentRuns != nil || c.Name != "lab" {
 		t.Errorf("%+v", c)
 	}
 	wantProblem(t, r.request("PATCH", "cluster", `{"name":"No Label"}`), 422, model.CodeInvalid, "name")
@@ -196,7 +199,8 @@ func TestKillSwitchUnreachable(t *testing.T) {
 	r := newRig(t)
 	inst := r.started("one")
 	r.As(model.RoleSystem, "leader", &state.SetReachable{Node: nodeID})
-	for _, a := range []testResponse{r.request("GET", "workspaces/default/kill-switch", ""), r.request("POST", "workspaces/default/kill-switch", `{"active":true}`)} {
+	for _, a := range []testResponse{r.request("GET", "workspaces/default/kill-switch", ""),
+		r.request("POST", "workspaces/default/kill-switch", `{"active":true}`)} {
 		k := decode[model.KillSwitch](t, a, 200)
 		if len(k.Runs) != 0 || len(k.Unreachable) != 1 || k.Unreachable[0].Run != inst.Run {
 			t.Errorf("%+v", k)
@@ -228,7 +232,8 @@ func TestUsage(t *testing.T) {
 	r := newRig(t)
 	r.now = func() time.Time { return r.At }
 	decode[model.Price](t, r.request("PUT", "prices", `{"resource":"gpu","gpu_type":"*","amount_micro_usd_per_hour":3600000}`), 200)
-	decode[model.Workspace](t, r.request("PATCH", "workspaces/default", `{"limits":{"daily_budget_micro_usd":100000000,"spending_limit_micro_usd":200000000}}`), 200)
+	decode[model.Workspace](t, r.request("PATCH", "workspaces/default",
+		`{"limits":{"daily_budget_micro_usd":100000000,"spending_limit_micro_usd":200000000}}`), 200)
 	inst := r.started("one")
 	r.lives(inst.Run, model.PhaseSucceeded, 10_000) // 10 s at 1 USD per 1000 s
 	const cost = 10_000
@@ -248,10 +253,12 @@ func TestUsage(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 
-	for query, want := range map[string]int{"": 1, "?by=user": 1, "?by=workspace,day,gpu_type,project,user": 1, "?by=hour": 1, "?since=2026-01-02&until=2026-01-02": 1, "?since=2026-01-03&by=day": 0} {
+	for query, want := range map[string]int{"": 1, "?by=user": 1, "?by=workspace,day,gpu_type,project,user": 1,
+		"?by=hour": 1, "?since=2026-01-02&until=2026-01-02": 1, "?since=2026-01-03&by=day": 0} {
 		rep := decode[model.UsageReport](t, r.request("GET", "usage"+query, ""), 200)
 		sum := int64(want) * cost
-		if len(rep.Items) != want || rep.Total.Spent != sum || want == 1 && (rep.Items[0].Spent != cost || rep.Items[0].MS != 10_000 || rep.Items[0].GPUMS != 10_000) {
+		if len(rep.Items) != want || rep.Total.Spent != sum ||
+			want == 1 && (rep.Items[0].Spent != cost || rep.Items[0].MS != 10_000 || rep.Items[0].GPUMS != 10_000) {
 			t.Errorf("%s: %+v", query, rep)
 		}
 		if query == "?by=hour" && !rep.Items[0].Hour.Equal(time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)) {
@@ -310,7 +317,8 @@ func TestUsageOfAllWorkspaces(t *testing.T) {
 	r.request("PUT", "prices", `{"resource":"gpu","gpu_type":"*","amount_micro_usd_per_hour":3600000}`)
 	for user, ms := range map[string]int64{"anna": 1000, "bob": 2000, "carl": 4000} {
 		id := r.workspaceOf(user, "of-"+user)
-		inst := decode[model.Instance](t, r.requestAs(access.Principal{User: user, Role: model.RoleMember}, "POST", "instances", `{"name":"x","template":{"name":"demo"},"workspace":"`+id+`"}`), 201)
+		inst := decode[model.Instance](t, r.requestAs(access.Principal{User: user, Role: model.RoleMember}, "POST", "instances",
+			`{"name":"x","template":{"name":"demo"},"workspace":"`+id+`"}`), 201)
 		r.Place(inst.Run)
 		r.lives(inst.Run, model.PhaseSucceeded, ms)
 		r.Report(model.Report{Released: []model.DeviceRelease{{Device: gpuUUID, Run: inst.Run, Epoch: r.View().Run(inst.Run).Epoch}}})
@@ -318,7 +326,8 @@ func TestUsageOfAllWorkspaces(t *testing.T) {
 	r.As(model.RoleClusterAdmin, "root", &state.SetMember{Workspace: r.View().WorkspaceBySlug("of-bob").ID, User: "anna", Role: model.RoleMember, New: true})
 	for user, want := range map[string]int64{"anna": 3000, "carl": 4000, "mallory": 0} {
 		caller := access.Principal{User: user, Role: model.RoleMember}
-		if u := decode[model.UsageReport](t, r.requestAs(caller, "GET", "usage?workspace=*&by=day", ""), 200); u.Total.Spent != want || len(u.Items) != int(min(want, 1)) {
+		if u := decode[model.UsageReport](t, r.requestAs(caller, "GET", "usage?workspace=*&by=day", ""),
+			200); u.Total.Spent != want || len(u.Items) != int(min(want, 1)) {
 			t.Errorf("%s sees %+v, want %d", user, u, want)
 		}
 		rows := strings.Count(string(r.requestAs(caller, "GET", "ledger?workspace=*", "").Body), "\n")
@@ -347,7 +356,8 @@ func TestPriceOfAnInstance(t *testing.T) {
 		t.Errorf("the price of a run that would wait is %+v", later)
 	}
 	r.request("POST", "workspaces/default/kill-switch", `{"active":true}`)
-	if p := decode[model.Placements](t, r.request("POST", "placements:dry-run", `{"template":"demo"}`), 200); !p.Fits || !strings.Contains(p.Denied, "kill switch") {
+	if p := decode[model.Placements](t, r.request("POST", "placements:dry-run", `{"template":"demo"}`), 200); !p.Fits ||
+		!strings.Contains(p.Denied, "kill switch") {
 		t.Errorf("during a kill switch, the answer is %+v", p)
 	}
 	r.request("POST", "workspaces/default/kill-switch", `{"active":false}`)
@@ -373,12 +383,14 @@ func TestFairShareHidesOtherWorkspaces(t *testing.T) {
 	bob := access.Principal{User: "bob", Role: model.RoleMember}
 	for _, scope := range []string{"*", "of-bob"} {
 		response := r.requestAs(bob, "GET", "usage/fair?workspace="+scope, "")
-		if report := decode[model.FairShare](t, response, 200); len(report.Items) != 1 || report.Items[0].Position != 2 || strings.Contains(string(response.Body), "anna") {
+		if report := decode[model.FairShare](t, response, 200); len(report.Items) != 1 ||
+			report.Items[0].Position != 2 || strings.Contains(string(response.Body), "anna") {
 			t.Errorf("bob sees %s", response.Body)
 		}
 	}
 	wantProblem(t, r.requestAs(bob, "GET", "usage/fair?workspace=of-anna", ""), 404, model.CodeNotFound)
-	if report := decode[model.FairShare](t, r.request("GET", "usage/fair", ""), 200); len(report.Items) != 2 || !strings.Contains(report.Summary, "secret-of-anna") {
+	if report := decode[model.FairShare](t, r.request("GET", "usage/fair", ""), 200); len(report.Items) != 2 ||
+		!strings.Contains(report.Summary, "secret-of-anna") {
 		t.Errorf("a cluster admin sees %+v", report)
 	}
 }

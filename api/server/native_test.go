@@ -104,7 +104,8 @@ func TestEveryCodeHasAStatus(t *testing.T) {
 	for code, want := range map[model.Code]int{
 		model.CodeInvalid: 422, model.CodeMalformed: 400, model.CodeNotFound: 404, model.CodeExists: 409,
 		model.CodeConflict: 409, model.CodeDenied: 403, model.CodeUnauthorized: 401, model.CodeUnavailable: 503,
-		model.CodeIdempotencyKeyReused: 422, model.CodeVersionMismatch: 412, model.CodeInternal: 500, model.CodeTooManyRequests: 429, model.CodeWorkspaceArchived: 409,
+		model.CodeIdempotencyKeyReused: 422, model.CodeVersionMismatch: 412,
+		model.CodeInternal: 500, model.CodeTooManyRequests: 429, model.CodeWorkspaceArchived: 409,
 		model.CodeKillSwitch: 409, model.CodeUserBlocked: 409, model.CodeWorkspaceBudget: 409, model.CodeUserBudget: 409,
 		model.CodeSpendingLimit: 409, model.CodeMonthlyRuns: 409, model.CodeConcurrency: 409, model.CodeMissingPrice: 409,
 	} {

@@ -29,7 +29,8 @@ func (r *rig) twoMembers() (anna, eve access.Principal) {
 func TestOtherMembers(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
-	r.putTemplate(model.Template{Name: "kept", Spec: model.Spec{Image: "demo", VolumePath: "/data", Command: []string{"serve", "${dataset}"}, Env: []process.EnvVar{{Name: "DATASET", Value: "${dataset}"}}}, Kind: model.KindInteractive,
+	r.putTemplate(model.Template{Name: "kept", Spec: model.Spec{Image: "demo", VolumePath: "/data", Command: []string{"serve",
+		"${dataset}"}, Env: []process.EnvVar{{Name: "DATASET", Value: "${dataset}"}}}, Kind: model.KindInteractive,
 		Variables: []model.Variable{{Name: "dataset", Type: model.VarString}}})
 	const body = `{"name":"nb","template":{"name":"kept","variables":{"dataset":"patients"}},"local_folder":{"id":"f","name":"nb","path":"laptop:~/patients"}}`
 	inst := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", body), 201)
@@ -40,7 +41,9 @@ func TestOtherMembers(t *testing.T) {
 		"GET instances/nb/access", "GET instances/nb/logs", "GET instances/nb/logs?run=" + inst.Run, "GET instances/nb/files?path=/", "PUT instances/nb/files?path=/",
 		"GET runs/" + inst.Run + "/results",
 		"GET instances/nb/exec", "GET instances/nb/forward?port=80",
-		"POST instances/nb/start", "POST instances/nb/start?fresh_volume=true", "POST instances/nb/stop", "POST instances/nb/restart", "PATCH instances/nb", "DELETE instances/nb",
+		"POST instances/nb/start",
+		"POST instances/nb/start?fresh_volume=true", "POST instances/nb/stop",
+		"POST instances/nb/restart", "PATCH instances/nb", "DELETE instances/nb",
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		body := map[string]string{"PATCH instances/nb": `{"to_be_deleted_at":null}`}[request]
@@ -114,7 +117,8 @@ func TestEventsOfOthers(t *testing.T) {
 	withKey := adminPrincipal
 	withKey.Key = rootKey.ID
 	decode[model.Instance](t, r.requestAs(withKey, "POST", "instances", `{"name":"other","template":{"name":"demo"},"start":false}`), 201)
-	if a := r.requestAs(access.Principal{User: "adam", Role: model.RoleMember}, "GET", "audit", ""); a.Status != 200 || strings.Contains(string(a.Body), rootKey.ID) {
+	if a := r.requestAs(access.Principal{User: "adam", Role: model.RoleMember}, "GET", "audit", ""); a.Status != 200 ||
+		strings.Contains(string(a.Body), rootKey.ID) {
 		t.Errorf("an admin of a workspace reads in the audit the id of a cluster admin's key: %d %s", a.Status, a.Body)
 	}
 
@@ -213,12 +217,14 @@ func TestAccessOfSharedPages(t *testing.T) {
 	anna, eve := r.twoMembers()
 	r.putTemplate(notebookTemplate())
 	for _, page := range []model.PageAccess{model.PageMembers, model.PagePublic} {
-		body := `{"name":"` + string(page) + `","page":"` + string(page) + `","resources":{"gpu_count":0},"template":{"name":"notebook","variables":{"token":"hunter2"}}}`
+		body := `{"name":"` + string(page) + `","page":"` + string(page) +
+			`","resources":{"gpu_count":0},"template":{"name":"notebook","variables":{"token":"hunter2"}}}`
 		inst := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", body), 201)
 		r.Place(inst.Run)
 		r.SetPhase(inst.Run, model.PhaseRunning, "running")
 		a := r.requestAs(eve, "GET", "instances/"+inst.ID+"/access", "")
-		if got := decode[model.InstanceEndpoints](t, a, 200); got.PageAccess != page || len(got.Secrets) > 0 || strings.Contains(string(a.Body), "hunter2") || strings.Contains(string(a.Body), "5432") {
+		if got := decode[model.InstanceEndpoints](t, a, 200); got.PageAccess != page || len(got.Secrets) > 0 ||
+			strings.Contains(string(a.Body), "hunter2") || strings.Contains(string(a.Body), "5432") {
 			t.Errorf("another member gets %s", a.Body)
 		}
 	}

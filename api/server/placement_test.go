@@ -14,7 +14,8 @@ func TestExplainAndDryRun(t *testing.T) {
 	why := decode[model.Explanation](t, r.request("GET", "instances/one/explain", ""), 200)
 	want := model.Explanation{
 		Instance: inst.ID, Name: "one", Status: model.StatusPending, Reason: inst.Reason, Message: inst.Message, Since: inst.Since,
-		Run: inst.Run, Phase: model.PhasePending, Placement: &model.Placement{Fits: true, Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}, Message: "it fits on host1"},
+		Run: inst.Run, Phase: model.PhasePending, Placement: &model.Placement{Fits: true,
+			Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}, Message: "it fits on host1"},
 	}
 	if diff := cmp.Diff(want, why); diff != "" {
 		t.Error(diff)
@@ -27,15 +28,18 @@ func TestExplainAndDryRun(t *testing.T) {
 	if p := decode[model.Placements](t, dry(`{"template":"demo"}`), 200); !p.Fits {
 		t.Errorf("demo: %+v", p)
 	}
-	if p := decode[model.Placements](t, dry(`{"template":"demo","resources":{"gpu_count":2}}`), 200); p.Fits || !p.Impossible || p.Reason != "gpu_count_impossible" {
+	if p := decode[model.Placements](t, dry(`{"template":"demo","resources":{"gpu_count":2}}`), 200); p.Fits ||
+		!p.Impossible || p.Reason != "gpu_count_impossible" {
 		t.Errorf("2 GPUs: %+v", p)
 	}
 	place := model.Place{Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}}
 	for body, want := range map[string]model.Placements{
 		`{"template":"demo","count":2}`: {Placement: model.Placement{Fits: true, Message: "all 2 fit now"}, Count: 2, Fitted: 2, Places: []model.Place{place, place}},
-		`{"template":"demo","count":3}`: {Placement: model.Placement{Reason: "waiting_for_gpu", Message: "2 of 3 fit now; the next: host1 has no free GPU", Expected: &model.ExpectedPlace{Place: place}},
+		`{"template":"demo","count":3}`: {Placement: model.Placement{Reason: "waiting_for_gpu",
+			Message: "2 of 3 fit now; the next: host1 has no free GPU", Expected: &model.ExpectedPlace{Place: place}},
 			Count: 3, Fitted: 2, Places: []model.Place{place, place}},
-		`{"template":"demo","excluded_nodes":["host1"]}`: {Placement: model.Placement{Reason: "waiting_for_gpu", Message: "host1 has no free GPU", Expected: &model.ExpectedPlace{Place: place}}, Count: 1, Places: []model.Place{}},
+		`{"template":"demo","excluded_nodes":["host1"]}`: {Placement: model.Placement{Reason: "waiting_for_gpu",
+			Message: "host1 has no free GPU", Expected: &model.ExpectedPlace{Place: place}}, Count: 1, Places: []model.Place{}},
 	} {
 		if diff := cmp.Diff(want, decode[model.Placements](t, dry(body), 200)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", body, diff)

@@ -42,7 +42,8 @@ func TestRefusal(t *testing.T) {
 	r := newRig(t)
 	why := model.Errorf(model.CodeDenied, "run berth login")
 	for _, path := range []string{"/status", "/workspaces", "/events/stream"} {
-		req := httptest.NewRequestWithContext(access.WithAuthError(access.WithPrincipal(t.Context(), adminPrincipal), why), "GET", "http://berthd"+api.BasePath+path, nil)
+		req := httptest.NewRequestWithContext(access.WithAuthError(access.WithPrincipal(t.Context(), adminPrincipal), why),
+			"GET", "http://berthd"+api.BasePath+path, nil)
 		w := httptest.NewRecorder()
 		r.api.Handler().ServeHTTP(w, req)
 		wantProblem(t, apitest.Recorded(w), 403, model.CodeDenied, "run berth login")
@@ -151,7 +152,8 @@ func TestServer(t *testing.T) {
 
 func FuzzBodies(f *testing.F) {
 	for _, seed := range []string{
-		`{}`, `{"name":null}`, `{"name":"a","template":{"name":"demo"}}`, `{"name":"a","template":{"name":"demo","variables":{"port":"1"}},"resources":{"gpu_count":1}}`,
+		`{}`, `{"name":null}`, `{"name":"a","template":{"name":"demo"}}`,
+		`{"name":"a","template":{"name":"demo","variables":{"port":"1"}},"resources":{"gpu_count":1}}`,
 		`{"settings":{"a":[1,2]},"data_retention":{"unit":"days","value":3}}`, `{"template":"demo"}`, `[`, "\x00", `{"name":"t","image":"demo","kind":"job"}`,
 	} {
 		f.Add([]byte(seed))

@@ -28,7 +28,8 @@ func newLab(t *testing.T) *rig {
 	r := newRig(t)
 	for _, request := range [][3]string{
 		{"PATCH", "cluster", `{"limits":{"gpus":8},"new_workspace_defaults":{"plan":"scale","gpus":4,"ceilings":{"gpus":6}}}`},
-		{"POST", "workspaces", `{"slug":"lab","is_default":false,"settings":{"a":[1]},"limits":{"spending_limit_micro_usd":9000000,"monthly_run_limit":50,"ceilings":{"gpus":2}}}`},
+		{"POST", "workspaces", `{"slug":"lab","is_default":false,"settings":{"a":[1]},` +
+			`"limits":{"spending_limit_micro_usd":9000000,"monthly_run_limit":50,"ceilings":{"gpus":2}}}`},
 		{"POST", "workspaces", `{"slug":"small","plan":"basic"}`},
 		{"POST", "workspaces/lab/members", `{"user":"olga","role":"owner"}`},
 		{"POST", "workspaces/lab/members", `{"user":"bob"}`},
@@ -41,7 +42,8 @@ func newLab(t *testing.T) *rig {
 		{"POST", "notification-targets", `{"url":"https://example.org/hook"}`},
 		{"PUT", "registries/ghcr.io", `{"username":"u","password":"p"}`},
 		{"PUT", "prices", `{"resource":"gpu","gpu_type":"A100","amount_micro_usd_per_hour":5}`},
-		{"POST", "templates", `{"name":"own","image":"demo","volume_path":"/data","idle_timeout_seconds":600,"idle_warn_seconds":700,"max_duration_seconds":900,"ports":[{"name":"web","number":"80","protocol":"HTTP"}],"restart_policy":{"mode":"always"}}`},
+		{"POST", "templates", `{"name":"own","image":"demo","volume_path":"/data","idle_timeout_seconds":600,"idle_warn_seconds":700,` +
+			`"max_duration_seconds":900,"ports":[{"name":"web","number":"80","protocol":"HTTP"}],"restart_policy":{"mode":"always"}}`},
 		{"POST", "instances", `{"workspace":"lab","name":"i","template":{"name":"own"}}`},
 	} {
 		if a := r.request(request[0], request[1], request[2]); a.Status > 201 {

@@ -44,7 +44,8 @@ func TestRunReadings(t *testing.T) {
 			t.Errorf("%s: -want +got:\n%s", query, diff)
 		}
 	}
-	if h := decode[model.ReadingHistory](t, r.requestAs(eve, "GET", "instances/one/readings", ""), 200); *h.Values[model.RunCPU][1] != used || h.Values[model.RunCPU][0] != nil || h.GPUs[0].UUID != one.Run {
+	if h := decode[model.ReadingHistory](t, r.requestAs(eve, "GET", "instances/one/readings", ""),
+		200); *h.Values[model.RunCPU][1] != used || h.Values[model.RunCPU][0] != nil || h.GPUs[0].UUID != one.Run {
 		t.Errorf("history: %+v", h)
 	}
 	if h := decode[model.ReadingHistory](t, r.requestAs(eve, "GET", "instances/waiting/readings", ""), 200); h.Times == nil || len(h.Times) != 0 {

@@ -16,7 +16,8 @@ func TestSharesOfOthers(t *testing.T) {
 	r.team("audio")
 	decode[model.Member](t, r.request("POST", "workspaces/vision/members", `{"user":"anna"}`), 201)
 	r.Report(model.Report{Shares: &[]model.Share{
-		{Name: "public", Path: "/srv/public"}, {Name: "faces", Path: "/srv/faces", Workspaces: []string{"vision", "robots"}}, {Name: "voices", Path: "/srv/voices", Workspaces: []string{"audio"}},
+		{Name: "public", Path: "/srv/public"}, {Name: "faces", Path: "/srv/faces", Workspaces: []string{"vision", "robots"}},
+		{Name: "voices", Path: "/srv/voices", Workspaces: []string{"audio"}},
 	}})
 	for user, want := range map[string]string{"anna": "faces public", "nobody": "public"} {
 		answer := r.requestAs(memberPrincipal(user), "GET", "shares", "")

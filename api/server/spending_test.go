@@ -65,7 +65,8 @@ func TestSumsDontLag(t *testing.T) {
 
 	reported := r.View().At()
 	r.At = r.At.Add(2 * time.Minute)
-	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Text: message.New("gone"), Severity: gpu.Broken}}})
+	r.Report(model.Report{Health: []model.DeviceHealth{
+		{Device: gpuUUID, Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Text: message.New("gone"), Severity: gpu.Broken}}})
 	check("with a broken GPU", 890_000+r.View().At().Sub(reported).Milliseconds(), 0)
 }
 
@@ -145,7 +146,8 @@ func TestAskOwner(t *testing.T) {
 	bob := access.Principal{User: "bob", Role: model.RoleMember}
 	wantProblem(t, r.requestAs(bob, "POST", "instances/"+inst.ID+"/ask", ""), 404, model.CodeNotFound)
 	r.As(model.RoleClusterAdmin, admin, &state.SetMember{Workspace: inst.Workspace, User: "bob", Role: model.RoleMember, New: true})
-	if one := decode[model.Instance](t, r.requestAs(bob, "POST", "instances/one/ask", ""), 200); one.Asked == nil || one.Asked.By != "bob" || one.Status != model.StatusRunning {
+	if one := decode[model.Instance](t, r.requestAs(bob, "POST", "instances/one/ask", ""), 200); one.Asked == nil ||
+		one.Asked.By != "bob" || one.Status != model.StatusRunning {
 		t.Errorf("%+v", one)
 	}
 	wantProblem(t, r.requestAs(bob, "POST", "instances/one/ask", ""), 409, model.CodeConflict, "bob has already asked")

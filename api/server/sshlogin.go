@@ -147,11 +147,14 @@ func findSSHInstance(v state.View, c sshClient, loginName string) (found sshLogi
 	}
 	switch {
 	case len(names) > 1 || inst != nil && workspace == "" && len(users) > 1:
-		return found, nil, model.Errorf(model.CodeInvalid, "%s isn't unique, because your SSH key is stored in several workspaces or by several users: log in as %s", loginName, strings.Join(names, " or "))
+		return found, nil, model.Errorf(model.CodeInvalid,
+			"%s isn't unique, because your SSH key is stored in several workspaces or by several users: log in as %s",
+			loginName, strings.Join(names, " or "))
 	case inst != nil:
 		return found, inst, nil
 	case err != nil:
 		return found, nil, err
 	}
-	return found, nil, model.Errorf(model.CodeNotFound, "there is no instance %q in the workspaces in which your SSH key is stored: log in as INSTANCE or INSTANCE.WORKSPACE", loginName)
+	return found, nil, model.Errorf(model.CodeNotFound,
+		"there is no instance %q in the workspaces in which your SSH key is stored: log in as INSTANCE or INSTANCE.WORKSPACE", loginName)
 }

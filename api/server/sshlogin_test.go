@@ -44,12 +44,14 @@ func sshRig(t *testing.T) (r *rig, anna, eve access.Principal) {
 
 func (r *rig) createFor(owner access.Principal, workspace, name string) {
 	r.T.Helper()
-	decode[model.Instance](r.T, r.requestAs(owner, "POST", "instances", fmt.Sprintf(`{"workspace":%q,"name":%q,"template":{"name":"demo"}}`, workspace, name)), 201)
+	decode[model.Instance](r.T, r.requestAs(owner, "POST", "instances",
+		fmt.Sprintf(`{"workspace":%q,"name":%q,"template":{"name":"demo"}}`, workspace, name)), 201)
 }
 
 func (r *rig) storeKey(as access.Principal, workspace, key string) model.SSHKey {
 	r.T.Helper()
-	return decode[model.SSHKey](r.T, r.requestAs(as, "POST", "workspaces/"+workspace+"/ssh-keys", fmt.Sprintf(`{"name":"k%d","public_key":%q}`, len(r.Callers), key)), 201)
+	return decode[model.SSHKey](r.T, r.requestAs(as, "POST", "workspaces/"+workspace+"/ssh-keys",
+		fmt.Sprintf(`{"name":"k%d","public_key":%q}`, len(r.Callers), key)), 201)
 }
 
 // TestSSHLogins checks which instance a login name stands for, and who may enter.

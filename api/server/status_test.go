@@ -103,12 +103,14 @@ func TestStatusOfFiftyHosts(t *testing.T) {
 			{Severity: model.SeverityWarning, Code: "reports_fail", Text: message.New("reports fail")},
 		}
 	}
-	f.warnings["gpu-40"] = append(f.warnings["gpu-40"], model.StatusWarning{Severity: model.SeverityError, Code: model.WarningHostCheck, Reason: "guard", Text: message.New("no guard")})
+	f.warnings["gpu-40"] = append(f.warnings["gpu-40"],
+		model.StatusWarning{Severity: model.SeverityError, Code: model.WarningHostCheck, Reason: "guard", Text: message.New("no guard")})
 	for i := 10; i < 22; i++ {
 		f.As(model.RoleSystem, "leader", &state.SetReachable{Node: fmt.Sprint("gpu-", i)})
 	}
 	got := f.want("error node_unreachable 12", "error host_check 1", "warning host_check 38", "warning reports_fail 38")
-	const start = "12 nodes (gpu-10, gpu-11, gpu-12, gpu-13, gpu-14, gpu-15, gpu-16, gpu-17 and 4 more, see berth status --all), for example: node gpu-10 is unreachable"
+	const start = "12 nodes (gpu-10, gpu-11, gpu-12, gpu-13, gpu-14, gpu-15, gpu-16, " +
+		"gpu-17 and 4 more, see berth status --all), for example: node gpu-10 is unreachable"
 	if !strings.HasPrefix(got[0].Message, start) || got[1].Message != "node gpu-40: no guard" {
 		t.Errorf("%+v", got)
 	}
@@ -175,8 +177,10 @@ func TestStatusOfSnapshots(t *testing.T) {
 // startJob places a run without a GPU on host1, and reports phases of the run with a reason.
 func (f *fleet) startJob(reason string, storageMiB int64, phases ...model.Phase) (run string) {
 	run = fmt.Sprint("run-", f.Store.Index)
-	f.Store.MustPropose(f.T, &state.CreateInstance{ID: "i" + run, Workspace: f.View().DefaultWorkspace().ID, Name: run, Kind: model.KindInteractive, Start: true, Run: run,
-		Resources: model.Resources{CPUMilli: 100, MemoryMiB: 64, StorageMiB: storageMiB}, Spec: model.RunSpec{Image: "i", VolumePath: "/home"}}, statetest.Admin(admin), f.At)
+	f.Store.MustPropose(f.T, &state.CreateInstance{ID: "i" + run,
+		Workspace: f.View().DefaultWorkspace().ID, Name: run, Kind: model.KindInteractive, Start: true, Run: run,
+		Resources: model.Resources{CPUMilli: 100, MemoryMiB: 64, StorageMiB: storageMiB},
+		Spec:      model.RunSpec{Image: "i", VolumePath: "/home"}}, statetest.Admin(admin), f.At)
 	if len(phases) > 0 {
 		f.Place(run)
 	}
@@ -240,7 +244,8 @@ func TestStatusOfMoney(t *testing.T) {
 	f.As(model.RoleClusterAdmin, admin, &state.SetPrice{Resource: "gpu", GPUType: "A100", Amount: 1})
 	f.As(model.RoleClusterAdmin, admin, &state.UpdateWorkspace{ID: workspace, Limits: model.LimitChanges{DailyBudget: model.Some(int64(100_000))}}) // for 100 s
 	run := f.startJob("running", 64, model.PhaseStarting, model.PhaseRunning)
-	f.As(model.RoleSystem, "leader", &state.RenewLeases{Node: nodeID, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1000}, Runs: []model.RunLifetime{{Run: run, LivedMS: 1000}}})
+	f.As(model.RoleSystem, "leader", &state.RenewLeases{Node: nodeID,
+		Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1000}, Runs: []model.RunLifetime{{Run: run, LivedMS: 1000}}})
 	f.want("warning budget_nearly_used 0")
 	f.At = f.At.Add(80 * time.Second)
 	f.want("warning lease_overdue 0", "warning budget_nearly_used 0")

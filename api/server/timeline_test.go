@@ -35,7 +35,8 @@ func TestTimelineHidesOtherWorkspaces(t *testing.T) {
 	r, inst := newTimelineRig(t)
 	times := r.View().Run(inst.Run).Times
 	until := r.At.Add(4 * time.Hour)
-	r.As(model.RoleClusterAdmin, admin, &state.CreateReservation{Name: "course", Workspace: inst.Workspace, GPUCount: 1, From: until.Add(-time.Hour), Until: until})
+	r.As(model.RoleClusterAdmin, admin,
+		&state.CreateReservation{Name: "course", Workspace: inst.Workspace, GPUCount: 1, From: until.Add(-time.Hour), Until: until})
 	_, eve := r.twoMembers()
 	r.workspaceOf("zoe", "other")
 	zoe := access.Principal{User: "zoe", Role: model.RoleMember}
@@ -69,7 +70,8 @@ func TestOneForecast(t *testing.T) {
 	r.workspaceOf("zoe", "other")
 	entry := *decode[api.Page[model.QueueEntry]](t, r.request("GET", "queue", ""), 200).Items[0]
 	end := decode[timeline.Timeline](t, r.request("GET", "timeline", ""), 200).Hosts[0].Runs[0].EndsBy
-	if !entry.StartsAt.Equal(end) || !entry.EndsAt.Equal(end.Add(10*time.Minute)) || entry.Why != "when secret ends on host1" || entry.Node != nodeID || !cmp.Equal(entry.GPUs, []int{0}) {
+	if !entry.StartsAt.Equal(end) || !entry.EndsAt.Equal(end.Add(10*time.Minute)) ||
+		entry.Why != "when secret ends on host1" || entry.Node != nodeID || !cmp.Equal(entry.GPUs, []int{0}) {
 		t.Errorf("the run before ends at %s: %+v", end, entry)
 	}
 	explained := decode[model.Explanation](t, r.request("GET", "instances/next/explain", ""), 200).Queue

@@ -51,7 +51,8 @@ func TestIdentity(t *testing.T) {
 	if me = decode[model.Identity](t, r.requestAs(bob, "GET", "me", ""), 200); !me.ReadOnly || len(me.Workspaces) != 1 || me.Workspaces[0].ID != second {
 		t.Errorf("with a read-only key of one workspace, bob is %+v", me)
 	}
-	if me = decode[model.Identity](t, r.request("GET", "me", ""), 200); !me.ClusterAdmin || len(me.Workspaces) != 3 || me.Workspaces[1].Role != model.RoleClusterAdmin {
+	if me = decode[model.Identity](t, r.request("GET", "me", ""), 200); !me.ClusterAdmin ||
+		len(me.Workspaces) != 3 || me.Workspaces[1].Role != model.RoleClusterAdmin {
 		t.Errorf("the cluster admin is %+v", me)
 	}
 }

@@ -31,7 +31,8 @@ func (r *rig) detached(name string) model.Volume {
 
 func TestVolumes(t *testing.T) {
 	r := newRig(t)
-	r.putTemplate(model.Template{Name: "kept", Spec: model.Spec{Image: "demo", VolumePath: "/data"}, Kind: model.KindInteractive, PolicyRequest: model.PolicyRequest{StoragePolicy: "retain:7"}})
+	r.putTemplate(model.Template{Name: "kept", Spec: model.Spec{Image: "demo", VolumePath: "/data"},
+		Kind: model.KindInteractive, PolicyRequest: model.PolicyRequest{StoragePolicy: "retain:7"}})
 	v := r.detached("one")
 	if !v.Detached || !v.OnDisk || v.Name != "one" || v.PurgeAt.IsZero() || v.Policy != "retain:7" {
 		t.Fatalf("%+v", v)

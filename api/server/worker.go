@@ -33,7 +33,8 @@ func (a *API) serveWorker() {
 		}
 		writeJSON(w, openapi.WithEmptyLists(a.WorkerStatus()))
 	})
-	own := withWorkspacePrefix(a.withRequest(mux, "this host is a worker, whose control socket only serves berth status: set an API key (BERTH_TOKEN), and the worker forwards requests to a server; or run berth on a server"))
+	own := withWorkspacePrefix(a.withRequest(mux, "this host is a worker, whose control socket only serves berth status: "+
+		"set an API key (BERTH_TOKEN), and the worker forwards requests to a server; or run berth on a server"))
 	servers := a.proxyToServer()
 	a.handler = a.withProxy(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if needsServer := !localPaths[r.URL.Path] && access.HasCredential(r); needsServer || a.Gate.IsPage(r) || access.IsSignIn(r.URL.Path) {

@@ -157,7 +157,8 @@ func (g *Gateway) serverConfig(ctx context.Context) *ssh.ServerConfig {
 // explainRefusal tells people what to do when none of their keys is stored. Clients try this method after all
 // keys. The partial success removes the method, so that the client doesn't repeat it.
 func explainRefusal(_ ssh.ConnMetadata, show ssh.KeyboardInteractiveChallenge) (*ssh.Permissions, error) {
-	const advice = "berth doesn't know your SSH key, or the key has expired or is for other addresses. Store the public key on a host where you are logged in to berth: berth ssh-key add FILE.pub"
+	const advice = "berth doesn't know your SSH key, or the key has expired or is for other addresses. " +
+		"Store the public key on a host where you are logged in to berth: berth ssh-key add FILE.pub"
 	if _, err := show("", advice, nil, nil); err != nil {
 		return nil, err
 	}

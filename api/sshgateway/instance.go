@@ -52,7 +52,9 @@ func (g *Gateway) connect(ctx context.Context, client, publicKey, loginName stri
 		err = cause
 	}
 	if !timer.Stop() {
-		err = model.Errorf(model.CodeUnavailable, "the SSH server in the container of %s hasn't answered for %s: try again, or restart the instance", loginName, words.Duration(connectTimeout))
+		err = model.Errorf(model.CodeUnavailable,
+			"the SSH server in the container of %s hasn't answered for %s: try again, or restart the instance",
+			loginName, words.Duration(connectTimeout))
 	}
 	return nil, err
 }

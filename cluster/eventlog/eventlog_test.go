@@ -128,9 +128,11 @@ func TestStoryOfARun(t *testing.T) {
 	s.store.OnEvents(s.Add)
 	s.report("n1")
 	s.propose(&state.CreateInstance{ID: "i1", Workspace: "w1", Name: "train", Template: model.TemplateRef{Name: "plain"}, Kind: model.KindInteractive,
-		Resources: model.Resources{CPUMilli: 1000, MemoryMiB: 512}, Start: true, Run: "r1", Spec: model.RunSpec{Image: "demo:latest", ImageDigest: "sha256:0", Stoppable: true}}, anna)
+		Resources: model.Resources{CPUMilli: 1000, MemoryMiB: 512}, Start: true,
+		Run: "r1", Spec: model.RunSpec{Image: "demo:latest", ImageDigest: "sha256:0", Stoppable: true}}, anna)
 	s.propose(statetest.PlaceRun("r1", state.Suggestion{Node: "n1"}), state.Caller{Role: model.RoleSystem})
-	s.report("n1", model.RunReport{Run: "r1", Epoch: s.View().Run("r1").Epoch, Phase: model.PhaseFailed, Reason: "exited", Message: "curl -u anna:hunter2", ExitCode: new(3)})
+	s.report("n1", model.RunReport{Run: "r1", Epoch: s.View().Run("r1").Epoch,
+		Phase: model.PhaseFailed, Reason: "exited", Message: "curl -u anna:hunter2", ExitCode: new(3)})
 	s.propose(&state.DeleteInstance{ID: "i1"}, anna)
 	text := string(s.settle(noon).text())
 	if strings.Contains(text, "hunter2") {

@@ -47,7 +47,8 @@ func newLab(t testing.TB, hosts ...string) *lab {
 			l.do(system, &state.AdmitNode{Token: host, Secret: "h", Node: host, Name: host, Role: model.NodeServer, Address: host + ":1", Key: host})
 		}
 		l.report(host, model.Report{
-			Facts:   &model.NodeFacts{Name: host, BootID: "boot", CPUMilli: 64000, MemoryMiB: 1 << 20, StorageMiB: 1 << 20, GPUSource: "simulated", Sharing: "timeslice"},
+			Facts: &model.NodeFacts{Name: host, BootID: "boot", CPUMilli: 64000,
+				MemoryMiB: 1 << 20, StorageMiB: 1 << 20, GPUSource: "simulated", Sharing: "timeslice"},
 			Devices: &gpu.Inventory{Source: "simulated", Devices: gpusOf(host, 4)}, Ready: &model.Readiness{Ready: true},
 			Images: &[]model.NodeImage{{Reference: "demo:latest", Digest: "sha256:0", Size: 1}},
 		})

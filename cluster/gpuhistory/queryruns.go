@@ -32,7 +32,9 @@ func (b *query) addRuns() (omitted int) {
 		}
 	}
 	isKept := map[*timeline.IdleSpan]bool{}
-	for _, span := range keepLongest(spans, maxIdleSpans, time.Time{}, func(s *timeline.IdleSpan) (_, _ time.Time) { return s.From, cmp.Or(s.Until, s.From.Add(Retention)) }) {
+	for _, span := range keepLongest(spans, maxIdleSpans, time.Time{}, func(s *timeline.IdleSpan) (_, _ time.Time) {
+		return s.From, cmp.Or(s.Until, s.From.Add(Retention))
+	}) {
 		isKept[span] = true
 	}
 	for _, r := range runs {
@@ -154,7 +156,8 @@ func (b *query) present(r timeline.LaneRun) timeline.LaneRun {
 		for i := range r.Idle {
 			r.Idle[i].Rate, r.Idle[i].Cost = 0, 0
 		}
-		return timeline.LaneRun{GPUs: r.GPUs, From: r.From, Until: r.Until, EndsBy: r.EndsBy, ShareMilli: r.ShareMilli, Slice: r.Slice, Count: r.Count, IsHidden: true, Idle: r.Idle}
+		return timeline.LaneRun{GPUs: r.GPUs, From: r.From, Until: r.Until, EndsBy: r.EndsBy,
+			ShareMilli: r.ShareMilli, Slice: r.Slice, Count: r.Count, IsHidden: true, Idle: r.Idle}
 	}
 	if b.view.Instance(cmp.Or(r.ArrayID, r.Instance)) == nil { // members of an array exist as long as the array
 		r.Instance, r.ArrayID = "", ""

@@ -151,7 +151,8 @@ func TestIdleOnAHostWithAWrongClock(t *testing.T) {
 	l.run("nb", "a", 0)
 	l.pass(time.Hour)
 	at := l.now.Add(5 * time.Hour)
-	l.history.AddReadings(l.View(), "a", []gpu.Reading{{UUID: uuid("a", 0), At: at, IdleSince: at.Add(-11 * time.Minute), Values: map[gpu.Quantity]float64{gpu.Utilization: 0}}}, l.now)
+	l.history.AddReadings(l.View(), "a", []gpu.Reading{{UUID: uuid("a", 0), At: at,
+		IdleSince: at.Add(-11 * time.Minute), Values: map[gpu.Quantity]float64{gpu.Utilization: 0}}}, l.now)
 	l.expect("a [0] 0s- nb", "  idle [0] 49m0s- 600000")
 }
 
@@ -228,8 +229,9 @@ func TestShortRunsAreJoined(t *testing.T) {
 	l := newLab(t, "a")
 	for i, owner := range []string{"anna", "anna", "anna", "bob", "anna"} {
 		from := start.Add(time.Duration(i) * 10 * time.Minute)
-		l.history.AddRun(Run{Node: "a", LaneRun: timeline.LaneRun{Run: fmt.Sprint(i), Instance: fmt.Sprint("sweep_", i), Name: fmt.Sprint("sweep_", i), Array: "sweep",
-			Owner: owner, Workspace: "lab", GPUs: []int{0}, From: from, Until: from.Add(9 * time.Minute), Cost: 5}})
+		l.history.AddRun(Run{Node: "a",
+			LaneRun: timeline.LaneRun{Run: fmt.Sprint(i), Instance: fmt.Sprint("sweep_", i), Name: fmt.Sprint("sweep_", i), Array: "sweep",
+				Owner: owner, Workspace: "lab", GPUs: []int{0}, From: from, Until: from.Add(9 * time.Minute), Cost: 5}})
 	}
 	l.pass(time.Hour)
 	answer := l.ask(timeline.Query{StepSeconds: 600})
@@ -247,7 +249,8 @@ func TestPeriods(t *testing.T) {
 		"is in the future":        {From: l.now.Add(time.Second)},
 		"before 1970":             {From: year(1900), To: year(1960)},
 	} {
-		if _, err := l.history.Timeline(l.View(), l.now, q, seesAll); err == nil || model.ErrorOf(err).Code != model.CodeInvalid || !strings.Contains(err.Error(), want) {
+		if _, err := l.history.Timeline(l.View(), l.now, q, seesAll); err == nil ||
+			model.ErrorOf(err).Code != model.CodeInvalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", q, err, want)
 		}
 	}
@@ -267,7 +270,8 @@ func TestNumberOfRunsIsBounded(t *testing.T) {
 	l := newLab(t, "a")
 	for i := range maxRuns + 1 {
 		name := fmt.Sprint(i)
-		l.history.AddRun(Run{Node: "a", LaneRun: timeline.LaneRun{Run: name, Name: name, Workspace: "lab", GPUs: []int{0}, From: start, Until: start.Add(time.Duration(i+1) * time.Hour)}})
+		l.history.AddRun(Run{Node: "a", LaneRun: timeline.LaneRun{Run: name, Name: name,
+			Workspace: "lab", GPUs: []int{0}, From: start, Until: start.Add(time.Duration(i+1) * time.Hour)}})
 	}
 	l.run("young", "a", 1)
 	l.pass(time.Minute)
@@ -293,7 +297,8 @@ func BenchmarkFleet(b *testing.B) {
 		l.history.AddLoad(load)
 		for from := start; from.Before(l.now); from = from.Add(6 * time.Hour) {
 			id := func() string { return fmt.Sprintf("01980000-0000-7000-%017x", random.Uint64()) }
-			l.history.AddRun(Run{Node: load.Node, LaneRun: timeline.LaneRun{Run: id(), Instance: id(), Name: fmt.Sprint("train-", random.IntN(100)), Owner: "anna", Workspace: "lab",
+			l.history.AddRun(Run{Node: load.Node, LaneRun: timeline.LaneRun{Run: id(), Instance: id(),
+				Name: fmt.Sprint("train-", random.IntN(100)), Owner: "anna", Workspace: "lab",
 				GPUs: []int{load.GPU}, From: from, Until: from.Add(5 * time.Hour), Kind: model.KindJob, Phase: model.PhaseSucceeded, Rate: rate, Cost: 5 * rate}})
 		}
 	}

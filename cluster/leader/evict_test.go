@@ -42,7 +42,8 @@ func TestEvictor(t *testing.T) {
 			l.apply(model.RoleClusterAdmin, "root", &state.CreateInstance{ID: fmt.Sprint("i", i), Run: fmt.Sprint("r", i), Workspace: "ws", Name: fmt.Sprint("job-", i),
 				Kind: model.KindJob, Start: true, Spec: model.RunSpec{Image: "demo"}, Resources: model.Resources{GPUCount: 1, CPUMilli: 100, MemoryMiB: 100},
 				Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartOnFailure}}})
-			l.apply(model.RoleSystem, "", statetest.PlaceRun(fmt.Sprint("r", i), state.Suggestion{Node: "n1", Devices: []model.DeviceAllocation{{UUID: fmt.Sprint("GPU-", i), Milli: 1000}}}))
+			l.apply(model.RoleSystem, "", statetest.PlaceRun(fmt.Sprint("r", i),
+				state.Suggestion{Node: "n1", Devices: []model.DeviceAllocation{{UUID: fmt.Sprint("GPU-", i), Milli: 1000}}}))
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {

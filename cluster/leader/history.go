@@ -86,7 +86,8 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 	}
 	if err := errors.Join(appendRows("history.export", h.LedgerExport, rows), appendRows("history.audit_export", h.AuditExport, audits)); err != nil {
 		h.exportErr.Store(&err)
-		h.log.Error("the export of history failed; nothing is deleted until an export works", "runs", len(runs)+len(excess), "audit_records", len(audits), "error", err)
+		h.log.Error("the export of history failed; nothing is deleted until an export works",
+			"runs", len(runs)+len(excess), "audit_records", len(audits), "error", err)
 		return exportRetry, nil
 	}
 	h.exportErr.Store(nil)

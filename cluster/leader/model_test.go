@@ -50,7 +50,8 @@ type findings struct {
 }
 
 func (f *findings) add(o *findings) {
-	f.overspent, f.endedWhileAlive, f.endedWithoutDeadline, f.diverged = f.overspent+o.overspent, f.endedWhileAlive+o.endedWhileAlive, f.endedWithoutDeadline+o.endedWithoutDeadline, f.diverged+o.diverged
+	f.overspent, f.endedWhileAlive, f.endedWithoutDeadline, f.diverged = f.overspent+o.overspent,
+		f.endedWhileAlive+o.endedWhileAlive, f.endedWithoutDeadline+o.endedWithoutDeadline, f.diverged+o.diverged
 	f.expired, f.killed, f.entries = f.expired+o.expired, f.killed+o.killed, f.entries+o.entries
 	f.messages = append(f.messages, o.messages...)
 }
@@ -225,7 +226,8 @@ func TestModel(t *testing.T) {
 	began := time.Now()
 	f := runSeeds(t, first, seeds, asDesigned)
 	t.Logf("%d seeds in %s, %d entries: budget broken %d, freed while alive %d, cut off without a deadline %d, not converged %d; "+
-		"%d leases expired, %d processes ended by their guard", seeds, time.Since(began).Round(time.Second), f.entries, f.overspent, f.endedWhileAlive, f.endedWithoutDeadline,
+		"%d leases expired, %d processes ended by their guard",
+		seeds, time.Since(began).Round(time.Second), f.entries, f.overspent, f.endedWhileAlive, f.endedWithoutDeadline,
 		f.diverged, f.expired, f.killed)
 	if f.overspent+f.endedWhileAlive+f.endedWithoutDeadline+f.diverged > 0 {
 		var text bytes.Buffer

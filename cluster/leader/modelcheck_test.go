@@ -21,7 +21,8 @@ type promises struct {
 }
 
 func newPromises() promises {
-	return promises{granted: map[string]int64{}, hadDeadline: map[string]bool{}, hadNoDeadline: map[string]bool{}, reported: map[string]bool{}, placed: map[string]time.Time{},
+	return promises{granted: map[string]int64{}, hadDeadline: map[string]bool{},
+		hadNoDeadline: map[string]bool{}, reported: map[string]bool{}, placed: map[string]time.Time{},
 		usage: map[string]int64{}, limits: map[string]int64{}}
 }
 
@@ -99,7 +100,8 @@ func (w *world) checkBudgets(view state.View) {
 func (w *world) checkAlive(view state.View, p *process, cmd string) {
 	run := view.Run(p.run)
 	if run.Phase.IsTerminal() {
-		w.violation(&w.found.endedWhileAlive, p.run, "%s ended it (%s, %s) while it lives: %v, end %v at %v", cmd, run.Phase, run.Reason, p.leased, p.end, p.n.clock.now())
+		w.violation(&w.found.endedWhileAlive, p.run, "%s ended it (%s, %s) while it lives: %v, end %v at %v",
+			cmd, run.Phase, run.Reason, p.leased, p.end, p.n.clock.now())
 	}
 	w.checkLived(p, cmd)
 }

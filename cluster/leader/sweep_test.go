@@ -71,7 +71,8 @@ func TestSweeperAfterADowntime(t *testing.T) {
 		go func() { _ = (&sweeper{l}).Run(ctx) }()
 		synctest.Wait()
 		inst := func() *model.Instance { return l.store.View().Instance("i") }
-		if i := inst(); i.Desired == model.DesiredDeleted || i.Warning == nil || !i.Warning.EndsAt.Equal(until.Add(2*time.Hour)) || !i.ToBeDeletedAt.Equal(i.Warning.EndsAt) {
+		if i := inst(); i.Desired == model.DesiredDeleted || i.Warning == nil ||
+			!i.Warning.EndsAt.Equal(until.Add(2*time.Hour)) || !i.ToBeDeletedAt.Equal(i.Warning.EndsAt) {
 			t.Errorf("after the downtime: %s, until %s, warning %+v", i.Desired, i.ToBeDeletedAt, i.Warning)
 		}
 		time.Sleep(time.Hour + time.Second)

@@ -52,7 +52,9 @@ func (l *testState) Propose(_ context.Context, cmd state.Command) error {
 
 func (l *testState) instance(policy string) {
 	l.t.Helper()
-	cmd := &state.CreateInstance{ID: "i", Workspace: "ws", Name: "i", Kind: model.KindInteractive, Policies: model.Policies{StoragePolicy: policy, RestartPolicy: model.RestartPolicy{Mode: model.RestartAlways}}, Start: true, Run: "r",
+	cmd := &state.CreateInstance{ID: "i", Workspace: "ws", Name: "i", Kind: model.KindInteractive,
+		Policies: model.Policies{StoragePolicy: policy, RestartPolicy: model.RestartPolicy{Mode: model.RestartAlways}},
+		Start:    true, Run: "r",
 		Spec:      model.RunSpec{Image: "demo", VolumePath: "/home", Stoppable: true},
 		Resources: model.Resources{CPUMilli: 1000, MemoryMiB: 1000, StorageMiB: 1000}}
 	l.apply(model.RoleClusterAdmin, "root", cmd)

@@ -217,7 +217,8 @@ func testCopies(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	if u, err := agent.StoreUpload(t.Context(), "prefix", bytes.NewReader(large)); err != nil || u.ID != "prefix" || u.Size != int64(len(large)) {
 		t.Errorf("stored: %+v, %v", u, err)
 	}
-	if part, err := agent.ReadBlob(t.Context(), oci.Blob{Image: "i", Digest: "d"}, 5); part.MediaType != "i" || part.Size != 5 || string(part.Data) != "d" || err != nil {
+	if part, err := agent.ReadBlob(t.Context(), oci.Blob{Image: "i", Digest: "d"}, 5); part.MediaType != "i" ||
+		part.Size != 5 || string(part.Data) != "d" || err != nil {
 		t.Errorf("a part of a blob is %+v, %v", part, err)
 	}
 	if part, err := agent.ReadBlob(t.Context(), oci.Blob{Digest: "large"}, 0); len(part.Data) != oci.MaxBlobPart || err != nil {
@@ -389,7 +390,8 @@ func testMany(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 		calls.Go(func() {
 			text := strings.Repeat(fmt.Sprint(i), 10_000)
 			var out bytes.Buffer
-			if _, err := agent.Exec(t.Context(), "r1", process.ExecSpec{Command: []string{"cat"}}, process.ExecStreams{Stdin: strings.NewReader(text), Stdout: &out}); err != nil || out.String() != text {
+			if _, err := agent.Exec(t.Context(), "r1", process.ExecSpec{Command: []string{"cat"}},
+				process.ExecStreams{Stdin: strings.NewReader(text), Stdout: &out}); err != nil || out.String() != text {
 				t.Errorf("call %d: %d of %d bytes came back, %v", i, out.Len(), len(text), err)
 			}
 			checkIntact(t, agent.RemoveImage(t.Context(), "none"))

@@ -109,8 +109,10 @@ func TestInvalidClientsAreRefused(t *testing.T) {
 		config    *tls.Config
 		want      string
 	}{
-		"a forged certificate":         {[]string{protocolNode}, &tls.Config{Certificates: []tls.Certificate{certificateOf(forged)}}, "isn't from this cluster's authority"},
-		"a forged certificate to Raft": {[]string{protocolRaft}, &tls.Config{Certificates: []tls.Certificate{certificateOf(forged)}}, "isn't from this cluster's authority"},
+		"a forged certificate": {[]string{protocolNode}, &tls.Config{Certificates: []tls.Certificate{certificateOf(forged)}},
+			"isn't from this cluster's authority"},
+		"a forged certificate to Raft": {[]string{protocolRaft}, &tls.Config{Certificates: []tls.Certificate{certificateOf(forged)}},
+			"isn't from this cluster's authority"},
 		"no certificate":               {[]string{protocolNode}, &tls.Config{}, "certificate required"},
 		"a join without a certificate": {[]string{protocolJoin}, &tls.Config{}, "certificate required"},
 		"a join with the certificate of another host": {[]string{protocolJoin}, &tls.Config{Certificates: []tls.Certificate{

@@ -104,7 +104,8 @@ func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs 
 	}
 	for total > maxViewBytes && len(sizes) > 0 {
 		largest := slices.MaxFunc(out.Upsert, func(a, b model.Assignment) int { return cmp.Compare(sizes[a.Run], sizes[b.Run]) })
-		message := fmt.Sprintf("command, environment, secrets and SSH keys of the run have %s, and the node can't take so many large runs at a time: put large data into files",
+		message := fmt.Sprintf("command, environment, secrets and SSH keys of the run have %s, "+
+			"and the node can't take so many large runs at a time: put large data into files",
 			words.Bytes(sizes[largest.Run]))
 		if err := s.reportFailure(ctx, model.RunReport{Run: largest.Run, Epoch: largest.Epoch, Reason: "assignment_too_large", Message: message}); err != nil {
 			return err

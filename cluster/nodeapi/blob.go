@@ -48,7 +48,8 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 		if request.Source > 0 {
 			sources = nil
 		}
-		limited, cancel := context.WithTimeoutCause(ctx, maxBlobWait, model.Errorf(model.CodeConflict, "the other nodes have sent nothing for %s", words.Duration(maxBlobWait)))
+		limited, cancel := context.WithTimeoutCause(ctx, maxBlobWait,
+			model.Errorf(model.CodeConflict, "the other nodes have sent nothing for %s", words.Duration(maxBlobWait)))
 		defer cancel()
 		ctx = limited
 	}

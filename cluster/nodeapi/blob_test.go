@@ -81,7 +81,8 @@ func TestReadBlob(t *testing.T) {
 		t.Helper()
 		images := []model.NodeImage{{Reference: reference, Digest: image, Pulled: true}}
 		for _, node := range []string{testNode, "node-2"} {
-			if err := c.server(node).Report(t.Context(), model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot-1", BoottimeMS: 4}, Images: &images}); err != nil {
+			if err := c.server(node).Report(t.Context(),
+				model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot-1", BoottimeMS: 4}, Images: &images}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -162,7 +163,8 @@ func TestReadBlobFromBadNode(t *testing.T) {
 		images := []model.NodeImage{{Reference: "docker.io/library/demo:latest", Digest: cmd.Spec.ImageDigest, Pulled: isPulled}}
 		for _, node := range []string{"node-2", "node-3"} {
 			c.join(node)
-			if err := c.server(node).Report(t.Context(), model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot-1", BoottimeMS: 3}, Images: &images}); err != nil {
+			if err := c.server(node).Report(t.Context(),
+				model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot-1", BoottimeMS: 3}, Images: &images}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -219,7 +221,8 @@ func TestReadBlobOfMembers(t *testing.T) {
 		{Workspace: "ws-other"}:                   false,
 	} {
 		images := []model.NodeImage{{Reference: scope.StoredName("docker.io/library/demo:latest"), Digest: cmd.Spec.ImageDigest}}
-		if err := c.server("node-2").Report(t.Context(), model.Report{Node: "node-2", Stamp: model.BootTimestamp{BootID: "boot-1", BoottimeMS: 3}, Images: &images}); err != nil {
+		if err := c.server("node-2").Report(t.Context(),
+			model.Report{Node: "node-2", Stamp: model.BootTimestamp{BootID: "boot-1", BoottimeMS: 3}, Images: &images}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.server(testNode).ReadBlob(t.Context(), model.BlobRequest{Run: "run-inst-0", Digest: "layer"}); (err == nil) != isAllowed {
@@ -286,8 +289,9 @@ func TestImagePass(t *testing.T) {
 // join adds a ready node without GPUs.
 func (c *fakeCluster) join(node string) {
 	c.t.Helper()
-	if err := c.server(node).Report(c.t.Context(), model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot-1", BoottimeMS: 2}, Ready: &model.Readiness{Ready: true},
-		Facts: &model.NodeFacts{Name: node, BootID: "boot-1", CPUMilli: 64000, MemoryMiB: 1 << 20, StorageMiB: 1 << 20}}); err != nil {
+	if err := c.server(node).Report(c.t.Context(),
+		model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot-1", BoottimeMS: 2}, Ready: &model.Readiness{Ready: true},
+			Facts: &model.NodeFacts{Name: node, BootID: "boot-1", CPUMilli: 64000, MemoryMiB: 1 << 20, StorageMiB: 1 << 20}}); err != nil {
 		c.t.Fatal(err)
 	}
 }

@@ -38,7 +38,8 @@ func newClusterWithGang(t *testing.T) *fakeCluster {
 
 func TestAssignmentOfGangMember(t *testing.T) {
 	c := newClusterWithGang(t)
-	members := []model.AssignedMember{{Name: "train-0", Node: "host-1", Address: "10.0.0.1", VNI: 1}, {Name: "train-1", Node: "host-2", Address: "10.0.0.2", VNI: 2}}
+	members := []model.AssignedMember{{Name: "train-0", Node: "host-1", Address: "10.0.0.1", VNI: 1},
+		{Name: "train-1", Node: "host-2", Address: "10.0.0.2", VNI: 2}}
 	for rank, node := range []string{"node-1", "node-2"} {
 		got := assignments(t, c.server(node), gpu.Epoch{}).Upsert[0].Gang
 		if got == nil || got.Rank != rank || !cmp.Equal(got.Members, members) {

@@ -56,10 +56,11 @@ func (h Handler) Register(mux *http.ServeMux, s *Server) {
 		mux.Handle(path, http.MaxBytesHandler(handler, maxBytes))
 	}
 	quota := h.Reports.quotaOf(s.node)
-	handle(pathAssignments, MaxQuestionBytes, limitOpen(quota.assignments, handleWhile(h.WhileCurrent, func(ctx context.Context, after gpu.Epoch) (wireAssignments, error) {
-		view, err := s.Assignments(ctx, after)
-		return toWire(view), err
-	})))
+	handle(pathAssignments, MaxQuestionBytes,
+		limitOpen(quota.assignments, handleWhile(h.WhileCurrent, func(ctx context.Context, after gpu.Epoch) (wireAssignments, error) {
+			view, err := s.Assignments(ctx, after)
+			return toWire(view), err
+		})))
 	handle(pathReport, maxReportBytes, h.Reports.limit(s.node, handleWhile(h.WhileCurrent, func(ctx context.Context, in model.Report) (struct{}, error) {
 		return struct{}{}, s.Report(ctx, in)
 	})))

@@ -74,7 +74,8 @@ func TestRequestLimits(t *testing.T) {
 	c, mux := newCluster(t, 1), http.NewServeMux()
 	var reports ReportLimiter
 	Handler{Reports: &reports}.Register(mux, c.server(testNode))
-	for path, most := range map[string]int{pathAssignments: MaxQuestionBytes, pathGoAhead: MaxQuestionBytes, pathHeartbeat: maxHeartbeatBytes, pathReport: maxReportBytes} {
+	for path, most := range map[string]int{pathAssignments: MaxQuestionBytes,
+		pathGoAhead: MaxQuestionBytes, pathHeartbeat: maxHeartbeatBytes, pathReport: maxReportBytes} {
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, httptest.NewRequest(http.MethodPost, path, strings.NewReader(strings.Repeat(" ", most+1))))
 		if want := fmt.Sprintf("more than %d bytes", most); !strings.Contains(w.Body.String(), want) {

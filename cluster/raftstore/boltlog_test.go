@@ -40,7 +40,8 @@ func checkEntries(t *testing.T, s *Store, from, to uint64) {
 	}
 	for i := from; i <= to && i > 0; i++ {
 		var got raft.Log
-		if err := s.GetLog(i, &got); err != nil || got.Index != i || got.Type != raft.LogCommand || !bytes.Equal(got.Data, testEntry(i).Data) || got.Extensions != nil {
+		if err := s.GetLog(i, &got); err != nil || got.Index != i || got.Type != raft.LogCommand ||
+			!bytes.Equal(got.Data, testEntry(i).Data) || got.Extensions != nil {
 			t.Errorf("entry %d is %+v: %v", i, got, err)
 		}
 	}

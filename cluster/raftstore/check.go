@@ -93,7 +93,8 @@ func checkOwner(dir, id string) error {
 		return fmt.Errorf("read to which node the Raft log belongs: %w", err)
 	}
 	if owner := strings.TrimSpace(string(text)); owner != id {
-		return fmt.Errorf("the Raft log in %s belongs to node %s, this is node %s: restore the file node-id; or, if the log is from before berthd rejoin, run berthd rejoin again", dir, owner, id)
+		return fmt.Errorf("the Raft log in %s belongs to node %s, this is node %s: restore the file node-id; "+
+			"or, if the log is from before berthd rejoin, run berthd rejoin again", dir, owner, id)
 	}
 	if path := filepath.Join(dir, logFile); isMissingOrEmpty(path) {
 		return Untrusted(fmt.Errorf("the Raft log %s is missing or empty, but this node had one", path))

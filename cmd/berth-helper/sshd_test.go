@@ -156,7 +156,8 @@ func TestStoredSSHKeys(t *testing.T) {
 	explicit, stored, later := newKey(t), newKey(t), newKey(t)
 	server := startSSHD(t, t.TempDir(), authorized(explicit))
 	for _, test := range []struct{ file, may []ssh.Signer }{
-		{nil, nil}, {[]ssh.Signer{stored}, []ssh.Signer{stored}}, {[]ssh.Signer{stored, later}, []ssh.Signer{stored, later}}, {[]ssh.Signer{later}, []ssh.Signer{later}}, {nil, nil},
+		{nil, nil}, {[]ssh.Signer{stored}, []ssh.Signer{stored}},
+		{[]ssh.Signer{stored, later}, []ssh.Signer{stored, later}}, {[]ssh.Signer{later}, []ssh.Signer{later}}, {nil, nil},
 	} {
 		noErrors(t, os.WriteFile(server.storedKeys(), []byte(authorized(test.file...)+"\n"), 0o600))
 		for _, key := range []ssh.Signer{explicit, stored, later} {

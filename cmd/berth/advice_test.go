@@ -22,8 +22,9 @@ import (
 )
 
 // sentences are the words after the name berth that begin no command, but continue a sentence.
-var sentences = strings.Fields("and as asks at before belong can chooses client connects counts doesn does hands has hasn idp in is isn itself keeps metrics must needs now on " +
-	"package reads sets shows stores talks then to uses with works")
+var sentences = strings.Fields(
+	"and as asks at before belong can chooses client connects counts doesn does hands has hasn idp in is isn itself keeps metrics must needs now on " +
+		"package reads sets shows stores talks then to uses with works")
 
 // textKind says how complete the commands in a text must be.
 type textKind int

@@ -101,7 +101,9 @@ func TestOnATerminal(t *testing.T) {
 	if got := runOnTerminal(t, "instance", "ls"); !strings.Contains(got, "demo  root   \x1b[32mRUNNING\x1b[0m  ") {
 		t.Errorf("a list shows\n%q", got)
 	}
-	if got := runOnTerminal(t, "key", "create", "--user", "root", "--all"); !strings.HasPrefix(got, "On this host, root logs in with:\n  BERTH_TOKEN=berth_") || !strings.HasSuffix(got, " berth login\n") {
+	if got := runOnTerminal(t, "key", "create", "--user", "root",
+		"--all"); !strings.HasPrefix(got, "On this host, root logs in with:\n  BERTH_TOKEN=berth_") ||
+		!strings.HasSuffix(got, " berth login\n") {
 		t.Errorf("a new API key shows\n%q", got)
 	}
 	if got := runOnTerminal(t, "cluster", "token", "create"); !regexp.MustCompile(`(?m)^\nberthd join \S+:7181 <<END\n\S+\nEND\n\n`).MatchString(got) {
@@ -121,7 +123,8 @@ func TestPullsOnATerminal(t *testing.T) {
 	}
 	defer server.Close()
 	t.Setenv("BERTH_SOCKET", filepath.Join(dir, "s"))
-	if got := runOnTerminal(t, "image", "pull", "registry.test/a"); !strings.Contains(got, "\r\x1b[K[##########----------] 50 % registry.t…\r\x1b[Kimage registry.test/a pulled") {
+	if got := runOnTerminal(t, "image", "pull", "registry.test/a"); !strings.Contains(got,
+		"\r\x1b[K[##########----------] 50 % registry.t…\r\x1b[Kimage registry.test/a pulled") {
 		t.Errorf("a pull shows\n%q", got)
 	}
 	runOnTerminal(t, "instance", "create", "nb", "-t", "demo")

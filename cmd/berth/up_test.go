@@ -31,9 +31,10 @@ func TestUpNameTakenMeanwhile(t *testing.T) {
 		}}.run(t)
 	})
 	t.Run("up in another terminal", func(t *testing.T) {
-		upTest{question: "Create train?", note: "Another berth up has created train for this directory", instance: "train", meanwhile: func(_ *fakecluster.Server, file string) {
-			upWithoutWaiting(t, file)
-		}}.run(t)
+		upTest{question: "Create train?", note: "Another berth up has created train for this directory",
+			instance: "train", meanwhile: func(_ *fakecluster.Server, file string) {
+				upWithoutWaiting(t, file)
+			}}.run(t)
 	})
 }
 

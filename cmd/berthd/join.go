@@ -176,9 +176,12 @@ func checkMayJoin(c config.Config) (isSameNode bool, err error) {
 	if _, err := os.Stat(filepath.Join(c.DataDir, "node.pem")); m.Joined && errors.Is(err, os.ErrNotExist) {
 		return true, nil
 	}
-	return false, fmt.Errorf("this host is already in a cluster with other hosts, and either the token is from another cluster, or files of berthd are damaged: nothing was changed. "+
+	return false, fmt.Errorf("this host is already in a cluster with other hosts, "+
+		"and either the token is from another cluster, or files of berthd are damaged: nothing was changed. "+
 		"After damage, run berthd rejoin: the host keeps its volumes. "+
-		"For another cluster, move its instances away and run berth node remove %s in the old cluster. Then stop berthd here, run berthd clear --move-files, start berthd, and join again", nodeName(c))
+		"For another cluster, move its instances away and run berth node remove %s in the old cluster. "+
+		"Then stop berthd here, run berthd clear --move-files, start berthd, and join again",
+		nodeName(c))
 }
 
 // checkOwnClusterEmpty returns an error if joining another cluster would lose anything of this host's own cluster,

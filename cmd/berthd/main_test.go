@@ -8,7 +8,8 @@ import (
 
 func TestCommandLine(t *testing.T) {
 	var out, errs bytes.Buffer
-	if code := run(t.Context(), []string{"version"}, &out, &errs); code != 0 || !strings.HasPrefix(out.String(), "berthd dev\ncontainerd ") || !strings.Contains(out.String(), "\nrunc ") {
+	if code := run(t.Context(), []string{"version"}, &out, &errs); code != 0 ||
+		!strings.HasPrefix(out.String(), "berthd dev\ncontainerd ") || !strings.Contains(out.String(), "\nrunc ") {
 		t.Errorf("version: %d %q %q", code, &out, &errs)
 	}
 	out.Reset()

@@ -136,7 +136,8 @@ func (l *liveConfig) refusalWarning() string {
 	if l.refusal == nil {
 		return ""
 	}
-	return fmt.Sprintf("berthd has refused its changed configuration, and continues with the earlier one: %v; correct the file, then run systemctl reload berthd", l.refusal)
+	return fmt.Sprintf("berthd has refused its changed configuration, and continues with the earlier one: %v; "+
+		"correct the file, then run systemctl reload berthd", l.refusal)
 }
 
 // restartWarning names the changed keys that aren't in effect; empty: none.
@@ -146,7 +147,8 @@ func (l *liveConfig) restartWarning() string {
 	if len(l.restartKeys) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the change of %s takes effect only after a restart of berthd, which containers survive: systemctl restart berthd", strings.Join(l.restartKeys, ", "))
+	return fmt.Sprintf("the change of %s takes effect only after a restart of berthd, which containers survive: systemctl restart berthd",
+		strings.Join(l.restartKeys, ", "))
 }
 
 // preparedConfig has the results of all steps of a reload that can fail.

@@ -125,7 +125,8 @@ auth = {audience = 'berth', issuer = 'https://a.lab', client_id = 'berth', clien
 		"/no-secret":         "auth = {audience = 'berth', issuer = 'https://a.lab', client_id = 'berth', client_secret_file = '/no-secret'}",
 		"metrics.tls_cert":   "metrics = {listen = '0.0.0.0:7182', tls_cert = '/nowhere', tls_key = '/nowhere'}",
 		// A credential of systemd doesn't hide other errors.
-		"metrics.bearer_file": "metrics = {listen = '0.0.0.0:7182', bearer_file = '/nowhere'}\ntls = {api = true, certificate = '/run/credentials/none.service/c', key = '/k'}",
+		"metrics.bearer_file": "metrics = {listen = '0.0.0.0:7182', bearer_file = '/nowhere'}\n" +
+			"tls = {api = true, certificate = '/run/credentials/none.service/c', key = '/k'}",
 	} {
 		dir, errs := t.TempDir(), &strings.Builder{}
 		writeTestFile(t, filepath.Join(dir, "berthd.toml"), file)

@@ -82,7 +82,8 @@ func makeSocketDir(dir string) error {
 // warnClosedDir logs a warning if users can't reach the sockets in a directory.
 func warnClosedDir(dir string, log *slog.Logger) {
 	if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&0o001 == 0 {
-		log.Warn("only root and its group can enter the directory of the sockets, so people with an API key can't connect on this host: chmod 0711 "+dir, "mode", info.Mode().Perm())
+		log.Warn("only root and its group can enter the directory of the sockets, "+
+			"so people with an API key can't connect on this host: chmod 0711 "+dir, "mode", info.Mode().Perm())
 	}
 }
 

@@ -72,7 +72,8 @@ func (p *components) open(ctx context.Context) (err error) {
 	if p.guard, err = openGuard(ctx, p.config, daemon.ComponentLog(p.log, "guard")); err != nil {
 		return err
 	}
-	host := daemon.Host{Warnings: p.hostWarnings, Metrics: metrics.Config{DCGM: metrics.DCGMNames(p.config.Metrics.DCGM), Disks: p.diskMetrics, Guard: p.guardMetrics}}
+	host := daemon.Host{Warnings: p.hostWarnings,
+		Metrics: metrics.Config{DCGM: metrics.DCGMNames(p.config.Metrics.DCGM), Disks: p.diskMetrics, Guard: p.guardMetrics}}
 	if host.Agent, err = p.agentConfig(ctx, facts); err != nil {
 		return err
 	}

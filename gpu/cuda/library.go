@@ -75,7 +75,8 @@ func check(code C.int, doing string) error {
 func open() (gpus int, err error) {
 	if problem := C.openLibrary(); problem != nil {
 		// The image of a run may have a dependency that the container of the test lacks.
-		return 0, inconclusiveError{fmt.Errorf("the library of the driver can't be loaded: %s: install the driver's CUDA library on the host (Debian: libcuda1)", C.GoString(problem))}
+		return 0, inconclusiveError{fmt.Errorf("the library of the driver can't be loaded: %s: "+
+			"install the driver's CUDA library on the host (Debian: libcuda1)", C.GoString(problem))}
 	}
 	var count C.int
 	if err := check(C.cuInit(0), "initialise CUDA"); err != nil {
@@ -175,12 +176,14 @@ func hostMemory() ([]uint32, error) {
 
 // write copies a block to an offset in the memory of the device.
 func (d *device) write(offset int, block []uint32) error {
-	return check(C.cuMemcpyHtoD_v2(d.memory+C.address(offset), unsafe.Pointer(&block[0]), C.size_t(len(block)*wordSize)), "copy to the GPU") // #nosec G115 -- offsets aren't negative
+	// #nosec G115 -- offsets aren't negative
+	return check(C.cuMemcpyHtoD_v2(d.memory+C.address(offset), unsafe.Pointer(&block[0]), C.size_t(len(block)*wordSize)), "copy to the GPU")
 }
 
 // read copies a block from an offset in the memory of the device.
 func (d *device) read(offset int, block []uint32) error {
-	return check(C.cuMemcpyDtoH_v2(unsafe.Pointer(&block[0]), d.memory+C.address(offset), C.size_t(len(block)*wordSize)), "copy from the GPU") // #nosec G115 -- offsets aren't negative
+	// #nosec G115 -- offsets aren't negative
+	return check(C.cuMemcpyDtoH_v2(unsafe.Pointer(&block[0]), d.memory+C.address(offset), C.size_t(len(block)*wordSize)), "copy from the GPU")
 }
 
 // connect lets the driver copy directly to another device. Between some devices that is impossible, and the driver
@@ -197,7 +200,8 @@ func (d *device) copyTo(peer *device, size int) error {
 
 // advance applies the kernel to the first size bytes in the memory of the device, and waits for the end.
 func (d *device) advance(size int, rounds uint32) error {
-	if err := check(C.launch(d.kernel, d.memory, C.uint(size/wordSize), C.uint(rounds)), "start a kernel"); err != nil { // #nosec G115 -- maxLoadMemory limits the size
+	// #nosec G115 -- maxLoadMemory limits the size
+	if err := check(C.launch(d.kernel, d.memory, C.uint(size/wordSize), C.uint(rounds)), "start a kernel"); err != nil {
 		return err
 	}
 	return check(C.cuCtxSynchronize(), "run a kernel")

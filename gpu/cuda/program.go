@@ -129,7 +129,9 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 			return answer, errors.New("the GPU doesn't answer, and the process of its test can't be ended: reboot the host with berth device repair GPU --reboot")
 		}
 		_ = cmd.Wait() // error ignored: the end of ctx has killed the child
-		return answer, fmt.Errorf("the GPU doesn't answer while %s (%s): look for \"NVRM\" in the kernel log, and reset the GPU with berth device repair GPU", answer.Step, words.Duration(timeout))
+		return answer, fmt.Errorf(
+			"the GPU doesn't answer while %s (%s): look for \"NVRM\" in the kernel log, and reset the GPU with berth device repair GPU",
+			answer.Step, words.Duration(timeout))
 	}
 	err = cmd.Wait()
 	switch {

@@ -83,7 +83,8 @@ func TestFakeWithSoftState(t *testing.T) {
 	Suite(t, func(*testing.T) gpu.Driver {
 		f := New("Tesla T4", 1)
 		uuid := f.inventory.Devices[0].UUID
-		f.SetReadings(gpu.Reading{UUID: uuid, At: time.Now(), Values: map[gpu.Quantity]float64{gpu.Utilization: 0.5, gpu.MemoryUsed: 3 << 20, gpu.MemoryTotal: 4 << 20}})
+		f.SetReadings(gpu.Reading{UUID: uuid, At: time.Now(),
+			Values: map[gpu.Quantity]float64{gpu.Utilization: 0.5, gpu.MemoryUsed: 3 << 20, gpu.MemoryTotal: 4 << 20}})
 		f.SetProcesses(gpu.Process{UUID: uuid, PID: 7, UsedMiB: 12})
 		return f
 	})

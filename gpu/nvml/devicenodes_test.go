@@ -42,7 +42,8 @@ func TestCUDAProblems(t *testing.T) {
 			test.damage(s)
 			inventory := inventoryOf(t, s.open())
 			fault := inventory.Faults[gpuUUID(0)]
-			if hasFaults := len(inventory.Faults) == 2 && fault.Reason == "cuda_unavailable"; hasFaults != (test.want != "") || !strings.Contains(fault.Message, test.want) {
+			if hasFaults := len(inventory.Faults) == 2 &&
+				fault.Reason == "cuda_unavailable"; hasFaults != (test.want != "") || !strings.Contains(fault.Message, test.want) {
 				t.Errorf("%+v", inventory.Faults)
 			}
 		})

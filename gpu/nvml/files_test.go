@@ -21,7 +21,8 @@ func fakeDriver(t *testing.T, root string) {
 	t.Helper()
 	libs := filepath.Join(root, "usr/lib/x86_64-linux-gnu")
 	foreign := filepath.Join(root, "usr/lib/aarch64-linux-gnu")
-	for _, dir := range []string{libs, foreign, filepath.Join(root, "usr/bin"), filepath.Join(root, "lib/firmware/nvidia", fakeVersion), filepath.Join(root, "dev/nvidia-caps")} {
+	for _, dir := range []string{libs, foreign, filepath.Join(root, "usr/bin"),
+		filepath.Join(root, "lib/firmware/nvidia", fakeVersion), filepath.Join(root, "dev/nvidia-caps")} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +126,8 @@ func TestContainerDevice(t *testing.T) {
 	if inventory.Message != "" || len(inventory.Faults) > 0 {
 		t.Errorf("message %q, faults %+v", inventory.Message, inventory.Faults)
 	}
-	shared := []gpu.DeviceNode{{Path: "/dev/nvidiactl", Major: 195, Minor: 255}, {Path: "/dev/nvidia-uvm", Major: 507, Minor: 0}, {Path: "/dev/nvidia-uvm-tools", Major: 507, Minor: 1}}
+	shared := []gpu.DeviceNode{{Path: "/dev/nvidiactl", Major: 195, Minor: 255},
+		{Path: "/dev/nvidia-uvm", Major: 507, Minor: 0}, {Path: "/dev/nvidia-uvm-tools", Major: 507, Minor: 1}}
 	for _, test := range []struct {
 		uuid string
 		want []gpu.DeviceNode

@@ -50,7 +50,8 @@ func withKernelLogAdvice(cause string) message.Text {
 func initError(ret nvml.Return) error {
 	switch ret {
 	case nvml.ERROR_LIB_RM_VERSION_MISMATCH:
-		return fmt.Errorf("%s: the driver was upgraded while its old kernel module is loaded; reboot the host, or stop its runs and berthd and reload the modules", ret.Error())
+		return fmt.Errorf("%s: the driver was upgraded while its old kernel module is loaded; "+
+			"reboot the host, or stop its runs and berthd and reload the modules", ret.Error())
 	case nvml.ERROR_DRIVER_NOT_LOADED:
 		return fmt.Errorf("%s: the library can't reach the kernel module", ret.Error())
 	default:

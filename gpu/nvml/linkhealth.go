@@ -76,7 +76,8 @@ func (s *server) isAsleep(d *device, link int) bool {
 	if !s.lib.has("nvmlDeviceGetFieldValues") {
 		return false
 	}
-	state, isKnown := sumOfFields(d.Device, []nvml.FieldValue{{FieldId: nvml.FI_DEV_NVLINK_GET_STATE, ScopeId: uint32(link)}}) // #nosec G115 -- below NVLINK_MAX_LINKS
+	// #nosec G115 -- below NVLINK_MAX_LINKS
+	state, isKnown := sumOfFields(d.Device, []nvml.FieldValue{{FieldId: nvml.FI_DEV_NVLINK_GET_STATE, ScopeId: uint32(link)}})
 	return isKnown && state == nvml.NVLINK_STATE_SLEEP
 }
 
@@ -92,7 +93,8 @@ func readLinkErrors(d nvml.Device, v values) nvml.Return {
 	}
 	if read(gpu.NVLinkRecoveries, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_RECOVERY_ERROR_COUNT_TOTAL}) {
 		read(gpu.NVLinkReplays, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_REPLAY_ERROR_COUNT_TOTAL})
-		read(gpu.NVLinkCRCErrors, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_CRC_FLIT_ERROR_COUNT_TOTAL}, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_CRC_DATA_ERROR_COUNT_TOTAL})
+		read(gpu.NVLinkCRCErrors, nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_CRC_FLIT_ERROR_COUNT_TOTAL},
+			nvml.FieldValue{FieldId: nvml.FI_DEV_NVLINK_CRC_DATA_ERROR_COUNT_TOTAL})
 		return nvml.SUCCESS
 	}
 	var perLink []nvml.FieldValue

@@ -53,7 +53,8 @@ func TestSlowGPUs(t *testing.T) {
 				if test.isWorking && err != nil {
 					t.Errorf("error %v", err)
 				}
-				if fault := d.devices.failed[1]; !test.isWorking && (!errors.Is(err, errReplaced) || len(d.devices.failed) != 1 || !strings.Contains(fault.fault.Message, "within 1 min")) {
+				if fault := d.devices.failed[1]; !test.isWorking &&
+					(!errors.Is(err, errReplaced) || len(d.devices.failed) != 1 || !strings.Contains(fault.fault.Message, "within 1 min")) {
 					t.Errorf("error %v, failed GPUs %v", err, d.devices.failed)
 				}
 			})

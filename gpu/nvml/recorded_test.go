@@ -74,14 +74,16 @@ func TestRecordedHosts(t *testing.T) {
 				t.Fatalf("%+v", inventory)
 			}
 			info := &inventory.Devices[0]
-			if info.Type != test.gpuType || info.MemoryMiB != test.memoryMiB || info.Unusable != "" || !gpu.Matches(test.request, info) || gpu.Matches(test.other, info) {
+			if info.Type != test.gpuType || info.MemoryMiB != test.memoryMiB ||
+				info.Unusable != "" || !gpu.Matches(test.request, info) || gpu.Matches(test.other, info) {
 				t.Errorf("%+v", info)
 			}
 			readings, err := d.Readings(t.Context())
 			if err != nil || len(readings) != test.gpus {
 				t.Fatalf("%v, %v", readings, err)
 			}
-			if r := readings[0]; r.Values[gpu.MemoryTotal] != float64(test.memoryMiB*mib) || r.Values[gpu.MemoryUsed] != float64(test.usedMiB*mib) || r.Fault != (gpu.Fault{}) {
+			if r := readings[0]; r.Values[gpu.MemoryTotal] != float64(test.memoryMiB*mib) ||
+				r.Values[gpu.MemoryUsed] != float64(test.usedMiB*mib) || r.Fault != (gpu.Fault{}) {
 				t.Errorf("%+v", r)
 			}
 			if uses, err := d.UsedMemory(t.Context()); err != nil || len(uses) > 0 {

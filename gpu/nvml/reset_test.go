@@ -102,7 +102,8 @@ func TestResetForgetsLateAnswers(t *testing.T) {
 
 func TestFindOpeners(t *testing.T) {
 	s := newStub(t, "new")
-	for pid, p := range [][2]string{{"nvidia-persiste", "/dev/nvidia1"}, {"python", "/dev/nvidia10"}, {"nv-fabricmanage", "/dev/nvidia1"}, {"nvtop", "/dev/nvidiactl"}} {
+	for pid, p := range [][2]string{{"nvidia-persiste", "/dev/nvidia1"},
+		{"python", "/dev/nvidia10"}, {"nv-fabricmanage", "/dev/nvidia1"}, {"nvtop", "/dev/nvidiactl"}} {
 		dir := filepath.Join(s.root, "proc", strconv.Itoa(100+pid))
 		s.write(filepath.Join(dir, "comm"), p[0]+"\n")
 		if err := errors.Join(os.Mkdir(filepath.Join(dir, "fd"), 0o755), os.Symlink(p[1], filepath.Join(dir, "fd", "7"))); err != nil {

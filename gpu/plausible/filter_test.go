@@ -129,7 +129,8 @@ func TestImpossibleMIGProfiles(t *testing.T) {
 		profile := good
 		change(&profile)
 		var f Filter
-		inventory := gpu.Inventory{Devices: []gpu.Info{{UUID: "GPU-0", Model: "A", MemoryMiB: 1}}, Sliceable: []gpu.SliceableGPU{{UUID: "GPU-0", Profiles: []gpu.MIGProfile{profile}}}}
+		inventory := gpu.Inventory{Devices: []gpu.Info{{UUID: "GPU-0", Model: "A", MemoryMiB: 1}},
+			Sliceable: []gpu.SliceableGPU{{UUID: "GPU-0", Profiles: []gpu.MIGProfile{profile}}}}
 		f.Inventory(&inventory, nil, start)
 		if isGood := i == 0; (len(f.Causes()) == 0) != isGood || (len(inventory.Sliceable) == 1) != isGood {
 			t.Errorf("%+v: %v, %+v", profile, f.Causes(), inventory)
@@ -140,11 +141,13 @@ func TestImpossibleMIGProfiles(t *testing.T) {
 func TestImpossibleUseAndEvents(t *testing.T) {
 	var f Filter
 	list(&f, 0, 1000)
-	processes := f.Processes([]gpu.Process{{UUID: "GPU-0", PID: 0}, {UUID: "GPU-0", PID: math.MaxUint32}, {UUID: "", PID: 1}, {UUID: "GPU-0", PID: 7, UsedMiB: 1001}})
+	processes := f.Processes([]gpu.Process{{UUID: "GPU-0", PID: 0},
+		{UUID: "GPU-0", PID: math.MaxUint32}, {UUID: "", PID: 1}, {UUID: "GPU-0", PID: 7, UsedMiB: 1001}})
 	if !slices.Equal(processes, []gpu.Process{{UUID: "GPU-0", PID: 7}}) {
 		t.Errorf("processes: %v", processes)
 	}
-	uses := f.UsedMemory([]gpu.MemoryUse{{UUID: "GPU-0", UsedMiB: 1001}, {UUID: "GPU-1"}, {UUID: "GPU-1"}, {UUID: "GPU-2", UsedMiB: -1}, {UUID: "GPU-3", UsedMiB: 5}})
+	uses := f.UsedMemory([]gpu.MemoryUse{{UUID: "GPU-0", UsedMiB: 1001}, {UUID: "GPU-1"},
+		{UUID: "GPU-1"}, {UUID: "GPU-2", UsedMiB: -1}, {UUID: "GPU-3", UsedMiB: 5}})
 	if !slices.Equal(uses, []gpu.MemoryUse{{UUID: "GPU-3", UsedMiB: 5}}) {
 		t.Errorf("memory: %v", uses)
 	}

@@ -85,7 +85,8 @@ func (c *Config) validateAPIAccess() error {
 	case c.TLS.API && c.TLSListen == "":
 		return errors.New("config: tls.api needs tls_listen, such as :7181")
 	case c.TLS.Domain != "" && (c.TLS.Certificate == "" && len(c.ACME.Names) == 0 || model.ValidateDomain("tls.domain", c.TLS.Domain) != nil):
-		return fmt.Errorf("config: tls.domain %q: want a host name in lower case, such as gpu.lab, and tls.certificate or acme.names for gpu.lab and *.gpu.lab", c.TLS.Domain)
+		return fmt.Errorf("config: tls.domain %q: "+
+			"want a host name in lower case, such as gpu.lab, and tls.certificate or acme.names for gpu.lab and *.gpu.lab", c.TLS.Domain)
 	case c.TLS.Certificate != "" && !c.TLS.API:
 		return errors.New("config: tls.certificate has no effect without tls.api = true")
 	}

@@ -28,7 +28,8 @@ func (h *History) validate() error {
 	case h.Export != "" && !filepath.IsAbs(h.Export):
 		return fmt.Errorf("config: history.export %q: want the absolute path of a file, such as /var/lib/berth/ledger.jsonl", h.Export)
 	case h.AuditExport != "" && (!filepath.IsAbs(h.AuditExport) || h.AuditExport == h.Export):
-		return fmt.Errorf("config: history.audit_export %q: want the absolute path of another file than history.export, such as /var/lib/berth/audit.jsonl", h.AuditExport)
+		return fmt.Errorf("config: history.audit_export %q: "+
+			"want the absolute path of another file than history.export, such as /var/lib/berth/audit.jsonl", h.AuditExport)
 	case h.EventsDir != "" && !filepath.IsAbs(h.EventsDir):
 		return fmt.Errorf("config: history.events_dir %q: want the absolute path of a directory, such as /var/log/berth", h.EventsDir)
 	}

@@ -46,7 +46,8 @@ func (n *Notify) mailServer() (*send.MailServer, error) {
 		return nil, errors.New("config: notify.smtp: want a URL such as smtp://berth@mail.example.org:587")
 	}
 	if _, hasPassword := u.User.Password(); hasPassword || (u.User == nil) != (n.SMTPPasswordFile == "") {
-		return nil, errors.New("config: notify.smtp: a login needs the user in the URL, as in smtp://USER@HOST:587, and the password in the file notify.smtp_password_file")
+		return nil, errors.New("config: notify.smtp: " +
+			"a login needs the user in the URL, as in smtp://USER@HOST:587, and the password in the file notify.smtp_password_file")
 	}
 	var password []byte
 	if n.SMTPPasswordFile != "" {

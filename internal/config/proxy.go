@@ -66,7 +66,8 @@ func (p *Proxy) Load() (*access.Proxy, error) {
 	}
 	secret := strings.TrimSpace(string(text))
 	if len(secret) < minProxySecret || strings.ContainsAny(secret, " \t\r\n") {
-		return nil, fmt.Errorf("proxy.secret_file: %s must have one word of at least %d characters: openssl rand -hex 32 prints such a word", p.SecretFile, minProxySecret)
+		return nil, fmt.Errorf("proxy.secret_file: %s must have one word of at least %d characters: openssl rand -hex 32 prints such a word",
+			p.SecretFile, minProxySecret)
 	}
 	return &access.Proxy{URL: p.url(), Secret: secret}, nil
 }

@@ -60,7 +60,8 @@ func (c *Config) Validate() error {
 			return errors.New("config: [node] and [reserve] sizes can't be negative")
 		}
 	}
-	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.validateACME(), c.validateProxy(), c.Auth.validate(), c.GPU.validate(), c.validateNetwork(),
+	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.validateACME(),
+		c.validateProxy(), c.Auth.validate(), c.GPU.validate(), c.validateNetwork(),
 		c.Images.validate(), c.Logs.validate(), c.History.validate(), c.Snapshots.validate(), c.Metrics.validate(),
 		validateRegistries(c.Registries), c.validateShares(), c.RDMA.validate())
 }

@@ -184,7 +184,8 @@ func TestClose(t *testing.T) {
 	c.SetClient("ann")
 	l.Close()
 	if later, raw := connect(l, "192.0.2.1"); later != nil || !raw.closed.Load() || !stranger.closed.Load() || known.closed.Load() {
-		t.Errorf("a later connection %v, closed %v; a stranger's closed %v; a known caller's closed %v", later, raw.closed.Load(), stranger.closed.Load(), known.closed.Load())
+		t.Errorf("a later connection %v, closed %v; a stranger's closed %v; a known caller's closed %v",
+			later, raw.closed.Load(), stranger.closed.Load(), known.closed.Load())
 	}
 }
 

@@ -122,7 +122,8 @@ func (w *work) request() *model.CreateInstanceRequest {
 	r := &model.CreateInstanceRequest{
 		Name: w.name, Project: people[slices.IndexFunc(people, func(p person) bool { return p.name == w.owner })].project,
 		Template: model.TemplateChoice{Name: "jupyter-notebook"}, JobArray: w.sweep,
-		Resources: model.ResourceRequest{GPUCount: &w.gpus, GPUType: &w.gpuType, CPUMilli: new(8000 * gpus), MemoryMiB: new(64 << 10 * gpus), StorageMiB: new(int64(50 << 10))},
+		Resources: model.ResourceRequest{GPUCount: &w.gpus, GPUType: &w.gpuType,
+			CPUMilli: new(8000 * gpus), MemoryMiB: new(64 << 10 * gpus), StorageMiB: new(int64(50 << 10))},
 	}
 	r.StoragePolicy, r.MaxDuration = "delete", new(int64(w.limit.Seconds()))
 	if w.isNotebook() {

@@ -111,7 +111,8 @@ func (l *lab) planScript() {
 		submit(scenes[i].from, scenes[i].work())
 	}
 	submit(-62, newSweep(visitor, "vit-sweep", a100, 50*time.Minute, "%3", []string{"1e-4", "3e-4", "1e-3"}, []string{"0.01", "0.05", "0.1"}))
-	sweep := newSweep("plover", "lr-sweep", h100, 68*time.Minute, "%4", []string{"1e-4", "2e-4", "3e-4", "6e-4", "1e-3", "2e-3"}, []string{"0", "0.01", "0.05", "0.1", "0.2"})
+	sweep := newSweep("plover", "lr-sweep", h100, 68*time.Minute, "%4",
+		[]string{"1e-4", "2e-4", "3e-4", "6e-4", "1e-3", "2e-3"}, []string{"0", "0.01", "0.05", "0.1", "0.2"})
 	sweep.place = &place{1, 1, 4}
 	submit(-5.7, sweep)
 	submit(-3.4, newJob("heron", "pretrain-13b", 8, h100, hours(17.8)))

@@ -57,7 +57,8 @@ func (e *checker) unit(ctx context.Context) {
 	}
 	e.checkUnitMounts(p)
 	if mode := p["KillMode"]; mode != "process" {
-		e.fail("unit-kill-mode", "set KillMode=process in berthd.service, then systemctl daemon-reload", "KillMode is %s: stopping berthd would also kill processes that containers need", mode)
+		e.fail("unit-kill-mode", "set KillMode=process in berthd.service, then systemctl daemon-reload",
+			"KillMode is %s: stopping berthd would also kill processes that containers need", mode)
 	}
 }
 
@@ -118,7 +119,8 @@ func (e *checker) mountNamespace(context.Context) {
 	case err1 != nil || err2 != nil:
 		e.warn("mount-namespace", "", "the mount namespace of berthd (pid %d) is unknown", pid)
 	case first != own:
-		e.fail("mount-namespace", "see unit-mounts; without systemd, check how berthd is started (unshare, a container)", "berthd (pid %d) has its own mount namespace: containerd can't see the volumes that berthd mounts", pid)
+		e.fail("mount-namespace", "see unit-mounts; without systemd, check how berthd is started (unshare, a container)",
+			"berthd (pid %d) has its own mount namespace: containerd can't see the volumes that berthd mounts", pid)
 	default:
 		e.ok("mount-namespace", "berthd (pid %d) uses the host's mount namespace", pid)
 	}
@@ -194,7 +196,8 @@ func (e *checker) daemon(ctx context.Context) {
 	case d.IsWorker && d.Message != "":
 		e.fail("berthd", "correct the cause, which is also in the log: journalctl -u berthd -e", "berthd %s answers, but %s", d.Version, d.Message)
 	case d.AcceptCommand != "":
-		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server", "berthd %s answers, but new or changed hardware of this host gets no runs until a cluster admin accepts it", d.Version)
+		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server",
+			"berthd %s answers, but new or changed hardware of this host gets no runs until a cluster admin accepts it", d.Version)
 	case d.IsWorker:
 		e.ok("berthd", "berthd %s answers, and this worker is connected to a server; there, berth node ls shows whether the node is ready", d.Version)
 	case d.Node == "":
@@ -209,7 +212,8 @@ func (e *checker) daemon(ctx context.Context) {
 	for _, s := range d.Shares {
 		switch {
 		case s.Problem != "":
-			e.warn("share-"+s.Name, "correct it on this host, or remove the [[share]] from berthd.toml", "containers can't use share %s (%s): %s", s.Name, s.Path, s.Problem)
+			e.warn("share-"+s.Name, "correct it on this host, or remove the [[share]] from berthd.toml",
+				"containers can't use share %s (%s): %s", s.Name, s.Path, s.Problem)
 		case s.Note != "":
 			e.ok("share-"+s.Name, "%s: %s", s.Path, s.Note)
 		}
@@ -264,11 +268,13 @@ func (e *checker) guard(ctx context.Context) {
 	case err != nil:
 		e.fail("guard", guardLog, "the guard doesn't answer: no run with a lease can start: %v", err)
 	case g.Damaged > 0:
-		e.warn("guard", "check the files in the directory damaged next to the guard's socket, then remove them", "the guard (pid %d) can't read %d stored deadlines: their runs don't end while berthd is down", g.Pid, g.Damaged)
+		e.warn("guard", "check the files in the directory damaged next to the guard's socket, then remove them",
+			"the guard (pid %d) can't read %d stored deadlines: their runs don't end while berthd is down", g.Pid, g.Damaged)
 	case g.Error != "":
 		e.warn("guard", guardLog, "the guard (pid %d) can't end a run in time: %s", g.Pid, g.Error)
 	case len(g.MissingProtection) > 0:
-		e.warn("guard", "start the guard with the package's unit, berth-guard.service", "the guard (pid %d) lacks protection: %s", g.Pid, strings.Join(g.MissingProtection, "; "))
+		e.warn("guard", "start the guard with the package's unit, berth-guard.service",
+			"the guard (pid %d) lacks protection: %s", g.Pid, strings.Join(g.MissingProtection, "; "))
 	default:
 		e.ok("guard", "the guard (pid %d) answers and is protected", g.Pid)
 	}

@@ -102,7 +102,8 @@ func TestJudgements(t *testing.T) {
 		change func(*machine)
 		want   map[string]want
 	}{
-		"old kernel": {file("/proc/sys/kernel/osrelease", "4.19.0-27-amd64"), map[string]want{"kernel": {fail, "older than 5.4"}, "kernel-features": {warn, "unknown whether"}}},
+		"old kernel": {file("/proc/sys/kernel/osrelease", "4.19.0-27-amd64"),
+			map[string]want{"kernel": {fail, "older than 5.4"}, "kernel-features": {warn, "unknown whether"}}},
 		"untested kernel": {func(m *machine) {
 			m.remove("/lib/modules", "/boot")
 			m.files["/proc/sys/kernel/osrelease"] = "5.4.0-216-generic"
@@ -112,21 +113,26 @@ func TestJudgements(t *testing.T) {
 			m.files["/lib/modules/"+kernelOf+"/modules.dep"] = "a/loop.ko:\nb/nf-tables.ko.zst: c.ko\n"
 			m.files["/boot/config-"+kernelOf] = "x\nCONFIG_CGROUP_BPF=y\n# CONFIG_VETH is not set"
 		}, map[string]want{"kernel-features": {fail, "no veth (the network"}}},
-		"no loop devices":  {without("/dev/loop-control"), map[string]want{"loop-devices": {fail, "modprobe loop"}}},
-		"v2 no memory":     {file("/sys/fs/cgroup/cgroup.controllers", "cpu pids"), map[string]want{"cgroups": {fail, "v2 without memory:"}}},
-		"v2 no BPF":        {file("/boot/config-"+kernelOf, "x\nCONFIG_NET=y"), map[string]want{"cgroups": {fail, "CONFIG_CGROUP_BPF"}}},
-		"v1":               {v1(v1All, "cpu", "cpuacct", "memory", "pids", "devices", "freezer"), map[string]want{"cgroups": {ok, "v1 with"}}},
-		"v1 memory is off": {v1(strings.Replace(v1All, "memory 4 1 1", "memory 4 1 0", 1), "cpu", "cpuacct", "memory", "pids", "devices"), map[string]want{"cgroups": {fail, "without memory, freezer (not mounted):"}}},
-		"SELinux":          {file("/sys/fs/selinux/enforce", "1"), map[string]want{"security-module": {warn, "setenforce 0"}}},
-		"permissive":       {func(m *machine) { m.remove("/sys/module/apparmor"); m.files["/sys/fs/selinux/enforce"] = "0" }, map[string]want{"security-module": {ok, "permissive"}}},
-		"few files":        {file("/proc/7/limits", "Max open files 1024 4096 files"), map[string]want{"open-files": {warn, "berthd may open 4096 files"}}},
+		"no loop devices": {without("/dev/loop-control"), map[string]want{"loop-devices": {fail, "modprobe loop"}}},
+		"v2 no memory":    {file("/sys/fs/cgroup/cgroup.controllers", "cpu pids"), map[string]want{"cgroups": {fail, "v2 without memory:"}}},
+		"v2 no BPF":       {file("/boot/config-"+kernelOf, "x\nCONFIG_NET=y"), map[string]want{"cgroups": {fail, "CONFIG_CGROUP_BPF"}}},
+		"v1":              {v1(v1All, "cpu", "cpuacct", "memory", "pids", "devices", "freezer"), map[string]want{"cgroups": {ok, "v1 with"}}},
+		"v1 memory is off": {v1(strings.Replace(v1All, "memory 4 1 1", "memory 4 1 0", 1), "cpu", "cpuacct", "memory",
+			"pids", "devices"), map[string]want{"cgroups": {fail, "without memory, freezer (not mounted):"}}},
+		"SELinux": {file("/sys/fs/selinux/enforce", "1"), map[string]want{"security-module": {warn, "setenforce 0"}}},
+		"permissive": {func(m *machine) {
+			m.remove("/sys/module/apparmor")
+			m.files["/sys/fs/selinux/enforce"] = "0"
+		}, map[string]want{"security-module": {ok, "permissive"}}},
+		"few files": {file("/proc/7/limits", "Max open files 1024 4096 files"), map[string]want{"open-files": {warn, "berthd may open 4096 files"}}},
 		"stale lock": {func(m *machine) {
 			m.files["/proc/7/comm"], m.files["/proc/self/limits"] = "bash", "Max open files 1024 524288 files"
 			m.links["/proc/7/ns/mnt"] = "mnt:[2]"
 		}, map[string]want{"open-files": {ok, "a process of this user"}, "mount-namespace": {}}},
 
 		"no containerd at all": {without("/usr/lib/berth", "/var/lib/berth/containerd.json"),
-			map[string]want{"containerd": {fail, "reinstall the package berth"}, "containerd-version": {}, "containerd-cves": {}, "runc": {fail, "reinstall"}, "runc-cves": {}}},
+			map[string]want{"containerd": {fail, "reinstall the package berth"},
+				"containerd-version": {}, "containerd-cves": {}, "runc": {fail, "reinstall"}, "runc-cves": {}}},
 		"none runs": {without("/var/lib/berth/containerd.json"), map[string]want{"containerd": {ok, "berthd will start /usr/lib/berth/containerd"}}},
 		"the chosen one is down": {func(m *machine) { m.useHostContainerd(); m.hello[hostContainerd] = refused },
 			map[string]want{"containerd": {fail, "this node's containers"}}},
@@ -135,11 +141,14 @@ func TestJudgements(t *testing.T) {
 			m.useHostContainerd()
 			m.answers["containerd --version"] = "containerd github.com/containerd/containerd 1.6.20 abc"
 		}, map[string]want{"containerd-version": {fail, "needs 2.0.0"}, "containerd-cves": {}}},
-		"broken containerd":  {answer("containerd --version", "!exec format error"), map[string]want{"containerd-version": {fail, "exec format error"}, "containerd-cves": {}}},
-		"chatty containerd":  {answer("containerd --version", "hello"), map[string]want{"containerd-version": {warn, `prints "hello"`}, "containerd-cves": {}}},
-		"containerd's holes": {answer("containerd --version", "containerd github.com/containerd/containerd/v2 v2.1.4 abc"), map[string]want{"containerd-cves": {warn, "CVE-2024-25621 (its directories are open to other users of the host; fixed in 1.7.29, 2.0.7, 2.1.5, 2.2.0)"}}},
-		"no runc":            {without("/usr/lib/berth/runc"), map[string]want{"runc": {fail, "make build"}, "runc-cves": {}}},
-		"runc's holes":       {answer("runc --version", "runc version 1.1.11"), map[string]want{"runc-cves": {warn, "CVE-2024-21626"}}},
+		"broken containerd": {answer("containerd --version", "!exec format error"),
+			map[string]want{"containerd-version": {fail, "exec format error"}, "containerd-cves": {}}},
+		"chatty containerd": {answer("containerd --version", "hello"), map[string]want{"containerd-version": {warn, `prints "hello"`}, "containerd-cves": {}}},
+		"containerd's holes": {answer("containerd --version", "containerd github.com/containerd/containerd/v2 v2.1.4 abc"),
+			map[string]want{"containerd-cves": {warn,
+				"CVE-2024-25621 (its directories are open to other users of the host; fixed in 1.7.29, 2.0.7, 2.1.5, 2.2.0)"}}},
+		"no runc":      {without("/usr/lib/berth/runc"), map[string]want{"runc": {fail, "make build"}, "runc-cves": {}}},
+		"runc's holes": {answer("runc --version", "runc version 1.1.11"), map[string]want{"runc-cves": {warn, "CVE-2024-21626"}}},
 		"Debian's runc, mended": {func(m *machine) {
 			m.answers["runc --version"] = "runc version 1.1.13+ds1"
 			m.debian("runc", "1.1.13+ds1-1", debianTeam, "* CVE-2024-45310\n* CVE-2025-31133, CVE-2025-52565 CVE-2025-52881\n * Fix CVE-2026-41579")
@@ -156,34 +165,48 @@ func TestJudgements(t *testing.T) {
 			m.answers["runc --version"] = "runc version 1.3.3"
 			m.debian("runc", "1.3.3-1", "Containerd team <help@containerd.io>", "CVE-2026-41579")
 		}, map[string]want{"runc-cves": {warn, "install a version with the fixes"}}},
-		"no toolkit":      {without("/usr/bin/nvidia-ctk"), map[string]want{"nvidia-toolkit": {}, "nvidia-toolkit-cves": {}}},
-		"toolkit's holes": {answer("nvidia-ctk --version", "NVIDIA Container Toolkit CLI version 1.17.4"), map[string]want{"nvidia-toolkit-cves": {warn, "CVE-2025-23266"}}},
-		"no e2fsck":       {without("/usr/bin/e2fsck", "/usr/bin/resize2fs"), map[string]want{"e2fsprogs": {fail, "e2fsck, resize2fs isn't"}}},
+		"no toolkit": {without("/usr/bin/nvidia-ctk"), map[string]want{"nvidia-toolkit": {}, "nvidia-toolkit-cves": {}}},
+		"toolkit's holes": {answer("nvidia-ctk --version", "NVIDIA Container Toolkit CLI version 1.17.4"),
+			map[string]want{"nvidia-toolkit-cves": {warn, "CVE-2025-23266"}}},
+		"no e2fsck": {without("/usr/bin/e2fsck", "/usr/bin/resize2fs"), map[string]want{"e2fsprogs": {fail, "e2fsck, resize2fs isn't"}}},
 
-		"no nft":            {without("/usr/bin/nft"), map[string]want{"firewall": {fail, "apt install nftables"}}},
-		"nft is refused":    {answer("nft -c", "!Could not process rule: No such file or directory"), map[string]want{"firewall": {fail, "Could not process rule"}}},
-		"no nft_connlimit":  {answer("nft --check", "!Could not process rule: No such file or directory"), map[string]want{"firewall": {warn, "can't count connections"}}},
+		"no nft":         {without("/usr/bin/nft"), map[string]want{"firewall": {fail, "apt install nftables"}}},
+		"nft is refused": {answer("nft -c", "!Could not process rule: No such file or directory"), map[string]want{"firewall": {fail, "Could not process rule"}}},
+		"no nft_connlimit": {answer("nft --check", "!Could not process rule: No such file or directory"),
+			map[string]want{"firewall": {warn, "can't count connections"}}},
 		"iptables fails":    {answer("iptables -w", "!can't initialize iptables table"), map[string]want{"firewall": {fail, "iptables doesn't work"}}},
 		"forwarding is off": {file("/proc/sys/net/ipv4/ip_forward", "0"), map[string]want{"forwarding": {ok, "berthd turns it on"}}},
-		"subnet is taken":   {file("/proc/net/route", "Iface\ntun0\t0000590A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0"), map[string]want{"subnet": {fail, "route to 10.89.0.0/24 on tun0"}}},
-		"berthd chooses":    {func(m *machine) { m.options.Subnet = netip.Prefix{} }, map[string]want{"subnet": {ok, "berthd chooses"}}},
-		"another subnet":    {func(m *machine) { m.options.Subnet = netip.MustParsePrefix("192.0.2.128/25") }, map[string]want{"subnet": {fail, "192.0.2.0/24 on eth0"}}},
+		"subnet is taken": {file("/proc/net/route", "Iface\ntun0\t0000590A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0"),
+			map[string]want{"subnet": {fail, "route to 10.89.0.0/24 on tun0"}}},
+		"berthd chooses": {func(m *machine) { m.options.Subnet = netip.Prefix{} }, map[string]want{"subnet": {ok, "berthd chooses"}}},
+		"another subnet": {func(m *machine) {
+			m.options.Subnet = netip.MustParsePrefix("192.0.2.128/25")
+		}, map[string]want{"subnet": {fail, "192.0.2.0/24 on eth0"}}},
 
-		"no GPU":             {without("/proc/driver/nvidia", "/dev/nvidia", library), map[string]want{"nvidia-driver": {ok, "no NVIDIA GPU"}, "nvidia-devices": {}, "nvidia-libcuda": {}, "nvidia-libnvidia-ml": {}, "nvidia-persistence": {}, "nvidia-kernel-log": {}, "nvidia-health": {}}},
-		"GPU without driver": {func(m *machine) { m.remove("/proc/driver/nvidia"); pci(m) }, map[string]want{"nvidia-driver": {warn, "1 NVIDIA GPUs have no driver"}, "nvidia-devices": {}, "nvidia-libcuda": {}, "nvidia-libnvidia-ml": {}, "nvidia-persistence": {}, "nvidia-kernel-log": {}, "nvidia-health": {}}},
+		"no GPU": {without("/proc/driver/nvidia", "/dev/nvidia", library),
+			map[string]want{"nvidia-driver": {ok, "no NVIDIA GPU"}, "nvidia-devices": {}, "nvidia-libcuda": {},
+				"nvidia-libnvidia-ml": {}, "nvidia-persistence": {}, "nvidia-kernel-log": {}, "nvidia-health": {}}},
+		"GPU without driver": {func(m *machine) { m.remove("/proc/driver/nvidia"); pci(m) },
+			map[string]want{"nvidia-driver": {warn, "1 NVIDIA GPUs have no driver"}, "nvidia-devices": {},
+				"nvidia-libcuda": {}, "nvidia-libnvidia-ml": {}, "nvidia-persistence": {}, "nvidia-kernel-log": {}, "nvidia-health": {}}},
 		"nouveau": {func(m *machine) { m.remove("/proc/driver/nvidia"); pci(m); m.files["/sys/module/nouveau/refcnt"] = "1" },
-			map[string]want{"nvidia-driver": {warn, "nouveau"}, "nvidia-devices": {}, "nvidia-libcuda": {}, "nvidia-libnvidia-ml": {}, "nvidia-persistence": {}, "nvidia-kernel-log": {}, "nvidia-health": {}}},
+			map[string]want{"nvidia-driver": {warn, "nouveau"}, "nvidia-devices": {}, "nvidia-libcuda": {},
+				"nvidia-libnvidia-ml": {}, "nvidia-persistence": {}, "nvidia-kernel-log": {}, "nvidia-health": {}}},
 		"open kernel module": {file("/proc/driver/nvidia/version", "NVRM version: NVIDIA UNIX Open Kernel Module for x86_64  535.129.03  Release Build"), nil},
-		"upgraded under it":  {func(m *machine) { m.remove(library + "libcuda.so.5"); m.files[library+"libcuda.so.550.54.14"] = "" }, map[string]want{"nvidia-libcuda": {fail, "reboot required: the loaded driver is 535.129.03, but libcuda has version 550.54.14"}}},
-		"no libnvidia-ml":    {without(library + "libnvidia-ml"), map[string]want{"nvidia-libnvidia-ml": {fail, "libnvidia-ml1"}}},
-		"no link":            {without(library + "libcuda.so.1"), map[string]want{"nvidia-libcuda": {fail, "ldconfig"}}},
-		"link only":          {without(library + "libcuda.so.5"), map[string]want{"nvidia-libcuda": {warn, "the version of libcuda.so.1 is unknown"}}},
-		"no kernel log":      {without("/dev/kmsg"), map[string]want{"nvidia-kernel-log": {warn, "/dev/kmsg doesn't exist"}}},
-		"no CAP_SYSLOG":      {file("/proc/7/status", "CapEff:\t0000000000200000\n"), map[string]want{"nvidia-kernel-log": {warn, "lacks CAP_SYSLOG"}}},
+		"upgraded under it": {func(m *machine) {
+			m.remove(library + "libcuda.so.5")
+			m.files[library+"libcuda.so.550.54.14"] = ""
+		}, map[string]want{"nvidia-libcuda": {fail, "reboot required: the loaded driver is 535.129.03, but libcuda has version 550.54.14"}}},
+		"no libnvidia-ml": {without(library + "libnvidia-ml"), map[string]want{"nvidia-libnvidia-ml": {fail, "libnvidia-ml1"}}},
+		"no link":         {without(library + "libcuda.so.1"), map[string]want{"nvidia-libcuda": {fail, "ldconfig"}}},
+		"link only":       {without(library + "libcuda.so.5"), map[string]want{"nvidia-libcuda": {warn, "the version of libcuda.so.1 is unknown"}}},
+		"no kernel log":   {without("/dev/kmsg"), map[string]want{"nvidia-kernel-log": {warn, "/dev/kmsg doesn't exist"}}},
+		"no CAP_SYSLOG":   {file("/proc/7/status", "CapEff:\t0000000000200000\n"), map[string]want{"nvidia-kernel-log": {warn, "lacks CAP_SYSLOG"}}},
 		"a log for everybody": {func(m *machine) {
 			m.files["/proc/7/status"], m.files["/proc/sys/kernel/dmesg_restrict"] = "CapEff:\t0\n", "0\n"
 		}, nil},
-		"fault of a GPU":    {answer("berthd check-gpus", `[{"name":"nvidia-health","status":"fail","message":"GPU 1: no fabric"}]`), map[string]want{"nvidia-health": {fail, "no fabric"}}},
+		"fault of a GPU": {answer("berthd check-gpus", `[{"name":"nvidia-health","status":"fail","message":"GPU 1: no fabric"}]`),
+			map[string]want{"nvidia-health": {fail, "no fabric"}}},
 		"the driver hangs":  {answer("berthd check-gpus", "!berthd doesn't end"), map[string]want{"nvidia-health": {warn, "is unknown: berthd doesn't end"}}},
 		"no program berthd": {without("/usr/bin/berthd"), map[string]want{"nvidia-health": {warn, "requires the program berthd"}}},
 		"no nvidia-uvm":     {without("/dev/nvidia-uvm"), map[string]want{"nvidia-devices": {warn, "nvidia-modprobe -c 0 -u"}}},
@@ -202,22 +225,27 @@ func TestJudgements(t *testing.T) {
 		"libraries of Debian":  {func(m *machine) { moveLibraries(m, library+"nvidia/current/") }, nil},
 		"libraries of Red Hat": {func(m *machine) { moveLibraries(m, "/usr/lib64/") }, nil},
 
-		"disk is full":       {disk("/var/lib/berth", func(fs *Filesystem) { fs.Free = 100 * mib }), map[string]want{"disk-data": {fail, "100 MiB of 500 GiB"}}},
-		"below the reserve":  {disk("/var/lib/berth", func(fs *Filesystem) { fs.Free = 5 * gib }), map[string]want{"disk-data": {warn, "no storage can be allocated"}}},
-		"above high water":   {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.Free = 60 * gib }), map[string]want{"disk-images": {warn, "85 %"}}},
-		"few inodes":         {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.FreeInodes = 50 }), map[string]want{"disk-images": {warn, "950 of 1000 inodes"}}},
-		"no inodes":          {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.FreeInodes = 0 }), map[string]want{"disk-images": {fail, "no inodes left"}}},
+		"disk is full": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Free = 100 * mib }), map[string]want{"disk-data": {fail, "100 MiB of 500 GiB"}}},
+		"below the reserve": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Free = 5 * gib }),
+			map[string]want{"disk-data": {warn, "no storage can be allocated"}}},
+		"above high water": {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.Free = 60 * gib }), map[string]want{"disk-images": {warn, "85 %"}}},
+		"few inodes": {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.FreeInodes = 50 }),
+			map[string]want{"disk-images": {warn, "950 of 1000 inodes"}}},
+		"no inodes": {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.FreeInodes = 0 }),
+			map[string]want{"disk-images": {fail, "no inodes left"}}},
 		"no limit of inodes": {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.Inodes, fs.FreeInodes = 0, 0 }), nil},
 		"Raft on NFS":        {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "nfs" }), map[string]want{"disk-data-type": {warn, "local disk"}}},
-		"Raft on overlay":    {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "overlay" }), map[string]want{"disk-data-type": {warn, "lost with the container"}}},
-		"Raft on tmpfs":      {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "tmpfs" }), map[string]want{"disk-data-type": {warn, "lost at a reboot"}}},
-		"Raft on Btrfs":      {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "btrfs" }), map[string]want{"disk-data-type": {warn, "can't reserve space"}}},
-		"images on overlay":  {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.Type = "overlay" }), map[string]want{"disk-images-type": {fail, "doesn't support the layers"}}},
-		"slow disk":          {func(m *machine) { m.fsync = 21 * time.Millisecond }, map[string]want{"fsync": {warn, "21 ms"}}},
-		"little memory":      {file("/proc/meminfo", "MemTotal: 1000000 kB\nMemAvailable: 900000 kB"), map[string]want{"memory": {warn, "976.6 MiB of memory"}}},
-		"memory is used up":  {file("/proc/meminfo", "MemTotal: 131072000 kB\nMemAvailable: 1000000 kB"), map[string]want{"memory": {warn, "976.6 MiB of 125 GiB"}}},
-		"no meminfo":         {without("/proc/meminfo"), map[string]want{"memory": {warn, "unknown"}}},
-		"clock runs free":    {func(m *machine) { m.clock.Synchronised = false }, map[string]want{"clock": {warn, "isn't synchronised"}}},
+		"Raft on overlay": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "overlay" }),
+			map[string]want{"disk-data-type": {warn, "lost with the container"}}},
+		"Raft on tmpfs": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "tmpfs" }), map[string]want{"disk-data-type": {warn, "lost at a reboot"}}},
+		"Raft on Btrfs": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "btrfs" }), map[string]want{"disk-data-type": {warn, "can't reserve space"}}},
+		"images on overlay": {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.Type = "overlay" }),
+			map[string]want{"disk-images-type": {fail, "doesn't support the layers"}}},
+		"slow disk":         {func(m *machine) { m.fsync = 21 * time.Millisecond }, map[string]want{"fsync": {warn, "21 ms"}}},
+		"little memory":     {file("/proc/meminfo", "MemTotal: 1000000 kB\nMemAvailable: 900000 kB"), map[string]want{"memory": {warn, "976.6 MiB of memory"}}},
+		"memory is used up": {file("/proc/meminfo", "MemTotal: 131072000 kB\nMemAvailable: 1000000 kB"), map[string]want{"memory": {warn, "976.6 MiB of 125 GiB"}}},
+		"no meminfo":        {without("/proc/meminfo"), map[string]want{"memory": {warn, "unknown"}}},
+		"clock runs free":   {func(m *machine) { m.clock.Synchronised = false }, map[string]want{"clock": {warn, "isn't synchronised"}}},
 
 		"no systemd":         {without("/run/systemd"), map[string]want{"unit": {ok, "doesn't run systemd"}, "unit-mounts": {}}},
 		"no unit":            {answer("systemctl show", "LoadState=not-found"), map[string]want{"unit": {warn, "no berthd.service"}, "unit-mounts": {}}},
@@ -227,7 +255,8 @@ func TestJudgements(t *testing.T) {
 		"systemctl hangs":    {answer("systemctl show", "!systemctl doesn't end"), map[string]want{"unit": {warn, "doesn't end"}, "unit-mounts": {}}},
 		"hardened by a drop-in": {unit("PrivateTmp=yes\nProtectSystem=strict\nDropInPaths=/etc/systemd/system/berthd.service.d/hard.conf"),
 			map[string]want{"unit-mounts": {fail, "PrivateTmp=yes, ProtectSystem=strict"}}},
-		"the drop-in is named":     {unit("ReadOnlyPaths=/usr\nDropInPaths=/etc/x.conf"), map[string]want{"unit-mounts": {fail, "berthd.service /etc/x.conf, then systemctl daemon-reload"}}},
+		"the drop-in is named": {unit("ReadOnlyPaths=/usr\nDropInPaths=/etc/x.conf"),
+			map[string]want{"unit-mounts": {fail, "berthd.service /etc/x.conf, then systemctl daemon-reload"}}},
 		"kills its control group":  {unit("KillMode=control-group"), map[string]want{"unit-kill-mode": {fail, "KillMode is control-group"}}},
 		"own mounts":               {func(m *machine) { m.links["/proc/7/ns/mnt"] = "mnt:[2]" }, map[string]want{"mount-namespace": {fail, "pid 7"}}},
 		"mounts unknown":           {func(m *machine) { delete(m.links, "/proc/7/ns/mnt") }, map[string]want{"mount-namespace": {warn, "unknown"}}},
@@ -236,9 +265,12 @@ func TestJudgements(t *testing.T) {
 		"socket of a nameless one": {socket(0o660, 9999), map[string]want{"control-socket": {warn, "group 9999"}}},
 		"socket of the group":      {nil, map[string]want{"control-socket": {ok, "its members: alice, bob"}}},
 		"socket for root":          {socket(0o600, 0), map[string]want{"control-socket": {ok, "only to its owner"}}},
-		"a file in its place":      {func(m *machine) { m.sockets = nil; m.files["/run/berth/berth.sock"] = "" }, map[string]want{"control-socket": {fail, "isn't a socket"}}},
-		"berthd doesn't run":       {func(m *machine) { m.sockets = nil }, map[string]want{"berthd": {warn, "doesn't run here"}, "control-socket": {}}},
-		"berthd doesn't answer":    {daemon(Daemon{}, refused), map[string]want{"berthd": {fail, "connection refused"}}},
+		"a file in its place": {func(m *machine) {
+			m.sockets = nil
+			m.files["/run/berth/berth.sock"] = ""
+		}, map[string]want{"control-socket": {fail, "isn't a socket"}}},
+		"berthd doesn't run":    {func(m *machine) { m.sockets = nil }, map[string]want{"berthd": {warn, "doesn't run here"}, "control-socket": {}}},
+		"berthd doesn't answer": {daemon(Daemon{}, refused), map[string]want{"berthd": {fail, "connection refused"}}},
 		"data from before a recovery": {func(m *machine) {
 			m.files["/var/lib/berth/cluster.json"] = `{"successor":{"reason":"it stopped for good: run berthd rejoin"}}`
 			m.sockets = nil
@@ -247,13 +279,19 @@ func TestJudgements(t *testing.T) {
 			m.files["/var/lib/berth/cluster.json"] = `{"successor":{"reason":"it stopped for good: run berthd rejoin"}}`
 			daemon(Daemon{}, refused)(m)
 		}, map[string]want{"berthd": {fail, "can't start: it stopped for good: run berthd rejoin"}}},
-		"node isn't ready":         {daemon(Daemon{Version: "1.0", Node: "host1", Reason: "runtime_unavailable", Message: "containerd is down"}, nil), map[string]want{"berthd": {fail, "runtime unavailable: containerd is down"}}},
-		"no DNS":                   {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true, DNSProblem: message.New("names aren't resolved").Also("set dns")}, nil), map[string]want{"dns": {warn, "names aren't resolved"}}},
-		"a faster interface":       {daemon(Daemon{Version: "1.0", IsWorker: true, GangNetworkProblem: message.New("ib0 is faster").Also("set gang_address")}, nil), map[string]want{"gang-network": {warn, "ib0 is faster"}}},
-		"a worker":                 {daemon(Daemon{Version: "1.0", IsWorker: true}, nil), map[string]want{"berthd": {ok, "this worker is connected"}}},
-		"a worker without servers": {daemon(Daemon{Version: "1.0", IsWorker: true, Message: "no server can be reached"}, nil), map[string]want{"berthd": {fail, "no server can be reached"}}},
-		"node isn't known":         {daemon(Daemon{Version: "1.0"}, nil), map[string]want{"berthd": {warn, "isn't in the cluster yet"}}},
-		"a share isn't mounted": {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true, Shares: []model.Share{{Name: "nfs", Path: "/mnt/nfs", Problem: "its directory is empty"}}}, nil),
+		"node isn't ready": {daemon(Daemon{Version: "1.0", Node: "host1", Reason: "runtime_unavailable",
+			Message: "containerd is down"}, nil), map[string]want{"berthd": {fail, "runtime unavailable: containerd is down"}}},
+		"no DNS": {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true,
+			DNSProblem: message.New("names aren't resolved").Also("set dns")}, nil), map[string]want{"dns": {warn, "names aren't resolved"}}},
+		"a faster interface": {
+			daemon(Daemon{Version: "1.0", IsWorker: true, GangNetworkProblem: message.New("ib0 is faster").Also("set gang_address")}, nil),
+			map[string]want{"gang-network": {warn, "ib0 is faster"}}},
+		"a worker": {daemon(Daemon{Version: "1.0", IsWorker: true}, nil), map[string]want{"berthd": {ok, "this worker is connected"}}},
+		"a worker without servers": {daemon(Daemon{Version: "1.0", IsWorker: true, Message: "no server can be reached"}, nil),
+			map[string]want{"berthd": {fail, "no server can be reached"}}},
+		"node isn't known": {daemon(Daemon{Version: "1.0"}, nil), map[string]want{"berthd": {warn, "isn't in the cluster yet"}}},
+		"a share isn't mounted": {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true,
+			Shares: []model.Share{{Name: "nfs", Path: "/mnt/nfs", Problem: "its directory is empty"}}}, nil),
 			map[string]want{"share-nfs": {warn, "share nfs (/mnt/nfs): its directory is empty"}}},
 		"no guard":            {guard(Guard{}, errors.New("refused")), map[string]want{"guard": {fail, "doesn't answer"}}},
 		"a guard in the open": {guard(Guard{MissingProtection: []string{"no lock"}}, nil), map[string]want{"guard": {warn, "no lock"}}},

@@ -38,7 +38,8 @@ const (
 	kernelOf       = "6.1.0-28-amd64"
 	nvidia         = "NVRM version: NVIDIA UNIX x86_64 Kernel Module  535.129.03  Thu Oct 19 18:56:32 UTC 2023\nGCC version:  gcc version 12.2.0"
 	library        = "/usr/lib/x86_64-linux-gnu/"
-	unitText       = "LoadState=loaded\nActiveState=active\nUnitFileState=enabled\nNRestarts=0\nKillMode=process\nPrivateTmp=no\nProtectSystem=no\nProtectProc=default\nReadOnlyPaths=\nMountFlags=\nFragmentPath=/lib/systemd/system/berthd.service\nDropInPaths="
+	unitText       = "LoadState=loaded\nActiveState=active\nUnitFileState=enabled\nNRestarts=0\nKillMode=process\nPrivateTmp=no\n" +
+		"ProtectSystem=no\nProtectProc=default\nReadOnlyPaths=\nMountFlags=\nFragmentPath=/lib/systemd/system/berthd.service\nDropInPaths="
 )
 
 // ext4Disk is a local disk with enough space.
@@ -51,23 +52,27 @@ func healthy() *machine {
 		files: map[string]string{
 			"/proc/sys/kernel/osrelease": kernelOf, "/proc/filesystems": "nodev\tproc\n\text4\nnodev\toverlay\n",
 			"/lib/modules/" + kernelOf + "/modules.builtin": "kernel/net/bridge/bridge.ko\n",
-			"/lib/modules/" + kernelOf + "/modules.dep":     "kernel/drivers/block/loop.ko.xz:\nkernel/drivers/net/veth.ko: kernel/a.ko\nkernel/net/netfilter/nf_tables.ko:\n",
-			"/boot/config-" + kernelOf:                      "# Linux\nCONFIG_CGROUP_BPF=y\nCONFIG_VETH=m\n",
-			"/dev/loop-control":                             "",
-			"/sys/fs/cgroup/cgroup.controllers":             "cpuset cpu io memory hugetlb pids rdma misc\n",
-			"/sys/module/apparmor/parameters/enabled":       "Y\n",
-			"/proc/7/comm":                                  "berthd\n",
-			"/proc/7/limits":                                "Limit  Soft Limit  Hard Limit  Units\nMax open files            1024                 1048576              files\n",
-			"/var/lib/berth/lock":                           "7\n",
-			"/var/lib/berth/containerd.json":                `{"address":"` + ownContainerd + `","own":true}`,
-			ownContainerd:                                   "",
-			"/usr/lib/berth/containerd":                     "",
-			"/var/lib/berth/containerd/root/empty":          "",
-			"/usr/lib/berth/runc":                           "",
-			"/proc/sys/net/ipv4/ip_forward":                 "1\n",
-			"/proc/net/route":                               "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\neth0\t00000000\t010200C0\t0003\t0\t0\t0\t00000000\t0\t0\t0\nberth0\t0000590A\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\neth0\t000200C0\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n",
-			"/proc/driver/nvidia/version":                   nvidia,
-			library + "libnvidia-ml.so.1":                   "", library + "libnvidia-ml.so.535.129.03": "",
+			"/lib/modules/" + kernelOf + "/modules.dep": "kernel/drivers/block/loop.ko.xz:\n" +
+				"kernel/drivers/net/veth.ko: kernel/a.ko\nkernel/net/netfilter/nf_tables.ko:\n",
+			"/boot/config-" + kernelOf:                "# Linux\nCONFIG_CGROUP_BPF=y\nCONFIG_VETH=m\n",
+			"/dev/loop-control":                       "",
+			"/sys/fs/cgroup/cgroup.controllers":       "cpuset cpu io memory hugetlb pids rdma misc\n",
+			"/sys/module/apparmor/parameters/enabled": "Y\n",
+			"/proc/7/comm":                            "berthd\n",
+			"/proc/7/limits": "Limit  Soft Limit  Hard Limit  Units\n" +
+				"Max open files            1024                 1048576              files\n",
+			"/var/lib/berth/lock":                  "7\n",
+			"/var/lib/berth/containerd.json":       `{"address":"` + ownContainerd + `","own":true}`,
+			ownContainerd:                          "",
+			"/usr/lib/berth/containerd":            "",
+			"/var/lib/berth/containerd/root/empty": "",
+			"/usr/lib/berth/runc":                  "",
+			"/proc/sys/net/ipv4/ip_forward":        "1\n",
+			"/proc/net/route": "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\n" +
+				"eth0\t00000000\t010200C0\t0003\t0\t0\t0\t00000000\t0\t0\t0\n" +
+				"berth0\t0000590A\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\neth0\t000200C0\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n",
+			"/proc/driver/nvidia/version": nvidia,
+			library + "libnvidia-ml.so.1": "", library + "libnvidia-ml.so.535.129.03": "",
 			library + "libcuda.so.1": "", library + "libcuda.so.535.129.03": "",
 			"/proc/driver/nvidia/gpus/0000:07:00.0/information": "Model: \t\t NVIDIA A100\nDevice Minor: \t 0\n",
 			"/proc/driver/nvidia/gpus/0000:0b:00.0/information": "Model: \t\t NVIDIA A100\nDevice Minor: \t 1\n",
@@ -98,7 +103,8 @@ func healthy() *machine {
 				return Daemon{Version: "1.0", Node: "host1", Ready: true}, nil
 			}, Guard: func(context.Context) (Guard, error) { return Guard{Pid: 8}, nil }},
 	}
-	for _, program := range []string{"berthd", "nvidia-ctk", "systemctl", "dpkg-query", "nft", "iptables", "iptables-restore", "mkfs.ext4", "e2fsck", "resize2fs"} {
+	for _, program := range []string{"berthd", "nvidia-ctk", "systemctl",
+		"dpkg-query", "nft", "iptables", "iptables-restore", "mkfs.ext4", "e2fsck", "resize2fs"} {
 		m.files["/usr/bin/"+program] = ""
 	}
 	return m

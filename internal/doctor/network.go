@@ -43,7 +43,8 @@ func (e *checker) firewall(ctx context.Context) {
 		return
 	}
 	if _, err := e.Run(ctx, e.findProgram("nft"), "-c", nftProbe); err != nil {
-		e.fail("firewall", "install the distribution's full kernel (nf_tables, nft_nat, nft_masq, nft_fib_inet, nft_reject_inet)", "the kernel rejects berth's firewall rules: %v", err)
+		e.fail("firewall", "install the distribution's full kernel (nf_tables, nft_nat, nft_masq, nft_fib_inet, nft_reject_inet)",
+			"the kernel rejects berth's firewall rules: %v", err)
 		return
 	}
 	if _, err := e.Run(ctx, e.findProgram("iptables"), "-w", "5", "-S", "FORWARD"); err != nil {
@@ -51,7 +52,8 @@ func (e *checker) firewall(ctx context.Context) {
 		return
 	}
 	if _, err := e.Run(ctx, e.findProgram("nft"), "--check", countProbe); err != nil {
-		e.warn("firewall", "install the distribution's full kernel (nft_connlimit)", "nft and iptables work, but the kernel can't count connections: one container can fill the connection tracking table of this host")
+		e.warn("firewall", "install the distribution's full kernel (nft_connlimit)",
+			"nft and iptables work, but the kernel can't count connections: one container can fill the connection tracking table of this host")
 		return
 	}
 	e.ok("firewall", "nft and iptables work")

@@ -128,7 +128,8 @@ func (e *checker) checkMissingDriver() {
 	case e.exists("/sys/module/nouveau"):
 		e.warn("nvidia-driver", "install NVIDIA's driver (Debian: nvidia-driver) and reboot", "%d NVIDIA GPUs use the nouveau driver and can't be allocated", found)
 	default:
-		e.warn("nvidia-driver", "install NVIDIA's driver, or find out why the driver isn't loaded: modprobe nvidia; dmesg", "%d NVIDIA GPUs have no driver and can't be allocated", found)
+		e.warn("nvidia-driver", "install NVIDIA's driver, or find out why the driver isn't loaded: modprobe nvidia; dmesg",
+			"%d NVIDIA GPUs have no driver and can't be allocated", found)
 	}
 }
 
@@ -182,7 +183,8 @@ func (e *checker) checkDeviceNodes() {
 	missing := slices.DeleteFunc(want, e.exists)
 	switch {
 	case len(missing) > 0:
-		e.fail("nvidia-devices", "run nvidia-smi, which creates the device nodes; if that fails, check dmesg", "device nodes are missing: %s", strings.Join(missing, ", "))
+		e.fail("nvidia-devices", "run nvidia-smi, which creates the device nodes; if that fails, check dmesg",
+			"device nodes are missing: %s", strings.Join(missing, ", "))
 	case !e.exists("/dev/nvidia-uvm"):
 		e.warn("nvidia-devices", "start berthd, which creates it, or run nvidia-modprobe -c 0 -u", "/dev/nvidia-uvm is missing: CUDA doesn't work in containers")
 	default:

@@ -56,7 +56,8 @@ func (e *checker) containerd(ctx context.Context) {
 	switch {
 	case version == "":
 	case semver.Compare(version, minContainerd) < 0:
-		e.fail("containerd-version", "install containerd 2 there; or, on a host without volumes, remove containerd.address and use a new data directory, so that berthd starts its own containerd",
+		e.fail("containerd-version", "install containerd 2 there; "+
+			"or, on a host without volumes, remove containerd.address and use a new data directory, so that berthd starts its own containerd",
 			"%s is version %s, berth needs %s", program, version[1:], minContainerd[1:])
 	default:
 		e.ok("containerd-version", "%s is version %s", program, version[1:])
@@ -79,7 +80,8 @@ func (e *checker) checkContainerdSocket(ctx context.Context, program string) {
 	case err == nil:
 		e.ok("containerd", "containerd answers at %s", chosen.Address)
 	case chosen.Own:
-		e.warn("containerd", "start berthd, which starts this containerd; its log is in "+filepath.Join(filepath.Dir(chosen.Address), "containerd.log")+" or journalctl -u berth-containerd",
+		e.warn("containerd", "start berthd, which starts this containerd; its log is in "+
+			filepath.Join(filepath.Dir(chosen.Address), "containerd.log")+" or journalctl -u berth-containerd",
 			"berth's own containerd doesn't answer at %s: %v", chosen.Address, err)
 	default:
 		e.fail("containerd", "start containerd (systemctl start containerd), and check why it stopped (journalctl -u containerd)",

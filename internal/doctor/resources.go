@@ -101,7 +101,8 @@ func (e *checker) checkDataFilesystem(kind string) {
 	case slices.Contains(memoryTypes, kind):
 		e.warn("disk-data-type", local, "%s is on %s: the cluster's state is lost at a reboot", e.DataDir, kind)
 	case slices.Contains(unreservedTypes, kind):
-		e.warn("disk-data-type", local, "%s is on %s, which can't reserve space for the disks of instances: berthd freezes the containers when other files fill the disk", e.DataDir, kind)
+		e.warn("disk-data-type", local, "%s is on %s, which can't reserve space for the disks of instances: "+
+			"berthd freezes the containers when other files fill the disk", e.DataDir, kind)
 	default:
 		e.ok("disk-data-type", "%s is on %s", e.DataDir, kind)
 	}
@@ -190,7 +191,8 @@ func (e *checker) openFiles(context.Context) {
 			continue
 		}
 		if hard, err := strconv.Atoi(fields[1]); err == nil && hard < minOpenFiles {
-			e.warn("open-files", "set LimitNOFILE=1048576 in berthd.service, or ulimit -Hn 1048576", "%s may open %d files, but at least %d are required for connections and logs", who, hard, minOpenFiles)
+			e.warn("open-files", "set LimitNOFILE=1048576 in berthd.service, or ulimit -Hn 1048576",
+				"%s may open %d files, but at least %d are required for connections and logs", who, hard, minOpenFiles)
 			return
 		}
 		e.ok("open-files", "%s may open %s files", who, fields[1])

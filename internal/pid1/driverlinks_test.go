@@ -10,7 +10,8 @@ import (
 // libraries of the image stay.
 func TestLinkDriver(t *testing.T) {
 	root := t.TempDir()
-	for _, file := range []string{".berth/driver/libcuda.so.1", ".berth/driver/libnvidia-ml.so.1", "usr/lib64/ld-linux-x86-64.so.2", "usr/lib/aarch64-linux-gnu/libc.so.6", "usr/lib/x86_64-linux-gnu/libnvidia-ml.so.1"} {
+	for _, file := range []string{".berth/driver/libcuda.so.1", ".berth/driver/libnvidia-ml.so.1",
+		"usr/lib64/ld-linux-x86-64.so.2", "usr/lib/aarch64-linux-gnu/libc.so.6", "usr/lib/x86_64-linux-gnu/libnvidia-ml.so.1"} {
 		if err := os.MkdirAll(filepath.Dir(filepath.Join(root, file)), 0o755); err != nil {
 			t.Fatal(err)
 		}

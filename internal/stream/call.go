@@ -18,7 +18,9 @@ import (
 )
 
 // Dial opens a websocket. If the server refuses, refusal is the error that readRefusal finds in the complete response.
-func Dial(ctx context.Context, transport http.RoundTripper, address string, header http.Header, readRefusal func(*http.Response) error) (ws *websocket.Conn, refusal, err error) {
+func Dial(
+	ctx context.Context, transport http.RoundTripper, address string, header http.Header, readRefusal func(*http.Response) error,
+) (ws *websocket.Conn, refusal, err error) {
 	answer := &handshake{next: transport, readRefusal: readRefusal}
 	ws, res, err := websocket.Dial(ctx, address, &websocket.DialOptions{HTTPClient: &http.Client{Transport: answer}, HTTPHeader: header})
 	if err != nil && res != nil && res.Body != nil {

@@ -63,7 +63,8 @@ func TestAppendFrame(t *testing.T) {
 }
 
 func TestReceivedEnd(t *testing.T) {
-	for content, want := range map[string]model.Code{`{"code":3}`: "", `{"error":{"code":"` + string(model.CodeDenied) + `"}}`: model.CodeDenied, `{`: model.CodeInternal} {
+	for content, want := range map[string]model.Code{`{"code":3}`: "",
+		`{"error":{"code":"` + string(model.CodeDenied) + `"}}`: model.CodeDenied, `{`: model.CodeInternal} {
 		var end receivedEnd
 		if end.onFrame(Resize, []byte(content)); end.Load() != nil || end.err() != nil {
 			t.Errorf("%s on another channel is an end", content)

@@ -74,7 +74,8 @@ func Validate(labels map[string]string) error {
 	case "":
 		return nil
 	case Open:
-		return fmt.Errorf("no pool can have the name %s, which stands for the nodes that all workspaces may use: choose another name, or remove the label %s", Open, Pool)
+		return fmt.Errorf("no pool can have the name %s, which stands for the nodes that all workspaces may use: "+
+			"choose another name, or remove the label %s", Open, Pool)
 	default:
 		return ValidatePool(pool)
 	}

@@ -9,7 +9,8 @@ import (
 // names of two scopes differ.
 func TestScopes(t *testing.T) {
 	names := map[string]Scope{}
-	for _, scope := range []Scope{{}, {Workspace: "w1"}, {Workspace: "w2"}, {Workspace: "w1", Owner: "eve"}, {Workspace: "w1", Owner: "bob"}, {Workspace: "w1", Owner: strings.Repeat("x", 300)}} {
+	for _, scope := range []Scope{{}, {Workspace: "w1"}, {Workspace: "w2"}, {Workspace: "w1", Owner: "eve"},
+		{Workspace: "w1", Owner: "bob"}, {Workspace: "w1", Owner: strings.Repeat("x", 300)}} {
 		stored := scope.StoredName("docker.io/library/demo:latest")
 		if other, taken := names[stored]; taken {
 			t.Errorf("%+v and %+v have the name %s", scope, other, stored)

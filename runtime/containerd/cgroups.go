@@ -75,7 +75,8 @@ func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error)
 	if connection.IsNotFound(err) || len(r.cgroups.Dirs(name)) > 0 {
 		return name, nil
 	}
-	return "", fmt.Errorf("containerd at %s doesn't answer, and container %s has no cgroup %s; the container may have ended or may have another cgroup; check that containerd runs: %w: %w",
+	return "", fmt.Errorf("containerd at %s doesn't answer, and container %s has no cgroup %s; "+
+		"the container may have ended or may have another cgroup; check that containerd runs: %w: %w",
 		r.cfg.Address, id, name, runtime.ErrUnavailable, err)
 }
 

@@ -128,7 +128,8 @@ func TestDevices(t *testing.T) {
 	})
 	// A process of the host sees the nodes of all devices. In the cgroup of the container, only the
 	// container's device may be opened.
-	join := "for f in /sys/fs/cgroup" + f.newCgroupPath("devices") + "/cgroup.procs /sys/fs/cgroup/devices" + f.newCgroupPath("devices") + "/cgroup.procs; do [ -e $f ] && echo $$ >$f; done; exec cat "
+	join := "for f in /sys/fs/cgroup" + f.newCgroupPath("devices") + "/cgroup.procs /sys/fs/cgroup/devices" +
+		f.newCgroupPath("devices") + "/cgroup.procs; do [ -e $f ] && echo $$ >$f; done; exec cat "
 	for device, want := range map[string]string{"/dev/nvidia0": "Operation not permitted", "/dev/nvidia1": "No such device or address"} {
 		if output, _ := exec.CommandContext(t.Context(), "sh", "-c", join+device).CombinedOutput(); !strings.Contains(string(output), want) {
 			t.Errorf("opening %s in the cgroup gives %q, want %q", device, output, want)

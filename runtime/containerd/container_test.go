@@ -170,7 +170,8 @@ func TestDriverLibraries(t *testing.T) {
 	spec.Devices = []string{"GPU-d"}
 	started := f.start(spec)
 	var out bytes.Buffer
-	code, err := f.Exec(t.Context(), "driver", execSpec("sh", "-c", "tr '\\0' '\\n' </proc/1/environ | grep ^LD_; env | grep ^LD_; cat "+inside), process.ExecStreams{Stdout: &out})
+	code, err := f.Exec(t.Context(), "driver", execSpec("sh", "-c",
+		"tr '\\0' '\\n' </proc/1/environ | grep ^LD_; env | grep ^LD_; cat "+inside), process.ExecStreams{Stdout: &out})
 	want := "LD_LIBRARY_PATH=/.berth/driver:/opt/lib\n"
 	if err != nil || code != 0 || out.String() != want+want+"driver" || started.Pid == 0 {
 		t.Errorf("code %d, %v, it wrote %q", code, err, out.String())

@@ -57,7 +57,8 @@ func TestRootIsKept(t *testing.T) {
 	if ids := f.output(shellSpec("other", "cat /proc/self/uid_map")); ids == "" {
 		t.Fatal("no ids")
 	}
-	first := f.output(onDisk("first", disk, "echo root >/etc/new; echo data >/workspace/file; chown 1000:1000 /workspace/file; rm /etc/group; cat /proc/self/uid_map"))
+	first := f.output(onDisk("first", disk,
+		"echo root >/etc/new; echo data >/workspace/file; chown 1000:1000 /workspace/file; rm /etc/group; cat /proc/self/uid_map"))
 	takeIDs(t, first)
 	second := f.output(onDisk("second", disk, "cat /proc/self/uid_map; cat /etc/new /workspace/file; stat -c %u:%g /etc/new /workspace/file; ls /etc/group 2>&1"))
 	if want := "root\ndata\n0:0\n1000:1000\n"; !strings.Contains(second, want) || !strings.Contains(second, "No such file") {
@@ -161,7 +162,8 @@ func TestFullDisk(t *testing.T) {
 	f := newFixture(t, ociarchive.Options{})
 	disk := newDisk(t, 32)
 	for i := range 3 {
-		got := f.output(onDisk(fmt.Sprintf("full-%d", i), disk, `dd if=/dev/zero of=/tmp/a bs=64k count=1000000 2>&1 | grep -c "No space"; echo x >/workspace/b; sync; ls /tmp/a`))
+		got := f.output(onDisk(fmt.Sprintf("full-%d", i), disk,
+			`dd if=/dev/zero of=/tmp/a bs=64k count=1000000 2>&1 | grep -c "No space"; echo x >/workspace/b; sync; ls /tmp/a`))
 		if !strings.Contains(got, "1\n") || !strings.Contains(got, "/tmp/a\n") {
 			t.Fatalf("container %d wrote %q", i, got)
 		}

@@ -368,7 +368,8 @@ func TestExecProcess(t *testing.T) {
 	container := []byte(`{"process":{"args":["init"],"cwd":"/home","user":{"uid":7,"additionalGids":[44]},
 		"env":["A=1","LD_LIBRARY_PATH=/lib"],"noNewPrivileges":true},
 		"mounts":[{"destination":"/.berth/driver/libcuda.so.1"}]}`)
-	p, err := execProcess(container, process.ExecSpec{Command: []string{"x"}, Env: []process.EnvVar{{Name: "A", Value: "2"}, {Name: "LD_LIBRARY_PATH", Value: "/mine"}}})
+	p, err := execProcess(container, process.ExecSpec{Command: []string{"x"},
+		Env: []process.EnvVar{{Name: "A", Value: "2"}, {Name: "LD_LIBRARY_PATH", Value: "/mine"}}})
 	if err != nil {
 		t.Fatal(err)
 	}

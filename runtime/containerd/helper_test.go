@@ -34,10 +34,12 @@ func TestCopies(t *testing.T) {
 	}
 	var out bytes.Buffer
 	script := "cmp /etc/passwd /tmp/etc/passwd && stat -c %U /tmp/etc/passwd"
-	if code, err := f.Exec(t.Context(), "copies", execSpec("sh", "-c", script), process.ExecStreams{Stdout: &out}); err != nil || code != 0 || out.String() != "berth\n" {
+	if code, err := f.Exec(t.Context(), "copies", execSpec("sh", "-c", script), process.ExecStreams{Stdout: &out}); err != nil ||
+		code != 0 || out.String() != "berth\n" {
 		t.Errorf("code %d, %v, %q", code, err, out.String())
 	}
-	code, err = f.Exec(t.Context(), "copies", execSpec(runtime.HelperPath, "tar-in", "/root"), process.ExecStreams{Stdin: bytes.NewReader(demoArchive(t, ociarchive.Options{})), Stderr: &stderr})
+	code, err = f.Exec(t.Context(), "copies", execSpec(runtime.HelperPath, "tar-in", "/root"),
+		process.ExecStreams{Stdin: bytes.NewReader(demoArchive(t, ociarchive.Options{})), Stderr: &stderr})
 	if err != nil || code != 1 || !strings.Contains(stderr.String(), "permission denied") {
 		t.Errorf("where its user may not: code %d, %v, %q", code, err, stderr.String())
 	}

@@ -106,7 +106,9 @@ func idOwner(address, namespace string) string { return address + "#" + namespac
 
 // reserve returns the ids of a container. isNew is false if the container already had ids. list
 // must return all existing containers.
-func (t *idTable) reserve(ctx context.Context, id string, list func(context.Context, ...string) ([]containers.Container, error)) (m idMapping, isNew bool, err error) {
+func (t *idTable) reserve(
+	ctx context.Context, id string, list func(context.Context, ...string) ([]containers.Container, error),
+) (m idMapping, isNew bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.used == nil {
@@ -128,7 +130,9 @@ func (t *idTable) reserve(ctx context.Context, id string, list func(context.Cont
 		t.used[id] = first
 		return idMapping{first: first}, true, nil
 	}
-	return idMapping{}, false, fmt.Errorf("all ids of isolation.id_range %s are used, by %d containers of this berthd and by others on this host; configure a larger range", t.ids, len(t.used))
+	return idMapping{}, false, fmt.Errorf(
+		"all ids of isolation.id_range %s are used, by %d containers of this berthd and by others on this host; configure a larger range",
+		t.ids, len(t.used))
 }
 
 func (t *idTable) claim(first int64) string {

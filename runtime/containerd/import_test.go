@@ -313,7 +313,8 @@ func TestBoundsForWorkspaces(t *testing.T) {
 	if _, err := r.Import(t.Context(), bytes.NewReader(archive), scope.StoredName("")); err != nil {
 		t.Errorf("a new version of an image: %v", err)
 	}
-	if _, err := r.Import(t.Context(), bytes.NewReader(archive), scope.StoredName("demo:2")); !errors.Is(err, runtime.ErrNoSpace) || !strings.Contains(err.Error(), "has 200 images") {
+	if _, err := r.Import(t.Context(), bytes.NewReader(archive), scope.StoredName("demo:2")); !errors.Is(err, runtime.ErrNoSpace) ||
+		!strings.Contains(err.Error(), "has 200 images") {
 		t.Errorf("too many images: %v", err)
 	}
 	r.Statfs = func(path string, stat *unix.Statfs_t) error {

@@ -101,12 +101,13 @@ func TestLinkAsMountPoint(t *testing.T) {
 func TestHostileUserFiles(t *testing.T) {
 	r := shared.open(t)
 	for name, options := range map[string]ociarchive.Options{
-		"pipe":            {Entries: []tar.Header{{Typeflag: tar.TypeFifo, Name: "etc/passwd"}}},
-		"pipe as group":   {Entries: []tar.Header{{Typeflag: tar.TypeFifo, Name: "etc/group"}}},
-		"device":          {Entries: []tar.Header{{Typeflag: tar.TypeChar, Name: "etc/passwd", Devmajor: 1, Devminor: 5}}},
-		"directory":       {Entries: []tar.Header{{Typeflag: tar.TypeDir, Name: "etc/passwd/", Mode: 0o755}}},
-		"link to itself":  {Entries: []tar.Header{{Typeflag: tar.TypeSymlink, Name: "etc/passwd", Linkname: "passwd"}}},
-		"link to a pipe":  {Entries: []tar.Header{{Typeflag: tar.TypeFifo, Name: "pipe"}, {Typeflag: tar.TypeSymlink, Name: "etc/passwd", Linkname: "../../../pipe"}}},
+		"pipe":           {Entries: []tar.Header{{Typeflag: tar.TypeFifo, Name: "etc/passwd"}}},
+		"pipe as group":  {Entries: []tar.Header{{Typeflag: tar.TypeFifo, Name: "etc/group"}}},
+		"device":         {Entries: []tar.Header{{Typeflag: tar.TypeChar, Name: "etc/passwd", Devmajor: 1, Devminor: 5}}},
+		"directory":      {Entries: []tar.Header{{Typeflag: tar.TypeDir, Name: "etc/passwd/", Mode: 0o755}}},
+		"link to itself": {Entries: []tar.Header{{Typeflag: tar.TypeSymlink, Name: "etc/passwd", Linkname: "passwd"}}},
+		"link to a pipe": {Entries: []tar.Header{{Typeflag: tar.TypeFifo, Name: "pipe"},
+			{Typeflag: tar.TypeSymlink, Name: "etc/passwd", Linkname: "../../../pipe"}}},
 		"large file":      {Files: map[string][]byte{"etc/passwd": bytes.Repeat([]byte("#"), maxUserFile+1)}},
 		"link to outside": {Entries: []tar.Header{{Typeflag: tar.TypeSymlink, Name: "etc/passwd", Linkname: "../../../../../../../../etc/shadow"}}},
 	} {

@@ -393,7 +393,8 @@ func TestSlowUnpacking(t *testing.T) {
 	server.push(t, "lab/slow", "1", imageOf(t, "amd64", testLayer{layer, diffID}))
 	wantPullError(t, r, imageSource(server.host, "lab/slow:1"), runtime.ErrInvalid, "can't be unpacked within")
 	name := oci.Scope{Workspace: "w1"}.StoredName("slow:1")
-	if _, err := r.Import(t.Context(), imageArchive(t, "", "", layer, diffID), name); !errors.Is(err, runtime.ErrInvalid) || !strings.Contains(err.Error(), "can't be unpacked within") {
+	if _, err := r.Import(t.Context(), imageArchive(t, "", "", layer, diffID), name); !errors.Is(err, runtime.ErrInvalid) ||
+		!strings.Contains(err.Error(), "can't be unpacked within") {
 		t.Errorf("Import: %v", err)
 	}
 }

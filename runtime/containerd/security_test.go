@@ -28,7 +28,9 @@ func TestBreakouts(t *testing.T) {
 // unless the configuration allows this runc.
 func TestInsecureRunc(t *testing.T) {
 	shared.open(t)
-	programs := writeProgram(t, "runc", `if [ "$1" = features ]; then echo '{"annotations": {"org.opencontainers.runc.version": "1.1.5"}}'; else exec `+lookPath(t, "runc")+` "$@"; fi`)
+	programs := writeProgram(t, "runc",
+		`if [ "$1" = features ]; then echo '{"annotations": {"org.opencontainers.runc.version": "1.1.5"}}'; else exec `+
+			lookPath(t, "runc")+` "$@"; fi`)
 	for _, name := range []string{"containerd", "containerd-shim-runc-v2"} {
 		if err := os.Symlink(lookPath(t, name), filepath.Join(programs, name)); err != nil {
 			t.Fatal(err)

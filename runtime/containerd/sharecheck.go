@@ -18,7 +18,8 @@ import (
 )
 
 // errOwnedByRoot is the error for a writable share (a host directory that several containers use) that belongs to root.
-var errOwnedByRoot = errors.New("its directory belongs to root, and containers never write as root of the host: give it to a user without other rights (chown USER:GROUP)")
+var errOwnedByRoot = errors.New("its directory belongs to root, and containers never write as root of the host: " +
+	"give it to a user without other rights (chown USER:GROUP)")
 
 // CheckShare implements runtime.Sharer.
 func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo, err error) {
@@ -36,7 +37,8 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	if err := cmp.Or(unix.Fstat(int(dir.Fd()), &stat), unix.Fstatfs(int(dir.Fd()), &disk)); err != nil {
 		return info, fmt.Errorf("its file system doesn't work: %w", err)
 	}
-	info = runtime.ShareInfo{Type: mounted.FSType, Total: int64(disk.Blocks) * disk.Bsize, Free: int64(disk.Bavail) * disk.Bsize} // #nosec G115 -- sizes of a file system
+	// #nosec G115 -- sizes of a file system
+	info = runtime.ShareInfo{Type: mounted.FSType, Total: int64(disk.Blocks) * disk.Bsize, Free: int64(disk.Bavail) * disk.Bsize}
 	if !readOnly {
 		if err := r.checkWritableShare(mounted, &stat); err != nil {
 			return info, err

@@ -80,7 +80,8 @@ func TestSharedReads(t *testing.T) {
 	f := newFixture(t, ociarchive.Options{})
 	const script = "cd /shares/data && cat own public private; touch new; rm -f public"
 	output := f.output(withShare("reader", script, dir, true))
-	if !strings.Contains(output, "own\n") || !strings.Contains(output, "public\n") || strings.Contains(output, "private\n") || !strings.Contains(output, "touch: new: Read-only file system") {
+	if !strings.Contains(output, "own\n") || !strings.Contains(output, "public\n") ||
+		strings.Contains(output, "private\n") || !strings.Contains(output, "touch: new: Read-only file system") {
 		t.Errorf("the container wrote %q", output)
 	}
 	if err := os.Chown(dir, 0, 0); err != nil {
@@ -89,7 +90,8 @@ func TestSharedReads(t *testing.T) {
 	if info, err := f.CheckShare(dir, true); err != nil || !info.IsPublicOnly {
 		t.Errorf("a share of root is %+v, %v", info, err)
 	}
-	if output := f.output(withShare("reader", script, dir, true)); !strings.Contains(output, "public\n") || strings.Contains(output, "own\n") || strings.Contains(output, "private\n") {
+	if output := f.output(withShare("reader", script, dir, true)); !strings.Contains(output, "public\n") ||
+		strings.Contains(output, "own\n") || strings.Contains(output, "private\n") {
 		t.Errorf("from a share of root, the container wrote %q", output)
 	}
 }
@@ -136,7 +138,8 @@ func TestRefusedShares(t *testing.T) {
 func TestMountsBelowAShare(t *testing.T) {
 	dir := newShare(t)
 	below := filepath.Join(dir, "below")
-	if err := errors.Join(os.Mkdir(below, 0o755), unix.Mount("tmpfs", below, "tmpfs", 0, "size=1m"), os.WriteFile(filepath.Join(below, "file"), nil, 0o644)); err != nil {
+	if err := errors.Join(os.Mkdir(below, 0o755), unix.Mount("tmpfs", below, "tmpfs", 0, "size=1m"),
+		os.WriteFile(filepath.Join(below, "file"), nil, 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

@@ -81,7 +81,8 @@ func TestContainerdEndsDuringStart(t *testing.T) {
 	if _, err := f.startTask(t.Context(), "unrecorded"); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), "runc", "--root", filepath.Join(runcStateDir, shared.namespace()), "start", "unnoticed").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "runc",
+		"--root", filepath.Join(runcStateDir, shared.namespace()), "start", "unnoticed").CombinedOutput(); err != nil {
 		t.Fatalf("runc start: %v: %s", err, out)
 	}
 	if err := Stop(t.Context(), shared.spawnConfig().Dir); err != nil {

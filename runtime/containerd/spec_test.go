@@ -53,7 +53,8 @@ func TestDriverPath(t *testing.T) {
 		{[]string{"LD_LIBRARY_PATH=/a:/b"}, []string{"LD_LIBRARY_PATH=/.berth/driver:/a:/b"}},
 		{[]string{"LD_LIBRARY_PATH=/.berth/driver:/a"}, []string{"LD_LIBRARY_PATH=/.berth/driver:/a"}},
 		// An image for a newer major version of CUDA uses its own libraries, also in further processes.
-		{[]string{"BERTH_CUDA_MAJOR=12", "CUDA_VERSION=13.0.1"}, []string{"BERTH_CUDA_MAJOR=12", "CUDA_VERSION=13.0.1", "LD_LIBRARY_PATH=/usr/local/cuda/compat:/.berth/driver"}},
+		{[]string{"BERTH_CUDA_MAJOR=12", "CUDA_VERSION=13.0.1"},
+			[]string{"BERTH_CUDA_MAJOR=12", "CUDA_VERSION=13.0.1", "LD_LIBRARY_PATH=/usr/local/cuda/compat:/.berth/driver"}},
 		{[]string{"BERTH_CUDA_MAJOR=12", "CUDA_VERSION=13.0.1", "LD_LIBRARY_PATH=/usr/local/cuda/compat:/.berth/driver:/a"},
 			[]string{"BERTH_CUDA_MAJOR=12", "CUDA_VERSION=13.0.1", "LD_LIBRARY_PATH=/usr/local/cuda/compat:/.berth/driver:/a"}},
 		{[]string{"BERTH_CUDA_MAJOR=12", "CUDA_VERSION=12.8"}, []string{"BERTH_CUDA_MAJOR=12", "CUDA_VERSION=12.8", "LD_LIBRARY_PATH=/.berth/driver"}},

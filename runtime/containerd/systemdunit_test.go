@@ -17,7 +17,8 @@ func TestNewUnit(t *testing.T) {
 	settings := 0
 	for line := range strings.Lines(string(raw)) {
 		line = strings.TrimSpace(line)
-		if name, _, _ := strings.Cut(line, "="); !strings.HasPrefix(name, "Limit") && !slices.Contains([]string{"KillMode", "Delegate", "OOMScoreAdjust", "TasksMax"}, name) {
+		if name, _, _ := strings.Cut(line, "="); !strings.HasPrefix(name, "Limit") &&
+			!slices.Contains([]string{"KillMode", "Delegate", "OOMScoreAdjust", "TasksMax"}, name) {
 			continue
 		}
 		settings++

@@ -11,7 +11,8 @@ import (
 // TestRecords checks the format, and that each output comes back exactly.
 func TestRecords(t *testing.T) {
 	at := time.Date(2016, 10, 6, 2, 17, 9, 669794200, time.FixedZone("", 7200))
-	if got, want := string(Append([]byte("x\n"), at, Stdout, []byte("a\nb"))), "x\n2016-10-06T00:17:09.669794200Z stdout F a\n2016-10-06T00:17:09.669794200Z stdout P b\n"; got != want {
+	if got, want := string(Append([]byte("x\n"), at, Stdout, []byte("a\nb"))),
+		"x\n2016-10-06T00:17:09.669794200Z stdout F a\n2016-10-06T00:17:09.669794200Z stdout P b\n"; got != want {
 		t.Errorf("the records are %q, want %q", got, want)
 	}
 	name := filepath.Join(t.TempDir(), "log")

@@ -119,7 +119,8 @@ func checkProgram(name string, file io.ReaderAt) string {
 		}
 		text, _ := io.ReadAll(io.LimitReader(part.Open(), headSize)) // an error leaves no name
 		if loader := strings.TrimRight(string(text), "\x00"); loader != "" && !exists(loader) {
-			return fmt.Sprintf("%s needs the loader %s, which the image doesn't have: the program was built for another C library; build the program in this image", name, loader)
+			return fmt.Sprintf("%s needs the loader %s, which the image doesn't have: "+
+				"the program was built for another C library; build the program in this image", name, loader)
 		}
 	}
 	return ""

@@ -128,7 +128,8 @@ func (a *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, err
 		return config, err
 	}
 	config.MediaType = ocispec.MediaTypeImageConfig
-	manifest := ocispec.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: ocispec.MediaTypeImageManifest, Config: config, Layers: []ocispec.Descriptor{}}
+	manifest := ocispec.Manifest{Versioned: specs.Versioned{SchemaVersion: 2},
+		MediaType: ocispec.MediaTypeImageManifest, Config: config, Layers: []ocispec.Descriptor{}}
 	for _, name := range image.Layers {
 		layer, err := a.findBlob(name)
 		if err != nil {

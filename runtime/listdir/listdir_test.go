@@ -24,7 +24,8 @@ func TestRead(t *testing.T) {
 	dir := t.TempDir()
 	name := func(n string) string { return filepath.Join(dir, n) }
 	noErrors(t, os.Mkdir(name("b dir"), 0o755), os.WriteFile(name("a"), []byte("four"), 0o640), os.WriteFile(name("empty"), nil, 0o600),
-		os.WriteFile(name("line\nbreak\x1b[31m"), nil, 0o600), os.Symlink("b dir", name("to-dir")), os.Symlink("/nothing", name("to-nothing")), unix.Mkfifo(name("zpipe"), 0o600))
+		os.WriteFile(name("line\nbreak\x1b[31m"), nil, 0o600), os.Symlink("b dir", name("to-dir")),
+		os.Symlink("/nothing", name("to-nothing")), unix.Mkfifo(name("zpipe"), 0o600))
 	l, err := Read(dir)
 	noErrors(t, err)
 	if l.Type != listing.TypeDirectory || l.Name != filepath.Base(dir) || l.Path != dir || l.Truncated {

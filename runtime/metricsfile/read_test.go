@@ -50,7 +50,8 @@ var files = []struct{ text, want, problem string }{
 	{strings.Repeat(`{"a":`, 100_000), "", "isn't valid JSON"},
 	{strings.Repeat("[", 100_000), "", "isn't valid JSON"},
 	{`{"a": "\`, "", "ends in the middle"},
-	{`{"` + strings.Repeat("k", jobmetrics.MaxName+1) + `": 1, "` + strings.Repeat("k", jobmetrics.MaxName) + `": 2}`, strings.Repeat("k", jobmetrics.MaxName) + "=2", "only the first"},
+	{`{"` + strings.Repeat("k", jobmetrics.MaxName+1) + `": 1, "` + strings.Repeat("k", jobmetrics.MaxName) + `": 2}`,
+		strings.Repeat("k", jobmetrics.MaxName) + "=2", "only the first"},
 	{`{"a": "` + strings.Repeat("t", jobmetrics.MaxText+1) + `"}`, "a=" + strings.Repeat("t", jobmetrics.MaxText) + "…", ""},
 }
 
@@ -114,7 +115,8 @@ func TestLongFiles(t *testing.T) {
 		file := &endlessLines{}
 		s := Read("f", file, 64*lines, true)
 		c := s.Metrics[1].Curve
-		if n := len(c.Steps); file.bytesRead > MaxBytes || n > jobmetrics.MaxPoints || n < jobmetrics.MaxPoints-2 || c.Steps[0] != 0 || c.Steps[n-1] != float64(lines-1) || *s.Metrics[1].Value != float64(1-lines) {
+		if n := len(c.Steps); file.bytesRead > MaxBytes || n > jobmetrics.MaxPoints || n < jobmetrics.MaxPoints-2 ||
+			c.Steps[0] != 0 || c.Steps[n-1] != float64(lines-1) || *s.Metrics[1].Value != float64(1-lines) {
 			t.Errorf("%d lines: read %d bytes, and got the steps %v", lines, file.bytesRead, c.Steps)
 		}
 		if middle := c.Steps[len(c.Steps)/2] / float64(lines); middle < 0.45 || middle > 0.55 {

@@ -206,7 +206,8 @@ func (n *Networks) Clear(ctx context.Context) error {
 			return fmt.Errorf("network %s: %w", id, err)
 		}
 	}
-	return errors.Join(os.RemoveAll(n.dir), os.RemoveAll(n.subnetFile()), os.RemoveAll(filepath.Join(n.runDir, "netns")), os.RemoveAll(filepath.Join(n.runDir, "sys")))
+	return errors.Join(os.RemoveAll(n.dir), os.RemoveAll(n.subnetFile()),
+		os.RemoveAll(filepath.Join(n.runDir, "netns")), os.RemoveAll(filepath.Join(n.runDir, "sys")))
 }
 
 // removeBridges removes the bridges of this Config.Dir with their ports and rules, also a bridge of an earlier

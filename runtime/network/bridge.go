@@ -80,6 +80,7 @@ func (n *Networks) checkOwner(link netlink.Link) error {
 	if link.Type() == "bridge" && (alias == n.owner() || alias == "" && link.Attrs().HardwareAddr.String() == macOf(n.gateway).String()) {
 		return nil
 	}
-	return fmt.Errorf("interface %s exists and isn't of this berth (%s, marked %q, want %q): set network.bridge to another name, or remove it with 'ip link del %s': %w",
+	return fmt.Errorf("interface %s exists and isn't of this berth (%s, marked %q, want %q): "+
+		"set network.bridge to another name, or remove it with 'ip link del %s': %w",
 		n.bridge, link.Type(), alias, n.owner(), n.bridge, runtime.ErrUnavailable)
 }

@@ -192,7 +192,8 @@ func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 		return err
 	}
 	if err := netlink.LinkAdd(vxlan); errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("another program of this host, such as a second berthd, uses the VNI %d at the UDP port %d: give each cluster its own network.gang_port: %w",
+		return fmt.Errorf("another program of this host, such as a second berthd, uses the VNI %d at the UDP port %d: "+
+			"give each cluster its own network.gang_port: %w",
 			vxlan.VxlanId, n.gangPort, runtime.ErrUnavailable)
 	} else if err != nil {
 		return fmt.Errorf("make a VXLAN interface with the VNI %d (needs the kernel's module vxlan): %w", vxlan.VxlanId, err)

@@ -93,7 +93,8 @@ func addRemoteMember(t *testing.T, host string, members []runtime.GangMember, ra
 	commands := fmt.Sprintf("ip addr add %s/25 dev gang; ip link set gang up", address)
 	for peer, m := range members {
 		if address := runtime.MemberAddress(peer); peer != rank {
-			commands += fmt.Sprintf("; bridge fdb add %[1]s dev gang dst %[2]s vni %[3]d; ip neigh add %[4]s lladdr %[1]s dev gang", macOf(address), m.Host, m.VNI, address)
+			commands += fmt.Sprintf("; bridge fdb add %[1]s dev gang dst %[2]s vni %[3]d; ip neigh add %[4]s lladdr %[1]s dev gang",
+				macOf(address), m.Host, m.VNI, address)
 		}
 	}
 	shell(t, ns, commands)
@@ -165,8 +166,9 @@ func TestGang(t *testing.T) {
 // wantOneAddress checks what programs in the first member of TestGang see.
 func wantOneAddress(t *testing.T, a runtime.Attachment) {
 	t.Helper()
-	got := shell(t, a.NetNS, `ip -o addr | awk '{print $2, $4}'; ip route get 8.8.8.8 | grep -o 'src [^ ]*'; ip -o link show up | awk -F '[ @:]+' '{print $2}'; cat `+
-		a.SysFS+"/class/net/eth0/mtu "+a.Hosts)
+	got := shell(t, a.NetNS,
+		`ip -o addr | awk '{print $2, $4}'; ip route get 8.8.8.8 | grep -o 'src [^ ]*'; ip -o link show up | awk -F '[ @:]+' '{print $2}'; cat `+
+			a.SysFS+"/class/net/eth0/mtu "+a.Hosts)
 	want := "lo 127.0.0.1/8\neth0 198.18.0.1/25\nsrc 198.18.0.1\nlo\neth0\nmember2\nwan\n8950\n" +
 		"127.0.0.1\tlocalhost\n198.18.0.1\ttrain-0\n198.18.0.2\ttrain-1\n198.18.0.3\ttrain-2\n"
 	if diff := cmp.Diff(want, got); diff != "" {

@@ -214,10 +214,13 @@ func (n *Networks) GangSubnetProblem() string {
 	used, _ := n.usedNetworks() // Attach reports the error
 	gangs := runtime.GangSubnet()
 	if n.subnet.Overlaps(gangs) {
-		return fmt.Sprintf("no gang can start here, because the containers' network %s overlaps with %s, the network of gangs: change network.subnet", n.subnet, gangs)
+		return fmt.Sprintf(
+			"no gang can start here, because the containers' network %s overlaps with %s, the network of gangs: change network.subnet",
+			n.subnet, gangs)
 	}
 	if overlaps := overlapping(used, gangs); len(overlaps) > 0 {
-		return fmt.Sprintf("the network of gangs, %s, overlaps with %s: members of gangs can't reach other hosts in %[1]s, so move what they need to other addresses", gangs, overlaps[0])
+		return fmt.Sprintf("the network of gangs, %s, overlaps with %s: "+
+			"members of gangs can't reach other hosts in %[1]s, so move what they need to other addresses", gangs, overlaps[0])
 	}
 	return ""
 }

@@ -140,7 +140,8 @@ func TestOverlapWithGangsIsTold(t *testing.T) {
 		t.Errorf("with the subnet of gangs: %q", got)
 	}
 	addVPN(t, "198.18.0.0/16 table 52")
-	if got := newChoosing(t, func(*Config) {}).GangSubnetProblem(); !strings.Contains(got, "198.18.0.0/25, overlaps with 198.18.0.0/16, which this host reaches by vpn0") {
+	if got := newChoosing(t, func(*Config) {}).GangSubnetProblem(); !strings.Contains(got,
+		"198.18.0.0/25, overlaps with 198.18.0.0/16, which this host reaches by vpn0") {
 		t.Errorf("with a route: %q", got)
 	}
 }

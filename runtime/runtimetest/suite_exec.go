@@ -23,7 +23,8 @@ const (
 	scriptPlace    = `echo "$(pwd) $MINE"`
 	scriptKilled   = "kill -KILL $$"
 	scriptForever  = "sleep 600 & echo started; sleep 600; echo never"
-	scriptTerminal = `stty -echo; stty size; until [ "$(stty size)" = "50 120" ]; do sleep 0.02; done; echo resized; echo same >&2; read -r line; echo "read $line"`
+	scriptTerminal = `stty -echo; stty size; until [ "$(stty size)" = "50 120" ]; ` +
+		`do sleep 0.02; done; echo resized; echo same >&2; read -r line; echo "read $line"`
 
 	largeOutput = 4 << 20
 	noDir       = "/no/such/directory"

@@ -234,7 +234,8 @@ func ofReservation(title string) rule {
 		if r == nil || r.User == "" {
 			return nil
 		}
-		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyReservation}, User: r.User, Title: "reservation " + r.Name + " " + title, Text: e.Message}
+		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyReservation},
+			User: r.User, Title: "reservation " + r.Name + " " + title, Text: e.Message}
 	}
 }
 

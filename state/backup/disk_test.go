@@ -25,11 +25,13 @@ func TestPlaceOfSnapshots(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for name, text := range map[string]string{"sys/sda/sda1/partition": "1", "sys/sda/sda2/partition": "2", "sys/sdb/size": "1", "sys/loop0/loop/backing_file": root + "/data/image\n"} {
+	for name, text := range map[string]string{"sys/sda/sda1/partition": "1", "sys/sda/sda2/partition": "2",
+		"sys/sdb/size": "1", "sys/loop0/loop/backing_file": root + "/data/image\n"} {
 		create(name, func(path string) error { return os.WriteFile(path, []byte(text), 0o600) })
 	}
 	for name, target := range map[string]string{"sys/dev/block/8:1": "sys/sda/sda1", "sys/dev/block/8:2": "sys/sda/sda2", "sys/dev/block/8:16": "sys/sdb",
-		"sys/dev/block/7:0": "sys/loop0", "sys/dev/block/253:0": "sys/dm-0", "sys/dm-0/slaves/sda2": "sys/sda/sda2", "sys/class/block/fake2": "sys/sda/sda2", "other/link": "data"} {
+		"sys/dev/block/7:0": "sys/loop0", "sys/dev/block/253:0": "sys/dm-0",
+		"sys/dm-0/slaves/sda2": "sys/sda/sda2", "sys/class/block/fake2": "sys/sda/sda2", "other/link": "data"} {
 		create(name, func(path string) error { return os.Symlink(filepath.Join(root, target), path) })
 	}
 	d := disks{sys: filepath.Join(root, "sys")}

@@ -68,7 +68,8 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 	}
 	h := &r.Header
 	if h.Version > gate.Version {
-		return nil, model.Errorf(model.CodeInvalid, "nothing was changed: %v on all nodes", &gate.NewerDataError{Data: "the snapshot", Release: h.Release, Version: h.Version})
+		return nil, model.Errorf(model.CodeInvalid, "nothing was changed: %v on all nodes",
+			&gate.NewerDataError{Data: "the snapshot", Release: h.Release, Version: h.Version})
 	}
 	if err := present.CheckRestorable(&model.Cluster{ID: h.Cluster, Name: h.Name, Version: h.Version}); err != nil {
 		return nil, err

@@ -192,5 +192,6 @@ func (s *Schedule) Warnings() []string {
 	if !latest.IsZero() {
 		since = "the latest snapshot is of " + words.Time(latest)
 	}
-	return []string{fmt.Sprintf("can't write the scheduled snapshot of the state, %s: %v. snapshots.dir must be writable, and its disk must have free space", since, err)}
+	return []string{fmt.Sprintf("can't write the scheduled snapshot of the state, %s: %v. "+
+		"snapshots.dir must be writable, and its disk must have free space", since, err)}
 }

@@ -19,7 +19,8 @@ type fakeState struct {
 }
 
 func newFakeState() *fakeState {
-	return &fakeState{Txn: memdb.NewSchema(append(Tables(), ModelPrices, CommittedSums), nil).NewDB().Begin(), workspaces: map[string]*model.Workspace{"w1": {ID: "w1", Slug: "team"}}}
+	return &fakeState{Txn: memdb.NewSchema(append(Tables(), ModelPrices, CommittedSums), nil).NewDB().Begin(),
+		workspaces: map[string]*model.Workspace{"w1": {ID: "w1", Slug: "team"}}}
 }
 
 func (s *fakeState) Cluster() *model.Cluster         { return &s.cluster }

@@ -123,7 +123,8 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	if l.openSum(b, day).Amount > 0 {
 		end = min(end, usedUpAfter(open, 0, forOpen))
 	}
-	s := &Shortfall{Kind: l.kind, Flag: l.flag, Level: l.level, Code: l.code, Title: l.title(w), Array: l.array, Limit: l.limit, Needed: used + costBetween(demands, 0, end+msPerDay)}
+	s := &Shortfall{Kind: l.kind, Flag: l.flag, Level: l.level, Code: l.code,
+		Title: l.title(w), Array: l.array, Limit: l.limit, Needed: used + costBetween(demands, 0, end+msPerDay)}
 	if l.period != forever {
 		s.Needed = max(used+costBetween(demands, 0, reset), costBetween(demands, reset, nextReset))
 		if end >= reset { // the budget starts again

@@ -130,7 +130,8 @@ func TestReserveAndChargeAcrossMidnight(t *testing.T) {
 	const toMidnight = 12 * 3_600_000
 	b.reserve(m, m.spanUntil(toMidnight+5, 0, noon))
 	today := model.DayOf(noon)
-	if len(m.Reservations) != 2 || m.Reservations[0] != (ReservedPeriod{Day: today, EndMS: toMidnight}) || m.Reservations[1] != (ReservedPeriod{Day: today + 1, EndMS: toMidnight + 5}) {
+	if len(m.Reservations) != 2 || m.Reservations[0] != (ReservedPeriod{Day: today, EndMS: toMidnight}) ||
+		m.Reservations[1] != (ReservedPeriod{Day: today + 1, EndMS: toMidnight + 5}) {
 		t.Fatalf("reservations: %+v", m.Reservations)
 	}
 	b.chargeReserved(m, toMidnight+2)
@@ -215,7 +216,8 @@ func TestMayHaveLaterDeadline(t *testing.T) {
 		want        bool
 	}{{false, 0, false}, {false, 60_000, false}, {true, 0, true}, {true, 60_000, false}} {
 		s := newFakeState()
-		m := &Meter{Run: "r", Workspace: "w1", User: "alice", AssignedAt: noon, GrantedMS: 60_000, Lease: model.Lease{IsDeadline: true, End: end}, MayHaveLaterDeadline: c.before}
+		m := &Meter{Run: "r", Workspace: "w1", User: "alice", AssignedAt: noon,
+			GrantedMS: 60_000, Lease: model.Lease{IsDeadline: true, End: end}, MayHaveLaterDeadline: c.before}
 		after := Open(s, s, noon, 1).renew(m, heartbeat, &model.RunLifetime{Run: "r", EndMS: c.confirmedMS})
 		if after.MayHaveLaterDeadline != c.want {
 			t.Errorf("%+v: the doubt is %v", c, after.MayHaveLaterDeadline)
@@ -268,7 +270,8 @@ func TestLeasesOfAHeartbeat(t *testing.T) {
 	for _, isDeadline := range []bool{false, true} {
 		s := newFakeState()
 		s.setBudget(WorkspaceDaily, 0)
-		Meters.Put(s, &Meter{Run: "own", Workspace: "w1", Node: "n1", Rate: testRate, DenialCode: model.CodeWorkspaceBudget, Lease: model.Lease{IsDeadline: isDeadline}})
+		Meters.Put(s, &Meter{Run: "own", Workspace: "w1", Node: "n1", Rate: testRate,
+			DenialCode: model.CodeWorkspaceBudget, Lease: model.Lease{IsDeadline: isDeadline}})
 		Meters.Put(s, &Meter{Run: "foreign", Workspace: "w1", Node: "n2"})
 		all := Read(s, noon).Leases(model.Heartbeat{Node: "n1", Stamp: model.BootTimestamp{BootID: "b"}, Runs: []model.RunLifetime{{Run: "own"}, {Run: "foreign"}}})
 		if len(all) != 1 || all[0].ChangesState == isDeadline {

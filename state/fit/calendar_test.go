@@ -15,7 +15,8 @@ func hour(n int) time.Time { return noon.Add(time.Duration(n) * time.Hour) }
 
 // booking returns a reservation of a user, from and until hours after noon, with 4 cores for each GPU.
 func booking(user string, from, until int, gpus ...string) Booking {
-	return Booking{&model.Reservation{Name: user, User: user, From: hour(from), Until: hour(until)}, &model.ReservedHost{GPUs: gpus, CPUMilli: 4000 * int64(len(gpus))}}
+	return Booking{&model.Reservation{Name: user, User: user, From: hour(from), Until: hour(until)},
+		&model.ReservedHost{GPUs: gpus, CPUMilli: 4000 * int64(len(gpus))}}
 }
 
 func TestCalendarAtItsLimits(t *testing.T) {

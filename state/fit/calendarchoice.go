@@ -31,7 +31,8 @@ type choiceCost struct {
 }
 
 func (c choiceCost) compare(o choiceCost) int {
-	return cmp.Or(compareBools(c.isAway, o.isAway), cmp.Compare(c.displaced, o.displaced), cmp.Compare(c.taken, o.taken), cmp.Compare(c.added, o.added), cmp.Compare(c.idle, o.idle))
+	return cmp.Or(compareBools(c.isAway, o.isAway), cmp.Compare(c.displaced, o.displaced),
+		cmp.Compare(c.taken, o.taken), cmp.Compare(c.added, o.added), cmp.Compare(c.idle, o.idle))
 }
 
 func (c choiceCost) plus(o choiceCost) choiceCost {

@@ -66,7 +66,8 @@ func checkGangPath(a, b *GangHost, now time.Time) string {
 	case !a.HasAddress():
 		return fmt.Sprintf("its gang needs several nodes, but node %s has no address for gangs: a cluster admin must set [network] gang_address there", a.Name)
 	case a.Address == b.Address:
-		return fmt.Sprintf("its gang needs several nodes, but %s and %s have the same address for gangs, %s: a cluster admin must set [network] gang_address there", a.Name, b.Name, a.Address)
+		return fmt.Sprintf("its gang needs several nodes, but %s and %s have the same address for gangs, %s: "+
+			"a cluster admin must set [network] gang_address there", a.Name, b.Name, a.Address)
 	case until.After(now) && b.failedUntil(a).After(now):
 		return fmt.Sprintf("%s (%s) and %s (%s) couldn't exchange the packets of a gang, so gangs avoid this pair of nodes until %s: "+
 			"a cluster admin can open the UDP port of [network] gang_port between them, and end the wait with berth node uncordon %[1]s",

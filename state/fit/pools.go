@@ -121,7 +121,8 @@ func (r NodeRule) ExplainNoNode(nodes []NodeSettings) string {
 	case len(taking) == 0:
 		return fmt.Sprintf("each %s is set to take no runs: a cluster admin can add a node, or run berth node set NODE --runs on", which)
 	case r.pools == "":
-		return fmt.Sprintf("each %s is in a pool that is only for other workspaces (%s): a cluster admin can allow a pool with berth workspace set WORKSPACE --pools %s,POOL",
+		return fmt.Sprintf("each %s is in a pool that is only for other workspaces (%s): "+
+			"a cluster admin can allow a pool with berth workspace set WORKSPACE --pools %s,POOL",
 			which, listValues(label.Pool, taking), label.Open)
 	}
 	return fmt.Sprintf("no %s is in the pools of the workspace (%s); %s. A cluster admin can change the pools with berth workspace set WORKSPACE --pools POOL",

@@ -19,7 +19,9 @@ func TestOfText(t *testing.T) {
 		}
 	}
 	for _, line := range []string{
-		"BERTH_TOKEN=berth_… berth login", "berthd join 10.0.0.1:7181 <<END", "berthd join 10.0.0.1:7181 --token-file token.txt", "berth registry login ghcr.io -u anna --password-stdin <token.txt",
+		"BERTH_TOKEN=berth_… berth login", "berthd join 10.0.0.1:7181 <<END",
+		"berthd join 10.0.0.1:7181 --token-file token.txt",
+		"berth registry login ghcr.io -u anna --password-stdin <token.txt",
 		"berth job submit train --secret HF_TOKEN -e HF_HOME=/data", "berth instance create nb --var password", "marimo edit --token-password-file - <<END",
 	} {
 		if found := OfText(line); len(found) > 0 {

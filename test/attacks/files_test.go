@@ -99,7 +99,8 @@ func attackUserFiles(t *testing.T, d *daemon.Daemon) {
 	d.WaitFor("next", "running")
 	d.Execute("next", "rm /etc/passwd && mkfifo /etc/passwd")
 	for range 2 {
-		if _, err := d.Client.Exec(t.Context(), "next", process.ExecSpec{Command: []string{"true"}, Env: []process.EnvVar{{Name: "HOME"}}}, process.ExecStreams{}); err != nil {
+		if _, err := d.Client.Exec(t.Context(), "next",
+			process.ExecSpec{Command: []string{"true"}, Env: []process.EnvVar{{Name: "HOME"}}}, process.ExecStreams{}); err != nil {
 			t.Errorf("a command beside a pipe: %v", err)
 		}
 		d.StopInstance("next")

@@ -95,7 +95,8 @@ func scanPorts(t *testing.T, eve *client.Client) {
 	}()
 	open := listener.Addr().String()
 	errors := map[string]string{}
-	for _, host := range []string{open, "127.0.0.1:1", strings.Replace(open, "127.0.0.1", "localhost", 1), "10.0.0.5:8080", "192.168.1.1:22", "169.254.169.254:80"} {
+	for _, host := range []string{open, "127.0.0.1:1", strings.Replace(open, "127.0.0.1", "localhost", 1),
+		"10.0.0.5:8080", "192.168.1.1:22", "169.254.169.254:80"} {
 		_, err := runImage(t.Context(), eve, "scan", host+"/x:1")
 		if err == nil {
 			t.Fatalf("%s/x:1 was accepted", host)

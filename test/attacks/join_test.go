@@ -109,7 +109,8 @@ func TestReplayedJoin(t *testing.T) {
 		}
 	}
 	// The server itself may ask again, because it may have lost the answer.
-	if answer := askToJoin(t, used.Address, request, tls.Certificate{Certificate: [][]byte{own.Certificate().Raw}, PrivateKey: own.Key()}); !strings.Contains(answer, `"keys"`) {
+	if answer := askToJoin(t, used.Address, request,
+		tls.Certificate{Certificate: [][]byte{own.Certificate().Raw}, PrivateKey: own.Key()}); !strings.Contains(answer, `"keys"`) {
 		t.Errorf("the server asks again and gets %s", answer)
 	}
 }
@@ -120,7 +121,8 @@ func TestRefusedTokenKeepsThePortClosed(t *testing.T) {
 	address := ports.Reserve(t)
 	d := daemon.New(t, "--tls-listen", address)
 	d.Up()
-	if _, err := d.As("eve", model.RoleMember).CreateJoinToken(t.Context(), model.CreateJoinTokenRequest{Role: trust.Worker}); model.CodeOf(err) != model.CodeDenied {
+	if _, err := d.As("eve", model.RoleMember).CreateJoinToken(t.Context(),
+		model.CreateJoinTokenRequest{Role: trust.Worker}); model.CodeOf(err) != model.CodeDenied {
 		t.Errorf("a member creates a join token: %v", err)
 	}
 	if conn, err := net.Dial("tcp", address); err == nil {

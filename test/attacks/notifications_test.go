@@ -64,7 +64,8 @@ func (in *inbox) checkSignatures(t *testing.T, secret string) {
 // startMailServer starts Debian's aiosmtpd, and returns its address and a function that reads all received mails.
 func startMailServer(t *testing.T) (address string, mails func() string) {
 	address, dir := ports.Reserve(t), filepath.Join(t.TempDir(), "mail")
-	server := exec.CommandContext(t.Context(), "/usr/bin/python3", "-m", "aiosmtpd", "--nosetuid", "--listen", address, "--class", "aiosmtpd.handlers.Mailbox", dir)
+	server := exec.CommandContext(t.Context(), "/usr/bin/python3", "-m", "aiosmtpd",
+		"--nosetuid", "--listen", address, "--class", "aiosmtpd.handlers.Mailbox", dir)
 	server.Stderr = os.Stderr
 	if err := server.Start(); err != nil {
 		t.Fatalf("%v: apt-get install python3-aiosmtpd", err)

@@ -121,7 +121,10 @@ func (h *host) setUp(ctx context.Context) error {
 		return err
 	}
 	_, err = h.client.PutTemplate(ctx, model.Template{
-		Name: "bench", Spec: model.Spec{Image: imageName, Command: []string{"/bin/stamp"}, StopGrace: new(int64(5)), VolumePath: volumePath, Ports: []model.Port{{Name: "web", Number: strconv.Itoa(containerPort), Protocol: "HTTP", Publish: true}}}, Kind: model.KindInteractive,
+		Name: "bench",
+		Spec: model.Spec{Image: imageName, Command: []string{"/bin/stamp"}, StopGrace: new(int64(5)), VolumePath: volumePath,
+			Ports: []model.Port{{Name: "web", Number: strconv.Itoa(containerPort), Protocol: "HTTP", Publish: true}}},
+		Kind: model.KindInteractive,
 	})
 	return err
 }

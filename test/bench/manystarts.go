@@ -66,6 +66,7 @@ func (h *host) measureManyStarts(ctx context.Context) ([]result, error) {
 
 // allowRuns sets how many runs may exist at once.
 func (h *host) allowRuns(ctx context.Context, most int) error {
-	_, err := h.client.Workspaces.Update(ctx, "default", model.UpdateWorkspaceRequest{WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(most))}}}, 0)
+	_, err := h.client.Workspaces.Update(ctx, "default", model.UpdateWorkspaceRequest{
+		WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(most))}}}, 0)
 	return err
 }

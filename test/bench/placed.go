@@ -217,7 +217,8 @@ func placeMany(ctx context.Context, dir string) (err error) {
 	if err := alone.waitForCluster(ctx); err != nil {
 		return err
 	}
-	if _, err := alone.Propose(ctx, &state.UpdateWorkspace{ID: "lab", Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1_000_000))}}, user("")); err != nil {
+	if _, err := alone.Propose(ctx, &state.UpdateWorkspace{ID: "lab",
+		Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1_000_000))}}, user("")); err != nil {
 		return err
 	}
 	f, err := registerWorkers(ctx, func() *server { return alone })

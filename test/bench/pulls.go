@@ -41,7 +41,8 @@ func (h *host) measurePulls(ctx context.Context) ([]result, error) {
 		return nil, err
 	}
 	fastHost, slowHost := fast.Listener.Addr().String(), slow.Listener.Addr().String()
-	if err := h.restartWith(ctx, fmt.Sprintf("[[registry]]\nhost = %q\nplain_http = true\n[[registry]]\nhost = %q\nplain_http = true\n", fastHost, slowHost)); err != nil {
+	if err := h.restartWith(ctx, fmt.Sprintf(
+		"[[registry]]\nhost = %q\nplain_http = true\n[[registry]]\nhost = %q\nplain_http = true\n", fastHost, slowHost)); err != nil {
 		return nil, err
 	}
 	other, err := h.startParallelContainerd(ctx)

@@ -97,7 +97,8 @@ func (h *host) openVoters(ctx context.Context, name string) (all voters, err err
 	if err := first.waitForCluster(ctx); err != nil {
 		return all, err
 	}
-	if _, err := first.Propose(ctx, &state.UpdateWorkspace{ID: "lab", Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1_000_000))}}, user("")); err != nil {
+	if _, err := first.Propose(ctx, &state.UpdateWorkspace{ID: "lab",
+		Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1_000_000))}}, user("")); err != nil {
 		return all, err
 	}
 	token, err := inviteAs(ctx, first.Cluster, user(""), model.CreateJoinTokenRequest{Role: trust.Server, Uses: 2, TTLSeconds: 3600})

@@ -52,7 +52,8 @@ func measureUplink(ctx context.Context) (results []result, err error) {
 	}
 	once := time.Duration(registry.Size) * time.Second / uplinkRate
 	return []result{
-		newResult(fmt.Sprintf("%d hosts start an image at once: sent by the registry", uplinkHosts), float64(registry.Sent())/(1<<20), "MiB").beside(float64(registry.Size) / (1 << 20)).ratioAtMost(1.5),
+		newResult(fmt.Sprintf("%d hosts start an image at once: sent by the registry", uplinkHosts),
+			float64(registry.Sent())/(1<<20), "MiB").beside(float64(registry.Size) / (1 << 20)).ratioAtMost(1.5),
 		newResult("until the last of them is running, beside one download", float64(took.Milliseconds()), "ms").beside(float64(once.Milliseconds())),
 	}, nil
 }
@@ -67,7 +68,8 @@ func startEverywhere(ctx context.Context, rack *hosts.Rack, image string) (time.
 	start, began := true, time.Now()
 	var instances []string
 	for i := range rack.Hosts {
-		inst, err := c.Instances.Create(ctx, model.CreateInstanceRequest{Name: fmt.Sprintf("train-%d", i), Start: &start, Template: model.TemplateChoice{Name: "train"}})
+		inst, err := c.Instances.Create(ctx,
+			model.CreateInstanceRequest{Name: fmt.Sprintf("train-%d", i), Start: &start, Template: model.TemplateChoice{Name: "train"}})
 		if err != nil {
 			return 0, err
 		}

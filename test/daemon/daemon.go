@@ -98,8 +98,10 @@ func (d *Daemon) warnings() string {
 // CommandLine returns the arguments of the daemon.
 func (d *Daemon) CommandLine() []string {
 	return append([]string{"run", "--config", "/dev/null", "--data-dir", d.Data(), "--socket", d.Socket(),
-		"--http-listen", d.HTTP, "--containerd-address", host.containerd, "--run-dir", filepath.Join(d.Dir, "run"), "--network-bridge", d.Bridge, "--network-subnet", d.Subnet, "--network-port-range", d.Ports,
-		"--network-gang-port", d.gangPort, "--containerd-cgroup-parent", d.Cgroups(), "--containerd-namespace", d.Name, "--simulate-gpus", "A100-SXM4-80GB:8", "--simulate-steady=true", "--log-level", "debug"}, d.Args...)
+		"--http-listen", d.HTTP, "--containerd-address", host.containerd, "--run-dir", filepath.Join(d.Dir, "run"),
+		"--network-bridge", d.Bridge, "--network-subnet", d.Subnet, "--network-port-range", d.Ports,
+		"--network-gang-port", d.gangPort, "--containerd-cgroup-parent", d.Cgroups(), "--containerd-namespace", d.Name,
+		"--simulate-gpus", "A100-SXM4-80GB:8", "--simulate-steady=true", "--log-level", "debug"}, d.Args...)
 }
 
 // Start starts the daemon and doesn't wait until the node is ready.

@@ -25,7 +25,8 @@ func TestBoltzClients(t *testing.T) {
 		return testdaemon.RunJSON[model.IssuedKey](d.Daemon, append([]string{"key", "create", "boltz"}, args...)...).Secret
 	}
 	key, url := newKey("--admin"), "http://"+d.HTTP
-	env := []string{"MEMBER_KEY=" + newKey("--user", "ann"), "BOLTZ_BASE_URL=" + url, "BOLTZ_API_KEY=" + key, "BOLTZ_COMPUTE_API_BASE_URL=" + url, "BOLTZ_COMPUTE_API_API_KEY=" + key}
+	env := []string{"MEMBER_KEY=" + newKey("--user", "ann"), "BOLTZ_BASE_URL=" + url,
+		"BOLTZ_API_KEY=" + key, "BOLTZ_COMPUTE_API_BASE_URL=" + url, "BOLTZ_COMPUTE_API_API_KEY=" + key}
 	for _, client := range []string{"boltz-compute-api", "boltz-api"} {
 		runIn(t, dir, append(env, "CLIENT="+client), "node", "--test", "workspaces.test.js")
 	}

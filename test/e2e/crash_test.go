@@ -72,7 +72,10 @@ func crashInStop(t *testing.T, point string) {
 func (d *daemon) createServer(name, behaviour string) {
 	d.T.Helper()
 	if _, err := d.Client.PutTemplate(d.T.Context(), model.Template{
-		Name: name, Spec: model.Spec{Image: testdaemon.ImageName, StopGrace: new(int64(1)), Command: []string{"/bin/sh", "-c", "echo hello >/tmp/index.html; httpd -p 8080 -h /tmp; exec /bin/workload " + behaviour}, VolumePath: "/data", Ports: []model.Port{{Name: "page", Number: "8080", Protocol: "HTTP", Publish: true}}, Probe: &model.Probe{HTTPPath: "/", Port: "page"}}, Kind: model.KindInteractive,
+		Name: name, Spec: model.Spec{Image: testdaemon.ImageName, StopGrace: new(int64(1)),
+			Command:    []string{"/bin/sh", "-c", "echo hello >/tmp/index.html; httpd -p 8080 -h /tmp; exec /bin/workload " + behaviour},
+			VolumePath: "/data", Ports: []model.Port{{Name: "page", Number: "8080", Protocol: "HTTP", Publish: true}},
+			Probe: &model.Probe{HTTPPath: "/", Port: "page"}}, Kind: model.KindInteractive,
 	}); err != nil {
 		d.T.Fatal(err)
 	}

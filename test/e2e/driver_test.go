@@ -55,7 +55,8 @@ func write(t *testing.T, path, content string) string {
 func driverRoot(t *testing.T) string {
 	t.Helper()
 	root := t.TempDir()
-	write(t, filepath.Join(root, "proc/driver/nvidia/version"), "NVRM version: NVIDIA UNIX x86_64 Kernel Module  "+driverVersion+"  Tue Mar  5 22:23:56 UTC 2024\n")
+	write(t, filepath.Join(root, "proc/driver/nvidia/version"),
+		"NVRM version: NVIDIA UNIX x86_64 Kernel Module  "+driverVersion+"  Tue Mar  5 22:23:56 UTC 2024\n")
 	source := write(t, filepath.Join(t.TempDir(), "cuda.c"), "int cuInit(unsigned f) { return 0; } int cuDeviceGetCount(int *n) { *n = 1; return 0; }")
 	for library, soname := range map[string]string{"libcuda": "libcuda.so.1", "libnvidia-ml": "libnvidia-ml.so.1"} {
 		file := filepath.Join(root, "usr/lib/x86_64-linux-gnu", library+".so."+driverVersion)

@@ -87,9 +87,12 @@ func TestProbeAndJob(t *testing.T) {
 	d.Prepare()
 	ports := []model.Port{{Name: "page", Number: "8080", Protocol: "HTTP"}}
 	// The busybox web server runs scripts below cgi-bin; the script sets the HTTP status.
-	broken := "mkdir -p /tmp/w/cgi-bin; printf '#!/bin/sh\\nprintf \"Status: 503 Busy\\\\r\\\\n\\\\r\\\\nno\"\\n' >/tmp/w/cgi-bin/x; chmod +x /tmp/w/cgi-bin/x; exec httpd -f -p 8080 -h /tmp/w"
-	d.CreateTemplate(model.Template{Name: "silent", Spec: model.Spec{Command: testdaemon.Shell("exec sleep 1000"), Ports: ports, Probe: &model.Probe{HTTPPath: "/", Port: "page", Timeout: 2}}})
-	d.CreateTemplate(model.Template{Name: "broken", Spec: model.Spec{Command: testdaemon.Shell(broken), Ports: ports, Probe: &model.Probe{HTTPPath: "/cgi-bin/x", Port: "page", Timeout: 3}}})
+	broken := "mkdir -p /tmp/w/cgi-bin; printf '#!/bin/sh\\nprintf \"Status: " +
+		"503 Busy\\\\r\\\\n\\\\r\\\\nno\"\\n' >/tmp/w/cgi-bin/x; chmod +x /tmp/w/cgi-bin/x; exec httpd -f -p 8080 -h /tmp/w"
+	d.CreateTemplate(model.Template{Name: "silent", Spec: model.Spec{Command: testdaemon.Shell("exec sleep 1000"),
+		Ports: ports, Probe: &model.Probe{HTTPPath: "/", Port: "page", Timeout: 2}}})
+	d.CreateTemplate(model.Template{Name: "broken", Spec: model.Spec{Command: testdaemon.Shell(broken),
+		Ports: ports, Probe: &model.Probe{HTTPPath: "/cgi-bin/x", Port: "page", Timeout: 3}}})
 	d.CreateTemplate(model.Template{Name: "batch", Kind: model.KindJob, Spec: model.Spec{Command: testdaemon.Shell("exit 0")}})
 	d.CreateTemplate(model.Template{Name: "bad-batch", Kind: model.KindJob, Spec: model.Spec{Command: testdaemon.Shell("echo why >&2; exit 9")}})
 	for _, name := range []string{"silent", "broken", "batch", "bad-batch"} {

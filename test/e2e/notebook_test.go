@@ -190,7 +190,8 @@ func wantAnswer(t *testing.T, page *url.URL) {
 // the container.
 func (d *daemon) notebookLimits() {
 	d.T.Helper()
-	said := d.Run("exec", nb, "--", "sh", "-c", `id -un; id -u; echo $HOME; stat -c %U "$HOME"; grep " $HOME " /proc/self/mountinfo | grep -c ext4; ls /dev | grep -c '^nvidia[0-9]'`)
+	said := d.Run("exec", nb, "--", "sh", "-c",
+		`id -un; id -u; echo $HOME; stat -c %U "$HOME"; grep " $HOME " /proc/self/mountinfo | grep -c ext4; ls /dev | grep -c '^nvidia[0-9]'`)
 	equal(d.T, "user, home and GPUs", strings.Join(strings.Fields(said), " "), "jovyan 1000 /home/jovyan jovyan 1 1")
 	run := testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", nb).Run
 	var quota, period int
@@ -226,7 +227,8 @@ func newNotebook(t *testing.T, b *browser.Browser) {
 		// The script makes Jupyter open the notebook in the same tab, because the test can't
 		// follow a new tab.
 		browser.Script(`window.open = () => window`), browser.Click("#kernel-python3 a"))
-	browse(t, b, "an idle kernel", browser.WaitFor(`location.pathname.endsWith('/Untitled.ipynb')`), browser.See(".kernel_idle_icon"), browser.See(".cell.selected .CodeMirror"))
+	browse(t, b, "an idle kernel", browser.WaitFor(`location.pathname.endsWith('/Untitled.ipynb')`),
+		browser.See(".kernel_idle_icon"), browser.See(".cell.selected .CodeMirror"))
 	browse(t, b, "a cell is run", browser.Script(`document.querySelector('.cell.selected .CodeMirror').CodeMirror.focus()`), browser.Type("print(6*7)"),
 		chromedp.KeyEvent("\r", chromedp.KeyModifiers(chromedp.ModifierShift)),
 		browser.WaitFor(`document.querySelector('.output_area .output_stdout pre')?.innerText.trim() === '42'`))

@@ -89,7 +89,8 @@ func TestNotice(t *testing.T) {
 		}
 		return nil
 	})
-	parseURL(t, d.Execute("box", "cat /run/berth/notice.json")).warns(t, "lifetime", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "box").ToBeDeletedAt)
+	parseURL(t, d.Execute("box", "cat /run/berth/notice.json")).warns(t, "lifetime",
+		testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "box").ToBeDeletedAt)
 
 	if r := d.submitJob("long", readsNotice, "--max-duration", "16s"); r.Code == 0 {
 		t.Error("a job that exceeded its maximum duration has succeeded")

@@ -40,6 +40,7 @@ func (d *daemon) openByName(t *testing.T) {
 func signInAtPage(t *testing.T, page *url.URL, key string) *browser.Browser {
 	t.Helper()
 	b := newBrowser(t)
-	browse(t, b, "sign in at "+page.String(), browser.Open(page), browser.Fill("input[name=key]", key), browser.Click("form button"), browser.See("#new-dropdown-button"))
+	browse(t, b, "sign in at "+page.String(), browser.Open(page), browser.Fill("input[name=key]", key),
+		browser.Click("form button"), browser.See("#new-dropdown-button"))
 	return b
 }

@@ -120,7 +120,8 @@ func TestPastedCommands(t *testing.T) {
 		t.Errorf("after the suggested command, the instance still differs:\n%s", out)
 	}
 
-	for _, line := range []string{"instance get none", "volume get none", "project get none", "secret rm none", "runs get none", "node get none", "template get none", "logs train --run none"} {
+	for _, line := range []string{"instance get none", "volume get none", "project get none",
+		"secret rm none", "runs get none", "node get none", "template get none", "logs train --run none"} {
 		anna.pasteAll(anna.typeLine("BERTH_WORKSPACE=vision berth "+line, true), 1)
 	}
 	create := "berth instance create train --no-start -w vision --image " + testdaemon.ImageName

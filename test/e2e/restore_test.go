@@ -42,7 +42,8 @@ func TestRestoreASnapshot(t *testing.T) {
 	started := d.WaitFor("stopped", "running")
 	pids := []int{pid(t, known.Run), pid(t, later.Run), pid(t, started.Run)}
 
-	if r := d.RunWithInput("", "cluster", "snapshot", "restore", file); r.Code != 2 || !strings.Contains(r.Stderr, "later on ") || !strings.Contains(r.Stderr, "add --yes") {
+	if r := d.RunWithInput("", "cluster", "snapshot", "restore", file); r.Code != 2 ||
+		!strings.Contains(r.Stderr, "later on ") || !strings.Contains(r.Stderr, "add --yes") {
 		t.Errorf("without a terminal: code %d, %s", r.Code, r.Stderr)
 	}
 	plan := testdaemon.RunJSON[model.RestoreResult](d.Daemon, "cluster", "snapshot", "restore", file, "--dry-run")
@@ -57,7 +58,8 @@ func TestRestoreASnapshot(t *testing.T) {
 			return err
 		}
 		n := nodes.Items[0]
-		if !n.Ready || len(n.Orphans) != 2 || n.Orphans[0].Container != later.Run || n.Orphans[0].Reason != "earlier_incarnation" || n.Orphans[1].Container != started.Run {
+		if !n.Ready || len(n.Orphans) != 2 || n.Orphans[0].Container != later.Run ||
+			n.Orphans[0].Reason != "earlier_incarnation" || n.Orphans[1].Container != started.Run {
 			return fmt.Errorf("ready %v (%s), in quarantine %+v", n.Ready, n.Message, n.Orphans)
 		}
 		return nil
@@ -76,7 +78,8 @@ func TestRestoreASnapshot(t *testing.T) {
 		}
 	}
 	node := d.Run("node", "ls", "-o", "name")
-	if out := d.RunWithInput("", "node", "adopt", strings.TrimSpace(node), later.Run); out.Code != 5 || !strings.Contains(out.Stderr, "the cluster doesn't know its instance") {
+	if out := d.RunWithInput("", "node", "adopt", strings.TrimSpace(node), later.Run); out.Code != 5 ||
+		!strings.Contains(out.Stderr, "the cluster doesn't know its instance") {
 		t.Errorf("the adoption of an unknown instance's container: %+v", out)
 	}
 	d.Run("node", "adopt", strings.TrimSpace(node), started.Run)
@@ -89,7 +92,8 @@ func TestRestoreASnapshot(t *testing.T) {
 		t.Errorf("status: %s", status)
 	}
 	// The GPU of the quarantined container can't be allocated; the other GPUs can.
-	if out := d.RunWithInput("", "instance", "create", "all", "-t", "demo", "--gpus", "7", "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB"); out.Code != 0 || !strings.Contains(out.Stdout, "all is waiting") {
+	if out := d.RunWithInput("", "instance", "create", "all", "-t", "demo", "--gpus", "7", "--cpus", "0.5",
+		"--memory", "128MiB", "--storage", "64MiB"); out.Code != 0 || !strings.Contains(out.Stdout, "all is waiting") {
 		t.Errorf("a request for 7 of 8 GPUs, with 1 allocated and 1 in quarantine: %+v", out)
 	}
 	d.Run("instance", "rm", "all", "--yes")

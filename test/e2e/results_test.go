@@ -18,7 +18,8 @@ import (
 
 // keeps is a shell script that prints the files in the data directory, the root file system and the results,
 // and then writes one file there, one in the data directory, and one in the results directory.
-const keeps = `cd /workspace; grep -r . . ; cat /etc/written 2>&1; grep -rh . $BERTH_RESULTS; echo weights >$BERTH_RESULTS/model; echo precious >kept; echo root >/etc/written`
+const keeps = `cd /workspace; grep -r . . ; cat /etc/written 2>&1; grep -rh . ` +
+	`$BERTH_RESULTS; echo weights >$BERTH_RESULTS/model; echo precious >kept; echo root >/etc/written`
 
 // startDelayed starts the daemon with a clock that is ahead by the given duration, as if the
 // host had been down for that time.

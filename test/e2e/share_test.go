@@ -22,7 +22,8 @@ const shareOwner = 4242
 func makeShares(d *daemon) (scratch string, unmount func()) {
 	d.T.Helper()
 	image, disk, dataset := filepath.Join(d.Dir, "scratch.img"), filepath.Join(d.Dir, "scratch"), filepath.Join(d.Dir, "imagenet")
-	if err := errors.Join(os.Mkdir(disk, 0o755), os.Mkdir(dataset, 0o755), os.WriteFile(filepath.Join(dataset, "labels"), []byte("cat\n"), 0o644), os.WriteFile(filepath.Join(d.Dir, "berthd.toml"), []byte(`
+	if err := errors.Join(os.Mkdir(disk, 0o755), os.Mkdir(dataset, 0o755),
+		os.WriteFile(filepath.Join(dataset, "labels"), []byte("cat\n"), 0o644), os.WriteFile(filepath.Join(d.Dir, "berthd.toml"), []byte(`
 [[share]]
 name = "scratch"
 path = "`+disk+`"
@@ -67,7 +68,8 @@ func TestShares(t *testing.T) {
 	d.Args = []string{"--config", filepath.Join(d.Dir, "berthd.toml")}
 	d.Up()
 	d.Prepare()
-	d.CreateTemplate(model.Template{Name: "lab", Spec: model.Spec{VolumePath: "/data", Shares: []model.ShareMount{{Name: "imagenet", Target: "/shares/imagenet"}}}})
+	d.CreateTemplate(model.Template{Name: "lab",
+		Spec: model.Spec{VolumePath: "/data", Shares: []model.ShareMount{{Name: "imagenet", Target: "/shares/imagenet"}}}})
 	anna, bob := d.As("anna", model.RoleMember), d.As("bob", model.RoleMember)
 	for name, user := range map[string]*client.Client{"of-anna": anna, "of-bob": bob} {
 		ask := testdaemon.NewInstance(name, "lab", 0)
@@ -79,7 +81,8 @@ func TestShares(t *testing.T) {
 	d.WaitFor("of-anna", "running")
 	d.WaitFor("of-bob", "running")
 	d.Execute("of-anna", "echo from anna >/scratch/note && chmod 600 /scratch/note")
-	equal(t, "what bob reads and changes", d.Execute("of-bob", "cat /scratch/note && echo and bob >>/scratch/note && cat /shares/imagenet/labels"), "from anna\ncat")
+	equal(t, "what bob reads and changes",
+		d.Execute("of-bob", "cat /scratch/note && echo and bob >>/scratch/note && cat /shares/imagenet/labels"), "from anna\ncat")
 	equal(t, "what anna reads", d.Execute("of-anna", "cat /scratch/note"), "from anna\nand bob")
 	if code, said := d.Inside("of-bob", "echo x >/shares/imagenet/labels"); code == 0 {
 		t.Errorf("a read-only share was changed: %s", said)

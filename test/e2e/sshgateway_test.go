@@ -75,7 +75,8 @@ func TestSSHGateway(t *testing.T) {
 	if code := u.codeOf("ssh", "box.berth", "exit 7"); code != 7 {
 		t.Errorf("exit 7 gives the code %d", code)
 	}
-	if status, err := d.Client.Status(t.Context()); err != nil || !strings.Contains(u.run("", "ssh-keygen", "-l", "-f", filepath.Join(u.home, "known")), status.SSH.HostKey) {
+	if status, err := d.Client.Status(t.Context()); err != nil ||
+		!strings.Contains(u.run("", "ssh-keygen", "-l", "-f", filepath.Join(u.home, "known")), status.SSH.HostKey) {
 		t.Errorf("the status has another host key than the gateway: %+v, %v", status.SSH, err)
 	}
 	u.refused(`there is no instance "none"`, "none@x")

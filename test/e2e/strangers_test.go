@@ -53,7 +53,8 @@ func (s *stranger) openPorts(within string) (open []int) {
 		s.t.Fatal(err)
 	}
 	for port := first; port <= last; port++ {
-		connect := exec.CommandContext(s.t.Context(), "nsenter", "--net=/run/netns/"+s.namespace, os.Getenv("BERTH_BUSYBOX"), "nc", "-w", "2", hostAddress, fmt.Sprint(port))
+		connect := exec.CommandContext(s.t.Context(), "nsenter", "--net=/run/netns/"+s.namespace,
+			os.Getenv("BERTH_BUSYBOX"), "nc", "-w", "2", hostAddress, fmt.Sprint(port))
 		connect.Stdin = strings.NewReader("GET / HTTP/1.0\r\n\r\n")
 		if said, _ := connect.Output(); strings.Contains(string(said), "hello") { // a closed port is an error
 			open = append(open, port)
@@ -71,7 +72,9 @@ func TestStrangersNeedALogin(t *testing.T) {
 	d.Up()
 	d.Prepare()
 	d.CreateTemplate(model.Template{
-		Name: "editor", Spec: model.Spec{Command: testdaemon.Shell("echo hello >/tmp/index.html; exec httpd -f -p 8080 -h /tmp"), Ports: []model.Port{{Name: "page", Number: "8080", Protocol: "HTTP"}, {Name: "raw", Number: "8080", Protocol: "TCP"}}, Probe: &model.Probe{HTTPPath: "/", Port: "page"}},
+		Name: "editor", Spec: model.Spec{Command: testdaemon.Shell("echo hello >/tmp/index.html; exec httpd -f -p 8080 -h /tmp"),
+			Ports: []model.Port{{Name: "page", Number: "8080", Protocol: "HTTP"}, {Name: "raw", Number: "8080", Protocol: "TCP"}},
+			Probe: &model.Probe{HTTPPath: "/", Port: "page"}},
 	})
 	d.CreateInstance("mine", "editor", func(n *model.CreateInstanceRequest) {
 		n.Ports = []model.Port{{Name: "other", Number: "8080", Protocol: "HTTP"}}

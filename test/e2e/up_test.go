@@ -72,7 +72,8 @@ func (p *person) berth(dir string, args ...string) testdaemon.Result {
 	p.T.Helper()
 	cmd := exec.CommandContext(p.T.Context(), testdaemon.Binary("berth"), args...)
 	cmd.Dir = filepath.Join(p.home, dir)
-	cmd.Env = append(os.Environ(), "HOME="+p.home, "XDG_CONFIG_HOME=", "XDG_STATE_HOME=", "BERTH_ADDR=http://"+p.HTTP, "BERTH_TOKEN="+p.key, "AWS_SECRET_ACCESS_KEY=hunter2")
+	cmd.Env = append(os.Environ(), "HOME="+p.home, "XDG_CONFIG_HOME=", "XDG_STATE_HOME=",
+		"BERTH_ADDR=http://"+p.HTTP, "BERTH_TOKEN="+p.key, "AWS_SECRET_ACCESS_KEY=hunter2")
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Run(); err != nil && cmd.ProcessState == nil {

@@ -33,7 +33,8 @@ func TestUpload(t *testing.T) {
 	wantText(t, r.Stdout, "is waiting")
 	wantText(t, r.Stderr, "3 files (", "uploaded from "+dir)
 	next := func(name, after, line string) string {
-		return d.Run("job", "submit", name, "--after", after, "--upload", dir, "--image", testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", line)
+		return d.Run("job", "submit", name, "--after", after, "--upload", dir,
+			"--image", testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", line)
 	}
 	wantText(t, next("flaky", "gang", "[ -e second ] || { touch second; exit 4; }"), "it waits until gang has succeeded")
 	next("last", "afterok:flaky", "cat lib/step")

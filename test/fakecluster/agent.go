@@ -98,7 +98,8 @@ func (c *cluster) ReportLifetime(ctx context.Context, name string, ms int64, unu
 		{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning, Reason: "lived", Message: "said the node", LivedMS: ms, Unused: unused},
 	}}
 	if unused.BrokenMS > 0 {
-		report.Health = []model.DeviceHealth{{Device: run.Devices[0].UUID, Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Text: message.New("it is gone"), Severity: gpu.Broken}}
+		report.Health = []model.DeviceHealth{{Device: run.Devices[0].UUID, Health: gpu.Unhealthy,
+			Reason: gpu.ReasonLost, Text: message.New("it is gone"), Severity: gpu.Broken}}
 	}
 	return c.report(report)
 }
@@ -106,7 +107,8 @@ func (c *cluster) ReportLifetime(ctx context.Context, name string, ms int64, unu
 // ReportFault reports a hardware fault of a GPU, and the end of the fault.
 func (c *cluster) ReportFault(uuid string) error {
 	return c.report(model.Report{Health: []model.DeviceHealth{
-		{Device: uuid, Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken, Text: message.New("a double-bit memory error (Xid 48: DRAM)").Advise("`berth device clear %s`", uuid)},
+		{Device: uuid, Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken,
+			Text: message.New("a double-bit memory error (Xid 48: DRAM)").Advise("`berth device clear %s`", uuid)},
 		{Device: uuid, Health: gpu.Healthy},
 	}})
 }

@@ -202,7 +202,8 @@ const serverAddress = "192.0.2.1:7181"
 // Invite creates a join token that no host can use.
 func (c *cluster) Invite(_ context.Context, propose state.SecretProposer, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
 	const id, text = "k1", "berth-" + "worker-test"
-	if _, _, err := propose(&state.CreateToken{ID: id, Role: in.Role, Hash: text, Uses: in.Uses, TTLSeconds: in.TTLSeconds, Labels: in.Labels, NoRuns: in.NoRuns}, text); err != nil {
+	if _, _, err := propose(&state.CreateToken{ID: id, Role: in.Role, Hash: text,
+		Uses: in.Uses, TTLSeconds: in.TTLSeconds, Labels: in.Labels, NoRuns: in.NoRuns}, text); err != nil {
 		return model.IssuedJoinToken{}, err
 	}
 	return model.IssuedJoinToken{JoinToken: *c.View().Token(id), Token: text, Address: serverAddress}, nil

@@ -76,7 +76,9 @@ const registryHost = "registry.test"
 // ResolveImage finds every image of registry.test, and no image elsewhere.
 func (c *cluster) ResolveImage(_ context.Context, source model.ImageSource) (string, error) {
 	if reference, err := oci.ParseReference(source.Reference); err != nil || reference.Registry() != registryHost {
-		return "", model.Errorf(model.CodeNotFound, "image %s: its registry has no such image or tag; check the name, or import the image from a file (berth image import FILE)", source.Reference)
+		return "", model.Errorf(model.CodeNotFound,
+			"image %s: its registry has no such image or tag; check the name, or import the image from a file (berth image import FILE)",
+			source.Reference)
 	}
 	return digest(source.Reference), nil
 }

@@ -28,6 +28,7 @@ func (c *cluster) AddNode(name string) error {
 	token, node := c.store.NewID('e'), c.store.NewID('a')
 	return errors.Join(
 		c.propose(byLeader, &state.CreateToken{ID: token, Role: model.NodeServer, Hash: "hash"}),
-		c.propose(byLeader, &state.AdmitNode{Token: token, Secret: "hash", Node: node, Name: name, Role: model.NodeServer, Address: name + ":7181", Key: "key", From: "10.0.0.2"}),
+		c.propose(byLeader, &state.AdmitNode{Token: token, Secret: "hash", Node: node,
+			Name: name, Role: model.NodeServer, Address: name + ":7181", Key: "key", From: "10.0.0.2"}),
 	)
 }

@@ -59,7 +59,8 @@ func Start(socket, refused string, c Config) (*Server, error) {
 	}
 	var err error
 	config := api.Config{Cluster: s.cluster, Version: "1.2.3-test", NodeID: NodeID,
-		Log: slog.New(slog.DiscardHandler), Explain: s.explain, DescribeWait: scheduler.NewPlanner().DescribeWait, Forecaster: scheduler.NewPlanner(), DryRun: s.dryRun, Dialects: dialects.All(),
+		Log: slog.New(slog.DiscardHandler), Explain: s.explain, DescribeWait: scheduler.NewPlanner().DescribeWait,
+		Forecaster: scheduler.NewPlanner(), DryRun: s.dryRun, Dialects: dialects.All(),
 		Config: access.Config{LocalURL: &url.URL{Scheme: "http", Host: "127.0.0.1:7180"}}}
 	if c.API != nil {
 		c.API(&config)

@@ -96,7 +96,8 @@ func (tr *faultTest) startLab(h *hosts.Host, ports ...model.Port) {
 		tr.Fatal(err)
 	}
 	tr.must(first.Client().ImportImage(ctx, &archive, client.ImportOptions{Node: h.Name}, nil))
-	tr.must(first.Client().PutTemplate(ctx, model.Template{Name: "lab", Spec: model.Spec{Image: "demo:latest", VolumePath: "/data", Ports: ports, StopGrace: new(int64(1))}, Kind: model.KindInteractive}))
+	tr.must(first.Client().PutTemplate(ctx, model.Template{Name: "lab",
+		Spec: model.Spec{Image: "demo:latest", VolumePath: "/data", Ports: ports, StopGrace: new(int64(1))}, Kind: model.KindInteractive}))
 	for _, other := range tr.rack.Hosts {
 		if other != h {
 			tr.must(first.Client().Nodes.Do(ctx, other.Name, "cordon"))
@@ -123,10 +124,12 @@ func TestRemovedHostJoinsAgain(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := first.Berth(ctx, "node", "remove", removed.Name, "--yes"); err == nil || !strings.Contains(err.Error(), "lab (16 MiB)") || !strings.Contains(err.Error(), "berthd rejoin") {
+	if _, err := first.Berth(ctx, "node", "remove", removed.Name, "--yes"); err == nil ||
+		!strings.Contains(err.Error(), "lab (16 MiB)") || !strings.Contains(err.Error(), "berthd rejoin") {
 		t.Errorf("the refusal doesn't say what would be lost, and how to keep it: %v", err)
 	}
-	if out, err := first.Berth(ctx, "node", "remove", removed.Name, "--yes", "--lose-volumes"); err != nil || !strings.HasSuffix(out, "removed, with the data of lab (16 MiB)") {
+	if out, err := first.Berth(ctx, "node", "remove", removed.Name, "--yes", "--lose-volumes"); err != nil ||
+		!strings.HasSuffix(out, "removed, with the data of lab (16 MiB)") {
 		t.Errorf("%q, %v", out, err)
 	}
 	out, err := removed.Berthd(ctx, "clear", "--move-files")

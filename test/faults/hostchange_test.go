@@ -38,7 +38,8 @@ func TestHostsChange(t *testing.T) {
 		tr.must(nil, h.Start())
 	}
 	tr.eventually(func(ctx context.Context) error {
-		if out, _ := tr.worker.Berth(ctx, "status"); !strings.Contains(out, "No server answers at 10.78.0.1:7181") || !strings.Contains(out, "berthd connect ADDRESS") {
+		if out, _ := tr.worker.Berth(ctx, "status"); !strings.Contains(out, "No server answers at 10.78.0.1:7181") ||
+			!strings.Contains(out, "berthd connect ADDRESS") {
 			return fmt.Errorf("the stranded worker says: %s", out)
 		}
 		return nil

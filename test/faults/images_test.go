@@ -28,7 +28,8 @@ func TestImageComesFromAnotherHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	tr.must(c.ImportImage(t.Context(), &archive, client.ImportOptions{Node: tr.rack.Hosts[0].Name}, nil))
-	tr.must(c.PutTemplate(t.Context(), model.Template{Name: "demo", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindInteractive}))
+	tr.must(c.PutTemplate(t.Context(),
+		model.Template{Name: "demo", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindInteractive}))
 	tr.must(c.Nodes.Do(t.Context(), tr.rack.Hosts[0].Name, "cordon"))
 	start := true
 	inst, err := c.Instances.Create(t.Context(), model.CreateInstanceRequest{Name: "copy", Start: &start, Template: model.TemplateChoice{Name: "demo"}})
@@ -69,12 +70,14 @@ func TestOneDownloadForAllHosts(t *testing.T) {
 	}
 	c, last := tr.rack.Hosts[0].Client(), tr.rack.Hosts[3].Name
 	tr.must(c.Nodes.Do(t.Context(), last, "cordon"))
-	tr.must(c.PutTemplate(t.Context(), model.Template{Name: "train", Spec: model.Spec{Image: registry.Reference, StopGrace: new(int64(1))}, Kind: model.KindInteractive,
-		Resources: model.Resources{GPUCount: 2}})) // all GPUs of a host
+	tr.must(c.PutTemplate(t.Context(),
+		model.Template{Name: "train", Spec: model.Spec{Image: registry.Reference, StopGrace: new(int64(1))}, Kind: model.KindInteractive,
+			Resources: model.Resources{GPUCount: 2}})) // all GPUs of a host
 	start := true
 	var instances []string
 	for i := range 3 {
-		inst, err := c.Instances.Create(t.Context(), model.CreateInstanceRequest{Name: fmt.Sprintf("train-%d", i), Start: &start, Template: model.TemplateChoice{Name: "train"}})
+		inst, err := c.Instances.Create(t.Context(),
+			model.CreateInstanceRequest{Name: fmt.Sprintf("train-%d", i), Start: &start, Template: model.TemplateChoice{Name: "train"}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -35,7 +35,8 @@ func TestPageSurvivesLeaderFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := &url.URL{Scheme: "http", Host: address, Path: "/ui/money", Fragment: "code=" + code.Code}
-	if err := b.Do(browser.Open(page), browser.Click(`button[aria-label="Change the limits of workspace default"]`), browser.Fill(`dialog input`, "12.5")); err != nil {
+	if err := b.Do(browser.Open(page), browser.Click(`button[aria-label="Change the limits of workspace default"]`),
+		browser.Fill(`dialog input`, "12.5")); err != nil {
 		t.Fatal(err)
 	}
 
@@ -46,7 +47,8 @@ func TestPageSurvivesLeaderFailure(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Do(browser.WaitFor(`document.body.textContent.includes("after-the-loss")`), browser.WaitFor(`document.querySelector("dialog input").value === "12.5"`)); err != nil {
+	if err := b.Do(browser.WaitFor(`document.body.textContent.includes("after-the-loss")`),
+		browser.WaitFor(`document.querySelector("dialog input").value === "12.5"`)); err != nil {
 		t.Errorf("%v (%v)", err, b.Screenshot("../../build/web-failed-leader.png"))
 	}
 }

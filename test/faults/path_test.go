@@ -29,7 +29,8 @@ func TestPathBetweenHosts(t *testing.T) {
 	}
 
 	tr.dropArriving(worker, "udp dport 7182")
-	tr.wantPathFailure("no packet arrives: open UDP port 7182 from "+server.Address()+" to "+worker.Address(), "packets arrive, but the answers of "+server.Name+" don't")
+	tr.wantPathFailure("no packet arrives: open UDP port 7182 from "+server.Address()+" to "+worker.Address(),
+		"packets arrive, but the answers of "+server.Name+" don't")
 	tr.crashDuringPathTest(worker)
 
 	tr.dropArriving(worker, "udp dport 7182 ip length 1500")
@@ -59,7 +60,8 @@ func TestPathBetweenHosts(t *testing.T) {
 func (tr *faultTest) dropArriving(h *hosts.Host, match string) {
 	tr.Helper()
 	nft := h.NetworkCommand(tr.Context(), "nft", "-f", "-")
-	nft.Stdin = strings.NewReader("table inet fault\ndelete table inet fault\ntable inet fault {\nchain in {\ntype filter hook input priority 0\n" + match + " drop\n}\n}\n")
+	nft.Stdin = strings.NewReader("table inet fault\ndelete table inet fault\n" +
+		"table inet fault {\nchain in {\ntype filter hook input priority 0\n" + match + " drop\n}\n}\n")
 	if out, err := nft.CombinedOutput(); err != nil {
 		tr.Fatalf("%v: %s", err, out)
 	}

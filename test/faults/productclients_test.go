@@ -43,7 +43,8 @@ func TestProductClientsSurviveLeaderFailure(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr.must(first.Workspaces.Update(ctx, "default", model.UpdateWorkspaceRequest{WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1000))}}}, 0))
+	tr.must(first.Workspaces.Update(ctx, "default", model.UpdateWorkspaceRequest{
+		WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1000))}}}, 0))
 	leader := tr.leader()
 	others := slices.DeleteFunc(tr.servers(), func(h *hosts.Host) bool { return h == leader })
 	const url, before, writes = "http://127.0.0.1:7180", 20, 200

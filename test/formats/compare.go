@@ -67,7 +67,8 @@ func compareKept(old, now Part, exists bool) string {
 	case !exists:
 		return "is gone, but the release's data or programs have it: put it back; if only a name in Go has changed, add a line to test/formats/testdata/renames.txt"
 	case now.Name != old.Name:
-		return fmt.Sprintf("is %s now: a new meaning needs a number that was never used; if only the name has changed, add a line to test/formats/testdata/renames.txt", now.Name)
+		return fmt.Sprintf("is %s now: a new meaning needs a number that was never used; "+
+			"if only the name has changed, add a line to test/formats/testdata/renames.txt", now.Name)
 	case now.Type != old.Type:
 		return fmt.Sprintf("has changed from %q to %q: change it back, and add a new one beside it", old.Type, now.Type)
 	case now.Since != old.Since:

@@ -53,13 +53,14 @@ func TestCBORChanges(t *testing.T) {
 		now  version
 		want string
 	}{
-		"unchanged":         {with(id), ""},
-		"removed":           {with(), "command 1.7.1 (.ID) is gone"},
-		"retyped":           {with(field("ID", 0, `cbor:"1,keyasint"`)), `has changed from "string" to "int"`},
-		"other bytes":       {with(field("ID", "", `cbor:"1,keyasint,omitempty"`)), `to "string omitempty"`},
-		"reused":            {with(field("Owner", "", `cbor:"1,keyasint"`)), "is .Owner now"},
-		"gated later":       {with(field("ID", "", `cbor:"1,keyasint" since:"2"`)), "came with cluster version 1, not 2"},
-		"no gate":           {with(id, field("N", 0, `cbor:"3,keyasint,omitempty"`)), `command 1.7.3 (.N) is new, and would stop servers of the release: give a field the tag since:"2"`},
+		"unchanged":   {with(id), ""},
+		"removed":     {with(), "command 1.7.1 (.ID) is gone"},
+		"retyped":     {with(field("ID", 0, `cbor:"1,keyasint"`)), `has changed from "string" to "int"`},
+		"other bytes": {with(field("ID", "", `cbor:"1,keyasint,omitempty"`)), `to "string omitempty"`},
+		"reused":      {with(field("Owner", "", `cbor:"1,keyasint"`)), "is .Owner now"},
+		"gated later": {with(field("ID", "", `cbor:"1,keyasint" since:"2"`)), "came with cluster version 1, not 2"},
+		"no gate": {with(id, field("N", 0, `cbor:"3,keyasint,omitempty"`)),
+			`command 1.7.3 (.N) is new, and would stop servers of the release: give a field the tag since:"2"`},
 		"gate":              {with(id, field("N", struct{ A int }{}, `cbor:"3,keyasint,omitzero" since:"2"`)), ""},
 		"gate too high":     {with(id, field("N", 0, `cbor:"3,keyasint,omitempty" since:"3"`)), "no cluster would ever have its version 3"},
 		"always written":    {with(id, field("N", time.Time{}, `cbor:"3,keyasint,omitempty" since:"2"`)), "is written even without a value"},

@@ -45,7 +45,8 @@ func (c *testCluster) delete(name string) {
 func (c *testCluster) nodes(name string) string {
 	c.Helper()
 	var out bytes.Buffer
-	_, err := c.client().Exec(c.Context(), name, process.ExecSpec{Command: []string{"/bin/sh", "-c", "cd /dev; echo nvidia[0-9]*"}}, process.ExecStreams{Stdout: &out})
+	_, err := c.client().Exec(c.Context(), name,
+		process.ExecSpec{Command: []string{"/bin/sh", "-c", "cd /dev; echo nvidia[0-9]*"}}, process.ExecStreams{Stdout: &out})
 	c.must(err)
 	return strings.TrimSpace(out.String())
 }
@@ -167,7 +168,8 @@ func testReboot(c *testCluster) {
 		c.Errorf("reasons during the boot: %v", reasons)
 	}
 	all := c.devices(c.first())
-	if all[uuid(0)].Index != 1 || all[uuid(1)].Index != 0 || all[uuid(2)] != nil || !strings.Contains(all[uuid(3)].Problem().Message, "berth device forget "+uuid(3)) {
+	if all[uuid(0)].Index != 1 || all[uuid(1)].Index != 0 || all[uuid(2)] != nil ||
+		!strings.Contains(all[uuid(3)].Problem().Message, "berth device forget "+uuid(3)) {
 		c.Errorf("after the boot:\n%s", c.berth("device", "ls", "-o", "wide"))
 	}
 	c.berth("device", "forget", uuid(3))
@@ -178,7 +180,8 @@ func testReboot(c *testCluster) {
 func (c *testCluster) checkCards() {
 	c.Helper()
 	for serial, wanted := range map[string][]string{
-		"1320000000000": {uuid(0), "692-2G506-0210-002", "92.00.36.00.10", c.first().Name + "/1", "the driver has lost GPU 0", "(Xid 79)", "driver 550.54.15", "faults in 30 days"},
+		"1320000000000": {uuid(0), "692-2G506-0210-002", "92.00.36.00.10", c.first().Name + "/1",
+			"the driver has lost GPU 0", "(Xid 79)", "driver 550.54.15", "faults in 30 days"},
 		"1320000000002": {uuid(2), "left " + c.first().Name + "/2"}, // replaced
 		"1320000000003": {uuid(3), "left " + c.first().Name + "/3"}, // forgotten
 	} {

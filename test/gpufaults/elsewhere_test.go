@@ -13,8 +13,9 @@ import (
 func TestJobMovesToAnotherHost(t *testing.T) {
 	tier.Gate(t)
 	c := newCluster(t, 2)
-	_, err := c.client().PutTemplate(c.Context(), model.Template{Name: "train", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindJob,
-		PolicyRequest: model.PolicyRequest{RestartPolicy: model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: new(1)}}})
+	_, err := c.client().PutTemplate(c.Context(),
+		model.Template{Name: "train", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindJob,
+			PolicyRequest: model.PolicyRequest{RestartPolicy: model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: new(1)}}})
 	c.must(err)
 	c.createFrom("train", "train")
 	c.waitStatus("train", model.StatusRunning)

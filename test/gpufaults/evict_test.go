@@ -12,8 +12,9 @@ import (
 func testEviction(c *testCluster) {
 	healthy := []string{fmt.Sprint("gpus=", gpus), "memory_used=3"}
 	c.control(healthy...)
-	_, err := c.client().PutTemplate(c.Context(), model.Template{Name: "train", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindJob,
-		PolicyRequest: model.PolicyRequest{RestartPolicy: model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: new(1)}}})
+	_, err := c.client().PutTemplate(c.Context(),
+		model.Template{Name: "train", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindJob,
+			PolicyRequest: model.PolicyRequest{RestartPolicy: model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: new(1)}}})
 	c.must(err)
 	c.create("nb")
 	c.createFrom("train", "train")

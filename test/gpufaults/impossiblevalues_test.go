@@ -37,8 +37,9 @@ func testImpossibleValue(c *testCluster) {
 // testDriverHangs lets all functions of the driver hang while a workspace and a job cost money.
 func testDriverHangs(c *testCluster) {
 	c.berth("price", "set", "gpu", "*", "3600")
-	_, err := c.client().PutTemplate(c.Context(), model.Template{Name: "train", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindJob,
-		PolicyRequest: model.PolicyRequest{RestartPolicy: model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: new(1)}}})
+	_, err := c.client().PutTemplate(c.Context(),
+		model.Template{Name: "train", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindJob,
+			PolicyRequest: model.PolicyRequest{RestartPolicy: model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: new(1)}}})
 	c.must(err)
 	c.create("hung")
 	c.createFrom("train", "train")

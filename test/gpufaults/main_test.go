@@ -77,7 +77,8 @@ func (c *testCluster) form() {
 		_, err := c.client().ImportImage(c.Context(), bytes.NewReader(archive.Bytes()), client.ImportOptions{Node: h.Name}, nil)
 		c.must(err)
 	}
-	_, err := c.client().PutTemplate(c.Context(), model.Template{Name: "demo", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindInteractive})
+	_, err := c.client().PutTemplate(c.Context(),
+		model.Template{Name: "demo", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindInteractive})
 	c.must(err)
 }
 

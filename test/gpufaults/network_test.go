@@ -38,7 +38,8 @@ func TestPortsOfServerAndWorker(t *testing.T) {
 			t.Fatalf("%s has the ports %+v, want one on %s", name, access, h.Address())
 		}
 		c.eventually(name, func() string {
-			out, _ := other.NetworkCommand(t.Context(), "timeout", "5", "bash", "-c", fmt.Sprintf("cat </dev/tcp/%s/%d", access[0].Host, access[0].Port)).CombinedOutput()
+			out, _ := other.NetworkCommand(t.Context(), "timeout", "5", "bash",
+				"-c", fmt.Sprintf("cat </dev/tcp/%s/%d", access[0].Host, access[0].Port)).CombinedOutput()
 			return strings.TrimSpace(string(out))
 		})
 		if want := "instance=" + name + " user=root workspace=default node=" + h.Name; !strings.Contains(h.Log(), want) {

@@ -50,7 +50,8 @@ func TestRepair(t *testing.T) {
 	// The client runs outside of the host, and so outlives the reboot of the only server.
 	var output strings.Builder
 	command := exec.CommandContext(c.Context(), filepath.Join(programs, "berth"), "device", "repair", name, "--reboot", "--now")
-	command.Env, command.Stdout, command.Stderr = append(os.Environ(), "BERTH_SOCKET="+filepath.Join(host.Data(), "..", "berth.sock"), "BERTH_TOKEN="), &output, &output
+	command.Env, command.Stdout, command.Stderr = append(os.Environ(),
+		"BERTH_SOCKET="+filepath.Join(host.Data(), "..", "berth.sock"), "BERTH_TOKEN="), &output, &output
 	c.must(command.Start())
 	c.eventually("1", func() string { return fmt.Sprint(driver.Reboots()) })
 	c.must(host.Reboot(c.Context()))

@@ -11,7 +11,8 @@ import (
 )
 
 // failsOnFirstGPU is a program that fails at once on the first GPU of a host, as CUDA does with error 802.
-var failsOnFirstGPU = []string{"sh", "-c", `case "$BERTH_GPU_UUIDS" in *` + uuid(0) + `*) echo "CUDA error 802: system not yet initialized"; exit 1;; esac; sleep 5`}
+var failsOnFirstGPU = []string{"sh",
+	"-c", `case "$BERTH_GPU_UUIDS" in *` + uuid(0) + `*) echo "CUDA error 802: system not yet initialized"; exit 1;; esac; sleep 5`}
 
 // TestProgramsFailOnOneGPU starts jobs of several people on a host with four GPUs. The driver shows no fault.
 func TestProgramsFailOnOneGPU(t *testing.T) {
@@ -27,13 +28,15 @@ func TestProgramsFailOnOneGPU(t *testing.T) {
 	}
 	const jobs = 14
 	submit := func(prefix string, command []string) {
-		_, err := c.client().PutTemplate(t.Context(), model.Template{Name: prefix, Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1)), Command: command}, Kind: model.KindJob,
+		_, err := c.client().PutTemplate(t.Context(), model.Template{Name: prefix,
+			Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1)), Command: command}, Kind: model.KindJob,
 			PolicyRequest: model.PolicyRequest{RestartPolicy: model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: new(2)}}})
 		c.must(err)
 		for i := range jobs {
 			user := []string{"anna", "ben", "carla", "dora"}[i%4]
-			_, err := people[user].Instances.Create(t.Context(), model.CreateInstanceRequest{Name: fmt.Sprintf("%s-%d", prefix, i), Template: model.TemplateChoice{Name: prefix},
-				Resources: model.ResourceRequest{GPUCount: new(1), CPUMilli: new(int64(100)), MemoryMiB: new(int64(64)), StorageMiB: new(int64(64))}})
+			_, err := people[user].Instances.Create(t.Context(),
+				model.CreateInstanceRequest{Name: fmt.Sprintf("%s-%d", prefix, i), Template: model.TemplateChoice{Name: prefix},
+					Resources: model.ResourceRequest{GPUCount: new(1), CPUMilli: new(int64(100)), MemoryMiB: new(int64(64)), StorageMiB: new(int64(64))}})
 			c.must(err)
 		}
 	}
@@ -64,7 +67,8 @@ func TestProgramsFailOnOneGPU(t *testing.T) {
 		t.Errorf("GPU 0 is %s (%s)", d.State, d.Reason)
 	}
 	for _, command := range [][]string{{"status"}, {"events", "--object", uuid(0)}, {"device", "get", uuid(0)}} {
-		if text := strings.Join(strings.Fields(c.berth(command...)), " "); !strings.Contains(text, "several runs failed there soon after their start, and worked elsewhere") {
+		if text := strings.Join(strings.Fields(c.berth(command...)), " "); !strings.Contains(text,
+			"several runs failed there soon after their start, and worked elsewhere") {
 			t.Errorf("berth %v:\n%s", command, text)
 		}
 	}
@@ -93,7 +97,8 @@ func TestHostWithoutContainerNetwork(t *testing.T) {
 		return fmt.Sprintf("%v %s", n.Reachable && n.Ready, n.Reason)
 	}
 	c.eventually("false network_failed", node)
-	if text := strings.Join(strings.Fields(c.berth("node", "get", other.Name)), " "); !strings.Contains(text, "docker9: set network.subnet to one that nothing uses") {
+	if text := strings.Join(strings.Fields(c.berth("node", "get", other.Name)), " "); !strings.Contains(text,
+		"docker9: set network.subnet to one that nothing uses") {
 		t.Errorf("node get:\n%s", text)
 	}
 	for i := range 2 { // as many as the first host has GPUs

@@ -31,7 +31,8 @@ func TestBrokenGPUFailsItsTest(t *testing.T) {
 	c.must(c.first().Driver().BreakCUDA(t.Context(), "cuInit@"+uuid(0)+"=802"))
 	const jobs = 14
 	program := []string{"sh", "-c", `[ "$BERTH_GPU_UUIDS" != ` + uuid(0) + ` ]`}
-	_, err := c.client().PutTemplate(t.Context(), model.Template{Name: "sweep", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1)), Command: program}, Kind: model.KindJob,
+	_, err := c.client().PutTemplate(t.Context(), model.Template{Name: "sweep",
+		Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1)), Command: program}, Kind: model.KindJob,
 		PolicyRequest: model.PolicyRequest{RestartPolicy: model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: new(2)}}})
 	c.must(err)
 	for i := range jobs {
@@ -71,7 +72,8 @@ func TestBrokenGPUFailsItsTest(t *testing.T) {
 // checkSlowGPUAndPairs lets GPU 1 compute at half the speed, and lets all copies between GPU 2 and other GPUs fail.
 func checkSlowGPUAndPairs(c *testCluster) {
 	c.must(c.first().Driver().BreakCUDA(c.Context(), "cuLaunchKernel@"+uuid(1)+"=slow cuMemcpyPeer@"+uuid(2)+"=719"))
-	_, err := c.client().PutTemplate(c.Context(), model.Template{Name: "fails", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1)), Command: []string{"sh", "-c", "exit 1"}}, Kind: model.KindJob})
+	_, err := c.client().PutTemplate(c.Context(), model.Template{Name: "fails",
+		Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1)), Command: []string{"sh", "-c", "exit 1"}}, Kind: model.KindJob})
 	c.must(err)
 	_, err = c.client().Instances.Create(c.Context(), model.CreateInstanceRequest{Name: "all-gpus", Template: model.TemplateChoice{Name: "fails"},
 		Resources: model.ResourceRequest{GPUCount: new(4), CPUMilli: new(int64(100)), MemoryMiB: new(int64(64)), StorageMiB: new(int64(64))}})

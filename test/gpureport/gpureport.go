@@ -21,7 +21,8 @@ func NewNode(t testing.TB) func(*gpu.Inventory) error {
 	return func(inventory *gpu.Inventory) error {
 		report := model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Devices: inventory}
 		for uuid, f := range inventory.Faults {
-			report.Health = append(report.Health, model.DeviceHealth{Device: uuid, Health: gpu.Unhealthy, Reason: f.Reason, Text: f.Text, Severity: f.Severity, Repair: f.Repair})
+			report.Health = append(report.Health, model.DeviceHealth{Device: uuid,
+				Health: gpu.Unhealthy, Reason: f.Reason, Text: f.Text, Severity: f.Severity, Repair: f.Repair})
 		}
 		report, _, _ = model.DivideReport(report)
 		_, err := store.Propose(&state.Report{Report: report}, statetest.Node(node), at)

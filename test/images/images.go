@@ -58,8 +58,9 @@ var recipes = map[string]ociarchive.Options{
 		c.Entrypoint, c.StopSignal = nil, "SIGRTMIN+3"
 		c.Cmd = []string{"/bin/sh", "-c", "trap 'echo signal 37; exit' 37; echo working; while :; do sleep 0.05; done 2>/dev/null"}
 	}},
-	NoHome:     {Env: []string{"HOME=/no/such/home"}, Config: plain},
-	UserName:   {User: "berth", Config: plain, Files: map[string][]byte{"etc/passwd": []byte("root::0:0:root:/root:/bin/sh\nberth:x:1000:1000::/tmp:/bin/sh\n")}, Setuid: true},
+	NoHome: {Env: []string{"HOME=/no/such/home"}, Config: plain},
+	UserName: {User: "berth", Config: plain,
+		Files: map[string][]byte{"etc/passwd": []byte("root::0:0:root:/root:/bin/sh\nberth:x:1000:1000::/tmp:/bin/sh\n")}, Setuid: true},
 	UserNumber: {User: "4321:44", Config: plain},
 	NoDir:      {Config: func(c *v1.Config) { plain(c); c.WorkingDir = "/not/there" }},
 	Volume: {

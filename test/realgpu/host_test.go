@@ -77,7 +77,8 @@ func newHost(t *testing.T) *host {
 func (h *host) importImage(berthd string) {
 	h.t.Helper()
 	files := map[string][]byte{}
-	list, err := exec.CommandContext(h.t.Context(), "sh", "-c", `ldd "$0" | grep -o '/[^ ]*'; ls "$(dirname "$(ldd "$0" | grep -o '/.*/libc.so.6')")"/lib{m,dl,pthread,rt}.so.?`, berthd).Output()
+	list, err := exec.CommandContext(h.t.Context(), "sh", "-c",
+		`ldd "$0" | grep -o '/[^ ]*'; ls "$(dirname "$(ldd "$0" | grep -o '/.*/libc.so.6')")"/lib{m,dl,pthread,rt}.so.?`, berthd).Output()
 	if len(list) == 0 {
 		h.t.Fatal("list the libraries of berthd: ", err)
 	}

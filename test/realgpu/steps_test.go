@@ -316,8 +316,10 @@ func (h *host) record() error {
 	}
 	for name, command := range map[string]string{
 		"nvidia-smi.txt": "nvidia-smi -q", "topology.txt": "nvidia-smi topo -m", "kernel.txt": "dmesg | grep -iE 'nvrm|xid' | tail -n 100",
-		"memory.txt": "grep -H MemTotal /proc/meminfo /sys/devices/system/node/node*/meminfo; grep -H '' /sys/devices/system/node/node*/cpulist /proc/driver/nvidia/gpus/*/numa_status",
-		"driver.txt": "cat /proc/driver/nvidia/version /proc/driver/nvidia/params /proc/driver/nvidia/gpus/*/information; ls -lR /dev/nvidia*; ldconfig -p | grep -iE 'cuda|nvidia'; uname -a",
+		"memory.txt": "grep -H MemTotal /proc/meminfo /sys/devices/system/node/node*/meminfo; " +
+			"grep -H '' /sys/devices/system/node/node*/cpulist /proc/driver/nvidia/gpus/*/numa_status",
+		"driver.txt": "cat /proc/driver/nvidia/version /proc/driver/nvidia/params /proc/driver/nvidia/gpus/*/information; " +
+			"ls -lR /dev/nvidia*; ldconfig -p | grep -iE 'cuda|nvidia'; uname -a",
 	} {
 		said, _ := h.NetworkCommand(h.t.Context(), "sh", "-c", command).CombinedOutput() // a missing program or file is an answer too
 		errs = append(errs, os.WriteFile(filepath.Join(*folder, name), said, 0o644))

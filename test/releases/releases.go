@@ -156,7 +156,8 @@ func (r Release) Package(ctx context.Context) (string, error) {
 		return deb, nil
 	}
 	// The variables of an outer make would replace those of the release.
-	if out, err := r.shell(ctx, `env -u MAKEFLAGS -u GOFLAGS make -C "$1" deb VERSION="$2" || { rm -f "$3"; false; }; test -e "$3"`, source, r.Version, deb); err != nil {
+	if out, err := r.shell(ctx, `env -u MAKEFLAGS -u GOFLAGS make -C "$1" deb VERSION="$2" || { rm -f "$3"; false; }; test -e "$3"`,
+		source, r.Version, deb); err != nil {
 		return "", fmt.Errorf("build the package of release %s: %w\n%s", r.Version, err, out)
 	}
 	return deb, nil

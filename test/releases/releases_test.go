@@ -240,7 +240,8 @@ func (tr *trial) useContainer(c Client, word string) {
 	tr.waitForOutput(c, fmt.Sprintf("count %d", 5*strings.Count(tr.run(c, "logs box"), "count")), "logs box") // the next line
 	tr.run(c, "cp", file, "box:/data/"+word)
 	tr.waitForOutput(c, word, "ls box:/data")
-	for _, line := range []string{"status", "ps", "top", "queue", "events", "explain box", "node ls", "device ls", "image ls", "cluster status", "usage", "whoami"} {
+	for _, line := range []string{"status", "ps", "top", "queue", "events",
+		"explain box", "node ls", "device ls", "image ls", "cluster status", "usage", "whoami"} {
 		tr.run(c, line)
 	}
 }

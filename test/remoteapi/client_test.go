@@ -128,7 +128,8 @@ func TestClientAndAPILists(t *testing.T) {
 	ctx := t.Context()
 	for i := range 120 {
 		no := false
-		must[*model.Instance](t)(cl.Instances.Create(ctx, model.CreateInstanceRequest{Name: fmt.Sprint("i", i), Template: model.TemplateChoice{Name: "demo"}, Start: &no}))
+		must[*model.Instance](t)(cl.Instances.Create(ctx,
+			model.CreateInstanceRequest{Name: fmt.Sprint("i", i), Template: model.TemplateChoice{Name: "demo"}, Start: &no}))
 	}
 	n := 0
 	for _, err := range client.All(ctx, cl.Instances, client.ListOptions{Workspace: "*", Status: "STOPPED", Limit: 50}) {

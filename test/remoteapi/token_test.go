@@ -136,7 +136,8 @@ func TestTokens(t *testing.T) {
 		says        string
 	}{
 		{"a good one", good, 200, `"items":[]`},
-		{"an admin's", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "root@lab", "email_verified": true, "roles": []string{"staff", "gpu-admins"}}), 200, "default"},
+		{"an admin's", token(t, p.URL, jose.ES256, p.key,
+			tokenClaims{"email": "root@lab", "email_verified": true, "roles": []string{"staff", "gpu-admins"}}), 200, "default"},
 		{"an expired one", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "a", "exp": 1}), 401, "it expired at 1970"},
 		{"for another program", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "a", "aud": "wiki"}), 401, "audience"},
 		{"of another provider", token(t, "https://evil.lab", jose.ES256, p.key, tokenClaims{"email": "a"}), 401, "issuer"},
@@ -145,7 +146,8 @@ func TestTokens(t *testing.T) {
 		{"not signed", unsigned, 401, "none"},
 		{"of nobody", token(t, p.URL, jose.ES256, p.key, nil), 401, "email"},
 		{"of who says to be anna", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "anna@lab", "email_verified": false}), 401, "hasn't checked"},
-		{"with a text instead of a truth value", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "anna@lab", "email_verified": "false"}), 401, "hasn't checked"},
+		{"with a text instead of a truth value",
+			token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "anna@lab", "email_verified": "false"}), 401, "hasn't checked"},
 		{"silent about the address", token(t, p.URL, jose.ES256, p.key, tokenClaims{"email": "anna@lab"}), 401, "email_verified must be true"},
 		{"no token", "hello", 401, "token"},
 	} {

@@ -83,7 +83,8 @@ func TestWorkerPassesOn(t *testing.T) {
 	if o, err := clientOf(t, socket, "").Status(ctx); err != nil || o.Role != model.NodeWorker {
 		t.Errorf("the worker tells of itself: %+v, %v", o, err)
 	}
-	if _, err := clientOf(t, socket, "").Nodes.List(ctx, client.ListOptions{}); model.CodeOf(err) != model.CodeNotFound || !strings.Contains(err.Error(), "BERTH_TOKEN") {
+	if _, err := clientOf(t, socket, "").Nodes.List(ctx, client.ListOptions{}); model.CodeOf(err) != model.CodeNotFound ||
+		!strings.Contains(err.Error(), "BERTH_TOKEN") {
 		t.Errorf("without a key: %v", err)
 	}
 	if _, err := clientOf(t, socket, "berth_x_y").Nodes.List(ctx, client.ListOptions{}); model.CodeOf(err) != model.CodeUnauthorized {
@@ -104,7 +105,8 @@ func TestWorkerPassesOn(t *testing.T) {
 	program := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	}}}
-	if res, text, err := get(ctx, program, "http://worker/berth/v1/nodes", "berth_x_y"); err != nil || res.StatusCode != http.StatusServiceUnavailable || !strings.Contains(text, "no server can be reached") {
+	if res, text, err := get(ctx, program, "http://worker/berth/v1/nodes", "berth_x_y"); err != nil ||
+		res.StatusCode != http.StatusServiceUnavailable || !strings.Contains(text, "no server can be reached") {
 		t.Errorf("without a server: %v %s", err, text)
 	}
 }

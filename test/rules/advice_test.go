@@ -12,12 +12,14 @@ import (
 )
 
 // deletesVolumes matches advice to delete the data directory, which has the volumes of all users of a host.
-var deletesVolumes = regexp.MustCompile(`(?i)(delete|remove|clear|empty) (all |the )?(content|files)? ?(of |in )?(its |the |an |a )?(data director|data_dir|\S*/var/lib/berth)|empty data director|rm -rf? \S*/var/lib/berth`)
+var deletesVolumes = regexp.MustCompile(`(?i)(delete|remove|clear|empty) (all |the )?(content|files)? ` +
+	`?(of |in )?(its |the |an |a )?(data director|data_dir|\S*/var/lib/berth)|empty data director|rm -rf? \S*/var/lib/berth`)
 
 // TestNoAdviceToDeleteVolumes checks all texts of the programs, the web page and the documents. Only a host that is
 // given up may lose its volumes: after damage, berthd rejoin keeps them, and berthd clear --move-files moves them.
 func TestNoAdviceToDeleteVolumes(t *testing.T) {
-	for _, bad := range []string{"delete the content of /var/lib/berth", "start berthd with an empty data directory", "rm -r /var/lib/berth/*", "Clear their data directories"} {
+	for _, bad := range []string{"delete the content of /var/lib/berth",
+		"start berthd with an empty data directory", "rm -r /var/lib/berth/*", "Clear their data directories"} {
 		if !deletesVolumes.MatchString(strings.Replace(bad, "their ", "the ", 1)) {
 			t.Errorf("the rule doesn't find %q", bad)
 		}

@@ -40,13 +40,15 @@ func TestRulesOnTrees(t *testing.T) {
 		{"fake in a test", checkImports, files("agent/a_test.go", `package agent; import "berth/gpu/gputest"`), ""},
 		{"own fake in a test", checkImports, files("gpu/a_test.go", `package gpu_test; import ("berth/gpu"; "berth/gpu/gputest")`), ""},
 		{"fake in the daemon", checkImports, files("cmd/berthd/a.go", `package main; import "berth/gpu/gputest"`), "cmd/berthd may not import gpu/gputest"},
-		{"foreign fake in a test", checkImports, files("api/client/a_test.go", `package client; import "berth/state/statetest"`), "api/client may not import state/statetest"},
+		{"foreign fake in a test", checkImports, files("api/client/a_test.go", `package client; import "berth/state/statetest"`),
+			"api/client may not import state/statetest"},
 		{"test tool in a test", checkImports, files("runtime/containerd/a_test.go", `package containerd; import "berth/test/image"`), ""},
 		{"test tool in the client", checkImports, files("cmd/berth/a.go", `package main; import "berth/test/image"`), "cmd/berth may not import test/image"},
 		{"everything in test", checkImports, files("test/cluster/a.go", `package cluster; import ("berth/state"; "berth/agent"; "berth/gpu/gputest")`), ""},
 
 		{"adapter's library in its place", checkAdapters, files("cluster/a.go", `package cluster; import "github.com/hashicorp/raft"`), ""},
-		{"raft store elsewhere", checkAdapters, files("state/a.go", `package state; import "github.com/hashicorp/raft-boltdb/v2"`), "only cluster imports github.com/hashicorp/raft"},
+		{"raft store elsewhere", checkAdapters, files("state/a.go", `package state; import "github.com/hashicorp/raft-boltdb/v2"`),
+			"only cluster imports github.com/hashicorp/raft"},
 		{"containerd elsewhere", checkAdapters, files("agent/a.go", `package agent; import "github.com/containerd/containerd/v2/client"`), "only runtime/containerd"},
 		{"prometheus elsewhere", checkAdapters, files("api/a.go", `package api; import "github.com/prometheus/client_golang/prometheus"`), "only metrics"},
 		{"nvml elsewhere", checkAdapters, files("gpu/a.go", `package gpu; import "github.com/NVIDIA/go-nvml/pkg/nvml"`), "only gpu/nvml"},
@@ -57,7 +59,8 @@ func TestRulesOnTrees(t *testing.T) {
 
 		{"one comment", checkPackageComments, files("gpu/a.go", "// Package gpu is.\npackage gpu", "gpu/b.go", "package gpu"), ""},
 		{"no comment", checkPackageComments, files("gpu/a.go", "//go:build linux\n\npackage gpu"), "gpu: no file has a package comment"},
-		{"two comments", checkPackageComments, files("gpu/a.go", "// Package gpu is.\npackage gpu", "gpu/b.go", "// Package gpu is too.\npackage gpu"), "gpu/a.go, gpu/b.go: keep one"},
+		{"two comments", checkPackageComments, files("gpu/a.go", "// Package gpu is.\npackage gpu", "gpu/b.go",
+			"// Package gpu is too.\npackage gpu"), "gpu/a.go, gpu/b.go: keep one"},
 		{"comment of another name", checkPackageComments, files("gpu/a.go", "// GPUs and more.\npackage gpu"), "starts with"},
 
 		{"file at the limit", budget, files("agent/a.go", "package agent\n"+within+strings.Repeat("\n", maxFileLines-maxFunctionLines-2)), ""},

@@ -46,7 +46,8 @@ func TestEnums(t *testing.T) {
 		}
 	}
 	if got, err := os.ReadFile(file); err != nil || string(got) != string(want) {
-		t.Errorf("%s doesn't have the current constants (%v): run go test ./test/rules -run TestEnums -rewrite, then go test ./api/dialects -run TestPublishedDocuments -rewrite", file, err)
+		t.Errorf("%s doesn't have the current constants (%v): "+
+			"run go test ./test/rules -run TestEnums -rewrite, then go test ./api/dialects -run TestPublishedDocuments -rewrite", file, err)
 	}
 }
 

@@ -47,7 +47,8 @@ func checkBudget(t *tree, exceptions map[string]string) []string {
 				name := folder.dir + "." + functionName(function)
 				delete(unused, name)
 				if exceptions[name] == "" {
-					problems = append(problems, fmt.Sprintf("%s: %s has %d lines, over %d: split it, or give a reason in longFunctions", t.place(function), name, lines, maxFunctionLines))
+					problems = append(problems, fmt.Sprintf("%s: %s has %d lines, over %d: split it, or give a reason in longFunctions",
+						t.place(function), name, lines, maxFunctionLines))
 				}
 			}
 		}

@@ -16,7 +16,8 @@ import (
 // speaksToPeople matches the folders whose sentences reach the page or the client. The dialects have the texts of other
 // products, and the guard and the checkpoint write only to the log of the daemon.
 var (
-	speaksToPeople = regexp.MustCompile(`^(model|state|scheduler|agent|api/(native|images|pathverify|access|client)|runtime/volume|runtime/containerd/imagestore|gpu/cuda|cmd/berth/workload)(/|$)`)
+	speaksToPeople = regexp.MustCompile(
+		`^(model|state|scheduler|agent|api/(native|images|pathverify|access|client)|runtime/volume|runtime/containerd/imagestore|gpu/cuda|cmd/berth/workload)(/|$)`)
 	speaksToOthers = regexp.MustCompile(`^(agent/(guard|checkpoint)|state/memdb)|test$`)
 )
 
@@ -32,7 +33,8 @@ var forbiddenWords = []struct {
 
 // typedNames matches names that people type into a configuration file, a template or a request, so messages must quote
 // the names.
-var typedNames = regexp.MustCompile(`port_range|gang_(address|port)|(member|workspace)_gib|max_mib|requests_per_second|key_days|public_key|duration_seconds|secret_file|ssh_host_key`)
+var typedNames = regexp.MustCompile(
+	`port_range|gang_(address|port)|(member|workspace)_gib|max_mib|requests_per_second|key_days|public_key|duration_seconds|secret_file|ssh_host_key`)
 
 // rawArgument matches the arguments of a format that are codes, ids of runs, or numbers without their unit.
 var rawArgument = regexp.MustCompile(`^(\w+\.)*(Reason|StopReason|\w*MiB|\w*Milli|(inst|i|j|job|old)\.Status|(run|last)\.ID)$`)

@@ -64,7 +64,8 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 			found.LeftOut = append(found.LeftOut, problem{Where: pkg, Test: name, Why: []string{reason}})
 		}
 		if t.failedOutput != "" {
-			found.Failed = append(found.Failed, problem{pkg, name, explainTest(module, pkg, t.failedOutput), !t.isIncomplete && !neverByChance.MatchString(t.failedOutput)})
+			found.Failed = append(found.Failed,
+				problem{pkg, name, explainTest(module, pkg, t.failedOutput), !t.isIncomplete && !neverByChance.MatchString(t.failedOutput)})
 			failedOutput += t.failedOutput
 			hasCrashed = hasCrashed || t.isIncomplete
 		}

@@ -33,7 +33,8 @@ func TestGangStartsTogether(t *testing.T) {
 				r.Must(err)
 				run, err := first.LatestRun(t.Context(), member)
 				r.Must(err)
-				if run.Restarts != 0 || run.Cost == 0 || inst.Cost != run.Cost || run.Times.Starting.Before(earliest) || run.ChargedMS > time.Since(earliest).Milliseconds() {
+				if run.Restarts != 0 || run.Cost == 0 || inst.Cost != run.Cost ||
+					run.Times.Starting.Before(earliest) || run.ChargedMS > time.Since(earliest).Milliseconds() {
 					t.Errorf("%s could start at %s, and has cost %d micro-USD: %+v", member, earliest, inst.Cost, run)
 				}
 			}

@@ -20,7 +20,8 @@ import (
 func startLab(r *Rack, h *Host) (file string) {
 	first := r.Hosts[0]
 	cordon(first, Without(r.Hosts, h)...)
-	_, err := first.Client().PutTemplate(r.t.Context(), model.Template{Name: "lab", Kind: model.KindInteractive, Spec: model.Spec{Image: Image, VolumePath: "/data"}})
+	_, err := first.Client().PutTemplate(r.t.Context(),
+		model.Template{Name: "lab", Kind: model.KindInteractive, Spec: model.Spec{Image: Image, VolumePath: "/data"}})
 	r.Must(err)
 	first.Berth("instance", "create", "lab", "--template", "lab", "--gpus", "1", "--storage", "16MiB", "--wait")
 	file = HostPath(h.Containers.Started()[0], "/data/thesis")

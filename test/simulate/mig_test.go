@@ -29,8 +29,10 @@ func TestBadSlicesAreNamedByTheirPlace(t *testing.T) {
 		{model + "  profiles:\n  - {name: 1g, slices: 1, instances: 1, size: 1}\n", "f.yaml:6:12: 1g: starts is empty"},
 		{model + "  profiles:\n  - {name: 1g, slices: 1, instances: 1, size: 1, starts: [0, -1]}\n", "f.yaml:6:62: 1g: starts -1 is negative"},
 		{model + "  profiles:\n  - {name: 1g, slices: 1, instances: 1, size: 1, starts: [0, 0]}\n", "f.yaml:6:62: 1g: starts 0 is negative or there twice"},
-		{profile + "  - {name: 1g.6gb, slices: 1, instances: 4, size: 1, starts: [0]}\n", `f.yaml:7:12: A30: profiles has no name in entry 2, or one that was there before: "1g.6gb"`},
-		{profile + strings.TrimPrefix(strings.ReplaceAll(profile, "slices: 1", "slices: 2"), "gpus:\n"), "f.yaml:11:28: 1g.6gb: slices 2: on another model such a slice takes 1"},
+		{profile + "  - {name: 1g.6gb, slices: 1, instances: 4, size: 1, starts: [0]}\n",
+			`f.yaml:7:12: A30: profiles has no name in entry 2, or one that was there before: "1g.6gb"`},
+		{profile + strings.TrimPrefix(strings.ReplaceAll(profile, "slices: 1", "slices: 2"), "gpus:\n"),
+			"f.yaml:11:28: 1g.6gb: slices 2: on another model such a slice takes 1"},
 		{profile, "f.yaml: mixes is empty"},
 		{profile + "mixes:\n  few: {1g.6gb: 1}\n  many: {2g.12gb: 1}\n", "f.yaml:9:10: many: asks for 2g.12gb, a profile that no GPU has; there are 1g.6gb"},
 		{profile + "mixes:\n  few: {1g.6gb: often}\n", `f.yaml:8:17: "often" is no number`},
@@ -44,7 +46,8 @@ func TestBadSlicesAreNamedByTheirPlace(t *testing.T) {
 }
 
 func TestAMixIsTheSameInAnyOrder(t *testing.T) {
-	const profiles = "gpus: [{model: A30, count: 1, slices: 4, profiles: [{name: 1g, slices: 1, instances: 4, size: 1, starts: [0]}, {name: 2g, slices: 2, instances: 2, size: 2, starts: [0]}]}]\n"
+	const profiles = "gpus: [{model: A30, count: 1, slices: 4, profiles: [{name: 1g, slices: " +
+		"1, instances: 4, size: 1, starts: [0]}, {name: 2g, slices: 2, instances: 2, size: 2, starts: [0]}]}]\n"
 	var got []AcceptedSlices
 	for _, mix := range []string{"{1g: 2, 2g: 1}", "{2g: 1, 1g: 2}"} {
 		c, err := ReadSlicedCluster("f.yaml", strings.NewReader(profiles+"mixes: {some: "+mix+"}"))

@@ -129,7 +129,8 @@ func newLab(hosts int) *lab {
 		name := fmt.Sprint("host", h+1)
 		devices := &gpu.Inventory{Source: "simulated"}
 		for i := range gpusPerHost {
-			devices.Devices = append(devices.Devices, gpu.Info{UUID: fmt.Sprintf("%s-%d", name, i), Index: i, Minor: int64(i), Type: "H100", Model: "H100", MemoryMiB: 80_000})
+			devices.Devices = append(devices.Devices,
+				gpu.Info{UUID: fmt.Sprintf("%s-%d", name, i), Index: i, Minor: int64(i), Type: "H100", Model: "H100", MemoryMiB: 80_000})
 		}
 		facts := &model.NodeFacts{Name: name, BootID: "boot", CPUMilli: 128_000, MemoryMiB: 1 << 20, StorageMiB: 1 << 24, GPUSource: "simulated"}
 		l.report(name, &model.Report{Facts: facts, Devices: devices, Ready: &model.Readiness{Ready: true}})

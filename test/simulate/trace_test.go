@@ -27,7 +27,8 @@ func TestBadRowsAreNamedByTheirPlace(t *testing.T) {
 
 // TestFilesOfSpreadsheets reads files as spreadsheets write them.
 func TestFilesOfSpreadsheets(t *testing.T) {
-	for _, file := range []string{"sn,cpu_milli,memory_mib,gpu\na,1,2,3\n", "\uFEFFsn;cpu_milli;memory_mib;gpu\r\na;1;2;3\r\n", "sn\tcpu_milli \tmemory_mib\tgpu\na\t1\t 2\t3"} {
+	for _, file := range []string{"sn,cpu_milli,memory_mib,gpu\na,1,2,3\n",
+		"\uFEFFsn;cpu_milli;memory_mib;gpu\r\na;1;2;3\r\n", "sn\tcpu_milli \tmemory_mib\tgpu\na\t1\t 2\t3"} {
 		nodes, err := ReadNodes("f.csv", strings.NewReader(file))
 		if err != nil || len(nodes) != 1 || nodes[0].Name != "a" || nodes[0].CPUMilli != 1 || nodes[0].MemoryMiB != 2 || nodes[0].GPUs != 3 {
 			t.Errorf("%q: %+v, %v", file, nodes, err)

@@ -25,7 +25,8 @@ func (h *hostTest) printDiagnostics(ctx context.Context) {
 	if h.client == nil {
 		return
 	}
-	out, _ := h.sh(ctx, "systemctl --no-pager status berthd berthd.socket berth-guard 2>&1 | tail -n 40; journalctl --no-pager -u berthd -u berth-guard -n 60 2>&1; berth events 2>&1 | tail -n 30 || true")
+	out, _ := h.sh(ctx, "systemctl --no-pager status berthd berthd.socket berth-guard 2>&1 | tail -n 40; "+
+		"journalctl --no-pager -u berthd -u berth-guard -n 60 2>&1; berth events 2>&1 | tail -n 30 || true")
 	fmt.Fprintln(os.Stderr, out)
 }
 

@@ -103,7 +103,8 @@ if berth device repair berth-vm/1 2>&1; then exit 1; fi
 	if err := h.expect(ctx, "has passed berth's test after the reset", "berth device repair berth-vm/1 --stop holder,exporter"); err != nil {
 		return err
 	}
-	if err := h.expect(ctx, "active active 1", "echo $(systemctl is-active holder exporter | grep -x active) $(grep -c gpu-reset /opt/stub/smi-calls)"); err != nil {
+	if err := h.expect(ctx, "active active 1",
+		"echo $(systemctl is-active holder exporter | grep -x active) $(grep -c gpu-reset /opt/stub/smi-calls)"); err != nil {
 		return err
 	}
 	return h.checkSameContainer(ctx)

@@ -126,7 +126,8 @@ berth template create -f /root/hog.json`,
 }
 
 // printCgroup is a script that prints the limits of a container's cgroup.
-const printCgroup = `cd /sys/fs/cgroup$(sed 's/^0:://' /proc/%s/cgroup); for f in cpu.max memory.max memory.swap.max pids.max; do echo "$f $(cat $f 2>/dev/null)"; done`
+const printCgroup = `cd /sys/fs/cgroup$(sed 's/^0:://' /proc/%s/cgroup); ` +
+	`for f in cpu.max memory.max memory.swap.max pids.max; do echo "$f $(cat $f 2>/dev/null)"; done`
 
 func checkLimits(ctx context.Context, h *hostTest) error {
 	out, err := h.sh(ctx, printCgroup, h.pid)
@@ -353,7 +354,8 @@ func remove(ctx context.Context, h *hostTest) error {
 	if _, err := h.sh(ctx, "DEBIAN_FRONTEND=noninteractive apt-get remove -y berth"); err != nil {
 		return err
 	}
-	return h.expect(ctx, "there", "test -s /var/lib/berth/raft/raft.db && test -e /etc/berth/berthd.toml && kill -0 %s && ! command -v berthd && echo there", h.pid)
+	return h.expect(ctx, "there",
+		"test -s /var/lib/berth/raft/raft.db && test -e /etc/berth/berthd.toml && kill -0 %s && ! command -v berthd && echo there", h.pid)
 }
 
 func purge(ctx context.Context, h *hostTest) error {

@@ -54,7 +54,8 @@ func TestAddPerson(t *testing.T) {
 	p.do("the members", browser.ClickText("✕"), browser.SeeText("paul"))
 	q := newPage(t, d)
 	q.signIn(paul, "people")
-	q.do("the members", browser.SeeText("(you)"), browser.WaitFor(`!document.body.innerText.match(/Add a person|Audit log/) && !document.querySelector("main td button")`))
+	q.do("the members", browser.SeeText("(you)"),
+		browser.WaitFor(`!document.body.innerText.match(/Add a person|Audit log/) && !document.querySelector("main td button")`))
 }
 
 // A shell runs the lines that the page shows for a new host, and the page says from where the host has joined.
@@ -101,7 +102,8 @@ func reportNewGPU(t *testing.T, d *daemon.Daemon, dir string) string {
 	t.Cleanup(func() { <-ended })
 	for _, devices := range [][]gpu.Info{nil, {{UUID: "GPU-new", Vendor: "NVIDIA", Type: "H100", MemoryMiB: 81559}}} {
 		d.Eventually("the server has the report", func(ctx context.Context) error {
-			return w.Report(ctx, model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot"}, Ready: &model.Readiness{Ready: true}, Devices: &gpu.Inventory{Devices: devices}})
+			return w.Report(ctx, model.Report{Node: node, Stamp: model.BootTimestamp{BootID: "boot"},
+				Ready: &model.Readiness{Ready: true}, Devices: &gpu.Inventory{Devices: devices}})
 		})
 	}
 	return node
@@ -130,7 +132,8 @@ func TestDrain(t *testing.T) {
 	if gpu0, err := d.Client.Devices.Get(t.Context(), name+"/0"); err != nil || !gpu0.IsDrained() {
 		t.Errorf("the GPU isn't drained: %+v, %v", gpu0, err)
 	}
-	p.do("the end of the GPU's drain", browser.ClickText("Enable…"), browser.Click("dialog footer button.danger"), browser.WaitFor(`!document.body.innerText.includes("fan rattles")`))
+	p.do("the end of the GPU's drain", browser.ClickText("Enable…"),
+		browser.Click("dialog footer button.danger"), browser.WaitFor(`!document.body.innerText.includes("fan rattles")`))
 	p.do("the preview", browser.ClickText("Drain…"), browser.SeeText("Stops at the deadline and starts again on another host. The files are lost."))
 	p.do("the drain", browser.ClickText("Drain "+name), browser.SeeText("Draining"))
 	if !node().Draining {
@@ -155,7 +158,8 @@ func TestKillSwitch(t *testing.T) {
 	p.do("a budget", browser.ClickText("Change"), field("Daily budget, in USD", "12.5"), browser.ClickText("Save"), browser.SeeText("$0.00 of $12.50"))
 	p.do("the runs that are stopped", browser.ClickText("Kill switch…"), browser.See(`table[aria-label="Runs that are stopped"]`),
 		browser.WaitFor(`document.querySelector('dialog button.danger').disabled`))
-	p.do("the switch", field("Type default to confirm", "default"), browser.ClickText("Stop everything"), browser.SeeText("The kill switch of the workspace is on"))
+	p.do("the switch", field("Type default to confirm", "default"),
+		browser.ClickText("Stop everything"), browser.SeeText("The kill switch of the workspace is on"))
 	d.WaitStatus("nb", model.StatusStopped, model.ReasonKillSwitch)
 	p.do("the switch is off", browser.ClickText("Turn the kill switch off"), browser.SeeText("Kill switch…"))
 }

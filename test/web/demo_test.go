@@ -35,7 +35,8 @@ func TestDemo(t *testing.T) {
 	}
 	defer program.Close()
 	berthd.ExtraFiles, berthd.Dir = []*os.File{program}, home
-	berthd.Env = []string{"HOME=" + home, "TMPDIR=" + home, "BERTH_DATA_DIR=" + home + "/data", "BERTH_SOCKET=" + home + "/berth.sock", "BERTH_HTTP_LISTEN=0.0.0.0:7180"}
+	berthd.Env = []string{"HOME=" + home, "TMPDIR=" + home, "BERTH_DATA_DIR=" + home + "/data",
+		"BERTH_SOCKET=" + home + "/berth.sock", "BERTH_HTTP_LISTEN=0.0.0.0:7180"}
 	berthd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}, Pdeathsig: syscall.SIGKILL}
 	demo, err := lab.Start(berthd)
 	if err != nil {
@@ -155,7 +156,8 @@ func pressDemoButtons(p *page, demo *lab.Lab) {
 	p.do("give the idle notebook back", open(""), browser.SeeText("scratch has been idle since"), browser.SeeText("GPU 7 of h100-b"),
 		browser.ClickText("Give it back"))
 	wait("scratch", "stopped")
-	p.do("reserve a GPU", open(""), browser.ClickText("Reserve…"), browser.ClickText("Reserve"), browser.WaitFor(`document.querySelectorAll('section.reserved li').length === 2`))
+	p.do("reserve a GPU", open(""), browser.ClickText("Reserve…"), browser.ClickText("Reserve"),
+		browser.WaitFor(`document.querySelectorAll('section.reserved li').length === 2`))
 	p.do("a new run", open("create?template=jupyter-notebook"), browser.Fill(`input[name="name"]`, "visit"), browser.ClickText("Create instance"),
 		browser.WaitFor(`location.pathname.startsWith("/ui/instances/")`))
 	wait("visit", "running")

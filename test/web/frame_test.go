@@ -45,7 +45,8 @@ func (p *page) useKeys(nb *model.Instance) {
 	p.do("/ without a search field", browser.Type("/"), hasFocus(".finder input"), browser.Type("anna jobs"), browser.SeeText("anna All jobs"), browser.Type("\r"),
 		browser.WaitFor(`location.search === "?owner=anna" && !document.querySelector("dialog")`))
 	p.do("i", browser.Type("i"), showsScreen("instances", "1 instance runs"))
-	p.do("keys in the search field are text", browser.Type("/"), hasFocus(`input[type="search"]`), browser.Type("tim"), showsScreen("instances", "Nothing matches the filters"))
+	p.do("keys in the search field are text", browser.Type("/"), hasFocus(`input[type="search"]`),
+		browser.Type("tim"), showsScreen("instances", "Nothing matches the filters"))
 	p.do("Ctrl K", chromedp.KeyEvent("k", chromedp.KeyModifiers(chromedp.ModifierCtrl)), hasFocus(".finder input"), browser.Type("nb"),
 		browser.WaitFor(`document.querySelector('.finder [aria-selected="true"] b')?.innerText === "nb"`), browser.Type("\r"),
 		browser.WaitFor(fmt.Sprintf(`location.pathname === "/ui/instances/%s" && !document.querySelector("dialog")`, nb.ID)))
@@ -57,14 +58,17 @@ func (p *page) undoStop() {
 	p.t.Helper()
 	p.d.Execute("nb", "echo kept > /data/notes")
 	p.do("the stop", browser.Open(p.address("instances")), browser.SeeText("Running"),
-		chooseIn(`button[aria-label="More actions for nb"]`, "Give GPU back"), browser.SeeText("Stopped nb. All files stay."), browser.SeeText("What was only in memory is lost."))
+		chooseIn(`button[aria-label="More actions for nb"]`, "Give GPU back"),
+		browser.SeeText("Stopped nb. All files stay."), browser.SeeText("What was only in memory is lost."))
 	p.d.WaitStatus("nb", model.StatusStopped, "stop_requested")
 	p.do("Undo", browser.ClickText("Undo"), browser.SeeText("nb starts again."))
 	p.d.WaitFor("nb", "running")
 	if notes := p.d.Execute("nb", "cat /data/notes"); notes != "kept" {
 		p.t.Errorf("after Undo, the file has %q", notes)
 	}
-	p.do("the message ends", browser.Script(`document.querySelectorAll(".toast > i").forEach((bar) => bar.getAnimations()[0].finish())`), browser.WaitFor(`!document.querySelector(".toast")`))
+	p.do("the message ends",
+		browser.Script(`document.querySelectorAll(".toast > i").forEach((bar) => bar.getAnimations()[0].finish())`),
+		browser.WaitFor(`!document.querySelector(".toast")`))
 }
 
 // goBack leaves the middle of a long, filtered and sorted list.
@@ -77,7 +81,8 @@ func (p *page) goBack() {
 	}
 	isAtPlace := browser.WaitFor(`scrollY === 1500 && location.search === "?q=run-&sort=-Name" &&
 		document.querySelector('tr[aria-rowindex="36"] a')?.innerText === "run-25"`)
-	p.do("the middle of the list", browser.Open(p.address("instances?q=run-&sort=-Name")), browser.SeeText("60 of 61 instances"), browser.Script(`scrollTo(0, 1500)`), isAtPlace)
+	p.do("the middle of the list", browser.Open(p.address("instances?q=run-&sort=-Name")),
+		browser.SeeText("60 of 61 instances"), browser.Script(`scrollTo(0, 1500)`), isAtPlace)
 	p.do("an instance", browser.ClickText("run-25"), browser.WaitFor(`document.querySelector("h1")?.innerText === "run-25" && scrollY === 0`))
 	p.do("Back", browser.Script(`history.back()`), isAtPlace)
 	p.do("a reload", browser.Script(`document.isOld = true; location.reload()`), browser.WaitFor(`!document.isOld`), isAtPlace)
@@ -87,7 +92,8 @@ func (p *page) goBack() {
 func (p *page) changeUser() {
 	p.t.Helper()
 	p.do("the dark theme", browser.Open(p.address("people")), browser.Click(`button[aria-label^="Menu of"]`), browser.ClickText("Dark"),
-		browser.Open(p.address("people?tab=members")), browser.SeeText("1 person works here"), browser.WaitFor(`getComputedStyle(document.documentElement).colorScheme === "dark"`))
+		browser.Open(p.address("people?tab=members")), browser.SeeText("1 person works here"),
+		browser.WaitFor(`getComputedStyle(document.documentElement).colorScheme === "dark"`))
 	p.do("the first member has the first colour", browser.WaitFor(`/ 50\)$/.test(document.querySelector('.who[title="anna"]')?.style.getPropertyValue("--c"))`))
 	key, err := p.d.Client.CreateKey(p.t.Context(), model.CreateKeyRequest{Kind: model.KeyUser, User: "anna"})
 	if err != nil {

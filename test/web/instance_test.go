@@ -20,7 +20,9 @@ func TestOutput(t *testing.T) {
 	d.Up()
 	d.Prepare()
 	d.CreateTemplate(model.Template{
-		Name: "talk", Spec: model.Spec{Image: daemon.ImageName, StopGrace: new(int64(1)), Command: daemon.Shell(`printf '\033[31mloss\033[0m 0.5 <b>bold</b>\nWARNING: slow disk\nValueError: bad batch\n'; sleep 1000`)}, Kind: model.KindInteractive,
+		Name: "talk", Spec: model.Spec{Image: daemon.ImageName, StopGrace: new(int64(1)),
+			Command: daemon.Shell(`printf '\033[31mloss\033[0m 0.5 <b>bold</b>\nWARNING: slow disk\nValueError: bad batch\n'; sleep 1000`)},
+		Kind: model.KindInteractive,
 	})
 	inst := d.Create("nb", "talk")
 	d.WaitFor("nb", "running")
@@ -30,9 +32,11 @@ func TestOutput(t *testing.T) {
 	p.do("a search", browser.Fill(`.log-tools input[type="search"]`, "LOSS"), browser.SeeText("1 match"), browser.See(".log mark"))
 	p.do("number, time and level", browser.WaitFor(`/^2\d\d:\d\d:\d\dwarningWARNING: slow disk$/.test(document.querySelector(".log .is-warning").textContent)`),
 		browser.WaitFor(`[...document.querySelectorAll(".log .from-berth")].some((line) => line.textContent.includes("It was placed on"))`))
-	p.do("the filter", browser.ClickText("Errors 1"), browser.WaitFor(`[...document.querySelectorAll(".log-line > span")].map((line) => line.textContent).join() === "ValueError: bad batch"`),
+	p.do("the filter", browser.ClickText("Errors 1"), browser.WaitFor(
+		`[...document.querySelectorAll(".log-line > span")].map((line) => line.textContent).join() === "ValueError: bad batch"`),
 		browser.ClickText("All"))
-	p.do("the download", browser.Script(`fetch(document.querySelector(".log-tools a[download]").href).then((answer) => answer.text()).then((text) => { window.log = text })`),
+	p.do("the download", browser.Script(
+		`fetch(document.querySelector(".log-tools a[download]").href).then((answer) => answer.text()).then((text) => { window.log = text })`),
 		browser.WaitFor(`window.log.endsWith("slow disk\nValueError: bad batch\n")`))
 	p.do("a restart", choose("Restart"), browser.ClickText("Restart nb"), browser.SeeText("nb has started again"),
 		browser.WaitFor(`document.querySelector('.log').innerText.match(/loss/g).length === 2`))
@@ -61,7 +65,8 @@ func TestFiles(t *testing.T) {
 	if content := d.Execute("nb", "cat '/data/"+name+"'"); content != "42 berths" {
 		t.Errorf("uploaded %q", content)
 	}
-	p.do("the same name again", chromedp.SetUploadFiles(`input[aria-label="Upload files"]`, []string{file}), browser.SeeText("Files with the same name are replaced"), browser.ClickText("Cancel"))
+	p.do("the same name again", chromedp.SetUploadFiles(`input[aria-label="Upload files"]`, []string{file}),
+		browser.SeeText("Files with the same name are replaced"), browser.ClickText("Cancel"))
 
 	d.StopInstance("nb")
 	p.do("the download", browser.SeeText("Stopped"), browser.ClickText("Refresh"), browser.WaitFor(`(() => {
@@ -102,7 +107,8 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 	q.do("the form", browser.ClickText("Create a key"), browser.Script(`document.querySelector('dialog input[type=checkbox]').click()`),
 		browser.SeeText("Also logs and files"))
 	q.do("the key", browser.Script(`document.querySelector('dialog footer button').click()`), browser.SeeText("The key expires"))
-	q.do("the read-only session", browser.Script(`fetch('/ui/session', {method: 'POST', body: JSON.stringify({key: document.querySelector('dialog').innerText.match(/berth_\w+/)[0]})})
+	q.do("the read-only session", browser.Script(
+		`fetch('/ui/session', {method: 'POST', body: JSON.stringify({key: document.querySelector('dialog').innerText.match(/berth_\w+/)[0]})})
 		.then(() => { window.isSignedIn = true })`), browser.WaitFor(`window.isSignedIn`),
 		browser.Open(q.address("instances/"+inst.ID)), browser.SeeText("Running"), browser.ClickText("History"), browser.SeeText("Run 1"),
 		browser.WaitFor(`!document.body.innerText.match(/Stop|Share|•••|Connect|Terminal|Log|Its log/) && document.querySelectorAll(".tabs a").length === 2`))

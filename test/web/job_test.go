@@ -60,14 +60,17 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 	p.do("a new value of a running job", browser.SeeText("Best so far: val loss 0.5000 with lr 2 and wd 7"), seeRuns("3 0 1 2"))
 	p.checkAccessibility("the sweep", string(rules))
 	p.do("one run in all three parts", browser.Script(`document.querySelector('.cell[title^="run 2:"]').dispatchEvent(new PointerEvent("pointerenter"))`),
-		browser.WaitFor(`document.querySelector("tr.on a")?.innerText.trim() === "2" && document.querySelector(".sweep-curves").textContent.includes("run 2: lr 2, wd 5")`))
+		browser.WaitFor(`document.querySelector("tr.on a")?.innerText.trim() `+
+			`=== "2" && document.querySelector(".sweep-curves").textContent.includes("run 2: lr 2, wd 5")`))
 	p.do("another metric", setValue(`select[name="metric"]`, "accuracy"), browser.SeeText("Best so far: accuracy 72 with"), seeRuns("3 1 2 0"),
 		setValue(`select[name="better"]`, "lower"), browser.SeeText("Best so far: accuracy 51 with"))
 	p.do("order and filter", browser.Click(`th button[title="lr"]`), seeRuns("0 1 2 3"), browser.ClickText("Running 1"), seeRuns("3"))
-	p.do("the same view after a reload", browser.Script(`window.isOld = true; location.reload()`), browser.WaitFor(`!window.isOld`), browser.SeeText("Best so far: accuracy 51 with"), seeRuns("3"))
+	p.do("the same view after a reload", browser.Script(`window.isOld = true; location.reload()`),
+		browser.WaitFor(`!window.isOld`), browser.SeeText("Best so far: accuracy 51 with"), seeRuns("3"))
 	p.do("a column", browser.ClickText("Columns"), browser.Click(`input[name="m.step"]`), browser.See(`th button[title="step"]`))
 
-	p.do("the stop", browser.Open(p.address("jobs/grid")), browser.ClickText("Stop"), browser.SeeText("Best: val loss 0.5000"), browser.SeeText("Run 3: metrics.json ends in the middle"))
+	p.do("the stop", browser.Open(p.address("jobs/grid")), browser.ClickText("Stop"),
+		browser.SeeText("Best: val loss 0.5000"), browser.SeeText("Run 3: metrics.json ends in the middle"))
 	p.do("the download", browser.WaitFor(`(() => {
 		const link = document.querySelector('a[download="grid-results.tar"]');
 		const isComplete = ["grid-results/0/model.txt", "weights-1-5", "weights-2-7", "1,SUCCEEDED,0,1,1,7,2,1.7,71"].every((text) => window.content?.includes(text));
@@ -91,8 +94,10 @@ func (p *page) checkAgain(mary *client.Client, rules string) {
 	p.do("a member is a job", browser.ClickText("run 0"), browser.SeeText("sh t.sh 3 1"), browser.SeeText("model.txt"), browser.See(".metric-curves path"))
 	p.checkAccessibility("the job", rules)
 	for _, lr := range []string{"4", "5"} { // the second job gets its code from a single job, which has unpacked the code already
-		p.do("again with another command", browser.ClickText("Again with…"), setValue(`textarea[name="command"]`, "sh t.sh "+lr+" 1"), browser.SeeText("-- sh t.sh "+lr+" 1"),
-			browser.ClickText("Start"), browser.WaitFor(`document.querySelector(".metric-curves strong")?.innerText === "`+lr+`.100"`), browser.SeeText("without an error"))
+		p.do("again with another command", browser.ClickText("Again with…"),
+			setValue(`textarea[name="command"]`, "sh t.sh "+lr+" 1"), browser.SeeText("-- sh t.sh "+lr+" 1"),
+			browser.ClickText("Start"), browser.WaitFor(`document.querySelector(".metric-curves strong")?.innerText === "`+lr+`.100"`),
+			browser.SeeText("without an error"))
 	}
 }
 

@@ -18,7 +18,8 @@ func TestLists(t *testing.T) {
 	d.Up()
 	d.Prepare()
 	mary := d.As("mary", model.RoleMember)
-	d.CreateTemplate(model.Template{Name: "notebook", Spec: model.Spec{VolumePath: "/data", Ports: []model.Port{{Name: "page", Number: "8080", Protocol: "HTTP"}}}})
+	d.CreateTemplate(model.Template{Name: "notebook",
+		Spec: model.Spec{VolumePath: "/data", Ports: []model.Port{{Name: "page", Number: "8080", Protocol: "HTTP"}}}})
 	d.Create("nb", "notebook")
 	d.Create("other", "demo")
 	d.WaitFor("nb", "running")
@@ -28,13 +29,15 @@ func TestLists(t *testing.T) {
 	p.do("only nb", browser.SeeText("1 of 2 instances"))
 	p.do("the menu of nb", browser.ClickText("Connect"), browser.SeeText("ssh nb.berth"), browser.See(`a[href="/ui/open?page=nb"]`))
 
-	p.do("the deletion", browser.Click(`button[aria-label="More actions for nb"]`), browser.ClickText("Delete"), browser.SeeText("The files of the instance are kept for "+strings.TrimPrefix(model.DefaultStoragePolicy, "retain:")+" days"),
+	p.do("the deletion", browser.Click(`button[aria-label="More actions for nb"]`), browser.ClickText("Delete"),
+		browser.SeeText("The files of the instance are kept for "+strings.TrimPrefix(model.DefaultStoragePolicy, "retain:")+" days"),
 		browser.ClickText("Delete nb"), browser.SeeText("Nothing matches the filters"))
 	d.WaitFor("nb", "deleted")
 
 	d.Run("job", "submit", "first", "--after", "other:any", "--image", daemon.ImageName, "--", "true")
 	d.Run("job", "submit", "second", "--after", "first", "--image", daemon.ImageName, "--", "true")
-	p.do("jobs that wait for others", browser.Open(p.address("jobs")), browser.SeeText("it waits until other has ended"), browser.ClickText("second"), browser.SeeText("(must succeed; waiting)"))
+	p.do("jobs that wait for others", browser.Open(p.address("jobs")), browser.SeeText("it waits until other has ended"),
+		browser.ClickText("second"), browser.SeeText("(must succeed; waiting)"))
 	d.Run("job", "cancel", "first")
 	p.do("a job that never starts", browser.SeeText("second waits for first, which was cancelled"), browser.SeeText("(must succeed; failed)"))
 
@@ -43,7 +46,8 @@ func TestLists(t *testing.T) {
 	if _, err := d.Client.Instances.Create(t.Context(), sweep); err != nil {
 		t.Fatal(err)
 	}
-	p.do("an array is one row", browser.Open(p.address("jobs")), browser.SeeText("0 of 20 succeeded, 20 waiting"), browser.WaitFor(`document.querySelectorAll('a[title^="sweep"]').length === 1`))
+	p.do("an array is one row", browser.Open(p.address("jobs")), browser.SeeText("0 of 20 succeeded, 20 waiting"),
+		browser.WaitFor(`document.querySelectorAll('a[title^="sweep"]').length === 1`))
 	p.do("the members", browser.ClickText("sweep"), browser.SeeText("20 runs wait"), browser.See(`.cell[title^="run 19: lr 0.01, index 9"]`))
 	if err := p.b.Screenshot("../../build/web/array.png"); err != nil {
 		t.Error(err)
@@ -58,7 +62,8 @@ func TestLists(t *testing.T) {
 	team := p.address("")
 	team.Path = "/workspace/my_team"
 	p.do("the page of a workspace", browser.Open(team), browser.SeeText("No instances in my_team yet"))
-	p.do("the form for this workspace", browser.ClickText("New instance"), browser.WaitFor(`document.querySelector('select[name="workspace"]')?.value === "my_team"`))
+	p.do("the form for this workspace", browser.ClickText("New instance"),
+		browser.WaitFor(`document.querySelector('select[name="workspace"]')?.value === "my_team"`))
 	team.Path = "/workspace/default"
 	p.do("the form for the default workspace", browser.Open(team), browser.SeeText("1 instance runs in default"), browser.ClickText("New instance"),
 		browser.WaitFor(`document.querySelector('select[name="workspace"]')?.value === "default"`))
@@ -66,7 +71,8 @@ func TestLists(t *testing.T) {
 	if _, err := mary.Instances.Create(t.Context(), daemon.NewInstance("large", "demo", 8)); err != nil { // waits for the GPU of "other"
 		t.Fatal(err)
 	}
-	q.do("whose turn is next", browser.Open(q.address("")), browser.ClickText("Whose turn is next"), browser.SeeText("Next is mary with large: no other user waits."), browser.SeeText("Recent GPU time"))
+	q.do("whose turn is next", browser.Open(q.address("")), browser.ClickText("Whose turn is next"),
+		browser.SeeText("Next is mary with large: no other user waits."), browser.SeeText("Recent GPU time"))
 	if err := q.b.Screenshot("../../build/web/turns.png"); err != nil {
 		t.Error(err)
 	}
@@ -87,8 +93,10 @@ func TestRefusedForm(t *testing.T) {
 	d.Create("nb", "demo")
 	p := newPage(t, d)
 	p.signIn(d.Client, "create?template=demo")
-	p.do("an invalid name", browser.Fill(`input[name="name"]`, "My Notebook"), browser.ClickText("Create instance"), browser.SeeText(`"My Notebook" may hold a-z, 0-9 and hyphens only`))
+	p.do("an invalid name", browser.Fill(`input[name="name"]`, "My Notebook"),
+		browser.ClickText("Create instance"), browser.SeeText(`"My Notebook" may hold a-z, 0-9 and hyphens only`))
 	p.do("a name in use", browser.Script(`document.querySelector('input[name="name"]').select()`), browser.Type("nb"),
 		browser.ClickText("Create instance"), browser.SeeText(`instance "nb" exists in workspace default`))
-	p.do("the name after a reload", browser.Open(p.address("create")), browser.WaitFor(`location.search === "" && document.querySelector('input[name="name"]')?.value === "nb"`))
+	p.do("the name after a reload", browser.Open(p.address("create")),
+		browser.WaitFor(`location.search === "" && document.querySelector('input[name="name"]')?.value === "nb"`))
 }

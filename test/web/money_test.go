@@ -42,7 +42,8 @@ func TestMoney(t *testing.T) {
 
 	p := newPage(t, d)
 	p.signIn(bob, "people")
-	p.do("the forecast and the person", browser.See(`a[href="/ui/money"]`), openMoneyWithIdleGPUs, browser.SeeText(" ends at about $"), browser.See(".money-chart polygon"),
+	p.do("the forecast and the person", browser.See(`a[href="/ui/money"]`),
+		openMoneyWithIdleGPUs, browser.SeeText(" ends at about $"), browser.See(".money-chart polygon"),
 		browser.WaitFor(`document.querySelector('.money-costs tbody')?.innerText.includes('mary') === true`), browser.SeeText("$3,600 an hour"))
 	const amount = `Number(document.querySelector('.money-running .amount')?.innerText.replace(/[$,]/g, ''))`
 	p.do("the cost grows without news from the server", browser.WaitFor(amount+` > 0`), browser.Script(`window.isFrozen = true; window.amounts = new Set()`),

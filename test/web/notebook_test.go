@@ -91,9 +91,11 @@ func TestInstanceScreen(t *testing.T) {
 	}
 
 	p.checkVisit(q)
-	p.do("give back", browser.ClickText("Give GPU back"), browser.SeeText("Your notebook was stopped by anna"), browser.ClickText("Undo"), browser.SeeText("in 2 runs"), browser.SeeText("Open notebook"))
+	p.do("give back", browser.ClickText("Give GPU back"), browser.SeeText("Your notebook was stopped by anna"),
+		browser.ClickText("Undo"), browser.SeeText("in 2 runs"), browser.SeeText("Open notebook"))
 
-	p.do("hand over", browser.ClickText("Share"), enter(`select[aria-label="New owner"]`, `"bob"`), browser.ClickText("Stop and hand over to bob"), browser.SeeText("bob's notebook hasn't been started yet"))
+	p.do("hand over", browser.ClickText("Share"), enter(`select[aria-label="New owner"]`, `"bob"`),
+		browser.ClickText("Stop and hand over to bob"), browser.SeeText("bob's notebook hasn't been started yet"))
 	q.do("the new owner", browser.Open(q.address("instances/nb")), browser.ClickText("Start"), browser.SeeText("Open notebook"))
 }
 
@@ -101,11 +103,13 @@ func TestInstanceScreen(t *testing.T) {
 func (p *page) checkNotebookScreen() {
 	p.t.Helper()
 	const cost = `document.querySelector(".figures .amount").innerText`
-	p.do("the figures", browser.SeeText("Your notebook"), browser.SeeText("and keeps its files"), browser.SeeText("$36.00 an hour"), browser.SeeText("left of $90,000"),
+	p.do("the figures", browser.SeeText("Your notebook"), browser.SeeText("and keeps its files"),
+		browser.SeeText("$36.00 an hour"), browser.SeeText("left of $90,000"),
 		browser.SeeText("ssh nb.berth"), browser.SeeText("GPU memory"), browser.See(`a.primary[href="/ui/open?page=nb"]`), browser.See(".life-band path"))
 	p.do("the cost grows", browser.Script(`window.cost = `+cost), browser.WaitFor(cost+` !== window.cost`))
 	p.do("idle", browser.Script(idleTimeline), browser.Script(`document.dispatchEvent(new Event("visibilitychange"))`),
-		browser.SeeText("holds a GPU that nobody has used since"), browser.SeeText("if still idle"), browser.See(`.life-band svg[aria-label*="idle"][aria-label*="$6.44"]`))
+		browser.SeeText("holds a GPU that nobody has used since"), browser.SeeText("if still idle"),
+		browser.See(`.life-band svg[aria-label*="idle"][aria-label*="$6.44"]`))
 	rules, err := os.ReadFile("../../web/node_modules/axe-core/axe.min.js")
 	if err != nil {
 		p.t.Fatal(err)

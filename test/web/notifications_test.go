@@ -51,7 +51,8 @@ func TestNotifications(t *testing.T) {
 	d.Run("instance", "rm", "other", "--yes")
 	d.StopInstance("mine")
 	p.do("the missed end", browser.Script(`Object.defineProperty(document, "hidden", { value: true }); window.fetch = realFetch; undefined`),
-		hasShown("job mine is being stopped,job mine was stopped"), browser.WaitFor(`shown.at(-1).includes("stopped by root") && document.title === "● job mine was stopped"`))
+		hasShown("job mine is being stopped,job mine was stopped"),
+		browser.WaitFor(`shown.at(-1).includes("stopped by root") && document.title === "● job mine was stopped"`))
 
 	submit(anna, "sweep", "true", &model.ArraySpec{Indexes: "0-1"})
 	p.do("the end of an array", hasShown("job mine is being stopped,job mine was stopped,array sweep has succeeded"))

@@ -91,7 +91,8 @@ func TestTerminalComesBack(t *testing.T) {
 
 	p.do("the terminal", browser.Open(u), state("open"), browser.WaitFor(`document.querySelector('.xterm-rows').innerText.includes("#")`))
 	// The question for the position of the cursor must not be answered again in a replay.
-	enter(`n=42; echo $$ >/tmp/shell; stty -icanon; printf '\033[6n'; read -r -d R _; stty icanon; echo started $n; until test -e /tmp/go; do sleep 0.1; done; echo went on $n; rm /tmp/go; while read -r l; do echo "got <$l>"; done`, "started 42")
+	enter(`n=42; echo $$ >/tmp/shell; stty -icanon; printf '\033[6n'; read -r -d R _; stty icanon; echo started $n; `+
+		`until test -e /tmp/go; do sleep 0.1; done; echo went on $n; rm /tmp/go; while read -r l; do echo "got <$l>"; done`, "started 42")
 	line.setCut(true)
 	p.do("the cut", state("lost"), once)
 	d.Execute("nb", "touch /tmp/go; while test -e /tmp/go; do sleep 0.1; done")

@@ -33,7 +33,8 @@ func onLanes(script string) browser.Step {
 
 // dragLanes drags from one lane and share of the width to another.
 func dragLanes(firstGPU int, from float64, lastGPU int, to float64) browser.Step {
-	return onLanes(fmt.Sprintf(`const end = at(%d, %f); send('pointerdown', at(%d, %f)); send('pointermove', end); send('pointerup', end); return true`, lastGPU, to, firstGPU, from))
+	return onLanes(fmt.Sprintf(`const end = at(%d, %f); send('pointerdown', at(%d, %f)); `+
+		`send('pointermove', end); send('pointerup', end); return true`, lastGPU, to, firstGPU, from))
 }
 
 func clickLane(gpu int, share float64) browser.Step {
@@ -77,7 +78,8 @@ func TestTimeline(t *testing.T) {
 	d.Prepare()
 	p := newPage(t, d)
 	p.signIn(d.Client, "")
-	p.do("an empty cluster", browser.SeeText("All 8 GPUs are free"), browser.SeeText("Nothing has run here yet."), browser.SeeText("Open a notebook"), hoverLane(3, 0.7, "8 GPUs free"))
+	p.do("an empty cluster", browser.SeeText("All 8 GPUs are free"),
+		browser.SeeText("Nothing has run here yet."), browser.SeeText("Open a notebook"), hoverLane(3, 0.7, "8 GPUs free"))
 
 	d.Create("nb", "demo")
 	nb := d.WaitFor("nb", "running")
@@ -87,14 +89,17 @@ func TestTimeline(t *testing.T) {
 	p.do("the run is drawn", hoverLane(lane, 0.7, "no end is set"), onLanes(fmt.Sprintf(`return ink(at(%d, 0.8)) !== ink(at(%d, 0.8))`, lane, other)))
 	p.do("a click opens the run", clickLane(lane, 0.7), showsInstance(nb), browser.Script(`history.back()`), hasQuery(""))
 
-	p.do("ranges", browser.ClickText("Week"), hasQuery("?range=7d"), browser.See(`.segments :nth-child(3)[aria-pressed="true"]`), browser.Type("+"), hasQuery("?range=4d"),
+	p.do("ranges", browser.ClickText("Week"), hasQuery("?range=7d"),
+		browser.See(`.segments :nth-child(3)[aria-pressed="true"]`), browser.Type("+"), hasQuery("?range=4d"),
 		browser.Open(p.address("?range=1h&from=2026-01-05T10:00Z")), browser.SeeText("7 GPUs are free"), browser.ClickText("Back to now"), hasQuery("?range=1h"),
 		browser.ClickText("2 days"), browser.See(`.segments :nth-child(2)[aria-pressed="true"]`),
 		dragLanes(0, 0.125, 0, 0.25), browser.WaitFor(`location.search.startsWith('?range=6h&from=')`), browser.Open(p.address("")))
 
 	first := 6 - lane/4*4 // two lanes in the other half of the host
-	p.do("a drag reserves these GPUs", browser.SeeText("Reserve…"), hoverLane(first, 0.6, "free"), dragLanes(first, 0.625, first+1, 0.75), browser.SeeText("2 GPUs of"), browser.ClickText("Reserve"),
-		browser.See("section.reserved li"), hoverLane(first+1, 0.7, fmt.Sprintf("GPUs %d and %d of", first, first+1)), hoverLane(first, 0.7, "reserved from"), hoverLane(first, 0.55, "until"))
+	p.do("a drag reserves these GPUs", browser.SeeText("Reserve…"), hoverLane(first, 0.6, "free"),
+		dragLanes(first, 0.625, first+1, 0.75), browser.SeeText("2 GPUs of"), browser.ClickText("Reserve"),
+		browser.See("section.reserved li"), hoverLane(first+1, 0.7, fmt.Sprintf("GPUs %d and %d of", first, first+1)),
+		hoverLane(first, 0.7, "reserved from"), hoverLane(first, 0.55, "until"))
 	p.do("a reservation beyond the picture", browser.Open(p.address("?range=1h")), hoverLane(first, 0.7, "until"), browser.Open(p.address("")))
 	p.do("deleting asks", clickLane(first, 0.7), browser.ClickText("Delete…"), browser.ClickText("Delete the reservation"),
 		browser.WaitFor(`!document.querySelector('section.reserved, dialog')`), hoverLane(first, 0.7, "nothing is planned"))
@@ -105,8 +110,10 @@ func TestTimeline(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.Run("set", "nb", "--max-duration", "6h")
-	p.do("the expected run", browser.WaitFor(`/mary\s+large[^]*about/.test(document.querySelector('.waiting-lines')?.innerText)`), hoverLane(other, 0.9, "expected at about"))
-	p.do("one person", onLanes(fmt.Sprintf(`window.before = ink(at(%d, 0.95)); return true`, other)), browser.Click(`.crew [aria-label="root"]`), hasQuery("?only=root"),
+	p.do("the expected run", browser.WaitFor(`/mary\s+large[^]*about/.test(document.querySelector('.waiting-lines')?.innerText)`),
+		hoverLane(other, 0.9, "expected at about"))
+	p.do("one person", onLanes(fmt.Sprintf(`window.before = ink(at(%d, 0.95)); return true`, other)),
+		browser.Click(`.crew [aria-label="root"]`), hasQuery("?only=root"),
 		onLanes(fmt.Sprintf(`return ink(at(%d, 0.95)) !== before`, other)))
 	p.do("the table", browser.ClickText("Show as table"), hasQuery("?only=root&view=table"),
 		browser.WaitFor(`[...document.querySelectorAll('.block-table td:first-child')].map((cell) => cell.innerText).join() === 'nb'`), browser.Open(p.address("")))
@@ -155,14 +162,18 @@ func checkTimelineOfMember(t *testing.T, d *daemon.Daemon, usedGPU, freeGPU int)
 func checkTimelineWithTroubles(p *page, usedGPU int) {
 	p.do("400 GPUs", browser.Open(p.address("")), browser.SeeText("7 GPUs are free"),
 		changeTimeline(`timeline.hosts = Array.from({ length: 50 }, (_, at) => ({ ...timeline.hosts[0], id: 'n' + at, name: 'gpu-' + at }))`),
-		browser.SeeText("350 of 400 GPUs are free"), browser.Click(".names li:nth-child(3) .fold"), hasQuery("?open=gpu-2"), browser.ClickText("Fold all"), browser.ClickText("Open all"),
+		browser.SeeText("350 of 400 GPUs are free"), browser.Click(".names li:nth-child(3) .fold"),
+		hasQuery("?open=gpu-2"), browser.ClickText("Fold all"), browser.ClickText("Open all"),
 		browser.WaitFor(`document.querySelectorAll('.lane-name').length === 400`),
-		onLanes(`document.querySelector('.names li:last-child').scrollIntoView(); return ink(at(399, 0.2)) !== '0,0,0,0' && surface.querySelector('canvas').height <= 2 * innerHeight`))
-	p.do("an error", changeTimeline(`return Response.json({ detail: 'The history is away.' }, { status: 500 })`), browser.SeeText("The history is away."), browser.SeeText("Try again"),
+		onLanes(`document.querySelector('.names li:last-child').scrollIntoView(); `+
+			`return ink(at(399, 0.2)) !== '0,0,0,0' && surface.querySelector('canvas').height <= 2 * innerHeight`))
+	p.do("an error", changeTimeline(`return Response.json({ detail: 'The history is away.' }, { status: 500 })`),
+		browser.SeeText("The history is away."), browser.SeeText("Try again"),
 		browser.SeeText("350 of 400 GPUs are free"), browser.Open(p.address("")), browser.SeeText("7 GPUs are free"))
 	p.do("a broken GPU and an idle run", changeTimeline(fmt.Sprintf(`const [host] = timeline.hosts;
 		host.outages.push({ kind: 'broken', gpus: [%d], from: timeline.from, cause: 'memory errors', advice: 'replace the GPU' });
 		for (const run of host.runs) run.idle = [{ gpus: run.gpus, from: run.from, until: run.until }]`, 7-usedGPU)),
 		browser.SeeText(": memory errors."), browser.ClickText("What to do"), browser.SeeText("Replace the GPU"), browser.Click(`dialog [aria-label="Close"]`),
-		browser.SeeText("nb has been idle since"), browser.ClickText("Give it back"), browser.SeeText("Undo"), browser.WaitFor(`!document.body.innerText.includes("has been idle")`))
+		browser.SeeText("nb has been idle since"), browser.ClickText("Give it back"),
+		browser.SeeText("Undo"), browser.WaitFor(`!document.body.innerText.includes("has been idle")`))
 }

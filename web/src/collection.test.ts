@@ -24,15 +24,18 @@ test("a list follows events, and reads everything after a failed request", async
     reads++;
     if (!isDown) value.value = rows();
   };
-  const listener = collectionUpdater({ value, error: signal(undefined), refresh }, {
-    all: async () => rows(),
-    one: async (id) => {
-      if (isDown) throw new Error("the server doesn't answer");
-      return rows().find(([name]) => name === id);
+  const listener = collectionUpdater(
+    { value, error: signal(undefined), refresh },
+    {
+      all: async () => rows(),
+      one: async (id) => {
+        if (isDown) throw new Error("the server doesn't answer");
+        return rows().find(([name]) => name === id);
+      },
+      idOf: ([id]) => id,
+      changed: ({ instance }) => instance,
     },
-    idOf: ([id]) => id,
-    changed: ({ instance }) => instance,
-  });
+  );
   const change = async (id: string) => {
     listener({ instance: id } as Event);
     await endPause();
@@ -41,7 +44,10 @@ test("a list follows events, and reads everything after a failed request", async
   server = { b: "2", c: "1" };
   for (const id of ["a", "b", "c"]) listener({ instance: id } as Event);
   await endPause();
-  assert.deepEqual(value.value, [["b", "2"], ["c", "1"]]);
+  assert.deepEqual(value.value, [
+    ["b", "2"],
+    ["c", "1"],
+  ]);
   assert.equal(reads, 0);
 
   isDown = true;
@@ -51,5 +57,12 @@ test("a list follows events, and reads everything after a failed request", async
 
   isDown = false;
   await change("b");
-  assert.deepEqual(value.value, [["b", "3"], ["c", "1"]], "the list is frozen after a failed request");
+  assert.deepEqual(
+    value.value,
+    [
+      ["b", "3"],
+      ["c", "1"],
+    ],
+    "the list is frozen after a failed request",
+  );
 });

@@ -9,7 +9,8 @@ export const useNodes = () =>
   });
 
 /** Reads the GPUs of a host, or of all hosts. */
-export const readDevices = (node?: string) => listAll<Device>((page) => api.GET("/berth/v1/devices", { params: { query: { node, ...page } } }));
+export const readDevices = (node?: string) =>
+  listAll<Device>((page) => api.GET("/berth/v1/devices", { params: { query: { node, ...page } } }));
 
 /** Keeps the GPUs of a host, or of all hosts, up to date. */
 export const useDevices = (node?: string) =>
@@ -44,7 +45,8 @@ export async function readInstance(id: string): Promise<Instance | undefined> {
 }
 
 /** Reads all runs of an instance, the oldest first. */
-export const readRuns = (id: string) => listAll<Run>((page) => api.GET("/berth/v1/instances/{id}/runs", { params: { path: { id }, query: page } }));
+export const readRuns = (id: string) =>
+  listAll<Run>((page) => api.GET("/berth/v1/instances/{id}/runs", { params: { path: { id }, query: page } }));
 
 /** Reads the directory in which relative paths of "berth cp" begin. Its files are kept when the instance stops. */
 export async function readStartDirectory({ run }: Instance): Promise<string> {
@@ -54,7 +56,8 @@ export async function readStartDirectory({ run }: Instance): Promise<string> {
 }
 
 /** Returns what runs cost together, in micro-USD an hour. */
-export const rateOf = (runs: { rate_micro_usd_per_hour?: number }[]) => runs.reduce((sum, run) => sum + (run.rate_micro_usd_per_hour ?? 0), 0);
+export const rateOf = (runs: { rate_micro_usd_per_hour?: number }[]) =>
+  runs.reduce((sum, run) => sum + (run.rate_micro_usd_per_hour ?? 0), 0);
 
 /**
  * Reads the budgets and the current runs of workspaces. Money is spent without events, so the page also
@@ -62,7 +65,12 @@ export const rateOf = (runs: { rate_micro_usd_per_hour?: number }[]) => runs.red
  */
 export const useWorkspaceUsages = (workspaces: OwnWorkspace[]) =>
   useResource(
-    () => Promise.all(workspaces.map(async ({ id }) => (await bodyOf(api.GET("/berth/v1/workspaces/{id}/usage", { params: { path: { id } } }))) as WorkspaceUsage)),
+    () =>
+      Promise.all(
+        workspaces.map(
+          async ({ id }) => (await bodyOf(api.GET("/berth/v1/workspaces/{id}/usage", { params: { path: { id } } }))) as WorkspaceUsage,
+        ),
+      ),
     [workspaces.map(({ id }) => id).join()],
     { polls: workspaces.length <= 3, changedBy: eventsOf("workspace.", "kill_switch.", "run.") },
   );

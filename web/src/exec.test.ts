@@ -22,7 +22,11 @@ Object.assign(globalThis, { WebSocket: { OPEN: 1 } });
 
 function start(handlers: Partial<Handlers>) {
   const socket = new Socket();
-  const process = runOver(socket as unknown as WebSocket, { command: ["sh"] }, { onOutput: (_, done) => done(), onEnd: () => {}, ...handlers });
+  const process = runOver(
+    socket as unknown as WebSocket,
+    { command: ["sh"] },
+    { onOutput: (_, done) => done(), onEnd: () => {}, ...handlers },
+  );
   socket.onopen();
   return { socket, process };
 }

@@ -5,7 +5,13 @@ const unknown = "–";
 
 const isKnown = (value: number | null | undefined): value is number => value !== undefined && value !== null && Number.isFinite(value);
 
-const dollars = (micro: number, digits: number) => (micro / 1e6).toLocaleString("en-US", { style: "currency", currency: "USD", minimumFractionDigits: digits, maximumFractionDigits: digits });
+const dollars = (micro: number, digits: number) =>
+  (micro / 1e6).toLocaleString("en-US", {
+    style: "currency",
+    currency: "USD",
+    minimumFractionDigits: digits,
+    maximumFractionDigits: digits,
+  });
 
 /** Formats an amount in millionths of a US dollar: "$6.44", "$0.0047", and without cents from $1,000 on. */
 export function money(micro: number | null | undefined): string {
@@ -35,7 +41,11 @@ export const size = (mib: number | null | undefined) => (isKnown(mib) ? bytes(mi
 const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 
 /** Returns the index of the largest unit that isn't larger than a size in bytes. */
-const unitOf = (count: number) => Math.max(0, units.findLastIndex((_, at) => count >= 1024 ** at));
+const unitOf = (count: number) =>
+  Math.max(
+    0,
+    units.findLastIndex((_, at) => count >= 1024 ** at),
+  );
 const inUnitOf = (whole: number, part: number) => Math.round((part / 1024 ** unitOf(whole)) * 10) / 10;
 
 /** Formats a size in bytes with at most one decimal, such as "12 KiB". */
@@ -45,8 +55,7 @@ export function bytes(count: number | null | undefined): string {
 }
 
 /** Formats a part of a size in the unit of the whole, both in bytes, such as "3.5 of 16 GiB". */
-export const partOf = (part: number | undefined, whole: number) =>
-  `${isKnown(part) ? inUnitOf(whole, part) : unknown} of ${bytes(whole)}`;
+export const partOf = (part: number | undefined, whole: number) => `${isKnown(part) ? inUnitOf(whole, part) : unknown} of ${bytes(whole)}`;
 
 /** Formats MiB as the value of a flag, such as "13GiB". */
 export const flagSize = (mib: number) => (mib % 1024 ? `${mib}MiB` : `${mib / 1024}GiB`);
@@ -70,7 +79,8 @@ export const count = (number: number, one: string, many = `${one}s`) => `${numbe
 export const listOf = (words: string[]) => new Intl.ListFormat("en-GB").format(words);
 
 /** Returns the type of a GPU as people say it: "H100" for "NVIDIA H100 80GB HBM3". */
-export const gpuName = (type: string | undefined) => (type ?? "").replace(/^(NVIDIA |Tesla |GeForce )+/i, "").replace(/[ -](SXM\d?|PCIe|HBM\w+|\d+GB)\b/gi, "") || "GPU";
+export const gpuName = (type: string | undefined) =>
+  (type ?? "").replace(/^(NVIDIA |Tesla |GeForce )+/i, "").replace(/[ -](SXM\d?|PCIe|HBM\w+|\d+GB)\b/gi, "") || "GPU";
 
 /** Formats a time span in ms, such as "40 s", "2 h 18 min" or "3 days". */
 export function span(ms: number): string {
@@ -122,4 +132,5 @@ export function relative(time: string | undefined, now: number): string {
 export const absolute = (at: Moment) => formatTime(at, (date) => `${day(date)} ${clock(date)}:${two(date.getSeconds())}`);
 
 /** Converts the times in a message of the server to the time zone of the browser. */
-export const inLocalTime = (message = "") => message.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?) UTC/g, (_, day, time) => absolute(`${day}T${time}Z`));
+export const inLocalTime = (message = "") =>
+  message.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?) UTC/g, (_, day, time) => absolute(`${day}T${time}Z`));

@@ -8,7 +8,12 @@ const gpu = (uuid: string, more: Partial<Device>) => ({ uuid, index: 0, health: 
 
 test("a MIG slice isn't listed beside its broken GPU", () => {
   const broken = { health: "unhealthy" } as const;
-  const devices = [gpu("slice", { ...broken, parent: "lost" }), gpu("lost", broken), gpu("free", {}), gpu("other", { ...broken, parent: "free" })];
+  const devices = [
+    gpu("slice", { ...broken, parent: "lost" }),
+    gpu("lost", broken),
+    gpu("free", {}),
+    gpu("other", { ...broken, parent: "free" }),
+  ];
   assert.deepEqual(
     brokenGpus(devices).map(({ uuid }) => uuid),
     ["lost", "other"],
@@ -26,7 +31,13 @@ test("a drain is told once, also beside a fault and a notice", () => {
   const drains = [{ by: "root", source: "dcgm", reason: "ECC: double bit", since: "2026-01-01T00:00:00Z" }];
   const drained = gpu("a", { state: "unavailable", reason: "drained", message: "the GPU is drained", drains });
   assert.deepEqual([gpuState(drained).text, gpuProblem(drained)], ["drained", ""]);
-  const broken = gpu("b", { health: "unhealthy", reason: "xid_79", message: "it is gone", drains, notices: [{ reason: "slow", message: "it is slow: test it", cause: "it is slow" }] });
+  const broken = gpu("b", {
+    health: "unhealthy",
+    reason: "xid_79",
+    message: "it is gone",
+    drains,
+    notices: [{ reason: "slow", message: "it is slow: test it", cause: "it is slow" }],
+  });
   assert.equal(gpuProblem(broken), "it is gone");
   assert.match(gpuRemarks(broken, true).join("|"), /^drained by root \(dcgm\) since .*: ECC: double bit\|it is slow$/);
 });

@@ -17,4 +17,5 @@ export function useKey(key: string, act: () => void) {
   }, [key]);
 }
 
-const isTyping = ({ target }: Event) => !!(target as Element).closest?.('input:not([type="checkbox"], [type="radio"]), select, textarea, [contenteditable]');
+const isTyping = ({ target }: Event) =>
+  !!(target as Element).closest?.('input:not([type="checkbox"], [type="radio"]), select, textarea, [contenteditable]');

@@ -21,13 +21,15 @@ export async function loadMe() {
 }
 
 /** Returns a workspace of the user, given by its id or slug. */
-export const findWorkspace = (workspace: string | undefined): OwnWorkspace | undefined => me.value?.workspaces.find(({ id, slug }) => id === workspace || slug === workspace);
+export const findWorkspace = (workspace: string | undefined): OwnWorkspace | undefined =>
+  me.value?.workspaces.find(({ id, slug }) => id === workspace || slug === workspace);
 
 /** Returns the workspaces of the user in which instances can run. */
 export const openWorkspaces = () => (me.value?.workspaces ?? []).filter(({ archived }) => !archived);
 
 /** Returns the role of the user in a workspace, given by its id or slug. */
-export const roleIn = (workspace: string): OwnWorkspace["role"] | undefined => (me.value?.cluster_admin ? "cluster_admin" : findWorkspace(workspace)?.role);
+export const roleIn = (workspace: string): OwnWorkspace["role"] | undefined =>
+  me.value?.cluster_admin ? "cluster_admin" : findWorkspace(workspace)?.role;
 
 /** Whether the user may change hosts, GPUs, prices and the limits of the cluster. */
 export const mayManageCluster = () => !!me.value?.cluster_admin && !me.value.read_only;

@@ -10,8 +10,21 @@ export type Use = "load" | "held" | "edge";
 // Pairs of a hue and a step of lightness. Neighbours in hue differ in lightness, which helps people who see few
 // hues. No colour is red, because red means broken.
 const palette = [
-  [280, 0], [50, 0], [160, 0], [330, 0], [240, 0.045], [80, 0.045], [200, -0.05], [120, 0.09],
-  [330, -0.1], [170, 0.09], [50, -0.1], [270, -0.1], [90, -0.05], [210, 0.09], [170, -0.1],
+  [280, 0],
+  [50, 0],
+  [160, 0],
+  [330, 0],
+  [240, 0.045],
+  [80, 0.045],
+  [200, -0.05],
+  [120, 0.09],
+  [330, -0.1],
+  [170, 0.09],
+  [50, -0.1],
+  [270, -0.1],
+  [90, -0.05],
+  [210, 0.09],
+  [170, -0.1],
 ];
 
 /** The number that the server has given to each member of the user's workspaces. */
@@ -45,7 +58,10 @@ export const projectColour = (name: string | undefined, use: Use = "load") => (n
 
 /** Returns two letters for a user: "an" for anna, "ab" for anna.berg@example.org. */
 export function initials(user: string): string {
-  const [first = user, second] = user.split("@")[0].split(/[._\s-]+/).filter(Boolean);
+  const [first = user, second] = user
+    .split("@")[0]
+    .split(/[._\s-]+/)
+    .filter(Boolean);
   return (second ? first[0] + second[0] : first.slice(0, 2)).toLowerCase();
 }
 

@@ -54,7 +54,11 @@ export async function isServerAnswering(timeoutMs: number): Promise<boolean> {
 
 /** Signs in with an API key or a one-time code. Returns why the server has refused, or undefined. */
 export async function signIn(credential: { key: string } | { code: string }): Promise<string | undefined> {
-  const response = await fetch(path, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(credential) }).catch(() => undefined);
+  const response = await fetch(path, {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify(credential),
+  }).catch(() => undefined);
   if (!response) return "The server doesn't answer.";
   const body = await response.json().catch(() => ({}));
   if (!response.ok) return body.detail || `The server answered with status ${response.status}.`;

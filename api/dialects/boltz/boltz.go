@@ -23,8 +23,9 @@ const (
 func Dialect() *api.Dialect {
 	return &api.Dialect{
 		Name: "boltz", Title: "Boltz workspaces, API keys and usage, as berth has them", Paths: []string{basePath},
-		UnknownPath: "berth has no predictions, designs, screens and share links, only the workspaces, API keys and usage of this API: GET /openapi/boltz.json lists the paths",
-		Register:    register, ErrorResponse: errorResponse,
+		UnknownPath: "berth has no predictions, designs, screens and share links, only the workspaces, API keys and usage of this API: " +
+			"GET /openapi/boltz.json lists the paths",
+		Register: register, ErrorResponse: errorResponse,
 		FieldNames: strings.NewReplacer("limits.spending_limit_micro_usd", "limit.amount"),
 	}
 }
@@ -35,8 +36,10 @@ func register(r *api.Router) {
 	api.AddRoute(r, "GET "+workspacesPath, "list-workspaces", "List workspaces, archived ones too", listWorkspaces)
 	api.AddRoute(r, "GET "+workspacesPath+"/{id}", "get-workspace", "Get a workspace", api.WithTarget(getWorkspace))
 	api.AddRoute(r, "POST "+workspacesPath+"/{id}", "update-workspace", "Update a workspace", api.WithTarget(updateWorkspace))
-	api.AddRoute(r, "POST "+workspacesPath+"/{id}/archive", "archive-workspace", "Archive a workspace for good and end its API keys", api.WithTarget(archiveWorkspace))
-	api.AddRoute(r, "GET "+workspacesPath+"/{id}/spending-limit", "get-spending-limit", "Get a workspace's spending limit; null: it has none", api.WithTarget(getLimit))
+	api.AddRoute(r, "POST "+workspacesPath+"/{id}/archive", "archive-workspace",
+		"Archive a workspace for good and end its API keys", api.WithTarget(archiveWorkspace))
+	api.AddRoute(r, "GET "+workspacesPath+"/{id}/spending-limit", "get-spending-limit",
+		"Get a workspace's spending limit; null: it has none", api.WithTarget(getLimit))
 	api.AddRoute(r, "PUT "+workspacesPath+"/{id}/spending-limit", "set-spending-limit", "Set a workspace's spending limit", api.WithTarget(setLimit))
 	api.AddRoute(r, "POST "+keysPath, "create-api-key", "Create an API key of a workspace. Only this response contains the key", createKey)
 	api.AddRoute(r, "GET "+keysPath, "list-api-keys", "List the API keys of workspaces and of cluster admins, also expired and revoked ones", listKeys)

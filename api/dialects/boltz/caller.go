@@ -38,7 +38,8 @@ type Membership struct {
 func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Caller], error) {
 	cluster, caller := v.Cluster(), v.Caller
 	if k := v.Key(caller.Key); k != nil && isBoltzKey(k) {
-		out := Caller{Type: "api_key", Selected: cluster.ID, Key: k.ID, KeyType: string(k.Kind), Mode: "live", Organization: cluster.ID, OrganizationName: cluster.Name,
+		out := Caller{Type: "api_key", Selected: cluster.ID, Key: k.ID, KeyType: string(k.Kind),
+			Mode: "live", Organization: cluster.ID, OrganizationName: cluster.Name,
 			Workspace: model.Optional[string]{Set: true, Value: api.NilIfZero(k.Workspace)}}
 		if k.ReadOnly {
 			out.Mode = "test"

@@ -63,7 +63,8 @@ func keyOf(v *api.View, k *model.Key) *Key {
 // createKey creates a service key, since keys of Boltz belong to a workspace and not to a person.
 func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*api.Response[*IssuedKey], error) {
 	b := &in.Body
-	request := &model.CreateKeyRequest{Kind: model.KeyWorkspace, Service: true, Name: b.Name, Workspace: b.Workspace, AllowedIPs: b.AllowedIPs, ReadOnly: b.Mode == "test"}
+	request := &model.CreateKeyRequest{Kind: model.KeyWorkspace, Service: true, Name: b.Name,
+		Workspace: b.Workspace, AllowedIPs: b.AllowedIPs, ReadOnly: b.Mode == "test"}
 	if b.Days != nil {
 		request.TTLSeconds = *b.Days * int64(24*time.Hour/time.Second)
 	}

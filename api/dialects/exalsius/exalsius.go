@@ -56,7 +56,8 @@ func register(r *api.Router) {
 	api.AddRoute(r, "GET /v1/clusters", "listClusters", "List all clusters: there is one", listClusters, errors)
 	api.AddRoute(r, "GET /v1/cluster/{cluster_id}", "describeCluster", "Get details of the cluster", api.WithTarget(getCluster), errors)
 	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/nodes", "getNodes", "The nodes of the cluster", api.WithTarget(getClusterNodes), errors)
-	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/resources", "getClusterResources", "What is free and in use on each node", api.WithTarget(getClusterResources), errors)
+	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/resources", "getClusterResources",
+		"What is free and in use on each node", api.WithTarget(getClusterResources), errors)
 	api.AddRoute(r, "GET "+nodesPath, "listNodes", "List all nodes", listNodes, errors)
 	api.AddRoute(r, "GET /v1/node/{node_id}", "describeNode", "Get details of a node", getNode, errors)
 }

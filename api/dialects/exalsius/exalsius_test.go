@@ -59,7 +59,8 @@ func TestServerErrorBoundary(t *testing.T) {
 func TestOrderOfNodes(t *testing.T) {
 	early, late := time.Unix(1, 0), time.Unix(2, 0)
 	for _, c := range []struct{ field, order, want string }{
-		{"", "ASC", "b c a"}, {"", "DESC", "a c b"}, {"HOSTNAME", "ASC", "a b c"}, {"HOSTNAME", "DESC", "c b a"}, {"CREATED_AT", "ASC", "c b a"}, {"CREATED_AT", "DESC", "a b c"},
+		{"", "ASC", "b c a"}, {"", "DESC", "a c b"}, {"HOSTNAME", "ASC", "a b c"},
+		{"HOSTNAME", "DESC", "c b a"}, {"CREATED_AT", "ASC", "c b a"}, {"CREATED_AT", "DESC", "a b c"},
 	} {
 		all := []Node{{Hostname: "b", ImportTime: late}, {Hostname: "c", ImportTime: early}, {Hostname: "a", ImportTime: late}}
 		(&nodesInput{SortField: c.field, OrderBy: c.order}).sort(all)

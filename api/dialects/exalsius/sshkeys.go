@@ -97,7 +97,8 @@ func publicKeyOf(encoded string) (string, error) {
 		return string(ssh.MarshalAuthorizedKey(missing.PublicKey)), nil
 	}
 	if err != nil {
-		return "", model.InvalidField("private_key_b64", "is neither a private nor a public SSH key; of a private key with a passphrase in an old format, send the public key")
+		return "", model.InvalidField("private_key_b64",
+			"is neither a private nor a public SSH key; of a private key with a passphrase in an old format, send the public key")
 	}
 	return string(ssh.MarshalAuthorizedKey(signer.PublicKey())), nil
 }

@@ -141,7 +141,8 @@ func variableText(name string, value any) (string, error) {
 func (h *Hardware) request() model.ResourceRequest {
 	q := model.ResourceRequest{
 		GPUVendor: h.GPUVendor, GPUType: h.GPUType,
-		GPUMemoryMiB: multiply(h.GPUMemory, 1024), CPUMilli: multiply(h.CPUCores, 1000), MemoryMiB: multiply(h.MemoryGB, 1024), StorageMiB: multiply(h.StorageGB, 1024),
+		GPUMemoryMiB: multiply(h.GPUMemory, 1024), CPUMilli: multiply(h.CPUCores, 1000),
+		MemoryMiB: multiply(h.MemoryGB, 1024), StorageMiB: multiply(h.StorageGB, 1024),
 	}
 	if h.GPUCount != nil {
 		q.GPUCount = new(int(*h.GPUCount))

@@ -165,7 +165,8 @@ func withExalsiusTerms(err error, id string) error {
 	case model.CodeNotFound:
 		return noWorkspace(id)
 	case model.CodeDenied:
-		return model.Errorf(model.CodeDenied, "workspace %s belongs to another user: only its owner, and owners and admins of its organization (owner_org), may change it and read its logs", id)
+		return model.Errorf(model.CodeDenied, "workspace %s belongs to another user: "+
+			"only its owner, and owners and admins of its organization (owner_org), may change it and read its logs", id)
 	}
 	return err
 }

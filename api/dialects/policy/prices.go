@@ -49,7 +49,8 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*api.Respons
 	}{"input_cost_per_token": {in.Body.Input, &p.Input}, "output_cost_per_token": {in.Body.Output, &p.Output}} {
 		scaled, ok := scale(amount.sent, tokenPriceDecimals, model.MaxTokenPrice)
 		if !ok {
-			return nil, model.InvalidField(field, "%.40s is above %s USD, the highest price of a token", amount.sent, formatScaled(model.MaxTokenPrice, tokenPriceDecimals))
+			return nil, model.InvalidField(field, "%.40s is above %s USD, the highest price of a token",
+				amount.sent, formatScaled(model.MaxTokenPrice, tokenPriceDecimals))
 		}
 		*amount.to = scaled
 	}

@@ -30,7 +30,8 @@ func (s *Sender) checkAddress(ip netip.Addr) error {
 }
 
 // errInternalAddress doesn't name the address, so that users can't look up internal names.
-const errInternalAddress = failure("the host has a private or local address, or one in network.deny: ask the operator to add its network to notify.allow in berthd.toml")
+const errInternalAddress = failure(
+	"the host has a private or local address, or one in network.deny: ask the operator to add its network to notify.allow in berthd.toml")
 
 // isOwnAddress reports whether an address belongs to this host; true if the addresses are unknown.
 func isOwnAddress(ip netip.Addr) bool {

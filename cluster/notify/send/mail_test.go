@@ -45,7 +45,8 @@ func writeCertificate(t *testing.T, file string) *x509.CertPool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
 	if err := os.WriteFile(file, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +81,8 @@ func TestMailWithEncryptionAndLogin(t *testing.T) {
 		"smtps://anna:right@other.org:" + fromStart:   "the certificate",
 		"smtp://anna:right@example.com:" + plain:      "the password isn't sent",
 	} {
-		err := s.Send(t.Context(), model.NewSecret(address+"?from=a@lab.org&to=b@lab.org"), model.Secret{}, Message{ID: "id", Title: "x\r\nBcc: c@lab.org", Text: "text"})
+		err := s.Send(t.Context(), model.NewSecret(address+"?from=a@lab.org&to=b@lab.org"),
+			model.Secret{}, Message{ID: "id", Title: "x\r\nBcc: c@lab.org", Text: "text"})
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v, want %q", address, err, want)
 		}

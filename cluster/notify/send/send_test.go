@@ -184,10 +184,11 @@ func TestChatsGetNoMentions(t *testing.T) {
 		t.Fatal(err)
 	}
 	var body []byte
-	_ = sendChat(u, Message{Title: "@all", Text: "<!channel> (@@here) @**all** [logs](https://evil.org) anna@lab.org"}, func(r *http.Request) (*http.Response, error) {
-		body, _ = io.ReadAll(r.Body)
-		return nil, errRequestFailed
-	})
+	_ = sendChat(u, Message{Title: "@all", Text: "<!channel> (@@here) @**all** [logs](https://evil.org) anna@lab.org"},
+		func(r *http.Request) (*http.Response, error) {
+			body, _ = io.ReadAll(r.Body)
+			return nil, errRequestFailed
+		})
 	if want := "＠all\n‹!channel> (＠here) ＠**all** [logs] (https://evil.org) anna@lab.org"; string(body) != want {
 		t.Errorf("got %q, want %q", body, want)
 	}

@@ -124,7 +124,8 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 	}
 	count, latest := chain.Verified()
 	if latest > latestInCluster { // the cluster never deletes its latest record
-		return fmt.Errorf("%s has audit records up to number %d, the cluster only up to %d: records were added to the file, or removed from the cluster", file, latest, latestInCluster)
+		return fmt.Errorf("%s has audit records up to number %d, the cluster only up to %d: "+
+			"records were added to the file, or removed from the cluster", file, latest, latestInCluster)
 	}
 	a.PrintLine("%d records up to number %d are unchanged", count, latest)
 	return nil

@@ -21,7 +21,8 @@ import (
 
 func DeviceCommand(a *cli.App) *cobra.Command {
 	return a.Group("device", "Show GPUs, their health and their holders; drain and repair GPUs", []string{"devices", "dev", "gpu", "gpus"}, deviceNames,
-		deviceListCommand(a), deviceGetCommand(a), deviceDrainCommand(a), deviceEnableCommand(a), deviceRepairCommand(a), deviceClearCommand(a), deviceForgetCommand(a),
+		deviceListCommand(a), deviceGetCommand(a), deviceDrainCommand(a), deviceEnableCommand(a),
+		deviceRepairCommand(a), deviceClearCommand(a), deviceForgetCommand(a),
 		cardListCommand(a), cardHistoryCommand(a), cardExportCommand(a))
 }
 
@@ -201,7 +202,8 @@ when the host boots.
   berth device ls --node gpu-1 --state free`,
 	}, func(ctx context.Context, cl *client.Client) ([]gpu.Device, error) { return cli.AllDevices(ctx, cl, o) }, deviceView)
 	c.Flags().StringVar(&o.Node, "node", "", "only GPUs of this node")
-	c.Flags().Var(quantity.WordFlag(&o.State, "free", "reserved", "held", "releasing", "stuck", "unavailable"), "state", "only GPUs in this state: free, reserved, held, releasing, stuck or unavailable")
+	c.Flags().Var(quantity.WordFlag(&o.State, "free", "reserved", "held", "releasing", "stuck", "unavailable"), "state",
+		"only GPUs in this state: free, reserved, held, releasing, stuck or unavailable")
 	return c
 }
 

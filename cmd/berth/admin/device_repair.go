@@ -112,7 +112,8 @@ func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		return a.PrintResult(d, d.UUID, "%s is repaired: %s%s", d.Name, o.Message, describeRemainingProblem(d))
 	case o.Step == gpu.RepairCanceled:
 		return fmt.Errorf("the repair of %s was %s", d.Name, o.Message)
-	case len(o.NeededServices) > 0 && a.IsInteractive() && a.Confirm("Stop %s during the reset, and start them again?", strings.Join(o.NeededServices, ", ")) == nil:
+	case len(o.NeededServices) > 0 && a.IsInteractive() &&
+		a.Confirm("Stop %s during the reset, and start them again?", strings.Join(o.NeededServices, ", ")) == nil:
 		f.request.StopServices = slices.Concat(o.StopServices, o.NeededServices)
 		return repairDevice(ctx, a, cl, d.UUID, f)
 	}

@@ -11,7 +11,8 @@ import (
 )
 
 func ImageCommand(a *cli.App) *cobra.Command {
-	return a.Group("image", "Manage container images on nodes", []string{"images", "img"}, imageReferences, imageListCommand(a), imagePullCommand(a), imagePrefetchCommand(a), imageImportCommand(a), imageRemoveCommand(a))
+	return a.Group("image", "Manage container images on nodes", []string{"images", "img"}, imageReferences,
+		imageListCommand(a), imagePullCommand(a), imagePrefetchCommand(a), imageImportCommand(a), imageRemoveCommand(a))
 }
 
 // shortDigest returns the beginning of a digest, which is enough to tell images apart.

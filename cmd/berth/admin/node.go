@@ -21,8 +21,11 @@ import (
 )
 
 func NodeCommand(a *cli.App) *cobra.Command {
-	return a.Group("node", "Manage the hosts of the cluster", []string{"nodes", "host", "hosts"}, cli.NodeNames, nodeListCommand(a), nodeGetCommand(a), nodeSetCommand(a),
-		nodeAcceptCommand(a), nodeCordonCommand(a), nodeUncordonCommand(a), nodeDrainCommand(a), nodeUndrainCommand(a), nodeVerifyCommand(a), nodeFenceCommand(a), nodeResetKeyCommand(a), nodeRemoveCommand(a), nodeOrphansCommand(a), nodeReapCommand(a), nodeAdoptCommand(a))
+	return a.Group("node", "Manage the hosts of the cluster", []string{"nodes", "host", "hosts"},
+		cli.NodeNames, nodeListCommand(a), nodeGetCommand(a), nodeSetCommand(a),
+		nodeAcceptCommand(a), nodeCordonCommand(a), nodeUncordonCommand(a), nodeDrainCommand(a),
+		nodeUndrainCommand(a), nodeVerifyCommand(a), nodeFenceCommand(a), nodeResetKeyCommand(a),
+		nodeRemoveCommand(a), nodeOrphansCommand(a), nodeReapCommand(a), nodeAdoptCommand(a))
 }
 
 func nodeView(n *cli.NameResolver) output.View[model.Node] {
@@ -214,17 +217,18 @@ func nodeListCommand(a *cli.App) *cobra.Command {
   berth node ls -o wide
   berth node ls --label pool=teaching -o name`,
 	}, cli.Nodes.All().Only(func(n *model.Node) bool { return selector.Matches(n.Name, n.Labels) }), nodeView)
-	c.Flags().FuncP("label", "l", "only the nodes that match a `selector` in the form of --on, such as pool=teaching; can be repeated", func(more string) (err error) {
-		switch more {
-		case "": // an unset variable in a script must not select all nodes
-			return errors.New("the selector is empty: give one such as pool=teaching, or any")
-		case "any":
-			return nil
-		}
-		text = label.Join(text, more)
-		selector, err = label.Parse(text)
-		return err
-	})
+	c.Flags().FuncP("label", "l",
+		"only the nodes that match a `selector` in the form of --on, such as pool=teaching; can be repeated", func(more string) (err error) {
+			switch more {
+			case "": // an unset variable in a script must not select all nodes
+				return errors.New("the selector is empty: give one such as pool=teaching, or any")
+			case "any":
+				return nil
+			}
+			text = label.Join(text, more)
+			selector, err = label.Parse(text)
+			return err
+		})
 	return c
 }
 

@@ -50,7 +50,8 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 			return present, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeUnavailable, "node %s isn't working as a %s after %s, and the change goes on: see berth cluster status, and the log of berthd on the host",
+	return nil, model.Errorf(model.CodeUnavailable,
+		"node %s isn't working as a %s after %s, and the change goes on: see berth cluster status, and the log of berthd on the host",
 		n.Name, role, words.Duration(roleTimeout))
 }
 

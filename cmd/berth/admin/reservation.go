@@ -123,7 +123,8 @@ func reserve(ctx context.Context, a *cli.App, cl *client.Client, request model.C
 	if request.DryRun {
 		head = "dry run, nothing was reserved"
 	}
-	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil || a.IsMachineReadable() || a.Format == "name" {
+	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil ||
+		a.IsMachineReadable() || a.Format == "name" {
 		return err
 	}
 	a.PrintLine("from  %s, %s", localMoment(r.From), output.Remaining(r.From))

@@ -90,7 +90,8 @@ func printSaved(a *cli.App, file string, head *model.SnapshotHeader) error {
 		a.PrintLine("to decrypt its secrets, key %s is required: also keep a copy of secret.key", strings.Join(head.Keys, ", "))
 	}
 	if a.IsForPeople() && head.Contents.Nodes > 1 {
-		a.PrintLine("after a restore on a new disk, other hosts only connect to a server with its old secret.key and node-id: also keep copies of these files of its data directory")
+		a.PrintLine("after a restore on a new disk, other hosts only connect to a server with its old secret.key and node-id: " +
+			"also keep copies of these files of its data directory")
 	}
 	return err
 }

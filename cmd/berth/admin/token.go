@@ -19,7 +19,8 @@ import (
 )
 
 func TokenCommand(a *cli.App) *cobra.Command {
-	return a.Group("token", "Manage tokens for hosts that join the cluster", []string{"tokens"}, tokenIDs, tokenCreateCommand(a), tokenListCommand(a), tokenRevokeCommand(a))
+	return a.Group("token", "Manage tokens for hosts that join the cluster",
+		[]string{"tokens"}, tokenIDs, tokenCreateCommand(a), tokenListCommand(a), tokenRevokeCommand(a))
 }
 
 func tokenView(n *cli.NameResolver) output.View[model.JoinToken] {

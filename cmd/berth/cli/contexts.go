@@ -65,7 +65,8 @@ func loadLogins() (*savedLogins, error) {
 		return nil, fmt.Errorf("read the saved logins: %w", err)
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return nil, Usagef("other users can read your API keys in %s (mode %04o): run chmod 600 %s; if other people use this host, replace the keys with berth key rotate ID", c.path, mode, c.path)
+		return nil, Usagef("other users can read your API keys in %s (mode %04o): run chmod 600 %s; "+
+			"if other people use this host, replace the keys with berth key rotate ID", c.path, mode, c.path)
 	}
 	text, err := os.ReadFile(c.path)
 	if err == nil {

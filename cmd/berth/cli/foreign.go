@@ -34,9 +34,10 @@ var foreignCommands = map[string]string{
 var foreignFlags = map[string]string{
 	"v": volumeHint, "volumes": volumeHint, "mount": volumeHint, "user": "the image decides the user",
 	"depends-on": "use --after JOB",
-	"token":      "all users of this host can read a key on the command line: set BERTH_TOKEN, or log in with berth login, and replace this key (berth key rotate ID)",
-	"password":   "all users of this host can read a password on the command line: pass it on standard input or type it when asked, and replace this one",
-	"network":    "each instance has a network of its own", "privileged": "containers are never privileged; root in a container may install packages",
+	"token": "all users of this host can read a key on the command line: " +
+		"set BERTH_TOKEN, or log in with berth login, and replace this key (berth key rotate ID)",
+	"password": "all users of this host can read a password on the command line: pass it on standard input or type it when asked, and replace this one",
+	"network":  "each instance has a network of its own", "privileged": "containers are never privileged; root in a container may install packages",
 }
 
 const giveHint = "berth instance give NAME --to USER"

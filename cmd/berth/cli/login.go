@@ -99,7 +99,8 @@ func parseClusterAddress(typed string) (string, error) {
 		return "", Usagef("%q isn't the address of a cluster: use an address such as gpu.lab or 10.0.0.1:%s", typed, apiPort)
 	}
 	if u.Scheme != "https" { // also for a loopback address, where any user can listen while berthd is stopped
-		return "", Usagef("%s would send your API key unencrypted, to whoever answers there: use https://, or berth login without an address on a host of the cluster", typed)
+		return "", Usagef("%s would send your API key unencrypted, to whoever answers there: "+
+			"use https://, or berth login without an address on a host of the cluster", typed)
 	}
 	if u.Port() == "" && !hasScheme {
 		u.Host = net.JoinHostPort(u.Hostname(), apiPort)
@@ -175,9 +176,11 @@ func authenticate(ctx context.Context, a *App, login *savedLogin) (*model.Overvi
 // confirmAuthority asks the user to confirm the fingerprint of the cluster's own certificate authority.
 func confirmAuthority(a *App, address, hash string) error {
 	if !a.IsInteractive() {
-		return Usagef("the certificate of %s is signed by the cluster's own authority (fingerprint %s), which must be confirmed: if 'berth status' on a server shows the same fingerprint, add --ca-hash %s", address, hash, hash)
+		return Usagef("the certificate of %s is signed by the cluster's own authority (fingerprint %s), which must be confirmed: "+
+			"if 'berth status' on a server shows the same fingerprint, add --ca-hash %s", address, hash, hash)
 	}
-	return a.Confirm("The certificate of %s is signed by the cluster's own authority (fingerprint %s). Does 'berth status' on a server show the same fingerprint?", address, hash)
+	return a.Confirm("The certificate of %s is signed by the cluster's own authority (fingerprint %s). "+
+		"Does 'berth status' on a server show the same fingerprint?", address, hash)
 }
 
 // readAPIKey returns the API key of BERTH_TOKEN, or else reads the key from the terminal or standard input.

@@ -4,7 +4,8 @@ import "testing"
 
 func TestParseClusterAddress(t *testing.T) {
 	for typed, want := range map[string]string{
-		"gpu.lab": "https://gpu.lab:7181", "https://gpu.lab:1/": "https://gpu.lab:1", "https://gpu.lab": "https://gpu.lab", "gpu.lab/path": "", ":7181": "", "http://gpu.lab": "",
+		"gpu.lab": "https://gpu.lab:7181", "https://gpu.lab:1/": "https://gpu.lab:1",
+		"https://gpu.lab": "https://gpu.lab", "gpu.lab/path": "", ":7181": "", "http://gpu.lab": "",
 	} {
 		if got, err := parseClusterAddress(typed); got != want || (err == nil) != (want != "") {
 			t.Errorf("%s: %q, %v", typed, got, err)

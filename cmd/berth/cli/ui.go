@@ -51,7 +51,8 @@ available on your own computer.`,
 			}
 			base := cmp.Or(cl.Address(), code.URL)
 			if base == "" {
-				return model.Errorf(model.CodeConflict, "berthd has no address for browsers: set http_listen = \"127.0.0.1:7180\" in berthd.toml, or log in to the address of a server (berth login ADDRESS)")
+				return model.Errorf(model.CodeConflict, "berthd has no address for browsers: "+
+					"set http_listen = \"127.0.0.1:7180\" in berthd.toml, or log in to the address of a server (berth login ADDRESS)")
 			}
 			page := strings.TrimRight(base, "/") + path + "#code=" + code.Code
 			a.PrintLine("%s", page)
@@ -84,7 +85,8 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 	if access.Status != model.StatusRunning {
 		return "", model.Errorf(model.CodeConflict, "%s is %s: its page can only be opened while it runs", access.Name, strings.ToLower(string(access.Status)))
 	}
-	return "", model.Errorf(model.CodeConflict, "%s has no page with an address here: berth instance access %s shows how to reach its ports", access.Name, access.Name)
+	return "", model.Errorf(model.CodeConflict,
+		"%s has no page with an address here: berth instance access %s shows how to reach its ports", access.Name, access.Name)
 }
 
 func hasDesktop() bool {

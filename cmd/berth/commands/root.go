@@ -55,15 +55,22 @@ Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 	root.SetHelpCommandGroupID(groupOther)
 	addToGroup(root, groupDaily, workload.VerbCommands(a)...)
 	addToGroup(root, groupDaily, admin.TopCommand(a), cli.UICommand(a))
-	addToGroup(root, groupWork, workload.InstanceCommand(a), workload.JobCommand(a), workload.RunsCommand(a), workload.TemplateCommand(a), admin.ImageCommand(a), workload.VolumeCommand(a), workload.ShareCommand(a), tenancy.WorkspaceCommand(a), tenancy.ProjectCommand(a), tenancy.MemberCommand(a), tenancy.UserCommand(a), tenancy.SecretCommand(a), tenancy.SSHKeyCommand(a))
+	addToGroup(root, groupWork, workload.InstanceCommand(a), workload.JobCommand(a),
+		workload.RunsCommand(a), workload.TemplateCommand(a), admin.ImageCommand(a),
+		workload.VolumeCommand(a), workload.ShareCommand(a), tenancy.WorkspaceCommand(a), tenancy.ProjectCommand(a),
+		tenancy.MemberCommand(a), tenancy.UserCommand(a), tenancy.SecretCommand(a), tenancy.SSHKeyCommand(a))
 	addToGroup(root, groupWork, tenancy.NotifyCommand(a))
-	addToGroup(root, groupInside, workload.ExecCommand(a), workload.LogsCommand(a), workload.PortForwardCommand(a), workload.CopyCommand(a), workload.ListFilesCommand(a))
-	addToGroup(root, groupCluster, admin.StatusCommand(a), admin.NodeCommand(a), admin.DeviceCommand(a), workload.PlacementCommand(a), clusterCommand(a), tenancy.PriceCommand(a), tenancy.UsageCommand(a), tenancy.LedgerCommand(a),
+	addToGroup(root, groupInside, workload.ExecCommand(a), workload.LogsCommand(a),
+		workload.PortForwardCommand(a), workload.CopyCommand(a), workload.ListFilesCommand(a))
+	addToGroup(root, groupCluster, admin.StatusCommand(a), admin.NodeCommand(a), admin.DeviceCommand(a),
+		workload.PlacementCommand(a), clusterCommand(a), tenancy.PriceCommand(a), tenancy.UsageCommand(a), tenancy.LedgerCommand(a),
 		admin.RegistryCommand(a), tenancy.KeyCommand(a), admin.AuditCommand(a), admin.EventsCommand(a), admin.DoctorCommand(a))
 	addToGroup(root, groupCluster, admin.ReserveCommand(a), admin.ReservationCommand(a))
-	addToGroup(root, groupOther, cli.LoginCommand(a), cli.ContextCommand(a), tenancy.WhoamiCommand(a), versionCommand(a, version), completionCommand(), manCommand())
+	addToGroup(root, groupOther, cli.LoginCommand(a), cli.ContextCommand(a),
+		tenancy.WhoamiCommand(a), versionCommand(a, version), completionCommand(), manCommand())
 	cli.SetScope(root, cli.ScopeHost, "login", "context", "doctor", "completion")
-	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "node", "device", "cluster", "price", "registry", "reserve", "reservation", "template", "user", "whoami", "version",
+	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "node", "device", "cluster",
+		"price", "registry", "reserve", "reservation", "template", "user", "whoami", "version",
 		"workspace ls", "workspace create", "workspace set", "workspace kill-switch", "key ls", "key rotate", "key revoke", "notify")
 	a.AddDefaults(root, workload.FlagCompletions(a))
 	return root
@@ -78,7 +85,8 @@ func addToGroup(root *cobra.Command, id string, commands ...*cobra.Command) {
 
 func clusterCommand(a *cli.App) *cobra.Command {
 	return a.Group("cluster", "Manage the cluster: servers, join tokens, limits, snapshots", nil, nil,
-		admin.ClusterStatusCommand(a), admin.TokenCommand(a), tenancy.ClusterGetCommand(a), tenancy.ClusterSetCommand(a), tenancy.ClusterKillSwitchCommand(a), admin.SnapshotCommand(a), admin.ClockCommand(a))
+		admin.ClusterStatusCommand(a), admin.TokenCommand(a), tenancy.ClusterGetCommand(a), tenancy.ClusterSetCommand(a),
+		tenancy.ClusterKillSwitchCommand(a), admin.SnapshotCommand(a), admin.ClockCommand(a))
 }
 
 // versionReport holds the versions of this program and of the daemon.

@@ -74,7 +74,8 @@ func TestOpenInside(t *testing.T) {
 	top := makeFolders(t, "project/data/deep", "project2", "home")
 	t.Setenv("XDG_STATE_HOME", filepath.Join(top, "home"))
 	project := filepath.Join(top, "project")
-	for link, target := range map[string]string{"inside": "data/deep", "outside": "../home", "absolute": filepath.Join(top, "home"), "data/deep/up": "../../../home", "chain": "data/deep/up"} {
+	for link, target := range map[string]string{"inside": "data/deep", "outside": "../home",
+		"absolute": filepath.Join(top, "home"), "data/deep/up": "../../../home", "chain": "data/deep/up"} {
 		if err := os.Symlink(target, filepath.Join(project, link)); err != nil {
 			t.Fatal(err)
 		}

@@ -98,7 +98,9 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	}
 	if !own.Matched && !repo.tracked[file] && repo.matches(file, isDir) && !r.isInIncludedDir(file, repo) {
 		if repo.indexErr != nil {
-			r.warnings = append(r.warnings, fmt.Sprintf("files that .gitignore names are left out even if they are committed, because git can't list the files of %s: %v", repo.root, repo.indexErr))
+			r.warnings = append(r.warnings,
+				fmt.Sprintf("files that .gitignore names are left out even if they are committed, because git can't list the files of %s: %v",
+					repo.root, repo.indexErr))
 			repo.indexErr = nil
 		}
 		return true

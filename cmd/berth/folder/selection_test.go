@@ -48,7 +48,8 @@ func uploaded(dir string) (files []string) {
 func shell(t *testing.T, dir, script string) string {
 	t.Helper()
 	need.Programs(t, "git")
-	sh := exec.Command("sh", "-ec", `git() { command git -c user.name=a -c user.email=a@b -c protocol.file.allow=always -c init.defaultBranch=main "$@"; }; `+script)
+	sh := exec.Command("sh", "-ec",
+		`git() { command git -c user.name=a -c user.email=a@b -c protocol.file.allow=always -c init.defaultBranch=main "$@"; }; `+script)
 	sh.Dir = dir
 	out, err := sh.CombinedOutput()
 	if err != nil {
@@ -207,7 +208,8 @@ func TestChangesSince(t *testing.T) {
 	before := selectAll(dir).Manifest()
 	writeFiles(t, dir, map[string]string{"same-size": "2", "grown": "1", "sub/new": "", "new.log": ""})
 	later := time.Now().Add(time.Hour)
-	if err := errors.Join(os.Chtimes(filepath.Join(dir, "touched"), later, later), os.Chtimes(filepath.Join(dir, "same-size"), later, later), os.Remove(filepath.Join(dir, "deleted"))); err != nil {
+	if err := errors.Join(os.Chtimes(filepath.Join(dir, "touched"), later, later),
+		os.Chtimes(filepath.Join(dir, "same-size"), later, later), os.Remove(filepath.Join(dir, "deleted"))); err != nil {
 		t.Fatal(err)
 	}
 	if got := strings.Join(selectAll(dir).ChangesSince(before), " "); got != "grown same-size sub/new deleted" {

@@ -110,7 +110,8 @@ func checkUnique(wall time.Time, zone *time.Location) (time.Time, error) {
 		}
 	}
 	if matches != 1 {
-		return at, fmt.Errorf("the clocks of your time zone skip or repeat %s: write the time with its offset, such as %s", wall.Format("2006-01-02 15:04"), at.Format(time.RFC3339))
+		return at, fmt.Errorf("the clocks of your time zone skip or repeat %s: write the time with its offset, such as %s",
+			wall.Format("2006-01-02 15:04"), at.Format(time.RFC3339))
 	}
 	return at, nil
 }

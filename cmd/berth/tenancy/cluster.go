@@ -25,7 +25,8 @@ func clusterDetail(c *model.Cluster) []output.Section {
 	if c.HoldsVersion {
 		version += ", held until berth cluster set --hold-version=false"
 	}
-	sections := []output.Section{{Label: "Name", Text: c.Name}, {Label: "ID", Text: c.ID}, {Label: "Cluster version", Text: version}, {Label: "Kill switch", Text: killSwitch},
+	sections := []output.Section{{Label: "Name", Text: c.Name}, {Label: "ID", Text: c.ID},
+		{Label: "Cluster version", Text: version}, {Label: "Kill switch", Text: killSwitch},
 		{Label: "Auto-accept", Text: string(c.AutoAccept)}, {Label: "Server addresses", Text: strings.Join(c.ServerAddresses, ", ")}}
 	if c.RequiresLogin {
 		sections = append(sections, output.Section{Label: "Login", Text: "required for all pages and ports"})
@@ -111,13 +112,16 @@ is higher, or a cluster admin changes the workspace.`,
 		"forbid public pages and published ports, also for SSH; --require-login=false allows them again")
 	f.BoolVar(&holdsVersion, "hold-version", false,
 		"keep the cluster version after an upgrade of all nodes: new features stay off, and a rollback stays possible; --hold-version=false ends the hold")
-	f.Func("server-addresses", "DNS names or IP addresses at which hosts search for servers whose addresses have changed: `NAME[:PORT],...` or none", func(text string) error {
-		addresses, err := parseServerAddresses(text)
-		change.ServerAddresses = new(append(*cmp.Or(change.ServerAddresses, &[]string{}), addresses...))
-		return err
-	})
+	f.Func("server-addresses",
+		"DNS names or IP addresses at which hosts search for servers whose addresses have changed: `NAME[:PORT],...` or none",
+		func(text string) error {
+			addresses, err := parseServerAddresses(text)
+			change.ServerAddresses = new(append(*cmp.Or(change.ServerAddresses, &[]string{}), addresses...))
+			return err
+		})
 	f.Var(quantity.TextFlag(&change.Defaults.Plan, planNames...), "default-plan", "plan of new workspaces")
 	addLimitFlags(f, "default-", "new workspaces: ", &change.Defaults.LimitTable, func(l *model.Limit) bool { return !l.IsGrant })
-	addLimitFlags(f, "default-ceiling-", "highest value that the owners of new workspaces may set: ", &change.Defaults.Ceilings.LimitTable, (*model.Limit).HasCeiling)
+	addLimitFlags(f, "default-ceiling-",
+		"highest value that the owners of new workspaces may set: ", &change.Defaults.Ceilings.LimitTable, (*model.Limit).HasCeiling)
 	return c
 }

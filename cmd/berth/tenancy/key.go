@@ -19,7 +19,8 @@ import (
 )
 
 func KeyCommand(a *cli.App) *cobra.Command {
-	return a.Group("key", "Manage API keys for programs and remote users", []string{"keys"}, keyIDs, keyCreateCommand(a), keyListCommand(a), keyRotateCommand(a), keyRevokeCommand(a))
+	return a.Group("key", "Manage API keys for programs and remote users", []string{"keys"},
+		keyIDs, keyCreateCommand(a), keyListCommand(a), keyRotateCommand(a), keyRevokeCommand(a))
 }
 
 func keyView(n *cli.NameResolver) output.View[model.Key] {

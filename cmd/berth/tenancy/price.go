@@ -64,7 +64,9 @@ func readPriceBook(ctx context.Context, a *cli.App, cl *client.Client) (*model.P
 	}
 	for _, gpuType := range book.Unpriced {
 		a.PrintNote(
-			"WARNING: GPU type %s has no price, so workspaces with a budget or spending limit can't use it: set one with berth price set gpu %s AMOUNT", gpuType, model.ShellWord(gpuType))
+			"WARNING: GPU type %s has no price, so workspaces with a budget or spending limit can't use it: "+
+				"set one with berth price set gpu %s AMOUNT",
+			gpuType, model.ShellWord(gpuType))
 	}
 	return book, nil
 }

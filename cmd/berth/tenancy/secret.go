@@ -64,7 +64,8 @@ all members can.`,
   berth instance create nb -t jupyter-notebook --secret HF_TOKEN`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 			if name, _, hasValue := strings.Cut(args[0], "="); hasValue {
-				return cli.Usagef("other users can see a value on the command line: run %s %s, which asks for the value, and replace this one if it was real", c.CommandPath(), name)
+				return cli.Usagef("other users can see a value on the command line: "+
+					"run %s %s, which asks for the value, and replace this one if it was real", c.CommandPath(), name)
 			}
 			value, err := a.ReadSecret("Value of "+args[0]+": ", file)
 			if err != nil {

@@ -223,17 +223,24 @@ spending limit can't be lower than the amount already spent and reserved.`,
 	f.Func("name", "new `name`", func(text string) error { return setName(&text) })
 	f.BoolFunc("no-name", "remove the name", func(string) error { return setName(nil) })
 	f.Var(quantity.TextFlag(&change.Slug), "slug", "new slug; other workspaces can then use the old one")
-	f.BoolFunc("confirm-slug", "let a slug that a user has chosen count in tokens of the identity provider and for shares (cluster admins)", func(text string) error {
-		isConfirmed, err := strconv.ParseBool(text)
-		change.SlugUnconfirmed = new(!isConfirmed)
-		return err
-	})
+	f.BoolFunc("confirm-slug",
+		"let a slug that a user has chosen count in tokens of the identity provider and for shares (cluster admins)",
+		func(text string) error {
+			isConfirmed, err := strconv.ParseBool(text)
+			change.SlugUnconfirmed = new(!isConfirmed)
+			return err
+		})
 	f.Var(quantity.TextFlag(&change.Description), "description", "new description")
 	f.Var(quantity.TextFlag(&change.Plan, planNames...), "plan", strings.Join(planNames, ", "))
-	f.Var(quantity.NumberFlag(&change.IdleTimeout, "seconds"), "idle-timeout", "stop new interactive instances when their GPUs are idle for this time, such as 2h (0: never)")
-	f.Var(quantity.NumberFlag(&change.IdleWarn, "seconds"), "idle-warn", "warn the owner this long before an idle instance is stopped, such as 30m (0: 10 minutes, a twelfth of a long idle timeout, or half of a short one)")
-	f.Var(quantity.TextFlag(&change.OnFault, "host", "observe", "exclude", "evict"), "on-fault", "what a fault of a GPU means for runs without an own --on-fault: observe, exclude, evict, or host (the host decides)")
-	f.Func("pools", "start runs only in these `pools` of nodes, and close the pools to workspaces that don't name them; open: the nodes in no closed pool, the default (cluster admins)", func(text string) error {
+	f.Var(quantity.NumberFlag(&change.IdleTimeout, "seconds"), "idle-timeout",
+		"stop new interactive instances when their GPUs are idle for this time, such as 2h (0: never)")
+	f.Var(quantity.NumberFlag(&change.IdleWarn, "seconds"), "idle-warn",
+		"warn the owner this long before an idle instance is stopped, such as 30m (0: "+
+			"10 minutes, a twelfth of a long idle timeout, or half of a short one)")
+	f.Var(quantity.TextFlag(&change.OnFault, "host", "observe", "exclude", "evict"), "on-fault",
+		"what a fault of a GPU means for runs without an own --on-fault: observe, exclude, evict, or host (the host decides)")
+	f.Func("pools", "start runs only in these `pools` of nodes, and close the pools to workspaces that don't name them; "+
+		"open: the nodes in no closed pool, the default (cluster admins)", func(text string) error {
 		pools, err := parsePools(text)
 		change.Pools = new(append(*cmp.Or(change.Pools, new([]string)), pools...))
 		return err

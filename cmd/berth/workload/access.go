@@ -34,7 +34,8 @@ Other members of the workspace see the addresses of the pages, if the instance h
 				return err
 			}
 			if len(access.Endpoints) == 0 && !a.IsMachineReadable() {
-				a.PrintNote("%s is %s and has no endpoints; while it runs, its owner needs none for berth exec %s and berth port-forward %s PORT", access.Name, strings.ToLower(string(access.Status)), access.Name, access.Name)
+				a.PrintNote("%s is %s and has no endpoints; while it runs, its owner needs none for berth exec %s and berth port-forward %s PORT",
+					access.Name, strings.ToLower(string(access.Status)), access.Name, access.Name)
 			}
 			if err := output.PrintObject(a.Printer, access, access.Name, accessDetail); err != nil || !a.IsForPeople() {
 				return err
@@ -129,7 +130,8 @@ func portForwardAdvice(ctx context.Context, cl *client.Client, access *model.Ins
 			names = append(names, model.ShellWord(w.Name))
 		}
 	}
-	return fmt.Sprintf("This address works only on the instance's host. From here, use: berth port-forward %s %s", access.Name, cmp.Or(strings.Join(names, " "), "PORT"))
+	return fmt.Sprintf("This address works only on the instance's host. From here, use: berth port-forward %s %s",
+		access.Name, cmp.Or(strings.Join(names, " "), "PORT"))
 }
 
 func runsOnAnotherHost(ctx context.Context, cl *client.Client, instance string) bool {

@@ -41,7 +41,8 @@ highest exit code of its failed members.`
 
 func (f *arrayFlags) addFlags(c *cobra.Command) {
 	c.Flags().Var(quantity.TextFlag(&f.indexes), "array", "create an array with a member for each index, such as 0-99%10")
-	c.Flags().Var(quantity.ListFlag(&f.sweep, parseSweep), "sweep", `create an array with a member for each value, such as lr=0.1,0.01 (\, is a comma in a value); can be repeated`)
+	c.Flags().Var(quantity.ListFlag(&f.sweep, parseSweep), "sweep",
+		`create an array with a member for each value, such as lr=0.1,0.01 (\, is a comma in a value); can be repeated`)
 	addBudgetFlag(c, &f.budget)
 }
 
@@ -73,7 +74,8 @@ func (f *arrayFlags) mergeInto(r *model.CreateInstanceRequest, followsLogs bool)
 	}
 	l, err := r.JobArray.Layout()
 	if err != nil {
-		return cli.Usagef("%s", strings.NewReplacer("job_array.indexes", "--array", "job_array.sweep", "--sweep", "job_array", "the array").Replace(cli.ErrorText(err)))
+		return cli.Usagef("%s", strings.NewReplacer("job_array.indexes",
+			"--array", "job_array.sweep", "--sweep", "job_array", "the array").Replace(cli.ErrorText(err)))
 	}
 	if followsLogs {
 		return cli.Usagef("--logs can't show all members of an array: use --wait, and berth logs -f %s for one member", model.MemberRef(r.Name, l.Number(0)))
@@ -91,7 +93,8 @@ func arrayPriceText(i *model.Instance) string {
 	case p == nil && i.Budget == nil:
 		return ""
 	case p == nil && i.Resources.GPUCount > 0:
-		return "its resources have no price, and a GPU without a price starts no member under a budget: berth price ls shows the prices, and berth set " + i.Name + " --budget none removes the budget"
+		return "its resources have no price, and a GPU without a price starts no member under a budget: " +
+			"berth price ls shows the prices, and berth set " + i.Name + " --budget none removes the budget"
 	case p == nil:
 		return "its resources have no price, so the budget can't end it: berth price ls shows the prices"
 	}
@@ -111,7 +114,8 @@ func arrayPriceText(i *model.Instance) string {
 func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error {
 	p := inst.Plan.Placement
 	p.Price = nil // the price of the array replaces the price of one run
-	if err := a.PrintResult(inst, inst.Name, "%s: %s; the first %s", inst.Name, words.Count(inst.JobArray.Counts.Total, "member"), placementText(n, &p)); err != nil {
+	if err := a.PrintResult(inst, inst.Name, "%s: %s; the first %s",
+		inst.Name, words.Count(inst.JobArray.Counts.Total, "member"), placementText(n, &p)); err != nil {
 		return err
 	}
 	if price := arrayPriceText(inst); price != "" && a.IsForPeople() {
@@ -178,13 +182,15 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 		return err
 	}
 	if array.JobArray != nil && members[0].Values == nil {
-		return model.Errorf(model.CodeDenied, "array %s belongs to %s: only this user, and owners and admins of the workspace, may read its results", array.Name, array.Owner)
+		return model.Errorf(model.CodeDenied,
+			"array %s belongs to %s: only this user, and owners and admins of the workspace, may read its results", array.Name, array.Owner)
 	}
 	reports, err := readMetrics(ctx, cl, array.ID)
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(os.MkdirAll(to, 0o777), writeMemberTable(filepath.Join(to, model.MemberTableName), model.MemberTable(members, reports))); err != nil { // #nosec G301 -- the umask applies
+	// #nosec G301 -- the umask applies
+	if err := cmp.Or(os.MkdirAll(to, 0o777), writeMemberTable(filepath.Join(to, model.MemberTableName), model.MemberTable(members, reports))); err != nil {
 		return err
 	}
 	copied, failed := 0, 0

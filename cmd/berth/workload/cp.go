@@ -106,7 +106,9 @@ func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) 
 	for _, p := range paths {
 		switch {
 		case p.instance != "" && strings.HasPrefix(p.path, "~"):
-			return nil, to, cli.Usagef("%s: ~ has no meaning here: %s: is the start directory of the instance, and %s:/root/ an absolute path", p, p.instance, p.instance)
+			return nil, to,
+				cli.Usagef("%s: ~ has no meaning here: %s: is the start directory of the instance, and %s:/root/ an absolute path",
+					p, p.instance, p.instance)
 		case p.path == "-" && len(paths) > 2:
 			return nil, to, cli.Usagef("- is a whole archive: copy nothing else in the same command")
 		}

@@ -26,7 +26,9 @@ func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 			return nil, errors.New(model.NoDependencies + " can't be combined with jobs")
 		}
 		return more, nil
-	}), "after", "start after this job has succeeded (JOB or JOB:ok), or has ended in any way (JOB:any); can be repeated; "+model.NoDependencies+": wait for no job")
+	}), "after",
+		"start after this job has succeeded (JOB or JOB:ok), or has ended in any way (JOB:any); can be repeated; "+model.NoDependencies+
+			": wait for no job")
 }
 
 // dependencyRows returns a row for each dependency, with its condition and its state.

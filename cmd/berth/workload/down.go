@@ -30,7 +30,9 @@ starts the instance again.`,
 			}
 			inst := u.findInstance(own)
 			if inst == nil {
-				return model.Errorf(model.CodeNotFound, "you have no instance %s of the directory %s: berth ps shows the others, and berth stop NAME stops them", u.name, u.folder.Path)
+				return model.Errorf(model.CodeNotFound,
+					"you have no instance %s of the directory %s: berth ps shows the others, and berth stop NAME stops them",
+					u.name, u.folder.Path)
 			}
 			if remove {
 				inst, err = cl.DeleteInstance(c.Context(), inst.ID)

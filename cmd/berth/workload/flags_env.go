@@ -56,7 +56,8 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 			return nil, err
 		}
 		if hasValue && secretVariable.MatchString(text) {
-			a.PrintNote("all users of this host can read %s on the command line: use -e %s, which takes the value from your environment, or a secret (berth secret set %s)", name, name, name)
+			a.PrintNote("all users of this host can read %s on the command line: "+
+				"use -e %s, which takes the value from your environment, or a secret (berth secret set %s)", name, name, name)
 		}
 		if !hasValue {
 			if value, hasValue = os.LookupEnv(name); !hasValue {

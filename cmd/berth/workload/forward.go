@@ -103,7 +103,8 @@ func parsePorts(text string, named []model.Port) (local, remote int, err error) 
 	remote, err = strconv.Atoi(there)
 	if err != nil || remote < 1 || remote > 65535 {
 		names := output.Map(named, func(p model.Port) string { return p.Name })
-		return 0, 0, cli.Usagef("%q is not a port: use a number from 1 to 65535, or one of the instance's ports (%s)", there, cmp.Or(strings.Join(names, ", "), "none has a name"))
+		return 0, 0, cli.Usagef("%q is not a port: use a number from 1 to 65535, or one of the instance's ports (%s)",
+			there, cmp.Or(strings.Join(names, ", "), "none has a name"))
 	}
 	if !both {
 		return remote, remote, nil

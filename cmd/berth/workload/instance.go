@@ -11,7 +11,9 @@ import (
 func InstanceCommand(a *cli.App) *cobra.Command {
 	return a.Group("instance", "Manage instances: create, start, stop, inspect", []string{"instances", "inst", "i"}, nil,
 		instanceListCommand(a), instanceGetCommand(a), instanceCreateCommand(a),
-		instanceStartCommand(a), instanceStopCommand(a), instanceRestartCommand(a), instanceRemoveCommand(a), instanceSetCommand(a), instanceGiveCommand(a), instanceExtendCommand(a), instanceKeepCommand(a), instanceAskCommand(a), instanceWaitCommand(a), instanceExplainCommand(a),
+		instanceStartCommand(a), instanceStopCommand(a), instanceRestartCommand(a),
+		instanceRemoveCommand(a), instanceSetCommand(a), instanceGiveCommand(a), instanceExtendCommand(a),
+		instanceKeepCommand(a), instanceAskCommand(a), instanceWaitCommand(a), instanceExplainCommand(a),
 		instanceAccessCommand(a), ExecCommand(a), LogsCommand(a), PortForwardCommand(a), CopyCommand(a))
 }
 

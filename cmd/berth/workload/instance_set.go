@@ -80,11 +80,13 @@ deletion.`,
 
 // addVisitorsFlag adds --visitors. Without the flag, the list stays nil.
 func addVisitorsFlag(c *cobra.Command, visitors **[]string) {
-	c.Flags().Func("visitors", "`members` who may open the pages of the instance, such as bob,carl; replaces the list; an empty text: nobody", func(text string) error {
-		earlier := cmp.Or(*visitors, &[]string{}) // not nil, which would be null in JSON
-		*visitors = new(append(*earlier, strings.FieldsFunc(text, func(c rune) bool { return c == ',' })...))
-		return nil
-	})
+	c.Flags().Func("visitors",
+		"`members` who may open the pages of the instance, such as bob,carl; replaces the list; an empty text: nobody",
+		func(text string) error {
+			earlier := cmp.Or(*visitors, &[]string{}) // not nil, which would be null in JSON
+			*visitors = new(append(*earlier, strings.FieldsFunc(text, func(c rune) bool { return c == ',' })...))
+			return nil
+		})
 }
 
 // addChangeableFlags adds a flag for each option that can change in an existing instance.

@@ -16,7 +16,8 @@ import (
 
 func JobCommand(a *cli.App) *cobra.Command {
 	return a.Group("job", "Manage batch jobs: submit, wait, inspect", []string{"jobs"}, jobNames,
-		jobSubmitCommand(a), jobListCommand(a), jobGetCommand(a), jobWaitCommand(a), jobLogsCommand(a), jobResultsCommand(a), jobMetricsCommand(a), jobAgainCommand(a), jobCancelCommand(a), jobRemoveCommand(a),
+		jobSubmitCommand(a), jobListCommand(a), jobGetCommand(a), jobWaitCommand(a), jobLogsCommand(a),
+		jobResultsCommand(a), jobMetricsCommand(a), jobAgainCommand(a), jobCancelCommand(a), jobRemoveCommand(a),
 		jobKeepCommand(a), jobPruneCommand(a))
 }
 
@@ -157,7 +158,9 @@ func findJob(ctx context.Context, cl *client.Client, ref string) (*model.Instanc
 }
 
 // requireJob wraps the action do, so that the action fails for an instance that isn't a job.
-func requireJob(do func(*client.Client, context.Context, string) (*model.Instance, error)) func(*client.Client, context.Context, string) (*model.Instance, error) {
+func requireJob(
+	do func(*client.Client, context.Context, string) (*model.Instance, error),
+) func(*client.Client, context.Context, string) (*model.Instance, error) {
 	return func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
 		j, err := findJob(ctx, cl, ref)
 		if err != nil {

@@ -96,7 +96,9 @@ func submitAgain(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags
 		return err
 	}
 	if job.JobArray == nil && (job.Status == model.StatusPending || job.Status == model.StatusRunning) {
-		return model.Errorf(model.CodeConflict, "job %s hasn't ended, it %s; berth set %s changes its settings, and berth restart %s starts it again", job.Name, job.DescribeStatus(job.LatestRun), job.Name, job.Name)
+		return model.Errorf(model.CodeConflict,
+			"job %s hasn't ended, it %s; berth set %s changes its settings, and berth restart %s starts it again",
+			job.Name, job.DescribeStatus(job.LatestRun), job.Name, job.Name)
 	}
 	if !reflect.ValueOf(*change).IsZero() { // a member of an array can start again, but can't change
 		if _, err := cl.Instances.Update(c.Context(), job.ID, change, 0); err != nil {
@@ -124,7 +126,9 @@ func (s *submitFlags) changeOfJob(a *cli.App, c *cobra.Command, name string, has
 	}
 	switch {
 	case len(fixed) > 0:
-		return nil, cli.Usagef("--again runs %s with the image, the command and the files that it has: leave out %s, or submit a job with another name", name, strings.Join(fixed, " and "))
+		return nil, cli.Usagef(
+			"--again runs %s with the image, the command and the files that it has: leave out %s, or submit a job with another name",
+			name, strings.Join(fixed, " and "))
 	case s.wait.logs && a.IsMachineReadable():
 		return nil, cli.Usagef("--logs and -o %s can't be combined", a.Format)
 	}

@@ -87,9 +87,11 @@ curves.`,
 				return err
 			}
 			names := jobmetrics.Names(reports)
-			view := output.View[jobmetrics.Report]{Columns: []output.Column[jobmetrics.Report]{{Title: "NAME", Cell: func(r *jobmetrics.Report) string { return r.Name }}}}
+			view := output.View[jobmetrics.Report]{
+				Columns: []output.Column[jobmetrics.Report]{{Title: "NAME", Cell: func(r *jobmetrics.Report) string { return r.Name }}}}
 			for _, name := range names {
-				view.Columns = append(view.Columns, output.Column[jobmetrics.Report]{Title: metricTitle(name), Cell: func(r *jobmetrics.Report) string { return r.Format(name, shownDigits) }})
+				view.Columns = append(view.Columns, output.Column[jobmetrics.Report]{Title: metricTitle(name),
+					Cell: func(r *jobmetrics.Report) string { return r.Format(name, shownDigits) }})
 			}
 			err = output.PrintList(a.Printer, view, reports)
 			hasProblem := false

@@ -144,7 +144,8 @@ func printGangLogs(ctx context.Context, a *cli.App, cl *client.Client, gang *mod
 	for _, r := range runs {
 		if r.Attempt == attempt {
 			options := client.LogOptions{Run: r.ID, Tail: o.Tail, Since: o.Since, Timestamps: true}
-			sources = append(sources, output.LineSource{Rank: r.Rank, Read: func(ctx context.Context, w io.Writer) error { return cl.Logs(ctx, r.Instance, options, w) }})
+			sources = append(sources, output.LineSource{Rank: r.Rank,
+				Read: func(ctx context.Context, w io.Writer) error { return cl.Logs(ctx, r.Instance, options, w) }})
 		}
 	}
 	return (&output.RankedLines{W: a.Stdout, Size: gang.Size, ShowsTimes: o.Timestamps}).Merge(ctx, sources)

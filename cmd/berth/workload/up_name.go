@@ -15,7 +15,8 @@ import (
 // chooseName sets u.name, the wanted name of the instance: from --name, or else the file, or else the directory.
 func (u *upFlags) chooseName() error {
 	if u.name = cmp.Or(u.typed.Name, u.project.request.Name, model.Slugify(filepath.Base(u.folder.Path))); u.name == "" {
-		return cli.Usagef("the directory %s can't give the instance its name, which needs letters from a to z or digits: add a line such as name: lab to %s, or use --name", filepath.Base(u.folder.Path), projectFile)
+		return cli.Usagef("the directory %s can't give the instance its name, which needs letters from a to z or digits: "+
+			"add a line such as name: lab to %s, or use --name", filepath.Base(u.folder.Path), projectFile)
 	}
 	return nil
 }

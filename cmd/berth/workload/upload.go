@@ -42,7 +42,8 @@ type uploadFlags struct {
 
 func (u *uploadFlags) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&u.dir, "upload", "", "copy this directory, such as ., to the disk before the first start, and start the command in it")
-	c.Flags().StringArrayVar(&u.followed, "follow-links", nil, "with --upload, copy the targets of the links that lead into this directory, such as .dvc/cache; can be repeated")
+	c.Flags().StringArrayVar(&u.followed, "follow-links", nil,
+		"with --upload, copy the targets of the links that lead into this directory, such as .dvc/cache; can be repeated")
 	cli.Must(c.MarkFlagDirname("upload"))
 	cli.Must(c.MarkFlagDirname("follow-links"))
 }
@@ -139,7 +140,9 @@ func checkFollowed(project *folder.Folder, dirs []string) (resolved []string, er
 			return nil, err
 		}
 		if !project.Contains(dir) {
-			return nil, cli.Usagef("%s can follow only links into its own directory, and %s is outside of %s. If you want to upload the files, name the directory on the command line: --follow-links DIRECTORY", projectFile, dir, project.Path)
+			return nil, cli.Usagef("%s can follow only links into its own directory, and %s is outside of %s. "+
+				"If you want to upload the files, name the directory on the command line: --follow-links DIRECTORY",
+				projectFile, dir, project.Path)
 		}
 		resolved = append(resolved, dir)
 	}
@@ -197,7 +200,8 @@ const maxNamedFiles = 12
 const maxShownName = 60
 
 // privateName matches the usual names of files with secrets, such as .env, id_ed25519 or credentials.json.
-var privateName = regexp.MustCompile(`(?i)(^\.(env|netrc|npmrc|pypirc|aws|ssh|kube)|^id_[a-z0-9]+$|secret|credential|password|tokens?(\.[a-z]+)?$|\.(pem|key|p12)$|^\.(gnupg|config|docker)$)`)
+var privateName = regexp.MustCompile(
+	`(?i)(^\.(env|netrc|npmrc|pypirc|aws|ssh|kube)|^id_[a-z0-9]+$|secret|credential|password|tokens?(\.[a-z]+)?$|\.(pem|key|p12)$|^\.(gnupg|config|docker)$)`)
 
 // summarize returns the number and size of the files to upload, and some names in this order: files that may have
 // secrets, hidden files, and files at the top level of the directory.

@@ -52,7 +52,8 @@ func TestFaultsInTheHistoryOfACard(t *testing.T) {
 		xid_140 xid_142 xid_143 xid_151 xid_156 xid_158 xid_159 xid_167 xid_169 xid_171 xid_172 xid_173 xid_182 row_remap_failed recovery_action
 		sram_limit memory_unrepairable row_remap_pending page_retirement_pending inforom_corrupt retired_pages_limit`)
 	check("not counted", uncounted, "xid_74 xid_136 xid_144 xid_145 xid_146 xid_147 xid_148 xid_149 xid_150 xid_155")
-	check("not in the history", absent, "impossible_value sxid_20034 sxid_12020 xid_54 fabric_down compute_prohibited ecc_mode_pending fabric_unhealthy hardware_slowdown")
+	check("not in the history", absent,
+		"impossible_value sxid_20034 sxid_12020 xid_54 fabric_down compute_prohibited ecc_mode_pending fabric_unhealthy hardware_slowdown")
 	for name, f := range map[string]gpu.Fault{
 		"the action for peers":      OfReading(values{gpu.RecoveryAction: 3}, 0),
 		"the action for the domain": OfReading(values{gpu.RecoveryAction: 5}, 0),

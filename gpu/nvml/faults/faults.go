@@ -62,8 +62,9 @@ var (
 	adviceReboot        = advice{gpu.RepairReboot, adviceRebootHost.text + "; if the error returns, contact the vendor of the hardware"}
 	adviceResetLater    = advice{gpu.RepairReset, "reset the GPU at a convenient time with " + repairCommand}
 	adviceReplace       = advice{gpu.RepairReset, adviceReset.text + "; if the error returns, replace the GPU"}
-	adviceCheckLinks    = advice{gpu.RepairReset, "check the NVLinks of GPU INDEX (nvidia-smi nvlink -s -e -i INDEX) and the GPUs connected to them, then " + adviceReset.text}
-	adviceCheckPower    = advice{"", "check that the auxiliary power of GPU INDEX is connected"}
+	adviceCheckLinks    = advice{gpu.RepairReset,
+		"check the NVLinks of GPU INDEX (nvidia-smi nvlink -s -e -i INDEX) and the GPUs connected to them, then " + adviceReset.text}
+	adviceCheckPower = advice{"", "check that the auxiliary power of GPU INDEX is connected"}
 )
 
 // advice says what to do about a fault: repair is for programs, and text is for people.

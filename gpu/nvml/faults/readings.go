@@ -42,8 +42,9 @@ func actionFault(v values, index int) gpu.Fault {
 }
 
 var (
-	adviceStartFabric = advice{"", "run systemctl enable --now nvidia-fabricmanager; if the service fails or runs already, see journalctl -u nvidia-fabricmanager; " +
-		"its version must be that of the driver, and in an NVL72 rack the service runs on the switch trays"}
+	adviceStartFabric = advice{"",
+		"run systemctl enable --now nvidia-fabricmanager; if the service fails or runs already, see journalctl -u nvidia-fabricmanager; " +
+			"its version must be that of the driver, and in an NVL72 rack the service runs on the switch trays"}
 	adviceCheckFabric = advice{gpu.RepairReset, "see nvidia-smi -q -i INDEX and the log of the fabric manager, then " + adviceResetOrReboot.text}
 	adviceReturnCard  = advice{"", "have the vendor replace the GPU; nvidia-bug-report.sh collects the proof"}
 )
@@ -151,7 +152,8 @@ func noticesOf(v values, index int) (notices []gpu.Notice) {
 		}
 	}
 	width, normal := v[gpu.PCIeWidth], v[gpu.PCIeMaxWidth]
-	add(width > 0 && width < normal, gpu.ReasonPCIeNarrow, fmt.Sprintf("the PCIe link has %.0f of %.0f lanes, so copies to and from the GPU are slow", width, normal),
+	add(width > 0 && width < normal, gpu.ReasonPCIeNarrow,
+		fmt.Sprintf("the PCIe link has %.0f of %.0f lanes, so copies to and from the GPU are slow", width, normal),
 		"turn the host off, and check the seat of the card and of its riser")
 	add(uint64(v[gpu.ThrottleReasons])&gpu.ThrottledByHeat != 0, gpu.ReasonTooHot, "the driver lowers the clocks because of heat", checkCooling)
 	add(v[gpu.ComputeMode] == gpu.ComputeExclusive, gpu.ReasonExclusiveProcess,
@@ -159,6 +161,8 @@ func noticesOf(v values, index int) (notices []gpu.Notice) {
 	add(v[gpu.ECCUncorrected] > 0, gpu.ReasonMemoryErrors, "the memory has had uncorrected errors since the driver was loaded", adviceResetLater.text)
 	add(v[gpu.RetiredPagesUncorrected] > maxUncorrectedPages || v[gpu.RemappedRowsUncorrected] >= maxUncorrectedRows, gpu.ReasonMemoryWear,
 		"much memory was taken out of use after uncorrected errors", "ask the vendor for a field diagnostic")
-	add(v[gpu.RepairPending] == 1, "spare_pending", "a faulty memory channel or compute unit waits for its spare", "at a convenient time, drain and reboot the host") // a repair reboots only for a fault
+	// a repair reboots only for a fault
+	add(v[gpu.RepairPending] == 1, "spare_pending", "a faulty memory channel or compute unit waits for its spare",
+		"at a convenient time, drain and reboot the host")
 	return notices
 }

@@ -30,7 +30,8 @@ func TestVerdictsOfXids(t *testing.T) {
 			if got := strings.Replace(verdict(&e), xidReason(code), "notice", 1); got != want {
 				t.Errorf("Xid %d: %q, want %q", code, got, want)
 			}
-			if text := e.Notice.Message; text != "" && (strings.Contains(text, "INDEX") || !strings.Contains(text, fmt.Sprintf("(Xid %d): ", code)) || !e.IsHardwareError()) {
+			if text := e.Notice.Message; text != "" &&
+				(strings.Contains(text, "INDEX") || !strings.Contains(text, fmt.Sprintf("(Xid %d): ", code)) || !e.IsHardwareError()) {
 				t.Errorf("%+v", e)
 			}
 			if mayBeHardware := code == 13 || code == 31 || code == 45; (e.IfRepeated != gpu.Notice{}) != mayBeHardware {

@@ -98,9 +98,10 @@ func TestFormats(t *testing.T) {
 	for records, want := range map[string]Report{
 		"NVRM: Xid (PCI:0000:3b:00): 79, pid='<unknown>', name=<unknown>, GPU has fallen off the bus.": ofGPU(79, faults.Details{}),
 		"NVRM: Xid (0000:3b:00): 48, An uncorrectable double bit error":                                ofGPU(48, faults.Details{}),
-		"NVRM: Xid (PCI:0018:3b:00 GPU-I:05 GPU-CI:01): 94, pid=7, name=a, Contained: SM (0x1)":        {Kind: Xid, Address: "00000018:3B:00.0", Code: 94, GPUInstance: 5, ComputeInstance: 1},
-		"NVRM: Xid (PCI:0000:3b:00): 149, NETIR_LINK_EVT  Fatal  " + nvlink5:                           ofGPU(149, faults.Details{IsFatal: true}),
-		"NVRM: Xid (PCI:0000:3b:00): 145, pid=7, name=a, RLW_REMAP Nonfatal" + nvlink5:                 ofGPU(145, faults.Details{}),
+		"NVRM: Xid (PCI:0018:3b:00 GPU-I:05 GPU-CI:01): 94, pid=7, name=a, Contained: SM (0x1)": {Kind: Xid,
+			Address: "00000018:3B:00.0", Code: 94, GPUInstance: 5, ComputeInstance: 1},
+		"NVRM: Xid (PCI:0000:3b:00): 149, NETIR_LINK_EVT  Fatal  " + nvlink5:           ofGPU(149, faults.Details{IsFatal: true}),
+		"NVRM: Xid (PCI:0000:3b:00): 145, pid=7, name=a, RLW_REMAP Nonfatal" + nvlink5: ofGPU(145, faults.Details{}),
 		"NVRM: Xid (PCI:0000:3b:00): 74, pid=7, name=a, NVLink: fatal error detected on link 3(0x1, 0x0, 0x10000, 0x0, 0x0, 0x0, 0x0) " +
 			"link 4(0x100, 0x0, 0x0, 0x0, 0x0, 0x0, 0xA)": ofGPU(74, faults.Details{LinkRegisters: [7]uint32{0x101, 2: 0x10000, 6: 10}}),
 
@@ -111,8 +112,10 @@ func TestFormats(t *testing.T) {
 		`NVRM: The NVIDIA GPU 0000:3b:00.0 (PCI ID: 10de:26b5)\x0aNVRM: installed in this system is not supported`:                                            {},
 		"NVRM: GPU at PCI:0000:3b:00: GPU-9a613ad4-057b-4fb1-8572-ae2d3c112a92":                                                                               {},
 
-		"nvidia-nvswitch1: SXid (PCI:0000:c8:00.0): 20034, Fatal, Link 08 LTSSM Fault Up":                   {Kind: FatalSXid, Address: "00000000:C8:00.0", Code: 20034, Port: 8},
-		"nvidia-nvswitch1: SXid (PCI:0000:c8:00.0): 10003, Fatal, unhandled interrupt":                      {Kind: FatalSXid, Address: "00000000:C8:00.0", Code: 10003, Port: None},
+		"nvidia-nvswitch1: SXid (PCI:0000:c8:00.0): 20034, Fatal, Link 08 LTSSM Fault Up": {Kind: FatalSXid,
+			Address: "00000000:C8:00.0", Code: 20034, Port: 8},
+		"nvidia-nvswitch1: SXid (PCI:0000:c8:00.0): 10003, Fatal, unhandled interrupt": {Kind: FatalSXid,
+			Address: "00000000:C8:00.0", Code: 10003, Port: None},
 		"nvidia-nvswitch3: SXid (PCI:0000:c8:00.0): 12028, Non-fatal, Link 32 egress non-posted PRIV error": {},
 		"nvidia-nvswitch3: SXid (PCI:0000:c8:00.0): 20034, Severity 1 Engine instance 08":                   {},
 
@@ -139,7 +142,8 @@ func TestFormats(t *testing.T) {
 // Root can write a record to try the alerts. The line of a user that the journal forwards begins with a name and a PID.
 func TestWhichRecordsCount(t *testing.T) {
 	l := newLog(t)
-	l.append("12,0,1,-;" + xid(63) + "\n12,1,1,-;" + strings.Replace(xid(48), "NVRM", "NVRM[7]", 1) + "\n4,2,1,-;a\n 4,3,1,-;" + xid(62) + "\n" + strings.Repeat("x", 3*bufferSize) + "\n4,4,1,-;" + xid(79) + "\n4,5,1,-;NVRM: X")
+	l.append("12,0,1,-;" + xid(63) + "\n12,1,1,-;" + strings.Replace(xid(48), "NVRM", "NVRM[7]", 1) +
+		"\n4,2,1,-;a\n 4,3,1,-;" + xid(62) + "\n" + strings.Repeat("x", 3*bufferSize) + "\n4,4,1,-;" + xid(79) + "\n4,5,1,-;NVRM: X")
 	log := l.open()
 	l.expect("root, a forwarded line, a property, a long line", log, 63, 79)
 	l.append("id (PCI:0000:3b:00): 95, text\n")

@@ -20,7 +20,8 @@ import (
 	"berth/runtime/metricsfile"
 )
 
-var errNoDisk = model.Errorf(model.CodeConflict, "the simulated hosts of the demo have no disks, so files and images can't be added or removed: start berthd without --demo")
+var errNoDisk = model.Errorf(model.CodeConflict,
+	"the simulated hosts of the demo have no disks, so files and images can't be added or removed: start berthd without --demo")
 
 // files has the contents of a container's files, by path. Directories exist only as parts of these paths.
 type files map[string]string
@@ -30,7 +31,9 @@ func (c *container) dataDir() string { return cmp.Or(c.run.Spec.VolumePath, "/wo
 func (h *Host) filesOf(c *container) files {
 	all := files{
 		path.Join(c.dataDir(), "README.md"): "# " + c.name + "\n\nThis is a demo of berth. The files of all instances are made up.\n",
-		path.Join(c.dataDir(), "train.py"):  "import json, os\n\nwith open(os.environ[\"BERTH_RESULTS\"] + \"/metrics.json\", \"a\") as metrics:\n    print(json.dumps({\"step\": 0, \"val_loss\": 3.9}), file=metrics)\n",
+		path.Join(c.dataDir(), "train.py"): "import json, os\n\n" +
+			"with open(os.environ[\"BERTH_RESULTS\"] + \"/metrics.json\", \"a\") as metrics:\n" +
+			"    print(json.dumps({\"step\": 0, \"val_loss\": 3.9}), file=metrics)\n",
 	}
 	if c.hasMetrics() {
 		all[runtime.ResultsPath+"/metrics.json"] = c.metricsAt(c.ageAt(h.Now()))

@@ -83,7 +83,8 @@ func Boot(ctx context.Context, c Config) (*Host, error) {
 	}
 	const storageMiB = 28 << 20
 	return h, h.report(ctx, &model.Report{
-		Facts: &model.NodeFacts{Name: c.Name, BootID: bootID, Version: c.Version, ClusterVersion: state.Version, Kernel: "simulated", Arch: goruntime.GOARCH, Runtime: "simulated",
+		Facts: &model.NodeFacts{Name: c.Name, BootID: bootID, Version: c.Version,
+			ClusterVersion: state.Version, Kernel: "simulated", Arch: goruntime.GOARCH, Runtime: "simulated",
 			CPUMilli: 128_000, MemoryMiB: 1 << 20, StorageMiB: storageMiB, MaxStorageMiB: storageMiB, GangAddress: c.Address, GangInterface: h.gangInterface(),
 			GPUSource: h.inventory.Source, DriverVersion: h.inventory.DriverVersion, CUDAVersion: h.inventory.CUDAVersion},
 		Devices: &h.inventory, Images: &images, Ready: &model.Readiness{Ready: true},
@@ -246,7 +247,8 @@ func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.Run
 	case c.Length > 0 && age >= c.Length && !run.ServesLauncher():
 		return exit(model.PhaseSucceeded, 0)
 	case run.Spec.MaxDuration > 0 && age >= maxDuration(run):
-		return &model.RunReport{Phase: model.PhaseFailed, Reason: model.ReasonMaxDuration, Message: "it reached its max duration of " + words.Seconds(run.Spec.MaxDuration)}
+		return &model.RunReport{Phase: model.PhaseFailed, Reason: model.ReasonMaxDuration,
+			Message: "it reached its max duration of " + words.Seconds(run.Spec.MaxDuration)}
 	case lease.IsDeadline && lease.End.BootID == bootID && lease.End.BoottimeMS <= h.stamp().BoottimeMS:
 		return &model.RunReport{Phase: model.PhaseStopped, Reason: model.ReasonLeaseExpired, Message: "its paid time has ended"}
 	}

@@ -59,7 +59,8 @@ func (c *container) logText(age time.Duration, number int) string {
 	case number%50 == 0:
 		return fmt.Sprintf("INFO step %d: saved checkpoints/%d.pt", step, step)
 	}
-	return fmt.Sprintf("INFO step %d/%d  loss %.4f  %.0f samples/s", step, trainingSteps, c.lossAt(progress), 1900*c.loadAt(age, 0)*float64(max(1, len(c.run.Devices))))
+	return fmt.Sprintf("INFO step %d/%d  loss %.4f  %.0f samples/s",
+		step, trainingSteps, c.lossAt(progress), 1900*c.loadAt(age, 0)*float64(max(1, len(c.run.Devices))))
 }
 
 // Logs implements [model.NodeService].

@@ -46,7 +46,8 @@ func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*
 		for i := range children {
 			children[i] = registry.PlainDescriptor(children[i])
 			if err := children[i].Digest.Validate(); err != nil || children[i].Size <= 0 {
-				return nil, fmt.Errorf("%w: manifest %s has a part with an invalid digest or size: %.100q, %d bytes", runtime.ErrInvalid, target.Digest, children[i].Digest, children[i].Size)
+				return nil, fmt.Errorf("%w: manifest %s has a part with an invalid digest or size: %.100q, %d bytes",
+					runtime.ErrInvalid, target.Digest, children[i].Digest, children[i].Size)
 			}
 		}
 		if images.IsManifestType(target.MediaType) {

@@ -53,7 +53,8 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 		return nil, err
 	}
 	defer leave()
-	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration, fmt.Errorf("%w: the import has taken longer than %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
+	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration,
+		fmt.Errorf("%w: the import has taken longer than %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
 	defer cancel()
 	left, full, err := s.importSpaceLeft(ctx, scope, nil)
 	if err != nil {
@@ -202,7 +203,8 @@ func (s *Store) importSpaceLeft(ctx context.Context, scope string, found []image
 			ownLeft, count = ownLeft-need, count+1
 		}
 	}
-	full = fmt.Errorf("%w: each member may have %d images with %s there (images.member_gib); remove some (berth image rm IMAGE), or ask an admin of the workspace to import the image",
+	full = fmt.Errorf("%w: each member may have %d images with %s there (images.member_gib); "+
+		"remove some (berth image rm IMAGE), or ask an admin of the workspace to import the image",
 		runtime.ErrNoSpace, maxMemberImages, words.Bytes(s.policy.Load().MaxMemberBytes))
 	switch {
 	case count > maxMemberImages || ownLeft <= 0:
@@ -243,7 +245,8 @@ func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, found 
 	case left <= 0:
 		return 0, s.newWorkspaceSpaceError()
 	case own+len(found) > maxWorkspaceImages:
-		return 0, fmt.Errorf("%w: the workspace has %d images there, and at most %d are allowed; remove some (berth image rm IMAGE)", runtime.ErrNoSpace, own, maxWorkspaceImages)
+		return 0, fmt.Errorf("%w: the workspace has %d images there, and at most %d are allowed; remove some (berth image rm IMAGE)",
+			runtime.ErrNoSpace, own, maxWorkspaceImages)
 	case all+len(found) > s.MaxAllWorkspaceImages:
 		return 0, fmt.Errorf("%w: %w: at most %d are allowed; remove some (berth image rm IMAGE)", runtime.ErrNoSpace, errManyImages, s.MaxAllWorkspaceImages)
 	}

@@ -37,7 +37,8 @@ func TestMayReach(t *testing.T) {
 		if got := byOperator.mayReach("other.io:443", address); got != (want >= named) {
 			t.Errorf("a registry that an operator has named may lead to %s: %v", text, got)
 		}
-		if byUser.mayReach("evil.io:443", address) != (want == always) || !byOperator.mayReach("good.io:443", address) || !byUser.mayReach("registry.lab:5000", address) {
+		if byUser.mayReach("evil.io:443", address) != (want == always) ||
+			!byOperator.mayReach("good.io:443", address) || !byUser.mayReach("registry.lab:5000", address) {
 			t.Errorf("the wrong registries may have the address %s", text)
 		}
 	}

@@ -111,7 +111,8 @@ func joinWorker(ctx context.Context, s *show) error {
 	if err := at(ctx, first, "image", "import", archive, "--nodes", s.worker.Name); err != nil {
 		return err
 	}
-	if err := errors.Join(create(ctx, first, "stays", "--gpus", "1"), create(ctx, first, "moves", "--gpus", "1", "--failover-after", "30s", "--stop-grace", "1s")); err != nil {
+	if err := errors.Join(create(ctx, first, "stays", "--gpus", "1"),
+		create(ctx, first, "moves", "--gpus", "1", "--failover-after", "30s", "--stop-grace", "1s")); err != nil {
 		return err
 	}
 	if s.stays, err = pid(ctx, s, "stays"); err != nil {
@@ -121,7 +122,8 @@ func joinWorker(ctx context.Context, s *show) error {
 }
 
 func create(ctx context.Context, h *hosts.Host, name string, args ...string) error {
-	return at(ctx, h, append([]string{"instance", "create", name, "--template", "demo", "--cpus", "0.2", "--memory", "64MiB", "--storage", "16MiB", "--wait"}, args...)...)
+	return at(ctx, h, append([]string{"instance", "create", name, "--template", "demo",
+		"--cpus", "0.2", "--memory", "64MiB", "--storage", "16MiB", "--wait"}, args...)...)
 }
 
 // latest returns the current run of an instance.
@@ -230,7 +232,8 @@ func cutWorker(ctx context.Context, s *show) error {
 	if ended == 0 {
 		return errors.New("the replacement runs while the first run still runs")
 	}
-	say("moves (--failover-after 30s): the lease ended the run on the worker %s after the cut; the replacement was running on another host %s after the cut", ended, since(cut))
+	say("moves (--failover-after 30s): the lease ended the run on the worker %s after the cut; "+
+		"the replacement was running on another host %s after the cut", ended, since(cut))
 	if now := s.worker.Containers(); len(now) != 1 {
 		return fmt.Errorf("the worker should run one container, it has %v", now)
 	}

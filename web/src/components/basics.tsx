@@ -15,7 +15,13 @@ export function Copy({ text, label }: { text: string; label?: string }) {
     setTimeout(() => (copied.value = false), 1500);
   };
   return (
-    <button type="button" class="copy" onClick={copy} title={`Copy: ${text}`} aria-label={copied.value ? "Copied" : `Copy ${label ?? text}`}>
+    <button
+      type="button"
+      class="copy"
+      onClick={copy}
+      title={`Copy: ${text}`}
+      aria-label={copied.value ? "Copied" : `Copy ${label ?? text}`}
+    >
       {copied.value ? "✓" : <CopyIcon />}
       {label && <span> {copied.value ? "Copied" : label}</span>}
     </button>
@@ -121,7 +127,14 @@ export function Action({ run, children, kind = "plain", small, disabled }: Actio
   };
   return (
     <span class="action">
-      <button type="button" class={small ? `${kind} small` : kind} title={isStale.value ? noConnection : undefined} disabled={disabled || isBusy.value} aria-busy={isBusy.value} onClick={click}>
+      <button
+        type="button"
+        class={small ? `${kind} small` : kind}
+        title={isStale.value ? noConnection : undefined}
+        disabled={disabled || isBusy.value}
+        aria-busy={isBusy.value}
+        onClick={click}
+      >
         {children}
       </button>
       <Failure error={error.value?.message === noConnection && !isStale.value ? undefined : error.value} />
@@ -147,7 +160,17 @@ export function Dialog({ title, onClose, children }: { title: string; onClose: (
 }
 
 /** A labelled input of a form. The server's message about the field is below the input, instead of the hint. */
-export function Field({ label, hint, problem, children }: { label: string; hint?: ComponentChildren; problem?: string; children: JSX.Element }) {
+export function Field({
+  label,
+  hint,
+  problem,
+  children,
+}: {
+  label: string;
+  hint?: ComponentChildren;
+  problem?: string;
+  children: JSX.Element;
+}) {
   const id = useId();
   return (
     <div class="field">

@@ -110,7 +110,8 @@ export function EndpointLink({ instance, endpoint }: { instance: Instance; endpo
   if (!isReachable(host)) {
     return (
       <small>
-        {name || `Port ${port}`} can be opened after this command, on your computer: <Command text={berth("port-forward", instance, quote(name || String(port)))} />
+        {name || `Port ${port}`} can be opened after this command, on your computer:{" "}
+        <Command text={berth("port-forward", instance, quote(name || String(port)))} />
       </small>
     );
   }
@@ -121,7 +122,8 @@ export function EndpointLink({ instance, endpoint }: { instance: Instance; endpo
   );
 }
 
-export const isLoopback = (host: string) => host === "localhost" || host.endsWith(".localhost") || host.startsWith("127.") || host === "::1" || host === "[::1]";
+export const isLoopback = (host: string) =>
+  host === "localhost" || host.endsWith(".localhost") || host.startsWith("127.") || host === "::1" || host === "[::1]";
 
 /** Whether this browser can reach a host: loopback addresses are those of the server. */
 const isReachable = (host: string) => !isLoopback(host) || isLoopback(location.hostname);

@@ -36,9 +36,19 @@ export function GiveMore({ instance, onChange }: LifecycleProps) {
     await verbs[isRunning ? "restart" : "start"](instance);
     onChange?.();
   };
-  if (!isRunning) return <Action kind="primary" run={run}>Start again with {remedy.amount}</Action>;
+  if (!isRunning)
+    return (
+      <Action kind="primary" run={run}>
+        Start again with {remedy.amount}
+      </Action>
+    );
   return (
-    <Confirm text={`Restart with ${remedy.amount}`} title={`Restart ${instance.name}?`} command={withWorkspace(instance.workspace, remedy.command)} run={run}>
+    <Confirm
+      text={`Restart with ${remedy.amount}`}
+      title={`Restart ${instance.name}?`}
+      command={withWorkspace(instance.workspace, remedy.command)}
+      run={run}
+    >
       The programs of {instance.name} are stopped. All files stay.
     </Confirm>
   );
@@ -71,7 +81,11 @@ function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPri
   const startIt = () => start(instance).then(onChange);
   return (
     <>
-      {isStarted(instance) && <Action run={() => stopWithUndo([instance]).then(onChange)}>{holdsGpus ? `Give ${holdsGpus === 1 ? "GPU" : "GPUs"} back` : "Stop"}</Action>}
+      {isStarted(instance) && (
+        <Action run={() => stopWithUndo([instance]).then(onChange)}>
+          {holdsGpus ? `Give ${holdsGpus === 1 ? "GPU" : "GPUs"} back` : "Stop"}
+        </Action>
+      )}
       {!isStarted(instance) && !counts && (
         <Action kind={isPrimary && instance.status !== "RUNNING" ? "primary" : "plain"} run={startIt}>
           Start
@@ -123,7 +137,9 @@ export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsP
       </Menu>
       {dialog.value === "lifetime" && <Lifetime instance={instance} onClose={close} onChange={onChange} />}
       {dialog.value === "settings" && <Settings instance={instance} onClose={close} onChange={onChange} />}
-      {(dialog.value === "restart" || dialog.value === "remove") && <Question instance={instance} verb={dialog.value} run={change(dialog.value)} onClose={close} />}
+      {(dialog.value === "restart" || dialog.value === "remove") && (
+        <Question instance={instance} verb={dialog.value} run={change(dialog.value)} onClose={close} />
+      )}
     </>
   );
 }
@@ -144,8 +160,16 @@ function Question({ instance, verb, run, onClose }: QuestionProps) {
   return (
     <Dialog title={`${title}?`} onClose={onClose}>
       <div class="content">
-        {owner !== me.value?.user && <p>{name} belongs to {owner}.</p>}
-        {status === "RUNNING" && <p>{name} is running: its programs are stopped.{verb === "restart" && " All files stay."}</p>}
+        {owner !== me.value?.user && (
+          <p>
+            {name} belongs to {owner}.
+          </p>
+        )}
+        {status === "RUNNING" && (
+          <p>
+            {name} is running: its programs are stopped.{verb === "restart" && " All files stay."}
+          </p>
+        )}
         {verb === "remove" && <p>{filesAfterDeletion(instance)}</p>}
         <Command text={berth(verb === "remove" ? "rm" : verb, instance)} />
         <footer>
@@ -167,7 +191,10 @@ export function filesAfterDeletion({ volume, job_array, kind, expires_at, storag
   if (!volume) return "The instance has no files.";
   const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
   if (policy === "delete") return "All files of the instance are deleted too.";
-  const limit = kind === "job" && !storage_policy ? `, but at most until ${expires_at ? when(expires_at) : "the end of the workspace's retention"}` : "";
+  const limit =
+    kind === "job" && !storage_policy
+      ? `, but at most until ${expires_at ? when(expires_at) : "the end of the workspace's retention"}`
+      : "";
   const end = days ? `for ${days} days${limit}` : "until you delete them";
   return `The files of the instance are kept ${end}. A new instance can use them: berth volume ls shows their name.`;
 }

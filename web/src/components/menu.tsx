@@ -41,7 +41,15 @@ export function Menu({ text, label, kind, children }: MenuProps) {
       <button ref={button} type="button" class={kind} popovertarget={id} aria-label={label} aria-expanded={isOpen.value}>
         {text}
       </button>
-      <div ref={panel} id={id} class="menu" popover="auto" onClick={({ target }) => (target as Element).closest("a") && close()} onBeforeToggle={open} onToggle={afterToggle}>
+      <div
+        ref={panel}
+        id={id}
+        class="menu"
+        popover="auto"
+        onClick={({ target }) => (target as Element).closest("a") && close()}
+        onBeforeToggle={open}
+        onToggle={afterToggle}
+      >
         {isOpen.value && children(close)}
       </div>
     </>

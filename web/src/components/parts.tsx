@@ -10,7 +10,9 @@ import { copyText, Failure } from "./basics";
 
 /** The initials of a user on the colour of the user. */
 export function Who({ user, large }: { user: string; large?: boolean }) {
-  return <span class={large ? "who large" : "who"} style={{ "--c": colour(user) }} data-short={initials(user)} title={user} aria-hidden="true" />;
+  return (
+    <span class={large ? "who large" : "who"} style={{ "--c": colour(user) }} data-short={initials(user)} title={user} aria-hidden="true" />
+  );
 }
 
 /** The initials and the name of a user. */
@@ -93,7 +95,14 @@ export function Curve({ values, width = 120, height = 24, colour = "currentColor
   return (
     <svg viewBox={`0 0 ${width} ${height}`} width={width} height={height} preserveAspectRatio="none" aria-hidden="true">
       {fill && points && <polygon points={`0,${height} ${points} ${width},${height}`} fill={fill} />}
-      <polyline points={points} fill="none" stroke={colour} stroke-width={weight} stroke-linejoin="round" vector-effect="non-scaling-stroke" />
+      <polyline
+        points={points}
+        fill="none"
+        stroke={colour}
+        stroke-width={weight}
+        stroke-linejoin="round"
+        vector-effect="non-scaling-stroke"
+      />
     </svg>
   );
 }

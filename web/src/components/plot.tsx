@@ -73,7 +73,14 @@ function optionsOf(element: HTMLElement, { series, format, max, isBinary }: Omit
       y: { range: (_, __, highest) => [0, max ?? Math.max(highest * 1.1, 1e-9)] },
     },
     axes: [
-      { ...axis, grid: { show: false }, values: (_, ticks) => ticks.map((tick) => clock(tick * 1000)), incrs: [60, 120, 300, 600, 900, 1800], space: 70, size: 26 },
+      {
+        ...axis,
+        grid: { show: false },
+        values: (_, ticks) => ticks.map((tick) => clock(tick * 1000)),
+        incrs: [60, 120, 300, 600, 900, 1800],
+        space: 70,
+        size: 26,
+      },
       { ...axis, values: (_, ticks) => ticks.map(format), size: 58, space: 36, incrs: isBinary ? powersOfTwo : undefined },
     ],
     series: [
@@ -84,7 +91,8 @@ function optionsOf(element: HTMLElement, { series, format, max, isBinary }: Omit
         fill: series.length > 1 ? undefined : colour(user, "held"),
         width: 1.5,
         points: { show: false },
-        value: (plot: uPlot, value: number | null, which: number, index: number | null) => format(index === null ? plot.data[which].at(-1) : value),
+        value: (plot: uPlot, value: number | null, which: number, index: number | null) =>
+          format(index === null ? plot.data[which].at(-1) : value),
       })),
     ],
     cursor: { drag: { x: false, y: false }, points: { size: 6 } },

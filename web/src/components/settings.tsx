@@ -12,7 +12,10 @@ import { toast } from "./undo";
  * parts of the change that have no effect now, or an empty text.
  */
 export async function update({ id, workspace, modify_index }: Instance, body: components["schemas"]["UpdateInstanceRequest"]) {
-  const request = api.PATCH("/berth/v1/instances/{id}", { params: { path: { id }, query: { workspace }, header: { "If-Match": `"${modify_index}"` } }, body });
+  const request = api.PATCH("/berth/v1/instances/{id}", {
+    params: { path: { id }, query: { workspace }, header: { "If-Match": `"${modify_index}"` } },
+    body,
+  });
   await bodyOf(request);
   return (await request).response.headers.get("X-Berth-Notice") ?? "";
 }
@@ -69,7 +72,11 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
             <input type="number" min="0" step="any" {...bind(flag, (instance[field] ?? 0) / 3600)} />
           </Field>
         ))}
-        <p>{isWaiting ? "The waiting run gets all changes, and keeps its place in the queue." : "The settings above apply at once, the resources from the next start. All files stay."}</p>
+        <p>
+          {isWaiting
+            ? "The waiting run gets all changes, and keeps its place in the queue."
+            : "The settings above apply at once, the resources from the next start. All files stay."}
+        </p>
         {amounts.map(({ flag, label, field, scale }) => (
           <Field key={flag} label={label}>
             <input type="number" min="0" step={scale === 1 ? "1" : "any"} {...bind(flag, (instance.resources[field] ?? 0) / scale)} />

@@ -13,7 +13,12 @@ export function statusOf({ kind, status, run, reason, job_array, array }: Instan
 /** Whether the reason of an end is a budget. */
 export const isBudget = (reason: string) => /BUDGET|SPENDING/.test(reason);
 
-const endReasons: Record<string, string> = { lifetime: "deletion", max_duration: "time limit", start_timeout: "start time limit", gpus_reclaimed: "lent GPUs" };
+const endReasons: Record<string, string> = {
+  lifetime: "deletion",
+  max_duration: "time limit",
+  start_timeout: "start time limit",
+  gpus_reclaimed: "lent GPUs",
+};
 
 /** What it means for a run that its GPUs are lent. */
 export const lentText = "On lent GPUs: may be stopped, after a warning, when another workspace needs its guaranteed GPUs.";

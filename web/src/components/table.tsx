@@ -116,7 +116,9 @@ function sortRows<T>(rows: T[], columns: Column<T>[]): T[] {
   const { name, isDescending } = order();
   const key = columns.find((column) => column.title === name)?.sort;
   if (!key) return rows;
-  const sorted = rows.map((row) => ({ row, key: key(row) })).sort((a, b) => (typeof a.key === "string" ? texts.compare(a.key, String(b.key)) : a.key - Number(b.key)));
+  const sorted = rows
+    .map((row) => ({ row, key: key(row) }))
+    .sort((a, b) => (typeof a.key === "string" ? texts.compare(a.key, String(b.key)) : a.key - Number(b.key)));
   if (isDescending) sorted.reverse();
   return sorted.map(({ row }) => row);
 }

@@ -31,7 +31,8 @@ const question = signal<{ instances: Instance[]; answer: (isYes: boolean) => voi
 
 const paramsOf = ({ id, workspace }: Instance) => ({ params: { path: { id }, query: { workspace } } });
 
-const nameOf = (instances: Instance[]) => (instances.length > 3 ? count(instances.length, "run") : listOf(instances.map(({ name }) => name)));
+const nameOf = (instances: Instance[]) =>
+  instances.length > 3 ? count(instances.length, "run") : listOf(instances.map(({ name }) => name));
 
 /**
  * Stops instances at once, and offers to start them again. The work of another user ends only after a question,
@@ -43,9 +44,12 @@ export async function stopWithUndo(instances: Instance[]) {
     question.value = undefined;
     if (!isYes) return;
   }
-  const answers = await Promise.allSettled(instances.map((instance) => bodyOf(api.POST("/berth/v1/instances/{id}/stop", paramsOf(instance)))));
+  const answers = await Promise.allSettled(
+    instances.map((instance) => bodyOf(api.POST("/berth/v1/instances/{id}/stop", paramsOf(instance)))),
+  );
   const stopped = instances.filter((_, at) => answers[at].status === "fulfilled");
-  if (stopped.length > 0) toast(`Stopped ${nameOf(stopped)}. All files stay.`, { detail: whatUndoDoes(stopped), undo: () => startAgain(stopped) });
+  if (stopped.length > 0)
+    toast(`Stopped ${nameOf(stopped)}. All files stay.`, { detail: whatUndoDoes(stopped), undo: () => startAgain(stopped) });
   for (const answer of answers) if (answer.status === "rejected") throw answer.reason;
 }
 
@@ -56,7 +60,8 @@ async function startAgain(instances: Instance[]) {
 
 /** Undo is a new start: the processes and the place in the queue don't come back, and the GPUs may be taken. */
 function whatUndoDoes(instances: Instance[]): string {
-  if (instances.some(({ job_array }) => job_array)) return "Undo starts each run that hasn't succeeded again, with its files, when GPUs are free.";
+  if (instances.some(({ job_array }) => job_array))
+    return "Undo starts each run that hasn't succeeded again, with its files, when GPUs are free.";
   if (instances.every(({ status }) => status === "PENDING")) return "Undo joins the queue again, as a new run.";
   if (instances.some(({ kind }) => kind === "job")) return "Undo runs the command again from its beginning, when GPUs are free.";
   return "Undo starts again with these files, when GPUs are free. What was only in memory is lost.";
@@ -90,7 +95,8 @@ function Question({ instances, answer }: NonNullable<typeof question.value>) {
     <Dialog title={`Stop ${nameOf(instances)}?`} onClose={() => answer(false)}>
       <div class="content">
         <p>
-          {nameOf(others)} {others.length === 1 ? "belongs" : "belong"} to {listOf([...new Set(others.map(({ owner }) => owner))])}. The programs are stopped. All files stay.
+          {nameOf(others)} {others.length === 1 ? "belongs" : "belong"} to {listOf([...new Set(others.map(({ owner }) => owner))])}. The
+          programs are stopped. All files stay.
         </p>
         <footer>
           <button type="button" class="danger" onClick={() => answer(true)}>

@@ -16,7 +16,17 @@ const Mark = () => (
 );
 
 const Icon = ({ path, size = 20, weight = 1.7 }: { path: string; size?: number; weight?: number }) => (
-  <svg viewBox="0 0 20 20" width={size} height={size} fill="none" stroke="currentColor" stroke-width={weight} stroke-linecap="round" stroke-linejoin="round" aria-hidden="true">
+  <svg
+    viewBox="0 0 20 20"
+    width={size}
+    height={size}
+    fill="none"
+    stroke="currentColor"
+    stroke-width={weight}
+    stroke-linecap="round"
+    stroke-linejoin="round"
+    aria-hidden="true"
+  >
     <path d={path} />
   </svg>
 );
@@ -77,7 +87,11 @@ export function Bar({ current, onFind }: { current?: Screen; onFind: () => void 
   );
 }
 
-const themes = [["system", "Automatic"], ["light", "Light"], ["dark", "Dark"]] as const;
+const themes = [
+  ["system", "Automatic"],
+  ["light", "Light"],
+  ["dark", "Dark"],
+] as const;
 
 function OwnMenu() {
   const user = session.value?.user ?? "";
@@ -87,7 +101,9 @@ function OwnMenu() {
         <>
           <p class="two-lines">
             <b>{user}</b>
-            <small>{[me.value?.cluster_admin && "Admin of the cluster", me.value?.read_only && "This key only reads"].filter(Boolean).join(". ")}</small>
+            <small>
+              {[me.value?.cluster_admin && "Admin of the cluster", me.value?.read_only && "This key only reads"].filter(Boolean).join(". ")}
+            </small>
           </p>
           <Segments label="Colours of the page" options={themes} value={theme.value} onChange={chooseTheme} />
           <hr />

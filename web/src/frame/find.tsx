@@ -30,12 +30,18 @@ export function Find({ onClose }: { onClose: () => void }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const text = useSignal("");
   const chosen = useSignal(""); // not a position, so that late answers don't change the choice
-  const instances = useResource(() => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { workspace: "*", ...page } } })), []);
+  const instances = useResource(
+    () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { workspace: "*", ...page } } })),
+    [],
+  );
   const hosts = hostEntries(useNodes().value.value ?? [], useDevices().value.value ?? []);
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const found = rank([...screenEntries(), ...(instances.value.value ?? []).map(instanceEntry), ...hosts, ...peopleEntries()], text.value);
   const shown = found.slice(0, mostShown);
-  const at = Math.max(0, shown.findIndex(({ to }) => to === chosen.value));
+  const at = Math.max(
+    0,
+    shown.findIndex(({ to }) => to === chosen.value),
+  );
   const open = ({ to }: Entry) => {
     dialog.current?.close();
     navigate(to);
@@ -49,7 +55,13 @@ export function Find({ onClose }: { onClose: () => void }) {
   };
   const isLoading = !instances.value.value && !instances.error.value;
   return (
-    <dialog ref={dialog} class="finder" aria-label="Find anything" onClose={onClose} onClick={({ target }) => target === dialog.current && dialog.current?.close()}>
+    <dialog
+      ref={dialog}
+      class="finder"
+      aria-label="Find anything"
+      onClose={onClose}
+      onClick={({ target }) => target === dialog.current && dialog.current?.close()}
+    >
       <input
         type="text"
         role="combobox"
@@ -67,7 +79,14 @@ export function Find({ onClose }: { onClose: () => void }) {
       />
       <ul id="found" role="listbox" aria-label="Results" aria-busy={isLoading}>
         {shown.map((entry, index) => (
-          <li key={entry.to} id={`found-${index}`} role="option" aria-selected={index === at} onClick={() => open(entry)} onPointerMove={() => (chosen.value = entry.to)}>
+          <li
+            key={entry.to}
+            id={`found-${index}`}
+            role="option"
+            aria-selected={index === at}
+            onClick={() => open(entry)}
+            onPointerMove={() => (chosen.value = entry.to)}
+          >
             {entry.user ? <Who user={entry.user} /> : <span aria-hidden="true">→</span>}
             <span>
               <b>{entry.name}</b> <span class="soft">{entry.what}</span>
@@ -86,7 +105,9 @@ export function Find({ onClose }: { onClose: () => void }) {
 
 function advice(text: string, found: number, isLoading: boolean): string {
   if (found === 0) return isLoading ? "Searching…" : `Nothing matches “${text}”.`;
-  return text && found > mostShown ? `${found - mostShown} more match. Add a word, such as an owner.` : "Arrow keys choose, Enter opens, Esc closes.";
+  return text && found > mostShown
+    ? `${found - mostShown} more match. Add a word, such as an owner.`
+    : "Arrow keys choose, Enter opens, Esc closes.";
 }
 
 function screenEntries(): Entry[] {
@@ -111,7 +132,16 @@ function instanceEntry(instance: Instance): Entry {
   const what = `${isMe(owner) ? `Your ${noun.toLowerCase()}` : `${noun} of ${owner}`}${workspace ? ` in ${workspace}` : ""}`;
   const words = [what, owner, description, template?.name, instance.latest_run?.node_name].join(" ");
   const isSuggested = isMe(owner) && (status === "RUNNING" || status === "PENDING");
-  return { name, id, to: `${kind === "job" ? "jobs" : "instances"}/${id}`, what, words, user: owner, isSuggested, end: <Status instance={instance} /> };
+  return {
+    name,
+    id,
+    to: `${kind === "job" ? "jobs" : "instances"}/${id}`,
+    what,
+    words,
+    user: owner,
+    isSuggested,
+    end: <Status instance={instance} />,
+  };
 }
 
 function hostEntries(nodes: Node[], devices: Device[]): Entry[] {
@@ -124,8 +154,19 @@ function hostEntries(nodes: Node[], devices: Device[]): Entry[] {
 
 function peopleEntries(): Entry[] {
   const people = [...colourNumbers.value.keys()].flatMap((user) =>
-    ["instances", "jobs"].map((list) => ({ name: user, user, to: `${list}?${new URLSearchParams({ owner: user })}`, what: `All ${list}`, words: list })),
+    ["instances", "jobs"].map((list) => ({
+      name: user,
+      user,
+      to: `${list}?${new URLSearchParams({ owner: user })}`,
+      what: `All ${list}`,
+      words: list,
+    })),
   );
-  const workspaces = openWorkspaces().map(({ slug }) => ({ name: slug, to: `people?workspace=${slug}`, what: "Workspace", words: "workspace" }));
+  const workspaces = openWorkspaces().map(({ slug }) => ({
+    name: slug,
+    to: `people?workspace=${slug}`,
+    what: "Workspace",
+    words: "workspace",
+  }));
   return [...people, ...workspaces];
 }

@@ -8,7 +8,8 @@ export function StaleNotice() {
   if (!isStale.value) return null;
   return (
     <p class="notice" role="status">
-      <b>No connection to berth since {when(staleSince.value)}.</b> Runs go on. This page shows what was known then, and tries again every few seconds.
+      <b>No connection to berth since {when(staleSince.value)}.</b> Runs go on. This page shows what was known then, and tries again every
+      few seconds.
     </p>
   );
 }

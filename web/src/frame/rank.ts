@@ -17,7 +17,9 @@ export function rank<T extends Findable>(all: T[], text: string): T[] {
   const scored = all.flatMap((thing) => {
     const name = thing.name.toLowerCase();
     const more = thing.words?.toLowerCase() ?? "";
-    const points = words.map((word) => (name === word || thing.id === word ? 8 : name.startsWith(word) ? 6 : name.includes(word) ? 4 : more.includes(word) ? 2 : 0));
+    const points = words.map((word) =>
+      name === word || thing.id === word ? 8 : name.startsWith(word) ? 6 : name.includes(word) ? 4 : more.includes(word) ? 2 : 0,
+    );
     return points.includes(0) ? [] : { thing, score: points.reduce((sum: number, point) => sum + point, thing.isSuggested ? 1 : 0) };
   });
   return scored.sort((a, b) => b.score - a.score).map(({ thing }) => thing);

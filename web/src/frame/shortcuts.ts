@@ -16,7 +16,8 @@ export function useShortcuts(find: () => void) {
   useLayoutEffect(() => {
     const listener = (event: KeyboardEvent) => {
       // In a terminal, Ctrl K belongs to the shell.
-      if (event.key?.toLowerCase() !== "k" || !(event.ctrlKey || event.metaKey) || event.shiftKey || event.altKey || event.defaultPrevented) return;
+      if (event.key?.toLowerCase() !== "k" || !(event.ctrlKey || event.metaKey) || event.shiftKey || event.altKey || event.defaultPrevented)
+        return;
       event.preventDefault();
       if (!document.querySelector("dialog:modal")) find();
     };

@@ -33,7 +33,10 @@ function HostList() {
   const isLoading = !all && !nodes.error.value;
   return (
     <>
-      <Head title={all ? titleOf(all) : "Hosts"} sentence={all && gpus ? <FreeGpus nodes={all} devices={gpus} /> : isLoading && <Bone width={280} />}>
+      <Head
+        title={all ? titleOf(all) : "Hosts"}
+        sentence={all && gpus ? <FreeGpus nodes={all} devices={gpus} /> : isLoading && <Bone width={280} />}
+      >
         {mayManageCluster() && (
           <button type="button" class="primary" onClick={() => (isAdding.value = true)}>
             Add a host
@@ -69,7 +72,9 @@ function titleOf(all: Node[]): string {
   const ready = nodes.filter((node) => hostState(node).isReady).length;
   if (nodes.length === 0) return "No hosts yet";
   if (nodes.length === 1) return ready ? "The host is ready" : "The host takes no new runs";
-  return ready === nodes.length ? `All ${ready} hosts are ready` : `${ready} of ${count(nodes.length, "host")} ${ready === 1 ? "is" : "are"} ready`;
+  return ready === nodes.length
+    ? `All ${ready} hosts are ready`
+    : `${ready} of ${count(nodes.length, "host")} ${ready === 1 ? "is" : "are"} ready`;
 }
 
 /**
@@ -77,7 +82,15 @@ function titleOf(all: Node[]): string {
  * instances and users that hold them.
  */
 const searchText = (node: Node, devices: Device[]) =>
-  [node.name, hostState(node).text, ...devices.flatMap((device) => [device.type, gpuState(device).text, ...holdersOf(device, node).flatMap(({ name, user }) => [name, user])])].join(" ");
+  [
+    node.name,
+    hostState(node).text,
+    ...devices.flatMap((device) => [
+      device.type,
+      gpuState(device).text,
+      ...holdersOf(device, node).flatMap(({ name, user }) => [name, user]),
+    ]),
+  ].join(" ");
 
 function Host({ node, devices, readings }: { node: Node; devices: Device[]; readings: Map<string, Reading> | undefined }) {
   const state = hostState(node);

@@ -49,9 +49,25 @@ function Content() {
         </Action>
       </Head>
       {failed && <Problem of={failed} />}
-      <Chart key={`${scope} ${unit} ${period.from}`} period={period} present={present} groups={costs.groups} outlook={outlook} rate={rate} pointed={pointed.value} />
+      <Chart
+        key={`${scope} ${unit} ${period.from}`}
+        period={period}
+        present={present}
+        groups={costs.groups}
+        outlook={outlook}
+        rate={rate}
+        pointed={pointed.value}
+      />
       <div class="two">
-        <CostTable scope={scope} period={period} present={present} by={by} groups={costs.groups} hasFailed={!!failed} onPoint={(id) => (pointed.value = id)} />
+        <CostTable
+          scope={scope}
+          period={period}
+          present={present}
+          by={by}
+          groups={costs.groups}
+          hasFailed={!!failed}
+          onPoint={(id) => (pointed.value = id)}
+        />
         <div class="money-side">
           <ActiveRuns scope={scope} />
           <Budgets spending={spending} />
@@ -65,14 +81,40 @@ function Content() {
 /** Chooses the length of the period, and goes to earlier periods. */
 function PeriodChoice({ period, present }: { period: Period; present: number }) {
   const goTo = (at: number) => setQuery({ at: periodAt(period.unit, at).until > present ? "" : dayOf(at) });
-  const options = units.map((unit) => [unit, unit === period.unit ? nameOf(period, present) : { day: "Today", month: nameOf(periodAt("month", present), present), year: "Year" }[unit]] as const);
+  const options = units.map(
+    (unit) =>
+      [
+        unit,
+        unit === period.unit
+          ? nameOf(period, present)
+          : { day: "Today", month: nameOf(periodAt("month", present), present), year: "Year" }[unit],
+      ] as const,
+  );
   return (
     <span class="money-periods">
-      <button type="button" class="icon" aria-label={`Previous ${period.unit}`} title={`Previous ${period.unit}`} onClick={() => goTo(period.from - 1)}>
+      <button
+        type="button"
+        class="icon"
+        aria-label={`Previous ${period.unit}`}
+        title={`Previous ${period.unit}`}
+        onClick={() => goTo(period.from - 1)}
+      >
         ‹
       </button>
-      <Segments label="Period" options={options} value={period.unit} onChange={(unit) => setQuery({ period: unit === "month" ? "" : unit, at: "" })} />
-      <button type="button" class="icon" aria-label={`Next ${period.unit}`} title={`Next ${period.unit}`} disabled={present < period.until} onClick={() => goTo(period.until)}>
+      <Segments
+        label="Period"
+        options={options}
+        value={period.unit}
+        onChange={(unit) => setQuery({ period: unit === "month" ? "" : unit, at: "" })}
+      />
+      <button
+        type="button"
+        class="icon"
+        aria-label={`Next ${period.unit}`}
+        title={`Next ${period.unit}`}
+        disabled={present < period.until}
+        onClick={() => goTo(period.until)}
+      >
         ›
       </button>
     </span>

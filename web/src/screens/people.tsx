@@ -31,7 +31,13 @@ const tabs: Tab[] = [
   { name: "members", title: "Members", view: Members, command: inWorkspace("member ls") },
   { name: "keys", title: "API keys", view: Keys, command: () => "berth key ls" },
   { name: "ssh", title: "Your SSH keys", view: SshKeys, command: inWorkspace("ssh-key ls") },
-  { name: "audit", title: "Audit log", view: Audit, command: () => "berth audit", isHidden: () => !openWorkspaces().some(({ role }) => role !== "member") },
+  {
+    name: "audit",
+    title: "Audit log",
+    view: Audit,
+    command: () => "berth audit",
+    isHidden: () => !openWorkspaces().some(({ role }) => role !== "member"),
+  },
 ];
 
 export function People() {
@@ -65,7 +71,11 @@ function Workspace({ workspace }: { workspace: OwnWorkspace }) {
       <div class="tabs people-tabs">
         <nav aria-label="Parts of this screen">
           {shown.map((tab) => (
-            <a key={tab.name} href={`?${new URLSearchParams({ workspace: workspace.slug, tab: tab.name })}`} aria-current={tab === current ? "page" : undefined}>
+            <a
+              key={tab.name}
+              href={`?${new URLSearchParams({ workspace: workspace.slug, tab: tab.name })}`}
+              aria-current={tab === current ? "page" : undefined}
+            >
               {tab.title}
             </a>
           ))}

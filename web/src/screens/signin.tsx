@@ -22,7 +22,11 @@ export function SignIn() {
       <main class="signin">
         <h1>Sign in to berth</h1>
         <p class="lede">See who has which GPU, what it costs, and when your turn comes.</p>
-        {problem && <p class="failure reason" role="alert">{problem}</p>}
+        {problem && (
+          <p class="failure reason" role="alert">
+            {problem}
+          </p>
+        )}
         {provider && (
           <a class="button primary" href={loginPath} target="_self">
             Sign in with {provider}
@@ -30,7 +34,14 @@ export function SignIn() {
         )}
         <form onSubmit={submit}>
           <Field label="API key" hint="begins with berth_" problem={refusal.value}>
-            <input type="password" name="key" autocomplete="current-password" required value={key} onInput={(event) => (key.value = event.currentTarget.value)} />
+            <input
+              type="password"
+              name="key"
+              autocomplete="current-password"
+              required
+              value={key}
+              onInput={(event) => (key.value = event.currentTarget.value)}
+            />
           </Field>
           <button class={provider ? "" : "primary"} disabled={isBusy.value}>
             Sign in

@@ -37,4 +37,6 @@ export function WorkspaceChoice({ workspace, hasAll }: WorkspaceChoiceProps) {
 export const workspaceName = (id: string | undefined) => findWorkspace(id)?.slug ?? "a former workspace";
 
 /** What a screen shows to a user without workspaces. */
-export const NoWorkspace = ({ title }: { title: string }) => <Head title={title} sentence="You aren't a member of a workspace yet. Ask an administrator to add you." />;
+export const NoWorkspace = ({ title }: { title: string }) => (
+  <Head title={title} sentence="You aren't a member of a workspace yet. Ask an administrator to add you." />
+);

@@ -16,7 +16,9 @@ export function commandLine(draft: Draft, template: Template | undefined): strin
     `berth ${isJob ? "job submit" : "instance create"} ${quote(flags.name?.trim() || "NAME")}`,
     ...flag("workspace", flags.workspace),
     ...(isJob && flags.template === "job" ? [] : flag("template", flags.template)),
-    ...Object.entries(enteredVariables(draft, template)).flatMap(([name, value]) => flag("var", secret.has(name) ? name : `${name}=${value}`)),
+    ...Object.entries(enteredVariables(draft, template)).flatMap(([name, value]) =>
+      flag("var", secret.has(name) ? name : `${name}=${value}`),
+    ),
     ...enteredOptions(draft).flatMap((option) => optionWords(option, flags[option.flag])),
     ...["lifetime", "retries", "volume"].flatMap((name) => flag(name, flags[name])),
     ...(line ? [`-- ${quote(line)}`] : []),

@@ -106,7 +106,12 @@ export const isComplete = (draft: Draft, template: Template | undefined) =>
   !!template &&
   (template.variables ?? []).every(
     ({ name = "", required, type, default: standard }) =>
-      !required || standard || type === "public_key" || draft.variables[name] || (`\${${name}}` === template.image && draft.flags.image) || (name === "command" && draft.flags.command),
+      !required ||
+      standard ||
+      type === "public_key" ||
+      draft.variables[name] ||
+      (`\${${name}}` === template.image && draft.flags.image) ||
+      (name === "command" && draft.flags.command),
   );
 
 /** Returns the request that creates the instance at the given time in ms. */
@@ -130,6 +135,10 @@ export function requestOf(draft: Draft, template: Template | undefined, now: num
 
 /** Removes fields without a value: undefined, unfinished numbers, empty texts, empty lists and empty objects. */
 function known<T extends object>(fields: T): T {
-  const isEmpty = (value: unknown) => value === undefined || value === "" || Number.isNaN(value) || (typeof value === "object" && value !== null && Object.keys(value).length === 0);
+  const isEmpty = (value: unknown) =>
+    value === undefined ||
+    value === "" ||
+    Number.isNaN(value) ||
+    (typeof value === "object" && value !== null && Object.keys(value).length === 0);
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => !isEmpty(value))) as T;
 }

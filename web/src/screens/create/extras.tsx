@@ -22,8 +22,13 @@ export function Extras(form: FormProps) {
   const { draft, template, problem } = form;
   const isJob = draft.kind === "job";
   const workspace = draft.flags.workspace || openWorkspaces().find((candidate) => candidate.default)?.slug || "default";
-  const secrets = useResource(() => listAll<NamedSecret>((page) => api.GET("/berth/v1/workspaces/{id}/secrets", { params: { path: { id: workspace }, query: page } })), [workspace]).value.value;
-  const shares = useResource(() => listAll<ShareOnNode>((page) => api.GET("/berth/v1/shares", { params: { query: page } })), []).value.value;
+  const secrets = useResource(
+    () =>
+      listAll<NamedSecret>((page) => api.GET("/berth/v1/workspaces/{id}/secrets", { params: { path: { id: workspace }, query: page } })),
+    [workspace],
+  ).value.value;
+  const shares = useResource(() => listAll<ShareOnNode>((page) => api.GET("/berth/v1/shares", { params: { query: page } })), []).value
+    .value;
   const optional = variablesOf(template).filter(({ required }) => !required);
   const alsoPlaced = isJob ? ["max-duration", "restart", "max-restarts"] : ["page"];
   const others = allOptions.filter(({ flag }) => !placed.includes(flag) && !alsoPlaced.includes(flag));
@@ -45,11 +50,35 @@ export function Extras(form: FormProps) {
           )}
           <Volumes {...form} />
         </fieldset>
-        <Lines form={form} name="env" label="Environment variables" placeholder={"WANDB_MODE=offline\nHF_HOME=/workspace/hf"} hint="one NAME=VALUE a line" />
-        <Checks form={form} name="secret" label="Secrets" all={secrets} hint="Each secret becomes an environment variable." none={<code>berth secret set NAME</code>} />
-        <Checks form={form} name="share" label="Shared data" all={shares} hint="The files are in /shares/NAME." none="the operators of the hosts can share directories, such as datasets." />
+        <Lines
+          form={form}
+          name="env"
+          label="Environment variables"
+          placeholder={"WANDB_MODE=offline\nHF_HOME=/workspace/hf"}
+          hint="one NAME=VALUE a line"
+        />
+        <Checks
+          form={form}
+          name="secret"
+          label="Secrets"
+          all={secrets}
+          hint="Each secret becomes an environment variable."
+          none={<code>berth secret set NAME</code>}
+        />
+        <Checks
+          form={form}
+          name="share"
+          label="Shared data"
+          all={shares}
+          hint="The files are in /shares/NAME."
+          none="the operators of the hosts can share directories, such as datasets."
+        />
       </Fold>
-      <Fold title="All other options" isUsed={others.some(({ flag }) => draft.flags[flag])} problem={problem(...others.map(({ path }) => path))}>
+      <Fold
+        title="All other options"
+        isUsed={others.some(({ flag }) => draft.flags[flag])}
+        problem={problem(...others.map(({ path }) => path))}
+      >
         <fieldset class="others">
           {others.map((option) => (
             <OptionInput key={option.flag} form={form} option={option} />
@@ -61,7 +90,17 @@ export function Extras(form: FormProps) {
 }
 
 /** Inputs that are hidden until they are used or have a problem. */
-function Fold({ title, isUsed, problem, children }: { title: string; isUsed: boolean; problem: string | undefined; children: ComponentChildren }) {
+function Fold({
+  title,
+  isUsed,
+  problem,
+  children,
+}: {
+  title: string;
+  isUsed: boolean;
+  problem: string | undefined;
+  children: ComponentChildren;
+}) {
   const details = useRef<HTMLDetailsElement>(null);
   useLayoutEffect(() => {
     if (isUsed || problem) details.current!.open = true; // only the user closes the options, so that no input disappears while the user types
@@ -116,7 +155,8 @@ interface ChecksProps {
 function Checks({ form, name, label, all = [], hint, none }: ChecksProps) {
   const chosen = linesOf(form.draft.flags[name]);
   const names = [...new Set([...all.map((item) => item.name), ...chosen])].sort();
-  const toggle = (item: string) => form.set({ [name]: (chosen.includes(item) ? chosen.filter((other) => other !== item) : [...chosen, item]).join("\n") });
+  const toggle = (item: string) =>
+    form.set({ [name]: (chosen.includes(item) ? chosen.filter((other) => other !== item) : [...chosen, item]).join("\n") });
   const problem = form.problem(`${name}s`);
   return (
     <fieldset class="checks">
@@ -136,9 +176,15 @@ function Checks({ form, name, label, all = [], hint, none }: ChecksProps) {
 /** The volumes of deleted instances, whose files the new instance can use. */
 function Volumes(form: FormProps) {
   const workspace = form.draft.flags.workspace || undefined;
-  const volumes = useResource(() => listAll<Volume>((page) => api.GET("/berth/v1/volumes", { params: { query: { workspace, ...page } } })), [workspace]).value.value;
+  const volumes = useResource(
+    () => listAll<Volume>((page) => api.GET("/berth/v1/volumes", { params: { query: { workspace, ...page } } })),
+    [workspace],
+  ).value.value;
   const detached = (volumes ?? []).filter(({ detached, purging }) => detached && !purging);
   if (!detached.length && !form.draft.flags.volume) return null;
-  const options = detached.map(({ id, instance_name, updated_at }): [string, string] => [id, `files of ${instance_name}, deleted ${updated_at.slice(0, 10)}`]);
+  const options = detached.map(({ id, instance_name, updated_at }): [string, string] => [
+    id,
+    `files of ${instance_name}, deleted ${updated_at.slice(0, 10)}`,
+  ]);
   return <Choice form={form} name="volume" label="Files of a deleted instance" options={[["", "none"], ...options]} />;
 }

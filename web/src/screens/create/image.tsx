@@ -6,7 +6,8 @@ import { type FormProps, Text } from "./input";
 
 export function Image(form: FormProps) {
   const { template } = form;
-  const images = useResource(() => listAll<ImageOnNode>((page) => api.GET("/berth/v1/images", { params: { query: page } })), []).value.value;
+  const images = useResource(() => listAll<ImageOnNode>((page) => api.GET("/berth/v1/images", { params: { query: page } })), []).value
+    .value;
   const names = new Set(images?.map(({ reference }) => reference));
   const variable = template?.variables?.find(({ name }) => template.image === `\${${name}}`);
   return (

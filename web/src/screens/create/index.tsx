@@ -33,9 +33,16 @@ function Form({ kind }: { kind: Draft["kind"] }) {
   const error = useSignal<ApiError | undefined>(undefined);
   const isBusy = useSignal(false);
   const fitting = (templates.value.value ?? []).filter((template) => template.kind === kind);
-  const template = fitting.find(({ name }) => name === draft.value.flags.template) ?? fitting.find(({ name }) => name === standardTemplate[kind]) ?? fitting[0];
+  const template =
+    fitting.find(({ name }) => name === draft.value.flags.template) ??
+    fitting.find(({ name }) => name === standardTemplate[kind]) ??
+    fitting[0];
   const { flags, variables } = draft.value;
-  const entered = { kind, flags: { ...flags, template: template?.name ?? "", workspace: flags.workspace || standardWorkspace() }, variables };
+  const entered = {
+    kind,
+    flags: { ...flags, template: template?.name ?? "", workspace: flags.workspace || standardWorkspace() },
+    variables,
+  };
   useSaved(entered, template);
 
   const form: FormProps = {
@@ -64,12 +71,24 @@ function Form({ kind }: { kind: Draft["kind"] }) {
     }
   };
   const placement = usePlacement(entered, template);
-  const unanswered = isComplete(entered, template) ? <Bone width={200} height={24} /> : <p class="soft">The start and the price show here when the form is complete.</p>;
+  const unanswered = isComplete(entered, template) ? (
+    <Bone width={200} height={24} />
+  ) : (
+    <p class="soft">The start and the price show here when the form is complete.</p>
+  );
   const isReadOnly = session.value?.read_only;
   return (
     <>
-      <Head title="New run" sentence={isReadOnly ? "Your key only reads, so it can't start a run." : <Outlook kind={kind} answer={placement.answer} />}>
-        <Segments label="Kind of the run" options={kinds} value={kind} onChange={(chosen) => setQuery({ kind: chosen === "job" ? chosen : "", template: "" })} />
+      <Head
+        title="New run"
+        sentence={isReadOnly ? "Your key only reads, so it can't start a run." : <Outlook kind={kind} answer={placement.answer} />}
+      >
+        <Segments
+          label="Kind of the run"
+          options={kinds}
+          value={kind}
+          onChange={(chosen) => setQuery({ kind: chosen === "job" ? chosen : "", template: "" })}
+        />
       </Head>
       <form class="create" onSubmit={submit}>
         <div class="inputs">
@@ -94,7 +113,10 @@ function Form({ kind }: { kind: Draft["kind"] }) {
   );
 }
 
-const kinds = [["interactive", "Notebook or shell"], ["job", "Job"]] as const;
+const kinds = [
+  ["interactive", "Notebook or shell"],
+  ["job", "Job"],
+] as const;
 
 /** Returns the slug of the default workspace, or else of the first workspace; empty: the user has only the default workspace. */
 function standardWorkspace(): string {
@@ -139,7 +161,14 @@ function Basics(form: FormProps) {
       <Image {...form} />
       {isJob && (
         <div class="wide">
-          <Lines form={form} name="command" label="Command" path={["command", "template.variables.command"]} required={hasCommandVariable(template)} placeholder="python train.py --epochs 3" />
+          <Lines
+            form={form}
+            name="command"
+            label="Command"
+            path={["command", "template.variables.command"]}
+            required={hasCommandVariable(template)}
+            placeholder="python train.py --epochs 3"
+          />
         </div>
       )}
       {variablesOf(template)

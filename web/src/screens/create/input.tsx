@@ -82,7 +82,12 @@ export function OptionInput({ form, option }: { form: FormProps; option: Option 
   const label = words[0].toUpperCase() + words.slice(1) + (unit === "MiB" ? " in GiB" : "");
   const props = { form, name: flag, label, hint };
   if (option.words || type === "boolean") {
-    return <Choice {...props} options={[["", "default"], ...(option.words ?? ["true", "false"]).map((word): [string, string] => [word, word])]} />;
+    return (
+      <Choice
+        {...props}
+        options={[["", "default"], ...(option.words ?? ["true", "false"]).map((word): [string, string] => [word, word])]}
+      />
+    );
   }
   if (type === "array") return <Lines {...props} />;
   if (unit === "seconds") return <Text {...props} pattern={spanPattern} placeholder="such as 90m, 8h or 7d" />;

@@ -16,9 +16,34 @@ export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Placeme
   const { fits, impossible, denied, price, expected } = answer;
   const subject = kind === "job" ? "This job" : "This instance";
   const rate = price?.rate_micro_usd_per_hour;
-  if (denied || impossible) return <>{subject} <b>can't start</b> as it is.</>;
-  const start = fits ? <>start <b>now</b></> : expected?.starts_by ? <>start at about <b>{when(expected.starts_by)}</b></> : <b>wait</b>;
-  return <>{subject} would {start}{!!rate && <>, for <b>{hourly(rate)}</b></>}.</>;
+  if (denied || impossible)
+    return (
+      <>
+        {subject} <b>can't start</b> as it is.
+      </>
+    );
+  const start = fits ? (
+    <>
+      start <b>now</b>
+    </>
+  ) : expected?.starts_by ? (
+    <>
+      start at about <b>{when(expected.starts_by)}</b>
+    </>
+  ) : (
+    <b>wait</b>
+  );
+  return (
+    <>
+      {subject} would {start}
+      {!!rate && (
+        <>
+          , for <b>{hourly(rate)}</b>
+        </>
+      )}
+      .
+    </>
+  );
 }
 
 export function Answer({ answer }: { answer: Placement }) {
@@ -53,7 +78,12 @@ const pause = 300; // ms without typing, before the server is asked
 
 /** Asks the server about a place for the instance, after each change of the form and of the cluster. */
 export function usePlacement(draft: Draft, template: Template | undefined) {
-  const request: CreateInstanceRequest = { ...requestOf(draft, template, 0), name: draft.flags.name || "new", to_be_deleted_at: undefined, dry_run: true };
+  const request: CreateInstanceRequest = {
+    ...requestOf(draft, template, 0),
+    name: draft.flags.name || "new",
+    to_be_deleted_at: undefined,
+    dry_run: true,
+  };
   const text = isComplete(draft, template) ? JSON.stringify(request) : "";
   const question = useSignal(text);
   const last = useRef<Placement | undefined>(undefined);
@@ -61,7 +91,9 @@ export function usePlacement(draft: Draft, template: Template | undefined) {
     const timer = setTimeout(() => (question.value = text), pause);
     return () => clearTimeout(timer);
   }, [text]);
-  const { value, error } = useResource(() => ask(question.value), [question.value], { changedBy: ({ type }) => /^(run|node|device|price)\./.test(type) });
+  const { value, error } = useResource(() => ask(question.value), [question.value], {
+    changedBy: ({ type }) => /^(run|node|device|price)\./.test(type),
+  });
   if (value.value) last.current = value.value;
   return { answer: error.value ? undefined : last.current, error: error.value };
 }

@@ -11,7 +11,11 @@ const keyOf = (kind: Draft["kind"]) => `berth-create-${kind}`;
 export function useDraft(kind: Draft["kind"]): Signal<Draft> {
   return useMemo(() => {
     const saved = JSON.parse(sessionStorage.getItem(keyOf(kind)) ?? "{}") as Partial<Draft>;
-    const flags = { ...saved.flags, template: query("template") || saved.flags?.template || "", workspace: query("workspace") || saved.flags?.workspace || "" };
+    const flags = {
+      ...saved.flags,
+      template: query("template") || saved.flags?.template || "",
+      workspace: query("workspace") || saved.flags?.workspace || "",
+    };
     return signal({ ...emptyDraft(kind), ...saved, flags });
   }, [kind]);
 }

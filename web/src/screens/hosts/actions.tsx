@@ -39,8 +39,8 @@ function Fence({ node: { id, name } }: { node: Node }) {
       command={`berth node fence ${quote(name)}`}
       run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/fence", { params: { path: { id } } }))}
     >
-      Fence a host only if it is really switched off: the cluster can't tell a host that is off from a broken network. The runs of the host end as lost, and start on other hosts if their restart
-      policy allows that. If the host still works, the same run can execute twice.
+      Fence a host only if it is really switched off: the cluster can't tell a host that is off from a broken network. The runs of the host
+      end as lost, and start on other hosts if their restart policy allows that. If the host still works, the same run can execute twice.
     </Confirm>
   );
 }

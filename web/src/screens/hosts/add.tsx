@@ -15,7 +15,9 @@ export function AddHost({ onClose }: { onClose: () => void }) {
   const uses = useSignal(1);
   const token = useSignal<IssuedJoinToken | undefined>(undefined);
   const create = async () => {
-    token.value = (await bodyOf(api.POST("/berth/v1/cluster/tokens", { body: { role: role.value, uses: uses.value, ttl_seconds: validity } }))) as IssuedJoinToken;
+    token.value = (await bodyOf(
+      api.POST("/berth/v1/cluster/tokens", { body: { role: role.value, uses: uses.value, ttl_seconds: validity } }),
+    )) as IssuedJoinToken;
   };
   return (
     <Dialog title="Add a host" onClose={onClose}>
@@ -30,7 +32,13 @@ export function AddHost({ onClose }: { onClose: () => void }) {
             </select>
           </Field>
           <Field label="Number of hosts" hint="All of them join with the same command.">
-            <input type="number" min="1" max="1000" value={uses} onInput={(event) => (uses.value = event.currentTarget.valueAsNumber || 1)} />
+            <input
+              type="number"
+              min="1"
+              max="1000"
+              value={uses}
+              onInput={(event) => (uses.value = event.currentTarget.valueAsNumber || 1)}
+            />
           </Field>
           <footer>
             <Action kind="primary" run={create}>
@@ -45,7 +53,8 @@ export function AddHost({ onClose }: { onClose: () => void }) {
 
 const roleHints: Record<Role, string> = {
   worker: "Runs instances. The host needs no open port: it connects to the servers.",
-  server: "Runs instances and stores the state of the cluster, with the keys for all secrets. Use one server or three; the others must reach its port 7181.",
+  server:
+    "Runs instances and stores the state of the cluster, with the keys for all secrets. Use one server or three; the others must reach its port 7181.",
 };
 
 function Join({ token }: { token: IssuedJoinToken }) {
@@ -60,7 +69,8 @@ function Join({ token }: { token: IssuedJoinToken }) {
           Paste these lines there as root:
           <Command text={`berthd join ${token.address} <<END\n${token.token}\nEND`} />
           <small>
-            The token in the lines expires <Time at={token.expires_at} />. The page shows it only once: everybody who has the token can add a host
+            The token in the lines expires <Time at={token.expires_at} />. The page shows it only once: everybody who has the token can add
+            a host
             {token.role === "server" && ", and a server can read all secrets of the cluster"}.
           </small>
         </li>
@@ -84,7 +94,9 @@ function Arrivals({ token }: { token: IssuedJoinToken }) {
           ✓ <a href={href(`hosts/${node}`)}>{name}</a> has joined the cluster from {from}.
         </p>
       ))}
-      {hosts.length < (token.uses_left ?? 1) && <p class="soft">Waiting for the host… This window shows when the host has joined. You can also close the window.</p>}
+      {hosts.length < (token.uses_left ?? 1) && (
+        <p class="soft">Waiting for the host… This window shows when the host has joined. You can also close the window.</p>
+      )}
     </div>
   );
 }

@@ -10,11 +10,17 @@ import { hostState } from "./state";
 export function holdersOf(device: Device, node: Node) {
   return (device.holders ?? []).map((holder) => {
     const run = node.runs?.find((candidate) => candidate.run && candidate.run === holder.run);
-    return { name: run?.instance_name || (run?.user ? "an external run" : "another workspace"), user: run?.user, to: run && runHref(run), milli: holder.milli ?? 1000 };
+    return {
+      name: run?.instance_name || (run?.user ? "an external run" : "another workspace"),
+      user: run?.user,
+      to: run && runHref(run),
+      milli: holder.milli ?? 1000,
+    };
   });
 }
 
-export const runHref = ({ instance, kind }: NonNullable<Node["runs"]>[number]) => instance && href(`${kind === "job" ? "jobs" : "instances"}/${instance}`);
+export const runHref = ({ instance, kind }: NonNullable<Node["runs"]>[number]) =>
+  instance && href(`${kind === "job" ? "jobs" : "instances"}/${instance}`);
 
 interface GpusProps {
   devices: Device[];
@@ -45,10 +51,25 @@ function Gpu({ device, index, reading, node }: { device: Device; index: string; 
     holders.length > 0 && load !== undefined && `load ${percent(load)}`,
     gpuProblem(device),
     ...gpuRemarks(device, true),
-  ].filter(Boolean).join("; ");
-  const word = tone === "busy" ? (holders.length > 1 ? `${holders.length} runs` : user ? initials(user) : "in use") : sign || (tone === "good" ? "free" : "–");
+  ]
+    .filter(Boolean)
+    .join("; ");
+  const word =
+    tone === "busy"
+      ? holders.length > 1
+        ? `${holders.length} runs`
+        : user
+          ? initials(user)
+          : "in use"
+      : sign || (tone === "good" ? "free" : "–");
   return (
-    <a class={`gpu-cell is-${tone} ${holders.some(({ user }) => isMe(user)) ? "is-own" : ""}`} style={{ "--held": colour(user, "held") }} href={href(`hosts/${device.node}?gpu=${device.uuid}`)} title={label} aria-label={label}>
+    <a
+      class={`gpu-cell is-${tone} ${holders.some(({ user }) => isMe(user)) ? "is-own" : ""}`}
+      style={{ "--held": colour(user, "held") }}
+      href={href(`hosts/${device.node}?gpu=${device.uuid}`)}
+      title={label}
+      aria-label={label}
+    >
       {tone === "busy" && <i style={{ height: `${100 * (load ?? 0)}%`, background: colour(user) }} />}
       <span data-text={index} />
       <b data-text={tone === "busy" && holders.length === 1 && user ? holders[0].name : word} data-short={word} />

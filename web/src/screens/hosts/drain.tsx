@@ -10,7 +10,8 @@ import { consequence, type NodeRun } from "./consequence";
 
 const deadlines = [0, 15 * 60, 3600, 4 * 3600, 8 * 3600, 24 * 3600, 3 * 24 * 3600];
 
-export const deadlineFlag = (seconds: number) => (seconds ? `--deadline ${seconds % 3600 ? `${seconds / 60}m` : `${seconds / 3600}h`}` : "--now");
+export const deadlineFlag = (seconds: number) =>
+  seconds ? `--deadline ${seconds % 3600 ? `${seconds / 60}m` : `${seconds / 3600}h`}` : "--now";
 
 /** The choice of the time at which a drain stops the remaining runs. */
 export function Deadline({ seconds }: { seconds: Signal<number> }) {
@@ -39,7 +40,11 @@ export function Drain({ node, onClose }: { node: Node; onClose: () => void }) {
       <div class="content">
         <p>New runs don't start on this host any longer. Runs that are still there at the deadline are stopped.</p>
         <Deadline seconds={seconds} />
-        {runs.length ? <Affected runs={runs} deadline={now.value + seconds.value * 1000} /> : <Empty>Nothing runs on this host, so that the drain stops no run.</Empty>}
+        {runs.length ? (
+          <Affected runs={runs} deadline={now.value + seconds.value * 1000} />
+        ) : (
+          <Empty>Nothing runs on this host, so that the drain stops no run.</Empty>
+        )}
         <footer>
           <Command text={`berth node drain ${quote(node.name)} ${deadlineFlag(seconds.value)}`} />
           <Action kind="danger" run={drain}>

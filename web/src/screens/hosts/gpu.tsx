@@ -22,12 +22,15 @@ export function GpuDetails({ device, index, refresh }: { device: Device; index: 
     <Section class="gpu-details" title={`GPU ${index}`} note={<Badge tone={state.tone}>{state.text}</Badge>}>
       {gpuProblem(device) && <p class={state.tone === "bad" ? "bad reason" : "reason"}>{gpuProblem(device)}</p>}
       {gpuRemarks(device).map((text) => (
-        <p key={text} class="warn reason">{text}</p>
+        <p key={text} class="warn reason">
+          {text}
+        </p>
       ))}
       {mayManageCluster() && !device.parent && <GpuDrainActions device={device} refresh={refresh} />}
       {device.can_clear && mayManageCluster() && (
         <Confirm text="Clear the fault…" title="Clear the fault?" command={`berth device clear ${uuid}`} run={clear}>
-          New runs can use the GPU again. Clear the fault after a reset or a repair, if the driver hasn't reported by itself that the GPU works.
+          New runs can use the GPU again. Clear the fault after a reset or a repair, if the driver hasn't reported by itself that the GPU
+          works.
         </Confirm>
       )}
       <LastHour uuid={uuid} />
@@ -48,7 +51,9 @@ export function GpuDetails({ device, index, refresh }: { device: Device; index: 
 }
 
 function LastHour({ uuid }: { uuid: string }) {
-  const history = useResource(() => bodyOf(api.GET("/berth/v1/devices/{uuid}/readings", { params: { path: { uuid } } })), [uuid], { polls: true });
+  const history = useResource(() => bodyOf(api.GET("/berth/v1/devices/{uuid}/readings", { params: { path: { uuid } } })), [uuid], {
+    polls: true,
+  });
   const { times, values = {} } = history.value.value ?? {};
   if (history.error.value && !times) return <Problem of={history} />;
   if (!history.value.value) return null;
@@ -64,7 +69,17 @@ function LastHour({ uuid }: { uuid: string }) {
     <div class="gpu-plots">
       {plots.map(
         ({ title, name, format, max, isBinary }) =>
-          values[name] && <Plot key={name} label={title} times={times} series={[{ label: title, values: values[name] }]} format={format} max={max} isBinary={isBinary} />,
+          values[name] && (
+            <Plot
+              key={name}
+              label={title}
+              times={times}
+              series={[{ label: title, values: values[name] }]}
+              format={format}
+              max={max}
+              isBinary={isBinary}
+            />
+          ),
       )}
     </div>
   );

@@ -17,7 +17,8 @@ interface Props {
 export function GpuDrainActions({ device, refresh }: Props) {
   const isOpen = useSignal(false);
   const owners = [...new Set(drainsOf(device).map(({ by }) => by))];
-  const enable = () => bodyOf(api.POST("/berth/v1/devices/{uuid}/enable", { params: { path: { uuid: device.uuid } }, body: { all: true } })).then(refresh);
+  const enable = () =>
+    bodyOf(api.POST("/berth/v1/devices/{uuid}/enable", { params: { path: { uuid: device.uuid } }, body: { all: true } })).then(refresh);
   return (
     <div class="tools plain">
       <button type="button" onClick={() => (isOpen.value = true)}>
@@ -49,7 +50,10 @@ function DrainDialog({ device, refresh, onClose }: Props & { onClose: () => void
   return (
     <Dialog title={`Take ${device.name} out of use`} onClose={onClose}>
       <div class="content">
-        <p>New runs don't start on this GPU any longer. Runs that are still there at the deadline are stopped, and start on another GPU if their restart policy allows that.</p>
+        <p>
+          New runs don't start on this GPU any longer. Runs that are still there at the deadline are stopped, and start on another GPU if
+          their restart policy allows that.
+        </p>
         <Field label="Reason" hint="All users can read the reason.">
           <input value={reason} maxLength={200} onInput={(event) => (reason.value = event.currentTarget.value)} />
         </Field>

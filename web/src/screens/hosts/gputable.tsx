@@ -57,11 +57,15 @@ function Row({ device, index, reading, node }: { device: Device; index: string; 
         <Holders device={device} node={node} />
         {gpuCause(device) && <p class="reason">{gpuCause(device)}</p>}
         {gpuRemarks(device, true).map((text) => (
-          <p key={text} class="warn reason">{text}</p>
+          <p key={text} class="warn reason">
+            {text}
+          </p>
         ))}
       </td>
       <td>
-        <Meter share={values.utilization} colour={ink}>{percent(values.utilization)}</Meter>
+        <Meter share={values.utilization} colour={ink}>
+          {percent(values.utilization)}
+        </Meter>
       </td>
       <td class="p2">
         <Meter share={values.memory_used / values.memory_total || undefined} colour={ink}>
@@ -70,7 +74,9 @@ function Row({ device, index, reading, node }: { device: Device; index: string; 
       </td>
       <td class="p2 right">{withUnit(values.power, "W")}</td>
       <td class="p3 right">{withUnit(values.temperature, "°C")}</td>
-      <td class="p3 right"><Elapsed since={reading?.idle_since} /></td>
+      <td class="p3 right">
+        <Elapsed since={reading?.idle_since} />
+      </td>
     </tr>
   );
 }

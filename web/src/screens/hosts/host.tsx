@@ -26,7 +26,8 @@ export function HostScreen({ id }: { id: string }) {
   const devices = useDevices(id);
   const readings = useReadings(id);
   const host = node.value.value;
-  if (node.error.value?.code === "not_found") return <Head crumb={crumb} title="Host not found" sentence="The cluster has no such host. The host may have been removed." />;
+  if (node.error.value?.code === "not_found")
+    return <Head crumb={crumb} title="Host not found" sentence="The cluster has no such host. The host may have been removed." />;
   if (!host) {
     return (
       <>
@@ -97,7 +98,13 @@ function Runs({ node }: { node: Node }) {
           <li key={run.run || at}>
             <span>
               {run.user && <Who user={run.user} />}{" "}
-              {run.instance ? <a href={runHref(run)}><b>{run.instance_name}</b></a> : <span class="soft">{run.user ? "an external run" : "a run of another workspace"}</span>}
+              {run.instance ? (
+                <a href={runHref(run)}>
+                  <b>{run.instance_name}</b>
+                </a>
+              ) : (
+                <span class="soft">{run.user ? "an external run" : "a run of another workspace"}</span>
+              )}
               {run.user && <span class="soft"> of {run.user}</span>}
             </span>
             <span class="soft">{phaseWords[run.phase ?? ""] ?? (startPhases.includes(run.phase ?? "") ? "starts" : "has ended")}</span>
@@ -112,7 +119,9 @@ function Software({ node }: { node: Node }) {
   const { facts } = node;
   const rows = {
     Role: node.role,
-    Labels: Object.entries(node.labels ?? {}).map(([key, value]) => `${key}=${value}`).join(", "),
+    Labels: Object.entries(node.labels ?? {})
+      .map(([key, value]) => `${key}=${value}`)
+      .join(", "),
     "GPU driver": facts.driver_version && `${facts.driver_version}, CUDA ${facts.cuda_version}`,
     Kernel: facts.kernel,
     Containers: facts.runtime,

@@ -9,8 +9,14 @@ test("a drain says what happens to each run", () => {
   const now = Date.parse("2027-01-01T12:00:00Z");
   const deadline = now + 3_600_000;
   assert.equal(consequence({ ends_at: "2027-01-01T12:20:00Z" }, deadline, now), "Ends by itself in 20 min.");
-  assert.equal(consequence({ ends_at: "2027-01-01T13:20:00Z", after_stop: "moves", has_disk: false }, deadline, now), "Stops at the deadline and starts again on another host. The files are lost.");
-  assert.equal(consequence({ after_stop: "waits", has_disk: true }, now, now), "Stops now and waits until this host accepts runs again. The files are kept.");
+  assert.equal(
+    consequence({ ends_at: "2027-01-01T13:20:00Z", after_stop: "moves", has_disk: false }, deadline, now),
+    "Stops at the deadline and starts again on another host. The files are lost.",
+  );
+  assert.equal(
+    consequence({ after_stop: "waits", has_disk: true }, now, now),
+    "Stops now and waits until this host accepts runs again. The files are kept.",
+  );
 });
 
 test("the state of a host names the most serious problem", () => {

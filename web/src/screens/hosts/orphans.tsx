@@ -18,7 +18,11 @@ export function Orphans({ node }: { node: Node }) {
             <p>
               <code>{orphan.container || "a container"}</code> {orphan.container && <Copy text={orphan.container} />} {orphan.reason}
             </p>
-            {orphan.reaping ? <p class="soft">The container is being killed.</p> : orphan.container && <Decision node={node.id} container={orphan.container} />}
+            {orphan.reaping ? (
+              <p class="soft">The container is being killed.</p>
+            ) : (
+              orphan.container && <Decision node={node.id} container={orphan.container} />
+            )}
           </li>
         ))}
       </ul>
@@ -32,7 +36,11 @@ function Decision({ node, container }: { node: string; container: string }) {
   return (
     <span class="buttons">
       <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/adopt", params))}>Attach to its instance</Action>
-      <Confirm text="Kill" title="Kill the container?" run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/reap", params))}>
+      <Confirm
+        text="Kill"
+        title="Kill the container?"
+        run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/reap", params))}
+      >
         The processes of the container end, and the container is removed.
       </Confirm>
     </span>

@@ -48,7 +48,8 @@ export function Servers() {
 function Majority({ servers }: { servers: Server[] }) {
   const voters = servers.filter((server) => server.voter);
   const spare = voters.filter((server) => server.healthy).length - (Math.floor(voters.length / 2) + 1);
-  if (voters.length === 1) return <span>The cluster depends on this one server. With three servers, the cluster continues after the loss of one server.</span>;
+  if (voters.length === 1)
+    return <span>The cluster depends on this one server. With three servers, the cluster continues after the loss of one server.</span>;
   if (spare < 1) return <span class="bad">If one more server fails, the cluster can't confirm changes until a server is back.</span>;
   return <span>The cluster continues after the loss of {spare === 1 ? "one server" : `${spare} servers`}.</span>;
 }

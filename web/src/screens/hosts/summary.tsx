@@ -8,7 +8,10 @@ import { hostState } from "./state";
 
 /** Returns the GPUs of a host in a few words, such as "8 × H100". */
 export function gpuSummary(devices: Device[]): string {
-  const byName = groupBy(devices.filter(({ parent }) => !parent), ({ type }) => gpuName(type));
+  const byName = groupBy(
+    devices.filter(({ parent }) => !parent),
+    ({ type }) => gpuName(type),
+  );
   return [...byName].map(([name, all]) => `${all.length} × ${name}`).join(", ") || "no GPUs";
 }
 
@@ -23,17 +26,36 @@ export function FreeGpus({ nodes, devices }: { nodes: Node[]; devices: Device[] 
   const silent = nodes.length > 1 ? nodes.filter((node) => !node.reachable && !node.fenced_at).map(({ name }) => name) : [];
   return (
     <>
-      {all.length === 0 ? "There are no GPUs. " : <><b>{free} of {count(all.length, "GPU")}</b> {free === 1 ? "is" : "are"} free. </>}
-      {broken.length > 1 && <><b>{broken.length} GPUs</b> are broken. </>}
+      {all.length === 0 ? (
+        "There are no GPUs. "
+      ) : (
+        <>
+          <b>
+            {free} of {count(all.length, "GPU")}
+          </b>{" "}
+          {free === 1 ? "is" : "are"} free.{" "}
+        </>
+      )}
+      {broken.length > 1 && (
+        <>
+          <b>{broken.length} GPUs</b> are broken.{" "}
+        </>
+      )}
       {broken.length === 1 && host && (
         <>
           <a href={href(`hosts/${host.id}?gpu=${broken[0].uuid}`)}>
-            <b>GPU {gpuIndex(broken[0], devices)} of {host.name}</b>
+            <b>
+              GPU {gpuIndex(broken[0], devices)} of {host.name}
+            </b>
           </a>{" "}
           is broken.{" "}
         </>
       )}
-      {silent.length > 0 && <><b>{silent.length > 3 ? `${silent.length} hosts` : listOf(silent)}</b> {silent.length === 1 ? "doesn't" : "don't"} answer.</>}
+      {silent.length > 0 && (
+        <>
+          <b>{silent.length > 3 ? `${silent.length} hosts` : listOf(silent)}</b> {silent.length === 1 ? "doesn't" : "don't"} answer.
+        </>
+      )}
     </>
   );
 }

@@ -47,7 +47,10 @@ function Connect({ instance, details: { endpoints, run } }: AsideProps) {
             Open a terminal
           </a>
         </div>
-        {endpoints.map((endpoint) => endpoint !== inHead && <EndpointLink key={`${endpoint.name} ${endpoint.port}`} instance={instance} endpoint={endpoint} />)}
+        {endpoints.map(
+          (endpoint) =>
+            endpoint !== inHead && <EndpointLink key={`${endpoint.name} ${endpoint.port}`} instance={instance} endpoint={endpoint} />,
+        )}
         <small>
           ssh and VS Code need <code>berth ssh-config</code> once.
         </small>
@@ -59,7 +62,8 @@ function Connect({ instance, details: { endpoints, run } }: AsideProps) {
 type Values = (number | null)[] | null | undefined;
 
 /** Adds series with the same times, and leaves out the times at which a series has no value. */
-const sumOf = (series: Values[]) => (series[0] ?? []).flatMap((_, at) => (series.every((one) => one?.[at] != null) ? series.reduce((sum, one) => sum + one![at]!, 0) : []));
+const sumOf = (series: Values[]) =>
+  (series[0] ?? []).flatMap((_, at) => (series.every((one) => one?.[at] != null) ? series.reduce((sum, one) => sum + one![at]!, 0) : []));
 
 function Now({ instance, measurements: { times, values, gpus } }: { instance: Instance; measurements: ReadingHistory }) {
   const ofGpus = (name: string) => sumOf((gpus ?? []).map((gpu) => gpu.values?.[name]));
@@ -69,7 +73,12 @@ function Now({ instance, measurements: { times, values, gpus } }: { instance: In
     <Section title="Now" note={length >= 60_000 && `and the last ${length > 58 * 60_000 ? "hour" : span(length)}`} class="fades">
       <Gauge name="GPU load" values={ofGpus("utilization")} whole={gpus?.length} format={(part, whole) => percent(part / whole)} />
       <Gauge name="GPU memory" values={ofGpus("memory_used")} whole={ofGpus("memory_total").at(-1)} format={partOf} />
-      <Gauge name="CPU" values={sumOf([values.cpu])} whole={cpu_milli / 1000} format={(part, whole) => `${short(part)} of ${short(whole)} ${whole === 1 ? "core" : "cores"}`} />
+      <Gauge
+        name="CPU"
+        values={sumOf([values.cpu])}
+        whole={cpu_milli / 1000}
+        format={(part, whole) => `${short(part)} of ${short(whole)} ${whole === 1 ? "core" : "cores"}`}
+      />
       <Gauge name="Memory" values={sumOf([values.memory_used])} whole={memory_mib * 2 ** 20} format={partOf} />
     </Section>
   );
@@ -77,7 +86,17 @@ function Now({ instance, measurements: { times, values, gpus } }: { instance: In
 
 const mostPoints = 60;
 
-function Gauge({ name, values, whole, format }: { name: string; values: number[]; whole: number | undefined; format: (part: number, whole: number) => string }) {
+function Gauge({
+  name,
+  values,
+  whole,
+  format,
+}: {
+  name: string;
+  values: number[];
+  whole: number | undefined;
+  format: (part: number, whole: number) => string;
+}) {
   if (!values.length || !whole) return null;
   const size = Math.ceil(values.length / mostPoints);
   const points = values.flatMap((_, at) => (at % size ? [] : Math.max(...values.slice(at, at + size)) / whole));
@@ -109,14 +128,20 @@ function About({ instance, details }: AsideProps) {
           <Person user={instance.owner} />
         </Fact>
         <Fact title="Note">{instance.description}</Fact>
-        <Fact title="Shared with">{page === "public" ? "everybody, without a login" : page === "members" ? "the whole workspace" : listOf(visitors ?? [])}</Fact>
+        <Fact title="Shared with">
+          {page === "public" ? "everybody, without a login" : page === "members" ? "the whole workspace" : listOf(visitors ?? [])}
+        </Fact>
         <Fact title="Workspace">{openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug}</Fact>
         <Fact title="Part of">{array && <a href={href(`jobs/${array}`)}>{instance.name.replace(/_\d+$/, "")}</a>}</Fact>
-        <Fact title={gpu_count ? (gpu_count > 1 ? "GPUs" : "GPU") : "Host"}>{!!(gpu_count || run?.node) && <Place instance={instance} details={details} />}</Fact>
+        <Fact title={gpu_count ? (gpu_count > 1 ? "GPUs" : "GPU") : "Host"}>
+          {!!(gpu_count || run?.node) && <Place instance={instance} details={details} />}
+        </Fact>
         <Fact title="Size">{`${cores(cpu_milli)} ${cpu_milli === 1000 ? "core" : "cores"}, ${size(memory_mib)}, ${size(storage_mib)} disk`}</Fact>
         <Fact title="Started">{run?.started_at && when(run.started_at)}</Fact>
         <Fact title="After">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
-        <Fact title="Image">{instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>
+        <Fact title="Image">
+          {instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}
+        </Fact>
         <Fact title="Files">{instance.volume && [spec?.volume_path, describeStorage(instance)].filter(Boolean).join(", ")}</Fact>
         <Fact title="Id">
           <Copy text={instance.id} label={`…${instance.id.slice(-6)}`} />
@@ -129,7 +154,11 @@ function About({ instance, details }: AsideProps) {
 function describeStorage({ kind, array, storage_policy }: Instance): string {
   if (array || (kind === "job" && !storage_policy)) return "kept as long as the job";
   const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
-  return policy === "delete" ? "deleted with the instance" : days ? `kept for ${count(Number(days), "day")} after a deletion` : "kept also after a deletion";
+  return policy === "delete"
+    ? "deleted with the instance"
+    : days
+      ? `kept for ${count(Number(days), "day")} after a deletion`
+      : "kept also after a deletion";
 }
 
 /** The GPUs and the host of the latest run, or the GPUs that the instance needs. */
@@ -137,11 +166,20 @@ function Place({ instance, details: { lanes } }: AsideProps) {
   const { gpu_count = 0, gpu_share, gpu_type, gpu_memory_mib } = resourcesInUse(instance);
   const { node, node_name } = instance.latest_run ?? {};
   const type = lanes?.type ? gpuName(lanes.type) : gpu_type || "GPU";
-  const amount = gpu_share && gpu_share < 1000 ? `${percent(gpu_share / 1000)} of ${type}` : type === "GPU" ? count(gpu_count, type) : gpu_count > 1 ? `${gpu_count} × ${type}` : type;
+  const amount =
+    gpu_share && gpu_share < 1000
+      ? `${percent(gpu_share / 1000)} of ${type}`
+      : type === "GPU"
+        ? count(gpu_count, type)
+        : gpu_count > 1
+          ? `${gpu_count} × ${type}`
+          : type;
   return (
     <>
       {gpu_count > 0 && `${amount}${!node && gpu_memory_mib ? ` with ${size(gpu_memory_mib)} or more` : ""}${node ? ", " : ""}`}
-      {node && <a href={href(`hosts/${node}`)}>{lanes ? `GPU ${lanes.gpus.join(", ")} of ${node_name}` : (node_name ?? "a removed host")}</a>}
+      {node && (
+        <a href={href(`hosts/${node}`)}>{lanes ? `GPU ${lanes.gpus.join(", ")} of ${node_name}` : (node_name ?? "a removed host")}</a>
+      )}
     </>
   );
 }

@@ -30,22 +30,41 @@ export const isLive = ({ status, desired }: Instance) => desired === "running" &
 export function useDetails(instance: Instance): Details {
   const { id, status, latest_run: summary } = instance;
   const follows = { changedBy: (event: { instance?: string }) => event.instance === id, polls: !!summary && !summary.ended_at };
-  const latest = useResource(async () => (summary ? ((await bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id: summary.id } } }))) as Run) : undefined), [summary?.id], follows);
+  const latest = useResource(
+    async () => (summary ? ((await bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id: summary.id } } }))) as Run) : undefined),
+    [summary?.id],
+    follows,
+  );
   const run = latest.value.value;
 
   const from = run?.resources.gpu_count ? run.times?.assigned : undefined;
-  const readLanes = async () => findLanes(await bodyOf(api.GET("/berth/v1/timeline", { params: { query: { instance: id, from, to: summary?.ended_at } } })), run!.id);
+  const readLanes = async () =>
+    findLanes(await bodyOf(api.GET("/berth/v1/timeline", { params: { query: { instance: id, from, to: summary?.ended_at } } })), run!.id);
   const timeline = useResource(async () => (from ? readLanes() : undefined), [from, summary?.ended_at], follows);
   const lanes = timeline.value.value;
 
   const isWaiting = summary?.phase === "pending";
   const readQueue = async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/explain", { params: { path: { id } } }))).queue;
-  const queue = useResource(async () => (isWaiting ? readQueue() : undefined), [id, isWaiting], { changedBy: eventsOf("run.", "node.", "instance.", "reservation."), polls: true }).value.value;
+  const queue = useResource(async () => (isWaiting ? readQueue() : undefined), [id, isWaiting], {
+    changedBy: eventsOf("run.", "node.", "instance.", "reservation."),
+    polls: true,
+  }).value.value;
 
-  const mayOpen = status === "RUNNING" && isLive(instance) && instance.reason !== "node_unreachable" && (mayChange(instance) || mayVisit(instance));
-  const endpoints = useResource(async () => (mayOpen ? readEndpoints(instance) : []), [summary?.id, instance.name, mayOpen]).value.value ?? [];
+  const mayOpen =
+    status === "RUNNING" && isLive(instance) && instance.reason !== "node_unreachable" && (mayChange(instance) || mayVisit(instance));
+  const endpoints =
+    useResource(async () => (mayOpen ? readEndpoints(instance) : []), [summary?.id, instance.name, mayOpen]).value.value ?? [];
 
   const idleSince = status === "RUNNING" && instance.reason !== "node_unreachable" ? lanes?.idleSince : undefined;
   const failed = [latest, timeline].find(({ error }) => error.value);
-  return { failed, run, lanes, queue, endpoints, idleSince, measurements: useMeasurements(instance), end: findEnd(instance, run, idleSince, now.value) };
+  return {
+    failed,
+    run,
+    lanes,
+    queue,
+    endpoints,
+    idleSince,
+    measurements: useMeasurements(instance),
+    end: findEnd(instance, run, idleSince, now.value),
+  };
 }

@@ -2,7 +2,8 @@
 import type { Entry } from "./tar";
 
 /** Returns chosen files. Files of a chosen folder have their path in the folder. */
-export const fromInput = (input: HTMLInputElement): Entry[] => [...(input.files ?? [])].map((file) => ({ path: file.webkitRelativePath || file.name, file }));
+export const fromInput = (input: HTMLInputElement): Entry[] =>
+  [...(input.files ?? [])].map((file) => ({ path: file.webkitRelativePath || file.name, file }));
 
 /** Returns all dropped files, and the files in dropped folders. */
 export async function fromDrop(data: DataTransfer): Promise<Entry[]> {

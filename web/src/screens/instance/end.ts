@@ -8,8 +8,17 @@ export interface End {
   isForecast?: boolean;
 }
 
-const causes: Record<string, End["cause"]> = { idle_timeout: "idle", max_duration: "time limit", lifetime: "deletion", start_timeout: "start", reservation: "other work", gpus_reclaimed: "other work",
-  node_drained: "drain", gpu_drained: "drain", node_unreachable: "lost host" };
+const causes: Record<string, End["cause"]> = {
+  idle_timeout: "idle",
+  max_duration: "time limit",
+  lifetime: "deletion",
+  start_timeout: "start",
+  reservation: "other work",
+  gpus_reclaimed: "other work",
+  node_drained: "drain",
+  gpu_drained: "drain",
+  node_unreachable: "lost host",
+};
 
 /** Returns the earliest end that is known or expected. idleSince is the time since which all GPUs of the run are idle. */
 export function findEnd(instance: Instance, run: Run | undefined, idleSince: number | undefined, now: number): End | undefined {
@@ -22,7 +31,8 @@ export function findEnd(instance: Instance, run: Run | undefined, idleSince: num
     // A connected user keeps an idle run alive. So an overdue warning means that no stop is in sight.
     const warnedBefore = (run?.spec?.idle_warn_seconds ?? 0) * 1000 || Math.min(600_000, timeout / 2);
     const isOverdue = now > idleSince + timeout - warnedBefore + 60_000;
-    if (!isOverdue) ends.push({ at: Math.max(idleSince + timeout, Date.parse(run?.kept_until ?? "") || 0), cause: "idle", isForecast: true });
+    if (!isOverdue)
+      ends.push({ at: Math.max(idleSince + timeout, Date.parse(run?.kept_until ?? "") || 0), cause: "idle", isForecast: true });
   }
   return ends.sort((a, b) => a.at - b.at)[0];
 }

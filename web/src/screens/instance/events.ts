@@ -7,7 +7,9 @@ import type { Event, Instance } from "../../model";
 
 /** Keeps the stored events of an instance up to date, the oldest first. */
 export const useEvents = ({ id }: Instance) =>
-  useResource(() => listAll<Event>((page) => api.GET("/berth/v1/events", { params: { query: { object: id, ...page } } })), [id], { changedBy: (event) => event.instance === id });
+  useResource(() => listAll<Event>((page) => api.GET("/berth/v1/events", { params: { query: { object: id, ...page } } })), [id], {
+    changedBy: (event) => event.instance === id,
+  });
 
 /** Returns a message of the server as the end of a sentence. A message with a command gets no full stop, because people copy the command. */
 export function clause(message: string | undefined, { workspace }: Instance): string {
@@ -17,7 +19,10 @@ export function clause(message: string | undefined, { workspace }: Instance): st
 
 /** Returns a message of the server as a sentence. Names of users and objects keep their small first letter. */
 export const sentence = (message: string | undefined, instance: Instance) =>
-  clause(message, instance).replace(/^(its?|the|a|an|no|all|instance|job|run|member|node|host|image|waiting|waits|looking|stopped|restarted|deleted|handed|exit|out|after|at)\b(?![-_])/, (word) => word[0].toUpperCase() + word.slice(1));
+  clause(message, instance).replace(
+    /^(its?|the|a|an|no|all|instance|job|run|member|node|host|image|waiting|waits|looking|stopped|restarted|deleted|handed|exit|out|after|at)\b(?![-_])/,
+    (word) => word[0].toUpperCase() + word.slice(1),
+  );
 
 /** Reports whether the message of a stopped run only names a user. A member of an array can end with its array instead. */
 export const isStoppedByUser = (reason: string, { array }: Instance) => reason === "stop_requested" && !array;

@@ -76,7 +76,16 @@ function NextMoment({ instance, details: { queue, end } }: { instance: Instance;
   }
   if (!isLive(instance)) return null;
   return (
-    <Figure title={end?.isForecast ? "Ends at about" : "Ends"} unit={end ? `${distance(end.at)}, ${conditions[end.cause]}` : instance.kind === "job" ? "when its command ends" : "it runs until it is stopped"}>
+    <Figure
+      title={end?.isForecast ? "Ends at about" : "Ends"}
+      unit={
+        end
+          ? `${distance(end.at)}, ${conditions[end.cause]}`
+          : instance.kind === "job"
+            ? "when its command ends"
+            : "it runs until it is stopped"
+      }
+    >
       {end ? when(end.at) : "Not set"}
     </Figure>
   );
@@ -96,11 +105,17 @@ function Budget({ instance: { workspace, owner } }: { instance: Instance }) {
   const own = usage.budgets?.filter(({ user }) => !user || user === owner) ?? [];
   const left = (budget: BudgetUsage) => Math.max(0, budget.limit_micro_usd! - budget.spent_micro_usd);
   const [budget] = own.filter(({ limit_micro_usd }) => limit_micro_usd != null).sort((a, b) => left(a) - left(b));
-  const rate = (user?: string) => rateOf(usage.concurrency.holders?.filter((run) => run.phase === "running" && (!user || run.user === user)) ?? []);
+  const rate = (user?: string) =>
+    rateOf(usage.concurrency.holders?.filter((run) => run.phase === "running" && (!user || run.user === user)) ?? []);
   if (budget) {
     return (
       <Figure title={titleOf(budget)} unit={`left of ${money(budget.limit_micro_usd).replace(/\.00$/, "")}`}>
-        <LiveAmount key={`${budget.budget} ${budget.day} ${budget.limit_micro_usd}`} micro={budget.spent_micro_usd} perHour={rate(budget.user)} format={(spent) => cents(Math.max(0, budget.limit_micro_usd! - spent))} />
+        <LiveAmount
+          key={`${budget.budget} ${budget.day} ${budget.limit_micro_usd}`}
+          micro={budget.spent_micro_usd}
+          perHour={rate(budget.user)}
+          format={(spent) => cents(Math.max(0, budget.limit_micro_usd! - spent))}
+        />
       </Figure>
     );
   }

@@ -42,7 +42,8 @@ export function Files({ instance, isShown }: TabProps) {
 
 function Folder({ instance, path, isShown }: TabProps & { path: string }) {
   const files = useResource(
-    async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/files/list", { params: { path: { id: instance.id }, query: { path } } }))) as Listing,
+    async () =>
+      (await bodyOf(api.GET("/berth/v1/instances/{id}/files/list", { params: { path: { id: instance.id }, query: { path } } }))) as Listing,
     [instance.id, path],
   );
   const list = files.value.value;
@@ -60,7 +61,15 @@ function Folder({ instance, path, isShown }: TabProps & { path: string }) {
         </div>
       </div>
       <Problem of={files} />
-      {mayChange(instance) && !(list && !list.entries) && <Uploads address={fileAddress(instance.id, "", path)} folder={path} isShown={isShown} existing={list?.entries ?? []} onEnd={files.refresh} />}
+      {mayChange(instance) && !(list && !list.entries) && (
+        <Uploads
+          address={fileAddress(instance.id, "", path)}
+          folder={path}
+          isShown={isShown}
+          existing={list?.entries ?? []}
+          onEnd={files.refresh}
+        />
+      )}
       {list && !list.entries && <File instance={instance.id} file={list} />}
       {list?.entries?.length === 0 && <Empty>This folder is empty.</Empty>}
       {!!list?.entries?.length && (
@@ -78,8 +87,17 @@ const isFolder = ({ type, target_type }: FileEntry) => (target_type ?? type) ===
 const inOrder = (entries: FileEntry[]) => [...entries.filter(isFolder), ...entries.filter((entry) => !isFolder(entry))];
 
 const columnsOf = (instance: string, folder: string): Column<FileEntry>[] => [
-  { title: "Name", sort: ({ name }) => name.toLowerCase(), cell: (entry) => <Name instance={instance} path={join(folder, entry.name)} entry={entry} /> },
-  { title: "Size", sort: ({ size_bytes }) => size_bytes ?? -1, cell: ({ type, size_bytes }) => (type === "file" ? bytes(size_bytes) : ""), align: "right" },
+  {
+    title: "Name",
+    sort: ({ name }) => name.toLowerCase(),
+    cell: (entry) => <Name instance={instance} path={join(folder, entry.name)} entry={entry} />,
+  },
+  {
+    title: "Size",
+    sort: ({ size_bytes }) => size_bytes ?? -1,
+    cell: ({ type, size_bytes }) => (type === "file" ? bytes(size_bytes) : ""),
+    align: "right",
+  },
   { title: "Changed", sort: ({ modified_at }) => modified_at, cell: ({ modified_at }) => when(modified_at), align: "right", priority: 2 },
   { title: "Mode", cell: ({ mode }) => <code>{mode}</code>, align: "right", priority: 3 },
 ];
@@ -95,7 +113,13 @@ function Name({ instance, path, entry }: { instance: string; path: string; entry
     );
   }
   // A name that isn't UTF-8 contains U+FFFD, and can't be part of a request.
-  if ((entry.target_type ?? entry.type) !== "file" || entry.name.includes("\ufffd")) return <span>{entry.name}{target}</span>;
+  if ((entry.target_type ?? entry.type) !== "file" || entry.name.includes("\ufffd"))
+    return (
+      <span>
+        {entry.name}
+        {target}
+      </span>
+    );
   return (
     <>
       <a href={fileAddress(instance, "/content", path)} download={entry.name} title={`Download ${entry.name}`}>
@@ -122,7 +146,11 @@ function Path({ path }: { path: string }) {
     <nav class="path" aria-label="Folder">
       <a href={folderAddress("/")}>/</a>
       {names.map((name, at) => (
-        <a key={at} href={folderAddress(`/${names.slice(0, at + 1).join("/")}`)} aria-current={at === names.length - 1 ? "page" : undefined}>
+        <a
+          key={at}
+          href={folderAddress(`/${names.slice(0, at + 1).join("/")}`)}
+          aria-current={at === names.length - 1 ? "page" : undefined}
+        >
           {name}
         </a>
       ))}

@@ -12,31 +12,42 @@ import { tabAddress, type TabProps } from "./tab";
 const shown = 100; // the newest runs and events
 
 export function History({ instance }: TabProps) {
-  const runs = useResource(() => readRuns(instance.id), [instance.id], { changedBy: (event) => event.instance === instance.id, polls: true });
+  const runs = useResource(() => readRuns(instance.id), [instance.id], {
+    changedBy: (event) => event.instance === instance.id,
+    polls: true,
+  });
   const events = useEvents(instance);
   return (
     <div class="history">
       <Section title="Runs">
         <Problem of={runs} />
-        {runs.value.value?.length === 0 && <Empty>{instance.run ? "The runs are older than berth remembers." : `${instance.name} was never started.`}</Empty>}
+        {runs.value.value?.length === 0 && (
+          <Empty>{instance.run ? "The runs are older than berth remembers." : `${instance.name} was never started.`}</Empty>
+        )}
         <ol>
-          {runs.value.value?.slice(-shown).toReversed().map((run) => (
-            <RunRow key={run.id} run={run} instance={instance} />
-          ))}
+          {runs.value.value
+            ?.slice(-shown)
+            .toReversed()
+            .map((run) => (
+              <RunRow key={run.id} run={run} instance={instance} />
+            ))}
         </ol>
       </Section>
       <Section title="What happened">
         <Problem of={events} />
         {events.value.value?.length === 0 && <Empty>Nothing has happened lately.</Empty>}
         <ol>
-          {events.value.value?.slice(-shown).toReversed().map((event) => (
-            <li key={event.id}>
-              <time class="soft" dateTime={event.at} title={absolute(event.at)}>
-                {when(event.at)}
-              </time>
-              <span>{describeEvent(event, instance)}</span>
-            </li>
-          ))}
+          {events.value.value
+            ?.slice(-shown)
+            .toReversed()
+            .map((event) => (
+              <li key={event.id}>
+                <time class="soft" dateTime={event.at} title={absolute(event.at)}>
+                  {when(event.at)}
+                </time>
+                <span>{describeEvent(event, instance)}</span>
+              </li>
+            ))}
         </ol>
       </Section>
     </div>
@@ -59,7 +70,10 @@ function RunRow({ run, instance }: { run: Run; instance: Instance }) {
 
 function describeRun({ times, phase, reason, message, stop_message }: Run, instance: Instance): string {
   const why = clause(stop_message || message, instance);
-  if (!times?.running) return times?.ended ? `It ended at ${when(times.ended)}, before its start: ${why}` : `It has been waiting since ${when(times?.created)}.`;
+  if (!times?.running)
+    return times?.ended
+      ? `It ended at ${when(times.ended)}, before its start: ${why}`
+      : `It has been waiting since ${when(times?.created)}.`;
   const length = span((times.ended ? Date.parse(times.ended) : now.value) - Date.parse(times.running));
   if (!times.ended) return `It has been running for ${length}, since ${when(times.running)}.`;
   const ran = `It ran for ${length} from ${when(times.running)}`;

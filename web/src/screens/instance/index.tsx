@@ -29,20 +29,40 @@ export function InstanceScreen({ id }: { id: string }) {
   const resource: Resource<Instance> = useResource(
     async () => (await bodyOf(api.GET("/berth/v1/instances/{id}", { params: { path: { id }, query: { workspace } } }))) as Instance,
     [id, workspace],
-    { changedBy: (event) => event.type.startsWith("node.") || [event.instance, event.array].includes(resource.value.value?.id ?? id), polls: true }, // the costs cause no events
+    {
+      changedBy: (event) => event.type.startsWith("node.") || [event.instance, event.array].includes(resource.value.value?.id ?? id),
+      polls: true,
+    }, // the costs cause no events
   );
   const instance = resource.value.value;
   const crumb = crumbOf(instance ? instance.kind === "job" : path.value[0] === "jobs");
   if (resource.error.value?.code === "not_found") {
-    if (!instance) return <Head crumb={crumb} title="Nothing is here" sentence="This instance was deleted or handed over, or it is in a workspace of which you aren't a member." />;
-    return <Head crumb={crumb} title={instance.name} sentence={`${instance.name} is deleted or was handed over. ${filesAfterDeletion(instance)}`} />;
+    if (!instance)
+      return (
+        <Head
+          crumb={crumb}
+          title="Nothing is here"
+          sentence="This instance was deleted or handed over, or it is in a workspace of which you aren't a member."
+        />
+      );
+    return (
+      <Head
+        crumb={crumb}
+        title={instance.name}
+        sentence={`${instance.name} is deleted or was handed over. ${filesAfterDeletion(instance)}`}
+      />
+    );
   }
   if (instance?.job_array && me.value) return <Sweep key={instance.id} array={instance} resource={resource} />;
   if (instance && me.value) return <Loaded instance={instance} resource={resource} />;
   const hasFailed = !!resource.error.value;
   return (
     <>
-      <Head crumb={crumb} title={hasFailed ? "This instance can't be shown now" : <Bone width={160} />} sentence={!hasFailed && <Bone width={520} />} />
+      <Head
+        crumb={crumb}
+        title={hasFailed ? "This instance can't be shown now" : <Bone width={160} />}
+        sentence={!hasFailed && <Bone width={520} />}
+      />
       <div class="life">{hasFailed ? <Problem of={resource} /> : <Bone width="100%" height={196} />}</div>
     </>
   );
@@ -61,7 +81,12 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
     );
   return (
     <>
-      <Head crumb={crumbOf(instance.kind === "job")} title={instance.name} state={<Condition instance={instance} details={details} />} sentence={<Story instance={instance} details={details} onChange={resource.refresh} />}>
+      <Head
+        crumb={crumbOf(instance.kind === "job")}
+        title={instance.name}
+        state={<Condition instance={instance} details={details} />}
+        sentence={<Story instance={instance} details={details} onChange={resource.refresh} />}
+      >
         {page && (
           <a class="button primary" href={addressOf(page)} target="_blank" rel="noreferrer">
             Open {isNotebook(instance) ? "notebook" : "its page"}
@@ -86,7 +111,9 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
         </div>
         <Aside instance={instance} details={details} />
       </div>
-      {isSharing.value && <Share instance={instance} details={details} onChange={resource.refresh} onClose={() => (isSharing.value = false)} />}
+      {isSharing.value && (
+        <Share instance={instance} details={details} onChange={resource.refresh} onClose={() => (isSharing.value = false)} />
+      )}
     </>
   );
 }

@@ -21,7 +21,9 @@ const inputValue = (at: number) => new Date(at - new Date(at).getTimezoneOffset(
 function proposals(after: number): number[] {
   const fullHour = new Date(after).setMinutes(60, 0, 0);
   const morning = (days: number) => new Date(after).setHours(24 * days + 9, 0, 0, 0);
-  return [...new Set([fullHour + hour, fullHour + 3 * hour, morning(1), morning(3)])].filter((at) => at < Date.now() + longest).sort((a, b) => a - b);
+  return [...new Set([fullHour + hour, fullHour + 3 * hour, morning(1), morning(3)])]
+    .filter((at) => at < Date.now() + longest)
+    .sort((a, b) => a - b);
 }
 
 interface KeepProps {
@@ -33,7 +35,9 @@ interface KeepProps {
 
 export function Keep({ instance, details: { run, end }, onChange, onClose }: KeepProps) {
   // The proposals stay while the dialog is open. An end that is days away isn't the reason for the visit.
-  const choices = useSignal(proposals(end && (end.at < now.value + 24 * hour || !run?.spec?.idle_timeout_seconds) ? Math.max(end.at, now.value) : now.value)).value;
+  const choices = useSignal(
+    proposals(end && (end.at < now.value + 24 * hour || !run?.spec?.idle_timeout_seconds) ? Math.max(end.at, now.value) : now.value),
+  ).value;
   const typed = useSignal(inputValue(choices[0] ?? now.value + hour));
   const until = new Date(typed.value).getTime();
   const problem = until > now.value && until < now.value + longest ? undefined : "Choose a time within the next 30 days.";
@@ -41,14 +45,25 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
   const hasChange = !!(change.max_duration_seconds || change.to_be_deleted_at);
   const keep = async () => {
     const notice = hasChange && (await update((await readInstance(instance.id)) ?? instance, change));
-    if (isIdleAllowed) await bodyOf(api.POST("/berth/v1/instances/{id}/keep", { params: { path: { id: instance.id } }, body: { until: new Date(until).toISOString() } }));
+    if (isIdleAllowed)
+      await bodyOf(
+        api.POST("/berth/v1/instances/{id}/keep", {
+          params: { path: { id: instance.id } },
+          body: { until: new Date(until).toISOString() },
+        }),
+      );
     onChange();
     if (notice) throw new ApiError(`Saved, but ${notice}`, "conflict");
     toast(`${instance.name} is kept until ${when(until)}.`);
     onClose();
   };
   const rate = run?.rate_micro_usd_per_hour ?? 0;
-  const other = [...(instance.warnings ?? []).filter(({ reason }) => !["idle_timeout", "max_duration", "lifetime"].includes(reason)).map(({ ends_at }) => ends_at), instance.price?.paid_until].find((at) => at && Date.parse(at) < until);
+  const other = [
+    ...(instance.warnings ?? [])
+      .filter(({ reason }) => !["idle_timeout", "max_duration", "lifetime"].includes(reason))
+      .map(({ ends_at }) => ends_at),
+    instance.price?.paid_until,
+  ].find((at) => at && Date.parse(at) < until);
   return (
     <Dialog title={`Keep ${instance.name} running`} onClose={onClose}>
       <div class="content">
@@ -69,7 +84,11 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
             {change.to_be_deleted_at && <p>It is deleted at that time, instead of {when(instance.to_be_deleted_at)}.</p>}
             {!isIdleAllowed && !hasChange && <p>Its limits allow that already.</p>}
             {other && <p class="warn">A budget, its host or other work still ends it at about {when(other)}.</p>}
-            {rate > 0 && <p>The {span(until - now.value)} until then cost about <b>{money((rate * (until - now.value)) / hour)}</b>.</p>}
+            {rate > 0 && (
+              <p>
+                The {span(until - now.value)} until then cost about <b>{money((rate * (until - now.value)) / hour)}</b>.
+              </p>
+            )}
           </div>
         )}
         <footer>

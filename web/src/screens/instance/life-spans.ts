@@ -35,7 +35,11 @@ export function findLanes(timeline: Timeline, id: string): Lanes | undefined {
   const load: Lanes["load"] = [];
   for (let step = 0; loads.some(({ length }) => step < length); step++) {
     const known = loads.map((bytes) => bytes.charCodeAt(step)).filter((value) => value < unknownLoad);
-    if (known.length) load.push([Date.parse(timeline.from) + (step + 0.5) * timeline.step_seconds * 1000, known.reduce((sum, value) => sum + value) / known.length / 100]);
+    if (known.length)
+      load.push([
+        Date.parse(timeline.from) + (step + 0.5) * timeline.step_seconds * 1000,
+        known.reduce((sum, value) => sum + value) / known.length / 100,
+      ]);
   }
   const stretch = (part: { gpus?: number[] | null; from: string; until?: string; cost_micro_usd?: number }) => ({
     from: Date.parse(part.from),
@@ -46,7 +50,10 @@ export function findLanes(timeline: Timeline, id: string): Lanes | undefined {
   const idle = (run.idle ?? []).map(stretch);
   const open = idle.filter(({ until }) => until === Infinity);
   const isIdle = open.length > 0 && open.reduce((sum, part) => sum + part.gpus, 0) >= gpus.length;
-  const broken = (host.outages ?? []).filter(({ kind }) => kind === "broken").map(stretch).filter((part) => part.gpus > 0);
+  const broken = (host.outages ?? [])
+    .filter(({ kind }) => kind === "broken")
+    .map(stretch)
+    .filter((part) => part.gpus > 0);
   return { gpus, type: lanes[0]?.type, load, idle, broken, idleSince: isIdle ? Math.max(...open.map(({ from }) => from)) : undefined };
 }
 
@@ -61,7 +68,10 @@ export interface Span {
 
 /** Cuts the time of a run where GPUs become idle, busy or broken. The used time shares what the idle time leaves of the cost. */
 export function cutSpans(from: number, until: number, cost: number, lanes: Lanes | undefined): Span[] {
-  const clip = (parts: Stretch[] = []) => parts.map((part) => ({ ...part, from: Math.max(from, part.from), until: Math.min(until, part.until) })).filter((part) => part.from < part.until);
+  const clip = (parts: Stretch[] = []) =>
+    parts
+      .map((part) => ({ ...part, from: Math.max(from, part.from), until: Math.min(until, part.until) }))
+      .filter((part) => part.from < part.until);
   const [idle, broken] = [clip(lanes?.idle), clip(lanes?.broken)];
   const cuts = [...new Set([from, until, ...[...idle, ...broken].flatMap((part) => [part.from, part.until])])].sort((a, b) => a - b);
   const spans: Span[] = [];
@@ -73,7 +83,8 @@ export function cutSpans(from: number, until: number, cost: number, lanes: Lanes
       span.cost += (part.cost * (end - span.from)) / (part.until - part.from);
     }
     const last = spans.at(-1);
-    if (last?.idleGpus === span.idleGpus && last.isBroken === span.isBroken) Object.assign(last, { until: end, cost: last.cost + span.cost });
+    if (last?.idleGpus === span.idleGpus && last.isBroken === span.isBroken)
+      Object.assign(last, { until: end, cost: last.cost + span.cost });
     else spans.push(span);
   }
   const usedTime = (span: Span) => (span.isBroken ? 0 : (span.until - span.from) * (1 - span.idleGpus / (lanes?.gpus.length || 1)));

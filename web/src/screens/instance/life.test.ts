@@ -8,22 +8,43 @@ const hour = 3_600_000;
 const time = (hours: number) => new Date(hours * hour).toISOString();
 
 function lanesWith(idle: object[], outages: object[] = []) {
-  const lanes = [{ index: 0, load: btoa("\x64\xff\xff") }, { index: 1, load: btoa("\x00\x32") }, { index: 2, load: btoa("\x01") }];
-  return findLanes({ from: time(0), step_seconds: 3600, hosts: [{ lanes, runs: [{ run: "r", gpus: [0, 1], idle }], outages }] } as never, "r")!;
+  const lanes = [
+    { index: 0, load: btoa("\x64\xff\xff") },
+    { index: 1, load: btoa("\x00\x32") },
+    { index: 2, load: btoa("\x01") },
+  ];
+  return findLanes(
+    { from: time(0), step_seconds: 3600, hosts: [{ lanes, runs: [{ run: "r", gpus: [0, 1], idle }], outages }] } as never,
+    "r",
+  )!;
 }
 
 test("the load is the mean of the known loads of the run's GPUs", () => {
-  assert.deepEqual(lanesWith([]).load, [[0.5 * hour, 0.5], [1.5 * hour, 0.5]]);
+  assert.deepEqual(lanesWith([]).load, [
+    [0.5 * hour, 0.5],
+    [1.5 * hour, 0.5],
+  ]);
 });
 
 test("a run is idle since its last GPU became idle, and each span has its price", () => {
   const first = { gpus: [0], from: time(2), cost_micro_usd: 4 };
   assert.equal(lanesWith([first]).idleSince, undefined);
-  const lanes = lanesWith([first, { gpus: [1], from: time(5), cost_micro_usd: 1 }], [{ kind: "broken", gpus: [1], from: time(0), until: time(1) }, { kind: "broken", gpus: [2], from: time(0) }]);
+  const lanes = lanesWith(
+    [first, { gpus: [1], from: time(5), cost_micro_usd: 1 }],
+    [
+      { kind: "broken", gpus: [1], from: time(0), until: time(1) },
+      { kind: "broken", gpus: [2], from: time(0) },
+    ],
+  );
   assert.equal(lanes.idleSince, 5 * hour);
   assert.deepEqual(
     cutSpans(0, 6 * hour, 10, lanes).map(({ until, idleGpus, isBroken, cost }) => [until / hour, idleGpus, isBroken, cost]),
-    [[1, 0, true, 0], [2, 0, false, 2], [5, 1, false, 3], [6, 2, false, 2]],
+    [
+      [1, 0, true, 0],
+      [2, 0, false, 2],
+      [5, 1, false, 3],
+      [6, 2, false, 2],
+    ],
   );
 });
 
@@ -38,6 +59,14 @@ test("an idle run is expected to stop, unless it is kept or somebody is connecte
 });
 
 test("keeping an instance moves only the ends that come earlier", () => {
-  assert.deepEqual(postpone(instance, run, 12 * hour), { isIdleAllowed: true, max_duration_seconds: undefined, to_be_deleted_at: undefined });
-  assert.deepEqual(postpone(instance, run, 21 * hour), { isIdleAllowed: true, max_duration_seconds: 21 * 3600, to_be_deleted_at: time(21) });
+  assert.deepEqual(postpone(instance, run, 12 * hour), {
+    isIdleAllowed: true,
+    max_duration_seconds: undefined,
+    to_be_deleted_at: undefined,
+  });
+  assert.deepEqual(postpone(instance, run, 21 * hour), {
+    isIdleAllowed: true,
+    max_duration_seconds: 21 * 3600,
+    to_be_deleted_at: time(21),
+  });
 });

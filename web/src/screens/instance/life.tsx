@@ -27,7 +27,11 @@ export function Life({ instance, details }: LifeProps) {
   }, []);
   return (
     <div class="life-band fades" ref={box} hidden={!instance.run}>
-      {details.run && width.value > 0 ? <Band instance={instance} details={details} run={details.run} width={width.value} /> : <div class="empty-lane" />}
+      {details.run && width.value > 0 ? (
+        <Band instance={instance} details={details} run={details.run} width={width.value} />
+      ) : (
+        <div class="empty-lane" />
+      )}
     </div>
   );
 }
@@ -55,15 +59,33 @@ function Band({ instance, details, run, width }: LifeProps & { run: Run; width: 
   const isWide = width > 600;
   const { created, placed, ended, last, expected, next, from, to } = momentsOf(run, details, isWide);
   const x = (at: number) => Math.min(width, Math.max(0, ((at - from) / (to - from)) * width));
-  const box = (start: number, end: number, share = 1) => ({ x: x(start), width: Math.max(0, x(end) - x(start)), y: top, height: (bottom - top) * share });
+  const box = (start: number, end: number, share = 1) => ({
+    x: x(start),
+    width: Math.max(0, x(end) - x(start)),
+    y: top,
+    height: (bottom - top) * share,
+  });
   const [load, held, edge] = (["load", "held", "edge"] as const).map((use) => colour(instance.owner, use));
   const gpus = details.lanes?.gpus.length ?? 0;
   const spans = placed ? cutSpans(placed, last, run.cost_micro_usd ?? 0, details.lanes) : [];
   const wait = (placed ?? last) - created;
-  const parts = [...(wait >= 60_000 || !placed ? [{ from: created, until: created + wait, texts: [`${placed || ended ? "waited" : "waiting for"} ${span(wait)}`, span(wait)] }] : []), ...spans.map((part) => ({ ...part, texts: labelsOf(part, gpus, run) }))];
+  const parts = [
+    ...(wait >= 60_000 || !placed
+      ? [{ from: created, until: created + wait, texts: [`${placed || ended ? "waited" : "waiting for"} ${span(wait)}`, span(wait)] }]
+      : []),
+    ...spans.map((part) => ({ ...part, texts: labelsOf(part, gpus, run) })),
+  ];
   const nextWord = details.end?.cause === "deletion" ? "is deleted" : "stops";
   return (
-    <svg width={width} height={height} role="img" aria-label={`The run since ${when(created)}: ${parts.slice(-10).map(({ texts }) => texts[0]).join("; ")}`}>
+    <svg
+      width={width}
+      height={height}
+      role="img"
+      aria-label={`The run since ${when(created)}: ${parts
+        .slice(-10)
+        .map(({ texts }) => texts[0])
+        .join("; ")}`}
+    >
       <defs>
         <Stripes id="life-idle" angle={45} colour={edge} />
         <Stripes id="life-broken" angle={-45} colour="var(--bad)" />
@@ -75,14 +97,36 @@ function Band({ instance, details, run, width }: LifeProps & { run: Run; width: 
       {placed && <rect {...box(placed, ended ?? Math.max(last, next ?? to))} fill={held} />}
       {expected && <rect {...box(Math.max(last, expected), next || to)} rx="3" fill={held} fill-opacity="0.5" stroke={edge} />}
       {placed && <path d={areaOf(loadOf(details), x, placed, last)} fill={load} clip-path="url(#life-run)" />}
-      {spans.map((part) => (part.isBroken || part.idleGpus > 0) && <rect {...box(part.from, part.until, part.isBroken ? 1 : Math.min(1, part.idleGpus / gpus))} fill={`url(#life-${part.isBroken ? "broken" : "idle"})`} />)}
+      {spans.map(
+        (part) =>
+          (part.isBroken || part.idleGpus > 0) && (
+            <rect
+              {...box(part.from, part.until, part.isBroken ? 1 : Math.min(1, part.idleGpus / gpus))}
+              fill={`url(#life-${part.isBroken ? "broken" : "idle"})`}
+            />
+          ),
+      )}
       {parts.map((part) => (
         <Plate {...box(part.from, part.until)} texts={part.texts} tip={`${when(part.from)} to ${when(part.until)}: ${part.texts[0]}`} />
       ))}
-      {findTicks(from, to, width / (isWide ? 100 : 70)).map((at) => x(at) > 20 && x(at) < width - 20 && <text x={x(at)} y={height - 5} text-anchor="middle">{clock(at) === "00:00" ? day(at) : clock(at)}</text>)}
+      {findTicks(from, to, width / (isWide ? 100 : 70)).map(
+        (at) =>
+          x(at) > 20 &&
+          x(at) < width - 20 && (
+            <text x={x(at)} y={height - 5} text-anchor="middle">
+              {clock(at) === "00:00" ? day(at) : clock(at)}
+            </text>
+          ),
+      )}
       {expected && <Mark x={x(Math.max(last, expected))} width={width} word="starts at about" at={expected} />}
-      {placed && next && next > last && <Mark x={next < to ? x(next) : x(last)} width={width} word={next < to ? nextWord : "until"} at={next} />}
-      {ended ? <Mark x={x(ended)} width={width} word={run.phase === "failed" || run.phase === "lost" ? "failed" : "ended"} at={ended} /> : <Now x={x(last)} at={last} />}
+      {placed && next && next > last && (
+        <Mark x={next < to ? x(next) : x(last)} width={width} word={next < to ? nextWord : "until"} at={next} />
+      )}
+      {ended ? (
+        <Mark x={x(ended)} width={width} word={run.phase === "failed" || run.phase === "lost" ? "failed" : "ended"} at={ended} />
+      ) : (
+        <Now x={x(last)} at={last} />
+      )}
     </svg>
   );
 }
@@ -91,7 +135,15 @@ function Band({ instance, details, run, width }: LifeProps & { run: Run; width: 
 function labelsOf({ from, until, idleGpus, isBroken, cost }: Span, gpus: number, run: Run): string[] {
   const length = span(until - from);
   if (isBroken) return [`broken ${length}, not charged`, "broken", "✕"];
-  const word = idleGpus ? (idleGpus < gpus ? `${idleGpus} of ${gpus} GPUs idle` : "idle") : run.times?.running ? (gpus ? "used" : "ran") : "starting for";
+  const word = idleGpus
+    ? idleGpus < gpus
+      ? `${idleGpus} of ${gpus} GPUs idle`
+      : "idle"
+    : run.times?.running
+      ? gpus
+        ? "used"
+        : "ran"
+      : "starting for";
   return cost > 0 ? [`${word} ${length}, ${money(cost)}`, money(cost)] : [`${word} ${length}`, length];
 }
 
@@ -99,7 +151,9 @@ function labelsOf({ from, until, idleGpus, isBroken, cost }: Span, gpus: number,
 function loadOf({ lanes, measurements, run }: Details): [number, number][] {
   const { times = [], values, gpus } = measurements.value.value ?? {};
   const cores = (run?.resources.cpu_milli || 1000) / 1000;
-  const series = run?.resources.gpu_count ? (gpus ?? []).map((gpu) => gpu.values?.utilization) : [values?.cpu?.map((used) => used && used / cores)];
+  const series = run?.resources.gpu_count
+    ? (gpus ?? []).map((gpu) => gpu.values?.utilization)
+    : [values?.cpu?.map((used) => used && used / cores)];
   const recent = times.flatMap((seconds, at): [number, number][] => {
     const known = series.flatMap((one) => one?.[at] ?? []);
     return known.length ? [[seconds * 1000, known.reduce((sum, value) => sum + value) / known.length]] : [];
@@ -126,7 +180,9 @@ let ruler: CanvasRenderingContext2D | undefined;
 
 /** Returns the width of a plate for a text, in pixels. */
 function widthOf(text: string): number {
-  ruler ??= Object.assign(document.createElement("canvas").getContext("2d")!, { font: `600 12px ${getComputedStyle(document.body).fontFamily}` });
+  ruler ??= Object.assign(document.createElement("canvas").getContext("2d")!, {
+    font: `600 12px ${getComputedStyle(document.body).fontFamily}`,
+  });
   return ruler.measureText(text).width + 18;
 }
 

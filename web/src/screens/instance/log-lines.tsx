@@ -33,7 +33,18 @@ export function LogLines({ blocks, notes, current, ...rest }: LinesProps) {
   const left = [...notes];
   const shown = blocks.map((block) => {
     const isInside = current !== undefined && current >= block.first && current < block.first + block.lines.length;
-    return <LogBlock key={block.first} block={block} notes={takeNotes(left, block.lines.findLast(({ time }) => time))} current={isInside ? current : undefined} {...rest} />;
+    return (
+      <LogBlock
+        key={block.first}
+        block={block}
+        notes={takeNotes(
+          left,
+          block.lines.findLast(({ time }) => time),
+        )}
+        current={isInside ? current : undefined}
+        {...rest}
+      />
+    );
   });
   return (
     <>
@@ -50,7 +61,9 @@ function LogBlock({ block, notes, search, level, current }: Omit<LinesProps, "bl
       <div class={level ? undefined : "log-block"}>
         {block.lines.flatMap((line, at) => [
           ...(left.length ? takeNotes(left, line).map(noteLine) : []),
-          ...(level && line.level !== level ? [] : [<LogLine key={at} place={block.first + at} line={line} search={search} isCurrent={current === block.first + at} />]),
+          ...(level && line.level !== level
+            ? []
+            : [<LogLine key={at} place={block.first + at} line={line} search={search} isCurrent={current === block.first + at} />]),
         ])}
       </div>
     );

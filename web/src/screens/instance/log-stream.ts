@@ -51,7 +51,9 @@ async function repeat(options: Options, signal: AbortSignal) {
 async function readOnce({ instance, run, onLines, onError }: Options, signal: AbortSignal, seen: { time: string; count: number }) {
   const part = seen.time ? { since: seen.time } : { tail: firstLines };
   const query = { run, follow: true, timestamps: true, line_numbers: true, ...part };
-  const body = await bodyOf(api.GET("/berth/v1/instances/{id}/logs", { params: { path: { id: instance }, query }, parseAs: "stream", signal }));
+  const body = await bodyOf(
+    api.GET("/berth/v1/instances/{id}/logs", { params: { path: { id: instance }, query }, parseAs: "stream", signal }),
+  );
   onError(undefined);
   let repeated = seen.count;
   const isNew = ({ time }: Line) => {

@@ -4,13 +4,25 @@ import { append, findMatches } from "./log-blocks";
 import { markMatches, parseColours, parseLine, plainText } from "./log-text";
 
 test("the number and the time are split from the text", () => {
-  assert.deepEqual(parseLine("7 2026-12-21T15:28:14.428Z 2 epochs"), { number: 7, time: "2026-12-21T15:28:14.428Z", text: "2 epochs", level: "info" });
+  assert.deepEqual(parseLine("7 2026-12-21T15:28:14.428Z 2 epochs"), {
+    number: 7,
+    time: "2026-12-21T15:28:14.428Z",
+    text: "2 epochs",
+    level: "info",
+  });
   assert.deepEqual(parseLine("no time"), { number: undefined, time: "", text: "no time", level: "info" });
 });
 
 test("the first mark of a line gives the level", () => {
   const levels = {
-    error: ["\x1b[31mERROR\x1b[0m disk", "torch.OutOfMemoryError: CUDA", "Traceback (most recent call last):", "[E 12:01:02 ServerApp] gone", 'a.c:1: error: x', '{"level":"error"}'],
+    error: [
+      "\x1b[31mERROR\x1b[0m disk",
+      "torch.OutOfMemoryError: CUDA",
+      "Traceback (most recent call last):",
+      "[E 12:01:02 ServerApp] gone",
+      "a.c:1: error: x",
+      '{"level":"error"}',
+    ],
     warning: ["WARNING:root:slow, ERROR soon", "a.py:3: UserWarning: old", "W1226 04:00:01.1 1 a.cc", "level=warn msg=x"],
     info: ["test error 0.12", "val_error: 0.3", "INFO retry after ERROR", "0 errors", "Early stop"],
   };

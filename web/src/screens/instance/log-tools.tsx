@@ -20,10 +20,19 @@ export function LogSearch({ search, matches, position, onStep }: SearchProps) {
   };
   return (
     <>
-      <input type="search" aria-label="Search the log" placeholder="Search the log" value={search} onInput={(event) => setQuery({ find: event.currentTarget.value })} onKeyDown={keyDown} />
+      <input
+        type="search"
+        aria-label="Search the log"
+        placeholder="Search the log"
+        value={search}
+        onInput={(event) => setQuery({ find: event.currentTarget.value })}
+        onKeyDown={keyDown}
+      />
       {search && (
         <>
-          <small role="status">{matches ? `${position < 0 ? "" : `${position + 1} of `}${count(matches, "match", "matches")}` : "No match"}</small>
+          <small role="status">
+            {matches ? `${position < 0 ? "" : `${position + 1} of `}${count(matches, "match", "matches")}` : "No match"}
+          </small>
           <button type="button" class="small icon" aria-label="Previous match" onClick={() => onStep(-1)} disabled={!matches}>
             ↑
           </button>
@@ -42,7 +51,11 @@ export function RunChoice({ instance, run }: { instance: Instance; run: string }
   const list = runs.value.value?.toReversed() ?? [];
   if (list.length < 2) return null;
   return (
-    <select aria-label="Run" value={run} onChange={(event) => setQuery({ run: event.currentTarget.value === instance.run ? "" : event.currentTarget.value })}>
+    <select
+      aria-label="Run"
+      value={run}
+      onChange={(event) => setQuery({ run: event.currentTarget.value === instance.run ? "" : event.currentTarget.value })}
+    >
       {list.map(({ id, attempt, times }) => (
         <option key={id} value={id}>
           Run {attempt}, {when(times?.created)}

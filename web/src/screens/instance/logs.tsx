@@ -54,7 +54,11 @@ function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
     view.toLine(document.getElementById(`line-${current.value}`));
   };
 
-  const levels = [["", "All"], ["warning", `Warnings ${counts.warning}`], ["error", `Errors ${counts.error}`]] as const;
+  const levels = [
+    ["", "All"],
+    ["warning", `Warnings ${counts.warning}`],
+    ["error", `Errors ${counts.error}`],
+  ] as const;
   return (
     <>
       <div class="tools plain log-tools">
@@ -72,9 +76,19 @@ function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
         <div class="log" ref={view.box} tabIndex={0} role="region" aria-label={`Log of ${instance.name}`}>
           <div>
             {isCut && <p>Earlier lines are in the download. The search and the filter see only the lines here.</p>}
-            <LogLines blocks={blocks.value} notes={level ? [] : notes} search={search.toLowerCase()} level={level} current={current.value} />
-            {!first && !error && <p>{isActive ? "Output appears here as soon as the program writes some." : "The run has written no output."}</p>}
-            {first && (level === "warning" || level === "error") && !counts[level] && <p>No line looks like {level === "error" ? "an error" : "a warning"}.</p>}
+            <LogLines
+              blocks={blocks.value}
+              notes={level ? [] : notes}
+              search={search.toLowerCase()}
+              level={level}
+              current={current.value}
+            />
+            {!first && !error && (
+              <p>{isActive ? "Output appears here as soon as the program writes some." : "The run has written no output."}</p>
+            )}
+            {first && (level === "warning" || level === "error") && !counts[level] && (
+              <p>No line looks like {level === "error" ? "an error" : "a warning"}.</p>
+            )}
           </div>
         </div>
         {!view.isAtEnd.value && (
@@ -92,7 +106,10 @@ function useNotes(instance: Instance, run: string, since: string): Note[] {
   const events = useEvents(instance).value.value;
   const runs = useRef(new Set<string | undefined>()).current.add(run);
   return useMemo(
-    () => (events ?? []).filter((event) => runs.has(event.run) && event.type.startsWith("run.") && !(Date.parse(event.at) < Date.parse(since))).map((event) => ({ id: event.id, time: event.at, text: describeEvent(event, instance) })),
+    () =>
+      (events ?? [])
+        .filter((event) => runs.has(event.run) && event.type.startsWith("run.") && !(Date.parse(event.at) < Date.parse(since)))
+        .map((event) => ({ id: event.id, time: event.at, text: describeEvent(event, instance) })),
     [events, run, since],
   );
 }

@@ -11,31 +11,64 @@ import type { TabProps } from "./tab";
 
 /** Keeps the measurements of the last hour up to date. They have no times while the instance has no container. */
 export const useMeasurements = ({ id, run, status }: Instance) =>
-  useResource(async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/readings", { params: { path: { id } } }))) as ReadingHistory, [id, run, status], { polls: status === "RUNNING" });
+  useResource(
+    async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/readings", { params: { path: { id } } }))) as ReadingHistory,
+    [id, run, status],
+    { polls: status === "RUNNING" },
+  );
 
 export function Metrics({ instance }: TabProps) {
   const readings = useMeasurements(instance);
   const hour = readings.value.value;
   if (!hour) return <Problem of={readings} />;
-  if (!hour.times.length) return <Empty>{instance.status === "RUNNING" ? "The first values arrive in a few seconds." : `${instance.name} isn't running. Values appear here while an instance runs.`}</Empty>;
+  if (!hour.times.length)
+    return (
+      <Empty>
+        {instance.status === "RUNNING"
+          ? "The first values arrive in a few seconds."
+          : `${instance.name} isn't running. Values appear here while an instance runs.`}
+      </Empty>
+    );
   const { times, values } = hour;
   const gpus = hour.gpus ?? [];
-  const named = (label: string, values: (number | null)[] | null | undefined): Series[] => (values ? [{ label, values, user: instance.owner }] : []);
+  const named = (label: string, values: (number | null)[] | null | undefined): Series[] =>
+    values ? [{ label, values, user: instance.owner }] : [];
   const ofGpus = (name: string): Series[] => gpus.flatMap((gpu, at) => named(gpus.length > 1 ? `cuda:${at}` : "GPU", gpu.values?.[name]));
   return (
     <>
       <Problem of={readings} />
       <div class="measurements">
         <Quantity title="GPU load" times={times} series={ofGpus("utilization")} format={percent} max={1} />
-        <Quantity title="GPU memory" times={times} series={ofGpus("memory_used")} format={bytes} max={largest(gpus[0]?.values?.memory_total)} isBinary />
-        <Quantity title="CPU cores in use" times={times} series={named("CPU", values.cpu)} format={(count) => cores(count && count * 1000)} max={(resourcesInUse(instance).cpu_milli ?? 0) / 1000} />
-        <Quantity title="Memory" times={times} series={named("Used", values.memory_used)} format={bytes} max={largest(values.memory_limit)} isBinary />
+        <Quantity
+          title="GPU memory"
+          times={times}
+          series={ofGpus("memory_used")}
+          format={bytes}
+          max={largest(gpus[0]?.values?.memory_total)}
+          isBinary
+        />
+        <Quantity
+          title="CPU cores in use"
+          times={times}
+          series={named("CPU", values.cpu)}
+          format={(count) => cores(count && count * 1000)}
+          max={(resourcesInUse(instance).cpu_milli ?? 0) / 1000}
+        />
+        <Quantity
+          title="Memory"
+          times={times}
+          series={named("Used", values.memory_used)}
+          format={bytes}
+          max={largest(values.memory_limit)}
+          isBinary
+        />
       </div>
     </>
   );
 }
 
-const largest = (values: (number | null)[] | null | undefined) => values?.reduce<number | undefined>((most, value) => (value === null ? most : Math.max(most ?? 0, value)), undefined);
+const largest = (values: (number | null)[] | null | undefined) =>
+  values?.reduce<number | undefined>((most, value) => (value === null ? most : Math.max(most ?? 0, value)), undefined);
 
 interface QuantityProps {
   title: string;

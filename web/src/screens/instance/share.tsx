@@ -22,7 +22,13 @@ interface ShareProps {
 }
 
 export function Share({ instance, details, onChange, onClose }: ShareProps) {
-  const members = useResource(() => listAll<Member>((page) => api.GET("/berth/v1/workspaces/{id}/members", { params: { path: { id: instance.workspace }, query: page } })), [instance.workspace]);
+  const members = useResource(
+    () =>
+      listAll<Member>((page) =>
+        api.GET("/berth/v1/workspaces/{id}/members", { params: { path: { id: instance.workspace }, query: page } }),
+      ),
+    [instance.workspace],
+  );
   const others = members.value.value?.filter(({ user, role }) => role && user !== instance.owner) ?? [];
   const hasPages = !details.run || !!details.run.spec?.ports?.some(({ protocol }) => protocol?.startsWith("HTTP"));
   return (
@@ -35,7 +41,10 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
         ) : (
           <Section title="Show it to a colleague">
             <div class="stack">
-              <p class="soft">{instance.name} serves no web page. At this address, members of the workspace see its state, cost and load, but not its log or files.</p>
+              <p class="soft">
+                {instance.name} serves no web page. At this address, members of the workspace see its state, cost and load, but not its log
+                or files.
+              </p>
               <CopyLine text={location.origin + instanceHref(instance)} />
             </div>
           </Section>
@@ -104,7 +113,10 @@ function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onC
             <Action run={change(() => ({ page: "members" }))}>Let the whole workspace in</Action>
           </div>
         )}
-        <p class="soft">Whoever opens a notebook can run programs in it, and read its files and secrets. Taking back closes the page at once, but undoes nothing.</p>
+        <p class="soft">
+          Whoever opens a notebook can run programs in it, and read its files and secrets. Taking back closes the page at once, but undoes
+          nothing.
+        </p>
         <Addresses instance={instance} details={details} />
       </div>
     </Section>
@@ -124,7 +136,8 @@ function Addresses({ instance, details }: Pick<ShareProps, "instance" | "details
       ))}
       {isLoopback(hostname) && (
         <small>
-          On another computer, the address works while this command runs there, with the host of berthd as HOST: <Command text={`ssh -N -L ${port}:127.0.0.1:${port} HOST`} />
+          On another computer, the address works while this command runs there, with the host of berthd as HOST:{" "}
+          <Command text={`ssh -N -L ${port}:127.0.0.1:${port} HOST`} />
         </small>
       )}
     </>
@@ -140,7 +153,8 @@ async function stopAndGive(instance: Instance, to: string) {
   while (!hasEnded(await readInstance(instance.id)) && Date.now() < deadline) await new Promise((resolve) => setTimeout(resolve, 500));
   const given = await bodyOf(api.POST("/berth/v1/instances/{id}/give", { params, body: { to } }));
   toast(`${instance.name} belongs to ${to} now.`);
-  if (location.pathname.match(`/(${instance.id}|${instance.name})$`)) navigate(`${instance.kind === "job" ? "jobs" : "instances"}/${given.id}`, { replace: true });
+  if (location.pathname.match(`/(${instance.id}|${instance.name})$`))
+    navigate(`${instance.kind === "job" ? "jobs" : "instances"}/${given.id}`, { replace: true });
 }
 
 function HandOver({ instance, users }: { instance: Instance; users: string[] }) {
@@ -158,8 +172,9 @@ function HandOver({ instance, users }: { instance: Instance; users: string[] }) 
           )}
         </div>
         <p class="soft">
-          {to.value || "The new owner"} gets {instance.name} stopped, with all files, also logins that are saved in them, and pays from the next start. Secrets, logs and the cost so far stay with {isMe(instance.owner) ? "you" : instance.owner}.
-          Only the new owner or an admin can hand it back.
+          {to.value || "The new owner"} gets {instance.name} stopped, with all files, also logins that are saved in them, and pays from the
+          next start. Secrets, logs and the cost so far stay with {isMe(instance.owner) ? "you" : instance.owner}. Only the new owner or an
+          admin can hand it back.
         </p>
       </div>
     </Section>

@@ -34,7 +34,13 @@ const env = [
 
 /** Shows the user's kept terminal with a number. */
 export function openShell(box: HTMLElement, instance: string, number: number, handlers: Handlers): Shell {
-  const terminal = new Terminal({ scrollback: 10_000, fontSize: 13, fontFamily: 'ui-monospace, "SF Mono", Menlo, Consolas, monospace', theme: themeOf(box), cursorBlink: true });
+  const terminal = new Terminal({
+    scrollback: 10_000,
+    fontSize: 13,
+    fontFamily: 'ui-monospace, "SF Mono", Menlo, Consolas, monospace',
+    theme: themeOf(box),
+    cursorBlink: true,
+  });
   const stopFitting = fitInto(box, terminal);
   const link = keepConnected(terminal, instance, number, handlers.onState);
   let hasControl = false;
@@ -100,7 +106,8 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
     if (mark === "moved") stop("moved");
     else if (mark.startsWith("ended;")) stop({ ended: `The shell has ended with exit code ${Number(mark.slice("ended;".length))}.` });
     else if ("problem" in end && !end.isTemporary) stop({ ended: sentence(end.problem) });
-    else if ("code" in end && end.code !== 0 && !mark) stop({ ended: "The terminal can't be opened." }); // the output says why
+    else if ("code" in end && end.code !== 0 && !mark)
+      stop({ ended: "The terminal can't be opened." }); // the output says why
     else {
       disconnect();
       timer = setTimeout(connect, Math.min(250 * 2 ** failures++, longestPause));
@@ -199,5 +206,16 @@ function themeOf(box: HTMLElement): ITheme {
   const isDark = Number(color.match(/[\d.]+/)?.[0]) > 127; // the text is light
   const common = { foreground: color, background: backgroundColor, cursor: color };
   if (isDark) return { ...common, selectionBackground: "#3a4a63" };
-  return { ...common, selectionBackground: "#b9d4f5", yellow: "#8a5300", brightYellow: "#8a5300", white: "#5b6472", brightWhite: "#1a1f28", green: "#14743a", brightGreen: "#14743a", cyan: "#006a75", brightCyan: "#006a75" };
+  return {
+    ...common,
+    selectionBackground: "#b9d4f5",
+    yellow: "#8a5300",
+    brightYellow: "#8a5300",
+    white: "#5b6472",
+    brightWhite: "#1a1f28",
+    green: "#14743a",
+    brightGreen: "#14743a",
+    cyan: "#006a75",
+    brightCyan: "#006a75",
+  };
 }

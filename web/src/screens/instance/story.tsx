@@ -39,8 +39,13 @@ export function Story({ instance, details, onChange }: StoryProps & { onChange: 
   const isKeeping = useSignal(false);
   const { end, run } = details;
   const runs = instance.status === "RUNNING" && isLive(instance) && !isHostLost(instance);
-  const canKeep = runs && mayChange(instance) && !instance.array && !!(run?.spec?.idle_timeout_seconds || run?.spec?.max_duration_seconds || instance.to_be_deleted_at);
-  const isAwaited = isMe(instance.owner) && isLive(instance) && !instance.array && (instance.kind === "job" || instance.latest_run?.phase === "pending");
+  const canKeep =
+    runs &&
+    mayChange(instance) &&
+    !instance.array &&
+    !!(run?.spec?.idle_timeout_seconds || run?.spec?.max_duration_seconds || instance.to_be_deleted_at);
+  const isAwaited =
+    isMe(instance.owner) && isLive(instance) && !instance.array && (instance.kind === "job" || instance.latest_run?.phase === "pending");
   return (
     <>
       {describe(instance, details)} {end && (runs || end.cause === "deletion" || end.cause === "start") && describeEnd(end)}{" "}
@@ -62,30 +67,86 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
   const host = <b>{run?.node_name ?? "its host"}</b>;
   const gpus = resourcesInUse(instance).gpu_count ?? 0;
   if (status === "DELETED") return `${it} is being deleted.`;
-  if (!run) return instance.attempts || reason !== "never_started" ? `${it}: ${why}` : `${it} hasn't been started yet, and costs nothing until then.`;
-  if (reason === "node_unreachable") return <>{it} is out of reach: {why}</>;
-  if (run.phase === "lost") return <>{it} was lost with its host at {at(run.ended_at)}: {why}</>;
-  if (run.phase === "failed") return <>{it} failed at {at(run.ended_at)}: {why}</>;
-  if (run.phase === "succeeded") return <>{it} ended at {at(run.ended_at)} without an error.</>;
+  if (!run)
+    return instance.attempts || reason !== "never_started"
+      ? `${it}: ${why}`
+      : `${it} hasn't been started yet, and costs nothing until then.`;
+  if (reason === "node_unreachable")
+    return (
+      <>
+        {it} is out of reach: {why}
+      </>
+    );
+  if (run.phase === "lost")
+    return (
+      <>
+        {it} was lost with its host at {at(run.ended_at)}: {why}
+      </>
+    );
+  if (run.phase === "failed")
+    return (
+      <>
+        {it} failed at {at(run.ended_at)}: {why}
+      </>
+    );
+  if (run.phase === "succeeded")
+    return (
+      <>
+        {it} ended at {at(run.ended_at)} without an error.
+      </>
+    );
   if (run.phase === "stopped") {
     const cause = clause(full?.stop_message || instance.message, instance);
     const files = instance.volume ? " Its files are kept." : "";
-    return isStoppedByUser(reason, instance) ? <>{it} was {cause.slice(0, -1)} at {at(run.ended_at)}.{files}</> : <>{it} was stopped at {at(run.ended_at)}: {cause}</>;
+    return isStoppedByUser(reason, instance) ? (
+      <>
+        {it} was {cause.slice(0, -1)} at {at(run.ended_at)}.{files}
+      </>
+    ) : (
+      <>
+        {it} was stopped at {at(run.ended_at)}: {cause}
+      </>
+    );
   }
   if (reason === "restarting") return `${it} starts again as soon as its programs have ended.`;
   if (!isLive(instance) || run.phase === "stopping") return `${it} is stopping. Its files are kept.`;
   if (reason === "dependency_failed") return `${it} can't start: ${why}`;
   if (run.phase === "pending") return queue?.position ? describeWait(it, queue, instance) : `${it} waits: ${why}`;
-  if (status === "PENDING") return <>{it} is starting on {host}: {run.pull_percent === undefined ? why : `it has ${percent(run.pull_percent / 100)} of its image.`}</>;
-  if (idleSince) return <>{it} holds {gpus === 1 ? "a GPU" : count(gpus, "GPU")} that nobody has used since {at(idleSince)}.</>;
-  return <>{it} has been running on {host} since {at(run.started_at)}{gpus > 0 && `, with ${count(gpus, "GPU")}`}.</>;
+  if (status === "PENDING")
+    return (
+      <>
+        {it} is starting on {host}: {run.pull_percent === undefined ? why : `it has ${percent(run.pull_percent / 100)} of its image.`}
+      </>
+    );
+  if (idleSince)
+    return (
+      <>
+        {it} holds {gpus === 1 ? "a GPU" : count(gpus, "GPU")} that nobody has used since {at(idleSince)}.
+      </>
+    );
+  return (
+    <>
+      {it} has been running on {host} since {at(run.started_at)}
+      {gpus > 0 && `, with ${count(gpus, "GPU")}`}.
+    </>
+  );
 }
 
 function describeWait(it: string, queue: QueueEntry, instance: Instance) {
   const place = queue.position === 1 ? <b>next</b> : <b>number {queue.position}</b>;
-  if (!queue.starts_at) return <>{it} is {place} in the queue. Its start isn't known, because {clause(queue.unknown_because, instance)}</>;
+  if (!queue.starts_at)
+    return (
+      <>
+        {it} is {place} in the queue. Its start isn't known, because {clause(queue.unknown_because, instance)}
+      </>
+    );
   const start = Date.parse(queue.starts_at) <= now.value ? "any moment now" : <>at about {at(queue.starts_at)}</>;
-  return <>{it} is {place} in the queue. It starts {start}{queue.why ? `, ${clause(queue.why, instance)}` : "."}</>;
+  return (
+    <>
+      {it} is {place} in the queue. It starts {start}
+      {queue.why ? `, ${clause(queue.why, instance)}` : "."}
+    </>
+  );
 }
 
 function describeEnd({ at, cause, isForecast }: End): string {
@@ -110,7 +171,10 @@ interface RemarksProps {
 export function Remarks({ instance, queue, onChange }: RemarksProps) {
   const { price, remedy, warnings = [], workspace } = instance;
   const told = warnings?.filter(({ reason }) => !["idle_timeout", "max_duration", "lifetime"].includes(reason)) ?? [];
-  const hasProblem = instance.status === "RUNNING" && !instance.job_array && (!usualReasons.includes(instance.reason) || instance.latest_run?.has_program_error);
+  const hasProblem =
+    instance.status === "RUNNING" &&
+    !instance.job_array &&
+    (!usualReasons.includes(instance.reason) || instance.latest_run?.has_program_error);
   return (
     <div class="remarks">
       {hasProblem && <p class="warn">{sentence(instance.cause ?? instance.message, instance)}</p>}
@@ -147,14 +211,19 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
 /** The runs that must end before a waiting run, and what would help. */
 function Obstacles({ instance, queue }: { instance: Instance; queue: QueueEntry }) {
   const changed = { ...instance, name: queue.array ?? instance.name };
-  const runs = queue.in_the_way?.map(({ name, owner, holds, node, ends_by }) => `${name ? `${name} of ${owner}` : "a run of another workspace"} (${holds} on ${node}, ${ends_by ? `until ${when(ends_by)}` : "no known end"})`) ?? [];
+  const runs =
+    queue.in_the_way?.map(
+      ({ name, owner, holds, node, ends_by }) =>
+        `${name ? `${name} of ${owner}` : "a run of another workspace"} (${holds} on ${node}, ${ends_by ? `until ${when(ends_by)}` : "no known end"})`,
+    ) ?? [];
   return (
     <>
       {runs.length > 0 && <p>It waits for {listOf(runs.length > 4 ? [...runs.slice(0, 3), `${runs.length - 3} more runs`] : runs)}.</p>}
       {mayChange(instance) &&
         queue.advice?.map(({ flags, starts_at }) => (
           <p key={flags}>
-            With this change it would start {starts_at ? `at about ${when(starts_at)}` : "now"}: <Command text={berth("set", changed, flags)} />
+            With this change it would start {starts_at ? `at about ${when(starts_at)}` : "now"}:{" "}
+            <Command text={berth("set", changed, flags)} />
           </p>
         ))}
       {mayChange(instance) && !queue.starts_at && runs.length > 0 && queue.on_wait !== "ask" && (
@@ -192,7 +261,9 @@ function NextStart({ instance }: { instance: Instance }) {
   });
   return (
     <p role="status">
-      At the next start: {changes.join(", ")}. {mayChange(instance) && (instance.group ? "A restart of the whole gang applies the changes." : "Restart applies the changes, and keeps the files.")}
+      At the next start: {changes.join(", ")}.{" "}
+      {mayChange(instance) &&
+        (instance.group ? "A restart of the whole gang applies the changes." : "Restart applies the changes, and keeps the files.")}
     </p>
   );
 }

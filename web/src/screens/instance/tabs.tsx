@@ -25,8 +25,22 @@ interface Tab {
 }
 
 const tabs: Tab[] = [
-  { name: "logs", title: "Log", view: Logs, command: (instance) => berth("logs", instance, "-f"), isHidden: (instance) => !mayRead(instance), staysOpen: true },
-  { name: "terminal", title: "Terminal", view: Terminal, command: (instance) => berth("shell", instance), isHidden: (instance) => !mayChange(instance), staysOpen: true },
+  {
+    name: "logs",
+    title: "Log",
+    view: Logs,
+    command: (instance) => berth("logs", instance, "-f"),
+    isHidden: (instance) => !mayRead(instance),
+    staysOpen: true,
+  },
+  {
+    name: "terminal",
+    title: "Terminal",
+    view: Terminal,
+    command: (instance) => berth("shell", instance),
+    isHidden: (instance) => !mayChange(instance),
+    staysOpen: true,
+  },
   { name: "files", title: "Files", view: Files, command: copyCommand, isHidden: (instance) => !mayRead(instance), staysOpen: true },
   { name: "metrics", title: "Measurements", view: Metrics, command: ({ resources }) => (resources.gpu_count ? "berth top" : undefined) },
   { name: "history", title: "History", view: History, command: (instance) => berth("explain", instance) },
@@ -44,7 +58,11 @@ export function Tabs({ instance }: { instance: Instance }) {
     <div>
       <nav class="tabs" aria-label={`Parts of ${instance.name}`}>
         {shown.map((tab) => (
-          <a key={tab.name} href={addresses.current.get(tab) ?? tabAddress({ tab: tab.name })} aria-current={tab === current ? "page" : undefined}>
+          <a
+            key={tab.name}
+            href={addresses.current.get(tab) ?? tabAddress({ tab: tab.name })}
+            aria-current={tab === current ? "page" : undefined}
+          >
             {tab.title}
           </a>
         ))}

@@ -50,7 +50,10 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
     import("./shell").then(
       ({ openShell }) => {
         if (isGone) return;
-        shell.current = openShell(box.current!, instance.id, number, { onState: (next) => (state.value = next), onInput: () => (hasControl.value = false) });
+        shell.current = openShell(box.current!, instance.id, number, {
+          onState: (next) => (state.value = next),
+          onInput: () => (hasControl.value = false),
+        });
       },
       () => (state.value = { ended: "The terminal can't be loaded. Check the network, and load the page again." }),
     );
@@ -71,7 +74,11 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
       <div class="terminal-bar">
         <Segments label="Your shells in this instance" options={numbers} value={number} onChange={onNumber} />
         <span role="status">{!isRunning && kind !== "open" ? `${instance.name} isn't running.` : textOf(state.value)}</span>
-        <button type="button" disabled={isOver ? !isRunning : kind !== "open"} onClick={() => (isOver ? shell.current?.connect() : shell.current?.end())}>
+        <button
+          type="button"
+          disabled={isOver ? !isRunning : kind !== "open"}
+          onClick={() => (isOver ? shell.current?.connect() : shell.current?.end())}
+        >
           {kind === "moved" ? "Show it here" : kind === "ended" ? "Open a new shell" : "End the shell"}
         </button>
       </div>

@@ -42,7 +42,8 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
   const { warnings, status, since, lent, job_array, latest_run: run } = instance;
   const readable = (text: string | undefined) => inLocalTime(withWorkspace(instance.workspace, text));
   const warning = readable(warnings?.[0]?.message ?? instance.in_the_way);
-  const pulled = run?.phase === "pulling" && run.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of the image is loaded` : "";
+  const pulled =
+    run?.phase === "pulling" && run.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of the image is loaded` : "";
   const start = status === "PENDING" && activity?.starts.value?.get(instance.id);
   const idleSince = status === "RUNNING" && activity?.gpus.value.get(instance.run)?.idleSince;
   const isPlain = !job_array && ["running", "exited", "stop_requested"].includes(instance.reason) && lookOf(instance)[0] !== "failed";
@@ -55,7 +56,14 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
       </span>
       <small class={warning && "warn"} title={warning || (lent && !reason ? lentText : readable(instance.message))}>
         {lent && !warning && "on lent GPUs, "}
-        {reason || (status === "RUNNING" ? <>{run?.node_name && `on ${run.node_name} `}for <Elapsed since={since} /></> : when(since, now.value))}
+        {reason ||
+          (status === "RUNNING" ? (
+            <>
+              {run?.node_name && `on ${run.node_name} `}for <Elapsed since={since} />
+            </>
+          ) : (
+            when(since, now.value)
+          ))}
       </small>
     </span>
   );
@@ -64,7 +72,11 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
 /** How far a sweep is. The text below the bar has the numbers. */
 function Progress({ instance: { job_array, owner } }: CellProps) {
   const { total, succeeded, failed, running } = job_array!.counts;
-  const parts = [[succeeded, colour(owner, "edge")], [failed, "var(--bad)"], [running, colour(owner)]] as const;
+  const parts = [
+    [succeeded, colour(owner, "edge")],
+    [failed, "var(--bad)"],
+    [running, colour(owner)],
+  ] as const;
   return (
     <span class="sweep-progress fades" aria-hidden="true">
       {parts.map(([number, background], at) => (
@@ -101,7 +113,11 @@ export function GpuCell({ instance, activity }: ActivityProps) {
 export function CpuCell({ instance, activity }: ActivityProps) {
   const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
   const isRunning = instance.status === "RUNNING";
-  const { cpu, memory_used: used, memory_limit: limit = memory_mib * 1024 * 1024 } = (isRunning && activity.readings.value?.get(instance.id)) || {};
+  const {
+    cpu,
+    memory_used: used,
+    memory_limit: limit = memory_mib * 1024 * 1024,
+  } = (isRunning && activity.readings.value?.get(instance.id)) || {};
   return (
     <span class={isRunning ? "two-lines" : "two-lines soft"}>
       <span>

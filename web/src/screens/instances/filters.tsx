@@ -17,7 +17,15 @@ export const workspaceFilter = () => query("workspace") || "*";
 export function searched(all: Instance[]): Instance[] {
   const matches = searchFilter();
   const [owner, text] = [query("owner"), query("q").trim()];
-  const textOf = (instance: Instance) => [instance.name, instance.owner, instance.description, instance.template?.name, instance.resources.gpu_type, instance.latest_run?.node_name, instance.message];
+  const textOf = (instance: Instance) => [
+    instance.name,
+    instance.owner,
+    instance.description,
+    instance.template?.name,
+    instance.resources.gpu_type,
+    instance.latest_run?.node_name,
+    instance.message,
+  ];
   return all.filter((instance) => (!owner || instance.owner === owner) && (instance.id === text || matches(textOf(instance).join(" "))));
 }
 
@@ -43,7 +51,14 @@ export function Filters({ all, found, shown, noun }: FiltersProps) {
   return (
     <div class="tools plain filters" role="search">
       <Search label={`Search ${noun}s`} />
-      {all.length > 0 && <Segments label="Status" options={[["", `All ${found.length}`], ...options]} value={query("status")} onChange={(status) => setQuery({ status })} />}
+      {all.length > 0 && (
+        <Segments
+          label="Status"
+          options={[["", `All ${found.length}`], ...options]}
+          value={query("status")}
+          onChange={(status) => setQuery({ status })}
+        />
+      )}
       {(owners.length > 1 || query("owner")) && (
         <select aria-label="Owner" value={query("owner")} onChange={(event) => setQuery({ owner: event.currentTarget.value })}>
           <option value="">Everybody</option>

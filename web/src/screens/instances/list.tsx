@@ -21,8 +21,18 @@ import { OwnWork, titleOf } from "./summary";
 type Kind = "interactive" | "job";
 
 const texts = {
-  interactive: { title: "Instances", create: "New instance", noun: "instance", what: "An instance is a notebook, a shell or a desktop that keeps its files." },
-  job: { title: "Jobs", create: "New job", noun: "job", what: "A job waits until GPUs are free, runs a command to its end, and keeps the results." },
+  interactive: {
+    title: "Instances",
+    create: "New instance",
+    noun: "instance",
+    what: "An instance is a notebook, a shell or a desktop that keeps its files.",
+  },
+  job: {
+    title: "Jobs",
+    create: "New job",
+    noun: "job",
+    what: "A job waits until GPUs are free, runs a command to its end, and keeps the results.",
+  },
 };
 
 const beginnings = {
@@ -32,7 +42,11 @@ const beginnings = {
   ],
   job: [
     ["Run a command", "The output and the results stay.", "berth job submit check --gpus 1 --image debian:12 -- nvidia-smi"],
-    ["Try many parameters", "One run for each value, side by side.", "berth job submit lr --sweep lr=0.1,0.01 --image debian:12 -- echo {lr}"],
+    [
+      "Try many parameters",
+      "One run for each value, side by side.",
+      "berth job submit lr --sweep lr=0.1,0.01 --image debian:12 -- echo {lr}",
+    ],
   ],
 };
 
@@ -121,7 +135,10 @@ function useInstances(kind: Kind, workspace: string) {
 /** Reads an instance after a change; undefined: the instance doesn't belong to the list. */
 async function readOne(id: string, kind: Kind, workspace: string): Promise<Instance | undefined> {
   const instance = await readInstance(id);
-  const isListed = instance?.kind === kind && instance.status !== "DELETED" && ["*", findWorkspace(instance.workspace)?.slug, instance.workspace].includes(workspace);
+  const isListed =
+    instance?.kind === kind &&
+    instance.status !== "DELETED" &&
+    ["*", findWorkspace(instance.workspace)?.slug, instance.workspace].includes(workspace);
   return isListed ? instance : undefined;
 }
 
@@ -135,14 +152,39 @@ const columnsOf = (activity: Activity, hasActions: boolean): Column<Instance>[] 
   { title: "Name", sort: ({ name }) => name, cell: (instance) => <NameCell instance={instance} /> },
   { title: "Status", sort: statusOrder, cell: (instance) => <StatusCell instance={instance} activity={activity} /> },
   { title: "Owner", priority: 2, width: "10%", sort: ({ owner }) => owner, cell: ({ owner }) => <Person user={owner} /> },
-  { title: "GPUs", priority: 2, width: "176px", sort: ({ resources }) => resources.gpu_count ?? 0, cell: (instance) => <GpuCell instance={instance} activity={activity} /> },
+  {
+    title: "GPUs",
+    priority: 2,
+    width: "176px",
+    sort: ({ resources }) => resources.gpu_count ?? 0,
+    cell: (instance) => <GpuCell instance={instance} activity={activity} />,
+  },
   { title: "Cores, memory", priority: 3, width: "128px", cell: (instance) => <CpuCell instance={instance} activity={activity} /> },
-  { title: "Ends", priority: 3, width: "104px", sort: ({ ends_at }) => Date.parse(ends_at ?? "9999"), cell: (instance) => <EndCell instance={instance} /> },
-  { title: "Cost", priority: 2, width: "116px", align: "right", sort: ({ cost_micro_usd }) => cost_micro_usd ?? 0, cell: (instance) => <CostCell instance={instance} /> },
+  {
+    title: "Ends",
+    priority: 3,
+    width: "104px",
+    sort: ({ ends_at }) => Date.parse(ends_at ?? "9999"),
+    cell: (instance) => <EndCell instance={instance} />,
+  },
+  {
+    title: "Cost",
+    priority: 2,
+    width: "116px",
+    align: "right",
+    sort: ({ cost_micro_usd }) => cost_micro_usd ?? 0,
+    cell: (instance) => <CostCell instance={instance} />,
+  },
   ...(hasActions ? [actions] : []),
 ];
 
-const actions: Column<Instance> = { title: "Actions", isTitleHidden: true, width: "116px", align: "right", cell: (instance) => <Actions instance={instance} /> };
+const actions: Column<Instance> = {
+  title: "Actions",
+  isTitleHidden: true,
+  width: "116px",
+  align: "right",
+  cell: (instance) => <Actions instance={instance} />,
+};
 
 function Actions({ instance }: { instance: Instance }) {
   if (!mayChange(instance)) return <Connect instance={instance} />;

@@ -38,16 +38,48 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
   const idle = running.find(idleSince);
   const [next] = withStatus(own, "PENDING").sort((a, b) => (startOf(a) ?? "z").localeCompare(startOf(b) ?? "z"));
   const failed = withStatus(own, "FAILED").find(({ since }) => now.value - Date.parse(since ?? "") < dayMs);
-  const price = rate > 0 && <> for <b>{hourly(rate)}</b></>;
+  const price = rate > 0 && (
+    <>
+      {" "}
+      for <b>{hourly(rate)}</b>
+    </>
+  );
   return (
     <>
       {running.length === 0 && !next && `None of your ${noun}s runs. `}
-      {running.length === 1 && <>Your {noun} <Name of={running[0]} /> runs{price}. </>}
-      {running.length > 1 && <><b>{running.length}</b> of your {noun}s run{price}. </>}
-      {idle && <><Name of={idle} /> has been idle since <b>{when(idleSince(idle))}</b>. </>}
-      {next && (startOf(next) ? <>Your {noun} <Name of={next} /> starts at about <b>{when(startOf(next))}</b>. </> : <>Your {noun} <Name of={next} /> waits. </>)}
-      {failed && <><Name of={failed} /> failed at {when(failed.since)}. </>}
-      {(next || (noun === "job" && running.length > 0)) && <NotifyMe text={noun === "job" ? "Tell me when my jobs end" : "Tell me when it starts"} />}
+      {running.length === 1 && (
+        <>
+          Your {noun} <Name of={running[0]} /> runs{price}.{" "}
+        </>
+      )}
+      {running.length > 1 && (
+        <>
+          <b>{running.length}</b> of your {noun}s run{price}.{" "}
+        </>
+      )}
+      {idle && (
+        <>
+          <Name of={idle} /> has been idle since <b>{when(idleSince(idle))}</b>.{" "}
+        </>
+      )}
+      {next &&
+        (startOf(next) ? (
+          <>
+            Your {noun} <Name of={next} /> starts at about <b>{when(startOf(next))}</b>.{" "}
+          </>
+        ) : (
+          <>
+            Your {noun} <Name of={next} /> waits.{" "}
+          </>
+        ))}
+      {failed && (
+        <>
+          <Name of={failed} /> failed at {when(failed.since)}.{" "}
+        </>
+      )}
+      {(next || (noun === "job" && running.length > 0)) && (
+        <NotifyMe text={noun === "job" ? "Tell me when my jobs end" : "Tell me when it starts"} />
+      )}
     </>
   );
 }

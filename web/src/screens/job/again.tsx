@@ -35,7 +35,8 @@ export function AgainButton({ job, usualTime, kind }: AgainProps & { kind?: "pri
   );
 }
 
-const timeOfSuccess = ({ latest_run: run }: Instance) => (run?.phase === "succeeded" && Date.parse(run.ended_at ?? "") - Date.parse(run.started_at ?? "")) || undefined;
+const timeOfSuccess = ({ latest_run: run }: Instance) =>
+  (run?.phase === "succeeded" && Date.parse(run.ended_at ?? "") - Date.parse(run.started_at ?? "")) || undefined;
 
 function AgainDialog({ onClose, ...props }: AgainProps & { onClose: () => void }) {
   const source = useSource(props.job);
@@ -102,12 +103,18 @@ function requestOf(job: Instance, command: string[], changed: Record<string, str
     if (!changed.command.trim()) mistake ||= "The command can't be empty.";
     request.command = commandOf(changed.command, command);
   }
-  const words = request.command && ["--", ...(lineOf(request.command) === changed.command && request.command[0] === "/.berth/helper" ? [changed.command] : request.command).map(quote)];
+  const words = request.command && [
+    "--",
+    ...(lineOf(request.command) === changed.command && request.command[0] === "/.berth/helper" ? [changed.command] : request.command).map(
+      quote,
+    ),
+  ];
   const line = ["berth job again", quote(job.name), workspaceOption(job.workspace), ...flags, ...(words ?? [])].filter(Boolean).join(" ");
   return { request, line, mistake };
 }
 
-const submit = async ({ id }: Instance, body: Request) => (await bodyOf(api.POST("/berth/v1/instances/{id}/again", { params: { path: { id } }, body }))) as Instance;
+const submit = async ({ id }: Instance, body: Request) =>
+  (await bodyOf(api.POST("/berth/v1/instances/{id}/again", { params: { path: { id } }, body }))) as Instance;
 
 /** Asks the server what a request would start, when the user has paused typing. */
 function usePlan(job: Instance, request: Request | undefined) {
@@ -135,10 +142,21 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
   const edits = useSignal<Record<string, string>>({});
   const before = textsOf(job, command);
   const texts = { ...before, ...edits.value };
-  const { request, line, mistake } = requestOf(job, command, Object.fromEntries(Object.entries(edits.value).filter(([name, text]) => text !== before[name])));
+  const { request, line, mistake } = requestOf(
+    job,
+    command,
+    Object.fromEntries(Object.entries(edits.value).filter(([name, text]) => text !== before[name])),
+  );
   const { plan, error } = usePlan(job, mistake ? undefined : request);
   const set = (name: string, text: string) => (edits.value = { ...edits.value, [name]: text });
-  const bind = (name: string) => ({ id: id + name, name, value: texts[name], autocomplete: "off", spellcheck: false, onInput: (event: Event) => set(name, (event.currentTarget as HTMLInputElement).value) });
+  const bind = (name: string) => ({
+    id: id + name,
+    name,
+    value: texts[name],
+    autocomplete: "off",
+    spellcheck: false,
+    onInput: (event: Event) => set(name, (event.currentTarget as HTMLInputElement).value),
+  });
   const row = (name: string, label: string, input: ComponentChildren = <input {...bind(name)} />) => (
     <>
       <label for={id + name}>{label}</label>
@@ -150,7 +168,9 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
     onClose();
     navigate(`jobs/${started.id}`);
   };
-  const gpuCounts = [...new Set([0, 1, 2, 4, 8, Number(before.gpus)])].sort((a, b) => a - b).map((gpus) => [String(gpus), gpus || "None"] as const);
+  const gpuCounts = [...new Set([0, 1, 2, 4, 8, Number(before.gpus)])]
+    .sort((a, b) => a - b)
+    .map((gpus) => [String(gpus), gpus || "None"] as const);
   const runs = plan?.job_array?.counts.total;
   const ofEach = job.job_array ? " for each run" : "";
   return (
@@ -158,7 +178,16 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
       <div class="fields">
         {job.job_array?.sweep?.map(({ name }) => row(`sweep.${name}`, name))}
         {job.job_array && row("indexes", "Indexes", <input {...bind("indexes")} placeholder="such as 0-4, to repeat each run" />)}
-        {row("command", "Command", <textarea {...bind("command")} class="mono" rows={Math.min(8, 1 + Math.ceil(texts.command.length / 50))} placeholder="the command of the image" />)}
+        {row(
+          "command",
+          "Command",
+          <textarea
+            {...bind("command")}
+            class="mono"
+            rows={Math.min(8, 1 + Math.ceil(texts.command.length / 50))}
+            placeholder="the command of the image"
+          />,
+        )}
         <span class="soft">GPUs{ofEach}</span>
         <Segments label={`GPUs${ofEach}`} options={gpuCounts} value={texts.gpus} onChange={(gpus) => set("gpus", gpus)} />
         {amounts.map(({ field, label }) => row(field, label, <input {...bind(field)} class="short" inputMode="decimal" />))}
@@ -166,7 +195,13 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
         {row("name", "Name", <input {...bind("name")} placeholder={plan?.name} />)}
       </div>
       <div class="outcome" aria-live="polite">
-        {mistake || error ? <Failure error={mistake ? new Error(mistake) : error} /> : plan ? <Outcome plan={plan} usualTime={usualTime} /> : <Bone width="70%" />}
+        {mistake || error ? (
+          <Failure error={mistake ? new Error(mistake) : error} />
+        ) : plan ? (
+          <Outcome plan={plan} usualTime={usualTime} />
+        ) : (
+          <Bone width="70%" />
+        )}
         <small>
           With the same {hasCode ? "code, image" : "image"} and settings, on an empty disk. {job.name} keeps its results.
         </small>
@@ -192,10 +227,20 @@ function Outcome({ plan, usualTime }: { plan: Instance; usualTime: number | unde
     <p>
       <b>
         {count(runs, "run")}
-        {!rate ? "" : usualTime ? `, about ${roughMoney((runs * rate * usualTime) / 3_600_000)}` : ` at ${hourly(rate)}${runs > 1 ? " each" : ""}`}
+        {!rate
+          ? ""
+          : usualTime
+            ? `, about ${roughMoney((runs * rate * usualTime) / 3_600_000)}`
+            : ` at ${hourly(rate)}${runs > 1 ? " each" : ""}`}
       </b>
       {rate && usualTime ? ` if ${runs > 1 ? "each" : "it"} takes ${span(usualTime)} again` : ""}.{" "}
-      {denied ? `${first} has to wait: ${inLocalTime(denied)}.` : fits ? `${first} starts now.` : expected?.starts_by ? `${first} starts at about ${when(expected.starts_by)}.` : `${first} waits in the queue.`}
+      {denied
+        ? `${first} has to wait: ${inLocalTime(denied)}.`
+        : fits
+          ? `${first} starts now.`
+          : expected?.starts_by
+            ? `${first} starts at about ${when(expected.starts_by)}.`
+            : `${first} waits in the queue.`}
     </p>
   );
 }

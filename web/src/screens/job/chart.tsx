@@ -50,7 +50,9 @@ export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPo
   const box = useRef<HTMLDivElement>(null);
   const width = useWidth(box);
   const right = Math.max(1, width - margin);
-  let [first, last] = stepNames ? [-0.5, stepNames.length - 0.5] : [Math.min(...lines.map(({ curve }) => curve.steps[0])), Math.max(...lines.map(({ curve }) => curve.steps.at(-1)!))];
+  let [first, last] = stepNames
+    ? [-0.5, stepNames.length - 0.5]
+    : [Math.min(...lines.map(({ curve }) => curve.steps[0])), Math.max(...lines.map(({ curve }) => curve.steps.at(-1)!))];
   if (first > 0 && first < last / 10) first = 0;
   const x = (step: number) => ((step - first) / (last - first || 1)) * right;
   const y = (value: number) => top + (1 - Math.max(-0.04, Math.min(1.06, scale.place(value) || 0))) * (height - top - bottom - 8);
@@ -77,8 +79,15 @@ export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPo
   };
 
   const rows = Math.max(3, Math.round(height / 60));
-  const levels = scale.isLogarithmic ? ticksBetween(Math.log10(scale.low), Math.log10(scale.high), rows, 1).map((power) => 10 ** power) : ticksBetween(scale.low, scale.high, rows);
-  const marks = ticksBetween(Math.max(first, stepNames ? 0 : first), last, Math.max(2, right / (stepNames ? 70 : 120)), stepNames || last - first >= 1 ? 1 : 0);
+  const levels = scale.isLogarithmic
+    ? ticksBetween(Math.log10(scale.low), Math.log10(scale.high), rows, 1).map((power) => 10 ** power)
+    : ticksBetween(scale.low, scale.high, rows);
+  const marks = ticksBetween(
+    Math.max(first, stepNames ? 0 : first),
+    last,
+    Math.max(2, right / (stepNames ? 70 : 120)),
+    stepNames || last - first >= 1 ? 1 : 0,
+  );
   const taken: number[][] = []; // places of labels; the label of a later line wins
   const labelled = lines.toReversed().filter(({ label, curve }) => {
     const end = label && pointsOf(curve).findLast(Boolean);
@@ -87,7 +96,16 @@ export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPo
   return (
     <div ref={box} class="metric-chart fades" style={{ height: `${height}px` }}>
       {width > 0 && (
-        <svg width={width} height={height} role="img" aria-label={label} onPointerMove={point} onPointerDown={point} onPointerLeave={({ pointerType }) => pointerType === "mouse" && onPoint?.(undefined, 0)} onClick={open}>
+        <svg
+          width={width}
+          height={height}
+          role="img"
+          aria-label={label}
+          onPointerMove={point}
+          onPointerDown={point}
+          onPointerLeave={({ pointerType }) => pointerType === "mouse" && onPoint?.(undefined, 0)}
+          onClick={open}
+        >
           {levels.map((level) => (
             <line key={level} x2={right} y1={y(level)} y2={y(level)} stroke="var(--line)" />
           ))}
@@ -97,7 +115,15 @@ export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPo
             </text>
           ))}
           {lines.map(({ id, curve, colour, weight }) => (
-            <path key={id} d={pathOf(pointsOf(curve))} fill="none" stroke={colour} stroke-width={curve.steps.length === 1 ? 5 + 2 * weight : weight} stroke-linejoin="round" stroke-linecap="round" />
+            <path
+              key={id}
+              d={pathOf(pointsOf(curve))}
+              fill="none"
+              stroke={colour}
+              stroke-width={curve.steps.length === 1 ? 5 + 2 * weight : weight}
+              stroke-linejoin="round"
+              stroke-linecap="round"
+            />
           ))}
           {levels.map((level) => (
             <text key={level} x={right} y={y(level) - 4} text-anchor="end" class="level">
@@ -114,7 +140,13 @@ export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPo
             return (
               <g key={id}>
                 <circle cx={endX} cy={endY} r="3.5" fill={colour} />
-                <text x={endX + (isLeft ? -9 : 9)} y={Math.max(11, endY + (isLeft ? -6 : 4))} text-anchor={isLeft ? "end" : "start"} class="end" style={{ fill: colour }}>
+                <text
+                  x={endX + (isLeft ? -9 : 9)}
+                  y={Math.max(11, endY + (isLeft ? -6 : 4))}
+                  text-anchor={isLeft ? "end" : "start"}
+                  class="end"
+                  style={{ fill: colour }}
+                >
                   {label}
                 </text>
               </g>
@@ -127,4 +159,9 @@ export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPo
 }
 
 /** Returns a path through points. A missing point is a gap, and a point between gaps is a dot. */
-export const pathOf = (points: (number[] | undefined)[]) => points.map((point, at) => (point ? `${points[at - 1] ? "L" : "M"}${point[0].toFixed(1)} ${point[1].toFixed(1)}${points[at - 1] ? "" : "h0"}` : "")).join("");
+export const pathOf = (points: (number[] | undefined)[]) =>
+  points
+    .map((point, at) =>
+      point ? `${points[at - 1] ? "L" : "M"}${point[0].toFixed(1)} ${point[1].toFixed(1)}${points[at - 1] ? "" : "h0"}` : "",
+    )
+    .join("");

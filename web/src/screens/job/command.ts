@@ -6,7 +6,8 @@ const shell = ["/.berth/helper", "sh", "-c"];
 const word = (text: string) => (/^([\w@%+=:,./-]|\{\w+\})+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
 
 /** Whether a command only passes a line to a shell. */
-const isShellLine = (command: string[]) => command.at(-2) === "-c" && (command.length === 4 ? command[0] === shell[0] : command.length === 3 && /(^|\/)(ba)?sh$/.test(command[0]));
+const isShellLine = (command: string[]) =>
+  command.at(-2) === "-c" && (command.length === 4 ? command[0] === shell[0] : command.length === 3 && /(^|\/)(ba)?sh$/.test(command[0]));
 
 /** Returns a command as a line for a shell. */
 export const lineOf = (command: string[]) => (isShellLine(command) ? command.at(-1)! : command.map(word).join(" "));

@@ -9,7 +9,10 @@ import type { Report } from "./metrics";
 export const isLive = ({ status }: Instance) => status === "RUNNING" || status === "PENDING";
 
 /** Reads the metrics of a job, or of the members of an array. curve is the name of a metric, or "*" for all curves. */
-export const readMetrics = (id: string, curve: string) => listAll<Report>((page) => api.GET("/berth/v1/instances/{id}/metrics", { params: { path: { id }, query: { curve: curve || undefined, ...page } } }));
+export const readMetrics = (id: string, curve: string) =>
+  listAll<Report>((page) =>
+    api.GET("/berth/v1/instances/{id}/metrics", { params: { path: { id }, query: { curve: curve || undefined, ...page } } }),
+  );
 
 /**
  * Keeps metrics up to date. Jobs write metrics without events, so the page asks again while a job runs or a host is
@@ -29,4 +32,5 @@ export function useMetrics(job: Instance, load: () => Promise<Report[]>): Resour
   return resource;
 }
 
-export const useSource = ({ id }: Instance) => useResource(() => bodyOf(api.GET("/berth/v1/instances/{id}/source", { params: { path: { id } } })), [id]);
+export const useSource = ({ id }: Instance) =>
+  useResource(() => bodyOf(api.GET("/berth/v1/instances/{id}/source", { params: { path: { id } } })), [id]);

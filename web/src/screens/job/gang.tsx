@@ -10,11 +10,18 @@ import { instanceHref } from "../../router";
 /** Lists all members of the gang of a job, with links to the other members. */
 export function GangMembers({ member }: { member: Instance }) {
   const array = `${member.group}_all`;
-  const resource = useResource<Instance[]>(() => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array, ...page } } })), [array], {
-    changedBy: (event): boolean => !!resource.value.value?.some(({ id }) => id === event.instance),
-  });
+  const resource = useResource<Instance[]>(
+    () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array, ...page } } })),
+    [array],
+    {
+      changedBy: (event): boolean => !!resource.value.value?.some(({ id }) => id === event.instance),
+    },
+  );
   return (
-    <Section title={`Gang ${member.gang_members ? member.name : member.name.replace(/-\d+$/, "")}`} note={`${member.size} members start and end together`}>
+    <Section
+      title={`Gang ${member.gang_members ? member.name : member.name.replace(/-\d+$/, "")}`}
+      note={`${member.size} members start and end together`}
+    >
       <Problem of={resource} />
       <dl class="facts">
         {resource.value.value?.map((other) => (

@@ -17,7 +17,8 @@ export const isNumeric = (metric: Metric) => metric.value !== undefined || hasDi
 export const isProgress = (name: string) => /(^|\.)(_?steps?|global_step|iter(ation)?|epoch)$/.test(name);
 
 /** Guesses from its name whether a lower value of a metric is better. */
-export const isLowerBetter = (name: string) => /loss|error|perplex|latency|regret|(^|[^a-z])(err|ppl|r?mse|mae|mape|wer|cer|fid|nll|bp[bc]|time|seconds|cost)($|[^a-z])/i.test(name);
+export const isLowerBetter = (name: string) =>
+  /loss|error|perplex|latency|regret|(^|[^a-z])(err|ppl|r?mse|mae|mape|wer|cer|fid|nll|bp[bc]|time|seconds|cost)($|[^a-z])/i.test(name);
 
 /** Returns how likely a metric is the one that decides between runs. Higher is more likely. */
 export function importanceOf(name: string): number {
@@ -33,12 +34,16 @@ export const byImportance = (names: string[]) => names.toSorted((a, b) => import
 /** Formats a value with four digits that count, such as "2.208", "0.9021", "40,000" or "3.1e-5". */
 export function formatNumber(value: number, digits = 4): string {
   const size = Math.abs(value);
-  if (size >= 1e9 || (size > 0 && size < 1e-3)) return Number(value.toPrecision(digits - 1)).toExponential().replace("e+", "e");
+  if (size >= 1e9 || (size > 0 && size < 1e-3))
+    return Number(value.toPrecision(digits - 1))
+      .toExponential()
+      .replace("e+", "e");
   if (Number.isInteger(value) || size >= 10 ** digits) return Math.round(value).toLocaleString("en-US");
   return value.toPrecision(digits).replace(/^(.*)e\+.*$/, () => Math.round(value).toLocaleString("en-US"));
 }
 
-export const formatMetric = (metric: Metric | undefined) => (metric?.value !== undefined ? formatNumber(metric.value) : metric?.text || "–");
+export const formatMetric = (metric: Metric | undefined) =>
+  metric?.value !== undefined ? formatNumber(metric.value) : metric?.text || "–";
 
 /** Formats a number on an axis, such as "2.5" or "10 k". */
 export function formatTick(value: number): string {

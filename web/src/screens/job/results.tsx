@@ -22,7 +22,8 @@ export function JobResults({ job }: { job: Instance }) {
   const withCurves = metrics.filter(({ curve }) => curve).slice(0, showsAll.value ? undefined : atFirst.curves);
   const values = metrics.filter((metric) => !withCurves.includes(metric)).slice(0, showsAll.value ? undefined : atFirst.values);
   const files = (report?.files ?? []).slice(0, showsAll.value ? undefined : atFirst.files);
-  const hasMore = values.some(({ curve }) => curve) || withCurves.length + values.length < metrics.length || files.length < (report?.files?.length ?? 0);
+  const hasMore =
+    values.some(({ curve }) => curve) || withCurves.length + values.length < metrics.length || files.length < (report?.files?.length ?? 0);
   const unlisted = (report?.file_count ?? 0) - files.length;
   const end = (
     <>
@@ -46,7 +47,8 @@ export function JobResults({ job }: { job: Instance }) {
       {report?.problem && <p class="warn">{asSentence(report.problem)}</p>}
       {report && !metrics.length && !report.problem && (
         <p class="soft">
-          {isLive(job) ? "No metrics yet" : "No metrics"}. Lines such as <code>{`{"step": 100, "loss": 0.31}`}</code> in <code>$BERTH_RESULTS/metrics.json</code> become curves here.
+          {isLive(job) ? "No metrics yet" : "No metrics"}. Lines such as <code>{`{"step": 100, "loss": 0.31}`}</code> in{" "}
+          <code>$BERTH_RESULTS/metrics.json</code> become curves here.
         </p>
       )}
       {withCurves.length > 0 && (
@@ -94,12 +96,20 @@ function MetricWithCurve({ metric, ink }: { metric: Metric; ink: string }) {
     <figure>
       <figcaption>
         <small title={metric.name}>{titleOf(metric.name)}</small>
-        <strong class={hasDiverged(metric) && pointed.value === undefined ? "bad" : undefined}>{pointed.value === undefined ? formatMetric(metric) : formatNumber(value ?? NaN)}</strong>{" "}
+        <strong class={hasDiverged(metric) && pointed.value === undefined ? "bad" : undefined}>
+          {pointed.value === undefined ? formatMetric(metric) : formatNumber(value ?? NaN)}
+        </strong>{" "}
         <small>
           at {titleOf(curve.axis ?? "entry").trim()} {formatNumber(curve.steps[at] ?? 0)}
         </small>
       </figcaption>
-      <Chart label={`Curve of ${metric.name}`} lines={[{ id: metric.name, curve, colour: ink, weight: 1.6, dotAt: at }]} scale={scaleOf([curve.values])} height={130} onPoint={(id, at) => (pointed.value = id ? at : undefined)} />
+      <Chart
+        label={`Curve of ${metric.name}`}
+        lines={[{ id: metric.name, curve, colour: ink, weight: 1.6, dotAt: at }]}
+        scale={scaleOf([curve.values])}
+        height={130}
+        onPoint={(id, at) => (pointed.value = id ? at : undefined)}
+      />
     </figure>
   );
 }

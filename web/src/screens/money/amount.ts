@@ -14,4 +14,5 @@ export const amountText = (micro: number | null | undefined) => (typeof micro ==
 export const limitText = (micro: number) => money(micro).replace(/\.00$/, "");
 
 /** Formats one of several amounts. Beside an amount of $1,000 or more, which has no cents, amounts from $10 on have none either. */
-export const costText = (micro: number, largest: number) => (largest >= 1e9 && micro >= 10e6 ? limitText(Math.round(micro / 1e6) * 1e6) : money(micro));
+export const costText = (micro: number, largest: number) =>
+  largest >= 1e9 && micro >= 10e6 ? limitText(Math.round(micro / 1e6) * 1e6) : money(micro);

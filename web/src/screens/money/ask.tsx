@@ -24,7 +24,9 @@ export function AskOwner({ instances }: { instances: Asked[] }) {
   if (!open.length) return <small class="soft nowrap">Asked at {when(askedAt(ofOthers[0]))}</small>;
   const ownersOf = (list: Asked[]) => [...new Set(list.map(({ owner }) => owner))];
   const ask = async () => {
-    const answers = await Promise.allSettled(open.map(({ id }) => bodyOf(api.POST("/berth/v1/instances/{id}/ask", { params: { path: { id } } }))));
+    const answers = await Promise.allSettled(
+      open.map(({ id }) => bodyOf(api.POST("/berth/v1/instances/{id}/ask", { params: { path: { id } } }))),
+    );
     const done = answers.flatMap((answer) => (answer.status === "fulfilled" ? [answer.value] : []));
     if (!done.length) throw (answers[0] as PromiseRejectedResult).reason;
     sent.value = { ...sent.value, ...Object.fromEntries(done.map(({ id, asked }) => [id, asked?.at])) };

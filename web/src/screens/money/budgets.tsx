@@ -26,17 +26,26 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
   const refresh = async () => void (await Promise.all([usages.refresh(), spending.refresh()]));
   const edited = useSignal<string | undefined>(undefined); // not in the row, which goes when a colleague adds a workspace
   const all = spending.value.value?.budgets;
-  const budgets = all && all.length > mostBudgets ? all.toSorted((a, b) => +!!b.used_up_at - +!!a.used_up_at || +!b.workspace - +!a.workspace).slice(0, mostBudgets) : all;
+  const budgets =
+    all && all.length > mostBudgets
+      ? all.toSorted((a, b) => +!!b.used_up_at - +!!a.used_up_at || +!b.workspace - +!a.workspace).slice(0, mostBudgets)
+      : all;
   return (
     <Section title="Limits" class="money-limits">
       {!budgets && !spending.error.value && <Bone width="100%" />}
       {budgets?.length === 0 && <p class="empty">No budget limits the costs.</p>}
       <ul>
-        {budgets?.map((budget) => <Budget key={`${budget.budget} ${budget.workspace} ${budget.user}`} budget={budget} at={spending.value.value!.at} />)}
-        {usages.value.value?.map((usage) => <WorkspaceRules key={usage.workspace} usage={usage} refresh={refresh} onEdit={() => (edited.value = usage.workspace)} />)}
+        {budgets?.map((budget) => (
+          <Budget key={`${budget.budget} ${budget.workspace} ${budget.user}`} budget={budget} at={spending.value.value!.at} />
+        ))}
+        {usages.value.value?.map((usage) => (
+          <WorkspaceRules key={usage.workspace} usage={usage} refresh={refresh} onEdit={() => (edited.value = usage.workspace)} />
+        ))}
         {mayManageCluster() && <ClusterRules refresh={refresh} />}
       </ul>
-      {!chosen && (openWorkspaces().length > mostWorkspaces || all !== budgets) && <p class="empty">Choose a workspace at the top to see all its limits.</p>}
+      {!chosen && (openWorkspaces().length > mostWorkspaces || all !== budgets) && (
+        <p class="empty">Choose a workspace at the top to see all its limits.</p>
+      )}
       {edited.value && <WorkspaceLimits key="limits" id={edited.value} onClose={() => (edited.value = undefined)} onSaved={refresh} />}
     </Section>
   );
@@ -44,7 +53,11 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
 
 /** Returns the name of a budget, such as "Today, you" or "December, everybody". */
 function titleOf({ budget, day, user, workspace }: BudgetForecast): string {
-  const period = budget?.endsWith("daily") ? "Today" : budget?.endsWith("monthly") ? utcDate(Date.parse(day ?? ""), { month: "long" }) : "In total";
+  const period = budget?.endsWith("daily")
+    ? "Today"
+    : budget?.endsWith("monthly")
+      ? utcDate(Date.parse(day ?? ""), { month: "long" })
+      : "In total";
   if (!workspace) return `${period}, whole cluster`;
   return `${period}, ${user ? youOr(user) : "everybody"}${chosenWorkspace() ? "" : ` in ${workspaceName(workspace)}`}`;
 }
@@ -53,9 +66,21 @@ function Forecast({ budget }: { budget: BudgetForecast }) {
   const { budget: kind, used_up_at: usedUpAt, resets_at: resetsAt } = budget;
   const again = resetsAt ? `; starts again at ${when(resetsAt)}` : "";
   if (budget.spent_micro_usd >= (budget.limit_micro_usd ?? 0)) return <small class="bad">used up{again}</small>;
-  if (usedUpAt) return <small class="warn">used up at about {when(usedUpAt)}{again}</small>;
+  if (usedUpAt)
+    return (
+      <small class="warn">
+        used up at about {when(usedUpAt)}
+        {again}
+      </small>
+    );
   const end = kind?.endsWith("daily") ? `by ${endOfDay(resetsAt)}` : "at the end of the month";
-  return <small>{budget.forecast_micro_usd > budget.spent_micro_usd ? `about ${roughMoney(budget.forecast_micro_usd)} ${end}` : `nothing more is expected ${end.replace(/^at/, "by")}`}</small>;
+  return (
+    <small>
+      {budget.forecast_micro_usd > budget.spent_micro_usd
+        ? `about ${roughMoney(budget.forecast_micro_usd)} ${end}`
+        : `nothing more is expected ${end.replace(/^at/, "by")}`}
+    </small>
+  );
 }
 
 function Budget({ budget, at }: { budget: BudgetForecast; at: string }) {
@@ -75,7 +100,17 @@ function Budget({ budget, at }: { budget: BudgetForecast; at: string }) {
 }
 
 /** A workspace or the cluster, with its buttons and warnings. */
-const Rules = ({ name, note, buttons, children }: { name: string; note?: string; buttons: ComponentChildren; children?: ComponentChildren }) => (
+const Rules = ({
+  name,
+  note,
+  buttons,
+  children,
+}: {
+  name: string;
+  note?: string;
+  buttons: ComponentChildren;
+  children?: ComponentChildren;
+}) => (
   <li class="rules">
     <span class="two-lines">
       <span title={name}>{name}</span>
@@ -101,7 +136,11 @@ function WorkspaceRules({ usage, refresh, onEdit }: { usage: WorkspaceUsage; ref
     </>
   );
   return (
-    <Rules name={`Workspace ${usage.slug}`} note={limit ? `${active} of at most ${count(limit, "run")} at a time` : `${count(active, "run")} now`} buttons={buttons}>
+    <Rules
+      name={`Workspace ${usage.slug}`}
+      note={limit ? `${active} of at most ${count(limit, "run")} at a time` : `${count(active, "run")} now`}
+      buttons={buttons}
+    >
       {usage.kill_switch && <p class="bad">The kill switch of the {usage.kill_switch} is on: no run starts.</p>}
       {usage.warnings?.map((warning) => (
         <p key={warning} class="warn reason">

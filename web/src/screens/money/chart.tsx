@@ -33,13 +33,21 @@ function layersOf(groups: Group[]): Layer[] {
   if (paid.length <= mostLayers) return paid;
   const rest = paid.splice(mostLayers - 1);
   const steps = rest[0].steps.map((_, at) => sumOf(rest, (group) => group.steps[at]));
-  return [...paid, { id: " others", name: `${rest.length} others`, cost: sumOf(rest, ({ cost }) => cost), steps, fill: "var(--line-strong)" }];
+  return [
+    ...paid,
+    { id: " others", name: `${rest.length} others`, cost: sumOf(rest, ({ cost }) => cost), steps, fill: "var(--line-strong)" },
+  ];
 }
 
 /** Returns the times and the texts of the time axis. */
 function ticksOf({ unit, from, step }: Period, isNarrow: boolean): [number, string][] {
-  if (unit === "day") return (isNarrow ? [0, 6, 12, 18] : [0, 3, 6, 9, 12, 15, 18, 21]).map((hours) => [from + hours * step, clock(from + hours * step)]);
-  if (unit === "month") return [0, 7, 14, 21, ...(isNarrow ? [] : [28])].map((days) => [from + days * step, utcDate(from + days * step, { day: "numeric", month: "short" })]);
+  if (unit === "day")
+    return (isNarrow ? [0, 6, 12, 18] : [0, 3, 6, 9, 12, 15, 18, 21]).map((hours) => [from + hours * step, clock(from + hours * step)]);
+  if (unit === "month")
+    return [0, 7, 14, 21, ...(isNarrow ? [] : [28])].map((days) => [
+      from + days * step,
+      utcDate(from + days * step, { day: "numeric", month: "short" }),
+    ]);
   const months = Array.from({ length: 12 }, (_, month) => new Date(from).setUTCMonth(month));
   return months.filter((_, month) => !isNarrow || month % 2 === 0).map((at) => [at, utcDate(at, { month: "short" })]);
 }
@@ -68,33 +76,77 @@ export function Chart({ period, present, groups, outlook, rate, pointed }: Chart
   const x = (at: number) => ((Math.min(at, period.until) - period.from) / (period.until - period.from)) * width;
   const y = (amount: number) => bottom - (amount / highest) * (bottom - 8);
   const edges = stackEdges(layers);
-  const line = (edge: number[]) => edge.map((amount, at) => `${x(Math.min(end, period.from + at * period.step)).toFixed(1)},${y(amount).toFixed(1)}`);
+  const line = (edge: number[]) =>
+    edge.map((amount, at) => `${x(Math.min(end, period.from + at * period.step)).toFixed(1)},${y(amount).toFixed(1)}`);
   const isLegendInside = width - x(end) >= legend.width + 12 && bottom - y(total) >= layers.length * legend.row - 4;
   const hover = (event: PointerEvent) => {
-    const at = Math.floor((((event.clientX - ref.current!.getBoundingClientRect().left) / width) * (period.until - period.from)) / period.step);
+    const at = Math.floor(
+      (((event.clientX - ref.current!.getBoundingClientRect().left) / width) * (period.until - period.from)) / period.step,
+    );
     hovered.value = at >= 0 && at < (layers[0]?.steps.length ?? 0) ? at : undefined;
   };
   const label = `Costs of ${nameOf(period, present)}: ${money(total)}${limit === undefined ? "" : ` of ${limitText(limit)}`}${outlook ? `, about ${roughMoney(forecast)} at the end` : ""}. The table below has the parts.`;
   return (
     <div class="money-chart fades" ref={ref}>
-      <svg width={width} height={height} role="img" aria-label={groups ? label : "Loading"} onPointerMove={hover} onPointerLeave={() => (hovered.value = undefined)}>
-        {groups && gridLines(highest).map((amount) => <GridLine key={amount} y={y(amount)} amount={amount} isHidden={isLimitNear && Math.abs(y(amount) - y(limit)) < 32} />)}
+      <svg
+        width={width}
+        height={height}
+        role="img"
+        aria-label={groups ? label : "Loading"}
+        onPointerMove={hover}
+        onPointerLeave={() => (hovered.value = undefined)}
+      >
+        {groups &&
+          gridLines(highest).map((amount) => (
+            <GridLine key={amount} y={y(amount)} amount={amount} isHidden={isLimitNear && Math.abs(y(amount) - y(limit)) < 32} />
+          ))}
         {layers.map(({ id, fill }, at) => (
-          <polygon key={id} class={pointed !== undefined && pointed !== id ? "faded" : undefined} fill={fill} points={[...line(edges[at]), ...line(edges[at - 1] ?? edges[0].map(() => 0)).reverse()].join(" ")} />
+          <polygon
+            key={id}
+            class={pointed !== undefined && pointed !== id ? "faded" : undefined}
+            fill={fill}
+            points={[...line(edges[at]), ...line(edges[at - 1] ?? edges[0].map(() => 0)).reverse()].join(" ")}
+          />
         ))}
         <line x2="100%" y1={bottom} y2={bottom} stroke="var(--line-strong)" />
         {limit !== undefined && groups && <BudgetLine y={isLimitNear ? y(limit) : undefined} limit={limit} />}
-        {groups && outlook && forecast > total && <ForecastLine from={[x(end), y(total)]} bend={outlook.used_up_at ? x(Date.parse(outlook.used_up_at)) : width} to={[width, y(forecast)]} amount={forecast} limitY={isLimitNear ? y(limit) : undefined} />}
-        {groups && present < period.until && <rect x={x(end) - 0.75} y={y(total) - 26} width="1.5" height={bottom - y(total) + 26} fill="var(--accent)" />}
-        {ticksOf(period, width < 600).map(([at, text]) => at < period.until && <text key={at} x={x(at)} y={height - 4}>{text}</text>)}
+        {groups && outlook && forecast > total && (
+          <ForecastLine
+            from={[x(end), y(total)]}
+            bend={outlook.used_up_at ? x(Date.parse(outlook.used_up_at)) : width}
+            to={[width, y(forecast)]}
+            amount={forecast}
+            limitY={isLimitNear ? y(limit) : undefined}
+          />
+        )}
+        {groups && present < period.until && (
+          <rect x={x(end) - 0.75} y={y(total) - 26} width="1.5" height={bottom - y(total) + 26} fill="var(--accent)" />
+        )}
+        {ticksOf(period, width < 600).map(
+          ([at, text]) =>
+            at < period.until && (
+              <text key={at} x={x(at)} y={height - 4}>
+                {text}
+              </text>
+            ),
+        )}
       </svg>
       {groups && (total > 0 || present < period.until) && (
-        <b class="money-now" style={x(end) < 180 ? { top: `${y(total) - 46}px`, left: 0 } : { top: `${y(total) - 28}px`, right: `${width - x(end) + 8}px` }}>
-          {present < period.until ? <LiveAmount micro={total} perHour={rate} /> : money(total)} {present < period.until ? "so far" : "in all"}
+        <b
+          class="money-now"
+          style={x(end) < 180 ? { top: `${y(total) - 46}px`, left: 0 } : { top: `${y(total) - 28}px`, right: `${width - x(end) + 8}px` }}
+        >
+          {present < period.until ? <LiveAmount micro={total} perHour={rate} /> : money(total)}{" "}
+          {present < period.until ? "so far" : "in all"}
         </b>
       )}
-      <Legend layers={layers} place={isLegendInside ? { left: `${x(end) + 10}px`, bottom: `${height - bottom + 2}px`, width: `${legend.width}px` } : undefined} />
-      {hovered.value !== undefined && <Tip period={period} layers={layers} at={hovered.value} x={x(period.from + (hovered.value + 0.5) * period.step)} width={width} />}
+      <Legend
+        layers={layers}
+        place={isLegendInside ? { left: `${x(end) + 10}px`, bottom: `${height - bottom + 2}px`, width: `${legend.width}px` } : undefined}
+      />
+      {hovered.value !== undefined && (
+        <Tip period={period} layers={layers} at={hovered.value} x={x(period.from + (hovered.value + 0.5) * period.step)} width={width} />
+      )}
     </div>
   );
 }
@@ -126,7 +178,13 @@ function ForecastLine({ from, bend, to, amount, limitY }: { from: Point; bend: n
   const textY = limitY !== undefined && aboveLine > limitY - 4 && aboveLine < limitY + 12 ? limitY - 6 : aboveLine;
   return (
     <>
-      <polyline points={`${from} ${Math.max(from[0], bend)},${to[1]} ${to}`} fill="none" stroke="var(--ink)" stroke-width="1.6" stroke-dasharray="4 4" />
+      <polyline
+        points={`${from} ${Math.max(from[0], bend)},${to[1]} ${to}`}
+        fill="none"
+        stroke="var(--ink)"
+        stroke-width="1.6"
+        stroke-dasharray="4 4"
+      />
       <text class="strong" x={to[0]} y={Math.max(10, textY)} text-anchor="end">
         about {roughMoney(amount)}
       </text>
@@ -141,7 +199,12 @@ const Legend = ({ layers, place }: { layers: Layer[]; place?: Record<string, str
       <li key={id}>
         <i style={{ background: fill }} />
         <span>{name}</span>
-        <span class="soft">{costText(cost, sumOf(layers, (layer) => layer.cost))}</span>
+        <span class="soft">
+          {costText(
+            cost,
+            sumOf(layers, (layer) => layer.cost),
+          )}
+        </span>
       </li>
     ))}
   </ul>
@@ -154,7 +217,10 @@ function Tip({ period, layers, at, x, width }: { period: Period; layers: Layer[]
   return (
     <div class="tip" style={{ top: "24px", ...(x < width / 2 ? { left: `${x + 14}px` } : { right: `${width - x + 14}px` }) }}>
       <b>
-        {period.unit === "day" ? `${clock(from)} to ${clock(from + period.step)}` : utcDate(from, { weekday: "short", day: "numeric", month: "short" })}: {money(sumOf(paid, ({ cost }) => cost))}
+        {period.unit === "day"
+          ? `${clock(from)} to ${clock(from + period.step)}`
+          : utcDate(from, { weekday: "short", day: "numeric", month: "short" })}
+        : {money(sumOf(paid, ({ cost }) => cost))}
       </b>
       <Legend layers={paid} place={{ position: "static" }} />
     </div>

@@ -14,13 +14,15 @@ import { type Group, sumRows } from "./stack";
 export type Dimension = "user" | "project" | "workspace" | "gpu_type";
 
 /** Returns the dimensions for a workspace, or for all workspaces ("*"). */
-export const dimensionsOf = (scope: string): Dimension[] => (scope === "*" ? ["user", "project", "workspace", "gpu_type"] : ["user", "project", "gpu_type"]);
+export const dimensionsOf = (scope: string): Dimension[] =>
+  scope === "*" ? ["user", "project", "workspace", "gpu_type"] : ["user", "project", "gpu_type"];
 
 export const chosenDimension = (scope: string) => dimensionsOf(scope).find((name) => name === query("by")) ?? "user";
 
 /** Reads the rows from one time until another. The rows of the present still grow. */
 function useRows(workspace: string, from: number, until: number, by: ("day" | "hour" | Dimension)[], isGrowing: boolean) {
-  const read = async () => (await bodyOf(api.GET("/berth/v1/usage", { params: { query: { workspace, since: dayOf(from), until: dayOf(until - 1), by } } }))).items;
+  const read = async () =>
+    (await bodyOf(api.GET("/berth/v1/usage", { params: { query: { workspace, since: dayOf(from), until: dayOf(until - 1), by } } }))).items;
   return useResource(async () => (from < until ? ((await read()) as UsageRow[]) : []), [workspace, from, until, by.join(), isGrowing], {
     polls: isGrowing,
     changedBy: isGrowing ? eventsOf("run.succeeded", "run.failed", "run.stopped") : undefined,
@@ -31,7 +33,11 @@ function useRows(workspace: string, from: number, until: number, by: ("day" | "h
 const useProjectTitles = (workspaces: string[]) =>
   useResource(
     async () => {
-      const lists = workspaces.map((id) => listAll<{ id: string; title: string }>((page) => api.GET("/berth/v1/workspaces/{id}/projects", { params: { path: { id }, query: page } })));
+      const lists = workspaces.map((id) =>
+        listAll<{ id: string; title: string }>((page) =>
+          api.GET("/berth/v1/workspaces/{id}/projects", { params: { path: { id }, query: page } }),
+        ),
+      );
       return new Map((await Promise.all(lists)).flat().map(({ id, title }) => [id, title]));
     },
     [workspaces.join()],
@@ -39,7 +45,12 @@ const useProjectTitles = (workspaces: string[]) =>
   );
 
 /** Keeps the costs of a period up to date. groups is undefined until all sources are read. */
-export function useCosts(scope: string, period: Period, by: Dimension, present: number): { groups?: Group[]; sources: Resource<unknown>[] } {
+export function useCosts(
+  scope: string,
+  period: Period,
+  by: Dimension,
+  present: number,
+): { groups?: Group[]; sources: Resource<unknown>[] } {
   const columns = [period.unit === "day" ? "hour" : "day", by, ...(by === "project" ? (["workspace"] as const) : [])] as const;
   const growsFrom = Math.min(period.until, Math.max(period.from, periodAt("month", present).from));
   const earlier = useRows(scope, period.from, growsFrom, [...columns], false);
@@ -53,7 +64,8 @@ export function useCosts(scope: string, period: Period, by: Dimension, present: 
     const { id } = sums;
     if (by === "user") return { ...sums, name: id, colour: (use?: Use) => colour(id, use) };
     if (!id) return { ...sums, name: by === "project" ? "Without a project" : "Without a GPU", colour: (use?: Use) => colour("", use) };
-    const name = by === "project" ? (titles.value.value!.get(id) ?? "A deleted project") : by === "workspace" ? workspaceName(id) : gpuName(id);
+    const name =
+      by === "project" ? (titles.value.value!.get(id) ?? "A deleted project") : by === "workspace" ? workspaceName(id) : gpuName(id);
     return { ...sums, name, colour: (use?: Use) => (by === "project" ? projectColour(name, use) : colourOf(rank, use)) };
   });
   return { groups, sources };

@@ -47,7 +47,8 @@ export function headline({ period, present, outlook, groups, hasFailed }: Facts)
 /** Compares the forecast with the budget. */
 function Comparison({ outlook, isDay }: { outlook: SpendingPeriod; isDay: boolean }) {
   const { limit_micro_usd: limit, used_up_at: usedUpAt, spent_micro_usd: spent, forecast_micro_usd: forecast } = outlook;
-  if (typeof limit !== "number") return <>There is no budget for the {isDay ? `day, which ends at ${endOfDay(outlook.until)}` : "month"}.</>;
+  if (typeof limit !== "number")
+    return <>There is no budget for the {isDay ? `day, which ends at ${endOfDay(outlook.until)}` : "month"}.</>;
   const budget = `budget of ${limitText(limit)}`;
   if (spent >= limit) return <b class="warn">The {budget} is used up: runs that cost money must wait.</b>;
   const rest = limit - (forecast < 10e6 ? forecast : Number(forecast.toPrecision(3))); // fits the rounded amount of the title

@@ -25,7 +25,13 @@ export function findIdleRuns(instances: Instance[], devices: Device[], readings:
     for (const instance of (holders ?? []).flatMap(({ run }) => byRun.get(run) ?? [])) {
       const rate = (instance.cost_rate_micro_usd_per_hour ?? 0) / (instance.latest_run?.resources.gpu_count || 1);
       const known = found.get(instance) ?? { gpus: 0, since, cost: 0, rate: 0 };
-      found.set(instance, { instance, gpus: known.gpus + 1, since: Math.min(since, known.since), cost: known.cost + (rate * (now - since - shortestTime)) / 3_600_000, rate: known.rate + rate });
+      found.set(instance, {
+        instance,
+        gpus: known.gpus + 1,
+        since: Math.min(since, known.since),
+        cost: known.cost + (rate * (now - since - shortestTime)) / 3_600_000,
+        rate: known.rate + rate,
+      });
     }
   }
   return [...found.values()].sort((a, b) => a.since - b.since);

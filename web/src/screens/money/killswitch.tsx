@@ -22,15 +22,29 @@ const read = (id: string | undefined): Promise<KillSwitch> =>
 
 function turn(id: string | undefined, active: boolean): Promise<KillSwitch> {
   const body = { active };
-  return bodyOf(id ? api.POST("/berth/v1/workspaces/{id}/kill-switch", { params: { path: { id } }, body }) : api.POST("/berth/v1/cluster/kill-switch", { body }));
+  return bodyOf(
+    id
+      ? api.POST("/berth/v1/workspaces/{id}/kill-switch", { params: { path: { id } }, body })
+      : api.POST("/berth/v1/cluster/kill-switch", { body }),
+  );
 }
 
 export function KillSwitchButton(props: SwitchProps) {
   const isOpen = useSignal(false);
-  if (props.isOn) return <Action small run={() => turn(props.workspace, false).then(props.refresh)}>Turn the kill switch off</Action>;
+  if (props.isOn)
+    return (
+      <Action small run={() => turn(props.workspace, false).then(props.refresh)}>
+        Turn the kill switch off
+      </Action>
+    );
   return (
     <>
-      <button type="button" class="small danger" aria-label={`Kill switch of ${props.workspace ? `workspace ${props.name}` : "the cluster"}`} onClick={() => (isOpen.value = true)}>
+      <button
+        type="button"
+        class="small danger"
+        aria-label={`Kill switch of ${props.workspace ? `workspace ${props.name}` : "the cluster"}`}
+        onClick={() => (isOpen.value = true)}
+      >
         Kill switch…
       </button>
       {isOpen.value && <KillSwitchDialog {...props} onClose={() => (isOpen.value = false)} />}
@@ -52,8 +66,8 @@ function KillSwitchDialog({ workspace, name, refresh, onClose }: SwitchProps & {
     <Dialog title={`Stop everything in ${scope}`} onClose={onClose}>
       <div class="content">
         <p>
-          The kill switch stops all runs in {scope}, and no run starts while the switch is on. Files on the disks of the instances are kept. Stopped runs don't start again by themselves when the
-          switch is off.
+          The kill switch stops all runs in {scope}, and no run starts while the switch is on. Files on the disks of the instances are kept.
+          Stopped runs don't start again by themselves when the switch is off.
         </p>
         <Failure error={preview.error.value} />
         {preview.value.value && <Stopped preview={preview.value.value} />}

@@ -27,7 +27,8 @@ interface Limit {
 /** Limits by name. Null and undefined: there is no limit. */
 type Values = Record<string, unknown>;
 
-const textOf = ({ name, isMoney }: Limit, values: Values) => (isMoney ? amountText(values[name] as number | undefined) : String(values[name] ?? ""));
+const textOf = ({ name, isMoney }: Limit, values: Values) =>
+  isMoney ? amountText(values[name] as number | undefined) : String(values[name] ?? "");
 
 /** Returns what somebody has typed as the value of a limit; null removes the limit. */
 function parseLimit({ title, isMoney }: Limit, text: string): number | null {
@@ -54,7 +55,15 @@ export function WorkspaceLimits({ id, onClose, onSaved }: LimitsProps & { id: st
   return (
     <Dialog title={`Limits of ${current?.slug ?? "the workspace"}`} onClose={onClose}>
       <Failure error={workspace.error.value} />
-      {current && <Form limits={workspaceLimits} values={current.limits} command={`berth workspace set ${quote(current.slug)}`} save={save} onClose={onClose} />}
+      {current && (
+        <Form
+          limits={workspaceLimits}
+          values={current.limits}
+          command={`berth workspace set ${quote(current.slug)}`}
+          save={save}
+          onClose={onClose}
+        />
+      )}
     </Dialog>
   );
 }
@@ -91,7 +100,9 @@ function Form({ limits, values, command, save, onClose }: FormProps) {
   };
   return (
     <div class="content money-form">
-      <p>When a budget is used up, the runs that it pays for are stopped. Their files stay. The other limits stop nothing: new runs wait.</p>
+      <p>
+        When a budget is used up, the runs that it pays for are stopped. Their files stay. The other limits stop nothing: new runs wait.
+      </p>
       {limits
         .filter((limit) => !limit.isForAdmins || me.value?.cluster_admin)
         .sort((a, b) => +b.isMoney - +a.isMoney || a.title.localeCompare(b.title))

@@ -22,14 +22,28 @@ test("periods are whole days of UTC", () => {
   const december = periodAt("month", periodAt("month", newYear).from - 1);
   assert.deepEqual([dayOf(december.from), dayOf(december.until)], ["2026-12-01", "2027-01-01"]);
   assert.deepEqual([stepsUntil(december, newYear), stepsUntil(periodAt("day", newYear), newYear)], [31, 1]);
-  assert.deepEqual([december, periodAt("month", newYear), periodAt("day", newYear), periodAt("year", newYear)].map((period) => nameOf(period, newYear)), ["December 2026", "January", "Today", "2027"]);
+  assert.deepEqual(
+    [december, periodAt("month", newYear), periodAt("day", newYear), periodAt("year", newYear)].map((period) => nameOf(period, newYear)),
+    ["December 2026", "January", "Today", "2027"],
+  );
 });
 
 test("the areas of the chart add up over time and over people", () => {
-  const rows = [1, 2].flatMap((cost) => ["2027-01-01", "2027-01-03"].map((day) => ({ user: `u${cost}`, day, spent_micro_usd: cost, charged_ms: 0, gpu_ms: 0, runs: 1 })));
+  const rows = [1, 2].flatMap((cost) =>
+    ["2027-01-01", "2027-01-03"].map((day) => ({ user: `u${cost}`, day, spent_micro_usd: cost, charged_ms: 0, gpu_ms: 0, runs: 1 })),
+  );
   const sums = sumRows(rows, (row) => row.user ?? "", periodAt("month", newYear), 3);
-  assert.deepEqual(sums.map(({ id, cost }) => [id, cost]), [["u2", 4], ["u1", 2]]);
-  assert.deepEqual(stackEdges(sums), [[0, 2, 2, 4], [0, 3, 3, 6]]);
+  assert.deepEqual(
+    sums.map(({ id, cost }) => [id, cost]),
+    [
+      ["u2", 4],
+      ["u1", 2],
+    ],
+  );
+  assert.deepEqual(stackEdges(sums), [
+    [0, 2, 2, 4],
+    [0, 3, 3, 6],
+  ]);
   assert.deepEqual(gridLines(32_000), [10_000, 20_000, 30_000]);
 });
 
@@ -38,7 +52,9 @@ test("idle GPUs cost their part of the run, after the first minute", () => {
   const minutes = [61, 11, 0.9];
   const devices = minutes.map((uuid) => ({ uuid: String(uuid), holders: [{ run: "of another workspace" }, { run: "r" }] }) as Device);
   const readings = new Map(minutes.map((ago) => [String(ago), { idle_since: new Date(newYear - ago * 60_000).toISOString() } as Reading]));
-  assert.deepEqual(findIdleRuns([instance], devices, readings, newYear), [{ instance, gpus: 2, since: newYear - 61 * 60_000, cost: 3.5e6, rate: 6e6 }]);
+  assert.deepEqual(findIdleRuns([instance], devices, readings, newYear), [
+    { instance, gpus: 2, since: newYear - 61 * 60_000, cost: 3.5e6, rate: 6e6 },
+  ]);
 });
 
 test("spreadsheets don't run names as formulas", () => {
@@ -46,5 +62,8 @@ test("spreadsheets don't run names as formulas", () => {
   assert.equal(csvCell("a,b"), '"a,b"');
   assert.equal(csvCell(-5), "-5");
   assert.equal(csvCell(undefined), "");
-  assert.equal(csvLines(['{"day":"2027-01-01","user":"@anna","amount_micro_usd":5,"final":true}']), ",,,'@anna,,,,2027-01-01,,,5,,,true,,,,0,0,\n");
+  assert.equal(
+    csvLines(['{"day":"2027-01-01","user":"@anna","amount_micro_usd":5,"final":true}']),
+    ",,,'@anna,,,,2027-01-01,,,5,,,true,,,,0,0,\n",
+  );
 });

@@ -21,15 +21,18 @@ export const dayOf = (ms: number) => new Date(ms).toISOString().slice(0, 10);
 export function periodAt(unit: Unit, at: number): Period {
   const date = new Date(at);
   const [year, month, day] = [date.getUTCFullYear(), date.getUTCMonth(), date.getUTCDate()];
-  const start = (later: number) => ({ day: Date.UTC(year, month, day + later), month: Date.UTC(year, month + later), year: Date.UTC(year + later, 0) })[unit];
+  const start = (later: number) =>
+    ({ day: Date.UTC(year, month, day + later), month: Date.UTC(year, month + later), year: Date.UTC(year + later, 0) })[unit];
   return { unit, from: start(0), until: start(1), step: unit === "day" ? hour : dayLength };
 }
 
 /** Returns the number of the steps of a period that have begun at a time. */
-export const stepsUntil = ({ from, until, step }: Period, at: number) => Math.max(1, Math.floor((Math.min(at, until - 1) - from) / step) + 1);
+export const stepsUntil = ({ from, until, step }: Period, at: number) =>
+  Math.max(1, Math.floor((Math.min(at, until - 1) - from) / step) + 1);
 
 /** Formats a date of UTC. */
-export const utcDate = (at: number, options: Intl.DateTimeFormatOptions) => new Date(at).toLocaleDateString("en-GB", { ...options, timeZone: "UTC" });
+export const utcDate = (at: number, options: Intl.DateTimeFormatOptions) =>
+  new Date(at).toLocaleDateString("en-GB", { ...options, timeZone: "UTC" });
 
 /** Returns the name of a period, such as "Today", "21 December", "December", "December 2025" or "2026". */
 export function nameOf({ unit, from, until }: Period, present: number): string {

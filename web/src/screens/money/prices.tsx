@@ -25,7 +25,11 @@ export function Prices() {
     <Section title="Prices" end={add} class="money-prices">
       <Problem of={book} />
       {items?.length === 0 && <p class="empty">Nothing has a price, so runs cost nothing and budgets have no effect.</p>}
-      {!!items?.length && !!unpriced?.length && <p class="warn">{listOf(unpriced)} {unpriced.length === 1 ? "has" : "have"} no price. Where a budget applies, runs can't use these GPUs.</p>}
+      {!!items?.length && !!unpriced?.length && (
+        <p class="warn">
+          {listOf(unpriced)} {unpriced.length === 1 ? "has" : "have"} no price. Where a budget applies, runs can't use these GPUs.
+        </p>
+      )}
       {!!items?.length && <PriceTable prices={items as Price[]} onEdit={mayEdit ? (price) => (edited.value = price) : undefined} />}
       {edited.value && <PriceDialog price={edited.value} onClose={() => (edited.value = undefined)} refresh={book.refresh} />}
     </Section>
@@ -87,12 +91,19 @@ function PriceDialog({ price, onClose, refresh }: PriceDialogProps) {
   const save = async () => {
     const micro = parseAmount(amount.value);
     if (micro === undefined) throw new ApiError("The price must be an amount in USD, such as 2.50.", "invalid");
-    const body = { resource: resource.value, gpu_type: resource.value === "gpu" ? type.value.trim() : undefined, node: price.node, amount_micro_usd_per_hour: micro };
+    const body = {
+      resource: resource.value,
+      gpu_type: resource.value === "gpu" ? type.value.trim() : undefined,
+      node: price.node,
+      amount_micro_usd_per_hour: micro,
+    };
     await bodyOf(api.PUT("/berth/v1/prices", { body }));
     await done();
   };
   const remove = async () => {
-    await bodyOf(api.DELETE("/berth/v1/prices", { params: { query: { resource: resource.value, gpu_type: price.gpu_type, node: price.node } } }));
+    await bodyOf(
+      api.DELETE("/berth/v1/prices", { params: { query: { resource: resource.value, gpu_type: price.gpu_type, node: price.node } } }),
+    );
     await done();
   };
   const what = resource.value === "gpu" ? `gpu ${quote(type.value.trim() || "a100")}` : resource.value;
@@ -119,7 +130,9 @@ function PriceDialog({ price, onClose, refresh }: PriceDialogProps) {
           <input inputMode="decimal" value={amount} onInput={(event) => (amount.value = event.currentTarget.value)} />
         </Field>
         <footer>
-          <CopyLine text={`berth price set ${what} ${quote(amount.value.trim() || "2.50")}${price.node ? ` --node ${quote(price.node)}` : ""}`} />
+          <CopyLine
+            text={`berth price set ${what} ${quote(amount.value.trim() || "2.50")}${price.node ? ` --node ${quote(price.node)}` : ""}`}
+          />
           {!isNew && (
             <Action kind="danger" run={remove}>
               Remove

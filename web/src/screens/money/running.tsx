@@ -22,28 +22,45 @@ const isAskedOfMe = ({ asked, owner }: Instance) => !!asked && isMe(owner);
 
 /** The idle runs and all runs of a workspace, or of all workspaces ("*"). */
 export function ActiveRuns({ scope }: { scope: string }) {
-  const instances = useResource(() => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { workspace: scope, status: "RUNNING", array: "*", ...page } } })), [scope], {
-    polls: true,
-    changedBy: eventsOf("run.", "instance."),
-  });
+  const instances = useResource(
+    () =>
+      listAll<Instance>((page) =>
+        api.GET("/berth/v1/instances", { params: { query: { workspace: scope, status: "RUNNING", array: "*", ...page } } }),
+      ),
+    [scope],
+    {
+      polls: true,
+      changedBy: eventsOf("run.", "instance."),
+    },
+  );
   const devices = useDevices().value.value;
   const readings = useReadings().value.value;
   const all = instances.value.value;
   const idle = all && devices && readings ? findIdleRuns(all, devices, readings, Date.now()) : [];
   const isListedIdle = (instance: Instance) => idle.some((run) => run.instance === instance);
-  const running = all?.filter(({ array }) => !array).sort((a, b) => +isAskedOfMe(b) - +isAskedOfMe(a) || rateOf(b) - rateOf(a) || a.name.localeCompare(b.name));
+  const running = all
+    ?.filter(({ array }) => !array)
+    .sort((a, b) => +isAskedOfMe(b) - +isAskedOfMe(a) || rateOf(b) - rateOf(a) || a.name.localeCompare(b.name));
   return (
     <>
       {idle.length > 0 && (
         <Section title="Held, but idle now" end={<small>{hourly(sumOf(idle, ({ rate }) => rate))}</small>} class="money-idle">
-          <ShortList items={idle.toSorted((a, b) => +isMe(b.instance.owner) - +isMe(a.instance.owner))} row={(run) => <IdleRow key={run.instance.id} {...run} />} />
+          <ShortList
+            items={idle.toSorted((a, b) => +isMe(b.instance.owner) - +isMe(a.instance.owner))}
+            row={(run) => <IdleRow key={run.instance.id} {...run} />}
+          />
         </Section>
       )}
       <Section title="Running now" end={!!running?.length && <small>{hourly(sumOf(running, rateOf))}</small>} class="money-running">
         <Problem of={instances} />
         {!running && !instances.error.value && <Bone width="100%" />}
         {running?.length === 0 && <p class="empty">Nothing runs now.</p>}
-        {!!running?.length && <ShortList items={running} row={(instance) => <RunningRow key={instance.id} instance={instance} showsAsk={!isListedIdle(instance)} />} />}
+        {!!running?.length && (
+          <ShortList
+            items={running}
+            row={(instance) => <RunningRow key={instance.id} instance={instance} showsAsk={!isListedIdle(instance)} />}
+          />
+        )}
       </Section>
     </>
   );
@@ -113,7 +130,9 @@ function RunningRow({ instance, showsAsk }: { instance: Instance; showsAsk: bool
       <span class="name">
         <Name instance={instance} />
       </span>
-      <span class="soft hide">{instance.job_array ? count(instance.job_array.counts.running, "run") : gpus ? count(gpus, "GPU") : "no GPU"}</span>
+      <span class="soft hide">
+        {instance.job_array ? count(instance.job_array.counts.running, "run") : gpus ? count(gpus, "GPU") : "no GPU"}
+      </span>
       <span class="soft right">{rateOf(instance) ? hourly(rateOf(instance)) : "not charged"}</span>
       <b class="right fades">
         <LiveAmount micro={instance.cost_micro_usd} perHour={rateOf(instance)} />

@@ -18,7 +18,11 @@ const names: Record<Dimension, [one: string, many: string]> = {
 const idleShare = ({ gpuMs, idleMs }: Group) => (gpuMs ? idleMs / gpuMs : undefined);
 
 /** The columns by which the table can be sorted, the highest value first. */
-const orders: Record<string, (group: Group) => number> = { cost: ({ cost }) => cost, time: ({ gpuMs }) => gpuMs, idle: (group) => idleShare(group) ?? -1 };
+const orders: Record<string, (group: Group) => number> = {
+  cost: ({ cost }) => cost,
+  time: ({ gpuMs }) => gpuMs,
+  idle: (group) => idleShare(group) ?? -1,
+};
 
 const firstRows = 25;
 const highIdleShare = 0.3;
@@ -40,7 +44,14 @@ export function CostTable({ scope, period, present, by, groups, hasFailed, onPoi
   const showsAll = useSignal(false);
   const order = Object.keys(orders).find((name) => name === query("sort")) ?? "cost";
   const sorted = groups?.toSorted((a, b) => orders[order](b) - orders[order](a));
-  const choice = <Segments label="Costs by" options={dimensionsOf(scope).map((name) => [name, names[name][1]] as const)} value={by} onChange={(name) => setQuery({ by: name === "user" ? "" : name })} />;
+  const choice = (
+    <Segments
+      label="Costs by"
+      options={dimensionsOf(scope).map((name) => [name, names[name][1]] as const)}
+      value={by}
+      onChange={(name) => setQuery({ by: name === "user" ? "" : name })}
+    />
+  );
   const heading = (name: string, text: string, style = "") => (
     <th class={`right ${style}`} aria-sort={order === name ? "descending" : undefined}>
       <button type="button" onClick={() => setQuery({ sort: name === "cost" ? "" : name })}>
@@ -69,8 +80,17 @@ export function CostTable({ scope, period, present, by, groups, hasFailed, onPoi
             </tr>
           </thead>
           <tbody>
-            {sorted?.slice(0, showsAll.value ? undefined : firstRows).map((group) => <Row key={group.id} group={group} isPerson={by === "user"} period={period} highest={groups![0].cost} onPoint={onPoint} />)}
-            {!sorted && [0, 1, 2].map((row) => <tr key={row}><td colSpan={6}><Bone width="100%" /></td></tr>)}
+            {sorted?.slice(0, showsAll.value ? undefined : firstRows).map((group) => (
+              <Row key={group.id} group={group} isPerson={by === "user"} period={period} highest={groups![0].cost} onPoint={onPoint} />
+            ))}
+            {!sorted &&
+              [0, 1, 2].map((row) => (
+                <tr key={row}>
+                  <td colSpan={6}>
+                    <Bone width="100%" />
+                  </td>
+                </tr>
+              ))}
           </tbody>
         </table>
       )}
@@ -92,24 +112,46 @@ function rangeText({ unit, from, until }: Period, present: number): string {
   return `${unit === "month" ? 1 : date(from)} to ${date(last)}`;
 }
 
-function Row({ group, isPerson, period, highest, onPoint }: { group: Group; isPerson: boolean; period: Period; highest: number; onPoint: (id: string) => void }) {
+function Row({
+  group,
+  isPerson,
+  period,
+  highest,
+  onPoint,
+}: {
+  group: Group;
+  isPerson: boolean;
+  period: Period;
+  highest: number;
+  onPoint: (id: string) => void;
+}) {
   const idle = idleShare(group);
   const width = (amount: number) => `${highest ? (100 * amount) / highest : 0}%`;
   return (
     <tr onPointerEnter={() => onPoint(group.id)}>
       <td title={group.name}>{isPerson ? <Person user={group.name} /> : group.name}</td>
       <td class="hide">
-        <Bars values={period.unit === "year" ? byMonth(group.steps, period) : group.steps} slots={{ day: 24, month: Math.max(22, group.steps.length), year: 12 }[period.unit]} colour={group.colour()} />
+        <Bars
+          values={period.unit === "year" ? byMonth(group.steps, period) : group.steps}
+          slots={{ day: 24, month: Math.max(22, group.steps.length), year: 12 }[period.unit]}
+          colour={group.colour()}
+        />
       </td>
       <td class="right hide">{gpuTime(group.gpuMs)}</td>
-      <td class={(idle ?? 0) > highIdleShare ? "right warn" : "right"} title={group.idleCost ? `Idle GPUs have cost ${money(group.idleCost)}` : undefined}>
+      <td
+        class={(idle ?? 0) > highIdleShare ? "right warn" : "right"}
+        title={group.idleCost ? `Idle GPUs have cost ${money(group.idleCost)}` : undefined}
+      >
         {percent(idle)}
       </td>
       <td class="right">
         <b>{costText(group.cost, highest)}</b>
       </td>
       <td>
-        <span class="money-share fades" style={{ "--load": group.colour(), "--held": group.colour("held"), "--edge": group.colour("edge") }}>
+        <span
+          class="money-share fades"
+          style={{ "--load": group.colour(), "--held": group.colour("held"), "--edge": group.colour("edge") }}
+        >
           <i style={{ width: width(group.cost - group.idleCost) }} />
           <i style={{ width: width(group.idleCost) }} />
         </span>
@@ -135,7 +177,17 @@ function Bars({ values, slots, colour }: { values: number[]; slots: number; colo
     <svg class="fades" width={width} height={height} aria-hidden="true">
       {values.map((value, at) => {
         const size = Math.max(1, (value / highest) * (height - 2));
-        return <rect key={at} x={(at * width) / slots} y={height - size} width={width / slots - 1.5} height={size} rx="1" fill={value ? colour : "var(--line)"} />;
+        return (
+          <rect
+            key={at}
+            x={(at * width) / slots}
+            y={height - size}
+            width={width / slots - 1.5}
+            height={size}
+            rx="1"
+            fill={value ? colour : "var(--line)"}
+          />
+        );
       })}
     </svg>
   );

@@ -16,14 +16,26 @@ export function Tally() {
   return (
     <a class="tally fades" href={href("money?period=day")}>
       <span class="sum">
-        <strong>{spending ? <LiveAmount micro={spending.day.spent_micro_usd} perHour={spending.rate_micro_usd_per_hour} at={spending.at} /> : error.value ? "–" : <Bone width={96} />}</strong>{" "}
+        <strong>
+          {spending ? (
+            <LiveAmount micro={spending.day.spent_micro_usd} perHour={spending.rate_micro_usd_per_hour} at={spending.at} />
+          ) : error.value ? (
+            "–"
+          ) : (
+            <Bone width={96} />
+          )}
+        </strong>{" "}
         <span class="soft">today</span>
       </span>
       <Track spent={day?.spent_micro_usd ?? 0} forecast={day?.forecast_micro_usd ?? 0} limit={day?.limit_micro_usd} />
       <small class="ends soft">
         {!day && <span>{error.value ? "The costs couldn't be read." : <Bone width={140} />}</span>}
         {day?.used_up_at && <span class="warn">used up at about {clock(day.used_up_at)}</span>}
-        {day && !day.used_up_at && <span>{day.forecast_micro_usd ? `about ${roughMoney(day.forecast_micro_usd)} by ${endOfDay(day.until)}` : "nothing costs money now"}</span>}
+        {day && !day.used_up_at && (
+          <span>
+            {day.forecast_micro_usd ? `about ${roughMoney(day.forecast_micro_usd)} by ${endOfDay(day.until)}` : "nothing costs money now"}
+          </span>
+        )}
         {day && <span>{hasLimit ? `limit ${limitText(day.limit_micro_usd!)}` : "no limit"}</span>}
       </small>
     </a>

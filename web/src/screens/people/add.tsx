@@ -51,7 +51,8 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
         </Field>
         {mayIssueKey && (
           <label class="check">
-            <input type="checkbox" checked={needsKey} onChange={(event) => (needsKey.value = event.currentTarget.checked)} /> Create an API key, and show how to log in with the key
+            <input type="checkbox" checked={needsKey} onChange={(event) => (needsKey.value = event.currentTarget.checked)} /> Create an API
+            key, and show how to log in with the key
           </label>
         )}
         <footer>

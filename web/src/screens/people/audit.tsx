@@ -23,7 +23,14 @@ export function Audit() {
     <>
       <div class="toolbar" role="search">
         {filters.map(({ name, label }) => (
-          <input key={name} type="search" aria-label={label} placeholder={label} value={query(name)} onChange={(event) => setQuery({ [name]: event.currentTarget.value.trim() })} />
+          <input
+            key={name}
+            type="search"
+            aria-label={label}
+            placeholder={label}
+            value={query(name)}
+            onChange={(event) => setQuery({ [name]: event.currentTarget.value.trim() })}
+          />
         ))}
       </div>
       <Changes key={JSON.stringify([actor, action, object])} filter={{ actor, action: action?.replaceAll(" ", "_"), object }} />
@@ -84,7 +91,13 @@ const Records = ({ records, known }: { records: AuditRecord[]; known: Known }) =
             </td>
             <td class="text">{record.action.replaceAll("_", " ")}</td>
             <td class="text">
-              {record.result === "ok" ? <span class="soft">done</span> : <><Badge tone="bad">refused</Badge> <small>{record.result.toLowerCase().replaceAll("_", " ")}</small></>}
+              {record.result === "ok" ? (
+                <span class="soft">done</span>
+              ) : (
+                <>
+                  <Badge tone="bad">refused</Badge> <small>{record.result.toLowerCase().replaceAll("_", " ")}</small>
+                </>
+              )}
             </td>
             <td class="p2 text">
               <Target record={record} known={known} />
@@ -101,7 +114,9 @@ const Records = ({ records, known }: { records: AuditRecord[]; known: Known }) =
 type Known = Map<string, { name: string; to: string }>;
 
 function useKnown(): Known {
-  const instances = useResource(() => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { workspace: "*", ...page } } })), []).value.value ?? [];
+  const instances =
+    useResource(() => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { workspace: "*", ...page } } })), [])
+      .value.value ?? [];
   const nodes = useNodes().value.value ?? [];
   const keys = useResource(() => listAll<Key>((page) => api.GET("/berth/v1/keys", { params: { query: page } })), []).value.value ?? [];
   return new Map<string, { name: string; to: string }>([
@@ -120,7 +135,10 @@ function Target({ record: { target, action }, known }: { record: AuditRecord; kn
   if (!/[0-9a-f]{8}-[0-9a-f]{4}-|[0-9a-f]{16}/.test(target)) return <>{target}</>;
   return (
     <>
-      <a class="soft" href={href(action.endsWith("_instance") ? `instances/${target}` : `people?tab=audit&object=${encodeURIComponent(target)}`)}>
+      <a
+        class="soft"
+        href={href(action.endsWith("_instance") ? `instances/${target}` : `people?tab=audit&object=${encodeURIComponent(target)}`)}
+      >
         {action.endsWith("_instance") ? "the instance" : "its changes"}
       </a>{" "}
       <Copy text={target} label="id" />

@@ -80,15 +80,24 @@ const KeyTable = ({ keys, refresh, onRotated }: KeyTableProps) => (
   </div>
 );
 
-const scopes: Partial<Record<Key["kind"], string>> = { admin: "the whole cluster", user: "all workspaces of the user", metrics: "reading /metrics" };
+const scopes: Partial<Record<Key["kind"], string>> = {
+  admin: "the whole cluster",
+  user: "all workspaces of the user",
+  metrics: "reading /metrics",
+};
 
 function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys"> & { apiKey: Key }) {
   const params = { params: { path: { id: key.id } } };
-  const limits = [key.read_only && (key.read_contents ? "reads contents" : "read-only"), ...(key.allowed_ips ?? [])].filter(Boolean).join(", ");
-  const mayChange = !me.value?.read_only && (key.user === me.value?.user || me.value?.cluster_admin || (key.workspace !== undefined && mayManage(key.workspace)));
+  const limits = [key.read_only && (key.read_contents ? "reads contents" : "read-only"), ...(key.allowed_ips ?? [])]
+    .filter(Boolean)
+    .join(", ");
+  const mayChange =
+    !me.value?.read_only &&
+    (key.user === me.value?.user || me.value?.cluster_admin || (key.workspace !== undefined && mayManage(key.workspace)));
   const rotate = async () => onRotated((await bodyOf(api.POST("/berth/v1/keys/{id}/rotate", params))) as IssuedKey);
   const keepsIssued = useSignal(false);
-  const revoke = () => bodyOf(api.DELETE("/berth/v1/keys/{id}", { params: { ...params.params, query: { keep_issued: keepsIssued.value } } })).then(refresh);
+  const revoke = () =>
+    bodyOf(api.DELETE("/berth/v1/keys/{id}", { params: { ...params.params, query: { keep_issued: keepsIssued.value } } })).then(refresh);
   return (
     <tr>
       <td class="text">
@@ -105,15 +114,21 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
         {mayChange && (
           <span class="buttons">
             <Confirm text="New secret" title="Replace the secret?" command={`berth key rotate ${key.id}`} run={rotate}>
-              The current secret of the key {key.name} of {key.user} becomes invalid at once. You get a new secret. What was issued with the old secret stays valid, so revoke a
-              stolen key instead.
+              The current secret of the key {key.name} of {key.user} becomes invalid at once. You get a new secret. What was issued with the
+              old secret stays valid, so revoke a stolen key instead.
             </Confirm>
-            <Confirm text="Revoke" title="Revoke the key?" command={`berth key revoke ${key.id}${keepsIssued.value ? " --keep-issued" : ""}`} run={revoke}>
-              Whoever uses the key {key.name} of {key.user} is refused at once. A revoked key never becomes valid again. The API keys, SSH keys and join tokens that
-              were issued with this key end too, also those of other users.
+            <Confirm
+              text="Revoke"
+              title="Revoke the key?"
+              command={`berth key revoke ${key.id}${keepsIssued.value ? " --keep-issued" : ""}`}
+              run={revoke}
+            >
+              Whoever uses the key {key.name} of {key.user} is refused at once. A revoked key never becomes valid again. The API keys, SSH
+              keys and join tokens that were issued with this key end too, also those of other users.
               <br />
               <label class="check">
-                <input type="checkbox" checked={keepsIssued} onChange={(event) => (keepsIssued.value = event.currentTarget.checked)} /> Keep them: the key wasn't stolen
+                <input type="checkbox" checked={keepsIssued} onChange={(event) => (keepsIssued.value = event.currentTarget.checked)} /> Keep
+                them: the key wasn't stolen
               </label>
             </Confirm>
           </span>
@@ -147,7 +162,13 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
     const kind: Key["kind"] = scope.value === "user" ? "user" : "workspace";
     const service = scope.value === "service";
     const rights = { read_only: isReadOnly.value, read_contents: isReadOnly.value && readsContents.value };
-    const body = { kind, name: name.value.trim(), ttl_seconds: days.value * 86_400, ...rights, ...(kind === "workspace" && { workspace: workspace.id, service }) };
+    const body = {
+      kind,
+      name: name.value.trim(),
+      ttl_seconds: days.value * 86_400,
+      ...rights,
+      ...(kind === "workspace" && { workspace: workspace.id, service }),
+    };
     await onCreated((await bodyOf(api.POST("/berth/v1/keys", { body }))) as IssuedKey);
   };
   return (
@@ -173,11 +194,13 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
           </select>
         </Field>
         <label class="check">
-          <input type="checkbox" checked={isReadOnly} onChange={(event) => (isReadOnly.value = event.currentTarget.checked)} /> The key can only read lists, states and costs
+          <input type="checkbox" checked={isReadOnly} onChange={(event) => (isReadOnly.value = event.currentTarget.checked)} /> The key can
+          only read lists, states and costs
         </label>
         {isReadOnly.value && (
           <label class="check">
-            <input type="checkbox" checked={readsContents} onChange={(event) => (readsContents.value = event.currentTarget.checked)} /> Also logs and files, which can contain secrets
+            <input type="checkbox" checked={readsContents} onChange={(event) => (readsContents.value = event.currentTarget.checked)} /> Also
+            logs and files, which can contain secrets
           </label>
         )}
         <footer>

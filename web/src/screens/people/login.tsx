@@ -31,7 +31,9 @@ export function LoginLines({ issued, workspace }: { issued: IssuedKey; workspace
         </p>
       )}
       {issued.allowed_ips && <p>The key works only for clients at {issued.allowed_ips.join(", ")}.</p>}
-      <p class="warn">This is the only time that the key is shown. Send the line over a private channel: whoever has the key acts as {issued.user}.</p>
+      <p class="warn">
+        This is the only time that the key is shown. Send the line over a private channel: whoever has the key acts as {issued.user}.
+      </p>
     </>
   );
 }

@@ -71,7 +71,8 @@ function Row({ member, activity, refresh }: { member: Member; activity: Activity
   return (
     <tr>
       <td class="text">
-        <Person user={member.user} /> {member.user === me.value?.user && <small>(you)</small>} {member.blocked && <Badge tone="bad">blocked</Badge>}
+        <Person user={member.user} /> {member.user === me.value?.user && <small>(you)</small>}{" "}
+        {member.blocked && <Badge tone="bad">blocked</Badge>}
       </td>
       <td>
         <RoleOf member={member} refresh={refresh} />
@@ -92,14 +93,17 @@ function Row({ member, activity, refresh }: { member: Member; activity: Activity
           <i style={{ width: `${(100 * spent) / Math.max(1, ...(activity?.spent.values() ?? []))}%`, background: colour(member.user) }} />
         </span>
       </td>
-      <td class="right">{mayManage(member.workspace) && member.user !== me.value?.user && <MemberActions member={member} refresh={refresh} />}</td>
+      <td class="right">
+        {mayManage(member.workspace) && member.user !== me.value?.user && <MemberActions member={member} refresh={refresh} />}
+      </td>
     </tr>
   );
 }
 
 function RoleOf({ member, refresh }: { member: Member; refresh: () => Promise<void> }) {
   const problem = useSignal<Error | undefined>(undefined);
-  const mayAppoint = !me.value?.read_only && member.user !== me.value?.user && ["owner", "cluster_admin"].includes(roleIn(member.workspace) ?? "");
+  const mayAppoint =
+    !me.value?.read_only && member.user !== me.value?.user && ["owner", "cluster_admin"].includes(roleIn(member.workspace) ?? "");
   if (!mayAppoint || !member.role) return <>{member.role || "no member"}</>;
   const change = async (select: HTMLSelectElement) => {
     problem.value = undefined;
@@ -139,8 +143,14 @@ function MemberActions({ member, refresh }: { member: Member; refresh: () => Pro
           <>
             <Action run={() => (member.blocked ? unblock() : block()).then(close)}>{member.blocked ? "Unblock" : "Block"}</Action>
             {member.role && (
-              <Confirm text="Remove" title={`Remove ${user}?`} command={`berth member rm ${quote(user)} ${workspaceOption(workspace)}`.trim()} run={() => remove().then(close)}>
-                All runs, keys and secrets of {user} in this workspace end, also the service keys that {user} has issued. The files are kept for a hand-over.
+              <Confirm
+                text="Remove"
+                title={`Remove ${user}?`}
+                command={`berth member rm ${quote(user)} ${workspaceOption(workspace)}`.trim()}
+                run={() => remove().then(close)}
+              >
+                All runs, keys and secrets of {user} in this workspace end, also the service keys that {user} has issued. The files are kept
+                for a hand-over.
               </Confirm>
             )}
           </>

@@ -18,7 +18,10 @@ export function NewWorkspace({ onClose }: { onClose: () => void }) {
   return (
     <Dialog title="New workspace" onClose={onClose}>
       <div class="content">
-        <p>A workspace belongs to a team. Its members see each other's instances, and nothing of other workspaces. Limits and budgets apply to each workspace.</p>
+        <p>
+          A workspace belongs to a team. Its members see each other's instances, and nothing of other workspaces. Limits and budgets apply
+          to each workspace.
+        </p>
         <Field label="Name">
           <input value={name} onInput={(event) => (name.value = event.currentTarget.value)} />
         </Field>

@@ -9,14 +9,18 @@ import { me } from "../../me";
 import type { OwnWorkspace, SSHKey } from "../../model";
 
 export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }) {
-  const keys = useResource(() => listAll<SSHKey>((page) => api.GET("/berth/v1/workspaces/{id}/ssh-keys", { params: { path: { id }, query: page } })), [id]);
+  const keys = useResource(
+    () => listAll<SSHKey>((page) => api.GET("/berth/v1/workspaces/{id}/ssh-keys", { params: { path: { id }, query: page } })),
+    [id],
+  );
   const text = useSignal("");
   const add = async () => {
     await bodyOf(api.POST("/berth/v1/workspaces/{id}/ssh-keys", { params: { path: { id } }, body: { public_key: text.value.trim() } }));
     text.value = "";
     await keys.refresh();
   };
-  const remove = (key: string) => bodyOf(api.DELETE("/berth/v1/workspaces/{id}/ssh-keys/{key}", { params: { path: { id, key } } })).then(keys.refresh);
+  const remove = (key: string) =>
+    bodyOf(api.DELETE("/berth/v1/workspaces/{id}/ssh-keys/{key}", { params: { path: { id, key } } })).then(keys.refresh);
   const list = keys.value.value;
   return (
     <div class="ssh-keys">
@@ -49,8 +53,17 @@ export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }
       </ul>
       {!me.value?.read_only && (
         <>
-          <Field label="Add a public key" hint="One line, such as the content of ~/.ssh/id_ed25519.pub. The key expires with your own API key or sign-in: to renew the key, add it again.">
-            <textarea rows={3} value={text} spellcheck={false} placeholder="ssh-ed25519 AAAA… you@laptop" onInput={(event) => (text.value = event.currentTarget.value)} />
+          <Field
+            label="Add a public key"
+            hint="One line, such as the content of ~/.ssh/id_ed25519.pub. The key expires with your own API key or sign-in: to renew the key, add it again."
+          >
+            <textarea
+              rows={3}
+              value={text}
+              spellcheck={false}
+              placeholder="ssh-ed25519 AAAA… you@laptop"
+              onInput={(event) => (text.value = event.currentTarget.value)}
+            />
           </Field>
           <div>
             <Action disabled={!text.value.trim()} run={add}>

@@ -13,15 +13,22 @@ async function readActivity(id: string) {
     bodyOf(api.GET("/berth/v1/workspaces/{id}/usage", { params: { path: { id } } })),
     bodyOf(api.GET("/berth/v1/usage", { params: { query: { workspace: id, since: today, until: today, by: ["user"] } } })),
   ]);
-  return { runs: usage.concurrency?.holders ?? [], spent: new Map((costs.items ?? []).map((row) => [row.user ?? "", row.spent_micro_usd])) };
+  return {
+    runs: usage.concurrency?.holders ?? [],
+    spent: new Map((costs.items ?? []).map((row) => [row.user ?? "", row.spent_micro_usd])),
+  };
 }
 
 export type Activity = Awaited<ReturnType<typeof readActivity>>;
 
 export const useTeam = (id: string) => ({
-  members: useResource(() => listAll<Member>((page) => api.GET("/berth/v1/workspaces/{id}/members", { params: { path: { id }, query: page } })), [id], {
-    changedBy: eventsOf("member."),
-  }),
+  members: useResource(
+    () => listAll<Member>((page) => api.GET("/berth/v1/workspaces/{id}/members", { params: { path: { id }, query: page } })),
+    [id],
+    {
+      changedBy: eventsOf("member."),
+    },
+  ),
   activity: useResource(() => readActivity(id), [id], { polls: true, changedBy: eventsOf("run.") }),
 });
 
@@ -41,8 +48,25 @@ export function TeamSentence({ team: { activity } }: { team: Team }) {
   const [top] = [...spent].filter(([user, amount]) => user && amount >= 10_000).sort((a, b) => b[1] - a[1]);
   return (
     <>
-      {active === 0 ? "Nobody has a run now. " : <><b>{count(active, "person", "people")}</b> {active === 1 ? "has" : "have"} runs now. </>}
-      {top && <>{isMe(top[0]) ? "You have" : <><b>{top[0]}</b> has</>} spent the most today: <b>{money(top[1])}</b>.</>}
+      {active === 0 ? (
+        "Nobody has a run now. "
+      ) : (
+        <>
+          <b>{count(active, "person", "people")}</b> {active === 1 ? "has" : "have"} runs now.{" "}
+        </>
+      )}
+      {top && (
+        <>
+          {isMe(top[0]) ? (
+            "You have"
+          ) : (
+            <>
+              <b>{top[0]}</b> has
+            </>
+          )}{" "}
+          spent the most today: <b>{money(top[1])}</b>.
+        </>
+      )}
     </>
   );
 }

@@ -15,7 +15,10 @@ export function Curves({ view }: { view: SweepView }) {
   const { runs, parameters, goal, best, pointed } = view;
   const hasCurves = runs.some(({ curve }) => curve);
   const along = hasCurves ? undefined : parameters.find(({ values }) => values.length <= 60);
-  const curveOf = (run: SweepRun | undefined) => (hasCurves || run?.value === undefined ? run?.curve : { steps: [along ? along.values.indexOf(run.values[along.name]) : run.number], values: [run.value] });
+  const curveOf = (run: SweepRun | undefined) =>
+    hasCurves || run?.value === undefined
+      ? run?.curve
+      : { steps: [along ? along.values.indexOf(run.values[along.name]) : run.number], values: [run.value] };
   const { shown, total, scale } = useMemo(() => {
     const all = runs.filter(curveOf).sort(byMerit);
     const every = hasCurves ? Math.ceil(all.length / mostLines) : Math.ceil(all.length / 1000);
@@ -31,16 +34,32 @@ export function Curves({ view }: { view: SweepView }) {
     const line = { id: run.id, curve: curveOf(run)! };
     if (run === marked) return { ...line, colour: "var(--accent)", weight: 2.2, label: `run ${run.number}` };
     if (run === best) return { ...line, colour: "var(--ink)", weight: 2, label: `run ${run.number}` };
-    if (isBad(run, goal.name)) return { ...line, colour: "var(--bad)", weight: 1.2, label: run === diverged ? `run ${run.number} diverged` : undefined };
-    return run.kind === "running" ? { ...line, colour: colour(view.owner, "edge"), weight: 1.4 } : { ...line, colour: hasCurves ? "var(--line-strong)" : "var(--soft)", weight: hasCurves ? 1 : 0.5 };
+    if (isBad(run, goal.name))
+      return { ...line, colour: "var(--bad)", weight: 1.2, label: run === diverged ? `run ${run.number} diverged` : undefined };
+    return run.kind === "running"
+      ? { ...line, colour: colour(view.owner, "edge"), weight: 1.4 }
+      : { ...line, colour: hasCurves ? "var(--line-strong)" : "var(--soft)", weight: hasCurves ? 1 : 0.5 };
   };
   const layer = (run: SweepRun) => (run === marked ? 3 : run === best ? 2 : run.kind === "done" ? 0 : 1);
   const lines = [...new Set([...shown, ...(marked && curveOf(marked) ? [marked] : [])])].sort((a, b) => layer(a) - layer(b)).map(lineOf);
   const title = `${titleOf(goal.name)} by ${hasCurves ? titleOf(shown.at(-1)?.curve?.axis ?? "entry").trim() : titleOf(along?.name ?? "run")}`;
-  const note = marked ? `${describe(marked, parameters)} → ${formatMetric(marked.metrics.get(goal.name))}` : shown.length < total ? `${shown.length} of ${total} runs, from the best to the worst` : "";
+  const note = marked
+    ? `${describe(marked, parameters)} → ${formatMetric(marked.metrics.get(goal.name))}`
+    : shown.length < total
+      ? `${shown.length} of ${total} runs, from the best to the worst`
+      : "";
   return (
     <Section title={title} note={note} end={<Direction view={view} />} class="sweep-curves">
-      <Chart label={`${title}; the table below has the values`} lines={lines} scale={scale} height={240} margin={62} stepNames={along?.values} onPoint={(id) => (pointed.value = id)} onOpen={(id) => navigate(`jobs/${id}`)} />
+      <Chart
+        label={`${title}; the table below has the values`}
+        lines={lines}
+        scale={scale}
+        height={240}
+        margin={62}
+        stepNames={along?.values}
+        onPoint={(id) => (pointed.value = id)}
+        onOpen={(id) => navigate(`jobs/${id}`)}
+      />
     </Section>
   );
 }
@@ -49,7 +68,13 @@ const isBad = (run: SweepRun, metric: string) => run.kind === "failed" || hasDiv
 
 function Direction({ view: { goal } }: { view: SweepView }) {
   return (
-    <select class="bare small soft" name="better" aria-label="Which values are better" value={goal.isLowerBetter ? "lower" : "higher"} onChange={({ currentTarget }) => setQuery({ better: currentTarget.value, sort: "" })}>
+    <select
+      class="bare small soft"
+      name="better"
+      aria-label="Which values are better"
+      value={goal.isLowerBetter ? "lower" : "higher"}
+      onChange={({ currentTarget }) => setQuery({ better: currentTarget.value, sort: "" })}
+    >
       <option value="lower">lower is better</option>
       <option value="higher">higher is better</option>
     </select>

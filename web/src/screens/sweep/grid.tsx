@@ -19,12 +19,18 @@ export function Grid({ view, layout: { cells, axes } }: { view: SweepView; layou
   const labelWidth = axes ? Math.min(width / 5, 14 + 7 * Math.max(...axes.y.values.map(({ length }) => length))) : 0;
   const hasCaptions = !axes && cells.length <= 40;
   const perRow = Math.min(Math.floor(width / 64), Math.max(3, Math.ceil(Math.sqrt(2 * cells.length))));
-  const columns = axes?.x.values.length ?? (hasCaptions ? Math.ceil(cells.length / Math.ceil(cells.length / perRow)) : Math.ceil(Math.sqrt((cells.length * width) / sizes.grid)));
+  const columns =
+    axes?.x.values.length ??
+    (hasCaptions ? Math.ceil(cells.length / Math.ceil(cells.length / perRow)) : Math.ceil(Math.sqrt((cells.length * width) / sizes.grid)));
   const rows = Math.ceil(cells.length / columns);
   const cellWidth = (width - labelWidth) / columns - sizes.gap;
   const fitting = Math.floor(sizes.grid / rows) - sizes.gap;
   const hasText = hasCaptions || (!!axes && cellWidth >= sizes.width - 4 && rows <= 16);
-  const height = hasCaptions ? Math.max(48, Math.min(width / 6, fitting)) : hasText ? Math.min(rows <= 4 ? width / 7 : 40, Math.max(sizes.height, fitting)) : Math.max(5, Math.min(24, fitting));
+  const height = hasCaptions
+    ? Math.max(48, Math.min(width / 6, fitting))
+    : hasText
+      ? Math.min(rows <= 4 ? width / 7 : 40, Math.max(sizes.height, fitting))
+      : Math.max(5, Math.min(24, fitting));
   const every = { x: Math.ceil(sizes.width / (cellWidth + sizes.gap + 2)), y: Math.ceil(16 / (height + sizes.gap)) };
   const progressOf = progressMeter(view.runs);
 
@@ -38,17 +44,41 @@ export function Grid({ view, layout: { cells, axes } }: { view: SweepView; layou
     links[next]?.focus();
     if (links[next]) focused.value = next;
   };
-  const style = { gridTemplateColumns: `${axes ? `${labelWidth}px ` : ""}repeat(${columns}, minmax(0, 1fr))`, "--height": `${height}px`, fontSize: height > 64 && cellWidth > 100 ? "16px" : undefined };
+  const style = {
+    gridTemplateColumns: `${axes ? `${labelWidth}px ` : ""}repeat(${columns}, minmax(0, 1fr))`,
+    "--height": `${height}px`,
+    fontSize: height > 64 && cellWidth > 100 ? "16px" : undefined,
+  };
   return (
-    <div ref={box} class={`sweep-grid fades${hasText ? "" : " dense"}`} style={style} role="group" aria-label="Runs; the arrow keys move between them" onKeyDown={move}>
+    <div
+      ref={box}
+      class={`sweep-grid fades${hasText ? "" : " dense"}`}
+      style={style}
+      role="group"
+      aria-label="Runs; the arrow keys move between them"
+      onKeyDown={move}
+    >
       {cells.map((runs, at) => (
         <Fragment key={at}>
           {axes && at % columns === 0 && <Label class="y" text={(at / columns) % every.y ? "" : axes.y.values[at / columns]} />}
-          {runs.length ? <Cell view={view} runs={runs} hasText={hasText} hasCaption={hasCaptions} isTabStop={at === Math.min(focused.value, cells.length - 1)} progressOf={progressOf} /> : <span />}
+          {runs.length ? (
+            <Cell
+              view={view}
+              runs={runs}
+              hasText={hasText}
+              hasCaption={hasCaptions}
+              isTabStop={at === Math.min(focused.value, cells.length - 1)}
+              progressOf={progressOf}
+            />
+          ) : (
+            <span />
+          )}
         </Fragment>
       ))}
       {axes && <span />}
-      {axes?.x.values.map((text, at) => at % every.x === 0 && <Label key={at} class="x" text={text} columns={Math.min(every.x, columns - at)} />)}
+      {axes?.x.values.map(
+        (text, at) => at % every.x === 0 && <Label key={at} class="x" text={text} columns={Math.min(every.x, columns - at)} />,
+      )}
     </div>
   );
 }
@@ -83,14 +113,37 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
   const metric = run.metrics.get(view.goal.name);
   const kind = hasDiverged(metric) ? "failed" : run.kind;
   const isShaded = run.merit !== undefined && kind !== "running" && kind !== "failed";
-  const words = { waiting: run.state === "Waiting" ? "waits" : run.state.toLowerCase(), done: "✓ done", failed: "✕ failed", stopped: "cancelled", running: "runs", idle: "runs" };
-  const text = kind === "failed" ? (hasDiverged(metric) ? `✕ ${metric!.text!.replace("Infinity", "∞")}` : words.failed) : run.value === undefined ? words[kind] : formatNumber(run.value);
+  const words = {
+    waiting: run.state === "Waiting" ? "waits" : run.state.toLowerCase(),
+    done: "✓ done",
+    failed: "✕ failed",
+    stopped: "cancelled",
+    running: "runs",
+    idle: "runs",
+  };
+  const text =
+    kind === "failed"
+      ? hasDiverged(metric)
+        ? `✕ ${metric!.text!.replace("Infinity", "∞")}`
+        : words.failed
+      : run.value === undefined
+        ? words[kind]
+        : formatNumber(run.value);
   const progress = kind === "running" ? progressOf(run) : undefined;
-  const label = [describe(run, view.parameters), run.state.toLowerCase(), metric && `${titleOf(metric.name)} ${formatMetric(metric)}`, runs.length > 1 && `the best of ${count(runs.length, "run")}`].filter(Boolean).join("; ");
+  const label = [
+    describe(run, view.parameters),
+    run.state.toLowerCase(),
+    metric && `${titleOf(metric.name)} ${formatMetric(metric)}`,
+    runs.length > 1 && `the best of ${count(runs.length, "run")}`,
+  ]
+    .filter(Boolean)
+    .join("; ");
   return (
     <a
       href={instanceHref(run.member)}
-      class={["cell", kind, isShaded && "shaded", progress !== undefined && "measured", run === view.best && "best", isPointed && "on"].filter(Boolean).join(" ")}
+      class={["cell", kind, isShaded && "shaded", progress !== undefined && "measured", run === view.best && "best", isPointed && "on"]
+        .filter(Boolean)
+        .join(" ")}
       style={{ "--merit": (run.merit ?? 0) ** 1.6, "--progress": `${Math.min(97, 100 * (progress ?? 0))}%` }}
       title={label}
       tabIndex={isTabStop ? 0 : -1}
@@ -112,7 +165,14 @@ export function Axes({ view: { parameters }, layout: { cells, axes } }: { view: 
     choices.length === 2 ? (
       titleOf(axes[axis].name)
     ) : (
-      <select class="bare" aria-label={label} value={axes[axis].name} onChange={({ currentTarget: { value } }) => setQuery({ [axis]: value, [other]: value === axes[other].name ? axes[axis].name : axes[other].name })}>
+      <select
+        class="bare"
+        aria-label={label}
+        value={axes[axis].name}
+        onChange={({ currentTarget: { value } }) =>
+          setQuery({ [axis]: value, [other]: value === axes[other].name ? axes[axis].name : axes[other].name })
+        }
+      >
         {choices.map(({ name }) => (
           <option key={name} value={name}>
             {titleOf(name)}

@@ -81,7 +81,10 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
   const reports = metrics.value.value ?? none;
   const name = useMemo(() => chosenMetric(reports), [reports, query("metric")]);
   const goal = { name, isLowerBetter: query("better") ? query("better") === "lower" : isLowerBetter(name) };
-  const runs = useMemo(() => runsOf(members.value.value ?? [], reports, goal, now.value, lookOf), [members.value.value, reports, name, goal.isLowerBetter, now.value]);
+  const runs = useMemo(
+    () => runsOf(members.value.value ?? [], reports, goal, now.value, lookOf),
+    [members.value.value, reports, name, goal.isLowerBetter, now.value],
+  );
   const parameters = parametersOf(array, runs).filter(({ values }) => values.length > 1);
   const view: SweepView = { owner: array.owner, runs, parameters, goal, best: bestOf(runs), pointed };
   const layout = layoutOf(runs, parameters, query("x"), query("y"));
@@ -89,7 +92,12 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
   const { running } = array.job_array!.counts;
   return (
     <>
-      <Head title={array.name} crumb={["Jobs", "jobs"]} state={running && array.desired === "running" ? <State kind="running">{running} running</State> : <Status instance={array} />} sentence={isRead ? <Sentence array={array} view={view} /> : <Bone width={420} />}>
+      <Head
+        title={array.name}
+        crumb={["Jobs", "jobs"]}
+        state={running && array.desired === "running" ? <State kind="running">{running} running</State> : <Status instance={array} />}
+        sentence={isRead ? <Sentence array={array} view={view} /> : <Bone width={420} />}
+      >
         <AgainButton job={array} usualTime={usualTimeOf(runs)} kind="primary" />
         {reports.some(({ file_count }) => file_count) && (
           <a class="button" href={`/berth/v1/instances/${array.id}/results`} download={`${array.name}-results.tar`}>
@@ -102,13 +110,26 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
       <Remarks instance={array} onChange={resource.refresh} />
       <Problems runs={runs} />
       <div class="sweep block">
-        <Section title={isRead ? <MetricChoice view={view} names={namesOf(reports, true)} /> : <Bone width={120} />} note={isRead && <Axes view={view} layout={layout} />}>
+        <Section
+          title={isRead ? <MetricChoice view={view} names={namesOf(reports, true)} /> : <Bone width={120} />}
+          note={isRead && <Axes view={view} layout={layout} />}
+        >
           {isRead ? <Grid view={view} layout={layout} /> : <Bone width="100%" height={240} />}
         </Section>
-        {!isRead ? <Section title={<Bone width={120} />}>{<Bone width="100%" height={240} />}</Section> : name ? <Curves view={view} /> : <NoMetrics array={array} />}
+        {!isRead ? (
+          <Section title={<Bone width={120} />}>{<Bone width="100%" height={240} />}</Section>
+        ) : name ? (
+          <Curves view={view} />
+        ) : (
+          <NoMetrics array={array} />
+        )}
       </div>
       <div class="split">
-        {isRead ? <RunsTable view={view} metrics={namesOf(reports)} /> : <Section title="Runs">{<Bone width="100%" height={200} />}</Section>}
+        {isRead ? (
+          <RunsTable view={view} metrics={namesOf(reports)} />
+        ) : (
+          <Section title="Runs">{<Bone width="100%" height={200} />}</Section>
+        )}
         <aside>
           <Facts array={array} runs={runs} />
         </aside>
@@ -123,8 +144,15 @@ function Sentence({ array, view: { runs, best, goal, parameters } }: { array: In
   const forecast = array.desired === "running" ? forecastOf(runs) : undefined;
   const shown = parameters.slice(0, 4);
   const cause = causeOf(array);
-  const ended = listOf([failed && `${failed} failed`, cancelled && `${cancelled} ${cancelled === 1 ? "was" : "were"} cancelled`].filter((text) => text !== 0) as string[]);
-  const progress = succeeded === total ? `${total === 1 ? "The run is" : `All ${count(total, "run")} are`} done` : `${succeeded} of ${count(total, "run")} ${succeeded === 1 ? "is" : "are"} done${ended && `; ${ended}`}`;
+  const ended = listOf(
+    [failed && `${failed} failed`, cancelled && `${cancelled} ${cancelled === 1 ? "was" : "were"} cancelled`].filter(
+      (text) => text !== 0,
+    ) as string[],
+  );
+  const progress =
+    succeeded === total
+      ? `${total === 1 ? "The run is" : `All ${count(total, "run")} are`} done`
+      : `${succeeded} of ${count(total, "run")} ${succeeded === 1 ? "is" : "are"} done${ended && `; ${ended}`}`;
   return (
     <>
       {best && (
@@ -165,7 +193,10 @@ function Problems({ runs }: { runs: SweepRun[] }) {
     <>
       {[...causes].slice(0, 3).map(([problem, some]) => (
         <p key={problem} class="warn">
-          {some.length > 3 ? count(runs.filter((run) => run.problem === problem).length, "run") : `${some.length === 1 ? "Run" : "Runs"} ${listOf(some.map(({ number }) => String(number)))}`}: {problem}.
+          {some.length > 3
+            ? count(runs.filter((run) => run.problem === problem).length, "run")
+            : `${some.length === 1 ? "Run" : "Runs"} ${listOf(some.map(({ number }) => String(number)))}`}
+          : {problem}.
         </p>
       ))}
     </>
@@ -175,7 +206,13 @@ function Problems({ runs }: { runs: SweepRun[] }) {
 function MetricChoice({ view: { goal }, names }: { view: SweepView; names: string[] }) {
   if (!goal.name) return <>Progress</>;
   return (
-    <select class="bare" name="metric" aria-label="Metric" value={goal.name} onChange={({ currentTarget }) => setQuery({ metric: currentTarget.value, better: "", sort: "" })}>
+    <select
+      class="bare"
+      name="metric"
+      aria-label="Metric"
+      value={goal.name}
+      onChange={({ currentTarget }) => setQuery({ metric: currentTarget.value, better: "", sort: "" })}
+    >
       {names.map((name) => (
         <option key={name} value={name}>
           {titleOf(name)}
@@ -192,7 +229,11 @@ function NoMetrics({ array }: { array: Instance }) {
   if (!mayRead(array)) {
     return (
       <Section title="Results">
-        <p class="soft">{me.value?.read_contents ? `Only ${array.owner} and the admins of the workspace see the command, the parameters and the results.` : "This key reads no contents, so it doesn't show the command, the parameters and the results."}</p>
+        <p class="soft">
+          {me.value?.read_contents
+            ? `Only ${array.owner} and the admins of the workspace see the command, the parameters and the results.`
+            : "This key reads no contents, so it doesn't show the command, the parameters and the results."}
+        </p>
       </Section>
     );
   }
@@ -208,7 +249,13 @@ function NoMetrics({ array }: { array: Instance }) {
 
 function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
   const { gpu_count, gpu_type, gpu_share, cpu_milli = 0, memory_mib } = array.resources;
-  const gpus = !gpu_count ? "" : gpu_share && gpu_share < 1000 ? `${percent(gpu_share / 1000)} of a GPU, ` : gpu_type ? `${gpu_count} × ${gpuName(gpu_type)}, ` : `${count(gpu_count, "GPU")}, `;
+  const gpus = !gpu_count
+    ? ""
+    : gpu_share && gpu_share < 1000
+      ? `${percent(gpu_share / 1000)} of a GPU, `
+      : gpu_type
+        ? `${gpu_count} × ${gpuName(gpu_type)}, `
+        : `${count(gpu_count, "GPU")}, `;
   const rate = rateOf(runs.flatMap(({ kind, member }) => (kind === "running" && member.latest_run) || []));
   const forecast = array.desired === "running" ? forecastOf(runs) : undefined;
   const fixed = (array.job_array?.sweep ?? []).filter(({ values }) => new Set(values).size === 1);
@@ -236,7 +283,8 @@ function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
         <b>
           <LiveAmount micro={array.cost_micro_usd} perHour={rate} />
         </b>
-        {!!forecast?.cost && `, about ${roughMoney(Math.min(array.budget_micro_usd ?? Infinity, array.cost_micro_usd + forecast.cost))} at the end`}
+        {!!forecast?.cost &&
+          `, about ${roughMoney(Math.min(array.budget_micro_usd ?? Infinity, array.cost_micro_usd + forecast.cost))} at the end`}
       </dd>
       {!!array.budget_micro_usd && <dt>Budget</dt>}
       {!!array.budget_micro_usd && <dd>{money(array.budget_micro_usd)}</dd>}

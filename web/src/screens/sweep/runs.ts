@@ -37,11 +37,18 @@ export interface Goal {
 /** Returns the names of all metrics, or of the metrics with numbers, the most important name first. */
 export function namesOf(reports: Report[], onlyNumbers = false): string[] {
   const names = new Set<string>();
-  for (const { metrics = [] } of reports) for (const metric of metrics) if (names.size < 200 && (!onlyNumbers || isNumeric(metric))) names.add(metric.name);
+  for (const { metrics = [] } of reports)
+    for (const metric of metrics) if (names.size < 200 && (!onlyNumbers || isNumeric(metric))) names.add(metric.name);
   return byImportance([...names]);
 }
 
-export function runsOf(members: Instance[], reports: Report[], goal: Goal, now: number, lookOf: (member: Instance) => [StateKind, string]): SweepRun[] {
+export function runsOf(
+  members: Instance[],
+  reports: Report[],
+  goal: Goal,
+  now: number,
+  lookOf: (member: Instance) => [StateKind, string],
+): SweepRun[] {
   const reportOf = new Map(reports.map((report) => [report.instance, report]));
   const runs = members.map((member): SweepRun => {
     const [kind, state] = lookOf(member);
@@ -50,7 +57,19 @@ export function runsOf(members: Instance[], reports: Report[], goal: Goal, now: 
     const { started_at, ended_at } = member.latest_run ?? {};
     const time = started_at ? Math.max(0, (ended_at ? Date.parse(ended_at) : now) - Date.parse(started_at)) : undefined;
     const { value, curve } = metrics.get(goal.name) ?? {};
-    return { id: member.id, number: Number(member.name.split("_").at(-1)), member, kind, state, values: member.values ?? {}, metrics, problem: report?.problem, value, curve, time };
+    return {
+      id: member.id,
+      number: Number(member.name.split("_").at(-1)),
+      member,
+      kind,
+      state,
+      values: member.values ?? {},
+      metrics,
+      problem: report?.problem,
+      value,
+      curve,
+      time,
+    };
   });
   // Ranks instead of values, so that one run that is far off doesn't make all other runs look alike.
   const values = [...new Set(runs.flatMap(({ value }) => value ?? []))].sort((a, b) => (goal.isLowerBetter ? b - a : a - b));

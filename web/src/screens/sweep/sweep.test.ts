@@ -8,34 +8,80 @@ import { bestOf, forecastOf, layoutOf, type SweepRun } from "./runs";
 const hour = 3_600_000;
 
 const run = (number: number, fields: Partial<SweepRun>) =>
-  ({ number, kind: "done", values: {}, member: { status: fields.kind === "waiting" ? "PENDING" : "", latest_run: { rate_micro_usd_per_hour: 10 } } as Instance, ...fields }) as SweepRun;
+  ({
+    number,
+    kind: "done",
+    values: {},
+    member: { status: fields.kind === "waiting" ? "PENDING" : "", latest_run: { rate_micro_usd_per_hour: 10 } } as Instance,
+    ...fields,
+  }) as SweepRun;
 
 test("the metric that decides, and its direction", () => {
-  assert.deepEqual(byImportance(["step", "lr", "train_loss", "val/acc", "eval_loss"]), ["eval_loss", "val/acc", "train_loss", "lr", "step"]);
+  assert.deepEqual(byImportance(["step", "lr", "train_loss", "val/acc", "eval_loss"]), [
+    "eval_loss",
+    "val/acc",
+    "train_loss",
+    "lr",
+    "step",
+  ]);
   assert.deepEqual(["val_loss", "wer", "power", "accuracy"].map(isLowerBetter), [true, true, false, false]);
-  assert.deepEqual([2.20849, 40000, 0.00003126, 9999.7, 0].map((value) => formatNumber(value)), ["2.208", "40,000", "3.13e-5", "10,000", "0"]);
+  assert.deepEqual(
+    [2.20849, 40000, 0.00003126, 9999.7, 0].map((value) => formatNumber(value)),
+    ["2.208", "40,000", "3.13e-5", "10,000", "0"],
+  );
 });
 
 test("a failed run isn't the best, and a run that diverges doesn't flatten the others", () => {
   assert.equal(bestOf([run(0, { kind: "failed", value: 1, merit: 1 }), run(1, { value: 2, merit: 0.5 }), run(2, {})])?.number, 1);
-  assert.equal(scaleOf([[4, 2], [4, 3], [4, 2.5], [4, 1e6]]).high, 4);
+  assert.equal(
+    scaleOf([
+      [4, 2],
+      [4, 3],
+      [4, 2.5],
+      [4, 1e6],
+    ]).high,
+    4,
+  );
 });
 
 test("waiting runs follow the running ones", () => {
-  const runs = [run(0, { time: hour }), run(1, { kind: "running", time: hour / 2 }), run(2, { kind: "running", time: 0 }), ...[3, 4, 5].map((number) => run(number, { kind: "waiting" }))];
+  const runs = [
+    run(0, { time: hour }),
+    run(1, { kind: "running", time: hour / 2 }),
+    run(2, { kind: "running", time: 0 }),
+    ...[3, 4, 5].map((number) => run(number, { kind: "waiting" })),
+  ];
   assert.deepEqual(forecastOf(runs), { time: 2.5 * hour, cost: 45 });
 });
 
 test("the grid has each run once, whatever the number of parameters", () => {
   const parameters = ["a", "b", "c"].map((name) => ({ name, values: ["0", "1"] }));
   const runs = Array.from({ length: 8 }, (_, at) => run(at, { values: { a: `${at >> 2}`, b: `${(at >> 1) & 1}`, c: `${at & 1}` } }));
-  assert.deepEqual(layoutOf(runs, parameters, "c", "").cells.map((cell) => cell.map(({ number }) => number)), [[0, 2], [1, 3], [4, 6], [5, 7]]);
-  const many = layoutOf(Array.from({ length: 10_000 }, (_, at) => run(at, {})), [], "", "").cells;
+  assert.deepEqual(
+    layoutOf(runs, parameters, "c", "").cells.map((cell) => cell.map(({ number }) => number)),
+    [
+      [0, 2],
+      [1, 3],
+      [4, 6],
+      [5, 7],
+    ],
+  );
+  const many = layoutOf(
+    Array.from({ length: 10_000 }, (_, at) => run(at, {})),
+    [],
+    "",
+    "",
+  ).cells;
   assert.ok(many.length <= 1000 && many.flat().length === 10_000);
 });
 
 test("an edited command keeps its meaning", () => {
-  for (const command of [["python", "t.py", "--lr={lr}", "it's", "a b", "", "$HOME"], ["sh", "-c", "a | b"]]) assert.deepEqual(commandOf(lineOf(command), command), command);
-  for (const line of ["a | b", "echo $X", "X=1 a", "a\nb", "ls *.py"]) assert.deepEqual(commandOf(line, ["a"]), ["/.berth/helper", "sh", "-c", line]);
+  for (const command of [
+    ["python", "t.py", "--lr={lr}", "it's", "a b", "", "$HOME"],
+    ["sh", "-c", "a | b"],
+  ])
+    assert.deepEqual(commandOf(lineOf(command), command), command);
+  for (const line of ["a | b", "echo $X", "X=1 a", "a\nb", "ls *.py"])
+    assert.deepEqual(commandOf(line, ["a"]), ["/.berth/helper", "sh", "-c", line]);
   assert.deepEqual(splitValues(joinValues(["1,2", "3"])), ["1,2", "3"]);
 });

@@ -37,22 +37,48 @@ function columnsOf(view: SweepView, metrics: string[]): Column[] {
     isMinor: name !== goal.name,
   });
   const others = metrics.filter((name) => name !== goal.name);
-  const usualOthers = others.filter((name) => importanceOf(name) >= 0 && !parameters.some((parameter) => parameter.name === name)).slice(0, parameters.length > 2 ? 1 : 2);
+  const usualOthers = others
+    .filter((name) => importanceOf(name) >= 0 && !parameters.some((parameter) => parameter.name === name))
+    .slice(0, parameters.length > 2 ? 1 : 2);
   return [
-    ...parameters.map(({ name }, at): Column => ({ key: `p.${name}`, title: titleOf(name), cell: ({ values }) => values[name], sort: ({ values }) => numberOrText(values[name]), isUsual: at < 5, isMinor: at > 1 })),
+    ...parameters.map(({ name }, at): Column => ({
+      key: `p.${name}`,
+      title: titleOf(name),
+      cell: ({ values }) => values[name],
+      sort: ({ values }) => numberOrText(values[name]),
+      isUsual: at < 5,
+      isMinor: at > 1,
+    })),
     ...(goal.name ? [metric(goal.name, true)] : []),
-    ...(runs.some(({ curve }) => curve) ? [{ key: "curve", title: "curve", cell: curveDrawer(view), isUsual: true, isMinor: parameters.length > 1, class: "curve" }] : []),
+    ...(runs.some(({ curve }) => curve)
+      ? [{ key: "curve", title: "curve", cell: curveDrawer(view), isUsual: true, isMinor: parameters.length > 1, class: "curve" }]
+      : []),
     ...others.map((name) => metric(name, usualOthers.includes(name))),
     { key: "state", title: "state", cell: stateText, sort: ({ state }) => state, isUsual: !goal.name, class: "left" },
-    { key: "host", title: "host", cell: ({ member }) => member.latest_run?.node_name ?? "–", sort: ({ member }) => member.latest_run?.node_name, isUsual: !goal.name, isMinor: true, class: "left" },
+    {
+      key: "host",
+      title: "host",
+      cell: ({ member }) => member.latest_run?.node_name ?? "–",
+      sort: ({ member }) => member.latest_run?.node_name,
+      isUsual: !goal.name,
+      isMinor: true,
+      class: "left",
+    },
     { key: "time", title: "time", cell: ({ time }) => span(time ?? NaN), sort: ({ time }) => time, isUsual: true, isMinor: true },
-    { key: "cost", title: "cost", cell: costOf, sort: ({ member }) => member.cost_micro_usd, isUsual: runs.some(({ member }) => member.cost_micro_usd || member.latest_run?.rate_micro_usd_per_hour) },
+    {
+      key: "cost",
+      title: "cost",
+      cell: costOf,
+      sort: ({ member }) => member.cost_micro_usd,
+      isUsual: runs.some(({ member }) => member.cost_micro_usd || member.latest_run?.rate_micro_usd_per_hour),
+    },
   ];
 }
 
 const numberOrText = (text = "") => (text.trim() && Number.isFinite(Number(text)) ? Number(text) : text);
 
-const stateText = ({ kind, state, member }: SweepRun) => (kind === "failed" && member.latest_run?.exit_code ? `Failed with exit code ${member.latest_run.exit_code}` : state);
+const stateText = ({ kind, state, member }: SweepRun) =>
+  kind === "failed" && member.latest_run?.exit_code ? `Failed with exit code ${member.latest_run.exit_code}` : state;
 
 function costOf({ kind, member: { cost_micro_usd: cost, latest_run: run } }: SweepRun) {
   if (kind === "running") return <LiveAmount micro={cost} perHour={run?.rate_micro_usd_per_hour} />;
@@ -63,12 +89,26 @@ function costOf({ kind, member: { cost_micro_usd: cost, latest_run: run } }: Swe
 function curveDrawer({ runs, best }: SweepView) {
   const curves = runs.flatMap(({ curve }) => curve ?? []);
   const { place } = scaleOf(curves.slice(0, 500).map(({ values }) => values));
-  const [first, last] = curves.reduce(([first, last], { steps }) => [Math.min(first, steps[0]), Math.max(last, steps.at(-1)!)], [Infinity, -Infinity]);
+  const [first, last] = curves.reduce(
+    ([first, last], { steps }) => [Math.min(first, steps[0]), Math.max(last, steps.at(-1)!)],
+    [Infinity, -Infinity],
+  );
   return (run: SweepRun) => {
-    const points = run.curve?.values.map((value, at) => (value === null ? undefined : [(250 * (run.curve!.steps[at] - first)) / (last - first || 1), 19 - 18 * Math.max(0, Math.min(1, place(value)))]));
+    const points = run.curve?.values.map((value, at) =>
+      value === null
+        ? undefined
+        : [(250 * (run.curve!.steps[at] - first)) / (last - first || 1), 19 - 18 * Math.max(0, Math.min(1, place(value)))],
+    );
     return (
       <svg viewBox="0 0 250 20" preserveAspectRatio="none" aria-hidden="true">
-        <path d={pathOf(points ?? [])} fill="none" stroke={run === best ? "var(--ink)" : "var(--soft)"} stroke-width="1.3" stroke-linejoin="round" vector-effect="non-scaling-stroke" />
+        <path
+          d={pathOf(points ?? [])}
+          fill="none"
+          stroke={run === best ? "var(--ink)" : "var(--soft)"}
+          stroke-width="1.3"
+          stroke-linejoin="round"
+          vector-effect="non-scaling-stroke"
+        />
       </svg>
     );
   };
@@ -76,10 +116,13 @@ function curveDrawer({ runs, best }: SweepView) {
 
 function sorted(runs: SweepRun[], column: Column | undefined, isDescending: boolean): SweepRun[] {
   if (!column) return runs.toSorted(byMerit);
-  const compare = (a: number | string, b: number | string) => (typeof a === "number" && typeof b === "number" ? a - b : String(a).localeCompare(String(b), "en", { numeric: true }));
+  const compare = (a: number | string, b: number | string) =>
+    typeof a === "number" && typeof b === "number" ? a - b : String(a).localeCompare(String(b), "en", { numeric: true });
   return runs
     .map((run) => ({ run, key: column.sort!(run) }))
-    .sort(({ key: a }, { key: b }) => (a === undefined || b === undefined ? Number(a === undefined) - Number(b === undefined) : compare(a, b) * (isDescending ? -1 : 1)))
+    .sort(({ key: a }, { key: b }) =>
+      a === undefined || b === undefined ? Number(a === undefined) - Number(b === undefined) : compare(a, b) * (isDescending ? -1 : 1),
+    )
     .map(({ run }) => run);
 }
 
@@ -88,11 +131,20 @@ function matches({ number, values }: SweepRun, search: string): boolean {
   return search.split(/\s+/).every((word) => {
     const [name, value] = word.split(/=(.*)/);
     if (value !== undefined) return name in values && (value === "" || numberOrText(values[name]) === numberOrText(value));
-    return word === String(number) || Object.entries(values).some(([name, text]) => name !== "index" && (text.includes(word) || name.startsWith(word)));
+    return (
+      word === String(number) ||
+      Object.entries(values).some(([name, text]) => name !== "index" && (text.includes(word) || name.startsWith(word)))
+    );
   });
 }
 
-const filters = [["done", "Done"], ["running", "Running"], ["waiting", "Waiting"], ["failed", "Failed"], ["stopped", "Cancelled"]] as const;
+const filters = [
+  ["done", "Done"],
+  ["running", "Running"],
+  ["waiting", "Waiting"],
+  ["failed", "Failed"],
+  ["stopped", "Cancelled"],
+] as const;
 
 const numberColumn: Column = { key: "run", title: "Run", cell: () => null, sort: ({ number }) => number, isUsual: true, class: "left" };
 
@@ -101,25 +153,47 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
   const all = columnsOf(view, metrics);
   // The address has the columns that differ from the usual choice, so a metric that appears later isn't hidden.
   const toggled = query("columns").split(" ").filter(Boolean).map(unescapeKey);
-  const columns = all.filter(({ key, isUsual }) => isUsual !== toggled.includes(key)).map((column) => ({ ...column, class: `${column.class ?? "right"}${column.isMinor && !toggled.includes(column.key) ? " hide" : ""}` }));
-  const toggle = (key: string) => setQuery({ columns: (toggled.includes(key) ? toggled.filter((other) => other !== key) : [...toggled, key]).map(escapeKey).join(" ") });
+  const columns = all
+    .filter(({ key, isUsual }) => isUsual !== toggled.includes(key))
+    .map((column) => ({ ...column, class: `${column.class ?? "right"}${column.isMinor && !toggled.includes(column.key) ? " hide" : ""}` }));
+  const toggle = (key: string) =>
+    setQuery({ columns: (toggled.includes(key) ? toggled.filter((other) => other !== key) : [...toggled, key]).map(escapeKey).join(" ") });
   const sortColumn = [numberColumn, ...all].find(({ key, sort }) => sort && key === query("sort").replace(/^-/, ""));
   const order = sortColumn ? query("sort") : !goal.name ? "run" : `${goal.isLowerBetter ? "" : "-"}m.${goal.name}`;
-  const found = runs.filter((run) => (!query("show") || run.kind === query("show")) && (!query("q").trim() || matches(run, query("q").trim())));
-  const rows = sorted(found, sortColumn ?? (goal.name ? undefined : numberColumn), order.startsWith("-")).slice(0, Number(query("rows")) || rowsAtFirst);
+  const found = runs.filter(
+    (run) => (!query("show") || run.kind === query("show")) && (!query("q").trim() || matches(run, query("q").trim())),
+  );
+  const rows = sorted(found, sortColumn ?? (goal.name ? undefined : numberColumn), order.startsWith("-")).slice(
+    0,
+    Number(query("rows")) || rowsAtFirst,
+  );
   const options = filters.flatMap(([kind, text]) => {
     const number = runs.filter((run) => run.kind === kind).length;
     return number || kind === query("show") ? [[kind as string, `${text} ${number}`] as const] : [];
   });
   const tools = (
     <>
-      {(runs.length > 12 || query("q")) && <input type="search" aria-label="Filter the runs" placeholder={view.parameters[0] ? `${view.parameters[0].name}=${view.parameters[0].values[0]}` : "Number"} value={query("q")} onInput={({ currentTarget }) => setQuery({ q: currentTarget.value })} />}
-      <Segments label="Runs shown" options={[["", `All ${runs.length}`], ...options]} value={query("show")} onChange={(show) => setQuery({ show })} />
+      {(runs.length > 12 || query("q")) && (
+        <input
+          type="search"
+          aria-label="Filter the runs"
+          placeholder={view.parameters[0] ? `${view.parameters[0].name}=${view.parameters[0].values[0]}` : "Number"}
+          value={query("q")}
+          onInput={({ currentTarget }) => setQuery({ q: currentTarget.value })}
+        />
+      )}
+      <Segments
+        label="Runs shown"
+        options={[["", `All ${runs.length}`], ...options]}
+        value={query("show")}
+        onChange={(show) => setQuery({ show })}
+      />
       <Menu text="Columns" kind="small">
         {() =>
           all.map(({ key, title, isUsual }) => (
             <label key={key} class="check sweep-column">
-              <input type="checkbox" name={key} checked={isUsual !== toggled.includes(key)} onChange={() => toggle(key)} /> <span>{title}</span>
+              <input type="checkbox" name={key} checked={isUsual !== toggled.includes(key)} onChange={() => toggle(key)} />{" "}
+              <span>{title}</span>
             </label>
           ))
         }
@@ -180,7 +254,8 @@ function Title({ column: { key, title, sort, class: name }, order }: { column: C
 
 function Row({ run, view, columns }: { run: SweepRun; view: SweepView; columns: Column[] }) {
   const isPointed = useComputed(() => view.pointed.value === run.id).value;
-  const open = ({ target }: MouseEvent) => !(target as Element).closest("a") && getSelection()?.isCollapsed !== false && navigate(`jobs/${run.id}`);
+  const open = ({ target }: MouseEvent) =>
+    !(target as Element).closest("a") && getSelection()?.isCollapsed !== false && navigate(`jobs/${run.id}`);
   return (
     <tr class={`${run === view.best ? "best" : ""} ${isPointed ? "on" : ""}`} onClick={open} {...pointsAt(view.pointed, run.id)}>
       <td>

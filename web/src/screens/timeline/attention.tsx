@@ -38,7 +38,12 @@ export function Attention({ hosts, status, now }: { hosts: Host[]; status: Overv
     .filter(({ run, spans }) => spans.length > 0 && !run.hidden);
   const own = idle.filter(({ run }) => isMe(run.owner));
   const others = idle.filter(({ run }) => !isMe(run.owner));
-  const faults = hosts.flatMap((host) => [...new Set(host.blocks.flatMap((block) => (block.kind === "outage" && !block.outage.until ? [block.outage] : [])))].map((outage) => ({ host, outage })));
+  const faults = hosts.flatMap((host) =>
+    [...new Set(host.blocks.flatMap((block) => (block.kind === "outage" && !block.outage.until ? [block.outage] : [])))].map((outage) => ({
+      host,
+      outage,
+    })),
+  );
   return (
     <ul class="slips" aria-label="Needs attention">
       {own.length > 0 && <OwnIdle idle={own} now={now} />}
@@ -67,15 +72,38 @@ function IdleCost({ idle, now }: { idle: IdleRun[]; now: number }) {
   if (!rate) return null;
   return (
     <>
-      {" "}That has cost <b><LiveAmount key={spans.map(({ from }) => from).join()} micro={sumOf(spans, (span) => span.cost_micro_usd)} perHour={rate} at={new Date(now).toISOString()} /></b>.
+      {" "}
+      That has cost{" "}
+      <b>
+        <LiveAmount
+          key={spans.map(({ from }) => from).join()}
+          micro={sumOf(spans, (span) => span.cost_micro_usd)}
+          perHour={rate}
+          at={new Date(now).toISOString()}
+        />
+      </b>
+      .
     </>
   );
 }
 
 function IdleSince({ idle: { run, spans }, now }: { idle: IdleRun; now: number }) {
-  const name = <><Name to={runHref(run)}>{run.name}</Name>{!isMe(run.owner) && ` of ${run.owner}`}</>;
+  const name = (
+    <>
+      <Name to={runHref(run)}>{run.name}</Name>
+      {!isMe(run.owner) && ` of ${run.owner}`}
+    </>
+  );
   const [gpus, since] = [gpusOf(spans), when(Math.max(...spans.map(({ from }) => Date.parse(from))), now)];
-  return gpus < run.gpus.length ? <>{name} has left {gpus} of its {run.gpus.length} GPUs idle since {since}.</> : <>{name} has been idle since {since}.</>;
+  return gpus < run.gpus.length ? (
+    <>
+      {name} has left {gpus} of its {run.gpus.length} GPUs idle since {since}.
+    </>
+  ) : (
+    <>
+      {name} has been idle since {since}.
+    </>
+  );
 }
 
 /** Returns the button that stops an idle run. A run whose other GPUs work gets no button. */
@@ -85,7 +113,11 @@ function giveBack({ run, spans }: IdleRun) {
     const instance = await readInstance(run.instance!);
     if (instance) await stopWithUndo([instance]);
   };
-  return <Action key={run.run} small run={stop}>Give it back</Action>;
+  return (
+    <Action key={run.run} small run={stop}>
+      Give it back
+    </Action>
+  );
 }
 
 /** Says who has asked the user to give a run back. */
@@ -119,11 +151,19 @@ function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   const spans = idle.flatMap(({ spans }) => spans);
   const rate = sumOf(spans, (span) => span.rate_micro_usd_per_hour);
   return (
-    <Slip sign={idleSign} action={<AskOwner instances={idle.flatMap(({ run }) => (run.instance ? [{ id: run.instance, owner: run.owner ?? "" }] : []))} />}>
+    <Slip
+      sign={idleSign}
+      action={<AskOwner instances={idle.flatMap(({ run }) => (run.instance ? [{ id: run.instance, owner: run.owner ?? "" }] : []))} />}
+    >
       {idle.length === 1 ? (
-        <><IdleSince idle={idle[0]} now={now} /><IdleCost idle={idle} now={now} /></>
+        <>
+          <IdleSince idle={idle[0]} now={now} />
+          <IdleCost idle={idle} now={now} />
+        </>
       ) : (
-        <><b>{count(gpusOf(spans), "GPU")} idle</b> in {idle.length} runs{rate > 0 && `: ${hourly(rate)}`}.</>
+        <>
+          <b>{count(gpusOf(spans), "GPU")} idle</b> in {idle.length} runs{rate > 0 && `: ${hourly(rate)}`}.
+        </>
       )}
     </Slip>
   );
@@ -148,22 +188,47 @@ function Details({ text, title, children }: { text: string; title: string; child
 
 function faultSentence({ host, outage: { kind, gpus, from, cause } }: Fault, now: number) {
   const [time, end] = [when(from, now), cause && kind !== "maintenance" ? `: ${cause}.` : "."];
-  if (kind === "broken") return <><b>{gpuList(gpus)} of {host.name}</b> broke {time.includes(" ") ? "on" : "at"} {time}{end}</>;
-  return <><b>{host.name}</b> has been {kind === "down" ? "down" : "closed for new runs"} since {time}{end}</>;
+  if (kind === "broken")
+    return (
+      <>
+        <b>
+          {gpuList(gpus)} of {host.name}
+        </b>{" "}
+        broke {time.includes(" ") ? "on" : "at"} {time}
+        {end}
+      </>
+    );
+  return (
+    <>
+      <b>{host.name}</b> has been {kind === "down" ? "down" : "closed for new runs"} since {time}
+      {end}
+    </>
+  );
 }
 
 function faultSummary(faults: Fault[], now: number) {
   if (faults.length === 1) return faultSentence(faults[0], now);
   const ofKind = (kind: string) => faults.filter(({ outage }) => outage.kind === kind);
-  const hosts = (found: Fault[], state: string) => found.length > 0 && (found.length === 1 ? `${found[0].host.name} is ${state}` : `${found.length} hosts are ${state}`);
+  const hosts = (found: Fault[], state: string) =>
+    found.length > 0 && (found.length === 1 ? `${found[0].host.name} is ${state}` : `${found.length} hosts are ${state}`);
   const broken = gpusOf(ofKind("broken").map(({ outage }) => outage));
-  const [first, ...rest] = [broken > 0 && `${count(broken, "GPU")} ${broken === 1 ? "is" : "are"} broken`, hosts(ofKind("down"), "down"), hosts(ofKind("maintenance"), "closed")].filter(Boolean);
-  return <><b>{first}</b>{rest.map((part, at) => `, ${at === rest.length - 1 ? "and " : ""}${part}`)}.</>;
+  const [first, ...rest] = [
+    broken > 0 && `${count(broken, "GPU")} ${broken === 1 ? "is" : "are"} broken`,
+    hosts(ofKind("down"), "down"),
+    hosts(ofKind("maintenance"), "closed"),
+  ].filter(Boolean);
+  return (
+    <>
+      <b>{first}</b>
+      {rest.map((part, at) => `, ${at === rest.length - 1 ? "and " : ""}${part}`)}.
+    </>
+  );
 }
 
 /** The outages, and the warnings of "berth status" that say something else. */
 function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | undefined; now: number }) {
-  const isAbout = ({ host, outage }: Fault, id: string | undefined) => (outage.kind === "broken" ? host.lanes.some(({ uuid, index }) => uuid === id && outage.gpus.includes(index)) : host.id === id);
+  const isAbout = ({ host, outage }: Fault, id: string | undefined) =>
+    outage.kind === "broken" ? host.lanes.some(({ uuid, index }) => uuid === id && outage.gpus.includes(index)) : host.id === id;
   const all = status?.warnings.filter(({ severity }) => severity !== "info") ?? [];
   const others = all.filter(({ id }) => !faults.some((fault) => isAbout(fault, id)));
   if (faults.length + others.length === 0) return null;
@@ -176,8 +241,13 @@ function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | u
           const warnings = fault.outage.kind === "broken" && fault.outage.advice ? [] : all.filter(({ id }) => isAbout(fault, id));
           return (
             <li key={at}>
-              <p>{faultSentence(fault, now)} <a href={faultHref(fault.host, fault.outage)}>Open the {fault.outage.kind === "broken" ? "GPU" : "host"}</a></p>
-              {warnings.length ? warnings.map((warning) => <Advice key={warning.message} {...warning} />) : fault.outage.advice && <Advice message={fault.outage.advice} command={fault.outage.command} />}
+              <p>
+                {faultSentence(fault, now)}{" "}
+                <a href={faultHref(fault.host, fault.outage)}>Open the {fault.outage.kind === "broken" ? "GPU" : "host"}</a>
+              </p>
+              {warnings.length
+                ? warnings.map((warning) => <Advice key={warning.message} {...warning} />)
+                : fault.outage.advice && <Advice message={fault.outage.advice} command={fault.outage.command} />}
             </li>
           );
         })}
@@ -187,23 +257,40 @@ function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | u
           </li>
         ))}
       </ul>
-      {!me.value?.cluster_admin && faults.length > 0 && <p>Only a cluster admin can mend GPUs and hosts. New runs get other GPUs meanwhile.</p>}
+      {!me.value?.cluster_admin && faults.length > 0 && (
+        <p>Only a cluster admin can mend GPUs and hosts. New runs get other GPUs meanwhile.</p>
+      )}
     </Details>
   );
   return (
     <Slip sign={isError ? <State kind="failed" label="Error" /> : warningSign} action={details}>
-      {faults.length > 0 ? <>{faultSummary(faults, now)}{others.length > 0 && ` ${count(others.length, "more warning")}.`}</> : warningSummary(others)}
+      {faults.length > 0 ? (
+        <>
+          {faultSummary(faults, now)}
+          {others.length > 0 && ` ${count(others.length, "more warning")}.`}
+        </>
+      ) : (
+        warningSummary(others)
+      )}
     </Slip>
   );
 }
 
-const warningSign = <b class="warn" role="img" aria-label="Warning">!</b>;
+const warningSign = (
+  <b class="warn" role="img" aria-label="Warning">
+    !
+  </b>
+);
 
 /** Returns the cause of a single warning if the cause is short, and otherwise the number of warnings. */
 function warningSummary(warnings: Overview["warnings"]) {
   const { message, cause = message } = warnings[0];
   if (warnings.length === 1 && cause.length <= 200) return `${sentence(inLocalTime(cause)).replace(/\.$/, "")}.`;
-  return <><b>{count(warnings.length, "warning")}</b> {warnings.length === 1 ? "needs" : "need"} attention.</>;
+  return (
+    <>
+      <b>{count(warnings.length, "warning")}</b> {warnings.length === 1 ? "needs" : "need"} attention.
+    </>
+  );
 }
 
 export function faultHref({ id, lanes }: Host, { kind, gpus }: Outage): string {
@@ -229,7 +316,11 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
     return !run || (reason !== "idle_timeout" && (isMe(run.owner) || mayManage(workspace)));
   });
   if (ending.length === 0) return null;
-  const ends = ({ instance, name, ends_at }: (typeof ending)[number]) => <><Name to={instance && href(`instances/${instance}`)}>{name || "A run"}</Name> ends at {when(ends_at, now)}.</>;
+  const ends = ({ instance, name, ends_at }: (typeof ending)[number]) => (
+    <>
+      <Name to={instance && href(`instances/${instance}`)}>{name || "A run"}</Name> ends at {when(ends_at, now)}.
+    </>
+  );
   const details = (
     <Details text="Why" title="What ends soon">
       <ul class="advice">
@@ -244,7 +335,13 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
   );
   return (
     <Slip sign={<State kind="stopped" label="Ends soon" />} action={details}>
-      {ending.length === 1 ? ends(ending[0]) : <><b>{ending.length} runs</b> end soon, the first at {when(Math.min(...ending.map(({ ends_at }) => Date.parse(ends_at))), now)}.</>}
+      {ending.length === 1 ? (
+        ends(ending[0])
+      ) : (
+        <>
+          <b>{ending.length} runs</b> end soon, the first at {when(Math.min(...ending.map(({ ends_at }) => Date.parse(ends_at))), now)}.
+        </>
+      )}
     </Slip>
   );
 }

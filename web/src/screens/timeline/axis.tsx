@@ -33,19 +33,34 @@ export function Axis({ layout, now, dragRange, children }: Props) {
   // A day is named right of its mark, and a time above its mark.
   const hasRoom = ({ x, isDay }: (typeof ticks)[number]) => {
     const [left, right] = isDay ? [x, x + 50] : [x - 17, x + 17];
-    return left >= dateWidth && right <= width && (right < nowX - 23 || left > nowX + 23) && (isDay || !days.some((other) => other.x < x && left < other.x + 52));
+    return (
+      left >= dateWidth &&
+      right <= width &&
+      (right < nowX - 23 || left > nowX + 23) &&
+      (isDay || !days.some((other) => other.x < x && left < other.x + 52))
+    );
   };
   return (
     <div class="axis">
       <div>{children}</div>
-      <div class="ticks" aria-hidden="true" onPointerDown={grab} onPointerMove={move} onLostPointerCapture={() => (grabbed.current = undefined)}>
+      <div
+        class="ticks"
+        aria-hidden="true"
+        onPointerDown={grab}
+        onPointerMove={move}
+        onLostPointerCapture={() => (grabbed.current = undefined)}
+      >
         {!hasNow && <span class="date">{day(span.from)}</span>}
         {ticks.map((tick) => (
           <span key={tick.at} class={tick.isDay && tick.x >= dateWidth ? "tick day" : "tick"} style={{ left: `${tick.x}px` }}>
             {hasRoom(tick) && <span>{tick.text}</span>}
           </span>
         ))}
-        {hasNow && <b class="now fades" style={{ left: `${nowX}px` }}>{clock(now)}</b>}
+        {hasNow && (
+          <b class="now fades" style={{ left: `${nowX}px` }}>
+            {clock(now)}
+          </b>
+        )}
       </div>
     </div>
   );

@@ -59,13 +59,37 @@ export function buildHosts(timeline: Timeline, queue: QueueEntry[], freeSlices =
   const now = Date.parse(timeline.now);
   const expected = groupBy(queue, (entry) => entry.node);
   return timeline.hosts.map((source) => {
-    const host: Host = { id: source.id, name: source.name, isRemoved: !!source.removed, lanes: source.lanes, free: source.lanes.filter((lane) => lane.free).length, blocks: [], sweeps: [] };
+    const host: Host = {
+      id: source.id,
+      name: source.name,
+      isRemoved: !!source.removed,
+      lanes: source.lanes,
+      free: source.lanes.filter((lane) => lane.free).length,
+      blocks: [],
+      sweeps: [],
+    };
     const runs = runBlocks(host, source, now);
     const outages = source.outages.flatMap((outage): Block[] =>
-      lanesOf(host, outage.gpus).map((lanes) => ({ ...lanes, kind: "outage", host, outage, key: `${host.id} ${outage.kind} ${outage.from} ${lanes.first}`, from: Date.parse(outage.from), to: timeOr(outage.until, Infinity) })),
+      lanesOf(host, outage.gpus).map((lanes) => ({
+        ...lanes,
+        kind: "outage",
+        host,
+        outage,
+        key: `${host.id} ${outage.kind} ${outage.from} ${lanes.first}`,
+        from: Date.parse(outage.from),
+        to: timeOr(outage.until, Infinity),
+      })),
     );
     const reserved = source.reservations.flatMap((reservation): Block[] =>
-      lanesOf(host, reservation.gpus).map((lanes) => ({ ...lanes, kind: "reserved", host, reservation, key: `${host.id} ${reservation.id} ${lanes.first}`, from: Date.parse(reservation.from), to: Date.parse(reservation.until) })),
+      lanesOf(host, reservation.gpus).map((lanes) => ({
+        ...lanes,
+        kind: "reserved",
+        host,
+        reservation,
+        key: `${host.id} ${reservation.id} ${lanes.first}`,
+        from: Date.parse(reservation.from),
+        to: Date.parse(reservation.until),
+      })),
     );
     const planned = [...reserved, ...expectedBlocks(host, expected.get(host.id) ?? [], now)];
     host.blocks = [...freeBlocks(host, planned, runs, freeSlices, now), ...outages, ...planned, ...runs];
@@ -91,10 +115,19 @@ export const sharesLane = (a: Area, b: Area) => a.first <= b.last && b.first <= 
 function runBlocks(host: Host, { runs }: HostLanes, now: number): RunBlock[] {
   const blocks = runs.flatMap((run) => {
     const [from, to] = [Date.parse(run.from), timeOr(run.until, Math.max(now, timeOr(run.ends_by, Infinity)))];
-    const idle = (run.idle ?? []).flatMap((span) => lanesOf(host, span.gpus).map((lanes) => ({ ...lanes, span, from: Date.parse(span.from), to: timeOr(span.until, now) })));
+    const idle = (run.idle ?? []).flatMap((span) =>
+      lanesOf(host, span.gpus).map((lanes) => ({ ...lanes, span, from: Date.parse(span.from), to: timeOr(span.until, now) })),
+    );
     return lanesOf(host, run.gpus).map((lanes): RunBlock => {
       const area = { ...lanes, from, to };
-      return { ...area, kind: "run", host, run, key: `${host.id} ${run.run ?? run.from} ${lanes.first}`, idle: idle.filter((part) => sharesLane(part, area)) };
+      return {
+        ...area,
+        kind: "run",
+        host,
+        run,
+        key: `${host.id} ${run.run ?? run.from} ${lanes.first}`,
+        idle: idle.filter((part) => sharesLane(part, area)),
+      };
     });
   });
   stackShares(blocks.filter(({ run }) => run.share_milli));
@@ -131,7 +164,16 @@ function expectedBlocks(host: Host, entries: QueueEntry[], now: number): Expecte
         before.to = to;
         before.count++;
       } else {
-        blocks.push({ ...lanes, from, to, kind: "expected", host, entry, count: 1, key: `${host.id} ${entry.run || entry.position} ${lanes.first}` });
+        blocks.push({
+          ...lanes,
+          from,
+          to,
+          kind: "expected",
+          host,
+          entry,
+          count: 1,
+          key: `${host.id} ${entry.run || entry.position} ${lanes.first}`,
+        });
       }
     }
   }
@@ -172,9 +214,18 @@ function findSweeps(runs: RunBlock[], now: number): Sweep[] {
   }
   const sweeps: Sweep[] = [];
   for (const row of rows.sort((a, b) => a.first - b.first)) {
-    const isAlike = (other: Sweep) => Math.min(other.to, row.to) - Math.max(other.from, row.from) >= 0.6 * (Math.max(other.to, row.to) - Math.min(other.from, row.from));
-    const above = sweeps.find((other) => other.last === row.first - 1 && arrayOf(other.members[0]) === arrayOf(row.members[0]) && isAlike(other));
-    if (above) Object.assign(above, { last: row.last, from: Math.max(above.from, row.from), to: Math.min(above.to, row.to), members: [...above.members, ...row.members] });
+    const isAlike = (other: Sweep) =>
+      Math.min(other.to, row.to) - Math.max(other.from, row.from) >= 0.6 * (Math.max(other.to, row.to) - Math.min(other.from, row.from));
+    const above = sweeps.find(
+      (other) => other.last === row.first - 1 && arrayOf(other.members[0]) === arrayOf(row.members[0]) && isAlike(other),
+    );
+    if (above)
+      Object.assign(above, {
+        last: row.last,
+        from: Math.max(above.from, row.from),
+        to: Math.min(above.to, row.to),
+        members: [...above.members, ...row.members],
+      });
     else sweeps.push(row);
   }
   return sweeps.filter(({ members }) => members.length > 1);
@@ -194,4 +245,6 @@ export function ownerOf(block: Block): string {
 }
 
 /** Returns the runs that hold GPUs now. A run on lanes that aren't neighbours has several blocks, but counts once. */
-export const activeRuns = (hosts: Host[]): LaneRun[] => [...new Set(hosts.flatMap(({ blocks }) => blocks.flatMap((block) => (block.kind === "run" && !block.run.until ? [block.run] : []))))];
+export const activeRuns = (hosts: Host[]): LaneRun[] => [
+  ...new Set(hosts.flatMap(({ blocks }) => blocks.flatMap((block) => (block.kind === "run" && !block.run.until ? [block.run] : [])))),
+];

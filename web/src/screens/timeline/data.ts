@@ -67,7 +67,10 @@ function useAnswers(range: Range) {
 /** Reads the number of free MIG slices of each GPU, but only in a cluster that may have slices. */
 function useFreeSlices(present: Timeline | undefined) {
   const isNeeded = !!present?.hosts.some(({ lanes, runs, outages }) =>
-    lanes.some(({ index, free }) => !free && ![...runs.filter((run) => !run.slice), ...outages].some(({ gpus, until }) => !until && gpus.includes(index))),
+    lanes.some(
+      ({ index, free }) =>
+        !free && ![...runs.filter((run) => !run.slice), ...outages].some(({ gpus, until }) => !until && gpus.includes(index)),
+    ),
   );
   const read = async () => {
     const slices = isNeeded ? (await readDevices()).filter(({ parent, state }) => parent && state === "free") : [];
@@ -87,14 +90,21 @@ export const mostWaiting = 500;
 
 export function useTimeline(range: Range) {
   const { resource, answers } = useAnswers(range);
-  const queue = useResource(async () => (await bodyOf(api.GET("/berth/v1/queue", { params: { query: { others: true, limit: mostWaiting } } }))).items, [], live);
+  const queue = useResource(
+    async () => (await bodyOf(api.GET("/berth/v1/queue", { params: { query: { others: true, limit: mostWaiting } } }))).items,
+    [],
+    live,
+  );
   const freeSlices = useFreeSlices(answers?.present);
   const waiting = queue.value.value;
   const { hosts, presentHosts } = useMemo(() => {
     if (!answers) return { hosts: emptyHosts(), presentHosts: [] };
     const build = (timeline: Timeline) => buildHosts(timeline, waiting ?? [], freeSlices).filter(({ lanes }) => lanes.length > 0);
     const hosts = build(answers.shown);
-    return { hosts, presentHosts: (answers.present === answers.shown ? hosts : build(answers.present)).filter(({ isRemoved }) => !isRemoved) };
+    return {
+      hosts,
+      presentHosts: (answers.present === answers.shown ? hosts : build(answers.present)).filter(({ isRemoved }) => !isRemoved),
+    };
   }, [answers, waiting, freeSlices]);
   return {
     resource,
@@ -114,4 +124,5 @@ export const useReservations = () =>
   });
 
 /** Reads all hosts, also the hosts without GPUs, which have no lanes. */
-export const useAllHosts = () => useResource(() => listAll<Node>((page) => api.GET("/berth/v1/nodes", { params: { query: page } })), [], { changedBy: eventsOf("node.") });
+export const useAllHosts = () =>
+  useResource(() => listAll<Node>((page) => api.GET("/berth/v1/nodes", { params: { query: page } })), [], { changedBy: eventsOf("node.") });

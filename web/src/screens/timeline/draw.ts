@@ -3,7 +3,18 @@ import { clock, count, money, span as duration, when } from "../../format";
 import type { Lane, Timeline } from "../../model";
 import { initials, isMe, youOr } from "../../people";
 import { isDark, token } from "../../theme";
-import { type Area, type Block, type ExpectedBlock, type FreeBlock, type OutageBlock, ownerOf, type ReservedBlock, type RunBlock, sharesLane, type Sweep } from "./blocks";
+import {
+  type Area,
+  type Block,
+  type ExpectedBlock,
+  type FreeBlock,
+  type OutageBlock,
+  ownerOf,
+  type ReservedBlock,
+  type RunBlock,
+  sharesLane,
+  type Sweep,
+} from "./blocks";
 import { type Colouring, isChosen } from "./colouring";
 import { type Box, boxOf, type Layout, type Row, timeAt, visibleBlocks, xOf } from "./layout";
 import type { Pen, TextStyle } from "./pen";
@@ -20,7 +31,21 @@ export interface Scene {
   colouring: Colouring;
 }
 
-const tokens = ["ink", "on", "soft", "line-strong", "lane", "lane-next", "accent", "bad", "bad-soft", "good", "good-soft", "page", "surface"] as const;
+const tokens = [
+  "ink",
+  "on",
+  "soft",
+  "line-strong",
+  "lane",
+  "lane-next",
+  "accent",
+  "bad",
+  "bad-soft",
+  "good",
+  "good-soft",
+  "page",
+  "surface",
+] as const;
 const unknownLoad = 255;
 const radius = 3;
 const loads = new WeakMap<Lane, string>();
@@ -70,7 +95,8 @@ class Painter {
   private palette(block: Block) {
     const { keyOf, colourOf } = this.scene.colouring;
     const key = keyOf(block);
-    if (!this.palettes.has(key)) this.palettes.set(key, { load: colourOf(key, "load"), held: colourOf(key, "held"), edge: colourOf(key, "edge") });
+    if (!this.palettes.has(key))
+      this.palettes.set(key, { load: colourOf(key, "load"), held: colourOf(key, "held"), edge: colourOf(key, "edge") });
     return this.palettes.get(key)!;
   }
 
@@ -105,7 +131,8 @@ class Painter {
     if (row.isFolded) return blocks.sort(outagesLast).forEach((block) => this.faded(block, () => this.drawThin(block, row)));
     const sweeps = row.host.sweeps.filter((sweep) => overlaps(sweep, this.layout.span));
     const members = new Set(sweeps.flatMap(({ members }) => members));
-    for (const sweep of sweeps) this.faded(sweep.members[0], () => this.pen.fill(this.box(row, sweep), this.palette(sweep.members[0]).held, radius));
+    for (const sweep of sweeps)
+      this.faded(sweep.members[0], () => this.pen.fill(this.box(row, sweep), this.palette(sweep.members[0]).held, radius));
     for (const block of blocks) {
       const box = this.box(row, block);
       this.faded(block, () => {
@@ -119,7 +146,9 @@ class Painter {
     for (const sweep of sweeps) this.faded(sweep.members[0], () => this.labelSweep(sweep, row));
     for (const block of blocks) if (block.kind === "outage") this.faded(block, () => this.markOutage(block, row, blocks));
     // The runs of its holder cover a reservation, whose outline must stay visible.
-    for (const block of blocks) if (block.kind === "reserved") this.faded(block, () => this.pen.frame(this.box(row, block), isMe(ownerOf(block)) ? this.inks.accent : this.inks.ink, 1, [4, 3]));
+    for (const block of blocks)
+      if (block.kind === "reserved")
+        this.faded(block, () => this.pen.frame(this.box(row, block), isMe(ownerOf(block)) ? this.inks.accent : this.inks.ink, 1, [4, 3]));
   }
 
   private drawThin(block: Block, row: Row) {
@@ -142,12 +171,21 @@ class Painter {
     const { pen } = this;
     const { load, held, edge } = this.palette(block);
     const past = { ...box, right: Math.min(box.right, this.nowX) };
-    const idles = block.idle.filter((idle) => overlaps(idle, this.layout.span)).map((idle) => ({ idle, box: boxOf(this.layout, row, { ...idle, band: block.band }) }));
+    const idles = block.idle
+      .filter((idle) => overlaps(idle, this.layout.span))
+      .map((idle) => ({ idle, box: boxOf(this.layout, row, { ...idle, band: block.band }) }));
     if (widthOf(box) < 3) return pen.fill(box, load);
     pen.fill(box, held, radius);
     const drawInside = () => {
-      if (block.band) pen.fill({ ...past, bottom: past.bottom - 0.5 }, load); // the load of a shared GPU doesn't say whose load it is
-      else for (let lane = block.first; lane <= block.last; lane++) this.drawLoad(row.host.lanes[lane], { ...past, top: row.top + lane * row.pitch, bottom: row.top + lane * row.pitch + row.bar }, load);
+      if (block.band)
+        pen.fill({ ...past, bottom: past.bottom - 0.5 }, load); // the load of a shared GPU doesn't say whose load it is
+      else
+        for (let lane = block.first; lane <= block.last; lane++)
+          this.drawLoad(
+            row.host.lanes[lane],
+            { ...past, top: row.top + lane * row.pitch, bottom: row.top + lane * row.pitch + row.bar },
+            load,
+          );
       for (const { box } of idles) {
         pen.fill(box, held);
         pen.hatch(box, edge, "rising", 6, 1.5);
@@ -158,8 +196,18 @@ class Painter {
     if (box.bottom - box.top < 12) return;
     const wide = idles.filter(({ box }) => widthOf(box) > 20);
     // The price of a span on lanes that aren't neighbours is written once.
-    for (const { idle, box } of wide) this.drawPlate(box, idle.to - idle.from, idle.span.gpus[0] === row.host.lanes[idle.first].index ? idle.span.cost_micro_usd : 0);
-    if (!isInSweep) this.labelRun(block, row, box, widestGap(past, wide.map(({ box }) => box)));
+    for (const { idle, box } of wide)
+      this.drawPlate(box, idle.to - idle.from, idle.span.gpus[0] === row.host.lanes[idle.first].index ? idle.span.cost_micro_usd : 0);
+    if (!isInSweep)
+      this.labelRun(
+        block,
+        row,
+        box,
+        widestGap(
+          past,
+          wide.map(({ box }) => box),
+        ),
+      );
   }
 
   /** Draws the load of a lane as the height of an area. */
@@ -220,7 +268,10 @@ class Painter {
   private label(row: Row, area: Area, box: Box, name: string, block: RunBlock): number {
     const { pen } = this;
     const [owner, lanes, left] = [ownerOf(block), area.last - area.first + 1, Math.max(0, box.left)];
-    const plain: TextStyle = { ink: block.run.hidden ? this.inks.ink : this.inks.on, halo: isDark.value ? this.palette(block).held : undefined };
+    const plain: TextStyle = {
+      ink: block.run.hidden ? this.inks.ink : this.inks.on,
+      halo: isDark.value ? this.palette(block).held : undefined,
+    };
     const size = lanes >= 8 ? 15 : lanes >= 4 ? 12 : 11;
     const bold = { ...plain, size, isBold: !block.run.hidden };
     const middle = (lane: number) => (block.band ? middleOf(box) : box.top + lane * row.pitch + row.bar / 2);
@@ -300,7 +351,9 @@ class Painter {
       pen.fill({ ...box, right: Math.min(box.right, box.left + 2.5) }, inks.bad);
     }
     const visible = { ...box, left: Math.max(0, box.left), right: Math.min(box.right, this.layout.width) };
-    const others = blocks.filter((other) => other.kind !== "outage" && sharesLane(other, block) && overlaps(other, block)).map((other) => this.box(row, other));
+    const others = blocks
+      .filter((other) => other.kind !== "outage" && sharesLane(other, block) && overlaps(other, block))
+      .map((other) => this.box(row, other));
     const gap = widestGap(visible, others);
     const isCovered = widthOf(gap) < Math.min(120, widthOf(visible) - 4);
     const sign = isPlanned ? 0 : 14;

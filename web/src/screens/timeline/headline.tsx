@@ -40,25 +40,62 @@ export function Headline({ hosts, hasFailed, queue, freeSlices, isNew, now }: Pr
 function titleOf(hosts: Host[], slices: number): string {
   const [free, all] = [hosts.reduce((sum, host) => sum + host.free, 0), countLanes(hosts)];
   if (all === 0) return "No host has a GPU";
-  if (slices > 0) return `${free ? `${count(free, "GPU")} and ` : ""}${count(slices, "GPU slice")} ${free + slices === 1 ? "is" : "are"} free`;
+  if (slices > 0)
+    return `${free ? `${count(free, "GPU")} and ` : ""}${count(slices, "GPU slice")} ${free + slices === 1 ? "is" : "are"} free`;
   if (free === 0) return "No GPU is free";
   if (free === all) return all === 1 ? "The GPU is free" : `All ${all} GPUs are free`;
   return `${isLarge(hosts) ? `${free} of ${all} GPUs` : count(free, "GPU")} ${free === 1 ? "is" : "are"} free`;
 }
 
-export const Name = ({ to, children }: { to: string | undefined; children: ComponentChildren }) => (to ? <a href={to}><b>{children}</b></a> : <b>{children}</b>);
+export const Name = ({ to, children }: { to: string | undefined; children: ComponentChildren }) =>
+  to ? (
+    <a href={to}>
+      <b>{children}</b>
+    </a>
+  ) : (
+    <b>{children}</b>
+  );
 
 function ownSentence(hosts: Host[], queue: QueueEntry[], now: number) {
   const running = activeRuns(hosts).filter(({ owner }) => isMe(owner));
   const waiting = queue.filter(({ user }) => isMe(user));
   if (running.length + waiting.length === 0) return undefined;
   const [run] = running;
-  const next = waiting.filter((entry) => entry.starts_at).sort((a, b) => Date.parse(a.starts_at!) - Date.parse(b.starts_at!))[0] ?? waiting[0];
-  const gpus = count(running.reduce((sum, { gpus }) => sum + gpus.length, 0), running.every(({ share_milli }) => share_milli) ? "shared GPU" : "GPU");
+  const next =
+    waiting.filter((entry) => entry.starts_at).sort((a, b) => Date.parse(a.starts_at!) - Date.parse(b.starts_at!))[0] ?? waiting[0];
+  const gpus = count(
+    running.reduce((sum, { gpus }) => sum + gpus.length, 0),
+    running.every(({ share_milli }) => share_milli) ? "shared GPU" : "GPU",
+  );
   const name = running.length === 1 && <Name to={runHref(run)}>{run.name}</Name>;
-  if (!next && !name) return <>Your <b>{running.length} runs</b> have {gpus}.</>;
-  if (!next) return <>Your run {name} has {gpus}{run.ends_by && <> until <b>{when(run.ends_by, now)}</b></>}.</>;
-  const start = !next.starts_at ? "waits, with no known start" : Date.parse(next.starts_at) <= now ? "is about to start" : <>starts at about <b>{when(next.starts_at, now)}</b></>;
+  if (!next && !name)
+    return (
+      <>
+        Your <b>{running.length} runs</b> have {gpus}.
+      </>
+    );
+  if (!next)
+    return (
+      <>
+        Your run {name} has {gpus}
+        {run.ends_by && (
+          <>
+            {" "}
+            until <b>{when(run.ends_by, now)}</b>
+          </>
+        )}
+        .
+      </>
+    );
+  const start = !next.starts_at ? (
+    "waits, with no known start"
+  ) : Date.parse(next.starts_at) <= now ? (
+    "is about to start"
+  ) : (
+    <>
+      starts at about <b>{when(next.starts_at, now)}</b>
+    </>
+  );
   const more = waiting.length - 1;
   return (
     <>
@@ -70,14 +107,49 @@ function ownSentence(hosts: Host[], queue: QueueEntry[], now: number) {
 }
 
 function clusterSentence(hosts: Host[], queue: QueueEntry[], now: number) {
-  if (hosts.length === 0) return <>Runs without GPUs are under <a href={href("instances")}>Instances</a> and <a href={href("jobs")}>Jobs</a>.</>;
+  if (hosts.length === 0)
+    return (
+      <>
+        Runs without GPUs are under <a href={href("instances")}>Instances</a> and <a href={href("jobs")}>Jobs</a>.
+      </>
+    );
   const freeUntil = ({ blocks }: Host) => Math.min(...blocks.filter(({ kind }) => kind === "free").map(({ to }) => to));
-  const [whole] = hosts.length > 1 ? hosts.filter(({ free, lanes }) => free === lanes.length).sort((a, b) => freeUntil(b) - freeUntil(a) || 0) : [];
+  const [whole] =
+    hosts.length > 1 ? hosts.filter(({ free, lanes }) => free === lanes.length).sort((a, b) => freeUntil(b) - freeUntil(a) || 0) : [];
   const running = activeRuns(hosts);
   const ends = running.flatMap(({ ends_by }) => (ends_by ? [Date.parse(ends_by)] : []));
-  const waits = queue.length > 0 && <><b>{count(queue.length, "run")}{queue.length >= mostWaiting && " or more"}</b> {queue.length === 1 ? "waits" : "wait"}.</>;
+  const waits = queue.length > 0 && (
+    <>
+      <b>
+        {count(queue.length, "run")}
+        {queue.length >= mostWaiting && " or more"}
+      </b>{" "}
+      {queue.length === 1 ? "waits" : "wait"}.
+    </>
+  );
   if (running.length === 0) return waits || "Nothing runs on the GPUs, and nothing waits.";
-  if (whole) return <><b>{whole.name}</b> is free as a whole{freeUntil(whole) < Infinity && <> until <b>{when(freeUntil(whole), now)}</b></>}. {waits}</>;
-  if (!waits && ends.length > 0 && !hosts.some(({ free }) => free)) return <>The next run ends by <b>{when(Math.min(...ends), now)}</b>, and nothing waits.</>;
-  return <>{count(running.length, "run")} {running.length === 1 ? "has" : "have"} GPUs. {waits || "Nothing waits."}</>;
+  if (whole)
+    return (
+      <>
+        <b>{whole.name}</b> is free as a whole
+        {freeUntil(whole) < Infinity && (
+          <>
+            {" "}
+            until <b>{when(freeUntil(whole), now)}</b>
+          </>
+        )}
+        . {waits}
+      </>
+    );
+  if (!waits && ends.length > 0 && !hosts.some(({ free }) => free))
+    return (
+      <>
+        The next run ends by <b>{when(Math.min(...ends), now)}</b>, and nothing waits.
+      </>
+    );
+  return (
+    <>
+      {count(running.length, "run")} {running.length === 1 ? "has" : "have"} GPUs. {waits || "Nothing waits."}
+    </>
+  );
 }

@@ -59,7 +59,11 @@ export function Home() {
   const isFoldable = isLarge(hosts);
   const isFiltered = isFoldable && !!timeline && query("hosts") === "free";
   const shownHosts = useMemo(() => (isFiltered ? hosts.filter(({ free }) => free > 0) : hosts), [hosts, isFiltered]);
-  const isNew = !!timeline && !!status && !Object.values({ ...status.instances, ...status.runs }).some(Boolean) && !timeline.hosts.some(({ runs }) => runs.length);
+  const isNew =
+    !!timeline &&
+    !!status &&
+    !Object.values({ ...status.instances, ...status.runs }).some(Boolean) &&
+    !timeline.hosts.some(({ runs }) => runs.length);
   const colouring = useMemo(() => colouringOf(timeline), [timeline]);
   const isTable = query("view") === "table";
   const reservation = reservations.value.value?.find(({ id }) => id === openReservation.value);
@@ -68,11 +72,23 @@ export function Home() {
     if (block.kind === "reserved") openReservation.value = block.reservation.id;
     if (block.kind === "free" && !block.slices && mayAskToReserve()) wish.value = wishFor(block.host, block);
   };
-  const buttons = <Buttons isTable={isTable} onReserve={presentHosts.length > 0 && mayAskToReserve() ? () => (wish.value = wishFor(mostFree(presentHosts))) : undefined} />;
+  const buttons = (
+    <Buttons
+      isTable={isTable}
+      onReserve={presentHosts.length > 0 && mayAskToReserve() ? () => (wish.value = wishFor(mostFree(presentHosts))) : undefined}
+    />
+  );
   return (
     <div class="home">
       <div class="brief">
-        <Headline hosts={timeline && presentHosts} hasFailed={!!resource.error.value} queue={waiting} freeSlices={freeSlices} isNew={isNew} now={now} />
+        <Headline
+          hosts={timeline && presentHosts}
+          hasFailed={!!resource.error.value}
+          queue={waiting}
+          freeSlices={freeSlices}
+          isNew={isNew}
+          now={now}
+        />
         {(timeline || resource.error.value) && <Attention hosts={presentHosts} status={status} now={now} />}
         <Tally />
       </div>
@@ -85,7 +101,9 @@ export function Home() {
       {isFiltered && shownHosts.length === 0 && <p class="soft block">No host has a free GPU.</p>}
       {isTable || shownHosts.length === 0 ? (
         <>
-          {timeline && shownHosts.length > 0 && <BlockTable hosts={shownHosts} span={span} now={now} colouring={colouring} onChoose={choose} />}
+          {timeline && shownHosts.length > 0 && (
+            <BlockTable hosts={shownHosts} span={span} now={now} colouring={colouring} onChoose={choose} />
+          )}
           <WaitingList queue={waiting} now={now} isComplete={isTable} />
         </>
       ) : (
@@ -111,7 +129,15 @@ export function Home() {
       {isNew && <Starts hasGpus={presentHosts.length > 0} />}
       {timeline && <Notes hosts={hosts} omitted={timeline.omitted_runs} />}
       {wish.value && <ReserveDialog wish={wish.value} hosts={presentHosts} onReserved={refresh} onClose={() => (wish.value = undefined)} />}
-      {reservation && <ReservationDialog reservation={reservation} hosts={hosts} now={now} onDeleted={refresh} onClose={() => (openReservation.value = "")} />}
+      {reservation && (
+        <ReservationDialog
+          reservation={reservation}
+          hosts={hosts}
+          now={now}
+          onDeleted={refresh}
+          onClose={() => (openReservation.value = "")}
+        />
+      )}
     </div>
   );
 }
@@ -142,7 +168,8 @@ function Notes({ hosts, omitted }: { hosts: Host[]; omitted: number | undefined 
   const named = (names: string[]) => (names.length > 3 ? count(names.length, "host") : listOf(names));
   return (
     <p class="small soft notes">
-      {!!omitted && `This time has too many runs to show: the ${omitted.toLocaleString("en-US")} shortest are left out. Zoom in to see them. `}
+      {!!omitted &&
+        `This time has too many runs to show: the ${omitted.toLocaleString("en-US")} shortest are left out. Zoom in to see them. `}
       {plain.length > 0 && hosts.length > 0 && (
         <>
           <a href={href("hosts")}>{named(plain)}</a> {plain.length === 1 ? "has" : "have"} no GPUs.{" "}

@@ -10,7 +10,11 @@ export function Names({ layout, onToggle }: { layout: Layout; onToggle: (host: H
     <ul class={layout.isFoldable ? "names foldable" : "names"} aria-label="Hosts">
       {layout.rows.map((row) => (
         <li key={row.host.id} style={{ top: `${row.top}px` }}>
-          {layout.isFoldable ? <Fold row={row} isNarrow={layout.isNarrow} onToggle={onToggle} /> : <HostName row={row} isNarrow={layout.isNarrow} />}
+          {layout.isFoldable ? (
+            <Fold row={row} isNarrow={layout.isNarrow} onToggle={onToggle} />
+          ) : (
+            <HostName row={row} isNarrow={layout.isNarrow} />
+          )}
           {!row.isFolded && <LaneNames row={row} hasLoad={!layout.isNarrow && !layout.isFoldable} />}
         </li>
       ))}
@@ -22,7 +26,12 @@ function Fold({ row: { host, isFolded }, isNarrow, onToggle }: { row: Row; isNar
   return (
     <button type="button" class="fold" aria-expanded={!isFolded} title={`${host.name}, ${hardwareOf(host)}`} onClick={() => onToggle(host)}>
       <b>{host.name}</b>
-      {host.free > 0 && <small class="good">{host.free}<span class={isNarrow ? "hidden-text" : undefined}> free</span></small>}
+      {host.free > 0 && (
+        <small class="good">
+          {host.free}
+          <span class={isNarrow ? "hidden-text" : undefined}> free</span>
+        </small>
+      )}
     </button>
   );
 }
@@ -34,10 +43,18 @@ function HostName({ row: { host, top, bottom }, isNarrow }: { row: Row; isNarrow
   const lines = (bottom - top) / lineHeight;
   return (
     <div class="host-name">
-      {host.isRemoved ? <b title={host.name}>{host.name}</b> : <a href={href(`hosts/${host.id}`)} title={host.name}><b>{host.name}</b></a>}
+      {host.isRemoved ? (
+        <b title={host.name}>{host.name}</b>
+      ) : (
+        <a href={href(`hosts/${host.id}`)} title={host.name}>
+          <b>{host.name}</b>
+        </a>
+      )}
       <small title={hardwareOf(host)}>{hardwareOf(host)}</small>
       {!isNarrow && lines >= 4 && !!rate && otherRates.length === 0 && <small title="The price of one GPU">{hourly(rate)}</small>}
-      {(isNarrow || lines >= 3) && <small class={host.free ? "good" : undefined}>{host.isRemoved ? "removed" : `${host.free || "none"} free`}</small>}
+      {(isNarrow || lines >= 3) && (
+        <small class={host.free ? "good" : undefined}>{host.isRemoved ? "removed" : `${host.free || "none"} free`}</small>
+      )}
     </div>
   );
 }

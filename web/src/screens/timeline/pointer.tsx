@@ -43,12 +43,20 @@ interface Target {
 const directions: Record<string, Direction> = { ArrowLeft: "left", ArrowRight: "right", ArrowUp: "up", ArrowDown: "down" };
 const shortestDrag = 6; // px
 
-const screenOf = (block: Block) => (block.kind === "outage" && !block.host.isRemoved ? faultHref(block.host, block.outage) : blockHref(block));
-const styleOf = ({ left, top, right, bottom }: Box) => ({ left: `${left}px`, top: `${top}px`, width: `${right - left}px`, height: `${bottom - top}px` });
+const screenOf = (block: Block) =>
+  block.kind === "outage" && !block.host.isRemoved ? faultHref(block.host, block.outage) : blockHref(block);
+const styleOf = ({ left, top, right, bottom }: Box) => ({
+  left: `${left}px`,
+  top: `${top}px`,
+  width: `${right - left}px`,
+  height: `${bottom - top}px`,
+});
 
 function isReservable(layout: Layout, { x, y }: Point, now: number): boolean {
   const [row, block] = [rowAt(layout, y), blockAt(layout, x, y)];
-  return mayAskToReserve() && !!row && !row.host.isRemoved && timeAt(layout, x) > now && (!block || (block.kind === "free" && !block.slices));
+  return (
+    mayAskToReserve() && !!row && !row.host.isRemoved && timeAt(layout, x) > now && (!block || (block.kind === "free" && !block.slices))
+  );
 }
 
 function selectionOf(layout: Layout, start: Point, end: Point, now: number): Selection | undefined {
@@ -61,7 +69,16 @@ function selectionOf(layout: Layout, start: Point, end: Point, now: number): Sel
   return { ...lanes, purpose: "reserve", from: Math.max(now, snapped(from, layout.span)), to: Math.max(now, snapped(to, layout.span)) };
 }
 
-export function Pointer({ layout, now, children, setRange, dragRange, onChoose, onWish, onReserved }: Handlers & { layout: Layout; now: number; children: ComponentChildren }) {
+export function Pointer({
+  layout,
+  now,
+  children,
+  setRange,
+  dragRange,
+  onChoose,
+  onWish,
+  onReserved,
+}: Handlers & { layout: Layout; now: number; children: ComponentChildren }) {
   const target = useSignal<Target | undefined>(undefined);
   const selection = useSignal<Selection | undefined>(undefined);
   const field = useRef<HTMLDivElement>(null);
@@ -96,7 +113,11 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
     } else if (!selection.value && event.pointerType !== "touch") {
       const found = blockAt(layout, point.x, point.y);
       target.value = found && { host: found.host.id, key: found.key, point };
-      field.current!.style.cursor = isReservable(layout, point, now) ? "crosshair" : found && (screenOf(found) || found.kind === "reserved") ? "pointer" : "";
+      field.current!.style.cursor = isReservable(layout, point, now)
+        ? "crosshair"
+        : found && (screenOf(found) || found.kind === "reserved")
+          ? "pointer"
+          : "";
     }
   };
   const release = () => {
@@ -162,11 +183,22 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
       </div>
       {box && !point && <Ring key={block.key} box={box} />}
       {box && (
-        <Floating at={point ? { x: point.x + 12, y: point.y + 16 } : { x: Math.max(0, box.left), y: box.bottom + 8 }} above={point ? point.y - 8 : box.top - 8}>
+        <Floating
+          at={point ? { x: point.x + 12, y: point.y + 16 } : { x: Math.max(0, box.left), y: box.bottom + 8 }}
+          above={point ? point.y - 8 : box.top - 8}
+        >
           <Tip block={block} now={now} />
         </Floating>
       )}
-      {selection.value && <Selected layout={layout} selection={selection.value} onWish={onWish} onReserved={onReserved} onClose={() => (selection.value = undefined)} />}
+      {selection.value && (
+        <Selected
+          layout={layout}
+          selection={selection.value}
+          onWish={onWish}
+          onReserved={onReserved}
+          onClose={() => (selection.value = undefined)}
+        />
+      )}
     </div>
   );
 }
@@ -210,7 +242,13 @@ function Floating({ at, above, isLive, children }: { at: Point; above: number; i
   );
 }
 
-function Selected({ layout, selection, onWish, onReserved, onClose }: Pick<Handlers, "onWish" | "onReserved"> & { layout: Layout; selection: Selection; onClose: () => void }) {
+function Selected({
+  layout,
+  selection,
+  onWish,
+  onReserved,
+  onClose,
+}: Pick<Handlers, "onWish" | "onReserved"> & { layout: Layout; selection: Selection; onClose: () => void }) {
   useEffect(() => {
     const closeOnEscape = ({ key }: KeyboardEvent) => key === "Escape" && onClose();
     const closeOutside = ({ target }: Event) => (target as Element).closest(".field-of-lanes") || onClose();
@@ -234,7 +272,11 @@ function Selected({ layout, selection, onWish, onReserved, onClose }: Pick<Handl
   return (
     <>
       <div class="pick" style={styleOf(box)} />
-      <Floating at={isBeside ? { x: box.right + 10, y: box.top - 8 } : { x: box.left, y: box.bottom + 8 }} above={isBeside ? box.bottom : box.top - 8} isLive={selection.isFinished}>
+      <Floating
+        at={isBeside ? { x: box.right + 10, y: box.top - 8 } : { x: box.left, y: box.bottom + 8 }}
+        above={isBeside ? box.bottom : box.top - 8}
+        isLive={selection.isFinished}
+      >
         <QuickReserve wish={wish} isFinished={!!selection.isFinished} onChange={change} onReserved={() => onReserved().then(onClose)} />
       </Floating>
     </>

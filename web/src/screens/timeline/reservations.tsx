@@ -16,7 +16,9 @@ function holderOf({ user, workspace }: Reservation) {
 }
 
 function gpusOf(reservation: Reservation, hosts: Host[]) {
-  const parts = (reservation.hosts ?? []).map(({ node, gpus }) => `${count(gpus?.length ?? 0, "GPU")} of ${hosts.find(({ id }) => id === node)?.name ?? "a host"}`);
+  const parts = (reservation.hosts ?? []).map(
+    ({ node, gpus }) => `${count(gpus?.length ?? 0, "GPU")} of ${hosts.find(({ id }) => id === node)?.name ?? "a host"}`,
+  );
   return parts.length ? listOf(parts) : "no GPUs";
 }
 
@@ -32,23 +34,36 @@ export function Reservations({ reservations, hosts, now, onOpen }: Props & { res
   return (
     <Section title="Reserved" class="beside reserved">
       <ul>
-        {reservations.toSorted((a, b) => Date.parse(a.from) - Date.parse(b.from)).map((reservation) => (
-          <li key={reservation.id}>
-            <i class="swatch reserved" />
-            <p>
-              <button type="button" onClick={() => onOpen(reservation.id)}>{reservation.name}</button> for {holderOf(reservation)}{" "}
-              <span class="soft">{gpusOf(reservation, hosts)}, {periodOf(reservation, now)}</span>
-              {reservation.problem && <span class="bad"> Too few GPUs work.</span>}
-              {!!reservation.in_the_way?.length && <span class="warn"> Stops {count(reservation.in_the_way.length, "run")}.</span>}
-            </p>
-          </li>
-        ))}
+        {reservations
+          .toSorted((a, b) => Date.parse(a.from) - Date.parse(b.from))
+          .map((reservation) => (
+            <li key={reservation.id}>
+              <i class="swatch reserved" />
+              <p>
+                <button type="button" onClick={() => onOpen(reservation.id)}>
+                  {reservation.name}
+                </button>{" "}
+                for {holderOf(reservation)}{" "}
+                <span class="soft">
+                  {gpusOf(reservation, hosts)}, {periodOf(reservation, now)}
+                </span>
+                {reservation.problem && <span class="bad"> Too few GPUs work.</span>}
+                {!!reservation.in_the_way?.length && <span class="warn"> Stops {count(reservation.in_the_way.length, "run")}.</span>}
+              </p>
+            </li>
+          ))}
       </ul>
     </Section>
   );
 }
 
-export function ReservationDialog({ reservation, hosts, now, onDeleted, onClose }: Props & { reservation: Reservation; onDeleted: () => Promise<unknown>; onClose: () => void }) {
+export function ReservationDialog({
+  reservation,
+  hosts,
+  now,
+  onDeleted,
+  onClose,
+}: Props & { reservation: Reservation; onDeleted: () => Promise<unknown>; onClose: () => void }) {
   const { id, name, user, workspace, problem, note, created_by: creator, in_the_way: inTheWay } = reservation;
   const isAsking = useSignal(false);
   const mayDelete = !!workspace && (mayManage(workspace) || (isMe(user) && !me.value?.read_only));
@@ -68,15 +83,38 @@ export function ReservationDialog({ reservation, hosts, now, onDeleted, onClose 
           <dd>{gpusOf(reservation, hosts)}</dd>
           <dt>Time</dt>
           <dd>{periodOf(reservation, now)}</dd>
-          {creator && <><dt>Made by</dt><dd>{youOr(creator)}</dd></>}
-          {!!inTheWay?.length && <><dt>Stops</dt><dd>{listOf(inTheWay.map((run) => `${run.instance_name} of ${run.user}`))}</dd></>}
-          {(problem || note) && <><dt>Problem</dt><dd class="bad">{inLocalTime(problem || note || "")}</dd></>}
+          {creator && (
+            <>
+              <dt>Made by</dt>
+              <dd>{youOr(creator)}</dd>
+            </>
+          )}
+          {!!inTheWay?.length && (
+            <>
+              <dt>Stops</dt>
+              <dd>{listOf(inTheWay.map((run) => `${run.instance_name} of ${run.user}`))}</dd>
+            </>
+          )}
+          {(problem || note) && (
+            <>
+              <dt>Problem</dt>
+              <dd class="bad">{inLocalTime(problem || note || "")}</dd>
+            </>
+          )}
         </dl>
-        {isAsking.value && <p role="alert">Delete {name}? Everybody can then use its GPUs, and only a cluster admin can reserve them again. Runs go on.</p>}
+        {isAsking.value && (
+          <p role="alert">Delete {name}? Everybody can then use its GPUs, and only a cluster admin can reserve them again. Runs go on.</p>
+        )}
         {mayDelete && (
           <footer>
-            <button type="button" onClick={() => (isAsking.value = !isAsking.value)}>{isAsking.value ? "Keep" : "Delete…"}</button>
-            {isAsking.value && <Action kind="danger" run={remove}>Delete the reservation</Action>}
+            <button type="button" onClick={() => (isAsking.value = !isAsking.value)}>
+              {isAsking.value ? "Keep" : "Delete…"}
+            </button>
+            {isAsking.value && (
+              <Action kind="danger" run={remove}>
+                Delete the reservation
+              </Action>
+            )}
           </footer>
         )}
       </div>

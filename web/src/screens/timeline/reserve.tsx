@@ -33,7 +33,13 @@ export function wishFor(host: Host, area?: Area, longest = 4 * hour): Wish {
   const from = Math.max(serverTime(), area?.from ?? 0);
   const lanes = area ? lanesIn(host, area) : [];
   const roundEnd = Math.ceil((from + longest) / (15 * minute)) * 15 * minute;
-  return { host, gpus: lanes.length || 1, preferred: lanes.flatMap(({ uuid }) => uuid ?? []), from, to: Math.min(area?.to ?? Infinity, roundEnd) };
+  return {
+    host,
+    gpus: lanes.length || 1,
+    preferred: lanes.flatMap(({ uuid }) => uuid ?? []),
+    from,
+    to: Math.min(area?.to ?? Infinity, roundEnd),
+  };
 }
 
 const defaultWorkspace = () => (openWorkspaces().find((workspace) => workspace.default) ?? openWorkspaces()[0])?.slug ?? "";
@@ -46,7 +52,14 @@ const ownHolder = (): Holder => ({ user: me.value?.user, workspace: defaultWorks
 function requestOf({ host, gpus, preferred, from, to }: Wish, holder: Holder): CreateReservationRequest {
   // A start that has passed while the dialog was open means "now". The server refuses a start that is long ago.
   const isNow = from <= serverTime() && from > serverTime() - hour;
-  return { ...holder, node: host.id, gpu_count: gpus, preferred_gpus: preferred, from: isNow ? undefined : new Date(from).toISOString(), until: new Date(to).toISOString() };
+  return {
+    ...holder,
+    node: host.id,
+    gpu_count: gpus,
+    preferred_gpus: preferred,
+    from: isNow ? undefined : new Date(from).toISOString(),
+    until: new Date(to).toISOString(),
+  };
 }
 
 const send = (body: CreateReservationRequest) => bodyOf(api.POST("/berth/v1/reservations", { body }));
@@ -60,8 +73,12 @@ function Summary({ wish }: { wish: Wish }) {
   const price = priceOf(wish);
   return (
     <div>
-      <b>{count(wish.gpus, "GPU")} of {wish.host.name}</b>
-      <p class="soft">{when(wish.from)} to {when(wish.to)}</p>
+      <b>
+        {count(wish.gpus, "GPU")} of {wish.host.name}
+      </b>
+      <p class="soft">
+        {when(wish.from)} to {when(wish.to)}
+      </p>
       {price > 0 && <p class="soft">{money(price)} if used all the time</p>}
     </div>
   );
@@ -78,7 +95,11 @@ function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onR
       <div class="stack">
         <p>Only a cluster admin can reserve GPUs. Send this command to an admin:</p>
         <CopyLine text={command} />
-        {!request.from && <p>To use free GPUs at once, you need no reservation: <a href={href("create")}>start a run</a>.</p>}
+        {!request.from && (
+          <p>
+            To use free GPUs at once, you need no reservation: <a href={href("create")}>start a run</a>.
+          </p>
+        )}
       </div>
     );
   }
@@ -93,17 +114,35 @@ function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onR
       <Failure error={error && new Error(inLocalTime(error.message))} />
       {stopped.length > 0 && <p class="warn">The reservation stops {listOf(stopped)} when it begins.</p>}
       {result?.note && <p class="warn">Note: {result.note}</p>}
-      {me.value?.cluster_admin && <Action kind="primary" disabled={!result} run={reserve}>Reserve</Action>}
+      {me.value?.cluster_admin && (
+        <Action kind="primary" disabled={!result} run={reserve}>
+          Reserve
+        </Action>
+      )}
     </div>
   );
 }
 
-export function QuickReserve({ wish, isFinished, onChange, onReserved }: { wish: Wish; isFinished: boolean; onChange: () => void; onReserved: () => Promise<unknown> }) {
+export function QuickReserve({
+  wish,
+  isFinished,
+  onChange,
+  onReserved,
+}: {
+  wish: Wish;
+  isFinished: boolean;
+  onChange: () => void;
+  onReserved: () => Promise<unknown>;
+}) {
   return (
     <div class="stack quick-reserve" role="group" aria-label="Reserve GPUs">
       <Summary wish={wish} />
       {isFinished && <Outcome wish={wish} holder={ownHolder()} onReserved={onReserved} />}
-      {isFinished && <button type="button" onClick={onChange}>{me.value?.cluster_admin ? "Change times or holder…" : "Change…"}</button>}
+      {isFinished && (
+        <button type="button" onClick={onChange}>
+          {me.value?.cluster_admin ? "Change times or holder…" : "Change…"}
+        </button>
+      )}
     </div>
   );
 }
@@ -111,38 +150,90 @@ export function QuickReserve({ wish, isFinished, onChange, onReserved }: { wish:
 /** Returns a time as the value of an input of the type datetime-local. */
 const localText = (time: number) => new Date(time - new Date(time).getTimezoneOffset() * minute).toISOString().slice(0, 16);
 
-export function ReserveDialog({ wish: first, hosts, onReserved, onClose }: { wish: Wish; hosts: Host[]; onReserved: () => Promise<unknown>; onClose: () => void }) {
-  const form = useSignal({ host: first.host.id, gpus: String(first.gpus), from: localText(first.from), to: localText(first.to), user: me.value?.user ?? "", workspace: defaultWorkspace(), name: "" });
+export function ReserveDialog({
+  wish: first,
+  hosts,
+  onReserved,
+  onClose,
+}: {
+  wish: Wish;
+  hosts: Host[];
+  onReserved: () => Promise<unknown>;
+  onClose: () => void;
+}) {
+  const form = useSignal({
+    host: first.host.id,
+    gpus: String(first.gpus),
+    from: localText(first.from),
+    to: localText(first.to),
+    user: me.value?.user ?? "",
+    workspace: defaultWorkspace(),
+    name: "",
+  });
   const firstInput = useRef<HTMLInputElement>(null);
   useEffect(() => void requestAnimationFrame(() => firstInput.current?.focus()), []);
   const values = form.value;
-  const bind = (name: keyof typeof values) => ({ name, value: values[name], onInput: ({ currentTarget }: Event) => (form.value = { ...form.value, [name]: (currentTarget as HTMLInputElement).value }) });
+  const bind = (name: keyof typeof values) => ({
+    name,
+    value: values[name],
+    onInput: ({ currentTarget }: Event) => (form.value = { ...form.value, [name]: (currentTarget as HTMLInputElement).value }),
+  });
   const host = hosts.find(({ id }) => id === values.host) ?? first.host;
   const wish = { host, gpus: Number(values.gpus), preferred: first.preferred, from: Date.parse(values.from), to: Date.parse(values.to) };
-  const gpuProblem = Number.isInteger(wish.gpus) && wish.gpus >= 1 && wish.gpus <= host.lanes.length ? undefined : `${host.name} has ${count(host.lanes.length, "GPU")}: choose from 1 to ${host.lanes.length}.`;
+  const gpuProblem =
+    Number.isInteger(wish.gpus) && wish.gpus >= 1 && wish.gpus <= host.lanes.length
+      ? undefined
+      : `${host.name} has ${count(host.lanes.length, "GPU")}: choose from 1 to ${host.lanes.length}.`;
   const fromProblem = Number.isFinite(wish.from) ? undefined : "Choose a day and a time.";
   const toProblem = wish.to > (wish.from || 0) ? undefined : "Choose an end after the start.";
   return (
     <Dialog title="Reserve GPUs" onClose={onClose}>
       <div class="content">
         <div class="reserve-fields">
-          <Field label="GPUs" problem={gpuProblem}><input ref={firstInput} type="number" min={1} max={host.lanes.length} {...bind("gpus")} /></Field>
+          <Field label="GPUs" problem={gpuProblem}>
+            <input ref={firstInput} type="number" min={1} max={host.lanes.length} {...bind("gpus")} />
+          </Field>
           <Field label="Host">
-            <select {...bind("host")}>{hosts.map((one) => <option key={one.id} value={one.id}>{one.name}, {hardwareOf(one)}</option>)}</select>
+            <select {...bind("host")}>
+              {hosts.map((one) => (
+                <option key={one.id} value={one.id}>
+                  {one.name}, {hardwareOf(one)}
+                </option>
+              ))}
+            </select>
           </Field>
-          <Field label="From" problem={fromProblem}><input type="datetime-local" {...bind("from")} /></Field>
-          <Field label="Until" problem={toProblem}><input type="datetime-local" {...bind("to")} /></Field>
-          <Field label="For"><input type="text" placeholder="everybody in the workspace" autocapitalize="none" {...bind("user")} /></Field>
+          <Field label="From" problem={fromProblem}>
+            <input type="datetime-local" {...bind("from")} />
+          </Field>
+          <Field label="Until" problem={toProblem}>
+            <input type="datetime-local" {...bind("to")} />
+          </Field>
+          <Field label="For">
+            <input type="text" placeholder="everybody in the workspace" autocapitalize="none" {...bind("user")} />
+          </Field>
           <Field label="Workspace">
-            <select {...bind("workspace")}>{openWorkspaces().map(({ slug }) => <option key={slug}>{slug}</option>)}</select>
+            <select {...bind("workspace")}>
+              {openWorkspaces().map(({ slug }) => (
+                <option key={slug}>{slug}</option>
+              ))}
+            </select>
           </Field>
-          <Field label="Name" hint="Everybody sees the name."><input type="text" placeholder="such as thesis" autocapitalize="none" {...bind("name")} /></Field>
+          <Field label="Name" hint="Everybody sees the name.">
+            <input type="text" placeholder="such as thesis" autocapitalize="none" {...bind("name")} />
+          </Field>
         </div>
         {!(gpuProblem || fromProblem || toProblem) && (
           <div class="stack">
             <Summary wish={wish} />
-            <p class="small soft">Reserved GPUs cost nothing while no run uses them. From now on, other people's runs get these GPUs only if the runs end in time.</p>
-            <Outcome wish={wish} holder={{ user: values.user.trim(), workspace: values.workspace, name: values.name.trim() }} onReserved={() => onReserved().then(onClose)} />
+            <p class="small soft">
+              Reserved GPUs cost nothing while no run uses them. From now on, other people's runs get these GPUs only if the runs end in
+              time.
+            </p>
+            <Outcome
+              wish={wish}
+              holder={{ user: values.user.trim(), workspace: values.workspace, name: values.name.trim() }}
+              onReserved={() => onReserved().then(onClose)}
+            />
           </div>
         )}
       </div>

@@ -27,7 +27,10 @@ export const clamp = (value: number, low: number, high: number) => Math.max(low,
 export function parseRange(length: string, from: string, defaultLength: number): Range {
   const [, number, unit] = /^(\d+)([dhm])$/.exec(length) ?? [];
   const start = /^20\d\d-/.test(from) ? Date.parse(from) : NaN;
-  return { length: unit ? clamp(Number(number) * units[unit], shortest, longest) : defaultLength, from: Number.isFinite(start) ? start : undefined };
+  return {
+    length: unit ? clamp(Number(number) * units[unit], shortest, longest) : defaultLength,
+    from: Number.isFinite(start) ? start : undefined,
+  };
 }
 
 /** Returns the values that parseRange reads. */
@@ -52,7 +55,9 @@ export function rangeOf({ from, to }: Span): Range {
 
 /** Returns the next shorter (direction -1) or longer (1) range, around the present or around the middle of a fixed range. */
 export function zoomed(range: Range, direction: number): Range {
-  const length = (direction > 0 ? zoomLevels.find((level) => level > range.length) : zoomLevels.findLast((level) => level < range.length)) ?? range.length;
+  const length =
+    (direction > 0 ? zoomLevels.find((level) => level > range.length) : zoomLevels.findLast((level) => level < range.length)) ??
+    range.length;
   return { length, from: range.from === undefined ? undefined : range.from + (range.length - length) / 2 };
 }
 
@@ -64,7 +69,8 @@ export function moved(range: Range, by: number, now: number): Range {
 }
 
 /** Returns the seconds of one value of load, so that the span has at most about the given number of values. */
-export const stepOf = ({ from, to }: Span, values: number) => 60 * ([1, 2, 3, 5, 10, 15, 30, 60, 120, 180].find((minutes) => (to - from) / (minutes * minute) <= values) ?? 360);
+export const stepOf = ({ from, to }: Span, values: number) =>
+  60 * ([1, 2, 3, 5, 10, 15, 30, 60, 120, 180].find((minutes) => (to - from) / (minutes * minute) <= values) ?? 360);
 
 /** Rounds a time to the local times at which people begin things. A longer span has larger steps. */
 export function snapped(time: number, { from, to }: Span): number {

@@ -10,7 +10,9 @@ export function Starts({ hasGpus }: { hasGpus: boolean }) {
       <li>
         <h2>Open a notebook</h2>
         <p>Jupyter{hasGpus && " with a GPU"}, in your browser.</p>
-        <a class="button" href={href("create?template=jupyter-notebook")}>New notebook</a>
+        <a class="button" href={href("create?template=jupyter-notebook")}>
+          New notebook
+        </a>
       </li>
       <li>
         <h2>Run a command</h2>
@@ -21,7 +23,12 @@ export function Starts({ hasGpus }: { hasGpus: boolean }) {
         <li>
           <h2>Add people and hosts</h2>
           <p>Each needs one command.</p>
-          <a class="button" href={href("people")}>Invite somebody</a> <a class="button" href={href("hosts")}>Add a host</a>
+          <a class="button" href={href("people")}>
+            Invite somebody
+          </a>{" "}
+          <a class="button" href={href("hosts")}>
+            Add a host
+          </a>
         </li>
       )}
     </ul>

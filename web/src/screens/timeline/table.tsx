@@ -12,27 +12,69 @@ const pageSize = 200;
 
 /** Returns what a block stands for. Lanes that aren't neighbours split one thing into several blocks. */
 const sourceOf = (block: Block) =>
-  block.kind === "run" ? block.run : block.kind === "expected" ? block.entry : block.kind === "outage" ? block.outage : block.kind === "reserved" ? block.reservation : block;
+  block.kind === "run"
+    ? block.run
+    : block.kind === "expected"
+      ? block.entry
+      : block.kind === "outage"
+        ? block.outage
+        : block.kind === "reserved"
+          ? block.reservation
+          : block;
 
-export function BlockTable({ hosts, span, now, colouring, onChoose }: { hosts: Host[]; colouring: Colouring; span: Span; now: number; onChoose: (block: Block) => void }) {
+export function BlockTable({
+  hosts,
+  span,
+  now,
+  colouring,
+  onChoose,
+}: {
+  hosts: Host[];
+  colouring: Colouring;
+  span: Span;
+  now: number;
+  onChoose: (block: Block) => void;
+}) {
   const most = useSignal(pageSize);
   const only = query("only");
   const blocks = hosts.flatMap(({ blocks }) => blocks).filter((block) => overlaps(block, span) && isChosen(block, only, colouring));
   // First the present in the order of the lanes, then the future, then the past from the latest run on.
   const era = (block: Block) => (contains(block, now) ? 0 : block.from > now ? 1 : 2);
-  const order = (a: Block, b: Block) => era(a) - era(b) || [hosts.indexOf(a.host) - hosts.indexOf(b.host) || a.first - b.first, a.from - b.from, b.to - a.to][era(a)];
+  const order = (a: Block, b: Block) =>
+    era(a) - era(b) || [hosts.indexOf(a.host) - hosts.indexOf(b.host) || a.first - b.first, a.from - b.from, b.to - a.to][era(a)];
   const rows = [...new Map(blocks.sort(order).map((block) => [sourceOf(block), block])).values()];
   const name = (block: Block, text: string) => {
     const address = block.kind === "outage" ? faultHref(block.host, block.outage) : blockHref(block);
-    if (address) return <a href={address}><b>{text}</b></a>;
-    return block.kind === "reserved" ? <button type="button" class="quiet" onClick={() => onChoose(block)}>{text}</button> : text;
+    if (address)
+      return (
+        <a href={address}>
+          <b>{text}</b>
+        </a>
+      );
+    return block.kind === "reserved" ? (
+      <button type="button" class="quiet" onClick={() => onChoose(block)}>
+        {text}
+      </button>
+    ) : (
+      text
+    );
   };
   return (
     <div class="scroll block-table" tabIndex={0} role="group" aria-label="GPUs over time">
       <table>
-        <caption class="soft small">From {when(span.from, now)} to {when(span.to, now)}{rows.length === 0 && ", the GPUs had no runs"}</caption>
+        <caption class="soft small">
+          From {when(span.from, now)} to {when(span.to, now)}
+          {rows.length === 0 && ", the GPUs had no runs"}
+        </caption>
         <thead>
-          <tr><th>What</th><th>Who</th><th>Where</th><th>When</th><th class="right">Cost</th><th>Notes</th></tr>
+          <tr>
+            <th>What</th>
+            <th>Who</th>
+            <th>Where</th>
+            <th>When</th>
+            <th class="right">Cost</th>
+            <th>Notes</th>
+          </tr>
         </thead>
         <tbody>
           {rows.slice(0, most.value).map((block) => {
@@ -50,7 +92,11 @@ export function BlockTable({ hosts, span, now, colouring, onChoose }: { hosts: H
           })}
         </tbody>
       </table>
-      {rows.length > most.value && <button type="button" class="small" onClick={() => (most.value += pageSize)}>Show more of the {rows.length} rows</button>}
+      {rows.length > most.value && (
+        <button type="button" class="small" onClick={() => (most.value += pageSize)}>
+          Show more of the {rows.length} rows
+        </button>
+      )}
     </div>
   );
 }

@@ -9,22 +9,35 @@ import { day, formatRange, hour, minute, moved, parseRange, snapped, spanOf, ste
 const now = new Date(2026, 11, 22, 14, 20).getTime();
 const at = (hours: number) => new Date(now + hours * hour).toISOString();
 const run = (name: string, gpus: number[], from: number, to?: number, more: Partial<LaneRun> = {}) =>
-  ({ name, run: name, gpus, from: at(from), ...(to === undefined ? {} : to > 0 ? { ends_by: at(to) } : { until: at(to) }), ...more }) as LaneRun;
-const waiting = (name: string, gpus: number[], from: number, to: number, array?: string) => ({ name, run: name, node: "a", gpus, starts_at: at(from), ends_at: at(to), array }) as QueueEntry;
+  ({
+    name,
+    run: name,
+    gpus,
+    from: at(from),
+    ...(to === undefined ? {} : to > 0 ? { ends_by: at(to) } : { until: at(to) }),
+    ...more,
+  }) as LaneRun;
+const waiting = (name: string, gpus: number[], from: number, to: number, array?: string) =>
+  ({ name, run: name, node: "a", gpus, starts_at: at(from), ends_at: at(to), array }) as QueueEntry;
 
 function source(id: string, more: Partial<HostLanes> = {}, free: number[] = []): HostLanes {
   const lanes = Array.from({ length: 8 }, (_, index) => ({ index, uuid: `${id}${index}`, load: "", free: free.includes(index) }));
   return { id, name: id, lanes, runs: [], outages: [], reservations: [], ...more } as HostLanes;
 }
 
-const build = (hosts: HostLanes[], queue: QueueEntry[] = [], slices?: Map<string, number>) => buildHosts({ now: at(0), hosts } as Timeline, queue, slices);
+const build = (hosts: HostLanes[], queue: QueueEntry[] = [], slices?: Map<string, number>) =>
+  buildHosts({ now: at(0), hosts } as Timeline, queue, slices);
 const nameOf = (block: Block | undefined) => (block?.kind === "run" ? block.run.name : block?.kind);
-const summary = ({ blocks }: Host) => blocks.map((block) => `${nameOf(block)} ${block.first}-${block.last} ${(block.from - now) / hour}..${(block.to - now) / hour}`);
+const summary = ({ blocks }: Host) =>
+  blocks.map((block) => `${nameOf(block)} ${block.first}-${block.last} ${(block.from - now) / hour}..${(block.to - now) / hour}`);
 const twoDays = spanOf({ length: 2 * day }, now);
 const room = { width: 1172, height: 500, isFoldable: false, isOpen: () => false };
 
 test("a range survives the address, and nonsense in the address is the default", () => {
-  for (const range of [{ length: 90 * minute, from: now }, { length: 2 * day, from: undefined }]) {
+  for (const range of [
+    { length: 90 * minute, from: now },
+    { length: 2 * day, from: undefined },
+  ]) {
     const { range: length, from } = formatRange(range);
     assert.deepEqual(parseRange(length, from, hour), range);
   }
@@ -44,7 +57,10 @@ test("zooming keeps the present or the middle, and moving there and back follows
 });
 
 test("marks and reservations are at round local times", () => {
-  assert.deepEqual(ticksOf(twoDays, 300).map(({ text }) => text), ["Tue 22", "12:00", "Wed 23", "12:00"]);
+  assert.deepEqual(
+    ticksOf(twoDays, 300).map(({ text }) => text),
+    ["Tue 22", "12:00", "Wed 23", "12:00"],
+  );
   const month = ticksOf(spanOf({ length: 30 * day }, now), 300);
   assert.ok(month.length >= 3 && month.length <= 5 && month.every(({ isDay }) => isDay), JSON.stringify(month));
   assert.equal(snapped(now, twoDays), now + 10 * minute);
@@ -58,44 +74,96 @@ test("a run is one block for each group of neighbouring GPUs, and an overdue run
 test("free GPUs are free until the next reservation or expected run", () => {
   const reservations = [{ id: "r", name: "course", gpus: [2, 3], from: at(5), until: at(6) }];
   const [host] = build([source("a", { reservations }, [0, 1, 2, 3, 4])], [waiting("next", [4], 2, 3)], new Map([["a6", 3]]));
-  assert.deepEqual(summary(host), ["free 0-1 0..Infinity", "free 2-3 0..5", "free 4-4 0..2", "free 6-6 0..Infinity", "reserved 2-3 5..6", "expected 4-4 2..3"]);
+  assert.deepEqual(summary(host), [
+    "free 0-1 0..Infinity",
+    "free 2-3 0..5",
+    "free 4-4 0..2",
+    "free 6-6 0..Infinity",
+    "reserved 2-3 5..6",
+    "expected 4-4 2..3",
+  ]);
   assert.equal(host.free, 5);
 });
 
 test("runs that share a GPU don't cover each other, and use the band of an ended run again", () => {
   const share = (name: string, from: number, to: number, milli: number) => run(name, [0], from, to, { share_milli: milli });
-  const [host] = build([source("a", { runs: [share("a", -5, -2, 250), share("b", -4, 1, 500), share("c", -3, 1, 250), share("d", -1, 1, 250)] })]);
-  assert.deepEqual(host.blocks.map((block) => block.kind === "run" && block.band), [[0, 0.25], [0.25, 0.75], [0.75, 1], [0, 0.25]]);
+  const [host] = build([
+    source("a", { runs: [share("a", -5, -2, 250), share("b", -4, 1, 500), share("c", -3, 1, 250), share("d", -1, 1, 250)] }),
+  ]);
+  assert.deepEqual(
+    host.blocks.map((block) => block.kind === "run" && block.band),
+    [
+      [0, 0.25],
+      [0.25, 0.75],
+      [0.75, 1],
+      [0, 0.25],
+    ],
+  );
 });
 
 test("the members of an array share a label, but not across the run of somebody else", () => {
   const member = (gpu: number, from: number, to: number) => run(`m${gpu}${from}`, [gpu], from, to, { array: "sweep" });
-  const runs = [member(0, -4, -3), member(1, -4, -2), member(3, -4, -3), member(0, -3, -2), run("other", [3], -3, -2.95), member(3, -2.9, -2)];
-  const [host] = build([source("a", { runs })], [waiting("x", [0], 1, 2, "sweep"), waiting("y", [0], 2, 3, "sweep"), waiting("z", [0], 3, 4)]);
-  assert.deepEqual(host.sweeps.map(({ first, last, members }) => [first, last, members.length]), [[0, 1, 3]]);
-  assert.deepEqual(summary(host).filter((text) => text.startsWith("expected")), ["expected 0-0 1..3", "expected 0-0 3..4"]);
+  const runs = [
+    member(0, -4, -3),
+    member(1, -4, -2),
+    member(3, -4, -3),
+    member(0, -3, -2),
+    run("other", [3], -3, -2.95),
+    member(3, -2.9, -2),
+  ];
+  const [host] = build(
+    [source("a", { runs })],
+    [waiting("x", [0], 1, 2, "sweep"), waiting("y", [0], 2, 3, "sweep"), waiting("z", [0], 3, 4)],
+  );
+  assert.deepEqual(
+    host.sweeps.map(({ first, last, members }) => [first, last, members.length]),
+    [[0, 1, 3]],
+  );
+  assert.deepEqual(
+    summary(host).filter((text) => text.startsWith("expected")),
+    ["expected 0-0 1..3", "expected 0-0 3..4"],
+  );
 });
 
 test("few GPUs get high lanes, and the hosts of a large cluster are folded", () => {
   const hosts = (count: number) => build(Array.from({ length: count }, (_, id) => source(String(id))));
-  assert.deepEqual([1, 2, 6].map((count) => layOut(hosts(count), twoDays, room).rows[0].bar), [40, 28, 20]);
+  assert.deepEqual(
+    [1, 2, 6].map((count) => layOut(hosts(count), twoDays, room).rows[0].bar),
+    [40, 28, 20],
+  );
   assert.deepEqual([isLarge(hosts(6)), isLarge(hosts(7))], [false, true]);
   const { rows } = layOut(hosts(50), twoDays, { ...room, isFoldable: true, isOpen: ({ id }) => id === "1" });
-  assert.deepEqual(rows.slice(0, 3).map(({ bar }) => bar), [2, 20, 2]);
+  assert.deepEqual(
+    rows.slice(0, 3).map(({ bar }) => bar),
+    [2, 20, 2],
+  );
   assert.ok(rows.every((row, index) => index === 0 || row.top > rows[index - 1].bottom));
 });
 
 test("the pointer finds a block, also a block that is thinner than a pixel", () => {
   const layout = layOut(build([source("a", { runs: [run("long", [0, 1], -12, 12), run("short", [2], -12, -11.999)] })]), twoDays, room);
   assert.deepEqual(boxOf(layout, layout.rows[0], layout.rows[0].host.blocks[0]), { left: 250, right: 750, top: 0, bottom: 82 });
-  assert.deepEqual([[251, 41], [249, 41], [252, 90], [260, 90]].map(([x, y]) => nameOf(blockAt(layout, x, y))), ["long", undefined, "short", undefined]);
+  assert.deepEqual(
+    [
+      [251, 41],
+      [249, 41],
+      [252, 90],
+      [260, 90],
+    ].map(([x, y]) => nameOf(blockAt(layout, x, y))),
+    ["long", undefined, "short", undefined],
+  );
 });
 
 test("arrow keys reach each block, and stay at the edges", () => {
   const runs = [run("old", [0], -30, -20), run("wide", [0, 1], -10, 2), run("low", [1], -30, -22), run("gone", [2], -40, -30)];
-  const layout = layOut(build([source("a", { runs }), source("b", { runs: [run("far", [7], -1)] })], [waiting("next", [1], 3, 4)]), twoDays, room);
+  const layout = layOut(
+    build([source("a", { runs }), source("b", { runs: [run("far", [7], -1)] })], [waiting("next", [1], 3, 4)]),
+    twoDays,
+    room,
+  );
   let current: Block | undefined;
-  const walk = (...directions: Direction[]) => directions.map((direction) => nameOf((current = neighbour(layout, current, direction, now))));
+  const walk = (...directions: Direction[]) =>
+    directions.map((direction) => nameOf((current = neighbour(layout, current, direction, now))));
   assert.deepEqual(walk("left", "right", "right", "down", "down"), ["wide", "expected", "expected", "far", "far"]);
   current = undefined;
   assert.deepEqual(walk("up", "left", "down", "up"), ["wide", "old", "low", "old"]);

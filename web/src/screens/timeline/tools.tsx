@@ -9,7 +9,12 @@ import { type Host, ownerOf } from "./blocks";
 import type { Colouring } from "./colouring";
 import { day, hour, moved, overlaps, type Range, type Span, spanOf, zoomed } from "./span";
 
-const presets = [[12 * hour, "12 h"], [2 * day, "2 days"], [7 * day, "Week"], [30 * day, "Month"]] as const;
+const presets = [
+  [12 * hour, "12 h"],
+  [2 * day, "2 days"],
+  [7 * day, "Week"],
+  [30 * day, "Month"],
+] as const;
 
 interface Props {
   range: Range;
@@ -26,12 +31,19 @@ export function Tools({ range, setRange, now, hosts, isFoldable, colouring, chil
   const isTable = query("view") === "table";
   const step = (label: string, path: string, next: Range) => (
     <button type="button" aria-label={label} title={label} onClick={() => setRange(next)}>
-      <svg viewBox="0 0 12 12" aria-hidden="true"><path d={path} /></svg>
+      <svg viewBox="0 0 12 12" aria-hidden="true">
+        <path d={path} />
+      </svg>
     </button>
   );
   return (
     <div class="tools">
-      <Segments<number> label="Time shown" options={presets} value={range.from === undefined ? range.length : 0} onChange={(length) => setRange({ length })} />
+      <Segments<number>
+        label="Time shown"
+        options={presets}
+        value={range.from === undefined ? range.length : 0}
+        onChange={(length) => setRange({ length })}
+      />
       <div class="time-steps" role="group" aria-label="Move in time">
         {step("Earlier", "M7.5 2.5L4 6l3.5 3.5", moved(range, -range.length / 2, now))}
         {step("Zoom out (-)", "M2.5 6h7", zoomed(range, 1))}
@@ -43,7 +55,17 @@ export function Tools({ range, setRange, now, hosts, isFoldable, colouring, chil
           Back to now
         </button>
       )}
-      {isFoldable && <Segments label="Hosts shown" options={[["", `All ${count(hosts.length, "host")}`], ["free", "With free GPUs"]]} value={query("hosts")} onChange={(value) => setQuery({ hosts: value })} />}
+      {isFoldable && (
+        <Segments
+          label="Hosts shown"
+          options={[
+            ["", `All ${count(hosts.length, "host")}`],
+            ["free", "With free GPUs"],
+          ]}
+          value={query("hosts")}
+          onChange={(value) => setQuery({ hosts: value })}
+        />
+      )}
       <Crew hosts={hosts} span={spanOf(range, now)} colouring={colouring} />
       <div class="end hide">
         {!isTable && !isFoldable && hosts.some(({ blocks }) => blocks.some(({ kind }) => kind !== "free")) && <Key />}
@@ -67,11 +89,26 @@ function Crew({ hosts, span, colouring: { isByProject, keyOf, colourOf } }: { ho
   const user = session.value?.user;
   return (
     <div class="crew" role="group" aria-label={isByProject ? "Show one project" : "Show one person"}>
-      {[...keys].sort((a, b) => Number(b === user) - Number(a === user) || a.localeCompare(b)).map((key) => (
-        <button key={key} type="button" aria-pressed={key === only} aria-label={key} onClick={() => setQuery({ only: key === only ? "" : key })}>
-          {isByProject && key !== user ? <span class="project"><i style={{ background: colourOf(key) }} />{key}</span> : <Who user={key} />}
-        </button>
-      ))}
+      {[...keys]
+        .sort((a, b) => Number(b === user) - Number(a === user) || a.localeCompare(b))
+        .map((key) => (
+          <button
+            key={key}
+            type="button"
+            aria-pressed={key === only}
+            aria-label={key}
+            onClick={() => setQuery({ only: key === only ? "" : key })}
+          >
+            {isByProject && key !== user ? (
+              <span class="project">
+                <i style={{ background: colourOf(key) }} />
+                {key}
+              </span>
+            ) : (
+              <Who user={key} />
+            )}
+          </button>
+        ))}
     </div>
   );
 }

@@ -30,8 +30,10 @@ function linesOf(queue: QueueEntry[], isComplete: boolean) {
   return { shown, more: queue.length - shown.reduce((sum, { runs }) => sum + runs, 0) };
 }
 
-const nameOf = (line: Line) => (line.hidden ? <span class="soft">{anotherWorkspace}</span> : <Name to={entryHref(line)}>{line.runs > 1 ? line.array : line.name}</Name>);
-const startOf = ({ starts_at: start }: Line, now: number) => (!start ? "no known start" : Date.parse(start) <= now ? "now" : `about ${when(start, now)}`);
+const nameOf = (line: Line) =>
+  line.hidden ? <span class="soft">{anotherWorkspace}</span> : <Name to={entryHref(line)}>{line.runs > 1 ? line.array : line.name}</Name>;
+const startOf = ({ starts_at: start }: Line, now: number) =>
+  !start ? "no known start" : Date.parse(start) <= now ? "now" : `about ${when(start, now)}`;
 
 function whyOf({ workspace, why, runs }: Line) {
   return [inLocalTime(withWorkspace(workspace, why)), runs > 1 && `${count(runs - 1, "more run")} after that`].filter(Boolean).join("; ");
@@ -39,10 +41,16 @@ function whyOf({ workspace, why, runs }: Line) {
 
 function More({ runs, queue }: { runs: number; queue: QueueEntry[] }) {
   const isCut = queue.length >= mostWaiting;
-  if (runs === 0) return isCut ? <p class="small soft">These are the first {mostWaiting} runs. <code>berth queue</code> lists all.</p> : null;
+  if (runs === 0)
+    return isCut ? (
+      <p class="small soft">
+        These are the first {mostWaiting} runs. <code>berth queue</code> lists all.
+      </p>
+    ) : null;
   return (
     <button type="button" class="quiet more" onClick={() => setQuery({ view: "table" })}>
-      {isCut && "at least "}{count(runs, "more run")}
+      {isCut && "at least "}
+      {count(runs, "more run")}
     </button>
   );
 }
@@ -89,14 +97,24 @@ export function Waiting({ queue, layout, now, isByProject }: { queue: QueueEntry
           const end = start === Infinity ? nowX + 24 : Math.min(start, layout.width - reasonWidth);
           const isFaded = !!only && only !== line.user;
           return (
-            <li key={line.run || at} class={isMe(line.user) ? "own" : undefined} style={{ "--c": isFaded ? "var(--line-strong)" : isMe(line.user) ? "var(--accent)" : colour(isByProject ? "" : line.user, "edge") }}>
+            <li
+              key={line.run || at}
+              class={isMe(line.user) ? "own" : undefined}
+              style={{
+                "--c": isFaded ? "var(--line-strong)" : isMe(line.user) ? "var(--accent)" : colour(isByProject ? "" : line.user, "edge"),
+              }}
+            >
               <span class="label" style={{ marginLeft: `${labelEnd - labelWidth}px`, width: `${labelWidth}px` }}>
                 <span class="soft">{line.position}</span>
                 <span title={line.user}>{line.user && youOr(line.user)}</span>
                 <span title={line.name}>{nameOf(line)}</span>
                 <span class="soft right">{needsOf(line)}</span>
               </span>
-              <i class={end === start ? "wait ends fades" : "wait fades"} title={`has waited for ${span(now - Date.parse(line.since))}`} style={{ marginLeft: `${since - labelEnd}px`, width: `${end - since}px` }} />
+              <i
+                class={end === start ? "wait ends fades" : "wait fades"}
+                title={`has waited for ${span(now - Date.parse(line.since))}`}
+                style={{ marginLeft: `${since - labelEnd}px`, width: `${end - since}px` }}
+              />
               <p title={whyOf(line)}>
                 <b>{startOf(line, now)}</b> <span class="soft">{whyOf(line)}</span>
               </p>

@@ -31,7 +31,8 @@ export function needsOf({ resources: { gpu_count: gpus, gpu_type: type } }: Queu
 const outageNames: Record<string, string> = { broken: "Broken", down: "Down", maintenance: "Maintenance" };
 export const outageName = ({ kind, cause }: Outage) => (cause ? `${outageNames[kind]}: ${cause}` : outageNames[kind]);
 
-export const runName = (run: LaneRun) => (run.hidden ? anotherWorkspace : run.count && run.count > 1 ? run.array || run.name || count(run.count, "short run") : (run.name ?? ""));
+export const runName = (run: LaneRun) =>
+  run.hidden ? anotherWorkspace : run.count && run.count > 1 ? run.array || run.name || count(run.count, "short run") : (run.name ?? "");
 
 /** Returns the address of the screen of a run. A deleted instance and a run of another workspace have no screen. */
 export function runHref({ instance, array_id: array, kind }: LaneRun): string | undefined {
@@ -41,7 +42,8 @@ export function runHref({ instance, array_id: array, kind }: LaneRun): string | 
 
 export const entryHref = ({ instance }: QueueEntry) => (instance ? href(`instances/${instance}`) : undefined);
 
-export const blockHref = (block: Block) => (block.kind === "run" ? runHref(block.run) : block.kind === "expected" ? entryHref(block.entry) : undefined);
+export const blockHref = (block: Block) =>
+  block.kind === "run" ? runHref(block.run) : block.kind === "expected" ? entryHref(block.entry) : undefined;
 
 export interface Description {
   name: string;
@@ -64,7 +66,14 @@ export function describe(block: Block, now: number): Description {
       const { entry } = block;
       const name = entry.hidden ? anotherWorkspace : block.count > 1 ? `${entry.array}, ${block.count} runs` : entry.name;
       const time = `expected at about ${at(from)}${to < Infinity ? `, until about ${at(to)}` : ""}`;
-      return { ...plain, name, user: entry.user && youOr(entry.user), place: placeOf(entry.gpus ?? []), time, notes: entry.starts_at && entry.why ? [`Start: ${inLocalTime(entry.why)}`] : [] };
+      return {
+        ...plain,
+        name,
+        user: entry.user && youOr(entry.user),
+        place: placeOf(entry.gpus ?? []),
+        time,
+        notes: entry.starts_at && entry.why ? [`Start: ${inLocalTime(entry.why)}`] : [],
+      };
     }
     case "reserved": {
       const { name, user, gpus } = block.reservation;
@@ -73,11 +82,22 @@ export function describe(block: Block, now: number): Description {
     case "outage": {
       const { outage } = block;
       const notes = outage.cost_micro_usd ? [`The lost time is worth ${money(outage.cost_micro_usd)}. Nobody pays for this time.`] : [];
-      return { ...plain, name: outageName(outage), place: placeOf(outage.gpus), time: to < Infinity ? `${at(from)} to ${at(to)}` : `since ${at(from)}`, notes: outage.kind === "maintenance" ? [] : notes };
+      return {
+        ...plain,
+        name: outageName(outage),
+        place: placeOf(outage.gpus),
+        time: to < Infinity ? `${at(from)} to ${at(to)}` : `since ${at(from)}`,
+        notes: outage.kind === "maintenance" ? [] : notes,
+      };
     }
     case "free": {
       const name = `${block.slices ? count(block.slices, "slice") : count(block.last - block.first + 1, "GPU")} free`;
-      return { ...plain, name, place: placeOf(lanesIn(host, block).map(({ index }) => index)), time: to < Infinity ? `until ${at(to)}` : "nothing is planned" };
+      return {
+        ...plain,
+        name,
+        place: placeOf(lanesIn(host, block).map(({ index }) => index)),
+        time: to < Infinity ? `until ${at(to)}` : "nothing is planned",
+      };
     }
   }
 }
@@ -90,7 +110,8 @@ function describeRun({ run, from, to }: RunBlock, place: string, now: number): D
   const idleTime = idleSpans.reduce((sum, idle) => sum + (idle.until ? Date.parse(idle.until) : now) - Date.parse(idle.from), 0);
   const idleCost = idleSpans.reduce((sum, idle) => sum + (idle.cost_micro_usd ?? 0), 0);
   const notes = [
-    idleTime > 0 && `Idle ${idleNow && idleSpans.length === 1 ? `since ${when(idleNow.from, now)}` : `for ${span(idleTime)}`}${idleCost ? `: ${money(idleCost)}` : ""}`,
+    idleTime > 0 &&
+      `Idle ${idleNow && idleSpans.length === 1 ? `since ${when(idleNow.from, now)}` : `for ${span(idleTime)}`}${idleCost ? `: ${money(idleCost)}` : ""}`,
     run.slice ? `MIG slice ${run.slice}` : run.share_milli && `${Math.round(run.share_milli / 10)} % of the GPU`,
     (run.count ?? 1) > 1 && `${run.count} short runs in a row: zoom in to see each run`,
     endings[run.phase ?? ""],
@@ -100,7 +121,9 @@ function describeRun({ run, from, to }: RunBlock, place: string, now: number): D
     name: runName(run),
     user: run.owner ? youOr(run.owner) : "",
     place,
-    time: run.until ? `${when(from, now)} to ${when(to, now)}` : `since ${when(from, now)}, ${to < Infinity ? `until ${when(to, now)} at the latest` : "no end is set"}`,
+    time: run.until
+      ? `${when(from, now)} to ${when(to, now)}`
+      : `since ${when(from, now)}, ${to < Infinity ? `until ${when(to, now)} at the latest` : "no end is set"}`,
     cost: run.cost_micro_usd ? money(run.cost_micro_usd) : "",
     notes: notes.filter((note): note is string => !!note),
   };
