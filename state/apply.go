@@ -144,7 +144,7 @@ type Result struct {
 func (r *Result) textSize() int {
 	size := len(r.Answer) + len(r.Notice)
 	if r.Err != nil {
-		size += len(r.Err.Message)
+		size += len(r.Err.Message) + len(r.Err.Cause) + len(r.Err.Advice) + len(r.Err.Command)
 		for _, field := range slices.Sorted(maps.Keys(r.Err.Fields)) {
 			size += len(field) + len(r.Err.Fields[field])
 		}

@@ -237,6 +237,11 @@ func TestStoredResultsCountWithTheirTexts(t *testing.T) {
 	}
 }
 
+func TestStoredErrorsCountWithTheirParts(t *testing.T) {
+	r := Result{Err: model.Errorf(model.CodeConflict, "cause").Advise("run `berth ps`")}
+	expectEqual(t, "size", r.textSize(), len("cause: run berth ps"+"cause"+"run berth ps"+"berth ps"))
+}
+
 // setSpaceLimit changes a limit until the end of the test.
 func setSpaceLimit(t *testing.T, kind spaceKind, bytes int64) {
 	before := spaceLimits[kind]
