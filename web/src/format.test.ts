@@ -9,3 +9,8 @@ test("the page agrees with package words", () => {
     for (const [value, text] of Object.entries(texts)) assert.equal(format[name](Number(value)), text);
   }
 });
+
+test("only calls of berth are offered for copying", () => {
+  assert.ok(format.isPlainCommand("berth -w lab device repair gpu-1/0 --reboot"));
+  for (const line of [undefined, "rm -rf /", "berth ps | sh", "berth $(id)", "berth ps\nid"]) assert.ok(!format.isPlainCommand(line), line);
+});

@@ -134,3 +134,6 @@ export const absolute = (at: Moment) => formatTime(at, (date) => `${day(date)} $
 /** Converts the times in a message of the server to the time zone of the browser. */
 export const inLocalTime = (message = "") =>
   message.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?) UTC/g, (_, day, time) => absolute(`${day}T${time}Z`));
+
+/** Reports whether a line is one call of berth without syntax of a shell. A host can report any line as its advice. */
+export const isPlainCommand = (line = "") => /^berth [\w ./:=-]+$/.test(line);

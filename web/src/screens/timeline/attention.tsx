@@ -7,7 +7,7 @@ import { Action, Dialog } from "../../components/basics";
 import { CopyLine, State } from "../../components/parts";
 import { stopWithUndo } from "../../components/undo";
 import { readInstance } from "../../data";
-import { count, hourly, inLocalTime, when } from "../../format";
+import { count, hourly, inLocalTime, isPlainCommand, when } from "../../format";
 import { useResource } from "../../live";
 import { mayManage, me } from "../../me";
 import type { IdleSpan, LaneRun, Outage, Overview } from "../../model";
@@ -299,8 +299,8 @@ export function faultHref({ id, lanes }: Host, { kind, gpus }: Outage): string {
 }
 
 function Advice({ message, command, more }: { message: string; command?: string; more?: string }) {
-  const line = command ?? more;
-  const text = command && message.endsWith(`: ${command}`) ? message.slice(0, -command.length - 1) : message; // not twice
+  const line = isPlainCommand(command) ? command : more;
+  const text = command && line === command && message.endsWith(`: ${command}`) ? message.slice(0, -command.length - 1) : message; // not twice
   return (
     <>
       <p>{sentence(inLocalTime(text))}</p>
