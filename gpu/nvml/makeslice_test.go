@@ -76,8 +76,9 @@ func TestSliceableGPUs(t *testing.T) {
 		for _, g := range inventory.Sliceable {
 			got = append(got, g.UUID)
 		}
-		if diff := cmp.Diff(test.want, got); diff != "" || !strings.Contains(inventory.Devices[0].Unusable, test.unusable) {
-			t.Errorf("%s: %q (-want +got):\n%s", test.name, inventory.Devices[0].Unusable, diff)
+		unusable := inventory.Devices[0].Unusable + "; " + inventory.Devices[0].UnusableAdvice
+		if diff := cmp.Diff(test.want, got); diff != "" || !strings.Contains(unusable, test.unusable) {
+			t.Errorf("%s: %q (-want +got):\n%s", test.name, unusable, diff)
 		}
 	}
 }

@@ -122,14 +122,14 @@ func TestSimulationLimits(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
 	wantText(t, d.RunFailing("--simulate-gpus", "B9000:2"), "B9000", "A100-SXM4-80GB")
-	wantText(t, d.RunFailing("--simulate-gpus", "", "--node-cpu-milli", "9000000"), "9000000", "simulate_gpus")
+	wantText(t, d.RunFailing("--simulate-gpus", "", "--node-cpu-milli", "9000000"), "9000 cores", "simulate_gpus")
 	d.Args = []string{"--node-cpu-milli", "9000000"}
 	d.Up()
 	s, err := d.Client.Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantText(t, fmt.Sprint(s.Warnings), "9000000")
+	wantText(t, fmt.Sprint(s.Warnings), "9000 cores")
 }
 
 func TestBadImages(t *testing.T) {

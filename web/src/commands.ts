@@ -19,10 +19,7 @@ export const berth = (verb: string, instance: Instance, rest = "") =>
 export const shellCommand = (...args: string[]) => ["/.berth/helper", "sh", ...args];
 
 /** The commands that depend on a workspace. A test of the command line compares the list with the real commands. */
-const workspaceCommands =
-  "audit cp down events exec explain image instance job key ledger logs ls member placement port-forward project ps restart rm run runs secret set share shell ssh ssh-config ssh-key start stop top ui up usage volume workspace".split(
-    " ",
-  );
+const workspaceCommands = "audit cp down events exec explain image instance job key ledger logs ls member placement port-forward project ps restart rm run runs secret set share shell ssh ssh-config ssh-key start stop top ui up usage volume workspace".split(" ");
 
 /** Adds the workspace of an object to the commands in a message of the server about this object. */
 export function withWorkspace(workspace: string | undefined, message: string | undefined): string {
