@@ -115,6 +115,7 @@ func (v *View) propose(ctx context.Context, cmd state.Command, key *state.Idempo
 func (v *View) Refresh() { v.View, v.verify = v.Service.Cluster.View(), nil }
 
 // WithShutdown returns a context that also ends when the server shuts down, and when the caller's credential ends.
+// Gate.WithRights watches for both; the request needs no further right.
 func (s *Service) WithShutdown(ctx context.Context) (context.Context, context.CancelFunc) {
 	return s.Gate.WithRights(ctx, func(state.View, access.Principal) bool { return true })
 }

@@ -47,8 +47,8 @@ func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next
 // isDuplicate reports whether another process with the identity of a session's peer still answers in an
 // older session: then the peer runs on a copy of the other host's disk. After a reboot of a host, no process
 // answers in the older session.
-func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, added *peerConn) bool {
-	process, err := m.processOf(ctx, added)
+func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peerConn) bool {
+	process, err := m.processOf(ctx, candidate)
 	older := m.newest(s.Peer().Node)
 	if err != nil || older == nil {
 		return false

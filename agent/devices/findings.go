@@ -97,18 +97,26 @@ func (f *finding) see(value gpu.Fault, now time.Duration, isUrgent bool) {
 	}
 	f.history.Observe(f.rule(), bootMoment(now), true /* isSeen */)
 	if isReported && value != f.reported && value.Reason != gpu.ReasonFabricDown {
-		if f.isFlapping() {
+		if f.isFlapping() { // the report stays as it is, so that the changes don't fill the log
 			return
 		}
 		f.history.BeginEpisode(bootMoment(now))
 	}
-	isNew := f.reported.Reason != gpu.ReasonFabricDown && !f.isConfirmed(false /* isQuick */) && !f.isFlapping()
-	if value.Reason == gpu.ReasonFabricDown && (now < fabricStartTime || isNew) {
+	if value.Reason == gpu.ReasonFabricDown && f.mayFabricBeStarting(now) {
 		value = fabricStarting
 	}
-	if f.isHeld = f.isHeld && f.isFlapping(); !f.isHeld || f.reported == fabricStarting {
+	// A held finding keeps its report, unless that report only says that the fabric is starting.
+	f.isHeld = f.isHeld && f.isFlapping()
+	if !f.isHeld || f.reported == fabricStarting {
 		f.reported = value
 	}
+}
+
+// mayFabricBeStarting reports whether a fabric that is down isn't a fault yet: the host has just booted, or the
+// finding is new and unconfirmed.
+func (f *finding) mayFabricBeStarting(now time.Duration) bool {
+	isNew := f.reported.Reason != gpu.ReasonFabricDown && !f.isConfirmed(false /* isQuick */) && !f.isFlapping()
+	return now < fabricStartTime || isNew
 }
 
 // miss updates the finding after a reading that doesn't show the finding.

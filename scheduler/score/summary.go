@@ -68,7 +68,8 @@ func (h *summary) fits(p *shape) bool {
 	case p.wantsWholeGPUs() || h.idleDevices >= p.count:
 		return h.idleDevices >= p.count
 	default:
-		return p.count <= maxPartlyFree && h.partlyFree[max(0, p.count-h.idleDevices-1)] >= p.milli
+		missing := p.count - h.idleDevices // so many shares must fit on partly used GPUs
+		return p.count <= maxPartlyFree && h.partlyFree[missing-1] >= p.milli
 	}
 }
 

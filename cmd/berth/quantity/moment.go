@@ -11,7 +11,8 @@ import (
 	"berth/model"
 )
 
-// momentText matches a day, a time of day, or both, and an optional "utc", in lower case.
+// momentText matches a day, a time of day, or both, and an optional "utc", in lower case. The groups are 1: a word
+// such as "thu", 2: the date, 3: hours, 4: minutes, 5: seconds, 6: am or pm, 7: utc. The word is tried last (??).
 var momentText = regexp.MustCompile(`^(?:([a-z]+),? ?)??(\d{4}-\d\d-\d\d)?[ t]?(?:(\d\d?)(?::(\d\d)(?::(\d\d))?)? ?(am|pm)?)?( ?utc)?$`)
 
 // ParseMoment reads a time as people type it: "now", "+2h", "9:00", "tomorrow 9am", "Thu 9:00", "2026-12-31 9:00", or

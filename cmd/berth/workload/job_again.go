@@ -80,8 +80,8 @@ func (f *arrayFlags) over(old *model.Array) *model.ArraySpec {
 	return spec
 }
 
-// submitAgain changes a job that has ended, and starts the job.
-func submitAgain(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, args []string) error {
+// rerunJob is "berth job submit --again": it changes a job that has ended, and starts the same job.
+func rerunJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, args []string) error {
 	args, command := splitCommand(c, args)
 	name := cmp.Or(strings.Join(args, " "), s.request.Name)
 	if len(args) > 1 || name == "" {

@@ -78,7 +78,7 @@ func jobSubmitCommand(a *cli.App) *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if s.again {
-				return submitAgain(a, c, cl, s, args)
+				return rerunJob(a, c, cl, s, args)
 			}
 			return submitJob(a, c, cl, s, args)
 		}),
