@@ -85,7 +85,7 @@ func (x *session) handle(ctx context.Context, request *ssh.Request) bool {
 			return false
 		}
 		x.terminal = cmp.Or(asked.Term, "dumb")
-		x.size = pty.WindowSize{asked.Columns, asked.Rows, asked.Width, asked.Height}
+		x.size = pty.WindowSize{Columns: asked.Columns, Rows: asked.Rows, Width: asked.Width, Height: asked.Height}
 		return true
 	case "auth-agent-req@openssh.com":
 		return x.forwardAgent(ctx)
