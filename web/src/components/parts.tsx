@@ -9,7 +9,7 @@ import { href } from "../router";
 import { copyText, Failure } from "./basics";
 
 /** The initials of a user on the colour of the user. */
-export function Who({ user, large }: { user: string; large?: boolean }) {
+export function Avatar({ user, large }: { user: string; large?: boolean }) {
   return (
     <span class={large ? "who large" : "who"} style={{ "--c": colour(user) }} data-short={initials(user)} title={user} aria-hidden="true" />
   );
@@ -19,7 +19,7 @@ export function Who({ user, large }: { user: string; large?: boolean }) {
 export function Person({ user }: { user: string }) {
   return (
     <span class="person" title={user}>
-      <Who user={user} />
+      <Avatar user={user} />
       {isMe(user) ? <b>{user}</b> : <span>{user}</span>}
     </span>
   );
@@ -163,7 +163,7 @@ export function Section({ title, note, end, class: name, children }: SectionProp
 }
 
 /** The place of a text that is still being read. Sizes are in pixels. */
-export function Bone({ width, height }: { width: number | string; height?: number | string }) {
+export function Skeleton({ width, height }: { width: number | string; height?: number | string }) {
   const length = (value?: number | string) => (typeof value === "number" ? `${value}px` : value);
   return <i class="bone" role="img" aria-label="Loading" style={{ width: length(width), height: length(height) }} />;
 }

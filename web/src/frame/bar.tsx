@@ -1,6 +1,6 @@
 // The bar at the top, and the tab bar of phones.
 import { Menu } from "../components/menu";
-import { Segments, Who } from "../components/parts";
+import { Segments, Avatar } from "../components/parts";
 import { me } from "../me";
 import { href } from "../router";
 import { type Screen, screens } from "../screens";
@@ -96,7 +96,7 @@ const themes = [
 function OwnMenu() {
   const user = session.value?.user ?? "";
   return (
-    <Menu text={<Who user={user} large />} kind="self" label={`Menu of ${user}`}>
+    <Menu text={<Avatar user={user} large />} kind="self" label={`Menu of ${user}`}>
       {() => (
         <>
           <p class="two-lines">

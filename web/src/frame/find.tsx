@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../api";
-import { Problem, Who } from "../components/parts";
+import { Problem, Avatar } from "../components/parts";
 import { Status } from "../components/status";
 import { useDevices, useNodes } from "../data";
 import { gpuName } from "../format";
@@ -87,7 +87,7 @@ export function Find({ onClose }: { onClose: () => void }) {
             onClick={() => open(entry)}
             onPointerMove={() => (chosen.value = entry.to)}
           >
-            {entry.user ? <Who user={entry.user} /> : <span aria-hidden="true">→</span>}
+            {entry.user ? <Avatar user={entry.user} /> : <span aria-hidden="true">→</span>}
             <span>
               <b>{entry.name}</b> <span class="soft">{entry.what}</span>
             </span>

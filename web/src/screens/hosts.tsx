@@ -1,7 +1,7 @@
 // The hosts of the cluster, or one of them: /ui/hosts and /ui/hosts/ID.
 import { useSignal } from "@preact/signals";
 import { Empty } from "../components/basics";
-import { Badge, Bone, Head, Problem } from "../components/parts";
+import { Badge, Skeleton, Head, Problem } from "../components/parts";
 import { Search, searchFilter } from "../components/search";
 import { useDevices, useNodes, useReadings } from "../data";
 import { count } from "../format";
@@ -35,7 +35,7 @@ function HostList() {
     <>
       <Head
         title={all ? titleOf(all) : "Hosts"}
-        sentence={all && gpus ? <FreeGpus nodes={all} devices={gpus} /> : isLoading && <Bone width={280} />}
+        sentence={all && gpus ? <FreeGpus nodes={all} devices={gpus} /> : isLoading && <Skeleton width={280} />}
       >
         {mayManageCluster() && (
           <button type="button" class="primary" onClick={() => (isAdding.value = true)}>
@@ -53,8 +53,8 @@ function HostList() {
       <ul class="host-rows">
         {isLoading && (
           <li class="host-row">
-            <Bone width={160} />
-            <Bone width={380} height={44} />
+            <Skeleton width={160} />
+            <Skeleton width={380} height={44} />
           </li>
         )}
         {list?.map((node) => (

@@ -2,7 +2,7 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentType } from "preact";
 import { Command } from "../components/basics";
-import { Bone, Head } from "../components/parts";
+import { Skeleton, Head } from "../components/parts";
 import { workspaceOption } from "../commands";
 import { mayManage, mayManageCluster, me, openWorkspaces } from "../me";
 import type { OwnWorkspace } from "../model";
@@ -42,7 +42,7 @@ const tabs: Tab[] = [
 
 export function People() {
   const workspaces = openWorkspaces();
-  if (!me.value) return <Head title="People" sentence={<Bone width={280} />} />;
+  if (!me.value) return <Head title="People" sentence={<Skeleton width={280} />} />;
   const workspace = chosenWorkspace() ?? workspaces.find((candidate) => candidate.default) ?? workspaces[0];
   return workspace ? <Workspace workspace={workspace} /> : <NoWorkspace title="People" />;
 }

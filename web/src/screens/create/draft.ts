@@ -120,7 +120,7 @@ export function requestOf(draft: Draft, template: Template | undefined, now: num
   const request: Record<string, unknown> = {
     name: textOf(draft, "name"),
     workspace: draft.flags.workspace,
-    template: known({ name: draft.flags.template, variables: known(enteredVariables(draft, template)) }),
+    template: omitEmpty({ name: draft.flags.template, variables: omitEmpty(enteredVariables(draft, template)) }),
     command: line && (quote(line) === line ? [line] : shellCommand("-c", line)), // special characters are for the shell
     to_be_deleted_at: lifetime && new Date(now + numbers.seconds(lifetime) * 1000).toISOString().replace(/\.\d+/, ""),
     volume: draft.flags.volume,
@@ -130,11 +130,11 @@ export function requestOf(draft: Draft, template: Template | undefined, now: num
     request[name] = inner ? { ...(request[name] as object), [inner]: valueOf(option, draft) } : valueOf(option, draft);
   }
   if (retries) request.restart_policy = Number(retries) ? { mode: "on-failure", max_restarts: Number(retries) } : { mode: "never" };
-  return known(request) as CreateInstanceRequest;
+  return omitEmpty(request) as CreateInstanceRequest;
 }
 
 /** Removes fields without a value: undefined, unfinished numbers, empty texts, empty lists and empty objects. */
-function known<T extends object>(fields: T): T {
+function omitEmpty<T extends object>(fields: T): T {
   const isEmpty = (value: unknown) =>
     value === undefined ||
     value === "" ||

@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import { useLayoutEffect } from "preact/hooks";
 import { api, ApiError, bodyOf, listAll } from "../../api";
 import { Command, Failure } from "../../components/basics";
-import { Bone, Head, Problem, Segments } from "../../components/parts";
+import { Skeleton, Head, Problem, Segments } from "../../components/parts";
 import { span } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";
@@ -72,7 +72,7 @@ function Form({ kind }: { kind: Draft["kind"] }) {
   };
   const placement = usePlacement(entered, template);
   const unanswered = isComplete(entered, template) ? (
-    <Bone width={200} height={24} />
+    <Skeleton width={200} height={24} />
   ) : (
     <p class="soft">The start and the price show here when the form is complete.</p>
   );

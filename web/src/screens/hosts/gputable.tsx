@@ -1,6 +1,6 @@
 // The GPUs of a host: who holds each GPU, and what the GPU measures.
 import { Elapsed, Meter } from "../../components/basics";
-import { Badge, Who } from "../../components/parts";
+import { Badge, Avatar } from "../../components/parts";
 import { gpuName, partOf, percent, withUnit } from "../../format";
 import { gpuCause, gpuIndex, gpuRemarks, gpuState, sortGpus } from "../../gpus";
 import type { Device, Node, Reading } from "../../model";
@@ -86,7 +86,7 @@ function Holders({ device, node }: { device: Device; node: Node }) {
     <>
       {holdersOf(device, node).map(({ name, user, to, milli }, at) => (
         <div key={at}>
-          {user && <Who user={user} />} {to ? <a href={to}>{name}</a> : <span class="soft">{name}</span>}{" "}
+          {user && <Avatar user={user} />} {to ? <a href={to}>{name}</a> : <span class="soft">{name}</span>}{" "}
           <small>
             {user} {milli < 1000 && `(${percent(milli / 1000)} of the GPU)`}
           </small>

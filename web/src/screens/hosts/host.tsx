@@ -2,7 +2,7 @@
 import { Fragment } from "preact";
 import { api, bodyOf } from "../../api";
 import { Elapsed, Empty } from "../../components/basics";
-import { Badge, Bone, Head, Problem, Section, Who } from "../../components/parts";
+import { Badge, Skeleton, Head, Problem, Section, Avatar } from "../../components/parts";
 import { useDevices, useReadings } from "../../data";
 import { bytes, inLocalTime } from "../../format";
 import { gpuIndex } from "../../gpus";
@@ -31,7 +31,11 @@ export function HostScreen({ id }: { id: string }) {
   if (!host) {
     return (
       <>
-        <Head crumb={crumb} title={node.error.value ? "Host" : <Bone width={160} />} sentence={!node.error.value && <Bone width={300} />} />
+        <Head
+          crumb={crumb}
+          title={node.error.value ? "Host" : <Skeleton width={160} />}
+          sentence={!node.error.value && <Skeleton width={300} />}
+        />
         <Problem of={node} />
       </>
     );
@@ -69,7 +73,7 @@ const useNode = (id: string) =>
 
 function Title({ node, devices }: { node: Node; devices: Device[] | undefined }) {
   const { tone, text, message } = hostState(node);
-  const sentence = devices ? <FreeGpus nodes={[node]} devices={devices} /> : <Bone width={200} />;
+  const sentence = devices ? <FreeGpus nodes={[node]} devices={devices} /> : <Skeleton width={200} />;
   return (
     <>
       <Head crumb={crumb} title={node.name} state={<Badge tone={tone}>{text}</Badge>} sentence={sentence}>
@@ -97,7 +101,7 @@ function Runs({ node }: { node: Node }) {
         {runs.map((run, at) => (
           <li key={run.run || at}>
             <span>
-              {run.user && <Who user={run.user} />}{" "}
+              {run.user && <Avatar user={run.user} />}{" "}
               {run.instance ? (
                 <a href={runHref(run)}>
                   <b>{run.instance_name}</b>

@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { addressOf } from "../../components/connect";
 import { filesAfterDeletion, Lifecycle } from "../../components/lifecycle";
-import { Bone, Head, Problem } from "../../components/parts";
+import { Skeleton, Head, Problem } from "../../components/parts";
 import { useResource } from "../../live";
 import { mayChange, mayRead, me } from "../../me";
 import type { Instance } from "../../model";
@@ -16,9 +16,9 @@ import { Sweep } from "../sweep";
 import { Aside } from "./aside";
 import { isNotebook, useDetails } from "./details";
 import { Figures } from "./figures";
-import { Life } from "./life";
+import { RunChart } from "./life";
 import { Share } from "./share";
-import { Condition, Remarks, Story } from "./story";
+import { StateBadge, Remarks, Headline } from "./story";
 import { Tabs } from "./tabs";
 
 const crumbOf = (isJob: boolean) => (isJob ? (["Jobs", "jobs"] as const) : (["Instances", "instances"] as const));
@@ -60,10 +60,10 @@ export function InstanceScreen({ id }: { id: string }) {
     <>
       <Head
         crumb={crumb}
-        title={hasFailed ? "This instance can't be shown now" : <Bone width={160} />}
-        sentence={!hasFailed && <Bone width={520} />}
+        title={hasFailed ? "This instance can't be shown now" : <Skeleton width={160} />}
+        sentence={!hasFailed && <Skeleton width={520} />}
       />
-      <div class="life">{hasFailed ? <Problem of={resource} /> : <Bone width="100%" height={196} />}</div>
+      <div class="life">{hasFailed ? <Problem of={resource} /> : <Skeleton width="100%" height={196} />}</div>
     </>
   );
 }
@@ -84,8 +84,8 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
       <Head
         crumb={crumbOf(instance.kind === "job")}
         title={instance.name}
-        state={<Condition instance={instance} details={details} />}
-        sentence={<Story instance={instance} details={details} onChange={resource.refresh} />}
+        state={<StateBadge instance={instance} details={details} />}
+        sentence={<Headline instance={instance} details={details} onChange={resource.refresh} />}
       >
         {page && (
           <a class="button primary" href={addressOf(page)} target="_blank" rel="noreferrer">
@@ -101,7 +101,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
       <Remarks instance={instance} queue={details.queue} onChange={resource.refresh} />
       <section class="life" aria-label="Cost and time">
         <Figures instance={instance} details={details} />
-        <Life instance={instance} details={details} />
+        <RunChart instance={instance} details={details} />
         {details.failed && <Problem of={details.failed} />}
       </section>
       <div class="split">

@@ -12,12 +12,12 @@ const [height, top, bottom] = [132, 24, 110]; // in pixels
 const middle = (top + bottom) / 2;
 const shortest = 5 * 60_000; // the band shows at least this time
 
-interface LifeProps {
+interface RunChartProps {
   instance: Instance;
   details: Details;
 }
 
-export function Life({ instance, details }: LifeProps) {
+export function RunChart({ instance, details }: RunChartProps) {
   const box = useRef<HTMLDivElement>(null);
   const width = useSignal(0);
   useLayoutEffect(() => {
@@ -55,7 +55,7 @@ function momentsOf(run: Run, { queue, end }: Details, isWide: boolean) {
   return { created, placed, ended, last, expected, next, from: first - length * 0.04, to: first + length * (isWide ? 1.09 : 1.05) };
 }
 
-function Band({ instance, details, run, width }: LifeProps & { run: Run; width: number }) {
+function Band({ instance, details, run, width }: RunChartProps & { run: Run; width: number }) {
   const isWide = width > 600;
   const { created, placed, ended, last, expected, next, from, to } = momentsOf(run, details, isWide);
   const x = (at: number) => Math.min(width, Math.max(0, ((at - from) / (to - from)) * width));
@@ -107,7 +107,7 @@ function Band({ instance, details, run, width }: LifeProps & { run: Run; width: 
           ),
       )}
       {parts.map((part) => (
-        <Plate {...box(part.from, part.until)} texts={part.texts} tip={`${when(part.from)} to ${when(part.until)}: ${part.texts[0]}`} />
+        <SpanLabel {...box(part.from, part.until)} texts={part.texts} tip={`${when(part.from)} to ${when(part.until)}: ${part.texts[0]}`} />
       ))}
       {findTicks(from, to, width / (isWide ? 100 : 70)).map(
         (at) =>
@@ -187,7 +187,7 @@ function widthOf(text: string): number {
 }
 
 /** The longest text that fits into a span, and a tooltip for the whole span. */
-function Plate({ x, width, texts, tip }: { x: number; width: number; texts: string[]; tip: string }) {
+function SpanLabel({ x, width, texts, tip }: { x: number; width: number; texts: string[]; tip: string }) {
   const text = texts.find((text) => widthOf(text) * (text === texts.at(-1) ? 1 : 1.3) <= width); // a long text leaves some of the load visible
   return (
     <g>

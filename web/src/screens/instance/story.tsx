@@ -18,7 +18,7 @@ import type { End } from "./end";
 import { clause, isStoppedByUser, sentence } from "./events";
 import { Keep } from "./keep";
 
-interface StoryProps {
+interface HeadlineProps {
   instance: Instance;
   details: Details;
 }
@@ -26,7 +26,7 @@ interface StoryProps {
 const isHostLost = ({ reason, latest_run }: Instance) => reason === "node_unreachable" || latest_run?.phase === "lost";
 
 /** The state beside the title. */
-export function Condition({ instance, details: { idleSince } }: StoryProps) {
+export function StateBadge({ instance, details: { idleSince } }: HeadlineProps) {
   const isIdle = idleSince && isLive(instance);
   if (isHostLost(instance)) return <State kind="failed">Host lost</State>;
   return isIdle ? <State kind="idle">Idle for {span(now.value - idleSince)}</State> : <Status instance={instance} />;
@@ -35,7 +35,7 @@ export function Condition({ instance, details: { idleSince } }: StoryProps) {
 const at = (time: string | number | undefined) => <b>{when(time)}</b>;
 
 /** The sentence below the title, with the offers that belong to the state. */
-export function Story({ instance, details, onChange }: StoryProps & { onChange: () => void }) {
+export function Headline({ instance, details, onChange }: HeadlineProps & { onChange: () => void }) {
   const isKeeping = useSignal(false);
   const { end, run } = details;
   const runs = instance.status === "RUNNING" && isLive(instance) && !isHostLost(instance);

@@ -2,7 +2,7 @@
 import { withWorkspace } from "../../commands";
 import { LiveAmount } from "../../components/amount";
 import { Elapsed, Meter } from "../../components/basics";
-import { State, Who } from "../../components/parts";
+import { State, Avatar } from "../../components/parts";
 import { endReason, lentText, lookOf, resourcesInUse, Status } from "../../components/status";
 import { cores, count, gpuName, hourly, inLocalTime, money, partOf, percent, size, span, when } from "../../format";
 import { now } from "../../live";
@@ -26,7 +26,7 @@ export function NameCell({ instance }: CellProps) {
   const what = job_array ? `sweep of ${count(job_array.counts.total, "run")}` : description || (kind !== "job" && template?.name);
   return (
     <span class="listed-name">
-      <Who user={instance.owner} />
+      <Avatar user={instance.owner} />
       <span class="two-lines">
         <a href={instanceHref(instance)} title={name}>
           <b>{name}</b>

@@ -4,7 +4,7 @@ import { api, listAll, type PageQuery } from "../../api";
 import { Empty } from "../../components/basics";
 import { Connect } from "../../components/connect";
 import { MoreActions } from "../../components/lifecycle";
-import { Bone, CopyLine, Head, Person, Problem } from "../../components/parts";
+import { Skeleton, CopyLine, Head, Person, Problem } from "../../components/parts";
 import { statusOf, statusWords } from "../../components/status";
 import { type Column, Table } from "../../components/table";
 import { readInstance } from "../../data";
@@ -64,7 +64,7 @@ export function List({ kind }: { kind: Kind }) {
   const sentence = all && (all.length ? <OwnWork all={all} noun={noun} activity={activity} /> : what);
   return (
     <>
-      <Head title={all ? titleOf(all, noun, workspace) : title} sentence={isLoading ? <Bone width={300} /> : sentence}>
+      <Head title={all ? titleOf(all, noun, workspace) : title} sentence={isLoading ? <Skeleton width={300} /> : sentence}>
         {isWriter && (
           <a class="button primary" href={href(form ? `create?${form}` : "create")}>
             {create}
@@ -104,8 +104,8 @@ const LoadingRows = () => (
   <ul class="loading-rows">
     {[140, 100, 120].map((width) => (
       <li key={width}>
-        <Bone width={width} />
-        <Bone width={2 * width} />
+        <Skeleton width={width} />
+        <Skeleton width={2 * width} />
       </li>
     ))}
   </ul>

@@ -5,7 +5,7 @@ import { useEffect, useId } from "preact/hooks";
 import { api, ApiError, bodyOf } from "../../api";
 import { quote, workspaceOption } from "../../commands";
 import { Action, Dialog, Failure } from "../../components/basics";
-import { Bone, CopyLine, Problem, Segments } from "../../components/parts";
+import { Skeleton, CopyLine, Problem, Segments } from "../../components/parts";
 import { count, flagSize, hourly, inLocalTime, roughMoney, span, when } from "../../format";
 import { mayChange } from "../../me";
 import type { Instance } from "../../model";
@@ -14,7 +14,7 @@ import { navigate } from "../../router";
 import { commandOf, joinValues, lineOf, splitValues } from "./command";
 import { useSource } from "./data";
 
-type Request = components["schemas"]["AgainRequest"];
+type AgainRequest = components["schemas"]["AgainRequest"];
 
 interface AgainProps {
   job: Instance;
@@ -45,7 +45,7 @@ function AgainDialog({ onClose, ...props }: AgainProps & { onClose: () => void }
       {source.value.value ? (
         <Form {...props} command={source.value.value.command ?? []} hasCode={!!source.value.value.code} onClose={onClose} />
       ) : (
-        <div class="content">{source.error.value ? <Problem of={source} /> : <Bone width="100%" height={260} />}</div>
+        <div class="content">{source.error.value ? <Problem of={source} /> : <Skeleton width="100%" height={260} />}</div>
       )}
     </Dialog>
   );
@@ -73,7 +73,7 @@ function textsOf(job: Instance, command: string[]): Record<string, string> {
 
 /** Returns the request for the changed texts, the command line that does the same, and the first mistake. */
 function requestOf(job: Instance, command: string[], changed: Record<string, string>) {
-  const request: Request = { resources: {} };
+  const request: AgainRequest = { resources: {} };
   const flags: string[] = [];
   let mistake = "";
   const numberOf = (label: string, text: string, factor: number) => {
@@ -113,11 +113,11 @@ function requestOf(job: Instance, command: string[], changed: Record<string, str
   return { request, line, mistake };
 }
 
-const submit = async ({ id }: Instance, body: Request) =>
+const submit = async ({ id }: Instance, body: AgainRequest) =>
   (await bodyOf(api.POST("/berth/v1/instances/{id}/again", { params: { path: { id } }, body }))) as Instance;
 
 /** Asks the server what a request would start, when the user has paused typing. */
-function usePlan(job: Instance, request: Request | undefined) {
+function usePlan(job: Instance, request: AgainRequest | undefined) {
   const answer = useSignal<{ plan?: Instance; error?: ApiError }>({});
   useEffect(() => {
     let isCurrent = true;
@@ -200,7 +200,7 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
         ) : plan ? (
           <Outcome plan={plan} usualTime={usualTime} />
         ) : (
-          <Bone width="70%" />
+          <Skeleton width="70%" />
         )}
         <small>
           With the same {hasCode ? "code, image" : "image"} and settings, on an empty disk. {job.name} keeps its results.

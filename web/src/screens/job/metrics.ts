@@ -90,6 +90,6 @@ export function scaleOf(curves: (number | null)[][]): Scale {
 }
 
 /** Widens a scale, so that the scale has the values of one more curve. */
-export function including(scale: Scale, values: (number | null)[]): Scale {
+export function widenScale(scale: Scale, values: (number | null)[]): Scale {
   return scaleOf([[scale.low, scale.high, ...values]]);
 }

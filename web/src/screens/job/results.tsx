@@ -1,6 +1,6 @@
 // The results of a single job: its metrics with their curves, and its files.
 import { useSignal } from "@preact/signals";
-import { Bone, Problem, Section } from "../../components/parts";
+import { Skeleton, Problem, Section } from "../../components/parts";
 import { bytes, count } from "../../format";
 import type { Instance } from "../../model";
 import { colour } from "../../people";
@@ -43,7 +43,7 @@ export function JobResults({ job }: { job: Instance }) {
     <Section title="Results" class="job-results" end={end}>
       <Problem of={resource} />
       {hasOnlyDisk && <p class="soft">The disk may have results of earlier runs. They are listed here after the next start.</p>}
-      {!reports && !resource.error.value && <Bone width="60%" />}
+      {!reports && !resource.error.value && <Skeleton width="60%" />}
       {report?.problem && <p class="warn">{asSentence(report.problem)}</p>}
       {report && !metrics.length && !report.problem && (
         <p class="soft">

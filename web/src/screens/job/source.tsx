@@ -1,6 +1,6 @@
 // What a job runs: the command, the image and the code.
 import type { ComponentChildren } from "preact";
-import { Bone, Problem, Section } from "../../components/parts";
+import { Skeleton, Problem, Section } from "../../components/parts";
 import { bytes } from "../../format";
 import type { Instance } from "../../model";
 import { linesOf } from "./command";
@@ -25,7 +25,7 @@ export function WhatRuns({ job, before, after }: { job: Instance; before?: Compo
         {values.length > 0 && <dt>Values</dt>}
         {values.length > 0 && <dd>{values.map(([name, value]) => `${name} ${value}`).join(", ")}</dd>}
         <dt>Image</dt>
-        <dd class="mono">{source?.image.replace(/^docker\.io\/(library\/)?/, "") ?? <Bone width={140} />}</dd>
+        <dd class="mono">{source?.image.replace(/^docker\.io\/(library\/)?/, "") ?? <Skeleton width={140} />}</dd>
         {source?.code && (
           <>
             <dt>Code</dt>

@@ -2,7 +2,7 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
-import { Bone, Section } from "../../components/parts";
+import { Skeleton, Section } from "../../components/parts";
 import { useStatus, useWorkspaceUsages } from "../../data";
 import { count, roughMoney, when } from "../../format";
 import { mayManage, mayManageCluster, openWorkspaces } from "../../me";
@@ -15,7 +15,7 @@ import { endOfDay } from "./data";
 import { KillSwitchButton } from "./killswitch";
 import { ClusterLimits, WorkspaceLimits } from "./limits";
 import { utcDate } from "./period";
-import { Track } from "./track";
+import { BudgetBar } from "./track";
 
 const mostBudgets = 10;
 const mostWorkspaces = 3;
@@ -32,7 +32,7 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
       : all;
   return (
     <Section title="Limits" class="money-limits">
-      {!budgets && !spending.error.value && <Bone width="100%" />}
+      {!budgets && !spending.error.value && <Skeleton width="100%" />}
       {budgets?.length === 0 && <p class="empty">No budget limits the costs.</p>}
       <ul>
         {budgets?.map((budget) => (
@@ -93,7 +93,7 @@ function Budget({ budget, at }: { budget: BudgetForecast; at: string }) {
         </b>{" "}
         <span class="soft">of {limitText(budget.limit_micro_usd ?? 0)}</span>
       </span>
-      <Track spent={budget.spent_micro_usd} forecast={budget.forecast_micro_usd} limit={budget.limit_micro_usd} />
+      <BudgetBar spent={budget.spent_micro_usd} forecast={budget.forecast_micro_usd} limit={budget.limit_micro_usd} />
       <Forecast budget={budget} />
     </li>
   );

@@ -1,5 +1,5 @@
 // The sentences with which the screen about money begins.
-import { Bone } from "../../components/parts";
+import { Skeleton } from "../../components/parts";
 import { money, roughMoney, when } from "../../format";
 import type { SpendingPeriod } from "../../model";
 import { limitText } from "./amount";
@@ -21,7 +21,7 @@ export function headline({ period, present, outlook, groups, hasFailed }: Facts)
   const name = nameOf(period, present);
   const isPresent = present < period.until;
   if (!groups || (isPresent && period.unit !== "year" && !outlook && !hasFailed)) {
-    return hasFailed ? { title: "Money" } : { title: <span class="soft">{name}</span>, sentence: <Bone width={420} /> };
+    return hasFailed ? { title: "Money" } : { title: <span class="soft">{name}</span>, sentence: <Skeleton width={420} /> };
   }
   const cost = sumOf(groups, (group) => group.cost);
   const idleCost = sumOf(groups, (group) => group.idleCost);

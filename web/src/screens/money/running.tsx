@@ -4,7 +4,7 @@ import type { ComponentChildren } from "preact";
 import { api, listAll } from "../../api";
 import { LiveAmount } from "../../components/amount";
 import { Action } from "../../components/basics";
-import { Bone, Problem, Section, Who } from "../../components/parts";
+import { Skeleton, Problem, Section, Avatar } from "../../components/parts";
 import { stopWithUndo } from "../../components/undo";
 import { useDevices, useReadings } from "../../data";
 import { count, hourly, when } from "../../format";
@@ -53,7 +53,7 @@ export function ActiveRuns({ scope }: { scope: string }) {
       )}
       <Section title="Running now" end={!!running?.length && <small>{hourly(sumOf(running, rateOf))}</small>} class="money-running">
         <Problem of={instances} />
-        {!running && !instances.error.value && <Bone width="100%" />}
+        {!running && !instances.error.value && <Skeleton width="100%" />}
         {running?.length === 0 && <p class="empty">Nothing runs now.</p>}
         {!!running?.length && (
           <ShortList
@@ -101,7 +101,7 @@ function IdleRow({ instance, gpus, since, cost, rate }: IdleRun) {
   const held = instance.latest_run?.resources.gpu_count ?? gpus;
   return (
     <li>
-      <Who user={instance.owner} />
+      <Avatar user={instance.owner} />
       <span class="name">
         <Name instance={instance} />
         <span class="soft">
@@ -126,7 +126,7 @@ function RunningRow({ instance, showsAsk }: { instance: Instance; showsAsk: bool
   const gpus = instance.latest_run?.resources.gpu_count;
   return (
     <li>
-      <Who user={instance.owner} />
+      <Avatar user={instance.owner} />
       <span class="name">
         <Name instance={instance} />
       </span>

@@ -1,6 +1,6 @@
 // The costs of each person, project, workspace or GPU type.
 import { useSignal } from "@preact/signals";
-import { Bone, Person, Section, Segments } from "../../components/parts";
+import { Skeleton, Person, Section, Segments } from "../../components/parts";
 import { clock, hours, money, percent } from "../../format";
 import { query, setQuery } from "../../router";
 import { costText } from "./amount";
@@ -87,7 +87,7 @@ export function CostTable({ scope, period, present, by, groups, hasFailed, onPoi
               [0, 1, 2].map((row) => (
                 <tr key={row}>
                   <td colSpan={6}>
-                    <Bone width="100%" />
+                    <Skeleton width="100%" />
                   </td>
                 </tr>
               ))}

@@ -1,14 +1,14 @@
 // Today's costs on the home screen.
 import { LiveAmount } from "../../components/amount";
-import { Bone } from "../../components/parts";
+import { Skeleton } from "../../components/parts";
 import { clock, roughMoney } from "../../format";
 import { href } from "../../router";
 import { limitText } from "./amount";
 import { endOfDay, useSpending } from "./data";
-import { Track } from "./track";
+import { BudgetBar } from "./track";
 
 /** What today has cost in all workspaces of the user, with the forecast and the limit. */
-export function Tally() {
+export function CostToday() {
   const { value, error } = useSpending("*");
   const spending = value.value;
   const day = spending?.day;
@@ -22,14 +22,14 @@ export function Tally() {
           ) : error.value ? (
             "–"
           ) : (
-            <Bone width={96} />
+            <Skeleton width={96} />
           )}
         </strong>{" "}
         <span class="soft">today</span>
       </span>
-      <Track spent={day?.spent_micro_usd ?? 0} forecast={day?.forecast_micro_usd ?? 0} limit={day?.limit_micro_usd} />
+      <BudgetBar spent={day?.spent_micro_usd ?? 0} forecast={day?.forecast_micro_usd ?? 0} limit={day?.limit_micro_usd} />
       <small class="ends soft">
-        {!day && <span>{error.value ? "The costs couldn't be read." : <Bone width={140} />}</span>}
+        {!day && <span>{error.value ? "The costs couldn't be read." : <Skeleton width={140} />}</span>}
         {day?.used_up_at && <span class="warn">used up at about {clock(day.used_up_at)}</span>}
         {day && !day.used_up_at && (
           <span>

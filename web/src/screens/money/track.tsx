@@ -1,7 +1,7 @@
 // A budget as a bar.
 
 /** Shows the spent money in ink and the expected money in grey. Without a limit, the whole bar is the forecast. */
-export function Track({ spent, forecast, limit }: { spent: number; forecast: number; limit: number | null | undefined }) {
+export function BudgetBar({ spent, forecast, limit }: { spent: number; forecast: number; limit: number | null | undefined }) {
   const whole = limit ?? forecast;
   const width = (amount: number) => ({ width: `${amount >= whole ? (amount > 0 || limit === 0 ? 100 : 0) : (100 * amount) / whole}%` });
   return (

@@ -1,6 +1,6 @@
 // The members of a workspace with what they run and spend, and the sentences about them.
 import { api, bodyOf, listAll } from "../../api";
-import { Bone } from "../../components/parts";
+import { Skeleton } from "../../components/parts";
 import { count, money } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";
@@ -42,7 +42,7 @@ export function teamTitle({ members }: Team, workspace: OwnWorkspace): string {
 }
 
 export function TeamSentence({ team: { activity } }: { team: Team }) {
-  if (!activity.value.value) return activity.error.value ? null : <Bone width={280} />;
+  if (!activity.value.value) return activity.error.value ? null : <Skeleton width={280} />;
   const { runs, spent } = activity.value.value;
   const active = new Set(runs.map(({ user }) => user)).size;
   const [top] = [...spent].filter(([user, amount]) => user && amount >= 10_000).sort((a, b) => b[1] - a[1]);

@@ -4,7 +4,7 @@ import { Section } from "../../components/parts";
 import { colour } from "../../people";
 import { navigate, setQuery } from "../../router";
 import { Chart, type Line } from "../job/chart";
-import { formatMetric, hasDiverged, including, scaleOf, titleOf } from "../job/metrics";
+import { formatMetric, hasDiverged, widenScale, scaleOf, titleOf } from "../job/metrics";
 import { byMerit, type SweepRun } from "./runs";
 import { describe, type SweepView } from "./view";
 
@@ -25,7 +25,7 @@ export function Curves({ view }: { view: SweepView }) {
     const shown = all.filter(({ kind }, at) => at % every === 0 || kind === "running").reverse();
     const sound = shown.filter((run) => !isBad(run, goal.name));
     const scale = scaleOf((sound.length ? sound : shown).map((run) => curveOf(run)!.values));
-    return { shown, total: all.length, scale: including(scale, curveOf(best)?.values ?? []) };
+    return { shown, total: all.length, scale: widenScale(scale, curveOf(best)?.values ?? []) };
   }, [runs]);
 
   const marked = runs.find(({ id }) => id === pointed.value);

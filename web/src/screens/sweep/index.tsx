@@ -6,7 +6,7 @@ import { api, listAll } from "../../api";
 import { LiveAmount } from "../../components/amount";
 import { Lifecycle } from "../../components/lifecycle";
 import { NotifyMe } from "../../components/notify";
-import { Bone, Head, Person, Problem, Section, State } from "../../components/parts";
+import { Skeleton, Head, Person, Problem, Section, State } from "../../components/parts";
 import { lookOf, Status } from "../../components/status";
 import { rateOf, readInstance } from "../../data";
 import { count, gpuName, listOf, money, percent, roughMoney, size, when } from "../../format";
@@ -96,7 +96,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
         title={array.name}
         crumb={["Jobs", "jobs"]}
         state={running && array.desired === "running" ? <State kind="running">{running} running</State> : <Status instance={array} />}
-        sentence={isRead ? <Sentence array={array} view={view} /> : <Bone width={420} />}
+        sentence={isRead ? <Sentence array={array} view={view} /> : <Skeleton width={420} />}
       >
         <AgainButton job={array} usualTime={usualTimeOf(runs)} kind="primary" />
         {reports.some(({ file_count }) => file_count) && (
@@ -111,13 +111,13 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
       <Problems runs={runs} />
       <div class="sweep block">
         <Section
-          title={isRead ? <MetricChoice view={view} names={namesOf(reports, true)} /> : <Bone width={120} />}
+          title={isRead ? <MetricChoice view={view} names={namesOf(reports, true)} /> : <Skeleton width={120} />}
           note={isRead && <Axes view={view} layout={layout} />}
         >
-          {isRead ? <Grid view={view} layout={layout} /> : <Bone width="100%" height={240} />}
+          {isRead ? <Grid view={view} layout={layout} /> : <Skeleton width="100%" height={240} />}
         </Section>
         {!isRead ? (
-          <Section title={<Bone width={120} />}>{<Bone width="100%" height={240} />}</Section>
+          <Section title={<Skeleton width={120} />}>{<Skeleton width="100%" height={240} />}</Section>
         ) : name ? (
           <Curves view={view} />
         ) : (
@@ -128,7 +128,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
         {isRead ? (
           <RunsTable view={view} metrics={namesOf(reports)} />
         ) : (
-          <Section title="Runs">{<Bone width="100%" height={200} />}</Section>
+          <Section title="Runs">{<Skeleton width="100%" height={200} />}</Section>
         )}
         <aside>
           <Facts array={array} runs={runs} />

@@ -29,8 +29,8 @@ interface Fault {
 }
 
 const sumOf = <T,>(items: T[], valueOf: (item: T) => number | undefined) => items.reduce((sum, item) => sum + (valueOf(item) ?? 0), 0);
-const gpusOf = (items: { gpus: number[] }[]) => sumOf(items, ({ gpus }) => gpus.length);
-const sentence = (text: string) => `${text[0].toUpperCase()}${text.slice(1)}`;
+const countGpus = (items: { gpus: number[] }[]) => sumOf(items, ({ gpus }) => gpus.length);
+const capitalize = (text: string) => `${text[0].toUpperCase()}${text.slice(1)}`;
 
 export function Attention({ hosts, status, now }: { hosts: Host[]; status: Overview | undefined; now: number }) {
   const idle = activeRuns(hosts)
@@ -54,7 +54,7 @@ export function Attention({ hosts, status, now }: { hosts: Host[]; status: Overv
   );
 }
 
-function Slip({ sign, action, children }: { sign: ComponentChildren; action?: ComponentChildren; children: ComponentChildren }) {
+function AttentionItem({ sign, action, children }: { sign: ComponentChildren; action?: ComponentChildren; children: ComponentChildren }) {
   return (
     <li>
       {sign}
@@ -94,7 +94,7 @@ function IdleSince({ idle: { run, spans }, now }: { idle: IdleRun; now: number }
       {!isMe(run.owner) && ` of ${run.owner}`}
     </>
   );
-  const [gpus, since] = [gpusOf(spans), when(Math.max(...spans.map(({ from }) => Date.parse(from))), now)];
+  const [gpus, since] = [countGpus(spans), when(Math.max(...spans.map(({ from }) => Date.parse(from))), now)];
   return gpus < run.gpus.length ? (
     <>
       {name} has left {gpus} of its {run.gpus.length} GPUs idle since {since}.
@@ -108,7 +108,7 @@ function IdleSince({ idle: { run, spans }, now }: { idle: IdleRun; now: number }
 
 /** Returns the button that stops an idle run. A run whose other GPUs work gets no button. */
 function giveBack({ run, spans }: IdleRun) {
-  if (!me.value || me.value.read_only || !run.instance || gpusOf(spans) < run.gpus.length) return undefined;
+  if (!me.value || me.value.read_only || !run.instance || countGpus(spans) < run.gpus.length) return undefined;
   const stop = async () => {
     const instance = await readInstance(run.instance!);
     if (instance) await stopWithUndo([instance]);
@@ -127,23 +127,23 @@ function Question({ id }: { id: string }) {
 }
 
 function OwnIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
-  const slips = idle.map((one) => (
-    <Slip key={one.run.run} sign={idleSign} action={giveBack(one)}>
+  const items = idle.map((one) => (
+    <AttentionItem key={one.run.run} sign={idleSign} action={giveBack(one)}>
       <IdleSince idle={one} now={now} />
       <IdleCost idle={[one]} now={now} /> {one.run.instance && <Question id={one.run.instance} />}
-    </Slip>
+    </AttentionItem>
   ));
-  if (idle.length <= 2) return <>{slips}</>;
+  if (idle.length <= 2) return <>{items}</>;
   const details = (
-    <Details text="Give back…" title="Your idle runs">
-      <ul class="slips">{slips}</ul>
-    </Details>
+    <DialogButton text="Give back…" title="Your idle runs">
+      <ul class="slips">{items}</ul>
+    </DialogButton>
   );
   return (
-    <Slip sign={idleSign} action={details}>
+    <AttentionItem sign={idleSign} action={details}>
       <b>{idle.length} of your runs</b> are idle.
       <IdleCost idle={idle} now={now} />
-    </Slip>
+    </AttentionItem>
   );
 }
 
@@ -151,7 +151,7 @@ function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   const spans = idle.flatMap(({ spans }) => spans);
   const rate = sumOf(spans, (span) => span.rate_micro_usd_per_hour);
   return (
-    <Slip
+    <AttentionItem
       sign={idleSign}
       action={<AskOwner instances={idle.flatMap(({ run }) => (run.instance ? [{ id: run.instance, owner: run.owner ?? "" }] : []))} />}
     >
@@ -162,15 +162,15 @@ function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
         </>
       ) : (
         <>
-          <b>{count(gpusOf(spans), "GPU")} idle</b> in {idle.length} runs{rate > 0 && `: ${hourly(rate)}`}.
+          <b>{count(countGpus(spans), "GPU")} idle</b> in {idle.length} runs{rate > 0 && `: ${hourly(rate)}`}.
         </>
       )}
-    </Slip>
+    </AttentionItem>
   );
 }
 
 /** A button that opens a dialog. */
-function Details({ text, title, children }: { text: string; title: string; children: ComponentChildren }) {
+function DialogButton({ text, title, children }: { text: string; title: string; children: ComponentChildren }) {
   const isOpen = useSignal(false);
   return (
     <>
@@ -211,7 +211,7 @@ function faultSummary(faults: Fault[], now: number) {
   const ofKind = (kind: string) => faults.filter(({ outage }) => outage.kind === kind);
   const hosts = (found: Fault[], state: string) =>
     found.length > 0 && (found.length === 1 ? `${found[0].host.name} is ${state}` : `${found.length} hosts are ${state}`);
-  const broken = gpusOf(ofKind("broken").map(({ outage }) => outage));
+  const broken = countGpus(ofKind("broken").map(({ outage }) => outage));
   const [first, ...rest] = [
     broken > 0 && `${count(broken, "GPU")} ${broken === 1 ? "is" : "are"} broken`,
     hosts(ofKind("down"), "down"),
@@ -234,7 +234,7 @@ function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | u
   if (faults.length + others.length === 0) return null;
   const isError = faults.some(({ outage }) => outage.kind !== "maintenance") || others.some(({ severity }) => severity === "error");
   const details = (
-    <Details text="What to do" title="What to do">
+    <DialogButton text="What to do" title="What to do">
       <ul class="advice">
         {faults.map((fault, at) => {
           // The warning about a broken GPU only repeats the advice, but a host can have other warnings too.
@@ -260,10 +260,10 @@ function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | u
       {!me.value?.cluster_admin && faults.length > 0 && (
         <p>Only a cluster admin can mend GPUs and hosts. New runs get other GPUs meanwhile.</p>
       )}
-    </Details>
+    </DialogButton>
   );
   return (
-    <Slip sign={isError ? <State kind="failed" label="Error" /> : warningSign} action={details}>
+    <AttentionItem sign={isError ? <State kind="failed" label="Error" /> : warningSign} action={details}>
       {faults.length > 0 ? (
         <>
           {faultSummary(faults, now)}
@@ -272,7 +272,7 @@ function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | u
       ) : (
         warningSummary(others)
       )}
-    </Slip>
+    </AttentionItem>
   );
 }
 
@@ -285,7 +285,7 @@ const warningSign = (
 /** Returns the cause of a single warning if the cause is short, and otherwise the number of warnings. */
 function warningSummary(warnings: Overview["warnings"]) {
   const { message, cause = message } = warnings[0];
-  if (warnings.length === 1 && cause.length <= 200) return `${sentence(inLocalTime(cause)).replace(/\.$/, "")}.`;
+  if (warnings.length === 1 && cause.length <= 200) return `${capitalize(inLocalTime(cause)).replace(/\.$/, "")}.`;
   return (
     <>
       <b>{count(warnings.length, "warning")}</b> {warnings.length === 1 ? "needs" : "need"} attention.
@@ -303,7 +303,7 @@ function Advice({ message, command, more }: { message: string; command?: string;
   const text = command && line === command && message.endsWith(`: ${command}`) ? message.slice(0, -command.length - 1) : message; // not twice
   return (
     <>
-      <p>{sentence(inLocalTime(text))}</p>
+      <p>{capitalize(inLocalTime(text))}</p>
       {line && <CopyLine text={line} />}
     </>
   );
@@ -322,7 +322,7 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
     </>
   );
   const details = (
-    <Details text="Why" title="What ends soon">
+    <DialogButton text="Why" title="What ends soon">
       <ul class="advice">
         {ending.map((one) => (
           <li key={one.instance ?? one.run}>
@@ -331,10 +331,10 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
           </li>
         ))}
       </ul>
-    </Details>
+    </DialogButton>
   );
   return (
-    <Slip sign={<State kind="stopped" label="Ends soon" />} action={details}>
+    <AttentionItem sign={<State kind="stopped" label="Ends soon" />} action={details}>
       {ending.length === 1 ? (
         ends(ending[0])
       ) : (
@@ -342,6 +342,6 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
           <b>{ending.length} runs</b> end soon, the first at {when(Math.min(...ending.map(({ ends_at }) => Date.parse(ends_at))), now)}.
         </>
       )}
-    </Slip>
+    </AttentionItem>
   );
 }

@@ -128,7 +128,7 @@ class Painter {
   drawRow(row: Row) {
     const blocks = visibleBlocks(this.layout, row);
     const outagesLast = (a: Block, b: Block) => Number(a.kind === "outage") - Number(b.kind === "outage");
-    if (row.isFolded) return blocks.sort(outagesLast).forEach((block) => this.faded(block, () => this.drawThin(block, row)));
+    if (row.isFolded) return blocks.sort(outagesLast).forEach((block) => this.faded(block, () => this.drawFolded(block, row)));
     const sweeps = row.host.sweeps.filter((sweep) => overlaps(sweep, this.layout.span));
     const members = new Set(sweeps.flatMap(({ members }) => members));
     for (const sweep of sweeps)
@@ -151,7 +151,7 @@ class Painter {
         this.faded(block, () => this.pen.frame(this.box(row, block), isMe(ownerOf(block)) ? this.inks.accent : this.inks.ink, 1, [4, 3]));
   }
 
-  private drawThin(block: Block, row: Row) {
+  private drawFolded(block: Block, row: Row) {
     const { pen, inks } = this;
     const box = this.box(row, block);
     const { load, held } = this.palette(block);
@@ -197,7 +197,7 @@ class Painter {
     const wide = idles.filter(({ box }) => widthOf(box) > 20);
     // The price of a span on lanes that aren't neighbours is written once.
     for (const { idle, box } of wide)
-      this.drawPlate(box, idle.to - idle.from, idle.span.gpus[0] === row.host.lanes[idle.first].index ? idle.span.cost_micro_usd : 0);
+      this.labelIdleTime(box, idle.to - idle.from, idle.span.gpus[0] === row.host.lanes[idle.first].index ? idle.span.cost_micro_usd : 0);
     if (!isInSweep)
       this.labelRun(
         block,
@@ -234,7 +234,7 @@ class Painter {
   }
 
   /** Writes the price of idle time on a small plate. */
-  private drawPlate(box: Box, time: number, cost: number | undefined) {
+  private labelIdleTime(box: Box, time: number, cost: number | undefined) {
     const { pen, inks } = this;
     const style: TextStyle = { ink: inks.ink, isBold: true, align: "center" };
     const texts = cost ? [`idle ${duration(time)}, ${money(cost)}`, money(cost)] : [`idle ${duration(time)}`, "idle"];

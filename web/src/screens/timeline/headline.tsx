@@ -1,6 +1,6 @@
 // The answer to the first question: what is free, and what about my runs?
 import type { ComponentChildren } from "preact";
-import { Bone } from "../../components/parts";
+import { Skeleton } from "../../components/parts";
 import { count, when } from "../../format";
 import type { QueueEntry } from "../../model";
 import { isMe } from "../../people";
@@ -24,8 +24,8 @@ export function Headline({ hosts, hasFailed, queue, freeSlices, isNew, now }: Pr
   if (!hosts) {
     return (
       <div class="headline">
-        <h1>{hasFailed ? "Timeline" : <Bone width={220} />}</h1>
-        <p>{hasFailed ? "The use of the GPUs can't be read." : <Bone width={300} />}</p>
+        <h1>{hasFailed ? "Timeline" : <Skeleton width={220} />}</h1>
+        <p>{hasFailed ? "The use of the GPUs can't be read." : <Skeleton width={300} />}</p>
       </div>
     );
   }

@@ -7,7 +7,7 @@ import { count, listOf } from "../../format";
 import { useKey } from "../../keys";
 import type { Node } from "../../model";
 import { href, query, setQuery } from "../../router";
-import { Tally } from "../money/tally";
+import { CostToday } from "../money/tally";
 import { Attention } from "./attention";
 import type { Block, Host } from "./blocks";
 import { Chart } from "./chart";
@@ -18,7 +18,7 @@ import { isLarge } from "./layout";
 import { ReservationDialog, Reservations } from "./reservations";
 import { mayAskToReserve, ReserveDialog, type Wish, wishFor } from "./reserve";
 import { day, formatRange, hour, parseRange, type Range, spanOf, zoomed } from "./span";
-import { Starts } from "./starts";
+import { FirstSteps } from "./starts";
 import { BlockTable } from "./table";
 import { Tools } from "./tools";
 import { Waiting, WaitingList } from "./waiting";
@@ -90,7 +90,7 @@ export function Home() {
           now={now}
         />
         {(timeline || resource.error.value) && <Attention hosts={presentHosts} status={status} now={now} />}
-        <Tally />
+        <CostToday />
       </div>
       {hosts.length > 0 && (
         <Tools range={range} setRange={setRange} now={now} hosts={hosts} isFoldable={isFoldable && !!timeline} colouring={colouring}>
@@ -126,7 +126,7 @@ export function Home() {
       {!resource.error.value && <Problem of={queue} />}
       <Reservations reservations={reservations.value.value ?? []} hosts={hosts} now={now} onOpen={(id) => (openReservation.value = id)} />
       {hosts.length > 0 && <div class="phone-buttons">{buttons}</div>}
-      {isNew && <Starts hasGpus={presentHosts.length > 0} />}
+      {isNew && <FirstSteps hasGpus={presentHosts.length > 0} />}
       {timeline && <Notes hosts={hosts} omitted={timeline.omitted_runs} />}
       {wish.value && <ReserveDialog wish={wish.value} hosts={presentHosts} onReserved={refresh} onClose={() => (wish.value = undefined)} />}
       {reservation && (

@@ -181,7 +181,7 @@ export function Pointer({
       >
         {children}
       </div>
-      {box && !point && <Ring key={block.key} box={box} />}
+      {box && !point && <FocusRing key={block.key} box={box} />}
       {box && (
         <Floating
           at={point ? { x: point.x + 12, y: point.y + 16 } : { x: Math.max(0, box.left), y: box.bottom + 8 }}
@@ -204,7 +204,7 @@ export function Pointer({
 }
 
 /** The frame around the block that has the focus of the keyboard. */
-function Ring({ box }: { box: Box }) {
+function FocusRing({ box }: { box: Box }) {
   const ref = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => void ref.current!.scrollIntoView({ block: "nearest" }), []);
   return <div ref={ref} class="ring" style={styleOf(box)} />;

@@ -3,7 +3,7 @@ import { CopyLine } from "../../components/parts";
 import { mayManageCluster, me } from "../../me";
 import { href } from "../../router";
 
-export function Starts({ hasGpus }: { hasGpus: boolean }) {
+export function FirstSteps({ hasGpus }: { hasGpus: boolean }) {
   if (!me.value || me.value.read_only) return null;
   return (
     <ul class="starts">

@@ -1,6 +1,6 @@
 // The row above the lanes: which time, which hosts, whose runs, and what the patterns mean.
 import type { ComponentChildren } from "preact";
-import { Segments, Who } from "../../components/parts";
+import { Segments, Avatar } from "../../components/parts";
 import { count } from "../../format";
 import { isMe } from "../../people";
 import { query, setQuery } from "../../router";
@@ -66,9 +66,9 @@ export function Tools({ range, setRange, now, hosts, isFoldable, colouring, chil
           onChange={(value) => setQuery({ hosts: value })}
         />
       )}
-      <Crew hosts={hosts} span={spanOf(range, now)} colouring={colouring} />
+      <OwnerFilter hosts={hosts} span={spanOf(range, now)} colouring={colouring} />
       <div class="end hide">
-        {!isTable && !isFoldable && hosts.some(({ blocks }) => blocks.some(({ kind }) => kind !== "free")) && <Key />}
+        {!isTable && !isFoldable && hosts.some(({ blocks }) => blocks.some(({ kind }) => kind !== "free")) && <Legend />}
         {children}
       </div>
     </div>
@@ -76,7 +76,7 @@ export function Tools({ range, setRange, now, hosts, isFoldable, colouring, chil
 }
 
 /** The people, or the projects, with runs in the span. A click lets the runs of all others fade. */
-function Crew({ hosts, span, colouring: { isByProject, keyOf, colourOf } }: { hosts: Host[]; span: Span; colouring: Colouring }) {
+function OwnerFilter({ hosts, span, colouring: { isByProject, keyOf, colourOf } }: { hosts: Host[]; span: Span; colouring: Colouring }) {
   const only = query("only");
   const keys = new Set([only]);
   for (const block of hosts.flatMap(({ blocks }) => blocks)) {
@@ -105,7 +105,7 @@ function Crew({ hosts, span, colouring: { isByProject, keyOf, colourOf } }: { ho
                 {key}
               </span>
             ) : (
-              <Who user={key} />
+              <Avatar user={key} />
             )}
           </button>
         ))}
@@ -113,7 +113,7 @@ function Crew({ hosts, span, colouring: { isByProject, keyOf, colourOf } }: { ho
   );
 }
 
-const Key = () => (
+const Legend = () => (
   <div class="key" aria-hidden="true">
     {["load", "idle", "expected", "reserved"].map((kind) => (
       <span key={kind}>

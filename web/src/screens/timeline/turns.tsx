@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { withWorkspace } from "../../commands";
 import { Dialog } from "../../components/basics";
-import { Bone, Problem } from "../../components/parts";
+import { Skeleton, Problem } from "../../components/parts";
 import { short } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";
@@ -41,7 +41,7 @@ function Report() {
   return (
     <div class="content turns">
       <Problem of={fair} />
-      <p>{report?.summary ?? <Bone width={300} />}</p>
+      <p>{report?.summary ?? <Skeleton width={300} />}</p>
       {rows.length > 0 && (
         <table>
           <thead>

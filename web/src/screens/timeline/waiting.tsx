@@ -1,6 +1,6 @@
 // The waiting runs in their order: on the axis of the lanes if there is room, else as a list.
 import { withWorkspace } from "../../commands";
-import { Section, Who } from "../../components/parts";
+import { Section, Avatar } from "../../components/parts";
 import { count, inLocalTime, span, when } from "../../format";
 import type { QueueEntry } from "../../model";
 import { colour, isMe, youOr } from "../../people";
@@ -64,7 +64,7 @@ export function WaitingList({ queue, now, isComplete }: { queue: QueueEntry[]; n
         {shown.map((line, at) => (
           <li key={line.run || at}>
             <span class="soft">{line.position}</span>
-            <Who user={line.user ?? ""} />
+            <Avatar user={line.user ?? ""} />
             <p>
               {nameOf(line)} <span class="soft">{[line.user && youOr(line.user), needsOf(line)].filter(Boolean).join(", ")}</span>
             </p>
