@@ -2,7 +2,7 @@
 import { useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect } from "preact/hooks";
 import { announcement } from "./components/basics";
-import { Toasts } from "./components/undo";
+import { StopQuestion, Toasts } from "./components/undo";
 import { Bar, EmptyBar, TabBar } from "./frame/bar";
 import { Find } from "./frame/find";
 import { RefusedCode, StaleNotice } from "./frame/notices";
@@ -42,6 +42,7 @@ function Frame() {
       {isFinding.value && <Find onClose={() => (isFinding.value = false)} />}
       <RefusedCode />
       <Toasts />
+      <StopQuestion />
       <p class="hidden-text" aria-live="polite">
         {announcement}
       </p>

@@ -200,10 +200,15 @@ export function filesAfterDeletion({ volume, job_array, kind, expires_at, storag
 }
 
 /** Returns when an instance is deleted automatically, by its lifetime or by the retention of ended jobs. */
-const deletionTime = ({ to_be_deleted_at, expires_at }: Instance) => to_be_deleted_at ?? expires_at;
+export const deletionTime = ({ to_be_deleted_at, expires_at }: Instance) => to_be_deleted_at ?? expires_at;
+
+interface RetentionProps {
+  instance: Instance;
+  onChange?: () => void;
+}
 
 /** Says until when an ended job is kept, with a button that keeps the job without a limit. */
-export function Retention({ instance, onChange }: LifecycleProps) {
+export function Retention({ instance, onChange }: RetentionProps) {
   const { ended_at, expires_at, keep, to_be_deleted_at, deleted_at } = instance;
   if (!ended_at || deleted_at || to_be_deleted_at || !(expires_at || keep)) return null;
   const isSoon = !!expires_at && Date.parse(expires_at) - Date.now() < 7 * day * 3_600_000;
@@ -227,7 +232,7 @@ const extensions: [string, number][] = [
   ["30 days", 30 * day],
 ];
 
-function Lifetime({ instance, onClose, onChange }: LifecycleProps & { onClose: () => void }) {
+export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onClose: () => void }) {
   const end = deletionTime(instance);
   const isJob = instance.kind === "job";
   const never = isJob && !instance.keep ? "is deleted some time after its end" : "is never deleted automatically";

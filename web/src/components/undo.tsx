@@ -67,26 +67,29 @@ function whatUndoDoes(instances: Instance[]): string {
   return "Undo starts again with these files, when GPUs are free. What was only in memory is lost.";
 }
 
-/** The messages, and the question before a stop. The frame shows this component once. */
+/** The messages. The frame shows this component once. */
 export function Toasts() {
-  useEffect(() => () => void ([toasts.value, question.value] = [[], undefined]), []); // the next user has other runs
+  useEffect(() => () => void (toasts.value = []), []); // the next user has other runs
   return (
-    <>
-      <div class="toasts" role="status">
-        {toasts.value.map(({ key, text, detail, undo }) => (
-          <div key={key} class="toast">
-            <p>
-              {text}
-              {detail && <small>{detail}</small>}
-            </p>
-            {undo && <Action run={() => undo().then(() => dismiss(key))}>Undo</Action>}
-            <i onAnimationEnd={() => dismiss(key)} />
-          </div>
-        ))}
-      </div>
-      {question.value && <Question {...question.value} />}
-    </>
+    <div class="toasts" role="status">
+      {toasts.value.map(({ key, text, detail, undo }) => (
+        <div key={key} class="toast">
+          <p>
+            {text}
+            {detail && <small>{detail}</small>}
+          </p>
+          {undo && <Action run={() => undo().then(() => dismiss(key))}>Undo</Action>}
+          <i onAnimationEnd={() => dismiss(key)} />
+        </div>
+      ))}
+    </div>
   );
+}
+
+/** The question before a stop. The frame shows this component once. */
+export function StopQuestion() {
+  useEffect(() => () => void (question.value = undefined), []); // the next user has other runs
+  return question.value ? <Question {...question.value} /> : null;
 }
 
 function Question({ instances, answer }: NonNullable<typeof question.value>) {

@@ -14,7 +14,7 @@ import { navigate } from "../../router";
 import { commandOf, joinValues, lineOf, splitValues } from "./command";
 import { useSource } from "./data";
 
-type AgainRequest = components["schemas"]["AgainRequest"];
+export type AgainRequest = components["schemas"]["AgainRequest"];
 
 interface AgainProps {
   job: Instance;
@@ -52,14 +52,14 @@ function AgainDialog({ onClose, ...props }: AgainProps & { onClose: () => void }
 }
 
 /** The resources that the form can change, with the factor from the unit of the form to the unit of the API. */
-const amounts = [
+export const amounts = [
   { field: "cpu_milli", label: "Cores", factor: 1000, flag: (value: number) => `--cpus ${value / 1000}` },
   { field: "memory_mib", label: "Memory in GiB", factor: 1024, flag: (value: number) => `--memory ${flagSize(value)}` },
   { field: "storage_mib", label: "Disk in GiB", factor: 1024, flag: (value: number) => `--storage ${flagSize(value)}` },
 ] as const;
 
 /** Returns the texts of the form, by the names of its inputs. */
-function textsOf(job: Instance, command: string[]): Record<string, string> {
+export function textsOf(job: Instance, command: string[]): Record<string, string> {
   return {
     name: "",
     command: lineOf(command),
@@ -72,7 +72,7 @@ function textsOf(job: Instance, command: string[]): Record<string, string> {
 }
 
 /** Returns the request for the changed texts, the command line that does the same, and the first mistake. */
-function requestOf(job: Instance, command: string[], changed: Record<string, string>) {
+export function requestOf(job: Instance, command: string[], changed: Record<string, string>) {
   const request: AgainRequest = { resources: {} };
   const flags: string[] = [];
   let mistake = "";

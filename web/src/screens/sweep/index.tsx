@@ -28,7 +28,7 @@ import { bestOf, forecastOf, layoutOf, namesOf, parametersOf, runsOf, type Sweep
 import { RunsTable } from "./table";
 import type { SweepView } from "./view";
 
-function useMembers(array: Instance) {
+export function useMembers(array: Instance) {
   const members = useCollection<Instance>(
     {
       all: () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array: array.id, ...page } } })),
@@ -49,13 +49,13 @@ function useMembers(array: Instance) {
 }
 
 /** Returns the metric in the address, or else the most important metric. */
-function chosenMetric(reports: Report[]): string {
+export function chosenMetric(reports: Report[]): string {
   const names = namesOf(reports, true);
   return names.includes(query("metric")) ? query("metric") : (names.find((name) => !isProgress(name)) ?? "");
 }
 
 /** Reads the last values of all metrics, and the curves of the chosen metric. */
-function useReports(array: Instance) {
+export function useReports(array: Instance) {
   const curve = useRef(query("metric"));
   const reports = useMetrics(array, async () => {
     if (!mayRead(array)) return [];
@@ -139,7 +139,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
 }
 
 /** Says which run is the best, and how the sweep goes on. */
-function Sentence({ array, view: { runs, best, goal, parameters } }: { array: Instance; view: SweepView }) {
+export function Sentence({ array, view: { runs, best, goal, parameters } }: { array: Instance; view: SweepView }) {
   const { total, succeeded, failed, cancelled, waiting } = array.job_array!.counts;
   const forecast = array.desired === "running" ? forecastOf(runs) : undefined;
   const shown = parameters.slice(0, 4);
@@ -186,7 +186,7 @@ function causeOf({ cause = "", reason, job_array }: Instance): string {
 }
 
 /** Says why metrics are missing, once for each cause. */
-function Problems({ runs }: { runs: SweepRun[] }) {
+export function Problems({ runs }: { runs: SweepRun[] }) {
   const causes = new Map<string, SweepRun[]>();
   for (const run of runs) if (run.problem) causes.set(run.problem, [...(causes.get(run.problem) ?? []).slice(0, 3), run]);
   return (
@@ -247,7 +247,7 @@ function NoMetrics({ array }: { array: Instance }) {
   );
 }
 
-function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
+export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
   const { gpu_count, gpu_type, gpu_share, cpu_milli = 0, memory_mib } = array.resources;
   const gpus = !gpu_count
     ? ""

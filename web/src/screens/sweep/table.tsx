@@ -11,7 +11,7 @@ import { formatMetric, hasDiverged, importanceOf, scaleOf, titleOf } from "../jo
 import { byMerit, type SweepRun } from "./runs";
 import { pointsAt, type SweepView } from "./view";
 
-interface Column {
+export interface Column {
   /** The name in the address. Parameters begin with "p.", metrics with "m.". */
   key: string;
   title: string;
@@ -26,7 +26,7 @@ interface Column {
 
 const rowsAtFirst = 30;
 
-function columnsOf(view: SweepView, metrics: string[]): Column[] {
+export function columnsOf(view: SweepView, metrics: string[]): Column[] {
   const { parameters, goal, runs } = view;
   const metric = (name: string, isUsual: boolean): Column => ({
     key: `m.${name}`,
@@ -75,9 +75,9 @@ function columnsOf(view: SweepView, metrics: string[]): Column[] {
   ];
 }
 
-const numberOrText = (text = "") => (text.trim() && Number.isFinite(Number(text)) ? Number(text) : text);
+export const numberOrText = (text = "") => (text.trim() && Number.isFinite(Number(text)) ? Number(text) : text);
 
-const stateText = ({ kind, state, member }: SweepRun) =>
+export const stateText = ({ kind, state, member }: SweepRun) =>
   kind === "failed" && member.latest_run?.exit_code ? `Failed with exit code ${member.latest_run.exit_code}` : state;
 
 function costOf({ kind, member: { cost_micro_usd: cost, latest_run: run } }: SweepRun) {
@@ -146,7 +146,14 @@ const filters = [
   ["stopped", "Cancelled"],
 ] as const;
 
-const numberColumn: Column = { key: "run", title: "Run", cell: () => null, sort: ({ number }) => number, isUsual: true, class: "left" };
+export const numberColumn: Column = {
+  key: "run",
+  title: "Run",
+  cell: () => null,
+  sort: ({ number }) => number,
+  isUsual: true,
+  class: "left",
+};
 
 export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[] }) {
   const { runs, goal } = view;

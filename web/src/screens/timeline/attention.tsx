@@ -14,6 +14,7 @@ import type { IdleSpan, LaneRun, Outage, Overview } from "../../model";
 import { isMe } from "../../people";
 import { href } from "../../router";
 import { Asked, AskOwner } from "../money/ask";
+import { sumOf } from "../money/stack";
 import { activeRuns, type Host } from "./blocks";
 import { Name } from "./headline";
 import { gpuList, runHref } from "./words";
@@ -28,9 +29,8 @@ interface Fault {
   outage: Outage;
 }
 
-const sumOf = <T,>(items: T[], valueOf: (item: T) => number | undefined) => items.reduce((sum, item) => sum + (valueOf(item) ?? 0), 0);
-const countGpus = (items: { gpus: number[] }[]) => sumOf(items, ({ gpus }) => gpus.length);
-const capitalize = (text: string) => `${text[0].toUpperCase()}${text.slice(1)}`;
+export const countGpus = (items: { gpus: number[] }[]) => sumOf(items, ({ gpus }) => gpus.length);
+export const capitalize = (text: string) => `${text[0].toUpperCase()}${text.slice(1)}`;
 
 export function Attention({ hosts, status, now }: { hosts: Host[]; status: Overview | undefined; now: number }) {
   const idle = activeRuns(hosts)
@@ -54,7 +54,15 @@ export function Attention({ hosts, status, now }: { hosts: Host[]; status: Overv
   );
 }
 
-function AttentionItem({ sign, action, children }: { sign: ComponentChildren; action?: ComponentChildren; children: ComponentChildren }) {
+export function AttentionItem({
+  sign,
+  action,
+  children,
+}: {
+  sign: ComponentChildren;
+  action?: ComponentChildren;
+  children: ComponentChildren;
+}) {
   return (
     <li>
       {sign}
@@ -126,7 +134,7 @@ function Question({ id }: { id: string }) {
   return instance ? <Asked instance={instance} /> : null;
 }
 
-function OwnIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
+export function OwnIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   const items = idle.map((one) => (
     <AttentionItem key={one.run.run} sign={idleSign} action={giveBack(one)}>
       <IdleSince idle={one} now={now} />
@@ -147,7 +155,7 @@ function OwnIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   );
 }
 
-function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
+export function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   const spans = idle.flatMap(({ spans }) => spans);
   const rate = sumOf(spans, (span) => span.rate_micro_usd_per_hour);
   return (
@@ -170,7 +178,7 @@ function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
 }
 
 /** A button that opens a dialog. */
-function DialogButton({ text, title, children }: { text: string; title: string; children: ComponentChildren }) {
+export function DialogButton({ text, title, children }: { text: string; title: string; children: ComponentChildren }) {
   const isOpen = useSignal(false);
   return (
     <>
@@ -226,7 +234,7 @@ function faultSummary(faults: Fault[], now: number) {
 }
 
 /** The outages, and the warnings of "berth status" that say something else. */
-function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | undefined; now: number }) {
+export function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | undefined; now: number }) {
   const isAbout = ({ host, outage }: Fault, id: string | undefined) =>
     outage.kind === "broken" ? host.lanes.some(({ uuid, index }) => uuid === id && outage.gpus.includes(index)) : host.id === id;
   const all = status?.warnings.filter(({ severity }) => severity !== "info") ?? [];
@@ -298,7 +306,7 @@ export function faultHref({ id, lanes }: Host, { kind, gpus }: Outage): string {
   return href(`hosts/${id}${uuid ? `?gpu=${uuid}` : ""}`);
 }
 
-function Advice({ message, command, more }: { message: string; command?: string; more?: string }) {
+export function Advice({ message, command, more }: { message: string; command?: string; more?: string }) {
   const line = isPlainCommand(command) ? command : more;
   const text = command && line === command && message.endsWith(`: ${command}`) ? message.slice(0, -command.length - 1) : message; // not twice
   return (

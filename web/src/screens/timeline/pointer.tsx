@@ -28,7 +28,7 @@ interface Selection extends Area {
   isFinished?: boolean;
 }
 
-interface Point {
+export interface Point {
   x: number;
   y: number;
 }
@@ -45,7 +45,7 @@ const shortestDrag = 6; // px
 
 const screenOf = (block: Block) =>
   block.kind === "outage" && !block.host.isRemoved ? faultHref(block.host, block.outage) : blockHref(block);
-const styleOf = ({ left, top, right, bottom }: Box) => ({
+export const styleOf = ({ left, top, right, bottom }: Box) => ({
   left: `${left}px`,
   top: `${top}px`,
   width: `${right - left}px`,
@@ -204,13 +204,13 @@ export function Pointer({
 }
 
 /** The frame around the block that has the focus of the keyboard. */
-function FocusRing({ box }: { box: Box }) {
+export function FocusRing({ box }: { box: Box }) {
   const ref = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => void ref.current!.scrollIntoView({ block: "nearest" }), []);
   return <div ref={ref} class="ring" style={styleOf(box)} />;
 }
 
-function Tip({ block, now }: { block: Block; now: number }) {
+export function Tip({ block, now }: { block: Block; now: number }) {
   const { name, user, place, time, cost, notes } = describe(block, now);
   const hint = block.kind === "free" && !block.slices && mayAskToReserve() ? ["Drag or click to reserve"] : [];
   return (
@@ -226,7 +226,7 @@ function Tip({ block, now }: { block: Block; now: number }) {
 }
 
 /** A panel at a point of the lanes. At the edges of the window, the panel moves left, or ends at the height above. */
-function Floating({ at, above, isLive, children }: { at: Point; above: number; isLive?: boolean; children: ComponentChildren }) {
+export function Floating({ at, above, isLive, children }: { at: Point; above: number; isLive?: boolean; children: ComponentChildren }) {
   const ref = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => {
     const panel = ref.current!;
