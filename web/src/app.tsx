@@ -1,8 +1,8 @@
 // The frame around all screens: navigation, Find, notices, and the sign-in.
 import { useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect } from "preact/hooks";
-import { announcement } from "./components/basics";
-import { StopQuestion, Toasts } from "./components/undo";
+import { StopQuestion } from "./components/stop";
+import { announcement, Toasts } from "./components/toasts";
 import { Bar, EmptyBar, TabBar } from "./frame/bar";
 import { Find } from "./frame/find";
 import { RefusedCode, StaleNotice } from "./frame/notices";

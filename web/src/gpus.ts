@@ -1,5 +1,5 @@
 // The state of GPUs for people.
-import type { Tone } from "./components/parts";
+import type { Tone } from "./components/badges";
 import { inLocalTime, when } from "./format";
 import type { Device } from "./model";
 

@@ -1,7 +1,8 @@
 // A button for a change that can't be undone.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
-import { Action, Command, Dialog } from "./basics";
+import { Action, Dialog } from "./controls";
+import { Command } from "./copy";
 
 interface ConfirmProps {
   /** What the button says, such as "Remove". */

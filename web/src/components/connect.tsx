@@ -6,9 +6,11 @@ import { useResource } from "../live";
 import { findWorkspace, mayChange, mayVisit, openWorkspaces } from "../me";
 import type { Endpoint, Instance } from "../model";
 import { instanceHref } from "../router";
-import { Action, Command, Failure } from "./basics";
+import { Action } from "./controls";
+import { Command } from "./copy";
 import { start } from "./lifecycle";
 import { Menu } from "./menu";
+import { Failure } from "./placeholders";
 
 /** A menu with the connections to a running instance. A stopped instance has a button that starts the instance. */
 export function Connect({ instance, kind }: { instance: Instance; kind?: "primary" }) {

@@ -3,15 +3,65 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { api, bodyOf } from "../api";
 import { berth, withWorkspace } from "../commands";
-import { when } from "../format";
 import { mayChange, me } from "../me";
 import type { Instance } from "../model";
-import { Action, Command, Dialog } from "./basics";
 import { Confirm } from "./confirm";
+import { Action, Dialog } from "./controls";
+import { Command } from "./copy";
 import { Menu } from "./menu";
-import { Settings, update } from "./settings";
+import { deletionTime, filesAfterDeletion, Lifetime } from "./retention";
+import { Settings } from "./settings";
 import { resourcesInUse } from "./status";
-import { stopWithUndo } from "./undo";
+import { stopWithUndo } from "./stop";
+
+interface LifecycleProps {
+  instance: Instance;
+  /** Called with the answer of the server after each change. */
+  onChange?: () => void;
+}
+
+interface MoreActionsProps extends LifecycleProps {
+  /** Whether the menu also has Stop or Start. */
+  hasStop?: boolean;
+  /** Returns more items for the top of the menu. */
+  extra?: (close: () => void) => ComponentChildren;
+}
+
+/** The buttons that apply to the status of an instance. Users who may not change the instance see none. */
+export function Lifecycle({ instance, onChange, extra }: MoreActionsProps) {
+  if (!mayChange(instance) || instance.deleted_at) return null;
+  return (
+    <>
+      <StartOrStop instance={instance} onChange={onChange} isPrimary={instance.kind !== "job" && !instance.remedy} />
+      <MoreActions instance={instance} onChange={onChange} extra={extra} />
+    </>
+  );
+}
+
+const isStarted = ({ desired, status }: Instance) => desired === "running" && (status === "RUNNING" || status === "PENDING");
+
+/** Stop happens at once, and can be undone. */
+function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPrimary?: boolean }) {
+  const counts = instance.job_array?.counts;
+  const notSucceeded = counts ? counts.failed + counts.cancelled : 0;
+  const holdsGpus = instance.kind !== "job" && instance.status === "RUNNING" && resourcesInUse(instance).gpu_count;
+  const startIt = () => start(instance).then(onChange);
+  return (
+    <>
+      {isStarted(instance) && (
+        <Action run={() => stopWithUndo([instance]).then(onChange)}>
+          {holdsGpus ? `Give ${holdsGpus === 1 ? "GPU" : "GPUs"} back` : "Stop"}
+        </Action>
+      )}
+      {!isStarted(instance) && !counts && (
+        <Action kind={isPrimary && instance.status !== "RUNNING" ? "primary" : "plain"} run={startIt}>
+          Start
+        </Action>
+      )}
+      {notSucceeded > 0 && <Action run={startIt}>Repeat {notSucceeded} unfinished</Action>}
+    </>
+  );
+}
 
 const paramsOf = ({ id, workspace }: Instance) => ({ params: { path: { id }, query: { workspace } } });
 
@@ -52,55 +102,6 @@ export function GiveMore({ instance, onChange }: LifecycleProps) {
       The programs of {instance.name} are stopped. All files stay.
     </Confirm>
   );
-}
-
-interface LifecycleProps {
-  instance: Instance;
-  /** Called with the answer of the server after each change. */
-  onChange?: () => void;
-}
-
-const isStarted = ({ desired, status }: Instance) => desired === "running" && (status === "RUNNING" || status === "PENDING");
-
-/** The buttons that apply to the status of an instance. Users who may not change the instance see none. */
-export function Lifecycle({ instance, onChange, extra }: MoreActionsProps) {
-  if (!mayChange(instance) || instance.deleted_at) return null;
-  return (
-    <>
-      <StartOrStop instance={instance} onChange={onChange} isPrimary={instance.kind !== "job" && !instance.remedy} />
-      <MoreActions instance={instance} onChange={onChange} extra={extra} />
-    </>
-  );
-}
-
-/** Stop happens at once, and can be undone. */
-function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPrimary?: boolean }) {
-  const counts = instance.job_array?.counts;
-  const notSucceeded = counts ? counts.failed + counts.cancelled : 0;
-  const holdsGpus = instance.kind !== "job" && instance.status === "RUNNING" && resourcesInUse(instance).gpu_count;
-  const startIt = () => start(instance).then(onChange);
-  return (
-    <>
-      {isStarted(instance) && (
-        <Action run={() => stopWithUndo([instance]).then(onChange)}>
-          {holdsGpus ? `Give ${holdsGpus === 1 ? "GPU" : "GPUs"} back` : "Stop"}
-        </Action>
-      )}
-      {!isStarted(instance) && !counts && (
-        <Action kind={isPrimary && instance.status !== "RUNNING" ? "primary" : "plain"} run={startIt}>
-          Start
-        </Action>
-      )}
-      {notSucceeded > 0 && <Action run={startIt}>Repeat {notSucceeded} unfinished</Action>}
-    </>
-  );
-}
-
-interface MoreActionsProps extends LifecycleProps {
-  /** Whether the menu also has Stop or Start. */
-  hasStop?: boolean;
-  /** Returns more items for the top of the menu. */
-  extra?: (close: () => void) => ComponentChildren;
 }
 
 /** The menu with the rarer changes. The dialogs are outside of the menu, because a closed menu has no content. */
@@ -177,85 +178,6 @@ function Question({ instance, verb, run, onClose }: QuestionProps) {
             {title}
           </Action>
         </footer>
-      </div>
-    </Dialog>
-  );
-}
-
-/** The storage policy of an instance that names none. */
-export const defaultStoragePolicy = "retain:45";
-
-/** Says what happens to the files of an instance after its deletion. */
-export function filesAfterDeletion({ volume, job_array, kind, expires_at, storage_policy }: Instance): string {
-  if (job_array) return "The results of all members are deleted too.";
-  if (!volume) return "The instance has no files.";
-  const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
-  if (policy === "delete") return "All files of the instance are deleted too.";
-  const limit =
-    kind === "job" && !storage_policy
-      ? `, but at most until ${expires_at ? when(expires_at) : "the end of the workspace's retention"}`
-      : "";
-  const end = days ? `for ${days} days${limit}` : "until you delete them";
-  return `The files of the instance are kept ${end}. A new instance can use them: berth volume ls shows their name.`;
-}
-
-/** Returns when an instance is deleted automatically, by its lifetime or by the retention of ended jobs. */
-export const deletionTime = ({ to_be_deleted_at, expires_at }: Instance) => to_be_deleted_at ?? expires_at;
-
-interface RetentionProps {
-  instance: Instance;
-  onChange?: () => void;
-}
-
-/** Says until when an ended job is kept, with a button that keeps the job without a limit. */
-export function Retention({ instance, onChange }: RetentionProps) {
-  const { ended_at, expires_at, keep, to_be_deleted_at, deleted_at } = instance;
-  if (!ended_at || deleted_at || to_be_deleted_at || !(expires_at || keep)) return null;
-  const isSoon = !!expires_at && Date.parse(expires_at) - Date.now() < 7 * day * 3_600_000;
-  return (
-    <p class={isSoon ? "warn" : "soft"}>
-      Its files, logs and results are kept until {expires_at ? when(expires_at) : "it is deleted"}.{" "}
-      {mayChange(instance) && !instance.array && (
-        <Action small run={() => update(instance, { keep: !keep }).then(onChange)}>
-          {keep ? "Let it expire" : "Keep forever"}
-        </Action>
-      )}
-    </p>
-  );
-}
-
-const day = 24;
-const extensions: [string, number][] = [
-  ["4 hours", 4],
-  ["1 day", day],
-  ["7 days", 7 * day],
-  ["30 days", 30 * day],
-];
-
-export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onClose: () => void }) {
-  const end = deletionTime(instance);
-  const isJob = instance.kind === "job";
-  const never = isJob && !instance.keep ? "is deleted some time after its end" : "is never deleted automatically";
-  const set = (hours: number | undefined) => async () => {
-    const from = end ? Date.parse(end) : Date.now();
-    const to_be_deleted_at = hours ? new Date(from + hours * 3_600_000).toISOString() : null;
-    await update(instance, { to_be_deleted_at, keep: isJob ? !hours : undefined });
-    onChange?.();
-    onClose();
-  };
-  return (
-    <Dialog title={`Lifetime of ${instance.name}`} onClose={onClose}>
-      <div class="content">
-        <p>{end ? `${instance.name} is deleted at ${when(end)}. Delete it later by:` : `${instance.name} ${never}. Delete it in:`}</p>
-        <div class="choices">
-          {extensions.map(([text, hours]) => (
-            <Action key={text} run={set(hours)}>
-              {text}
-            </Action>
-          ))}
-          {(end || (isJob && !instance.keep)) && <Action run={set(undefined)}>Never delete</Action>}
-        </div>
-        <Command text={berth("instance extend", instance, "--by 1d")} />
       </div>
     </Dialog>
   );

@@ -4,8 +4,9 @@ import { api, bodyOf } from "../api";
 import { berth, quote } from "../commands";
 import type { Instance } from "../model";
 import type { components } from "../native.gen";
-import { Action, Command, Dialog, Field } from "./basics";
-import { toast } from "./undo";
+import { Action, Dialog, Field } from "./controls";
+import { Command } from "./copy";
+import { toast } from "./toasts";
 
 /**
  * Changes an instance, unless the instance has changed since the page has read it. Returns the server's notice about

@@ -1,8 +1,8 @@
 // The status and the end of instances and jobs.
 import { withWorkspace } from "../commands";
 import type { Instance } from "../model";
-import { Command } from "./basics";
-import { State, type StateKind } from "./parts";
+import { State, type StateKind } from "./badges";
+import { Command } from "./copy";
 
 /** Returns the status as the command line shows it: a stopped job has succeeded or was cancelled. */
 export function statusOf({ kind, status, run, reason, job_array, array }: Instance): string {

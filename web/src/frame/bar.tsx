@@ -1,6 +1,7 @@
 // The bar at the top, and the tab bar of phones.
+import { Avatar } from "../components/badges";
+import { Segments } from "../components/controls";
 import { Menu } from "../components/menu";
-import { Segments, Avatar } from "../components/parts";
 import { me } from "../me";
 import { href } from "../router";
 import { type Screen, screens } from "../screens";

@@ -1,5 +1,5 @@
 // What the frame says about the connection and the session.
-import { Dialog } from "../components/basics";
+import { Dialog } from "../components/controls";
 import { when } from "../format";
 import { isStale, staleSince } from "../live";
 import { session, signOut } from "../session";

@@ -1,6 +1,6 @@
 // The keys that work on all screens.
 import { useLayoutEffect } from "preact/hooks";
-import { useKey } from "../keys";
+import { useKey } from "../keyboard";
 import { navigate } from "../router";
 import { screens } from "../screens";
 

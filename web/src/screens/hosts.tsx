@@ -1,12 +1,13 @@
 // The hosts of the cluster, or one of them: /ui/hosts and /ui/hosts/ID.
 import { useSignal } from "@preact/signals";
-import { Empty } from "../components/basics";
-import { Badge, Skeleton, Head, Problem } from "../components/parts";
+import { Badge } from "../components/badges";
+import { Empty, Skeleton, Problem } from "../components/placeholders";
 import { Search, searchFilter } from "../components/search";
+import { Head } from "../components/sections";
 import { useDevices, useNodes, useReadings } from "../data";
 import { count } from "../format";
 import { brokenGpus, gpuCause, gpuIndex, gpuRemarks, gpuState, sortGpus } from "../gpus";
-import { groupBy } from "../group";
+import { groupBy } from "../lists";
 import { mayManageCluster } from "../me";
 import type { Device, Node, Reading } from "../model";
 import { href, path } from "../router";

@@ -1,7 +1,8 @@
 // Money: what a day, a month or a year costs, who spends it, and the limits and prices.
 import { useSignal } from "@preact/signals";
-import { Action } from "../components/basics";
-import { Head, Problem, Segments } from "../components/parts";
+import { Action, Segments } from "../components/controls";
+import { Problem } from "../components/placeholders";
+import { Head } from "../components/sections";
 import { now } from "../live";
 import { me, openWorkspaces } from "../me";
 import { query, setQuery } from "../router";

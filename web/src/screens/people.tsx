@@ -1,9 +1,10 @@
 // People: the members of a workspace, API keys, SSH keys, and who changed what.
 import { useSignal } from "@preact/signals";
 import type { ComponentType } from "preact";
-import { Command } from "../components/basics";
-import { Skeleton, Head } from "../components/parts";
 import { workspaceOption } from "../commands";
+import { Command } from "../components/copy";
+import { Skeleton } from "../components/placeholders";
+import { Head } from "../components/sections";
 import { mayManage, mayManageCluster, me, openWorkspaces } from "../me";
 import type { OwnWorkspace } from "../model";
 import { query } from "../router";

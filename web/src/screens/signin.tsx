@@ -1,6 +1,7 @@
 // The sign-in. The address stays as it is, so that the user continues on the same screen afterwards.
 import { useSignal } from "@preact/signals";
-import { Command, Field } from "../components/basics";
+import { Field } from "../components/controls";
+import { Command } from "../components/copy";
 import { EmptyBar } from "../frame/bar";
 import { session, signIn } from "../session";
 

@@ -1,5 +1,5 @@
 // The choice of a workspace on the screens about instances, money and people.
-import { Head } from "../components/parts";
+import { Head } from "../components/sections";
 import { findWorkspace, openWorkspaces } from "../me";
 import type { OwnWorkspace } from "../model";
 import { query, setQuery } from "../router";

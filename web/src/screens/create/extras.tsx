@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
-import { Field } from "../../components/basics";
+import { Field } from "../../components/controls";
 import { useResource } from "../../live";
 import { openWorkspaces } from "../../me";
 import type { NamedSecret, ShareOnNode, Variable as TemplateVariable, Volume } from "../../model";

@@ -2,8 +2,10 @@
 import { useSignal } from "@preact/signals";
 import { useLayoutEffect } from "preact/hooks";
 import { api, ApiError, bodyOf, listAll } from "../../api";
-import { Command, Failure } from "../../components/basics";
-import { Skeleton, Head, Problem, Segments } from "../../components/parts";
+import { Segments } from "../../components/controls";
+import { Command } from "../../components/copy";
+import { Failure, Skeleton, Problem } from "../../components/placeholders";
+import { Head } from "../../components/sections";
 import { span } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";
@@ -17,7 +19,7 @@ import { Image } from "./image";
 import { Choice, type FormProps, Lines, Text } from "./input";
 import { Answer, Outlook, usePlacement } from "./preview";
 import { Resources } from "./resources";
-import { forget, useDraft, useSaved } from "./state";
+import { forget, useDraft, useSaved } from "./saved-draft";
 import { Templates } from "./templates";
 
 export function Create() {

@@ -1,6 +1,6 @@
 // Inputs of the form that know their value, their setter and the server's message about them.
 import type { ComponentChildren } from "preact";
-import { Field } from "../../components/basics";
+import { Field } from "../../components/controls";
 import type { Template } from "../../model";
 import { allOptions, type Draft, type Option, spanPattern } from "./draft";
 

@@ -2,7 +2,7 @@
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { api, bodyOf } from "../../api";
-import { State } from "../../components/parts";
+import { State } from "../../components/badges";
 import { Fix } from "../../components/status";
 import { useNodes } from "../../data";
 import { hourly, inLocalTime, money, when } from "../../format";

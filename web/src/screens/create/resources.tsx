@@ -1,7 +1,7 @@
 // GPUs, cores, memory and disk of a new instance.
 import { useDevices, useNodes } from "../../data";
 import { cores, size } from "../../format";
-import { groupBy } from "../../group";
+import { groupBy } from "../../lists";
 import type { Device, Node } from "../../model";
 import { Choice, type FormProps, NumberInput } from "./input";
 

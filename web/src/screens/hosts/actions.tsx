@@ -2,8 +2,8 @@
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
-import { Action } from "../../components/basics";
 import { Confirm } from "../../components/confirm";
+import { Action } from "../../components/controls";
 import { mayManageCluster } from "../../me";
 import type { Node } from "../../model";
 import { navigate } from "../../router";

@@ -1,7 +1,9 @@
 // Adds a host: creates a join token, shows the command for the new host, and waits for the host.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf, listAll } from "../../api";
-import { Action, Command, Dialog, Field, Time } from "../../components/basics";
+import { Action, Dialog, Field } from "../../components/controls";
+import { Command } from "../../components/copy";
+import { Time } from "../../components/time";
 import { eventsOf, useResource } from "../../live";
 import type { IssuedJoinToken, JoinToken } from "../../model";
 import { href } from "../../router";

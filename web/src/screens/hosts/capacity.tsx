@@ -1,6 +1,6 @@
 // What a host has, and what is free.
 import { Fragment } from "preact";
-import { Meter } from "../../components/basics";
+import { Meter } from "../../components/small-charts";
 import { cores, partOf, size } from "../../format";
 import type { Node } from "../../model";
 

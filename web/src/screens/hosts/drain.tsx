@@ -2,11 +2,13 @@
 import { type Signal, useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
-import { Action, Command, Dialog, Empty, Field } from "../../components/basics";
+import { Action, Dialog, Field } from "../../components/controls";
+import { Command } from "../../components/copy";
+import { Empty } from "../../components/placeholders";
 import { span } from "../../format";
 import { now } from "../../live";
 import type { Node } from "../../model";
-import { consequence, type NodeRun } from "./consequence";
+import { consequence, type NodeRun } from "./drain-effect";
 
 const deadlines = [0, 15 * 60, 3600, 4 * 3600, 8 * 3600, 24 * 3600, 3 * 24 * 3600];
 

@@ -1,10 +1,12 @@
 // One GPU: its health with the remedy, and its measurements of the last hour.
 import { useEffect } from "preact/hooks";
 import { api, bodyOf } from "../../api";
-import { Copy, Empty } from "../../components/basics";
+import { Badge } from "../../components/badges";
 import { Confirm } from "../../components/confirm";
-import { Badge, Problem, Section } from "../../components/parts";
+import { Copy } from "../../components/copy";
+import { Empty, Problem } from "../../components/placeholders";
 import { Plot } from "../../components/plot";
+import { Section } from "../../components/sections";
 import { bytes, percent, size, withUnit } from "../../format";
 import { gpuProblem, gpuRemarks, gpuState } from "../../gpus";
 import { useResource } from "../../live";

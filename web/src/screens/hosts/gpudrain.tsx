@@ -2,8 +2,9 @@
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
-import { Action, Command, Dialog, Field } from "../../components/basics";
 import { Confirm } from "../../components/confirm";
+import { Action, Dialog, Field } from "../../components/controls";
+import { Command } from "../../components/copy";
 import { listOf, span } from "../../format";
 import { drainsOf } from "../../gpus";
 import type { Device } from "../../model";

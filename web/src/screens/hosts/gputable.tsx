@@ -1,6 +1,7 @@
 // The GPUs of a host: who holds each GPU, and what the GPU measures.
-import { Elapsed, Meter } from "../../components/basics";
-import { Badge, Avatar } from "../../components/parts";
+import { Badge, Avatar } from "../../components/badges";
+import { Meter } from "../../components/small-charts";
+import { Elapsed } from "../../components/time";
 import { gpuName, partOf, percent, withUnit } from "../../format";
 import { gpuCause, gpuIndex, gpuRemarks, gpuState, sortGpus } from "../../gpus";
 import type { Device, Node, Reading } from "../../model";

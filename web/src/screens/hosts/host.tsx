@@ -1,8 +1,10 @@
 // One host: its GPUs with their users, its runs, and the actions for administrators.
 import { Fragment } from "preact";
 import { api, bodyOf } from "../../api";
-import { Elapsed, Empty } from "../../components/basics";
-import { Badge, Skeleton, Head, Problem, Section, Avatar } from "../../components/parts";
+import { Badge, Avatar } from "../../components/badges";
+import { Empty, Skeleton, Problem } from "../../components/placeholders";
+import { Head, Section } from "../../components/sections";
+import { Elapsed } from "../../components/time";
 import { useDevices, useReadings } from "../../data";
 import { bytes, inLocalTime } from "../../format";
 import { gpuIndex } from "../../gpus";
@@ -14,10 +16,10 @@ import { Capacity } from "./capacity";
 import { runHref } from "./cells";
 import { GpuDetails } from "./gpu";
 import { GpuTable } from "./gputable";
+import { WaitingHardware } from "./new-hardware";
 import { Orphans } from "./orphans";
 import { hostState, hostWarnings } from "./state";
 import { FreeGpus } from "./summary";
-import { WaitingHardware } from "./waiting";
 
 const crumb = ["Hosts", "hosts"] as const;
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Node } from "../../model";
-import { consequence } from "./consequence";
+import { consequence } from "./drain-effect";
 import { hostState } from "./state";
 
 test("a drain says what happens to each run", () => {

@@ -1,8 +1,9 @@
 // Quarantined containers: they run on a host, but the cluster has no run for them.
 import { api, bodyOf } from "../../api";
-import { Action, Copy } from "../../components/basics";
 import { Confirm } from "../../components/confirm";
-import { Section } from "../../components/parts";
+import { Action } from "../../components/controls";
+import { Copy } from "../../components/copy";
+import { Section } from "../../components/sections";
 import { mayManageCluster } from "../../me";
 import type { Node } from "../../model";
 

@@ -1,6 +1,7 @@
 // The servers that store the state of the cluster.
 import { api, bodyOf } from "../../api";
-import { Badge, Section } from "../../components/parts";
+import { Badge } from "../../components/badges";
+import { Section } from "../../components/sections";
 import { useResource } from "../../live";
 import type { Server } from "../../model";
 import { href } from "../../router";

@@ -1,5 +1,5 @@
 // How a host is doing, for people.
-import type { Tone } from "../../components/parts";
+import type { Tone } from "../../components/badges";
 import type { Node } from "../../model";
 
 interface HostState {

@@ -1,7 +1,7 @@
 // Sentences about the GPUs of hosts.
 import { count, gpuName, listOf } from "../../format";
 import { brokenGpus, gpuIndex, gpuState } from "../../gpus";
-import { groupBy } from "../../group";
+import { groupBy } from "../../lists";
 import type { Device, Node } from "../../model";
 import { href } from "../../router";
 import { hostState } from "./state";

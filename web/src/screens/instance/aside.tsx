@@ -1,9 +1,11 @@
 // The column beside the tabs: how to connect, what the instance uses now, and what the instance is.
 import type { ComponentChildren } from "preact";
-import { Copy } from "../../components/basics";
+import { Person } from "../../components/badges";
 import { addressOf, editorAddress, EndpointLink, sshHost } from "../../components/connect";
-import { defaultStoragePolicy } from "../../components/lifecycle";
-import { CopyLine, Curve, Person, Section } from "../../components/parts";
+import { Copy, CopyLine } from "../../components/copy";
+import { defaultStoragePolicy } from "../../components/retention";
+import { Section } from "../../components/sections";
+import { Curve } from "../../components/small-charts";
 import { resourcesInUse } from "../../components/status";
 import { cores, count, gpuName, listOf, partOf, percent, short, size, span, when } from "../../format";
 import { findWorkspace, mayChange, openWorkspaces } from "../../me";

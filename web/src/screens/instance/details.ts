@@ -6,8 +6,8 @@ import { mayChange, mayVisit } from "../../me";
 import type { Endpoint, Instance, QueueEntry, ReadingHistory, Run } from "../../model";
 import type { Resource } from "../../resource";
 import { type End, findEnd } from "./end";
-import { findLanes, type Lanes } from "./life-spans";
 import { useMeasurements } from "./metrics";
+import { findLanes, type Lanes } from "./run-spans";
 
 /** Parts that aren't read yet, or don't apply, are undefined. */
 export interface Details {

@@ -2,8 +2,7 @@
 import { useEffect } from "preact/hooks";
 import { api, bodyOf } from "../../api";
 import { quote, workspaceOption } from "../../commands";
-import { Empty } from "../../components/basics";
-import { Problem } from "../../components/parts";
+import { Empty, Problem } from "../../components/placeholders";
 import { type Column, Table } from "../../components/table";
 import { readStartDirectory } from "../../data";
 import { bytes, when } from "../../format";

@@ -1,6 +1,7 @@
 // All runs of an instance, and what has happened.
-import { Empty } from "../../components/basics";
-import { Problem, Section, State, type StateKind } from "../../components/parts";
+import { State, type StateKind } from "../../components/badges";
+import { Empty, Problem } from "../../components/placeholders";
+import { Section } from "../../components/sections";
 import { readRuns } from "../../data";
 import { absolute, money, span, when } from "../../format";
 import { now, useResource } from "../../live";

@@ -1,24 +1,27 @@
 // The screen of one instance or job: a sentence, four figures, the life of its run, and the tabs.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
+import { AskOwner } from "../../components/ask-owner";
 import { addressOf } from "../../components/connect";
-import { filesAfterDeletion, Lifecycle } from "../../components/lifecycle";
-import { Skeleton, Head, Problem } from "../../components/parts";
+import { Lifecycle } from "../../components/lifecycle";
+import { Skeleton, Problem } from "../../components/placeholders";
+import { filesAfterDeletion } from "../../components/retention";
+import { Head } from "../../components/sections";
 import { useResource } from "../../live";
 import { mayChange, mayRead, me } from "../../me";
 import type { Instance } from "../../model";
 import type { Resource } from "../../resource";
 import { path, query } from "../../router";
-import { AskOwner } from "../money/ask";
 import { AgainButton } from "../job/again";
 import { JobResults } from "../job/results";
 import { Sweep } from "../sweep";
 import { Aside } from "./aside";
 import { isNotebook, useDetails } from "./details";
 import { Figures } from "./figures";
-import { RunChart } from "./life";
+import { StateBadge, Headline } from "./headline";
+import { Remarks } from "./remarks";
+import { RunChart } from "./run-chart";
 import { Share } from "./share";
-import { StateBadge, Remarks, Headline } from "./story";
 import { Tabs } from "./tabs";
 
 const crumbOf = (isJob: boolean) => (isJob ? (["Jobs", "jobs"] as const) : (["Instances", "instances"] as const));

@@ -2,8 +2,8 @@
 import { useSignal } from "@preact/signals";
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import type { ApiError } from "../../api";
-import { Empty, Failure } from "../../components/basics";
-import { Segments } from "../../components/parts";
+import { Segments } from "../../components/controls";
+import { Empty, Failure } from "../../components/placeholders";
 import type { Instance } from "../../model";
 import { setQuery } from "../../router";
 import { describeEvent, useEvents } from "./events";

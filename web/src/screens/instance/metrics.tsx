@@ -1,8 +1,8 @@
 // What an instance has used during the last hour.
 import { api, bodyOf } from "../../api";
-import { Empty } from "../../components/basics";
-import { Problem, Section } from "../../components/parts";
+import { Empty, Problem } from "../../components/placeholders";
 import { Plot, type Series } from "../../components/plot";
+import { Section } from "../../components/sections";
 import { resourcesInUse } from "../../components/status";
 import { bytes, cores, percent } from "../../format";
 import { useResource } from "../../live";

@@ -1,11 +1,14 @@
 // The dialog that lets colleagues open the pages of an instance, or hands the instance over.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf, listAll } from "../../api";
-import { Action, Command, Dialog } from "../../components/basics";
+import { Person } from "../../components/badges";
 import { isLoopback } from "../../components/connect";
-import { CopyLine, Person, Problem, Section } from "../../components/parts";
+import { Action, Dialog } from "../../components/controls";
+import { Command, CopyLine } from "../../components/copy";
+import { Problem } from "../../components/placeholders";
+import { Section } from "../../components/sections";
 import { update } from "../../components/settings";
-import { toast } from "../../components/undo";
+import { toast } from "../../components/toasts";
 import { readInstance } from "../../data";
 import { useResource } from "../../live";
 import { findWorkspace } from "../../me";

@@ -2,7 +2,7 @@
 import type { ComponentType } from "preact";
 import { useRef } from "preact/hooks";
 import { berth } from "../../commands";
-import { Command } from "../../components/basics";
+import { Command } from "../../components/copy";
 import { mayChange, mayRead } from "../../me";
 import type { Instance } from "../../model";
 import { query, url } from "../../router";

@@ -1,10 +1,10 @@
 // A login shell in the container of an instance.
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
-import { Empty } from "../../components/basics";
-import { Segments } from "../../components/parts";
-import type { TabProps } from "./tab";
+import { Segments } from "../../components/controls";
+import { Empty } from "../../components/placeholders";
 import type { Shell, ShellState } from "./shell";
+import type { TabProps } from "./tab";
 
 const keys = [
   ["Esc", "\x1b"],

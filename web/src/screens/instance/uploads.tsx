@@ -2,10 +2,10 @@
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { type ApiError, upload } from "../../api";
-import { Failure } from "../../components/basics";
+import { Failure } from "../../components/placeholders";
 import { bytes, percent } from "../../format";
 import type { FileEntry } from "../../model";
-import { fromDrop, fromInput } from "./dropped";
+import { fromDrop, fromInput } from "./chosen-files";
 import { type Entry, tar } from "./tar";
 
 interface UploadsProps {

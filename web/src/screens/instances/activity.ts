@@ -3,7 +3,7 @@ import { computed, type ReadonlySignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { api, bodyOf } from "../../api";
 import { useDevices, useReadings } from "../../data";
-import { groupBy } from "../../group";
+import { groupBy } from "../../lists";
 import { eventsOf, now, useResource } from "../../live";
 import type { Device, Reading } from "../../model";
 

@@ -1,9 +1,10 @@
 // The cells of the lists of instances and jobs.
 import { withWorkspace } from "../../commands";
 import { LiveAmount } from "../../components/amount";
-import { Elapsed, Meter } from "../../components/basics";
-import { State, Avatar } from "../../components/parts";
+import { State, Avatar } from "../../components/badges";
+import { Meter } from "../../components/small-charts";
 import { endReason, lentText, lookOf, resourcesInUse, Status } from "../../components/status";
+import { Elapsed } from "../../components/time";
 import { cores, count, gpuName, hourly, inLocalTime, money, partOf, percent, size, span, when } from "../../format";
 import { now } from "../../live";
 import { findWorkspace, me } from "../../me";

@@ -1,9 +1,9 @@
 // The filters of the lists of instances and jobs. All filters are in the address.
-import { Segments } from "../../components/parts";
+import { Segments } from "../../components/controls";
 import { Search, searchFilter } from "../../components/search";
 import { statusOf, statusWords } from "../../components/status";
 import { count } from "../../format";
-import { groupBy } from "../../group";
+import { groupBy } from "../../lists";
 import type { Instance } from "../../model";
 import { isMe } from "../../people";
 import { query, setQuery } from "../../router";

@@ -1,10 +1,12 @@
 // The lists of instances and of jobs.
 import { useMemo } from "preact/hooks";
 import { api, listAll, type PageQuery } from "../../api";
-import { Empty } from "../../components/basics";
+import { Person } from "../../components/badges";
 import { Connect } from "../../components/connect";
+import { CopyLine } from "../../components/copy";
 import { MoreActions } from "../../components/lifecycle";
-import { Skeleton, CopyLine, Head, Person, Problem } from "../../components/parts";
+import { Empty, Skeleton, Problem } from "../../components/placeholders";
+import { Head } from "../../components/sections";
 import { statusOf, statusWords } from "../../components/status";
 import { type Column, Table } from "../../components/table";
 import { readInstance } from "../../data";

@@ -2,7 +2,8 @@
 import { useSignal } from "@preact/signals";
 import type { RefObject } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { formatTick, type MetricCurve, type Scale, ticksBetween } from "./metrics";
+import type { MetricCurve } from "./metrics";
+import { formatTick, type Scale, ticksBetween } from "./scale";
 
 export interface Line {
   id: string;

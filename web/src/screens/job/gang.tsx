@@ -1,7 +1,8 @@
 // The gang of a job: jobs that start and end together.
 import { Fragment } from "preact";
 import { api, listAll } from "../../api";
-import { Problem, Section } from "../../components/parts";
+import { Problem } from "../../components/placeholders";
+import { Section } from "../../components/sections";
 import { lookOf } from "../../components/status";
 import { useResource } from "../../live";
 import type { Instance } from "../../model";

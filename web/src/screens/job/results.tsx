@@ -1,12 +1,14 @@
 // The results of a single job: its metrics with their curves, and its files.
 import { useSignal } from "@preact/signals";
-import { Skeleton, Problem, Section } from "../../components/parts";
+import { Skeleton, Problem } from "../../components/placeholders";
+import { Section } from "../../components/sections";
 import { bytes, count } from "../../format";
 import type { Instance } from "../../model";
 import { colour } from "../../people";
 import { Chart } from "./chart";
 import { isLive, readMetrics, useMetrics } from "./data";
-import { formatMetric, formatNumber, hasDiverged, importanceOf, type Metric, type Report, scaleOf, titleOf } from "./metrics";
+import { formatMetric, formatNumber, hasDiverged, importanceOf, type Metric, type Report, titleOf } from "./metrics";
+import { scaleOf } from "./scale";
 
 /** How many curves, values and files the screen shows before "Show all". */
 const atFirst = { curves: 3, values: 8, files: 6 };

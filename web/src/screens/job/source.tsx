@@ -1,6 +1,7 @@
 // What a job runs: the command, the image and the code.
 import type { ComponentChildren } from "preact";
-import { Skeleton, Problem, Section } from "../../components/parts";
+import { Skeleton, Problem } from "../../components/placeholders";
+import { Section } from "../../components/sections";
 import { bytes } from "../../format";
 import type { Instance } from "../../model";
 import { linesOf } from "./command";

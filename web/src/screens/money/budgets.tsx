@@ -2,7 +2,8 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
-import { Skeleton, Section } from "../../components/parts";
+import { Skeleton } from "../../components/placeholders";
+import { Section } from "../../components/sections";
 import { useStatus, useWorkspaceUsages } from "../../data";
 import { count, roughMoney, when } from "../../format";
 import { mayManage, mayManageCluster, openWorkspaces } from "../../me";
@@ -11,11 +12,11 @@ import { youOr } from "../../people";
 import type { Resource } from "../../resource";
 import { chosenWorkspace, workspaceName } from "../workspaces";
 import { limitText } from "./amount";
+import { BudgetBar } from "./budget-bar";
 import { endOfDay } from "./data";
 import { KillSwitchButton } from "./killswitch";
 import { ClusterLimits, WorkspaceLimits } from "./limits";
 import { utcDate } from "./period";
-import { BudgetBar } from "./track";
 
 const mostBudgets = 10;
 const mostWorkspaces = 3;

@@ -3,10 +3,11 @@ import { useSignal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { LiveAmount } from "../../components/amount";
 import { clock, money, roughMoney } from "../../format";
+import { sumOf } from "../../lists";
 import type { SpendingPeriod } from "../../model";
 import { costText, limitText } from "./amount";
 import { nameOf, type Period, utcDate } from "./period";
-import { gridLines, type Group, stackEdges, sumOf } from "./stack";
+import { gridLines, type Group, stackEdges } from "./sums";
 
 interface ChartProps {
   period: Period;

@@ -9,7 +9,7 @@ import type { Resource } from "../../resource";
 import { query } from "../../router";
 import { workspaceName } from "../workspaces";
 import { dayOf, type Period, periodAt, stepsUntil } from "./period";
-import { type Group, sumRows } from "./stack";
+import { type Group, sumRows } from "./sums";
 
 export type Dimension = "user" | "project" | "workspace" | "gpu_type";
 

@@ -1,11 +1,12 @@
 // The sentences with which the screen about money begins.
-import { Skeleton } from "../../components/parts";
+import { Skeleton } from "../../components/placeholders";
 import { money, roughMoney, when } from "../../format";
+import { sumOf } from "../../lists";
 import type { SpendingPeriod } from "../../model";
 import { limitText } from "./amount";
 import { endOfDay } from "./data";
 import { nameOf, type Period } from "./period";
-import { type Group, sumOf } from "./stack";
+import type { Group } from "./sums";
 
 interface Facts {
   period: Period;

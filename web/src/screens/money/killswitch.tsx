@@ -2,8 +2,9 @@
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
-import { Action, Dialog, Failure, Field } from "../../components/basics";
-import { CopyLine } from "../../components/parts";
+import { Action, Dialog, Field } from "../../components/controls";
+import { CopyLine } from "../../components/copy";
+import { Failure } from "../../components/placeholders";
 import { eventsOf, useResource } from "../../live";
 import type { KillSwitch } from "../../model";
 import { workspaceName } from "../workspaces";

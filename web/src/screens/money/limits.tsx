@@ -2,10 +2,11 @@
 import { useSignal } from "@preact/signals";
 import { ApiError, api, bodyOf } from "../../api";
 import { quote } from "../../commands";
-import { Action, Dialog, Failure, Field } from "../../components/basics";
-import { CopyLine } from "../../components/parts";
-import { useResource } from "../../live";
+import { Action, Dialog, Field } from "../../components/controls";
+import { CopyLine } from "../../components/copy";
+import { Failure } from "../../components/placeholders";
 import { clusterLimits, workspaceLimits } from "../../forms.gen.json";
+import { useResource } from "../../live";
 import { me } from "../../me";
 import type { Cluster } from "../../model";
 import { amountText, parseAmount } from "./amount";

@@ -1,12 +1,12 @@
 // Checks the calculations of the screen about money.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Device, Instance, Reading } from "../../model";
 import { amountText, parseAmount } from "./amount";
 import { csvCell, csvLines } from "./csv";
-import type { Device, Instance, Reading } from "../../model";
 import { findIdleRuns } from "./idle";
 import { dayOf, nameOf, periodAt, stepsUntil } from "./period";
-import { gridLines, stackEdges, sumRows } from "./stack";
+import { gridLines, stackEdges, sumRows } from "./sums";
 
 const newYear = Date.parse("2027-01-01T00:30:00Z");
 

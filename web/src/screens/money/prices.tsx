@@ -2,8 +2,10 @@
 import { useSignal } from "@preact/signals";
 import { api, ApiError, bodyOf } from "../../api";
 import { quote } from "../../commands";
-import { Action, Dialog, Field } from "../../components/basics";
-import { CopyLine, Problem, Section } from "../../components/parts";
+import { Action, Dialog, Field } from "../../components/controls";
+import { CopyLine } from "../../components/copy";
+import { Problem } from "../../components/placeholders";
+import { Section } from "../../components/sections";
 import { useNodes } from "../../data";
 import { exactMoney, listOf } from "../../format";
 import { eventsOf, useResource } from "../../live";

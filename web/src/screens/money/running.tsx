@@ -3,20 +3,22 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { api, listAll } from "../../api";
 import { LiveAmount } from "../../components/amount";
-import { Action } from "../../components/basics";
-import { Skeleton, Problem, Section, Avatar } from "../../components/parts";
-import { stopWithUndo } from "../../components/undo";
+import { Asked, AskOwner } from "../../components/ask-owner";
+import { Avatar } from "../../components/badges";
+import { Action } from "../../components/controls";
+import { Skeleton, Problem } from "../../components/placeholders";
+import { Section } from "../../components/sections";
+import { stopWithUndo } from "../../components/stop";
 import { useDevices, useReadings } from "../../data";
 import { count, hourly, when } from "../../format";
+import { sumOf } from "../../lists";
 import { eventsOf, useResource } from "../../live";
 import { mayChange } from "../../me";
 import type { Instance } from "../../model";
 import { isMe } from "../../people";
 import { instanceHref } from "../../router";
 import { rateOf } from "../instances/cells";
-import { Asked, AskOwner } from "./ask";
 import { findIdleRuns, type IdleRun } from "./idle";
-import { sumOf } from "./stack";
 
 const isAskedOfMe = ({ asked, owner }: Instance) => !!asked && isMe(owner);
 

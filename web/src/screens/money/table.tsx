@@ -1,12 +1,15 @@
 // The costs of each person, project, workspace or GPU type.
 import { useSignal } from "@preact/signals";
-import { Skeleton, Person, Section, Segments } from "../../components/parts";
+import { Person } from "../../components/badges";
+import { Segments } from "../../components/controls";
+import { Skeleton } from "../../components/placeholders";
+import { Section } from "../../components/sections";
 import { clock, hours, money, percent } from "../../format";
 import { query, setQuery } from "../../router";
 import { costText } from "./amount";
 import { type Dimension, dimensionsOf } from "./costs";
 import { type Period, utcDate } from "./period";
-import type { Group } from "./stack";
+import type { Group } from "./sums";
 
 const names: Record<Dimension, [one: string, many: string]> = {
   user: ["Person", "People"],

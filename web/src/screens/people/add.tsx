@@ -2,7 +2,8 @@
 import { useSignal } from "@preact/signals";
 import { api, ApiError, bodyOf } from "../../api";
 import { quote, workspaceOption } from "../../commands";
-import { Action, Command, Dialog, Field } from "../../components/basics";
+import { Action, Dialog, Field } from "../../components/controls";
+import { Command } from "../../components/copy";
 import { me, roleIn } from "../../me";
 import type { IssuedKey, OwnWorkspace } from "../../model";
 import { LoginLines } from "./login";

@@ -2,8 +2,11 @@
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { api, type ApiError, bodyOf, listAll } from "../../api";
-import { Action, Copy, Empty, Failure, Time } from "../../components/basics";
-import { Badge, Person } from "../../components/parts";
+import { Badge, Person } from "../../components/badges";
+import { Action } from "../../components/controls";
+import { Copy } from "../../components/copy";
+import { Empty, Failure } from "../../components/placeholders";
+import { Time } from "../../components/time";
 import { useNodes } from "../../data";
 import { useResource } from "../../live";
 import { findWorkspace } from "../../me";

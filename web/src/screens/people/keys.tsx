@@ -1,9 +1,12 @@
 // API keys: create, replace the secret, revoke.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf, listAll } from "../../api";
-import { Action, Copy, Dialog, Empty, Field, Time } from "../../components/basics";
+import { Person } from "../../components/badges";
 import { Confirm } from "../../components/confirm";
-import { Person, Problem } from "../../components/parts";
+import { Action, Dialog, Field } from "../../components/controls";
+import { Copy } from "../../components/copy";
+import { Empty, Problem } from "../../components/placeholders";
+import { Time } from "../../components/time";
 import { eventsOf, now, useResource } from "../../live";
 import { mayManage, me } from "../../me";
 import type { IssuedKey, Key, OwnWorkspace } from "../../model";

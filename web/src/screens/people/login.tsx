@@ -1,6 +1,7 @@
 // The secret of a new API key, with the lines by which its user logs in.
-import { Command, Time } from "../../components/basics";
 import { quote } from "../../commands";
+import { Command } from "../../components/copy";
+import { Time } from "../../components/time";
 import { useStatus } from "../../data";
 import { findWorkspace } from "../../me";
 import type { IssuedKey, Overview } from "../../model";

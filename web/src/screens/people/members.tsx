@@ -2,10 +2,11 @@
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote, workspaceOption } from "../../commands";
-import { Action, Empty, Failure } from "../../components/basics";
+import { Badge, Person } from "../../components/badges";
 import { Confirm } from "../../components/confirm";
+import { Action } from "../../components/controls";
 import { Menu } from "../../components/menu";
-import { Badge, Person, Problem } from "../../components/parts";
+import { Empty, Failure, Problem } from "../../components/placeholders";
 import { Search, searchFilter } from "../../components/search";
 import { money } from "../../format";
 import { mayManage, me, roleIn } from "../../me";

@@ -2,7 +2,8 @@
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
-import { Action, Command, Dialog, Field } from "../../components/basics";
+import { Action, Dialog, Field } from "../../components/controls";
+import { Command } from "../../components/copy";
 import { loadMe } from "../../me";
 import { setQuery } from "../../router";
 

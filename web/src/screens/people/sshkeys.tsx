@@ -1,9 +1,10 @@
 // The SSH keys of the user: they open the user's instances whose images have an SSH server.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf, listAll } from "../../api";
-import { Action, Empty, Field, Time } from "../../components/basics";
 import { Confirm } from "../../components/confirm";
-import { Problem } from "../../components/parts";
+import { Action, Field } from "../../components/controls";
+import { Empty, Problem } from "../../components/placeholders";
+import { Time } from "../../components/time";
 import { now, useResource } from "../../live";
 import { me } from "../../me";
 import type { OwnWorkspace, SSHKey } from "../../model";

@@ -1,6 +1,6 @@
 // The members of a workspace with what they run and spend, and the sentences about them.
 import { api, bodyOf, listAll } from "../../api";
-import { Skeleton } from "../../components/parts";
+import { Skeleton } from "../../components/placeholders";
 import { count, money } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";

@@ -1,10 +1,11 @@
 // The curves of all runs of a sweep. Runs that have written only one value are dots above their parameter.
 import { useMemo } from "preact/hooks";
-import { Section } from "../../components/parts";
+import { Section } from "../../components/sections";
 import { colour } from "../../people";
 import { navigate, setQuery } from "../../router";
 import { Chart, type Line } from "../job/chart";
-import { formatMetric, hasDiverged, widenScale, scaleOf, titleOf } from "../job/metrics";
+import { formatMetric, hasDiverged, titleOf } from "../job/metrics";
+import { widenScale, scaleOf } from "../job/scale";
 import { byMerit, type SweepRun } from "./runs";
 import { describe, type SweepView } from "./view";
 

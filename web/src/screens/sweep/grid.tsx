@@ -6,7 +6,8 @@ import { count } from "../../format";
 import { instanceHref, setQuery } from "../../router";
 import { useWidth } from "../job/chart";
 import { formatMetric, formatNumber, hasDiverged, titleOf } from "../job/metrics";
-import { axesOf, byMerit, type Layout, type SweepRun, usualTimeOf } from "./runs";
+import { axesOf, type Layout } from "./layout";
+import { byMerit, type SweepRun, usualTimeOf } from "./runs";
 import { describe, pointsAt, type SweepView } from "./view";
 
 /** Sizes in pixels: the smallest cell with a number, the height that the grid tries to keep, and the gap between cells. */

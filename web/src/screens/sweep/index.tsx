@@ -1,76 +1,29 @@
 // The screen of an array or a sweep: the best run so far, a grid, curves and a table, which all point at the same run.
 import { useSignal } from "@preact/signals";
-import { Fragment } from "preact";
-import { useEffect, useMemo, useRef } from "preact/hooks";
-import { api, listAll } from "../../api";
-import { LiveAmount } from "../../components/amount";
+import { useMemo } from "preact/hooks";
+import { State } from "../../components/badges";
 import { Lifecycle } from "../../components/lifecycle";
-import { NotifyMe } from "../../components/notify";
-import { Skeleton, Head, Person, Problem, Section, State } from "../../components/parts";
+import { Problem, Skeleton } from "../../components/placeholders";
+import { Head, Section } from "../../components/sections";
 import { lookOf, Status } from "../../components/status";
-import { rateOf, readInstance } from "../../data";
-import { count, gpuName, listOf, money, percent, roughMoney, size, when } from "../../format";
-import { now, useCollection } from "../../live";
+import { now } from "../../live";
 import { mayRead, me } from "../../me";
 import type { Instance } from "../../model";
-import { isMe } from "../../people";
 import type { Resource } from "../../resource";
-import { instanceHref, query, setQuery } from "../../router";
-import { sentence } from "../instance/events";
-import { Remarks } from "../instance/story";
+import { query, setQuery } from "../../router";
+import { Remarks } from "../instance/remarks";
 import { AgainButton } from "../job/again";
-import { isLive, readMetrics, useMetrics } from "../job/data";
-import { formatNumber, isLowerBetter, isProgress, type Report, titleOf } from "../job/metrics";
-import { WhatRuns } from "../job/source";
+import { isLive } from "../job/data";
+import { isLowerBetter, type Report, titleOf } from "../job/metrics";
 import { Curves } from "./curves";
+import { chosenMetric, useMembers, useReports } from "./data";
+import { Facts } from "./facts";
 import { Axes, Grid } from "./grid";
-import { bestOf, forecastOf, layoutOf, namesOf, parametersOf, runsOf, type SweepRun, usualTimeOf } from "./runs";
+import { Problems, Sentence } from "./headline";
+import { layoutOf } from "./layout";
+import { bestOf, namesOf, parametersOf, runsOf, usualTimeOf } from "./runs";
 import { RunsTable } from "./table";
 import type { SweepView } from "./view";
-
-export function useMembers(array: Instance) {
-  const members = useCollection<Instance>(
-    {
-      all: () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array: array.id, ...page } } })),
-      one: readInstance,
-      idOf: ({ id }) => id,
-      changed: (event) => (event.array === array.id ? event.instance : undefined),
-    },
-    [array.id],
-  );
-  // Members that aren't in the queue are cancelled, and are started again, without events.
-  const { cancelled, failed } = array.job_array!.counts;
-  const before = useRef({ cancelled, failed });
-  useEffect(() => {
-    if (cancelled !== before.current.cancelled || failed < before.current.failed) void members.refresh();
-    before.current = { cancelled, failed };
-  }, [cancelled, failed]);
-  return members;
-}
-
-/** Returns the metric in the address, or else the most important metric. */
-export function chosenMetric(reports: Report[]): string {
-  const names = namesOf(reports, true);
-  return names.includes(query("metric")) ? query("metric") : (names.find((name) => !isProgress(name)) ?? "");
-}
-
-/** Reads the last values of all metrics, and the curves of the chosen metric. */
-export function useReports(array: Instance) {
-  const curve = useRef(query("metric"));
-  const reports = useMetrics(array, async () => {
-    if (!mayRead(array)) return [];
-    const asked = curve.current;
-    const answer = await readMetrics(array.id, asked);
-    curve.current = chosenMetric(answer);
-    return curve.current === asked ? answer : readMetrics(array.id, curve.current);
-  });
-  useEffect(() => {
-    if (!reports.value.value || chosenMetric(reports.value.value) === curve.current) return;
-    curve.current = chosenMetric(reports.value.value);
-    void reports.refresh();
-  }, [query("metric")]);
-  return reports;
-}
 
 const none: Report[] = [];
 
@@ -138,71 +91,6 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
   );
 }
 
-/** Says which run is the best, and how the sweep goes on. */
-export function Sentence({ array, view: { runs, best, goal, parameters } }: { array: Instance; view: SweepView }) {
-  const { total, succeeded, failed, cancelled, waiting } = array.job_array!.counts;
-  const forecast = array.desired === "running" ? forecastOf(runs) : undefined;
-  const shown = parameters.slice(0, 4);
-  const cause = causeOf(array);
-  const ended = listOf(
-    [failed && `${failed} failed`, cancelled && `${cancelled} ${cancelled === 1 ? "was" : "were"} cancelled`].filter(
-      (text) => text !== 0,
-    ) as string[],
-  );
-  const progress =
-    succeeded === total
-      ? `${total === 1 ? "The run is" : `All ${count(total, "run")} are`} done`
-      : `${succeeded} of ${count(total, "run")} ${succeeded === 1 ? "is" : "are"} done${ended && `; ${ended}`}`;
-  return (
-    <>
-      {best && (
-        <>
-          {isLive(array) ? "Best so far" : "Best"}: {titleOf(goal.name)} <b>{formatNumber(best.value!)}</b>
-          {shown.map(({ name }, at) => (
-            <Fragment key={name}>
-              {at === 0 ? " with" : at === shown.length - 1 ? " and" : ","} {titleOf(name)} <b>{best.values[name]}</b>
-            </Fragment>
-          ))}{" "}
-          in <a href={instanceHref(best.member)}>run {best.number}</a>.{" "}
-        </>
-      )}
-      {(!best || !isLive(array) || (!waiting && !forecast)) && `${progress}. `}
-      {waiting > 0 && `${count(waiting, "run")} ${waiting === 1 ? "waits" : "wait"}${forecast ? "; all" : ". "}`}
-      {forecast && (
-        <>
-          {waiting ? "" : "All"} end at about <b>{when(now.value + forecast.time)}</b>.{" "}
-        </>
-      )}
-      {cause && `${sentence(cause, array)} `}
-      {isMe(array.owner) && isLive(array) && <NotifyMe />}
-    </>
-  );
-}
-
-/** Returns why no run runs, if the counts of the runs don't explain it. */
-function causeOf({ cause = "", reason, job_array }: Instance): string {
-  if (job_array!.counts.running || ["exited", "members_failed"].includes(reason)) return "";
-  return cause;
-}
-
-/** Says why metrics are missing, once for each cause. */
-export function Problems({ runs }: { runs: SweepRun[] }) {
-  const causes = new Map<string, SweepRun[]>();
-  for (const run of runs) if (run.problem) causes.set(run.problem, [...(causes.get(run.problem) ?? []).slice(0, 3), run]);
-  return (
-    <>
-      {[...causes].slice(0, 3).map(([problem, some]) => (
-        <p key={problem} class="warn">
-          {some.length > 3
-            ? count(runs.filter((run) => run.problem === problem).length, "run")
-            : `${some.length === 1 ? "Run" : "Runs"} ${listOf(some.map(({ number }) => String(number)))}`}
-          : {problem}.
-        </p>
-      ))}
-    </>
-  );
-}
-
 function MetricChoice({ view: { goal }, names }: { view: SweepView; names: string[] }) {
   if (!goal.name) return <>Progress</>;
   return (
@@ -245,50 +133,4 @@ function NoMetrics({ array }: { array: Instance }) {
       <pre class="code">{example}</pre>
     </Section>
   );
-}
-
-export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
-  const { gpu_count, gpu_type, gpu_share, cpu_milli = 0, memory_mib } = array.resources;
-  const gpus = !gpu_count
-    ? ""
-    : gpu_share && gpu_share < 1000
-      ? `${percent(gpu_share / 1000)} of a GPU, `
-      : gpu_type
-        ? `${gpu_count} × ${gpuName(gpu_type)}, `
-        : `${count(gpu_count, "GPU")}, `;
-  const rate = rateOf(runs.flatMap(({ kind, member }) => (kind === "running" && member.latest_run) || []));
-  const forecast = array.desired === "running" ? forecastOf(runs) : undefined;
-  const fixed = (array.job_array?.sweep ?? []).filter(({ values }) => new Set(values).size === 1);
-  const before = (
-    <>
-      <dt>Owner</dt>
-      <dd>
-        <Person user={array.owner} />
-      </dd>
-      {fixed.length > 0 && <dt>All runs</dt>}
-      {fixed.length > 0 && <dd>{fixed.map(({ name, values }) => `${titleOf(name)} ${values[0]}`).join(", ")}</dd>}
-      <dt>Each run</dt>
-      <dd>
-        {gpus}
-        {count(cpu_milli / 1000, "core")}, {size(memory_mib)}
-      </dd>
-    </>
-  );
-  const after = (
-    <>
-      <dt>Submitted</dt>
-      <dd>{when(array.created_at)}</dd>
-      <dt>Cost</dt>
-      <dd>
-        <b>
-          <LiveAmount micro={array.cost_micro_usd} perHour={rate} />
-        </b>
-        {!!forecast?.cost &&
-          `, about ${roughMoney(Math.min(array.budget_micro_usd ?? Infinity, array.cost_micro_usd + forecast.cost))} at the end`}
-      </dd>
-      {!!array.budget_micro_usd && <dt>Budget</dt>}
-      {!!array.budget_micro_usd && <dd>{money(array.budget_micro_usd)}</dd>}
-    </>
-  );
-  return <WhatRuns job={array} before={before} after={after} />;
 }

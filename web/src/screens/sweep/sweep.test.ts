@@ -2,8 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Instance } from "../../model";
 import { commandOf, joinValues, lineOf, splitValues } from "../job/command";
-import { byImportance, formatNumber, isLowerBetter, scaleOf } from "../job/metrics";
-import { bestOf, forecastOf, layoutOf, type SweepRun } from "./runs";
+import { byImportance, formatNumber, isLowerBetter } from "../job/metrics";
+import { scaleOf } from "../job/scale";
+import { layoutOf } from "./layout";
+import { bestOf, forecastOf, type SweepRun } from "./runs";
 
 const hour = 3_600_000;
 

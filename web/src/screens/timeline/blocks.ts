@@ -1,5 +1,5 @@
 // The blocks of the timeline: which lanes and which time each run, reservation, outage and free field covers.
-import { groupBy } from "../../group";
+import { groupBy } from "../../lists";
 import type { HostLanes, IdleSpan, Lane, LaneReservation, LaneRun, Outage, QueueEntry, Timeline } from "../../model";
 import { contains, minute, overlaps, type Span } from "./span";
 

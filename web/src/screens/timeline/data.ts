@@ -2,7 +2,7 @@
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import { api, bodyOf, listAll } from "../../api";
 import { readDevices } from "../../data";
-import { groupBy } from "../../group";
+import { groupBy } from "../../lists";
 import { eventsOf, useResource } from "../../live";
 import type { Node, Reservation, Timeline } from "../../model";
 import { session } from "../../session";
@@ -10,6 +10,38 @@ import { buildHosts, type Host } from "./blocks";
 import { minute, type Range, type Span, spanOf, stepOf } from "./span";
 
 const live = { polls: true, changedBy: eventsOf("run.", "instance.", "node.", "device.", "reservation.") };
+
+/** The number of waiting runs that the timeline reads. */
+export const mostWaiting = 500;
+
+export function useTimeline(range: Range) {
+  const { resource, answers } = useAnswers(range);
+  const queue = useResource(
+    async () => (await bodyOf(api.GET("/berth/v1/queue", { params: { query: { others: true, limit: mostWaiting } } }))).items,
+    [],
+    live,
+  );
+  const freeSlices = useFreeSlices(answers?.present);
+  const waiting = queue.value.value;
+  const { hosts, presentHosts } = useMemo(() => {
+    if (!answers) return { hosts: emptyHosts(), presentHosts: [] };
+    const build = (timeline: Timeline) => buildHosts(timeline, waiting ?? [], freeSlices).filter(({ lanes }) => lanes.length > 0);
+    const hosts = build(answers.shown);
+    return {
+      hosts,
+      presentHosts: (answers.present === answers.shown ? hosts : build(answers.present)).filter(({ isRemoved }) => !isRemoved),
+    };
+  }, [answers, waiting, freeSlices]);
+  return {
+    resource,
+    queue,
+    timeline: answers?.shown,
+    hosts,
+    presentHosts,
+    freeSlices: [...(freeSlices?.values() ?? [])].reduce((sum, free) => sum + free, 0),
+    now: answers ? Date.parse(answers.shown.now) : serverTime(),
+  };
+}
 
 /** The answer for the chosen span, and an answer with the present for the sentences. Mostly these are the same answer. */
 interface Answers {
@@ -84,38 +116,6 @@ const emptyHosts = (): Host[] =>
     const lanes = Array.from({ length: count }, (_, index) => ({ index, type: "", rate_micro_usd_per_hour: 0, load: "" }));
     return { id: String(at), name: "", isRemoved: false, lanes, free: 0, blocks: [], sweeps: [] };
   });
-
-/** The number of waiting runs that the timeline reads. */
-export const mostWaiting = 500;
-
-export function useTimeline(range: Range) {
-  const { resource, answers } = useAnswers(range);
-  const queue = useResource(
-    async () => (await bodyOf(api.GET("/berth/v1/queue", { params: { query: { others: true, limit: mostWaiting } } }))).items,
-    [],
-    live,
-  );
-  const freeSlices = useFreeSlices(answers?.present);
-  const waiting = queue.value.value;
-  const { hosts, presentHosts } = useMemo(() => {
-    if (!answers) return { hosts: emptyHosts(), presentHosts: [] };
-    const build = (timeline: Timeline) => buildHosts(timeline, waiting ?? [], freeSlices).filter(({ lanes }) => lanes.length > 0);
-    const hosts = build(answers.shown);
-    return {
-      hosts,
-      presentHosts: (answers.present === answers.shown ? hosts : build(answers.present)).filter(({ isRemoved }) => !isRemoved),
-    };
-  }, [answers, waiting, freeSlices]);
-  return {
-    resource,
-    queue,
-    timeline: answers?.shown,
-    hosts,
-    presentHosts,
-    freeSlices: [...(freeSlices?.values() ?? [])].reduce((sum, free) => sum + free, 0),
-    now: answers ? Date.parse(answers.shown.now) : serverTime(),
-  };
-}
 
 export const useReservations = () =>
   useResource(() => listAll<Reservation>((page) => api.GET("/berth/v1/reservations", { params: { query: page } })), [], {

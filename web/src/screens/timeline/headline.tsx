@@ -1,6 +1,6 @@
 // The answer to the first question: what is free, and what about my runs?
 import type { ComponentChildren } from "preact";
-import { Skeleton } from "../../components/parts";
+import { Skeleton } from "../../components/placeholders";
 import { count, when } from "../../format";
 import type { QueueEntry } from "../../model";
 import { isMe } from "../../people";

@@ -1,46 +1,27 @@
 // The home screen: who has which GPU when, what is free, and what comes next. DESIGN.md explains the parts.
 import { useSignal } from "@preact/signals";
 import { useMemo, useRef } from "preact/hooks";
-import { Problem } from "../../components/parts";
+import { Problem } from "../../components/placeholders";
 import { useStatus } from "../../data";
 import { count, listOf } from "../../format";
-import { useKey } from "../../keys";
+import { useKey } from "../../keyboard";
 import type { Node } from "../../model";
 import { href, query, setQuery } from "../../router";
-import { CostToday } from "../money/tally";
+import { CostToday } from "../money/today";
 import { Attention } from "./attention";
 import type { Block, Host } from "./blocks";
 import { Chart } from "./chart";
 import { colouringOf } from "./colouring";
 import { useAllHosts, useReservations, useTimeline } from "./data";
+import { FirstSteps } from "./first-steps";
 import { Headline } from "./headline";
 import { isLarge } from "./layout";
 import { ReservationDialog, Reservations } from "./reservations";
 import { mayAskToReserve, ReserveDialog, type Wish, wishFor } from "./reserve";
 import { day, formatRange, hour, parseRange, type Range, spanOf, zoomed } from "./span";
-import { FirstSteps } from "./starts";
 import { BlockTable } from "./table";
 import { Tools } from "./tools";
 import { Waiting, WaitingList } from "./waiting";
-
-/** Keeps the range in the address. During a drag, the address and the data follow after a pause: browsers limit changes of the address. */
-function useRange() {
-  const dragged = useSignal<Range | undefined>(undefined);
-  const timer = useRef(0);
-  const settled = parseRange(query("range"), query("from"), innerWidth <= 640 ? 12 * hour : 2 * day);
-  const setRange = (range: Range) => {
-    clearTimeout(timer.current);
-    setQuery(formatRange(range));
-    dragged.value = undefined;
-  };
-  const dragRange = (range: Range) => {
-    const screen = location.pathname;
-    dragged.value = range;
-    clearTimeout(timer.current);
-    timer.current = setTimeout(() => location.pathname === screen && setRange(range), 200);
-  };
-  return { range: dragged.value ?? settled, settled, setRange, dragRange };
-}
 
 export function Home() {
   const { range, settled, setRange, dragRange } = useRange();
@@ -140,6 +121,25 @@ export function Home() {
       )}
     </div>
   );
+}
+
+/** Keeps the range in the address. During a drag, the address and the data follow after a pause: browsers limit changes of the address. */
+function useRange() {
+  const dragged = useSignal<Range | undefined>(undefined);
+  const timer = useRef(0);
+  const settled = parseRange(query("range"), query("from"), innerWidth <= 640 ? 12 * hour : 2 * day);
+  const setRange = (range: Range) => {
+    clearTimeout(timer.current);
+    setQuery(formatRange(range));
+    dragged.value = undefined;
+  };
+  const dragRange = (range: Range) => {
+    const screen = location.pathname;
+    dragged.value = range;
+    clearTimeout(timer.current);
+    timer.current = setTimeout(() => location.pathname === screen && setRange(range), 200);
+  };
+  return { range: dragged.value ?? settled, settled, setRange, dragRange };
 }
 
 function Buttons({ isTable, onReserve }: { isTable: boolean; onReserve: (() => void) | undefined }) {

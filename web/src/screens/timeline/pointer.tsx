@@ -1,12 +1,13 @@
 // What the mouse, a finger and the keyboard do on the lanes, and what appears above the lanes in answer.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
-import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
-import { announcement } from "../../components/basics";
+import { useEffect, useRef } from "preact/hooks";
+import { announcement } from "../../components/toasts";
 import { href, navigate } from "../../router";
-import { faultHref } from "./attention";
 import type { Area, Block } from "./blocks";
-import { blockAt, type Box, boxOf, type Direction, laneAt, type Layout, neighbour, rowAt, rowOf, timeAt } from "./layout";
+import { faultHref } from "./faults";
+import { blockAt, boxOf, type Direction, laneAt, type Layout, neighbour, rowAt, rowOf, timeAt } from "./layout";
+import { Floating, FocusRing, type Point, styleOf, Tip } from "./overlays";
 import { mayAskToReserve, QuickReserve, type Wish, wishFor } from "./reserve";
 import { clamp, type Range, rangeOf, snapped } from "./span";
 import { blockHref, describe } from "./words";
@@ -28,11 +29,6 @@ interface Selection extends Area {
   isFinished?: boolean;
 }
 
-export interface Point {
-  x: number;
-  y: number;
-}
-
 /** A block under the pointer or with the focus of the keyboard. The block is found again in each new answer. */
 interface Target {
   host: string;
@@ -45,12 +41,6 @@ const shortestDrag = 6; // px
 
 const screenOf = (block: Block) =>
   block.kind === "outage" && !block.host.isRemoved ? faultHref(block.host, block.outage) : blockHref(block);
-export const styleOf = ({ left, top, right, bottom }: Box) => ({
-  left: `${left}px`,
-  top: `${top}px`,
-  width: `${right - left}px`,
-  height: `${bottom - top}px`,
-});
 
 function isReservable(layout: Layout, { x, y }: Point, now: number): boolean {
   const [row, block] = [rowAt(layout, y), blockAt(layout, x, y)];
@@ -199,45 +189,6 @@ export function Pointer({
           onClose={() => (selection.value = undefined)}
         />
       )}
-    </div>
-  );
-}
-
-/** The frame around the block that has the focus of the keyboard. */
-export function FocusRing({ box }: { box: Box }) {
-  const ref = useRef<HTMLDivElement>(null);
-  useLayoutEffect(() => void ref.current!.scrollIntoView({ block: "nearest" }), []);
-  return <div ref={ref} class="ring" style={styleOf(box)} />;
-}
-
-export function Tip({ block, now }: { block: Block; now: number }) {
-  const { name, user, place, time, cost, notes } = describe(block, now);
-  const hint = block.kind === "free" && !block.slices && mayAskToReserve() ? ["Drag or click to reserve"] : [];
-  return (
-    <>
-      <b>{name}</b>
-      <p>{[user, place].filter(Boolean).join(", ")}</p>
-      <p class="soft">{[time, cost].filter(Boolean).join(", ")}</p>
-      {[...notes, ...hint].map((note) => (
-        <p key={note}>{note}</p>
-      ))}
-    </>
-  );
-}
-
-/** A panel at a point of the lanes. At the edges of the window, the panel moves left, or ends at the height above. */
-export function Floating({ at, above, isLive, children }: { at: Point; above: number; isLive?: boolean; children: ComponentChildren }) {
-  const ref = useRef<HTMLDivElement>(null);
-  useLayoutEffect(() => {
-    const panel = ref.current!;
-    const lanes = panel.parentElement!.getBoundingClientRect();
-    const fitsBelow = lanes.top + at.y + panel.offsetHeight < innerHeight - 8;
-    panel.style.left = `${Math.max(8 - lanes.left, Math.min(at.x, lanes.width - panel.offsetWidth))}px`;
-    panel.style.top = `${fitsBelow ? at.y : above - panel.offsetHeight}px`;
-  });
-  return (
-    <div ref={ref} class={isLive ? "tip live" : "tip"}>
-      {children}
     </div>
   );
 }

@@ -1,9 +1,9 @@
 // All reservations as a list, also those beyond the end of the picture, and the dialog of one reservation.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
-import { Action, Dialog } from "../../components/basics";
-import { Section } from "../../components/parts";
-import { toast } from "../../components/undo";
+import { Action, Dialog } from "../../components/controls";
+import { Section } from "../../components/sections";
+import { toast } from "../../components/toasts";
 import { count, inLocalTime, listOf, when } from "../../format";
 import { findWorkspace, mayManage, me } from "../../me";
 import type { Reservation } from "../../model";

@@ -2,9 +2,10 @@
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { api, bodyOf } from "../../api";
-import { Action, Dialog, Failure, Field } from "../../components/basics";
-import { CopyLine } from "../../components/parts";
-import { toast } from "../../components/undo";
+import { Action, Dialog, Field } from "../../components/controls";
+import { CopyLine } from "../../components/copy";
+import { Failure } from "../../components/placeholders";
+import { toast } from "../../components/toasts";
 import { count, inLocalTime, listOf, money, when } from "../../format";
 import { useResource } from "../../live";
 import { me, openWorkspaces } from "../../me";

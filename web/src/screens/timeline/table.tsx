@@ -2,9 +2,9 @@
 import { useSignal } from "@preact/signals";
 import { when } from "../../format";
 import { query } from "../../router";
-import { faultHref } from "./attention";
 import type { Block, Host } from "./blocks";
 import { type Colouring, isChosen } from "./colouring";
+import { faultHref } from "./faults";
 import { contains, overlaps, type Span } from "./span";
 import { blockHref, describe } from "./words";
 

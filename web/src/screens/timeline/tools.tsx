@@ -1,6 +1,7 @@
 // The row above the lanes: which time, which hosts, whose runs, and what the patterns mean.
 import type { ComponentChildren } from "preact";
-import { Segments, Avatar } from "../../components/parts";
+import { Avatar } from "../../components/badges";
+import { Segments } from "../../components/controls";
 import { count } from "../../format";
 import { isMe } from "../../people";
 import { query, setQuery } from "../../router";

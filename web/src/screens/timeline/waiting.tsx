@@ -1,15 +1,16 @@
 // The waiting runs in their order: on the axis of the lanes if there is room, else as a list.
 import { withWorkspace } from "../../commands";
-import { Section, Avatar } from "../../components/parts";
+import { Avatar } from "../../components/badges";
+import { Section } from "../../components/sections";
 import { count, inLocalTime, span, when } from "../../format";
 import type { QueueEntry } from "../../model";
 import { colour, isMe, youOr } from "../../people";
 import { query, setQuery } from "../../router";
 import { mostWaiting } from "./data";
+import { Turns } from "./fair-share";
 import { Name } from "./headline";
 import { type Layout, xOf } from "./layout";
 import { clamp } from "./span";
-import { Turns } from "./turns";
 import { anotherWorkspace, entryHref, needsOf } from "./words";
 
 /** A waiting run, or the first of the members of an array, which stands for all members. */

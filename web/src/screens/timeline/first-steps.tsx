@@ -1,5 +1,5 @@
 // Three ways to begin, for a cluster in which nothing has run.
-import { CopyLine } from "../../components/parts";
+import { CopyLine } from "../../components/copy";
 import { mayManageCluster, me } from "../../me";
 import { href } from "../../router";
 

@@ -2,7 +2,7 @@
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
 import { Confirm } from "../../components/confirm";
-import { Section } from "../../components/parts";
+import { Section } from "../../components/sections";
 import type { Node } from "../../model";
 
 export function WaitingHardware({ node: { id, name, waiting_hardware: waiting } }: { node: Node }) {

@@ -1,9 +1,9 @@
 // The dialog that keeps an instance running until a time, whichever of its limits would end it before.
 import { useSignal } from "@preact/signals";
 import { api, ApiError, bodyOf } from "../../api";
-import { Action, Dialog, Field } from "../../components/basics";
+import { Action, Dialog, Field } from "../../components/controls";
 import { update } from "../../components/settings";
-import { toast } from "../../components/undo";
+import { toast } from "../../components/toasts";
 import { readInstance } from "../../data";
 import { money, span, when } from "../../format";
 import { now } from "../../live";

@@ -5,26 +5,8 @@ import { api, bodyOf } from "../api";
 import { count, listOf } from "../format";
 import type { Instance } from "../model";
 import { isMe } from "../people";
-import { Action, Dialog } from "./basics";
-
-interface Toast {
-  key: number;
-  text: string;
-  /** What Undo brings back, and what stays lost. */
-  detail?: string;
-  undo?: () => Promise<void>;
-}
-
-const toasts = signal<Toast[]>([]);
-const mostToasts = 3;
-let lastKey = 0;
-
-/** Shows a message for 10 s. */
-export function toast(text: string, more: Pick<Toast, "detail" | "undo"> = {}) {
-  toasts.value = [...toasts.value, { key: ++lastKey, text, ...more }].slice(-mostToasts);
-}
-
-const dismiss = (key: number) => void (toasts.value = toasts.value.filter((other) => other.key !== key));
+import { Dialog } from "./controls";
+import { toast } from "./toasts";
 
 /** The open question about the instances of other users. */
 const question = signal<{ instances: Instance[]; answer: (isYes: boolean) => void } | undefined>(undefined);
@@ -65,25 +47,6 @@ function whatUndoDoes(instances: Instance[]): string {
   if (instances.every(({ status }) => status === "PENDING")) return "Undo joins the queue again, as a new run.";
   if (instances.some(({ kind }) => kind === "job")) return "Undo runs the command again from its beginning, when GPUs are free.";
   return "Undo starts again with these files, when GPUs are free. What was only in memory is lost.";
-}
-
-/** The messages. The frame shows this component once. */
-export function Toasts() {
-  useEffect(() => () => void (toasts.value = []), []); // the next user has other runs
-  return (
-    <div class="toasts" role="status">
-      {toasts.value.map(({ key, text, detail, undo }) => (
-        <div key={key} class="toast">
-          <p>
-            {text}
-            {detail && <small>{detail}</small>}
-          </p>
-          {undo && <Action run={() => undo().then(() => dismiss(key))}>Undo</Action>}
-          <i onAnimationEnd={() => dismiss(key)} />
-        </div>
-      ))}
-    </div>
-  );
 }
 
 /** The question before a stop. The frame shows this component once. */

@@ -1,11 +1,11 @@
 // Today's costs on the home screen.
 import { LiveAmount } from "../../components/amount";
-import { Skeleton } from "../../components/parts";
+import { Skeleton } from "../../components/placeholders";
 import { clock, roughMoney } from "../../format";
 import { href } from "../../router";
 import { limitText } from "./amount";
+import { BudgetBar } from "./budget-bar";
 import { endOfDay, useSpending } from "./data";
-import { BudgetBar } from "./track";
 
 /** What today has cost in all workspaces of the user, with the forecast and the limit. */
 export function CostToday() {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Instance, Run } from "../../model";
 import { findEnd, postpone } from "./end";
-import { cutSpans, findLanes } from "./life-spans";
+import { cutSpans, findLanes } from "./run-spans";
 
 const hour = 3_600_000;
 const time = (hours: number) => new Date(hours * hour).toISOString();

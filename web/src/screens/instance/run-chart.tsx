@@ -6,7 +6,7 @@ import { now, staleSince } from "../../live";
 import type { Instance, Run } from "../../model";
 import { colour } from "../../people";
 import type { Details } from "./details";
-import { cutSpans, findTicks, type Span } from "./life-spans";
+import { cutSpans, findTicks, type Span } from "./run-spans";
 
 const [height, top, bottom] = [132, 24, 110]; // in pixels
 const middle = (top + bottom) / 2;

@@ -34,8 +34,6 @@ export function sumRows(rows: UsageRow[], idOf: (row: UsageRow) => string, { fro
   return [...all.values()].sort((a, b) => b.cost - a.cost || b.gpuMs - a.gpuMs || a.id.localeCompare(b.id));
 }
 
-export const sumOf = <T>(list: T[], value: (item: T) => number | undefined) => list.reduce((sum, item) => sum + (value(item) ?? 0), 0);
-
 /**
  * Returns the upper edges of stacked areas. An edge has the sum of the groups up to its own, from the beginning of the
  * period to the end of each step, after a first 0.

@@ -9,3 +9,5 @@ export function groupBy<T, K>(rows: T[], keyOf: (row: T) => K): Map<K, T[]> {
   }
   return groups;
 }
+
+export const sumOf = <T>(list: T[], value: (item: T) => number | undefined) => list.reduce((sum, item) => sum + (value(item) ?? 0), 0);

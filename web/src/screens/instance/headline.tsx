@@ -1,22 +1,18 @@
 // What an instance is doing and what comes next, in words.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
-import { berth, withWorkspace } from "../../commands";
-import { Command } from "../../components/basics";
-import { GiveMore, Retention } from "../../components/lifecycle";
+import { State } from "../../components/badges";
 import { NotifyMe } from "../../components/notify";
-import { State } from "../../components/parts";
-import { Fix, isBudget, lentText, resourcesInUse, Status } from "../../components/status";
-import { cores, count, listOf, percent, size, span, when } from "../../format";
+import { resourcesInUse, Status } from "../../components/status";
+import { count, percent, span, when } from "../../format";
 import { now } from "../../live";
 import { mayChange } from "../../me";
 import type { Instance, QueueEntry } from "../../model";
 import { isMe } from "../../people";
-import { Asked } from "../money/ask";
 import { type Details, isLive, isNotebook } from "./details";
 import type { End } from "./end";
-import { clause, isStoppedByUser, sentence } from "./events";
-import { Keep } from "./keep";
+import { clause, isStoppedByUser } from "./events";
+import { Keep } from "./keep-running";
 
 interface HeadlineProps {
   instance: Instance;
@@ -156,114 +152,4 @@ function describeEnd({ at, cause, isForecast }: End): string {
   if (cause === "lost host") return `It stops at ${time} unless its host is back.`;
   if (cause === "drain") return `It stops at ${time} for maintenance.`;
   return `${cause === "time limit" ? "It reaches its time limit" : "It stops"} at ${time} and keeps its files.`;
-}
-
-/** Reasons of a running instance about which the sentence says all. */
-const usualReasons = ["running", "stopping", "node_unreachable"];
-
-interface RemarksProps {
-  instance: Instance;
-  queue?: QueueEntry;
-  onChange: () => void;
-}
-
-/** What the user should know or can do, beyond the sentence. */
-export function Remarks({ instance, queue, onChange }: RemarksProps) {
-  const { price, remedy, warnings = [], workspace } = instance;
-  const told = warnings?.filter(({ reason }) => !["idle_timeout", "max_duration", "lifetime"].includes(reason)) ?? [];
-  const hasProblem =
-    instance.status === "RUNNING" &&
-    !instance.job_array &&
-    (!usualReasons.includes(instance.reason) || instance.latest_run?.has_program_error);
-  return (
-    <div class="remarks">
-      {hasProblem && <p class="warn">{sentence(instance.cause ?? instance.message, instance)}</p>}
-      {remedy && mayChange(instance) && (
-        <div class="buttons">
-          <GiveMore instance={instance} onChange={onChange} /> <Command text={withWorkspace(workspace, remedy.command)} />
-        </div>
-      )}
-      {told.map(({ reason, message, command, ends_at, fix }) => (
-        <p key={reason} class="warn">
-          It ends at {when(ends_at)}: {clause(message, instance)} {!command && <Fix workspace={workspace} fix={fix} />}
-        </p>
-      ))}
-      {price?.paid_until && !told.some(({ reason }) => isBudget(reason)) && (
-        <p>
-          At about {when(price.paid_until)}, {price.budget} is used up. <Fix workspace={workspace} fix={price.fix} />
-        </p>
-      )}
-      {price?.note && <p>{sentence(price.note, instance)}</p>}
-      {instance.asked && (
-        <p>
-          <Asked instance={instance} />
-        </p>
-      )}
-      {instance.in_the_way && <p class="warn">{sentence(instance.in_the_way, instance)}</p>}
-      {instance.lent && !told.length && <p>{lentText}</p>}
-      <NextStart instance={instance} />
-      <Retention instance={instance} onChange={onChange} />
-      {queue?.position && <Obstacles instance={instance} queue={queue} />}
-    </div>
-  );
-}
-
-/** The runs that must end before a waiting run, and what would help. */
-function Obstacles({ instance, queue }: { instance: Instance; queue: QueueEntry }) {
-  const changed = { ...instance, name: queue.array ?? instance.name };
-  const runs =
-    queue.in_the_way?.map(
-      ({ name, owner, holds, node, ends_by }) =>
-        `${name ? `${name} of ${owner}` : "a run of another workspace"} (${holds} on ${node}, ${ends_by ? `until ${when(ends_by)}` : "no known end"})`,
-    ) ?? [];
-  return (
-    <>
-      {runs.length > 0 && <p>It waits for {listOf(runs.length > 4 ? [...runs.slice(0, 3), `${runs.length - 3} more runs`] : runs)}.</p>}
-      {mayChange(instance) &&
-        queue.advice?.map(({ flags, starts_at }) => (
-          <p key={flags}>
-            With this change it would start {starts_at ? `at about ${when(starts_at)}` : "now"}:{" "}
-            <Command text={berth("set", changed, flags)} />
-          </p>
-        ))}
-      {mayChange(instance) && !queue.starts_at && runs.length > 0 && queue.on_wait !== "ask" && (
-        <p>
-          You can ask the owners to make room: <Command text={berth("set", changed, "--on-wait ask")} />
-        </p>
-      )}
-    </>
-  );
-}
-
-const seconds = (count: number) => (count ? span(count * 1000) : "none");
-
-/** The formats of the settings with a unit, by flag. */
-const formats: Record<string, (value: number) => string> = {
-  memory: size,
-  storage: size,
-  "gpu-memory": size,
-  "shm-size": size,
-  cpus: cores,
-  "gpu-share": (milli) => percent(milli / 1000),
-  "max-duration": seconds,
-  "idle-timeout": seconds,
-  "idle-warn": seconds,
-  "stop-grace": seconds,
-  "failover-after": seconds,
-};
-
-/** The settings that the active run doesn't have yet. */
-function NextStart({ instance }: { instance: Instance }) {
-  if (!instance.next_start?.length) return null;
-  const changes = instance.next_start.map(({ flag, item, has, wants }) => {
-    const text = (value: unknown) => (typeof value === "number" && formats[flag] ? formats[flag](value) : String(value ?? "") || "none");
-    return item ? `${flag} ${item}` : `${flag} ${text(has)} → ${text(wants)}`;
-  });
-  return (
-    <p role="status">
-      At the next start: {changes.join(", ")}.{" "}
-      {mayChange(instance) &&
-        (instance.group ? "A restart of the whole gang applies the changes." : "Restart applies the changes, and keeps the files.")}
-    </p>
-  );
 }

@@ -2,8 +2,8 @@
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { withWorkspace } from "../../commands";
-import { Dialog } from "../../components/basics";
-import { Skeleton, Problem } from "../../components/parts";
+import { Dialog } from "../../components/controls";
+import { Skeleton, Problem } from "../../components/placeholders";
 import { short } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";

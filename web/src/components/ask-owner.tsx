@@ -1,13 +1,13 @@
 // The question to the owner of a run whether the run is still needed.
 import { useSignal } from "@preact/signals";
-import { api, bodyOf } from "../../api";
-import { Action } from "../../components/basics";
-import { toast } from "../../components/undo";
-import { listOf, when } from "../../format";
-import { now } from "../../live";
-import { me } from "../../me";
-import type { Instance } from "../../model";
-import { isMe, youOr } from "../../people";
+import { api, bodyOf } from "../api";
+import { listOf, when } from "../format";
+import { now } from "../live";
+import { me } from "../me";
+import type { Instance } from "../model";
+import { isMe, youOr } from "../people";
+import { Action } from "./controls";
+import { toast } from "./toasts";
 
 type Asked = Pick<Instance, "id" | "owner" | "asked">;
 

@@ -1,0 +1,51 @@
+import type { ComponentChildren } from "preact";
+import { colour, initials, isMe } from "../people";
+
+/** The initials of a user on the colour of the user. */
+export function Avatar({ user, large }: { user: string; large?: boolean }) {
+  return (
+    <span class={large ? "who large" : "who"} style={{ "--c": colour(user) }} data-short={initials(user)} title={user} aria-hidden="true" />
+  );
+}
+
+/** The initials and the name of a user. */
+export function Person({ user }: { user: string }) {
+  return (
+    <span class="person" title={user}>
+      <Avatar user={user} />
+      {isMe(user) ? <b>{user}</b> : <span>{user}</span>}
+    </span>
+  );
+}
+
+const states = {
+  running: ["good", <circle cx="6" cy="6" r="4.5" fill="currentColor" stroke="none" />],
+  idle: ["warn", <circle cx="6" cy="6" r="4" />],
+  waiting: ["soft", <circle cx="6" cy="6" r="4" stroke-dasharray="2.4 1.8" />],
+  failed: ["bad", <path d="M2.5 2.5l7 7M9.5 2.5l-7 7" stroke-linecap="round" />],
+  done: ["soft", <path d="M2 6.5l2.8 2.8L10 3.2" stroke-linecap="round" stroke-linejoin="round" />],
+  stopped: ["soft", <rect x="2.5" y="2.5" width="7" height="7" rx="1.5" fill="currentColor" stroke="none" />],
+} as const;
+
+export type StateKind = keyof typeof states;
+
+/** A state as a shape and a word, so that the colour is never the only sign. With a label, only screen readers get the word. */
+export function State({ kind, label, children }: { kind: StateKind; label?: string; children?: ComponentChildren }) {
+  const [tone, shape] = states[kind];
+  return (
+    <span class={`state ${tone}`} title={label} role={label ? "img" : undefined} aria-label={label}>
+      <svg viewBox="0 0 12 12" fill="none" stroke="currentColor" stroke-width="1.9" aria-hidden="true">
+        {shape}
+      </svg>
+      {label ? null : (children ?? kind)}
+    </span>
+  );
+}
+
+/** How a host, a GPU or a request is doing. */
+export type Tone = "good" | "busy" | "warn" | "bad" | "off";
+
+const toneStates = { good: "running", busy: "stopped", warn: "idle", bad: "failed", off: "stopped" } as const;
+
+/** The state of something that isn't a run. */
+export const Badge = ({ tone, children }: { tone: Tone; children: ComponentChildren }) => <State kind={toneStates[tone]}>{children}</State>;

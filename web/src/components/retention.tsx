@@ -1,0 +1,86 @@
+import { berth } from "../commands";
+import { when } from "../format";
+import { mayChange } from "../me";
+import type { Instance } from "../model";
+import { Action, Dialog } from "./controls";
+import { Command } from "./copy";
+import { update } from "./settings";
+
+interface RetentionProps {
+  instance: Instance;
+  onChange?: () => void;
+}
+
+const day = 24;
+
+/** Returns when an instance is deleted automatically, by its lifetime or by the retention of ended jobs. */
+export const deletionTime = ({ to_be_deleted_at, expires_at }: Instance) => to_be_deleted_at ?? expires_at;
+
+/** Says until when an ended job is kept, with a button that keeps the job without a limit. */
+export function Retention({ instance, onChange }: RetentionProps) {
+  const { ended_at, expires_at, keep, to_be_deleted_at, deleted_at } = instance;
+  if (!ended_at || deleted_at || to_be_deleted_at || !(expires_at || keep)) return null;
+  const isSoon = !!expires_at && Date.parse(expires_at) - Date.now() < 7 * day * 3_600_000;
+  return (
+    <p class={isSoon ? "warn" : "soft"}>
+      Its files, logs and results are kept until {expires_at ? when(expires_at) : "it is deleted"}.{" "}
+      {mayChange(instance) && !instance.array && (
+        <Action small run={() => update(instance, { keep: !keep }).then(onChange)}>
+          {keep ? "Let it expire" : "Keep forever"}
+        </Action>
+      )}
+    </p>
+  );
+}
+const extensions: [string, number][] = [
+  ["4 hours", 4],
+  ["1 day", day],
+  ["7 days", 7 * day],
+  ["30 days", 30 * day],
+];
+
+export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onClose: () => void }) {
+  const end = deletionTime(instance);
+  const isJob = instance.kind === "job";
+  const never = isJob && !instance.keep ? "is deleted some time after its end" : "is never deleted automatically";
+  const set = (hours: number | undefined) => async () => {
+    const from = end ? Date.parse(end) : Date.now();
+    const to_be_deleted_at = hours ? new Date(from + hours * 3_600_000).toISOString() : null;
+    await update(instance, { to_be_deleted_at, keep: isJob ? !hours : undefined });
+    onChange?.();
+    onClose();
+  };
+  return (
+    <Dialog title={`Lifetime of ${instance.name}`} onClose={onClose}>
+      <div class="content">
+        <p>{end ? `${instance.name} is deleted at ${when(end)}. Delete it later by:` : `${instance.name} ${never}. Delete it in:`}</p>
+        <div class="choices">
+          {extensions.map(([text, hours]) => (
+            <Action key={text} run={set(hours)}>
+              {text}
+            </Action>
+          ))}
+          {(end || (isJob && !instance.keep)) && <Action run={set(undefined)}>Never delete</Action>}
+        </div>
+        <Command text={berth("instance extend", instance, "--by 1d")} />
+      </div>
+    </Dialog>
+  );
+}
+
+/** The storage policy of an instance that names none. */
+export const defaultStoragePolicy = "retain:45";
+
+/** Says what happens to the files of an instance after its deletion. */
+export function filesAfterDeletion({ volume, job_array, kind, expires_at, storage_policy }: Instance): string {
+  if (job_array) return "The results of all members are deleted too.";
+  if (!volume) return "The instance has no files.";
+  const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
+  if (policy === "delete") return "All files of the instance are deleted too.";
+  const limit =
+    kind === "job" && !storage_policy
+      ? `, but at most until ${expires_at ? when(expires_at) : "the end of the workspace's retention"}`
+      : "";
+  const end = days ? `for ${days} days${limit}` : "until you delete them";
+  return `The files of the instance are kept ${end}. A new instance can use them: berth volume ls shows their name.`;
+}

@@ -1,0 +1,54 @@
+import { useEffect, useRef } from "preact/hooks";
+import { api, listAll } from "../../api";
+import { readInstance } from "../../data";
+import { useCollection } from "../../live";
+import { mayRead } from "../../me";
+import type { Instance } from "../../model";
+import { query } from "../../router";
+import { readMetrics, useMetrics } from "../job/data";
+import { isProgress, type Report } from "../job/metrics";
+import { namesOf } from "./runs";
+
+export function useMembers(array: Instance) {
+  const members = useCollection<Instance>(
+    {
+      all: () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array: array.id, ...page } } })),
+      one: readInstance,
+      idOf: ({ id }) => id,
+      changed: (event) => (event.array === array.id ? event.instance : undefined),
+    },
+    [array.id],
+  );
+  // Members that aren't in the queue are cancelled, and are started again, without events.
+  const { cancelled, failed } = array.job_array!.counts;
+  const before = useRef({ cancelled, failed });
+  useEffect(() => {
+    if (cancelled !== before.current.cancelled || failed < before.current.failed) void members.refresh();
+    before.current = { cancelled, failed };
+  }, [cancelled, failed]);
+  return members;
+}
+
+/** Reads the last values of all metrics, and the curves of the chosen metric. */
+export function useReports(array: Instance) {
+  const curve = useRef(query("metric"));
+  const reports = useMetrics(array, async () => {
+    if (!mayRead(array)) return [];
+    const asked = curve.current;
+    const answer = await readMetrics(array.id, asked);
+    curve.current = chosenMetric(answer);
+    return curve.current === asked ? answer : readMetrics(array.id, curve.current);
+  });
+  useEffect(() => {
+    if (!reports.value.value || chosenMetric(reports.value.value) === curve.current) return;
+    curve.current = chosenMetric(reports.value.value);
+    void reports.refresh();
+  }, [query("metric")]);
+  return reports;
+}
+
+/** Returns the metric in the address, or else the most important metric. */
+export function chosenMetric(reports: Report[]): string {
+  const names = namesOf(reports, true);
+  return names.includes(query("metric")) ? query("metric") : (names.find((name) => !isProgress(name)) ?? "");
+}

@@ -1,0 +1,55 @@
+import { useSignal } from "@preact/signals";
+import type { ComponentChildren } from "preact";
+import { Dialog } from "../../components/controls";
+import { CopyLine } from "../../components/copy";
+import { inLocalTime, isPlainCommand } from "../../format";
+import { sumOf } from "../../lists";
+
+export function AttentionItem({
+  sign,
+  action,
+  children,
+}: {
+  sign: ComponentChildren;
+  action?: ComponentChildren;
+  children: ComponentChildren;
+}) {
+  return (
+    <li>
+      {sign}
+      <p>{children}</p>
+      <div>{action}</div>
+    </li>
+  );
+}
+
+/** A button that opens a dialog. */
+export function DialogButton({ text, title, children }: { text: string; title: string; children: ComponentChildren }) {
+  const isOpen = useSignal(false);
+  return (
+    <>
+      <button type="button" class="small" onClick={() => (isOpen.value = true)}>
+        {text}
+      </button>
+      {isOpen.value && (
+        <Dialog title={title} onClose={() => (isOpen.value = false)}>
+          <div class="content">{children}</div>
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+export function Advice({ message, command, more }: { message: string; command?: string; more?: string }) {
+  const line = isPlainCommand(command) ? command : more;
+  const text = command && line === command && message.endsWith(`: ${command}`) ? message.slice(0, -command.length - 1) : message; // not twice
+  return (
+    <>
+      <p>{capitalize(inLocalTime(text))}</p>
+      {line && <CopyLine text={line} />}
+    </>
+  );
+}
+export const capitalize = (text: string) => `${text[0].toUpperCase()}${text.slice(1)}`;
+
+export const countGpus = (items: { gpus: number[] }[]) => sumOf(items, ({ gpus }) => gpus.length);

@@ -1,0 +1,124 @@
+import { LiveAmount } from "../../components/amount";
+import { Asked, AskOwner } from "../../components/ask-owner";
+import { Action } from "../../components/controls";
+import { stopWithUndo } from "../../components/stop";
+import { readInstance } from "../../data";
+import { count, hourly, when } from "../../format";
+import { sumOf } from "../../lists";
+import { useResource } from "../../live";
+import { me } from "../../me";
+import type { IdleSpan, LaneRun } from "../../model";
+import { isMe } from "../../people";
+import { AttentionItem, countGpus, DialogButton } from "./attention-item";
+import { Name } from "./headline";
+import { runHref } from "./words";
+
+interface IdleRun {
+  run: LaneRun;
+  spans: IdleSpan[];
+}
+
+export function OwnIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
+  const items = idle.map((one) => (
+    <AttentionItem key={one.run.run} sign={idleSign} action={giveBack(one)}>
+      <IdleSince idle={one} now={now} />
+      <IdleCost idle={[one]} now={now} /> {one.run.instance && <Question id={one.run.instance} />}
+    </AttentionItem>
+  ));
+  if (idle.length <= 2) return <>{items}</>;
+  const details = (
+    <DialogButton text="Give back…" title="Your idle runs">
+      <ul class="slips">{items}</ul>
+    </DialogButton>
+  );
+  return (
+    <AttentionItem sign={idleSign} action={details}>
+      <b>{idle.length} of your runs</b> are idle.
+      <IdleCost idle={idle} now={now} />
+    </AttentionItem>
+  );
+}
+
+export function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
+  const spans = idle.flatMap(({ spans }) => spans);
+  const rate = sumOf(spans, (span) => span.rate_micro_usd_per_hour);
+  return (
+    <AttentionItem
+      sign={idleSign}
+      action={<AskOwner instances={idle.flatMap(({ run }) => (run.instance ? [{ id: run.instance, owner: run.owner ?? "" }] : []))} />}
+    >
+      {idle.length === 1 ? (
+        <>
+          <IdleSince idle={idle[0]} now={now} />
+          <IdleCost idle={idle} now={now} />
+        </>
+      ) : (
+        <>
+          <b>{count(countGpus(spans), "GPU")} idle</b> in {idle.length} runs{rate > 0 && `: ${hourly(rate)}`}.
+        </>
+      )}
+    </AttentionItem>
+  );
+}
+
+const idleSign = <i class="swatch idle" />;
+
+function IdleCost({ idle, now }: { idle: IdleRun[]; now: number }) {
+  const spans = idle.flatMap(({ spans }) => spans);
+  const rate = sumOf(spans, (span) => span.rate_micro_usd_per_hour);
+  if (!rate) return null;
+  return (
+    <>
+      {" "}
+      That has cost{" "}
+      <b>
+        <LiveAmount
+          key={spans.map(({ from }) => from).join()}
+          micro={sumOf(spans, (span) => span.cost_micro_usd)}
+          perHour={rate}
+          at={new Date(now).toISOString()}
+        />
+      </b>
+      .
+    </>
+  );
+}
+
+function IdleSince({ idle: { run, spans }, now }: { idle: IdleRun; now: number }) {
+  const name = (
+    <>
+      <Name to={runHref(run)}>{run.name}</Name>
+      {!isMe(run.owner) && ` of ${run.owner}`}
+    </>
+  );
+  const [gpus, since] = [countGpus(spans), when(Math.max(...spans.map(({ from }) => Date.parse(from))), now)];
+  return gpus < run.gpus.length ? (
+    <>
+      {name} has left {gpus} of its {run.gpus.length} GPUs idle since {since}.
+    </>
+  ) : (
+    <>
+      {name} has been idle since {since}.
+    </>
+  );
+}
+
+/** Returns the button that stops an idle run. A run whose other GPUs work gets no button. */
+function giveBack({ run, spans }: IdleRun) {
+  if (!me.value || me.value.read_only || !run.instance || countGpus(spans) < run.gpus.length) return undefined;
+  const stop = async () => {
+    const instance = await readInstance(run.instance!);
+    if (instance) await stopWithUndo([instance]);
+  };
+  return (
+    <Action key={run.run} small run={stop}>
+      Give it back
+    </Action>
+  );
+}
+
+/** Says who has asked the user to give a run back. */
+function Question({ id }: { id: string }) {
+  const instance = useResource(() => readInstance(id), [id], { polls: true }).value.value;
+  return instance ? <Asked instance={instance} /> : null;
+}
