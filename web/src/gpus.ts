@@ -45,7 +45,10 @@ export const drainsOf = (device: Device): GpuDrain[] => (device.drains ?? []).fi
 function describeDrain(drain: GpuDrain, isHeld: boolean): string {
   const owner = drain.source ? `${drain.by} (${drain.source})` : drain.by;
   const stopsRuns = isHeld && drain.deadline && !drain.deadline_passed && !(Date.parse(drain.until ?? "") <= Date.parse(drain.deadline));
-  return `drained by ${owner} since ${when(drain.since)}${drain.until ? ` until ${when(drain.until)}` : ""}${drain.reason ? `: ${drain.reason}` : ""}${stopsRuns ? `. Runs may go on until ${when(drain.deadline)}` : ""}`;
+  const until = drain.until ? ` until ${when(drain.until)}` : "";
+  const reason = drain.reason ? `: ${drain.reason}` : "";
+  const deadline = stopsRuns ? `. Runs may go on until ${when(drain.deadline)}` : "";
+  return `drained by ${owner} since ${when(drain.since)}${until}${reason}${deadline}`;
 }
 
 /** Returns what a person should know besides gpuProblem: a running repair, drains, and notices. isShort leaves advice out. */

@@ -84,9 +84,13 @@ async function checkConnection() {
   const since = Date.now();
   const wasSilent = isSilent;
   const hasAnswer = await isServerAnswering(15_000);
-  if (!hasAnswer && !isStale.value) [isSilent, staleSince.value] = [true, since];
+  if (!hasAnswer && !isStale.value) {
+    isSilent = true;
+    staleSince.value = since;
+  }
   if (!hasAnswer || !wasSilent) return;
-  [isSilent, staleSince.value] = [false, undefined];
+  isSilent = false;
+  staleSince.value = undefined;
   publish("reconnected");
 }
 

@@ -54,14 +54,8 @@ function Gpu({ device, index, reading, node }: { device: Device; index: string; 
   ]
     .filter(Boolean)
     .join("; ");
-  const word =
-    tone === "busy"
-      ? holders.length > 1
-        ? `${holders.length} runs`
-        : user
-          ? initials(user)
-          : "in use"
-      : sign || (tone === "good" ? "free" : "–");
+  const busyWord = holders.length > 1 ? `${holders.length} runs` : user ? initials(user) : "in use";
+  const word = tone === "busy" ? busyWord : sign || (tone === "good" ? "free" : "–");
   return (
     <a
       class={`gpu-cell is-${tone} ${holders.some(({ user }) => isMe(user)) ? "is-own" : ""}`}

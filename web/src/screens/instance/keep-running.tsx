@@ -34,10 +34,10 @@ interface KeepProps {
 }
 
 export function Keep({ instance, details: { run, end }, onChange, onClose }: KeepProps) {
-  // The proposals stay while the dialog is open. An end that is days away isn't the reason for the visit.
-  const choices = useSignal(
-    proposals(end && (end.at < now.value + 24 * hour || !run?.spec?.idle_timeout_seconds) ? Math.max(end.at, now.value) : now.value),
-  ).value;
+  // If the end is days away, the user has come to prevent a stop for idle GPUs, and the proposals begin now.
+  const postponesEnd = end && (end.at < now.value + 24 * hour || !run?.spec?.idle_timeout_seconds);
+  const after = postponesEnd ? Math.max(end.at, now.value) : now.value;
+  const choices = useSignal(proposals(after)).value; // the signal keeps the first value while the dialog is open
   const typed = useSignal(inputValue(choices[0] ?? now.value + hour));
   const until = new Date(typed.value).getTime();
   const problem = until > now.value && until < now.value + longest ? undefined : "Choose a time within the next 30 days.";

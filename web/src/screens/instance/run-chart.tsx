@@ -135,15 +135,9 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
 function labelsOf({ from, until, idleGpus, isBroken, cost }: Span, gpus: number, run: Run): string[] {
   const length = span(until - from);
   if (isBroken) return [`broken ${length}, not charged`, "broken", "✕"];
-  const word = idleGpus
-    ? idleGpus < gpus
-      ? `${idleGpus} of ${gpus} GPUs idle`
-      : "idle"
-    : run.times?.running
-      ? gpus
-        ? "used"
-        : "ran"
-      : "starting for";
+  const idleWord = idleGpus < gpus ? `${idleGpus} of ${gpus} GPUs idle` : "idle";
+  const busyWord = gpus ? "used" : "ran";
+  const word = idleGpus ? idleWord : run.times?.running ? busyWord : "starting for";
   return cost > 0 ? [`${word} ${length}, ${money(cost)}`, money(cost)] : [`${word} ${length}`, length];
 }
 
@@ -158,8 +152,10 @@ function loadOf({ lanes, measurements, run }: Details): [number, number][] {
     const known = series.flatMap((one) => one?.[at] ?? []);
     return known.length ? [[seconds * 1000, known.reduce((sum, value) => sum + value) / known.length]] : [];
   });
-  const isFiner = recent.length > 0 && (lanes?.load.filter(([at]) => at >= recent[0][0]).length ?? 0) * 4 >= (lanes?.load.length ?? 0); // in a long run, the detail would be noise
-  return isFiner ? [...(lanes?.load.filter(([at]) => at < recent[0][0]) ?? []), ...recent] : (lanes?.load ?? []);
+  const coarse = lanes?.load ?? [];
+  // In a long run, the detail would be noise.
+  const coversQuarter = recent.length > 0 && coarse.filter(([at]) => at >= recent[0][0]).length * 4 >= coarse.length;
+  return coversQuarter ? [...coarse.filter(([at]) => at < recent[0][0]), ...recent] : coarse;
 }
 
 /** Returns the outline of the load. The last value continues to the end, and the first value back to a near start. */

@@ -67,12 +67,7 @@ function header(name: string, type: string, size: number, modified: number): Uin
   write(148, " ".repeat(8)); // the checksum is calculated with blanks here
   write(156, type);
   write(257, "ustar\0" + "00");
-  write(
-    148,
-    `${octal(
-      block.reduce((sum, byte) => sum + byte, 0),
-      6,
-    )}\0 `,
-  );
+  const checksum = block.reduce((sum, byte) => sum + byte, 0);
+  write(148, `${octal(checksum, 6)}\0 `);
   return block;
 }

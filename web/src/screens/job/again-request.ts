@@ -36,7 +36,10 @@ export function requestOf(job: Instance, command: string[], changed: Record<stri
     if (!(value > 0) || !Number.isSafeInteger(value)) mistake ||= `${label} must be a number above 0.`;
     return value || 0;
   };
-  if (changed.name?.trim()) flags.push(`--name ${quote((request.name = changed.name.trim()))}`);
+  if (changed.name?.trim()) {
+    request.name = changed.name.trim();
+    flags.push(`--name ${quote(request.name)}`);
+  }
   const sweep = job.job_array?.sweep?.map(({ name, values }) => {
     if (changed[`sweep.${name}`] === undefined) return { name, values };
     values = splitValues(changed[`sweep.${name}`]);
@@ -46,9 +49,15 @@ export function requestOf(job: Instance, command: string[], changed: Record<stri
   });
   if (job.job_array) request.job_array = { sweep, indexes: (changed.indexes ?? job.job_array.indexes)?.replaceAll(" ", "") };
   if (changed.indexes !== undefined) flags.push(`--array ${quote(request.job_array!.indexes!)}`);
-  if (changed.gpus) flags.push(`--gpus ${(request.resources!.gpu_count = Number(changed.gpus))}`);
+  if (changed.gpus) {
+    request.resources!.gpu_count = Number(changed.gpus);
+    flags.push(`--gpus ${request.resources!.gpu_count}`);
+  }
   for (const { field, label, factor, flag } of amounts) {
-    if (changed[field] !== undefined) flags.push(flag((request.resources![field] = numberOf(label, changed[field], factor))));
+    if (changed[field] === undefined) continue;
+    const value = numberOf(label, changed[field], factor);
+    request.resources![field] = value;
+    flags.push(flag(value));
   }
   if (changed.budget !== undefined) {
     request.budget_micro_usd = changed.budget.trim() ? numberOf("The budget", changed.budget, 1e6) : null;
@@ -58,12 +67,8 @@ export function requestOf(job: Instance, command: string[], changed: Record<stri
     if (!changed.command.trim()) mistake ||= "The command can't be empty.";
     request.command = commandOf(changed.command, command);
   }
-  const words = request.command && [
-    "--",
-    ...(lineOf(request.command) === changed.command && request.command[0] === "/.berth/helper" ? [changed.command] : request.command).map(
-      quote,
-    ),
-  ];
+  const isShellLine = request.command?.[0] === "/.berth/helper" && lineOf(request.command) === changed.command;
+  const words = request.command && ["--", ...(isShellLine ? [changed.command] : request.command).map(quote)];
   const line = ["berth job again", quote(job.name), workspaceOption(job.workspace), ...flags, ...(words ?? [])].filter(Boolean).join(" ");
   return { request, line, mistake };
 }

@@ -92,7 +92,9 @@ export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPo
   const taken: number[][] = []; // places of labels; the label of a later line wins
   const labelled = lines.toReversed().filter(({ label, curve }) => {
     const end = label && pointsOf(curve).findLast(Boolean);
-    return end && !taken.some(([x, y]) => Math.abs(x - end[0]) < 90 && Math.abs(y - end[1]) < 13) && taken.push(end);
+    if (!end || taken.some(([x, y]) => Math.abs(x - end[0]) < 90 && Math.abs(y - end[1]) < 13)) return false;
+    taken.push(end);
+    return true;
   });
   return (
     <div ref={box} class="metric-chart fades" style={{ height: `${height}px` }}>

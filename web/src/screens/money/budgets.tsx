@@ -27,10 +27,7 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
   const refresh = async () => void (await Promise.all([usages.refresh(), spending.refresh()]));
   const edited = useSignal<string | undefined>(undefined); // not in the row, which goes when a colleague adds a workspace
   const all = spending.value.value?.budgets;
-  const budgets =
-    all && all.length > mostBudgets
-      ? all.toSorted((a, b) => +!!b.used_up_at - +!!a.used_up_at || +!b.workspace - +!a.workspace).slice(0, mostBudgets)
-      : all;
+  const budgets = all && all.length > mostBudgets ? all.toSorted(byUrgency).slice(0, mostBudgets) : all;
   return (
     <Section title="Limits" class="money-limits">
       {!budgets && !spending.error.value && <Skeleton width="100%" />}
@@ -51,6 +48,9 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
     </Section>
   );
 }
+
+/** Puts the budgets first that will be used up, and then those of the cluster. */
+const byUrgency = (a: BudgetForecast, b: BudgetForecast) => +!!b.used_up_at - +!!a.used_up_at || +!b.workspace - +!a.workspace;
 
 /** Returns the name of a budget, such as "Today, you" or "December, everybody". */
 function titleOf({ budget, day, user, workspace }: BudgetForecast): string {

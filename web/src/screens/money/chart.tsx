@@ -86,7 +86,9 @@ export function Chart({ period, present, groups, outlook, rate, pointed }: Chart
     );
     hovered.value = at >= 0 && at < (layers[0]?.steps.length ?? 0) ? at : undefined;
   };
-  const label = `Costs of ${nameOf(period, present)}: ${money(total)}${limit === undefined ? "" : ` of ${limitText(limit)}`}${outlook ? `, about ${roughMoney(forecast)} at the end` : ""}. The table below has the parts.`;
+  const ofLimit = limit === undefined ? "" : ` of ${limitText(limit)}`;
+  const atEnd = outlook ? `, about ${roughMoney(forecast)} at the end` : "";
+  const label = `Costs of ${nameOf(period, present)}: ${money(total)}${ofLimit}${atEnd}. The table below has the parts.`;
   return (
     <div class="money-chart fades" ref={ref}>
       <svg

@@ -55,8 +55,10 @@ export function Chart({ hosts, timeline, span, now, isFoldable, only, colouring,
     return layOut(hosts, span, { width: width.value, height: height.value - otherParts, isFoldable, isOpen });
   }, [hosts, span.from, span.to, width.value, height.value, isFoldable, open]);
   const scene = useMemo(() => ({ layout, now, timeline, only, colouring }), [layout, now, timeline, only, colouring]);
-  const toggle = (host: Host) =>
-    setQuery({ open: layout.rows.flatMap((row) => (row.isFolded === (row.host === host) ? [row.host.name] : [])).join() });
+  const toggle = (host: Host) => {
+    const openRows = layout.rows.filter((row) => (row.host === host ? row.isFolded : !row.isFolded));
+    setQuery({ open: openRows.map((row) => row.host.name).join() });
+  };
   return (
     <div ref={box} class={layout.isNarrow ? "lanes narrow" : "lanes"} style={{ "--names": `${layout.names}px` }} aria-busy={!timeline}>
       {width.value > 0 && (

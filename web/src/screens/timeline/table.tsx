@@ -11,16 +11,12 @@ import { blockHref, describe } from "./words";
 const pageSize = 200;
 
 /** Returns what a block stands for. Lanes that aren't neighbours split one thing into several blocks. */
-const sourceOf = (block: Block) =>
-  block.kind === "run"
-    ? block.run
-    : block.kind === "expected"
-      ? block.entry
-      : block.kind === "outage"
-        ? block.outage
-        : block.kind === "reserved"
-          ? block.reservation
-          : block;
+function sourceOf(block: Block) {
+  if (block.kind === "run") return block.run;
+  if (block.kind === "expected") return block.entry;
+  if (block.kind === "outage") return block.outage;
+  return block.kind === "reserved" ? block.reservation : block;
+}
 
 export function BlockTable({
   hosts,
