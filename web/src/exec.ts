@@ -1,5 +1,6 @@
 // A process in a container over a websocket. Each binary message is a frame: one byte with the channel,
 // then the content. The operation "exec-in-instance" in the OpenAPI document describes the protocol.
+// A kept terminal is a shell in the container that outlives the connection, as in tmux.
 
 export interface Size {
   columns: number;

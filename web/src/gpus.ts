@@ -1,4 +1,5 @@
 // The state of GPUs for people.
+// A drain takes a GPU out of use: new runs avoid the GPU, and the runs that hold the GPU are stopped at a deadline.
 import type { Tone } from "./components/badges";
 import { inLocalTime, when } from "./format";
 import type { Device } from "./model";

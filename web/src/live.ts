@@ -48,6 +48,7 @@ export function connect() {
     const hasAnswer = await bodyOf(request).catch(() => undefined);
     if (isClosed) return;
     if (!hasAnswer) return retry();
+    // A position is "INDEX.NUMBER": the index of an entry of the Raft log, and the number of an event of this entry.
     position ??= `${(await request).response.headers.get("X-Berth-Index")}.${2 ** 32 - 1}`; // behind all events of this log index
     stream = new EventSource(`/berth/v1/events/stream?after=${position}`);
     stream.onopen = () => {

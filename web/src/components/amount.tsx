@@ -22,7 +22,7 @@ interface LiveAmountProps {
 /** An amount that grows each second, and stands still while the page has no connection. */
 export function LiveAmount({ micro = 0, perHour = 0, at, format = cents }: LiveAmountProps) {
   const ticking = useRef<Ticking | undefined>(undefined);
-  if (perHour > 0) void beat.value;
+  if (perHour > 0) void beat.value; // reading the signal renders this component again each second
   if (!isStale.value || !ticking.current) ticking.current = advance(ticking.current, { micro, perHour, at }, Date.now());
   return <span class="amount">{format(ticking.current.shown)}</span>;
 }

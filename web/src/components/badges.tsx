@@ -1,3 +1,4 @@
+// Small signs for people and for states.
 import type { ComponentChildren } from "preact";
 import { colour, initials, isMe } from "../people";
 

@@ -1,4 +1,4 @@
-// Small parts that all screens use.
+// Buttons, dialogs and the fields of forms.
 import { useSignal } from "@preact/signals";
 import { cloneElement, type ComponentChildren, type JSX } from "preact";
 import { useId, useLayoutEffect, useRef } from "preact/hooks";

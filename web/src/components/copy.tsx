@@ -1,3 +1,4 @@
+// Texts that the user can copy to the clipboard.
 import { useSignal } from "@preact/signals";
 
 /** A command for the terminal, with a copy button. */

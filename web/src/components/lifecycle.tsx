@@ -1,4 +1,5 @@
 // Buttons that start, stop, restart and delete an instance, or change its settings and the time of its deletion.
+// An array is a set of similar jobs. The instance that stands for the whole array has job_array; each member has its id in array.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { api, bodyOf } from "../api";
@@ -81,6 +82,7 @@ export function GiveMore({ instance, onChange }: LifecycleProps) {
   if (!remedy || !mayChange(instance)) return null;
   const isRunning = instance.status === "RUNNING";
   const run = async () => {
+    // The field "resources.memory_mib" becomes { resources: { memory_mib: value } }.
     const body = remedy.field.split(".").reduceRight<unknown>((value, name) => ({ [name]: value }), remedy.value) as object;
     await bodyOf(api.PATCH("/berth/v1/instances/{id}", { params: { path: { id: instance.array ?? instance.id } }, body })); // a member changes with its array
     await verbs[isRunning ? "restart" : "start"](instance);

@@ -1,3 +1,4 @@
+// What a screen shows instead of data: while the data loads, if there is none, and after an error.
 import type { ComponentChildren } from "preact";
 import { isStale } from "../live";
 import type { Resource } from "../resource";

@@ -1,3 +1,5 @@
+// When an instance is deleted automatically: at a time that the user has set (lifetime), or some time after the end of a job (retention).
+// The storage policy says how long the files stay after that, such as "retain:45" for 45 days.
 import { berth } from "../commands";
 import { when } from "../format";
 import { mayChange } from "../me";

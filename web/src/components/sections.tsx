@@ -1,4 +1,4 @@
-// The parts from which screens are made: the head, sections, people, states and small curves.
+// The head and the sections of a screen.
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import { href } from "../router";

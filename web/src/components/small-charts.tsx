@@ -1,3 +1,4 @@
+// Charts that fit into a line of text.
 import type { ComponentChildren } from "preact";
 
 /** A share from 0 to 1 as a bar, with a text that says the same. */

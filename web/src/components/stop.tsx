@@ -1,4 +1,4 @@
-// Stopping with Undo, and other short messages at the bottom of the window.
+// Stopping instances, with Undo.
 import { signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { api, bodyOf } from "../api";

@@ -1,3 +1,4 @@
+// Short messages: at the bottom of the window, and for screen readers.
 import { signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { Action } from "./controls";

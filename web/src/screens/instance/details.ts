@@ -1,4 +1,5 @@
-// What the screen reads besides the instance.
+// What the screen of an instance reads besides the instance: its latest run, the history of its GPUs (lanes), its place in the queue, its
+// measurements, and the addresses of its ports.
 import { api, bodyOf } from "../../api";
 import { readEndpoints } from "../../components/connect";
 import { eventsOf, now, useResource } from "../../live";

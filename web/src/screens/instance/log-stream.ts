@@ -55,6 +55,7 @@ async function readOnce({ instance, run, onLines, onError }: Options, signal: Ab
     api.GET("/berth/v1/instances/{id}/logs", { params: { path: { id: instance }, query }, parseAs: "stream", signal }),
   );
   onError(undefined);
+  // After a reconnection, the server sends all lines with the time of the last line again. isNew skips those that were shown.
   let repeated = seen.count;
   const isNew = ({ time }: Line) => {
     if (time === seen.time && repeated > 0) {

@@ -1,3 +1,5 @@
+// The warnings and the advice below the headline of an instance. The server suggests two kinds of commands: a remedy gives the instance
+// more of a resource that was too small, and a fix prevents an end that is near.
 import { berth, withWorkspace } from "../../commands";
 import { Asked } from "../../components/ask-owner";
 import { Command } from "../../components/copy";

@@ -1,4 +1,5 @@
-// The life of the latest run as a band: the wait, the load, used and idle time with their prices, and what comes next.
+// The latest run of an instance as a horizontal band over time: the wait, the load, used and idle time with their prices, and what comes
+// next.
 import { useSignal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { clock, day, money, span, when } from "../../format";
@@ -38,7 +39,10 @@ export function RunChart({ instance, details }: RunChartProps) {
 
 const timeOf = (text: string | undefined) => (text ? Date.parse(text) : undefined);
 
-/** Returns the moments of a run in ms, and the part of the time that the band shows. */
+/**
+ * Returns the moments of a run in ms. last is its end or the present, expected the start of a waiting run, and next the coming end.
+ * The band shows the time between from and to, which includes the coming end only if that end is near.
+ */
 function momentsOf(run: Run, { queue, end }: Details, isWide: boolean) {
   const created = timeOf(run.times?.created) ?? now.value;
   const placed = timeOf(run.times?.assigned);
@@ -46,7 +50,8 @@ function momentsOf(run: Run, { queue, end }: Details, isWide: boolean) {
   const last = ended ?? Math.max(staleSince.value ?? now.value, placed ?? created);
   const expected = placed || ended ? undefined : timeOf(queue?.starts_at);
   const next = ended ? undefined : placed ? end?.at : expected && timeOf(queue?.ends_at);
-  const first = placed && placed - created > last - placed ? placed - (last - placed) / 4 : created; // a long wait would leave no room for the run
+  // A long wait is cut off, because it would leave no room for the run.
+  const first = placed && placed - created > last - placed ? placed - (last - placed) / 4 : created;
   const past = Math.max(last - first, ended ? 1000 : shortest);
   const ahead = Math.max(last, expected ?? last);
   const room = ended ? 0 : expected ? Math.max(past, ahead - first) : past / 2;
@@ -174,7 +179,7 @@ const Stripes = ({ id, angle, colour }: { id: string; angle: number; colour: str
 
 let ruler: CanvasRenderingContext2D | undefined;
 
-/** Returns the width of a plate for a text, in pixels. */
+/** Returns the width of a label for a text, in pixels. */
 function widthOf(text: string): number {
   ruler ??= Object.assign(document.createElement("canvas").getContext("2d")!, {
     font: `600 12px ${getComputedStyle(document.body).fontFamily}`,

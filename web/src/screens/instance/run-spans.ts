@@ -1,8 +1,10 @@
-// The life of a run as spans of time with their prices. All times are in ms.
+// Cuts a run into spans of used, idle and broken time, with their costs. The source is the server's timeline, in which a lane is the
+// history of one GPU. All times are in ms.
 import type { components } from "../../native.gen";
 
 type Timeline = components["schemas"]["Timeline"];
 
+/** A time in which some GPUs of the run were idle or broken. Stretches can overlap; spans can't. */
 interface Stretch {
   from: number;
   until: number;
@@ -23,6 +25,7 @@ export interface Lanes {
   idleSince: number | undefined;
 }
 
+/** The load of a lane is base64 with one byte for each step of time: a percentage, or this value. */
 const unknownLoad = 255;
 
 export function findLanes(timeline: Timeline, id: string): Lanes | undefined {
@@ -66,7 +69,7 @@ export interface Span {
   cost: number;
 }
 
-/** Cuts the time of a run where GPUs become idle, busy or broken. The used time shares what the idle time leaves of the cost. */
+/** Cuts the time of a run where GPUs become idle, busy or broken. The cost that isn't idle cost is spread over the used time. */
 export function cutSpans(from: number, until: number, cost: number, lanes: Lanes | undefined): Span[] {
   const clip = (parts: Stretch[] = []) =>
     parts

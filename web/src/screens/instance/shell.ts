@@ -1,4 +1,7 @@
-// The terminal emulator and its connection. This file is loaded with the first terminal.
+// The terminal emulator (xterm.js) and its connection. This file is loaded with the first terminal. The shell runs in a kept terminal,
+// which outlives the connection, as in tmux. Each connection first gets the earlier output again. The container reports its state by
+// marks, which are escape sequences in the output: "replayed" (the earlier output is complete), "moved" (another window has taken the
+// terminal), and "ended;CODE".
 import { FitAddon } from "@xterm/addon-fit";
 import { type ITheme, Terminal } from "@xterm/xterm";
 import { shellCommand } from "../../commands";

@@ -55,6 +55,7 @@ function record(key: string, value: string): Uint8Array {
   return full;
 }
 
+/** Returns a ustar header. type is "0" for a file, "5" for a directory, and "x" for extended records. */
 function header(name: string, type: string, size: number, modified: number): Uint8Array<ArrayBuffer> {
   const block = new Uint8Array(blockSize);
   const write = (at: number, text: string) => block.set(encoder.encode(text), at);

@@ -36,6 +36,7 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
   const idleSince = ({ run }: Instance) => activity.gpus.value.get(run)?.idleSince;
   const startOf = ({ id }: Instance) => activity.starts.value?.get(id);
   const idle = running.find(idleSince);
+  // "z" sorts an unknown start after all times.
   const [next] = withStatus(own, "PENDING").sort((a, b) => (startOf(a) ?? "z").localeCompare(startOf(b) ?? "z"));
   const failed = withStatus(own, "FAILED").find(({ since }) => now.value - Date.parse(since ?? "") < dayMs);
   const price = rate > 0 && (

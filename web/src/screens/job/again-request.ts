@@ -1,3 +1,4 @@
+// Converts between a job and the texts of the form "Again with…", which submits a changed copy of the job.
 import { quote, workspaceOption } from "../../commands";
 import { flagSize } from "../../format";
 import type { Instance } from "../../model";

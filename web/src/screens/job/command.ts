@@ -23,6 +23,7 @@ export function linesOf(command: string[]): string {
 export function commandOf(line: string, before: string[]): string[] {
   if (isShellLine(before)) return [...before.slice(0, -1), line];
   const plain = line.replaceAll("\\\n", " ").trim();
+  // A part of a word is in single quotes, in double quotes without expansions, escaped by a backslash, or plain.
   const part = /'([^']*)'|"([^"$`\\]*)"|\\(.)|((?:[\w@%+=:,./-]|\{\w+\}|[^\0-\x7f])+)/g;
   const words = plain.match(new RegExp(`(?:${part.source})+`, "g")) ?? [];
   const rest = plain.replace(part, "");

@@ -10,7 +10,7 @@ import { instanceHref } from "../../router";
 
 /** Lists all members of the gang of a job, with links to the other members. */
 export function GangMembers({ member }: { member: Instance }) {
-  const array = `${member.group}_all`;
+  const array = `${member.group}_all`; // the id that stands for all members of the gang
   const resource = useResource<Instance[]>(
     () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array, ...page } } })),
     [array],

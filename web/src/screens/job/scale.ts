@@ -1,3 +1,5 @@
+// The ranges and the ticks of the axes in the charts of metrics.
+
 /** The values that a chart shows, and the place of a value from 0 (bottom) to 1 (top). */
 export interface Scale {
   low: number;
@@ -11,6 +13,7 @@ export function scaleOf(curves: (number | null)[][]): Scale {
   const finite = curves.map((values) => values.filter((value) => value !== null)).filter((values) => values.length > 0);
   const highs = finite.map((values) => Math.max(...values)).sort((a, b) => a - b);
   const lows = finite.map((values) => Math.min(...values)).sort((a, b) => b - a);
+  // The usual range reaches to the highs and the lows of three quarters of the curves. A value beyond it by more than reach is an outlier.
   const usual = Math.floor((finite.length - 1) * 0.75);
   const reach = finite.length > 2 && finite.some((values) => values.length > 1) ? 0.5 * (highs[usual] - lows[usual]) || Infinity : Infinity;
   // A curve that begins outside of the usual range has no outlier: the curve is only different.

@@ -25,7 +25,7 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
   const chosen = chosenWorkspace();
   const usages = useWorkspaceUsages(chosen ? [chosen] : openWorkspaces().slice(0, mostWorkspaces));
   const refresh = async () => void (await Promise.all([usages.refresh(), spending.refresh()]));
-  const edited = useSignal<string | undefined>(undefined); // not in the row, which goes when a colleague adds a workspace
+  const edited = useSignal<string | undefined>(undefined); // id of a workspace; its dialog stays open if its row disappears
   const all = spending.value.value?.budgets;
   const budgets = all && all.length > mostBudgets ? all.toSorted(byUrgency).slice(0, mostBudgets) : all;
   return (

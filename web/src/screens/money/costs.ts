@@ -52,6 +52,7 @@ export function useCosts(
   present: number,
 ): { groups?: Group[]; sources: Resource<unknown>[] } {
   const columns = [period.unit === "day" ? "hour" : "day", by, ...(by === "project" ? (["workspace"] as const) : [])] as const;
+  // Only the rows of the present month are read again and again.
   const growsFrom = Math.min(period.until, Math.max(period.from, periodAt("month", present).from));
   const earlier = useRows(scope, period.from, growsFrom, [...columns], false);
   const recent = useRows(scope, growsFrom, period.until, [...columns], present < period.until);

@@ -1,3 +1,5 @@
+// The columns of the table of a sweep (one job for each combination of parameter values). The goal is the metric by which the runs are
+// compared.
 import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
 import { money, span } from "../../format";
@@ -14,6 +16,7 @@ export interface Column {
   cell: (run: SweepRun) => ComponentChildren;
   /** Runs without a value come last in both directions. */
   sort?: (run: SweepRun) => number | string | undefined;
+  /** Whether the column is shown by default. */
   isUsual: boolean;
   /** A phone leaves out the column, unless the user has chosen columns. */
   isMinor?: boolean;

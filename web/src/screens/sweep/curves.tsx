@@ -1,4 +1,5 @@
 // The curves of all runs of a sweep. Runs that have written only one value are dots above their parameter.
+// A sweep has one run for each combination of parameter values. The goal is the metric by which the runs are compared.
 import { useMemo } from "preact/hooks";
 import { Section } from "../../components/sections";
 import { colour } from "../../people";

@@ -1,3 +1,5 @@
+// Reads the members of a sweep and their metrics. A sweep is an array of jobs, its members, with one job for each combination of
+// parameter values.
 import { useEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
 import { readInstance } from "../../data";
@@ -34,6 +36,7 @@ export function useReports(array: Instance) {
   const curve = useRef(query("metric"));
   const reports = useMetrics(array, async () => {
     if (!mayRead(array)) return [];
+    // The choice depends on the names in the answer, so the curves may need a second request.
     const asked = curve.current;
     const answer = await readMetrics(array.id, asked);
     curve.current = chosenMetric(answer);

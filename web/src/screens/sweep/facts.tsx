@@ -1,3 +1,4 @@
+// The owner, the resources and the cost of a sweep (an array of jobs), beside the table of its runs.
 import { LiveAmount } from "../../components/amount";
 import { Person } from "../../components/badges";
 import { rateOf } from "../../data";

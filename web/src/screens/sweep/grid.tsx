@@ -1,4 +1,6 @@
 // The runs of a sweep as a grid: the darker a cell, the better its value.
+// With two or more parameters, two of them are the axes. Without axes, the cells fill the rows in order, and up to 40 cells get a
+// caption. Cells that are too small for a text show only their colour.
 import { computed, useSignal } from "@preact/signals";
 import { Fragment } from "preact";
 import { useMemo, useRef } from "preact/hooks";

@@ -1,3 +1,5 @@
+// The sentences at the top of the screen of a sweep. A sweep is an array of jobs, its members, with one job for each combination of
+// parameter values.
 import { Fragment } from "preact";
 import { NotifyMe } from "../../components/notify";
 import { count, listOf, when } from "../../format";

@@ -1,4 +1,5 @@
 // The screen of an array or a sweep: the best run so far, a grid, curves and a table, which all point at the same run.
+// A sweep is an array of jobs, its members, with one job for each combination of parameter values.
 import { useSignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { State } from "../../components/badges";

@@ -1,4 +1,5 @@
 // The runs of a sweep with their parameters and results: which run is the best, and when all runs end.
+// A sweep is an array of jobs, its members, with one job for each combination of parameter values.
 import type { StateKind } from "../../components/badges";
 import type { Instance } from "../../model";
 import { byImportance, isNumeric, type Metric, type MetricCurve, type Report } from "../job/metrics";
@@ -115,6 +116,7 @@ export function forecastOf(runs: SweepRun[]): { time: number; cost: number } | u
   if (!usual || !running.length) return undefined;
   const left = running.map(({ time = 0 }) => Math.max(0, usual - time)).sort((a, b) => a - b);
   const waiting = runs.filter(({ member }) => member.status === "PENDING").length;
+  // The waiting runs take the places of the running runs in turn. ends has the time until each place is free.
   const ends = left.map((time, at) => time + usual * Math.ceil(Math.max(0, waiting - at) / left.length));
   const rate = running.reduce((sum, { member }) => sum + (member.latest_run?.rate_micro_usd_per_hour ?? 0), 0) / running.length;
   return { time: Math.max(...ends), cost: (ends.reduce((sum, time) => sum + time, 0) * rate) / 3_600_000 };

@@ -1,3 +1,4 @@
+// The parts of an item in the list "Needs attention" on the home screen.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { Dialog } from "../../components/controls";

@@ -1,4 +1,5 @@
-// The blocks of the timeline: which lanes and which time each run, reservation, outage and free field covers.
+// Converts the server's timeline and queue into blocks. A lane is the row of one GPU, with time from left to right. A block is a
+// rectangle on the lanes: a run, the expected place of a waiting run, a reservation, an outage, or free time. Times are in ms.
 import { groupBy } from "../../lists";
 import type { HostLanes, IdleSpan, Lane, LaneReservation, LaneRun, Outage, QueueEntry, Timeline } from "../../model";
 import { contains, minute, overlaps, type Span } from "./span";
@@ -214,6 +215,7 @@ function findSweeps(runs: RunBlock[], now: number): Sweep[] {
   }
   const sweeps: Sweep[] = [];
   for (const row of rows.sort((a, b) => a.first - b.first)) {
+    // Two rows are alike if they share at least 60 % of their time.
     const isAlike = (other: Sweep) =>
       Math.min(other.to, row.to) - Math.max(other.from, row.from) >= 0.6 * (Math.max(other.to, row.to) - Math.min(other.from, row.from));
     const above = sweeps.find(

@@ -1,4 +1,5 @@
 // The picture: the axis, the names of the hosts, and the lanes on a canvas.
+// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
@@ -22,6 +23,7 @@ interface Props extends Handlers {
   span: Span;
   now: number;
   isFoldable: boolean;
+  /** The person or project whose blocks keep their colour; empty: all blocks do. */
   only: string;
   colouring: Colouring;
   /** Returns what is below the lanes and shares their axis. */

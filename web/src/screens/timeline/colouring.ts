@@ -1,4 +1,4 @@
-// Whose colour a block has: the colour of its person, or in a crowd the colour of its project.
+// The colour of a block, which is a rectangle of the timeline such as a run: that of its owner, or with many people that of its project.
 import type { LaneRun, Timeline } from "../../model";
 import { colour, colourOf, type Use } from "../../people";
 import { type Block, ownerOf } from "./blocks";

@@ -1,4 +1,5 @@
 // What the timeline reads. Other workspaces cause no events that the user may read, so everything is also polled.
+// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time.
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import { api, bodyOf, listAll } from "../../api";
 import { readDevices } from "../../data";
@@ -98,6 +99,7 @@ function useAnswers(range: Range) {
 
 /** Reads the number of free MIG slices of each GPU, but only in a cluster that may have slices. */
 function useFreeSlices(present: Timeline | undefined) {
+  // A GPU may have slices if it isn't free although it has neither an outage nor a run on the whole GPU.
   const isNeeded = !!present?.hosts.some(({ lanes, runs, outages }) =>
     lanes.some(
       ({ index, free }) =>

@@ -1,4 +1,6 @@
 // Draws the lanes. layout.ts says where each block is; this file says how a block looks.
+// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time. Each
+// person has three shades: held (pale) fills a run, load shows how busy its GPUs are, and edge is for lines.
 import { clock, count, money, span as duration, when } from "../../format";
 import type { Lane, Timeline } from "../../model";
 import { initials, isMe, youOr } from "../../people";

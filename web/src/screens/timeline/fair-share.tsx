@@ -1,4 +1,4 @@
-// Whose turn is next in the queue, and why.
+// The dialog that explains the order of the queue. The server computes a fair-share score for each user from the use of GPUs.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { withWorkspace } from "../../commands";

@@ -1,3 +1,5 @@
+// The item of the list "Needs attention" about warnings and outages. An outage is a time in which GPUs are broken, or their host is down
+// or in maintenance. A host has one lane for each GPU.
 import { State } from "../../components/badges";
 import { count, inLocalTime, when } from "../../format";
 import { me } from "../../me";

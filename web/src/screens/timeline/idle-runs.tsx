@@ -1,3 +1,4 @@
+// The items of the list "Needs attention" about runs that hold GPUs without using them.
 import { LiveAmount } from "../../components/amount";
 import { Asked, AskOwner } from "../../components/ask-owner";
 import { Action } from "../../components/controls";

@@ -28,6 +28,7 @@ export function Home() {
   const { resource, queue, timeline, hosts, presentHosts, freeSlices, now } = useTimeline(settled);
   const status = useStatus().value.value;
   const reservations = useReservations();
+  // The GPUs and the time that the user wants to reserve. A value opens the dialog.
   const wish = useSignal<Wish | undefined>(undefined);
   const openReservation = useSignal("");
   const zoom = (direction: number) => setRange(zoomed(range, direction));

@@ -1,4 +1,6 @@
 // Where hosts and blocks are in the chart, in CSS pixels from the top left corner of the lanes. Nothing here draws.
+// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time. A Row has
+// all lanes of one host. A folded row has thin lanes without labels.
 import type { Area, Block, Host } from "./blocks";
 import { clamp, overlaps, type Span } from "./span";
 
@@ -107,6 +109,7 @@ export function neighbour(layout: Layout, current: Block | undefined, direction:
   const from = at < 0 ? { left: x, right: x, top: -1, bottom: -1 } : all[at].box;
   const way = at < 0 ? "down" : direction;
   const sign = way === "right" || way === "down" ? 1 : -1;
+  // The distance in the direction of the key decides; the offset across that direction only breaks ties.
   const distanceOf = (box: Box, index: number) => {
     if (way === "left" || way === "right") {
       const ahead = sign * (box.left - from.left || (index - at) / all.length); // blocks can begin at the same place

@@ -1,4 +1,5 @@
 // The names of the hosts and of their GPUs, beside the lanes.
+// A lane is the row of one GPU in the timeline. In a large cluster, a click on a name folds the lanes of the host to thin lines.
 import { hourly } from "../../format";
 import { href } from "../../router";
 import { activeRuns, type Host } from "./blocks";

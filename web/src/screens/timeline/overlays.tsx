@@ -1,3 +1,4 @@
+// HTML above the canvas of the timeline: the focus and the tooltip of a block, which is a rectangle such as a run or free time.
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import type { Block } from "./blocks";

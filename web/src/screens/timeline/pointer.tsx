@@ -1,4 +1,5 @@
 // What the mouse, a finger and the keyboard do on the lanes, and what appears above the lanes in answer.
+// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef } from "preact/hooks";

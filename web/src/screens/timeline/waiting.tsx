@@ -1,4 +1,5 @@
-// The waiting runs in their order: on the axis of the lanes if there is room, else as a list.
+// The waiting runs in their order, below the timeline. If there is room, each run is a line on the time axis, from the beginning of its
+// wait to its expected start. Otherwise the runs are a list.
 import { withWorkspace } from "../../commands";
 import { Avatar } from "../../components/badges";
 import { Section } from "../../components/sections";

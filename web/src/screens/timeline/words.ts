@@ -1,4 +1,5 @@
 // What the timeline says about a block, in labels, in the tooltip and in the table.
+// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time.
 import { count, gpuName, inLocalTime, listOf, money, span, when } from "../../format";
 import type { LaneRun, Outage, QueueEntry } from "../../model";
 import { youOr } from "../../people";
