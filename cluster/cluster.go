@@ -7,10 +7,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"net/http"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -134,23 +132,6 @@ func (c *Cluster) startMesh() {
 	c.tasks.Go(func() { role.run(c.ctx, c.fatal) })
 }
 
-// openKeys reads secret.key. Only a server without other servers creates the file.
-func (c *Cluster) openKeys() (err error) {
-	const advice = "run berthd rejoin, which gets the file from another server of the cluster"
-	path, m := filepath.Join(c.cfg.Dir, keysFile), c.membership.get()
-	if m.IsAlone() {
-		c.Keyring, err = keyring.Open(path)
-		return err
-	}
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s is gone: %s", path, advice)
-	}
-	if c.Keyring, err = keyring.Open(path); err != nil {
-		return fmt.Errorf("%w, or %s", err, advice)
-	}
-	return nil
-}
-
 func (c *Cluster) openStores() (err error) {
 	logger := raftLogger(c.log)
 	if sim := c.cfg.simulated; sim != nil {
@@ -210,21 +191,6 @@ func (c *Cluster) startRaft() error {
 		raft: c.raft, fsm: c.fsm, prepare: c.cfg.Prepare, queue: make(chan *proposal)}
 	c.reader = newReader(c)
 	return nil
-}
-
-func (c *Cluster) newRaftTransport() raft.Transport {
-	t := limitedTransport{checkDisk: c.checkDisk, pipeline: c.cfg.Timers.TransportTimeout, transfer: c.cfg.Timers.Election}
-	switch {
-	case c.cfg.simulated != nil:
-		t.fullTransport = c.cfg.simulated.transport
-	case c.cfg.Listen == "":
-		return newInmemTransport(string(c.raftID))
-	default:
-		t.fullTransport = idTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: streamLayer{c.network.mesh.link.Raft, c.network.mesh}, MaxPool: raftPool, Timeout: c.cfg.Timers.TransportTimeout, Logger: raftLogger(c.log),
-		})}
-	}
-	return t
 }
 
 // Run runs the work of the leader whenever this server leads. It returns nil after ctx has
@@ -294,7 +260,3 @@ func (c *Cluster) closeAll() error {
 // View returns the present state of this server. It may be older than the leader's state if
 // this server doesn't lead or has just started.
 func (c *Cluster) View() state.View { return c.fsm.view() }
-
-// SessionKey returns the key that protects the sessions of browsers, 32 bytes. All servers have the
-// same key.
-func (c *Cluster) SessionKey() []byte { return c.DeriveKey("browser sessions") }

@@ -15,20 +15,6 @@ import (
 	"berth/state"
 )
 
-// Prepare completes a command just before the command enters the log, on the leader, for example with ids. One
-// goroutine at a time calls Prepare. A command for the log of a later term is prepared again.
-type Prepare func(view state.View, cmd state.Command)
-
-// EventLog is the export of a server's events.
-type EventLog interface {
-	// Add gets events, see state.Store.OnEvents.
-	Add([]state.EventRecord)
-	// Flush is called before each snapshot, because a restart doesn't apply the entries in the snapshot again.
-	Flush()
-	// Read returns events from a number on for another server, see Cluster.EventsOf.
-	Read(from uint64) ([]state.EventRecord, error)
-}
-
 // Config configures a Cluster. Dir, NodeID and Store are required.
 type Config struct {
 	Dir    string       // data directory; log and snapshots are in its folder raft
@@ -75,6 +61,20 @@ type Config struct {
 	RaftMultiplier int
 
 	simulated *simulated // nil in production
+}
+
+// Prepare completes a command just before the command enters the log, on the leader, for example with ids. One
+// goroutine at a time calls Prepare. A command for the log of a later term is prepared again.
+type Prepare func(view state.View, cmd state.Command)
+
+// EventLog is the export of a server's events.
+type EventLog interface {
+	// Add gets events, see state.Store.OnEvents.
+	Add([]state.EventRecord)
+	// Flush is called before each snapshot, because a restart doesn't apply the entries in the snapshot again.
+	Flush()
+	// Read returns events from a number on for another server, see Cluster.EventsOf.
+	Read(from uint64) ([]state.EventRecord, error)
 }
 
 // simulated replaces disk and network in tests with simulated time.
@@ -150,11 +150,4 @@ func (cfg Config) raftConfig(leaderCh chan<- bool) *raft.Config {
 	conf.NotifyCh = leaderCh
 	conf.Logger = raftLogger(cfg.Log)
 	return conf
-}
-
-// newInmemTransport returns the transport of a server without a network. The address of the
-// server is its node id.
-func newInmemTransport(nodeID string) raft.Transport {
-	_, t := raft.NewInmemTransport(raft.ServerAddress(nodeID))
-	return t
 }

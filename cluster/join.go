@@ -13,7 +13,6 @@ import (
 	"berth/cluster/gpuhistory"
 	"berth/cluster/link"
 	"berth/cluster/trust"
-	"berth/internal/durablefile"
 	"berth/state"
 )
 
@@ -69,65 +68,6 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 		return out, err
 	}
 	return out, os.RemoveAll(filepath.Join(j.Dir, joiningFolder))
-}
-
-// memberFiles has the content of the new files of a host that a server has admitted.
-type memberFiles struct {
-	dir        string
-	identity   *trust.Identity
-	keys       []byte // content of secret.key; empty on a worker
-	membership Membership
-	movedTo    string // folder with the old files, after the first of rejoinSteps
-}
-
-// newMemberFiles returns the files of a host with the configured address.
-func (j *JoinConfig) newMemberFiles(old *trust.Identity, answer *joinAnswer, wasMember bool) (*memberFiles, error) {
-	files, err := newMemberFiles(j.Dir, old, answer, wasMember)
-	if err == nil {
-		files.membership.Address, err = j.address(files.membership.Role)
-	}
-	return files, err
-}
-
-// newMemberFiles combines the key of the host with the answer of a server. A server that was a member of the cluster
-// before gets a new id in Raft.
-func newMemberFiles(dir string, old *trust.Identity, answer *joinAnswer, wasMember bool) (*memberFiles, error) {
-	identity, err := trust.NewIdentity(old.Key(), answer.Chain)
-	if err != nil {
-		return nil, err
-	}
-	peer := identity.Peer()
-	m := Membership{Role: peer.Role, Joined: true, Servers: answer.Servers, ServerAddresses: answer.ServerAddresses}
-	if wasMember && peer.Role == trust.Server {
-		m.RaftID = newRaftID(peer.Node)
-	}
-	m.RaftGroup, err = trust.RaftGroupOf(identity.Certificate())
-	return &memberFiles{dir: dir, identity: identity, keys: answer.Keys, membership: m}, err
-}
-
-// writeSteps returns the steps that write the files. cluster.json is written last, because berthd starts as a member as
-// soon as that file is written.
-func (f *memberFiles) writeSteps() []func() error {
-	return []func() error{
-		func() error {
-			if len(f.keys) == 0 {
-				return nil
-			}
-			return durablefile.Write(filepath.Join(f.dir, keysFile), f.keys)
-		},
-		func() error { return f.identity.Save(filepath.Join(f.dir, identityFile)) },
-		func() error { return saveNodeID(f.dir, f.identity.Peer().Node) },
-		func() error { return f.membership.save(f.dir) },
-	}
-}
-
-func runSteps(steps []func() error) error {
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // identityDir returns the directory with the id and the key for the join.

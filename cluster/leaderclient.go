@@ -2,16 +2,12 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"berth/cluster/link"
-	"berth/model"
-	"berth/state"
 )
 
 // leaderClient finds the leader, and sends requests to the leader if it is another server.
@@ -87,112 +83,3 @@ const (
 	pathIndex           = "/server/index"
 	pathLeaderHeartbeat = "/server/beat"
 )
-
-// errLeaderConnLost says that the connection broke while the leader handled a command.
-var errLeaderConnLost = errors.New("the connection to the leader broke")
-
-type proposedEntry struct {
-	Entry []byte `json:"entry"`
-}
-
-type proposedOutcome struct {
-	Result    state.Result `json:"result"`
-	NotLeader bool         `json:"not_leader,omitempty"` // the command wasn't proposed
-	Lost      string       `json:"lost,omitempty"`       // why the outcome is unknown; empty: Result is valid
-}
-
-// forward lets the leader propose a command, and waits until this server has applied the entry.
-func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command, caller state.Caller) (outcome, error) {
-	entry, err := p.encode(cmd, caller, time.Time{})
-	if err != nil {
-		return outcome{err: err}, nil
-	}
-	var out proposedOutcome
-	err = p.leader.call(ctx, leader, pathPropose, proposedEntry{entry}, &out)
-	switch {
-	case ctx.Err() != nil:
-		return outcome{}, errUnknownOutcome(caller, context.Cause(ctx))
-	case errors.Is(err, link.ErrNotSent) || out.NotLeader:
-		return outcome{err: raft.ErrNotLeader}, nil
-	case errors.Is(err, link.ErrBroken):
-		return outcome{err: errLeaderConnLost}, nil
-	case err != nil:
-		return outcome{err: err}, nil
-	case out.Lost != "":
-		return outcome{err: fmt.Errorf("%w: %s", raft.ErrLeadershipLost, out.Lost)}, nil
-	}
-	// The client should see its own write on this server. If the disk of this server hangs, the client gets the
-	// result before this server has applied the entry.
-	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
-	defer cancel()
-	if err := p.fsm.waitIndex(waiting, out.Result.Index, p.stopping); err != nil && (ctx.Err() != nil || waiting.Err() == nil) {
-		return outcome{}, errUnknownOutcome(caller, err)
-	}
-	return outcome{result: out.Result}, nil
-}
-
-// handleForwarded proposes a command that another server has sent with forward.
-func (p *proposer) handleForwarded(ctx context.Context, in proposedEntry) (proposedOutcome, error) {
-	cmd, caller, err := state.Decode(in.Entry)
-	if err != nil {
-		return proposedOutcome{}, err
-	}
-	r := p.leader.route()
-	if !p.leader.isLeader(&r) {
-		return proposedOutcome{NotLeader: true}, nil
-	}
-	proposal := newProposal(cmd, caller)
-	if err := submit(ctx, p.lifecycle, p.queue, proposal, r.changed, nil); err != nil {
-		return proposedOutcome{NotLeader: true}, nil //nolint:nilerr // nothing was done: the other server looks for the leader again
-	}
-	out, err := p.waitOutcome(ctx, proposal)
-	var refused *model.Error
-	switch {
-	case err != nil:
-		return proposedOutcome{Lost: err.Error()}, nil
-	case wasRejected(out.err):
-		return proposedOutcome{NotLeader: true}, nil
-	case errors.As(out.err, &refused):
-		return proposedOutcome{}, refused
-	case out.err != nil:
-		return proposedOutcome{Lost: out.err.Error()}, nil
-	}
-	return proposedOutcome{Result: out.result}, nil
-}
-
-// Heartbeat passes the heartbeat of a node to Config.OnHeartbeat on the leader. If this server finds no leader
-// within model.HeartbeatInterval, Heartbeat returns CodeUnavailable. Then a worker sends the heartbeat to another
-// server: without heartbeats the leader doesn't renew the leases of the worker's runs.
-func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
-	waiting, cancel := context.WithTimeout(ctx, model.HeartbeatInterval)
-	defer cancel()
-	for {
-		r := c.leader.route()
-		if r.client != nil {
-			return c.leader.call(ctx, r, pathLeaderHeartbeat, heartbeat, &struct{}{})
-		}
-		if c.leader.isLeader(&r) {
-			return c.recordHeartbeat(heartbeat)
-		}
-		if !waitFor(waiting, r.changed, nil) {
-			return errNoHeartbeat()
-		}
-	}
-}
-
-// recordHeartbeat takes a heartbeat on the leader. While this server's disk hangs, another server may have become the
-// leader. Then recordHeartbeat also returns an error, so that the node sends the heartbeat to another server.
-func (c *Cluster) recordHeartbeat(heartbeat model.Heartbeat) error {
-	if c.raft.State() != raft.Leader {
-		return errNoHeartbeat()
-	}
-	c.cfg.OnHeartbeat(heartbeat)
-	if c.checkDisk() != nil {
-		return errNoHeartbeat()
-	}
-	return nil
-}
-
-func errNoHeartbeat() error {
-	return model.Errorf(model.CodeUnavailable, "the heartbeat didn't reach a leader")
-}

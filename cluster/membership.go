@@ -9,10 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"strings"
 	"sync"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
 	"berth/cluster/nodeapi"
@@ -20,16 +18,6 @@ import (
 	"berth/cluster/trust"
 	"berth/internal/durablefile"
 	"berth/model"
-)
-
-// Names in the data directory.
-const (
-	raftFolder     = "raft"
-	membershipFile = "cluster.json"
-	identityFile   = "node.pem"
-	keysFile       = "secret.key"
-	nodeIDFile     = "node-id"
-	connectFile    = "server-addresses" // from Connect, one address on each line
 )
 
 // Membership is the content of cluster.json: what a host knows of its cluster before it has a connection. A host
@@ -198,27 +186,4 @@ func (c *Cluster) stopForGood(reason error, forbidStart func(*Membership)) {
 		c.log.Error("can't save that this server must not start again", "error", err)
 	}
 	c.fatal.Set(reason)
-}
-
-func saveNodeID(dir, id string) error {
-	return durablefile.Write(filepath.Join(dir, nodeIDFile), []byte(id+"\n"))
-}
-
-// LoadNodeID returns the id of this host from the file node-id in the data directory. The
-// first call creates the file.
-func LoadNodeID(dir string) (string, error) {
-	path := filepath.Join(dir, nodeIDFile)
-	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		id := uuid.Must(uuid.NewV7()).String() // crypto/rand never fails
-		return id, saveNodeID(dir, id)
-	}
-	if err != nil {
-		return "", fmt.Errorf("read the node id: %w", err)
-	}
-	id, err := uuid.Parse(strings.TrimSpace(string(text)))
-	if err != nil {
-		return "", fmt.Errorf("%s doesn't contain a node id: %w: restore a copy of the file, or run berthd rejoin if the cluster has other servers", path, err)
-	}
-	return id.String(), nil
 }

@@ -7,12 +7,10 @@ import (
 	"net/http"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"berth/cluster/link"
-	"berth/cluster/trust"
 	"berth/internal/retry"
 	"berth/model"
 )
@@ -110,27 +108,6 @@ func (m *mesh) dialError(node string) error {
 	found, _ := m.dialErrors.Load(node)
 	err, _ := found.(error)
 	return err
-}
-
-// renewalInterval is the time between checks whether a certificate must be renewed. A single timer for the time of the
-// renewal wouldn't notice that the clock was set or that the host was suspended.
-const renewalInterval = 30 * time.Second
-
-// renewIdentity renews each certificate of this host after half of its validity, until ctx ends.
-func (m *mesh) renewIdentity(ctx context.Context, identity *atomic.Pointer[trust.Identity], now func() time.Time, renew func(context.Context) error) {
-	for {
-		changed := m.notifier.Changed() // a server may have come within reach
-		if !identity.Load().IsDue(now()) {
-			changed = nil
-		} else if err := renew(ctx); err == nil {
-			changed = nil
-		} else if ctx.Err() == nil {
-			m.log.Warn("can't renew this host's certificate; retrying", "ends", identity.Load().NotAfter(), "error", err)
-		}
-		if !waitFor(ctx, changed, time.After(renewalInterval)) {
-			return
-		}
-	}
 }
 
 // serve registers a session and answers its requests until the session ends.

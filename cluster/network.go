@@ -1,18 +1,13 @@
 package cluster
 
 import (
-	"context"
-	"crypto/ed25519"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/http"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"berth/cluster/link"
 	"berth/cluster/trust"
@@ -121,50 +116,6 @@ func (n *network) disconnectRemovedNodes() {
 	}
 }
 
-const (
-	raftPool    = 3 // idle connections of Raft to each server
-	raftTimeout = 2 * time.Second
-)
-
-// renewIdentity loads the server's certificate, and issues a new certificate after half of its
-// validity. A server has the authority's key and needs no help for that.
-func (n *network) renewIdentity(context.Context) error {
-	path, now := filepath.Join(n.cfg.Dir, identityFile), n.cfg.Now()
-	self := trust.Peer{Node: n.cfg.NodeID, Role: trust.Server}
-	old, err := trust.LoadIdentity(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-	case err != nil:
-		return err
-	case old.Peer() == self && !old.IsDue(now) && trust.AuthorityHash(old.Authority()) == n.authority.Hash() && n.authority.HasRaftGroupOf(old.Certificate()):
-		n.identity.Store(old)
-		return nil
-	}
-	next, err := issueIdentity(n.authority, old, self, now)
-	if err != nil {
-		return err
-	}
-	n.identity.Store(next)
-	return next.Save(path)
-}
-
-// issueIdentity returns an identity with a new certificate, and with the key of the old
-// identity if there is one.
-func issueIdentity(authority *trust.Authority, old *trust.Identity, peer trust.Peer, now time.Time) (*trust.Identity, error) {
-	key, err := trust.NewKey()
-	if old != nil {
-		key = old.Key()
-	}
-	if err != nil {
-		return nil, err
-	}
-	chain, err := authority.Issue(key.Public(), peer, now)
-	if err != nil {
-		return nil, fmt.Errorf("make this host's certificate: %w", err)
-	}
-	return trust.NewIdentity(key, chain)
-}
-
 // AdvertiseAddress returns the address of a port as hosts should dial it: the configured
 // address, else the address that the port listens on, else this host's address on its default
 // route.
@@ -191,14 +142,6 @@ func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
 	host, _, _ = net.SplitHostPort(conn.LocalAddr().String())
 	return net.JoinHostPort(host, port), nil
 }
-
-// SSHHostKey returns the host key of the cluster's SSH gateway, which is the same on all servers.
-func (c *Cluster) SSHHostKey() ed25519.PrivateKey {
-	return ed25519.NewKeyFromSeed(c.DeriveKey("ssh host key"))
-}
-
-// AuthorityHash returns the fingerprint of the cluster's certificate authority.
-func (c *Cluster) AuthorityHash() string { return c.Authority().Hash() }
 
 // Address returns the advertised address of this server's port; empty: the port is closed.
 func (c *Cluster) Address() string {

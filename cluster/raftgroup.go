@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"io"
 	"sync"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"berth/cluster/link"
-	"berth/cluster/raftstore"
 	"berth/cluster/trust"
 	"berth/internal/words"
 	"berth/model"
@@ -25,46 +23,6 @@ import (
 type successor struct {
 	Group  model.RaftGroup `json:"group"`
 	Reason string          `json:"reason,omitempty"` // why this server must never start again, and what to do; berth doctor shows it
-}
-
-// raftHistory is the end of the log in the files of a server, before Raft runs.
-type raftHistory struct {
-	index, term   uint64 // of the last entry; 0: there is neither a snapshot nor a log
-	configuration raft.Configuration
-}
-
-// readRaftHistory passes the newest snapshot to restore, and then each later command of the log to apply.
-func readRaftHistory(stores *raftstore.Store, restore func(io.Reader) error, apply func(*raft.Log) error) (h raftHistory, err error) {
-	snapshots, err := stores.Snapshots().List()
-	if err != nil {
-		return h, err
-	}
-	if len(snapshots) > 0 {
-		meta, file, err := stores.Snapshots().Open(snapshots[0].ID)
-		if err != nil {
-			return h, fmt.Errorf("the newest snapshot: %w", err)
-		}
-		defer file.Close()
-		if err := restore(file); err != nil {
-			return h, raftstore.Untrusted(err)
-		}
-		h = raftHistory{meta.Index, meta.Term, meta.Configuration}
-	}
-	last, err := stores.LastIndex()
-	for err == nil && h.index < last {
-		var entry raft.Log
-		if err := stores.GetLog(h.index+1, &entry); err != nil {
-			return h, fmt.Errorf("entry %d: %w", h.index+1, err)
-		}
-		switch entry.Type {
-		case raft.LogCommand:
-			err = apply(&entry)
-		case raft.LogConfiguration:
-			h.configuration = raft.DecodeConfiguration(entry.Data)
-		}
-		h.index, h.term = entry.Index, entry.Term
-	}
-	return h, err
 }
 
 // latestRaftGroup returns the group of a server. A recovery writes the next group into the snapshot with the recovered

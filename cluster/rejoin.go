@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"berth/cluster/keyring"
@@ -130,38 +129,4 @@ func (f *memberFiles) copyMembership() (err error) {
 		return nil
 	}
 	return err
-}
-
-// OldFilesPrefix begins the names of the folders from NewOldFilesDir.
-const OldFilesPrefix = "before-"
-
-// NewOldFilesDir creates a folder in a data directory for the files from before a command of berthd, such as join.
-func NewOldFilesDir(dir, command string) (string, error) {
-	return os.MkdirTemp(dir, OldFilesPrefix+command+time.Now().UTC().Format("-20060102T150405Z-"))
-}
-
-// moveAway moves a file or a folder of a data directory to oldDir. A folder that is a mount point can't be renamed
-// (EBUSY): then its content moves to a new folder inside the mount point.
-func moveAway(dir, name, oldDir string) error {
-	path := filepath.Join(dir, name)
-	switch err := os.Rename(path, filepath.Join(oldDir, name)); {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case !errors.Is(err, syscall.EBUSY):
-		return err
-	}
-	files, err := os.ReadDir(path)
-	if err != nil {
-		return err
-	}
-	to := filepath.Join(path, filepath.Base(oldDir))
-	if err := os.Mkdir(to, 0o700); err != nil {
-		return err
-	}
-	for _, f := range files {
-		if err := os.Rename(filepath.Join(path, f.Name()), filepath.Join(to, f.Name())); err != nil {
-			return err
-		}
-	}
-	return nil
 }

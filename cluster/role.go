@@ -4,10 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"log/slog"
-	"os"
-	"path/filepath"
 	"time"
 
 	"berth/cluster/link"
@@ -19,104 +15,6 @@ import (
 
 // ErrRestart ends Cluster.Run or Worker.Run if the host must be opened again, because the host has another role.
 var ErrRestart = errors.New("berthd must start again")
-
-// pathRole is the request of a host for the files of its role. Like a rejoin, the request needs no session, because
-// servers refuse sessions with a certificate for another role.
-const pathRole = "/role"
-
-// roleRequest is the body of pathRole. The certificate of the connection says which node asks.
-type roleRequest struct {
-	joinRequest        // only Address, Version and Now
-	Problem     string `json:"problem,omitempty"` // why the host can't be a server
-}
-
-// handleRole completes the promotion of a worker if a cluster admin has ordered the promotion. The answer has the
-// certificate for the role that the node has in the state, and for a server also the keys.
-func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, error) {
-	certificate, _ := link.JoiningHost(ctx)
-	peer, err := trust.VerifyCertificate(certificate, c.network.authority.Certificate(), c.cfg.Now())
-	if err != nil && !errors.Is(err, trust.ErrExpired) {
-		return joinAnswer{}, model.Errorf(model.CodeDenied, "%v", err)
-	}
-	key := trust.KeyHash(certificate.PublicKey)
-	if err := checkRoleRequest(c.View(), peer, key); err != nil { // first without the leader, so that a worker can't fill the log
-		return joinAnswer{}, err
-	}
-	view, err := c.Consistent(ctx)
-	if err != nil {
-		return joinAnswer{}, err
-	}
-	if err := checkRoleRequest(view, peer, key); err != nil {
-		return joinAnswer{}, err
-	}
-	if view.Node(peer.Node).NextRole == trust.Server {
-		if view, err = c.promoteWorker(ctx, peer.Node, key, &in); err != nil {
-			return joinAnswer{}, err
-		}
-	}
-	peer.Role = view.Node(peer.Node).Role
-	chain, err := c.network.authority.Issue(certificate.PublicKey, peer, c.cfg.Now())
-	if err != nil {
-		return joinAnswer{}, err
-	}
-	return c.newJoinAnswer(view, peer.Role, chain), nil
-}
-
-// promoteWorker proposes the promotion of a worker, and returns a view in which the node is a server. The command also
-// succeeds if it ends the order because of a problem, so only the state afterwards says whether the host may get the keys.
-func (c *Cluster) promoteWorker(ctx context.Context, node, key string, in *roleRequest) (view state.View, err error) {
-	promote := &state.PromoteNode{Node: node, Key: key, Address: in.Address, Problem: in.Problem}
-	if err := in.check(c.View().Cluster().Version, c.cfg.Now()); err != nil {
-		promote.Problem = model.ErrorOf(err).Message
-	}
-	if _, err := c.Propose(ctx, promote, state.Caller{Role: model.RoleSystem}); err != nil {
-		return view, err
-	}
-	if view, err = c.Consistent(ctx); err != nil {
-		return view, err
-	}
-	switch n := view.Node(node); {
-	case n == nil:
-		return view, errNoMember(trust.Peer{Node: node, Role: trust.Worker})
-	case n.Role != trust.Server:
-		return view, model.Errorf(model.CodeConflict, "this host stays a worker: %s", n.RoleProblem)
-	default:
-		c.log.Warn("a worker has become a server, and gets the keys for all secrets", "name", n.Name, "address", n.Address)
-		return view, nil
-	}
-}
-
-// checkRoleRequest refuses hosts that aren't members, and workers that stay workers.
-func checkRoleRequest(view state.View, peer trust.Peer, key string) error {
-	switch node := view.Node(peer.Node); {
-	case node == nil:
-		return errNoMember(peer)
-	case node.Key != key:
-		return errOtherKey(peer, node)
-	case peer.Role == trust.Worker && node.Role == trust.Worker && node.NextRole == "":
-		return model.Errorf(model.CodeDenied, "no cluster admin has ordered that %s becomes a server", node.Name)
-	}
-	return nil
-}
-
-// finishDemotions proposes DemoteNode for each server that is to become a worker and has left Raft's configuration. The
-// command follows the change of the configuration in the log, so the command is never committed before the change.
-func (a *autopilotLoop) finishDemotions(ctx context.Context) error {
-	configured := latestServers(configurationOf(a.c.raft))
-	for n := range a.c.View().Nodes() {
-		if _, isConfigured := configured[n.ID]; n.NextRole != trust.Worker || isConfigured {
-			continue
-		}
-		if _, err := a.c.Propose(ctx, &state.DemoteNode{Node: n.ID}, state.Caller{Role: model.RoleSystem}); err != nil {
-			return err
-		}
-		a.mu.Lock()
-		delete(a.health, n.ID)
-		delete(a.knownSince, n.ID)
-		a.mu.Unlock()
-	}
-	return nil
-}
 
 // roleWatcher finds out whether the state has another role for this host than the running berthd has.
 type roleWatcher struct {
@@ -219,37 +117,4 @@ func finishRoleChange(ended error) error {
 		return fmt.Errorf("%w: %w", change, err)
 	}
 	return fmt.Errorf("%w: %w", ErrRestart, change)
-}
-
-// deleteServerFiles deletes the Raft log and the keys in the data directory of a worker, and the copies that berthd
-// rejoin has kept. The files are left from a time as a server.
-func deleteServerFiles(dir string, log *slog.Logger) error {
-	folders, _ := fs.Glob(os.DirFS(dir), OldFilesPrefix+"rejoin-*") // the pattern is valid
-	var errs []error
-	for _, folder := range append(folders, ".") {
-		for _, name := range []string{keysFile, raftFolder} {
-			path := filepath.Join(dir, folder, name)
-			if _, err := os.Lstat(path); err != nil {
-				continue
-			}
-			log.Info("deleting a file of a server, because this host is a worker", "path", path)
-			errs = append(errs, removeContents(path))
-			if info, err := os.Lstat(path); err == nil && info.Mode().IsRegular() {
-				errs = append(errs, os.Remove(path))
-			} else {
-				_ = os.Remove(path) // fails for a mount point, which is empty now
-			}
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// removeContents deletes everything in a folder, which may be a mount point or a symbolic link to another disk.
-func removeContents(path string) error {
-	files, _ := os.ReadDir(path) // a regular file has no contents
-	var errs []error
-	for _, f := range files {
-		errs = append(errs, os.RemoveAll(filepath.Join(path, f.Name())))
-	}
-	return errors.Join(errs...)
 }

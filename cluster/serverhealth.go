@@ -7,6 +7,7 @@ import (
 
 	"berth/cluster/autopilot"
 	"berth/cluster/digest"
+	"berth/state"
 )
 
 const (
@@ -60,4 +61,13 @@ func (h *serverHealth) describe(s *autopilot.Server, lastIndex uint64, now time.
 		s.HealthyFor = now.Sub(h.healthySince) + 1
 	}
 	s.MissingEntries = lastIndex - min(h.report.LastIndex, lastIndex)
+}
+
+func (c *Cluster) report() serverReport {
+	r := serverReport{Version: c.cfg.Version, RaftID: c.raftID, Supports: state.Version, Term: c.raft.CurrentTerm(), LastIndex: c.raft.LastIndex(),
+		Applied: c.View().Index(), Now: c.cfg.Now(), Digests: c.fsm.digests.Latest()}
+	if i := c.network.identity.Load(); i != nil {
+		r.Certificate = i.NotAfter()
+	}
+	return r
 }

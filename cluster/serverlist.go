@@ -2,17 +2,13 @@ package cluster
 
 import (
 	"cmp"
-	"crypto/rand"
 	"maps"
-	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/hashicorp/raft"
 
 	"berth/cluster/autopilot"
 	"berth/cluster/nodeapi"
-	"berth/cluster/raftstore"
 	"berth/cluster/trust"
 )
 
@@ -101,30 +97,6 @@ func sortedAddresses(all map[string]string) []nodeapi.ServerAddress {
 		out = append(out, nodeapi.ServerAddress{Node: id, Address: all[id]})
 	}
 	return out
-}
-
-// A server without its log must not vote under its old id in Raft: a committed entry may have had its majority only
-// together with the lost log, and the server may have voted in the present term. So a server that lost its log gets a
-// new id in Raft, the id of its node with a random suffix. For all other servers, the id in Raft is the node id.
-
-// newRaftID returns a new id in Raft for a node. The suffix is random and not a number, because a copy of
-// the data directory could bring an old number back.
-func newRaftID(node string) raft.ServerID {
-	return raft.ServerID(node + "." + strings.ToLower(rand.Text()[:10]))
-}
-
-// NodeOf converts a server's id in Raft to its node id.
-func NodeOf(id raft.ServerID) string {
-	node, _, _ := strings.Cut(string(id), ".")
-	return node
-}
-
-// raftID returns the id of this server in Raft. If cluster.json was lost, the folder of the log still has the id.
-func (m *Membership) raftID(dir, node string) raft.ServerID {
-	if owner := raftstore.Owner(filepath.Join(dir, raftFolder)); m.RaftID == "" && NodeOf(owner) == node {
-		return owner
-	}
-	return cmp.Or(m.RaftID, raft.ServerID(node))
 }
 
 // latestServers returns the servers in Raft's configuration by node id. After the loss of its log, a node may be in the

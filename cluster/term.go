@@ -9,47 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"berth/internal/retry"
-	"berth/state"
 )
-
-// termRunner runs the terms of leadership in sequence: a term begins only after all work of the
-// previous term has ended.
-type termRunner struct {
-	ctx    context.Context
-	run    func(context.Context)
-	cancel context.CancelFunc // of the present term
-	last   chan struct{}      // closed when the latest term has ended
-}
-
-func newTermRunner(ctx context.Context, run func(context.Context)) *termRunner {
-	last := make(chan struct{})
-	close(last)
-	return &termRunner{ctx: ctx, run: run, cancel: func() {}, last: last}
-}
-
-// setLeading ends the present term and, if isLeader is true, begins the next. It returns at
-// once, because Raft waits for the receiver of its leader channel.
-func (t *termRunner) setLeading(isLeader bool) {
-	t.cancel()
-	if !isLeader {
-		return
-	}
-	ctx, cancel := context.WithCancel(t.ctx)
-	before, done := t.last, make(chan struct{})
-	t.cancel, t.last = cancel, done
-	go func() {
-		defer close(done)
-		defer cancel()
-		<-before
-		t.run(ctx)
-	}()
-}
-
-// end ends the present term and returns a channel that is closed at the end of the term.
-func (t *termRunner) end() <-chan struct{} {
-	t.cancel()
-	return t.last
-}
 
 // runTerm runs everything for which this server must lead. It begins when the state holds all
 // earlier committed entries. After the end of ctx it waits until each proposed command has its
@@ -127,58 +87,41 @@ func (c *Cluster) runLeaderWork(ctx context.Context, term uint64) {
 	}
 }
 
-// termClock gives the log entries of a term their times: the wall clock at the beginning of
-// the term plus the time since then. So a jump of the wall clock doesn't reach the log at once.
-type termClock struct {
-	now       func() time.Time // with the monotonic clock
-	wall      func() time.Time
-	start     time.Time // by now
-	wallStart time.Time // by wall
+// termRunner runs the terms of leadership in sequence: a term begins only after all work of the
+// previous term has ended.
+type termRunner struct {
+	ctx    context.Context
+	run    func(context.Context)
+	cancel context.CancelFunc // of the present term
+	last   chan struct{}      // closed when the latest term has ended
 }
 
-func newTermClock(now, wall func() time.Time) termClock {
-	return termClock{now, wall, now(), wall()}
+func newTermRunner(ctx context.Context, run func(context.Context)) *termRunner {
+	last := make(chan struct{})
+	close(last)
+	return &termRunner{ctx: ctx, run: run, cancel: func() {}, last: last}
 }
 
-func (t termClock) entryTime() time.Time { return t.wallStart.Add(t.now().Sub(t.start)) }
-
-// forCommand returns the clock for a command. ResetClock sets the time of the state back, so
-// it gets the present wall clock: the wall clock may have been wrong when the term began.
-func (t termClock) forCommand(cmd state.Command) termClock {
-	if _, ok := cmd.(*state.ResetClock); ok {
-		return newTermClock(t.now, t.wall)
+// setLeading ends the present term and, if isLeader is true, begins the next. It returns at
+// once, because Raft waits for the receiver of its leader channel.
+func (t *termRunner) setLeading(isLeader bool) {
+	t.cancel()
+	if !isLeader {
+		return
 	}
-	return t
+	ctx, cancel := context.WithCancel(t.ctx)
+	before, done := t.last, make(chan struct{})
+	t.cancel, t.last = cancel, done
+	go func() {
+		defer close(done)
+		defer cancel()
+		<-before
+		t.run(ctx)
+	}()
 }
 
-const (
-	jumpCheckInterval = time.Minute // between comparisons with the wall clock
-	minClockJump      = time.Minute
-	jumpConfirmations = 5 // comparisons in a row, so that a briefly wrong clock or leader has no effect
-)
-
-// waitForClockJump waits until the wall clock has been ahead of the term's clock for five minutes, and returns
-// the difference; 0: ctx has ended. The clock of a host can be behind when berthd starts, and be corrected later.
-// Without this check, the times of the entries would stay behind for the whole term. The time of the state would even
-// stand still until the entries reach that time.
-func (t termClock) waitForClockJump(ctx context.Context) time.Duration {
-	for ahead := 0; ; ahead++ {
-		jump := t.wall().Sub(t.entryTime())
-		if jump < minClockJump {
-			ahead = 0
-		} else if ahead == jumpConfirmations {
-			return jump
-		}
-		if !retry.Sleep(ctx, jumpCheckInterval, nil) {
-			return 0
-		}
-	}
-}
-
-// wallClock returns the wall clock without the monotonic clock, so that differences include jumps of the wall clock.
-func (c *Cluster) wallClock() func() time.Time {
-	if c.cfg.simulated != nil && c.cfg.simulated.wall != nil {
-		return c.cfg.simulated.wall
-	}
-	return func() time.Time { return c.cfg.Now().Round(0) }
+// end ends the present term and returns a channel that is closed at the end of the term.
+func (t *termRunner) end() <-chan struct{} {
+	t.cancel()
+	return t.last
 }

@@ -16,6 +16,33 @@ import (
 	"berth/internal/words"
 )
 
+const (
+	raftPool    = 3 // idle connections of Raft to each server
+	raftTimeout = 2 * time.Second
+)
+
+func (c *Cluster) newRaftTransport() raft.Transport {
+	t := limitedTransport{checkDisk: c.checkDisk, pipeline: c.cfg.Timers.TransportTimeout, transfer: c.cfg.Timers.Election}
+	switch {
+	case c.cfg.simulated != nil:
+		t.fullTransport = c.cfg.simulated.transport
+	case c.cfg.Listen == "":
+		return newInmemTransport(string(c.raftID))
+	default:
+		t.fullTransport = idTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream: streamLayer{c.network.mesh.link.Raft, c.network.mesh}, MaxPool: raftPool, Timeout: c.cfg.Timers.TransportTimeout, Logger: raftLogger(c.log),
+		})}
+	}
+	return t
+}
+
+// newInmemTransport returns the transport of a server without a network. The address of the
+// server is its node id.
+func newInmemTransport(nodeID string) raft.Transport {
+	_, t := raft.NewInmemTransport(raft.ServerAddress(nodeID))
+	return t
+}
+
 // fullTransport is a raft.Transport with the optional interfaces that Raft finds by type assertion.
 type fullTransport interface {
 	raft.Transport

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"berth/gpu"
-	"berth/model"
 	"berth/model/timeline"
 )
 
@@ -84,69 +82,6 @@ func (r *Run) join(next *Run) {
 	r.Cost, r.IdleCost, r.Idle = r.Cost+next.Cost, r.IdleCost+next.IdleCost, append(r.Idle, next.Idle...)
 	if r.Instance != next.Instance {
 		r.Instance, r.Name = "", cmp.Or(r.Array, r.Name)
-	}
-}
-
-// withIdleSpans returns a copy of a run with its present cost, and with the priced idle spans in the window.
-func (b *query) withIdleSpans(stored *Run) *Run {
-	r := *stored
-	r.Idle = b.idleSpansOf(stored)
-	var sum int64
-	for _, span := range r.Idle {
-		sum += span.Cost
-	}
-	if !r.Until.IsZero() {
-		settle(r.Idle, r.IdleCost-sum, model.Cost(r.Rate, int64(len(r.Idle))*maxClockError.Milliseconds()))
-	} else if run := b.view.Run(r.Run); run != nil {
-		metered := b.view.WithMeter(run, b.now)
-		r.Cost, r.IdleCost = metered.Cost, max(sum, model.Cost(r.Rate, metered.Unused.IdleMS))
-		if end := b.LatestEnd(run); !end.IsZero() {
-			r.EndsBy = later(end, b.now).UTC()
-		}
-	}
-	r.Idle = slices.DeleteFunc(r.Idle, func(s timeline.IdleSpan) bool { return !b.overlaps(s.From, s.Until) })
-	return &r
-}
-
-// idleSpansOf returns all idle spans of a run. GPUs that were idle at the same time have one span.
-func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
-	latest, end := b.store.samples[r.Node], cmp.Or(r.Until, b.now)
-	for _, idle := range b.store.idle[r.Run] {
-		until := earlier(idle.Until, end)
-		shown := until
-		if r.Until.IsZero() && latest.isFresh(b.now) && latest.isIdle[runLane{r.Run, idle.GPU}] && idle.Until.After(latest.at.Add(-maxClockError)) {
-			until, shown = b.now, time.Time{}
-		}
-		if !until.After(idle.From) {
-			continue
-		}
-		if len(spans) == 0 || !isSameTime(spans[len(spans)-1].From, idle.From) || !isSameTime(spans[len(spans)-1].Until, shown) {
-			spans = append(spans, timeline.IdleSpan{From: idle.From, Until: shown})
-		}
-		span, rate := &spans[len(spans)-1], r.Rate/int64(len(r.GPUs))
-		span.GPUs = append(span.GPUs, idle.GPU)
-		slices.Sort(span.GPUs)
-		span.Rate += rate
-		span.Cost += model.Cost(rate, (until.Sub(idle.From) - gpu.ShortestIdleTime).Milliseconds())
-	}
-	return spans
-}
-
-// isSameTime reports whether two times can belong to one measurement.
-func isSameTime(a, b time.Time) bool { return a.Sub(b).Abs() < sampleInterval }
-
-// settle spreads a difference between the ledger and the sum of the spans over the spans. The node counts idle time
-// more exactly than a server can sample the time. A difference beyond the tolerance has another cause, such as a gap in
-// the history, and stays.
-func settle(spans []timeline.IdleSpan, difference, tolerance int64) {
-	if max(difference, -difference) > tolerance {
-		return
-	}
-	for range 2 { // the second pass spreads the rest, because no span may cost less than 0
-		for i := range spans {
-			part := max(-spans[i].Cost, difference/int64(len(spans)-i))
-			spans[i].Cost, difference = spans[i].Cost+part, difference-part
-		}
 	}
 }
 

@@ -130,16 +130,6 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) e
 	return loops.Wait()
 }
 
-// repeat calls step until step returns an error or ctx ends, which is no error.
-func repeat(ctx context.Context, step func() error) error {
-	for ctx.Err() == nil {
-		if err := step(); err != nil && ctx.Err() == nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // prepareState creates the cluster if there is none, updates the built-in templates,
 // and removes the uploaded snapshot parts of a restore that a change of leaders has interrupted.
 func (l *Leader) prepareState(ctx context.Context, t *term) error {
@@ -176,51 +166,4 @@ func waitForRestart(ctx context.Context, view func() state.View) error {
 		}
 	}
 	return errRestart
-}
-
-// monotonicClock returns a clock that starts at the wall clock's time and that ignores later jumps of the wall clock.
-// The log stamps a leader's entries in the same way.
-func monotonicClock(now func() time.Time) func() time.Time {
-	start := now()
-	return func() time.Time { return start.Add(now().Sub(start)) }
-}
-
-// proposer reads the state and proposes commands in the name of the cluster itself.
-type proposer interface {
-	View() state.View
-	// Now returns about the time that the next entry gets. No jump of the wall clock changes Now within a term.
-	Now() time.Time
-	// Propose returns once the command is applied. A refusal by the state is a *model.Error.
-	Propose(ctx context.Context, cmd state.Command) error
-}
-
-// term is the cluster during one term of leadership, as a proposer and for the
-// scheduler's loop.
-type term struct {
-	cluster Cluster
-	now     func() time.Time
-	leases  *leaseManager
-	onPanic state.PanicHandler
-}
-
-func (t *term) View() state.View { return t.cluster.View() }
-
-func (t *term) Now() time.Time { return t.now() }
-
-func (t *term) Propose(ctx context.Context, cmd state.Command) error {
-	_, err := t.cluster.Propose(ctx, cmd, state.Caller{Role: model.RoleSystem})
-	return t.retryInParts(ctx, cmd, err)
-}
-
-func (t *term) RenewLeases(ctx context.Context) error {
-	return t.onPanic.Guard("the renewal of leases", func() error { return t.leases.RenewRecent(ctx) })
-}
-
-func (t *term) ProposePlacements(ctx context.Context, placements []state.Placement) (applied func() error, err error) {
-	cmd := &state.PlaceRuns{Placements: placements}
-	wait, err := t.cluster.ProposeAsync(ctx, cmd, state.Caller{Role: model.RoleSystem})
-	if err != nil {
-		return nil, err
-	}
-	return func() error { return t.retryInParts(ctx, cmd, wait()) }, nil
 }

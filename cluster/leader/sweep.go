@@ -45,10 +45,3 @@ func (s *sweeper) RunOnce(ctx context.Context, view state.View) (next time.Durat
 	}
 	return sweepRetry, nil
 }
-
-// waitForChange waits for a change of a topic since the view, but no longer than the timeout.
-func waitForChange(ctx context.Context, view state.View, timeout time.Duration, topics ...state.Topic) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	_ = view.Wait(ctx, topics...) // the next pass finds out what has changed
-}

@@ -3,15 +3,11 @@ package link
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
-	"strconv"
 	"sync/atomic"
 	"time"
-
-	"github.com/coder/websocket"
 
 	"berth/gpu"
 	"berth/internal/stream"
@@ -19,7 +15,6 @@ import (
 	"berth/model/jobmetrics"
 	"berth/model/listing"
 	"berth/model/oci"
-	"berth/model/process"
 )
 
 // Agent returns the agent of the node at the other end of a session. The node must answer with
@@ -27,96 +22,6 @@ import (
 func Agent(s *Session) model.NodeService { return &agent{s.Client()} }
 
 type agent struct{ http *http.Client }
-
-// Paths of an agent.
-const (
-	pathImport      = "/agent/import"
-	pathPull        = "/agent/pull"
-	pathResolve     = "/agent/resolve"
-	pathRemove      = "/agent/remove"
-	pathPulling     = "/agent/pulling"
-	pathStream      = "/agent/stream"
-	pathLogs        = "/agent/logs"
-	pathOpenDisk    = "/agent/open-disk"
-	pathStoreUpload = "/agent/store-upload"
-	pathReadUpload  = "/agent/upload"
-	pathBlob        = "/agent/blob"
-	pathCopyFrom    = "/agent/copy-from"
-	pathList        = "/agent/list-files"
-	pathCopyTo      = "/agent/copy-to"
-	pathVerify      = "/agent/verify-gpus"
-	pathTestPath    = "/agent/test-path"
-	pathWarnings    = "/agent/warnings"
-	pathReadings    = "/agent/readings"
-	pathRunReadings = "/agent/run-readings"
-	pathRunMetrics  = "/agent/run-metrics"
-	pathHistory     = "/agent/reading-history"
-)
-
-// Login is a model.RegistryLogin with the password in plain text: the connection is encrypted, and the peer is a
-// member.
-type Login struct {
-	Host     string `json:"host"`
-	Username string `json:"username"`
-	Password string `json:"password"`
-}
-
-// NewLogin converts a login for sending to another node; nil stays nil.
-func NewLogin(l *model.RegistryLogin) *Login {
-	if l == nil {
-		return nil
-	}
-	return &Login{l.Host, l.Username, l.Password.Reveal()}
-}
-
-// Registry converts a received login to a model.RegistryLogin; nil stays nil.
-func (l *Login) Registry() *model.RegistryLogin {
-	if l == nil {
-		return nil
-	}
-	return &model.RegistryLogin{Host: l.Host, Username: l.Username, Password: model.NewSecret(l.Password)}
-}
-
-type imageSource struct {
-	model.ImageSource
-	Login *Login `json:"login,omitempty"`
-}
-
-func toWire(s model.ImageSource) imageSource { return imageSource{s, NewLogin(s.Login)} }
-
-func (w imageSource) source() model.ImageSource {
-	w.ImageSource.Login = w.Login.Registry()
-	return w.ImageSource
-}
-
-// Requests and answers with more than one value.
-type (
-	logsRequest struct {
-		Run string `json:"run"`
-		model.LogSpec
-	}
-	pathRequest struct {
-		Run  string `json:"run"`
-		Path string `json:"path"`
-	}
-	diskRequest struct {
-		Disk  model.StoredDisk `json:"disk"`
-		Image imageSource      `json:"image"`
-	}
-	blobRequest struct {
-		Blob   oci.Blob `json:"blob"`
-		Offset int64    `json:"offset"`
-	}
-	uploadRequest struct {
-		ID     string `json:"id"`
-		Offset int64  `json:"offset"`
-	}
-	pullingAnswer struct {
-		Progress oci.PullProgress `json:"progress"`
-		Pulling  bool             `json:"pulling"`
-	}
-	empty struct{}
-)
 
 func (a *agent) ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) (images []model.NodeImage, err error) {
 	err = a.upload(ctx, pathImport, url.Values{"name": {name}, "needed": needed}, archive, &images)
@@ -273,81 +178,4 @@ func (a *agent) download(ctx context.Context, path string, in any, w io.Writer) 
 	}
 	defer res.Body.Close()
 	return streamError(ctx, stream.CopyBody(w, res), "read the answer to "+path)
-}
-
-func (a *agent) Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
-	ws, err := a.openStream(ctx, stream.Target{Run: run})
-	if err != nil {
-		return 0, err
-	}
-	code, err := stream.Exec(ctx, ws, spec, streams)
-	return code, streamError(ctx, err, "run a process")
-}
-
-func (a *agent) Dial(ctx context.Context, run string, port int) (model.Stream, error) {
-	ws, err := a.openStream(ctx, stream.Target{Run: run, Port: port})
-	if err != nil {
-		return nil, err
-	}
-	return stream.Connection(ws), nil
-}
-
-func streamURL(to stream.Target) string {
-	return peerURL + pathStream + "?" + url.Values{"run": {to.Run}, "port": {strconv.Itoa(to.Port)}, "terminal": {to.Terminal}}.Encode()
-}
-
-func (a *agent) openStream(ctx context.Context, to stream.Target) (*websocket.Conn, error) {
-	traced, unanswered := traceConn(ctx)
-	ws, refusal, err := stream.Dial(traced, a.http.Transport, streamURL(to), nil, func(res *http.Response) error { return readError(res, pathStream) })
-	switch {
-	case refusal != nil:
-		return nil, refusal
-	case err != nil:
-		return nil, newUnavailable(unanswered(), rootCause(ctx, err), "ask for "+pathStream)
-	}
-	return ws, nil
-}
-
-// webSocketHeaders are the only headers that ServeStream passes on in both directions. Other headers from a hostile
-// node could change what a browser does.
-var webSocketHeaders = []string{"Connection", "Upgrade", "Sec-Websocket-Key", "Sec-Websocket-Version", "Sec-Websocket-Accept"}
-
-func copyWebSocketHeaders(to, from http.Header) {
-	for _, name := range webSocketHeaders {
-		if values := from.Values(name); len(values) > 0 {
-			to[name] = values
-		}
-	}
-}
-
-// ServeStream implements stream.RemoteNode.
-func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Target) error {
-	ctx := r.Context()
-	traced, unanswered := traceConn(ctx)
-	request, err := http.NewRequestWithContext(traced, http.MethodGet, streamURL(to), nil)
-	if err != nil {
-		return fmt.Errorf("ask for %s: %w", pathStream, err)
-	}
-	copyWebSocketHeaders(request.Header, r.Header)
-	res, err := a.http.Transport.RoundTrip(request)
-	if err != nil {
-		return newUnavailable(unanswered(), rootCause(ctx, err), "ask for "+pathStream)
-	}
-	defer res.Body.Close()
-	node, isOpen := res.Body.(io.ReadWriteCloser)
-	if !isOpen || res.StatusCode != http.StatusSwitchingProtocols {
-		return peerError(ctx, readError(res, pathStream), pathStream)
-	}
-	client, buffered, err := http.NewResponseController(w).Hijack()
-	if err != nil {
-		return model.Errorf(model.CodeMalformed, "this connection can't become a websocket: %v", err)
-	}
-	copyWebSocketHeaders(w.Header(), res.Header)
-	answer := http.Response{StatusCode: res.StatusCode, ProtoMajor: 1, ProtoMinor: 1, Header: w.Header()}
-	if errors.Join(answer.Write(buffered), buffered.Flush()) != nil {
-		_ = client.Close() // the client is gone
-		return nil
-	}
-	stream.Join(ctx, client, buffered, node)
-	return nil
 }

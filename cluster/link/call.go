@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
-	"strconv"
 	"sync/atomic"
 
 	"berth/model"
@@ -146,93 +145,4 @@ func readError(res *http.Response, path string) error {
 		return model.Errorf(model.CodeInternal, "the other node doesn't support %s: update berthd there", path)
 	}
 	return model.Errorf(model.CodeInternal, "the answer to %s (%s) doesn't come from berthd", path, res.Status)
-}
-
-// Handle answers Call with a function. The context ends when the caller is gone. An answer that implements
-// encoding.BinaryMarshaler isn't sent as JSON, which needs a third more bytes and much time for large data.
-func Handle[In, Out any](f func(ctx context.Context, in In) (Out, error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var in In
-		if err := readRequest(w, r, &in); err != nil {
-			writeError(w, err)
-			return
-		}
-		out, err := f(r.Context(), in)
-		writeAnswer(w, r, out, err)
-	})
-}
-
-func writeAnswer(w http.ResponseWriter, r *http.Request, out any, err error) {
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	kind, encode := jsonType, func() ([]byte, error) { return json.Marshal(out) }
-	if binary, ok := out.(encoding.BinaryMarshaler); ok {
-		kind, encode = bytesType, binary.MarshalBinary
-	}
-	text, err := encode()
-	if err != nil {
-		writeError(w, fmt.Errorf("encode the answer to %s: %w", r.URL.Path, err))
-		return
-	}
-	w.Header().Set("Content-Type", kind)
-	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
-	_, _ = w.Write(text) // an error means that the client is gone
-}
-
-func readRequest(w http.ResponseWriter, r *http.Request, in any) error {
-	if r.Method != http.MethodPost {
-		return model.Errorf(model.CodeMalformed, "%s takes POST, not %s", r.URL.Path, r.Method)
-	}
-	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxJSONBytes))
-	if err != nil {
-		return bodyError(err)
-	}
-	if err := json.Unmarshal(text, in); err != nil {
-		return model.Errorf(model.CodeMalformed, "the request for %s can't be read: %v", r.URL.Path, err)
-	}
-	return nil
-}
-
-func bodyError(err error) error {
-	if limit, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return model.Errorf(model.CodeMalformed, "the request has more than %d bytes", limit.Limit)
-	}
-	return model.Errorf(model.CodeMalformed, "the request is incomplete: %v", err)
-}
-
-// writeError answers with an error. The HTTP status is the same for all errors; the code in the
-// body tells the kind.
-func writeError(w http.ResponseWriter, err error) {
-	text, _ := json.Marshal(model.ErrorOf(err)) // strings only
-	w.Header().Set("Content-Type", errorType)
-	w.WriteHeader(http.StatusUnprocessableEntity)
-	_, _ = w.Write(text) // an error means that the client is gone
-}
-
-// pathAPI is the prefix for API requests in a session. A worker has no API and passes the
-// requests of its users on to a server.
-const pathAPI = "/api"
-
-// ServeAPI answers the requests that come through an APITransport. Each request must have the
-// credentials of its user: the node between user and server has no rights of its own.
-func ServeAPI(mux *http.ServeMux, api http.Handler) {
-	mux.Handle(pathAPI+"/", http.StripPrefix(pathAPI, api))
-}
-
-// APITransport sends API requests to the server at the other end of a session, whatever host
-// their URLs name.
-func APITransport(c *http.Client) http.RoundTripper { return apiTransport{c.Transport} }
-
-type apiTransport struct{ next http.RoundTripper }
-
-func (w apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	r = r.Clone(r.Context())
-	to := url.URL{Scheme: "http", Host: "peer", Path: pathAPI + r.URL.Path, RawQuery: r.URL.RawQuery}
-	if r.URL.RawPath != "" {
-		to.RawPath = pathAPI + r.URL.RawPath
-	}
-	r.URL = &to
-	return w.next.RoundTrip(r)
 }

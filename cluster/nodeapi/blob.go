@@ -172,9 +172,3 @@ func (s *Server) selectSources(nodes []*model.Node) []*model.Node {
 	})
 	return nodes[:min(len(nodes), oci.MaxBlobSources)]
 }
-
-// ReadBlob is Server.ReadBlob.
-func (c *Client) ReadBlob(ctx context.Context, request model.BlobRequest) (part oci.BlobPart, err error) {
-	err = c.call(ctx, pathBlob, request, &part)
-	return part, err
-}

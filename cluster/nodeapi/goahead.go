@@ -8,16 +8,6 @@ import (
 	"berth/state"
 )
 
-// canStart reports whether the state lets the container of a run be started. A run that was
-// reported as running is never started again.
-func canStart(run *model.Run) bool {
-	switch run.Phase {
-	case model.PhaseAssigned, model.PhasePulling, model.PhaseStarting:
-		return run.Desired == model.RunDesiredRunning
-	}
-	return false
-}
-
 // GoAhead says whether a run may start now. The answer is based on a linearizable read (Cluster.Consistent). sent is
 // the time of the question on the node's boot clock. The agent may start the run until model.GoAheadWindow after sent.
 func (s *Server) GoAhead(ctx context.Context, runID string, sent model.BootTimestamp) (model.GoAheadAnswer, error) {
@@ -68,4 +58,14 @@ func (s *Server) whyNotStart(view state.View, run *model.Run, sent model.BootTim
 		return "its time isn't granted in this boot of the node yet"
 	}
 	return ""
+}
+
+// canStart reports whether the state lets the container of a run be started. A run that was
+// reported as running is never started again.
+func canStart(run *model.Run) bool {
+	switch run.Phase {
+	case model.PhaseAssigned, model.PhasePulling, model.PhaseStarting:
+		return run.Desired == model.RunDesiredRunning
+	}
+	return false
 }

@@ -85,50 +85,6 @@ func handleWhile[In, Out any](current func(context.Context) (context.Context, co
 	})
 }
 
-// Client calls a Server on another host. Client and Server have the same methods.
-type Client struct {
-	call         CallFunc
-	onMembership func(Membership)
-}
-
-// CallFunc sends a request to a server of the cluster. Each request may be sent again to
-// another server although the first server has carried it out.
-type CallFunc func(ctx context.Context, path string, in, out any) error
-
-// NewClient returns a Client with a function for its requests. onMembership gets the answer to each heartbeat.
-func NewClient(call CallFunc, onMembership func(Membership)) *Client {
-	return &Client{call: call, onMembership: onMembership}
-}
-
-// Assignments is Server.Assignments.
-func (c *Client) Assignments(ctx context.Context, after gpu.Epoch) (model.AssignmentView, error) {
-	var out wireAssignments
-	err := c.call(ctx, pathAssignments, after, &out)
-	return out.view(), err
-}
-
-// Report is Server.Report.
-func (c *Client) Report(ctx context.Context, r model.Report) error {
-	return c.call(ctx, pathReport, r, &struct{}{})
-}
-
-// GoAhead asks for the permission to start the container of a run, see Server.GoAhead.
-func (c *Client) GoAhead(ctx context.Context, runID string, sent model.BootTimestamp) (model.GoAheadAnswer, error) {
-	var out model.GoAheadAnswer
-	err := c.call(ctx, pathGoAhead, goAheadRequest{runID, sent}, &out)
-	return out, err
-}
-
-// Heartbeat is Server.Heartbeat.
-func (c *Client) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
-	var out Membership
-	err := c.call(ctx, pathHeartbeat, heartbeat, &out)
-	if err == nil {
-		c.onMembership(out)
-	}
-	return err
-}
-
 type goAheadRequest struct {
 	Run  string              `json:"run"`
 	Sent model.BootTimestamp `json:"sent"`
@@ -172,4 +128,9 @@ func (w *wireAssignments) view() model.AssignmentView {
 		a.Login = w.Logins[a.Run].Registry()
 	}
 	return w.View
+}
+
+type uploadRequest struct {
+	Run    string `json:"run"`
+	Offset int64  `json:"offset"`
 }

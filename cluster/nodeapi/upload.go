@@ -32,14 +32,3 @@ func (s *Server) uploadOf(view state.View, runID string) *model.Upload {
 	}
 	return run.Spec.Upload
 }
-
-type uploadRequest struct {
-	Run    string `json:"run"`
-	Offset int64  `json:"offset"`
-}
-
-// ReadUpload is Server.ReadUpload.
-func (c *Client) ReadUpload(ctx context.Context, runID string, offset int64) (data []byte, err error) {
-	err = c.call(ctx, pathUpload, uploadRequest{runID, offset}, &data)
-	return data, err
-}

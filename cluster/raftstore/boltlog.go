@@ -17,7 +17,6 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
-	"golang.org/x/sys/unix"
 
 	"berth/internal/durablefile"
 )
@@ -189,35 +188,6 @@ func (l *boltLog) GetUint64(key []byte) (uint64, error) {
 		return 0, fmt.Errorf("%s has %d bytes", key, len(value))
 	}
 	return binary.BigEndian.Uint64(value), nil
-}
-
-// ReserveLogSpace reserves disk space so that the log file can grow by size bytes while other files
-// fill the disk. The result is an error if the disk has too little free space or its file system can't
-// reserve space.
-func (s *Store) ReserveLogSpace(size int64) error {
-	f, err := os.OpenFile(filepath.Join(s.dir, logFile), os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if err := reserve(int(f.Fd()), size); err != nil { // #nosec G115 -- a file descriptor
-		return fmt.Errorf("reserve %d bytes: %w", size, err)
-	}
-	return nil
-}
-
-func reserve(fd int, size int64) error {
-	var file unix.Stat_t
-	var disk unix.Statfs_t
-	if err := errors.Join(unix.Fstat(fd, &file), unix.Fstatfs(fd, &disk)); err != nil {
-		return err
-	}
-	size += file.Size
-	// On a disk with too little space, fallocate would take all free space before it fails.
-	if missing := size - 512*file.Blocks; missing > int64(disk.Bavail)*disk.Bsize { // #nosec G115 -- a number of blocks
-		return unix.ENOSPC
-	}
-	return unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, 0, size)
 }
 
 // withoutPath removes the path from an error of a file, because callers add the path.

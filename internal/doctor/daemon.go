@@ -8,12 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 
-	"berth/agent/guard"
 	"berth/internal/words"
 	"berth/model/message"
 )
@@ -26,84 +24,6 @@ func (e *checker) daemonPid() int {
 		return 0 // the lock file remains after the end of the daemon
 	}
 	return pid
-}
-
-// privateMounts lists the systemd settings that can give a unit its own mount namespace (systemd.exec(5)). Each setting
-// maps to its harmless value, which creates no namespace. An empty value is harmless for all settings.
-var privateMounts = map[string]string{
-	"PrivateTmp": "no", "PrivateDevices": "no", "PrivateMounts": "no", "PrivateIPC": "no", "DynamicUser": "no",
-	"ProtectSystem": "no", "ProtectHome": "no", "ProtectControlGroups": "no",
-	"ProtectKernelTunables": "no", "ProtectKernelModules": "no", "ProtectKernelLogs": "no",
-	"ProtectProc": "default", "ProcSubset": "all",
-	"ReadWritePaths": "", "ReadOnlyPaths": "", "InaccessiblePaths": "", "ExecPaths": "", "NoExecPaths": "",
-	"BindPaths": "", "BindReadOnlyPaths": "", "TemporaryFileSystem": "",
-	"MountFlags": "0", "RootDirectory": "", "RootImage": "", "MountImages": "", "ExtensionImages": "",
-}
-
-func (e *checker) unit(ctx context.Context) {
-	if !e.exists("/run/systemd/system") {
-		e.ok("unit", "this host doesn't run systemd: something else must start berthd after a reboot")
-		return
-	}
-	out, err := e.Run(ctx, e.findProgram("systemctl"), "show", "berthd.service")
-	if err != nil {
-		e.warn("unit", "systemctl status berthd", "the state of berthd.service is unknown: %v", err)
-		return
-	}
-	p := parseProperties(out)
-	e.checkUnitState(p)
-	if p["LoadState"] != "loaded" {
-		return
-	}
-	e.checkUnitMounts(p)
-	if mode := p["KillMode"]; mode != "process" {
-		e.fail("unit-kill-mode", "set KillMode=process in berthd.service, then systemctl daemon-reload",
-			"KillMode is %s: stopping berthd would also kill processes that containers need", mode)
-	}
-}
-
-func parseProperties(text string) map[string]string {
-	p := map[string]string{}
-	for line := range strings.Lines(text) {
-		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
-			p[name] = value
-		}
-	}
-	return p
-}
-
-func (e *checker) checkUnitState(p map[string]string) {
-	switch {
-	case p["LoadState"] != "loaded":
-		e.warn("unit", "install the berth package, or write a unit", "there is no berthd.service (%s): berthd won't start after a reboot", p["LoadState"])
-	case p["ActiveState"] == "failed":
-		e.fail("unit", "journalctl -u berthd -e", "berthd.service has failed (%s)", p["Result"])
-	case p["ActiveState"] != "active":
-		e.warn("unit", "systemctl enable --now berthd", "berthd.service is %s", p["ActiveState"])
-	case p["UnitFileState"] == "disabled":
-		e.warn("unit", "systemctl enable berthd", "berthd.service is active but not enabled: berthd won't start after a reboot")
-	default:
-		e.ok("unit", "berthd.service is active, restarted %s times", p["NRestarts"])
-	}
-}
-
-// checkUnitMounts finds settings that would hide berthd's mounted volumes from containerd.
-// Containers would write into the empty mount points instead.
-func (e *checker) checkUnitMounts(p map[string]string) {
-	var set []string
-	for name, harmless := range privateMounts {
-		if value := p[name]; value != "" && value != harmless {
-			set = append(set, name+"="+value)
-		}
-	}
-	slices.Sort(set)
-	if len(set) == 0 {
-		e.ok("unit-mounts", "berthd.service has no setting that hides volumes from containerd")
-		return
-	}
-	where := p["FragmentPath"] + " " + p["DropInPaths"]
-	e.fail("unit-mounts", "remove them from "+strings.TrimSpace(where)+", then systemctl daemon-reload && systemctl restart berthd",
-		"berthd.service has its own mount namespace, which hides volumes from containerd, because of: %s", strings.Join(set, ", "))
 }
 
 // mountNamespace compares the mount namespace of the running berthd with the host's, however berthd
@@ -223,59 +143,5 @@ func (e *checker) daemon(ctx context.Context) {
 func (e *checker) warnIfSet(name string, problem message.Text) {
 	if problem.Message != "" {
 		e.warn(name, problem.Advice, "%s", problem.Brief())
-	}
-}
-
-// Guard is the status of the guard, the process that ends runs when their leases are over.
-type Guard struct {
-	Pid               int
-	MissingProtection []string // missing protection of the process, with reasons
-	Damaged           int      // number of stored deadlines that can't be read
-	Error             string   // why the guard can't end a run in time
-}
-
-// AskGuard returns the function for Options.Guard. runDir is run_dir of berthd.
-func AskGuard(runDir string) func(context.Context) (Guard, error) {
-	cl := guard.NewClient(filepath.Join(runDir, "guard", "guard.sock"))
-	return func(ctx context.Context) (Guard, error) {
-		s, err := cl.Status(ctx)
-		if err != nil {
-			return Guard{}, err
-		}
-		g := Guard{Pid: s.Pid, MissingProtection: s.Missing, Damaged: s.Damaged}
-		entries, err := cl.List(ctx)
-		for i := range entries {
-			if e := &entries[i]; e.Error != "" {
-				g.Error = "run " + e.Run + ": " + e.Error
-			}
-		}
-		return g, err
-	}
-}
-
-const guardLog = "journalctl -u berth-guard -e; without systemd see guard.log in /run/berth/guard"
-
-func (e *checker) guard(ctx context.Context) {
-	if e.needsRoot("guard") {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	g, err := e.Guard(ctx)
-	switch {
-	case err != nil && e.daemonPid() == 0:
-		e.warn("guard", "systemctl start berth-guard, or start berthd", "the guard doesn't run here: runs aren't ended when their leases expire: %v", err)
-	case err != nil:
-		e.fail("guard", guardLog, "the guard doesn't answer: no run with a lease can start: %v", err)
-	case g.Damaged > 0:
-		e.warn("guard", "check the files in the directory damaged next to the guard's socket, then remove them",
-			"the guard (pid %d) can't read %d stored deadlines: their runs don't end while berthd is down", g.Pid, g.Damaged)
-	case g.Error != "":
-		e.warn("guard", guardLog, "the guard (pid %d) can't end a run in time: %s", g.Pid, g.Error)
-	case len(g.MissingProtection) > 0:
-		e.warn("guard", "start the guard with the package's unit, berth-guard.service",
-			"the guard (pid %d) lacks protection: %s", g.Pid, strings.Join(g.MissingProtection, "; "))
-	default:
-		e.ok("guard", "the guard (pid %d) answers and is protected", g.Pid)
 	}
 }

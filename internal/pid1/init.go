@@ -63,6 +63,18 @@ func Run(stop unix.Signal, args []string) int {
 	return code
 }
 
+// containerInit is PID 1 of a container.
+type containerInit struct {
+	command int         // PID
+	stop    unix.Signal // that the command gets instead of SIGTERM
+	seesAll bool        // /proc has the processes of the container; false: init stops only the command
+
+	status        *unix.WaitStatus // of the command; nil: running
+	handlerStatus *unix.WaitStatus // of the last program that handled the signal to stop
+	plan          *stopPlan        // nil: not stopping
+	killAt        time.Time        // end of leftoverGrace; zero: the agent decides when to kill the container
+}
+
 // run handles signals until the container can end, and returns the exit code of the container.
 func (c *containerInit) run(signals <-chan os.Signal) int {
 	var ticks <-chan time.Time // nil while the container doesn't stop
@@ -79,18 +91,6 @@ func (c *containerInit) run(signals <-chan os.Signal) int {
 			ticks = time.Tick(stopInterval)
 		}
 	}
-}
-
-// containerInit is PID 1 of a container.
-type containerInit struct {
-	command int         // PID
-	stop    unix.Signal // that the command gets instead of SIGTERM
-	seesAll bool        // /proc has the processes of the container; false: init stops only the command
-
-	status        *unix.WaitStatus // of the command; nil: running
-	handlerStatus *unix.WaitStatus // of the last program that handled the signal to stop
-	plan          *stopPlan        // nil: not stopping
-	killAt        time.Time        // end of leftoverGrace; zero: the agent decides when to kill the container
 }
 
 // handle handles a signal to init.

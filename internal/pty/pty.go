@@ -9,6 +9,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Start starts the leader of a new session in a new pseudoterminal. If nameVariable isn't empty, the process
+// gets the path of the terminal in this environment variable.
+func Start(cmd *exec.Cmd, size WindowSize, nameVariable string) (master *os.File, err error) {
+	master, terminal, err := openPTY()
+	if err != nil {
+		return nil, err
+	}
+	defer terminal.Close()
+	_ = size.Apply(master)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, terminal
+	if nameVariable != "" {
+		cmd.Env = append(cmd.Env, nameVariable+"="+terminal.Name())
+	}
+	cmd.SysProcAttr.Setctty = true
+	if err := cmd.Start(); err != nil {
+		master.Close()
+		return nil, err
+	}
+	return master, nil
+}
+
 // openPTY opens a pseudoterminal. When the caller closes the master, blocked reads of the master
 // end.
 func openPTY() (master, terminal *os.File, err error) {
@@ -32,27 +53,6 @@ func openPTY() (master, terminal *os.File, err error) {
 		return nil, nil, fmt.Errorf("open a pseudoterminal: %w", err)
 	}
 	return master, terminal, nil
-}
-
-// Start starts the leader of a new session in a new pseudoterminal. If nameVariable isn't empty, the process
-// gets the path of the terminal in this environment variable.
-func Start(cmd *exec.Cmd, size WindowSize, nameVariable string) (master *os.File, err error) {
-	master, terminal, err := openPTY()
-	if err != nil {
-		return nil, err
-	}
-	defer terminal.Close()
-	_ = size.Apply(master)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, terminal
-	if nameVariable != "" {
-		cmd.Env = append(cmd.Env, nameVariable+"="+terminal.Name())
-	}
-	cmd.SysProcAttr.Setctty = true
-	if err := cmd.Start(); err != nil {
-		master.Close()
-		return nil, err
-	}
-	return master, nil
 }
 
 // WindowSize is a terminal size as in RFC 4254, sections 6.2 and 6.7.

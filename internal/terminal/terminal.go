@@ -17,27 +17,6 @@ import (
 	"golang.org/x/term"
 )
 
-// terminalAddress returns the socket of a holder. An abstract socket needs no writable directory, belongs to the network
-// namespace of the container, and ends with the holder.
-func terminalAddress(name string) *net.UnixAddr {
-	return &net.UnixAddr{Net: "unix", Name: "@berth-terminal-" + name}
-}
-
-// checkPeer refuses a process of another user of the container, because an abstract socket has no permissions.
-func checkPeer(conn *net.UnixConn) error {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return err
-	}
-	var peer *unix.Ucred
-	var failure error
-	err = raw.Control(func(fd uintptr) { peer, failure = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	if err = errors.Join(err, failure); err == nil && int(peer.Uid) != os.Geteuid() {
-		err = fmt.Errorf("the terminal belongs to the user %d of the container", peer.Uid)
-	}
-	return err
-}
-
 // Run connects the terminal of this process to a kept terminal. If no holder has the name, Run starts a
 // holder with the command.
 func Run(name string, command []string) error {
@@ -84,6 +63,27 @@ func End(name string) error {
 	defer func() { _ = conn.Close() }()
 	_, _ = io.Copy(io.Discard, conn) // the holder sends nothing, and closes the connection at its end
 	return nil
+}
+
+// terminalAddress returns the socket of a holder. An abstract socket needs no writable directory, belongs to the network
+// namespace of the container, and ends with the holder.
+func terminalAddress(name string) *net.UnixAddr {
+	return &net.UnixAddr{Net: "unix", Name: "@berth-terminal-" + name}
+}
+
+// checkPeer refuses a process of another user of the container, because an abstract socket has no permissions.
+func checkPeer(conn *net.UnixConn) error {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var peer *unix.Ucred
+	var failure error
+	err = raw.Control(func(fd uintptr) { peer, failure = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
+	if err = errors.Join(err, failure); err == nil && int(peer.Uid) != os.Geteuid() {
+		err = fmt.Errorf("the terminal belongs to the user %d of the container", peer.Uid)
+	}
+	return err
 }
 
 func dialHolder(name string, kind byte, content []byte) (*net.UnixConn, error) {

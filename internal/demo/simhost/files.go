@@ -15,7 +15,6 @@ import (
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/model/listing"
-	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/metricsfile"
 )
@@ -139,35 +138,3 @@ func (h *Host) StoreUpload(_ context.Context, uploader string, archive io.Reader
 
 // ReadUpload implements [model.NodeService]. All uploads are empty.
 func (h *Host) ReadUpload(context.Context, string, int64) ([]byte, error) { return nil, nil }
-
-// imageOf makes up an image. No host of the demo asks a registry.
-func imageOf(reference string) model.NodeImage {
-	return model.NodeImage{Reference: reference, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(reference))),
-		Size: int64(1e9 + 6e9*noise(seedOf(reference), 0)), Pulled: true}
-}
-
-// ResolveImage implements [model.NodeService]. Every image exists.
-func (h *Host) ResolveImage(_ context.Context, source model.ImageSource) (string, error) {
-	return imageOf(source.Reference).Digest, nil
-}
-
-// PullImage implements [model.NodeService], and always fails.
-func (h *Host) PullImage(context.Context, model.ImageSource, func(oci.PullProgress)) (model.NodeImage, error) {
-	return model.NodeImage{}, errNoDisk
-}
-
-// Pulling implements [model.NodeService]. Runs start without a pull.
-func (h *Host) Pulling(string) (oci.PullProgress, bool) { return oci.PullProgress{}, false }
-
-// ImportImage implements [model.NodeService], and always fails.
-func (h *Host) ImportImage(context.Context, io.Reader, string, ...string) ([]model.NodeImage, error) {
-	return nil, errNoDisk
-}
-
-// RemoveImage implements [model.NodeService], and always fails.
-func (h *Host) RemoveImage(context.Context, string) error { return errNoDisk }
-
-// ReadBlob implements [model.NodeService], and always fails.
-func (h *Host) ReadBlob(context.Context, oci.Blob, int64) (oci.BlobPart, error) {
-	return oci.BlobPart{}, errNoDisk
-}

@@ -88,9 +88,6 @@ func (h *Host) Record(history *gpuhistory.Store, from, until time.Time) {
 	}
 }
 
-// Warnings implements [model.NodeService]. A simulated host has no machine to check.
-func (h *Host) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
-
 // RunReadings implements [model.NodeService].
 func (h *Host) RunReadings(context.Context) (readings []model.RunReading, err error) {
 	now := h.Now()
@@ -149,34 +146,4 @@ func appendValues(series model.ReadingSeries, values map[gpu.Quantity]float64) {
 			series[q] = append(series[q], new(float32(value)))
 		}
 	}
-}
-
-// VerifyGPUs implements [model.NodeService]: free GPUs pass unless they are broken.
-func (h *Host) VerifyGPUs(_ context.Context, in model.VerifyNodeRequest) (results []model.DeviceVerification, err error) {
-	for d := range h.Cluster.View().NodeDevices(h.ID) {
-		result := model.DeviceVerification{UUID: d.UUID, Name: d.NameOn(h.Name)}
-		switch {
-		case len(d.Holders) > 0:
-			result.Skipped = "a run uses the GPU"
-		case d.Health != gpu.Healthy:
-			result.Result = &gpu.Verification{Failure: d.Message}
-		default:
-			result.Result = &gpu.Verification{ToDevice: 25e9, FromDevice: 26e9, ToPeer: 240e9, LoadSeconds: in.LoadSeconds}
-		}
-		results = append(results, result)
-	}
-	return results, nil
-}
-
-// gangInterface returns the made-up interface of the host.
-func (h *Host) gangInterface() model.NetworkInterface {
-	return model.NetworkInterface{Name: "ens1", Address: h.Address, SpeedMbit: 100_000, MTU: 9000}
-}
-
-// TestPath implements [model.NodeService]: each step of the test succeeds.
-func (h *Host) TestPath(context.Context, model.PathTestRequest) (model.PathTestAnswer, error) {
-	return model.PathTestAnswer{
-		Interface: h.gangInterface(), GangPort: 7182, PacketBytes: 8950,
-		RoundTrip: 60 * time.Microsecond, HasFullEcho: true, BitsPerSecond: 88e9, HasReceived: true,
-	}, nil
 }

@@ -5,7 +5,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"time"
 
 	"berth/cluster/trust"
 )
@@ -95,47 +94,3 @@ func (n *nodeConns) close() {
 	n.mu.Unlock()
 	n.closeUnless(func(peerInfo) bool { return false })
 }
-
-// ConnQueue is a net.Listener for connections that Port has accepted.
-type ConnQueue struct {
-	addr   net.Addr
-	conns  chan net.Conn
-	closed chan struct{}
-	once   sync.Once
-}
-
-// NewConnQueue returns an empty queue with the address for Addr.
-func NewConnQueue(addr net.Addr) *ConnQueue {
-	return &ConnQueue{addr: addr, conns: make(chan net.Conn), closed: make(chan struct{})}
-}
-
-// put gives a connection to the caller of Accept. It returns false if nobody calls Accept in
-// time.
-func (q *ConnQueue) put(c net.Conn) bool {
-	select {
-	case q.conns <- c:
-		return true
-	case <-q.closed:
-	case <-time.After(handshakeTimeout):
-	}
-	return false
-}
-
-// Accept waits for the next connection.
-func (q *ConnQueue) Accept() (net.Conn, error) {
-	select {
-	case c := <-q.conns:
-		return c, nil
-	case <-q.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-// Close makes the port refuse the connections for this queue. The port stays open for other protocols.
-func (q *ConnQueue) Close() error {
-	q.once.Do(func() { close(q.closed) })
-	return nil
-}
-
-// Addr returns the address from NewConnQueue.
-func (q *ConnQueue) Addr() net.Addr { return q.addr }

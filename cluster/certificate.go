@@ -1,0 +1,105 @@
+package cluster
+
+import (
+	"context"
+	"crypto"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"berth/cluster/trust"
+	"berth/model"
+)
+
+// renewalInterval is the time between checks whether a certificate must be renewed. A single timer for the time of the
+// renewal wouldn't notice that the clock was set or that the host was suspended.
+const renewalInterval = 30 * time.Second
+
+// renewIdentity renews each certificate of this host after half of its validity, until ctx ends.
+func (m *mesh) renewIdentity(ctx context.Context, identity *atomic.Pointer[trust.Identity], now func() time.Time, renew func(context.Context) error) {
+	for {
+		changed := m.notifier.Changed() // a server may have come within reach
+		if !identity.Load().IsDue(now()) {
+			changed = nil
+		} else if err := renew(ctx); err == nil {
+			changed = nil
+		} else if ctx.Err() == nil {
+			m.log.Warn("can't renew this host's certificate; retrying", "ends", identity.Load().NotAfter(), "error", err)
+		}
+		if !waitFor(ctx, changed, time.After(renewalInterval)) {
+			return
+		}
+	}
+}
+
+// renewIdentity loads the server's certificate, and issues a new certificate after half of its
+// validity. A server has the authority's key and needs no help for that.
+func (n *network) renewIdentity(context.Context) error {
+	path, now := filepath.Join(n.cfg.Dir, identityFile), n.cfg.Now()
+	self := trust.Peer{Node: n.cfg.NodeID, Role: trust.Server}
+	old, err := trust.LoadIdentity(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return err
+	case old.Peer() == self && !old.IsDue(now) && trust.AuthorityHash(old.Authority()) == n.authority.Hash() && n.authority.HasRaftGroupOf(old.Certificate()):
+		n.identity.Store(old)
+		return nil
+	}
+	next, err := issueIdentity(n.authority, old, self, now)
+	if err != nil {
+		return err
+	}
+	n.identity.Store(next)
+	return next.Save(path)
+}
+
+// issueIdentity returns an identity with a new certificate, and with the key of the old
+// identity if there is one.
+func issueIdentity(authority *trust.Authority, old *trust.Identity, peer trust.Peer, now time.Time) (*trust.Identity, error) {
+	key, err := trust.NewKey()
+	if old != nil {
+		key = old.Key()
+	}
+	if err != nil {
+		return nil, err
+	}
+	chain, err := authority.Issue(key.Public(), peer, now)
+	if err != nil {
+		return nil, fmt.Errorf("make this host's certificate: %w", err)
+	}
+	return trust.NewIdentity(key, chain)
+}
+
+// renewIdentity asks for the next certificate. An expired certificate still allows that request.
+func (w *Worker) renewIdentity(ctx context.Context) error {
+	old := w.identity.Load()
+	var out certificateAnswer
+	if err := w.callServer(ctx, pathCertificate, struct{}{}, &out); err != nil {
+		return err
+	}
+	next, err := trust.NewIdentity(old.Key(), out.Chain)
+	if err != nil {
+		return err
+	}
+	w.identity.Store(next)
+	return next.Save(filepath.Join(w.dir, identityFile))
+}
+
+type certificateAnswer struct {
+	Chain []byte `json:"chain"`
+}
+
+// issueCertificate issues the next certificate of a node. checkMember has checked the node at
+// the beginning of the session.
+func (c *Cluster) issueCertificate(nodeID string, key crypto.PublicKey) (certificateAnswer, error) {
+	node := c.View().Node(nodeID)
+	if node == nil {
+		return certificateAnswer{}, model.Errorf(model.CodeUnavailable, "this server doesn't know the node yet")
+	}
+	chain, err := c.network.authority.Issue(key, trust.Peer{Node: nodeID, Role: node.Role}, c.cfg.Now())
+	return certificateAnswer{chain}, err
+}

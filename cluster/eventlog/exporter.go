@@ -1,0 +1,109 @@
+package eventlog
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// Cluster is the part of a server that Run needs.
+type Cluster interface {
+	View() state.View
+	// EventsOf returns the result of Log.Read on another server.
+	EventsOf(ctx context.Context, server string, from uint64) ([]state.EventRecord, error)
+}
+
+// Run writes events until ctx ends, and copies missing events from the other servers. node is the id of this server.
+// Run always returns nil, because no failure of the export is a reason to end the daemon.
+func (l *Log) Run(ctx context.Context, c Cluster, node string) error {
+	go func() { // not awaited, because a disk can hang
+		e := exporter{Log: l, cluster: c, node: node}
+		for ctx.Err() == nil {
+			select {
+			case <-ctx.Done():
+			case <-time.After(e.step(ctx, time.Now())):
+			}
+		}
+	}()
+	<-ctx.Done()
+	return nil
+}
+
+// exporter is the state of Run.
+type exporter struct {
+	*Log
+	cluster Cluster
+	node    string
+
+	missing      uint64 // number of the event that is searched for; 0: none
+	missingSince time.Time
+}
+
+// step writes what can be written, and returns the pause before the next step.
+func (e *exporter) step(ctx context.Context, now time.Time) time.Duration {
+	missing, err := e.writeLocked(nil, false)
+	if missing != e.missing {
+		e.missing, e.missingSince = missing, now
+	}
+	if missing > 0 {
+		copied := e.askServers(ctx, missing)
+		// A server that seems to be alone waits too: while a server reads its log, its state lacks the other servers.
+		isOver := ctx.Err() == nil && now.Sub(e.missingSince) >= gapTimeout
+		if missing, err = e.writeLocked(copied, isOver); err == nil && missing != e.missing {
+			return 0
+		}
+	}
+	if missing > 0 || err != nil {
+		return retryInterval
+	}
+	return writeInterval
+}
+
+// writeLocked writes the events of another server, and then the queue. With acceptGap, the missing events before the
+// earliest known event are given up. The result is that of writeQueue.
+func (e *exporter) writeLocked(copied []state.EventRecord, acceptGap bool) (missing uint64, err error) {
+	e.writer <- struct{}{}
+	defer func() { e.setProblem(err); <-e.writer }()
+	if missing, err = e.writeQueue(); missing == 0 {
+		return 0, err
+	}
+	// The other server may be ahead of this server.
+	next := e.batch[0]
+	copied = slices.DeleteFunc(copied, func(r state.EventRecord) bool { return r.Seq >= next.Seq })
+	if len(copied) > 0 {
+		next = copied[0]
+	}
+	if acceptGap && next.Seq > missing {
+		if err := e.writeGap(next); err != nil {
+			return 0, err
+		}
+	}
+	if _, err := e.write(copied); err != nil {
+		return 0, err
+	}
+	return e.writeQueue()
+}
+
+// askServers returns the events of the server that has the earliest event from a number on.
+func (e *exporter) askServers(ctx context.Context, from uint64) (best []state.EventRecord) {
+	for n := range e.cluster.View().Nodes() {
+		if n.Role != model.NodeServer || n.ID == e.node {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+		events, err := e.cluster.EventsOf(ctx, n.ID, from)
+		cancel()
+		switch {
+		case err != nil:
+			e.log.Debug("missing events can't be copied from another server", "server", n.Name, "error", err)
+		case len(events) > 0 && events[0].Seq == from:
+			return events
+		case len(events) > 0 && (best == nil || events[0].Seq < best[0].Seq):
+			best = events
+		}
+	}
+	return best
+}

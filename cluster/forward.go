@@ -1,0 +1,86 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"berth/cluster/link"
+	"berth/model"
+	"berth/state"
+)
+
+// errLeaderConnLost says that the connection broke while the leader handled a command.
+var errLeaderConnLost = errors.New("the connection to the leader broke")
+
+type proposedEntry struct {
+	Entry []byte `json:"entry"`
+}
+
+type proposedOutcome struct {
+	Result    state.Result `json:"result"`
+	NotLeader bool         `json:"not_leader,omitempty"` // the command wasn't proposed
+	Lost      string       `json:"lost,omitempty"`       // why the outcome is unknown; empty: Result is valid
+}
+
+// forward lets the leader propose a command, and waits until this server has applied the entry.
+func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command, caller state.Caller) (outcome, error) {
+	entry, err := p.encode(cmd, caller, time.Time{})
+	if err != nil {
+		return outcome{err: err}, nil
+	}
+	var out proposedOutcome
+	err = p.leader.call(ctx, leader, pathPropose, proposedEntry{entry}, &out)
+	switch {
+	case ctx.Err() != nil:
+		return outcome{}, errUnknownOutcome(caller, context.Cause(ctx))
+	case errors.Is(err, link.ErrNotSent) || out.NotLeader:
+		return outcome{err: raft.ErrNotLeader}, nil
+	case errors.Is(err, link.ErrBroken):
+		return outcome{err: errLeaderConnLost}, nil
+	case err != nil:
+		return outcome{err: err}, nil
+	case out.Lost != "":
+		return outcome{err: fmt.Errorf("%w: %s", raft.ErrLeadershipLost, out.Lost)}, nil
+	}
+	// The client should see its own write on this server. If the disk of this server hangs, the client gets the
+	// result before this server has applied the entry.
+	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	if err := p.fsm.waitIndex(waiting, out.Result.Index, p.stopping); err != nil && (ctx.Err() != nil || waiting.Err() == nil) {
+		return outcome{}, errUnknownOutcome(caller, err)
+	}
+	return outcome{result: out.Result}, nil
+}
+
+// handleForwarded proposes a command that another server has sent with forward.
+func (p *proposer) handleForwarded(ctx context.Context, in proposedEntry) (proposedOutcome, error) {
+	cmd, caller, err := state.Decode(in.Entry)
+	if err != nil {
+		return proposedOutcome{}, err
+	}
+	r := p.leader.route()
+	if !p.leader.isLeader(&r) {
+		return proposedOutcome{NotLeader: true}, nil
+	}
+	proposal := newProposal(cmd, caller)
+	if err := submit(ctx, p.lifecycle, p.queue, proposal, r.changed, nil); err != nil {
+		return proposedOutcome{NotLeader: true}, nil //nolint:nilerr // nothing was done: the other server looks for the leader again
+	}
+	out, err := p.waitOutcome(ctx, proposal)
+	var refused *model.Error
+	switch {
+	case err != nil:
+		return proposedOutcome{Lost: err.Error()}, nil
+	case wasRejected(out.err):
+		return proposedOutcome{NotLeader: true}, nil
+	case errors.As(out.err, &refused):
+		return proposedOutcome{}, refused
+	case out.err != nil:
+		return proposedOutcome{Lost: out.err.Error()}, nil
+	}
+	return proposedOutcome{Result: out.result}, nil
+}

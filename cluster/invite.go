@@ -1,0 +1,57 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+
+	"berth/cluster/trust"
+	"berth/model"
+	"berth/state"
+)
+
+// Invite creates a join token and opens this server's TLS port for other hosts. The port stays closed if the
+// caller may not create tokens.
+func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
+	var none model.IssuedJoinToken
+	if c.cfg.Listen == "" {
+		return none, model.Errorf(model.CodeConflict,
+			"other hosts can't connect to this server, because tls_listen is empty: set tls_listen to :7181 and restart berthd")
+	}
+	token := trust.NewToken(in.Role, c.AuthorityHash())
+	res, secret, err := propose(&state.CreateToken{ID: token.ID, Role: in.Role, Hash: token.SecretHash(),
+		Uses: in.Uses, TTLSeconds: in.TTLSeconds, Labels: in.Labels, NoRuns: in.NoRuns}, token.Secret)
+	if err != nil {
+		return none, err
+	}
+	token.ID, token.Secret = res.Object, secret // of the first request, if this request is a repetition
+	if err := c.openForHosts(ctx); err != nil {
+		_, revokeErr := c.Propose(ctx, &state.RevokeToken{ID: token.ID}, state.Caller{Role: model.RoleSystem})
+		return none, errors.Join(err, revokeErr)
+	}
+	created := c.View().Token(token.ID)
+	if created == nil || !created.RevokedAt.IsZero() {
+		return none, model.Errorf(model.CodeConflict, "join token %s was revoked: create another", token.ID)
+	}
+	return model.IssuedJoinToken{JoinToken: *created, Token: token.Text(), Address: c.Address()}, nil
+}
+
+func (c *Cluster) openForHosts(ctx context.Context) error {
+	if err := c.network.openPort(); err != nil {
+		return model.Errorf(model.CodeConflict, "other hosts can't connect: %v", err)
+	}
+	return c.registerServer(ctx)
+}
+
+// openForKnownNodes opens the port of this server if the state has other nodes. After the restore of a snapshot
+// into a new data directory, the port is closed, although the nodes in the snapshot must connect to it.
+func (c *Cluster) openForKnownNodes(ctx context.Context) error {
+	if c.cfg.Listen == "" || c.Address() != "" {
+		return nil
+	}
+	for n := range c.View().Nodes() {
+		if n.ID != c.cfg.NodeID {
+			return c.openForHosts(ctx)
+		}
+	}
+	return nil
+}

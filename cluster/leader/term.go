@@ -1,0 +1,56 @@
+package leader
+
+import (
+	"context"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// term is the cluster during one term of leadership, as a proposer and for the
+// scheduler's loop.
+type term struct {
+	cluster Cluster
+	now     func() time.Time
+	leases  *leaseManager
+	onPanic state.PanicHandler
+}
+
+// proposer reads the state and proposes commands in the name of the cluster itself.
+type proposer interface {
+	View() state.View
+	// Now returns about the time that the next entry gets. No jump of the wall clock changes Now within a term.
+	Now() time.Time
+	// Propose returns once the command is applied. A refusal by the state is a *model.Error.
+	Propose(ctx context.Context, cmd state.Command) error
+}
+
+// monotonicClock returns a clock that starts at the wall clock's time and that ignores later jumps of the wall clock.
+// The log stamps a leader's entries in the same way.
+func monotonicClock(now func() time.Time) func() time.Time {
+	start := now()
+	return func() time.Time { return start.Add(now().Sub(start)) }
+}
+
+func (t *term) View() state.View { return t.cluster.View() }
+
+func (t *term) Now() time.Time { return t.now() }
+
+func (t *term) Propose(ctx context.Context, cmd state.Command) error {
+	_, err := t.cluster.Propose(ctx, cmd, state.Caller{Role: model.RoleSystem})
+	return t.retryInParts(ctx, cmd, err)
+}
+
+func (t *term) RenewLeases(ctx context.Context) error {
+	return t.onPanic.Guard("the renewal of leases", func() error { return t.leases.RenewRecent(ctx) })
+}
+
+func (t *term) ProposePlacements(ctx context.Context, placements []state.Placement) (applied func() error, err error) {
+	cmd := &state.PlaceRuns{Placements: placements}
+	wait, err := t.cluster.ProposeAsync(ctx, cmd, state.Caller{Role: model.RoleSystem})
+	if err != nil {
+		return nil, err
+	}
+	return func() error { return t.retryInParts(ctx, cmd, wait()) }, nil
+}

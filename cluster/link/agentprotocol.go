@@ -1,0 +1,96 @@
+package link
+
+import (
+	"berth/model"
+	"berth/model/oci"
+)
+
+// Paths of an agent.
+const (
+	pathImport      = "/agent/import"
+	pathPull        = "/agent/pull"
+	pathResolve     = "/agent/resolve"
+	pathRemove      = "/agent/remove"
+	pathPulling     = "/agent/pulling"
+	pathStream      = "/agent/stream"
+	pathLogs        = "/agent/logs"
+	pathOpenDisk    = "/agent/open-disk"
+	pathStoreUpload = "/agent/store-upload"
+	pathReadUpload  = "/agent/upload"
+	pathBlob        = "/agent/blob"
+	pathCopyFrom    = "/agent/copy-from"
+	pathList        = "/agent/list-files"
+	pathCopyTo      = "/agent/copy-to"
+	pathVerify      = "/agent/verify-gpus"
+	pathTestPath    = "/agent/test-path"
+	pathWarnings    = "/agent/warnings"
+	pathReadings    = "/agent/readings"
+	pathRunReadings = "/agent/run-readings"
+	pathRunMetrics  = "/agent/run-metrics"
+	pathHistory     = "/agent/reading-history"
+)
+
+// Login is a model.RegistryLogin with the password in plain text: the connection is encrypted, and the peer is a
+// member.
+type Login struct {
+	Host     string `json:"host"`
+	Username string `json:"username"`
+	Password string `json:"password"`
+}
+
+// NewLogin converts a login for sending to another node; nil stays nil.
+func NewLogin(l *model.RegistryLogin) *Login {
+	if l == nil {
+		return nil
+	}
+	return &Login{l.Host, l.Username, l.Password.Reveal()}
+}
+
+// Registry converts a received login to a model.RegistryLogin; nil stays nil.
+func (l *Login) Registry() *model.RegistryLogin {
+	if l == nil {
+		return nil
+	}
+	return &model.RegistryLogin{Host: l.Host, Username: l.Username, Password: model.NewSecret(l.Password)}
+}
+
+type imageSource struct {
+	model.ImageSource
+	Login *Login `json:"login,omitempty"`
+}
+
+func toWire(s model.ImageSource) imageSource { return imageSource{s, NewLogin(s.Login)} }
+
+func (w imageSource) source() model.ImageSource {
+	w.ImageSource.Login = w.Login.Registry()
+	return w.ImageSource
+}
+
+// Requests and answers with more than one value.
+type (
+	logsRequest struct {
+		Run string `json:"run"`
+		model.LogSpec
+	}
+	pathRequest struct {
+		Run  string `json:"run"`
+		Path string `json:"path"`
+	}
+	diskRequest struct {
+		Disk  model.StoredDisk `json:"disk"`
+		Image imageSource      `json:"image"`
+	}
+	blobRequest struct {
+		Blob   oci.Blob `json:"blob"`
+		Offset int64    `json:"offset"`
+	}
+	uploadRequest struct {
+		ID     string `json:"id"`
+		Offset int64  `json:"offset"`
+	}
+	pullingAnswer struct {
+		Progress oci.PullProgress `json:"progress"`
+		Pulling  bool             `json:"pulling"`
+	}
+	empty struct{}
+)

@@ -1,0 +1,94 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/coder/websocket"
+
+	"berth/internal/stream"
+	"berth/model"
+	"berth/model/process"
+)
+
+func (a *agent) Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
+	ws, err := a.openStream(ctx, stream.Target{Run: run})
+	if err != nil {
+		return 0, err
+	}
+	code, err := stream.Exec(ctx, ws, spec, streams)
+	return code, streamError(ctx, err, "run a process")
+}
+
+func (a *agent) Dial(ctx context.Context, run string, port int) (model.Stream, error) {
+	ws, err := a.openStream(ctx, stream.Target{Run: run, Port: port})
+	if err != nil {
+		return nil, err
+	}
+	return stream.Connection(ws), nil
+}
+
+func streamURL(to stream.Target) string {
+	return peerURL + pathStream + "?" + url.Values{"run": {to.Run}, "port": {strconv.Itoa(to.Port)}, "terminal": {to.Terminal}}.Encode()
+}
+
+func (a *agent) openStream(ctx context.Context, to stream.Target) (*websocket.Conn, error) {
+	traced, unanswered := traceConn(ctx)
+	ws, refusal, err := stream.Dial(traced, a.http.Transport, streamURL(to), nil, func(res *http.Response) error { return readError(res, pathStream) })
+	switch {
+	case refusal != nil:
+		return nil, refusal
+	case err != nil:
+		return nil, newUnavailable(unanswered(), rootCause(ctx, err), "ask for "+pathStream)
+	}
+	return ws, nil
+}
+
+// webSocketHeaders are the only headers that ServeStream passes on in both directions. Other headers from a hostile
+// node could change what a browser does.
+var webSocketHeaders = []string{"Connection", "Upgrade", "Sec-Websocket-Key", "Sec-Websocket-Version", "Sec-Websocket-Accept"}
+
+func copyWebSocketHeaders(to, from http.Header) {
+	for _, name := range webSocketHeaders {
+		if values := from.Values(name); len(values) > 0 {
+			to[name] = values
+		}
+	}
+}
+
+// ServeStream implements stream.RemoteNode.
+func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Target) error {
+	ctx := r.Context()
+	traced, unanswered := traceConn(ctx)
+	request, err := http.NewRequestWithContext(traced, http.MethodGet, streamURL(to), nil)
+	if err != nil {
+		return fmt.Errorf("ask for %s: %w", pathStream, err)
+	}
+	copyWebSocketHeaders(request.Header, r.Header)
+	res, err := a.http.Transport.RoundTrip(request)
+	if err != nil {
+		return newUnavailable(unanswered(), rootCause(ctx, err), "ask for "+pathStream)
+	}
+	defer res.Body.Close()
+	node, isOpen := res.Body.(io.ReadWriteCloser)
+	if !isOpen || res.StatusCode != http.StatusSwitchingProtocols {
+		return peerError(ctx, readError(res, pathStream), pathStream)
+	}
+	client, buffered, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		return model.Errorf(model.CodeMalformed, "this connection can't become a websocket: %v", err)
+	}
+	copyWebSocketHeaders(w.Header(), res.Header)
+	answer := http.Response{StatusCode: res.StatusCode, ProtoMajor: 1, ProtoMinor: 1, Header: w.Header()}
+	if errors.Join(answer.Write(buffered), buffered.Flush()) != nil {
+		_ = client.Close() // the client is gone
+		return nil
+	}
+	stream.Join(ctx, client, buffered, node)
+	return nil
+}

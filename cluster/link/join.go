@@ -1,0 +1,113 @@
+package link
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"time"
+
+	"berth/cluster/trust"
+	"berth/internal/connlimit"
+)
+
+// JoinClient returns a client for the request to join the cluster of the server at an address;
+// the host in a URL is ignored. The client sends nothing until the server has proved with its
+// certificate that it belongs to the authority with this hash. Then the client proves that it
+// has the private key of own, whose certificate may be from any authority.
+func JoinClient(address, authorityHash string, own *trust.Identity) *http.Client {
+	config := joinTLS(authorityHash, own)
+	return &http.Client{Transport: &http.Transport{
+		DisableKeepAlives: true, // the port answers one request per connection
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return dialTLS(ctx, own, address, config, func(net.Conn) error { return nil })
+		},
+	}}
+}
+
+// Identify returns the node id of the server at an address, if the server belongs to the cluster of own. Identify only
+// makes a TLS handshake, so it also works without a leader and with an expired certificate.
+func Identify(ctx context.Context, address string, own *trust.Identity) (node string, err error) {
+	conn, err := dialTLS(ctx, own, address, joinTLS(trust.AuthorityHash(own.Authority()), own), func(net.Conn) error { return nil })
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	peer, err := trust.VerifyCertificate(conn.(*tls.Conn).ConnectionState().PeerCertificates[0], own.Authority(), time.Now())
+	return peer.Node, err
+}
+
+func joinTLS(authorityHash string, own *trust.Identity) *tls.Config {
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13, NextProtos: []string{protocolJoin}, Certificates: []tls.Certificate{certificateOf(own)},
+		InsecureSkipVerify: true, // as in Config.dial
+		VerifyConnection: func(state tls.ConnectionState) error {
+			return checkJoinServer(state.PeerCertificates, authorityHash, time.Now())
+		},
+	}
+}
+
+func checkJoinServer(certificates []*x509.Certificate, authorityHash string, now time.Time) error {
+	i := slices.IndexFunc(certificates, func(c *x509.Certificate) bool { return trust.AuthorityHash(c) == authorityHash })
+	if i < 1 {
+		return fmt.Errorf("%w: the token belongs to another cluster than the server at this address", trust.ErrUnknownAuthority)
+	}
+	peer, err := trust.VerifyCertificate(certificates[0], certificates[i], now)
+	if errors.Is(err, trust.ErrExpired) {
+		return fmt.Errorf("%w: check the clock of both hosts", err)
+	}
+	if err == nil && peer.Role != trust.Server {
+		return fmt.Errorf("%w: it is %s", ErrWrongNode, peer)
+	}
+	return err
+}
+
+// joinConn hides the protocol of a connection from http.Server, which only knows protocols of HTTP.
+type joinConn struct{ *tls.Conn }
+
+// joinServer answers one request per connection. The connection counts as anonymous until the
+// complete request has arrived.
+func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
+	server := &http.Server{
+		BaseContext: func(net.Listener) context.Context { return ctx },
+		ReadTimeout: handshakeTimeout, MaxHeaderBytes: 8 << 10,
+		ErrorLog: slog.NewLogLogger(p.c.Log.Handler(), slog.LevelDebug),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxJoinBytes))
+			if err != nil {
+				writeError(w, bodyError(err))
+				return
+			}
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			connlimit.FromContext(r.Context()).StopCounting()
+			join.ServeHTTP(w, r)
+		}),
+	}
+	connlimit.Watch(server)
+	server.SetKeepAlivesEnabled(false)
+	next := server.ConnContext
+	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		return context.WithValue(next(ctx, conn), joiningHost{}, conn)
+	}
+	return server
+}
+
+type joiningHost struct{}
+
+// JoiningHost returns the certificate and the IP address of the host that has sent a request to join. Any authority may
+// have issued the certificate; the host has proved in the handshake that it has the private key.
+func JoiningHost(ctx context.Context) (certificate *x509.Certificate, address string) {
+	conn := ctx.Value(joiningHost{}).(*joinConn)
+	if from, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err == nil {
+		address = from.Addr().Unmap().String()
+	}
+	return conn.ConnectionState().PeerCertificates[0], address // TLS requires a certificate
+}

@@ -1,0 +1,148 @@
+package nodeapi
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"berth/model"
+	"berth/model/oci"
+	"berth/state"
+)
+
+func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, error) {
+	a := model.Assignment{
+		Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, Kind: run.Kind, Desired: run.Desired, StopReason: run.StopReason, StopMessage: run.StopMessage,
+		Phase: run.Phase, Epoch: run.Epoch, Devices: run.Devices, Resources: run.Resources, Spec: run.Spec,
+		Lease: hardLease(view, run), Unreleased: run.Unreleased, ImageScope: view.ImageScope(run), Gang: assignedGang(view, run), GangWait: run.GangWait,
+	}
+	if !canStart(run) { // the node needs command, environment and secrets only to create the container
+		a.Spec.Entrypoint, a.Spec.Command, a.Spec.Env = nil, nil, nil
+	}
+	if keys := ownersKeys(view, run); keys != nil && !run.Phase.IsTerminal() {
+		for i := range keys.Keys {
+			a.AuthorizedKeys = append(a.AuthorizedKeys, keys.Keys[i].AuthorizedLine(keys.Keys[i].PublicKey))
+		}
+	}
+	if run.RequiresLogin {
+		a.Spec.Ports = unpublishPorts(run.Spec.Ports)
+	}
+	if run.ServesLauncher() { // the probe is for the command, which runs only in the launcher
+		a.Spec.Probe = nil
+	}
+	a.IsIdle, a.Shortage = run.Warnings.Of(model.ReasonIdle) != nil, run.Shortage()
+	a.Warnings, a.User = slices.Clone(run.Warnings), run.User
+	if w := view.Workspace(run.Workspace); w != nil {
+		a.WorkspaceName = w.Slug
+	}
+	if v := view.Volume(run.Volume); v != nil {
+		a.Volume = &model.AssignedVolume{ID: v.ID, SizeMiB: v.SizeMiB, OnDisk: v.MayHaveData()}
+	}
+	inst := view.Instance(run.Instance)
+	if inst == nil {
+		return a, nil
+	}
+	a.Name, a.Owner = inst.Name, inst.Owner
+	confineSSHKeys(&a, run, &inst.SSHKeyBounds)
+	if inst.Warning != nil {
+		a.Warnings = append(a.Warnings, *inst.Warning)
+	}
+	if !canStart(run) {
+		return a, nil
+	}
+	err := cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))
+	s.addGangSecret(&a, run)
+	return a, err
+}
+
+// unpublishPorts returns ports that no node publishes. SSH ports are no exception, because any program can listen there.
+func unpublishPorts(ports []model.Port) (closed []model.Port) {
+	for _, p := range ports {
+		if p.Publish = false; p.Protocol == "SSH" {
+			p.Protocol = "TCP"
+		}
+		closed = append(closed, p)
+	}
+	return closed
+}
+
+// assignedGang returns what the node of a run learns about the other members; nil: the run has no network of a gang.
+func assignedGang(view state.View, run *model.Run) *model.AssignedGang {
+	if len(run.Members) == 0 {
+		return nil
+	}
+	gang := &model.AssignedGang{Rank: run.Rank, HasLauncher: run.HasLauncher, RDMA: run.RDMA}
+	if run.RDMA != "" {
+		gang.WorkspaceNames = view.Workspace(run.Workspace).TrustedNames()
+	}
+	for _, m := range run.Members {
+		gang.Members = append(gang.Members, model.AssignedMember{Name: m.Name, Node: m.NodeName, Address: m.Address, VNI: m.VNI})
+	}
+	return gang
+}
+
+// confineSSHKeys moves public keys with bounds from the environment of a run to the file authorized_keys. The file has
+// options for the bounds, and can change while the container runs.
+func confineSSHKeys(a *model.Assignment, run *model.Run, bounds *model.Bounds) {
+	if bounds.IsEmpty() {
+		return
+	}
+	publicKeys, others := run.Spec.SplitSSHKeys()
+	for _, key := range publicKeys {
+		a.AuthorizedKeys = append(a.AuthorizedKeys, bounds.AuthorizedLine(key))
+	}
+	if canStart(run) {
+		a.Spec.Env = others
+	}
+}
+
+// hardLease returns the unchanged lease of a run if the node must stop the run at the end of the lease; otherwise nil.
+// A lease is the time that a run may live without contact to the cluster.
+func hardLease(view state.View, run *model.Run) *model.Lease {
+	if m := view.Meter(run.ID); m != nil && m.Lease != nil && m.Lease.IsDeadline {
+		return m.Lease
+	}
+	return nil
+}
+
+// openSecrets adds the secrets of the template's variables, and the named secrets that the instance uses.
+func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view state.View) error {
+	if len(inst.Secrets)+len(a.Spec.Secrets) == 0 {
+		return nil
+	}
+	a.Secrets = map[string]model.Secret{}
+	for name, sealed := range inst.Secrets {
+		secret, err := s.cluster.Open(sealed)
+		if err != nil {
+			return fmt.Errorf("variable %s: %w", name, err)
+		}
+		a.Secrets[name] = secret
+	}
+	for _, r := range a.Spec.Secrets {
+		found, err := view.Secret(inst, r.Name)
+		if err != nil {
+			return err
+		}
+		if a.Secrets[r.Key()], err = s.cluster.Open(found.Value); err != nil {
+			return fmt.Errorf("secret %s: %w", r.Name, err)
+		}
+	}
+	return nil
+}
+
+func (s *Server) openLogin(a *model.Assignment, view state.View) error {
+	reference, err := oci.ParseReference(a.Spec.Image)
+	if err != nil { // the node explains why the image can't be pulled
+		return nil
+	}
+	r := view.Registry(reference.Registry())
+	if r == nil {
+		return nil
+	}
+	password, err := s.cluster.Open(r.Password)
+	if err != nil {
+		return fmt.Errorf("login to registry %s: %w", r.Host, err)
+	}
+	a.Login = &model.RegistryLogin{Host: r.Host, Username: r.Username, Password: password}
+	return nil
+}

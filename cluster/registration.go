@@ -1,0 +1,48 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"berth/cluster/trust"
+	"berth/internal/retry"
+	"berth/model"
+	"berth/state"
+)
+
+// registrationPause is the pause before a failed registration is repeated. The pause is long because each refused
+// registration also adds an entry to the Raft log.
+const registrationPause = time.Second
+
+// registerServer writes this server's address and key to the state if they have changed.
+func (c *Cluster) registerServer(ctx context.Context) error {
+	key := trust.KeyHash(c.network.identity.Load().Key().Public())
+	if n := c.View().Node(c.cfg.NodeID); n != nil && n.Address == c.Address() && n.Key == key {
+		return nil
+	}
+	_, err := c.Propose(ctx, &state.IdentifyNode{
+		Node: c.cfg.NodeID, Name: c.cfg.Name, Role: trust.Server, Address: c.Address(), Key: key,
+	}, state.Caller{Role: model.RoleSystem})
+	return err
+}
+
+// registerWhenReady waits until this server has caught up with the log, and then registers its address.
+func (c *Cluster) registerWhenReady() {
+	for {
+		if _, err := c.Consistent(c.ctx); err == nil {
+			break
+		}
+		if c.pauseBeforeRetry(c.ctx, nil) != nil {
+			return // the server is stopping
+		}
+	}
+	c.setReady()
+	for c.Address() != "" {
+		err := c.registerServer(c.ctx)
+		if err == nil || c.ctx.Err() != nil {
+			return
+		}
+		c.log.Warn("can't write this server's address to the state; retrying", "error", err)
+		retry.Sleep(c.ctx, registrationPause, nil)
+	}
+}

@@ -1,0 +1,68 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"berth/cluster/autopilot"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// Members returns the servers of the cluster with their health, as the leader knows them.
+func (c *Cluster) Members(ctx context.Context) ([]model.Server, error) {
+	if r := c.leader.route(); r.client != nil {
+		var out []model.Server
+		err := c.leader.call(ctx, r, pathMembers, struct{}{}, &out)
+		return out, err
+	}
+	a := c.autopilot.Load()
+	if a == nil {
+		return nil, model.Errorf(model.CodeUnavailable, "%s", c.ExplainNoLeader())
+	}
+	all := a.servers()
+	out := make([]model.Server, 0, len(all))
+	for i := range all {
+		if !all[i].IsReplaced {
+			out = append(out, a.describeServer(&all[i], all))
+		}
+	}
+	return out, nil
+}
+
+func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Server) model.Server {
+	node := nodeOfServer(s)
+	out := model.Server{Node: node, Address: s.Address, Voter: s.IsVoter, Leader: s.IsLeader, Healthy: s.SilentFor == 0,
+		MissingEntries: s.MissingEntries, Message: autopilot.WhyNoVote(s, all, a.c.cfg.Timers.StabilizationTime)}
+	if n := a.c.View().Node(node); n != nil {
+		out.Name = n.Name
+	}
+	if reason := a.c.refusals.get(node); reason != "" {
+		out.Message = reason
+		return out
+	}
+	r := a.c.report()
+	if !s.IsLeader {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		h := a.health[node]
+		if h == nil {
+			return out
+		}
+		r, out.ClockOffsetMS = h.report, h.clockOffset.Milliseconds()
+	}
+	out.Version, out.Term, out.Index, out.CertificateExpiresAt = r.Version, r.Term, r.LastIndex, r.Certificate
+	switch offset := time.Duration(out.ClockOffsetMS) * time.Millisecond; {
+	case s.DivergedAt > 0:
+		out.Message = fmt.Sprintf("it has stopped, because its state at index %d differed from that of most servers: run berthd rejoin on its host", s.DivergedAt)
+	case s.IsLeaving:
+		out.Message = "it becomes a worker as soon as the other servers have a majority without it, and a new server, if any, votes"
+	case s.SilentFor > 0:
+		out.IsSilent = true
+		out.Message = "it hasn't answered for " + words.Duration(s.SilentFor)
+	case offset.Abs() > autopilot.MaxClockSkew:
+		out.Message = fmt.Sprintf("its clock differs from the leader's by %s: is time synchronised on both hosts?", words.Duration(offset))
+	}
+	return out
+}

@@ -1,0 +1,43 @@
+package simhost
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+
+	"berth/model"
+	"berth/model/oci"
+)
+
+// imageOf makes up an image. No host of the demo asks a registry.
+func imageOf(reference string) model.NodeImage {
+	return model.NodeImage{Reference: reference, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(reference))),
+		Size: int64(1e9 + 6e9*noise(seedOf(reference), 0)), Pulled: true}
+}
+
+// ResolveImage implements [model.NodeService]. Every image exists.
+func (h *Host) ResolveImage(_ context.Context, source model.ImageSource) (string, error) {
+	return imageOf(source.Reference).Digest, nil
+}
+
+// PullImage implements [model.NodeService], and always fails.
+func (h *Host) PullImage(context.Context, model.ImageSource, func(oci.PullProgress)) (model.NodeImage, error) {
+	return model.NodeImage{}, errNoDisk
+}
+
+// Pulling implements [model.NodeService]. Runs start without a pull.
+func (h *Host) Pulling(string) (oci.PullProgress, bool) { return oci.PullProgress{}, false }
+
+// ImportImage implements [model.NodeService], and always fails.
+func (h *Host) ImportImage(context.Context, io.Reader, string, ...string) ([]model.NodeImage, error) {
+	return nil, errNoDisk
+}
+
+// RemoveImage implements [model.NodeService], and always fails.
+func (h *Host) RemoveImage(context.Context, string) error { return errNoDisk }
+
+// ReadBlob implements [model.NodeService], and always fails.
+func (h *Host) ReadBlob(context.Context, oci.Blob, int64) (oci.BlobPart, error) {
+	return oci.BlobPart{}, errNoDisk
+}

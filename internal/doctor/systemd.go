@@ -1,0 +1,85 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+	"strings"
+)
+
+// privateMounts lists the systemd settings that can give a unit its own mount namespace (systemd.exec(5)). Each setting
+// maps to its harmless value, which creates no namespace. An empty value is harmless for all settings.
+var privateMounts = map[string]string{
+	"PrivateTmp": "no", "PrivateDevices": "no", "PrivateMounts": "no", "PrivateIPC": "no", "DynamicUser": "no",
+	"ProtectSystem": "no", "ProtectHome": "no", "ProtectControlGroups": "no",
+	"ProtectKernelTunables": "no", "ProtectKernelModules": "no", "ProtectKernelLogs": "no",
+	"ProtectProc": "default", "ProcSubset": "all",
+	"ReadWritePaths": "", "ReadOnlyPaths": "", "InaccessiblePaths": "", "ExecPaths": "", "NoExecPaths": "",
+	"BindPaths": "", "BindReadOnlyPaths": "", "TemporaryFileSystem": "",
+	"MountFlags": "0", "RootDirectory": "", "RootImage": "", "MountImages": "", "ExtensionImages": "",
+}
+
+func (e *checker) unit(ctx context.Context) {
+	if !e.exists("/run/systemd/system") {
+		e.ok("unit", "this host doesn't run systemd: something else must start berthd after a reboot")
+		return
+	}
+	out, err := e.Run(ctx, e.findProgram("systemctl"), "show", "berthd.service")
+	if err != nil {
+		e.warn("unit", "systemctl status berthd", "the state of berthd.service is unknown: %v", err)
+		return
+	}
+	p := parseProperties(out)
+	e.checkUnitState(p)
+	if p["LoadState"] != "loaded" {
+		return
+	}
+	e.checkUnitMounts(p)
+	if mode := p["KillMode"]; mode != "process" {
+		e.fail("unit-kill-mode", "set KillMode=process in berthd.service, then systemctl daemon-reload",
+			"KillMode is %s: stopping berthd would also kill processes that containers need", mode)
+	}
+}
+
+func parseProperties(text string) map[string]string {
+	p := map[string]string{}
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
+			p[name] = value
+		}
+	}
+	return p
+}
+
+func (e *checker) checkUnitState(p map[string]string) {
+	switch {
+	case p["LoadState"] != "loaded":
+		e.warn("unit", "install the berth package, or write a unit", "there is no berthd.service (%s): berthd won't start after a reboot", p["LoadState"])
+	case p["ActiveState"] == "failed":
+		e.fail("unit", "journalctl -u berthd -e", "berthd.service has failed (%s)", p["Result"])
+	case p["ActiveState"] != "active":
+		e.warn("unit", "systemctl enable --now berthd", "berthd.service is %s", p["ActiveState"])
+	case p["UnitFileState"] == "disabled":
+		e.warn("unit", "systemctl enable berthd", "berthd.service is active but not enabled: berthd won't start after a reboot")
+	default:
+		e.ok("unit", "berthd.service is active, restarted %s times", p["NRestarts"])
+	}
+}
+
+// checkUnitMounts finds settings that would hide berthd's mounted volumes from containerd.
+// Containers would write into the empty mount points instead.
+func (e *checker) checkUnitMounts(p map[string]string) {
+	var set []string
+	for name, harmless := range privateMounts {
+		if value := p[name]; value != "" && value != harmless {
+			set = append(set, name+"="+value)
+		}
+	}
+	slices.Sort(set)
+	if len(set) == 0 {
+		e.ok("unit-mounts", "berthd.service has no setting that hides volumes from containerd")
+		return
+	}
+	where := p["FragmentPath"] + " " + p["DropInPaths"]
+	e.fail("unit-mounts", "remove them from "+strings.TrimSpace(where)+", then systemctl daemon-reload && systemctl restart berthd",
+		"berthd.service has its own mount namespace, which hides volumes from containerd, because of: %s", strings.Join(set, ", "))
+}

@@ -1,0 +1,88 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"berth/runtime/advisory"
+)
+
+// checkVulnerabilities reports the known vulnerabilities of a program. Distributions fix
+// vulnerabilities without changing the upstream version, so for their packages the changelog
+// decides.
+func (e *checker) checkVulnerabilities(ctx context.Context, name, program, version string, known []advisory.Advisory) {
+	affecting := advisory.Affecting(known, version)
+	var p debianPackage
+	if len(affecting) > 0 { // dpkg-query is slow
+		p = e.findPackage(ctx, program)
+	}
+	var open, fix []string
+	fixedByDistribution := 0
+	for _, h := range affecting {
+		left := slices.DeleteFunc(slices.Clone(h.CVEs), p.hasFixed)
+		fixedByDistribution += len(h.CVEs) - len(left)
+		if len(left) > 0 {
+			open = append(open, h.Describe(left))
+			fix = append(fix, left...)
+		}
+	}
+	switch {
+	case len(open) == 0 && fixedByDistribution > 0:
+		e.ok(name, "%s has no known vulnerabilities (%d fixed by the distribution, according to the changelog)", p, fixedByDistribution)
+	case len(open) == 0:
+		e.ok(name, "%s %s has no known vulnerabilities", program, version[1:])
+	case p.backportsFixes():
+		e.warn(name, p.upgradeAdvice(fix), "%s: according to the changelog, these vulnerabilities aren't fixed: %s", p, strings.Join(open, "; "))
+	default:
+		e.warn(name, "install a version with the fixes", "%s %s has known vulnerabilities: %s", program, version[1:], strings.Join(open, "; "))
+	}
+}
+
+// debianPackage is the Debian package of a file. The zero value means no package.
+type debianPackage struct {
+	name, version, maintainer string
+	changelog                 string // empty: unknown, as in minimal images
+}
+
+func (p debianPackage) String() string { return fmt.Sprintf("package %s %s", p.name, p.version) }
+
+func (p debianPackage) isUbuntu() bool { return strings.Contains(p.maintainer, "ubuntu.com") }
+
+// backportsFixes reports whether the package is built by Debian or Ubuntu. Other packages, such as
+// Docker's, have upstream versions.
+func (p debianPackage) backportsFixes() bool {
+	return strings.Contains(p.maintainer, "debian.org") || p.isUbuntu()
+}
+
+func (p debianPackage) hasFixed(cve string) bool {
+	return p.backportsFixes() && strings.Contains(p.changelog, cve)
+}
+
+func (p debianPackage) upgradeAdvice(cves []string) string {
+	tracker := "https://security-tracker.debian.org/tracker/"
+	if p.isUbuntu() {
+		tracker = "https://ubuntu.com/security/"
+	}
+	return fmt.Sprintf("apt update && apt install --only-upgrade %s; details: %s%s", p.name, tracker, strings.Join(cves, ", "+tracker))
+}
+
+func (e *checker) findPackage(ctx context.Context, file string) debianPackage {
+	query := e.findProgram("dpkg-query")
+	if query == "" {
+		return debianPackage{}
+	}
+	out, err := e.Run(ctx, query, "-S", file)
+	name, _, ok := strings.Cut(out, ": ")
+	if err != nil || !ok {
+		return debianPackage{}
+	}
+	name, _, _ = strings.Cut(name, ":") // remove the architecture
+	out, err = e.Run(ctx, query, "-W", "-f=${Version}\n${Maintainer}", name)
+	version, maintainer, ok := strings.Cut(out, "\n")
+	if err != nil || !ok {
+		return debianPackage{}
+	}
+	return debianPackage{name: name, version: version, maintainer: maintainer, changelog: e.readGzip("/usr/share/doc/" + name + "/changelog.Debian.gz")}
+}
