@@ -120,7 +120,7 @@ func (letters) Read(p []byte) (int, error) {
 
 // TestLongProcessName checks that a worker can't use up the memory of a server with the name of its process.
 func TestLongProcessName(t *testing.T) {
-	for n, valid := range map[int]bool{maxProcessText: true, maxProcessText + 1: false, 8 << 20: false} {
+	for n, valid := range map[int]bool{maxProcessID: true, maxProcessID + 1: false, 8 << 20: false} {
 		conn := &peerConn{client: &http.Client{Transport: longAnswer(n)}}
 		if got, err := (&mesh{}).processOf(t.Context(), conn); (err == nil) != valid || valid != (len(conn.process) == n) {
 			t.Errorf("a name of %d bytes: %d, %v", n, len(got), err)

@@ -45,7 +45,7 @@ type Cluster struct {
 	// The port opens before Raft runs.
 	network  *network
 	refusals refusals
-	reports  nodeapi.ReportLimiter
+	reports  nodeapi.RequestLimiter
 
 	// Raft, and the parts that use Raft.
 	raft      *raft.Raft
@@ -124,7 +124,7 @@ func Open(cfg Config) (*Cluster, error) {
 // startMesh keeps the sessions to the other servers, and follows changes of their addresses and of this host's role.
 func (c *Cluster) startMesh() {
 	search := &serverSearch{mesh: c.network.mesh, membership: c.membership,
-		listed: c.listServers, isStranded: func() bool { return c.leader.route().leader == "" }}
+		listed: c.listServers, lacksLeader: func() bool { return c.leader.route().leader == "" }}
 	role := &roleWatcher{mesh: c.network.mesh, membership: c.membership, isPromoted: func() bool { return false },
 		serverAddress: func() (string, error) { return c.Address(), nil }}
 	c.tasks.Go(func() { c.network.mesh.maintain(c.ctx, search.serversToDial) })

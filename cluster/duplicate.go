@@ -17,9 +17,9 @@ const (
 	pathDuplicate = "/peer/duplicate"
 )
 
-// maxProcessText limits the size of mesh.process of a peer in bytes, because the text stays in memory until
+// maxProcessID limits the size of mesh.process of a peer in bytes, because the text stays in memory until
 // the session ends.
-const maxProcessText = 64
+const maxProcessID = 64
 
 var errDuplicate = errors.New("another host with the identity of this host is connected to the cluster, so one of them is a copy of the other's disk. " +
 	"If this host is the copy, run berthd clear --move-files and start berthd; then the host can join with an identity of its own (berthd join)")
@@ -85,7 +85,7 @@ func (m *mesh) processOf(ctx context.Context, conn *peerConn) (process string, e
 	if err := link.CallNode(ctx, conn.client, pathProcess, struct{}{}, &process); err != nil {
 		return "", err
 	}
-	if len(process) > maxProcessText {
+	if len(process) > maxProcessID {
 		return "", fmt.Errorf("a peer names its process with %d bytes", len(process))
 	}
 	m.mu.Lock()

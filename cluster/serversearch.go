@@ -33,20 +33,20 @@ const connectAdvice = "If the servers have new addresses, run berthd connect ADD
 
 // serverSearch finds servers whose addresses have changed, for a server or for a worker.
 type serverSearch struct {
-	mesh       *mesh
-	membership *savedMembership
-	listed     func() map[string]string // returns a new map with the addresses of the other servers by node id
-	isStranded func() bool              // reports whether this node is without contact to a leader
+	mesh        *mesh
+	membership  *savedMembership
+	listed      func() map[string]string // returns a new map with the addresses of the other servers by node id
+	lacksLeader func() bool              // reports whether this node is without contact to a leader
 }
 
 // serversToDial returns the listed servers. The list of a stranded node may be out of date, so such a node also dials
 // all other servers that a search has found.
 func (s *serverSearch) serversToDial() map[string]string {
-	all, isStranded := s.listed(), s.isStranded()
+	all, lacksLeader := s.listed(), s.lacksLeader()
 	for node, address := range s.mesh.addresses.copyFound() {
 		switch _, isListed := all[node]; {
 		case isListed:
-		case isStranded:
+		case lacksLeader:
 			all[node] = address
 		default:
 			s.mesh.addresses.forget(node, address)
@@ -75,7 +75,7 @@ func (s *serverSearch) isNeeded() bool {
 			return true
 		}
 	}
-	return s.isStranded()
+	return s.lacksLeader()
 }
 
 // searchOnce asks at all known addresses which server is there, and reports whether a server has a new address.
@@ -90,14 +90,14 @@ func (s *serverSearch) searchOnce(ctx context.Context) (hasFound bool) {
 		switch {
 		case p.Err != nil:
 			failed = append(failed, p.String())
-		case p.Node == own.Peer().Node || !isListed && !s.isStranded() || book.copyInUse()[p.Node] != "":
+		case p.Node == own.Peer().Node || !isListed && !s.lacksLeader() || book.copyInUse()[p.Node] != "":
 		case hasAnswered(probes, p.Node, book.get(p.Node, "")): // a server with several addresses keeps the saved address
 		case book.set(p.Node, p.Address):
 			s.mesh.log.Info("a server was found", "server", p.Node, "address", p.Address)
 			hasFound = true
 		}
 	}
-	if book.setFailed(failed) && len(failed) > 0 && !hasFound && s.isStranded() && ctx.Err() == nil {
+	if book.setFailed(failed) && len(failed) > 0 && !hasFound && s.lacksLeader() && ctx.Err() == nil {
 		s.mesh.log.Warn("this host has no contact to a leader. " + book.advice())
 	}
 	s.mesh.notifier.Notify()

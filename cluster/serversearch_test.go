@@ -200,14 +200,14 @@ func TestOnlyServerFoundByNameOfJoin(t *testing.T) {
 }
 
 // newTestSearch returns the search of a worker that doesn't run, with a list of servers and with further addresses.
-func newTestSearch(t *testing.T, dir string, listed map[string]string, isStranded *bool, addresses ...string) *serverSearch {
+func newTestSearch(t *testing.T, dir string, listed map[string]string, lacksLeader *bool, addresses ...string) *serverSearch {
 	w, err := OpenWorker(dir, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return &serverSearch{
 		mesh: w.mesh, membership: &savedMembership{dir: dir, value: Membership{ServerAddresses: addresses}},
-		listed: func() map[string]string { return maps.Clone(listed) }, isStranded: func() bool { return *isStranded },
+		listed: func() map[string]string { return maps.Clone(listed) }, lacksLeader: func() bool { return *lacksLeader },
 	}
 }
 
@@ -230,19 +230,19 @@ func TestServerWithTwoAddressesIsFoundOnce(t *testing.T) {
 
 // A removed or demoted server may still answer with a valid certificate. Only a node without a leader dials a server that
 // isn't listed.
-func TestUnlistedServerIsOnlyForStrandedNodes(t *testing.T) {
+func TestUnlistedServerIsOnlyForNodesWithoutLeader(t *testing.T) {
 	onMemnet(t, func(t *testing.T) {
-		c, isStranded := startFirstServer(t), false
-		s := newTestSearch(t, c.joinWorker("gpu-1", ""), map[string]string{}, &isStranded, c.Address())
+		c, lacksLeader := startFirstServer(t), false
+		s := newTestSearch(t, c.joinWorker("gpu-1", ""), map[string]string{}, &lacksLeader, c.Address())
 		if s.searchOnce(t.Context()) {
 			t.Error("a node with a leader has saved the address")
 		}
-		isStranded = true
+		lacksLeader = true
 		eventually(t, "the stranded node dials the server", func() bool {
 			s.searchOnce(t.Context())
 			return s.serversToDial()[c.cfg.NodeID] == c.Address()
 		})
-		isStranded = false
+		lacksLeader = false
 		if dialed, found := s.serversToDial(), s.mesh.addresses.copyFound(); len(dialed)+len(found) > 0 {
 			t.Errorf("with a leader again, the node dials %v and keeps %v", dialed, found)
 		}

@@ -47,8 +47,8 @@ func TestHalfSentBodyEnds(t *testing.T) {
 		}
 		began := time.Now()
 		_, _ = io.ReadAll(near) // ends with the connection
-		if took := time.Since(began); took < connlimit.RestTimeout || took > connlimit.RestTimeout+time.Second {
-			t.Errorf("the connection has ended after %s, want %s", took, connlimit.RestTimeout)
+		if took := time.Since(began); took < connlimit.UnreadBodyTimeout || took > connlimit.UnreadBodyTimeout+time.Second {
+			t.Errorf("the connection has ended after %s, want %s", took, connlimit.UnreadBodyTimeout)
 		}
 	})
 }
@@ -73,7 +73,7 @@ func TestSlowReaderKeepsConnection(t *testing.T) {
 				if _, err := fmt.Fprintf(near, "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", len(body), body); err != nil {
 					t.Fatal(err)
 				}
-				time.Sleep(10 * connlimit.RestTimeout) // the server can't send before the client reads
+				time.Sleep(10 * connlimit.UnreadBodyTimeout) // the server can't send before the client reads
 				answer, err := http.ReadResponse(answers, nil)
 				if err != nil {
 					t.Fatal(err)

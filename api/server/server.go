@@ -80,7 +80,7 @@ const (
 // long polls and streams of the API.
 func (a *API) Server(h http.Handler) *http.Server {
 	s := &http.Server{
-		Handler: connlimit.CountRequests(connlimit.LimitRest(h)), ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
+		Handler: connlimit.CountRequests(connlimit.LimitUnreadBody(h)), ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
 		ErrorLog: slog.NewLogLogger(a.Log.Handler(), slog.LevelDebug),
 	}
 	connlimit.Watch(s)

@@ -44,7 +44,7 @@ type exporter struct {
 
 // step writes what can be written, and returns the pause before the next step.
 func (e *exporter) step(ctx context.Context, now time.Time) time.Duration {
-	missing, err := e.writeLocked(nil, false)
+	missing, err := e.lockAndWrite(nil, false)
 	if missing != e.missing {
 		e.missing, e.missingSince = missing, now
 	}
@@ -52,7 +52,7 @@ func (e *exporter) step(ctx context.Context, now time.Time) time.Duration {
 		copied := e.askServers(ctx, missing)
 		// A server that seems to be alone waits too: while a server reads its log, its state lacks the other servers.
 		isOver := ctx.Err() == nil && now.Sub(e.missingSince) >= gapTimeout
-		if missing, err = e.writeLocked(copied, isOver); err == nil && missing != e.missing {
+		if missing, err = e.lockAndWrite(copied, isOver); err == nil && missing != e.missing {
 			return 0
 		}
 	}
@@ -62,9 +62,9 @@ func (e *exporter) step(ctx context.Context, now time.Time) time.Duration {
 	return writeInterval
 }
 
-// writeLocked writes the events of another server, and then the queue. With acceptGap, the missing events before the
+// lockAndWrite writes the events of another server, and then the queue. With acceptGap, the missing events before the
 // earliest known event are given up. The result is that of writeQueue.
-func (e *exporter) writeLocked(copied []state.EventRecord, acceptGap bool) (missing uint64, err error) {
+func (e *exporter) lockAndWrite(copied []state.EventRecord, acceptGap bool) (missing uint64, err error) {
 	e.writer <- struct{}{}
 	defer func() { e.setProblem(err); <-e.writer }()
 	if missing, err = e.writeQueue(); missing == 0 {

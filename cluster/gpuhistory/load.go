@@ -12,18 +12,18 @@ import (
 // whole day is older than fineRetention.
 const (
 	minutesPerDay = 24 * 60
-	thinMinutes   = 15
-	thinCells     = minutesPerDay / thinMinutes
+	coarseMinutes = 15
+	coarseCells   = minutesPerDay / coarseMinutes
 	fineRetention = 48 * time.Hour
 )
 
 // Load has the utilization of a GPU in consecutive minutes.
 type Load struct {
-	Node    string    `json:"node"`
-	GPU     int       `json:"gpu"`
-	From    time.Time `json:"from"`
-	IsThin  bool      `json:"thin,omitempty"` // each value is for a quarter of an hour
-	Percent []byte    `json:"percent"`        // or timeline.UnknownLoad
+	Node     string    `json:"node"`
+	GPU      int       `json:"gpu"`
+	From     time.Time `json:"from"`
+	IsCoarse bool      `json:"thin,omitempty"` // each value is for a quarter of an hour
+	Percent  []byte    `json:"percent"`        // or timeline.UnknownLoad
 }
 
 // laneKey names a GPU by its index, so that a replaced GPU continues the lane.
@@ -35,10 +35,10 @@ type laneKey struct {
 // mergeLoad fills the unknown cells.
 func (s *Store) mergeLoad(l *Load) (isChanged bool) {
 	percent := l.Percent
-	if l.IsThin {
-		percent = make([]byte, len(l.Percent)*thinMinutes)
+	if l.IsCoarse {
+		percent = make([]byte, len(l.Percent)*coarseMinutes)
 		for i := range percent {
-			percent[i] = l.Percent[i/thinMinutes]
+			percent[i] = l.Percent[i/coarseMinutes]
 		}
 	}
 	for from := l.From; len(percent) > 0; from = (model.DayOf(from) + 1).Start() {
@@ -46,9 +46,9 @@ func (s *Store) mergeLoad(l *Load) (isChanged bool) {
 		first := int(from.Sub(day.Start()) / time.Minute)
 		part := percent[:min(len(percent), minutesPerDay-first)]
 		percent = percent[len(part):]
-		cells := s.cellsOf(laneKey{l.Node, l.GPU}, day, l.IsThin)
-		if len(cells) == thinCells {
-			part, first = thin(part, first), first/thinMinutes
+		cells := s.cellsOf(laneKey{l.Node, l.GPU}, day, l.IsCoarse)
+		if len(cells) == coarseCells {
+			part, first = downsample(part, first), first/coarseMinutes
 		}
 		for i, value := range part {
 			if value <= 100 && cells[first+i] == timeline.UnknownLoad {
@@ -59,39 +59,39 @@ func (s *Store) mergeLoad(l *Load) (isChanged bool) {
 	return isChanged
 }
 
-// cellsOf returns the cells of a day. If the day has no cells yet, isThin selects the resolution.
-func (s *Store) cellsOf(lane laneKey, day model.Day, isThin bool) []byte {
+// cellsOf returns the cells of a day. If the day has no cells yet, isCoarse selects the resolution.
+func (s *Store) cellsOf(lane laneKey, day model.Day, isCoarse bool) []byte {
 	if s.loads[lane] == nil {
 		s.loads[lane] = map[model.Day][]byte{}
 	}
 	if s.loads[lane][day] == nil {
 		count := minutesPerDay
-		if isThin {
-			count = thinCells
+		if isCoarse {
+			count = coarseCells
 		}
 		s.loads[lane][day] = bytes.Repeat([]byte{timeline.UnknownLoad}, count)
 	}
 	return s.loads[lane][day]
 }
 
-// thin returns the means of the quarters of an hour. first is the minute of the day that the first value is for.
-func thin(minutes []byte, first int) []byte {
-	offset := first % thinMinutes
-	means := make([]mean, (offset+len(minutes)+thinMinutes-1)/thinMinutes)
+// downsample returns the means of the quarters of an hour. first is the minute of the day that the first value is for.
+func downsample(minutes []byte, first int) []byte {
+	offset := first % coarseMinutes
+	means := make([]mean, (offset+len(minutes)+coarseMinutes-1)/coarseMinutes)
 	for i, value := range minutes {
-		means[(offset+i)/thinMinutes].add(value, 1)
+		means[(offset+i)/coarseMinutes].add(value, 1)
 	}
 	return percentsOf(means)
 }
 
-func (s *Store) thinOutLoads(now time.Time) {
+func (s *Store) pruneLoads(now time.Time) {
 	for lane, days := range s.loads {
 		for day, cells := range days {
 			switch age := now.Sub((day + 1).Start()); {
 			case age > Retention || age < -Retention: // a wrong clock may have written days of the future
 				delete(days, day)
-			case age > fineRetention && len(cells) != thinCells:
-				days[day] = thin(cells, 0)
+			case age > fineRetention && len(cells) != coarseCells:
+				days[day] = downsample(cells, 0)
 			}
 		}
 		if len(days) == 0 {

@@ -19,7 +19,7 @@ func (b *query) withIdleSpans(stored *Run) *Run {
 		sum += span.Cost
 	}
 	if !r.Until.IsZero() {
-		settle(r.Idle, r.IdleCost-sum, model.Cost(r.Rate, int64(len(r.Idle))*maxClockError.Milliseconds()))
+		spreadDifference(r.Idle, r.IdleCost-sum, model.Cost(r.Rate, int64(len(r.Idle))*maxClockError.Milliseconds()))
 	} else if run := b.view.Run(r.Run); run != nil {
 		metered := b.view.WithMeter(run, b.now)
 		r.Cost, r.IdleCost = metered.Cost, max(sum, model.Cost(r.Rate, metered.Unused.IdleMS))
@@ -58,10 +58,10 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 // isSameTime reports whether two times can belong to one measurement.
 func isSameTime(a, b time.Time) bool { return a.Sub(b).Abs() < sampleInterval }
 
-// settle spreads a difference between the ledger and the sum of the spans over the spans. The node counts idle time
+// spreadDifference spreads a difference between the ledger and the sum of the spans over the spans. The node counts idle time
 // more exactly than a server can sample the time. A difference beyond the tolerance has another cause, such as a gap in
 // the history, and stays.
-func settle(spans []timeline.IdleSpan, difference, tolerance int64) {
+func spreadDifference(spans []timeline.IdleSpan, difference, tolerance int64) {
 	if max(difference, -difference) > tolerance {
 		return
 	}

@@ -44,7 +44,7 @@ func (b *query) addRuns() (omitted int) {
 		}
 		r.Idle = idle
 		h := b.addLanes(r.Node, r.NodeName, r.GPUType, r.GPUs)
-		h.Runs = append(h.Runs, b.present(r.LaneRun))
+		h.Runs = append(h.Runs, b.redact(r.LaneRun))
 	}
 	return omitted
 }
@@ -85,8 +85,8 @@ func (r *Run) join(next *Run) {
 	}
 }
 
-// present removes the fields that the reader may not see, and the ids of deleted instances.
-func (b *query) present(r timeline.LaneRun) timeline.LaneRun {
+// redact removes the fields that the reader may not see, and the ids of deleted instances.
+func (b *query) redact(r timeline.LaneRun) timeline.LaneRun {
 	if r.Workspace == "" || !b.CanSee(r.Workspace) {
 		for i := range r.Idle {
 			r.Idle[i].Rate, r.Idle[i].Cost = 0, 0

@@ -14,10 +14,10 @@ import (
 
 // Intervals of the recorder.
 const (
-	observePause = time.Second // between two reads of a state that keeps changing
-	thinInterval = 10 * time.Minute
-	copyInterval = 15 * time.Minute
-	copyTimeout  = 5 * time.Minute
+	observePause  = time.Second // between two reads of a state that keeps changing
+	pruneInterval = 10 * time.Minute
+	copyInterval  = 15 * time.Minute
+	copyTimeout   = 5 * time.Minute
 )
 
 // Cluster is the part of a server that a Recorder needs.
@@ -105,16 +105,16 @@ func (r *Recorder) measure(ctx context.Context, node string) {
 	}
 }
 
-// saveRegularly saves the changes. After an error, the next attempt waits until the next thinning, because each attempt
+// saveRegularly saves the changes. After an error, the next attempt waits until the next pruning, because each attempt
 // writes the whole file.
 func (r *Recorder) saveRegularly(ctx context.Context) {
-	var thinned time.Time
+	var prunedAt time.Time
 	var err error
 	repeat(ctx, sampleInterval, func() {
-		if now := r.Now(); now.Sub(thinned).Abs() >= thinInterval {
+		if now := r.Now(); now.Sub(prunedAt).Abs() >= pruneInterval {
 			r.Store.Observe(r.Cluster.View(), now)
-			r.Store.thinOut(now)
-			thinned, err = now, nil
+			r.Store.prune(now)
+			prunedAt, err = now, nil
 		}
 		if err != nil {
 			return

@@ -13,11 +13,11 @@ type limits struct{ runs, idle, outages int }
 
 var defaultLimits = limits{runs: 100_000, idle: 100_000, outages: 10_000}
 
-// thinOut deletes the items that are older than Retention or exceed the limits, and lowers the resolution of old load.
-func (s *Store) thinOut(now time.Time) {
+// prune deletes the items that are older than Retention or exceed the limits, and lowers the resolution of old load.
+func (s *Store) prune(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.thinOutLoads(now)
+	s.pruneLoads(now)
 	maps.DeleteFunc(s.samples, func(_ string, x *sample) bool { return !x.isFresh(now) })
 	oldest := now.Add(-Retention)
 

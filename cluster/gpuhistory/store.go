@@ -224,7 +224,7 @@ func (s *Store) records(isSelected func(model.Day) bool) (all []record) {
 	for lane, days := range s.loads {
 		for day, cells := range days {
 			if isSelected(day) {
-				all = append(all, record{Load: &Load{lane.node, lane.gpu, day.Start(), len(cells) == thinCells, slices.Clone(cells)}})
+				all = append(all, record{Load: &Load{lane.node, lane.gpu, day.Start(), len(cells) == coarseCells, slices.Clone(cells)}})
 			}
 		}
 	}

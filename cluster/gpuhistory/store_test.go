@@ -41,7 +41,7 @@ func TestThinning(t *testing.T) {
 	l.history.AddOutage(Outage{Node: "a", Outage: timeline.Outage{Kind: timeline.Broken, GPUs: []int{1}, From: start, Until: start.Add(time.Hour)}})
 	loadAt := func(now time.Time) []byte {
 		l.now = now
-		l.history.thinOut(now)
+		l.history.prune(now)
 		l.history.file.room = -1
 		l.restart()
 		return l.ask(timeline.Query{From: midnight.Add(-3 * time.Minute), To: midnight.Add(3 * time.Minute), StepSeconds: 60}).Hosts[0].Lanes[0].Load
@@ -64,7 +64,7 @@ func TestFloodOfShortRunsKeepsLongRuns(t *testing.T) {
 	for i := range 5 {
 		l.history.AddRun(pastRun(fmt.Sprint("short-", i), time.Duration(i+1)*time.Second))
 	}
-	l.history.thinOut(l.now)
+	l.history.prune(l.now)
 	l.expect("a [0] 0s-1h0m0s long", "a [1] 0s- young", "a [0] 0s-5s short-4")
 }
 

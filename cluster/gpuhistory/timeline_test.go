@@ -302,7 +302,7 @@ func BenchmarkFleet(b *testing.B) {
 				GPUs: []int{load.GPU}, From: from, Until: from.Add(5 * time.Hour), Kind: model.KindJob, Phase: model.PhaseSucceeded, Rate: rate, Cost: 5 * rate}})
 		}
 	}
-	l.history.thinOut(l.now)
+	l.history.prune(l.now)
 	b.Run("restart", func(b *testing.B) {
 		for b.Loop() {
 			l.restart()

@@ -89,6 +89,6 @@ func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Ta
 		_ = client.Close() // the client is gone
 		return nil
 	}
-	stream.Join(ctx, client, buffered, node)
+	stream.Relay(ctx, client, buffered, node)
 	return nil
 }

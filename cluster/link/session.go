@@ -219,7 +219,7 @@ func (h *handlerGroup) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	defer h.tasks.Done()
-	connlimit.LimitRest(h.next).ServeHTTP(w, r)
+	connlimit.LimitUnreadBody(h.next).ServeHTTP(w, r)
 }
 
 func (h *handlerGroup) close() {

@@ -141,7 +141,7 @@ func TestRestOfBodyHasDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &deadlineWriter{ResponseWriter: httptest.NewRecorder()}
 		(&handlerGroup{next: http.NotFoundHandler()}).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/", strings.NewReader("x")))
-		if want := time.Now().Add(connlimit.RestTimeout); !w.deadline.Equal(want) {
+		if want := time.Now().Add(connlimit.UnreadBodyTimeout); !w.deadline.Equal(want) {
 			t.Errorf("the deadline is %s, want %s", w.deadline, want)
 		}
 	})

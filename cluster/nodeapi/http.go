@@ -40,7 +40,7 @@ type Handler struct {
 	// server.
 	WhileCurrent func(context.Context) (context.Context, context.CancelFunc)
 	// Reports limits the reports and heartbeats of all nodes.
-	Reports *ReportLimiter
+	Reports *RequestLimiter
 }
 
 // Limits for the bodies of a node's requests.

@@ -39,7 +39,7 @@ func (c *fakeCluster) client(servers []ServerAddress, onMembership func(Membersh
 	Handler{
 		Membership:   func(string) Membership { return Membership{Servers: servers} },
 		WhileCurrent: c.whileCurrent,
-		Reports:      &ReportLimiter{},
+		Reports:      &RequestLimiter{},
 	}.Register(mux, c.server(testNode))
 	return NewClient(func(ctx context.Context, path string, in, out any) error {
 		return link.Call(ctx, &http.Client{Transport: directTransport{mux}}, path, in, out)

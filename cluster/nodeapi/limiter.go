@@ -21,30 +21,30 @@ const (
 	maxBlobReads   = 8
 )
 
-// ReportLimiter delays the reports and other requests of nodes that send too many. No request is refused: an agent
+// RequestLimiter delays the reports and other requests of nodes that send too many. No request is refused: an agent
 // merges the changes that it observes during a delay. The zero value is ready for use, by any
 // goroutine.
-type ReportLimiter struct {
+type RequestLimiter struct {
 	mu    sync.Mutex
-	nodes map[string]*reportQuota
+	nodes map[string]*nodeQuota
 }
 
-// reportQuota has the limits of one node.
-type reportQuota struct {
+// nodeQuota has the limits of one node.
+type nodeQuota struct {
 	// These channels have an element for each request that is being handled.
 	reports, beats, assignments, uploads, blobs chan struct{}
 
 	reportBytes *rate.Limiter
 }
 
-func (l *ReportLimiter) quotaOf(node string) *reportQuota {
+func (l *RequestLimiter) quotaOf(node string) *nodeQuota {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.nodes == nil {
-		l.nodes = map[string]*reportQuota{}
+		l.nodes = map[string]*nodeQuota{}
 	}
 	if l.nodes[node] == nil {
-		l.nodes[node] = &reportQuota{
+		l.nodes[node] = &nodeQuota{
 			reports: make(chan struct{}, 1), beats: make(chan struct{}, maxHeartbeats), assignments: make(chan struct{}, maxAssignments),
 			uploads: make(chan struct{}, maxUploadReads), blobs: make(chan struct{}, maxBlobReads),
 			reportBytes: rate.NewLimiter(reportBytesPerSecond, maxReportBytes),
@@ -55,7 +55,7 @@ func (l *ReportLimiter) quotaOf(node string) *reportQuota {
 
 // limit handles the reports of a node one at a time, so that the reports of one node never fill
 // the memory. The body is read after the delay. A body that is too large is refused at once.
-func (l *ReportLimiter) limit(node string, next http.Handler) http.Handler {
+func (l *RequestLimiter) limit(node string, next http.Handler) http.Handler {
 	q := l.quotaOf(node)
 	return limitOpen(q.reports, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		bytes := r.ContentLength

@@ -19,7 +19,7 @@ import (
 // nodes don't wait.
 func TestReportRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l ReportLimiter
+		var l RequestLimiter
 		send := func(node string, bytes int) time.Duration {
 			began := time.Now()
 			l.limit(node, http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/", strings.NewReader(strings.Repeat("x", bytes))))
@@ -72,7 +72,7 @@ func TestGoAheadOfAnotherNode(t *testing.T) {
 // A node can't make a server read large requests, nor hold many large answers.
 func TestRequestLimits(t *testing.T) {
 	c, mux := newCluster(t, 1), http.NewServeMux()
-	var reports ReportLimiter
+	var reports RequestLimiter
 	Handler{Reports: &reports}.Register(mux, c.server(testNode))
 	for path, most := range map[string]int{pathAssignments: MaxQuestionBytes,
 		pathGoAhead: MaxQuestionBytes, pathHeartbeat: maxHeartbeatBytes, pathReport: maxReportBytes} {
@@ -86,7 +86,7 @@ func TestRequestLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		running, end := 0, make(chan struct{})
 		c, mux := newCluster(t, 1), http.NewServeMux()
-		Handler{Reports: &ReportLimiter{}, WhileCurrent: func(ctx context.Context) (context.Context, context.CancelFunc) {
+		Handler{Reports: &RequestLimiter{}, WhileCurrent: func(ctx context.Context) (context.Context, context.CancelFunc) {
 			running++
 			<-end
 			return context.WithCancel(ctx)
@@ -109,7 +109,7 @@ func TestRequestLimits(t *testing.T) {
 // A report without a length counts as the largest report, and an empty report as the smallest.
 func TestReportWithoutLength(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l ReportLimiter
+		var l RequestLimiter
 		began := time.Now()
 		for _, length := range []int64{-1, 0} {
 			r := httptest.NewRequest(http.MethodPost, "/", nil)

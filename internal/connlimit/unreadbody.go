@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// RestTimeout is how long http.Server may read the unread part of a body after the handler has ended.
-const RestTimeout = 2 * time.Second
+// UnreadBodyTimeout is how long http.Server may read the unread part of a body after the handler has ended.
+const UnreadBodyTimeout = 2 * time.Second
 
-// LimitRest returns a handler that calls h, and then sets a deadline for the part of the body that h hasn't
+// LimitUnreadBody returns a handler that calls h, and then sets a deadline for the part of the body that h hasn't
 // read. http.Server reads that part before it sends the response, so that the connection can have further
 // requests.
 //
 // If h has read the whole body, there is no deadline. In this case http.Server already waits for the next
 // bytes, to notice a closed connection. A deadline would end this wait, for example while a slow client
 // receives the response, and http.Server would cancel the contexts of all later requests of the connection.
-func LimitRest(h http.Handler) http.Handler {
+func LimitUnreadBody(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body == http.NoBody {
 			h.ServeHTTP(w, r)
@@ -33,7 +33,7 @@ func LimitRest(h http.Handler) http.Handler {
 		defer func() {
 			if !body.isComplete.Load() {
 				// The next request gets another deadline. The call fails if the connection is closed.
-				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(RestTimeout))
+				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(UnreadBodyTimeout))
 			}
 		}()
 		h.ServeHTTP(w, r)

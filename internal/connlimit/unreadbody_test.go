@@ -31,7 +31,7 @@ func TestEarlyResponseArrives(t *testing.T) {
 		near, far := net.Pipe()
 		l := oneListener{make(chan net.Conn, 1), make(chan net.Conn)}
 		l.conns <- far
-		server := &http.Server{Handler: LimitRest(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		server := &http.Server{Handler: LimitUnreadBody(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			_ = http.NewResponseController(w).EnableFullDuplex() // the response doesn't wait for the body
 			http.NotFound(w, r)
 		}))}

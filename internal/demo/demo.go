@@ -82,7 +82,7 @@ func (l *lab) serve(ctx context.Context, listeners []net.Listener, handler http.
 	for _, listener := range listeners {
 		services.Go(func() error { return web.Serve(listener) })
 	}
-	services.Go(func() error { return l.live(ctx) })
+	services.Go(func() error { return l.runInRealTime(ctx) })
 	services.Go(func() error { return l.api.Run(ctx) })
 	services.Go(func() error {
 		notifier.Run(ctx, l.cluster)

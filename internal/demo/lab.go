@@ -49,15 +49,15 @@ type lab struct {
 	recordedAt time.Time // the history has the load until this whole minute
 	measuredAt time.Time // of the latest readings in the history
 
-	agenda   []appointment    // sorted by time
+	agenda   []plannedAction  // sorted by time
 	works    map[string]*work // by instance
 	random   *mathrand.Rand
 	numbers  map[string]int // latest number after each name of the routine
 	failures error          // of actions before the opening
 }
 
-// appointment is a planned action of a person or a host.
-type appointment struct {
+// plannedAction is a planned action of a person or a host.
+type plannedAction struct {
 	at  time.Time
 	act func(context.Context) error
 }
@@ -95,7 +95,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 	}
 	l.planScript()
 	l.plan(founding, l.doRoutine)
-	return l, l.found(ctx)
+	return l, l.setUp(ctx)
 }
 
 func (l *lab) setTime(at time.Time) {
@@ -105,12 +105,12 @@ func (l *lab) setTime(at time.Time) {
 
 // plan adds an appointment. Appointments with the same time keep their order.
 func (l *lab) plan(at time.Time, act func(context.Context) error) {
-	l.agenda = append(l.agenda, appointment{at, act})
-	slices.SortStableFunc(l.agenda, func(a, b appointment) int { return a.at.Compare(b.at) })
+	l.agenda = append(l.agenda, plannedAction{at, act})
+	slices.SortStableFunc(l.agenda, func(a, b plannedAction) int { return a.at.Compare(b.at) })
 }
 
-// live keeps the lab in the present until ctx ends. A request of the visitor is followed by a step at once.
-func (l *lab) live(ctx context.Context) error {
+// runInRealTime keeps the lab in the present until ctx ends. A request of the visitor is followed by a step at once.
+func (l *lab) runInRealTime(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if err := l.catchUp(ctx); err != nil {
 			return err
@@ -174,7 +174,7 @@ func (l *lab) nextEvent() time.Time {
 
 // step lets people, hosts and leader act. The hosts act twice, so that placed runs start at once.
 func (l *lab) step(ctx context.Context) error {
-	l.keepAppointments(ctx)
+	l.runDueActions(ctx)
 	return errors.Join(l.stepHosts(ctx), l.placeScriptedRuns(ctx), l.leader.Step(ctx), l.stepHosts(ctx))
 }
 
@@ -185,9 +185,9 @@ func (l *lab) stepHosts(ctx context.Context) (err error) {
 	return err
 }
 
-// keepAppointments runs the actions that are due. After the opening, the cluster may refuse an action, because the visitor may have
+// runDueActions runs the actions that are due. After the opening, the cluster may refuse an action, because the visitor may have
 // changed anything.
-func (l *lab) keepAppointments(ctx context.Context) {
+func (l *lab) runDueActions(ctx context.Context) {
 	for !l.agenda[0].at.After(l.now) {
 		due := l.agenda[0]
 		l.agenda = l.agenda[1:]

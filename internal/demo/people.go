@@ -63,9 +63,9 @@ func (l *lab) propose(ctx context.Context, user string, cmd state.Command) error
 
 func (l *lab) workspace() string { return l.cluster.View().DefaultWorkspace().ID }
 
-// found creates prices, budgets, members and projects. Before the opening, even 24 busy GPUs stay within the
+// setUp creates prices, budgets, members and projects. Before the opening, even 24 busy GPUs stay within the
 // budgets, so that no budget changes the script.
-func (l *lab) found(ctx context.Context) (err error) {
+func (l *lab) setUp(ctx context.Context) (err error) {
 	w := l.workspace()
 	commands := []state.Command{
 		&state.SetPrice{Resource: "gpu", GPUType: h100, Amount: 2.80 * dollar},

@@ -26,9 +26,9 @@ func (e *checker) daemonPid() int {
 	return pid
 }
 
-// mountNamespace compares the mount namespace of the running berthd with the host's, however berthd
+// checkMountNamespace compares the mount namespace of the running berthd with the host's, however berthd
 // was started.
-func (e *checker) mountNamespace(context.Context) {
+func (e *checker) checkMountNamespace(context.Context) {
 	pid := e.daemonPid()
 	if pid == 0 || e.UID != 0 {
 		return // only root can read the namespaces
@@ -48,10 +48,10 @@ func (e *checker) mountNamespace(context.Context) {
 
 const socketModeFix = "chown root:berth and chmod 0660 the socket, or restart berthd; if systemd creates the socket, check berthd.socket"
 
-func (e *checker) controlSocket(context.Context) {
+func (e *checker) checkControlSocket(context.Context) {
 	info, err := os.Lstat(e.path(e.Socket))
 	if err != nil {
-		return // e.daemon reports the missing socket
+		return // e.checkDaemon reports the missing socket
 	}
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	mode := info.Mode().Perm()
@@ -93,7 +93,7 @@ func (e *checker) readStopReason() string {
 	return membership.Successor.Reason
 }
 
-func (e *checker) daemon(ctx context.Context) {
+func (e *checker) checkDaemon(ctx context.Context) {
 	var d Daemon
 	err := fs.ErrNotExist
 	hasSocket := e.exists(e.Socket)

@@ -76,12 +76,12 @@ type check struct {
 
 func (e *checker) all() []check {
 	return []check{
-		{e.user, notInDaemon}, {e.kernel, Cheap}, {e.features, Expensive}, {e.cgroups, Expensive}, {e.securityModules, Cheap}, {e.openFiles, Cheap},
-		{e.containerd, Expensive}, {e.runc, Expensive}, {e.toolkit, Expensive}, {e.filesystemTools, Cheap},
-		{e.firewall, Expensive}, {e.forwarding, Cheap}, {e.routes, Cheap},
-		{e.gpus, Expensive},
-		{e.disks, Cheap}, {e.fsync, Expensive}, {e.memory, Cheap}, {e.clock, Cheap},
-		{e.unit, Expensive}, {e.mountNamespace, Cheap}, {e.controlSocket, Cheap}, {e.daemon, notInDaemon}, {e.guard, Cheap},
+		{e.checkUser, notInDaemon}, {e.checkKernel, Cheap}, {e.checkFeatures, Expensive}, {e.checkCgroups, Expensive}, {e.checkSecurityModules, Cheap}, {e.checkOpenFiles, Cheap},
+		{e.checkContainerd, Expensive}, {e.checkRunc, Expensive}, {e.checkToolkit, Expensive}, {e.checkFilesystemTools, Cheap},
+		{e.checkFirewall, Expensive}, {e.checkForwarding, Cheap}, {e.checkRoutes, Cheap},
+		{e.checkGPUs, Expensive},
+		{e.checkDisks, Cheap}, {e.checkFsync, Expensive}, {e.checkMemory, Cheap}, {e.checkClock, Cheap},
+		{e.checkUnit, Expensive}, {e.checkMountNamespace, Cheap}, {e.checkControlSocket, Cheap}, {e.checkDaemon, notInDaemon}, {e.checkGuard, Cheap},
 	}
 }
 
@@ -148,7 +148,7 @@ func (e *checker) needsRoot(name string) bool {
 
 const runAsRoot = "sudo berth doctor"
 
-func (e *checker) user(context.Context) {
+func (e *checker) checkUser(context.Context) {
 	if e.UID == 0 {
 		e.ok("root", "berth doctor runs as root")
 		return

@@ -20,7 +20,7 @@ const (
 
 func (e *checker) kernelRelease() string { return e.read("/proc/sys/kernel/osrelease") }
 
-func (e *checker) kernel(context.Context) {
+func (e *checker) checkKernel(context.Context) {
 	release := e.kernelRelease()
 	version := advisory.ParseVersion(release)
 	switch {
@@ -51,7 +51,7 @@ var neededFeatures = []kernelFeature{
 	{module: "nf_tables", config: "CONFIG_NF_TABLES", why: "the rules of the network"},
 }
 
-func (e *checker) features(context.Context) {
+func (e *checker) checkFeatures(context.Context) {
 	modules, config := e.kernelModules(), e.kernelConfig()
 	var absent, unknown, there []string
 	for _, f := range neededFeatures {
@@ -116,15 +116,15 @@ func (e *checker) kernelConfig() string {
 	return "\n" + e.readGzip("/proc/config.gz")
 }
 
-func (e *checker) cgroups(context.Context) {
+func (e *checker) checkCgroups(context.Context) {
 	if e.exists("/sys/fs/cgroup/cgroup.controllers") {
-		e.cgroupV2()
+		e.checkCgroupV2()
 		return
 	}
-	e.cgroupV1()
+	e.checkCgroupV1()
 }
 
-func (e *checker) cgroupV2() {
+func (e *checker) checkCgroupV2() {
 	has := strings.Fields(e.read("/sys/fs/cgroup/cgroup.controllers"))
 	missing := slices.DeleteFunc([]string{"cpu", "memory", "pids"}, func(name string) bool { return slices.Contains(has, name) })
 	// cgroup v2 has no devices controller; access to devices is controlled by BPF programs.
@@ -139,7 +139,7 @@ func (e *checker) cgroupV2() {
 	e.ok("cgroups", "v2 with cpu, memory and pids")
 }
 
-func (e *checker) cgroupV1() {
+func (e *checker) checkCgroupV1() {
 	enabled := map[string]bool{}
 	for line := range strings.Lines(e.read("/proc/cgroups")) {
 		if fields := strings.Fields(line); len(fields) == 4 && fields[3] == "1" {
@@ -163,7 +163,7 @@ func (e *checker) cgroupV1() {
 	e.ok("cgroups", "v1 with cpu, memory, pids, devices and freezer")
 }
 
-func (e *checker) securityModules(context.Context) {
+func (e *checker) checkSecurityModules(context.Context) {
 	switch {
 	case e.read("/sys/fs/selinux/enforce") == "1":
 		e.warn("security-module", "test with permissive mode first (setenforce 0), and check denials with ausearch -m avc",

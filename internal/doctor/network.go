@@ -34,7 +34,7 @@ const nftProbe = `table inet berth-doctor {
 // countProbe tests whether the kernel can count connections (nft_connlimit). This feature is optional for berth.
 const countProbe = "table inet berth-doctor { chain count { ct count over 1 drop; }; }"
 
-func (e *checker) firewall(ctx context.Context) {
+func (e *checker) checkFirewall(ctx context.Context) {
 	if missing := e.missingPrograms("nft", "iptables", "iptables-restore"); missing != "" {
 		e.fail("firewall", "apt install nftables iptables", "firewall rules can't be set: %s isn't installed", missing)
 		return
@@ -59,7 +59,7 @@ func (e *checker) firewall(ctx context.Context) {
 	e.ok("firewall", "nft and iptables work")
 }
 
-func (e *checker) forwarding(context.Context) {
+func (e *checker) checkForwarding(context.Context) {
 	if e.read("/proc/sys/net/ipv4/ip_forward") == "1" {
 		e.ok("forwarding", "net.ipv4.ip_forward is on")
 		return
@@ -67,8 +67,8 @@ func (e *checker) forwarding(context.Context) {
 	e.ok("forwarding", "net.ipv4.ip_forward is off: berthd turns it on with the first network; make sure that no file in sysctl.d turns it off again")
 }
 
-// routes checks the subnet of the option. berthd itself warns about the subnet that it uses.
-func (e *checker) routes(context.Context) {
+// checkRoutes checks the subnet of the option. berthd itself warns about the subnet that it uses.
+func (e *checker) checkRoutes(context.Context) {
 	if !e.Subnet.IsValid() {
 		e.ok("subnet", "berthd chooses a subnet that this host doesn't use; if you set network.subnet, check it with --subnet")
 		return

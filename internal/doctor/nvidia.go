@@ -20,7 +20,7 @@ import (
 // driverVersion matches NVIDIA's driver versions, such as 535.129.03.
 var driverVersion = regexp.MustCompile(`\b\d{3,}\.\d+(?:\.\d+)?\b`)
 
-func (e *checker) gpus(ctx context.Context) {
+func (e *checker) checkGPUs(ctx context.Context) {
 	loaded := e.read("/proc/driver/nvidia/version")
 	if loaded == "" {
 		e.checkMissingDriver()

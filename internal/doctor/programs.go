@@ -41,7 +41,7 @@ func (e *checker) findRuntimeProgram(name string) string {
 	return e.findProgram(name)
 }
 
-func (e *checker) containerd(ctx context.Context) {
+func (e *checker) checkContainerd(ctx context.Context) {
 	program := e.findRuntimeProgram("containerd")
 	if !e.isInDaemon && !e.needsRoot("containerd") {
 		e.checkContainerdSocket(ctx, program)
@@ -86,7 +86,7 @@ func (e *checker) checkContainerdSocket(ctx context.Context, program string) {
 	}
 }
 
-func (e *checker) runc(ctx context.Context) {
+func (e *checker) checkRunc(ctx context.Context) {
 	program := e.findRuntimeProgram("runc")
 	if program == "" {
 		e.fail("runc", installPrograms, "runc isn't installed: containers can't start")
@@ -98,9 +98,9 @@ func (e *checker) runc(ctx context.Context) {
 	}
 }
 
-// toolkit checks the NVIDIA Container Toolkit. berth doesn't use the toolkit, but Docker and
+// checkToolkit checks the NVIDIA Container Toolkit. berth doesn't use the toolkit, but Docker and
 // Kubernetes on the same host do.
-func (e *checker) toolkit(ctx context.Context) {
+func (e *checker) checkToolkit(ctx context.Context) {
 	program := e.findProgram("nvidia-ctk")
 	if program == "" {
 		return
@@ -126,7 +126,7 @@ func (e *checker) programVersion(ctx context.Context, name, program string) stri
 	return version
 }
 
-func (e *checker) filesystemTools(context.Context) {
+func (e *checker) checkFilesystemTools(context.Context) {
 	if missing := e.missingPrograms("mkfs.ext4", "e2fsck", "resize2fs"); missing != "" {
 		e.fail("e2fsprogs", "apt install e2fsprogs", "volumes can't be created or repaired: %s isn't installed", missing)
 		return

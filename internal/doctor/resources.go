@@ -41,7 +41,7 @@ var (
 	unreservedTypes = []string{"zfs", "btrfs", "bcachefs"}
 )
 
-func (e *checker) disks(context.Context) {
+func (e *checker) checkDisks(context.Context) {
 	data := e.checkDiskSpace("disk-data", e.DataDir)
 	hasDataProblem := e.checks[len(e.checks)-1].Status != model.CheckOK
 	if data != nil {
@@ -121,7 +121,7 @@ func (e *checker) containerdRoot() string {
 	return "/var/lib/containerd"
 }
 
-func (e *checker) fsync(context.Context) {
+func (e *checker) checkFsync(context.Context) {
 	if e.needsRoot("fsync") {
 		return
 	}
@@ -141,7 +141,7 @@ func (e *checker) fsync(context.Context) {
 	e.ok("fsync", "writing 4 KiB to the disk of %s takes %v (median of %d)", dir, words.Duration(median), len(took))
 }
 
-func (e *checker) memory(context.Context) {
+func (e *checker) checkMemory(context.Context) {
 	sizes := map[string]uint64{}
 	for line := range strings.Lines(e.read("/proc/meminfo")) {
 		name, rest, _ := strings.Cut(line, ":")
@@ -164,7 +164,7 @@ func (e *checker) memory(context.Context) {
 	}
 }
 
-func (e *checker) clock(context.Context) {
+func (e *checker) checkClock(context.Context) {
 	c, err := e.Clock()
 	switch {
 	case err != nil:
@@ -177,9 +177,9 @@ func (e *checker) clock(context.Context) {
 	}
 }
 
-// openFiles checks the limit of open files of berthd. If berthd isn't running, it checks the limit
+// checkOpenFiles checks the limit of open files of berthd. If berthd isn't running, it checks the limit
 // of this process, which a berthd started from the same shell would inherit.
-func (e *checker) openFiles(context.Context) {
+func (e *checker) checkOpenFiles(context.Context) {
 	who, limits := "berthd", e.read(fmt.Sprintf("/proc/%d/limits", e.daemonPid()))
 	if limits == "" {
 		who, limits = "a process of this user", e.read("/proc/self/limits")

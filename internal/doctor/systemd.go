@@ -18,7 +18,7 @@ var privateMounts = map[string]string{
 	"MountFlags": "0", "RootDirectory": "", "RootImage": "", "MountImages": "", "ExtensionImages": "",
 }
 
-func (e *checker) unit(ctx context.Context) {
+func (e *checker) checkUnit(ctx context.Context) {
 	if !e.exists("/run/systemd/system") {
 		e.ok("unit", "this host doesn't run systemd: something else must start berthd after a reboot")
 		return

@@ -38,25 +38,25 @@ func TestBoundaries(t *testing.T) {
 		{name: "94 % of the inodes in use", fs: Filesystem{Size: 100 * gib, Free: 50 * gib, Inodes: 100, FreeInodes: 6}, want: ok},
 
 		{name: "little memory", files: map[string]string{"/proc/meminfo": meminfo(minMemory-kib, minMemory/2)},
-			check: func(e *checker) { e.memory(t.Context()) }, want: warn},
+			check: func(e *checker) { e.checkMemory(t.Context()) }, want: warn},
 		{name: "enough memory", files: map[string]string{"/proc/meminfo": meminfo(minMemory, minMemory/2)},
-			check: func(e *checker) { e.memory(t.Context()) }, want: ok},
+			check: func(e *checker) { e.checkMemory(t.Context()) }, want: ok},
 		{name: "less than 5 % available", files: map[string]string{"/proc/meminfo": meminfo(20*gib, gib-kib)},
-			check: func(e *checker) { e.memory(t.Context()) }, want: warn},
-		{name: "5 % available", files: map[string]string{"/proc/meminfo": meminfo(20*gib, gib)}, check: func(e *checker) { e.memory(t.Context()) }, want: ok},
+			check: func(e *checker) { e.checkMemory(t.Context()) }, want: warn},
+		{name: "5 % available", files: map[string]string{"/proc/meminfo": meminfo(20*gib, gib)}, check: func(e *checker) { e.checkMemory(t.Context()) }, want: ok},
 
-		{name: "slowest disk", fsync: maxFsync, check: func(e *checker) { e.fsync(t.Context()) }, want: ok},
-		{name: "too slow a disk", fsync: maxFsync + 10*time.Microsecond, check: func(e *checker) { e.fsync(t.Context()) }, want: warn},
+		{name: "slowest disk", fsync: maxFsync, check: func(e *checker) { e.checkFsync(t.Context()) }, want: ok},
+		{name: "too slow a disk", fsync: maxFsync + 10*time.Microsecond, check: func(e *checker) { e.checkFsync(t.Context()) }, want: warn},
 
-		{name: "enough files", files: map[string]string{"/proc/self/limits": files(minOpenFiles)}, check: func(e *checker) { e.openFiles(t.Context()) }, want: ok},
+		{name: "enough files", files: map[string]string{"/proc/self/limits": files(minOpenFiles)}, check: func(e *checker) { e.checkOpenFiles(t.Context()) }, want: ok},
 		{name: "one file less", files: map[string]string{"/proc/self/limits": files(minOpenFiles - 1)},
-			check: func(e *checker) { e.openFiles(t.Context()) }, want: warn},
+			check: func(e *checker) { e.checkOpenFiles(t.Context()) }, want: warn},
 
-		{name: "oldest kernel", files: map[string]string{"/proc/sys/kernel/osrelease": "5.4.0"}, check: func(e *checker) { e.kernel(t.Context()) }, want: warn},
-		{name: "too old a kernel", files: map[string]string{"/proc/sys/kernel/osrelease": "5.3.999"}, check: func(e *checker) { e.kernel(t.Context()) }, want: fail},
-		{name: "oldest tested kernel", files: map[string]string{"/proc/sys/kernel/osrelease": "5.10.0"}, check: func(e *checker) { e.kernel(t.Context()) }, want: ok},
+		{name: "oldest kernel", files: map[string]string{"/proc/sys/kernel/osrelease": "5.4.0"}, check: func(e *checker) { e.checkKernel(t.Context()) }, want: warn},
+		{name: "too old a kernel", files: map[string]string{"/proc/sys/kernel/osrelease": "5.3.999"}, check: func(e *checker) { e.checkKernel(t.Context()) }, want: fail},
+		{name: "oldest tested kernel", files: map[string]string{"/proc/sys/kernel/osrelease": "5.10.0"}, check: func(e *checker) { e.checkKernel(t.Context()) }, want: ok},
 		{name: "kernel before that", files: map[string]string{"/proc/sys/kernel/osrelease": "5.9.999"},
-			check: func(e *checker) { e.kernel(t.Context()) }, want: warn},
+			check: func(e *checker) { e.checkKernel(t.Context()) }, want: warn},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			root := t.TempDir()

@@ -27,7 +27,7 @@ func forward(ctx context.Context, offer ssh.NewChannel) {
 		_ = offer.Reject(ssh.ConnectionFailed, err.Error())
 		return
 	}
-	join(ctx, conn, offer.Accept)
+	relay(ctx, conn, offer.Accept)
 }
 
 // tcpChannel is the data with which a channel for a TCP connection is opened.
@@ -57,9 +57,9 @@ func parseForward(offer ssh.NewChannel) (network, address string, err error) {
 	return "unix", target.Path, err
 }
 
-// join opens a channel, and copies between the channel and conn until both directions have ended or ctx ends. join
+// relay opens a channel, and copies between the channel and conn until both directions have ended or ctx ends. relay
 // closes conn and the channel.
-func join(ctx context.Context, conn net.Conn, open func() (ssh.Channel, <-chan *ssh.Request, error)) {
+func relay(ctx context.Context, conn net.Conn, open func() (ssh.Channel, <-chan *ssh.Request, error)) {
 	channel, requests, err := open()
 	if err != nil {
 		conn.Close()
@@ -204,7 +204,7 @@ func (l *listeners) accept(ctx context.Context, listener net.Listener, describe 
 			return
 		}
 		l.serving.Go(func() {
-			join(ctx, conn, func() (ssh.Channel, <-chan *ssh.Request, error) { return l.client.OpenChannel(describe(conn)) })
+			relay(ctx, conn, func() (ssh.Channel, <-chan *ssh.Request, error) { return l.client.OpenChannel(describe(conn)) })
 		})
 	}
 }

@@ -47,7 +47,7 @@ func (h *handshake) RoundTrip(r *http.Request) (*http.Response, error) {
 	if res.StatusCode != http.StatusSwitchingProtocols {
 		h.refusal = h.readRefusal(res)
 	}
-	joinWrites(res)
+	coalesceWrites(res)
 	return res, nil
 }
 

@@ -49,11 +49,11 @@ func frameSizes(p []byte) (header, content int) {
 	return header, content
 }
 
-// joinWrites makes a client of a websocket send each frame with one write. The websocket library masks the frames of a
+// coalesceWrites makes a client of a websocket send each frame with one write. The websocket library masks the frames of a
 // client in pieces of 4 KiB and writes each piece, so that sending would be slower than receiving. response is the
 // answer to the request that opens the websocket. Each message must have a single frame, as websocket.Conn.Write sends
 // it: the library can put the frames of a longer message into the same piece.
-func joinWrites(response *http.Response) {
+func coalesceWrites(response *http.Response) {
 	if conn, ok := response.Body.(io.ReadWriteCloser); ok && response.StatusCode == http.StatusSwitchingProtocols {
 		response.Body = &frameWriter{ReadWriteCloser: conn}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/coder/websocket"
 )
 
-// joiningTransport calls joinWrites as the clients of this package do, and counts the writes.
+// joiningTransport calls coalesceWrites as the clients of this package do, and counts the writes.
 type joiningTransport struct{ writes *atomic.Int64 }
 
 func (j joiningTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -21,7 +21,7 @@ func (j joiningTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if conn, ok := response.Body.(io.ReadWriteCloser); ok && j.writes != nil {
 		response.Body = countingConn{conn, j.writes}
 	}
-	joinWrites(response)
+	coalesceWrites(response)
 	return response, nil
 }
 

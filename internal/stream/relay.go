@@ -16,11 +16,11 @@ import (
 // endTimeout is how long a client may take to receive the last bytes of a stream that a server ends.
 const endTimeout = 2 * time.Second
 
-// Join passes all bytes on between a client and a node that have agreed on a websocket, until one of them closes its
-// connection, or ctx ends. Then Join closes both connections. If the node hasn't closed the websocket properly, the
+// Relay passes all bytes on between a client and a node that have agreed on a websocket, until one of them closes its
+// connection, or ctx ends. Then Relay closes both connections. If the node hasn't closed the websocket properly, the
 // client gets an End with the reason. fromClient has the bytes that the client sends. The node may be hostile: the
 // client gets only frames that a Session accepts.
-func Join(ctx context.Context, client net.Conn, fromClient io.Reader, node io.ReadWriteCloser) {
+func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.ReadWriteCloser) {
 	var receiving sync.WaitGroup
 	defer receiving.Wait()
 	defer client.Close()
@@ -35,7 +35,7 @@ func Join(ctx context.Context, client net.Conn, fromClient io.Reader, node io.Re
 		end()
 		_, _ = io.Copy(io.Discard, fromClient) // closing with unread bytes sends a TCP reset, which drops the last output
 	})
-	frames := &frameFollower{}
+	frames := &frameScanner{}
 	err := frames.copy(client, node)
 	if frames.isClosed || frames.isMidFrame() {
 		return
@@ -52,8 +52,8 @@ func Join(ctx context.Context, client net.Conn, fromClient io.Reader, node io.Re
 	}
 }
 
-// frameFollower reads the headers of the frames in a stream of bytes.
-type frameFollower struct {
+// frameScanner reads the headers of the frames in a stream of bytes.
+type frameScanner struct {
 	header   []byte // of the current frame, incomplete
 	missing  int    // bytes of the current frame's content
 	isClosed bool   // the last frame ends the websocket
@@ -61,15 +61,15 @@ type frameFollower struct {
 
 var errBadFrame = errors.New("the node has sent a frame that isn't part of the protocol")
 
-func (f *frameFollower) isMidFrame() bool { return f.missing > 0 || len(f.header) > 0 }
+func (f *frameScanner) isMidFrame() bool { return f.missing > 0 || len(f.header) > 0 }
 
 // copy copies whole frames until the end of from.
-func (f *frameFollower) copy(to io.Writer, from io.Reader) error {
+func (f *frameScanner) copy(to io.Writer, from io.Reader) error {
 	buffer := blockPool.Get().(*block)
 	defer blockPool.Put(buffer)
 	for {
 		n, err := from.Read(buffer[:])
-		if bad := f.follow(buffer[:n]); bad != nil {
+		if bad := f.scan(buffer[:n]); bad != nil {
 			return bad
 		}
 		if _, failed := to.Write(buffer[:n]); failed != nil {
@@ -81,7 +81,7 @@ func (f *frameFollower) copy(to io.Writer, from io.Reader) error {
 	}
 }
 
-func (f *frameFollower) follow(p []byte) error {
+func (f *frameScanner) scan(p []byte) error {
 	for len(p) > 0 {
 		if f.missing > 0 {
 			n := min(f.missing, len(p))

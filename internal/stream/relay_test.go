@@ -34,13 +34,13 @@ func TestFramesOfANode(t *testing.T) {
 		{"a masked frame", frame(finalBinary, 0x81, 5), true},
 	} {
 		var got bytes.Buffer
-		f := &frameFollower{}
+		f := &frameScanner{}
 		err := f.copy(&got, iotest.OneByteReader(strings.NewReader(test.sent+frame(finalClose, 0, 0))))
 		if (err != nil) != test.isRefused || err == nil && (got.Len() != len(test.sent)+2 || !f.isClosed || f.isMidFrame()) {
 			t.Errorf("%s: %d of %d bytes came, %v", test.name, got.Len(), len(test.sent)+2, err)
 		}
 	}
-	f := &frameFollower{}
+	f := &frameScanner{}
 	if err := f.copy(new(bytes.Buffer), strings.NewReader(frame(finalBinary, 5, 4))); err != nil || !f.isMidFrame() || f.isClosed {
 		t.Errorf("an incomplete frame: %+v, %v", f, err)
 	}
@@ -53,9 +53,9 @@ func TestAppendFrame(t *testing.T) {
 		if header, content := frameSizes(frame); header != wantHeader || content != size {
 			t.Errorf("%d bytes: a header of %d bytes says %d", size, header, content)
 		}
-		var f frameFollower
+		var f frameScanner
 		for i := range frame {
-			if err := f.follow(frame[i : i+1]); err != nil || f.isMidFrame() != (i < len(frame)-1) {
+			if err := f.scan(frame[i : i+1]); err != nil || f.isMidFrame() != (i < len(frame)-1) {
 				t.Fatalf("%d bytes, after byte %d: incomplete %t, %v", size, i, f.isMidFrame(), err)
 			}
 		}

@@ -59,7 +59,7 @@ type container struct {
 	name           string     // of the instance
 	seed           uint64
 	started, ended time.Time // ended is zero while the run lives
-	lastWords      string    // last line of the output; empty: none
+	finalLogLine   string    // last line of the output; empty: none
 }
 
 // ageAt returns for how long the container has run at a time.
@@ -239,10 +239,10 @@ func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.Run
 	}
 	switch lease := view.Meter(run.ID).Lease; {
 	case slices.ContainsFunc(run.Devices, func(d model.DeviceAllocation) bool { return view.Device(d.UUID).Problem().Severity.IsBroken() }):
-		c.lastWords = "RuntimeError: CUDA error: uncorrectable ECC error encountered"
+		c.finalLogLine = "RuntimeError: CUDA error: uncorrectable ECC error encountered"
 		return exit(model.PhaseFailed, 1)
 	case c.Length > 0 && age >= c.Length && c.Diverges:
-		c.lastWords = "FloatingPointError: the loss is NaN"
+		c.finalLogLine = "FloatingPointError: the loss is NaN"
 		return exit(model.PhaseFailed, 1)
 	case c.Length > 0 && age >= c.Length && !run.ServesLauncher():
 		return exit(model.PhaseSucceeded, 0)

@@ -37,8 +37,8 @@ func (c *container) logAt(now time.Time) []logLine {
 			lines = append(lines, logLine{at, c.logText(at, int(at/interval))})
 		}
 	}
-	if c.lastWords != "" {
-		lines = append(lines, logLine{age, c.lastWords})
+	if c.finalLogLine != "" {
+		lines = append(lines, logLine{age, c.finalLogLine})
 	}
 	return lines
 }

@@ -36,7 +36,7 @@ type Program struct {
 	Idle     []Span        // in order
 	Diverges bool          // the training fails at its end, with a loss of NaN
 
-	handicap float64 // added to the loss of a training
+	extraLoss float64 // added to the loss of a training
 }
 
 var (
@@ -69,7 +69,7 @@ func (p Program) WithParameters(values map[string]string) Program {
 	if !(rate > 0 && rate < 10 && decay >= 0 && decay < 10) {
 		return p
 	}
-	p.handicap = 0.01 + 0.52*math.Pow(math.Log10(rate/3.6e-4), 2) + 9*(decay-0.09)*(decay-0.09)
+	p.extraLoss = 0.01 + 0.52*math.Pow(math.Log10(rate/3.6e-4), 2) + 9*(decay-0.09)*(decay-0.09)
 	if rate >= 2e-3 && decay == 0 {
 		p.Length, p.Diverges = p.Length/4, true
 	}
@@ -154,11 +154,11 @@ func (c *container) progressAt(age time.Duration) float64 {
 }
 
 func (c *container) lossAt(progress float64) float64 {
-	final := 2.16 + c.handicap + 0.02*noise(c.seed, -3)
-	if c.handicap == 0 {
+	final := 2.16 + c.extraLoss + 0.02*noise(c.seed, -3)
+	if c.extraLoss == 0 {
 		final += 0.4 * noise(c.seed, -4)
 	}
-	loss := final + (3.9-final)*math.Exp(-progress/(0.15+0.2*min(1, c.handicap))) + 0.03*(noise(c.seed, int(progress*trainingSteps))-0.5)
+	loss := final + (3.9-final)*math.Exp(-progress/(0.15+0.2*min(1, c.extraLoss))) + 0.03*(noise(c.seed, int(progress*trainingSteps))-0.5)
 	if c.Diverges {
 		loss += 220 * math.Pow(max(0, progress-0.16), 2)
 	}
