@@ -31,7 +31,8 @@ func (b *addressBook) set(node, address string) (isNew bool) {
 	if b.found == nil {
 		b.found = map[string]string{}
 	}
-	isNew, b.found[node] = b.found[node] != address, address
+	isNew = b.found[node] != address
+	b.found[node] = address
 	return isNew
 }
 
@@ -77,7 +78,8 @@ func (b *addressBook) copyInUse() map[string]string {
 func (b *addressBook) setFailed(failed []string) (isNew bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	isNew, b.failed = !slices.Equal(b.failed, failed), failed
+	isNew = !slices.Equal(b.failed, failed)
+	b.failed = failed
 	return isNew
 }
 

@@ -115,7 +115,7 @@ func (a *autopilotLoop) servers() []autopilot.Server {
 		s := all[id]
 		switch h := a.health[NodeOf(id)]; {
 		case s.IsLeader:
-			s.HealthyFor = now.Sub(a.startedAt) + 1
+			s.HealthyFor = now.Sub(a.startedAt) + time.Nanosecond            // 0 would mean unhealthy
 			s.Address = cmp.Or(s.Address, autopilot.HostPort(s.RaftAddress)) // the leader may not be registered in the state yet
 		case s.IsReplaced:
 			s.SilentFor = math.MaxInt64
@@ -123,7 +123,7 @@ func (a *autopilotLoop) servers() []autopilot.Server {
 			h.describe(s, a.c.raft.LastIndex(), now)
 		default:
 			a.knownSince[NodeOf(id)] = cmp.Or(a.knownSince[NodeOf(id)], now)
-			s.SilentFor = now.Sub(a.knownSince[NodeOf(id)]) + 1
+			s.SilentFor = now.Sub(a.knownSince[NodeOf(id)]) + time.Nanosecond // 0 would mean that the server answers
 		}
 		out = append(out, *s)
 	}
@@ -146,11 +146,15 @@ func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 		if s == nil {
 			s = &autopilot.Server{ID: string(member.ID)}
 			if current := all[a.raftID(NodeOf(member.ID), configured)]; current != nil {
-				s.Address, s.IsReplaced, s.IsLeaving = string(placeholderAddress(s.ID)), true, current.IsLeaving
+				s.IsReplaced = true // the node has lost its log, and has a new id in Raft
+				s.Address = string(placeholderAddress(s.ID))
+				s.IsLeaving = current.IsLeaving
 			}
 			all[member.ID] = s
 		}
-		s.RaftAddress, s.IsVoter, s.IsLeader = string(member.Address), member.Suffrage == raft.Voter, member.ID == a.c.raftID
+		s.RaftAddress = string(member.Address)
+		s.IsVoter = member.Suffrage == raft.Voter
+		s.IsLeader = member.ID == a.c.raftID
 	}
 	return all
 }

@@ -14,6 +14,9 @@ import (
 	"berth/model"
 )
 
+// Each node has a certificate from the cluster's own authority, valid for a day. A server issues its own certificates
+// (network.renewIdentity). A worker asks a server (Worker.renewIdentity, answered by issueCertificate).
+
 // renewalInterval is the time between checks whether a certificate must be renewed. A single timer for the time of the
 // renewal wouldn't notice that the clock was set or that the host was suspended.
 const renewalInterval = 30 * time.Second

@@ -11,6 +11,10 @@ import (
 	"berth/cluster/trust"
 )
 
+// A host that boots from a copy of another host's disk has the same node id and key. To detect such a duplicate, each
+// berthd has a random process id (mesh.process), for which its peers ask at the beginning of a session. If two
+// processes answer for one node, the process that has connected later must end.
+
 // Paths of the requests that find two hosts with the same identity.
 const (
 	pathProcess   = "/peer/process"
@@ -81,6 +85,7 @@ func (m *mesh) refuseDuplicate(ctx context.Context, s *link.Session) {
 	s.Close()                                                      //nolint:errcheck // as above
 }
 
+// processOf asks the peer of a session for its process id, and stores the id in conn.
 func (m *mesh) processOf(ctx context.Context, conn *peerConn) (process string, err error) {
 	if err := link.CallNode(ctx, conn.client, pathProcess, struct{}{}, &process); err != nil {
 		return "", err

@@ -11,6 +11,8 @@ import (
 	"berth/model"
 )
 
+// A repeated berthd join must change nothing. So the command first asks whether this host is a member already.
+
 // Member describes a host that is in the cluster of a join token already.
 type Member struct {
 	Cluster string `json:"cluster"` // name
@@ -49,7 +51,9 @@ func FindMember(ctx context.Context, j JoinConfig) (*Member, error) {
 func (j *JoinConfig) memberIdentity(authority string) *trust.Identity {
 	m, err := LoadMembership(j.Dir)
 	// A host that is alone and has never opened its port may come from the same disk image as the first server.
-	if err != nil || m.IsAlone() && m.Address == "" || m.Diverged != "" || m.Successor.Reason != "" {
+	mayBeCopy := m.IsAlone() && m.Address == ""
+	hasStoppedForGood := m.Diverged != "" || m.Successor.Reason != ""
+	if err != nil || mayBeCopy || hasStoppedForGood {
 		return nil
 	}
 	identity, err := trust.LoadIdentity(filepath.Join(j.Dir, identityFile))
@@ -62,9 +66,9 @@ func (j *JoinConfig) memberIdentity(authority string) *trust.Identity {
 // handleMember answers FindMember.
 func (c *Cluster) handleMember(ctx context.Context, _ struct{}) (Member, error) {
 	certificate, _ := link.JoiningHost(ctx)
-	peer, err := trust.VerifyCertificate(certificate, c.network.authority.Certificate(), c.cfg.Now())
-	if err != nil && !errors.Is(err, trust.ErrExpired) {
-		return Member{}, model.Errorf(model.CodeDenied, "%v", err)
+	peer, err := c.identifyHost(certificate)
+	if err != nil {
+		return Member{}, err
 	}
 	view := c.Current(ctx) // the host may have joined through another server a moment ago
 	if err := c.checkMember(peer, trust.KeyHash(certificate.PublicKey)); err != nil {

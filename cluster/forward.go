@@ -26,7 +26,8 @@ type proposedOutcome struct {
 	Lost      string       `json:"lost,omitempty"`       // why the outcome is unknown; empty: Result is valid
 }
 
-// forward lets the leader propose a command, and waits until this server has applied the entry.
+// forward sends a command from a follower to the leader, and waits until this server has applied the entry. After
+// outcome.err, Propose decides whether to try again. The second result ends the request.
 func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command, caller state.Caller) (outcome, error) {
 	entry, err := p.encode(cmd, caller, time.Time{})
 	if err != nil {
@@ -50,7 +51,9 @@ func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command,
 	// result before this server has applied the entry.
 	waiting, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	if err := p.fsm.waitIndex(waiting, out.Result.Index, p.stopping); err != nil && (ctx.Err() != nil || waiting.Err() == nil) {
+	err = p.fsm.waitIndex(waiting, out.Result.Index, p.stopping)
+	isOnlySlow := ctx.Err() == nil && waiting.Err() != nil
+	if err != nil && !isOnlySlow {
 		return outcome{}, errUnknownOutcome(caller, err)
 	}
 	return outcome{result: out.Result}, nil

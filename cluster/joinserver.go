@@ -48,6 +48,7 @@ type joinAnswer struct {
 	ServerAddresses []string `json:"server_addresses,omitempty"` // see model.Cluster
 }
 
+// joinHandler answers the hosts that have no session with this server. Join is the other side of handleJoin.
 func (c *Cluster) joinHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(pathJoin, link.Handle(c.handleJoin))

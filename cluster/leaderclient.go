@@ -27,7 +27,8 @@ type route struct {
 func (l *leaderClient) route() route {
 	r := route{changed: l.mesh.notifier.Changed()}
 	_, id := l.raft.LeaderWithID()
-	if r.leader = NodeOf(id); r.leader != "" && r.leader != l.nodeID {
+	r.leader = NodeOf(id)
+	if r.leader != "" && r.leader != l.nodeID {
 		r.client = l.mesh.client(r.leader)
 	}
 	return r

@@ -15,8 +15,8 @@ import (
 	"berth/model"
 )
 
-// mesh holds the sessions with all connected nodes. It dials every server and keeps a session
-// to each. Further sessions are opened by nodes.
+// mesh holds the sessions with all connected nodes. A session is one TLS connection that carries HTTP requests in both
+// directions. Each node dials all servers; nobody dials a worker.
 type mesh struct {
 	link       link.Config
 	log        *slog.Logger

@@ -16,7 +16,8 @@ const (
 	panicWarningTime = 24 * time.Hour // for which berth status shows a panic
 )
 
-// PanicLog records the panics in rules that this server has survived. The methods may be called by any goroutine.
+// PanicLog records the panics that this server has recovered from in rules: the code that prepares and applies
+// commands, and the loops of the leader. The methods may be called by any goroutine.
 type PanicLog struct {
 	log      *slog.Logger
 	recorded chan struct{} // signals a panic
@@ -39,10 +40,7 @@ func (p *PanicLog) Record(what string, value any) {
 		p.log.Error("a rule has failed because of a bug in berthd", "in", what, "error", fmt.Sprint("panic: ", value),
 			"stack", string(debug.Stack()))
 	}
-	select {
-	case p.recorded <- struct{}{}:
-	default:
-	}
+	retry.Notify(p.recorded)
 }
 
 // Warning tells the operator about the latest panic; empty: there was none recently.

@@ -1,6 +1,9 @@
 package cluster
 
 import (
+	"crypto/x509"
+	"errors"
+
 	"berth/cluster/trust"
 	"berth/model"
 )
@@ -50,4 +53,13 @@ func errOtherRole(p trust.Peer, node *model.Node) error {
 func errNoMember(p trust.Peer) error {
 	return model.Errorf(model.CodeDenied, "%s isn't a member of this cluster: it was removed or has never joined. "+
 		"To use the host as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join again (berthd join)", p)
+}
+
+// identifyHost returns the node that a certificate of this cluster names. The certificate may have expired.
+func (c *Cluster) identifyHost(certificate *x509.Certificate) (trust.Peer, error) {
+	peer, err := trust.VerifyCertificate(certificate, c.network.authority.Certificate(), c.cfg.Now())
+	if err != nil && !errors.Is(err, trust.ErrExpired) {
+		return trust.Peer{}, model.Errorf(model.CodeDenied, "%v", err)
+	}
+	return peer, nil
 }

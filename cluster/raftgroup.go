@@ -18,8 +18,11 @@ import (
 	"berth/state"
 )
 
-// successor is a Raft group that has replaced the group of this server. A Raft group is the set of servers that share
-// one Raft log; a new cluster and each berthd recover begin a new group.
+// A Raft group is the set of servers that share one Raft log. A new cluster begins a group, and so does berthd recover,
+// which continues with one server after the loss of a majority. The lost servers may come back with their old log. To
+// prevent a split brain, certificates name the group, and each TLS handshake compares the groups.
+
+// successor is a Raft group that has replaced the group of this server.
 type successor struct {
 	Group  model.RaftGroup `json:"group"`
 	Reason string          `json:"reason,omitempty"` // why this server must never start again, and what to do; berth doctor shows it

@@ -15,7 +15,9 @@ import (
 // currentTimeout is how long Current waits for a known leader.
 const currentTimeout = time.Second
 
-// reader returns views (immutable snapshots of the replicated state) that are as new as the leader's state.
+// reader returns views (immutable snapshots of the replicated state) that are as new as the leader's state. A follower
+// asks the leader for its index and waits for that entry (catchUp). A leader uses its own state once it is settled,
+// which means that it has applied all entries of earlier terms.
 type reader struct {
 	*lifecycle
 	leader   *leaderClient

@@ -5,6 +5,9 @@ import (
 	"sync"
 )
 
+// A follower reads as in Raft's ReadIndex: it asks the leader for its applied index, waits until it has applied that
+// index too, and then reads its own state.
+
 // indexRequest asks the leader which index a server must have applied to be as new as the
 // leader.
 type indexRequest struct {
@@ -83,7 +86,8 @@ func (q *indexQueries) send() {
 	for {
 		q.mu.Lock()
 		query := q.next
-		q.next, q.isBusy = nil, query != nil
+		q.next = nil
+		q.isBusy = query != nil
 		q.mu.Unlock()
 		if query == nil {
 			return

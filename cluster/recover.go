@@ -73,7 +73,8 @@ func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error)
 			"recover it from another of its servers, or restore a snapshot into a new cluster", dir, err), r.Close())
 	}
 	r.View = r.store.View()
-	if r.raftGroup = m.latestRaftGroup(r.View.Cluster().RaftGroup); m.Successor.Group.HasReplaced(r.raftGroup) {
+	r.raftGroup = m.latestRaftGroup(r.View.Cluster().RaftGroup)
+	if m.Successor.Group.HasReplaced(r.raftGroup) {
 		r.Replaced = m.Successor.Reason
 	}
 	return r, nil

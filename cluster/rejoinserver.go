@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -17,9 +16,9 @@ import (
 // a majority on their own, and therefore have all acknowledged entries.
 func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer, error) {
 	certificate, _ := link.JoiningHost(ctx)
-	peer, err := trust.VerifyCertificate(certificate, c.network.authority.Certificate(), c.cfg.Now())
-	if err != nil && !errors.Is(err, trust.ErrExpired) {
-		return joinAnswer{}, model.Errorf(model.CodeDenied, "%v", err)
+	peer, err := c.identifyHost(certificate)
+	if err != nil {
+		return joinAnswer{}, err
 	}
 	key := trust.KeyHash(certificate.PublicKey)
 	if n := c.View().Node(peer.Node); n != nil && n.Key == key {

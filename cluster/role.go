@@ -13,6 +13,10 @@ import (
 	"berth/state"
 )
 
+// A cluster admin can make a worker a server, or a server a worker. The role changes in the replicated state first. The
+// host then gets the certificate and the keys for its new role from a server (roleserver.go), closes its Cluster or
+// Worker, writes the files, and starts again.
+
 // ErrRestart ends Cluster.Run or Worker.Run if the host must be opened again, because the host has another role.
 var ErrRestart = errors.New("berthd must start again")
 
@@ -37,7 +41,8 @@ func (w *roleWatcher) run(ctx context.Context, end *fatalError) {
 	logged := ""
 	for pause := minRolePause; retry.Sleep(ctx, pause, nil); {
 		servers := w.serversToAsk()
-		if pause = min(2*pause, maxRolePause); len(servers) == 0 {
+		pause = min(2*pause, maxRolePause)
+		if len(servers) == 0 {
 			pause, logged = minRolePause, ""
 		}
 		for _, address := range servers {

@@ -2,13 +2,16 @@ package cluster
 
 import (
 	"context"
-	"errors"
 
 	"berth/cluster/link"
 	"berth/cluster/trust"
 	"berth/model"
 	"berth/state"
 )
+
+// The order of a cluster admin to change a role only sets Node.NextRole. A worker becomes a server when it asks for its
+// role (handleRole), and a server becomes a worker when it has left Raft (finishDemotions). role.go has the side of the
+// changing host.
 
 // pathRole is the request of a host for the files of its role. Like a rejoin, the request needs no session, because
 // servers refuse sessions with a certificate for another role.
@@ -24,9 +27,9 @@ type roleRequest struct {
 // certificate for the role that the node has in the state, and for a server also the keys.
 func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, error) {
 	certificate, _ := link.JoiningHost(ctx)
-	peer, err := trust.VerifyCertificate(certificate, c.network.authority.Certificate(), c.cfg.Now())
-	if err != nil && !errors.Is(err, trust.ErrExpired) {
-		return joinAnswer{}, model.Errorf(model.CodeDenied, "%v", err)
+	peer, err := c.identifyHost(certificate)
+	if err != nil {
+		return joinAnswer{}, err
 	}
 	key := trust.KeyHash(certificate.PublicKey)
 	if err := checkRoleRequest(c.View(), peer, key); err != nil { // first without the leader, so that a worker can't fill the log

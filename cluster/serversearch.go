@@ -39,8 +39,8 @@ type serverSearch struct {
 	lacksLeader func() bool              // reports whether this node is without contact to a leader
 }
 
-// serversToDial returns the listed servers. The list of a stranded node may be out of date, so such a node also dials
-// all other servers that a search has found.
+// serversToDial returns the listed servers. Without contact to a leader, the list may be out of date, so the result
+// then also has all other servers that a search has found.
 func (s *serverSearch) serversToDial() map[string]string {
 	all, lacksLeader := s.listed(), s.lacksLeader()
 	for node, address := range s.mesh.addresses.copyFound() {
@@ -55,7 +55,7 @@ func (s *serverSearch) serversToDial() map[string]string {
 	return all
 }
 
-// run searches while this node is stranded or can't dial a server, until ctx ends.
+// run searches while this node lacks a leader or can't dial a server, until ctx ends.
 func (s *serverSearch) run(ctx context.Context) {
 	for pause := minSearchPause; retry.Sleep(ctx, pause, nil); {
 		pause = min(2*pause, maxSearchPause)
@@ -90,14 +90,17 @@ func (s *serverSearch) searchOnce(ctx context.Context) (hasFound bool) {
 		switch {
 		case p.Err != nil:
 			failed = append(failed, p.String())
-		case p.Node == own.Peer().Node || !isListed && !s.lacksLeader() || book.copyInUse()[p.Node] != "":
+		case p.Node == own.Peer().Node || !isListed && !s.lacksLeader() || book.copyInUse()[p.Node] != "": // needs no new session
 		case hasAnswered(probes, p.Node, book.get(p.Node, "")): // a server with several addresses keeps the saved address
-		case book.set(p.Node, p.Address):
-			s.mesh.log.Info("a server was found", "server", p.Node, "address", p.Address)
-			hasFound = true
+		default:
+			if book.set(p.Node, p.Address) {
+				s.mesh.log.Info("a server was found", "server", p.Node, "address", p.Address)
+				hasFound = true
+			}
 		}
 	}
-	if book.setFailed(failed) && len(failed) > 0 && !hasFound && s.lacksLeader() && ctx.Err() == nil {
+	hasOtherFailures := book.setFailed(failed)
+	if hasOtherFailures && len(failed) > 0 && !hasFound && s.lacksLeader() && ctx.Err() == nil {
 		s.mesh.log.Warn("this host has no contact to a leader. " + book.advice())
 	}
 	s.mesh.notifier.Notify()

@@ -36,6 +36,9 @@ type Server struct {
 	DivergedAt     uint64        // index at which the server had a wrong state and stopped; 0: none
 }
 
+func (s *Server) isMember() bool { return s.Address != "" }
+func (s *Server) isInRaft() bool { return s.RaftAddress != "" }
+
 // Change is one step towards the right voters. The zero value changes nothing.
 type Change struct {
 	Kind    ChangeKind
@@ -76,14 +79,16 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 		}
 	}
 	for _, s := range all {
-		switch address := uniqueAddress(all, &s); {
-		case (s.Address == "" || s.IsLeaving) && s.RaftAddress != "" && !s.IsLeader && (!s.IsVoter || hasQuorumWithout(all, s.ID)):
+		address := uniqueAddress(all, &s)
+		mustLeaveRaft := s.isInRaft() && (!s.isMember() || s.IsLeaving)
+		switch {
+		case mustLeaveRaft && !s.IsLeader && (!s.IsVoter || hasQuorumWithout(all, s.ID)):
 			if change := removeOrReplace(all, &s, stabilizationTime); change.Kind != NoChange {
 				return change
 			}
-		case s.Address != "" && s.RaftAddress == "" && s.SilentFor == 0 && !s.IsLeaving:
+		case s.isMember() && !s.isInRaft() && s.SilentFor == 0 && !s.IsLeaving:
 			return Change{AddNonvoter, s.ID, address}
-		case s.Address != "" && s.RaftAddress != "" && address != s.RaftAddress:
+		case s.isMember() && s.isInRaft() && address != s.RaftAddress:
 			return Change{UpdateAddress, s.ID, address}
 		}
 	}
@@ -95,9 +100,9 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 func removeOrReplace(ranked []Server, s *Server, stabilizationTime time.Duration) Change {
 	i := slices.IndexFunc(ranked, mayVoteSoon)
 	switch {
-	case i < 0 || !s.IsVoter || s.Address == "" || s.SilentFor > 0 || countVoters(ranked)%2 == 0:
+	case i < 0 || !s.IsVoter || !s.isMember() || s.SilentFor > 0 || countVoters(ranked)%2 == 0:
 		return Change{Remove, s.ID, s.RaftAddress}
-	case ranked[i].RaftAddress != "" && ranked[i].HealthyFor >= stabilizationTime:
+	case ranked[i].isInRaft() && ranked[i].HealthyFor >= stabilizationTime:
 		return Change{Promote, ranked[i].ID, ranked[i].RaftAddress}
 	}
 	return Change{}
@@ -105,7 +110,7 @@ func removeOrReplace(ranked []Server, s *Server, stabilizationTime time.Duration
 
 // mayVoteSoon reports whether a server without a vote stays in the cluster and isn't dead.
 func mayVoteSoon(s Server) bool {
-	return !s.IsVoter && !s.IsLeaving && s.Address != "" && s.SilentFor < deadAfter
+	return !s.IsVoter && !s.IsLeaving && s.isMember() && s.SilentFor < deadAfter
 }
 
 // uniqueAddress returns the address of a server for Raft's configuration. Raft allows no duplicates, but servers can swap
@@ -129,7 +134,7 @@ func replaceLeavingLeader(ranked []Server, stabilizationTime time.Duration) Chan
 	}
 	for _, s := range ranked {
 		switch {
-		case s.IsLeaving || s.Address == "" || s.RaftAddress == "" || s.HealthyFor == 0:
+		case s.IsLeaving || !s.isMember() || !s.isInRaft() || s.HealthyFor == 0:
 		case s.IsVoter:
 			return Change{HandOver, s.ID, s.RaftAddress}
 		case s.HealthyFor >= stabilizationTime:
@@ -187,7 +192,7 @@ func compareRank(a, b Server) int {
 func chooseVoters(ranked []Server, stabilizationTime time.Duration) map[string]bool {
 	var candidates []string
 	for _, s := range ranked {
-		if s.Address != "" && s.RaftAddress != "" && (s.IsVoter && s.SilentFor < deadAfter || s.HealthyFor >= stabilizationTime) {
+		if s.isMember() && s.isInRaft() && (s.IsVoter && s.SilentFor < deadAfter || s.HealthyFor >= stabilizationTime) {
 			candidates = append(candidates, s.ID)
 		}
 	}
@@ -240,7 +245,7 @@ func WhyNoVote(s *Server, all []Server, stabilizationTime time.Duration) string 
 		return ""
 	case s.SilentFor > 0:
 		return fmt.Sprintf("it hasn't answered for %s", words.Duration(s.SilentFor))
-	case s.RaftAddress == "":
+	case !s.isInRaft():
 		return "it is being added"
 	case s.HealthyFor == 0:
 		return fmt.Sprintf("it is catching up: %d entries behind", s.MissingEntries)

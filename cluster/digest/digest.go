@@ -170,7 +170,7 @@ func FindDifference(digests map[string][]Digest, servers int) (found Difference)
 			}
 		}
 		slices.Sort(d.Servers)
-		if found.Index == 0 || d.hasMajority() && !found.hasMajority() || d.hasMajority() == found.hasMajority() && d.Index > found.Index {
+		if found.Index == 0 || d.isPreferredTo(&found) {
 			found = d
 		}
 	}
@@ -178,3 +178,10 @@ func FindDifference(digests map[string][]Digest, servers int) (found Difference)
 }
 
 func (d *Difference) hasMajority() bool { return d.Majority != "" }
+
+func (d *Difference) isPreferredTo(other *Difference) bool {
+	if d.hasMajority() != other.hasMajority() {
+		return d.hasMajority()
+	}
+	return d.Index > other.Index
+}

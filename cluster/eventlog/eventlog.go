@@ -27,7 +27,9 @@ const (
 	gapWarningTime = 24 * time.Hour
 )
 
-// Log is the export of one server.
+// Log is the export of one server. The state machine queues events (Add), and Run writes them in the order of their
+// numbers (Seq). At a missing number, a gap, writing stops until Run has copied the missing events from another server,
+// or has given them up.
 type Log struct {
 	log *slog.Logger
 
@@ -52,7 +54,9 @@ func New(dir string, log *slog.Logger) *Log {
 func (l *Log) Add(events []state.EventRecord) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.queue = l.queue[max(min(len(l.queue)+len(events)-maxQueued, len(l.queue)), 0):]
+	if excess := len(l.queue) + len(events) - maxQueued; excess > 0 {
+		l.queue = l.queue[min(excess, len(l.queue)):]
+	}
 	for _, e := range events {
 		l.queue = append(l.queue, withoutUserText(e))
 	}
@@ -118,7 +122,8 @@ func (l *Log) Flush() {
 func (l *Log) setProblem(err error) {
 	problem := ""
 	if err != nil {
-		l.isOpen, problem = false, err.Error()
+		problem = err.Error()
+		l.isOpen = false // the next files.open removes an incomplete line
 	}
 	l.mu.Lock()
 	before := l.problem
@@ -162,7 +167,8 @@ func (l *Log) takeBatch() []state.EventRecord {
 	defer l.mu.Unlock()
 	n := min(len(l.queue), batchSize)
 	batch := l.queue[:n:n]
-	if l.queue = l.queue[n:]; len(l.queue) == 0 {
+	l.queue = l.queue[n:]
+	if len(l.queue) == 0 {
 		l.queue = nil
 	}
 	return batch

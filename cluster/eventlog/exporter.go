@@ -32,7 +32,8 @@ func (l *Log) Run(ctx context.Context, c Cluster, node string) error {
 	return nil
 }
 
-// exporter is the state of Run.
+// exporter is the state of Run. Events have consecutive numbers. This server lacks some, for example, after it has got
+// a Raft snapshot instead of their log entries. The exporter asks the other servers for them until gapTimeout.
 type exporter struct {
 	*Log
 	cluster Cluster
@@ -63,9 +64,9 @@ func (e *exporter) step(ctx context.Context, now time.Time) time.Duration {
 }
 
 // lockAndWrite writes the events of another server, and then the queue. With acceptGap, the missing events before the
-// earliest known event are given up. The result is that of writeQueue.
+// earliest known event are given up. missing is the number of the first event that is still missing; 0: none.
 func (e *exporter) lockAndWrite(copied []state.EventRecord, acceptGap bool) (missing uint64, err error) {
-	e.writer <- struct{}{}
+	e.writer <- struct{}{} // takes the lock
 	defer func() { e.setProblem(err); <-e.writer }()
 	if missing, err = e.writeQueue(); missing == 0 {
 		return 0, err

@@ -98,7 +98,8 @@ func (s *Store) Save() (err error) {
 	defer f.mu.Unlock()
 	s.mu.Lock()
 	records := s.unsaved
-	if s.unsaved = nil; f.room < 0 {
+	s.unsaved = nil
+	if f.room < 0 {
 		records = s.records(func(model.Day) bool { return true })
 	}
 	s.mu.Unlock()

@@ -9,6 +9,9 @@ import (
 	"berth/state"
 )
 
+// A lane is the row of one GPU in the timeline, named by its node and an index. A replacement continues the lane of the
+// old GPU, and a MIG slice is on the lane of its parent GPU.
+
 // lanes has the GPUs of a node, without MIG slices, by the index of their lane.
 type lanes map[int]*gpu.Device
 

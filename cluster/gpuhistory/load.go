@@ -26,7 +26,7 @@ type Load struct {
 	Percent  []byte    `json:"percent"`        // or timeline.UnknownLoad
 }
 
-// laneKey names a GPU by its index, so that a replaced GPU continues the lane.
+// laneKey names a GPU by its index, so that a replaced GPU continues its row (lane) in the timeline.
 type laneKey struct {
 	node string
 	gpu  int
@@ -102,6 +102,7 @@ func (s *Store) pruneLoads(now time.Time) {
 
 // loadOf returns the mean load of a lane in each step of a window, without unknown steps at the end.
 func (s *Store) loadOf(lane laneKey, w *window) []byte {
+	// All times are minutes since 1970. A cell counts for a step with the minutes that both have in common.
 	first, step := w.from.Unix()/60, w.stepSeconds/60
 	end := (earlier(w.to, w.now).Unix() + 59) / 60
 	means := make([]mean, max(0, (end-first+step-1)/step))

@@ -48,6 +48,7 @@ func (s *Store) endForgottenRuns(view state.View, now time.Time) {
 	}
 }
 
+// describeRun converts a run of the state for the history, which names GPUs by their rows (lanes) in the timeline.
 func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 	r := &Run{Node: run.Node, LaneRun: timeline.LaneRun{From: run.Times.Assigned.UTC(), Run: run.ID, Instance: run.Instance, Owner: run.User,
 		Workspace: run.Workspace, Kind: run.Kind, ArrayID: run.Array, Phase: run.Phase, Rate: run.Rate}}
@@ -60,8 +61,10 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 		if !ok {
 			continue
 		}
-		r.GPUs, r.GPUType, r.Slice, r.ShareMilli = append(r.GPUs, index), lanes[index].Type, d.Profile, held.Milli%gpu.MilliPerDevice
-		if d.Parent != "" {
+		r.GPUs = append(r.GPUs, index)
+		r.GPUType, r.Slice = lanes[index].Type, d.Profile
+		r.ShareMilli = held.Milli % gpu.MilliPerDevice // 0: the whole GPU
+		if d.Parent != "" {                            // a MIG slice
 			r.ShareMilli = max(1, lanes.shareOf(d, index)*held.Milli/gpu.MilliPerDevice)
 		}
 	}
@@ -73,7 +76,8 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 
 func (r *Run) addNames(view state.View, run *model.Run) {
 	if inst := state.InstanceOrMember(view, run.Instance); inst != nil {
-		if r.Name = inst.Name; inst.Run == run.ID {
+		r.Name = inst.Name
+		if inst.Run == run.ID {
 			r.Owner = inst.Owner
 		}
 	}

@@ -14,6 +14,9 @@ import (
 	"berth/state/billing"
 )
 
+// An outage is a time in which a host or a GPU takes no runs. The state has only the present condition, so the Store
+// compares each view with the outages that go on (Store.current). GPUs are named by their row (lane) in the timeline.
+
 // observeOutages begins the outages that the view shows, and ends all other outages.
 func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) {
 	over := maps.Clone(s.current)

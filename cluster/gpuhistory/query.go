@@ -14,6 +14,9 @@ import (
 	"berth/state/billing"
 )
 
+// The timeline shows who had which GPU when. It has a row, called a lane, for each GPU of each host, with the runs,
+// outages and reservations of the GPU, and with its mean load in each step of time.
+
 // Bounds of an answer.
 const (
 	defaultPeriod = 24 * time.Hour
@@ -52,9 +55,10 @@ func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 		return nil, model.InvalidField("to", "%s is before 1970: choose a later end", words.Time(to))
 	}
 	first := max(0, from.Unix())
-	seconds, steps := to.Unix()-first, int64(max(1, min(maxSteps, maxLoadBytes/max(1, lanes))))
+	seconds := to.Unix() - first
+	steps := int64(max(1, min(maxSteps, maxLoadBytes/max(1, lanes))))
 	step := max(1, cmp.Or(q.StepSeconds, seconds/defaultSteps), (seconds+steps-1)/steps)
-	step = (step + 59) / 60 * 60
+	step = (step + 59) / 60 * 60 // whole minutes
 	return &window{from: time.Unix(first-first%step, 0).UTC(), to: to, now: now.UTC(), stepSeconds: step}, nil
 }
 
@@ -126,10 +130,10 @@ func findLane(h *timeline.HostLanes, index int) (at int, found bool) {
 
 // onLanes returns the indexes for which the host has a lane in the answer. h may be nil.
 func onLanes(h *timeline.HostLanes, indexes []int) (shown []int) {
+	if h == nil {
+		return nil
+	}
 	for _, index := range indexes {
-		if h == nil {
-			break
-		}
 		if _, found := findLane(h, index); found {
 			shown = append(shown, index)
 		}

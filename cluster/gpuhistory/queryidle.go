@@ -10,6 +10,9 @@ import (
 	"berth/model/timeline"
 )
 
+// An idle span is a time in which a run has paid for GPUs without using them. The spans come from this server's
+// samples, while the run's total idle cost comes from the ledger. Costs are in micro-USD; a zero Until means until now.
+
 // withIdleSpans returns a copy of a run with its present cost, and with the priced idle spans in the window.
 func (b *query) withIdleSpans(stored *Run) *Run {
 	r := *stored
@@ -37,7 +40,8 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 	for _, idle := range b.store.idle[r.Run] {
 		until := earlier(idle.Until, end)
 		shown := until
-		if r.Until.IsZero() && latest.isFresh(b.now) && latest.isIdle[runLane{r.Run, idle.GPU}] && idle.Until.After(latest.at.Add(-maxClockError)) {
+		isGPUIdleNow := r.Until.IsZero() && latest.isFresh(b.now) && latest.isIdle[runLane{r.Run, idle.GPU}]
+		if isGPUIdleNow && idle.Until.After(latest.at.Add(-maxClockError)) { // this span goes on
 			until, shown = b.now, time.Time{}
 		}
 		if !until.After(idle.From) {
@@ -68,7 +72,8 @@ func spreadDifference(spans []timeline.IdleSpan, difference, tolerance int64) {
 	for range 2 { // the second pass spreads the rest, because no span may cost less than 0
 		for i := range spans {
 			part := max(-spans[i].Cost, difference/int64(len(spans)-i))
-			spans[i].Cost, difference = spans[i].Cost+part, difference-part
+			spans[i].Cost += part
+			difference -= part
 		}
 	}
 }

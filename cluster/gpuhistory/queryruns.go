@@ -8,6 +8,9 @@ import (
 	"berth/model/timeline"
 )
 
+// The timeline draws each run as a bar on the rows (lanes) of its GPUs. To bound the size of an answer, runs below its
+// resolution (a step) are joined, and only the longest runs and idle spans are kept.
+
 // namelessRun is the name of a run whose instance was deleted before any server has recorded the run.
 const namelessRun = "deleted instance"
 
@@ -20,19 +23,29 @@ func (b *query) addRuns() (omitted int) {
 		}
 	}
 	slices.SortFunc(selected, func(x, y *Run) int { return cmp.Or(x.From.Compare(y.From), cmp.Compare(x.Run, y.Run)) })
-	runs := keepLongest(b.joinShortRuns(selected), maxRuns, time.Time{}, func(r *Run) (_, _ time.Time) { return r.From, cmp.Or(r.Until, r.From.Add(Retention)) })
+	periodOf := func(r *Run) (from, until time.Time) { return closePeriod(r.From, r.Until) }
+	runs := keepLongest(b.joinShortRuns(selected), maxRuns, time.Time{}, periodOf)
 	omitted = len(selected)
-	var spans []*timeline.IdleSpan
+	limitIdleSpans(runs)
 	for _, r := range runs {
 		omitted -= max(1, r.Count)
+		h := b.addLanes(r.Node, r.NodeName, r.GPUType, r.GPUs)
+		h.Runs = append(h.Runs, b.redact(r.LaneRun))
+	}
+	return omitted
+}
+
+// limitIdleSpans removes the shortest idle spans, so that all runs together have at most maxIdleSpans.
+func limitIdleSpans(runs []*Run) {
+	var spans []*timeline.IdleSpan
+	for _, r := range runs {
 		for i := range r.Idle {
 			spans = append(spans, &r.Idle[i])
 		}
 	}
+	periodOf := func(s *timeline.IdleSpan) (from, until time.Time) { return closePeriod(s.From, s.Until) }
 	isKept := map[*timeline.IdleSpan]bool{}
-	for _, span := range keepLongest(spans, maxIdleSpans, time.Time{}, func(s *timeline.IdleSpan) (_, _ time.Time) {
-		return s.From, cmp.Or(s.Until, s.From.Add(Retention))
-	}) {
+	for _, span := range keepLongest(spans, maxIdleSpans, time.Time{}, periodOf) {
 		isKept[span] = true
 	}
 	for _, r := range runs {
@@ -43,10 +56,12 @@ func (b *query) addRuns() (omitted int) {
 			}
 		}
 		r.Idle = idle
-		h := b.addLanes(r.Node, r.NodeName, r.GPUType, r.GPUs)
-		h.Runs = append(h.Runs, b.redact(r.LaneRun))
 	}
-	return omitted
+}
+
+// closePeriod gives a period without an end the length Retention, so that keepLongest prefers it.
+func closePeriod(from, until time.Time) (start, end time.Time) {
+	return from, cmp.Or(until, from.Add(Retention))
 }
 
 // joinShortRuns returns copies of the runs with their idle spans. Consecutive runs of one owner on the same GPUs become
@@ -64,7 +79,8 @@ func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 		for _, index := range r.GPUs {
 			delete(open, laneKey{r.Node, index})
 		}
-		if joined = append(joined, r); isShort(r.From, r.Until) && b.Instance == "" {
+		joined = append(joined, r)
+		if isShort(r.From, r.Until) && b.Instance == "" {
 			open[lane] = r
 		}
 	}
@@ -78,8 +94,12 @@ func isSameWork(a, b *Run) bool {
 }
 
 func (r *Run) join(next *Run) {
-	r.Count, r.Run, r.Until, r.Phase = max(1, r.Count)+1, "", later(r.Until, next.Until), next.Phase
-	r.Cost, r.IdleCost, r.Idle = r.Cost+next.Cost, r.IdleCost+next.IdleCost, append(r.Idle, next.Idle...)
+	r.Count = max(1, r.Count) + 1
+	r.Run = "" // several runs have no id
+	r.Until, r.Phase = later(r.Until, next.Until), next.Phase
+	r.Cost += next.Cost
+	r.IdleCost += next.IdleCost
+	r.Idle = append(r.Idle, next.Idle...)
 	if r.Instance != next.Instance {
 		r.Instance, r.Name = "", cmp.Or(r.Array, r.Name)
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
 )
@@ -62,10 +63,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 func repeat(ctx context.Context, pause time.Duration, step func()) {
 	for ctx.Err() == nil {
 		step()
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		retry.Sleep(ctx, pause, nil)
 	}
 }
 
@@ -85,7 +83,7 @@ func (r *Recorder) measureNodes(ctx context.Context) {
 	repeat(ctx, sampleInterval, func() {
 		view := r.Cluster.View()
 		for n := range view.Nodes() {
-			for range view.NodeDevices(n.ID) {
+			for range view.NodeDevices(n.ID) { // once, if the node has a GPU
 				requests.Go(func() { r.measure(ctx, n.ID) })
 				break
 			}

@@ -9,6 +9,9 @@ import (
 	"berth/state"
 )
 
+// A lane is the row of one GPU in the timeline, named by its node and an index. The samples of a minute are averaged
+// into one value of the lane's load, a cell.
+
 // sampleInterval is the time between two measurements of a node.
 const sampleInterval = 10 * time.Second
 

@@ -178,20 +178,21 @@ const shortestDowntime = time.Minute
 // because a server that was off notices both too late.
 func (s *Store) mergeOutage(o Outage) bool {
 	key := o.key()
-	current, isCurrent := s.current[key]
+	current, hasCurrent := s.current[key]
 	if o.Until.IsZero() {
 		s.current[key] = o
 		return !reflect.DeepEqual(o, current)
 	}
-	if isCurrent = isCurrent && current.From.Equal(o.From); isCurrent {
+	endsCurrent := hasCurrent && current.From.Equal(o.From)
+	if endsCurrent {
 		delete(s.current, key)
 	}
 	if !o.Until.After(o.From) || o.Kind == timeline.Down && o.Until.Sub(o.From) < shortestDowntime {
-		return isCurrent
+		return endsCurrent
 	}
 	for i := range s.outages[key] {
 		if old := &s.outages[key][i]; old.From.Before(o.Until) && o.From.Before(old.Until) {
-			isChanged := isCurrent || o.From.Before(old.From) || o.Until.Before(old.Until)
+			isChanged := endsCurrent || o.From.Before(old.From) || o.Until.Before(old.Until)
 			old.From, old.Until = earlier(old.From, o.From), earlier(old.Until, o.Until)
 			return isChanged
 		}

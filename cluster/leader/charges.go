@@ -10,6 +10,9 @@ import (
 	"berth/state"
 )
 
+// Each heartbeat of a node says how long its runs have lived. To charge a run is to write that time to the replicated
+// state, which books the cost.
+
 // chargeInterval is the time between two charges of all runs. Only the leader knows the heartbeats, so a host that
 // fails together with the leader leaves at most this time unpaid.
 const chargeInterval = time.Minute

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"berth/internal/retry"
 	"berth/model"
 )
 
@@ -56,10 +57,7 @@ func (h *heartbeatTable) record(beat model.Heartbeat) {
 	}
 	beats = append(beats, receivedBeat{beat: beat, receivedAt: h.boottime(), unanswered: true})
 	h.beats[beat.Node] = beats[max(0, len(beats)-maxBootsPerNode):]
-	select {
-	case h.received <- struct{}{}:
-	default:
-	}
+	retry.Notify(h.received)
 }
 
 // recentStamp returns the timestamp of a node's latest heartbeat, for a lease that

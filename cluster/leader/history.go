@@ -148,7 +148,9 @@ func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expire
 		if previous != nil {
 			expired = append(expired, previous)
 		}
-		if previous = r; !r.At.Before(before) && r.Number > excess || len(expired) == maxAuditsPerEntry {
+		previous = r
+		isKept := !r.At.Before(before) && r.Number > excess
+		if isKept || len(expired) == maxAuditsPerEntry {
 			break
 		}
 	}

@@ -10,6 +10,9 @@ import (
 	"berth/state"
 )
 
+// A bug in a rule of the state or of the scheduler must not stop the cluster. Its panic is recovered, and becomes an
+// error with model.CodeRuleFailed. The leader then does as much of the remaining work as possible.
+
 // failedRulePause is the time after which a loop starts again when a rule has panicked.
 const failedRulePause = 5 * time.Second
 
@@ -80,7 +83,7 @@ func splitInHalves[T any](all []T) [][]T {
 	return [][]T{all[:len(all)/2], all[len(all)/2:]}
 }
 
-// groupByGang returns one group for each gang and for each other run.
+// groupByGang returns one group for each gang (runs that must be placed together) and for each other run.
 func groupByGang(view state.View, placements []state.Placement) (groups [][]state.Placement) {
 	lastGang := ""
 	for _, p := range placements {
@@ -91,7 +94,8 @@ func groupByGang(view state.View, placements []state.Placement) (groups [][]stat
 		if run.Group == "" || run.Group != lastGang {
 			groups = append(groups, nil)
 		}
-		lastGang, groups[len(groups)-1] = run.Group, append(groups[len(groups)-1], p)
+		groups[len(groups)-1] = append(groups[len(groups)-1], p)
+		lastGang = run.Group
 	}
 	return groups
 }

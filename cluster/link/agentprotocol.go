@@ -5,6 +5,8 @@ import (
 	"berth/model/oci"
 )
 
+// Servers call the agent of another node by HTTP. Agent (the client) and ServeAgent share these paths and bodies.
+
 // Paths of an agent.
 const (
 	pathImport      = "/agent/import"

@@ -16,6 +16,9 @@ import (
 	"berth/model/process"
 )
 
+// Processes and forwarded ports in a container on another node use a websocket to that node's agent. With Exec and
+// Dial, this server is the websocket's client. With ServeStream, it is a proxy for the client of a user.
+
 func (a *agent) Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	ws, err := a.openStream(ctx, stream.Target{Run: run})
 	if err != nil {

@@ -19,6 +19,9 @@ import (
 	"berth/internal/connlimit"
 )
 
+// A host that isn't a member yet can't open a session. It sends single HTTP requests with the ALPN protocol
+// protocolJoin, and recognizes the cluster by the hash of its certificate authority, which the join token contains.
+
 // JoinClient returns a client for the request to join the cluster of the server at an address;
 // the host in a URL is ignored. The client sends nothing until the server has proved with its
 // certificate that it belongs to the authority with this hash. Then the client proves that it

@@ -2,6 +2,7 @@ package link
 
 import (
 	"errors"
+	"math"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -9,7 +10,8 @@ import (
 	"github.com/libp2p/go-yamux/v5"
 )
 
-// grownWindows is the sum of the bytes by which the windows of all streams have grown.
+// grownWindows is the sum of the bytes by which the receive windows of all yamux streams have grown. yamux asks a
+// MemoryManager before it enlarges a window. Refusals at maxGrownWindows bound the memory of this process.
 var grownWindows atomic.Int64
 
 var errManyWindows = errors.New("the windows of other streams have grown too much")
@@ -26,7 +28,7 @@ func newStreamMemory() (yamux.MemoryManager, error) { return &streamMemory{}, ni
 // ReserveMemory is called with the highest priority for the first window of the stream, which is always allowed, and
 // then each time the window shall grow.
 func (m *streamMemory) ReserveMemory(size int, priority uint8) error {
-	if priority == 255 {
+	if priority == math.MaxUint8 {
 		return nil
 	}
 	m.mu.Lock()

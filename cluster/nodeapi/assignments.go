@@ -97,7 +97,8 @@ func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs 
 		if err != nil {
 			return fmt.Errorf("assignment of run %s: %w", a.Run, err)
 		}
-		if total += len(text); !a.Phase.IsTerminal() {
+		total += len(text)
+		if !a.Phase.IsTerminal() {
 			sizes[a.Run] = len(text)
 		}
 	}

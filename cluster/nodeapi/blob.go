@@ -41,7 +41,7 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 	}
 	needsRegistry := !isUsableWithoutRegistry(view, image)
 	sources := s.blobSources(view, image)
-	if n := request.Source; n > 0 {
+	if n := request.Source; n > 0 { // the node asks for the n-th source only
 		sources = sources[min(n-1, len(sources)):min(n, len(sources))]
 	}
 	if needsRegistry {

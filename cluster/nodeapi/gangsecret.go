@@ -7,8 +7,8 @@ import (
 	"berth/model"
 )
 
-// addGangSecret gives a member of a gang the secret from which all members derive their SSH keys. Each attempt of each
-// gang has another secret, so the node of an earlier attempt can't log in.
+// addGangSecret gives a member of a gang (jobs that start together) the secret from which all members derive their SSH
+// keys. Each attempt of each gang has another secret, so the node of an earlier attempt can't log in.
 func (s *Server) addGangSecret(a *model.Assignment, run *model.Run) {
 	if a.Gang == nil {
 		return

@@ -10,6 +10,8 @@ import (
 	"berth/state"
 )
 
+// assignment returns all that a node must know to start, watch and stop the container of a run. Only a run that can
+// still start gets its decrypted secrets. An error means that a secret is missing or can't be decrypted.
 func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, error) {
 	a := model.Assignment{
 		Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, Kind: run.Kind, Desired: run.Desired, StopReason: run.StopReason, StopMessage: run.StopMessage,
@@ -58,7 +60,8 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 // unpublishPorts returns ports that no node publishes. SSH ports are no exception, because any program can listen there.
 func unpublishPorts(ports []model.Port) (closed []model.Port) {
 	for _, p := range ports {
-		if p.Publish = false; p.Protocol == "SSH" {
+		p.Publish = false
+		if p.Protocol == "SSH" {
 			p.Protocol = "TCP"
 		}
 		closed = append(closed, p)
@@ -81,8 +84,8 @@ func assignedGang(view state.View, run *model.Run) *model.AssignedGang {
 	return gang
 }
 
-// confineSSHKeys moves public keys with bounds from the environment of a run to the file authorized_keys. The file has
-// options for the bounds, and can change while the container runs.
+// confineSSHKeys moves public keys with bounds (an expiry, or allowed client addresses) from the environment of a run
+// to the file authorized_keys. The file has options for the bounds, and can change while the container runs.
 func confineSSHKeys(a *model.Assignment, run *model.Run, bounds *model.Bounds) {
 	if bounds.IsEmpty() {
 		return

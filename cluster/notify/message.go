@@ -11,6 +11,9 @@ import (
 	"berth/state"
 )
 
+// A target is a chat, a mailbox or a webhook of a user. The state has a queue of notifications for each target, and
+// counts those that a full queue has dropped. A webhook gets one notification in each message, other targets several.
+
 // payload is the body of a webhook's request.
 type payload struct {
 	Type      string    `json:"type"` // of the event
@@ -47,7 +50,8 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 			if t.Dropped > 0 && mayReportDrops {
 				return droppedMessage(view, t, q, now), &state.RecordDelivery{Target: t.ID, Dropped: t.Dropped}
 			}
-			if size += len(paragraphOf(&q.Event)); len(events) > 0 && (t.Service == send.Webhook || size > maxMessage) {
+			size += len(paragraphOf(&q.Event))
+			if len(events) > 0 && (t.Service == send.Webhook || size > maxMessage) {
 				break
 			}
 			events = append(events, &q.Event)

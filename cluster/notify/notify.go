@@ -170,7 +170,8 @@ func (w *worker) deliver(ctx context.Context, view state.View, t *model.Notifica
 	message, record := nextMessage(view, t, !w.hasReportedDrops, time.Now())
 	var err error
 	if !record.IsDiscarded {
-		if err = w.send(ctx, t, message); ctx.Err() != nil {
+		err = w.send(ctx, t, message)
+		if ctx.Err() != nil {
 			return
 		}
 		w.countAttempt(t.Service, err)
@@ -191,7 +192,8 @@ func (w *worker) deliver(ctx context.Context, view state.View, t *model.Notifica
 }
 
 func (w *worker) noteFailure() {
-	if w.failedAt = time.Now(); w.failingSince.IsZero() {
+	w.failedAt = time.Now()
+	if w.failingSince.IsZero() {
 		w.failingSince = w.failedAt
 	}
 }

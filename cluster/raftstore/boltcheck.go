@@ -51,7 +51,7 @@ func (l *boltLog) readValues() error {
 	if err != nil {
 		return fmt.Errorf("term and vote: %w", err)
 	}
-	end := len(checksummed) - 4
+	end := len(checksummed) - crc32.Size
 	if end < 0 || binary.BigEndian.Uint32(checksummed[end:]) != crc32.Checksum(checksummed[:end], castagnoli) {
 		return errors.New("term and vote have a wrong checksum")
 	}
@@ -65,6 +65,21 @@ type boltFile struct {
 	pageSize int
 	checked  map[uint64]bool // pages
 }
+
+// Offsets in the header of a page, which begins with the page's id.
+const (
+	headerKind     = 8
+	headerCount    = 10 // number of elements
+	headerOverflow = 12 // number of further pages that the content needs
+)
+
+// Offsets in a meta page, after the header.
+const (
+	metaPageSize    = 8
+	metaRoot        = 16
+	metaTransaction = 48
+	metaChecksum    = 56
+)
 
 // checkPages checks all numbers on which bbolt relies to read pages and to find free pages. It requires that both meta
 // pages are intact: bbolt alternates between the two, and would continue without the last transaction if the newer page
@@ -85,17 +100,17 @@ func checkPages(path string) error {
 	}
 	defer unix.Munmap(content) //nolint:errcheck // nothing was written
 	// The file has the page size of the kernel that created it. Hosts with arm64 have kernels with different page sizes.
-	b := &boltFile{content, int(binary.NativeEndian.Uint32(content[pageHeader+8:])), map[uint64]bool{}}
+	b := &boltFile{content, int(binary.NativeEndian.Uint32(content[pageHeader+metaPageSize:])), map[uint64]bool{}}
 	var root, newest uint64
 	for page := range 2 {
 		meta := content[page*b.pageSize+pageHeader:]
 		sum := fnv.New64a()
-		sum.Write(meta[:56])
-		if sum.Sum64() != binary.NativeEndian.Uint64(meta[56:]) {
+		sum.Write(meta[:metaChecksum])
+		if sum.Sum64() != binary.NativeEndian.Uint64(meta[metaChecksum:]) {
 			return fmt.Errorf("meta page %d has a wrong checksum", page)
 		}
-		if transaction := binary.NativeEndian.Uint64(meta[48:]); transaction >= newest {
-			root, newest = binary.NativeEndian.Uint64(meta[16:]), transaction
+		if transaction := binary.NativeEndian.Uint64(meta[metaTransaction:]); transaction >= newest {
+			root, newest = binary.NativeEndian.Uint64(meta[metaRoot:]), transaction
 		}
 	}
 	return b.checkPage(root)
@@ -123,9 +138,11 @@ func (b *boltFile) checkPage(id uint64) error {
 // previous element, so a damaged offset or size is found.
 func (b *boltFile) checkElements(id uint64, page []byte) error {
 	number := func(offset int) int { return int(binary.NativeEndian.Uint32(page[offset:])) }
-	kind, count := binary.NativeEndian.Uint16(page[8:]), int(binary.NativeEndian.Uint16(page[10:]))
+	kind, count := binary.NativeEndian.Uint16(page[headerKind:]), int(binary.NativeEndian.Uint16(page[headerCount:]))
 	end := pageHeader * (1 + count)
 	for at := pageHeader; at <= pageHeader*count; at += pageHeader {
+		// An element of a branch page has position, key size (4 bytes each) and the id of a child page (8 bytes). An
+		// element of a leaf page has flags, position, key size and value size (4 bytes each).
 		position, keySize, valueSize := number(at), number(at+4), 0
 		if kind == leafPage {
 			position, keySize, valueSize = number(at+4), number(at+8), number(at+12)
@@ -148,7 +165,7 @@ func (b *boltFile) checkElements(id uint64, page []byte) error {
 		}
 		end += keySize + valueSize
 	}
-	if binary.NativeEndian.Uint64(page) != id || kind != branchPage && kind != leafPage || number(12) != (end-1)/b.pageSize {
+	if binary.NativeEndian.Uint64(page) != id || kind != branchPage && kind != leafPage || number(headerOverflow) != (end-1)/b.pageSize {
 		return fmt.Errorf("page %d is damaged", id)
 	}
 	return nil

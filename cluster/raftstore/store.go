@@ -143,7 +143,8 @@ func (s *Store) call(verb string, operation func() error) error {
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, ErrKeyNotFound) {
 		return err
 	}
-	if err = fmt.Errorf("%s %s: %w", verb, filepath.Join(s.dir, logFile), err); verb == verbRead {
+	err = fmt.Errorf("%s %s: %w", verb, filepath.Join(s.dir, logFile), err)
+	if verb == verbRead {
 		err = Untrusted(err)
 	}
 	s.fatal.Set(fmt.Errorf("this server stops, because its Raft log has failed: %w: check the disk, then start berthd again", err))

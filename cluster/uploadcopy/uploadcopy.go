@@ -103,7 +103,8 @@ func (c *Copier) Run(ctx context.Context) error {
 		view, obsolete := c.Cluster.View(), cancels
 		cancels = map[string]context.CancelFunc{}
 		for _, upload := range state.NeededUploads(view) {
-			if cancels[upload.ID] = obsolete[upload.ID]; cancels[upload.ID] == nil {
+			cancels[upload.ID] = obsolete[upload.ID]
+			if cancels[upload.ID] == nil {
 				var needed context.Context
 				needed, cancels[upload.ID] = context.WithCancel(ctx)
 				copies.Go(func() { c.copyUntilStored(needed, upload) })
@@ -130,13 +131,15 @@ func (c *Copier) copyUntilStored(ctx context.Context, upload *model.Upload) {
 		if err = c.copy(ctx, agent, upload); err == nil || ctx.Err() != nil {
 			return
 		}
-		if failures++; failures == 1 {
+		failures++
+		if failures == 1 {
 			c.Log.Warn("an upload can't be copied to this server; it will be tried again", "upload", upload.ID, "error", err)
 		}
 		retry.Sleep(ctx, model.RestartDelay(failures), nil)
 	}
 }
 
+// copy stores an upload on this server, unless a read beyond its end shows that the server has the upload already.
 func (c *Copier) copy(ctx context.Context, agent model.NodeService, upload *model.Upload) error {
 	if _, err := agent.ReadUpload(ctx, upload.ID, model.MaxUploadBytes); model.CodeOf(err) != model.CodeNotFound {
 		return err

@@ -15,6 +15,7 @@ import (
 // containerdNamespace is containerd's syntax of a namespace.
 var containerdNamespace = regexp.MustCompile(`^[A-Za-z0-9]+([._-][A-Za-z0-9]+)*$`)
 
+// Validate checks the settings, and makes data_dir, run_dir and socket absolute paths.
 func (c *Config) Validate() error {
 	if c.DataDir == "" || c.Socket == "" {
 		return errors.New("config: data_dir and socket can't be empty")

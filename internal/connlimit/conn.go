@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// Conn is a connection that a Limiter counts until Close. SetClient, ClearClient and StopCounting accept a nil
-// Conn, and do nothing then.
+// Conn is a connection that a Limiter counts until Close: first in the pool of anonymous clients, and after SetClient
+// in the pool of authenticated clients. A full pool closes its longest unused connection. SetClient, ClearClient and
+// StopCounting accept a nil Conn, and do nothing then.
 type Conn struct {
 	net.Conn
 	limiter *Limiter

@@ -36,7 +36,9 @@ const (
 	clockLead = 5 * time.Second
 )
 
-// lab is the cluster with its hosts and people. Only one goroutine moves the lab forward.
+// lab is the cluster of the demo with its simulated hosts and people. It is a discrete-event simulation: it begins two
+// weeks before the start of the demo (the opening), jumps from event to event until the present, and then follows the
+// wall clock. People act at random (routine.go) or by a script (script.go). Only one goroutine moves the lab forward.
 type lab struct {
 	cluster    *memoryCluster
 	api        *server.API
@@ -56,7 +58,7 @@ type lab struct {
 	failures error          // of actions before the opening
 }
 
-// plannedAction is a planned action of a person or a host.
+// plannedAction is a future action of a person or a host.
 type plannedAction struct {
 	at  time.Time
 	act func(context.Context) error
@@ -89,7 +91,10 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 		}
 		c.hosts = append(c.hosts, host)
 	}
-	config.Cluster, config.NodeID, config.Now, config.GPUHistory, config.IsDemo = c, c.hosts[0].ID, c.clock.now, l.history, true
+	config.Cluster, config.NodeID = c, c.hosts[0].ID
+	config.Now = c.clock.now
+	config.GPUHistory = l.history
+	config.IsDemo = true
 	if l.api, err = daemon.NewAPI(config); err != nil {
 		return nil, err
 	}
@@ -103,7 +108,7 @@ func (l *lab) setTime(at time.Time) {
 	l.cluster.clock.limit.Store(at.UnixMicro())
 }
 
-// plan adds an appointment. Appointments with the same time keep their order.
+// plan adds an action to the agenda. Actions with the same time keep their order.
 func (l *lab) plan(at time.Time, act func(context.Context) error) {
 	l.agenda = append(l.agenda, plannedAction{at, act})
 	slices.SortStableFunc(l.agenda, func(a, b plannedAction) int { return a.at.Compare(b.at) })
@@ -126,7 +131,8 @@ func (l *lab) runInRealTime(ctx context.Context) error {
 func (l *lab) catchUp(ctx context.Context) error {
 	for isPresent := false; !isPresent; {
 		next, wall := l.nextEvent(), l.cluster.clock.wall().UTC()
-		if isPresent = !next.Before(wall); isPresent {
+		isPresent = !next.Before(wall)
+		if isPresent {
 			next = wall
 		}
 		l.setTime(slices.MaxFunc([]time.Time{next, l.cluster.clock.now()}, time.Time.Compare))
@@ -160,7 +166,7 @@ func (l *lab) record(ctx context.Context, isPresent bool) {
 
 func (l *lab) nextEvent() time.Time {
 	next := l.now.Add(longestStep)
-	candidates := []time.Time{l.cluster.View().NextSweepAt(), l.agenda[0].at} // the routine always has an appointment
+	candidates := []time.Time{l.cluster.View().NextSweepAt(), l.agenda[0].at} // the routine always has a planned action
 	for _, h := range l.cluster.hosts {
 		candidates = append(candidates, h.NextEvent())
 	}
@@ -191,7 +197,8 @@ func (l *lab) runDueActions(ctx context.Context) {
 	for !l.agenda[0].at.After(l.now) {
 		due := l.agenda[0]
 		l.agenda = l.agenda[1:]
-		if err := due.act(ctx); l.now.Before(l.opening) {
+		err := due.act(ctx)
+		if l.now.Before(l.opening) {
 			l.failures = errors.Join(l.failures, err)
 		} else if err != nil {
 			l.api.Log.Debug("the cluster has refused an action of a made-up person", "error", err)

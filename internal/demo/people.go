@@ -63,8 +63,8 @@ func (l *lab) propose(ctx context.Context, user string, cmd state.Command) error
 
 func (l *lab) workspace() string { return l.cluster.View().DefaultWorkspace().ID }
 
-// setUp creates prices, budgets, members and projects. Before the opening, even 24 busy GPUs stay within the
-// budgets, so that no budget changes the script.
+// setUp creates prices, budgets, members and projects. Until the start of the demo (lab.opening), even 24 busy GPUs
+// stay within the budgets, so that no budget changes the simulated past.
 func (l *lab) setUp(ctx context.Context) (err error) {
 	w := l.workspace()
 	commands := []state.Command{
@@ -80,7 +80,8 @@ func (l *lab) setUp(ctx context.Context) (err error) {
 		role := map[string]model.Role{visitor: model.RoleOwner, "curlew": model.RoleAdmin}[p.name]
 		commands = append(commands, &state.SetMember{Workspace: w, User: p.name, Role: cmp.Or(role, model.RoleMember), New: true})
 		if !slices.Contains(projects, p.project) {
-			projects, commands = append(projects, p.project), append(commands, &state.CreateProject{Workspace: w, Title: p.project})
+			projects = append(projects, p.project)
+			commands = append(commands, &state.CreateProject{Workspace: w, Title: p.project})
 		}
 	}
 	for _, cmd := range commands {
@@ -97,5 +98,6 @@ func (l *lab) setUp(ctx context.Context) (err error) {
 func (l *lab) monthlyBudget() int64 {
 	daysLeft := time.Date(l.opening.Year(), l.opening.Month()+1, 1, 0, 0, 0, 0, time.UTC).Sub(l.opening) / day
 	days := int64(daysLeft) + 1 + min(int64(l.opening.Day()-1), int64(past/day))
-	return (days*1400/1000 + 1) * 1000 * dollar
+	const dollarsPerDay, roundTo = 1400, 1000
+	return (days*dollarsPerDay/roundTo + 1) * roundTo * dollar
 }

@@ -14,7 +14,8 @@ import (
 	"berth/state"
 )
 
-// The routine is the random work of the lab before and after the script. The scheduler places all its runs.
+// The routine is the random work of the demo's made-up people. It pauses around the start of the demo (lab.opening),
+// where a fixed script takes over (script.go). The scheduler places all runs of the routine.
 
 // routineWork has the kinds of work. A kind that is listed twice is twice as frequent.
 var routineWork = []struct {

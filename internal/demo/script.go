@@ -12,9 +12,9 @@ import (
 	"berth/state"
 )
 
-// The last 30 hours before the opening follow a script, so that each visitor finds the same situation: an idle notebook,
-// a broken GPU, a sweep, and a queue. Times of the script are hours from the opening.
-
+// The last 30 hours before the start of the demo (the opening) follow a script instead of random work (the routine). So
+// each visitor finds the same situation: an idle notebook, a broken GPU, a hyperparameter sweep, and a queue. Times of
+// the script are hours from the opening.
 const (
 	scriptStart = -30 * time.Hour
 	// routineEnd leaves the last runs of the routine an hour before the script needs their GPUs.
@@ -103,7 +103,7 @@ func newSweep(owner, name, gpuType string, length time.Duration, atOnce string, 
 	return w
 }
 
-// planScript makes the appointments of the script.
+// planScript plans the actions of the script.
 func (l *lab) planScript() {
 	at := func(h float64, act func(context.Context) error) { l.plan(l.opening.Add(hours(h)), act) }
 	submit := func(h float64, w *work) { at(h, func(ctx context.Context) error { return l.submit(ctx, w) }) }

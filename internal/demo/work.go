@@ -15,7 +15,7 @@ import (
 	"berth/state"
 )
 
-// work is an instance of a made-up person, with the program of its runs.
+// work is a job or a notebook that a made-up person of the demo submits, with the simulated program of its runs.
 type work struct {
 	owner, name string
 	gpus        int
@@ -76,7 +76,7 @@ func (l *lab) programOf(run *model.Run) simhost.Program {
 		return l.withParameters(run, simhost.GuessProgram(run))
 	}
 	p := l.withParameters(run, w.program)
-	if w.place == nil && l.now.Before(l.opening.Add(scriptStart)) {
+	if w.place == nil && l.now.Before(l.opening.Add(scriptStart)) { // random work must end before script.go needs its GPUs
 		p.Length = min(p.Length, l.firstScriptedUse(run).Sub(l.now)-5*time.Minute)
 	}
 	if !w.isNotebook() {

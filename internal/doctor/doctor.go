@@ -76,12 +76,14 @@ type check struct {
 
 func (e *checker) all() []check {
 	return []check{
-		{e.checkUser, notInDaemon}, {e.checkKernel, Cheap}, {e.checkFeatures, Expensive}, {e.checkCgroups, Expensive}, {e.checkSecurityModules, Cheap}, {e.checkOpenFiles, Cheap},
+		{e.checkUser, notInDaemon}, {e.checkKernel, Cheap}, {e.checkFeatures, Expensive}, {e.checkCgroups, Expensive},
+		{e.checkSecurityModules, Cheap}, {e.checkOpenFiles, Cheap},
 		{e.checkContainerd, Expensive}, {e.checkRunc, Expensive}, {e.checkToolkit, Expensive}, {e.checkFilesystemTools, Cheap},
 		{e.checkFirewall, Expensive}, {e.checkForwarding, Cheap}, {e.checkRoutes, Cheap},
 		{e.checkGPUs, Expensive},
 		{e.checkDisks, Cheap}, {e.checkFsync, Expensive}, {e.checkMemory, Cheap}, {e.checkClock, Cheap},
-		{e.checkUnit, Expensive}, {e.checkMountNamespace, Cheap}, {e.checkControlSocket, Cheap}, {e.checkDaemon, notInDaemon}, {e.checkGuard, Cheap},
+		{e.checkUnit, Expensive}, {e.checkMountNamespace, Cheap}, {e.checkControlSocket, Cheap},
+		{e.checkDaemon, notInDaemon}, {e.checkGuard, Cheap},
 	}
 }
 

@@ -18,6 +18,8 @@ var privateMounts = map[string]string{
 	"MountFlags": "0", "RootDirectory": "", "RootImage": "", "MountImages": "", "ExtensionImages": "",
 }
 
+// checkUnit checks berthd.service. e.ok, e.warn and e.fail add a result; the second argument of the last two is the
+// fix.
 func (e *checker) checkUnit(ctx context.Context) {
 	if !e.exists("/run/systemd/system") {
 		e.ok("unit", "this host doesn't run systemd: something else must start berthd after a reboot")

@@ -1,4 +1,5 @@
-// Package gangssh lets the members of a gang log in to each other with SSH, as MPI and DeepSpeed do.
+// Package gangssh lets the members of a gang log in to each other with SSH, as MPI and DeepSpeed do. A gang is a
+// distributed job whose containers, the members, start together.
 package gangssh
 
 import (
@@ -42,13 +43,14 @@ type Args struct {
 	command    []string
 }
 
-// ParseArgs parses the arguments of `berth-helper gang`.
+// ParseArgs parses the arguments of `berth-helper gang`: --port PORT [--launcher] -- COMMAND...
 func ParseArgs(args []string) (g Args, ok bool) {
 	if len(args) < 4 || args[0] != "--port" {
 		return g, false
 	}
 	g.port, args = args[1], args[2:]
-	if g.isLauncher = args[0] == "--launcher"; g.isLauncher {
+	g.isLauncher = args[0] == "--launcher"
+	if g.isLauncher {
 		args = args[1:]
 	}
 	g.command = args[1:]

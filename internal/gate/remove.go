@@ -9,6 +9,9 @@ import (
 	"sync"
 )
 
+// During a rolling upgrade, old and new binaries must read the same log entries. The cluster version names the formats
+// that all nodes know. Remove walks a value by reflection, and takes out all that later versions have added.
+
 // Versioned is a command, a row or a constant that not all cluster versions have.
 type Versioned interface {
 	// SinceVersion returns the first cluster version that has the value.
@@ -27,7 +30,8 @@ type Feature struct {
 // An invalid version counts as a version that no cluster reaches.
 func FeatureOf(field reflect.StructField) Feature {
 	f := Feature{Since: 1}
-	if f.Name, _, _ = strings.Cut(field.Tag.Get("json"), ","); f.Name == "" || f.Name == "-" {
+	f.Name, _, _ = strings.Cut(field.Tag.Get("json"), ",")
+	if f.Name == "" || f.Name == "-" {
 		f.Name = field.Name
 	}
 	tag, hasTag := field.Tag.Lookup("since")
@@ -165,7 +169,7 @@ func findNewest(t reflect.Type, seen map[reflect.Type]bool) (newest uint64) {
 	}
 	seen[t] = true
 	if t.Implements(versionedType) {
-		return math.MaxUint64
+		return math.MaxUint64 // only the value knows its version
 	}
 	switch t.Kind() {
 	case reflect.Map:

@@ -60,7 +60,9 @@ func (c *CappedFile) writeDropNote() bool {
 func (c *CappedFile) writeRateNote() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.hasRateNote = c.hasRateNote || c.writeNote(rateNote)
+	if !c.hasRateNote {
+		c.hasRateNote = c.writeNote(rateNote)
+	}
 }
 
 // writeNote writes a line of berth's own between the lines of the container.
@@ -72,7 +74,8 @@ func (c *CappedFile) writeNote(text string) bool {
 	return c.store(crilog.Stderr, []byte(text)) == len(text)
 }
 
-// store returns the number of bytes of the output that were written.
+// store writes each line of the output as a record in the CRI log format, and returns the number of bytes of the output
+// that were written.
 func (c *CappedFile) store(stream string, output []byte) (stored int) {
 	var records []byte
 	now := time.Now()

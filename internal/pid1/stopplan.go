@@ -68,10 +68,8 @@ func (s *stopPlan) next(live []process, now time.Time) []signalOrder {
 	if s.programsEnded.IsZero() {
 		s.programsEnded = now
 	}
-	switch {
-	case r.terminateJobs(live):
-	case isRunning(true): // shells run their traps
-	default:
+	hasTerminatedJobs := r.terminateJobs(live)
+	if !hasTerminatedJobs && !isRunning(true) { // no shell runs its trap any more
 		r.terminate(r.children[0])
 	}
 	return r.orders

@@ -127,7 +127,9 @@ func (s *sshServer) checkKey(client ssh.ConnMetadata, key ssh.PublicKey) (*ssh.P
 func (s *sshServer) prepare(host ssh.Signer, config *ssh.ServerConfig) error {
 	config.ServerVersion = "SSH-2.0-berth"
 	config.AddHostKey(host)
-	s.config, s.fingerprint, s.logins = config, ssh.FingerprintSHA256(host.PublicKey()), make(chan struct{}, maxLogins)
+	s.config = config
+	s.fingerprint = ssh.FingerprintSHA256(host.PublicKey())
+	s.logins = make(chan struct{}, maxLogins)
 	s.account = account.Current()
 	return os.Chdir(s.account.Directory())
 }

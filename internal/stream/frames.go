@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// First bytes of the frames that a Session sends: each message is a single frame (RFC 6455, section 5.2).
+// First bytes of the websocket frames that a Session sends: each message is a single frame (RFC 6455, section 5.2).
 const (
 	finalBinary = 0x82
 	finalClose  = 0x88
@@ -16,12 +16,19 @@ const (
 	finalPong   = 0x8a
 )
 
+// The second byte of a frame has maskBit, and either the length of the content or the size of the length that follows.
+const (
+	maskBit  = 0x80
+	length16 = 126
+	length64 = 127
+)
+
 // appendFrame appends an unmasked frame with at most 65535 bytes.
 func appendFrame(to []byte, first byte, content []byte) []byte {
-	if len(content) < 126 {
+	if len(content) < length16 {
 		to = append(to, first, byte(len(content)))
 	} else {
-		to = binary.BigEndian.AppendUint16(append(to, first, 126), uint16(len(content))) // #nosec G115 -- see above
+		to = binary.BigEndian.AppendUint16(append(to, first, length16), uint16(len(content))) // #nosec G115 -- see above
 	}
 	return append(to, content...)
 }
@@ -33,14 +40,14 @@ func frameSizes(p []byte) (header, content int) {
 	if len(p) < header {
 		return header, 0
 	}
-	content = int(p[1] & 0x7f)
+	content = int(p[1] &^ maskBit)
 	switch content {
-	case 126:
+	case length16:
 		header, content = 4, 0
 		if len(p) >= header {
 			content = int(binary.BigEndian.Uint16(p[2:]))
 		}
-	case 127:
+	case length64:
 		header, content = 10, 0
 		if len(p) >= header {
 			content = int(min(binary.BigEndian.Uint64(p[2:]), math.MaxInt)) // #nosec G115 -- see min

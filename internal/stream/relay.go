@@ -2,6 +2,7 @@ package stream
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"io"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/coder/websocket"
 
 	"berth/model"
 )
@@ -46,7 +49,7 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 	end()
 	content, _ := json.Marshal(End{Error: errorFor(ctx, err)}) // strings only
 	last := appendFrame(nil, finalBinary, append([]byte{byte(Ended)}, content...))
-	last = appendFrame(last, finalClose, []byte{3, 232}) // status 1000: a normal end
+	last = appendFrame(last, finalClose, binary.BigEndian.AppendUint16(nil, uint16(websocket.StatusNormalClosure)))
 	if _, err := client.Write(last); err == nil {
 		receiving.Wait()
 	}
@@ -91,7 +94,7 @@ func (f *frameScanner) scan(p []byte) error {
 		f.header, p = append(f.header, p[0]), p[1:]
 		switch header, content := frameSizes(f.header); {
 		case !slices.Contains([]byte{finalBinary, finalClose, finalPing, finalPong}, f.header[0]),
-			len(f.header) > 1 && f.header[1]&0x80 != 0, // only clients mask their frames
+			len(f.header) > 1 && f.header[1]&maskBit != 0, // only clients mask their frames
 			content > maxMessage:
 			return errBadFrame
 		case len(f.header) == header:

@@ -8,6 +8,9 @@ import (
 	"sync/atomic"
 )
 
+// Each channel of a Session has flow control as in HTTP/2. The sender may send only as many bytes as its sendWindow has
+// left. The receiver buffers them in a receiveWindow, and gives credit back (WindowUpdate) as they are read.
+
 // block is a buffer for unread bytes, or for a frame: the channel and blockSize bytes of content.
 type block [1 + blockSize]byte
 
@@ -127,7 +130,8 @@ func (w *receiveWindow) advance(n int) (credit int) {
 	defer w.mu.Unlock()
 	w.begin, w.unread = w.begin+n, w.unread-n
 	w.freeBlocks()
-	if w.unacknowledged += n; w.unacknowledged < w.size/4 || w.ended {
+	w.unacknowledged += n
+	if w.unacknowledged < w.size/4 || w.ended {
 		return 0
 	}
 	credit, w.unacknowledged = w.unacknowledged, 0

@@ -33,7 +33,8 @@ const (
 // terminal emulators ignore. web/src/screens/instance/shell.ts reads the marks.
 func Mark(text string) []byte { return []byte("\x1b]7180;" + text + "\a") }
 
-// holder has the pseudoterminal of a kept terminal, and shows the terminal to one client at a time.
+// holder is the process in a container that keeps a terminal of the web page alive between connections, as tmux does.
+// It has the pseudoterminal with the shell and the latest output, and shows the terminal to one client at a time.
 type holder struct {
 	shell        *exec.Cmd
 	master       *os.File
@@ -79,7 +80,8 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 	output.Go(func() {
 		for chunk := make([]byte, outputChunk); ; {
 			n, err := h.master.Read(chunk)
-			if h.show(chunk[:n]); err != nil {
+			h.show(chunk[:n])
+			if err != nil {
 				return
 			}
 		}
@@ -214,7 +216,8 @@ func (h *holder) sendEnd() {
 	if h.endMark == nil {
 		return
 	}
-	if h.send(h.endMark); h.client != nil {
+	h.send(h.endMark)
+	if h.client != nil { // a failed send disconnects the client
 		h.finish()
 	}
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
 )
 
-// chatService is a service of shoutrrr that takes its HTTP client from berth.
+// chatService is a service of shoutrrr, a library for chats, that takes its HTTP client from berth.
 type chatService interface {
 	types.Service
 	types.HTTPClientSetter
@@ -72,7 +72,8 @@ func (do httpClient) Do(r *http.Request) (*http.Response, error) { return do(r) 
 // errRequestFailed hides the real error from a service, so that the service doesn't wait and retry by itself.
 var errRequestFailed = errors.New("the request has failed")
 
-// findChatEndpoint checks the URL of a chat, and returns where its first request would go.
+// findChatEndpoint checks the URL of a chat, and returns where its first request would go. For that, it sends a
+// message through an HTTP client that only records the URL.
 func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
 	service, isKnown := chats[u.Scheme]
 	if !isKnown {
@@ -114,7 +115,8 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 	var requestErr error
 	requests := 0
 	client := httpClient(func(r *http.Request) (response *http.Response, err error) {
-		if requests++; requests > maxChatRequests {
+		requests++
+		if requests > maxChatRequests {
 			requestErr = failure("the URL has too many receivers")
 		} else if response, err = do(r); err == nil {
 			return response, nil

@@ -43,7 +43,8 @@ func NewMailServer(u *url.URL, password model.Secret, from string) (*MailServer,
 		return nil, errors.New("the sender (from) must be an e-mail address, such as berth@example.org")
 	}
 	s := &MailServer{host: u.Hostname(), port: cmp.Or(u.Port(), "25"), from: sender, user: u.User.Username(), password: password}
-	if s.isTLS = u.Scheme == "smtps" || s.port == "465"; s.isTLS {
+	s.isTLS = u.Scheme == "smtps" || s.port == "465"
+	if s.isTLS {
 		s.port = cmp.Or(u.Port(), "465")
 	}
 	s.usesStartTLS = !s.isTLS && option(u, "starttls", "usestarttls") != "no"

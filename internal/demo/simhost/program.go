@@ -12,6 +12,9 @@ import (
 	"berth/model"
 )
 
+// The demo runs no programs. Load, memory and training loss of a run are functions of its age and of a seed, so any
+// past moment can be computed again. The numbers in the formulas only make the curves look plausible.
+
 // Pattern is the shape of the load that a program causes.
 type Pattern int
 
