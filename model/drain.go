@@ -80,10 +80,14 @@ type EnableDeviceRequest struct {
 	All    bool   `json:"all,omitempty" doc:"also end the drains of other users and sources; only for cluster admins"`
 }
 
-// Reasons that result from an operator's action or from lost contact to a node.
+// Reasons that result from a drain.
 const (
-	ReasonNodeDrained          = "node_drained"           // stop reason of a run
-	ReasonGPUDrained           = "gpu_drained"            // stop reason of a run, and reason of its instance until the deadline
+	ReasonNodeDrained = "node_drained" // stop reason of a run
+	ReasonGPUDrained  = "gpu_drained"  // stop reason of a run, and reason of its instance until the deadline
+)
+
+// Reasons that result from the condition of a node.
+const (
 	ReasonNodeFenced           = "node_fenced"            // reason of a run in phase lost
 	ReasonNodeUnreachable      = "node_unreachable"       // reason of an instance whose node doesn't answer
 	ReasonWaitingForAcceptance = "waiting_for_acceptance" // reason of a run that needs hardware that isn't accepted yet

@@ -13,16 +13,11 @@ type Lease struct {
 	IsDeadline  bool          `json:"is_deadline" cbor:"5,keyasint" doc:"the node stops the run at the end"`
 }
 
-// Durations of leases and heartbeats.
+// Durations of leases.
 const (
 	DefaultLeaseDuration = time.Hour
 	MinLeaseDuration     = time.Minute    // shorter only if the run asks for less
 	ExternalLease        = 24 * time.Hour // of an external run, from the start and from each renewal; a denied run is deleted after the same time
-	// HeartbeatInterval is the time between two heartbeats of a node.
-	HeartbeatInterval = 2 * time.Second
-	// StartTimeout is the time after which an interactive run that waits because of a limit is
-	// given up.
-	StartTimeout = time.Hour
 )
 
 // GraceStartMS returns the time at which the process gets SIGTERM, in milliseconds of the boot
@@ -37,3 +32,10 @@ type BootTimestamp struct {
 	BootID     string `json:"boot_id" cbor:"1,keyasint"`
 	BoottimeMS int64  `json:"boottime_ms" cbor:"2,keyasint" max:"capacity"`
 }
+
+// HeartbeatInterval is the time between two heartbeats of a node.
+const HeartbeatInterval = 2 * time.Second
+
+// StartTimeout is the time after which an interactive run that waits because of a limit is
+// given up.
+const StartTimeout = time.Hour
