@@ -8,17 +8,6 @@ import (
 	"time"
 )
 
-// KeyKind is the scope of an API key.
-type KeyKind string
-
-const (
-	KeyAdmin     KeyKind = "admin"     // the whole cluster, as an administrator
-	KeyWorkspace KeyKind = "workspace" // one workspace, as one user
-	KeyUser      KeyKind = "user"      // all workspaces of one user
-	KeyMetrics   KeyKind = "metrics"   // only GET /metrics
-	KeyDrain     KeyKind = "drain"     // only lists, drains and enables GPUs
-)
-
 // Key is an API key. The state stores only a hash of the secret.
 type Key struct {
 	ID          string    `json:"id" cbor:"1,keyasint"`
@@ -39,6 +28,17 @@ type Key struct {
 
 	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"the read-only key also reads contents: logs, files, results, commands, variables and snapshots"`
 }
+
+// KeyKind is the scope of an API key.
+type KeyKind string
+
+const (
+	KeyAdmin     KeyKind = "admin"     // the whole cluster, as an administrator
+	KeyWorkspace KeyKind = "workspace" // one workspace, as one user
+	KeyUser      KeyKind = "user"      // all workspaces of one user
+	KeyMetrics   KeyKind = "metrics"   // only GET /metrics
+	KeyDrain     KeyKind = "drain"     // only lists, drains and enables GPUs
+)
 
 // Status returns "valid", "expired" or "revoked".
 func (k *Key) Status(now time.Time) string {

@@ -91,9 +91,6 @@ type ArrayPrice struct {
 // ReasonMembersFailed is the reason of an array that has ended with failed members.
 const ReasonMembersFailed = "members_failed"
 
-// ReasonStopRequested is the reason of a run or an array that a user has stopped.
-const ReasonStopRequested = "stop_requested"
-
 // NewArray returns an array whose members all wait. A nil spec gives nil. Instance.Validate refuses an invalid spec.
 func NewArray(s *ArraySpec) *Array {
 	if s == nil {

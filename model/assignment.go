@@ -1,7 +1,6 @@
 package model
 
 import (
-	"net/netip"
 	"slices"
 	"time"
 
@@ -54,57 +53,6 @@ type Assignment struct {
 	Gang *AssignedGang `json:"gang,omitempty"`
 	// GangWait keeps the process from starting while other members aren't ready.
 	GangWait GangWait `json:"gang_wait,omitempty"`
-}
-
-// GangWait says what the members of a gang wait for before their processes start. The empty value means that the
-// processes may start.
-type GangWait string
-
-// The waits in order. The cluster ends a wait when all members have reported its reason.
-const (
-	GangAwaitsContainers GangWait = "containers" // each node creates its member's container, and reports ReasonWaitingForGang
-	GangAwaitsPings      GangWait = "pings"      // each member pings the others, and reports ReasonGangConnected
-)
-
-// Reasons of the members of a gang before their start.
-const (
-	ReasonWaitingForGang  = "waiting_for_gang"
-	ReasonGangConnected   = "gang_connected"
-	ReasonGangUnreachable = "gang_unreachable"
-	ReasonGangNotReady    = "gang_not_ready" // of a member that has kept its gang waiting for GangStartTimeout
-)
-
-// GangStartTimeout is how long the first ready member of a gang waits for the last.
-const GangStartTimeout = time.Hour
-
-// AssignedGang describes the gang of an assigned run. The value is fixed by the placement of the gang.
-type AssignedGang struct {
-	Rank    int              `json:"rank"`    // of the assigned run
-	Members []AssignedMember `json:"members"` // by rank, including the assigned run
-	// HasLauncher is Gang.HasLauncher.
-	HasLauncher bool     `json:"launcher,omitempty"`
-	RDMA        RDMALink `json:"rdma,omitempty"` // as in Run
-	// WorkspaceNames are the TrustedNames of the run's workspace, if RDMA is set. Unlike the other fields, the names
-	// can change.
-	WorkspaceNames []string `json:"workspace_names,omitempty"`
-}
-
-// GangSecretKey is the key in Assignment.Secrets of the secret that the members of a gang share. No variable has a name
-// with a blank.
-const GangSecretKey = "gang ssh" // #nosec G101 -- a name
-
-// ParseGangAddress parses NodeFacts.GangAddress. ok is false unless other hosts can send the packets of gangs to the address.
-func ParseGangAddress(text string) (address netip.Addr, ok bool) {
-	address, err := netip.ParseAddr(text)
-	return address, err == nil && address.Is4() && address.IsGlobalUnicast()
-}
-
-// AssignedMember says where a member of a gang runs.
-type AssignedMember struct {
-	Name    string `json:"name"`    // name of the instance
-	Node    string `json:"node"`    // name of the node
-	Address string `json:"address"` // NodeFacts.GangAddress of the node; may be empty if the whole gang is on one node
-	VNI     uint32 `json:"vni"`     // VXLAN network identifier of the member's run
 }
 
 // HasDevice reports whether the run may use a device.

@@ -7,31 +7,9 @@ import (
 	"berth/internal/words"
 )
 
-// AfterStop says what follows when a drain of the node stops a run.
-type AfterStop string
-
-// The consequences of a drain for a run.
-const (
-	AfterStopMoves AfterStop = "moves"         // another node starts the next run
-	AfterStopWaits AfterStop = "waits"         // the disk is on the node, so the next run waits for the node
-	AfterStopNone  AfterStop = "stays_stopped" // no run follows
-)
-
-// NodeRun is a run whose container or devices the node has not released yet.
-type NodeRun struct {
-	Run       string `json:"run"`
-	Instance  string `json:"instance"`
-	Name      string `json:"instance_name"`
-	Workspace string `json:"workspace"`
-	Phase     Phase  `json:"phase"`
-	// EndsAt is the time at which the run ends by itself; zero: no such time is known. On an unreachable
-	// node, EndsAt is the time at which the node stops the run even without contact to the cluster.
-	EndsAt time.Time `json:"ends_at,omitzero"`
-	User   string    `json:"user,omitempty"`
-	Kind   RunKind   `json:"kind,omitempty"`
-	// HasDisk and AfterStop tell operators what a drain of the node would do to the run.
-	HasDisk   *bool     `json:"has_disk,omitempty" doc:"the files of the run are kept when the run is stopped"`
-	AfterStop AfterStop `json:"after_stop,omitempty" doc:"what follows if a drain of the node stops the run: it starts again on another node, waits until this node accepts runs again, or stays stopped"`
+// DrainNodeRequest drains a node.
+type DrainNodeRequest struct {
+	DeadlineSeconds *int64 `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until the remaining runs are stopped; default: one hour; 0: stop now"`
 }
 
 // Time that runs get before a draining node stops them.
@@ -39,11 +17,6 @@ const (
 	DefaultDrainTimeout = time.Hour
 	MaxDrainTimeout     = 30 * 24 * time.Hour
 )
-
-// DrainNodeRequest drains a node.
-type DrainNodeRequest struct {
-	DeadlineSeconds *int64 `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until the remaining runs are stopped; default: one hour; 0: stop now"`
-}
 
 // DrainDeviceRequest drains a GPU, or changes the caller's drain of the GPU.
 type DrainDeviceRequest struct {
@@ -80,16 +53,18 @@ type EnableDeviceRequest struct {
 	All    bool   `json:"all,omitempty" doc:"also end the drains of other users and sources; only for cluster admins"`
 }
 
+// AfterStop says what follows when a drain of the node stops a run.
+type AfterStop string
+
+// The consequences of a drain for a run.
+const (
+	AfterStopMoves AfterStop = "moves"         // another node starts the next run
+	AfterStopWaits AfterStop = "waits"         // the disk is on the node, so the next run waits for the node
+	AfterStopNone  AfterStop = "stays_stopped" // no run follows
+)
+
 // Reasons that result from a drain.
 const (
 	ReasonNodeDrained = "node_drained" // stop reason of a run
 	ReasonGPUDrained  = "gpu_drained"  // stop reason of a run, and reason of its instance until the deadline
-)
-
-// Reasons that result from the condition of a node.
-const (
-	ReasonNodeFenced           = "node_fenced"            // reason of a run in phase lost
-	ReasonNodeUnreachable      = "node_unreachable"       // reason of an instance whose node doesn't answer
-	ReasonWaitingForAcceptance = "waiting_for_acceptance" // reason of a run that needs hardware that isn't accepted yet
-	ReasonDiskFull             = "disk_full"              // reason of a node whose containers are or will soon be frozen, and of its running instances
 )

@@ -22,3 +22,14 @@ type Endpoint struct {
 	Command  string `json:"command,omitempty" doc:"command to log in with, or to reach a port that isn't published"`
 	Page     string `json:"page,omitempty" doc:"address of the page by name, which has no secret: visitors need a login"`
 }
+
+// AccessInfo describes a published port of a running instance. The field names are those of the
+// exalsius API.
+type AccessInfo struct {
+	Type     string `json:"type" cbor:"1,keyasint" enum:"NODE_PORT"`
+	Protocol string `json:"protocol,omitempty" cbor:"2,keyasint" enum:"HTTP,HTTPS,TCP,SSH"`
+	Host     string `json:"host" cbor:"3,keyasint" max:"name"`
+	Port     int    `json:"port" cbor:"4,keyasint"`
+	Name     string `json:"name,omitempty" cbor:"5,keyasint,omitempty" max:"name"`
+	Path     string `json:"path,omitempty" cbor:"6,keyasint,omitempty" max:"text" doc:"path of the page, such as /lab, without secrets"`
+}

@@ -33,26 +33,11 @@ type PlacedMember struct {
 	VNI      uint32 `cbor:"6,keyasint"`
 }
 
-// MaxMemberVNI is the highest VXLAN network identifier (VNI) of a member of a gang. A VNI has 24 bits; the last 1024
-// numbers are for tests of the path between two nodes.
-const MaxMemberVNI = 1<<24 - 1 - 1024
-
 // Bounds of Gang.Size.
 const (
 	MinGangSize = 2
 	MaxGangSize = 64
 )
-
-// ReasonGangMemberEnded is the stop reason of the other members after one member of a gang has
-// ended.
-const ReasonGangMemberEnded = "gang_member_ended"
-
-// ReasonLauncherEnded is the stop reason of the other members after the launcher of a gang has succeeded. These members
-// end in PhaseSucceeded, with this reason.
-const ReasonLauncherEnded = "launcher_ended"
-
-// ReasonEndedBeforeLauncher is the reason of the failure of a member that should serve SSH, but has exited with code 0.
-const ReasonEndedBeforeLauncher = "ended_before_launcher"
 
 // Env returns the environment variables that tell a process its rank and the size of its gang.
 // Frameworks with one process per member read RANK and WORLD_SIZE; launchers such as torchrun
@@ -122,19 +107,4 @@ func DescribeGang(members []*Instance, deciding *Instance) *Instance {
 		}
 	}
 	return &g
-}
-
-// GangNetwork describes the network between the members of a gang.
-type GangNetwork struct {
-	Summary  string          `json:"summary"`
-	Members  []MemberAddress `json:"members,omitempty" doc:"by rank"`
-	Warnings []string        `json:"warnings,omitempty" doc:"about hosts that have a faster interface"`
-}
-
-// MemberAddress says where the other members of a gang reach a member.
-type MemberAddress struct {
-	Name      string           `json:"name" doc:"host name of the member in the network of the gang"`
-	NodeName  string           `json:"node_name"`
-	Address   string           `json:"address,omitempty" doc:"gang address of the node at the placement; absent if all members are on one node"`
-	Interface NetworkInterface `json:"interface,omitzero" doc:"the interface of the node with this address; absent: unknown"`
 }

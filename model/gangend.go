@@ -28,3 +28,14 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 	}
 	return first
 }
+
+// ReasonGangMemberEnded is the stop reason of the other members after one member of a gang has
+// ended.
+const ReasonGangMemberEnded = "gang_member_ended"
+
+// ReasonLauncherEnded is the stop reason of the other members after the launcher of a gang has succeeded. These members
+// end in PhaseSucceeded, with this reason.
+const ReasonLauncherEnded = "launcher_ended"
+
+// ReasonEndedBeforeLauncher is the reason of the failure of a member that should serve SSH, but has exited with code 0.
+const ReasonEndedBeforeLauncher = "ended_before_launcher"

@@ -1,6 +1,9 @@
 package model
 
-import "cmp"
+import (
+	"cmp"
+	"time"
+)
 
 // Heartbeat is the periodic message of a node to the leader, with the ages of the node's
 // processes at the time of Stamp. Heartbeats are not written to the log; the leader keeps the
@@ -10,6 +13,9 @@ type Heartbeat struct {
 	Stamp BootTimestamp `json:"stamp"`
 	Runs  []RunLifetime `json:"runs,omitempty"` // all runs on the node that haven't ended
 }
+
+// HeartbeatInterval is the time between two heartbeats of a node.
+const HeartbeatInterval = 2 * time.Second
 
 // RunLifetime is the age of a run's process in milliseconds; 0 means that the process hasn't
 // started.

@@ -6,6 +6,24 @@ import (
 	"berth/model/oci"
 )
 
+// NodeImage is a container image that is stored on a node.
+type NodeImage struct {
+	Reference string `json:"reference" cbor:"1,keyasint" max:"image"`
+	Digest    string `json:"digest" cbor:"2,keyasint" max:"name"`
+	Size      int64  `json:"size_bytes" cbor:"3,keyasint"`
+	Pulled    bool   `json:"pulled,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the image comes from a registry; absent: imported"`
+}
+
+// ImageOnNode is an image together with the node that stores it.
+type ImageOnNode struct {
+	Node     string `json:"node" doc:"id of the node"`
+	NodeName string `json:"node_name"`
+	// Everybody may use an image without a workspace.
+	Workspace string `json:"workspace,omitempty" doc:"id; the image counts only there"`
+	Owner     string `json:"owner,omitempty" doc:"the image counts only for instances of this user"`
+	NodeImage
+}
+
 // CanBeCopied reports whether other nodes may copy the image for a run. owner is the owner of the run; reference and
 // digest name the run's image. An image that a workspace member has imported is copied only if owner may use the
 // import. An image from a registry is copied only if the run names the same repository. Otherwise a user could get any
@@ -65,24 +83,6 @@ type BlobRequest struct {
 	// Source selects which of the nodes with the blob is asked, from 1 to oci.MaxBlobSources; 0: any node. Only
 	// requests for images that no registry has set Source.
 	Source int `json:"source,omitempty"`
-}
-
-// NodeImage is a container image that is stored on a node.
-type NodeImage struct {
-	Reference string `json:"reference" cbor:"1,keyasint" max:"image"`
-	Digest    string `json:"digest" cbor:"2,keyasint" max:"name"`
-	Size      int64  `json:"size_bytes" cbor:"3,keyasint"`
-	Pulled    bool   `json:"pulled,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the image comes from a registry; absent: imported"`
-}
-
-// ImageOnNode is an image together with the node that stores it.
-type ImageOnNode struct {
-	Node     string `json:"node" doc:"id of the node"`
-	NodeName string `json:"node_name"`
-	// Everybody may use an image without a workspace.
-	Workspace string `json:"workspace,omitempty" doc:"id; the image counts only there"`
-	Owner     string `json:"owner,omitempty" doc:"the image counts only for instances of this user"`
-	NodeImage
 }
 
 // PullImageRequest lets a node pull an image from its registry.

@@ -1,29 +1,9 @@
 package model
 
 import (
-	"net"
-	"net/netip"
-	"regexp"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"berth/internal/words"
-)
-
-const (
-	NodeServer = "server" // stores the Raft log; is a voter or will become one
-	NodeWorker = "worker" // stores no log and connects to the servers
-)
-
-// Defaults and maxima of join tokens. They are bounded because a leaked token lets a stranger
-// add a host to the cluster.
-const (
-	DefaultJoinTokenUses = 1
-	DefaultJoinTokenTTL  = time.Hour
-	MaxJoinTokenUses     = 1000
-	MaxJoinTokenTTL      = 30 * 24 * time.Hour
 )
 
 // JoinToken allows hosts to join the cluster. The state stores only a hash of the secret.
@@ -48,6 +28,15 @@ type JoinToken struct {
 	Labels     map[string]string `json:"labels,omitempty" cbor:"530,keyasint,omitempty" doc:"of the new nodes that join with the token"`
 	NoRuns     bool              `json:"no_runs,omitempty" cbor:"531,keyasint,omitempty" doc:"the new nodes that join with the token get no runs"`
 }
+
+// Defaults and maxima of join tokens. They are bounded because a leaked token lets a stranger
+// add a host to the cluster.
+const (
+	DefaultJoinTokenUses = 1
+	DefaultJoinTokenTTL  = time.Hour
+	MaxJoinTokenUses     = 1000
+	MaxJoinTokenTTL      = 30 * 24 * time.Hour
+)
 
 // JoinedHost is a host that joined the cluster with a token.
 type JoinedHost struct {
@@ -89,35 +78,4 @@ type IssuedJoinToken struct {
 	JoinToken
 	Token   string `json:"token" doc:"secret that the joining host presents"`
 	Address string `json:"address" doc:"address of a server that accepts the joining host"`
-}
-
-const (
-	maxServerAddresses = 16
-	defaultServerPort  = "7181"
-)
-
-// dnsName matches a host name whose last label isn't a number, so that a mistyped IP address is no name.
-var dnsName = regexp.MustCompile(`^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9])?\.)*[a-z0-9-]*[a-z][a-z0-9-]*\.?$`)
-
-// NormalizeServerAddresses checks DNS names and IP addresses of servers, and returns them as host:port without duplicates.
-func NormalizeServerAddresses(field string, addresses []string) (all []string, _ error) {
-	if len(addresses) > maxServerAddresses {
-		return nil, InvalidField(field, "%d addresses; at most %d: one DNS name can have the addresses of all servers", len(addresses), maxServerAddresses)
-	}
-	for _, address := range addresses {
-		host, port, err := net.SplitHostPort(address)
-		if err != nil {
-			host, port = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]"), defaultServerPort
-		}
-		host = strings.ToLower(host)
-		ip, ipErr := netip.ParseAddr(host)
-		isHost := ipErr == nil && !ip.IsUnspecified() && ip.Zone() == "" || dnsName.MatchString(host)
-		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || !isHost || len(host) > 253 {
-			return nil, InvalidField(field, "%.80q is no DNS name or IP address, such as berth.example.org, 10.0.0.1 or 10.0.0.1:7181", address)
-		}
-		if address = net.JoinHostPort(host, port); !slices.Contains(all, address) {
-			all = append(all, address)
-		}
-	}
-	return all, nil
 }

@@ -32,10 +32,3 @@ type BootTimestamp struct {
 	BootID     string `json:"boot_id" cbor:"1,keyasint"`
 	BoottimeMS int64  `json:"boottime_ms" cbor:"2,keyasint" max:"capacity"`
 }
-
-// HeartbeatInterval is the time between two heartbeats of a node.
-const HeartbeatInterval = 2 * time.Second
-
-// StartTimeout is the time after which an interactive run that waits because of a limit is
-// given up.
-const StartTimeout = time.Hour

@@ -2,6 +2,21 @@ package model
 
 import "time"
 
+// Member is the membership of a user in a workspace.
+type Member struct {
+	Workspace string    `json:"workspace" cbor:"1,keyasint"`
+	User      string    `json:"user" cbor:"2,keyasint"`
+	Role      Role      `json:"role,omitempty" cbor:"3,keyasint" enum:"owner,admin,member" doc:"absent: the user is no member, but may be blocked"`
+	Blocked   bool      `json:"blocked,omitempty" cbor:"4,keyasint,omitempty" doc:"the user can't start runs in the workspace"`
+	CreatedAt time.Time `json:"created_at" cbor:"5,keyasint"`
+	UpdatedAt time.Time `json:"updated_at" cbor:"6,keyasint"`
+	// IsConfirmed is true if a cluster admin or the identity provider has given the user a role in the workspace. The
+	// admins of a workspace can add service users, so only confirmed members have a fair share of their own.
+	IsConfirmed bool `json:"-" cbor:"140,keyasint,omitempty"`
+	// Colour is the number of the user's colour on the web page, from 1 to Colours. All rows of a user have the same number.
+	Colour int `json:"-" cbor:"250,keyasint,omitempty"`
+}
+
 // Role is the role of a member in a workspace, or of a caller in the cluster.
 type Role string
 
@@ -22,21 +37,6 @@ func (r Role) IsMember() bool { return r == RoleOwner || r == RoleAdmin || r == 
 
 // IsManager reports whether the role decides about the settings and all objects of a workspace.
 func (r Role) IsManager() bool { return r == RoleClusterAdmin || r == RoleOwner || r == RoleAdmin }
-
-// Member is the membership of a user in a workspace.
-type Member struct {
-	Workspace string    `json:"workspace" cbor:"1,keyasint"`
-	User      string    `json:"user" cbor:"2,keyasint"`
-	Role      Role      `json:"role,omitempty" cbor:"3,keyasint" enum:"owner,admin,member" doc:"absent: the user is no member, but may be blocked"`
-	Blocked   bool      `json:"blocked,omitempty" cbor:"4,keyasint,omitempty" doc:"the user can't start runs in the workspace"`
-	CreatedAt time.Time `json:"created_at" cbor:"5,keyasint"`
-	UpdatedAt time.Time `json:"updated_at" cbor:"6,keyasint"`
-	// IsConfirmed is true if a cluster admin or the identity provider has given the user a role in the workspace. The
-	// admins of a workspace can add service users, so only confirmed members have a fair share of their own.
-	IsConfirmed bool `json:"-" cbor:"140,keyasint,omitempty"`
-	// Colour is the number of the user's colour on the web page, from 1 to Colours. All rows of a user have the same number.
-	Colour int `json:"-" cbor:"250,keyasint,omitempty"`
-}
 
 // Colours is the number of colours that the web page has for people.
 const Colours = 15

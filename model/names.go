@@ -17,14 +17,6 @@ const (
 // idForm is the form of the ids of all objects (RFC 9562).
 var idForm = regexp.MustCompile(`(?i)^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
-// TextOf returns the text, or an empty one for nil.
-func TextOf(text *string) string {
-	if text == nil {
-		return ""
-	}
-	return *text
-}
-
 // CanonicalID returns an id in lower case, as all ids are stored. Every other text stays as it is.
 func CanonicalID(ref string) string {
 	if lower := strings.ToLower(ref); lower != ref && idForm.MatchString(ref) {

@@ -76,23 +76,34 @@ type Node struct {
 	NoRuns bool              `json:"no_runs,omitempty" cbor:"531,keyasint,omitempty" doc:"the node gets no runs, and its hardware doesn't count as free"`
 }
 
+const (
+	NodeServer = "server" // stores the Raft log; is a voter or will become one
+	NodeWorker = "worker" // stores no log and connects to the servers
+)
+
+// NodeRun is a run whose container or devices the node has not released yet.
+type NodeRun struct {
+	Run       string `json:"run"`
+	Instance  string `json:"instance"`
+	Name      string `json:"instance_name"`
+	Workspace string `json:"workspace"`
+	Phase     Phase  `json:"phase"`
+	// EndsAt is the time at which the run ends by itself; zero: no such time is known. On an unreachable
+	// node, EndsAt is the time at which the node stops the run even without contact to the cluster.
+	EndsAt time.Time `json:"ends_at,omitzero"`
+	User   string    `json:"user,omitempty"`
+	Kind   RunKind   `json:"kind,omitempty"`
+	// HasDisk and AfterStop tell operators what a drain of the node would do to the run.
+	HasDisk   *bool     `json:"has_disk,omitempty" doc:"the files of the run are kept when the run is stopped"`
+	AfterStop AfterStop `json:"after_stop,omitempty" doc:"what follows if a drain of the node stops the run: it starts again on another node, waits until this node accepts runs again, or stays stopped"`
+}
+
 // UpdateNodeRequest changes the settings of a node that are present.
 type UpdateNodeRequest struct {
 	SetLabels    map[string]string `json:"set_labels,omitempty" doc:"labels to add or to change; other labels stay"`
 	RemoveLabels []string          `json:"remove_labels,omitempty" maxItems:"32" doc:"keys of labels to remove"`
 	NoRuns       *bool             `json:"no_runs,omitempty" doc:"true: the node gets no runs, and its hardware doesn't count as free"`
 }
-
-// FailedPath keeps gangs off a pair of nodes. Both nodes have an entry, and the pair is avoided only while both entries
-// are valid.
-type FailedPath struct {
-	Node    string    `cbor:"1,keyasint"` // id of the other node
-	Address string    `cbor:"2,keyasint"` // of the other node; the entry isn't valid for another address
-	Until   time.Time `cbor:"3,keyasint"`
-}
-
-// FailedPathDuration is how long gangs avoid a pair of nodes.
-const FailedPathDuration = time.Hour
 
 // SetNodeRoleRequest makes a worker a server, or a server a worker.
 type SetNodeRoleRequest struct {

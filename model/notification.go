@@ -7,6 +7,16 @@ import (
 	"time"
 )
 
+// Notification is an event in words for the person whom the event concerns. The texts leave the cluster, so they have no
+// command, no variable and no output of a run.
+type Notification struct {
+	Kinds   []NotificationKind `json:"kinds" cbor:"1,keyasint"`
+	User    string             `json:"user,omitempty" cbor:"2,keyasint,omitempty" doc:"who is notified; absent: the cluster admins"`
+	Title   string             `json:"title" cbor:"3,keyasint"`
+	Text    string             `json:"text" cbor:"4,keyasint"`
+	IsOfJob bool               `json:"of_job,omitempty" cbor:"5,keyasint,omitempty" doc:"the instance of the event is a job"`
+}
+
 // NotificationKind is a subject of notifications, which a user can choose for a target.
 type NotificationKind string
 
@@ -71,16 +81,6 @@ func ChooseNotificationKinds(wanted []NotificationKind, isAdmin bool) (chosen []
 		}
 	}
 	return chosen, nil
-}
-
-// Notification is an event in words for the person whom the event concerns. The texts leave the cluster, so they have no
-// command, no variable and no output of a run.
-type Notification struct {
-	Kinds   []NotificationKind `json:"kinds" cbor:"1,keyasint"`
-	User    string             `json:"user,omitempty" cbor:"2,keyasint,omitempty" doc:"who is notified; absent: the cluster admins"`
-	Title   string             `json:"title" cbor:"3,keyasint"`
-	Text    string             `json:"text" cbor:"4,keyasint"`
-	IsOfJob bool               `json:"of_job,omitempty" cbor:"5,keyasint,omitempty" doc:"the instance of the event is a job"`
 }
 
 // Limits of notification targets.

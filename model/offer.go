@@ -8,18 +8,18 @@ import (
 	"berth/internal/words"
 )
 
-// AutoAccept says which hardware of workers gets runs without the acceptance of a cluster admin.
-type AutoAccept string
-
-// The values of AutoAccept. The empty value means AutoAcceptJoining. berthd creates clusters with AutoAcceptNever.
-const (
-	AutoAcceptJoining AutoAccept = "joining" // the hardware that a worker reports first, right after its join
-	AutoAcceptAlways  AutoAccept = "always"
-	AutoAcceptNever   AutoAccept = "never"
-)
-
-// JoiningTime is how long after its join the first reports of a worker count for AutoAcceptJoining.
-const JoiningTime = time.Hour
+// Offer is a piece of hardware or a setting of a worker that decides which runs fit on the worker. A node gets the
+// secrets of its runs, so a worker could attract secrets with false offers. The cluster therefore uses only accepted
+// offers.
+type Offer struct {
+	Kind      OfferKind `cbor:"1,keyasint"`
+	GPU       string    `cbor:"2,keyasint,omitempty"` // UUID of the GPU, or of the GPU with the slices
+	Vendor    string    `cbor:"3,keyasint,omitempty"`
+	Name      string    `cbor:"4,keyasint,omitempty"` // type of the GPU or the slices, name of the share, mode of sharing
+	Workspace string    `cbor:"5,keyasint,omitempty"` // id or slug for which a share is offered; empty: all workspaces
+	Amount    int64     `cbor:"6,keyasint,omitempty"` // milli-cores, or MiB of the host or of one device
+	Count     int       `cbor:"7,keyasint,omitempty"` // number of slices
+}
 
 // OfferKind is the kind of an Offer.
 type OfferKind string
@@ -36,19 +36,6 @@ const (
 	OfferMemberImages OfferKind = "member_images" // copies of the images that members have imported
 	OfferShare        OfferKind = "share"         // a shared directory for one workspace, or for all
 )
-
-// Offer is a piece of hardware or a setting of a worker that decides which runs fit on the worker. A node gets the
-// secrets of its runs, so a worker could attract secrets with false offers. The cluster therefore uses only accepted
-// offers.
-type Offer struct {
-	Kind      OfferKind `cbor:"1,keyasint"`
-	GPU       string    `cbor:"2,keyasint,omitempty"` // UUID of the GPU, or of the GPU with the slices
-	Vendor    string    `cbor:"3,keyasint,omitempty"`
-	Name      string    `cbor:"4,keyasint,omitempty"` // type of the GPU or the slices, name of the share, mode of sharing
-	Workspace string    `cbor:"5,keyasint,omitempty"` // id or slug for which a share is offered; empty: all workspaces
-	Amount    int64     `cbor:"6,keyasint,omitempty"` // milli-cores, or MiB of the host or of one device
-	Count     int       `cbor:"7,keyasint,omitempty"` // number of slices
-}
 
 // String describes the offer for people.
 func (o Offer) String() string {
@@ -70,6 +57,33 @@ func (o Offer) String() string {
 	}
 	return fmt.Sprintf("%s of %s", words.Size(o.Amount), o.Kind)
 }
+
+// Offers has the accepted and the waiting offers of a worker. Servers need no acceptance: they have all secrets anyway.
+type Offers struct {
+	// Accepted also has offers that the worker doesn't report now, such as a GPU that the driver has lost.
+	Accepted     []Offer `cbor:"1,keyasint,omitempty"`
+	Waiting      []Offer `cbor:"2,keyasint,omitempty"`
+	WaitingIndex uint64  `cbor:"3,keyasint,omitempty"` // of the log entry that has changed Waiting last
+	// Facts and Shares are as the worker has reported them. The fields of Node with these names have the accepted part.
+	Facts  *NodeFacts `cbor:"4,keyasint,omitempty"`
+	Shares []Share    `cbor:"5,keyasint,omitempty"`
+	// Unreported has the parts that the worker hasn't reported since its first join. Unreported is cleared when the worker
+	// becomes ready.
+	Unreported ReportParts `cbor:"6,keyasint,omitempty"`
+}
+
+// AutoAccept says which hardware of workers gets runs without the acceptance of a cluster admin.
+type AutoAccept string
+
+// The values of AutoAccept. The empty value means AutoAcceptJoining. berthd creates clusters with AutoAcceptNever.
+const (
+	AutoAcceptJoining AutoAccept = "joining" // the hardware that a worker reports first, right after its join
+	AutoAcceptAlways  AutoAccept = "always"
+	AutoAcceptNever   AutoAccept = "never"
+)
+
+// JoiningTime is how long after its join the first reports of a worker count for AutoAcceptJoining.
+const JoiningTime = time.Hour
 
 // ReportParts is a set of the parts of a Report that contain offers.
 type ReportParts uint8
@@ -105,20 +119,6 @@ func (r *Report) Parts() (parts ReportParts) {
 		parts |= PartShares
 	}
 	return parts
-}
-
-// Offers has the accepted and the waiting offers of a worker. Servers need no acceptance: they have all secrets anyway.
-type Offers struct {
-	// Accepted also has offers that the worker doesn't report now, such as a GPU that the driver has lost.
-	Accepted     []Offer `cbor:"1,keyasint,omitempty"`
-	Waiting      []Offer `cbor:"2,keyasint,omitempty"`
-	WaitingIndex uint64  `cbor:"3,keyasint,omitempty"` // of the log entry that has changed Waiting last
-	// Facts and Shares are as the worker has reported them. The fields of Node with these names have the accepted part.
-	Facts  *NodeFacts `cbor:"4,keyasint,omitempty"`
-	Shares []Share    `cbor:"5,keyasint,omitempty"`
-	// Unreported has the parts that the worker hasn't reported since its first join. Unreported is cleared when the worker
-	// becomes ready.
-	Unreported ReportParts `cbor:"6,keyasint,omitempty"`
 }
 
 // WaitingHardware is the new or changed hardware of a worker, which gets no runs until a cluster admin accepts it.

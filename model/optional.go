@@ -21,3 +21,11 @@ func (o *Optional[T]) UnmarshalJSON(b []byte) error {
 	o.Set = true
 	return json.Unmarshal(b, &o.Value)
 }
+
+// TextOf returns the text, or an empty one for nil.
+func TextOf(text *string) string {
+	if text == nil {
+		return ""
+	}
+	return *text
+}

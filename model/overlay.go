@@ -7,32 +7,6 @@ import (
 	"berth/model/process"
 )
 
-// keyed is an item of a list with unique keys. A higher layer adds its items to such a list, and replaces items with
-// the same key. Other lists are replaced as a whole.
-type keyed interface {
-	process.EnvVar | Port | SecretRef | ShareMount
-}
-
-// keyOf returns the key of a keyed item.
-func keyOf(item any) (key string, isKeyed bool) {
-	switch v := item.(type) {
-	case process.EnvVar:
-		return v.Name, true
-	case Port:
-		return v.Name, true
-	case SecretRef:
-		return v.EnvName(), true
-	case ShareMount:
-		return v.Name, true
-	}
-	return "", false
-}
-
-func hasKeys(list reflect.Type) bool {
-	_, isKeyed := keyOf(reflect.Zero(list.Elem()).Interface())
-	return isKeyed
-}
-
 // Overlay copies the options that a layer sets into below, which is another layer or the final options. Both arguments are
 // pointers to structs with the same fields in the same order, such as *RunSpec and *Spec. The lists and objects of below are
 // copied before a change, because they may belong to a row of the state.
@@ -65,6 +39,32 @@ func overlay(below, layer reflect.Value) {
 			to.Set(from)
 		}
 	}
+}
+
+// keyed is an item of a list with unique keys. A higher layer adds its items to such a list, and replaces items with
+// the same key. Other lists are replaced as a whole.
+type keyed interface {
+	process.EnvVar | Port | SecretRef | ShareMount
+}
+
+// keyOf returns the key of a keyed item.
+func keyOf(item any) (key string, isKeyed bool) {
+	switch v := item.(type) {
+	case process.EnvVar:
+		return v.Name, true
+	case Port:
+		return v.Name, true
+	case SecretRef:
+		return v.EnvName(), true
+	case ShareMount:
+		return v.Name, true
+	}
+	return "", false
+}
+
+func hasKeys(list reflect.Type) bool {
+	_, isKeyed := keyOf(reflect.Zero(list.Elem()).Interface())
+	return isKeyed
 }
 
 // isUnset reports whether a layer doesn't set an option, so that the value of the layer below applies.

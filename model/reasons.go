@@ -53,3 +53,14 @@ var HostStartFailures = []string{
 
 // AmbiguousStartFailures are the reasons of a failed start that the host can cause, and also the image or the command.
 var AmbiguousStartFailures = []string{ReasonCreateFailed, "image_missing", ReasonStartFailed, "upload_failed"}
+
+// Reasons that result from the condition of a node.
+const (
+	ReasonNodeFenced           = "node_fenced"            // reason of a run in phase lost
+	ReasonNodeUnreachable      = "node_unreachable"       // reason of an instance whose node doesn't answer
+	ReasonWaitingForAcceptance = "waiting_for_acceptance" // reason of a run that needs hardware that isn't accepted yet
+	ReasonDiskFull             = "disk_full"              // reason of a node whose containers are or will soon be frozen, and of its running instances
+)
+
+// ReasonStopRequested is the reason of a run or an array that a user has stopped.
+const ReasonStopRequested = "stop_requested"

@@ -47,6 +47,3 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
 	}
 	return r
 }
-
-// LongestMaxDuration is the largest max duration, in seconds.
-const LongestMaxDuration = 30 * 24 * 60 * 60

@@ -35,6 +35,22 @@ type ResourceRequest struct {
 	NodeSelector *string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" flag:"on" zero:"any" doc:"accepted nodes, by labels or names, such as pool=teaching or rack=a,b or gpu-3 or node!=gpu-1, or any"`
 }
 
+// Upper bounds of requests. They detect typing errors; whether a node has the resources is
+// checked by the scheduler.
+const (
+	MaxGPUCount   = 64
+	MaxCPUMilli   = 1_024_000
+	MaxMemoryMiB  = 16 << 20 // 16 TiB
+	MaxStorageMiB = 1 << 30  // 1 PiB
+)
+
+// Resources of an instance for which neither request nor template has a value.
+const (
+	DefaultCPUMilli   = 1000
+	DefaultMemoryMiB  = 2 * 1024
+	DefaultStorageMiB = 10 * 1024
+)
+
 // IsWithin reports whether a run with the resources r fits wherever a run with the other resources fits.
 func (r *Resources) IsWithin(other *Resources) bool {
 	return r.GPUCount <= other.GPUCount && r.MilliPerGPU() <= other.MilliPerGPU() && r.GPUMemoryMiB <= other.GPUMemoryMiB &&
@@ -68,15 +84,6 @@ func validateSelector(text string) error {
 		return InvalidField("resources.node_selector", "%v", err)
 	}
 	return nil
-}
-
-func validatePools(pools []string) error {
-	for _, pool := range pools {
-		if err := label.ValidatePool(pool); err != nil {
-			return InvalidField("pools", "%v", err)
-		}
-	}
-	return validateCount("pools", len(pools), label.MaxLabels)
 }
 
 // IsShared reports whether the request is for a part of a device.

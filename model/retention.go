@@ -5,14 +5,17 @@ import (
 	"time"
 )
 
-// DefaultRetentionDays is how long a new workspace keeps an ended job.
-const DefaultRetentionDays = 90
-
 // Retention is the time for which a job is kept after its end, with its disks, logs and results.
 type Retention struct {
 	Unit  RetentionUnit `json:"unit" cbor:"1,keyasint"`
 	Value int           `json:"value" cbor:"2,keyasint"`
 }
+
+// DefaultRetentionDays is how long a new workspace keeps an ended job.
+const DefaultRetentionDays = 90
+
+// MaxRetentionDays limits the retention of a workspace, and the days in a storage policy.
+const MaxRetentionDays = 3650
 
 // RetentionUnit is the unit of a Retention.
 type RetentionUnit string
@@ -73,6 +76,3 @@ type PruneRequest struct {
 	Jobs    []string  `json:"jobs" doc:"ids of at most 500 jobs, gangs or arrays. If one has not ended or is marked with keep, nothing is deleted"`
 	EndedBy time.Time `json:"ended_by,omitzero" doc:"if a job has ended after this time, because it has run again, nothing is deleted"`
 }
-
-// IsNearlyFull reports whether 80 % of a bound on stored data are used. From then on, berth status has a warning.
-func IsNearlyFull(used, bound int64) bool { return bound > 0 && used >= bound-bound/5 }

@@ -1,7 +1,12 @@
 package model
 
 import (
+	"net"
+	"net/netip"
+	"regexp"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -40,3 +45,34 @@ func (g RaftGroup) Successor(id string) RaftGroup {
 
 // HasReplaced reports whether a server of the other group has data from before a recovery that led to this group.
 func (g RaftGroup) HasReplaced(other RaftGroup) bool { return slices.Contains(g.Replaced, other.ID) }
+
+const (
+	maxServerAddresses = 16
+	defaultServerPort  = "7181"
+)
+
+// dnsName matches a host name whose last label isn't a number, so that a mistyped IP address is no name.
+var dnsName = regexp.MustCompile(`^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9])?\.)*[a-z0-9-]*[a-z][a-z0-9-]*\.?$`)
+
+// NormalizeServerAddresses checks DNS names and IP addresses of servers, and returns them as host:port without duplicates.
+func NormalizeServerAddresses(field string, addresses []string) (all []string, _ error) {
+	if len(addresses) > maxServerAddresses {
+		return nil, InvalidField(field, "%d addresses; at most %d: one DNS name can have the addresses of all servers", len(addresses), maxServerAddresses)
+	}
+	for _, address := range addresses {
+		host, port, err := net.SplitHostPort(address)
+		if err != nil {
+			host, port = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]"), defaultServerPort
+		}
+		host = strings.ToLower(host)
+		ip, ipErr := netip.ParseAddr(host)
+		isHost := ipErr == nil && !ip.IsUnspecified() && ip.Zone() == "" || dnsName.MatchString(host)
+		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || !isHost || len(host) > 253 {
+			return nil, InvalidField(field, "%.80q is no DNS name or IP address, such as berth.example.org, 10.0.0.1 or 10.0.0.1:7181", address)
+		}
+		if address = net.JoinHostPort(host, port); !slices.Contains(all, address) {
+			all = append(all, address)
+		}
+	}
+	return all, nil
+}

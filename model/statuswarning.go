@@ -35,3 +35,6 @@ const (
 	WarningSnapshotsOff    = "snapshots_off"
 	WarningSnapshotsUnsafe = "snapshots_unsafe" // the snapshots would be lost together with the data directory
 )
+
+// IsNearlyFull reports whether 80 % of a bound on stored data are used. From then on, berth status has a warning.
+func IsNearlyFull(used, bound int64) bool { return bound > 0 && used >= bound-bound/5 }

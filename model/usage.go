@@ -135,3 +135,14 @@ type UsageReport struct {
 	Items []UsageRow `json:"items"`
 	Total UsageRow   `json:"total" doc:"sum of all rows; a run that appears in several rows counts in each"`
 }
+
+// UnusedTime has the parts of a run's time in which GPUs of the run did no work, in milliseconds.
+type UnusedTime struct {
+	// BrokenMS is the time in which a GPU of the run was broken. This time isn't charged.
+	BrokenMS int64 `json:"broken_ms,omitempty" cbor:"1,keyasint,omitempty" doc:"time that isn't charged, because a GPU was broken"`
+	// IdleMS is the time in which all GPUs worked and were idle. While a part of the GPUs is idle, this part of
+	// the time counts: an hour with one of four GPUs idle adds 15 minutes.
+	IdleMS int64 `json:"idle_ms,omitempty" cbor:"2,keyasint,omitempty" doc:"charged time in which the GPUs were idle; if a part of them was idle, that part of the time"`
+	// StartupMS is the part of the start-up after FreeStartupTime. Ledger entries don't list this time separately.
+	StartupMS int64 `json:"startup_ms,omitempty" cbor:"3,keyasint,omitempty" doc:"charged time before the start of the process"`
+}

@@ -1,8 +1,6 @@
 package model
 
 import (
-	"cmp"
-	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -99,35 +97,17 @@ func (v *Volume) Validate() error {
 	return validateStoragePolicy(v.Policy)
 }
 
-// DefaultDataDir is the data directory of an instance with a working directory whose template has no
-// volume_path.
-const DefaultDataDir = "/workspace"
-
-// DataDir returns the path in the container at which the data directory of the disk is mounted; empty: it
-// isn't mounted.
-func (s *RunSpec) DataDir() string {
-	if s.VolumePath == "" && s.WorkDir != "" {
-		return DefaultDataDir
+// validateStoragePolicy accepts retain, delete, retain:<days>, and "" for the default.
+func validateStoragePolicy(policy string) error {
+	days, limited := strings.CutPrefix(policy, "retain:")
+	n, err := strconv.Atoi(days)
+	switch {
+	case policy == "", policy == "retain", policy == "delete":
+	case limited && err == nil && n >= 1 && n <= MaxRetentionDays && strconv.Itoa(n) == days:
+	default:
+		return InvalidField("storage_policy", "%.40q is none of retain, delete, retain:<days> with 1 to %d days", policy, MaxRetentionDays)
 	}
-	return s.VolumePath
-}
-
-// StartDir returns the directory in which relative paths of berth cp and berth ls begin: the chosen working
-// directory, which is in the data directory, or else the data directory. The result is empty without a data directory.
-func (s *RunSpec) StartDir() string { return cmp.Or(s.WorkDir, s.VolumePath) }
-
-// SetWorkDir sets the working directory to dir, which is relative to the data directory. An empty dir changes
-// nothing.
-func (s *RunSpec) SetWorkDir(dir string) error {
-	if dir == "" {
-		return nil
-	}
-	clean := path.Clean(dir)
-	if path.IsAbs(clean) || clean == ".." || strings.HasPrefix(clean, "../") {
-		return InvalidField("work_dir", "%.80q must be a path below the data directory, such as train", dir)
-	}
-	s.WorkDir = path.Join(cmp.Or(s.VolumePath, DefaultDataDir), clean)
-	return validateName("work_dir", s.WorkDir, MaxText)
+	return nil
 }
 
 // UpdateVolumeRequest changes how long a detached volume is kept.

@@ -3,6 +3,17 @@ package process
 
 import "io"
 
+// ExecSpec describes a process to run in a container.
+type ExecSpec struct {
+	Command  []string     `json:"command,omitempty"`
+	SSH      bool         `json:"ssh,omitempty"` // serve SSH to one client on the standard streams, instead of a command
+	Env      []EnvVar     `json:"env,omitempty"` // overrides the environment of the container
+	Dir      string       `json:"dir,omitempty"` // working directory; empty means that of the container
+	User     string       `json:"user,omitempty" doc:"USER or USER:GROUP, each a name in the container or a number; default: the user of the image"`
+	Terminal bool         `json:"terminal,omitempty"`
+	Size     TerminalSize `json:"size,omitzero"`
+}
+
 // HelperPath is the path of the program berth-helper in every container.
 const HelperPath = "/.berth/helper"
 
@@ -20,17 +31,6 @@ func (s ExecSpec) InKeptTerminal(name string) ExecSpec {
 // IsKeptTerminal reports whether s is a result of InKeptTerminal.
 func (s ExecSpec) IsKeptTerminal() bool {
 	return len(s.Command) > 2 && s.Command[0] == HelperPath && s.Command[1] == "terminal"
-}
-
-// ExecSpec describes a process to run in a container.
-type ExecSpec struct {
-	Command  []string     `json:"command,omitempty"`
-	SSH      bool         `json:"ssh,omitempty"` // serve SSH to one client on the standard streams, instead of a command
-	Env      []EnvVar     `json:"env,omitempty"` // overrides the environment of the container
-	Dir      string       `json:"dir,omitempty"` // working directory; empty means that of the container
-	User     string       `json:"user,omitempty" doc:"USER or USER:GROUP, each a name in the container or a number; default: the user of the image"`
-	Terminal bool         `json:"terminal,omitempty"`
-	Size     TerminalSize `json:"size,omitzero"`
 }
 
 // EnvVar is an environment variable. In an instance template, Value may refer to a variable of the template as ${name}.

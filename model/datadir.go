@@ -1,0 +1,38 @@
+package model
+
+import (
+	"cmp"
+	"path"
+	"strings"
+)
+
+// DefaultDataDir is the data directory of an instance with a working directory whose template has no
+// volume_path.
+const DefaultDataDir = "/workspace"
+
+// DataDir returns the path in the container at which the data directory of the disk is mounted; empty: it
+// isn't mounted.
+func (s *RunSpec) DataDir() string {
+	if s.VolumePath == "" && s.WorkDir != "" {
+		return DefaultDataDir
+	}
+	return s.VolumePath
+}
+
+// StartDir returns the directory in which relative paths of berth cp and berth ls begin: the chosen working
+// directory, which is in the data directory, or else the data directory. The result is empty without a data directory.
+func (s *RunSpec) StartDir() string { return cmp.Or(s.WorkDir, s.VolumePath) }
+
+// SetWorkDir sets the working directory to dir, which is relative to the data directory. An empty dir changes
+// nothing.
+func (s *RunSpec) SetWorkDir(dir string) error {
+	if dir == "" {
+		return nil
+	}
+	clean := path.Clean(dir)
+	if path.IsAbs(clean) || clean == ".." || strings.HasPrefix(clean, "../") {
+		return InvalidField("work_dir", "%.80q must be a path below the data directory, such as train", dir)
+	}
+	s.WorkDir = path.Join(cmp.Or(s.VolumePath, DefaultDataDir), clean)
+	return validateName("work_dir", s.WorkDir, MaxText)
+}

@@ -1,0 +1,42 @@
+package model
+
+import (
+	"net/netip"
+	"time"
+)
+
+// GangNetwork describes the network between the members of a gang.
+type GangNetwork struct {
+	Summary  string          `json:"summary"`
+	Members  []MemberAddress `json:"members,omitempty" doc:"by rank"`
+	Warnings []string        `json:"warnings,omitempty" doc:"about hosts that have a faster interface"`
+}
+
+// MemberAddress says where the other members of a gang reach a member.
+type MemberAddress struct {
+	Name      string           `json:"name" doc:"host name of the member in the network of the gang"`
+	NodeName  string           `json:"node_name"`
+	Address   string           `json:"address,omitempty" doc:"gang address of the node at the placement; absent if all members are on one node"`
+	Interface NetworkInterface `json:"interface,omitzero" doc:"the interface of the node with this address; absent: unknown"`
+}
+
+// MaxMemberVNI is the highest VXLAN network identifier (VNI) of a member of a gang. A VNI has 24 bits; the last 1024
+// numbers are for tests of the path between two nodes.
+const MaxMemberVNI = 1<<24 - 1 - 1024
+
+// ParseGangAddress parses NodeFacts.GangAddress. ok is false unless other hosts can send the packets of gangs to the address.
+func ParseGangAddress(text string) (address netip.Addr, ok bool) {
+	address, err := netip.ParseAddr(text)
+	return address, err == nil && address.Is4() && address.IsGlobalUnicast()
+}
+
+// FailedPath keeps gangs off a pair of nodes. Both nodes have an entry, and the pair is avoided only while both entries
+// are valid.
+type FailedPath struct {
+	Node    string    `cbor:"1,keyasint"` // id of the other node
+	Address string    `cbor:"2,keyasint"` // of the other node; the entry isn't valid for another address
+	Until   time.Time `cbor:"3,keyasint"`
+}
+
+// FailedPathDuration is how long gangs avoid a pair of nodes.
+const FailedPathDuration = time.Hour

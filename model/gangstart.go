@@ -1,0 +1,48 @@
+package model
+
+import "time"
+
+// AssignedGang describes the gang of an assigned run. The value is fixed by the placement of the gang.
+type AssignedGang struct {
+	Rank    int              `json:"rank"`    // of the assigned run
+	Members []AssignedMember `json:"members"` // by rank, including the assigned run
+	// HasLauncher is Gang.HasLauncher.
+	HasLauncher bool     `json:"launcher,omitempty"`
+	RDMA        RDMALink `json:"rdma,omitempty"` // as in Run
+	// WorkspaceNames are the TrustedNames of the run's workspace, if RDMA is set. Unlike the other fields, the names
+	// can change.
+	WorkspaceNames []string `json:"workspace_names,omitempty"`
+}
+
+// AssignedMember says where a member of a gang runs.
+type AssignedMember struct {
+	Name    string `json:"name"`    // name of the instance
+	Node    string `json:"node"`    // name of the node
+	Address string `json:"address"` // NodeFacts.GangAddress of the node; may be empty if the whole gang is on one node
+	VNI     uint32 `json:"vni"`     // VXLAN network identifier of the member's run
+}
+
+// GangWait says what the members of a gang wait for before their processes start. The empty value means that the
+// processes may start.
+type GangWait string
+
+// The waits in order. The cluster ends a wait when all members have reported its reason.
+const (
+	GangAwaitsContainers GangWait = "containers" // each node creates its member's container, and reports ReasonWaitingForGang
+	GangAwaitsPings      GangWait = "pings"      // each member pings the others, and reports ReasonGangConnected
+)
+
+// Reasons of the members of a gang before their start.
+const (
+	ReasonWaitingForGang  = "waiting_for_gang"
+	ReasonGangConnected   = "gang_connected"
+	ReasonGangUnreachable = "gang_unreachable"
+	ReasonGangNotReady    = "gang_not_ready" // of a member that has kept its gang waiting for GangStartTimeout
+)
+
+// GangStartTimeout is how long the first ready member of a gang waits for the last.
+const GangStartTimeout = time.Hour
+
+// GangSecretKey is the key in Assignment.Secrets of the secret that the members of a gang share. No variable has a name
+// with a blank.
+const GangSecretKey = "gang ssh" // #nosec G101 -- a name

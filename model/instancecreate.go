@@ -1,0 +1,97 @@
+package model
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+// CreateInstanceRequest creates an instance, or a gang (jobs that start together). Options that the request doesn't set
+// come from the template. In lists, an item replaces the template's item with the same name.
+type CreateInstanceRequest struct {
+	Workspace   string         `json:"workspace,omitempty" doc:"id or slug"` // empty means the workspace of the client, then the default workspace
+	Project     string         `json:"project,omitempty" doc:"id or title"`
+	Name        string         `json:"name" required:"true" doc:"a DNS label of at most 60 characters, unique in its workspace"`
+	Description string         `json:"description,omitempty"`
+	Template    TemplateChoice `json:"template" required:"true"`
+	Spec
+	PolicyRequest
+	Resources     ResourceRequest `json:"resources,omitzero" doc:"absent fields come from the template"`
+	Volume        string          `json:"volume,omitempty" doc:"id of a detached volume of the workspace that the instance continues to use"`
+	ToBeDeletedAt time.Time       `json:"to_be_deleted_at,omitzero" doc:"such as 2026-01-31T12:00:00Z, with any offset; default: never"`
+	Kind          RunKind         `json:"kind,omitempty" enum:"interactive,job" doc:"default: that of the template. The policies, the probe and the idle timeout of the template are only for its own kind"`
+	Start         *bool           `json:"start,omitempty" doc:"default: true"`
+	DryRun        bool            `json:"dry_run,omitempty" doc:"create nothing: the plan in the answer says what would run, where, at which price, and what would change"`
+	LocalFolder   LocalFolder     `json:"local_folder,omitzero" doc:"folder on the machine of the caller to which the instance belongs; berth up sets it"`
+	After         []Dependency    `json:"after,omitempty" doc:"jobs to wait for, at most 64. The request is refused if the instance could never start"`
+	Members       int             `json:"members,omitempty" minimum:"0" maximum:"64" doc:"creates this number of jobs (name-0, name-1, …) that start and end together; the answer is the first job; 0: a single job"`
+	HasLauncher   bool            `json:"launcher,omitempty" doc:"with members: only the first job runs the command, such as mpirun; the other jobs serve SSH, and end with the first job"`
+	JobArray      *ArraySpec      `json:"job_array,omitempty" doc:"creates an array: one job with many members (name_0, name_1, …). {index} and the names of the sweep are replaced in the command and the environment"`
+	Budget        *int64          `json:"budget_micro_usd,omitempty" doc:"of an array: the most that all members together may cost"`
+}
+
+// TemplateChoice names a template and the values of its variables, including secrets in plain
+// text.
+type TemplateChoice struct {
+	Name      string            `json:"name" required:"true"`
+	Variables map[string]string `json:"variables,omitempty"`
+}
+
+// InstancePlan is the answer to a request with DryRun.
+type InstancePlan struct {
+	Spec      RunSpec   `json:"spec" doc:"the options of all layers together"`
+	Placement Placement `json:"placement"`
+	Changes   []Change  `json:"changes,omitempty" doc:"differences to the instance that has the name now"`
+}
+
+// Render overrides the options of the template with the request, and replaces the template's variables by their values.
+// A variable needs no value if the request overrides all texts that use the variable. The results are as in
+// Template.Render.
+func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec RunSpec, public map[string]string, secrets map[string]Secret, err error) {
+	if err := r.validateRequest(); err != nil {
+		return spec, nil, nil, err
+	}
+	// In a request, ${name} is literal.
+	requested, values := r.mapTexts(func(_, text string, _ bool) string { return escape(text) }), map[string]string{}
+	maps.Copy(values, r.Template.Variables)
+	if r.Image != "" && isVariable(t.Image) { // the image becomes the value of the variable, whose options may limit the choice
+		name := placeholderNames(t.Image)[0]
+		if other := values[name]; other != "" && other != r.Image {
+			return spec, nil, nil, InvalidField("image", "is given twice: %s, and %s as variable %q of template %s; leave one out", r.Image, other, name, t.Name)
+		}
+		requested.Image, values[name] = "", r.Image
+	}
+	merged := *t
+	merged.Probe = t.probeWithPortName()
+	Overlay(&merged.Spec, &requested)
+	before, now := t.variableUses(), merged.variableUses()
+	return merged.withOptionalVariables(func(v Variable) bool {
+		isUse := func(use variableUse) bool { return use.name == v.Name }
+		return slices.ContainsFunc(before, isUse) && !slices.ContainsFunc(now, isUse)
+	}).Render(values, random)
+}
+
+// isVariable reports whether a text is only a variable, such as "${image}".
+func isVariable(text string) bool {
+	names := placeholderNames(text)
+	return len(names) == 1 && text == "${"+names[0]+"}"
+}
+
+// validateRequest checks the rules that apply to requests but not to templates. RunSpec.Validate checks the other
+// rules after rendering.
+func (s *Spec) validateRequest() error {
+	if err := cmp.Or(s.checkLayer("request"), validateEnvTexts(s.Env),
+		validateRequestPorts(s.Ports), validateCount("secrets", len(s.Secrets), MaxSecretsPerSpec)); err != nil {
+		return err
+	}
+	for _, v := range s.Env {
+		if hasSecretFor(s.Secrets, v.Name) {
+			return InvalidField("secrets", "%s is set twice, as a variable and by a secret: leave one out", v.Name)
+		}
+		if err := ValidateEnvName("env", v.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,55 @@
+package model
+
+import "encoding/json"
+
+// WorkspaceLimits are the limits of a workspace.
+type WorkspaceLimits struct {
+	LimitTable[*int64] `cbor:"7,keyasint,omitzero"`
+	Ceilings           LimitValues    `json:"ceilings,omitzero" cbor:"8,keyasint,omitzero" doc:"highest limits that the owners of the workspace may set"`
+	Spending           *SpendingLimit `json:"spending_limit,omitempty" cbor:"-" readOnly:"true" doc:"what is spent of the spending limit"` // only in answers
+}
+
+// SpendingLimit is the usage of the spending limit of a workspace. Removing the limit and setting a new one starts the
+// next generation, which counts from 0.
+type SpendingLimit struct {
+	Amount     int64  `json:"amount_micro_usd"`
+	Generation uint64 `json:"generation" doc:"increases with each limit that is set where none was"`
+	Accrued    int64  `json:"accrued_micro_usd"`
+	Reserved   int64  `json:"reserved_micro_usd"`
+}
+
+// WorkspaceDefaults are the settings of a new workspace for which the request has no value.
+type WorkspaceDefaults struct {
+	Plan               Plan `json:"plan,omitempty" cbor:"1,keyasint,omitempty" doc:"default: scale"`
+	LimitTable[*int64] `cbor:"5,keyasint,omitzero"`
+	Ceilings           LimitValues `json:"ceilings,omitzero" cbor:"6,keyasint,omitzero" doc:"highest limits that the owners of a new workspace may set; absent: the default limit"`
+}
+
+// WorkspaceLimitsChange changes limits and ceilings. The state checks the permission of the caller, the plan and the ceilings
+// (docs/domain.md, plans).
+type WorkspaceLimitsChange struct {
+	LimitTable[Optional[int64]] `cbor:"1,keyasint,omitzero"`
+	Ceilings                    CeilingChanges `json:"ceilings,omitzero" cbor:"2,keyasint,omitzero" doc:"highest limits that the owners of the workspace may set; only for cluster administrators; null: no ceilings"`
+}
+
+// CeilingChanges has changes of ceilings.
+type CeilingChanges struct {
+	LimitTable[Optional[int64]] `cbor:"1,keyasint,omitzero"`
+}
+
+// UnmarshalJSON reads an object with ceilings. Null removes all ceilings.
+func (c *CeilingChanges) UnmarshalJSON(b []byte) error {
+	if string(b) != "null" {
+		return json.Unmarshal(b, &c.LimitTable)
+	}
+	for _, l := range Limits {
+		*LimitIn(&c.LimitTable, l) = Optional[int64]{Set: l.HasCeiling()}
+	}
+	return nil
+}
+
+// DefaultsChange changes the defaults of new workspaces.
+type DefaultsChange struct {
+	Plan                  *Plan `json:"plan,omitempty" cbor:"1,keyasint,omitempty" enum:"basic,pro,scale,enterprise"`
+	WorkspaceLimitsChange `cbor:"2,keyasint,omitzero"`
+}
