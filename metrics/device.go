@@ -25,13 +25,6 @@ var (
 
 var deviceStates = []gpu.State{gpu.Free, gpu.Held, gpu.Releasing, gpu.Stuck, gpu.Unavailable}
 
-// collectDevices sends the readings of this host's devices.
-func (m *Metrics) collectDevices(ch chan<- prometheus.Metric) {
-	for _, r := range m.readings.get(maxReadingAge) {
-		collectReading(ch, r)
-	}
-}
-
 // sendNodeDevices sends what the state knows about the devices of a node. Only device_info has the label node; queries
 // join it by the label device. A node id on every series would be most of a scrape's bytes.
 func sendNodeDevices(ch chan<- prometheus.Metric, view state.View, n *model.Node) {

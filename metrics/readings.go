@@ -6,6 +6,13 @@ import (
 	"berth/gpu"
 )
 
+// collectDevices sends the readings of this host's devices.
+func (m *Metrics) collectDevices(ch chan<- prometheus.Metric) {
+	for _, r := range m.readings.get(maxReadingAge) {
+		collectReading(ch, r)
+	}
+}
+
 // The families with several series for each device.
 var (
 	deviceMemory      = deviceFamily(gauge, "memory_bytes", "Memory of the device, by use.", "use")

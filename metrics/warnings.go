@@ -1,18 +1,9 @@
 package metrics
 
 import (
-	"maps"
-	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"berth/gpu"
-	"berth/internal/words"
-	"berth/model"
-	"berth/model/message"
 )
 
 var hostWarning = gauge("host_warning",
@@ -31,100 +22,4 @@ func (m *Metrics) collectWarnings(ch chan<- prometheus.Metric) {
 			hostWarning.send(ch, 1, labels[:]...)
 		}
 	}
-}
-
-// counterSample has the counters whose growth is a problem, at one time.
-type counterSample struct {
-	at                      time.Time
-	term, driverRestarts    uint64
-	reports, reportFailures uint64
-	internalErrors          uint64
-	pcieReplays             map[string]float64 // by UUID
-}
-
-func (m *Metrics) readCounters() counterSample {
-	agent := m.Agent()
-	s := counterSample{at: time.Now(), term: m.Raft().Term, driverRestarts: m.GPU.Status().Restarts, reports: agent.Reports,
-		reportFailures: agent.ReportFailures, internalErrors: m.api.internalErrors.Load(), pcieReplays: map[string]float64{}}
-	for _, r := range m.readings.get(maxReadingAge) {
-		if n, ok := r.Values[gpu.PCIeReplays]; ok {
-			s.pcieReplays[r.UUID] = n
-		}
-	}
-	return s
-}
-
-// counterSamples has the samples of the last hour, the oldest first.
-type counterSamples struct {
-	mu  sync.Mutex
-	all []counterSample
-}
-
-func (c *counterSamples) add(s counterSample) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.all = append(slices.DeleteFunc(c.all, func(old counterSample) bool { return s.at.Sub(old.at) > time.Hour }), s)
-}
-
-// oldest returns the oldest sample within a time before now, or now if there is no such sample.
-func (c *counterSamples) oldest(now counterSample, within time.Duration) counterSample {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if i := slices.IndexFunc(c.all, func(s counterSample) bool { return now.at.Sub(s.at) <= within }); i >= 0 {
-		return c.all[i]
-	}
-	return now
-}
-
-// The limits are those of the alerts in packaging/prometheus/alerts.yml.
-const (
-	maxElections        = 5 // in an hour
-	maxDriverRestarts   = 3 // in an hour
-	minFailures         = 3 // of reports and of requests
-	maxDriverSilence    = 2 * time.Minute
-	maxReplaysPerMinute = 31
-	shortWindow         = 10 * time.Minute
-	reportWindow        = 2 * time.Minute
-)
-
-// Trends returns the problems that show only in the course of this host's counters. With them, berth status knows
-// what the alerts know, also without Prometheus.
-func (m *Metrics) Trends() (warnings []model.StatusWarning) {
-	warn := func(code string, text message.Text) {
-		warnings = append(warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: code, Text: text})
-	}
-	now := m.readCounters()
-	hour, short, recent := m.samples.oldest(now, time.Hour), m.samples.oldest(now, shortWindow), m.samples.oldest(now, reportWindow)
-	if hour.term > 0 && now.term > hour.term+maxElections && m.isLeader() {
-		warn("leader_changes_often",
-			message.New("the servers have held %d elections in the last hour", now.term-hour.term).
-				Advise("look for a slow disk, lost packets, or servers without free cores"))
-	}
-	if now.reportFailures >= recent.reportFailures+minFailures && now.reports == recent.reports {
-		warn("reports_fail", message.New("its reports to the cluster fail, so ended runs look alive").
-			Advise("see the log of berthd there, component agent"))
-	}
-	if now.internalErrors >= short.internalErrors+minFailures {
-		warn("api_errors", message.New("%d requests have failed with an internal error in the last ten minutes",
-			now.internalErrors-short.internalErrors).
-			Advise("the log of berthd there has each error, component api"))
-	}
-	if now.driverRestarts > hour.driverRestarts+maxDriverRestarts {
-		warn("driver_restarts",
-			message.New("the process that calls the GPU driver has crashed or hung %d times in the last hour",
-				now.driverRestarts-hour.driverRestarts).
-				Advise("see dmesg and sudo berth doctor there"))
-	}
-	if s := m.GPU.Status(); !s.LastSuccess.IsZero() && now.at.Sub(s.LastSuccess) > maxDriverSilence {
-		warn("driver_silent",
-			message.New("the GPU driver hasn't answered for %s", words.Duration(now.at.Sub(s.LastSuccess))).
-				Advise("see dmesg there, and reboot the host if the driver doesn't recover"))
-	}
-	for _, uuid := range slices.Sorted(maps.Keys(short.pcieReplays)) {
-		if replays := now.pcieReplays[uuid] - short.pcieReplays[uuid]; replays > maxReplaysPerMinute*shortWindow.Minutes() {
-			warn("pcie_errors", message.New("%s has sent %.0f PCIe packets again in the last ten minutes", uuid, replays).
-				Advise("turn the host off, and check the seat of the card and of its riser"))
-		}
-	}
-	return warnings
 }

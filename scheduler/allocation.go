@@ -49,6 +49,14 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 	return earlierTime(end, displaced)
 }
 
+// LatestEnd returns the end of an active run with which the expected starts are computed; zero: unknown. Unlike the
+// expected starts, LatestEnd also trusts an end that the owner has postponed before.
+func (*Planner) LatestEnd(view state.View, run *model.Run) time.Time {
+	trusted := *run
+	trusted.IsEndPostponed = false
+	return latestEnd(view, &trusted)
+}
+
 func isEnding(r *model.Run) bool { return r.Phase.IsTerminal() || r.Desired == model.RunDesiredStopped }
 
 // timeLimit returns the longest time from the placement of a run to its end; 0: unlimited. The
@@ -112,27 +120,6 @@ func newAllocation(view state.View, h *host, pending *model.Run, devices []model
 	return a
 }
 
-// clone returns a copy that can be changed without a change of the host.
-func (h *host) clone() host {
-	c := *h
-	c.devices = slices.Clone(h.devices)
-	c.forecast = nil
-	return c
-}
-
-// afterTests returns a copy of the host on which the tests of GPUs have ended. A test takes seconds, so no run is
-// preempted for a run that needs a tested GPU.
-func (h *host) afterTests() host {
-	later := h.clone()
-	for i := range later.devices {
-		if h.node.Devices[i].IsBeingTested() {
-			later.devices[i].status &^= fit.DeviceReleasing
-		}
-	}
-	later.updateTotals()
-	return later
-}
-
 // release frees the resources of a run.
 func (h *host) release(a *allocation) {
 	h.free = h.free.Plus(a.usage)
@@ -157,22 +144,4 @@ func (h *host) occupy(a *allocation) {
 		h.devices[held.index].heldMilli += held.milli
 	}
 	h.updateTotals()
-}
-
-// updateTotals computes the sums over all devices.
-func (h *host) updateTotals() {
-	h.freeMilli, h.idleDevices = 0, 0
-	for i := range h.devices {
-		h.devices[i].heldSlices = 0
-	}
-	for i := range h.devices {
-		d := &h.devices[i]
-		if d.parent >= 0 && d.heldMilli > 0 {
-			h.devices[d.parent].heldSlices++
-		}
-		if d.isUsable() {
-			h.freeMilli += max(0, gpu.MilliPerDevice-d.heldMilli)
-			h.idleDevices += boolToInt(d.heldMilli == 0)
-		}
-	}
 }

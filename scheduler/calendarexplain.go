@@ -12,6 +12,19 @@ import (
 	"berth/state/fit"
 )
 
+// explainReservation returns the reason of a run that would start now without reservations, or that reservations keep
+// off all hosts even when other runs have ended; nil: the run waits for something else.
+func (r *round) explainReservation(d *demand) *Reason {
+	if h, res := r.findObstacle(d, (*host).clone); res != nil {
+		return describeObstacle(h, res, r.now, d.request.Gang == "")
+	}
+	h, res := r.findObstacle(d, func(h *host) host { return h.withoutRuns(d) })
+	if res == nil || slices.ContainsFunc(r.hosts, func(h host) bool { return h.node.Status == 0 && d.fitsOn(new(h.withoutRuns(d))) }) {
+		return nil
+	}
+	return describeObstacle(h, res, r.now, false)
+}
+
 // explainOwnReservation returns the reason of a holder's run that waits before the start of the reservation; nil: the
 // run would fit into no such reservation.
 func (r *round) explainOwnReservation(request *Request) *Reason {
@@ -33,19 +46,6 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 	}
 	return &Reason{Code: CodeWaitingForReservation, Message: fmt.Sprintf(
 		"it waits for its reservation %s, which begins at %s, or for other free GPUs", first.Name, words.Time(first.From))}
-}
-
-// explainReservation returns the reason of a run that would start now without reservations, or that reservations keep
-// off all hosts even when other runs have ended; nil: the run waits for something else.
-func (r *round) explainReservation(d *demand) *Reason {
-	if h, res := r.findObstacle(d, (*host).clone); res != nil {
-		return describeObstacle(h, res, r.now, d.request.Gang == "")
-	}
-	h, res := r.findObstacle(d, func(h *host) host { return h.withoutRuns(d) })
-	if res == nil || slices.ContainsFunc(r.hosts, func(h host) bool { return h.node.Status == 0 && d.fitsOn(new(h.withoutRuns(d))) }) {
-		return nil
-	}
-	return describeObstacle(h, res, r.now, false)
 }
 
 // findObstacle returns a reservation that keeps a run off a host on which the run would fit otherwise. Of several

@@ -29,3 +29,11 @@ func newSuggestion(d Decision) state.Suggestion {
 	s.Impossible, s.PlaceReserved = d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode, d.HasReservation
 	return s
 }
+
+func newDecision(d *demand, on *host, chosen []int) Decision {
+	out := Decision{Run: d.request.Run, Node: on.node.ID}
+	for _, i := range chosen {
+		out.Devices = append(out.Devices, model.DeviceAllocation{UUID: on.node.Devices[i].UUID, Milli: d.milli})
+	}
+	return out
+}

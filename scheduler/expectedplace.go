@@ -42,28 +42,6 @@ func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *e
 	return best
 }
 
-// hiddenEntryOf returns the part of a run's entry that all readers may see.
-func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry {
-	view, place, needs := o.present.view, o.future.places[run.ID], &run.Resources
-	e := &model.QueueEntry{IsHidden: true, Position: position, Since: run.Since, StartsAt: o.future.starts[run.ID].UTC(), EndsAt: place.endsBy.UTC(),
-		Resources: model.Resources{GPUCount: needs.GPUCount, GPUShare: needs.GPUShare}, Node: place.Node, Devices: place.Devices}
-	if n := view.Node(place.Node); n != nil {
-		e.NodeName = n.Name
-	}
-	for _, held := range place.Devices {
-		d := view.Device(held.UUID)
-		if d != nil && d.Parent != "" {
-			d = view.Device(d.Parent)
-		}
-		if d != nil {
-			e.GPUs = append(e.GPUs, d.Index)
-		}
-	}
-	slices.Sort(e.GPUs)
-	e.GPUs = slices.Compact(e.GPUs)
-	return e
-}
-
 // explainStart says why a run starts at its expected time, as in "when train ends on gpu-1".
 func (o *outlook) explainStart(run *model.Run) string {
 	view, place, at := o.present.view, o.future.places[run.ID], o.future.starts[run.ID]
@@ -104,12 +82,4 @@ func (o *outlook) describeEnd(ended *endedRun) string {
 		return fmt.Sprintf("when %s is stopped on %s", name, view.Node(ended.run.Node).Name)
 	}
 	return fmt.Sprintf("when %s ends on %s", name, view.Node(ended.run.Node).Name)
-}
-
-// LatestEnd returns the end of an active run with which the expected starts are computed; zero: unknown. Unlike the
-// expected starts, LatestEnd also trusts an end that the owner has postponed before.
-func (*Planner) LatestEnd(view state.View, run *model.Run) time.Time {
-	trusted := *run
-	trusted.IsEndPostponed = false
-	return latestEnd(view, &trusted)
 }

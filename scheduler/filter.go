@@ -181,6 +181,12 @@ func firstFailedFilter(c candidate) *filter {
 	return nil
 }
 
+// canEverFit reports whether the run would fit on the host if the host were idle and took new
+// runs.
+func canEverFit(c candidate) bool {
+	return !slices.ContainsFunc(filters, func(f *filter) bool { return !f.canEverPass(c) })
+}
+
 // kindText names the requested kind of GPU, such as "H100 or A100 with at least 40 GiB" or "GPUs". n
 // is the number in front of it, for the plural; 0: no number.
 func kindText(d *demand, n int) string {

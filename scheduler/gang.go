@@ -3,34 +3,11 @@ package scheduler
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 
-	"berth/gpu"
-	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
-
-// savedHost is the state of a host and its reserved place before a gang member was placed there, for a rollback. A gang
-// is a group of runs that start together or not at all.
-type savedHost struct {
-	host          host
-	reservedPlace *reservedPlace // nil: the host had none
-	original      reservedPlace  // copy of the reserved place
-}
-
-// gangShape is the request of one member and the size of the gang.
-type gangShape struct {
-	member Request
-	size   int
-}
-
-// gangFailure says why a gang got no places, and how many members would fit.
-type gangFailure struct {
-	reason  *Reason
-	fitting int
-}
 
 // placeMember returns the decision for a gang member. The first request of a gang places all
 // members, or none of them.
@@ -68,6 +45,18 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	}
 	r.countPlaced(members[0].Workspace, members[0].User, &members[0].Resources, len(members))
 	return decisions
+}
+
+// gangShape is the request of one member and the size of the gang.
+type gangShape struct {
+	member Request
+	size   int
+}
+
+// gangFailure says why a gang got no places, and how many members would fit.
+type gangFailure struct {
+	reason  *Reason
+	fitting int
 }
 
 // checkGangLimits returns a reason if the gang of a member exceeds a limit only together with the runs that the round
@@ -183,6 +172,14 @@ func (r *round) memberRequests(members []*model.Run, followsGang bool) (requests
 	return requests, order
 }
 
+// savedHost is the state of a host and its reserved place before a gang member was placed there, for a rollback. A gang
+// is a group of runs that start together or not at all.
+type savedHost struct {
+	host          host
+	reservedPlace *reservedPlace // nil: the host had none
+	original      reservedPlace  // copy of the reserved place
+}
+
 func (r *round) saveHost(h *host) savedHost {
 	saved := savedHost{host: h.clone(), reservedPlace: r.reservedPlaceOn(h)}
 	if saved.reservedPlace != nil {
@@ -232,43 +229,4 @@ func (r *round) explainGang(d *demand, fit, size int) *Reason {
 			Summary: fmt.Sprintf("all %d members of its gang start together, and some don't fit now: %s", size, cmp.Or(reason.Summary, reason.Message))}
 	}
 	return cmp.Or(explainUnacceptedGang(r.hosts, d, size), gangTooLarge(r.hosts, d, size))
-}
-
-// gangTooLarge says that only some members of a gang would fit on idle hosts; nil: all members would fit.
-func gangTooLarge(hosts []host, d *demand, size int) *Reason {
-	return explainOnAllowedHosts(hosts, d, func(hosts []host, d *demand, name string) *Reason {
-		possible := 0
-		for i := range hosts {
-			possible = min(size, possible+d.maxRunsOn(&hosts[i]))
-		}
-		switch {
-		case possible == size:
-			return nil
-		case d.count > 0:
-			return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %d %s each: %d members would fit on idle nodes; %s",
-				name, size, d.count, kindText(d, d.count), possible, inventory(hosts, name))}
-		}
-		return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %s and %s each: %d members would fit on idle nodes",
-			name, size, words.Cores(d.request.Resources.CPUMilli), memory(d.request.Resources.MemoryMiB), possible)}
-	})
-}
-
-// maxRunsOn returns how many runs with this demand would fit on a host if the host were idle
-// and took new runs.
-func (d *demand) maxRunsOn(h *host) int {
-	c := d.candidateOn(h)
-	if !canEverFit(c) {
-		return 0
-	}
-	runs := int64(math.MaxInt32)
-	for _, f := range []*filter{kindFilter, cpuFilter, memoryFilter, storageFilter} {
-		capacity := min(f.capacityOf(c), math.MaxInt32)
-		if f == kindFilter {
-			capacity *= int64(gpu.MilliPerDevice / d.milli)
-		}
-		if requested := f.requested(d); requested > 0 {
-			runs = min(runs, capacity/requested)
-		}
-	}
-	return int(runs)
 }

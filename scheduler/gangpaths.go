@@ -5,12 +5,6 @@ import (
 	"berth/state/fit"
 )
 
-// maxPathAttempts limits how often one search for the hosts of a gang is repeated because of conflicts between hosts.
-const maxPathAttempts = 32
-
-// gangSearch looks for the hosts of a gang's members. nodes has the ids of the nodes that must reach each other.
-type gangSearch func() (nodes []string, isFound bool)
-
 // searchConnected repeats a search until the nodes of the result can exchange the packets of a gang. After a conflict
 // between two hosts, the search runs without the first host, and then without the second. If no attempt succeeds,
 // searchConnected returns the first conflict, preferably of hosts with addresses, and the caller must ignore the
@@ -40,6 +34,12 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 	}
 	return unsolved
 }
+
+// maxPathAttempts limits how often one search for the hosts of a gang is repeated because of conflicts between hosts.
+const maxPathAttempts = 32
+
+// gangSearch looks for the hosts of a gang's members. nodes has the ids of the nodes that must reach each other.
+type gangSearch func() (nodes []string, isFound bool)
 
 func (r *round) findConflict(nodes []string) *fit.GangConflict {
 	var hosts []fit.GangHost

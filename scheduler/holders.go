@@ -31,6 +31,31 @@ func (all *holders) add(run string, amount int64) {
 	*all = append(*all, holder{run: run, amount: amount})
 }
 
+// findHolders returns the runs that use a filter's resource on the host. For storage there are none, because most
+// storage belongs to volumes, which may have no run.
+func (c candidate) findHolders(view state.View, f *filter) (all holders) {
+	if f == gpuFilter {
+		for i := range c.host.node.Devices {
+			if c.competesForGPUs(i) && !c.demand.isKeptOff(c.host, i) {
+				for _, holder := range c.host.node.Devices[i].Holders {
+					all.add(holder.Run, int64(holder.Milli))
+				}
+			}
+		}
+		return all
+	}
+	for r := range view.NodeRuns(c.host.node.ID) {
+		switch {
+		case !r.Phase.IsActive():
+		case f == cpuFilter:
+			all.add(r.ID, r.Resources.CPUMilli)
+		case f == memoryFilter:
+			all.add(r.ID, r.Resources.MemoryMiB)
+		}
+	}
+	return all
+}
+
 // describeHolders names the holders with the largest amounts, as in "g8 (root, 7 GPUs), notebook (anna, 1 GPU)".
 func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) string {
 	format := words.GPUs

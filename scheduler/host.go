@@ -6,8 +6,6 @@ import (
 
 	"berth/gpu"
 	"berth/model"
-	"berth/scheduler/score"
-	"berth/state"
 	"berth/state/fit"
 )
 
@@ -149,52 +147,72 @@ func boolToInt(b bool) int {
 	return 0
 }
 
-// hostCache keeps the hosts between two rounds, and reads only changed nodes again. With a
-// thousand nodes, reading all of them took more than half of the time of a start.
-type hostCache struct {
-	mark  state.ChangeCursor // version of the state that the hosts show, except stale hosts
-	hosts []host
-	stale map[string]bool // ids of the nodes that the next update reads again
+// clone returns a copy that can be changed without a change of the host.
+func (h *host) clone() host {
+	c := *h
+	c.devices = slices.Clone(h.devices)
+	c.forecast = nil
+	return c
 }
 
-// update reads the changed nodes from view, a snapshot of the cluster state. view may be older than in the previous
-// call; the next call corrects that.
-func (c *hostCache) update(view state.View, scores *score.Scorer) {
-	changed, mark, ok := view.ChangedNodes(c.mark)
-	c.mark = mark
-	if !ok {
-		c.hosts, c.stale = nil, map[string]bool{}
-		for n := range view.Nodes() {
-			c.stale[n.ID] = true
+// afterTests returns a copy of the host on which the tests of GPUs have ended. A test takes seconds, so no run is
+// preempted for a run that needs a tested GPU.
+func (h *host) afterTests() host {
+	later := h.clone()
+	for i := range later.devices {
+		if h.node.Devices[i].IsBeingTested() {
+			later.devices[i].status &^= fit.DeviceReleasing
 		}
 	}
-	for _, node := range changed {
-		c.stale[node] = true
+	later.updateTotals()
+	return later
+}
+
+// updateTotals computes the sums over all devices.
+func (h *host) updateTotals() {
+	h.freeMilli, h.idleDevices = 0, 0
+	for i := range h.devices {
+		h.devices[i].heldSlices = 0
 	}
-	if len(c.stale) == 0 {
-		return
-	}
-	var joined []host
-	hasRemoved := false
-	for node := range c.stale {
-		n := view.Node(node)
-		if n == nil {
-			hasRemoved = true
-			continue
+	for i := range h.devices {
+		d := &h.devices[i]
+		if d.parent >= 0 && d.heldMilli > 0 {
+			h.devices[d.parent].heldSlices++
 		}
-		info := nodeInfoFromState(view, n)
-		if i, known := findHost(c.hosts, node); known {
-			c.hosts[i].reset(&info)
-			scores.MarkChanged(i)
-		} else {
-			joined = append(joined, newHost(&info))
+		if d.isUsable() {
+			h.freeMilli += max(0, gpu.MilliPerDevice-d.heldMilli)
+			h.idleDevices += boolToInt(d.heldMilli == 0)
 		}
-	}
-	clear(c.stale)
-	if hasRemoved || len(joined) > 0 {
-		c.hosts = slices.DeleteFunc(c.hosts, func(h host) bool { return view.Node(h.node.ID) == nil })
-		c.hosts = append(c.hosts, joined...)
-		sortHosts(c.hosts)
-		scores.ResetHosts()
 	}
 }
+
+// withoutRuns returns the host as if no run were there, without the GPUs whose faults keep a demand away.
+func (h *host) withoutRuns(demand *demand) host {
+	node := *h.node
+	node.Used, node.Runs = fit.Capacity{}, 0
+	node.Devices = nil
+	for i, d := range h.node.Devices {
+		if d.IsBeingTested() { // a test ends soon, like a run
+			d.Reason = ""
+		}
+		if d.Holders = nil; !demand.isKeptOff(h, i) {
+			node.Devices = append(node.Devices, d)
+		}
+	}
+	node.Devices = slices.DeleteFunc(node.Devices, func(d gpu.Device) bool { return fit.DeviceStatus(&d) != 0 })
+	idle := newHost(&node)
+	idle.calendar = h.calendar
+	idle.calendar.remove(func(fit.Occupant) bool { return true })
+	return idle
+}
+
+// without returns the host after the end of some runs and of all tests.
+func (h *host) without(ending, victims []*allocation) *host {
+	later := h.afterTests()
+	for _, a := range slices.Concat(ending, victims) {
+		later.release(a)
+	}
+	return &later
+}
+
+func (h *host) deviceName(i int) string { return h.node.Devices[i].NameOn(h.node.Name) }

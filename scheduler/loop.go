@@ -15,16 +15,15 @@ import (
 	"berth/state"
 )
 
-const (
-	// maxEntryPlacements is the number of runs in one log entry. Only a gang may exceed it,
-	// since all its members go into one entry.
-	maxEntryPlacements = 512
-	// maxRoundPlacements is the number of runs that one round places, in several entries.
-	// Reading a long queue takes longer than writing an entry. The next round places the rest.
-	maxRoundPlacements = 8192
-	// maxRoundReasons limits how many waiting runs get an updated reason (why they wait) in one round.
-	maxRoundReasons = 4096
-)
+// Loop places pending runs. It runs on the leader, in rounds: each round is one pass over the queue. A round begins
+// when runs, instances, nodes, devices, volumes, limits or prices change, when a delayed restart is due, and when daily
+// budgets are reset at midnight UTC.
+type Loop struct {
+	Cluster Cluster
+	Planner *Planner
+	Log     *slog.Logger
+	Now     func() time.Time
+}
 
 // Cluster is the part of the cluster that the loop needs.
 type Cluster interface {
@@ -37,15 +36,16 @@ type Cluster interface {
 	ProposePlacements(ctx context.Context, placements []state.Placement) (applied func() error, err error)
 }
 
-// Loop places pending runs. It runs on the leader, in rounds: each round is one pass over the queue. A round begins
-// when runs, instances, nodes, devices, volumes, limits or prices change, when a delayed restart is due, and when daily
-// budgets are reset at midnight UTC.
-type Loop struct {
-	Cluster Cluster
-	Planner *Planner
-	Log     *slog.Logger
-	Now     func() time.Time
-}
+const (
+	// maxEntryPlacements is the number of runs in one log entry. Only a gang may exceed it,
+	// since all its members go into one entry.
+	maxEntryPlacements = 512
+	// maxRoundPlacements is the number of runs that one round places, in several entries.
+	// Reading a long queue takes longer than writing an entry. The next round places the rest.
+	maxRoundPlacements = 8192
+	// maxRoundReasons limits how many waiting runs get an updated reason (why they wait) in one round.
+	maxRoundReasons = 4096
+)
 
 // Run places runs until ctx ends. The end of ctx is no error.
 func (l *Loop) Run(ctx context.Context) error {
@@ -81,71 +81,6 @@ func isSamePlacement(a, b state.Placement) bool {
 
 // maxPause limits the pause between two rounds, because the pause delays the start of new runs.
 const maxPause = 100 * time.Millisecond
-
-// wakeTopics are the changes after which a waiting run may get a place.
-var wakeTopics = []state.Topic{
-	state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices, state.TopicVolumes,
-	state.TopicWorkspaces, state.TopicCluster, state.TopicMembers, state.TopicPrices, state.TopicReservations,
-}
-
-// waitForChange waits until a waiting run may get a place. view is the state of the last round.
-func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time) error {
-	if view.Changed(wakeTopics...) { // avoids timeUntilDue, which reads the whole queue
-		return ctx.Err()
-	}
-	wait := ctx
-	if d, ok := timeUntilDue(view, now); ok {
-		var cancel context.CancelFunc
-		wait, cancel = context.WithTimeout(ctx, d)
-		defer cancel()
-	}
-	_ = view.Wait(wait, wakeTopics...)
-	return ctx.Err()
-}
-
-// overdueRetryDelay is the pause before the next round if a run is due by the loop's clock, but not yet by the
-// time in the log.
-const overdueRetryDelay = time.Second
-
-// recheckInterval is the longest time between two rounds while runs wait for resources. Reserved places begin and end
-// as time passes (gap.go), and the owners of the runs in the way are reminded.
-const recheckInterval = 20 * time.Second
-
-// timeUntilDue returns when a waiting run may get a place without any change: when a reserved place may have ended, at
-// the next delayed restart, at the end of a warning about lent GPUs, after a late or failed order for a MIG slice, or
-// at the end of the UTC day, when budgets start again.
-func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
-	consider := func(left time.Duration) {
-		if left <= 0 {
-			left = overdueRetryDelay
-		}
-		if !ok || left < d {
-			d, ok = left, true
-		}
-	}
-	considerAdvice(view, now, consider)
-	for r := range view.PendingRuns() {
-		switch {
-		case r.Reason == model.ReasonRestartBackoff:
-			consider(r.NotBefore.Sub(now))
-		case r.Reason == string(CodeWaitingForOtherPlace):
-			consider(timeUntilRetry(view.FailedPlaces(r), now))
-		case r.Reason == string(CodeWaitingForLentGPUs):
-			consider(recheckInterval) // a victim may be stuck
-			if end := state.NextReclaimEnd(view, now); !end.IsZero() {
-				consider(end.Sub(now))
-			}
-		case r.Reason == string(CodeWaitingForSlice):
-			consider(sliceTimeout)
-		case slices.Contains(resourceWaits, Code(r.Reason)), r.Reason == string(CodeGangUnreachable),
-			r.Reason == model.ReasonWaitingForKeptPlace:
-			consider(recheckInterval)
-		case model.Code(r.Reason).IsAdmission():
-			consider((model.DayOf(now) + 1).Start().Sub(now))
-		}
-	}
-	return d, ok
-}
 
 // RunOnce runs one round and returns its proposals. The first log entries are written while later runs are being
 // placed. Updates of the reasons why runs wait come last. If any run was placed, RunOnce proposes only as many of these

@@ -14,6 +14,26 @@ import (
 	"berth/state/fit"
 )
 
+// makeSlice orders a new MIG slice for a run that fits nowhere now. The run waits until the slice exists. ok is false
+// if the run doesn't accept a new slice, or if no GPU has room; options then has the GPUs that may have room after
+// other runs have ended.
+func (r *round) makeSlice(d *demand) (decision Decision, options []sliceOption, ok bool) {
+	options, ordered, failure := r.findSliceOptions(d)
+	if ordered != nil {
+		return r.awaitSlice(d, ordered.host, ordered.sliceKind), nil, true
+	}
+	if on, start := chooseSlice(options, r.scores.Mix); on != nil {
+		return r.orderSlice(d, on, start), nil, true
+	}
+	if failure != "" {
+		return Decision{Run: d.request.Run, Reason: &Reason{Code: CodeWaitingForSlice, Message: failure}}, nil, true
+	}
+	if reason := explainReservedRoom(options); reason != nil {
+		return Decision{Run: d.request.Run, Reason: reason}, nil, true
+	}
+	return decision, options, false
+}
+
 // sliceRetryInterval is how long the scheduler orders no MIG slice on a GPU after the node has failed to create a slice
 // there.
 const sliceRetryInterval = 5 * time.Minute
@@ -81,26 +101,6 @@ func (o *sliceOption) newOrder(d *demand, start int) Decision {
 	return Decision{Run: d.request.Run, Preparation: state.Suggestion{Node: o.host.node.ID, Slice: slice}}
 }
 
-// makeSlice orders a new MIG slice for a run that fits nowhere now. The run waits until the slice exists. ok is false
-// if the run doesn't accept a new slice, or if no GPU has room; options then has the GPUs that may have room after
-// other runs have ended.
-func (r *round) makeSlice(d *demand) (decision Decision, options []sliceOption, ok bool) {
-	options, ordered, failure := r.findSliceOptions(d)
-	if ordered != nil {
-		return r.awaitSlice(d, ordered.host, ordered.sliceKind), nil, true
-	}
-	if on, start := chooseSlice(options, r.scores.Mix); on != nil {
-		return r.orderSlice(d, on, start), nil, true
-	}
-	if failure != "" {
-		return Decision{Run: d.request.Run, Reason: &Reason{Code: CodeWaitingForSlice, Message: failure}}, nil, true
-	}
-	if reason := explainReservedRoom(options); reason != nil {
-		return Decision{Run: d.request.Run, Reason: reason}, nil, true
-	}
-	return decision, options, false
-}
-
 // findSliceOptions returns the GPUs on which a slice for a run may be made, now or after other runs have ended. If a
 // node is making such a slice already, findSliceOptions returns only this GPU, as ordered. failure says why a GPU gets
 // no order now; empty: no GPU is left out for this reason.
@@ -164,8 +164,6 @@ func chooseSlice(options []sliceOption, mix *score.Mix) (on *sliceOption, start 
 func compareProfiles(a, b *gpu.MIGProfile) int {
 	return cmp.Or(cmp.Compare(a.Compute, b.Compute), cmp.Compare(a.Size, b.Size), cmp.Compare(a.Name, b.Name))
 }
-
-func (h *host) deviceName(i int) string { return h.node.Devices[i].NameOn(h.node.Name) }
 
 // slicesOf returns the existing slices of a GPU.
 func (h *host) slicesOf(parent int) (existing []fit.Slice) {

@@ -12,12 +12,6 @@ import (
 	"berth/state"
 )
 
-// RunNamer returns the name and the owner of a run's instance; both are empty if the reader may not see the run.
-type RunNamer = func(*model.Run) (name, owner string)
-
-// maxSimulatedRuns is the length of the part of the queue that gets expected starts.
-const maxSimulatedRuns = 400
-
 // outlook has the expected starts of the waiting runs, from a simulation.
 type outlook struct {
 	present    *simulation  // before the first step, without a queue
@@ -28,6 +22,12 @@ type outlook struct {
 	nameOf     RunNamer
 	causes     map[Request]string // cache of explainUnknownStart
 }
+
+// RunNamer returns the name and the owner of a run's instance; both are empty if the reader may not see the run.
+type RunNamer = func(*model.Run) (name, owner string)
+
+// maxSimulatedRuns is the length of the part of the queue that gets expected starts.
+const maxSimulatedRuns = 400
 
 func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *outlook {
 	o := &outlook{present: p.newSimulation(view, now), queue: queue.Sort(view, queue.Eligible(view, now, nil)), nameOf: nameOf, causes: map[Request]string{}}
@@ -109,6 +109,28 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 		e.UnknownBecause = o.explainUnknownStart(run)
 	}
 	e.Why = cmp.Or(e.Why, e.UnknownBecause)
+	return e
+}
+
+// hiddenEntryOf returns the part of a run's entry that all readers may see.
+func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry {
+	view, place, needs := o.present.view, o.future.places[run.ID], &run.Resources
+	e := &model.QueueEntry{IsHidden: true, Position: position, Since: run.Since, StartsAt: o.future.starts[run.ID].UTC(), EndsAt: place.endsBy.UTC(),
+		Resources: model.Resources{GPUCount: needs.GPUCount, GPUShare: needs.GPUShare}, Node: place.Node, Devices: place.Devices}
+	if n := view.Node(place.Node); n != nil {
+		e.NodeName = n.Name
+	}
+	for _, held := range place.Devices {
+		d := view.Device(held.UUID)
+		if d != nil && d.Parent != "" {
+			d = view.Device(d.Parent)
+		}
+		if d != nil {
+			e.GPUs = append(e.GPUs, d.Index)
+		}
+	}
+	slices.Sort(e.GPUs)
+	e.GPUs = slices.Compact(e.GPUs)
 	return e
 }
 

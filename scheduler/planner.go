@@ -2,16 +2,13 @@ package scheduler
 
 import (
 	"iter"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"berth/gpu"
 	"berth/model"
 	"berth/scheduler/score"
 	"berth/state"
-	"berth/state/fit"
 )
 
 // Planner suggests a node and GPUs for each pending run. The state checks each suggestion again.
@@ -130,24 +127,4 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 		}
 	}
 	return true
-}
-
-// withoutRuns returns the host as if no run were there, without the GPUs whose faults keep a demand away.
-func (h *host) withoutRuns(demand *demand) host {
-	node := *h.node
-	node.Used, node.Runs = fit.Capacity{}, 0
-	node.Devices = nil
-	for i, d := range h.node.Devices {
-		if d.IsBeingTested() { // a test ends soon, like a run
-			d.Reason = ""
-		}
-		if d.Holders = nil; !demand.isKeptOff(h, i) {
-			node.Devices = append(node.Devices, d)
-		}
-	}
-	node.Devices = slices.DeleteFunc(node.Devices, func(d gpu.Device) bool { return fit.DeviceStatus(&d) != 0 })
-	idle := newHost(&node)
-	idle.calendar = h.calendar
-	idle.calendar.remove(func(fit.Occupant) bool { return true })
-	return idle
 }

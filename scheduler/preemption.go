@@ -59,12 +59,3 @@ func spareVictims(victims []*allocation, fits func(victims []*allocation) bool) 
 func compareVictims(a, b *allocation) int {
 	return cmp.Or(cmp.Compare(b.run.Priority, a.run.Priority), a.run.Times.Assigned.Compare(b.run.Times.Assigned))
 }
-
-// without returns the host after the end of some runs and of all tests.
-func (h *host) without(ending, victims []*allocation) *host {
-	later := h.afterTests()
-	for _, a := range slices.Concat(ending, victims) {
-		later.release(a)
-	}
-	return &later
-}

@@ -2,6 +2,19 @@ package scheduler
 
 import "berth/model"
 
+// Reason says why a run isn't placed: a code for programs, a message for people.
+type Reason struct {
+	Code    Code
+	Message string
+	// Summary is the text that the state stores instead of Message; empty: the state stores
+	// Message. The summary has no numbers that change when other runs start or end, because each
+	// change of the stored text is a log entry and an event.
+	Summary string
+	// AdviceFormat is the end of the message, as a format for the name of the instance. Equal requests share a reason, so only
+	// round.refuse appends the advice.
+	AdviceFormat string
+}
+
 // Code names the reason why a run isn't placed. Codes are part of the API.
 type Code string
 
@@ -35,19 +48,6 @@ const (
 	// CodeWaitingForAcceptance: the run needs hardware of a worker that no cluster admin has accepted yet.
 	CodeWaitingForAcceptance = Code(model.ReasonWaitingForAcceptance)
 )
-
-// Reason says why a run isn't placed: a code for programs, a message for people.
-type Reason struct {
-	Code    Code
-	Message string
-	// Summary is the text that the state stores instead of Message; empty: the state stores
-	// Message. The summary has no numbers that change when other runs start or end, because each
-	// change of the stored text is a log entry and an event.
-	Summary string
-	// AdviceFormat is the end of the message, as a format for the name of the instance. Equal requests share a reason, so only
-	// round.refuse appends the advice.
-	AdviceFormat string
-}
 
 const freshVolumeAdvice = " (berth instance start %s --fresh-volume)"
 

@@ -22,53 +22,6 @@ func newReclaims() reclaims {
 	return reclaims{left: map[string]int64{}, victims: map[string]bool{}, failed: map[gangShape]bool{}}
 }
 
-// maxReclaims is how many runs or gangs reclaim GPUs at a time. Each run or gang needs a search on all hosts in each
-// round.
-const maxReclaims = 64
-
-func (r *round) guaranteeLeft(workspace string) int64 {
-	left, isKnown := r.reclaims.left[workspace]
-	if !isKnown {
-		left = state.GuaranteeLeft(r.view, workspace)
-		r.reclaims.left[workspace] = left
-	}
-	return left
-}
-
-// useGuarantee counts the GPUs of a run that starts or reclaims GPUs.
-func (r *round) useGuarantee(request *Request, d *Decision) {
-	if !request.IsGuaranteed && (d.Reason == nil || d.Reason.Code == CodeWaitingForLentGPUs) {
-		r.reclaims.left[request.Workspace] = r.guaranteeLeft(request.Workspace) - request.Resources.GPUMilli()
-	}
-}
-
-// mayReclaim reports whether a search for victims is allowed and worth a try. size is the number of equal runs that
-// start together.
-func (r *round) mayReclaim(request *Request, size int) bool {
-	needs := request.Resources.GPUMilli() * int64(size)
-	return needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace)) &&
-		r.reclaims.count < maxReclaims && !r.reclaims.failed[reclaimShape(request, size)]
-}
-
-func reclaimShape(request *Request, size int) gangShape {
-	shape := gangShape{request.withoutOwner(), size}
-	shape.member.Workspace = request.Workspace
-	return shape
-}
-
-// reclaimForGang is reclaim for a gang that placeGang couldn't place.
-func (r *round) reclaimForGang(members []*model.Run, failure gangFailure) []Decision {
-	first := RequestForRun(r.view, members[0])
-	if failure.fitting == len(members) || failure.reason.Final() || !r.mayReclaim(&first, len(members)) {
-		return nil
-	}
-	requests := make([]Request, len(members))
-	for i, m := range members {
-		requests[i] = RequestForRun(r.view, m)
-	}
-	return r.reclaim(requests)
-}
-
 // reclaim finds victims for a run, or for all members of a gang, and keeps their places free; nil: the runs aren't
 // within a guarantee, or lent GPUs don't help.
 func (r *round) reclaim(members []Request) []Decision {
@@ -101,6 +54,53 @@ func (r *round) reclaim(members []Request) []Decision {
 	}
 	r.reclaims.count++
 	return r.awaitVictims(decisions, plans, victims)
+}
+
+// reclaimForGang is reclaim for a gang that placeGang couldn't place.
+func (r *round) reclaimForGang(members []*model.Run, failure gangFailure) []Decision {
+	first := RequestForRun(r.view, members[0])
+	if failure.fitting == len(members) || failure.reason.Final() || !r.mayReclaim(&first, len(members)) {
+		return nil
+	}
+	requests := make([]Request, len(members))
+	for i, m := range members {
+		requests[i] = RequestForRun(r.view, m)
+	}
+	return r.reclaim(requests)
+}
+
+// maxReclaims is how many runs or gangs reclaim GPUs at a time. Each run or gang needs a search on all hosts in each
+// round.
+const maxReclaims = 64
+
+func (r *round) guaranteeLeft(workspace string) int64 {
+	left, isKnown := r.reclaims.left[workspace]
+	if !isKnown {
+		left = state.GuaranteeLeft(r.view, workspace)
+		r.reclaims.left[workspace] = left
+	}
+	return left
+}
+
+// useGuarantee counts the GPUs of a run that starts or reclaims GPUs.
+func (r *round) useGuarantee(request *Request, d *Decision) {
+	if !request.IsGuaranteed && (d.Reason == nil || d.Reason.Code == CodeWaitingForLentGPUs) {
+		r.reclaims.left[request.Workspace] = r.guaranteeLeft(request.Workspace) - request.Resources.GPUMilli()
+	}
+}
+
+// mayReclaim reports whether a search for victims is allowed and worth a try. size is the number of equal runs that
+// start together.
+func (r *round) mayReclaim(request *Request, size int) bool {
+	needs := request.Resources.GPUMilli() * int64(size)
+	return needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace)) &&
+		r.reclaims.count < maxReclaims && !r.reclaims.failed[reclaimShape(request, size)]
+}
+
+func reclaimShape(request *Request, size int) gangShape {
+	shape := gangShape{request.withoutOwner(), size}
+	shape.member.Workspace = request.Workspace
+	return shape
 }
 
 func (r *round) checkReclaimAdmission(places []Decision) *Reason {

@@ -125,30 +125,29 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	return decision
 }
 
-// countPlaced counts equal runs that got places or reserved places.
-func (r *round) countPlaced(workspace, user string, each *model.Resources, runs int) {
-	for _, scope := range state.ScopesOf(workspace, user) {
-		totals := r.placed[scope]
-		totals.Add(each, int64(runs))
-		r.placed[scope] = totals
+// place decides about a run. If the run waits because of a reservation, the reason names the reservation.
+func (r *round) place(request *Request) Decision {
+	if decision, ok := r.calendar.holders[request.Run]; ok {
+		return decision
 	}
-	clear(r.limitReasons)
-}
-
-// checkLimits returns a reason if a run would exceed a limit together with the runs that the round has placed.
-func (r *round) checkLimits(request *Request) *Reason {
-	if len(r.placed) == 0 {
-		return nil
+	if decision, ok := r.placeOnKept(request); ok {
+		return decision
 	}
-	key := limitKey{request.Workspace, request.User, state.ResourceTotalsOf(&request.Resources).GPUMilli}
-	reason, known := r.limitReasons[key]
-	if !known {
-		if r.view.WouldExceedLimits(request.Workspace, request.User, &request.Resources, r.placed) {
-			reason = &Reason{Code: CodeWaitingForTurn, Message: "the runs before it in the queue will reach a limit on concurrent runs or GPUs (berth workspace get)"}
-		}
-		r.limitReasons[key] = reason
+	decision := r.findPlace(request)
+	if len(r.calendar.hosts) == 0 || request.Gang != "" || decision.Reason == nil || decision.Preparation.Node != "" {
+		return decision
 	}
-	return reason
+	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(resourceWaits, code) {
+		return decision
+	}
+	key := request.withoutOwner()
+	reason, isKnown := r.calendar.reasons[key]
+	if !isKnown {
+		reason = cmp.Or(r.explainOwnReservation(request), r.explainReservation(newDemand(request)))
+		r.calendar.reasons[key] = reason
+	}
+	decision.Reason = cmp.Or(reason, decision.Reason)
+	return decision
 }
 
 // findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, lent GPUs, and a new
@@ -210,16 +209,30 @@ func (r *round) placeOnFree(d *demand) (decision Decision, ok bool) {
 	return decision, true
 }
 
-// backfillOrMakeSlice places a run on the reserved places that the run may use, or else returns the results of makeSlice.
-func (r *round) backfillOrMakeSlice(d *demand) (decision Decision, options []sliceOption, ok bool) {
-	if lifted := r.liftForBackfill(d.request.TimeLimit); lifted != nil {
-		defer r.impose(lifted...)
-		if decision, ok = r.placeOnFree(d); ok {
-			decision.IsBackfill = decision.Reason == nil
-			return decision, nil, true
-		}
+// countPlaced counts equal runs that got places or reserved places.
+func (r *round) countPlaced(workspace, user string, each *model.Resources, runs int) {
+	for _, scope := range state.ScopesOf(workspace, user) {
+		totals := r.placed[scope]
+		totals.Add(each, int64(runs))
+		r.placed[scope] = totals
 	}
-	return r.makeSlice(d)
+	clear(r.limitReasons)
+}
+
+// checkLimits returns a reason if a run would exceed a limit together with the runs that the round has placed.
+func (r *round) checkLimits(request *Request) *Reason {
+	if len(r.placed) == 0 {
+		return nil
+	}
+	key := limitKey{request.Workspace, request.User, state.ResourceTotalsOf(&request.Resources).GPUMilli}
+	reason, known := r.limitReasons[key]
+	if !known {
+		if r.view.WouldExceedLimits(request.Workspace, request.User, &request.Resources, r.placed) {
+			reason = &Reason{Code: CodeWaitingForTurn, Message: "the runs before it in the queue will reach a limit on concurrent runs or GPUs (berth workspace get)"}
+		}
+		r.limitReasons[key] = reason
+	}
+	return reason
 }
 
 // refuse returns the decision that a run waits, with the advice for the run's instance in the message.
@@ -258,42 +271,25 @@ func (r *round) allocate(h *host, d *demand, chosen []int) {
 	}
 }
 
+// changeHost changes a host so that the change stays when the reserved place of the host is lifted.
+func (r *round) changeHost(index int, change func(*host)) {
+	h, res := &r.hosts[index], placeAt(r.reservedPlaces, index)
+	if res != nil {
+		h = &res.unreserved
+	}
+	change(h)
+	h.updateTotals()
+	r.markChanged(h)
+	if res != nil {
+		r.applyReservedPlace(res)
+	}
+}
+
 // markChanged must be called after each change of a host.
 func (r *round) markChanged(h *host) {
 	h.forecast = nil
 	r.changedNodes = append(r.changedNodes, h.node.ID)
 	r.scores.MarkChanged(h.index)
-}
-
-// reserve reserves a place for a run that fits nowhere now. ok is false if no place can be reserved; the decision then
-// has only the expected place, if this place is known. If the run would exceed a limit at the place, nothing is
-// reserved, and the decision has the limit as its reason.
-func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) {
-	res := r.findPlaceToReserve(d)
-	if res == nil {
-		return decision, false
-	}
-	decision = r.admit(newDecision(d, &res.unreserved, res.earliest.expected))
-	if decision.Reason != nil {
-		return decision, true
-	}
-	expected := &model.ExpectedPlace{Place: model.Place{Node: decision.Node, Devices: decision.Devices}}
-	if !allEndSoon(res.earliest.blockers, d.request, r.now) {
-		r.vainSearches++
-		return Decision{Expected: expected}, false
-	}
-	r.impose(res)
-	if start := res.earliest.start; start.After(r.now) {
-		expected.StartsBy = start
-	}
-	if res.holdsNoGPU(d) {
-		return Decision{Run: decision.Run, Reason: reason, Expected: expected}, true
-	}
-	waiting := Decision{Run: decision.Run, HasReservation: r.markOwnPlace(d.request.User, res), Reason: res.reason(d, r.now), Expected: expected}
-	if victims := res.earliest.victims; len(victims) > 0 {
-		waiting.Preparation = state.Suggestion{Preempt: victims, Node: decision.Node, Devices: decision.Devices}
-	}
-	return waiting, true
 }
 
 // admit checks limits and budgets for the host, devices or MIG slice of a decision; the price of a run depends on them.
@@ -308,29 +304,4 @@ func (r *round) admit(d Decision) Decision {
 		return Decision{Run: d.Run, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}
 	}
 	return d
-}
-
-// place decides about a run. If the run waits because of a reservation, the reason names the reservation.
-func (r *round) place(request *Request) Decision {
-	if decision, ok := r.calendar.holders[request.Run]; ok {
-		return decision
-	}
-	if decision, ok := r.placeOnKept(request); ok {
-		return decision
-	}
-	decision := r.findPlace(request)
-	if len(r.calendar.hosts) == 0 || request.Gang != "" || decision.Reason == nil || decision.Preparation.Node != "" {
-		return decision
-	}
-	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(resourceWaits, code) {
-		return decision
-	}
-	key := request.withoutOwner()
-	reason, isKnown := r.calendar.reasons[key]
-	if !isKnown {
-		reason = cmp.Or(r.explainOwnReservation(request), r.explainReservation(newDemand(request)))
-		r.calendar.reasons[key] = reason
-	}
-	decision.Reason = cmp.Or(reason, decision.Reason)
-	return decision
 }

@@ -11,13 +11,13 @@ import (
 	"berth/state/fit"
 )
 
-// slicePlacement is a place on a GPU for a MIG slice that a run waits for.
-type slicePlacement struct {
-	*sliceOption
-	start    int           // first memory slice
-	inUse    int           // number of overlapping slices that runs hold
-	blockers []*allocation // runs that hold these slices
-	overlaps []int         // indexes of all existing slices that overlap, also of unused slices
+// sliceRoom is the part of a host that is reserved for a new slice.
+type sliceRoom struct {
+	gpu      int
+	place    gpu.MIGSlice
+	adds     fit.Capacity // of the run
+	overlaps []int        // indexes of the existing slices in the way
+	blocked  []int        // the overlaps that hold has closed
 }
 
 // reserveSlice reserves a MIG placement for a slice for which no GPU has room now. Otherwise runs with smaller slices
@@ -41,6 +41,15 @@ func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decisio
 	return Decision{Run: d.request.Run, HasReservation: r.markOwnPlace(d.request.User, res), Reason: &Reason{Code: CodeWaitingForGPU,
 		Message: fmt.Sprintf("room for a %s slice is reserved for the run on %s, where %s must become free first",
 			profile.Name, h.deviceName(best.gpu), words.Count(best.inUse, "slice"))}}, true
+}
+
+// slicePlacement is a place on a GPU for a MIG slice that a run waits for.
+type slicePlacement struct {
+	*sliceOption
+	start    int           // first memory slice
+	inUse    int           // number of overlapping slices that runs hold
+	blockers []*allocation // runs that hold these slices
+	overlaps []int         // indexes of all existing slices that overlap, also of unused slices
 }
 
 // explainReservedRoom returns the reason of a run if only the reserved room of another run keeps a slice off a GPU; nil:
@@ -91,15 +100,6 @@ func (o *sliceOption) conflictsIn(layout *gpu.MIGLayout, slice gpu.MIGSlice) (de
 		}
 	}
 	return devices
-}
-
-// sliceRoom is the part of a host that is reserved for a new slice.
-type sliceRoom struct {
-	gpu      int
-	place    gpu.MIGSlice
-	adds     fit.Capacity // of the run
-	overlaps []int        // indexes of the existing slices in the way
-	blocked  []int        // the overlaps that hold has closed
 }
 
 // hold keeps other runs off the room, and off the unused slices in the way.

@@ -1,8 +1,6 @@
 package queue
 
 import (
-	"cmp"
-	"container/heap"
 	"math"
 	"time"
 
@@ -182,57 +180,4 @@ func (f *fairShare) updateGroup(g *group) {
 	}
 	next := g.waiting[0]
 	f.waiting.put(g, next.account.score(&f.capacity), next.age)
-}
-
-// turnKey is the place of an item in a turnHeap.
-type turnKey struct {
-	score    float64
-	age      int // of the next run
-	index    int
-	isInHeap bool
-}
-
-func (k *turnKey) key() *turnKey { return k }
-
-// turnHeap is a [heap.Interface] whose first item has the lowest score; of equal scores, the item with the oldest run
-// is first.
-type turnHeap[T interface{ key() *turnKey }] []T
-
-// put adds an item, or changes the key of an item.
-func (h *turnHeap[T]) put(item T, score float64, age int) {
-	k := item.key()
-	if k.score, k.age = score, age; k.isInHeap {
-		heap.Fix(h, k.index)
-		return
-	}
-	k.index, k.isInHeap = len(*h), true
-	heap.Push(h, item)
-}
-
-func (h *turnHeap[T]) remove(item T) {
-	if k := item.key(); k.isInHeap {
-		heap.Remove(h, k.index)
-		k.isInHeap = false
-	}
-}
-
-func (h *turnHeap[T]) Len() int { return len(*h) }
-
-func (h *turnHeap[T]) Less(i, j int) bool {
-	a, b := (*h)[i].key(), (*h)[j].key()
-	return cmp.Or(cmp.Compare(a.score, b.score), cmp.Compare(a.age, b.age)) < 0
-}
-
-func (h *turnHeap[T]) Swap(i, j int) {
-	items := *h
-	items[i], items[j] = items[j], items[i]
-	items[i].key().index, items[j].key().index = i, j
-}
-
-func (h *turnHeap[T]) Push(item any) { *h = append(*h, item.(T)) }
-
-func (h *turnHeap[T]) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
 }

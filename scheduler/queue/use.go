@@ -13,6 +13,12 @@ import (
 	"berth/state/billing"
 )
 
+// use is the recent GPU time and the held resources of one user, or of several users together.
+type use struct {
+	recentGPUMS float64              // GPU time, decayed with halfLife
+	held        state.ResourceTotals // by active runs, and by runs ahead in the queue
+}
+
 const (
 	// halfLife is the time after which used GPU time counts half.
 	halfLife = 7 * 24 * time.Hour
@@ -25,12 +31,6 @@ const (
 	// GPUs for days.
 	lastingJobAge = 24 * time.Hour
 )
-
-// use is the recent GPU time and the held resources of one user, or of several users together.
-type use struct {
-	recentGPUMS float64              // GPU time, decayed with halfLife
-	held        state.ResourceTotals // by active runs, and by runs ahead in the queue
-}
 
 func (u *use) add(other use) {
 	u.recentGPUMS += other.recentGPUMS

@@ -19,15 +19,11 @@ import (
 	"berth/internal/connlimit"
 )
 
-// Limits of the server for scrapes, which other hosts can reach.
-const (
-	headerTimeout  = 5 * time.Second
-	requestTimeout = 10 * time.Second
-	answerTimeout  = 30 * time.Second
-	idleTimeout    = 2 * time.Minute
-	maxHeaderBytes = 16 << 10
-	maxTokenBytes  = 4 << 10
-)
+// Server serves GET /metrics, and nothing else, to other hosts.
+type Server struct {
+	ServerConfig
+	listener net.Listener
+}
 
 // ServerConfig has the settings of the server for a Prometheus on another host.
 type ServerConfig struct {
@@ -37,11 +33,15 @@ type ServerConfig struct {
 	Log         *slog.Logger
 }
 
-// Server serves GET /metrics, and nothing else, to other hosts.
-type Server struct {
-	ServerConfig
-	listener net.Listener
-}
+// Limits of the server for scrapes, which other hosts can reach.
+const (
+	headerTimeout  = 5 * time.Second
+	requestTimeout = 10 * time.Second
+	answerTimeout  = 30 * time.Second
+	idleTimeout    = 2 * time.Minute
+	maxHeaderBytes = 16 << 10
+	maxTokenBytes  = 4 << 10
+)
 
 // Listen opens the server's address.
 func Listen(c ServerConfig) (*Server, error) {

@@ -1,30 +1,12 @@
-// Package scheduler decides which node and which GPUs a run gets. Its decisions are
-// suggestions: the log entry that places a run checks them again ([berth/state/fit]).
-// docs/scheduling.md explains the rules.
-//
-// Loop calls Planner.Suggest, which makes one round over the queue (round.go). Four things hold resources back:
-//   - a reservation, which an admin makes (calendar.go)
-//   - a reserved place, for a waiting run that fits nowhere (reservedplace.go)
-//   - a kept place, for the restart of an ended run (keptplace.go)
-//   - kept room under a GPU limit (limitroom.go)
 package scheduler
 
 import (
 	"cmp"
 	"slices"
 
-	"berth/model"
 	"berth/scheduler/score"
 	"berth/scheduler/topology"
 )
-
-func newDecision(d *demand, on *host, chosen []int) Decision {
-	out := Decision{Run: d.request.Run, Node: on.node.ID}
-	for _, i := range chosen {
-		out.Devices = append(out.Devices, model.DeviceAllocation{UUID: on.node.Devices[i].UUID, Milli: d.milli})
-	}
-	return out
-}
 
 // findCheapest returns the host where this run takes the least usable capacity from future runs, and the devices that
 // the run gets there; nil: the run fits on no host. If there are no statistics of requests yet, or the run is bound to

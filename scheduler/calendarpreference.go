@@ -1,0 +1,112 @@
+package scheduler
+
+import (
+	"slices"
+
+	"berth/model"
+	"berth/state"
+	"berth/state/fit"
+)
+
+// preference says how much a run should use a GPU rather than others.
+type preference int
+
+const (
+	preferNone preference = iota
+	preferGap             // the run ends before a reservation of the GPU, and leaves other GPUs to runs without an end
+	preferOwnLater
+	preferOwnActive
+)
+
+// preferenceFor returns the preference of a run for a GPU that the run may use.
+func (c *hostCalendar) preferenceFor(o *fit.Occupant, uuid string) (p preference) {
+	for _, b := range c.Bookings {
+		switch {
+		case !slices.Contains(b.Host.GPUs, uuid):
+		case !b.Reaches(o.End, c.now):
+			p = max(p, preferGap)
+		case b.IsHeldBy(o) && b.Covers(c.now):
+			return preferOwnActive
+		case b.IsHeldBy(o):
+			p = max(p, preferOwnLater)
+		}
+	}
+	return p
+}
+
+// findPreferred returns the host and the GPUs with the highest sum of preferences; nil: the run can get no GPU of a
+// reservation.
+func findPreferred(hosts []host, d *demand) (best *host, chosen []int, sum preference) {
+	for i := 0; i < len(hosts) && d.request.applicant.isKnown && d.count > 0; i++ {
+		h := &hosts[i]
+		if h.calendar.Calendar == nil || !d.fitsOn(h) {
+			continue
+		}
+		if devices, p := choosePreferred(d.candidateOn(h)); p > sum || p == sum && best != nil && bestPossibleRank(h).before(bestPossibleRank(best)) {
+			best, chosen, sum = h, devices, p
+		}
+	}
+	return best, chosen, sum
+}
+
+// choosePreferred is chooseDevices for a host with reservations.
+func choosePreferred(c candidate) (chosen []int, sum preference) {
+	var byPreference [preferOwnActive + 1][]int
+	o, rest := c.host.calendar.occupant(c.demand), *c.demand
+	for _, i := range c.freeDevices {
+		p := c.host.calendar.preferenceFor(o, c.host.node.Devices[i].UUID)
+		byPreference[p] = append(byPreference[p], i)
+	}
+	for p, free := range slices.Backward(byPreference[:]) {
+		if rest.count = min(len(free), c.demand.count-len(chosen)); rest.count > 0 {
+			chosen = append(chosen, chooseDevices(candidate{host: c.host, demand: &rest, freeDevices: free})...)
+			sum += preference(p * rest.count)
+		}
+	}
+	slices.Sort(chosen)
+	return chosen, sum
+}
+
+// placeReservationHolders places runs on the GPUs of their own active reservations, ahead of the queue: otherwise earlier runs in
+// the queue could use up a limit of the workspace or the cluster. A holder's first run that doesn't fit there now keeps
+// its turn in the queue, and so do the later runs of this holder.
+func (r *round) placeReservationHolders(waiting []*model.Run) {
+	for res := range state.Reservations(r.view) {
+		for i := 0; i < len(waiting) && res.Covers(r.now); i++ {
+			run := waiting[i]
+			if _, isDecided := r.calendar.holders[run.ID]; isDecided || !res.IsHeldBy(run.Workspace, run.User) || !couldUse(run, res) {
+				continue
+			}
+			if _, isGangDecided := r.gangDecisions[run.ID]; !isGangDecided && !r.fitsOnOwnGPUs(run) {
+				break
+			}
+			request := RequestForRun(r.view, run)
+			r.calendar.holders[run.ID] = r.placeNext(&request)
+		}
+	}
+}
+
+// fitsOnOwnGPUs reports whether a run, with all members of its gang, fits now on the GPUs of its active reservations.
+func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
+	members, hosts := []*model.Run{run}, []host(nil)
+	if run.Group != "" {
+		members = r.view.Gang(run.Group)
+	}
+	for _, i := range r.calendar.hosts {
+		hosts = append(hosts, r.hosts[i].clone())
+	}
+	for _, m := range members {
+		d := newDemand(new(RequestForRun(r.view, m)))
+		h, chosen, sum := findPreferred(hosts, d)
+		if sum != preferOwnActive*preference(d.count) {
+			return false
+		}
+		h.allocate(d, chosen)
+	}
+	return true
+}
+
+// couldUse reports whether a run of the holder needs GPUs, and the reservation has enough GPUs for the run and its gang.
+func couldUse(run *model.Run, res *model.Reservation) bool {
+	return run.Resources.GPUCount > 0 && run.Resources.GPUCount*max(1, run.Size) <= res.GPUCount
+}

@@ -1,0 +1,98 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+
+	"berth/gpu"
+	"berth/internal/words"
+	"berth/state/fit"
+)
+
+// describeGPUs says how many GPUs of the requested kind are free.
+func (c candidate) describeGPUs() string {
+	d, h := c.demand, c.host
+	broken, tested, drained := 0, 0, c.describeDrains()
+	for i := range h.devices {
+		info := &h.node.Devices[i]
+		if c.competesForGPUs(i) && info.IsBeingTested() {
+			tested++
+		} else if c.competesForGPUs(i) && h.devices[i].status&^fit.DeviceReleasing != 0 &&
+			info.Unusable == "" && !info.Missing && !info.Unaccepted && !info.IsDrained() {
+			broken++
+		}
+	}
+	kind, free, reserved := kindText(d, c.matching), len(c.freeDevices), c.countReservedGPUs()
+	if free == 0 && c.offersNewSlice {
+		if !c.canMakeSlices() {
+			return fmt.Sprintf("%s makes a %s for the run, but its GPUs can't be used now: berth device ls", h.node.Name, kind) + drained
+		}
+		return fmt.Sprintf("%s has no free %s, and no GPU there has room for another", h.node.Name, kind) + drained
+	}
+	if free == 0 && broken+tested == 0 && drained == "" && c.keptOff == 0 && reserved == 0 && d.wantsWholeDevices() {
+		switch c.matching {
+		case 1:
+			return fmt.Sprintf("the only %s of %s is taken", kind, h.node.Name)
+		case 2:
+			return fmt.Sprintf("both %s of %s are taken", kind, h.node.Name)
+		}
+		return fmt.Sprintf("all %d %s of %s are taken", c.matching, kind, h.node.Name)
+	}
+	gpuShare := ""
+	if !d.wantsWholeDevices() {
+		gpuShare = " with " + words.Percent(int64(d.milli))
+	}
+	text := fmt.Sprintf("%s has %d of %d %s%s free, and the run needs %d", h.node.Name, free, c.matching, kind, gpuShare, d.count)
+	if reserved > 0 {
+		text += fmt.Sprintf(" (%d more would be free without reservations: berth reservation ls)", reserved)
+	}
+	if tested > 0 {
+		text += fmt.Sprintf(" (%d more after a test of the GPUs)", tested)
+	}
+	if broken > 0 {
+		text += fmt.Sprintf(" (%d can't be used now: berth device ls)", broken)
+	}
+	if c.keptOff > 0 {
+		text += fmt.Sprintf(" (%d with a fault that allows only runs with one GPU: berth device ls)", c.keptOff)
+	}
+	return text + drained
+}
+
+// competesForGPUs reports whether a run on a device of the host may keep the requested GPUs busy. On a host
+// with MIG slices that is true for all devices, because a GPU and its slices can't be used at the same time.
+func (c candidate) competesForGPUs(device int) bool {
+	return c.host.hasSlices || c.demand.matches(&c.host.node.Devices[device].Info)
+}
+
+// describeDrainsInTheWay returns describeDrains of the first host that could hold a run without its drains and its runs.
+func describeDrainsInTheWay(hosts []host, d *demand) string {
+	for i := range hosts {
+		h := &hosts[i]
+		if !d.acceptsNode(h) || !slices.ContainsFunc(h.devices, func(o device) bool { return o.status&fit.DeviceDrained != 0 }) {
+			continue
+		}
+		if c := d.candidateOn(h); canEverFit(c) && c.describeDrains() != "" {
+			return c.describeDrains()
+		}
+	}
+	return ""
+}
+
+// describeDrains returns a remark about the drained GPUs that the run could use otherwise; empty: there are none.
+func (c candidate) describeDrains() string {
+	var drained []*gpu.Device
+	for i := range c.host.devices {
+		if info := &c.host.node.Devices[i]; c.host.devices[i].status&fit.DeviceDrained != 0 &&
+			info.Parent == "" && !info.Missing && (c.competesForGPUs(i) || c.offersNewSlice && len(info.MIGProfiles) > 0) {
+			drained = append(drained, info)
+		}
+	}
+	switch len(drained) {
+	case 0:
+		return ""
+	case 1:
+		return fmt.Sprintf(" (%s/%d is %s)", c.host.node.Name, drained[0].Index, drained[0].DescribeDrains())
+	}
+	return fmt.Sprintf(" (%s/%d is %s, and berth device ls shows %d more with a drain)",
+		c.host.node.Name, drained[0].Index, drained[0].DescribeDrains(), len(drained)-1)
+}

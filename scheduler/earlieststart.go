@@ -1,0 +1,192 @@
+package scheduler
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state/fit"
+)
+
+// earliestStart describes the earliest start of a run on a host.
+type earliestStart struct {
+	start     time.Time     // by this time the run fits at the latest; zero: unknown
+	reserved  []int         // indexes of the devices to hold back
+	expected  []int         // indexes of the devices that the run will probably get; the same as reserved if start is known
+	free      freeResources // what the run needs and the host has free now
+	remaining fit.Capacity  // free capacity of the host beside the run, once the run has started
+	blockers  []*allocation // runs that must end by themselves first
+	// victims are the ids of the runs that must still be preempted. byPreemption is true if runs are or were preempted
+	// for this start. maxVictimPriority is the highest priority among the victims.
+	victims           []string
+	byPreemption      bool
+	maxVictimPriority int
+}
+
+// earliestStartOn returns the earliest start of a run on a host, with preemption if that
+// helps; nil: the run can't start there.
+func (r *round) earliestStartOn(h *host, d *demand) *earliestStart {
+	if !h.isBlockedByRunsOnly(d) {
+		return nil
+	}
+	e := r.startWithoutPreemption(h, d) // also fills h.forecast
+	return cmp.Or(h.startWithPreemption(d, r.now), e)
+}
+
+// freeResources is the part of a run's needs that a host has free.
+type freeResources struct{ devices, cpu, memory int64 }
+
+func (f freeResources) compare(o freeResources) int {
+	return cmp.Or(cmp.Compare(f.devices, o.devices), cmp.Compare(f.cpu, o.cpu), cmp.Compare(f.memory, o.memory))
+}
+
+// isBetterThan prefers the earlier known start, then fewer and less important victims, then the
+// host that has more free already. No other run gets the free resources of a reserved host. So a later round
+// chooses the same host again, or a better host, and the run starts in the end.
+func (e *earliestStart) isBetterThan(other *earliestStart) bool {
+	if known := !e.start.IsZero(); known != !other.start.IsZero() {
+		return known
+	}
+	return cmp.Or(
+		e.start.Compare(other.start),
+		cmp.Compare(boolToInt(len(e.victims) > 0), boolToInt(len(other.victims) > 0)),
+		cmp.Compare(e.maxVictimPriority, other.maxVictimPriority),
+		cmp.Compare(len(e.victims), len(other.victims)),
+		other.free.compare(e.free),
+	) < 0
+}
+
+// releaseForecast has the runs of a host in the order in which they are expected to end. The forecast is valid until
+// the host changes, and at most for maxForecastAge, because the order depends on the time.
+type releaseForecast struct {
+	at          time.Time
+	allocations []allocation
+	starts      map[Request]*earliestStart // cache by Request.withoutOwner; nil value: the run never fits
+}
+
+const (
+	maxForecastAge  = 10 * time.Second
+	maxCachedStarts = 64 // size at which the cache of a host is cleared
+)
+
+// forecastOf returns the forecast of a host, and stores it in h.forecast.
+func (r *round) forecastOf(h *host) *releaseForecast {
+	if f := h.forecast; f != nil && len(f.starts) <= maxCachedStarts && r.now.Sub(f.at).Abs() < maxForecastAge {
+		return f
+	}
+	allocations := r.allocationsOn(h)
+	for _, k := range r.keptPlaces {
+		if k.hostIndex == h.index {
+			allocations = append(allocations, k.allocation)
+		}
+	}
+	for _, d := range r.started[h.node.ID] { // without these runs, the next large run would get no place, and later runs would pass
+		if run := r.view.Run(d.Run); run != nil {
+			a := newAllocation(r.view, h, run, d.Devices, r.now)
+			a.run.Preemptible = false // the state can stop only active runs
+			allocations = append(allocations, a)
+		}
+	}
+	slices.SortStableFunc(allocations, func(a, b allocation) int {
+		return cmp.Or(cmp.Compare(a.neededWait(r.now), b.neededWait(r.now)), cmp.Compare(boolToInt(b.hasEnd()), boolToInt(a.hasEnd())), a.endsBy.Compare(b.endsBy))
+	})
+	h.forecast = &releaseForecast{r.now, allocations, map[Request]*earliestStart{}}
+	return h.forecast
+}
+
+// isBlockedByRunsOnly reports whether a run would fit on the host if no other run were there.
+// It ignores faults and drains of GPUs, imported images and reservations.
+func (h *host) isBlockedByRunsOnly(d *demand) bool {
+	c := d.candidateOn(h)
+	return canEverFit(c) && schedulableFilter.passes(c) && sharedDirFilter.passes(c)
+}
+
+// startWithoutPreemption returns the earliest start after other runs have ended by themselves;
+// nil: there is none.
+func (r *round) startWithoutPreemption(h *host, d *demand) *earliestStart {
+	r.forecastOf(h)
+	key := d.request.withoutOwner()
+	e, known := h.forecast.starts[key]
+	if !known {
+		e = h.findEarliestStart(d)
+		h.forecast.starts[key] = e
+	}
+	return e
+}
+
+// findEarliestStart simulates the ends of the host's runs, one after another, until the new run fits; nil: it never
+// fits.
+func (h *host) findEarliestStart(d *demand) *earliestStart {
+	later, hasPreempted := h.afterTests(), false
+	if d.fitsOn(&later) { // the run waits for a test, or for the other members of its gang
+		e := h.newEarliestStart(&later, d)
+		e.start = time.Unix(0, 0)
+		return e
+	}
+	var ended []*allocation
+	for i := range h.forecast.allocations {
+		a := &h.forecast.allocations[i]
+		later.release(a)
+		ended, hasPreempted = append(ended, a), hasPreempted || a.run.StopReason == model.ReasonPreempted
+		later.calendar.start = a.endsBy
+		if !d.fitsOn(&later) {
+			continue
+		}
+		start, blockers := lastEnd(ended), neededEnds(later.clone(), d, ended)
+		e := h.newEarliestStart(&later, d)
+		if start.IsZero() {
+			e = h.startAtUnknownTime(d, e.expected)
+		}
+		e.start, e.blockers, e.byPreemption = start, blockers, hasPreempted && isEnding(a.run)
+		return e
+	}
+	return nil
+}
+
+// neededEnds returns the ended runs whose resources a waiting run needs. later is the host after the ends.
+func neededEnds(later host, d *demand, ended []*allocation) (needed []*allocation) {
+	for _, a := range slices.Backward(ended) {
+		later.occupy(a)
+		if !d.fitsOn(&later) {
+			later.release(a)
+			needed = append(needed, a)
+		}
+	}
+	slices.Reverse(needed)
+	return needed
+}
+
+// startAtUnknownTime holds back the devices that are free now, because it is unknown which devices get free. The
+// expected devices that are partly free are held back too: GPU shares would fill these devices again and again.
+func (h *host) startAtUnknownTime(d *demand, expected []int) *earliestStart {
+	present := h.clone()
+	e := h.newEarliestStart(&present, d)
+	e.expected = expected
+	for _, i := range expected {
+		if len(e.reserved) < d.count && h.hasRoom(i, 1) && !slices.Contains(e.reserved, i) {
+			e.reserved = append(e.reserved, i)
+		}
+	}
+	return e
+}
+
+// newEarliestStart chooses the devices of a run on later, a copy of h in a future state, and allocates the run on this
+// copy. The caller sets the start time.
+func (h *host) newEarliestStart(later *host, d *demand) *earliestStart {
+	e := &earliestStart{free: d.freeResourcesOn(h)}
+	c := d.candidateOn(later)
+	e.reserved = slices.Clone(c.freeDevices)
+	if len(c.freeDevices) > d.count {
+		e.reserved = chooseDevices(c)
+	}
+	e.expected = e.reserved
+	later.allocate(d, e.reserved)
+	e.remaining = later.free
+	return e
+}
+
+func (d *demand) freeResourcesOn(h *host) freeResources {
+	r := &d.request.Resources
+	return freeResources{int64(min(d.count, len(d.candidateOn(h).freeDevices))), min(r.CPUMilli, h.free.CPUMilli), min(r.MemoryMiB, h.free.MemoryMiB)}
+}

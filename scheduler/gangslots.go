@@ -1,0 +1,156 @@
+package scheduler
+
+import (
+	"cmp"
+	"slices"
+
+	"berth/model"
+)
+
+// gangSlot is room for one more gang member on a host, in addition to the members in the earlier slots of this host.
+type gangSlot struct {
+	member        int // index among the gang's members
+	host          int
+	membersOnHost int            // including this slot's member
+	demand        *demand        // sum of all members on the host
+	earliest      *earliestStart // of demand
+}
+
+// missing returns what the members on the host need and the host doesn't have free yet.
+func (s *gangSlot) missing() freeResources {
+	needs, free := &s.demand.request.Resources, s.earliest.free
+	return freeResources{int64(s.demand.count) - free.devices, needs.CPUMilli - free.cpu, needs.MemoryMiB - free.memory}
+}
+
+// expectedDecision returns the place of the slot's member: its part of the devices for all
+// members on the host.
+func (s *gangSlot) expectedDecision(res *reservedPlace) Decision {
+	each := s.demand.count / s.membersOnHost
+	return newDecision(s.demand, &res.unreserved, res.earliest.expected[(s.membersOnHost-1)*each:s.membersOnHost*each])
+}
+
+// findGangSlots returns a slot for each member; nil: there aren't enough. Runs are preempted
+// only if all members can start at once then.
+func (r *round) findGangSlots(members []*model.Run) []gangSlot {
+	slots := r.connectedSlots(members, r.onlySoon(r.startWithoutPreemption))
+	if !r.hasPreemptibleRuns() || r.areFreeNow(slots) {
+		return slots
+	}
+	if preempting := r.connectedSlots(members, r.earliestStartOn); r.areFreeNow(preempting) {
+		return preempting
+	}
+	return slots
+}
+
+// onlySoon limits a search for earliest starts to the starts for which a place may be reserved.
+func (r *round) onlySoon(startOn func(*host, *demand) *earliestStart) func(*host, *demand) *earliestStart {
+	return func(h *host, d *demand) *earliestStart {
+		if e := startOn(h, d); e != nil && allEndSoon(e.blockers, d.request, r.now) {
+			return e
+		}
+		return nil
+	}
+}
+
+// areFreeNow reports whether all slots can be used immediately.
+func (r *round) areFreeNow(slots []gangSlot) bool {
+	return slots != nil && !slices.ContainsFunc(slots, func(s gangSlot) bool { return s.earliest.start.IsZero() || s.earliest.start.After(r.now) })
+}
+
+// slotsForMembers returns the earliest slots for all members. Members with volumes are bound to
+// their nodes, unless the gang moves.
+func (r *round) slotsForMembers(members []*model.Run, startOn func(*host, *demand) *earliestStart) (all []gangSlot) {
+	requests, order := r.memberRequests(members, true)
+	for len(order) > 0 {
+		sameNode := 1
+		for sameNode < len(order) && requests[order[sameNode]].Node == requests[order[0]].Node {
+			sameNode++
+		}
+		var sums []*demand // of the first member, the first two members, …
+		for i, member := range order[:sameNode] {
+			request := requests[member]
+			if i > 0 {
+				request = sumRequests(sums[i-1].request, &request)
+			}
+			sums = append(sums, newDemand(&request))
+		}
+		// sums doesn't count the members that earlier iterations have put on a host
+		hosts := slices.DeleteFunc(r.slotsByHost(sums, startOn), func(onHost []gangSlot) bool {
+			return slices.ContainsFunc(all, func(s gangSlot) bool { return s.host == onHost[0].host })
+		})
+		found := earliestSlots(hosts, sameNode)
+		if found == nil {
+			return nil
+		}
+		for i := range found {
+			found[i].member = order[i]
+		}
+		all, order = append(all, found...), order[sameNode:]
+	}
+	return all
+}
+
+// sumRequests returns one request for the needs of two.
+func sumRequests(a, b *Request) Request {
+	sum, x, y := *a, &a.Resources, &b.Resources
+	sum.Resources.GPUCount, sum.Resources.CPUMilli = x.GPUCount+y.GPUCount, x.CPUMilli+y.CPUMilli
+	sum.Resources.MemoryMiB, sum.Resources.StorageMiB = x.MemoryMiB+y.MemoryMiB, x.StorageMiB+y.StorageMiB
+	sum.ExistingVolumeMiB += b.ExistingVolumeMiB
+	return sum
+}
+
+// slotsByHost returns, for each host, the slots for one member, two members and so on. sums[n] is the total demand of
+// n+1 members; startOn returns the earliest start of a demand on a host.
+func (r *round) slotsByHost(sums []*demand, startOn func(*host, *demand) *earliestStart) (all [][]gangSlot) {
+	for i := range r.hosts {
+		h := &r.hosts[i]
+		if r.reservedPlaceOn(h) != nil {
+			continue
+		}
+		var onHost []gangSlot
+		for n, d := range sums {
+			if !h.isBlockedByRunsOnly(d) {
+				break
+			}
+			e := startOn(h, d)
+			if e == nil {
+				break
+			}
+			onHost = append(onHost, gangSlot{host: i, membersOnHost: n + 1, demand: d, earliest: e})
+		}
+		if onHost != nil {
+			all = append(all, onHost)
+		}
+	}
+	return all
+}
+
+// earliestSlots returns the n slots that start first. If fewer slots have a known start, it
+// returns slots on as few hosts as possible, and prefers hosts that have most free already;
+// nil: there aren't enough slots.
+func earliestSlots(hosts [][]gangSlot, n int) (slots []gangSlot) {
+	for _, onHost := range hosts {
+		for _, s := range onHost {
+			if !s.earliest.start.IsZero() {
+				slots = append(slots, s)
+			}
+		}
+	}
+	if len(slots) >= n {
+		slices.SortStableFunc(slots, func(a, b gangSlot) int {
+			return cmp.Or(a.earliest.start.Compare(b.earliest.start), cmp.Compare(a.earliest.maxVictimPriority, b.earliest.maxVictimPriority))
+		})
+		return slots[:n]
+	}
+	slices.SortStableFunc(hosts, func(a, b []gangSlot) int {
+		return cmp.Or(cmp.Compare(len(b), len(a)), a[len(a)-1].missing().compare(b[len(b)-1].missing()))
+	})
+	slots = slots[:0]
+	for _, onHost := range hosts {
+		slots = append(slots, onHost[:min(len(onHost), n-len(slots))]...)
+	}
+	if len(slots) < n {
+		return nil
+	}
+	return slots
+}

@@ -1,0 +1,177 @@
+package scheduler
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"berth/gpu"
+	"berth/internal/words"
+	"berth/model"
+	"berth/state"
+)
+
+// CheckPossible returns why the registered nodes could never run a number of equal runs at the same time; nil: they
+// could, or a node hasn't reported its resources.
+func (p *Planner) CheckPossible(view state.View, request Request, runs int) *model.Error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.cache.update(view, &p.scores)
+	if reason := explainImpossibleRuns(p.cache.hosts, newDemand(&request), runs); reason != nil {
+		return model.Errorf(model.Code(reason.Code), "%s", reason.Message)
+	}
+	return nil
+}
+
+// explainImpossibleRuns returns why a number of equal runs could never run at the same time, even on idle
+// hosts; nil: they could.
+func explainImpossibleRuns(hosts []host, d *demand, runs int) *Reason {
+	d.acceptsNewSlice = d.acceptsNewSlice && runs == 1
+	possible := 0
+	for i := range hosts {
+		if possible += d.maxRunsOn(hosts[i].ifAccepted()); possible >= runs {
+			return nil
+		}
+	}
+	if len(hosts) == 0 {
+		return nil
+	}
+	if reason := explainOnAllowedHosts(hosts, d, explainImpossible); reason != nil || runs == 1 {
+		return reason
+	}
+	return gangTooLarge(hosts, d, runs)
+}
+
+// explainImpossible returns why the run would fit on no host even if all hosts were idle and
+// took new runs; nil: the run would fit somewhere. Volumes don't count. name is what messages call the hosts.
+func explainImpossible(hosts []host, d *demand, name string) *Reason {
+	candidates := make([]candidate, len(hosts))
+	for i := range hosts {
+		candidates[i] = d.candidateOn(&hosts[i])
+	}
+	for _, f := range []*filter{sharedDirFilter, kindFilter, gpuSharingFilter, cpuFilter, memoryFilter, storageFilter} {
+		switch {
+		case slices.ContainsFunc(candidates, f.canEverPass):
+			candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return !f.canEverPass(c) })
+		case f == sharedDirFilter:
+			return explainMissingDirs(hosts, d)
+		case f == gpuSharingFilter:
+			return &Reason{Code: CodeSharingOff, Message: fmt.Sprintf("no node with %s allows sharing: ask for whole GPUs, or set [gpu] sharing on a node",
+				kindText(d, 0))}
+		default:
+			return explainCapacity(hosts, d, name, f, candidates)
+		}
+	}
+	return nil
+}
+
+// explainCapacity returns the reason for a run that needs more of a filter's resource than any candidate has.
+func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates []candidate) *Reason {
+	largest := int64(0)
+	for _, c := range candidates {
+		largest = max(largest, f.capacityOf(c))
+	}
+	switch {
+	case f == kindFilter && largest == 0:
+		return &Reason{Code: CodeKindAbsent, Message: fmt.Sprintf("no node has %s%s; %s", kindText(d, 0), missingSliceText(hosts, d), inventory(hosts, name))}
+	case f == kindFilter:
+		return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("no node has %d %s, the most on one node is %d; %s",
+			d.count, kindText(d, d.count), largest, inventory(hosts, name))}
+	}
+	among := ""
+	if d.count > 0 {
+		among = fmt.Sprintf(" with %d %s", d.count, kindText(d, d.count))
+	}
+	needs, most := formatPair(f, f.requested(d), largest)
+	return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("no node%s offers %s; the most is %s", among, needs, most)}
+}
+
+// missingSliceText says that the requested MIG profile is missing, though the cluster may have
+// GPUs of the same model.
+func missingSliceText(hosts []host, d *demand) string {
+	if !gpu.NamesMIG(d.request.Resources.GPUType) {
+		return ""
+	}
+	for i := range hosts {
+		for j := range hosts[i].node.Devices {
+			if d.matches(&hosts[i].node.Devices[j].Info) { // such a slice exists but is unusable; inventory says why
+				return ""
+			}
+		}
+	}
+	return ": no GPU has a MIG slice of this profile"
+}
+
+// inventory lists the devices of hosts by type.
+func inventory(hosts []host, subject string) string {
+	devices, nodes, unusable := map[string]int{}, map[string]int{}, map[string]int{}
+	for i := range hosts {
+		here := map[string]bool{}
+		for j := range hosts[i].node.Devices {
+			info := &hosts[i].node.Devices[j]
+			switch {
+			case info.Missing, info.Unaccepted:
+			case info.Unusable != "":
+				unusable[info.Type+" that can't be used ("+info.Unusable+")"]++
+			default:
+				devices[info.Type]++
+				here[info.Type] = true
+			}
+		}
+		for name := range here {
+			nodes[name]++
+		}
+	}
+	if len(devices)+len(unusable) == 0 {
+		return subject + " has no GPUs"
+	}
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(devices)) {
+		parts = append(parts, fmt.Sprintf("%d × %s on %s", devices[name], name, words.Count(nodes[name], "node")))
+	}
+	for _, name := range slices.Sorted(maps.Keys(unusable)) {
+		parts = append(parts, fmt.Sprintf("%d × %s", unusable[name], name))
+	}
+	return subject + " has " + strings.Join(parts, ", ")
+}
+
+// gangTooLarge says that only some members of a gang would fit on idle hosts; nil: all members would fit.
+func gangTooLarge(hosts []host, d *demand, size int) *Reason {
+	return explainOnAllowedHosts(hosts, d, func(hosts []host, d *demand, name string) *Reason {
+		possible := 0
+		for i := range hosts {
+			possible = min(size, possible+d.maxRunsOn(&hosts[i]))
+		}
+		switch {
+		case possible == size:
+			return nil
+		case d.count > 0:
+			return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %d %s each: %d members would fit on idle nodes; %s",
+				name, size, d.count, kindText(d, d.count), possible, inventory(hosts, name))}
+		}
+		return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %s and %s each: %d members would fit on idle nodes",
+			name, size, words.Cores(d.request.Resources.CPUMilli), memory(d.request.Resources.MemoryMiB), possible)}
+	})
+}
+
+// maxRunsOn returns how many runs with this demand would fit on a host if the host were idle
+// and took new runs.
+func (d *demand) maxRunsOn(h *host) int {
+	c := d.candidateOn(h)
+	if !canEverFit(c) {
+		return 0
+	}
+	runs := int64(math.MaxInt32)
+	for _, f := range []*filter{kindFilter, cpuFilter, memoryFilter, storageFilter} {
+		capacity := min(f.capacityOf(c), math.MaxInt32)
+		if f == kindFilter {
+			capacity *= int64(gpu.MilliPerDevice / d.milli)
+		}
+		if requested := f.requested(d); requested > 0 {
+			runs = min(runs, capacity/requested)
+		}
+	}
+	return int(runs)
+}

@@ -1,0 +1,55 @@
+package scheduler
+
+import "slices"
+
+// markOwnPlace decides whether new reserved places are an own place: a place that holds only against the other runs of
+// the same user, because runs of this user are in the way. Otherwise a user could keep a host idle at the price of one
+// small run. When the user's runs have ended, the place holds against everybody.
+//
+// goesFirst reports whether the waiting run comes before runs without a reserved place. Of the users with own places,
+// only the first user in the queue goes first. The next job of a sweep never goes first: the sweep would pass its GPUs on
+// from job to job.
+func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goesFirst bool) {
+	isOwnRun := func(a *allocation) bool { return a.run.User == user && !isEnding(a.run) }
+	if reservedPlaces[0].earliest.byPreemption || len(r.ownPlaces) >= maxOwnPlaces ||
+		!slices.ContainsFunc(reservedPlaces, func(res *reservedPlace) bool { return slices.ContainsFunc(res.earliest.blockers, isOwnRun) }) {
+		return true
+	}
+	for _, res := range reservedPlaces {
+		res.isOwn = true
+	}
+	if _, known := r.ownPlaces[user]; !known {
+		r.ownPlaces[user] = nil
+	}
+	return len(r.ownPlaces) == 1 && !reservedPlaces[0].replacesEqualRun()
+}
+
+// maxOwnPlaces is the number of users for whom a round keeps own places (see markOwnPlace). Each user costs a search on
+// all hosts.
+const maxOwnPlaces = 32
+
+// replacesEqualRun reports whether the waiting run needs only the end of one run with the same number of GPUs. Such a
+// run gets all its GPUs at once, so smaller runs can't take the GPUs one by one.
+func (res *reservedPlace) replacesEqualRun() bool {
+	blockers, milli := res.earliest.blockers, res.request.Resources.GPUMilli()
+	return !res.isGang && milli > 0 && len(blockers) == 1 && blockers[0].run.Resources.GPUMilli() == milli
+}
+
+// imposeOwnPlaces makes the own places of a user hold until the returned function is called.
+func (r *round) imposeOwnPlaces(user string) (lift func()) {
+	r.impose(r.ownPlaces[user]...)
+	return func() {
+		if own := r.lift(func(res *reservedPlace) bool { return res.isOwn }); own != nil {
+			r.ownPlaces[user] = own
+		}
+	}
+}
+
+// refusalKey returns the key of a request in the caches of refusals. Requests with equal keys fit on the same hosts.
+func (r *round) refusalKey(request *Request) Request {
+	key := request.withoutOwner()
+	if _, hasOwnPlace := r.ownPlaces[request.User]; hasOwnPlace {
+		key.User = request.User
+	}
+	return key
+}

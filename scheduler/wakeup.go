@@ -1,0 +1,75 @@
+package scheduler
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// wakeTopics are the changes after which a waiting run may get a place.
+var wakeTopics = []state.Topic{
+	state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices, state.TopicVolumes,
+	state.TopicWorkspaces, state.TopicCluster, state.TopicMembers, state.TopicPrices, state.TopicReservations,
+}
+
+// waitForChange waits until a waiting run may get a place. view is the state of the last round.
+func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time) error {
+	if view.Changed(wakeTopics...) { // avoids timeUntilDue, which reads the whole queue
+		return ctx.Err()
+	}
+	wait := ctx
+	if d, ok := timeUntilDue(view, now); ok {
+		var cancel context.CancelFunc
+		wait, cancel = context.WithTimeout(ctx, d)
+		defer cancel()
+	}
+	_ = view.Wait(wait, wakeTopics...)
+	return ctx.Err()
+}
+
+// overdueRetryDelay is the pause before the next round if a run is due by the loop's clock, but not yet by the
+// time in the log.
+const overdueRetryDelay = time.Second
+
+// recheckInterval is the longest time between two rounds while runs wait for resources. Reserved places begin and end
+// as time passes (gap.go), and the owners of the runs in the way are reminded.
+const recheckInterval = 20 * time.Second
+
+// timeUntilDue returns when a waiting run may get a place without any change: when a reserved place may have ended, at
+// the next delayed restart, at the end of a warning about lent GPUs, after a late or failed order for a MIG slice, or
+// at the end of the UTC day, when budgets start again.
+func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
+	consider := func(left time.Duration) {
+		if left <= 0 {
+			left = overdueRetryDelay
+		}
+		if !ok || left < d {
+			d, ok = left, true
+		}
+	}
+	considerAdvice(view, now, consider)
+	for r := range view.PendingRuns() {
+		switch {
+		case r.Reason == model.ReasonRestartBackoff:
+			consider(r.NotBefore.Sub(now))
+		case r.Reason == string(CodeWaitingForOtherPlace):
+			consider(timeUntilRetry(view.FailedPlaces(r), now))
+		case r.Reason == string(CodeWaitingForLentGPUs):
+			consider(recheckInterval) // a victim may be stuck
+			if end := state.NextReclaimEnd(view, now); !end.IsZero() {
+				consider(end.Sub(now))
+			}
+		case r.Reason == string(CodeWaitingForSlice):
+			consider(sliceTimeout)
+		case slices.Contains(resourceWaits, Code(r.Reason)), r.Reason == string(CodeGangUnreachable),
+			r.Reason == model.ReasonWaitingForKeptPlace:
+			consider(recheckInterval)
+		case model.Code(r.Reason).IsAdmission():
+			consider((model.DayOf(now) + 1).Start().Sub(now))
+		}
+	}
+	return d, ok
+}
