@@ -10,7 +10,7 @@ import (
 
 // lift takes the reserved places for which isLifted is true off their hosts, and returns these places.
 func (r *round) lift(isLifted func(*reservedPlace) bool) (lifted []*reservedPlace) {
-	for _, list := range []*[]*reservedPlace{&r.rooms, &r.reservedPlaces} {
+	for _, list := range []*[]*reservedPlace{&r.sliceRooms, &r.reservedPlaces} {
 		*list = slices.DeleteFunc(*list, func(res *reservedPlace) bool {
 			if !isLifted(res) {
 				return false
@@ -34,7 +34,7 @@ func (r *round) impose(all ...*reservedPlace) {
 	for _, res := range all {
 		switch h := &r.hosts[res.hostIndex]; {
 		case res.room != nil:
-			r.rooms = append(r.rooms, res)
+			r.sliceRooms = append(r.sliceRooms, res)
 			r.changeHost(res.hostIndex, res.room.hold)
 		case r.reservedPlaceOn(h) == nil:
 			res.unreserved = h.clone()

@@ -19,7 +19,7 @@ func (r *round) findBlockers(request *Request) []*allocation {
 	var best *earliestStart
 	for i := range r.hosts {
 		if h := &r.hosts[i]; h.isBlockedByRunsOnly(d) {
-			if e := r.startWithoutPreemption(h, d); e != nil && (best == nil || r.isLikelier(e, best, request)) {
+			if e := r.startWithoutPreemption(h, d); e != nil && (best == nil || r.isLikelySooner(e, best, request)) {
 				best = e
 			}
 		}
@@ -45,9 +45,9 @@ func (r *round) findGangBlockers(members []*model.Run) (all []*allocation) {
 	return all
 }
 
-// isLikelier reports whether start e has fewer runs in the way that won't end soon than the other start. If the numbers
+// isLikelySooner reports whether start e has fewer runs in the way that won't end soon than the other start. If the numbers
 // are equal, isBetterThan decides.
-func (r *round) isLikelier(e, other *earliestStart, request *Request) bool {
+func (r *round) isLikelySooner(e, other *earliestStart, request *Request) bool {
 	if c := cmp.Compare(r.countLasting(e.blockers, request), r.countLasting(other.blockers, request)); c != 0 {
 		return c < 0
 	}
@@ -77,7 +77,7 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 	if len(r.blockedRequests) >= maxBlockedRequests || d.Reason == nil || !slices.Contains(shortageWaits, d.Reason.Code) || len(d.Preparation.Preempt) > 0 {
 		return nil
 	}
-	key := blockedKey{request.withoutOwner(), state.WaitPolicyOf(r.view, run)}
+	key := blockedKey{request.fitKey(), state.WaitPolicyOf(r.view, run)}
 	key.request.Gang = request.Gang
 	if r.blockedRequests[key] {
 		return nil

@@ -11,23 +11,23 @@ import (
 
 // This file applies the reservations that admins make (model.Reservation). Their rules are in [fit.Calendar].
 
-// applicant has the properties of a run that matter to reservations. The zero value means that the cluster has no
+// calendarInput has the properties of a run that matter to reservations. The zero value means that the cluster has no
 // reservation. Workspace and user are set only for holders, so that the requests of other users stay equal.
-type applicant struct {
-	isKnown         bool
+type calendarInput struct {
+	hasReservations bool
 	workspace, user string
 	term            fit.Term
 }
 
-func applicantOf(view state.View, run *model.Run) (a applicant) {
+func calendarInputOf(view state.View, run *model.Run) (a calendarInput) {
 	for r := range state.Reservations(view) {
-		a.isKnown = true
+		a.hasReservations = true
 		if r.IsHeldBy(run.Workspace, run.User) {
 			a.workspace, a.user = run.Workspace, run.User
 			break
 		}
 	}
-	if a.isKnown {
+	if a.hasReservations {
 		a.term = state.TermOf(view, run)
 	}
 	return a
@@ -42,7 +42,7 @@ type hostCalendar struct {
 }
 
 func (c *hostCalendar) occupant(d *demand) *fit.Occupant {
-	a, r, start := &d.request.applicant, &d.request.Resources, c.now
+	a, r, start := &d.request.calendarInput, &d.request.Resources, c.now
 	if c.start.After(start) {
 		start = c.start
 	}
@@ -110,11 +110,11 @@ var calendarFilter = &filter{
 type roundCalendar struct {
 	hosts   []int               // indexes of the hosts with reservations
 	holders map[string]Decision // by run: the decisions of placeReservationHolders
-	reasons map[Request]*Reason // cache of explainReservation, by request without owner
+	reasons map[Request]*Reason // cache of explainReservation, by Request.fitKey
 }
 
-// openCalendar sets the time of the hosts with reservations.
-func (r *round) openCalendar() {
+// initCalendar sets the time of the hosts with reservations.
+func (r *round) initCalendar() {
 	r.calendar = roundCalendar{holders: map[string]Decision{}, reasons: map[Request]*Reason{}}
 	for res := range state.Reservations(r.view) {
 		for _, reserved := range res.Hosts {

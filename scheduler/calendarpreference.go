@@ -37,7 +37,7 @@ func (c *hostCalendar) preferenceFor(o *fit.Occupant, uuid string) (p preference
 // findPreferred returns the host and the GPUs with the highest sum of preferences; nil: the run can get no GPU of a
 // reservation.
 func findPreferred(hosts []host, d *demand) (best *host, chosen []int, sum preference) {
-	for i := 0; i < len(hosts) && d.request.applicant.isKnown && d.count > 0; i++ {
+	for i := 0; i < len(hosts) && d.request.calendarInput.hasReservations && d.count > 0; i++ {
 		h := &hosts[i]
 		if h.calendar.Calendar == nil || !d.fitsOn(h) {
 			continue

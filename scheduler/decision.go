@@ -9,13 +9,13 @@ import (
 
 // Decision is the result for one request: a node with devices, or a reason.
 type Decision struct {
-	Run            string
-	Node           string // empty: not placed
-	Devices        []model.DeviceAllocation
-	Reason         *Reason              // nil: placed
-	HasReservation bool                 // not placed, but a place is reserved
-	IsBackfill     bool                 // placed on a reserved place, because of the time limit of the run
-	Expected       *model.ExpectedPlace // place that a waiting run will probably get; nil: unknown
+	Run              string
+	Node             string // empty: not placed
+	Devices          []model.DeviceAllocation
+	Reason           *Reason              // nil: placed
+	HasReservedPlace bool                 // not placed, but a place is reserved
+	IsBackfill       bool                 // placed on a reserved place, because of the time limit of the run
+	Expected         *model.ExpectedPlace // place that a waiting run will probably get; nil: unknown
 	// Preparation is what a node must do before the run fits there: stop other runs, or make a MIG slice. Zero: nothing.
 	Preparation state.Suggestion
 }
@@ -26,7 +26,7 @@ func newSuggestion(d Decision) state.Suggestion {
 	}
 	s := d.Preparation
 	s.Reason, s.Message = string(d.Reason.Code), cmp.Or(d.Reason.Summary, d.Reason.Message)
-	s.Impossible, s.PlaceReserved = d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode, d.HasReservation
+	s.Impossible, s.PlaceReserved = d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode, d.HasReservedPlace
 	return s
 }
 

@@ -53,13 +53,13 @@ func (d *demand) matches(info *gpu.Info) bool {
 
 // candidate is a host, with everything that decides whether a demand fits there.
 type candidate struct {
-	host        *host
-	demand      *demand
-	problems    fit.Problems // of the host, without the problems of its GPUs
-	matching    int          // number of devices of the requested kind, including busy and broken devices
-	missing     int          // number of GPUs of the requested kind that the driver doesn't list; existing MIG slices don't count
-	keptOff     int          // number of matching devices for which isKeptOff is true
-	freeDevices []int        // indexes of devices with enough room; valid until the next call of candidateOn
+	host           *host
+	demand         *demand
+	problems       fit.Problems // of the host, without the problems of its GPUs
+	matching       int          // number of devices of the requested kind, including busy and broken devices
+	missing        int          // number of GPUs of the requested kind that the driver doesn't list; existing MIG slices don't count
+	multiGPUFaults int          // number of matching devices for which hasMultiGPUFault is true
+	freeDevices    []int        // indexes of devices with enough room; valid until the next call of candidateOn
 	// unusableReason is the reason of a device of the requested kind that is there but can't be
 	// used; empty: there is none.
 	unusableReason string
@@ -89,7 +89,7 @@ func (d *demand) candidateOn(h *host) candidate {
 		}
 		if !h.hasSlices || !c.hasMatchingSlice(i, false) {
 			c.matching++
-			c.keptOff += boolToInt(d.isKeptOff(h, i))
+			c.multiGPUFaults += boolToInt(d.hasMultiGPUFault(h, i))
 		}
 		if d.hasRoomOn(h, i) && (!h.hasSlices || !c.hasMatchingSlice(i, true)) {
 			d.freeDevices = append(d.freeDevices, i)
@@ -114,11 +114,11 @@ func (d *demand) acceptsNode(h *host) bool {
 func (d *demand) hasRoomOn(h *host, i int) bool {
 	return h.hasRoom(i, d.milli) && (d.avoids == avoidNothing || !d.haveRunsFailedOnGPU(h, i)) &&
 		(!h.devices[i].isFaulty || h.node.OnFault.AcceptsFaults(d.request.OnFault)) &&
-		!d.isKeptOff(h, i) && h.calendar.allowsGPU(d, h.node.Devices[i].UUID)
+		!d.hasMultiGPUFault(h, i) && h.calendar.allowsGPU(d, h.node.Devices[i].UUID)
 }
 
-// isKeptOff reports whether device i of a host takes only runs with one GPU, while the run uses several GPUs.
-func (d *demand) isKeptOff(h *host, i int) bool {
+// hasMultiGPUFault reports whether device i of a host takes only runs with one GPU, while the run uses several GPUs.
+func (d *demand) hasMultiGPUFault(h *host, i int) bool {
 	return d.isMultiGPU && h.node.Devices[i].IsSingleGPUOnly() && !h.node.OnFault.AcceptsFaults(d.request.OnFault)
 }
 

@@ -29,7 +29,7 @@ func (c candidate) describeGPUs() string {
 		}
 		return fmt.Sprintf("%s has no free %s, and no GPU there has room for another", h.node.Name, kind) + drained
 	}
-	if free == 0 && broken+tested == 0 && drained == "" && c.keptOff == 0 && reserved == 0 && d.wantsWholeDevices() {
+	if free == 0 && broken+tested == 0 && drained == "" && c.multiGPUFaults == 0 && reserved == 0 && d.wantsWholeDevices() {
 		switch c.matching {
 		case 1:
 			return fmt.Sprintf("the only %s of %s is taken", kind, h.node.Name)
@@ -52,8 +52,8 @@ func (c candidate) describeGPUs() string {
 	if broken > 0 {
 		text += fmt.Sprintf(" (%d can't be used now: berth device ls)", broken)
 	}
-	if c.keptOff > 0 {
-		text += fmt.Sprintf(" (%d with a fault that allows only runs with one GPU: berth device ls)", c.keptOff)
+	if c.multiGPUFaults > 0 {
+		text += fmt.Sprintf(" (%d with a fault that allows only runs with one GPU: berth device ls)", c.multiGPUFaults)
 	}
 	return text + drained
 }

@@ -59,7 +59,7 @@ var resourceWaits = append([]Code{CodeWaitingForTurn}, shortageWaits...)
 // waitCache has results that DescribeWait needs for many runs. They are valid for one version of the state.
 type waitCache struct {
 	index     uint64
-	closest   map[Request]int // index of the host that findClosest returned, by request without owner
+	closest   map[Request]int // index of the host that findClosest returned, by Request.fitKey
 	positions map[string]int  // in the queue, by run; nil: the queue is long
 }
 
@@ -96,7 +96,7 @@ func (c *waitCache) describeQueue(run *model.Run) string {
 // closestHost returns the host on which the fewest resources are missing for a demand; nil: no host that
 // takes new runs could ever meet the demand, or maxDescribedHosts is reached.
 func (c *waitCache) closestHost(hosts []host, d *demand) *host {
-	key := d.request.withoutOwner()
+	key := d.request.fitKey()
 	at, known := c.closest[key]
 	if !known {
 		if (len(c.closest)+1)*len(hosts) > max(maxDescribedHosts, len(hosts)) {

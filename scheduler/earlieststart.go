@@ -62,7 +62,7 @@ func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 type releaseForecast struct {
 	at          time.Time
 	allocations []allocation
-	starts      map[Request]*earliestStart // cache by Request.withoutOwner; nil value: the run never fits
+	starts      map[Request]*earliestStart // cache by Request.fitKey; nil value: the run never fits
 }
 
 const (
@@ -106,7 +106,7 @@ func (h *host) isBlockedByRunsOnly(d *demand) bool {
 // nil: there is none.
 func (r *round) startWithoutPreemption(h *host, d *demand) *earliestStart {
 	r.forecastOf(h)
-	key := d.request.withoutOwner()
+	key := d.request.fitKey()
 	e, known := h.forecast.starts[key]
 	if !known {
 		e = h.findEarliestStart(d)

@@ -32,7 +32,7 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 		failure = r.placeGang(members, decisions)
 	}
 	if reclaiming := r.reclaimForGang(members, failure); reclaiming != nil {
-		if decisions = reclaiming; !decisions[0].HasReservation { // a limit prevents the start
+		if decisions = reclaiming; !decisions[0].HasReservedPlace { // a limit prevents the start
 			return decisions
 		}
 	} else if failure.reason != nil {
@@ -213,7 +213,7 @@ func (r *round) checkGangAdmission(all []Decision, isLater bool) *Reason {
 }
 
 // explainGang says why only some members of a gang fit.
-func (r *round) explainGang(d *demand, fit, size int) *Reason {
+func (r *round) explainGang(d *demand, fitting, size int) *Reason {
 	possible := 0
 	for i := range r.hosts {
 		possible = min(size, possible+d.maxRunsOn(&r.hosts[i]))
@@ -225,7 +225,7 @@ func (r *round) explainGang(d *demand, fit, size int) *Reason {
 	case possible == size || d.request.Node != "":
 		reason = cmp.Or(r.explainReservation(d), reason)
 		return &Reason{Code: reason.Code,
-			Message: fmt.Sprintf("only %d of the %d members of its gang fit now, and a gang starts as a whole; the next member: %s", fit, size, reason.Message),
+			Message: fmt.Sprintf("only %d of the %d members of its gang fit now, and a gang starts as a whole; the next member: %s", fitting, size, reason.Message),
 			Summary: fmt.Sprintf("all %d members of its gang start together, and some don't fit now: %s", size, cmp.Or(reason.Summary, reason.Message))}
 	}
 	return cmp.Or(explainUnacceptedGang(r.hosts, d, size), gangTooLarge(r.hosts, d, size))

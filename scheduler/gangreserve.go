@@ -12,10 +12,10 @@ import (
 	"berth/state"
 )
 
-// reserveGang reserves resources for all members of a gang. fit is the number of members that fit now. It returns false
+// reserveGang reserves resources for all members of a gang. fitting is the number of members that fit now. It returns false
 // if it reserves nothing. Only one gang has reserved places at a time. reserveGang updates the reasons in decisions: they
 // say how long the gang waits at most, or which limit it would exceed.
-func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int) bool {
+func (r *round) reserveGang(members []*model.Run, decisions []Decision, fitting int) bool {
 	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservedPlaces, func(res *reservedPlace) bool { return res.isGang }) {
 		return false
 	}
@@ -40,12 +40,12 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int)
 		return false
 	}
 	r.gangsChecked++
-	reason, goesFirst := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(members), fit), r.markOwnPlace(members[0].User, reservedPlaces...)
+	reason, goesFirst := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(members), fitting), r.markOwnPlace(members[0].User, reservedPlaces...)
 	if cause := decisions[0].Reason; cause.Code == CodeGangUnreachable {
 		reason.Message, reason.Summary = reason.Message+"; "+cause.Message, reason.Summary+"; "+cause.Message
 	}
 	for i := range decisions {
-		decisions[i].Reason, decisions[i].HasReservation = reason, goesFirst
+		decisions[i].Reason, decisions[i].HasReservedPlace = reason, goesFirst
 	}
 	r.impose(reservedPlaces...)
 	for i := range slots {
@@ -62,7 +62,7 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fit int)
 const maxGangsChecked = 8
 
 // explainGangPlaces names the reserved hosts, and the latest start.
-func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, size, fit int) *Reason {
+func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, size, fitting int) *Reason {
 	var names []string
 	for _, res := range reservedPlaces {
 		names = append(names, res.unreserved.node.Name)
@@ -77,7 +77,7 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	case e.start.After(r.now):
 		end = ", at the latest " + words.Time(e.start)
 	}
-	return &Reason{Code: code, Message: fmt.Sprintf("%s (now %d)%s", text, fit, end), Summary: text + end}
+	return &Reason{Code: code, Message: fmt.Sprintf("%s (now %d)%s", text, fitting, end), Summary: text + end}
 }
 
 // placesForSlots returns one reserved place for each host with slots. All these places get the latest start time of

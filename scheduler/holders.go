@@ -36,7 +36,7 @@ func (all *holders) add(run string, amount int64) {
 func (c candidate) findHolders(view state.View, f *filter) (all holders) {
 	if f == gpuFilter {
 		for i := range c.host.node.Devices {
-			if c.competesForGPUs(i) && !c.demand.isKeptOff(c.host, i) {
+			if c.competesForGPUs(i) && !c.demand.hasMultiGPUFault(c.host, i) {
 				for _, holder := range c.host.node.Devices[i].Holders {
 					all.add(holder.Run, int64(holder.Milli))
 				}

@@ -44,9 +44,9 @@ func (r *round) keptPlaceOf(run *model.Run) *keptPlace {
 	return nil
 }
 
-// placeOnKept decides about a restart and the other members of its gang. ok is false unless all have kept places. With
+// placeRestart decides about a restart and the other members of its gang. ok is false unless all have kept places. With
 // any reason but ReasonWaitingForKeptPlace the state gives the places up, and the next round treats the runs like others.
-func (r *round) placeOnKept(request *Request) (decision Decision, ok bool) {
+func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	if len(r.keptPlaces) == 0 || r.view.Run(request.Run) == nil {
 		return decision, false
 	}

@@ -133,8 +133,8 @@ func (r *limitRooms) checkKept(request *Request) *Reason {
 	return nil
 }
 
-// isPassedBy reports whether a run would be refused without its time limit, because room is kept for another run.
-func (r *limitRooms) isPassedBy(request Request) bool {
+// isBackfill reports whether a run would be refused without its time limit, because room is kept for another run.
+func (r *limitRooms) isBackfill(request Request) bool {
 	request.TimeLimit = 0
 	return r.checkKept(&request) != nil
 }

@@ -218,6 +218,6 @@ func (r *round) awaitSlice(d *demand, h *host, kind sliceKind) Decision {
 		h.devices[kind.gpu].getsSlice = true
 		h.allocate(d, nil)
 	})
-	return Decision{Run: d.request.Run, HasReservation: true, Reason: &Reason{Code: CodeWaitingForSlice,
+	return Decision{Run: d.request.Run, HasReservedPlace: true, Reason: &Reason{Code: CodeWaitingForSlice,
 		Message: fmt.Sprintf("a %s slice is made for the run on %s", kind.profile.Name, h.deviceName(kind.gpu))}}
 }

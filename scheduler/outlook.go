@@ -140,7 +140,7 @@ func (o *outlook) explainUnknownStart(run *model.Run) string {
 	if !slices.Contains(shortageWaits, w.reason.Code) {
 		return cmp.Or(w.reason.Summary, w.reason.Message)
 	}
-	key := w.request.withoutOwner()
+	key := w.request.fitKey()
 	key.Gang = w.request.Gang
 	if o.final == nil {
 		o.final = o.future.newRound()
@@ -205,7 +205,7 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 		r.placeNext(new(RequestForRun(view, earlier)))
 	}
 	defer r.imposeOwnPlaces(request.User)()
-	if res := r.findBlocking(newDemand(&request)); res != nil && Code(o.queue[at].Reason) == CodeWaitingForTurn {
+	if res := r.findBlockingPlace(newDemand(&request)); res != nil && Code(o.queue[at].Reason) == CodeWaitingForTurn {
 		add(view.Run(res.request.Run), res.unreserved.node.Name, "a reserved place", time.Time{})
 	}
 	return list

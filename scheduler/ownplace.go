@@ -47,7 +47,7 @@ func (r *round) imposeOwnPlaces(user string) (lift func()) {
 
 // refusalKey returns the key of a request in the caches of refusals. Requests with equal keys fit on the same hosts.
 func (r *round) refusalKey(request *Request) Request {
-	key := request.withoutOwner()
+	key := request.fitKey()
 	if _, hasOwnPlace := r.ownPlaces[request.User]; hasOwnPlace {
 		key.User = request.User
 	}

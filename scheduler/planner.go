@@ -109,7 +109,7 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 		if state.FailsOver(view, m) {
 			request = request.withoutVolume()
 		}
-		byRequest[request.withoutOwner()]++
+		byRequest[request.fitKey()]++
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

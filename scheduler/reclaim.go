@@ -98,7 +98,7 @@ func (r *round) mayReclaim(request *Request, size int) bool {
 }
 
 func reclaimShape(request *Request, size int) gangShape {
-	shape := gangShape{request.withoutOwner(), size}
+	shape := gangShape{request.fitKey(), size}
 	shape.member.Workspace = request.Workspace
 	return shape
 }
@@ -114,7 +114,7 @@ func (r *round) checkReclaimAdmission(places []Decision) *Reason {
 // log entry would change something.
 func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, victims []*model.Run) []Decision {
 	end, areWarned := state.ReclaimEnd(victims, r.now)
-	hasNews := !areWarned || len(victims) > 0 && !end.After(r.now)
+	changesState := !areWarned || len(victims) > 0 && !end.After(r.now)
 	startsBy := time.Time{}
 	for _, v := range victims {
 		if killed := end.Add(time.Duration(v.Spec.StopGrace) * time.Second); killed.After(startsBy) {
@@ -124,11 +124,11 @@ func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, victims []
 	decisions := make([]Decision, len(places))
 	for i, p := range plans {
 		reason, run := p.reason(r.hosts[p.host].node.Name), r.view.Run(places[i].Run)
-		hasNews = hasNews || run == nil || !run.Guaranteed || run.Message != reason.Message
-		decisions[i] = Decision{Run: places[i].Run, Reason: reason, HasReservation: true,
+		changesState = changesState || run == nil || !run.Guaranteed || run.Message != reason.Message
+		decisions[i] = Decision{Run: places[i].Run, Reason: reason, HasReservedPlace: true,
 			Expected: &model.ExpectedPlace{Place: model.Place{Node: places[i].Node, Devices: places[i].Devices}, StartsBy: startsBy}}
 	}
-	for i := 0; i < len(plans) && hasNews; i++ {
+	for i := 0; i < len(plans) && changesState; i++ {
 		s := state.Suggestion{Reclaims: true, Node: places[i].Node, Devices: places[i].Devices}
 		for _, a := range plans[i].victims {
 			s.Preempt = append(s.Preempt, a.run.ID)

@@ -151,7 +151,7 @@ type victimCost struct {
 	unwarned, runs int
 	gpuMilli       int64
 	warnedUntil    time.Time // the latest end of a warning
-	unprepared     int       // runs that aren't preemptible
+	notPreemptible int       // runs that aren't preemptible
 	interactive    int
 	priority       int
 	assigned       time.Time // of the oldest run: a younger run loses less work
@@ -162,7 +162,7 @@ func costOf(victims ...*allocation) (c victimCost) {
 		run, size := a.run, max(1, a.run.Size)
 		c.runs += size
 		c.gpuMilli += run.Resources.GPUMilli() * int64(size)
-		c.unprepared += boolToInt(!run.Preemptible)
+		c.notPreemptible += boolToInt(!run.Preemptible)
 		c.interactive += boolToInt(run.Kind == model.KindInteractive)
 		c.priority += run.Priority
 		c.assigned = earlierTime(c.assigned, run.Times.Assigned)
@@ -177,5 +177,5 @@ func costOf(victims ...*allocation) (c victimCost) {
 
 func (c victimCost) compare(o victimCost) int {
 	return cmp.Or(cmp.Compare(c.unwarned, o.unwarned), cmp.Compare(c.runs, o.runs), cmp.Compare(c.gpuMilli, o.gpuMilli), c.warnedUntil.Compare(o.warnedUntil),
-		cmp.Compare(c.unprepared, o.unprepared), cmp.Compare(c.interactive, o.interactive), cmp.Compare(c.priority, o.priority), o.assigned.Compare(c.assigned))
+		cmp.Compare(c.notPreemptible, o.notPreemptible), cmp.Compare(c.interactive, o.interactive), cmp.Compare(c.priority, o.priority), o.assigned.Compare(c.assigned))
 }

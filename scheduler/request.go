@@ -18,22 +18,22 @@ type Request struct {
 	Node              string // id of the node with the run's volume; empty: any node will do
 	ExistingVolumeMiB int64  // space that the volume takes from the storage of Node already
 	// TimeLimit is the longest time from the placement to the end of the run; 0: unlimited.
-	TimeLimit      time.Duration
-	WaitsSince     time.Time    // zero: the run is new
-	HasReservation bool         // an earlier pass over the queue has reserved resources for the run
-	IsGuaranteed   bool         // an earlier pass over the queue has reclaimed lent GPUs for the run
-	Gang           string       // group id of the run's gang; empty: none
-	IsGangMember   bool         // Gang isn't empty; withoutOwner removes Gang, but keeps this field
-	Nodes          fit.NodeRule // which nodes the run may use
-	Shares         fit.Shares   // shared directories that the run mounts
-	Image          importedImage
-	ImageDigest    string // of equally good hosts, one with this image is chosen
-	OnFault        model.FaultPolicy
-	Failed         *state.FailedPlaces // where earlier runs of the instance have failed; nil: nowhere
+	TimeLimit        time.Duration
+	WaitsSince       time.Time    // zero: the run is new
+	HasReservedPlace bool         // an earlier pass over the queue has reserved resources for the run
+	IsGuaranteed     bool         // an earlier pass over the queue has reclaimed lent GPUs for the run
+	Gang             string       // group id of the run's gang; empty: none
+	IsGangMember     bool         // Gang isn't empty; fitKey removes Gang, but keeps this field
+	Nodes            fit.NodeRule // which nodes the run may use
+	Shares           fit.Shares   // shared directories that the run mounts
+	Image            importedImage
+	ImageDigest      string // of equally good hosts, one with this image is chosen
+	OnFault          model.FaultPolicy
+	Failed           *state.FailedPlaces // where earlier runs of the instance have failed; nil: nowhere
 	// HasRetry is true if the run is restarted after a failure. Such a run may use a host or GPU on which other runs
 	// have failed: its restart elsewhere shows whether that host or GPU is the cause.
-	HasRetry  bool
-	applicant applicant
+	HasRetry      bool
+	calendarInput calendarInput
 }
 
 // RequestForRun returns the request of a run. The run may be missing in the state, but its
@@ -45,8 +45,8 @@ func RequestForRun(view state.View, run *model.Run) Request {
 	}
 	return Request{
 		Run: run.ID, Workspace: run.Workspace, User: run.User, Priority: run.Priority, Resources: run.Resources,
-		HasReservation: run.PlaceReserved, IsGuaranteed: run.Guaranteed, Gang: run.Group, Failed: view.FailedPlaces(run), HasRetry: hasRetry, WaitsSince: run.Since,
-		IsGangMember: run.Group != "", applicant: applicantOf(view, run),
+		HasReservedPlace: run.PlaceReserved, IsGuaranteed: run.Guaranteed, Gang: run.Group, Failed: view.FailedPlaces(run), HasRetry: hasRetry, WaitsSince: run.Since,
+		IsGangMember: run.Group != "", calendarInput: calendarInputOf(view, run),
 	}.withSpec(view, &run.Spec, owner).withVolume(state.VolumeOf(view, run))
 }
 
@@ -58,11 +58,11 @@ func (r Request) withSpec(view state.View, spec *model.RunSpec, owner string) Re
 	return r
 }
 
-// withoutOwner returns the request without the fields that don't decide where it fits. Requests
+// fitKey returns the request without the fields that don't decide where it fits. Requests
 // with equal results fit on the same hosts.
-func (r *Request) withoutOwner() Request {
+func (r *Request) fitKey() Request {
 	l := *r
-	l.Run, l.Workspace, l.User, l.Priority, l.HasReservation, l.Gang, l.ImageDigest, l.Failed, l.HasRetry = "", "", "", 0, false, "", "", nil, false
+	l.Run, l.Workspace, l.User, l.Priority, l.HasReservedPlace, l.Gang, l.ImageDigest, l.Failed, l.HasRetry = "", "", "", 0, false, "", "", nil, false
 	l.WaitsSince, l.IsGuaranteed = time.Time{}, false
 	return l
 }

@@ -43,7 +43,7 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	}
 	expected := &model.ExpectedPlace{Place: model.Place{Node: decision.Node, Devices: decision.Devices}}
 	if !allEndSoon(res.earliest.blockers, d.request, r.now) {
-		r.vainSearches++
+		r.failedSearches++
 		return Decision{Expected: expected}, false
 	}
 	r.impose(res)
@@ -53,7 +53,7 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	if res.holdsNoGPU(d) {
 		return Decision{Run: decision.Run, Reason: reason, Expected: expected}, true
 	}
-	waiting := Decision{Run: decision.Run, HasReservation: r.markOwnPlace(d.request.User, res), Reason: res.reason(d, r.now), Expected: expected}
+	waiting := Decision{Run: decision.Run, HasReservedPlace: r.markOwnPlace(d.request.User, res), Reason: res.reason(d, r.now), Expected: expected}
 	if victims := res.earliest.victims; len(victims) > 0 {
 		waiting.Preparation = state.Suggestion{Preempt: victims, Node: decision.Node, Devices: decision.Devices}
 	}
@@ -65,9 +65,9 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 // would stop the cluster.
 func maxReservedPlaces(hosts int) int { return min(4, max(1, hosts/4)) }
 
-// maxVainSearches limits how often a round searches all hosts for a place and then reserves nothing. Among runs without
+// maxFailedSearches limits how often a round searches all hosts for a place and then reserves nothing. Among runs without
 // an end, each different request in the queue would cause such a search.
-const maxVainSearches = 64
+const maxFailedSearches = 64
 
 // findPlaceToReserve returns the best place to reserve for a run that fits nowhere now; nil: there is none, or too many
 // runs have a reserved place. Places that preemption frees don't count, because the wait is short. The caller must
@@ -77,8 +77,8 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 	for _, res := range r.reservedPlaces {
 		count += boolToInt(!res.earliest.byPreemption)
 	}
-	isFull := count >= maxReservedPlaces(len(r.hosts)) || r.vainSearches >= maxVainSearches && !d.request.HasReservation
-	if isFull && !d.request.HasReservation && !r.hasPreemptibleRuns() {
+	isFull := count >= maxReservedPlaces(len(r.hosts)) || r.failedSearches >= maxFailedSearches && !d.request.HasReservedPlace
+	if isFull && !d.request.HasReservedPlace && !r.hasPreemptibleRuns() {
 		return nil
 	}
 	bestHost, best := -1, (*earliestStart)(nil)
@@ -91,7 +91,7 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 		if e == nil || isFull && !e.byPreemption {
 			continue
 		}
-		if best == nil || r.isLikelier(e, best, d.request) {
+		if best == nil || r.isLikelySooner(e, best, d.request) {
 			bestHost, best = i, e
 		}
 	}
@@ -131,8 +131,8 @@ func (r *round) applyReservedPlace(res *reservedPlace) {
 	r.markChanged(&r.hosts[res.hostIndex])
 }
 
-// findBlocking returns a reserved place that alone keeps a run off a host; nil: no reserved place blocks the run.
-func (r *round) findBlocking(d *demand) (blocking *reservedPlace) {
+// findBlockingPlace returns a reserved place that alone keeps a run off a host; nil: no reserved place blocks the run.
+func (r *round) findBlockingPlace(d *demand) (blocking *reservedPlace) {
 	for _, res := range r.reservedPlaces {
 		if d.fitsOn(&res.unreserved) && (blocking == nil || res.hostIndex > blocking.hostIndex) {
 			blocking = res

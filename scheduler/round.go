@@ -25,18 +25,18 @@ type round struct {
 
 	calendar         roundCalendar
 	keptPlaces       []*keptPlace
-	restartDecisions map[string]Decision // by run: the decisions of placeOnKept
+	restartDecisions map[string]Decision // by run: the decisions of placeRestart
 
 	// The placements and reserved places of the round so far.
 	reservedPlaces []*reservedPlace
-	rooms          []*reservedPlace                   // for new MIG slices
+	sliceRooms     []*reservedPlace                   // for new MIG slices
 	ownPlaces      map[string][]*reservedPlace        // by user; see markOwnPlace
 	placed         map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
 	started        map[string][]Decision              // by node: the runs with a place
 	changedNodes   []string                           // ids of the nodes of changed hosts
 	gangDecisions  map[string]Decision                // by run; for gangs that the round has already handled
 	gangsChecked   int                                // number of gangs for which the round tried to reserve places
-	vainSearches   int                                // see maxVainSearches
+	failedSearches int                                // see maxFailedSearches
 	reclaims       reclaims
 	limitRooms     limitRooms
 
@@ -75,7 +75,7 @@ func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
 		deniedRequests: map[denialKey]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
 	r.limitRooms = limitRooms{round: r, shortages: map[shortageKey]*state.GPUShortage{}}
-	r.openCalendar()
+	r.initCalendar()
 	return r
 }
 
@@ -85,12 +85,12 @@ func (r *round) placeNext(request *Request) Decision {
 	if decision, ok := r.calendar.holders[request.Run]; ok {
 		return decision
 	}
-	if decision, ok := r.placeOnKept(request); ok {
+	if decision, ok := r.placeRestart(request); ok {
 		return decision
 	}
 	decision := r.placeWithinLimits(request)
 	if decision.Node != "" {
-		decision.IsBackfill = decision.IsBackfill || r.limitRooms.isPassedBy(*request)
+		decision.IsBackfill = decision.IsBackfill || r.limitRooms.isBackfill(*request)
 		r.started[decision.Node] = append(r.started[decision.Node], decision)
 	}
 	return decision
@@ -106,7 +106,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	if reason := r.checkLimits(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
-	key := denialKey{Request: request.withoutOwner()}
+	key := denialKey{Request: request.fitKey()}
 	if run := r.view.Run(request.Run); run != nil {
 		key.kind, key.array = run.Kind, run.Array
 	}
@@ -116,7 +116,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	}
 	decision := r.place(request)
 	switch {
-	case decision.Node != "", decision.HasReservation:
+	case decision.Node != "", decision.HasReservedPlace:
 		r.countPlaced(request.Workspace, request.User, &request.Resources, 1)
 		r.useGuarantee(request, &decision)
 	case model.Code(decision.Reason.Code).IsAdmission():
@@ -130,7 +130,7 @@ func (r *round) place(request *Request) Decision {
 	if decision, ok := r.calendar.holders[request.Run]; ok {
 		return decision
 	}
-	if decision, ok := r.placeOnKept(request); ok {
+	if decision, ok := r.placeRestart(request); ok {
 		return decision
 	}
 	decision := r.findPlace(request)
@@ -140,7 +140,7 @@ func (r *round) place(request *Request) Decision {
 	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(resourceWaits, code) {
 		return decision
 	}
-	key := request.withoutOwner()
+	key := request.fitKey()
 	reason, isKnown := r.calendar.reasons[key]
 	if !isKnown {
 		reason = cmp.Or(r.explainOwnReservation(request), r.explainReservation(newDemand(request)))
@@ -184,7 +184,7 @@ func (r *round) findPlace(request *Request) Decision {
 		if decision, ok := r.reserveSlice(d, options); ok {
 			return decision
 		}
-		if blocking := r.findBlocking(d); blocking != nil {
+		if blocking := r.findBlockingPlace(d); blocking != nil {
 			reason = blocking.reasonForOthers(r.now)
 		}
 	}

@@ -163,13 +163,13 @@ func (s *simulation) step() (next time.Time) {
 			s.start(&w, model.Place{Node: d.Node, Devices: d.Devices}, s.now)
 		case d.Reason.Code == CodeWaitingForLentGPUs && d.Expected != nil:
 			s.start(&w, d.Expected.Place, slices.MaxFunc([]time.Time{s.now, d.Expected.StartsBy}, time.Time.Compare))
-		case d.Reason.Code == CodeWaitingForSlice && d.HasReservation:
+		case d.Reason.Code == CodeWaitingForSlice && d.HasReservedPlace:
 			s.startOnNewSlice(&w, d.Preparation.Node)
 		default:
 			if len(d.Preparation.Preempt) > 0 && s.end(func(a *allocation) bool { return slices.Contains(d.Preparation.Preempt, a.run.ID) }) {
 				next = s.now
 			}
-			w.reason, w.request.HasReservation = d.Reason, d.HasReservation
+			w.reason, w.request.HasReservedPlace = d.Reason, d.HasReservedPlace
 			rest = append(rest, w)
 		}
 	}
@@ -185,7 +185,7 @@ func (s *simulation) nextChange() (next time.Time) {
 			next = earlierTime(next, onHost[i].endsBy)
 		}
 	}
-	for _, res := range slices.Concat(append(slices.Collect(maps.Values(s.last.ownPlaces)), s.last.reservedPlaces, s.last.rooms)...) {
+	for _, res := range slices.Concat(append(slices.Collect(maps.Values(s.last.ownPlaces)), s.last.reservedPlaces, s.last.sliceRooms)...) {
 		for _, a := range res.earliest.blockers {
 			if !a.hasEnd() {
 				next = earlierTime(next, a.outgrowsGapAt(res.request.WaitsSince))

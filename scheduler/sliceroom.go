@@ -24,7 +24,7 @@ type sliceRoom struct {
 // would take all room that becomes free, and the run would wait forever. In later rounds (passes over the queue), the
 // run comes before runs without a reserved place. ok is false if nothing can be reserved.
 func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decision, ok bool) {
-	if len(options) == 0 || len(r.rooms) >= maxReservedPlaces(len(r.hosts)) {
+	if len(options) == 0 || len(r.sliceRooms) >= maxReservedPlaces(len(r.hosts)) {
 		return decision, false
 	}
 	best := r.findNextPlacement(options, d.request)
@@ -38,7 +38,7 @@ func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decisio
 	res := &reservedPlace{request: d.request, hostIndex: h.index, earliest: &earliestStart{start: lastEnd(best.blockers), blockers: best.blockers},
 		room: &sliceRoom{gpu: best.gpu, place: gpu.MIGSlice{Profile: profile, Start: best.start}, overlaps: best.overlaps, adds: d.addsTo(h)}}
 	r.impose(res)
-	return Decision{Run: d.request.Run, HasReservation: r.markOwnPlace(d.request.User, res), Reason: &Reason{Code: CodeWaitingForGPU,
+	return Decision{Run: d.request.Run, HasReservedPlace: r.markOwnPlace(d.request.User, res), Reason: &Reason{Code: CodeWaitingForGPU,
 		Message: fmt.Sprintf("room for a %s slice is reserved for the run on %s, where %s must become free first",
 			profile.Name, h.deviceName(best.gpu), words.Count(best.inUse, "slice"))}}, true
 }

@@ -35,7 +35,7 @@ func TestPlaceOfANewSlice(t *testing.T) {
 		if p := decision.Preparation; p.Slice != nil {
 			got = p.Node + " " + p.Slice.Profile
 		}
-		if got != c.want || !decision.HasReservation {
+		if got != c.want || !decision.HasReservedPlace {
 			t.Errorf("%s: %q, %+v", name, got, decision.Reason)
 		}
 	}

@@ -117,7 +117,7 @@ func Parse(text string) (s Selector, err error) {
 			key, isNegated = strings.CutSuffix(before, "!")
 			key, value = strings.TrimSpace(key), after
 		}
-		if value = strings.TrimSpace(value); key == "" || value == "" || strings.ContainsFunc(key+value, isForeign) {
+		if value = strings.TrimSpace(value); key == "" || value == "" || strings.ContainsFunc(key+value, isInvalidCharacter) {
 			return nil, fmt.Errorf("%.70q is none of KEY=VALUE, KEY!=VALUE and the name of a node, as in pool=teaching or gpu-1,gpu-2", word)
 		}
 		at := slices.IndexFunc(s, func(t Term) bool { return t.Key == strings.ToLower(key) && t.IsNegated == isNegated })
@@ -129,8 +129,8 @@ func Parse(text string) (s Selector, err error) {
 	return s, nil
 }
 
-// isForeign reports whether no label and no name of a node has a character.
-func isForeign(r rune) bool {
+// isInvalidCharacter reports whether no label and no name of a node has a character.
+func isInvalidCharacter(r rune) bool {
 	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._-/", r)
 }
 

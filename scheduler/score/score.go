@@ -46,11 +46,11 @@ type Scorer struct {
 	groups hostGroups
 
 	// These fields follow from the mix; loadMix sets them.
-	entries    []mixEntry                    // of Mix, when shapes and arrivals were made
-	shapes     []shape                       // one for each of entries
-	smallest   shape                         // the minimum of each amount, over all shapes with GPUs
-	arrivals   [fillCount][fillLength]uint16 // simulated sequences of future requests, as indexes of shapes
-	shapeKinds int                           // len(kinds) when shapes was made
+	entries    []mixEntry                            // of Mix, when shapes and arrivals were made
+	shapes     []shape                               // one for each of entries
+	smallest   shape                                 // the minimum of each amount, over all shapes with GPUs
+	arrivals   [sequenceCount][sequenceLength]uint16 // simulated sequences of future requests, as indexes of shapes
+	shapeKinds int                                   // len(kinds) when shapes was made
 
 	kinds   map[fit.Hardware]int16 // number of each kind of device that the hosts have had
 	samples []gpu.Device           // one device of each kind
@@ -75,8 +75,8 @@ type pricedShape struct {
 }
 
 const (
-	fillCount  = 16
-	fillLength = 64
+	sequenceCount  = 16
+	sequenceLength = 64
 	// maxSummaries is the largest number of host summaries in the cache of wastes.
 	maxSummaries = 1 << 16
 )
@@ -193,12 +193,12 @@ func (s *Scorer) waste(h summary) float64 {
 	for i := range s.arrivals {
 		sum += s.unusedAfter(h, &s.arrivals[i])
 	}
-	w := float64(sum) / fillCount
+	w := float64(sum) / sequenceCount
 	s.wastes[h] = w
 	return w
 }
 
-func (s *Scorer) unusedAfter(h summary, arrivals *[fillLength]uint16) int {
+func (s *Scorer) unusedAfter(h summary, arrivals *[sequenceLength]uint16) int {
 	for _, i := range arrivals {
 		if h.cpu < s.smallest.cpu || h.memory < s.smallest.memory || h.idleDevices == 0 && h.partlyFree[0] < s.smallest.milli {
 			break // no shape with GPUs fits any more
@@ -227,7 +227,7 @@ func (s *Scorer) loadMix() {
 	// as often as in the mix, without random numbers.
 	for i := range s.arrivals {
 		for j := range s.arrivals[i] {
-			_, at := math.Modf(float64(j)*math.Phi + float64(i)/fillCount)
+			_, at := math.Modf(float64(j)*math.Phi + float64(i)/sequenceCount)
 			s.arrivals[i][j] = s.shapeAt(at)
 		}
 	}
