@@ -49,7 +49,8 @@ func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 		l.Size = len(l.indexes)
 	}
 	for _, p := range s.Sweep {
-		if l.Size *= len(p.Values); l.Size > MaxArraySize {
+		l.Size *= len(p.Values)
+		if l.Size > MaxArraySize {
 			return nil, tooLargeError()
 		}
 	}

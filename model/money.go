@@ -64,7 +64,8 @@ func ParseUSD(field, text string) (micro int64, err error) {
 	if currency == "" {
 		number = strings.TrimSuffix(number, "USD")
 	}
-	if currency = strings.TrimSpace(currency); currency != "" && currency != "USD" {
+	currency = strings.TrimSpace(currency)
+	if currency != "" && currency != "USD" {
 		return 0, InvalidField(field, "%.40q is in %.20q: amounts are in USD", text, currency)
 	}
 	whole, frac, hasPoint := strings.Cut(number, ".")

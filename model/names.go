@@ -78,7 +78,8 @@ func ValidateDomain(field, s string) error {
 // digit of ASCII, or the form of an id.
 func Slugify(name string) string {
 	slug := strings.TrimLeft(nonLabelText.ReplaceAllString(strings.ToLower(name), "-"), "-")
-	if slug = strings.TrimRight(slug[:min(len(slug), MaxSlug)], "-"); idForm.MatchString(slug) {
+	slug = strings.TrimRight(slug[:min(len(slug), MaxSlug)], "-")
+	if idForm.MatchString(slug) {
 		return ""
 	}
 	return slug

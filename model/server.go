@@ -70,7 +70,8 @@ func NormalizeServerAddresses(field string, addresses []string) (all []string, _
 		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || !isHost || len(host) > 253 {
 			return nil, InvalidField(field, "%.80q is no DNS name or IP address, such as berth.example.org, 10.0.0.1 or 10.0.0.1:7181", address)
 		}
-		if address = net.JoinHostPort(host, port); !slices.Contains(all, address) {
+		address = net.JoinHostPort(host, port)
+		if !slices.Contains(all, address) {
 			all = append(all, address)
 		}
 	}

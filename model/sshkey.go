@@ -85,7 +85,8 @@ func (s *RunSpec) SplitSSHKeys() (publicKeys []string, others []process.EnvVar) 
 			continue
 		}
 		for line := range strings.Lines(e.Value) {
-			if line = strings.TrimSpace(line); line != "" {
+			line = strings.TrimSpace(line)
+			if line != "" {
 				publicKeys = append(publicKeys, line)
 			}
 		}

@@ -59,7 +59,8 @@ func (r *round) liftForBackfill(limit time.Duration) (lifted []*reservedPlace) {
 func (r *round) backfillOrMakeSlice(d *demand) (decision Decision, options []sliceOption, ok bool) {
 	if lifted := r.liftForBackfill(d.request.TimeLimit); lifted != nil {
 		defer r.impose(lifted...)
-		if decision, ok = r.placeOnFree(d); ok {
+		decision, ok = r.placeOnFree(d)
+		if ok {
 			decision.IsBackfill = decision.Reason == nil
 			return decision, nil, true
 		}

@@ -58,7 +58,8 @@ func choosePreferred(c candidate) (chosen []int, sum preference) {
 		byPreference[p] = append(byPreference[p], i)
 	}
 	for p, free := range slices.Backward(byPreference[:]) {
-		if rest.count = min(len(free), c.demand.count-len(chosen)); rest.count > 0 {
+		rest.count = min(len(free), c.demand.count-len(chosen))
+		if rest.count > 0 {
 			chosen = append(chosen, chooseDevices(candidate{host: c.host, demand: &rest, freeDevices: free})...)
 			sum += preference(p * rest.count)
 		}

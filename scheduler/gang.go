@@ -32,7 +32,8 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 		failure = r.placeGang(members, decisions)
 	}
 	if reclaiming := r.reclaimForGang(members, failure); reclaiming != nil {
-		if decisions = reclaiming; !decisions[0].HasReservedPlace { // a limit prevents the start
+		decisions = reclaiming
+		if !decisions[0].HasReservedPlace { // a limit prevents the start
 			return decisions
 		}
 	} else if failure.reason != nil {

@@ -195,7 +195,8 @@ func (h *host) withoutRuns(demand *demand) host {
 		if d.IsBeingTested() { // a test ends soon, like a run
 			d.Reason = ""
 		}
-		if d.Holders = nil; !demand.hasMultiGPUFault(h, i) {
+		d.Holders = nil
+		if !demand.hasMultiGPUFault(h, i) {
 			node.Devices = append(node.Devices, d)
 		}
 	}

@@ -13,7 +13,8 @@ import (
 // the node of its volume, bestFit chooses the host. The GPUs of an admin's reservation go before any cost
 // (findPreferred).
 func findCheapest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen []int) {
-	if best, chosen, _ = findPreferred(hosts, d); best != nil {
+	best, chosen, _ = findPreferred(hosts, d)
+	if best != nil {
 		return best, chosen
 	}
 	scored := scoredHosts{hosts, d}

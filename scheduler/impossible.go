@@ -31,7 +31,8 @@ func explainImpossibleRuns(hosts []host, d *demand, runs int) *Reason {
 	d.acceptsNewSlice = d.acceptsNewSlice && runs == 1
 	possible := 0
 	for i := range hosts {
-		if possible += d.maxRunsOn(hosts[i].ifAccepted()); possible >= runs {
+		possible += d.maxRunsOn(hosts[i].ifAccepted())
+		if possible >= runs {
 			return nil
 		}
 	}

@@ -50,7 +50,8 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	if len(r.keptPlaces) == 0 || r.view.Run(request.Run) == nil {
 		return decision, false
 	}
-	if decision, ok = r.restartDecisions[request.Run]; ok {
+	decision, ok = r.restartDecisions[request.Run]
+	if ok {
 		return decision, true
 	}
 	members := []*model.Run{r.view.Run(request.Run)}
@@ -62,7 +63,8 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	}
 	for _, m := range members {
 		d := r.fillKeptPlace(r.keptPlaceOf(m), newDemand(new(RequestForRun(r.view, m))))
-		if r.restartDecisions[m.ID] = d; d.Reason != nil {
+		r.restartDecisions[m.ID] = d
+		if d.Reason != nil {
 			for _, m := range members {
 				r.restartDecisions[m.ID] = Decision{Run: m.ID, Reason: d.Reason}
 			}
@@ -78,7 +80,8 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	h := &r.hosts[k.hostIndex]
 	trial, isKept := h.clone(), func(a *allocation) bool { return a.run == k.run }
 	if res := r.reservedPlaceOn(h); res != nil {
-		if trial = res.unreserved.clone(); !slices.ContainsFunc(res.earliest.blockers, isKept) {
+		trial = res.unreserved.clone()
+		if !slices.ContainsFunc(res.earliest.blockers, isKept) {
 			trial.free = h.free
 		}
 	}

@@ -50,7 +50,8 @@ func (r *limitRooms) waitForRoom(request *Request) *Reason {
 	shortage, isKnown := r.shortages[key]
 	if !isKnown {
 		run := r.view.Run(request.Run)
-		if shortage = state.FindGPUShortage(r.view, run); shortage != nil {
+		shortage = state.FindGPUShortage(r.view, run)
+		if shortage != nil {
 			r.keepRoom(run, request, shortage)
 		}
 		r.shortages[key] = shortage
@@ -93,7 +94,8 @@ func (r *limitRooms) findLimitBlockers(request *Request, shortage *state.GPUShor
 	})
 	missing := shortage.MissingMilli
 	for i, a := range all {
-		if missing -= a.run.Resources.GPUMilli(); missing <= 0 {
+		missing -= a.run.Resources.GPUMilli()
+		if missing <= 0 {
 			return all[:i+1]
 		}
 	}

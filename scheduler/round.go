@@ -177,7 +177,8 @@ func (r *round) findPlace(request *Request) Decision {
 	}
 	reason, expected := r.explain(d), (*model.ExpectedPlace)(nil)
 	if !reason.Final() {
-		if decision, ok = r.reserve(d, reason); ok {
+		decision, ok = r.reserve(d, reason)
+		if ok {
 			return decision
 		}
 		expected = decision.Expected
@@ -203,7 +204,8 @@ func (r *round) placeOnFree(d *demand) (decision Decision, ok bool) {
 	if reason := r.waitForOtherPlace(d, h, chosen); reason != nil {
 		return r.refuse(d.request, reason), true
 	}
-	if decision = r.admit(newDecision(d, h, chosen)); decision.Reason == nil {
+	decision = r.admit(newDecision(d, h, chosen))
+	if decision.Reason == nil {
 		r.allocate(h, d, chosen)
 	}
 	return decision, true

@@ -252,7 +252,8 @@ func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 			}
 			s.hosts[i].release(a)
 			s.ended = append(s.ended, endedRun{allocation: a, isStopped: !a.hasEnd() || a.endsBy.After(s.now)})
-			if hasEnded = true; a.run.Phase.IsActive() {
+			hasEnded = true
+			if a.run.Phase.IsActive() {
 				s.count(a.run, -1)
 			}
 		}

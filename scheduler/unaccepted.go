@@ -57,7 +57,8 @@ func explainUnacceptedGang(hosts []host, d *demand, size int) *Reason {
 	possible, text := 0, ""
 	for i := range hosts {
 		members := d.maxRunsOn(hosts[i].ifAccepted())
-		if possible = min(size, possible+members); members > d.maxRunsOn(&hosts[i]) {
+		possible = min(size, possible+members)
+		if members > d.maxRunsOn(&hosts[i]) {
 			text = unacceptedText(hosts[i].node)
 		}
 	}

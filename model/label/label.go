@@ -117,7 +117,8 @@ func Parse(text string) (s Selector, err error) {
 			key, isNegated = strings.CutSuffix(before, "!")
 			key, value = strings.TrimSpace(key), after
 		}
-		if value = strings.TrimSpace(value); key == "" || value == "" || strings.ContainsFunc(key+value, isInvalidCharacter) {
+		value = strings.TrimSpace(value)
+		if key == "" || value == "" || strings.ContainsFunc(key+value, isInvalidCharacter) {
 			return nil, fmt.Errorf("%.70q is none of KEY=VALUE, KEY!=VALUE and the name of a node, as in pool=teaching or gpu-1,gpu-2", word)
 		}
 		at := slices.IndexFunc(s, func(t Term) bool { return t.Key == strings.ToLower(key) && t.IsNegated == isNegated })

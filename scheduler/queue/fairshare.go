@@ -139,7 +139,8 @@ func (f *fairShare) takeTurns(runs []*model.Run) {
 		} else {
 			u.jobs = append(u.jobs, r)
 		}
-		if u.ages = append(u.ages, i); len(u.ages) == 1 {
+		u.ages = append(u.ages, i)
+		if len(u.ages) == 1 {
 			f.updateUser(u)
 		}
 	}

@@ -34,7 +34,8 @@ func Eligible(view state.View, now time.Time, report func(*model.Run, state.Sugg
 		hasShortage := false
 		if key := (admissionKey{r.Workspace, r.User, r.Array, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth}); key != lastKey {
 			known := false
-			if denial, known = denials[key]; !known {
+			denial, known = denials[key]
+			if !known {
 				denial = view.CheckAdmission(r, nil, now)
 				denials[key] = denial
 				hasShortage = denial != nil && denial.Code == model.CodeConcurrency && state.FindGPUShortage(view, r) != nil

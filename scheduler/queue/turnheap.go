@@ -22,7 +22,8 @@ func (k *turnKey) key() *turnKey { return k }
 // put adds an item, or changes the key of an item.
 func (h *turnHeap[T]) put(item T, score float64, age int) {
 	k := item.key()
-	if k.score, k.age = score, age; k.isInHeap {
+	k.score, k.age = score, age
+	if k.isInHeap {
 		heap.Fix(h, k.index)
 		return
 	}

@@ -101,7 +101,8 @@ func (g *hostGroups) remove(host int) {
 	}
 	g.byHost[host] = nil
 	i, _ := slices.BinarySearch(group.hosts, host)
-	if group.hosts = slices.Delete(group.hosts, i, i+1); len(group.hosts) > 0 {
+	group.hosts = slices.Delete(group.hosts, i, i+1)
+	if len(group.hosts) > 0 {
 		return
 	}
 	last := g.all[len(g.all)-1]

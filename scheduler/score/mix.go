@@ -41,7 +41,8 @@ func (m *Mix) Add(r model.Resources) {
 	r.StorageMiB = 0    // a lack of storage rarely leaves GPUs unused
 	r.NodeSelector = "" // scores don't know labels
 	m.counts[r]++
-	if m.total++; m.total == maxRequests {
+	m.total++
+	if m.total == maxRequests {
 		m.halve()
 	}
 	if m.total >= MinRequests && m.total-m.entriesTotal >= min(updateInterval, m.entriesTotal/2) {
@@ -65,7 +66,8 @@ func (m *Mix) GPUTypeFrequencies() map[string]float64 {
 func (m *Mix) halve() {
 	m.total, m.entriesTotal = 0, 0
 	for r, n := range m.counts {
-		if n /= 2; n == 0 {
+		n /= 2
+		if n == 0 {
 			delete(m.counts, r)
 		} else {
 			m.counts[r] = n

@@ -92,7 +92,8 @@ func (s *Scorer) Prepare(hosts Hosts) bool {
 	}
 	s.updateGroups(hosts)
 	isNewMix := len(s.entries) == 0 || &s.entries[0] != &s.Mix.entries[0]
-	if s.choices++; isNewMix || s.choices > hosts.Len()/16 {
+	s.choices++
+	if isNewMix || s.choices > hosts.Len()/16 {
 		s.refresh(isNewMix)
 	}
 	return true
@@ -237,7 +238,8 @@ func (s *Scorer) loadMix() {
 // interval as long as its frequency.
 func (s *Scorer) shapeAt(at float64) uint16 {
 	for i := range s.shapes {
-		if at -= s.shapes[i].frequency; at <= 0 {
+		at -= s.shapes[i].frequency
+		if at <= 0 {
 			return uint16(i)
 		}
 	}
