@@ -28,7 +28,8 @@ func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (e
 	} else {
 		c.Cluster, c.GPUHistory, c.Sender = apiCluster{d.Server, addAddresses}, d.gpuHistory, d.sender
 	}
-	if d.API, err = NewAPI(c); err == nil && d.Server != nil {
+	d.API, err = NewAPI(c)
+	if err == nil && d.Server != nil {
 		d.Server.SetAPI(d.API.ForwardedHandler())
 	}
 	return err

@@ -49,7 +49,8 @@ func (d *Daemon) openServer() error {
 	if d.Server, err = cluster.Open(d.clusterConfig()); err != nil {
 		return err
 	}
-	d.node, d.view, d.Ready, d.agentClient = d.Server, d.Server.View, d.Server.Ready(), d.Server.AgentServer(d.config.NodeID)
+	d.node, d.view, d.Ready = d.Server, d.Server.View, d.Server.Ready()
+	d.agentClient = d.Server.AgentServer(d.config.NodeID)
 	d.snapshots = backup.NewSchedule(settings.Snapshots, d.logOf("snapshots"), d.view, func() uint64 { return d.Server.Status().Term })
 	return nil
 }
@@ -57,7 +58,9 @@ func (d *Daemon) openServer() error {
 func (d *Daemon) clusterConfig() cluster.Config {
 	c := d.config.Cluster
 	c.Dir, c.NodeID, c.Name, c.Version, c.Now = d.config.Dir, d.config.NodeID, d.config.Name, d.config.Version, d.config.Now
-	c.Store, c.Log, c.GPUHistory, c.EventLog = cmp.Or(c.Store, state.New()), d.logOf("cluster"), d.gpuHistory.Export, d.eventLog
+	c.Store = cmp.Or(c.Store, state.New())
+	c.Log = d.logOf("cluster")
+	c.GPUHistory, c.EventLog = d.gpuHistory.Export, d.eventLog
 	c.Prepare, c.OnHeartbeat = d.leader.Prepare, d.leader.RecordHeartbeat
 	c.RunLeader = func(ctx context.Context, term uint64) error { return d.leader.Run(ctx, d.Server, term) }
 	return c

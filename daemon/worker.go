@@ -19,7 +19,9 @@ func (d *Daemon) openWorker() (err error) {
 	d.worker.AllowPromotion(d.config.Cluster.Listen, d.config.Cluster.Advertise, d.config.CheckPromotion)
 	ready := make(chan struct{})
 	close(ready)
-	d.node, d.view, d.Ready, d.agentClient = d.worker, state.New().View, ready, d.worker
+	d.Ready = ready           // a worker has no log to replay
+	d.view = state.New().View // stays empty
+	d.node, d.agentClient = d.worker, d.worker
 	d.snapshots = &backup.Schedule{} // a worker has no state to save
 	return nil
 }

@@ -19,7 +19,9 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 		warnings = append(warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: code, Text: text})
 	}
 	now := m.readCounters()
-	hour, short, recent := m.samples.oldest(now, time.Hour), m.samples.oldest(now, shortWindow), m.samples.oldest(now, reportWindow)
+	hour := m.samples.oldest(now, time.Hour)
+	short := m.samples.oldest(now, shortWindow)
+	recent := m.samples.oldest(now, reportWindow)
 	if hour.term > 0 && now.term > hour.term+maxElections && m.isLeader() {
 		warn("leader_changes_often",
 			message.New("the servers have held %d elections in the last hour", now.term-hour.term).

@@ -63,7 +63,8 @@ func (k *Key) Family(all iter.Seq[*Key]) []*Key {
 	for i := 0; i < len(family); i++ {
 		for _, other := range issued[family[i].ID] {
 			if !isSeen[other.ID] {
-				family, isSeen[other.ID] = append(family, other), true
+				family = append(family, other)
+				isSeen[other.ID] = true
 			}
 		}
 	}

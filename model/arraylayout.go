@@ -139,10 +139,12 @@ func (l *ArrayLayout) Position(ref string) (position int, exists bool) {
 func (l *ArrayLayout) Values(position int) map[string]string {
 	values := map[string]string{indexParameter: strconv.Itoa(position)}
 	if n := len(l.indexes); n > 0 {
-		values[indexParameter], position = strconv.Itoa(l.indexes[position%n]), position/n
+		values[indexParameter] = strconv.Itoa(l.indexes[position%n])
+		position /= n
 	}
 	for _, p := range slices.Backward(l.sweep) {
-		values[p.Name], position = p.Values[position%len(p.Values)], position/len(p.Values)
+		values[p.Name] = p.Values[position%len(p.Values)]
+		position /= len(p.Values)
 	}
 	return values
 }

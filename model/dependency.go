@@ -89,7 +89,8 @@ func ParseDependencies(text string) (all []Dependency, err error) {
 
 func parseDependency(item string) (jobs []string, condition DependencyCondition, err error) {
 	first, rest, hasColon := strings.Cut(item, ":")
-	switch condition = DependencyCondition(rest); {
+	condition = DependencyCondition(rest)
+	switch {
 	case !hasColon:
 		return []string{first}, AfterOK, nil
 	case condition == AfterOK || condition == AfterAny:

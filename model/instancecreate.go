@@ -53,7 +53,8 @@ func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec 
 		return spec, nil, nil, err
 	}
 	// In a request, ${name} is literal.
-	requested, values := r.mapTexts(func(_, text string, _ bool) string { return escape(text) }), map[string]string{}
+	requested := r.mapTexts(func(_, text string, _ bool) string { return escape(text) })
+	values := map[string]string{}
 	maps.Copy(values, r.Template.Variables)
 	if r.Image != "" && isVariable(t.Image) { // the image becomes the value of the variable, whose options may limit the choice
 		name := placeholderNames(t.Image)[0]
@@ -66,10 +67,11 @@ func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec 
 	merged.Probe = t.probeWithPortName()
 	Overlay(&merged.Spec, &requested)
 	before, now := t.variableUses(), merged.variableUses()
-	return merged.withOptionalVariables(func(v Variable) bool {
+	isNoLongerUsed := func(v Variable) bool {
 		isUse := func(use variableUse) bool { return use.name == v.Name }
 		return slices.ContainsFunc(before, isUse) && !slices.ContainsFunc(now, isUse)
-	}).Render(values, random)
+	}
+	return merged.withOptionalVariables(isNoLongerUsed).Render(values, random)
 }
 
 // isVariable reports whether a text is only a variable, such as "${image}".

@@ -8,8 +8,9 @@ const (
 
 // JobStatus returns the status, but JobSucceeded or JobCancelled for a stopped job that was started.
 func (i *Instance) JobStatus() string {
+	countsAsStarted := i.Run != "" || i.JobArray != nil || i.Array != "" // arrays and their members can end without a run
 	switch {
-	case i.Kind != KindJob || i.Status != StatusStopped || i.Run == "" && i.JobArray == nil && i.Array == "":
+	case i.Kind != KindJob || i.Status != StatusStopped || !countsAsStarted:
 		return string(i.Status)
 	case i.Reason == ReasonExited, i.Reason == ReasonLauncherEnded:
 		return JobSucceeded

@@ -23,13 +23,14 @@ func overlay(below, layer reflect.Value) {
 		case from.Kind() == reflect.Struct && layerTypes[from.Type()] != nil:
 			overlay(to, from)
 		case from.Kind() == reflect.Pointer && to.Kind() == from.Kind() && layerTypes[from.Type().Elem()] != nil && !to.IsNil():
+			// Both have a nested object, such as a probe: merge into a copy.
 			merged := reflect.New(from.Type().Elem())
 			merged.Elem().Set(to.Elem())
 			overlay(merged.Elem(), from.Elem())
 			to.Set(merged)
-		case from.Kind() == reflect.Pointer && to.Kind() != from.Kind():
+		case from.Kind() == reflect.Pointer && to.Kind() != from.Kind(): // such as *int64 into int64
 			setFinalOption(to, from.Elem(), o.zero)
-		case from.Kind() == reflect.String && below.Type() != layer.Type():
+		case from.Kind() == reflect.String && below.Type() != layer.Type(): // a text into the final options
 			setFinalOption(to, from, o.zero)
 		case from.Kind() == reflect.Slice && hasKeys(from.Type()):
 			to.Set(mergeLists(to, from))
@@ -121,9 +122,11 @@ func mergeLists(below, layer reflect.Value) reflect.Value {
 		key, _ := keyOf(below.Index(i).Interface())
 		indexByKey[key] = i
 	}
-	for _, publishes := range []bool{false, true} {
+	for _, publishes := range []bool{false, true} { // ports without a number come last, when the named port is there
 		for _, item := range layer.Seq2() {
-			if port, isPort := item.Interface().(Port); (isPort && port.Number == "") != publishes {
+			port, isPort := item.Interface().(Port)
+			onlyPublishes := isPort && port.Number == ""
+			if onlyPublishes != publishes {
 				continue
 			}
 			key, _ := keyOf(item.Interface())

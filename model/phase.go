@@ -26,11 +26,11 @@ var phaseOrder = map[Phase]int{
 }
 
 // IsTerminal reports whether the run has ended.
-func (p Phase) IsTerminal() bool { return phaseOrder[p] == 7 }
+func (p Phase) IsTerminal() bool { return phaseOrder[p] == phaseOrder[PhaseLost] }
 
 // IsActive reports whether the run is assigned to a node and counts for concurrency limits: all
 // phases from assigned to stopping.
-func (p Phase) IsActive() bool { return phaseOrder[p] >= 2 && phaseOrder[p] <= 6 }
+func (p Phase) IsActive() bool { return PhasePending.CanBecome(p) && !p.IsTerminal() }
 
 // CanBecome reports whether a run may change from phase p to next. Only later phases are
 // allowed, and none after a terminal phase.

@@ -19,9 +19,11 @@ type Remedy struct {
 func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
 	var r *Remedy
 	var flag string
+	// double sets r and flag. had is the value of the run, and has is the value that the instance has by now.
 	double := func(field, name, noun string, had, has, most int64, format func(int64) string) {
 		if value := max(has, min(2*had, most)); value > had {
-			r, flag = &Remedy{Field: field, Value: value, Amount: words.Amount(field, value) + " " + noun}, "--"+name+" "+format(value)
+			r = &Remedy{Field: field, Value: value, Amount: words.Amount(field, value) + " " + noun}
+			flag = "--" + name + " " + format(value)
 		}
 	}
 	had, has := &run.Resources, &i.Resources

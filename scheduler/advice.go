@@ -21,7 +21,9 @@ type change struct {
 // Each piece of advice is the result of a simulation. Of each kind of change, advise returns the smallest change with
 // which the run starts now, or else the smallest change that helps.
 func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
-	now, work := o.present.now, 0
+	now := o.present.now
+	work := 0 // of all simulations together, which maxWork limits
+	// startWith simulates the queue with a change, up to the time before. The result is zero if the change doesn't help.
 	startWith := func(c change, before time.Time) time.Time {
 		run, queue := o.queue[at], slices.Clone(o.simulatedQueue())
 		for i, other := range queue {
@@ -42,15 +44,17 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 		return time.Time{} // for example, lent GPUs come back no sooner for a smaller run
 	}
 	for _, kind := range possibleChanges(o.queue[at], o.present.hosts) {
-		best, before := startWith(kind[len(kind)-1], expected), expected
+		smaller, largest := kind[:len(kind)-1], kind[len(kind)-1]
+		best := startWith(largest, expected)
 		if best.IsZero() {
 			continue
 		}
+		before := expected
 		if best.Equal(now) {
 			before = now
 		}
-		advice := model.Advice{Flags: kind[len(kind)-1].flags, StartsAt: best.UTC()}
-		for _, c := range kind[:len(kind)-1] {
+		advice := model.Advice{Flags: largest.flags, StartsAt: best.UTC()}
+		for _, c := range smaller {
 			if start := startWith(c, before); !start.IsZero() {
 				advice = model.Advice{Flags: c.flags, StartsAt: start.UTC()}
 				break

@@ -11,7 +11,8 @@ import (
 // findBlockers returns the runs that must end before a request fits, on the host that is likely to get free first.
 // Reserved places count as free. The result is empty if no run is in the way, or if the ends of runs wouldn't help.
 func (r *round) findBlockers(request *Request) []*allocation {
-	defer r.impose(r.lift(func(*reservedPlace) bool { return true })...)
+	lifted := r.lift(func(*reservedPlace) bool { return true })
+	defer r.impose(lifted...)
 	if request.Gang != "" {
 		return r.findGangBlockers(r.view.Gang(request.Gang))
 	}
@@ -74,7 +75,8 @@ type blockedKey struct {
 // blockersToTell returns the ids of the runs whose owners are told of a waiting run: interactive runs, and jobs that
 // belong to other users and won't end soon. Of equal waiting runs, only the first run in the queue gets such a list.
 func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (ids []string) {
-	if len(r.blockedRequests) >= maxBlockedRequests || d.Reason == nil || !slices.Contains(shortageWaits, d.Reason.Code) || len(d.Preparation.Preempt) > 0 {
+	waitsForEnds := d.Reason != nil && slices.Contains(shortageWaits, d.Reason.Code) && len(d.Preparation.Preempt) == 0
+	if !waitsForEnds || len(r.blockedRequests) >= maxBlockedRequests {
 		return nil
 	}
 	key := blockedKey{request.fitKey(), state.WaitPolicyOf(r.view, run)}

@@ -37,7 +37,10 @@ func (c *hostCalendar) preferenceFor(o *fit.Occupant, uuid string) (p preference
 // findPreferred returns the host and the GPUs with the highest sum of preferences; nil: the run can get no GPU of a
 // reservation.
 func findPreferred(hosts []host, d *demand) (best *host, chosen []int, sum preference) {
-	for i := 0; i < len(hosts) && d.request.calendarInput.hasReservations && d.count > 0; i++ {
+	if !d.request.calendarInput.hasReservations || d.count <= 0 {
+		return nil, nil, preferNone
+	}
+	for i := range hosts {
 		h := &hosts[i]
 		if h.calendar.Calendar == nil || !d.fitsOn(h) {
 			continue
@@ -73,8 +76,10 @@ func choosePreferred(c candidate) (chosen []int, sum preference) {
 // its turn in the queue, and so do the later runs of this holder.
 func (r *round) placeReservationHolders(waiting []*model.Run) {
 	for res := range state.Reservations(r.view) {
-		for i := 0; i < len(waiting) && res.Covers(r.now); i++ {
-			run := waiting[i]
+		if !res.Covers(r.now) {
+			continue
+		}
+		for _, run := range waiting {
 			if _, isDecided := r.calendar.holders[run.ID]; isDecided || !res.IsHeldBy(run.Workspace, run.User) || !couldUse(run, res) {
 				continue
 			}

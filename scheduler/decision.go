@@ -26,7 +26,8 @@ func newSuggestion(d Decision) state.Suggestion {
 	}
 	s := d.Preparation
 	s.Reason, s.Message = string(d.Reason.Code), cmp.Or(d.Reason.Summary, d.Reason.Message)
-	s.Impossible, s.PlaceReserved = d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode, d.HasReservedPlace
+	s.Impossible = d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode // a change of labels must not end a waiting run
+	s.PlaceReserved = d.HasReservedPlace
 	return s
 }
 

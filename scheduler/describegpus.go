@@ -15,10 +15,12 @@ func (c candidate) describeGPUs() string {
 	broken, tested, drained := 0, 0, c.describeDrains()
 	for i := range h.devices {
 		info := &h.node.Devices[i]
-		if c.competesForGPUs(i) && info.IsBeingTested() {
+		switch {
+		case !c.competesForGPUs(i):
+		case info.IsBeingTested():
 			tested++
-		} else if c.competesForGPUs(i) && h.devices[i].status&^fit.DeviceReleasing != 0 &&
-			info.Unusable == "" && !info.Missing && !info.Unaccepted && !info.IsDrained() {
+		case info.Unusable != "", info.Missing, info.Unaccepted, info.IsDrained(): // out of use, but not counted as broken
+		case h.devices[i].status&^fit.DeviceReleasing != 0:
 			broken++
 		}
 	}
@@ -29,7 +31,8 @@ func (c candidate) describeGPUs() string {
 		}
 		return fmt.Sprintf("%s has no free %s, and no GPU there has room for another", h.node.Name, kind) + drained
 	}
-	if free == 0 && broken+tested == 0 && drained == "" && c.multiGPUFaults == 0 && reserved == 0 && d.wantsWholeDevices() {
+	hasRemarks := broken+tested+reserved+c.multiGPUFaults > 0 || drained != ""
+	if free == 0 && !hasRemarks && d.wantsWholeDevices() {
 		switch c.matching {
 		case 1:
 			return fmt.Sprintf("the only %s of %s is taken", kind, h.node.Name)
@@ -82,8 +85,9 @@ func describeDrainsInTheWay(hosts []host, d *demand) string {
 func (c candidate) describeDrains() string {
 	var drained []*gpu.Device
 	for i := range c.host.devices {
-		if info := &c.host.node.Devices[i]; c.host.devices[i].status&fit.DeviceDrained != 0 &&
-			info.Parent == "" && !info.Missing && (c.competesForGPUs(i) || c.offersNewSlice && len(info.MIGProfiles) > 0) {
+		info := &c.host.node.Devices[i]
+		isDrainedGPU := c.host.devices[i].status&fit.DeviceDrained != 0 && info.Parent == "" && !info.Missing
+		if isDrainedGPU && (c.competesForGPUs(i) || c.offersNewSlice && len(info.MIGProfiles) > 0) {
 			drained = append(drained, info)
 		}
 	}

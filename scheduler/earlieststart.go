@@ -121,14 +121,15 @@ func (h *host) findEarliestStart(d *demand) *earliestStart {
 	later, hasPreempted := h.afterTests(), false
 	if d.fitsOn(&later) { // the run waits for a test, or for the other members of its gang
 		e := h.newEarliestStart(&later, d)
-		e.start = time.Unix(0, 0)
+		e.start = time.Unix(0, 0) // a known start, before all others
 		return e
 	}
 	var ended []*allocation
 	for i := range h.forecast.allocations {
 		a := &h.forecast.allocations[i]
 		later.release(a)
-		ended, hasPreempted = append(ended, a), hasPreempted || a.run.StopReason == model.ReasonPreempted
+		ended = append(ended, a)
+		hasPreempted = hasPreempted || a.run.StopReason == model.ReasonPreempted
 		later.calendar.start = a.endsBy
 		if !d.fitsOn(&later) {
 			continue

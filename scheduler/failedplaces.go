@@ -31,7 +31,8 @@ func findBest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen
 		return best, chosen
 	}
 	defer func() { d.avoids = avoidNothing }()
-	for _, d.avoids = range []avoidance{avoidHosts, avoidGPUs} {
+	for _, avoids := range []avoidance{avoidHosts, avoidGPUs} {
+		d.avoids = avoids
 		if h, devices := findCheapest(hosts, scores, d); h != nil {
 			return h, devices
 		}

@@ -117,7 +117,8 @@ var multiGPUFilter = &filter{
 	available: func(c candidate) int64 { return int64(c.matching - c.multiGPUFaults) },
 	capacity:  kindFilter.capacity,
 	describe: func(c candidate) string {
-		return fmt.Sprintf("has %d of %d %s with a fault that allows only runs with one GPU (berth device ls)", c.multiGPUFaults, c.matching, kindText(c.demand, c.matching))
+		return fmt.Sprintf("has %d of %d %s with a fault that allows only runs with one GPU (berth device ls)",
+			c.multiGPUFaults, c.matching, kindText(c.demand, c.matching))
 	},
 }
 

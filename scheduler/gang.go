@@ -13,7 +13,8 @@ import (
 // members, or none of them.
 func (r *round) placeMember(request *Request) Decision {
 	if _, known := r.gangDecisions[request.Run]; !known {
-		defer r.imposeOwnPlaces(request.User)()
+		liftOwnPlaces := r.imposeOwnPlaces(request.User)
+		defer liftOwnPlaces()
 		for _, d := range r.placeOrReserveGang(request) {
 			r.gangDecisions[d.Run] = d
 			r.useGuarantee(request, &d)
@@ -31,16 +32,21 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	if failure.reason == nil {
 		failure = r.placeGang(members, decisions)
 	}
-	if reclaiming := r.reclaimForGang(members, failure); reclaiming != nil {
+	reclaiming := r.reclaimForGang(members, failure)
+	switch {
+	case reclaiming != nil && !reclaiming[0].HasReservedPlace: // a limit prevents the start
+		return reclaiming
+	case reclaiming != nil:
 		decisions = reclaiming
-		if !decisions[0].HasReservedPlace { // a limit prevents the start
-			return decisions
-		}
-	} else if failure.reason != nil {
+	case failure.reason != nil:
 		for i, m := range members {
 			decisions[i] = Decision{Run: m.ID, Reason: failure.reason}
 		}
-		if failure.fitting == len(members) || failure.reason.Final() || !r.reserveGang(members, decisions, failure.fitting) {
+		if failure.fitting == len(members) || failure.reason.Final() { // reserved places wouldn't help
+			return decisions
+		}
+		isReserved := r.reserveGang(members, decisions, failure.fitting)
+		if !isReserved {
 			return decisions
 		}
 	}
@@ -131,7 +137,8 @@ func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failur
 		d := newDemand(&requests[i])
 		h, chosen := findBest(r.hosts, r.scores, d)
 		if h == nil && requests[i].Node != "" && state.MayFollowGang(r.view, members[i]) {
-			requests[i], order = requests[i].withoutVolume(), append(order, i)
+			requests[i] = requests[i].withoutVolume()
+			order = append(order, i) // try the member again, on all hosts
 			continue
 		}
 		if h == nil {

@@ -57,7 +57,8 @@ func (r *round) withoutHost(avoided *fit.GangHost, try func() bool) bool {
 	var excluded []int
 	for i := range r.hosts {
 		if h := &r.hosts[i]; !h.isExcluded && (h.node.ID == avoided.ID || !avoided.HasAddress() && !h.node.Gang.HasAddress()) {
-			h.isExcluded, excluded = true, append(excluded, i)
+			h.isExcluded = true
+			excluded = append(excluded, i)
 		}
 	}
 	defer func() {

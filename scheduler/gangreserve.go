@@ -40,7 +40,8 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fitting 
 		return false
 	}
 	r.gangsChecked++
-	reason, goesFirst := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(members), fitting), r.markOwnPlace(members[0].User, reservedPlaces...)
+	reason := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(members), fitting)
+	goesFirst := r.markOwnPlace(members[0].User, reservedPlaces...)
 	if cause := decisions[0].Reason; cause.Code == CodeGangUnreachable {
 		reason.Message, reason.Summary = reason.Message+"; "+cause.Message, reason.Summary+"; "+cause.Message
 	}
@@ -67,8 +68,9 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	for _, res := range reservedPlaces {
 		names = append(names, res.unreserved.node.Name)
 	}
-	if more := len(names) - 4; more > 0 {
-		names = append(names[:4], fmt.Sprintf("%d more", more))
+	const maxNames = 4
+	if more := len(names) - maxNames; more > 0 {
+		names = append(names[:maxNames], fmt.Sprintf("%d more", more))
 	}
 	text, end := fmt.Sprintf("%s %s reserved for its gang until all %d members fit", strings.Join(names, ", "), isOrAre(len(names) == 1), size), ""
 	switch e := reservedPlaces[0].earliest; {
@@ -86,14 +88,15 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 	start, known, byPreemption := time.Time{}, true, false
 	for i := range slices.Backward(slots) {
 		s := &slots[i]
-		known, byPreemption = known && !s.earliest.start.IsZero(), byPreemption || s.earliest.byPreemption
+		known = known && !s.earliest.start.IsZero()
+		byPreemption = byPreemption || s.earliest.byPreemption
 		if s.earliest.start.After(start) {
 			start = s.earliest.start
 		}
 		if placeAt(reservedPlaces, s.host) != nil {
 			continue // the last slot of a host has the sum of all members there
 		}
-		e := *s.earliest
+		e := *s.earliest // a copy, because the host has the original in a cache
 		s.earliest = &e
 		reservedPlaces = append(reservedPlaces, &reservedPlace{request: s.demand.request, hostIndex: s.host,
 			unreserved: r.hosts[s.host].clone(), earliest: &e, milli: s.demand.milli, spare: e.remaining, isGang: true})

@@ -78,7 +78,8 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 // runs before it in the queue have left, except for a run that has to wait for its end anyway.
 func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	h := &r.hosts[k.hostIndex]
-	trial, isKept := h.clone(), func(a *allocation) bool { return a.run == k.run }
+	trial := h.clone() // becomes the host as this run sees it
+	isKept := func(a *allocation) bool { return a.run == k.run }
 	if res := r.reservedPlaceOn(h); res != nil {
 		trial = res.unreserved.clone()
 		if !slices.ContainsFunc(res.earliest.blockers, isKept) {

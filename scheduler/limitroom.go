@@ -123,10 +123,10 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 // checkKept returns a reason if a run would take room that is kept for an earlier run in the queue.
 func (r *limitRooms) checkKept(request *Request) *Reason {
 	for _, k := range r.kept {
-		switch {
-		case request.Resources.GPUCount == 0, k.workspace != "" && k.workspace != request.Workspace, k.gang != "" && k.gang == request.Gang:
-		case request.TimeLimit > 0 && (k.start.IsZero() || !r.now.Add(request.TimeLimit).After(k.start)):
-		default:
+		isUnderLimit := request.Resources.GPUCount != 0 && (k.workspace == "" || k.workspace == request.Workspace)
+		isOwnGang := k.gang != "" && k.gang == request.Gang
+		endsInTime := request.TimeLimit > 0 && (k.start.IsZero() || !r.now.Add(request.TimeLimit).After(k.start))
+		if isUnderLimit && !isOwnGang && !endsInTime {
 			return &Reason{Code: CodeWaitingForTurn,
 				Message: "the GPUs that the limit of the workspace or of the cluster still allows are kept for a larger run before it in the queue; " +
 					"a run with a short --max-duration may start earlier"}

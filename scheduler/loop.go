@@ -138,7 +138,9 @@ func (b *entryBuilder) add(p state.Placement, gang string) {
 		b.entries <- b.entry
 		b.entry = nil
 	}
-	b.entry, b.gang, b.all = append(b.entry, p), gang, append(b.all, p)
+	b.entry = append(b.entry, p)
+	b.all = append(b.all, p)
+	b.gang = gang
 }
 
 // proposeEntries proposes all entries in their order, and waits until they are applied. The

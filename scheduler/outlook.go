@@ -57,7 +57,8 @@ func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) (entrie
 	isListed := map[string]bool{}
 	add := func(run *model.Run, position int) {
 		if name, _ := nameOf(run); name != "" && !isListed[run.ID] {
-			entries, isListed[run.ID] = append(entries, o.entryOf(run, position)), true
+			entries = append(entries, o.entryOf(run, position))
+			isListed[run.ID] = true
 		} else if name == "" && position > 0 {
 			entries = append(entries, o.hiddenEntryOf(run, position))
 		}
@@ -204,7 +205,8 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 	for _, earlier := range o.queue[:at] {
 		r.placeNext(new(RequestForRun(view, earlier)))
 	}
-	defer r.imposeOwnPlaces(request.User)()
+	liftOwnPlaces := r.imposeOwnPlaces(request.User)
+	defer liftOwnPlaces()
 	if res := r.findBlockingPlace(newDemand(&request)); res != nil && Code(o.queue[at].Reason) == CodeWaitingForTurn {
 		add(view.Run(res.request.Run), res.unreserved.node.Name, "a reserved place", time.Time{})
 	}

@@ -72,7 +72,8 @@ func (p *Planner) resetHosts(r *round) {
 // entries as there are requests.
 func (p *Planner) updateMix(view state.View) {
 	index := view.Index()
-	if len(p.cache.hosts) < 2 || p.scores.Mix != nil && index >= p.mixIndex && index-p.mixIndex < uint64(score.MinRequests+p.scores.Mix.Total()) {
+	isRecent := p.scores.Mix != nil && index >= p.mixIndex && index-p.mixIndex < uint64(score.MinRequests+p.scores.Mix.Total())
+	if isRecent || len(p.cache.hosts) < 2 {
 		return
 	}
 	p.scores.Mix, p.mixIndex = countRequests(view), index

@@ -37,7 +37,8 @@ func (h *host) startWithPreemption(d *demand, now time.Time) *earliestStart {
 	e := h.newEarliestStart(h.without(ending, victims), d)
 	e.start, e.byPreemption, e.maxVictimPriority = now, true, model.MinPriority
 	for _, a := range victims {
-		e.victims, e.maxVictimPriority = append(e.victims, a.run.ID), max(e.maxVictimPriority, a.run.Priority)
+		e.victims = append(e.victims, a.run.ID)
+		e.maxVictimPriority = max(e.maxVictimPriority, a.run.Priority)
 	}
 	return e
 }

@@ -128,7 +128,10 @@ func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, victims []
 		decisions[i] = Decision{Run: places[i].Run, Reason: reason, HasReservedPlace: true,
 			Expected: &model.ExpectedPlace{Place: model.Place{Node: places[i].Node, Devices: places[i].Devices}, StartsBy: startsBy}}
 	}
-	for i := 0; i < len(plans) && changesState; i++ {
+	if !changesState {
+		return decisions
+	}
+	for i := range plans {
 		s := state.Suggestion{Reclaims: true, Node: places[i].Node, Devices: places[i].Devices}
 		for _, a := range plans[i].victims {
 			s.Preempt = append(s.Preempt, a.run.ID)

@@ -177,5 +177,6 @@ func costOf(victims ...*allocation) (c victimCost) {
 
 func (c victimCost) compare(o victimCost) int {
 	return cmp.Or(cmp.Compare(c.unwarned, o.unwarned), cmp.Compare(c.runs, o.runs), cmp.Compare(c.gpuMilli, o.gpuMilli), c.warnedUntil.Compare(o.warnedUntil),
-		cmp.Compare(c.notPreemptible, o.notPreemptible), cmp.Compare(c.interactive, o.interactive), cmp.Compare(c.priority, o.priority), o.assigned.Compare(c.assigned))
+		cmp.Compare(c.notPreemptible, o.notPreemptible), cmp.Compare(c.interactive, o.interactive), cmp.Compare(c.priority, o.priority),
+		o.assigned.Compare(c.assigned))
 }

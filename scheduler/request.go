@@ -45,8 +45,9 @@ func RequestForRun(view state.View, run *model.Run) Request {
 	}
 	return Request{
 		Run: run.ID, Workspace: run.Workspace, User: run.User, Priority: run.Priority, Resources: run.Resources,
-		HasReservedPlace: run.PlaceReserved, IsGuaranteed: run.Guaranteed, Gang: run.Group, Failed: view.FailedPlaces(run), HasRetry: hasRetry, WaitsSince: run.Since,
-		IsGangMember: run.Group != "", calendarInput: calendarInputOf(view, run),
+		HasReservedPlace: run.PlaceReserved, IsGuaranteed: run.Guaranteed, WaitsSince: run.Since,
+		Failed: view.FailedPlaces(run), HasRetry: hasRetry,
+		Gang: run.Group, IsGangMember: run.Group != "", calendarInput: calendarInputOf(view, run),
 	}.withSpec(view, &run.Spec, owner).withVolume(state.VolumeOf(view, run))
 }
 
@@ -58,13 +59,17 @@ func (r Request) withSpec(view state.View, spec *model.RunSpec, owner string) Re
 	return r
 }
 
-// fitKey returns the request without the fields that don't decide where it fits. Requests
-// with equal results fit on the same hosts.
+// fitKey returns the request without the fields that don't decide where it fits, as a key for caches. Requests with
+// equal keys fit on the same hosts.
 func (r *Request) fitKey() Request {
-	l := *r
-	l.Run, l.Workspace, l.User, l.Priority, l.HasReservedPlace, l.Gang, l.ImageDigest, l.Failed, l.HasRetry = "", "", "", 0, false, "", "", nil, false
-	l.WaitsSince, l.IsGuaranteed = time.Time{}, false
-	return l
+	key := *r
+	key.Run, key.Gang, key.Workspace, key.User = "", "", "", ""
+	// These fields decide only about the order of runs.
+	key.Priority, key.WaitsSince = 0, time.Time{}
+	key.HasReservedPlace, key.IsGuaranteed = false, false
+	// These fields choose only among the hosts on which the run fits.
+	key.ImageDigest, key.Failed, key.HasRetry = "", nil, false
+	return key
 }
 
 // waited returns how long the run has waited.

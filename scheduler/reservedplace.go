@@ -53,7 +53,8 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	if res.holdsNoGPU(d) {
 		return Decision{Run: decision.Run, Reason: reason, Expected: expected}, true
 	}
-	waiting := Decision{Run: decision.Run, HasReservedPlace: r.markOwnPlace(d.request.User, res), Reason: res.reason(d, r.now), Expected: expected}
+	goesFirst := r.markOwnPlace(d.request.User, res)
+	waiting := Decision{Run: decision.Run, HasReservedPlace: goesFirst, Reason: res.reason(d, r.now), Expected: expected}
 	if victims := res.earliest.victims; len(victims) > 0 {
 		waiting.Preparation = state.Suggestion{Preempt: victims, Node: decision.Node, Devices: decision.Devices}
 	}

@@ -163,7 +163,8 @@ func (r *round) findPlace(request *Request) Decision {
 	if known, ok := r.unplaceable[r.refusalKey(request)]; ok && waited <= known.waited && !r.mayReclaim(request, 1) {
 		return r.refuse(request, known.reason)
 	}
-	defer r.imposeOwnPlaces(request.User)()
+	liftOwnPlaces := r.imposeOwnPlaces(request.User)
+	defer liftOwnPlaces()
 	d := newDemand(request)
 	if decision, ok := r.placeOnFree(d); ok {
 		return decision

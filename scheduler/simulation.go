@@ -76,7 +76,8 @@ func (s *simulation) withQueue(queue []*model.Run) *simulation {
 // newRound returns a round on copies of the simulation's hosts.
 func (s *simulation) newRound() *round {
 	r := newRound(s.view, s.now, cloneHosts(s.hosts), &score.Scorer{})
-	r.isSimulated, r.allocationsOn = true, func(h *host) []allocation { return slices.Clone(s.runs[h.index]) }
+	r.isSimulated = true
+	r.allocationsOn = func(h *host) []allocation { return slices.Clone(s.runs[h.index]) }
 	maps.Copy(r.placed, s.totals)
 	if s.last != nil {
 		maps.Copy(r.reclaims.left, s.last.reclaims.left)
@@ -153,7 +154,8 @@ func (s *simulation) step() (next time.Time) {
 	}
 	s.last = r
 	s.work += len(s.waiting) + hostWork*len(s.hosts)*(1+len(r.unplaceable)+len(r.gangFailures))
-	if s.end(func(a *allocation) bool { return r.reclaims.victims[a.run.ID] }) {
+	hasReclaimed := s.end(func(a *allocation) bool { return r.reclaims.victims[a.run.ID] })
+	if hasReclaimed {
 		next = s.now
 	}
 	rest := s.waiting[:0]
@@ -166,8 +168,11 @@ func (s *simulation) step() (next time.Time) {
 		case d.Reason.Code == CodeWaitingForSlice && d.HasReservedPlace:
 			s.startOnNewSlice(&w, d.Preparation.Node)
 		default:
-			if len(d.Preparation.Preempt) > 0 && s.end(func(a *allocation) bool { return slices.Contains(d.Preparation.Preempt, a.run.ID) }) {
-				next = s.now
+			if victims := d.Preparation.Preempt; len(victims) > 0 {
+				hasPreempted := s.end(func(a *allocation) bool { return slices.Contains(victims, a.run.ID) })
+				if hasPreempted {
+					next = s.now
+				}
 			}
 			w.reason, w.request.HasReservedPlace = d.Reason, d.HasReservedPlace
 			rest = append(rest, w)

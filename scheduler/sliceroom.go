@@ -38,7 +38,8 @@ func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decisio
 	res := &reservedPlace{request: d.request, hostIndex: h.index, earliest: &earliestStart{start: lastEnd(best.blockers), blockers: best.blockers},
 		room: &sliceRoom{gpu: best.gpu, place: gpu.MIGSlice{Profile: profile, Start: best.start}, overlaps: best.overlaps, adds: d.addsTo(h)}}
 	r.impose(res)
-	return Decision{Run: d.request.Run, HasReservedPlace: r.markOwnPlace(d.request.User, res), Reason: &Reason{Code: CodeWaitingForGPU,
+	goesFirst := r.markOwnPlace(d.request.User, res)
+	return Decision{Run: d.request.Run, HasReservedPlace: goesFirst, Reason: &Reason{Code: CodeWaitingForGPU,
 		Message: fmt.Sprintf("room for a %s slice is reserved for the run on %s, where %s must become free first",
 			profile.Name, h.deviceName(best.gpu), words.Count(best.inUse, "slice"))}}, true
 }

@@ -40,7 +40,9 @@ func describeUnaccepted(hosts []host, d *demand) string {
 			continue
 		}
 		now, accepted := &hosts[i], hosts[i].ifAccepted()
-		if d.maxRunsOn(now) == 0 && d.maxRunsOn(accepted) > 0 || d.fitsOn(accepted) && !d.fitsOn(new(newHost(now.node))) {
+		becomesPossible := d.maxRunsOn(now) == 0 && d.maxRunsOn(accepted) > 0
+		beginsToFit := d.fitsOn(accepted) && !d.fitsOn(new(newHost(now.node))) // both hosts are without the changes of the round
+		if becomesPossible || beginsToFit {
 			return unacceptedText(now.node)
 		}
 	}

@@ -49,7 +49,8 @@ func (u *user) takeNext() (run *model.Run) {
 	if len(u.interactive) > 0 {
 		from = &u.interactive
 	}
-	run, *from, u.ages = (*from)[0], (*from)[1:], u.ages[1:]
+	run, *from = (*from)[0], (*from)[1:]
+	u.ages = u.ages[1:]
 	return run
 }
 
@@ -101,10 +102,12 @@ func (f *fairShare) userOf(workspace, name string) *user {
 	u := &user{scope: scope, group: getOrCreate(f.groups, owner)}
 	if m := f.view.Member(workspace, name); m != nil && m.IsConfirmed && owner.User == "" {
 		u.account = getOrCreate(f.accounts, state.RunScope{User: name})
-		u.use, u.account.members = &u.account.use, append(u.account.members, u)
+		u.use = &u.account.use
+		u.account.members = append(u.account.members, u)
 	} else {
 		u.account = getOrCreate(f.accounts, owner)
-		u.use, u.account.group = &use{}, u.group
+		u.use = &use{}
+		u.account.group = u.group
 	}
 	if workspace == "" { // a dry run without a workspace comes last
 		u.add(use{recentGPUMS: math.Inf(1)})

@@ -46,7 +46,9 @@ func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaran
 		if r.Guaranteed || r.Resources.GPUCount == 0 || hasSeenGang[r.Group] {
 			continue
 		}
-		hasSeenGang[r.Group] = r.Group != ""
+		if r.Group != "" {
+			hasSeenGang[r.Group] = true
+		}
 		if _, isKnown := left[r.Workspace]; !isKnown {
 			left[r.Workspace] = state.GuaranteeLeft(view, r.Workspace)
 		}

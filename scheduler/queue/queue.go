@@ -32,7 +32,8 @@ func Eligible(view state.View, now time.Time, report func(*model.Run, state.Sugg
 			continue
 		}
 		hasShortage := false
-		if key := (admissionKey{r.Workspace, r.User, r.Array, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth}); key != lastKey {
+		key := admissionKey{r.Workspace, r.User, r.Array, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth}
+		if key != lastKey {
 			known := false
 			denial, known = denials[key]
 			if !known {

@@ -75,8 +75,11 @@ type pricedShape struct {
 }
 
 const (
+	// waste fills a host with sequenceCount sequences of sequenceLength simulated requests.
 	sequenceCount  = 16
 	sequenceLength = 64
+	// The prices stay valid for one choice per hostsPerChoice hosts.
+	hostsPerChoice = 16
 	// maxSummaries is the largest number of host summaries in the cache of wastes.
 	maxSummaries = 1 << 16
 )
@@ -93,7 +96,7 @@ func (s *Scorer) Prepare(hosts Hosts) bool {
 	s.updateGroups(hosts)
 	isNewMix := len(s.entries) == 0 || &s.entries[0] != &s.Mix.entries[0]
 	s.choices++
-	if isNewMix || s.choices > hosts.Len()/16 {
+	if isNewMix || s.choices > hosts.Len()/hostsPerChoice {
 		s.refresh(isNewMix)
 	}
 	return true
