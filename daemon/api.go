@@ -11,7 +11,8 @@ import (
 	"berth/web"
 )
 
-// NewAPI returns the API with the published APIs, the web page, and the answers of the scheduler.
+// NewAPI returns berth's API together with the dialects (the APIs of other products) and the web page. The API doesn't
+// import the scheduler, so NewAPI passes in the functions for explanations, dry runs and expected starts.
 func NewAPI(c api.Config) (*server.API, error) {
 	planner := scheduler.NewPlanner() // the leader has another planner, so that requests don't delay placements
 	c.Log, c.Dialects, c.Page = ComponentLog(c.Log, "api"), dialects.All(), web.Handler()

@@ -12,7 +12,7 @@ import (
 	"berth/model/message"
 )
 
-// Trends returns the problems that show only in the course of this host's counters. With them, berth status knows
+// Trends returns the problems that show only in the growth of this host's counters. With them, berth status knows
 // what the alerts know, also without Prometheus.
 func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 	warn := func(code string, text message.Text) {

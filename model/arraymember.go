@@ -10,6 +10,9 @@ import (
 	"berth/model/process"
 )
 
+// An array is one job that stands for many similar jobs, its members: train has train_0, train_1 and so on. A member is
+// a copy of the array with its own values for the placeholders, such as {index}.
+
 // MemberRef returns the name or the id of a member, from the name or the id of its array. No other instance has such a
 // name, because other names have no underscore.
 func MemberRef(array string, number int) string { return array + "_" + strconv.Itoa(number) }

@@ -6,6 +6,8 @@ import (
 	"strings"
 )
 
+// The data directory of an instance is the directory of its volume for the user's files. Uploads are unpacked there.
+
 // DefaultDataDir is the data directory of an instance with a working directory whose template has no
 // volume_path.
 const DefaultDataDir = "/workspace"

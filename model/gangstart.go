@@ -2,6 +2,9 @@ package model
 
 import "time"
 
+// A gang is a group of jobs, its members, that start together. The assignment of each member tells its node where the
+// other members are, and what to wait for before the process may start.
+
 // AssignedGang describes the gang of an assigned run. The value is fixed by the placement of the gang.
 type AssignedGang struct {
 	Rank    int              `json:"rank"`    // of the assigned run

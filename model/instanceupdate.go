@@ -7,7 +7,8 @@ import (
 )
 
 // UpdateInstanceRequest changes the fields of an instance that are present. Of the options in Spec and PolicyRequest,
-// only the options with the struct tag "change" are allowed.
+// only the options with the struct tag "change" are allowed. With change:"always", an active run gets the new value at
+// once; with change:"start", only the next run does. The functions below read these tags by reflection (layerTypes).
 type UpdateInstanceRequest struct {
 	Name          *string             `json:"name,omitempty" change:"always" doc:"a DNS label of at most 60 characters, unique in its workspace"`
 	Description   Optional[string]    `json:"description,omitzero" change:"always" doc:"null removes the description"`

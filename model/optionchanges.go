@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// Which settings differ between two versions of an instance? The comparison walks over the structs with options by
+// reflection. A layer is such a struct, and its tags (layerTypes) give each option its flag.
+
 // Change is a difference in one option between an existing instance and a request.
 type Change struct {
 	Flag  string `json:"flag" doc:"name of the option on the command line, such as idle-timeout"`

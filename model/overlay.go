@@ -7,6 +7,10 @@ import (
 	"berth/model/process"
 )
 
+// The options of an instance come from several sources, the layers: for example the template, and above it the request.
+// A higher layer overrides the options that it sets. The merge uses reflection, and layerTypes has the structs that it
+// merges field by field.
+
 // Overlay copies the options that a layer sets into below, which is another layer or the final options. Both arguments are
 // pointers to structs with the same fields in the same order, such as *RunSpec and *Spec. The lists and objects of below are
 // copied before a change, because they may belong to a row of the state.

@@ -71,6 +71,9 @@ func (p RestartPolicy) WithDefault(kind RunKind) RestartPolicy {
 	return p
 }
 
+// The failover time of an instance says how long its node may be unreachable until the run ends, so that it can start
+// elsewhere. The node enforces the same time as a lease, which the leader renews.
+
 // GangFailoverAfter is the default failover time of a gang in seconds. The other members can't work without a lost member.
 // A node can't tell a cluster without a leader from a cluster that gives its runs to other nodes. So the time is long
 // enough for an upgrade: a lease is renewed after a quarter, and the rest is more than ten minutes.

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// A reserved place doesn't hold against all runs. For a run that may use the place, the round lifts the reserved place,
-// places the run as usual, and imposes the reserved place again.
+// A reserved place keeps resources of a host free for a waiting run. Backfill lets another run use these resources
+// meanwhile, if that run has a time limit. The round lifts the reserved place (the resources look free again), places
+// the run as usual, and imposes the reserved place again (the resources look taken).
 
 // lift takes the reserved places for which isLifted is true off their hosts, and returns these places.
 func (r *round) lift(isLifted func(*reservedPlace) bool) (lifted []*reservedPlace) {

@@ -9,14 +9,16 @@ import (
 	"berth/state/fit"
 )
 
-// This file applies the reservations that admins make (model.Reservation). Their rules are in [fit.Calendar].
+// A reservation (model.Reservation) keeps certain GPUs, with cores and memory, for a holder during a period. The holder
+// is a user or a workspace. The calendar of a host has its reservations and its runs, the occupants. [fit.Calendar] has
+// the rules; this file keeps the calendars up to date while a round places runs.
 
 // calendarInput has the properties of a run that matter to reservations. The zero value means that the cluster has no
 // reservation. Workspace and user are set only for holders, so that the requests of other users stay equal.
 type calendarInput struct {
 	hasReservations bool
 	workspace, user string
-	term            fit.Term
+	term            fit.Term // how long the run may last
 }
 
 func calendarInputOf(view state.View, run *model.Run) (a calendarInput) {
@@ -41,6 +43,7 @@ type hostCalendar struct {
 	start         time.Time // of a new run in a forecast; zero: now
 }
 
+// occupant returns the entry that a new run would have in the calendar.
 func (c *hostCalendar) occupant(d *demand) *fit.Occupant {
 	a, r, start := &d.request.calendarInput, &d.request.Resources, c.now
 	if c.start.After(start) {

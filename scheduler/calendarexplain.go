@@ -12,6 +12,9 @@ import (
 	"berth/state/fit"
 )
 
+// A reservation keeps certain GPUs for a holder (a user or a workspace) during a period. Other runs may use these GPUs
+// only if they end before the period. So the messages of waiting runs name the reservation, and suggest a max duration.
+
 // explainReservation returns the reason of a run that would start now without reservations, or that reservations keep
 // off all hosts even when other runs have ended; nil: the run waits for something else.
 func (r *round) explainReservation(d *demand) *Reason {

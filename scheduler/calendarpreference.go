@@ -8,14 +8,17 @@ import (
 	"berth/state/fit"
 )
 
+// A reservation keeps certain GPUs for a holder (a user or a workspace) during a period. Runs that may use such GPUs
+// get them before other GPUs, so that the unreserved GPUs stay free for everybody else.
+
 // preference says how much a run should use a GPU rather than others.
 type preference int
 
 const (
-	preferNone preference = iota
-	preferGap             // the run ends before a reservation of the GPU, and leaves other GPUs to runs without an end
-	preferOwnLater
-	preferOwnActive
+	preferNone      preference = iota
+	preferGap                  // the run ends before a reservation of the GPU, and leaves other GPUs to runs without an end
+	preferOwnLater             // the run belongs to the holder, and lasts into the reservation
+	preferOwnActive            // the run belongs to the holder, and the reservation has begun
 )
 
 // preferenceFor returns the preference of a run for a GPU that the run may use.

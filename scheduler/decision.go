@@ -20,6 +20,7 @@ type Decision struct {
 	Preparation state.Suggestion
 }
 
+// newSuggestion converts a decision into the form for the log entry.
 func newSuggestion(d Decision) state.Suggestion {
 	if d.Reason == nil {
 		return state.Suggestion{Node: d.Node, Devices: d.Devices, IsBackfill: d.IsBackfill}

@@ -9,6 +9,9 @@ import (
 	"berth/state/fit"
 )
 
+// When could a waiting run start on a busy host? The search ends the host's runs one after another, on a copy of the
+// host, until the waiting run fits. Reserved places and the lists of runs in the way build on the result.
+
 // earliestStart describes the earliest start of a run on a host.
 type earliestStart struct {
 	start     time.Time     // by this time the run fits at the latest; zero: unknown

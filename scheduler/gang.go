@@ -9,6 +9,9 @@ import (
 	"berth/state"
 )
 
+// A gang is a group of runs, its members, that start together or not at all. The round places the members one after
+// another on its copies of the hosts, and restores the hosts if a member doesn't fit.
+
 // placeMember returns the decision for a gang member. The first request of a gang places all
 // members, or none of them.
 func (r *round) placeMember(request *Request) Decision {
@@ -60,10 +63,10 @@ type gangShape struct {
 	size   int
 }
 
-// gangFailure says why a gang got no places, and how many members would fit.
+// gangFailure says why a gang got no places, and how many members would fit. A nil reason means success.
 type gangFailure struct {
 	reason  *Reason
-	fitting int
+	fitting int // the size of the gang if room isn't the problem, but for example a limit
 }
 
 // checkGangLimits returns a reason if the gang of a member exceeds a limit only together with the runs that the round
@@ -180,8 +183,7 @@ func (r *round) memberRequests(members []*model.Run, followsGang bool) (requests
 	return requests, order
 }
 
-// savedHost is the state of a host and its reserved place before a gang member was placed there, for a rollback. A gang
-// is a group of runs that start together or not at all.
+// savedHost is the state of a host and its reserved place before a gang member was placed there, for a rollback.
 type savedHost struct {
 	host          host
 	reservedPlace *reservedPlace // nil: the host had none

@@ -5,6 +5,10 @@ import (
 	"berth/state/fit"
 )
 
+// The members of a gang talk to each other over the network. Two hosts are in conflict if they can't exchange these
+// packets, for example because one has no address. The searches for hosts don't know the network, so each search is
+// wrapped in searchConnected.
+
 // searchConnected repeats a search until the nodes of the result can exchange the packets of a gang. After a conflict
 // between two hosts, the search runs without the first host, and then without the second. If no attempt succeeds,
 // searchConnected returns the first conflict, preferably of hosts with addresses, and the caller must ignore the

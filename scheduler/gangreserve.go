@@ -12,6 +12,10 @@ import (
 	"berth/state"
 )
 
+// The members of a gang start together. If only some members fit now, the round keeps resources free on several hosts
+// until all fit. gangslots.go finds a slot (a host and an earliest start) for each member; the slots of one host become
+// one reserved place.
+
 // reserveGang reserves resources for all members of a gang. fitting is the number of members that fit now. It returns false
 // if it reserves nothing. Only one gang has reserved places at a time. reserveGang updates the reasons in decisions: they
 // say how long the gang waits at most, or which limit it would exceed.

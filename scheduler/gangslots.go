@@ -7,6 +7,9 @@ import (
 	"berth/model"
 )
 
+// Where and when could all members of a waiting gang start? For each host, the search computes the earliest start of
+// one member, of two members, and so on. Each result is a slot, and the gang takes the earliest slots.
+
 // gangSlot is room for one more gang member on a host, in addition to the members in the earlier slots of this host.
 type gangSlot struct {
 	member        int // index among the gang's members

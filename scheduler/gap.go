@@ -8,7 +8,9 @@ import (
 	"berth/model"
 )
 
-// A place is reserved only while each run in the way is expected to end soon. This is true for a run
+// A reserved place keeps resources of a host idle for a waiting run, until the runs in its way have ended. So a place is
+// reserved only while each run in the way is expected to end soon. The gap is the longest running time that counts as
+// soon. The scheduler expects this of a run
 //
 //   - whose end is known and at most maxKnownWait away
 //   - whose whole running time is known and fits into the gap of the waiting run

@@ -8,6 +8,9 @@ import (
 	"berth/scheduler/topology"
 )
 
+// Of the hosts on which a run fits, which one should the run get? Package score answers from statistics of earlier
+// requests; bestFit is the simple fallback. Package topology then chooses the GPUs within the host.
+
 // findCheapest returns the host where this run takes the least usable capacity from future runs, and the devices that
 // the run gets there; nil: the run fits on no host. If there are no statistics of requests yet, or the run is bound to
 // the node of its volume, bestFit chooses the host. The GPUs of an admin's reservation go before any cost

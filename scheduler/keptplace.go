@@ -7,8 +7,9 @@ import (
 	"berth/state/fit"
 )
 
-// keptPlace is the place of an ended run that waits for the restart of its instance (state.KeptPlaces). For all other
-// runs, the ended run is still there.
+// keptPlace has the node and the GPUs of an ended run, which stay with its instance during a restart (state.KeptPlaces).
+// Otherwise a waiting run would take the GPUs between the stop and the start. For all other runs, the round pretends
+// that the ended run is still active.
 type keptPlace struct {
 	allocation
 	hostIndex int
@@ -74,8 +75,8 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	return r.restartDecisions[request.Run], true
 }
 
-// fillKeptPlace gives a kept place to a run. The run gets more cores, memory or storage than before only from what the
-// runs before it in the queue have left, except for a run that has to wait for its end anyway.
+// fillKeptPlace gives a kept place to a run. If the run needs more cores, memory or storage than before, they must be
+// free. Resources that are reserved for a waiting run count as free only if the kept place is in that run's way anyway.
 func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	h := &r.hosts[k.hostIndex]
 	trial := h.clone() // becomes the host as this run sees it

@@ -36,8 +36,10 @@ type keptRoom struct {
 	start     time.Time // when the limit allows the run at the latest; zero: unknown
 }
 
-// waitForRoom tries to keep room for a run that a shortage holds back, and returns the limit that denies the run. The
-// result is nil if the limit allows the single run, even if the whole gang exceeds the limit: placeMember finds the
+// waitForRoom tries to keep room for a run that a shortage holds back: a GPU limit has some room, but too little for
+// this run. waitForRoom returns the limit that denies the run.
+//
+// The result is nil if the limit allows the single run, even if the whole gang exceeds the limit: placeMember finds the
 // reason of such a gang.
 func (r *limitRooms) waitForRoom(request *Request) *Reason {
 	if request.Resources.GPUCount == 0 {

@@ -14,6 +14,9 @@ import (
 	"berth/state/fit"
 )
 
+// MIG divides a GPU into slices, and a profile is a size of slice. If no free slice fits a run, the scheduler orders a
+// node to make one. The node reports the slice as a new device, and a later round places the run on this device.
+
 // makeSlice orders a new MIG slice for a run that fits nowhere now. The run waits until the slice exists. ok is false
 // if the run doesn't accept a new slice, or if no GPU has room; options then has the GPUs that may have room after
 // other runs have ended.

@@ -12,6 +12,10 @@ import (
 	"berth/state"
 )
 
+// berth queue and berth explain say when and where each waiting run will probably start. The answers come from a
+// simulation of future rounds (simulation.go). The reader is the user who asks, and may not see the runs of all
+// workspaces.
+
 // outlook has the expected starts of the waiting runs, from a simulation.
 type outlook struct {
 	present    *simulation  // before the first step, without a queue

@@ -2,13 +2,16 @@ package scheduler
 
 import "slices"
 
+// A reserved place keeps resources of a host free for a waiting run. Usually the place holds against all later runs of
+// the round (one pass over the queue). An own place is imposed on its host only while a run of the same user is placed.
+
 // markOwnPlace decides whether new reserved places are an own place: a place that holds only against the other runs of
 // the same user, because runs of this user are in the way. Otherwise a user could keep a host idle at the price of one
 // small run. When the user's runs have ended, the place holds against everybody.
 //
 // goesFirst reports whether the waiting run comes before runs without a reserved place. Of the users with own places,
-// only the first user in the queue goes first. The next job of a sweep never goes first: the sweep would pass its GPUs on
-// from job to job.
+// only the first user in the queue goes first. A run that replaces an equal run never goes first: a series of equal jobs
+// would pass its GPUs on from job to job.
 func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goesFirst bool) {
 	isOwnRun := func(a *allocation) bool { return a.run.User == user && !isEnding(a.run) }
 	waitsForOwnRun := func(res *reservedPlace) bool { return slices.ContainsFunc(res.earliest.blockers, isOwnRun) }
@@ -19,7 +22,7 @@ func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goe
 		res.isOwn = true
 	}
 	if _, known := r.ownPlaces[user]; !known {
-		r.ownPlaces[user] = nil
+		r.ownPlaces[user] = nil // imposeOwnPlaces stores the places when it lifts them
 	}
 	return len(r.ownPlaces) == 1 && !reservedPlaces[0].replacesEqualRun()
 }

@@ -19,7 +19,7 @@ type Planner struct {
 	mixIndex uint64 // log index at which scores.Mix (the statistics of requests) was computed
 	waits    waitCache
 
-	latestOutlook atomic.Pointer[outlook] // of Queue; never changed, and without a reader
+	latestOutlook atomic.Pointer[outlook] // cache of Queue; shared by all users, so each call works on a copy
 }
 
 func NewPlanner() *Planner { return &Planner{} }

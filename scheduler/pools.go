@@ -8,6 +8,9 @@ import (
 	"berth/state/fit"
 )
 
+// A pool is the set of nodes with the same value of the label pool, and a workspace can be limited to some pools. A run
+// can also select nodes by their labels or names. Both together are the rule of the run (Request.Nodes).
+
 // ruleFilter fails for hosts that a run doesn't select, that its workspace may not use, or that take no runs at all.
 var ruleFilter = &filter{
 	code:       CodeWaitingForNode,

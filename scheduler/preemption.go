@@ -9,6 +9,9 @@ import (
 	"berth/state"
 )
 
+// A waiting run may stop preemptible runs with a lower priority, its victims. The search begins with all such runs of a
+// host, and then spares each run whose end isn't needed.
+
 // hasPreemptibleRuns reports whether an active run may be stopped for another run.
 func (r *round) hasPreemptibleRuns() bool {
 	return state.CountRuns(r.view, state.RunScope{}, state.RunsActive).Preemptible > 0

@@ -7,6 +7,9 @@ import (
 	"berth/state"
 )
 
+// The guarantee of a workspace is a number of GPUs that it owns. GPUs that other workspaces use beyond their own
+// guarantees are lent.
+//
 // A run within the guarantee of its workspace that fits nowhere reclaims lent GPUs: the runs in its way, the victims,
 // are warned and then stopped. Each round chooses the victims again, and prefers the runs that are warned already.
 

@@ -12,6 +12,10 @@ import (
 	"berth/state"
 )
 
+// A workspace can have guaranteed GPUs. While it doesn't use them, they are lent to runs of other workspaces. To
+// reclaim the GPUs, the cluster warns some of these runs, the victims, and then stops them. A plan chooses the host and
+// the victims with the least harm. A single run is planned like a gang with one member.
+
 // reclaimPlan is the place of a run after the stop of victims.
 type reclaimPlan struct {
 	demand  *demand

@@ -11,10 +11,10 @@ import (
 	"berth/state/fit"
 )
 
-// reservedPlace differs from the model.Reservation of an admin (calendar.go). A reserved place keeps
-// resources of a host free for a run that fits nowhere now. Otherwise smaller runs would take everything that becomes
-// free, and the run would wait forever. gap.go says when a place is reserved, and backfill.go says which other runs may
-// use the place.
+// reservedPlace keeps resources of a host free for a run that fits nowhere now. Otherwise smaller runs would take
+// everything that becomes free, and the run would wait forever. While the place is imposed, later runs of the round see
+// the host without these resources. gap.go says when a place is reserved, and backfill.go says which other runs may use
+// the place. The model.Reservation of an admin is something else (calendar.go).
 type reservedPlace struct {
 	request    *Request // of the waiting run
 	hostIndex  int      // in round.hosts

@@ -14,6 +14,8 @@ import (
 // round is one pass over the queue: it places requests one after another. A place is a host with the devices that a run
 // gets there. For the first requests that don't fit, the round reserves a place. A round reads one snapshot of the
 // state, and changes only its working copies of the hosts.
+//
+// A request goes through placeNext, placeWithinLimits, place and findPlace. Dry runs and explanations enter at place.
 type round struct {
 	view   state.View
 	now    time.Time

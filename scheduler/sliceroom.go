@@ -11,13 +11,14 @@ import (
 	"berth/state/fit"
 )
 
-// sliceRoom is the part of a host that is reserved for a new slice.
+// sliceRoom is the part of a host that is reserved for a new MIG slice: a position on a GPU, and the cores, memory and
+// storage of the waiting run. The slice can be made when the runs on the overlapping slices have ended.
 type sliceRoom struct {
 	gpu      int
 	place    gpu.MIGSlice
 	adds     fit.Capacity // of the run
 	overlaps []int        // indexes of the existing slices in the way
-	blocked  []int        // the overlaps that hold has closed
+	blocked  []int        // the unused overlaps, which the method hold has marked as removed
 }
 
 // reserveSlice reserves a MIG placement for a slice for which no GPU has room now. Otherwise runs with smaller slices

@@ -8,6 +8,9 @@ import (
 	"berth/state/fit"
 )
 
+// New or changed hardware of a worker gets no runs until a cluster admin accepts it. A run that could use such waiting
+// hardware must not fail as impossible, and its message names the command for the admin.
+
 // infoIfAccepted returns a node as it would be if a cluster admin accepted its waiting hardware; nil: no hardware waits.
 func infoIfAccepted(n *model.Node, devices []gpu.Device, used fit.Capacity) *NodeInfo {
 	if !n.HasWaitingHardware() {

@@ -13,6 +13,7 @@ import (
 // with the accounts of their next users: the lowest score wins. Each turn raises the scores by the resources of the
 // run, so the runs of different users alternate.
 //
+// A member is confirmed if a cluster admin or the identity provider has added the member to the workspace.
 // Confirmed members have an account of their own, so only their own score counts. All other users share an account:
 // nobody gets more turns by inventing users or by creating workspaces.
 type fairShare struct {

@@ -8,6 +8,9 @@ import (
 	"berth/state"
 )
 
+// The guarantee of a workspace is a number of GPUs that the workspace owns. A pending run with Run.Guaranteed already
+// reclaims such GPUs: runs of other workspaces are being stopped for it.
+
 // guaranteeRank says how far the guarantee of a workspace moves a waiting run forward. A higher rank goes first.
 type guaranteeRank int
 

@@ -13,6 +13,9 @@ import (
 	"berth/state/billing"
 )
 
+// Fair share orders the queue by a score for each user, and the lowest score goes first. The score is the user's recent
+// GPU time from the ledger, plus a fixed GPU time for each GPU that the user holds now.
+
 // use is the recent GPU time and the held resources of one user, or of several users together.
 type use struct {
 	recentGPUMS float64              // GPU time, decayed with halfLife

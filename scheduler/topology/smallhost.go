@@ -56,13 +56,13 @@ func (s *smallHost) fillTables(pairScore []int, n int) {
 	var bestPair, bestFour [1 << maxSmallHost]int
 	for set := uint(1); set < 1<<n; set++ {
 		first := bits.TrailingZeros(set)
-		rest := set & (set - 1)
+		rest := set & (set - 1) // without the first device
 		s.linkScore[set], bestPair[set] = s.linkScore[rest], bestPair[rest]
-		for others := rest; others > 0; others &= others - 1 {
+		for others := rest; others > 0; others &= others - 1 { // for each device of rest, which is the lowest bit of others
 			link := pairScore[first*n+bits.TrailingZeros(others)]
 			s.linkScore[set] += link
 			bestPair[set] = max(bestPair[set], link)
-			bestFour[set] = max(bestFour[set], bestFour[set&^(others&-others)])
+			bestFour[set] = max(bestFour[set], bestFour[set&^(others&-others)]) // the set without this device
 		}
 		bestFour[set] = max(bestFour[set], bestFour[rest])
 		if bits.OnesCount(set) == 4 {
@@ -80,7 +80,7 @@ func (s *smallHost) choose(n int) []int {
 	for range s.runs { // expectedFuture grows by the same factor
 		weight *= stillRunningOdds + 1
 	}
-	for set := s.free; set > 0; set = (set - 1) & s.free {
+	for set := s.free; set > 0; set = (set - 1) & s.free { // for each subset of the free devices
 		if bits.OnesCount(set) != n {
 			continue
 		}
