@@ -1,0 +1,72 @@
+package model
+
+import "strings"
+
+// Status is the current state of an instance, derived from its desired state and its latest
+// run.
+type Status string
+
+// The statuses. The names are those of the exalsius API.
+const (
+	StatusPending Status = "PENDING"
+	StatusRunning Status = "RUNNING"
+	StatusStopped Status = "STOPPED"
+	StatusFailed  Status = "FAILED"
+	StatusDeleted Status = "DELETED"
+)
+
+// Desired is the state that the owner of an instance asked for.
+type Desired string
+
+const (
+	DesiredRunning Desired = "running"
+	DesiredStopped Desired = "stopped"
+	DesiredDeleted Desired = "deleted"
+)
+
+// The messages of a run whose container runs without a problem.
+const (
+	MessageRunning = "its container is running"
+	MessageReady   = "its container is ready"
+)
+
+// DescribeStatus returns the status and the message as the rest of a sentence that begins with the name of the instance,
+// such as "is running" or "has failed: exit code 3". run is the latest run, and may be nil.
+func (i *Instance) DescribeStatus(run *RunSummary) string {
+	text := "is " + strings.ToLower(string(i.Status))
+	switch {
+	case i.Status == StatusFailed:
+		text = "has failed"
+	case i.Status == StatusDeleted:
+		text = "is being deleted"
+	case i.JobStatus() == JobSucceeded:
+		text = "has succeeded"
+	case i.JobStatus() == JobCancelled:
+		text = "was cancelled"
+	case i.Status == StatusPending && (run == nil || run.Phase == PhasePending):
+		text = "is waiting"
+	case i.Status == StatusPending:
+		text = "is starting"
+	case i.Status == StatusRunning && i.Desired == DesiredStopped:
+		text = "is stopping"
+	}
+	if i.Message == "" || i.Message == MessageRunning || i.Message == MessageReady {
+		return text
+	}
+	return text + ": " + i.Message
+}
+
+// CheckContainer returns an error if the instance has no container now. run is its latest run, and may be nil.
+func (i *Instance) CheckContainer(run *Run) error {
+	switch {
+	case i.JobArray != nil:
+		return i.NoContainerError("berth shell %s")
+	case i.Status != StatusPending && (run == nil || run.Phase.IsTerminal()):
+		return Errorf(CodeConflict, "instance %s %s", i.Name, i.DescribeStatus(run.Summary())).
+			Also("`berth instance start %s` starts it", i.Name)
+	case run == nil || run.Phase.CanBecome(PhaseStarting):
+		return Errorf(CodeConflict, "instance %s has no container yet, it %s", i.Name, i.DescribeStatus(run.Summary())).
+			Also("`berth instance wait %s` waits for it", i.Name)
+	}
+	return nil
+}
