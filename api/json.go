@@ -60,3 +60,11 @@ func NilIfZero[T comparable](value T) *T {
 	}
 	return &value
 }
+
+// FormatNumber writes a number without an exponent.
+func FormatNumber(x float64) string {
+	if x == math.Trunc(x) {
+		return strconv.FormatFloat(x, 'f', 0, 64)
+	}
+	return strconv.FormatFloat(x, 'f', -1, 64)
+}

@@ -1,11 +1,6 @@
 package api
 
-import (
-	"encoding/json"
-	"testing"
-
-	"berth/model"
-)
+import "testing"
 
 func TestUnmarshalJSON(t *testing.T) {
 	const exact = 1 << 53
@@ -23,22 +18,6 @@ func TestUnmarshalJSON(t *testing.T) {
 	for _, text := range []string{"0.5", "9007199254740994.0", "1e99", "1e999", `"1"`, "1.", "true"} {
 		if err := unmarshalJSON([]byte(text), new(int64)); err == nil {
 			t.Errorf("%s was accepted", text)
-		}
-	}
-}
-
-// TestSplitTypeError checks that errors about values of a wrong type name the field of the request.
-func TestSplitTypeError(t *testing.T) {
-	for text, want := range map[string][2]string{
-		`{"resources":{"gpu_count":1e99}}`: {"resources.gpu_count", "1e99 isn't a whole number, or is too large"},
-		`{"name":7}`:                       {"name", "a number isn't allowed here"},
-		`{"env":{}}`:                       {"env", "an object isn't allowed here"},
-		`{"preemptible":"yes"}`:            {"preemptible", "a text isn't allowed here"},
-		`[]`:                               {"", "a list isn't allowed here"},
-	} {
-		field, rule := splitTypeError(json.Unmarshal([]byte(text), new(model.CreateInstanceRequest)).Error())
-		if got := [2]string{field, rule}; got != want {
-			t.Errorf("%s: %q, want %q", text, got, want)
 		}
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"berth/api/openapi"
 	"berth/model"
@@ -59,21 +58,6 @@ func describeProblem(r *Router) *huma.Response {
 			"X-Request-Id": {Description: "id of the request in the log of the server; every answer has this header", Schema: &huma.Schema{Type: huma.TypeString}},
 		},
 	}
-}
-
-func (s *Service) newRouter(mux *http.ServeMux, title string, configure func(*huma.Config)) *Router {
-	c := huma.DefaultConfig(title, s.Version)
-	// Responses have no $schema field, there is no documentation page that loads scripts from
-	// other hosts, and serveOpenAPI serves the document.
-	c.CreateHooks, c.SchemasPath, c.DocsPath, c.OpenAPIPath = nil, "", "", ""
-	c.FieldsOptionalByDefault = true
-	c.Formats = formats
-	c.Transformers = []huma.Transformer{transformError}
-	configure(&c)
-	aliasOptionalTypes(c.Components.Schemas)
-	r := &Router{API: humago.New(mux, c), service: s}
-	r.UseMiddleware(ignoreAccept, normalizeQueryTimes)
-	return r
 }
 
 // serveOpenAPI serves an OpenAPI document. The first request calls document.

@@ -6,15 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"net/http"
 	"net/url"
-	"regexp"
-	"strconv"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/validation"
 
 	"berth/internal/words"
 	"berth/model"
@@ -154,83 +150,6 @@ func (p *Problem) nameFieldsForPeople() {
 	}
 }
 
-// transformError turns huma's own errors, such as failed validation, into the format of the request's API.
-func transformError(ctx huma.Context, _ string, body any) (any, error) {
-	m, ok := body.(*huma.ErrorModel)
-	if !ok {
-		return body, nil
-	}
-	e := errorBodyOf(ctx.Context(), problemOfHumaError(m))
-	ctx.SetHeader("Content-Type", e.ContentType(""))
-	if c, ok := ctx.(*errorContext); ok {
-		c.errorStatus = e.GetStatus()
-	}
-	return e, nil
-}
-
-func problemOfHumaError(m *huma.ErrorModel) *Problem {
-	code := model.CodeMalformed
-	switch {
-	case m.Status == http.StatusUnprocessableEntity:
-		code = model.CodeInvalid
-	case m.Status >= http.StatusInternalServerError:
-		code = model.CodeInternal
-	}
-	p := NewProblem(m.Status, code, m.Detail, map[string]string{})
-	p.Details = m.Errors
-	var sentences, unknown []string
-	for _, e := range m.Errors {
-		// The state's own errors use the same paths, such as "resources.gpu_count".
-		field, rule := strings.TrimPrefix(e.Location, "body."), ruleText(e)
-		if named, _ := splitTypeError(e.Message); named != "" {
-			field = named
-		}
-		p.Fields[field] = rule
-		sentences = append(sentences, field+": "+rule)
-		if isAboutUnknown(e) {
-			unknown = append(unknown, field)
-		}
-	}
-	if len(unknown) > 0 {
-		p.Unknown = &Unknown{Fields: unknown}
-	}
-	if len(sentences) > 0 {
-		p.Detail = strings.Join(sentences, "; ")
-	}
-	return p
-}
-
-// isAboutUnknown reports whether huma has refused an unknown field, query parameter or value of an enum.
-func isAboutUnknown(e *huma.ErrorDetail) bool {
-	oneOf, _, _ := strings.Cut(validation.MsgExpectedOneOf, `"`)
-	return e.Message == validation.MsgUnexpectedProperty || e.Message == "unknown query parameter" || strings.HasPrefix(e.Message, oneOf)
-}
-
-// ruleText returns huma's message about a value. Only numbers are repeated in the message:
-// other values may be secrets.
-func ruleText(e *huma.ErrorDetail) string {
-	value, isNumber := e.Value.(float64)
-	text, bound, _ := strings.Cut(e.Message, "= ")
-	switch {
-	case isNumber && e.Message == validation.MsgExpectedInteger:
-		return e.Message + ", not " + FormatNumber(value)
-	case isNumber && strings.HasPrefix(e.Message, "expected number"):
-		if limit, err := strconv.ParseFloat(bound, 64); err == nil {
-			return text + "= " + FormatNumber(limit) + ", not " + FormatNumber(value)
-		}
-	}
-	_, rule := splitTypeError(e.Message)
-	return rule
-}
-
-// FormatNumber writes a number without an exponent.
-func FormatNumber(x float64) string {
-	if x == math.Trunc(x) {
-		return strconv.FormatFloat(x, 'f', 0, 64)
-	}
-	return strconv.FormatFloat(x, 'f', -1, 64)
-}
-
 // WriteError responds to a request that no operation of huma handles.
 func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	e := errorBodyOf(r.Context(), err)
@@ -238,23 +157,4 @@ func WriteError(w http.ResponseWriter, r *http.Request, err error) {
 	w.Header().Set("Content-Type", e.ContentType(""))
 	w.WriteHeader(e.GetStatus())
 	_ = json.NewEncoder(w).Encode(e) // fails only when the client is gone
-}
-
-// typeError matches the message of a *json.UnmarshalTypeError, which names types of Go. The submatches are
-// the JSON type, the value of some numbers, and the field.
-var typeError = regexp.MustCompile(`json: cannot unmarshal (\w+)(?: (\S+))? into Go (?:struct field \w*\.(?:[A-Z]\w*\.)*(\S+)|\w+) of type \S+$`)
-
-var jsonKinds = map[string]string{"bool": "a truth value", "string": "a text", "number": "a number", "array": "a list", "object": "an object"}
-
-// splitTypeError returns the field and the rule of a message about a value of a wrong type. Other
-// messages are returned unchanged, without a field.
-func splitTypeError(message string) (field, rule string) {
-	m := typeError.FindStringSubmatch(message)
-	switch {
-	case m == nil:
-		return "", message
-	case m[2] != "":
-		return m[3], m[2] + " isn't a whole number, or is too large"
-	}
-	return m[3], jsonKinds[m[1]] + " isn't allowed here"
 }

@@ -3,13 +3,9 @@ package api
 import (
 	"context"
 	"net/http"
-	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humago"
 	"github.com/google/uuid"
 
-	"berth/model"
 	"berth/state"
 )
 
@@ -50,28 +46,3 @@ func (req *Request) isReading() bool {
 
 // NewID returns a UUIDv7.
 func NewID() string { return uuid.Must(uuid.NewV7()).String() }
-
-// ignoreAccept is a middleware of huma that removes the header Accept. Each operation has one media type, but huma would
-// answer "Accept: json" with "Content-Type: json".
-func ignoreAccept(ctx huma.Context, next func(huma.Context)) {
-	r, _ := humago.Unwrap(ctx)
-	r.Header.Del("Accept")
-	next(ctx)
-}
-
-// normalizeQueryTimes is a middleware of huma. It rewrites the query parameters with the format date-time from the
-// forms of model.ParseTime to RFC 3339, before huma validates the parameters.
-func normalizeQueryTimes(ctx huma.Context, next func(huma.Context)) {
-	for _, p := range ctx.Operation().Parameters {
-		if p.In != "query" || p.Schema == nil || p.Schema.Format != "date-time" {
-			continue
-		}
-		if at, err := model.ParseTime(p.Name, ctx.Query(p.Name)); err == nil {
-			r, _ := humago.Unwrap(ctx)
-			query := r.URL.Query()
-			query.Set(p.Name, at.Format(time.RFC3339Nano))
-			r.URL.RawQuery = query.Encode()
-		}
-	}
-	next(ctx)
-}

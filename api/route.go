@@ -8,9 +8,35 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
+	"github.com/danielgtaylor/huma/v2/adapters/humago"
+
+	"berth/model"
 )
+
+// Router registers the operations of the native API or of a dialect.
+type Router struct {
+	huma.API
+	service  *Service
+	basePath string // of the native API
+}
+
+func (s *Service) newRouter(mux *http.ServeMux, title string, configure func(*huma.Config)) *Router {
+	c := huma.DefaultConfig(title, s.Version)
+	// Responses have no $schema field, there is no documentation page that loads scripts from
+	// other hosts, and serveOpenAPI serves the document.
+	c.CreateHooks, c.SchemasPath, c.DocsPath, c.OpenAPIPath = nil, "", "", ""
+	c.FieldsOptionalByDefault = true
+	c.Formats = formats
+	c.Transformers = []huma.Transformer{transformError}
+	configure(&c)
+	aliasOptionalTypes(c.Components.Schemas)
+	r := &Router{API: humago.New(mux, c), service: s}
+	r.UseMiddleware(ignoreAccept, normalizeQueryTimes)
+	return r
+}
 
 // ReadOptions selects how current a response must be.
 type ReadOptions struct {
@@ -41,13 +67,6 @@ type Response[T any] struct{ Body T }
 type objectResponse[T any] struct {
 	Meta
 	Body *T
-}
-
-// Router registers the operations of the native API or of a dialect.
-type Router struct {
-	huma.API
-	service  *Service
-	basePath string // of the native API
 }
 
 // AddObject registers an operation whose response contains the object that handle returns. The ETag is the object's
@@ -147,3 +166,28 @@ func withView[I, O any](s *Service, handle func(context.Context, *View, *I) (*O,
 
 // ReturnCreated makes an operation respond with status 201.
 func ReturnCreated(op *huma.Operation) { op.DefaultStatus = http.StatusCreated }
+
+// ignoreAccept is a middleware of huma that removes the header Accept. Each operation has one media type, but huma would
+// answer "Accept: json" with "Content-Type: json".
+func ignoreAccept(ctx huma.Context, next func(huma.Context)) {
+	r, _ := humago.Unwrap(ctx)
+	r.Header.Del("Accept")
+	next(ctx)
+}
+
+// normalizeQueryTimes is a middleware of huma. It rewrites the query parameters with the format date-time from the
+// forms of model.ParseTime to RFC 3339, before huma validates the parameters.
+func normalizeQueryTimes(ctx huma.Context, next func(huma.Context)) {
+	for _, p := range ctx.Operation().Parameters {
+		if p.In != "query" || p.Schema == nil || p.Schema.Format != "date-time" {
+			continue
+		}
+		if at, err := model.ParseTime(p.Name, ctx.Query(p.Name)); err == nil {
+			r, _ := humago.Unwrap(ctx)
+			query := r.URL.Query()
+			query.Set(p.Name, at.Format(time.RFC3339Nano))
+			r.URL.RawQuery = query.Encode()
+		}
+	}
+	next(ctx)
+}

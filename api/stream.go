@@ -3,9 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"mime"
 	"net/http"
 	"reflect"
 	"time"
@@ -15,7 +12,6 @@ import (
 
 	"berth/api/access"
 	"berth/internal/stream"
-	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -108,90 +104,5 @@ func SchemaOf[T any](r *Router) *huma.Schema {
 	return r.OpenAPI().Components.Schemas.Schema(t, true, t.Name())
 }
 
-// TakeStream describes a streamed request body. The operation must read the body with RawConnection.Upload.
-func TakeStream(description string, kinds ...string) func(*huma.Operation) {
-	return func(op *huma.Operation) {
-		op.RequestBody = &huma.RequestBody{Required: true, Description: description, Content: map[string]*huma.MediaType{}}
-		for _, kind := range kinds {
-			op.RequestBody.Content[kind] = &huma.MediaType{Schema: Binary()}
-		}
-	}
-}
-
 // Binary returns the schema of data that isn't JSON.
 func Binary() *huma.Schema { return &huma.Schema{Type: "string", Format: "binary"} }
-
-// uploadIdleTimeout is the longest pause between two parts of an upload.
-const uploadIdleTimeout = time.Minute
-
-// minUploadRate is the smallest average rate in bytes per second at which a member may send an archive,
-// because a slow upload keeps other members from importing. The rate is checked after the first minute, and
-// only the time in which the server waits for the client counts.
-const minUploadRate = 64 << 10
-
-// Upload reads a request body and fails after uploadIdleTimeout without data.
-type Upload struct {
-	from       io.Reader
-	control    *http.ResponseController
-	HasMinRate bool          // minUploadRate applies
-	waited     time.Duration // for data of the client
-	received   int64         // bytes
-}
-
-// Upload returns the streamed body of a request.
-func (raw *RawConnection) Upload() *Upload {
-	return &Upload{from: raw.r.Body, control: http.NewResponseController(raw.w)}
-}
-
-// CheckArchive refuses a body with the wrong content type before the body is read.
-func (raw *RawConnection) CheckArchive() error {
-	contentType := raw.r.Header.Get("Content-Type")
-	kind, _, err := mime.ParseMediaType(contentType)
-	if contentType != "" && (err != nil || kind != TarType && kind != BinaryType) {
-		return NewProblem(http.StatusUnsupportedMediaType, model.CodeMalformed,
-			fmt.Sprintf("the body must have the content type %s, not %q", TarType, contentType), nil)
-	}
-	return nil
-}
-
-func (u *Upload) checkRate() error {
-	if u.HasMinRate && u.waited > time.Minute && u.received < int64(u.waited.Seconds())*minUploadRate {
-		return model.Errorf(model.CodeUnavailable,
-			"the archive is sent too slowly, less than %s a second: try again over a faster connection, or ask a cluster admin to import it",
-			words.Bytes(minUploadRate))
-	}
-	return nil
-}
-
-// Limits of DiscardRest.
-const (
-	drainTime  = 10 * time.Second
-	drainBytes = 4 << 30
-)
-
-// DiscardRest reads the rest of the body before an early response. When a server closes a
-// connection with unread data, TCP may drop the response.
-func (u *Upload) DiscardRest() {
-	_ = u.control.SetReadDeadline(time.Now().Add(drainTime))
-	_, _ = io.CopyN(io.Discard, u.from, drainBytes)
-	_ = u.control.SetReadDeadline(time.Time{})
-}
-
-func (u *Upload) Read(p []byte) (int, error) {
-	// Connections without deadlines, such as test recorders, return an error here.
-	_ = u.control.SetReadDeadline(time.Now().Add(uploadIdleTimeout))
-	if err := u.checkRate(); err != nil {
-		return 0, err
-	}
-	start := time.Now()
-	n, err := u.from.Read(p)
-	u.waited += time.Since(start)
-	u.received += int64(n)
-	if err != nil {
-		_ = u.control.SetReadDeadline(time.Time{})
-	}
-	if err != nil && !errors.Is(err, io.EOF) {
-		err = model.Errorf(model.CodeMalformed, "the archive is incomplete: %v", err)
-	}
-	return n, err
-}

@@ -45,30 +45,6 @@ func sessionOf(ctx context.Context) (Principal, session, error) {
 	return caller, session{Principal: caller}, nil
 }
 
-// The kinds of berth's cookies.
-const (
-	sessionCookie = "session" // a session at berth itself
-	loginCookie   = "login"   // a sign-in at the identity provider that hasn't ended yet
-	pageCookie    = "page"    // a session at the page of an instance
-)
-
-// cookieName returns the name of a cookie. For session cookies, the name is also the purpose of the encryption (see
-// sealer). The name differs with TLS: browsers send a cookie to all ports of a host, so a program at another port can
-// read the cookie without TLS, and the TLS port must not accept that cookie. The prefix __Host- keeps other host names
-// from setting the cookie.
-func cookieName(r *http.Request, kind string) string {
-	if r.TLS != nil {
-		return "__Host-berth_" + kind
-	}
-	return "berth_" + kind
-}
-
-// openCookie reports whether a request has a cookie that was encrypted for a purpose, and reads the content into v.
-func (g *Gate) openCookie(r *http.Request, kind, purpose string, v any) bool {
-	cookie, err := r.Cookie(cookieName(r, kind))
-	return err == nil && g.sealer.open(purpose, cookie.Value, v)
-}
-
 // usesSession reports whether a request has a session cookie that counts. The cookie is valid only for the
 // paths that berth's own page uses: the native API and the sign-in.
 func usesSession(r *http.Request) bool {
@@ -129,19 +105,6 @@ func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, s session) s
 	s = s.limitTime(g.api.Now())
 	setCookie(w, r, sessionCookie, g.sealer.seal(cookieName(r, sessionCookie), s), s.ExpiresAt.Sub(g.api.Now()))
 	return s
-}
-
-// setCookie sets a cookie. A lifetime of -time.Second deletes the cookie.
-func setCookie(w http.ResponseWriter, r *http.Request, kind, value string, lifetime time.Duration) {
-	// Lax, because browsers come from other sites: to the page of an instance, or back from the identity provider.
-	sameSite := http.SameSiteLaxMode
-	if kind == sessionCookie {
-		sameSite = http.SameSiteStrictMode
-	}
-	http.SetCookie(w, &http.Cookie{
-		Name: cookieName(r, kind), Value: value, Path: "/", MaxAge: int(lifetime / time.Second),
-		HttpOnly: true, Secure: r.TLS != nil, SameSite: sameSite,
-	})
 }
 
 // SignInAs signs the browser of a request in as a user, and redirects to berth's page. The caller of SignInAs

@@ -8,7 +8,6 @@ import (
 	"net/url"
 
 	"berth/model"
-	"berth/model/jobmetrics"
 )
 
 // Collection has the objects below one path of the API. Not every collection supports every method.
@@ -18,38 +17,6 @@ type Collection[T any] struct {
 }
 
 func collection[T any](c *Client, parts ...string) Collection[T] { return Collection[T]{c, parts} }
-
-// Members returns the members of a workspace in order of name. An entry without a role is a blocked
-// user who isn't a member.
-func (c *Client) Members(workspace string) Collection[model.Member] {
-	return collection[model.Member](c, "workspaces", workspace, "members")
-}
-
-// Projects returns the projects of a workspace in order of creation.
-func (c *Client) Projects(workspace string) Collection[model.Project] {
-	return collection[model.Project](c, "workspaces", workspace, "projects")
-}
-
-// Secrets returns the secrets of a workspace, then those of the caller there, without their values.
-func (c *Client) Secrets(workspace string) Collection[model.NamedSecret] {
-	return collection[model.NamedSecret](c, "workspaces", workspace, "secrets")
-}
-
-// SSHKeys returns the SSH keys of the caller in a workspace.
-func (c *Client) SSHKeys(workspace string) Collection[model.SSHKey] {
-	return collection[model.SSHKey](c, "workspaces", workspace, "ssh-keys")
-}
-
-// Metrics returns what a job, or each member of an array, has written to $BERTH_RESULTS/metrics.json.
-func (c *Client) Metrics(job string) Collection[jobmetrics.Report] {
-	return collection[jobmetrics.Report](c, "instances", job, "metrics")
-}
-
-// Orphans returns the quarantined containers of a node: containers that belong to no run and wait for an operator's
-// decision. An action on such a container returns the node.
-func (c *Client) Orphans(node string) Collection[model.Node] {
-	return collection[model.Node](c, "nodes", node, "orphans")
-}
 
 // List returns a page of the objects.
 func (c Collection[T]) List(ctx context.Context, o ListOptions) (*Page[T], error) {

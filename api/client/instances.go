@@ -2,13 +2,11 @@ package client
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"time"
 
-	"berth/internal/retry"
-	"berth/internal/words"
 	"berth/model"
+	"berth/model/jobmetrics"
 )
 
 // StartInstance starts a stopped or failed instance. A running instance is unchanged.
@@ -59,79 +57,6 @@ func (c *Client) InstanceRuns(ref string) Collection[model.Run] {
 	return collection[model.Run](c, "instances", ref, "runs")
 }
 
-// maxPoll is the longest time that the daemon holds one request of Wait.
-const maxPoll = 60 * time.Second
-
-// pullPollInterval replaces maxPoll while an image is pulled, because the pull's progress doesn't
-// change the instance.
-const pullPollInterval = 500 * time.Millisecond
-
-func pollTime(inst *model.Instance) time.Duration {
-	if inst.Reason == model.ReasonPulling {
-		return pullPollInterval
-	}
-	return maxPoll
-}
-
-// Wait waits until an instance is "running", "stopped" or "deleted". progress, if not nil, is
-// called with each earlier state. If the connection breaks after the first answer, Wait tries for up to reconnectTime
-// to continue.
-//
-// Errors: CodeConflict if the instance has failed or can't reach the phase; CodeUnavailable after
-// the timeout; the context's error after the end of ctx. If the phase is "deleted", a missing
-// instance is a success; the result is then the last state seen, or nil.
-func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Duration, progress func(*model.Instance)) (*model.Instance, error) {
-	deadline := time.Now().Add(timeout)
-	var last *model.Instance
-	var answered time.Time // time of the last answer
-	for {
-		query := params{"phase": phase, "timeout": "0s"} // the first request returns the current state
-		if last != nil {
-			query["timeout"], query["after"] = max(min(time.Until(deadline), pollTime(last)), 0).String(), last.ModifyIndex
-		}
-		inst, err := requestObject[model.Instance](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "wait"), query: query})
-		if phase == "deleted" && model.CodeOf(err) == model.CodeNotFound {
-			return last, nil
-		}
-		if model.CodeOf(err) == model.CodeUnavailable && time.Since(answered) < reconnectTime && time.Until(deadline) > 0 && retry.Sleep(ctx, reconnectPause, nil) {
-			continue
-		}
-		if err != nil {
-			return last, err
-		}
-		answered = time.Now()
-		if hasReached(inst, phase) {
-			return inst, nil
-		}
-		if progress != nil && (last == nil || inst.ModifyIndex != last.ModifyIndex || inst.Message != last.Message) {
-			progress(inst)
-		}
-		last, ref = inst, inst.ID
-		if time.Until(deadline) <= 0 {
-			return inst, model.Errorf(model.CodeUnavailable, "instance %s is not %s after %s: it %s",
-				inst.Name, phase, words.Duration(timeout), inst.DescribeStatus(inst.LatestRun))
-		}
-	}
-}
-
-// hasReached reports whether an instance is in the phase. Only a missing instance has reached
-// "deleted".
-func hasReached(inst *model.Instance, phase string) bool {
-	switch phase {
-	case "running":
-		return inst.Status == model.StatusRunning && inst.Desired == model.DesiredRunning
-	case "stopped":
-		return inst.Status == model.StatusStopped
-	}
-	return false
-}
-
-// Upload stores files for a new instance: a tar archive compressed with gzip. The request is never
-// repeated.
-func (c *Client) Upload(ctx context.Context, archive io.Reader) (*model.Upload, error) {
-	return requestObject[model.Upload](ctx, c, request{method: http.MethodPost, path: "/uploads", stream: archive})
-}
-
 // KeepInstance keeps an idle instance running until a time.
 func (c *Client) KeepInstance(ctx context.Context, ref string, until time.Time) (*model.Instance, error) {
 	return requestObject[model.Instance](ctx, c,
@@ -163,4 +88,14 @@ func (c *Client) RunReadings(ctx context.Context, workspace string) (*model.RunR
 // PruneJobs deletes up to model.MaxPrunedJobs ended jobs of a workspace, by id, with all their files.
 func (c *Client) PruneJobs(ctx context.Context, workspace string, r model.PruneRequest) error {
 	return c.do(ctx, request{method: http.MethodPost, path: path("workspaces", workspace, "prune"), body: r})
+}
+
+// Metrics returns what a job, or each member of an array, has written to $BERTH_RESULTS/metrics.json.
+func (c *Client) Metrics(job string) Collection[jobmetrics.Report] {
+	return collection[jobmetrics.Report](c, "instances", job, "metrics")
+}
+
+// InstanceAccess returns the endpoints of an instance with their secrets.
+func (c *Client) InstanceAccess(ctx context.Context, ref string) (*model.InstanceEndpoints, error) {
+	return requestObject[model.InstanceEndpoints](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "access")})
 }

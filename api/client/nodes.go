@@ -60,3 +60,9 @@ func (c *Client) VerifyPath(ctx context.Context, ref, with string) (*model.PathV
 	body := model.VerifyPathRequest{With: with}
 	return requestObject[model.PathVerification](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "verify-path"), body: body})
 }
+
+// Orphans returns the quarantined containers of a node: containers that belong to no run and wait for an operator's
+// decision. An action on such a container returns the node.
+func (c *Client) Orphans(node string) Collection[model.Node] {
+	return collection[model.Node](c, "nodes", node, "orphans")
+}

@@ -52,3 +52,20 @@ func (c *Client) Ledger(ctx context.Context, q UsageQuery) iter.Seq2[model.Ledge
 		}
 	}
 }
+
+// Prices returns the price book.
+func (c *Client) Prices(ctx context.Context) (*model.PriceBook, error) {
+	return requestObject[model.PriceBook](ctx, c, request{method: http.MethodGet, path: "/prices"})
+}
+
+// SetPrice sets the price of an hour of a resource. The node may be given by name; the result
+// contains its id.
+func (c *Client) SetPrice(ctx context.Context, p model.Price) (*model.Price, error) {
+	return requestObject[model.Price](ctx, c, request{method: http.MethodPut, path: "/prices", body: p})
+}
+
+// RemovePrice removes a price from the price book. The amount is ignored.
+func (c *Client) RemovePrice(ctx context.Context, p model.Price) error {
+	return c.do(ctx, request{method: http.MethodDelete, path: "/prices",
+		query: params{"resource": p.Resource, "gpu_type": p.GPUType, "node": p.Node}})
+}

@@ -8,8 +8,10 @@ import (
 	"sync"
 
 	"berth/api"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/message"
+	"berth/state"
 )
 
 // maxHostWarnings limits the warnings of one node, which an attacker may control.
@@ -74,4 +76,25 @@ func (f *findings) addHostWarnings(n *model.Node, warnings []model.StatusWarning
 
 func limitToLine(text string) string {
 	return strings.Join(strings.Fields(strings.ToValidUTF8(text[:min(len(text), model.MaxReportText)], "")), " ")
+}
+
+// checkStorage finds lost volumes, and a disk that is nearly all assigned.
+func (f *findings) checkStorage(v *api.View, n *model.Node) {
+	lost := 0
+	for volume := range v.NodeVolumes(n.ID) {
+		if volume.IsLost() {
+			lost++
+		}
+	}
+	if lost > 0 {
+		f.add(aboutNode(n, model.SeverityError, "volumes_lost", ""),
+			message.New("node %s has lost %s, whose instances don't start", n.Name, words.Count(lost, "volume")).
+				Advise("check that the file system of its data directory is mounted. To see the volumes: `berth volume ls`"))
+	}
+	if used, all := state.UsedCapacity(v.View, n.ID).StorageMiB, n.Facts.StorageMiB; used*100 > all*nearlyAllPercent {
+		f.add(aboutNode(n, model.SeverityWarning, "storage_assigned", ""),
+			message.New("node %s has assigned %s of its %s of storage, so new disks may not fit",
+				n.Name, words.Size(used), words.Size(all)).
+				Advise("remove detached volumes. To see the volumes: `berth volume ls`"))
+	}
 }

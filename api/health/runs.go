@@ -10,7 +10,6 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/message"
-	"berth/state"
 )
 
 // The limits are those of the alerts in packaging/prometheus/alerts.yml.
@@ -104,27 +103,6 @@ func (f *findings) checkStarts(n *model.Node, s *nodeStarts, now time.Time) {
 	}
 }
 
-// checkStorage finds lost volumes, and a disk that is nearly all assigned.
-func (f *findings) checkStorage(v *api.View, n *model.Node) {
-	lost := 0
-	for volume := range v.NodeVolumes(n.ID) {
-		if volume.IsLost() {
-			lost++
-		}
-	}
-	if lost > 0 {
-		f.add(aboutNode(n, model.SeverityError, "volumes_lost", ""),
-			message.New("node %s has lost %s, whose instances don't start", n.Name, words.Count(lost, "volume")).
-				Advise("check that the file system of its data directory is mounted. To see the volumes: `berth volume ls`"))
-	}
-	if used, all := state.UsedCapacity(v.View, n.ID).StorageMiB, n.Facts.StorageMiB; used*100 > all*nearlyAllPercent {
-		f.add(aboutNode(n, model.SeverityWarning, "storage_assigned", ""),
-			message.New("node %s has assigned %s of its %s of storage, so new disks may not fit",
-				n.Name, words.Size(used), words.Size(all)).
-				Advise("remove detached volumes. To see the volumes: `berth volume ls`"))
-	}
-}
-
 // checkReleases finds a GPU that an ended run has held for long.
 func (f *findings) checkReleases(v *api.View, n *model.Node) {
 	for d := range v.NodeDevices(n.ID) {
@@ -136,45 +114,6 @@ func (f *findings) checkReleases(v *api.View, n *model.Node) {
 					d.NameOn(n.Name), words.Time(run.Times.Ended)).
 					Advise("check containerd there"))
 				return
-			}
-		}
-	}
-}
-
-// checkMoney finds leases that aren't renewed, budgets that are nearly used, and workspaces with many denied starts.
-func (f *findings) checkMoney(v *api.View) {
-	money := v.CachedMoney()
-	if leases := money.LeaseGauges(); leases.Overdue > 0 && leases.OverdueLeft < minLeaseLeft {
-		f.add(aboutCluster(model.SeverityWarning, codeLeaseOverdue, "berth events"),
-			message.New("runs whose lease isn't renewed: %d; the first ends in %s",
-				leases.Overdue, words.Duration(max(leases.OverdueLeft, 0))).
-				Then("Either a budget is used up, or a node is unreachable"))
-	}
-	checkBudgets := func(workspace, owner string, about model.StatusWarning) {
-		for _, b := range money.Gauges(workspace) {
-			if used := b.Spent + b.Reserved; b.Limit > 0 && used >= b.Limit/100*nearlyAllPercent {
-				about.Reason = b.Budget
-				f.add(about, message.New("%s has spent or reserved %s of a budget of %s (%s)",
-					owner, words.Money(used), words.Money(b.Limit), words.Reason(b.Budget)).
-					Also("at the limit, its runs end"))
-			}
-		}
-	}
-	checkBudgets("", "the cluster", aboutCluster(model.SeverityWarning, "budget_nearly_used", "berth cluster get"))
-	for w := range v.VisibleWorkspaces() {
-		if w.IsArchived() {
-			continue
-		}
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "budget_nearly_used",
-			Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth workspace usage " + w.Slug}
-		checkBudgets(w.ID, "workspace "+w.Slug, about)
-		denials := money.Denials(w.ID, model.DayOf(v.Now()))
-		for _, code := range slices.Sorted(maps.Keys(denials)) {
-			if denials[code] > maxDenials && code != model.CodeKillSwitch && code != model.CodeCostTooHigh { // both have their own warnings
-				about.Severity, about.Code, about.Reason = model.SeverityInfo, "starts_denied", string(code)
-				f.add(about, message.New("%d starts of workspace %s were denied or delayed today (%s)",
-					denials[code], w.Slug, words.Reason(string(code))).
-					Then("To see the limit: `%s`", about.More))
 			}
 		}
 	}

@@ -13,31 +13,12 @@ import (
 	"berth/model/oci"
 )
 
-type importInput struct {
-	api.Scope
-	Node string `query:"node" doc:"id or host name; absent: the host that receives the request"`
-	Name string `query:"name" doc:"name of the image; absent: the name in the archive"`
-	api.RawConnection
-}
-
-type importResponse struct {
-	api.Meta
-	Body api.Page[model.NodeImage]
-}
-
 type imageInput struct {
 	api.Scope
 	api.ReadOptions
 	Reference string `path:"reference" doc:"such as python:3.12; a slash is written as %2F"`
 	Owner     string `query:"owner" doc:"user to whom the image belongs; absent: the caller, then the workspace, then the cluster"`
 	Node      string `query:"node" doc:"id or host name; absent: the first node that has the image"`
-}
-
-type removeImageInput struct {
-	api.Scope
-	Reference string `query:"reference" required:"true" doc:"such as python:3.12"`
-	Owner     string `query:"owner" doc:"user to whom the image belongs; absent: the caller, then the workspace"`
-	Node      string `query:"node" doc:"id or host name; absent: the host that receives the request"`
 }
 
 // Register adds all operations.

@@ -12,6 +12,18 @@ import (
 	"berth/state"
 )
 
+type importInput struct {
+	api.Scope
+	Node string `query:"node" doc:"id or host name; absent: the host that receives the request"`
+	Name string `query:"name" doc:"name of the image; absent: the name in the archive"`
+	api.RawConnection
+}
+
+type importResponse struct {
+	api.Meta
+	Body api.Page[model.NodeImage]
+}
+
 func importImage(ctx context.Context, v *api.View, in *importInput) (*importResponse, error) {
 	if err := in.CheckArchive(); err != nil {
 		return nil, err

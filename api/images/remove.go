@@ -10,6 +10,13 @@ import (
 	"berth/state"
 )
 
+type removeImageInput struct {
+	api.Scope
+	Reference string `query:"reference" required:"true" doc:"such as python:3.12"`
+	Owner     string `query:"owner" doc:"user to whom the image belongs; absent: the caller, then the workspace"`
+	Node      string `query:"node" doc:"id or host name; absent: the host that receives the request"`
+}
+
 // removeImage removes an image from a node. If no other node has an image of this name, removeImage also deletes the
 // name from the state.
 func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struct{}, error) {

@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 
@@ -11,26 +10,6 @@ import (
 	"berth/model"
 	"berth/state"
 )
-
-// allArrays is the value of the parameter array with which a list also has the members in the queue and on nodes.
-const allArrays = "*"
-
-// listedInstances returns the instances that the parameter array selects, and the key by which the instances are sorted.
-func listedInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.Instance], key func(*model.Instance) string, err error) {
-	if in.Array == "" || in.Array == allArrays {
-		rows, err = workspaceRows(v, in.Ref(), v.Instances)
-		return api.Filter(rows, func(i *model.Instance) bool { return i.Array == "" || in.Array == allArrays }),
-			func(i *model.Instance) string { return i.Workspace + i.ID }, err
-	}
-	array, err := v.FindInstance(in.Array, in.Ref())
-	if err != nil {
-		return nil, nil, err
-	}
-	if !array.HasMembers() {
-		return nil, nil, model.InvalidField("array", "%s is no array or gang, so it has no members", array.Name)
-	}
-	return state.MembersOf(v, array), func(m *model.Instance) string { return memberKey(m.Name) }, nil
-}
 
 // memberKey returns a key for the name of a member that sorts member 9 before member 10, and doesn't change with the
 // name of the array.
@@ -83,11 +62,6 @@ func nextMember(v *api.View, array *model.Instance) *model.Instance {
 		}
 	}
 	return nil
-}
-
-// runToExplain returns the id of the latest run of an instance. For an array, the result is the run of nextMember.
-func runToExplain(v *api.View, inst *model.Instance) string {
-	return cmp.Or(nextMember(v, inst), inst).Run
 }
 
 // addArrayPrice adds the price of the members to a copy of an array.

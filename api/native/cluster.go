@@ -70,3 +70,9 @@ func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, 
 	return nil, model.Errorf(model.CodeNotFound, "there is no server %q", in.ID).
 		Advise("`berth cluster status` shows them")
 }
+
+func resetClock(ctx context.Context, v *api.View, _ *struct{}) (*model.ClockReset, error) {
+	before := v.View
+	_, err := v.Propose(ctx, &state.ResetClock{})
+	return &model.ClockReset{Reset: v.ClockResets() != before.ClockResets(), Before: before.At(), Now: v.At()}, err
+}

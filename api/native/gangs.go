@@ -2,7 +2,6 @@ package native
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"berth/api"
@@ -51,34 +50,4 @@ func inFirstMember[I, O any](
 	return func(ctx context.Context, v *api.View, inst *model.Instance, in *I) (*O, error) {
 		return handle(ctx, v, state.FirstMember(v.View, inst), in)
 	}
-}
-
-// describeGangNetwork returns the network of a run's gang; nil: the run is in no gang, or isn't on a node.
-func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
-	if len(run.Members) == 0 || !run.Phase.IsActive() {
-		return nil
-	}
-	network, hosts := &model.GangNetwork{}, map[string]bool{}
-	isOnOneHost := !slices.ContainsFunc(run.Members, func(m model.PlacedMember) bool { return m.Node != run.Node })
-	for _, m := range run.Members {
-		shown := model.MemberAddress{Name: m.Name, NodeName: m.NodeName}
-		if !isOnOneHost {
-			shown.Address = m.Address
-		}
-		if node := v.Node(m.Node); node != nil && !isOnOneHost && node.Facts.GangAddress == m.Address {
-			shown.Interface = node.Facts.GangInterface
-			if problem := node.Facts.GangNetworkProblem().Message; problem != "" && !hosts[m.Node] {
-				network.Warnings = append(network.Warnings, m.NodeName+": "+problem)
-			}
-		}
-		network.Members, hosts[m.Node] = append(network.Members, shown), true
-	}
-	network.Summary = fmt.Sprintf("VXLAN over UDP between %d hosts", len(hosts))
-	if isOnOneHost {
-		network.Summary = "within one host: no packet between the members passes a network card"
-	}
-	if run.RDMA != "" {
-		network.Summary += "; programs can also use RDMA over " + string(run.RDMA)
-	}
-	return network
 }

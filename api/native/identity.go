@@ -42,3 +42,8 @@ func memberColours(v *api.View, workspaces []model.WorkspaceRole) map[string]int
 	}
 	return colours
 }
+
+func createLoginCode(ctx context.Context, v *api.View, _ *struct{}) (*model.LoginCode, error) {
+	v.MarkSecret()
+	return v.Gate.NewLoginCode(ctx)
+}

@@ -10,17 +10,6 @@ import (
 	"berth/state"
 )
 
-// InstanceTarget is an instance in the path of a request.
-type InstanceTarget struct {
-	api.Target
-	api.Scope
-}
-
-// Find returns the instance.
-func (t InstanceTarget) Find(v *api.View) (*model.Instance, error) {
-	return v.FindInstance(t.ID, t.Ref())
-}
-
 type startInput struct {
 	InstanceTarget
 	FreshVolume bool `query:"fresh_volume" doc:"start with a new volume, which is empty but for the upload of a job; the present volume is detached and follows its storage policy"`
@@ -153,4 +142,42 @@ func keepInstance(ctx context.Context, v *api.View, in *keepInput) (*model.Insta
 	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 		return &state.KeepInstance{ID: inst.ID, Until: until}, nil
 	})
+}
+
+// instanceOrDeleted returns an instance after a change. When the instance is gone, the result
+// is a copy of lastKnown with status DELETED.
+func instanceOrDeleted(v *api.View, id string, lastKnown *model.Instance) *model.Instance {
+	if inst := v.Instance(id); inst != nil {
+		return presentWithPrice(v, inst)
+	}
+	return presentWithPrice(v, asDeleted(lastKnown))
+}
+
+// replayedInstance returns the instance of an earlier request with the same Idempotency-Key, or
+// nil when there was none. When that instance has been deleted since, the response is
+// lastKnown with the ids of the first response.
+func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instance) (*model.Instance, error) {
+	old, err := v.ReplayedResult(ctx)
+	if old == nil || err != nil {
+		return nil, err
+	}
+	inst := v.Instance(old.Object)
+	switch {
+	case inst == nil:
+		lastKnown.ID, lastKnown.Run = old.Object, old.Run
+		inst = asDeleted(lastKnown)
+	case !v.CanSee(inst.Workspace):
+		return nil, model.Errorf(model.CodeNotFound, "there is no instance %q", old.Object).
+			Advise("`berth instance ls` shows them")
+	}
+	return PresentInstance(v, inst), nil
+}
+
+// asDeleted returns a copy of an instance with status DELETED.
+func asDeleted(inst *model.Instance) *model.Instance {
+	n := *inst
+	n.Desired, n.Status, n.Access = model.DesiredDeleted, model.StatusDeleted, nil
+	n.Reason, n.Message = "deleted", "it is gone"
+	n.Kind = cmp.Or(n.Kind, model.KindInteractive) // the kind of a deleted instance may be unknown, but answers must have a kind
+	return &n
 }

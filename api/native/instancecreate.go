@@ -111,15 +111,6 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	}, nil
 }
 
-// asInvalidField turns the error about a missing or ambiguous object into an error about the field that names the object. Other
-// errors stay: if the leader can't be reached, the request isn't invalid, and the client may repeat it.
-func asInvalidField(field string, err error) error {
-	if e := model.ErrorOf(err); e.Code == model.CodeNotFound || e.Code == model.CodeConflict {
-		return model.InvalidField(field, "%s", e.Message)
-	}
-	return err
-}
-
 // chooseIdleTimeout gives an interactive instance with GPUs the workspace's idle timeout, if neither the request nor
 // the template sets one. The time of the warning before the stop has the same default rule. An idle timeout for an
 // instance without GPUs is an error.
@@ -132,42 +123,4 @@ func chooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Templat
 		spec.IdleWarn = w.IdleWarn
 	}
 	return spec.CheckIdleTimeout(&b.Spec, gpus)
-}
-
-// instanceOrDeleted returns an instance after a change. When the instance is gone, the result
-// is a copy of lastKnown with status DELETED.
-func instanceOrDeleted(v *api.View, id string, lastKnown *model.Instance) *model.Instance {
-	if inst := v.Instance(id); inst != nil {
-		return presentWithPrice(v, inst)
-	}
-	return presentWithPrice(v, asDeleted(lastKnown))
-}
-
-// replayedInstance returns the instance of an earlier request with the same Idempotency-Key, or
-// nil when there was none. When that instance has been deleted since, the response is
-// lastKnown with the ids of the first response.
-func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instance) (*model.Instance, error) {
-	old, err := v.ReplayedResult(ctx)
-	if old == nil || err != nil {
-		return nil, err
-	}
-	inst := v.Instance(old.Object)
-	switch {
-	case inst == nil:
-		lastKnown.ID, lastKnown.Run = old.Object, old.Run
-		inst = asDeleted(lastKnown)
-	case !v.CanSee(inst.Workspace):
-		return nil, model.Errorf(model.CodeNotFound, "there is no instance %q", old.Object).
-			Advise("`berth instance ls` shows them")
-	}
-	return PresentInstance(v, inst), nil
-}
-
-// asDeleted returns a copy of an instance with status DELETED.
-func asDeleted(inst *model.Instance) *model.Instance {
-	n := *inst
-	n.Desired, n.Status, n.Access = model.DesiredDeleted, model.StatusDeleted, nil
-	n.Reason, n.Message = "deleted", "it is gone"
-	n.Kind = cmp.Or(n.Kind, model.KindInteractive) // the kind of a deleted instance may be unknown, but answers must have a kind
-	return &n
 }

@@ -2,10 +2,23 @@ package native
 
 import (
 	"context"
+	"iter"
 
 	"berth/api"
 	"berth/model"
+	"berth/state"
 )
+
+// InstanceTarget is an instance in the path of a request.
+type InstanceTarget struct {
+	api.Target
+	api.Scope
+}
+
+// Find returns the instance.
+func (t InstanceTarget) Find(v *api.View) (*model.Instance, error) {
+	return v.FindInstance(t.ID, t.Ref())
+}
 
 type listInstancesInput struct {
 	api.Scope
@@ -46,6 +59,26 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 			(in.Kind == "" || string(i.Kind) == in.Kind) && (!in.Mine || i.Owner == v.Caller.User)
 	})
 	return api.Paginate(v, "instances"+in.Array, &in.Paging, rows, key, func(i *model.Instance) *model.Instance { return PresentInstance(v, i) })
+}
+
+// allArrays is the value of the parameter array with which a list also has the members in the queue and on nodes.
+const allArrays = "*"
+
+// listedInstances returns the instances that the parameter array selects, and the key by which the instances are sorted.
+func listedInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.Instance], key func(*model.Instance) string, err error) {
+	if in.Array == "" || in.Array == allArrays {
+		rows, err = workspaceRows(v, in.Ref(), v.Instances)
+		return api.Filter(rows, func(i *model.Instance) bool { return i.Array == "" || in.Array == allArrays }),
+			func(i *model.Instance) string { return i.Workspace + i.ID }, err
+	}
+	array, err := v.FindInstance(in.Array, in.Ref())
+	if err != nil {
+		return nil, nil, err
+	}
+	if !array.HasMembers() {
+		return nil, nil, model.InvalidField("array", "%s is no array or gang, so it has no members", array.Name)
+	}
+	return state.MembersOf(v, array), func(m *model.Instance) string { return memberKey(m.Name) }, nil
 }
 
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {

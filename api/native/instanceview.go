@@ -166,52 +166,6 @@ func nameOfRun(v *api.View, run *model.Run) (name, owner string) {
 	return run.ID, run.User
 }
 
-// budgetWarning returns the warning that a budget will end a run; nil: the budgets suffice, or the run ends anyway.
-func budgetWarning(v *api.View, run *model.Run) *model.Warning {
-	if run.Rate == 0 || !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped {
-		return nil
-	}
-	return v.CachedMoney().BudgetWarning(run, v.Caller.StateCaller())
-}
-
-// runWarnings returns the warnings of a run with their fixes, and the expected end of a budget if the end is near.
-func runWarnings(v *api.View, run *model.Run) []model.Warning {
-	all := slices.Clone(run.Warnings.Without(model.ReasonAnyBudget))
-	for i := range all {
-		switch w, inst := &all[i], v.Instance(run.Instance); {
-		case inst == nil:
-		case w.Reason == model.ReasonIdle:
-			w.Fix.Command = fmt.Sprintf("berth instance keep %s --for 4h", inst.Name)
-		case w.Reason == model.ReasonMaxDuration:
-			w.Fix.Command = v.ExtensionCommand(run, v.Caller.StateCaller(), v.Now())
-		}
-	}
-	isDenied := run.Warnings.Of(model.ReasonAnyBudget) != nil
-	if w := budgetWarning(v, run); w != nil && (isDenied || w.EndsAt.Sub(v.Now()) <= model.BudgetWarningTime) {
-		all = append(all, *w)
-	}
-	return all
-}
-
-// warnings returns the warnings of an instance and of its run, the earliest end first.
-func warnings(v *api.View, inst *model.Instance) []model.Warning {
-	var all []model.Warning
-	if inst.Warning != nil {
-		all = append(all, *inst.Warning)
-		all[0].Fix.Command = fmt.Sprintf("berth instance extend %s --by 4h", inst.Name)
-	}
-	if run := v.Run(inst.Run); run != nil {
-		all = append(all, runWarnings(v, run)...)
-	}
-	if len(all) > 0 && v.CheckOwner(inst) != nil {
-		for i := range all {
-			all[i].Fix = model.Fix{}
-		}
-	}
-	slices.SortStableFunc(all, func(x, y model.Warning) int { return x.EndsAt.Compare(y.EndsAt) })
-	return all
-}
-
 // withoutContents returns the part of an instance that all members may see. Only the owner and the managers
 // of the workspace also see the values of variables, the addresses of ports, the digest of the image and the
 // folder on the owner's machine.

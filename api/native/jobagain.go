@@ -16,26 +16,6 @@ import (
 	"berth/state"
 )
 
-// originalOf returns the job as it was submitted. A member of an array becomes a single job with the member's values.
-func originalOf(v *api.View, job *model.Instance) *model.Instance {
-	original := *job
-	if array := v.Instance(job.Array); array != nil {
-		original = *array
-		original.Name, original.Spec = job.Name, array.MemberSpec(array.JobArray.ValuesOf(job.ID))
-		original.JobArray, original.Budget = nil, nil
-	}
-	original.Spec.Upload = cmp.Or(original.Spec.Upload, original.Code)
-	return &original
-}
-
-func getSource(_ context.Context, v *api.View, job *model.Instance, _ *instanceInput) (*model.JobSource, error) {
-	spec := originalOf(v, job).Spec
-	if v.CheckOwner(job) != nil {
-		return &model.JobSource{Image: spec.Image}, nil
-	}
-	return &model.JobSource{Image: spec.Image, Entrypoint: spec.Entrypoint, Command: spec.Command, Code: spec.Upload}, nil
-}
-
 type againInput struct {
 	InstanceTarget
 	Body model.AgainRequest
@@ -66,6 +46,26 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	}
 	cmd.Spec.ImageDigest = cmp.Or(digest, cmd.Spec.ImageDigest)
 	return proposeInstance(ctx, v, cmd, job.Size, job.HasLauncher)
+}
+
+// originalOf returns the job as it was submitted. A member of an array becomes a single job with the member's values.
+func originalOf(v *api.View, job *model.Instance) *model.Instance {
+	original := *job
+	if array := v.Instance(job.Array); array != nil {
+		original = *array
+		original.Name, original.Spec = job.Name, array.MemberSpec(array.JobArray.ValuesOf(job.ID))
+		original.JobArray, original.Budget = nil, nil
+	}
+	original.Spec.Upload = cmp.Or(original.Spec.Upload, original.Code)
+	return &original
+}
+
+func getSource(_ context.Context, v *api.View, job *model.Instance, _ *instanceInput) (*model.JobSource, error) {
+	spec := originalOf(v, job).Spec
+	if v.CheckOwner(job) != nil {
+		return &model.JobSource{Image: spec.Image}, nil
+	}
+	return &model.JobSource{Image: spec.Image, Entrypoint: spec.Entrypoint, Command: spec.Command, Code: spec.Upload}, nil
 }
 
 // checkRepeatable refuses a job whose code is gone, and a colleague's job with secrets or SSH keys. The new job would get

@@ -18,16 +18,6 @@ type createKeyInput struct {
 	Body            model.CreateKeyRequest
 }
 
-// idInput is the id of an API key or a join token in the path of a request.
-type idInput struct {
-	ID string `path:"id"`
-}
-
-type getByIDInput struct {
-	ID string `path:"id"`
-	api.ReadOptions
-}
-
 type revokeKeyInput struct {
 	ID         string `path:"id"`
 	KeepIssued bool   `query:"keep_issued" doc:"the credentials that were issued with the key stay valid"`
@@ -52,11 +42,6 @@ func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*model.Iss
 		b.Workspace = cmp.Or(b.Workspace, in.WorkspaceHeader)
 	}
 	return CreateKey(ctx, v, &b)
-}
-
-func createLoginCode(ctx context.Context, v *api.View, _ *struct{}) (*model.LoginCode, error) {
-	v.MarkSecret()
-	return v.Gate.NewLoginCode(ctx)
 }
 
 // CreateKey creates an API key and returns the key with its secret. For a key of kind workspace, View.FindWorkspace

@@ -10,6 +10,7 @@ import (
 
 	"berth/api"
 	"berth/internal/stream"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -130,4 +131,12 @@ func StreamLogs(ctx context.Context, v *api.View, conn *api.RawConnection, run *
 		}
 		return formatted.Close()
 	})
+}
+
+// checkOutputRetained fails when the output of a run was deleted after its retention time.
+func checkOutputRetained(run *model.Run) error {
+	if run.Log != model.LogDeleting && run.Log != model.LogDeleted {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "the output of the run was deleted on %s, at the end of its retention", words.Time(run.LogExpiresAt))
 }

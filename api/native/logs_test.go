@@ -3,6 +3,8 @@ package native
 import (
 	"testing"
 	"time"
+
+	"berth/model"
 )
 
 func TestSinceBoundary(t *testing.T) {
@@ -11,5 +13,18 @@ func TestSinceBoundary(t *testing.T) {
 		if _, err := (&LogRange{Since: since}).spec(now); (err == nil) != isValid {
 			t.Errorf("since %s: %v", since, err)
 		}
+	}
+}
+
+func TestKeptOutput(t *testing.T) {
+	run := &model.Run{ID: "r", Log: model.LogKept, LogExpiresAt: time.Date(2026, 1, 9, 3, 0, 0, 0, time.UTC)}
+	if err := checkOutputRetained(run); err != nil {
+		t.Error(err)
+	}
+	run.Log = model.LogDeleted
+	err := checkOutputRetained(run)
+	if model.CodeOf(err) != model.CodeConflict ||
+		err.Error() != "conflict: the output of the run was deleted on 2026-01-09 03:00 UTC, at the end of its retention" {
+		t.Error(err)
 	}
 }

@@ -2,7 +2,10 @@
 // APIs of other products call its exported functions.
 package native
 
-import "berth/api"
+import (
+	"berth/api"
+	"berth/model"
+)
 
 // Register adds all operations.
 func Register(r *api.Router) {
@@ -16,4 +19,23 @@ func Register(r *api.Router) {
 	} {
 		register(r)
 	}
+}
+
+// asInvalidField turns the error about a missing or ambiguous object into an error about the field that names the object. Other
+// errors stay: if the leader can't be reached, the request isn't invalid, and the client may repeat it.
+func asInvalidField(field string, err error) error {
+	if e := model.ErrorOf(err); e.Code == model.CodeNotFound || e.Code == model.CodeConflict {
+		return model.InvalidField(field, "%s", e.Message)
+	}
+	return err
+}
+
+// idInput is the id of an API key or a join token in the path of a request.
+type idInput struct {
+	ID string `path:"id"`
+}
+
+type getByIDInput struct {
+	ID string `path:"id"`
+	api.ReadOptions
 }

@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"context"
-	"reflect"
 
 	"berth/api"
 	"berth/model"
@@ -38,11 +37,6 @@ type removeNodeInput struct {
 type orphanInput struct {
 	NodeTarget
 	Container string `path:"container" doc:"id from the node's list of orphans"`
-}
-
-type waitNodeInput struct {
-	NodeTarget
-	Timeout string `query:"timeout" default:"60s" doc:"such as 60s; at most 10m"`
 }
 
 func registerNodeActions(r *api.Router) {
@@ -127,31 +121,4 @@ func adoptOrphan(ctx context.Context, v *api.View, in *orphanInput) (*model.Node
 func removeNode(ctx context.Context, v *api.View, in *removeNodeInput) (*struct{}, error) {
 	n, findErr := in.Find(v)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveNode{Node: n.ID, LoseVolumes: in.LoseVolumes} })
-}
-
-// waitForNode is a long poll for a drained node. It returns when the node has no runs, when the
-// runs have changed, or after the timeout.
-func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.Node, error) {
-	ctx, cancel, err := limitWait(ctx, v, in.Timeout)
-	if err != nil {
-		return nil, err
-	}
-	defer cancel()
-	for first := (*model.Node)(nil); ; v.Refresh() {
-		n, err := v.FindNode(in.ID)
-		if err != nil {
-			return nil, err
-		}
-		now := presentNode(v, n)
-		first = cmp.Or(first, now)
-		switch {
-		case len(now.Runs) == 0, !reflect.DeepEqual(now.Runs, first.Runs):
-			return now, nil
-		case !now.Draining:
-			return nil, model.Errorf(model.CodeConflict, "node %s isn't drained, so its runs continue", now.Name).
-				Advise("to drain it, run `berth node drain %s`", now.Name)
-		case v.Wait(ctx, state.TopicRuns, state.TopicNodes) != nil:
-			return now, nil
-		}
-	}
 }

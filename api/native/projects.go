@@ -15,6 +15,15 @@ type ProjectTarget struct {
 	Project string `path:"project" doc:"id or title"`
 }
 
+// Find returns the project.
+func (t ProjectTarget) Find(v *api.View) (*model.Project, error) {
+	w, err := v.FindWorkspace(t.ID)
+	if err != nil {
+		return nil, err
+	}
+	return FindProject(v, w, t.Project)
+}
+
 type projectInput struct {
 	ProjectTarget
 	api.ReadOptions
@@ -77,15 +86,6 @@ func findProjectID(v *api.View, w *model.Workspace, ref string) (string, error) 
 		return "", asInvalidField("project", err)
 	}
 	return p.ID, nil
-}
-
-// Find returns the project.
-func (t ProjectTarget) Find(v *api.View) (*model.Project, error) {
-	w, err := v.FindWorkspace(t.ID)
-	if err != nil {
-		return nil, err
-	}
-	return FindProject(v, w, t.Project)
 }
 
 func listProjects(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.Project], error) {

@@ -12,6 +12,12 @@ import (
 	"berth/model"
 )
 
+func registerReadings(r *api.Router) {
+	api.AddObject(r, "GET /runs/readings", "list-run-readings", "List what the running instances of a workspace (* for all workspaces) use now", listRunReadings)
+	api.AddObject(r, "GET /instances/{id}/readings", "get-instance-readings",
+		"Get what the current run of an instance has used in the last hour", api.WithTarget(inFirstMember(getInstanceReadings)))
+}
+
 // readingTimeout limits the wait for a node, whose GPU driver may hang.
 const readingTimeout = 5 * time.Second
 
@@ -100,12 +106,6 @@ const runReadingsTimeout = 2 * time.Second
 type runReadingsInput struct {
 	api.Scope
 	api.ReadOptions
-}
-
-func registerReadings(r *api.Router) {
-	api.AddObject(r, "GET /runs/readings", "list-run-readings", "List what the running instances of a workspace (* for all workspaces) use now", listRunReadings)
-	api.AddObject(r, "GET /instances/{id}/readings", "get-instance-readings",
-		"Get what the current run of an instance has used in the last hour", api.WithTarget(inFirstMember(getInstanceReadings)))
 }
 
 // listRunReadings returns all readings at once, so that a page can show them next to its list of

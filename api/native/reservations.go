@@ -200,13 +200,3 @@ func deleteReservation(ctx context.Context, v *api.View, in *ReservationTarget) 
 	r, findErr := in.Find(v)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteReservation{ID: r.ID} })
 }
-
-// setHolder sets the workspace and the user of a dry run's run if the caller holds a reservation in w, so that the run
-// may use the reserved GPUs. w may be nil.
-func setHolder(v *api.View, run *model.Run, w *model.Workspace) {
-	for r := range state.Reservations(v.View) {
-		if w != nil && r.IsHeldBy(w.ID, v.Caller.User) {
-			run.Workspace, run.User = w.ID, v.Caller.User
-		}
-	}
-}

@@ -1,24 +1,13 @@
 package native
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/csv"
-	"fmt"
-	"io"
-	"path"
-	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
-	"berth/internal/stream"
-	"berth/internal/words"
 	"berth/model"
-	"berth/model/jobmetrics"
-	"berth/runtime/archive"
-	"berth/state"
 )
 
 type runResultsInput struct {
@@ -67,157 +56,4 @@ func findResults(v *api.View, id string) (*instanceFiles, error) {
 func isOfJob(v *api.View, volume *model.Volume) bool {
 	inst := v.Instance(volume.Instance)
 	return volume.Job != "" || inst != nil && inst.Kind == model.KindJob
-}
-
-// checkOutputRetained fails when the output of a run was deleted after its retention time.
-func checkOutputRetained(run *model.Run) error {
-	if run.Log != model.LogDeleting && run.Log != model.LogDeleted {
-		return nil
-	}
-	return model.Errorf(model.CodeConflict, "the output of the run was deleted on %s, at the end of its retention", words.Time(run.LogExpiresAt))
-}
-
-type arrayResultsInput struct {
-	InstanceTarget
-	api.RawConnection
-}
-
-// getJobResults answers with one folder that has members.csv, and a folder with the results of each member. A member
-// whose results can't be copied doesn't stop the other copies: problems.txt names the member.
-func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
-	if err := v.CheckOwner(array); err != nil {
-		return nil, err
-	}
-	if !array.HasMembers() {
-		return getSingleJobResults(ctx, v, array, in)
-	}
-	var members []model.Instance
-	var reports []*jobmetrics.Report
-	var layout *model.ArrayLayout // nil for a gang
-	if array.JobArray != nil {
-		layout = array.JobArray.Layout()
-	}
-	for m := range state.MembersOf(v, array) {
-		shown := *m
-		if layout != nil {
-			shown.Values = layout.Values(len(members))
-		}
-		addLatestRun(v, &shown)
-		members = append(members, shown)
-		if report := newReport(v, m); report != nil {
-			reports = append(reports, report)
-		}
-	}
-	fillReports(ctx, v, reports, "")
-	var filled []jobmetrics.Report
-	for _, report := range reports {
-		filled = append(filled, *report)
-	}
-	copies := copiesOfMembers(v, array, members, reports)
-	var table bytes.Buffer
-	if err := csv.NewWriter(&table).WriteAll(model.MemberTable(members, filled)); err != nil {
-		return nil, err
-	}
-	return v.Stream(ctx, &in.RawConnection, api.TarType, array.ID, false, func(ctx context.Context, w *stream.Response) error {
-		bundle := archive.NewBundle(w, array.Name+"-results")
-		if err := bundle.AddFile(model.MemberTableName, table.Bytes()); err != nil {
-			return err
-		}
-		return writeResults(ctx, bundle, copies)
-	})
-}
-
-// copiesOfMembers returns the results on all disks of the members. The reports have the order of the members.
-func copiesOfMembers(v *api.View, array *model.Instance, members []model.Instance, reports []*jobmetrics.Report) (copies []resultCopy) {
-	disks := disksByInstance(v, array.Workspace)
-	for i := range members {
-		m, run, hasFiles := &members[i], &model.Run{}, false
-		if len(reports) > 0 && reports[0].Instance == m.ID {
-			run, hasFiles, reports = v.Run(reports[0].Run), !reports[0].IsEmpty(), reports[1:]
-		}
-		copies = append(copies, copiesOfOtherDisks(v, m, m.MemberNumber(), disks[m.ID], run.Volume)...)
-		// A node deletes the summary with the log, and has no summary of a further attempt before its start.
-		if hasFiles || run.Phase.IsTerminal() || run.Attempt > 1 {
-			copies = append(copies, newResultCopy(v, m.Name, m.MemberNumber(), run.ID))
-		}
-	}
-	return copies
-}
-
-// getSingleJobResults answers with the results of a job without members.
-func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
-	run, disk := job.Volume, job.Volume // a job that was handed over has no run, and its volume has the id of an earlier run
-	if report := newReport(v, job); report != nil {
-		run, disk = report.Run, v.Run(report.Run).Volume
-	}
-	copies := copiesOfOtherDisks(v, job, "", disksByInstance(v, job.Workspace)[job.ID], disk)
-	switch {
-	case len(copies) == 0 && run == "":
-		return nil, model.Errorf(model.CodeConflict, "%s has no results, because it hasn't started yet", job.Name)
-	case len(copies) == 0:
-		return getRunResults(ctx, v, &runResultsInput{ID: run, RawConnection: in.RawConnection})
-	}
-	copies = append(copies, newResultCopy(v, job.Name, "", run))
-	return v.Stream(ctx, &in.RawConnection, api.TarType, job.ID, false, func(ctx context.Context, w *stream.Response) error {
-		return writeResults(ctx, archive.NewBundle(w, job.Name+"-results"), copies)
-	})
-}
-
-// resultCopy says where the results on one disk are, or why the results can't be copied.
-type resultCopy struct {
-	title, folder string
-	files         *instanceFiles
-	err           error
-}
-
-func newResultCopy(v *api.View, title, folder, run string) resultCopy {
-	files, err := findResults(v, run)
-	return resultCopy{title, folder, files, err}
-}
-
-// disksByInstance returns the volumes of a workspace that may have files.
-func disksByInstance(v *api.View, workspace string) map[string][]*model.Volume {
-	disks := map[string][]*model.Volume{}
-	for volume := range v.Volumes(workspace, "") {
-		if volume.MayHaveData() && !volume.Purging {
-			disks[volume.Instance] = append(disks[volume.Instance], volume)
-		}
-	}
-	return disks
-}
-
-// copiesOfOtherDisks returns the results on all disks of a job except the latest, each in its own folder below dir.
-func copiesOfOtherDisks(v *api.View, job *model.Instance, dir string, disks []*model.Volume, latest string) (copies []resultCopy) {
-	for _, disk := range disks {
-		if disk.ID == latest {
-			continue
-		}
-		folder := model.ResultsFolder(disk.ID, 0)
-		if last := lastRunOn(v, disk); last != nil && last.Instance == job.ID {
-			folder = model.ResultsFolder(disk.ID, last.Attempt)
-		}
-		copies = append(copies, newResultCopy(v, job.Name+", "+folder, path.Join(dir, folder), disk.ID))
-	}
-	return copies
-}
-
-func writeResults(ctx context.Context, bundle *archive.Bundle, copies []resultCopy) error {
-	var problems strings.Builder
-	for _, c := range copies {
-		if c.err == nil {
-			c.err = bundle.AddArchive(c.folder, func(w io.Writer) error { return c.files.writeArchive(ctx, "", w) })
-		}
-		if err := cmp.Or(ctx.Err(), bundle.Err()); err != nil {
-			return err
-		}
-		if c.err != nil && model.CodeOf(c.err) != model.CodeNotFound {
-			fmt.Fprintf(&problems, "%s: %s\n", c.title, model.ErrorOf(c.err).Message)
-		}
-	}
-	if problems.Len() > 0 {
-		if err := bundle.AddFile("problems.txt", []byte(problems.String())); err != nil {
-			return err
-		}
-	}
-	return bundle.Close()
 }

@@ -84,27 +84,6 @@ func listInstanceRuns(_ context.Context, v *api.View, inst *model.Instance, in *
 	return paginateRuns(v, "runs of "+inst.ID, &in.Paging, v.InstanceRuns(inst.ID))
 }
 
-// workspaceRows returns the rows of one workspace, or of all visible workspaces when ref is
-// "*". Rows are in order of workspace and id.
-func workspaceRows[T any](v *api.View, ref string, rows func(workspaceID, from string) iter.Seq[*T]) (iter.Seq[*T], error) {
-	if ref != "*" {
-		w, err := v.FindWorkspace(ref)
-		if err != nil {
-			return nil, err
-		}
-		return rows(w.ID, ""), nil
-	}
-	return func(yield func(*T) bool) {
-		for w := range v.VisibleWorkspaces() {
-			for row := range rows(w.ID, "") {
-				if !yield(row) {
-					return
-				}
-			}
-		}
-	}, nil
-}
-
 // presentRun adds the cost of a run so far, and its lease (the time that is already paid for). Only the owner of the
 // run or its instance and the managers of the workspace see the command and its environment.
 func presentRun(v *api.View, run *model.Run) *model.Run {

@@ -9,7 +9,6 @@ import (
 	"berth/api"
 	"berth/internal/stream"
 	"berth/model"
-	"berth/state"
 	"berth/state/backup"
 )
 
@@ -62,10 +61,4 @@ func restoreSnapshot(ctx context.Context, v *api.View, in *restoreInput) (result
 		body.DiscardRest()
 	}
 	return result, err
-}
-
-func resetClock(ctx context.Context, v *api.View, _ *struct{}) (*model.ClockReset, error) {
-	before := v.View
-	_, err := v.Propose(ctx, &state.ResetClock{})
-	return &model.ClockReset{Reset: v.ClockResets() != before.ClockResets(), Before: before.At(), Now: v.At()}, err
 }

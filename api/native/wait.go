@@ -1,7 +1,9 @@
 package native
 
 import (
+	"cmp"
 	"context"
+	"reflect"
 	"time"
 
 	"berth/api"
@@ -92,4 +94,36 @@ func checkPhase(inst *model.Instance, phase string) (bool, error) {
 
 func unreachablePhase(inst *model.Instance, hint string) error {
 	return model.Errorf(model.CodeConflict, "instance %s %s; %s", inst.Name, inst.DescribeStatus(nil), hint)
+}
+
+type waitNodeInput struct {
+	NodeTarget
+	Timeout string `query:"timeout" default:"60s" doc:"such as 60s; at most 10m"`
+}
+
+// waitForNode is a long poll for a drained node. It returns when the node has no runs, when the
+// runs have changed, or after the timeout.
+func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.Node, error) {
+	ctx, cancel, err := limitWait(ctx, v, in.Timeout)
+	if err != nil {
+		return nil, err
+	}
+	defer cancel()
+	for first := (*model.Node)(nil); ; v.Refresh() {
+		n, err := v.FindNode(in.ID)
+		if err != nil {
+			return nil, err
+		}
+		now := presentNode(v, n)
+		first = cmp.Or(first, now)
+		switch {
+		case len(now.Runs) == 0, !reflect.DeepEqual(now.Runs, first.Runs):
+			return now, nil
+		case !now.Draining:
+			return nil, model.Errorf(model.CodeConflict, "node %s isn't drained, so its runs continue", now.Name).
+				Advise("to drain it, run `berth node drain %s`", now.Name)
+		case v.Wait(ctx, state.TopicRuns, state.TopicNodes) != nil:
+			return now, nil
+		}
+	}
 }

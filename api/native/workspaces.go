@@ -2,6 +2,7 @@ package native
 
 import (
 	"context"
+	"iter"
 
 	"berth/api"
 	"berth/model"
@@ -97,4 +98,25 @@ func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*mode
 func deleteWorkspace(ctx context.Context, v *api.View, in *api.WorkspaceTarget) (*struct{}, error) {
 	w, findErr := in.Find(v)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteWorkspace{ID: w.ID} })
+}
+
+// workspaceRows returns the rows of one workspace, or of all visible workspaces when ref is
+// "*". Rows are in order of workspace and id.
+func workspaceRows[T any](v *api.View, ref string, rows func(workspaceID, from string) iter.Seq[*T]) (iter.Seq[*T], error) {
+	if ref != "*" {
+		w, err := v.FindWorkspace(ref)
+		if err != nil {
+			return nil, err
+		}
+		return rows(w.ID, ""), nil
+	}
+	return func(yield func(*T) bool) {
+		for w := range v.VisibleWorkspaces() {
+			for row := range rows(w.ID, "") {
+				if !yield(row) {
+					return
+				}
+			}
+		}
+	}, nil
 }

@@ -15,6 +15,12 @@ import (
 	"berth/model"
 )
 
+// schemaSet converts huma's schemas to the schemas of the document.
+type schemaSet struct {
+	registered, published huma.Registry
+	answers               map[string]*huma.Schema // by name; only the objects that answers contain
+}
+
 const refPrefix = "#/components/schemas/"
 
 // NewRegistry returns a registry that gives the schemas the names of the document.
@@ -58,12 +64,6 @@ const (
 	inAnswer  direction = false
 	inRequest direction = true
 )
-
-// schemaSet converts huma's schemas to the schemas of the document.
-type schemaSet struct {
-	registered, published huma.Registry
-	answers               map[string]*huma.Schema // by name; only the objects that answers contain
-}
 
 // newSchemaSet publishes the schemas of all answers. The schemas of requests follow with their operations.
 func newSchemaSet(doc *huma.OpenAPI) *schemaSet {

@@ -159,31 +159,6 @@ func (o *statusRecorder) Write(p []byte) (int, error) {
 // Unwrap lets http.ResponseController flush and set deadlines.
 func (o *statusRecorder) Unwrap() http.ResponseWriter { return o.ResponseWriter }
 
-// unknownRouteProblem returns status 405 when the path exists for other methods, otherwise 404.
-func unknownRouteProblem(mux *http.ServeMux, w http.ResponseWriter, r *http.Request, unknownPath string) *api.Problem {
-	probe := &headerRecorder{header: http.Header{}}
-	mux.ServeHTTP(probe, r)
-	if probe.status != http.StatusMethodNotAllowed {
-		if d := api.RequestOf(r.Context()).Dialect; d != nil {
-			unknownPath = cmp.Or(d.UnknownPath, "there is no such path: GET "+d.DocumentPath()+" lists them")
-		}
-		return api.NewProblem(http.StatusNotFound, model.CodeNotFound, r.URL.Path+": "+unknownPath, nil)
-	}
-	allow := probe.header.Get("Allow")
-	w.Header().Set("Allow", allow)
-	return api.NewProblem(probe.status, model.CodeMalformed, r.Method+" isn't possible on "+r.URL.Path+", only "+allow, nil)
-}
-
-// headerRecorder discards the body of a response.
-type headerRecorder struct {
-	header http.Header
-	status int
-}
-
-func (d *headerRecorder) Header() http.Header         { return d.header }
-func (d *headerRecorder) Write(p []byte) (int, error) { return len(p), nil }
-func (d *headerRecorder) WriteHeader(status int)      { d.status = status }
-
 // requestID accepts the client's id when the id is short and printable.
 func requestID(r *http.Request) string {
 	header := r.Header.Get("X-Request-Id")

@@ -1,23 +1,14 @@
 package main
 
 import (
-	"crypto/sha256"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/hex"
-	"errors"
 	"fmt"
-	"net"
-	"os"
 	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"berth/api/acme"
 	"berth/internal/config"
-	"berth/internal/words"
 )
 
 // certificates are the certificates for HTTPS clients. Connections between nodes use none of them.
@@ -96,132 +87,4 @@ func (c *certificates) warnings(now time.Time) (all []string) {
 		all = append(all, manager.Warning(now))
 	}
 	return slices.DeleteFunc(all, func(warning string) bool { return warning == "" })
-}
-
-// certificateFiles is a certificate with its key. Changed files are read again, so that a
-// renewed certificate works without a restart of berthd.
-type certificateFiles struct {
-	cert, key string
-
-	mu         sync.Mutex
-	loaded     *tls.Certificate
-	modifiedAt time.Time // of the files when loaded was read
-	authority  string    // result of unknownAuthority for loaded
-}
-
-// loadCertificate returns a tls.Config.GetCertificate, or an error if the files are invalid.
-func loadCertificate(cert, key string) (func(*tls.ClientHelloInfo) (*tls.Certificate, error), error) {
-	f := &certificateFiles{cert: cert, key: key}
-	if _, err := f.get(nil); err != nil {
-		return nil, err
-	}
-	return f.get, nil
-}
-
-// get returns the last valid certificate while the files are invalid.
-func (f *certificateFiles) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	certificate, err := f.load()
-	if certificate == nil {
-		return nil, err
-	}
-	return certificate, nil
-}
-
-// load returns the last valid certificate, and why the present files can't be used.
-func (f *certificateFiles) load() (*tls.Certificate, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	modifiedAt, err := lastModified(f.cert, f.key)
-	if err != nil || f.loaded != nil && modifiedAt.Equal(f.modifiedAt) {
-		return f.loaded, err
-	}
-	pair, err := tls.LoadX509KeyPair(f.cert, f.key)
-	if err == nil {
-		f.loaded, f.modifiedAt, f.authority = &pair, modifiedAt, unknownAuthority(&pair)
-	}
-	return f.loaded, err
-}
-
-// describeLogin returns the address and the --ca-hash with which berth login accepts the certificate. advertised is the
-// address that other nodes use for this host. advertised is usually an IP address that isn't in the certificate.
-func (f *certificateFiles) describeLogin(advertised, domain string) (address, authority string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	host, port, err := net.SplitHostPort(advertised)
-	if f.loaded == nil || err != nil {
-		return advertised, ""
-	}
-	leaf := f.loaded.Leaf
-	machine, _ := os.Hostname() // empty after an error
-	short, _, _ := strings.Cut(machine, ".")
-	names := []string{domain, host, machine}
-	for _, name := range leaf.DNSNames { // the certificate may be for several servers: prefer a name of this host
-		if strings.HasPrefix(name, short+".") {
-			names = append(names, name)
-		}
-	}
-	names = append(names, leaf.DNSNames...)
-	for _, name := range leaf.DNSNames {
-		names = append(names, strings.Replace(name, "*", short, 1))
-	}
-	for _, ip := range leaf.IPAddresses {
-		names = append(names, ip.String())
-	}
-	names = slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, "*") || leaf.VerifyHostname(name) != nil })
-	for _, name := range names {
-		if name != "localhost" && !net.ParseIP(name).IsLoopback() {
-			return net.JoinHostPort(name, port), f.authority
-		}
-	}
-	return net.JoinHostPort(append(names, host)[0], port), f.authority
-}
-
-// unknownAuthority returns the fingerprint of the last certificate of a chain, or "" if this host trusts the chain. The
-// clients probably don't trust such a chain either, for example a self-signed certificate, so they need --ca-hash.
-func unknownAuthority(chain *tls.Certificate) string {
-	options := x509.VerifyOptions{Intermediates: x509.NewCertPool(), CurrentTime: chain.Leaf.NotAfter} // berth status warns about the expiry
-	for _, der := range chain.Certificate[1:] {
-		if c, err := x509.ParseCertificate(der); err == nil {
-			options.Intermediates.AddCert(c)
-		}
-	}
-	if _, err := chain.Leaf.Verify(options); !errors.As(err, new(x509.UnknownAuthorityError)) {
-		return ""
-	}
-	sum := sha256.Sum256(chain.Certificate[len(chain.Certificate)-1])
-	return hex.EncodeToString(sum[:])
-}
-
-// maxExpiryNotice is how long before the expiry of a certificate berth status begins to warn, at most.
-const maxExpiryNotice = 14 * 24 * time.Hour
-
-// warning returns what an operator must know about the certificate; empty: nothing. Certificates that are renewed
-// in time, with a third of their validity left, cause no warning.
-func (f *certificateFiles) warning(now time.Time) string {
-	certificate, err := f.load()
-	if err != nil {
-		return fmt.Sprintf("berthd can't use the present files of the certificate %s, and continues with the earlier certificate: %v", f.cert, err)
-	}
-	const advice = "replace the certificate and its key; berthd reads the new files by itself"
-	start, end := certificate.Leaf.NotBefore, certificate.Leaf.NotAfter
-	switch left := end.Sub(now); {
-	case left <= 0:
-		return fmt.Sprintf("the certificate %s expired at %s, so clients refuse the connection: %s", f.cert, words.Time(end), advice)
-	case left < min(maxExpiryNotice, end.Sub(start)/6):
-		return fmt.Sprintf("the certificate %s expires at %s: %s", f.cert, words.Time(end), advice)
-	}
-	return ""
-}
-
-func lastModified(files ...string) (last time.Time, err error) {
-	for _, file := range files {
-		info, err := os.Stat(file)
-		if err != nil {
-			return time.Time{}, err
-		}
-		if info.ModTime().After(last) {
-			last = info.ModTime()
-		}
-	}
-	return last, nil
 }

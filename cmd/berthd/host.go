@@ -16,6 +16,28 @@ import (
 	"berth/model"
 )
 
+// hostFacts returns the facts of the node that don't change while berthd runs.
+func hostFacts(c config.Config) (model.NodeFacts, error) {
+	host, err := hostSizes(c.DataDir)
+	if err != nil {
+		return model.NodeFacts{}, err
+	}
+	sizes, note, err := offeredSizes(c, host)
+	if err != nil {
+		return model.NodeFacts{}, err
+	}
+	boot, err := bootID()
+	if err != nil {
+		return model.NodeFacts{}, err
+	}
+	return model.NodeFacts{
+		Name: nodeName(c), BootID: boot, Version: version, Kernel: kernelRelease(), Arch: goruntime.GOARCH,
+		CPUMilli: sizes.CPUMilli, MemoryMiB: sizes.MemoryMiB, StorageMiB: sizes.StorageMiB, MaxStorageMiB: sizes.StorageMiB, CapacityNote: note,
+		Sharing: c.GPU.Sharing, OnFault: model.FaultPolicy(c.GPU.OnFault), RefusesMemberImages: agentSettings(c).RefusesMemberImages,
+		ClusterVersion: gate.Version,
+	}, nil
+}
+
 // hostSizes returns the host's cores, its memory, and the size of the disk with the data
 // directory.
 func hostSizes(dataDir string) (config.Sizes, error) {
@@ -66,28 +88,6 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 		return offered, "", fmt.Errorf("config: [node] %s: lower the values; only with simulate_gpus may they exceed the host", note)
 	}
 	return offered, note, nil
-}
-
-// hostFacts returns the facts of the node that don't change while berthd runs.
-func hostFacts(c config.Config) (model.NodeFacts, error) {
-	host, err := hostSizes(c.DataDir)
-	if err != nil {
-		return model.NodeFacts{}, err
-	}
-	sizes, note, err := offeredSizes(c, host)
-	if err != nil {
-		return model.NodeFacts{}, err
-	}
-	boot, err := bootID()
-	if err != nil {
-		return model.NodeFacts{}, err
-	}
-	return model.NodeFacts{
-		Name: nodeName(c), BootID: boot, Version: version, Kernel: kernelRelease(), Arch: goruntime.GOARCH,
-		CPUMilli: sizes.CPUMilli, MemoryMiB: sizes.MemoryMiB, StorageMiB: sizes.StorageMiB, MaxStorageMiB: sizes.StorageMiB, CapacityNote: note,
-		Sharing: c.GPU.Sharing, OnFault: model.FaultPolicy(c.GPU.OnFault), RefusesMemberImages: agentSettings(c).RefusesMemberImages,
-		ClusterVersion: gate.Version,
-	}, nil
 }
 
 func nodeName(c config.Config) string {

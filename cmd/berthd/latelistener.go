@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"net"
 	"syscall"
 	"time"
@@ -59,3 +61,16 @@ func (l *lateListener) Close() error {
 }
 
 func (l *lateListener) Addr() net.Addr { return l.address }
+
+// listenOrWait listens on the address of a configuration key. If another program uses the address, listenOrWait returns
+// at once with a listener that keeps trying.
+func listenOrWait(key, address string, log *slog.Logger) (net.Listener, error) {
+	l, isLate, err := listenLate(address, time.Tick(5*time.Second))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", key, err)
+	}
+	if isLate {
+		log.Warn("another program, perhaps another berthd, uses the address in "+key+"; berthd answers there as soon as the address is free", "address", address)
+	}
+	return l, nil
+}

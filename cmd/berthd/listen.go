@@ -1,18 +1,13 @@
 package main
 
 import (
-	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"path/filepath"
-	"time"
 
-	"berth/api/access"
 	"berth/daemon"
 	"berth/internal/config"
 	"berth/metrics"
-	"berth/model"
 )
 
 type listeners struct {
@@ -70,48 +65,6 @@ func otherLoopback(address string) string {
 	return net.JoinHostPort("::1", port)
 }
 
-// listenOrWait listens on the address of a configuration key. If another program uses the address, listenOrWait returns
-// at once with a listener that keeps trying.
-func listenOrWait(key, address string, log *slog.Logger) (net.Listener, error) {
-	l, isLate, err := listenLate(address, time.Tick(5*time.Second))
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", key, err)
-	}
-	if isLate {
-		log.Warn("another program, perhaps another berthd, uses the address in "+key+"; berthd answers there as soon as the address is free", "address", address)
-	}
-	return l, nil
-}
-
-// listenMetrics returns nil if the configuration has no address for scrapes.
-func listenMetrics(c config.Metrics, log *slog.Logger) (*metrics.Server, error) {
-	if c.Listen == "" {
-		return nil, nil
-	}
-	config, err := loadMetrics(c)
-	if err != nil {
-		return nil, err
-	}
-	config.Log = log
-	return metrics.Listen(config)
-}
-
-// loadMetrics reads the files that the settings name.
-func loadMetrics(m config.Metrics) (c metrics.ServerConfig, err error) {
-	c = metrics.ServerConfig{Address: m.Listen, BearerFile: m.BearerFile}
-	if m.TLSCert != "" {
-		if c.Certificate, err = loadCertificate(m.TLSCert, m.TLSKey); err != nil {
-			return c, fmt.Errorf("metrics.tls_cert, tls_key: %w", err)
-		}
-	}
-	if m.BearerFile != "" {
-		if _, err := metrics.ReadToken(m.BearerFile); err != nil {
-			return c, fmt.Errorf("metrics.bearer_file: %w", err)
-		}
-	}
-	return c, nil
-}
-
 // close closes all listeners. Some of them may be closed already.
 func (l *listeners) close() {
 	for _, listener := range append(l.public, l.control, l.ssh) {
@@ -121,22 +74,5 @@ func (l *listeners) close() {
 	}
 	if l.metrics != nil {
 		_ = l.metrics.Close()
-	}
-}
-
-// identifyCaller returns an http.Server.ConnContext that finds out which user of this host
-// has opened a connection to the control socket.
-func identifyCaller(log *slog.Logger) func(context.Context, net.Conn) context.Context {
-	return func(ctx context.Context, conn net.Conn) context.Context {
-		caller, err := readSocketPeer(conn)
-		switch {
-		case err != nil:
-			log.Warn("the user of a connection to the control socket is unknown", "error", err)
-			return ctx
-		case !caller.allowed:
-			return access.WithAuthError(ctx, model.Errorf(model.CodeDenied,
-				"user %s may not use the control socket, which gives the rights of root: %s", caller.name, model.LoginAdvice(caller.name)))
-		}
-		return access.WithPrincipal(ctx, access.Principal{User: caller.name, Role: model.RoleClusterAdmin})
 	}
 }

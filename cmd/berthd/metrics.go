@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
+	"log/slog"
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/config"
 	"berth/metrics"
 )
 
@@ -31,4 +33,33 @@ func (p *components) diskMetrics(ctx context.Context) ([]metrics.Disk, error) {
 		all = append(all, metrics.Disk{Name: "images", Size: images.Total, Free: images.Total - images.Used})
 	}
 	return all, nil
+}
+
+// listenMetrics returns nil if the configuration has no address for scrapes.
+func listenMetrics(c config.Metrics, log *slog.Logger) (*metrics.Server, error) {
+	if c.Listen == "" {
+		return nil, nil
+	}
+	config, err := loadMetrics(c)
+	if err != nil {
+		return nil, err
+	}
+	config.Log = log
+	return metrics.Listen(config)
+}
+
+// loadMetrics reads the files that the settings name.
+func loadMetrics(m config.Metrics) (c metrics.ServerConfig, err error) {
+	c = metrics.ServerConfig{Address: m.Listen, BearerFile: m.BearerFile}
+	if m.TLSCert != "" {
+		if c.Certificate, err = loadCertificate(m.TLSCert, m.TLSKey); err != nil {
+			return c, fmt.Errorf("metrics.tls_cert, tls_key: %w", err)
+		}
+	}
+	if m.BearerFile != "" {
+		if _, err := metrics.ReadToken(m.BearerFile); err != nil {
+			return c, fmt.Errorf("metrics.bearer_file: %w", err)
+		}
+	}
+	return c, nil
 }

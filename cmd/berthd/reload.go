@@ -2,25 +2,14 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 	"reflect"
-	"slices"
 	"strings"
 	"sync"
 
-	"berth/agent"
-	"berth/agent/gc"
-	"berth/api"
-	"berth/cluster"
-	"berth/cluster/trust"
-	"berth/daemon"
 	"berth/internal/config"
-	"berth/runtime/containerd/imagestore"
-	"berth/runtime/network"
 )
 
 // liveConfig is the configuration of a running daemon. A reload changes the keys with the tag reload, all or none.
@@ -150,81 +139,3 @@ func (l *liveConfig) restartWarning() string {
 	return fmt.Sprintf("the change of %s takes effect only after a restart of berthd, which containers survive: systemctl restart berthd",
 		strings.Join(l.restartKeys, ", "))
 }
-
-// preparedConfig has the results of all steps of a reload that can fail.
-type preparedConfig struct {
-	images      imagestore.Policy
-	network     network.Policy
-	server      daemon.ServerSettings // servers only
-	certificate *certificateFiles     // servers only; nil: none
-}
-
-// prepareConfig reads the files that the reloaded keys name.
-func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err error) {
-	if out.images, err = imageConfig(c).ImagePolicy(); err != nil {
-		return out, fmt.Errorf("config: %w", err)
-	}
-	if out.network, err = network.ParsePolicy(c.ContainerNetwork(nil)); err != nil || !isServer {
-		return out, err
-	}
-	out.server = daemon.ServerSettings{History: c.History.LeaderConfig(), Snapshots: c.SnapshotSchedule()}
-	if out.server.Sender, err = c.Notify.Sender(); err != nil {
-		return out, err
-	}
-	out.server.Sender.Denied = out.network.DenyList()
-	out.certificate, err = loadAPICertificate(c.TLS)
-	return out, err
-}
-
-// findFileProblems reads the files that a configuration names, and returns the errors with which berthd wouldn't start.
-func findFileProblems(c config.Config, isServer bool) []error {
-	_, reloaded := prepareConfig(c, isServer)
-	_, scrapes := loadMetrics(c.Metrics)
-	problems := []error{reloaded, scrapes}
-	if isServer {
-		_, acme := c.ACME.Load()
-		_, proxy := c.Proxy.Load()
-		problems = append(problems, acme, proxy, c.Auth.Configure(&api.Config{}))
-	}
-	return problems
-}
-
-// checkConfigFiles is findFileProblems for a command, which runs outside the unit of berthd.
-func checkConfigFiles(c config.Config) error {
-	m, err := cluster.LoadMembership(c.DataDir) // fails for users other than root, who can't read secret files either
-	problems := findFileProblems(c, err == nil && m.Role == trust.Server)
-	return errors.Join(slices.DeleteFunc(problems, func(err error) bool {
-		file, ok := errors.AsType[*fs.PathError](err)
-		return ok && strings.HasPrefix(file.Path, "/run/credentials/") // systemd provides these files only for the running unit
-	})...)
-}
-
-// applyConfig gives the values of the keys with the tag reload to the components.
-func (p *components) applyConfig(ctx context.Context, c config.Config) error {
-	prepared, err := prepareConfig(c, p.daemon.Server != nil)
-	if err != nil {
-		return err
-	}
-	p.runtime.SetImagePolicy(prepared.images)
-	p.network.SetPolicy(prepared.network)
-	if _, err := p.network.Repair(ctx); err != nil {
-		p.log.Warn("the firewall of the containers can't be updated; it will be tried again", "error", err)
-	}
-	p.daemon.Agent.Reconfigure(agentSettings(c))
-	p.daemon.API.Gate.SetRequestsPerSecond(int(c.Limits.RequestsPerSecond))
-	if p.daemon.Server != nil {
-		p.daemon.SetServerSettings(prepared.server)
-		p.certificates.reload(prepared.certificate)
-	}
-	return nil
-}
-
-func agentSettings(c config.Config) agent.Settings {
-	return agent.Settings{
-		Shares: c.OfferedShares(), Tolerate: c.GPU.Tolerate, MaxLogBytes: c.Logs.MaxMiB << 20, RefusesMemberImages: c.Images.WorkspaceGiB == 0,
-		Images: gc.ImagePolicy{High: imagesHighWater, Low: imagesLowWater, Keep: c.Images.Keep},
-	}
-}
-
-// Above imagesHighWater percent of their disk, unused pulled images are removed, down to imagesLowWater.
-const imagesHighWater, imagesLowWater = 85, 75

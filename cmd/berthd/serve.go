@@ -9,9 +9,27 @@ import (
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 
+	"berth/cluster"
 	"berth/daemon"
 	"berth/internal/connlimit"
 )
+
+// serveWithRestarts runs serve again after a change of the host's role or address. Under systemd the process ends
+// instead, so that the watchdog doesn't limit the time of the start, unless the next process would refuse the
+// configuration.
+func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) error {
+	defer context.AfterFunc(ctx, func() { sdNotify(log, systemd.SdNotifyStopping) })()
+	for {
+		err := serve(ctx, live, log)
+		if !errors.Is(err, cluster.ErrRestart) {
+			return err
+		}
+		log.Info("berthd starts again; containers go on", "cause", err)
+		if ctx.Err() != nil || os.Getenv("NOTIFY_SOCKET") != "" && live.checkNextStart(log) {
+			return nil
+		}
+	}
+}
 
 // serve runs the daemon until ctx ends or a component fails. The daemon stops in order:
 // no new requests, then the agent and the leader's work, then Raft, then the components
@@ -78,24 +96,4 @@ func (p *components) listenerServices(l *listeners) []daemon.Service {
 		all = append(all, func(ctx context.Context) error { return l.metrics.Serve(ctx, d.Metrics.Handler()) })
 	}
 	return all
-}
-
-// notifySystemd reports to systemd when the daemon is ready, and logs when the daemon stops.
-func (p *components) notifySystemd(ctx context.Context) error {
-	select {
-	case <-p.daemon.Ready:
-		sdNotify(p.log, systemd.SdNotifyReady)
-	case <-ctx.Done():
-	}
-	<-ctx.Done()
-	p.log.Info("berthd stops; containers go on", "cause", context.Cause(ctx))
-	return nil
-}
-
-// checkAlive returns an error if the daemon can't do its work any more.
-func (p *components) checkAlive(ctx context.Context) error {
-	if c := p.daemon.Server; c != nil && c.Status().Role == "shutdown" {
-		return errors.New("raft has stopped")
-	}
-	return ctx.Err()
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,14 +8,11 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"sync"
 	"syscall"
-	"unsafe"
 
 	"github.com/coreos/go-systemd/v22/activation"
-	"golang.org/x/sys/unix"
 )
 
 // controlGroup is the group whose members may use the control socket, which gives them root's
@@ -126,65 +122,4 @@ func controlGroupID() (int, bool) {
 	}
 	gid, err := strconv.Atoi(g.Gid)
 	return gid, err == nil
-}
-
-// socketPeer is the user at the other end of the control socket.
-type socketPeer struct {
-	name    string // login name, or uid:N
-	allowed bool   // root, the daemon's own user, or a member of controlGroup
-}
-
-// readSocketPeer asks the kernel for the peer's user and all groups.
-func readSocketPeer(conn net.Conn) (socketPeer, error) {
-	u, ok := conn.(*net.UnixConn)
-	if !ok {
-		return socketPeer{}, fmt.Errorf("peer of %T: not a unix socket", conn)
-	}
-	raw, err := u.SyscallConn()
-	if err != nil {
-		return socketPeer{}, fmt.Errorf("peer: %w", err)
-	}
-	var cred *unix.Ucred
-	var groups []uint32
-	var credErr error
-	err = raw.Control(func(fd uintptr) {
-		cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-		groups = peerGroups(int(fd))
-	})
-	if err := cmp.Or(err, credErr); err != nil {
-		return socketPeer{}, fmt.Errorf("peer: %w", err)
-	}
-	gid, exists := controlGroupID()
-	inGroup := exists && (int(cred.Gid) == gid || slices.Contains(groups, uint32(gid))) // #nosec G115 -- a gid
-	return socketPeer{
-		name:    loginName(cred.Uid),
-		allowed: cred.Uid == 0 || int(cred.Uid) == os.Getuid() || inGroup,
-	}, nil
-}
-
-func loginName(uid uint32) string {
-	id := strconv.FormatUint(uint64(uid), 10)
-	if u, err := user.LookupId(id); err == nil {
-		return u.Username
-	}
-	return "uid:" + id
-}
-
-// peerGroups returns the supplementary groups of a unix socket's peer; none before Linux 4.13.
-func peerGroups(fd int) []uint32 {
-	groups := make([]uint32, 256)
-	for {
-		size := uint32(len(groups)) * 4 // #nosec G115 -- a few KiB
-		// #nosec G103 -- x/sys has no call for SO_PEERGROUPS
-		_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_PEERGROUPS,
-			uintptr(unsafe.Pointer(&groups[0])), uintptr(unsafe.Pointer(&size)), 0)
-		switch {
-		case errno == unix.ERANGE && len(groups) < 1<<16:
-			groups = make([]uint32, size/4+1)
-		case errno != 0:
-			return nil
-		default:
-			return groups[:size/4]
-		}
-	}
 }

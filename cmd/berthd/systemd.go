@@ -12,10 +12,8 @@ import (
 	"time"
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
-	"golang.org/x/sync/errgroup"
 
 	"berth/internal/config"
-	"berth/runtime"
 )
 
 // sdNotify sends a state to systemd. Without systemd it does nothing.
@@ -49,49 +47,6 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 	}
 }
 
-// hostShutdownGrace is the time that programs get to save their work when the host shuts down.
-// TimeoutStopSec of berthd.service is longer.
-const hostShutdownGrace = 45 * time.Second
-
-// isHostShuttingDown reports whether systemd is shutting down the host. The result is false without systemd.
-func isHostShuttingDown(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	// The error is ignored, because systemctl fails for every state except "running".
-	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output()
-	return strings.TrimSpace(string(state)) == "stopping"
-}
-
-// stopContainers stops all containers of a host that shuts down, and waits for their end. Otherwise
-// systemd would send SIGTERM to all processes at once, including processes that a program needs to
-// save its work. The agent ended earlier, so the cluster learns about the end of the runs after the
-// reboot.
-func stopContainers(ctx context.Context, r runtime.Runtime, log *slog.Logger) {
-	ctx, cancel := context.WithTimeout(ctx, hostShutdownGrace)
-	defer cancel()
-	containers, err := r.List(ctx)
-	if err != nil {
-		log.Warn("the host shuts down, and the containers can't be stopped gracefully", "error", err)
-		return
-	}
-	var group errgroup.Group
-	for _, c := range containers {
-		if c.State != runtime.StateRunning {
-			continue
-		}
-		group.Go(func() error {
-			if err := r.Signal(ctx, c.ID, c.StopSignal); err != nil {
-				return err
-			}
-			_, err := r.Wait(ctx, c.ID)
-			return err
-		})
-	}
-	if err := group.Wait(); err != nil {
-		log.Warn("the host shuts down, and not all containers have ended gracefully", "error", err)
-	}
-}
-
 // usesUnit reports whether the systemd unit of berthd runs with the data directory of a configuration.
 func usesUnit(ctx context.Context, c config.Config) bool {
 	_, err := os.Stat("/run/systemd/system")
@@ -121,4 +76,24 @@ func controlUnit(ctx context.Context, verb string) error {
 func isUnitRunning(ctx context.Context) bool {
 	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", "berthd.service").Output()
 	return !slices.Contains([]string{"inactive", "failed", "unknown", ""}, strings.TrimSpace(string(state)))
+}
+
+// notifySystemd reports to systemd when the daemon is ready, and logs when the daemon stops.
+func (p *components) notifySystemd(ctx context.Context) error {
+	select {
+	case <-p.daemon.Ready:
+		sdNotify(p.log, systemd.SdNotifyReady)
+	case <-ctx.Done():
+	}
+	<-ctx.Done()
+	p.log.Info("berthd stops; containers go on", "cause", context.Cause(ctx))
+	return nil
+}
+
+// checkAlive returns an error if the daemon can't do its work any more.
+func (p *components) checkAlive(ctx context.Context) error {
+	if c := p.daemon.Server; c != nil && c.Status().Role == "shutdown" {
+		return errors.New("raft has stopped")
+	}
+	return ctx.Err()
 }

@@ -150,18 +150,8 @@ func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *cl
 	return out, nil
 }
 
-// nodeHardware returns the free and the used hardware of a node in whole units. Free hardware is rounded
-// down, used hardware is rounded up.
-func nodeHardware(v *api.View, n *model.Node) (available, occupied Hardware) {
-	sum := state.UsedCapacity(v.View, n.ID)
-	free, used := usableGPUs(v, n)
-	occupied, available = gpuHardware(used), gpuHardware(free)
-	occupied.CPUCores, available.CPUCores = splitCapacity(sum.CPUMilli, n.Facts.CPUMilli, 1000)
-	occupied.MemoryGB, available.MemoryGB = splitCapacity(sum.MemoryMiB, n.Facts.MemoryMiB, 1024)
-	occupied.StorageGB, available.StorageGB = splitCapacity(sum.StorageMiB, n.Facts.StorageMiB, 1024)
-	return available, occupied
-}
+func isCluster(v *api.View, id string) bool { return strings.EqualFold(id, v.Cluster().ID) }
 
-func splitCapacity(used, total, unit int64) (occupied, available *int32) {
-	return int32p(divideUp(used, unit)), int32p(max(0, total-used) / unit)
+func noCluster(id string) error {
+	return model.Errorf(model.CodeNotFound, "there is no cluster with the id %q: GET /v1/clusters shows the one there is", id)
 }

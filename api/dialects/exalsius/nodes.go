@@ -5,16 +5,13 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
 	"berth/api"
-	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
-	"berth/state"
 )
 
 // Node is a node of berth. The published document requires Username and SSHKey, because exalsius logs in to
@@ -121,37 +118,4 @@ func nodeOf(v *api.View, n *model.Node) Node {
 		out.Status, out.Warning = "FAILED", n.Message
 	}
 	return out
-}
-
-// usableGPUs returns the working GPUs of a node: the free GPUs, and the GPUs that are in use or reserved.
-func usableGPUs(v *api.View, n *model.Node) (free, used []*gpu.Device) {
-	for d := range v.NodeDevices(n.ID) {
-		switch {
-		case d.Missing || d.Unusable != "" || d.FailsAllRuns() || d.IsDrained() || n.NoRuns && len(d.Holders) == 0:
-		case state.WithReservation(v.View, d).State == gpu.Free:
-			free = append(free, d)
-		default:
-			used = append(used, d)
-		}
-	}
-	return free, used
-}
-
-// gpuHardware describes GPUs. GPUType has all their types, separated by "|", because clients copy this text
-// into the request for a workspace. GPUMemory is the memory of the smallest GPU.
-func gpuHardware(devices []*gpu.Device) Hardware {
-	h := Hardware{GPUCount: int32p(int64(len(devices)))}
-	if len(devices) == 0 {
-		return h
-	}
-	var types []string
-	memory := devices[0].MemoryMiB
-	for _, d := range devices {
-		if !slices.Contains(types, d.Type) {
-			types = append(types, d.Type)
-		}
-		memory = min(memory, d.MemoryMiB)
-	}
-	h.GPUVendor, h.GPUType, h.GPUMemory = &devices[0].Vendor, new(strings.Join(types, "|")), int32p(memory/1024)
-	return h
 }

@@ -7,6 +7,13 @@ import (
 	"berth/model"
 )
 
+// Template is a template with the values of its variables.
+type Template struct {
+	Name        string         `json:"name" required:"true"`
+	Description string         `json:"description,omitempty"`
+	Variables   map[string]any `json:"variables" required:"false" doc:"texts, numbers and truth values"`
+}
+
 // alias is a second name of a built-in template, with other names for its variables. The exalsius command
 // line requires these names.
 type alias struct {

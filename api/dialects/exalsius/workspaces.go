@@ -13,13 +13,6 @@ import (
 	"berth/model"
 )
 
-const workspaceHeader = "X-Berth-Workspace"
-
-type createInput struct {
-	api.WorkspaceChoice
-	Body New
-}
-
 type listInput struct {
 	Caller
 	api.WorkspaceChoice
@@ -68,43 +61,6 @@ type list struct {
 	}
 }
 
-func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named, error) {
-	if !isCluster(v, in.Body.ClusterID) {
-		return nil, model.InvalidField("cluster_id", "there is no cluster %q: GET /v1/clusters shows the one there is", in.Body.ClusterID)
-	}
-	if _, err := in.Find(v); model.CodeOf(err) == model.CodeNotFound {
-		// The published document has no 404 for this operation.
-		return nil, model.InvalidField(workspaceHeader, "%s", api.ProblemOf(err).Detail)
-	} else if err != nil {
-		return nil, err
-	}
-	request, err := in.Body.request()
-	if err != nil {
-		return nil, err
-	}
-	if err := resolveAlias(v, &request.Template); err != nil {
-		return nil, err
-	}
-	if !v.Cluster().RequiresLogin {
-		request.Ports = pagesWithLogin(v.Template(request.Template.Name))
-	}
-	return namedOf(native.CreateInstance(ctx, v, in.Workspace, request))
-}
-
-// pagesWithLogin returns the ports to publish on the host: the template's web pages that check a secret themselves,
-// such as Jupyter's token. Clients of exalsius connect directly to a port of the host, where berth checks no login.
-func pagesWithLogin(t *model.Template) (ports []model.Port) {
-	if t == nil {
-		return nil // CreateInstance refuses the request
-	}
-	for i := range t.Ports {
-		if t.HasSecretPath(&t.Ports[i]) {
-			ports = append(ports, model.Port{Name: t.Ports[i].Name, Publish: true})
-		}
-	}
-	return ports
-}
-
 func namedOf(inst *model.Instance, err error) (*named, error) {
 	if err != nil {
 		return nil, err
@@ -113,8 +69,6 @@ func namedOf(inst *model.Instance, err error) (*named, error) {
 	out.Body.ID = inst.ID
 	return out, nil
 }
-
-func isCluster(v *api.View, id string) bool { return strings.EqualFold(id, v.Cluster().ID) }
 
 func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error) {
 	if in.ClusterID != "" && uuid.Validate(in.ClusterID) != nil {
@@ -169,10 +123,6 @@ func withExalsiusTerms(err error, id string) error {
 			"only its owner, and owners and admins of its organization (owner_org), may change it and read its logs", id)
 	}
 	return err
-}
-
-func noCluster(id string) error {
-	return model.Errorf(model.CodeNotFound, "there is no cluster with the id %q: GET /v1/clusters shows the one there is", id)
 }
 
 // change returns a handler that proposes a command for the workspace in the path.

@@ -4,16 +4,9 @@
 package policy
 
 import (
-	"cmp"
-	"context"
-	"encoding/json"
-	"math"
 	"strings"
 
 	"berth/api"
-	"berth/api/native"
-	"berth/model"
-	"berth/state"
 )
 
 // Dialect returns the routes and the error format.
@@ -53,77 +46,6 @@ func register(r *api.Router) {
 	api.AddRoute(r, "GET /v1/api-keys/", "get-api-key", "Get the API key of the caller, without its secret", getKey)
 	api.AddRoute(r, "POST /v1/api-keys/regenerate", "regenerate-api-key",
 		"Replace the secret of the caller's API key. The old secret stops working at once", regenerateKey)
-}
-
-// answer is the response with a workspace and its limits.
-type answer struct {
-	Body struct {
-		ID                string              `json:"id"`
-		Name              string              `json:"name" doc:"the slug of one without a name"`
-		Slug              string              `json:"slug"`
-		KillSwitch        bool                `json:"kill_switch"`
-		DailyBudget       model.Optional[usd] `json:"daily_budget_usd" doc:"null: unlimited"`
-		UserDailyBudget   model.Optional[usd] `json:"user_daily_budget_usd" doc:"null: unlimited"`
-		MaxConcurrentRuns int64               `json:"max_concurrent_runs" doc:"2147483647: unlimited"`
-	}
-}
-
-func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *api.WorkspaceChoice) (*answer, error) {
-	out := &answer{}
-	b := &out.Body
-	b.ID, b.Name, b.Slug, b.KillSwitch = w.ID, *cmp.Or(w.Name, &w.Slug), w.Slug, w.KillSwitch
-	b.MaxConcurrentRuns = *cmp.Or(w.Limits.MaxConcurrentRuns, new(int64(math.MaxInt32)))
-	b.DailyBudget.Value, b.UserDailyBudget.Value = (*usd)(w.Limits.DailyBudget), (*usd)(w.Limits.UserDailyBudget)
-	return out, nil
-}
-
-type updatePolicyInput struct {
-	api.WorkspaceChoice
-	Body struct {
-		Name              *string                     `json:"name,omitempty" doc:"null: as it is"`
-		DailyBudget       model.Optional[json.Number] `json:"daily_budget_usd,omitzero" minimum:"0" doc:"rounded to six decimals; null: unlimited"`
-		UserDailyBudget   model.Optional[json.Number] `json:"user_daily_budget_usd,omitzero" minimum:"0" doc:"rounded to six decimals; null: unlimited"`
-		MaxConcurrentRuns *int64                      `json:"max_concurrent_runs,omitempty" minimum:"1" maximum:"2147483647" doc:"null: as it is"`
-	}
-}
-
-func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updatePolicyInput) (*answer, error) {
-	b := &in.Body
-	daily, err := microUSD("daily_budget_usd", b.DailyBudget.Value)
-	if err != nil {
-		return nil, err
-	}
-	user, err := microUSD("user_daily_budget_usd", b.UserDailyBudget.Value)
-	if err != nil {
-		return nil, err
-	}
-	return changeWorkspace(ctx, v, &state.UpdateWorkspace{ID: w.ID, Name: b.Name, Limits: model.LimitChanges{
-		DailyBudget:       model.Optional[int64]{Set: b.DailyBudget.Set, Value: daily},
-		UserDailyBudget:   model.Optional[int64]{Set: b.UserDailyBudget.Set, Value: user},
-		MaxConcurrentRuns: model.Optional[int64]{Set: b.MaxConcurrentRuns != nil, Value: b.MaxConcurrentRuns},
-	}})
-}
-
-// KillSwitchChange turns the kill switch on or off.
-type KillSwitchChange struct {
-	Active bool `json:"active" required:"true"`
-}
-
-type setKillSwitchInput struct {
-	api.WorkspaceChoice
-	Body KillSwitchChange
-}
-
-func setKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, in *setKillSwitchInput) (*answer, error) {
-	return changeWorkspace(ctx, v, &state.UpdateWorkspace{ID: w.ID, KillSwitch: &in.Body.Active})
-}
-
-func changeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*answer, error) {
-	w, err := native.ChangeWorkspace(ctx, v, cmd)
-	if err != nil {
-		return nil, err
-	}
-	return getWorkspace(ctx, v, w, nil)
 }
 
 // Error is the body of every error response.

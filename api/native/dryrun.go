@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	"berth/api"
 	"berth/model"
@@ -14,36 +13,6 @@ import (
 type dryRunInput struct {
 	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"the workspace whose budgets would pay"`
 	Body            model.PlacementDryRunRequest
-}
-
-func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
-	inst = presentWithPrice(v, inst)
-	why := &model.Explanation{
-		Instance: inst.ID, Name: inst.Name, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
-		Since: inst.Since, Run: inst.Run, Price: inst.Price, InTheWay: inst.InTheWay, After: inst.After,
-	}
-	if run := v.Run(runToExplain(v, inst)); run != nil {
-		why.Phase, why.Network = run.Phase, describeGangNetwork(v, run)
-		if run.Phase == model.PhasePending && !run.AwaitsDependencies {
-			release, err := acquirePlanner(ctx, v)
-			if err != nil {
-				return nil, err
-			}
-			defer release()
-			if v.Forecaster != nil {
-				why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
-			}
-			p := v.Explain(v.WithTime(v.Now()), run)
-			if q := why.Queue; q != nil && q.Node != "" && !p.Fits { // the queue has the only forecast
-				p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
-			} else if p.Expected != nil {
-				p.Expected.StartsBy = time.Time{}
-			}
-			addPrice(v, run, &p)
-			why.Placement = &p
-		}
-	}
-	return why, nil
 }
 
 func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements, error) {
@@ -187,4 +156,14 @@ func sumPrices(all []model.Placement) *model.RunPrice {
 		return nil
 	}
 	return sum
+}
+
+// setHolder sets the workspace and the user of a dry run's run if the caller holds a reservation in w, so that the run
+// may use the reserved GPUs. w may be nil.
+func setHolder(v *api.View, run *model.Run, w *model.Workspace) {
+	for r := range state.Reservations(v.View) {
+		if w != nil && r.IsHeldBy(w.ID, v.Caller.User) {
+			run.Workspace, run.User = w.ID, v.Caller.User
+		}
+	}
 }

@@ -1,0 +1,38 @@
+package client
+
+import (
+	"context"
+	"io"
+	"net/http"
+
+	"berth/model"
+	"berth/model/listing"
+)
+
+// CopyFrom writes a file or directory of a container to w as a tar archive. The names in the
+// archive begin with the last element of from.
+func (c *Client) CopyFrom(ctx context.Context, ref, from string, w io.Writer) error {
+	return c.download(ctx, request{method: http.MethodGet, path: path("instances", ref, "files"), query: params{"path": from}}, w)
+}
+
+// Files describes a file or directory of a container, and the files in the directory.
+func (c *Client) Files(ctx context.Context, ref, name string) (*listing.Listing, error) {
+	return requestObject[listing.Listing](ctx, c, request{method: http.MethodGet,
+		path: path("instances", ref, "files", "list"), query: params{"path": name}})
+}
+
+// CopyTo unpacks a tar archive into a directory of a container. The request is never repeated.
+func (c *Client) CopyTo(ctx context.Context, ref, dir string, archive io.Reader) error {
+	return c.do(ctx, request{method: http.MethodPut, path: path("instances", ref, "files"), query: params{"path": dir}, stream: archive})
+}
+
+// Results writes the files that a run has left in $BERTH_RESULTS to w as a tar archive of one directory.
+func (c *Client) Results(ctx context.Context, run string, w io.Writer) error {
+	return c.download(ctx, request{method: http.MethodGet, path: path("runs", run, "results")}, w)
+}
+
+// Upload stores files for a new instance: a tar archive compressed with gzip. The request is never
+// repeated.
+func (c *Client) Upload(ctx context.Context, archive io.Reader) (*model.Upload, error) {
+	return requestObject[model.Upload](ctx, c, request{method: http.MethodPost, path: "/uploads", stream: archive})
+}

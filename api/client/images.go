@@ -1,0 +1,72 @@
+package client
+
+import (
+	"context"
+	"io"
+	"net/http"
+
+	"berth/internal/stream"
+	"berth/model"
+	"berth/model/oci"
+)
+
+// ImportOptions say where an image archive is imported.
+type ImportOptions struct {
+	Node string // id or name; empty: the daemon's host
+	Name string // the image's reference; empty: the reference in the archive
+}
+
+// ImportImage streams an OCI archive to a node and returns the imported images. progress, if not
+// nil, is called with the number of bytes sent. The request is never repeated.
+func (c *Client) ImportImage(ctx context.Context, archive io.Reader, o ImportOptions, progress func(sent int64)) ([]model.NodeImage, error) {
+	if progress != nil {
+		archive = &progressReader{Reader: archive, progress: progress}
+	}
+	page, err := requestObject[Page[model.NodeImage]](ctx, c, request{
+		method: http.MethodPost, path: "/images", query: params{"node": o.Node, "name": o.Name}, stream: archive,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return page.Items, nil
+}
+
+type progressReader struct {
+	io.Reader
+	sent     int64
+	progress func(int64)
+}
+
+func (r *progressReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.sent += int64(n)
+	r.progress(r.sent)
+	return n, err
+}
+
+// RemoveImage removes an image's reference from a node; an empty node is the daemon's host. owner is the
+// user to whom the image belongs; empty: the caller, or else the workspace or the cluster.
+func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string) error {
+	return c.do(ctx, request{method: http.MethodDelete, path: "/images",
+		query: params{"reference": reference, "owner": owner, "node": node}})
+}
+
+// PullImage makes a node pull an image and returns the image. progress, if not nil, is called with
+// the progress.
+func (c *Client) PullImage(ctx context.Context, p model.PullImageRequest, progress func(oci.PullProgress)) (*model.NodeImage, error) {
+	res, err := c.send(ctx, request{method: http.MethodPost, path: "/images/pull", body: p})
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close()
+	image, err := stream.ReadPull(res, progress)
+	return image, c.interruptedError(ctx, err)
+}
+
+// PrefetchImage makes nodes get an image. each is called with the progress and the result of each node.
+func (c *Client) PrefetchImage(ctx context.Context, p model.PrefetchImageRequest, each func(model.PrefetchEvent)) error {
+	return requestLines(ctx, c, request{method: http.MethodPost, path: "/images/prefetch", body: p}, func(e model.PrefetchEvent) bool {
+		each(e)
+		return true
+	})
+}

@@ -1,0 +1,112 @@
+package exalsius
+
+import (
+	"context"
+	"strconv"
+
+	"berth/api"
+	"berth/api/native"
+	"berth/model"
+)
+
+// New is the body of a request that creates a workspace. In this file, "ours" in a doc tag marks a field that berth
+// adds to the published API.
+type New struct {
+	Name          string   `json:"name" required:"true" doc:"a DNS label of at most 60 characters"`
+	ClusterID     string   `json:"cluster_id" required:"true" format:"uuid"`
+	Template      Template `json:"template" required:"true"`
+	Resources     Hardware `json:"resources" required:"true" doc:"what is absent comes from the template"`
+	Namespace     string   `json:"namespace,omitempty" doc:"ignored: there are none here"`
+	Description   string   `json:"description,omitempty"`
+	ToBeDeletedAt string   `json:"to_be_deleted_at,omitempty" doc:"RFC 3339; without a zone it is UTC"`
+	StoragePolicy string   `json:"storage_policy,omitempty" doc:"ours: what becomes of the volume: retain, delete or retain:<days>"`
+}
+
+const workspaceHeader = "X-Berth-Workspace"
+
+type createInput struct {
+	api.WorkspaceChoice
+	Body New
+}
+
+func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named, error) {
+	if !isCluster(v, in.Body.ClusterID) {
+		return nil, model.InvalidField("cluster_id", "there is no cluster %q: GET /v1/clusters shows the one there is", in.Body.ClusterID)
+	}
+	if _, err := in.Find(v); model.CodeOf(err) == model.CodeNotFound {
+		// The published document has no 404 for this operation.
+		return nil, model.InvalidField(workspaceHeader, "%s", api.ProblemOf(err).Detail)
+	} else if err != nil {
+		return nil, err
+	}
+	request, err := in.Body.request()
+	if err != nil {
+		return nil, err
+	}
+	if err := resolveAlias(v, &request.Template); err != nil {
+		return nil, err
+	}
+	if !v.Cluster().RequiresLogin {
+		request.Ports = pagesWithLogin(v.Template(request.Template.Name))
+	}
+	return namedOf(native.CreateInstance(ctx, v, in.Workspace, request))
+}
+
+// pagesWithLogin returns the ports to publish on the host: the template's web pages that check a secret themselves,
+// such as Jupyter's token. Clients of exalsius connect directly to a port of the host, where berth checks no login.
+func pagesWithLogin(t *model.Template) (ports []model.Port) {
+	if t == nil {
+		return nil // CreateInstance refuses the request
+	}
+	for i := range t.Ports {
+		if t.HasSecretPath(&t.Ports[i]) {
+			ports = append(ports, model.Port{Name: t.Ports[i].Name, Publish: true})
+		}
+	}
+	return ports
+}
+
+// request converts the body to a request of the native API.
+func (b *New) request() (*model.CreateInstanceRequest, error) {
+	n := &model.CreateInstanceRequest{
+		Name: b.Name, Description: b.Description, PolicyRequest: model.PolicyRequest{StoragePolicy: b.StoragePolicy}, Resources: b.Resources.request(),
+		Template: model.TemplateChoice{Name: b.Template.Name, Variables: map[string]string{}},
+	}
+	for name, value := range b.Template.Variables {
+		if value == nil {
+			continue
+		}
+		text, err := variableText(name, value)
+		if err != nil {
+			return nil, err
+		}
+		n.Template.Variables[name] = text
+	}
+	if b.ToBeDeletedAt == "" {
+		return n, nil
+	}
+	at, err := model.ParseTime("to_be_deleted_at", b.ToBeDeletedAt)
+	if err != nil {
+		// Python's isoformat writes no zone for a naive datetime.
+		at, err = model.ParseTime("to_be_deleted_at", b.ToBeDeletedAt+"Z")
+	}
+	if err != nil {
+		return nil, model.InvalidField("to_be_deleted_at", "%.60q is no time such as 2026-01-31T12:00:00Z", b.ToBeDeletedAt)
+	}
+	n.ToBeDeletedAt = at.UTC()
+	return n, nil
+}
+
+// variableText accepts several JSON types, since the published document doesn't say which
+// type a variable has.
+func variableText(name string, value any) (string, error) {
+	switch v := value.(type) {
+	case string:
+		return v, nil
+	case bool:
+		return strconv.FormatBool(v), nil
+	case float64:
+		return api.FormatNumber(v), nil
+	}
+	return "", model.InvalidField("template.variables."+name, "must be a text, a number or a truth value")
+}

@@ -1,0 +1,111 @@
+package exalsius
+
+import (
+	"slices"
+	"strings"
+
+	"berth/api"
+	"berth/gpu"
+	"berth/model"
+	"berth/state"
+)
+
+// Hardware is an amount of hardware that is requested, free or in use. 1 GB is 1024 MiB.
+type Hardware struct {
+	GPUCount  *int32  `json:"gpu_count,omitempty" minimum:"0" maximum:"64"`
+	GPUVendor *string `json:"gpu_vendor,omitempty" doc:"in any case"`
+	GPUType   *string `json:"gpu_type,omitempty" doc:"one, or several with | between them"`
+	GPUMemory *int32  `json:"gpu_memory,omitempty" minimum:"0" maximum:"16384" doc:"of each GPU at least, in GB"`
+	CPUCores  *int32  `json:"cpu_cores,omitempty" minimum:"0" maximum:"1024"`
+	MemoryGB  *int32  `json:"memory_gb,omitempty" minimum:"0" maximum:"16384"`
+	StorageGB *int32  `json:"storage_gb,omitempty" minimum:"0" maximum:"1048576"`
+}
+
+func (h *Hardware) request() model.ResourceRequest {
+	q := model.ResourceRequest{
+		GPUVendor: h.GPUVendor, GPUType: h.GPUType,
+		GPUMemoryMiB: multiply(h.GPUMemory, 1024), CPUMilli: multiply(h.CPUCores, 1000),
+		MemoryMiB: multiply(h.MemoryGB, 1024), StorageMiB: multiply(h.StorageGB, 1024),
+	}
+	if h.GPUCount != nil {
+		q.GPUCount = new(int(*h.GPUCount))
+	}
+	return q
+}
+
+// multiply returns nil for nil.
+func multiply(n *int32, factor int64) *int64 {
+	if n == nil {
+		return nil
+	}
+	return new(int64(*n) * factor)
+}
+
+// requestedHardware rounds up to whole cores and GB.
+func requestedHardware(r model.Resources) Hardware {
+	h := Hardware{
+		GPUCount: int32p(int64(r.GPUCount)), CPUCores: int32p(divideUp(r.CPUMilli, 1000)),
+		MemoryGB: int32p(divideUp(r.MemoryMiB, 1024)), StorageGB: int32p(divideUp(r.StorageMiB, 1024)),
+		GPUVendor: api.NilIfZero(r.GPUVendor), GPUType: api.NilIfZero(r.GPUType),
+	}
+	if r.GPUMemoryMiB > 0 {
+		h.GPUMemory = int32p(divideUp(r.GPUMemoryMiB, 1024))
+	}
+	return h
+}
+
+func divideUp(n, unit int64) int64 { return (n + unit - 1) / unit }
+
+// int32p returns a pointer to n, which must be an amount of hardware in whole units.
+func int32p(n int64) *int32 {
+	return new(int32(n)) // #nosec G115 -- Resources.Validate and the size of a node keep n far below 2^31
+}
+
+// nodeHardware returns the free and the used hardware of a node in whole units. Free hardware is rounded
+// down, used hardware is rounded up.
+func nodeHardware(v *api.View, n *model.Node) (available, occupied Hardware) {
+	sum := state.UsedCapacity(v.View, n.ID)
+	free, used := usableGPUs(v, n)
+	occupied, available = gpuHardware(used), gpuHardware(free)
+	occupied.CPUCores, available.CPUCores = splitCapacity(sum.CPUMilli, n.Facts.CPUMilli, 1000)
+	occupied.MemoryGB, available.MemoryGB = splitCapacity(sum.MemoryMiB, n.Facts.MemoryMiB, 1024)
+	occupied.StorageGB, available.StorageGB = splitCapacity(sum.StorageMiB, n.Facts.StorageMiB, 1024)
+	return available, occupied
+}
+
+func splitCapacity(used, total, unit int64) (occupied, available *int32) {
+	return int32p(divideUp(used, unit)), int32p(max(0, total-used) / unit)
+}
+
+// usableGPUs returns the working GPUs of a node: the free GPUs, and the GPUs that are in use or reserved.
+func usableGPUs(v *api.View, n *model.Node) (free, used []*gpu.Device) {
+	for d := range v.NodeDevices(n.ID) {
+		switch {
+		case d.Missing || d.Unusable != "" || d.FailsAllRuns() || d.IsDrained() || n.NoRuns && len(d.Holders) == 0:
+		case state.WithReservation(v.View, d).State == gpu.Free:
+			free = append(free, d)
+		default:
+			used = append(used, d)
+		}
+	}
+	return free, used
+}
+
+// gpuHardware describes GPUs. GPUType has all their types, separated by "|", because clients copy this text
+// into the request for a workspace. GPUMemory is the memory of the smallest GPU.
+func gpuHardware(devices []*gpu.Device) Hardware {
+	h := Hardware{GPUCount: int32p(int64(len(devices)))}
+	if len(devices) == 0 {
+		return h
+	}
+	var types []string
+	memory := devices[0].MemoryMiB
+	for _, d := range devices {
+		if !slices.Contains(types, d.Type) {
+			types = append(types, d.Type)
+		}
+		memory = min(memory, d.MemoryMiB)
+	}
+	h.GPUVendor, h.GPUType, h.GPUMemory = &devices[0].Vendor, new(strings.Join(types, "|")), int32p(memory/1024)
+	return h
+}

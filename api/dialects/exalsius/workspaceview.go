@@ -1,0 +1,92 @@
+package exalsius
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/model"
+)
+
+// Workspace is an instance of berth. The published schema allows null in no field.
+type Workspace struct {
+	ID            string       `json:"id" format:"uuid"`
+	Name          string       `json:"name"`
+	ClusterID     string       `json:"cluster_id" format:"uuid"`
+	Status        model.Status `json:"workspace_status" enum:"PENDING,RUNNING,STOPPED,DELETED,FAILED"`
+	Reason        string       `json:"status_reason,omitempty" doc:"ours: such as waiting_for_gpu"`
+	Message       string       `json:"status_message,omitempty" doc:"ours: why it is as it is"`
+	Template      Template     `json:"template"`
+	Owner         string       `json:"owner,omitempty"`
+	OwnerName     string       `json:"owner_username,omitempty" doc:"since 1.46"`
+	OwnerOrg      string       `json:"owner_org_id,omitempty" doc:"since 1.46: berth's workspace"`
+	OwnerOrgName  string       `json:"owner_org_name,omitempty" doc:"since 1.46"`
+	OwnerTeams    []string     `json:"owner_teams" doc:"since 1.46; empty"`
+	Description   string       `json:"description,omitempty"`
+	Access        []Access     `json:"access_information,omitempty" doc:"only while it is RUNNING"`
+	Resources     Hardware     `json:"resources"`
+	StoragePolicy string       `json:"storage_policy" doc:"ours: what becomes of the volume once this is deleted"`
+	CreatedAt     time.Time    `json:"created_at"`
+	ToBeDeletedAt time.Time    `json:"to_be_deleted_at,omitzero"`
+}
+
+// Access is a port of a workspace. Clients of version 1.34.4 or later read ExternalIPs, older clients read
+// ExternalIP.
+type Access struct {
+	Type        string   `json:"access_type" enum:"NODE_PORT"`
+	Description string   `json:"access_description,omitempty" doc:"the page's URL or the command, with the token that it takes; not in lists"`
+	Protocol    string   `json:"access_protocol" enum:"HTTP,HTTPS,SSH,TCP" doc:"SSH and TCP only for clients of version 1.34.4 or later: earlier clients reject them"`
+	PortName    string   `json:"port_name,omitempty"`
+	PortNumber  int      `json:"port_number"`
+	ExternalIP  string   `json:"external_ip"`
+	ExternalIPs []string `json:"external_ips"`
+}
+
+// Caller has the request parameters that tell for which API version a client was made. The clients of exalsius send the
+// version in their User-Agent.
+type Caller struct {
+	API    string `query:"api" doc:"version such as 1.46; absent: 1.23"`
+	Header string `header:"X-Exalsius-Api" doc:"the same"`
+	Agent  string `header:"User-Agent"`
+}
+
+// knowsSSH reports whether the client accepts the protocols SSH and TCP.
+func (c *Caller) knowsSSH() bool {
+	version := make([]int, 3) // stays 0, an old version, when the text is no version
+	text := cmp.Or(c.API, c.Header, strings.TrimPrefix(c.Agent, "OpenAPI-Generator/"))
+	_, _ = fmt.Sscanf(text, "%d.%d.%d", &version[0], &version[1], &version[2])
+	return slices.Compare(version, []int{1, 34, 4}) >= 0
+}
+
+func workspaceOf(w *model.Workspace, inst *model.Instance, access []Access) Workspace {
+	out := Workspace{
+		ID: inst.ID, Name: inst.Name, ClusterID: inst.ClusterID, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
+		Template: Template{Name: inst.Template.Name, Description: inst.Template.Description, Variables: map[string]any{}},
+		Owner:    inst.Owner, OwnerName: inst.Owner, OwnerOrg: w.ID, OwnerOrgName: w.Slug, OwnerTeams: []string{}, Description: inst.Description, Access: access,
+		Resources: requestedHardware(*inst.ResourcesInUse()), StoragePolicy: cmp.Or(inst.StoragePolicy, model.DefaultStoragePolicy),
+		CreatedAt: inst.CreatedAt, ToBeDeletedAt: inst.ToBeDeletedAt,
+	}
+	for name, value := range inst.Template.Variables {
+		out.Template.Variables[name] = value
+	}
+	return out
+}
+
+// accessOf returns the ports of an instance. Without knowsSSH, the result has no ports with the protocols SSH and TCP.
+// endpoints[i] describes inst.Access[i]; if endpoints is nil, the ports have no descriptions.
+func accessOf(inst *model.Instance, knowsSSH bool, endpoints []model.Endpoint) []Access {
+	var all []Access
+	for i, port := range inst.Access {
+		if !knowsSSH && port.Protocol != "HTTP" && port.Protocol != "HTTPS" {
+			continue
+		}
+		a := Access{Type: "NODE_PORT", Protocol: port.Protocol, PortName: port.Name, PortNumber: port.Port, ExternalIP: port.Host, ExternalIPs: []string{port.Host}}
+		if endpoints != nil {
+			a.Description = cmp.Or(endpoints[i].URL, endpoints[i].Command)
+		}
+		all = append(all, a)
+	}
+	return all
+}

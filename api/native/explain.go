@@ -1,0 +1,77 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/api"
+	"berth/model"
+)
+
+func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
+	inst = presentWithPrice(v, inst)
+	why := &model.Explanation{
+		Instance: inst.ID, Name: inst.Name, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
+		Since: inst.Since, Run: inst.Run, Price: inst.Price, InTheWay: inst.InTheWay, After: inst.After,
+	}
+	if run := v.Run(runToExplain(v, inst)); run != nil {
+		why.Phase, why.Network = run.Phase, describeGangNetwork(v, run)
+		if run.Phase == model.PhasePending && !run.AwaitsDependencies {
+			release, err := acquirePlanner(ctx, v)
+			if err != nil {
+				return nil, err
+			}
+			defer release()
+			if v.Forecaster != nil {
+				why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
+			}
+			p := v.Explain(v.WithTime(v.Now()), run)
+			if q := why.Queue; q != nil && q.Node != "" && !p.Fits { // the queue has the only forecast
+				p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
+			} else if p.Expected != nil {
+				p.Expected.StartsBy = time.Time{}
+			}
+			addPrice(v, run, &p)
+			why.Placement = &p
+		}
+	}
+	return why, nil
+}
+
+// runToExplain returns the id of the latest run of an instance. For an array, the result is the run of nextMember.
+func runToExplain(v *api.View, inst *model.Instance) string {
+	return cmp.Or(nextMember(v, inst), inst).Run
+}
+
+// describeGangNetwork returns the network of a run's gang; nil: the run is in no gang, or isn't on a node.
+func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
+	if len(run.Members) == 0 || !run.Phase.IsActive() {
+		return nil
+	}
+	network, hosts := &model.GangNetwork{}, map[string]bool{}
+	isOnOneHost := !slices.ContainsFunc(run.Members, func(m model.PlacedMember) bool { return m.Node != run.Node })
+	for _, m := range run.Members {
+		shown := model.MemberAddress{Name: m.Name, NodeName: m.NodeName}
+		if !isOnOneHost {
+			shown.Address = m.Address
+		}
+		if node := v.Node(m.Node); node != nil && !isOnOneHost && node.Facts.GangAddress == m.Address {
+			shown.Interface = node.Facts.GangInterface
+			if problem := node.Facts.GangNetworkProblem().Message; problem != "" && !hosts[m.Node] {
+				network.Warnings = append(network.Warnings, m.NodeName+": "+problem)
+			}
+		}
+		network.Members, hosts[m.Node] = append(network.Members, shown), true
+	}
+	network.Summary = fmt.Sprintf("VXLAN over UDP between %d hosts", len(hosts))
+	if isOnOneHost {
+		network.Summary = "within one host: no packet between the members passes a network card"
+	}
+	if run.RDMA != "" {
+		network.Summary += "; programs can also use RDMA over " + string(run.RDMA)
+	}
+	return network
+}

@@ -1,0 +1,53 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"berth/cluster"
+)
+
+// addressCheckInterval is the time between two checks whether the host still has its address.
+const addressCheckInterval = 2 * time.Second
+
+// watchAddress returns cluster.ErrRestart when the host has lost its IP address and has another. At its start, berthd
+// chooses the address for other nodes, and moves the published ports of running containers.
+func (p *components) watchAddress(ctx context.Context) error {
+	if host, _, _ := net.SplitHostPort(p.config.TLSListen); host != "" && !net.ParseIP(host).IsUnspecified() {
+		return nil // the next start would fail without the configured address
+	}
+	hosts := &sourceAddress{config: p.config}
+	last := findSourceAddress(hosts.destinations(), "")
+	for tick := time.Tick(addressCheckInterval); ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick:
+		}
+		if last != "" && hasAddress(last) {
+			continue
+		}
+		present := findSourceAddress(hosts.destinations(), "")
+		if _, err := cluster.AdvertiseAddress(p.config.TLSAdvertise, &net.TCPAddr{}); present == "" || err != nil && p.daemon.Server != nil {
+			continue // a server can't start before it has a default route
+		}
+		if isAlone := p.daemon.Server != nil && p.daemon.Server.Address() == ""; present != last && !isAlone {
+			return fmt.Errorf("%w: the address of this host has changed from %s to %s", cluster.ErrRestart, cmp.Or(last, "none"), present)
+		}
+		last = present
+	}
+}
+
+// replaceLostAddress returns a function that maps each address that the host has lost to present, the address for
+// published ports. If present is the loopback address, nothing is replaced: the host may only be without a network for now.
+func replaceLostAddress(present string) func(string) string {
+	return func(old string) string {
+		if ip := net.ParseIP(old); ip == nil || ip.IsLoopback() || ip.IsUnspecified() || hasAddress(old) || net.ParseIP(present).IsLoopback() {
+			return old
+		}
+		return present
+	}
+}

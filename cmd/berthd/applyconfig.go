@@ -1,0 +1,68 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"berth/agent"
+	"berth/agent/gc"
+	"berth/daemon"
+	"berth/internal/config"
+	"berth/runtime/containerd/imagestore"
+	"berth/runtime/network"
+)
+
+// applyConfig gives the values of the keys with the tag reload to the components.
+func (p *components) applyConfig(ctx context.Context, c config.Config) error {
+	prepared, err := prepareConfig(c, p.daemon.Server != nil)
+	if err != nil {
+		return err
+	}
+	p.runtime.SetImagePolicy(prepared.images)
+	p.network.SetPolicy(prepared.network)
+	if _, err := p.network.Repair(ctx); err != nil {
+		p.log.Warn("the firewall of the containers can't be updated; it will be tried again", "error", err)
+	}
+	p.daemon.Agent.Reconfigure(agentSettings(c))
+	p.daemon.API.Gate.SetRequestsPerSecond(int(c.Limits.RequestsPerSecond))
+	if p.daemon.Server != nil {
+		p.daemon.SetServerSettings(prepared.server)
+		p.certificates.reload(prepared.certificate)
+	}
+	return nil
+}
+
+// preparedConfig has the results of all steps of a reload that can fail.
+type preparedConfig struct {
+	images      imagestore.Policy
+	network     network.Policy
+	server      daemon.ServerSettings // servers only
+	certificate *certificateFiles     // servers only; nil: none
+}
+
+// prepareConfig reads the files that the reloaded keys name.
+func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err error) {
+	if out.images, err = imageConfig(c).ImagePolicy(); err != nil {
+		return out, fmt.Errorf("config: %w", err)
+	}
+	if out.network, err = network.ParsePolicy(c.ContainerNetwork(nil)); err != nil || !isServer {
+		return out, err
+	}
+	out.server = daemon.ServerSettings{History: c.History.LeaderConfig(), Snapshots: c.SnapshotSchedule()}
+	if out.server.Sender, err = c.Notify.Sender(); err != nil {
+		return out, err
+	}
+	out.server.Sender.Denied = out.network.DenyList()
+	out.certificate, err = loadAPICertificate(c.TLS)
+	return out, err
+}
+
+func agentSettings(c config.Config) agent.Settings {
+	return agent.Settings{
+		Shares: c.OfferedShares(), Tolerate: c.GPU.Tolerate, MaxLogBytes: c.Logs.MaxMiB << 20, RefusesMemberImages: c.Images.WorkspaceGiB == 0,
+		Images: gc.ImagePolicy{High: imagesHighWater, Low: imagesLowWater, Keep: c.Images.Keep},
+	}
+}
+
+// Above imagesHighWater percent of their disk, unused pulled images are removed, down to imagesLowWater.
+const imagesHighWater, imagesLowWater = 85, 75

@@ -1,0 +1,42 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"berth/api"
+	"berth/cluster"
+	"berth/cluster/trust"
+	"berth/internal/config"
+)
+
+// findFileProblems reads the files that a configuration names, and returns the errors with which berthd wouldn't start.
+func findFileProblems(c config.Config, isServer bool) []error {
+	_, reloaded := prepareConfig(c, isServer)
+	_, scrapes := loadMetrics(c.Metrics)
+	problems := []error{reloaded, scrapes}
+	if isServer {
+		_, acme := c.ACME.Load()
+		_, proxy := c.Proxy.Load()
+		problems = append(problems, acme, proxy, c.Auth.Configure(&api.Config{}))
+	}
+	return problems
+}
+
+// checkConfigFiles is findFileProblems for a command, which runs outside the unit of berthd.
+func checkConfigFiles(c config.Config) error {
+	m, err := cluster.LoadMembership(c.DataDir) // fails for users other than root, who can't read secret files either
+	problems := findFileProblems(c, err == nil && m.Role == trust.Server)
+	return errors.Join(slices.DeleteFunc(problems, func(err error) bool {
+		file, ok := errors.AsType[*fs.PathError](err)
+		return ok && strings.HasPrefix(file.Path, "/run/credentials/") // systemd provides these files only for the running unit
+	})...)
+}
+
+// checkServerConfig returns why berthd couldn't start as a server, which reads more files than a worker.
+func checkServerConfig(c config.Config) error {
+	return cmp.Or(findFileProblems(c, true /* isServer */)...)
+}
