@@ -7,10 +7,10 @@ import (
 	"berth/model"
 )
 
-// identifyCaller tells the connection limiter who has sent a request. It returns CodeTooManyRequests if the caller
+// limitConnections tells the connection limiter who has sent a request. It returns CodeTooManyRequests if the caller
 // already has too many open requests. Until this call, the connection counts as anonymous, and an anonymous connection
 // can't evict the connection of an authenticated caller. The connections of cluster admins aren't limited.
-func (g *Gate) identifyCaller(r *http.Request) error {
+func (g *Gate) limitConnections(r *http.Request) error {
 	caller, ok := r.Context().Value(principalKey{}).(Principal)
 	conn := connlimit.FromContext(r.Context())
 	if ok && caller.Role == model.RoleClusterAdmin {

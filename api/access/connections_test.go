@@ -19,7 +19,7 @@ func TestAdminsAlwaysGetAConnection(t *testing.T) {
 	held, end := make(chan bool), make(chan bool)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller := Principal{User: r.URL.Path, Role: model.Role(r.URL.RawQuery)}
-		if g.identifyCaller(r.WithContext(WithPrincipal(r.Context(), caller))) != nil {
+		if g.limitConnections(r.WithContext(WithPrincipal(r.Context(), caller))) != nil {
 			w.WriteHeader(http.StatusTooManyRequests)
 		} else if caller.Role == model.RoleMember {
 			held <- true

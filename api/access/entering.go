@@ -12,9 +12,9 @@ import (
 	"berth/state"
 )
 
-// visitTime is how long one audit record stands for further requests of the same visit. A page or a forwarded port
+// visitDuration is how long one audit record stands for further requests of the same visit. A page or a forwarded port
 // causes many requests.
-const visitTime = 10 * time.Minute
+const visitDuration = 10 * time.Minute
 
 type visit struct {
 	user, key, object string
@@ -30,13 +30,13 @@ type recentVisits struct {
 func (r *recentVisits) has(v visit, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return now.Sub(r.at[v]).Abs() < visitTime
+	return now.Sub(r.at[v]).Abs() < visitDuration
 }
 
 func (r *recentVisits) add(v visit, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.at, func(_ visit, at time.Time) bool { return now.Sub(at) >= visitTime })
+	maps.DeleteFunc(r.at, func(_ visit, at time.Time) bool { return now.Sub(at) >= visitDuration })
 	r.at[v] = now
 }
 

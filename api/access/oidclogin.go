@@ -97,7 +97,7 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 	// lasts as long as any other.
 	s = s.limitTime(g.api.Now())
 	claims.IssuedAt, claims.ExpiresAt = s.IssuedAt, s.ExpiresAt
-	s.Principal, err = g.callerOf(r.Context(), claims)
+	s.Principal, err = g.callerOfClaims(r.Context(), claims)
 	return flow, s, err
 }
 

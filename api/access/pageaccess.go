@@ -91,7 +91,7 @@ func (g *Gate) admitVisitor(r *http.Request, n pageName, inst *model.Instance) (
 	if inst == nil || !mayVisit(g.api.Cluster.View(), caller, inst) {
 		return r, errNoPage
 	}
-	if err := g.identifyCaller(r); err != nil {
+	if err := g.limitConnections(r); err != nil {
 		return r, err
 	}
 	if err := g.RecordEntering(r.Context(), caller, inst.ID, state.EnterByPage); err != nil {

@@ -34,13 +34,13 @@ func (g *Gate) authenticateToken(ctx context.Context, token string) (Principal, 
 	if err != nil {
 		return Principal{}, session{}, err
 	}
-	p, err := g.callerOf(ctx, claims)
+	p, err := g.callerOfClaims(ctx, claims)
 	return p, session{Principal: p, ExpiresAt: claims.ExpiresAt, IssuedAt: claims.IssuedAt}, err
 }
 
-// callerOf returns the caller whom an identity provider has identified. When the provider names a
-// role, the provider decides the user's role, and callerOf updates the state.
-func (g *Gate) callerOf(ctx context.Context, claims TokenClaims) (Principal, error) {
+// callerOfClaims returns the caller whom an identity provider has identified. When the provider names a
+// role, the provider decides the user's role, and callerOfClaims updates the state.
+func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principal, error) {
 	p := Principal{User: claims.User, Role: model.RoleMember, GrantsUntil: claims.ExpiresAt.Add(g.config.KeyLifetime)}
 	checkRemoval := func(v state.View) error { return session{Principal: p, IssuedAt: claims.IssuedAt}.checkRemoval(v) }
 	if claims.Admin {

@@ -22,7 +22,7 @@ func TestRolesOfTokens(t *testing.T) {
 		{model.RoleAdmin, model.RoleAdmin, true}, {"", model.RoleAdmin, false},
 	} {
 		before := c.View().Index()
-		p, err := g.callerOf(t.Context(), TokenClaims{User: "ann", Workspace: "lab", Role: step.claimed})
+		p, err := g.callerOfClaims(t.Context(), TokenClaims{User: "ann", Workspace: "lab", Role: step.claimed})
 		if err != nil || p != (Principal{User: "ann", Role: model.RoleMember, Workspace: w}) {
 			t.Fatalf("step %d: %+v, %v", i, p, err)
 		}
@@ -32,17 +32,17 @@ func TestRolesOfTokens(t *testing.T) {
 	}
 	c.As(model.RoleClusterAdmin, "root", &state.CreateKey{ID: "k", Kind: model.KeyUser, User: "cleo", Hash: "h"})
 	c.As(model.RoleMember, "ann", &state.SetMember{Workspace: w, User: "cleo", Role: model.RoleMember, New: true})
-	if _, err := g.callerOf(t.Context(), TokenClaims{User: "cleo", Workspace: w, Role: model.RoleMember}); err != nil || !c.View().Member(w, "cleo").IsConfirmed {
+	if _, err := g.callerOfClaims(t.Context(), TokenClaims{User: "cleo", Workspace: w, Role: model.RoleMember}); err != nil || !c.View().Member(w, "cleo").IsConfirmed {
 		t.Errorf("the identity provider hasn't confirmed a member that an admin of the workspace had added: %v", err)
 	}
 	c.As(model.RoleClusterAdmin, "root", &state.BlockUser{Workspace: w, User: "bob", Blocked: true})
-	if _, err := g.callerOf(t.Context(), TokenClaims{User: "bob", Workspace: w, Role: model.RoleMember}); err != nil ||
+	if _, err := g.callerOfClaims(t.Context(), TokenClaims{User: "bob", Workspace: w, Role: model.RoleMember}); err != nil ||
 		c.View().Member(w, "bob").Role != model.RoleMember {
 		t.Errorf("a blocked user without a role: %v", err)
 	}
 	c.As(model.RoleClusterAdmin, "root", &state.DeleteWorkspace{ID: w})
 	for _, ref := range []string{w, "nowhere"} {
-		if _, err := g.callerOf(t.Context(), TokenClaims{User: "ann", Workspace: ref}); model.CodeOf(err) != model.CodeDenied {
+		if _, err := g.callerOfClaims(t.Context(), TokenClaims{User: "ann", Workspace: ref}); model.CodeOf(err) != model.CodeDenied {
 			t.Errorf("a token for workspace %s: %v", ref, err)
 		}
 	}

@@ -77,13 +77,13 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 		if l.isInLine {
 			end = len(rest)
 		}
-		known := l.knownBytes()
-		if l.showTimes && l.at.bytes == 0 && known == 0 {
+		repeated := l.repeatedBytes()
+		if l.showTimes && l.at.bytes == 0 && repeated == 0 {
 			out.WriteString(l.at.time + " ")
 		}
 		l.at.bytes += end
-		if l.at.bytes > known { // otherwise the whole part came before
-			out.Write(rest[max(0, end-(l.at.bytes-known)):end])
+		if l.at.bytes > repeated { // otherwise the whole part came before
+			out.Write(rest[max(0, end-(l.at.bytes-repeated)):end])
 			l.resume = logPosition{}
 		}
 		rest = rest[end:]
@@ -103,8 +103,8 @@ func (l *resumableLog) beginLine() {
 	l.prefix = l.prefix[:0]
 }
 
-// knownBytes returns how many bytes of the current line came over earlier connections.
-func (l *resumableLog) knownBytes() int {
+// repeatedBytes returns how many bytes of the current line came over earlier connections.
+func (l *resumableLog) repeatedBytes() int {
 	switch {
 	case l.resume.time == "" || l.at.time != l.resume.time || l.at.line > l.resume.line:
 		return 0

@@ -32,7 +32,7 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 	if err != nil { // another program has stored the image under a name that berth doesn't use
 		return nil, agent.RemoveImage(ctx, in.Reference)
 	}
-	stored := findStoredName(node, scope, in.Reference, reference)
+	stored := storedNameToRemove(node, scope, in.Reference, reference)
 	if err := checkNotAwaited(v, v.ImageName(scope.StoredName(reference.String())), node, stored); err != nil {
 		return nil, err
 	}
@@ -72,9 +72,9 @@ func checkNotAwaited(v *api.View, name *model.ImageName, node *model.Node, store
 	return nil
 }
 
-// findStoredName returns the name under which a node has stored an image. For images of the whole cluster, the
+// storedNameToRemove returns the name under which a node has stored an image. For images of the whole cluster, the
 // node may have stored "demo" where the user wrote "demo:latest", or the reverse.
-func findStoredName(node *model.Node, scope oci.Scope, typed string, reference oci.Reference) string {
+func storedNameToRemove(node *model.Node, scope oci.Scope, typed string, reference oci.Reference) string {
 	if scope != (oci.Scope{}) {
 		return scope.StoredName(reference.String())
 	}

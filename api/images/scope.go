@@ -76,7 +76,7 @@ func removalScope(v *api.View, n *model.Node, reference, workspaceRef, owner str
 		scopes = scopesOf(w.ID, v.Caller.User)[:2]
 	}
 	for _, scope := range scopes {
-		stored := findStored(n, scope, reference)
+		stored := storedNameInScope(n, scope, reference)
 		name := cmp.Or(v.ImageName(stored), &model.ImageName{Workspace: scope.Workspace, Owner: scope.Owner})
 		if stored != "" && (owner != "" || name.Owner == scope.Owner) { // the owners differ for the image of a removed user
 			return scope, v.CheckOwner(name)
@@ -89,8 +89,8 @@ func removalScope(v *api.View, n *model.Node, reference, workspaceRef, owner str
 		Advise("`berth image ls` shows the images, and whose they are")
 }
 
-// findStored returns the name under which a node stores an image of a scope; empty: the node lacks the image.
-func findStored(n *model.Node, scope oci.Scope, reference string) string {
+// storedNameInScope returns the name under which a node stores an image of a scope; empty: the node lacks the image.
+func storedNameInScope(n *model.Node, scope oci.Scope, reference string) string {
 	parsed, err := oci.ParseReference(reference)
 	if err != nil {
 		return ""

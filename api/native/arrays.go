@@ -34,7 +34,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	for m := range v.StoredMembers(inst.ID) {
 		addUnchargedCost(v, inst, m.Run)
 		inst.Lent = inst.Lent || state.IsLent(v.View, v.Run(m.Run))
-		for _, w := range warnings(v, m) {
+		for _, w := range instanceWarnings(v, m) {
 			if len(first) == 0 || w.EndsAt.Before(first[0].EndsAt) {
 				w.Text = w.Prefix("member %s: ", m.Name)
 				first = []model.Warning{w}
@@ -45,7 +45,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	inst.Cause = cmp.Or(inst.JobArray.StopMessage, inst.JobArray.WaitMessage)
 	if next := nextMember(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {
 		shown := *next
-		addHolders(v, &shown)
+		addWaitMessage(v, &shown)
 		inst.Cause = next.Name + " waits: " + shown.Message
 		inst.Message += "; " + inst.Cause
 		if inst.Status == model.StatusPending {

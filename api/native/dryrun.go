@@ -56,7 +56,7 @@ func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements,
 // planPlacement returns where count copies of a run would be placed now. The budgets of w pay for the runs; w may be
 // nil.
 func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, excluded []string) *model.Placements {
-	setHolder(v, run, w)
+	allowReservedGPUs(v, run, w)
 	if w != nil && len(w.Pools) > 0 { // the workspace decides which nodes the run may use
 		run.Workspace = w.ID
 	}
@@ -158,9 +158,9 @@ func sumPrices(all []model.Placement) *model.RunPrice {
 	return sum
 }
 
-// setHolder sets the workspace and the user of a dry run's run if the caller holds a reservation in w, so that the run
+// allowReservedGPUs sets the workspace and the user of a dry run's run if the caller holds a reservation in w, so that the run
 // may use the reserved GPUs. w may be nil.
-func setHolder(v *api.View, run *model.Run, w *model.Workspace) {
+func allowReservedGPUs(v *api.View, run *model.Run, w *model.Workspace) {
 	for r := range state.Reservations(v.View) {
 		if w != nil && r.IsHeldBy(w.ID, v.Caller.User) {
 			run.Workspace, run.User = w.ID, v.Caller.User

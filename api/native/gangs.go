@@ -43,8 +43,8 @@ func priceOfAll(members []*model.Instance) (sum *model.RunPrice) {
 	return sum
 }
 
-// inFirstMember returns a handler for a request about one container. For a whole gang, handle gets the first member.
-func inFirstMember[I, O any](
+// withFirstMember returns a handler for a request about one container. For a whole gang, handle gets the first member.
+func withFirstMember[I, O any](
 	handle func(context.Context, *api.View, *model.Instance, *I) (*O, error),
 ) func(context.Context, *api.View, *model.Instance, *I) (*O, error) {
 	return func(ctx context.Context, v *api.View, inst *model.Instance, in *I) (*O, error) {

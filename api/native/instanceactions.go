@@ -23,8 +23,8 @@ type keepInput struct {
 
 func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "POST /instances/{id}/start", "start-instance", "Start a stopped or failed instance", startInstance, api.Conditional)
-	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance", "Stop an instance", onInstance(StopInstance), api.Conditional)
-	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Stop an instance and start it again", onInstance(restartInstance), api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance", "Stop an instance", onInstance(StopCommand), api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Stop an instance and start it again", onInstance(restartCommand), api.Conditional)
 	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Change an instance, or all members of its gang. "+
 		"A waiting run gets all changes; next_start lists the changes that an active run doesn't get", updateInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/give", "give-instance",
@@ -35,40 +35,40 @@ func registerInstanceActions(r *api.Router) {
 		"Ask the owner of a running instance whether the instance is still needed. Every member of the workspace may ask, once an hour",
 		askOwner, api.Conditional)
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance",
-		"Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteInstance), api.Conditional)
+		"Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteCommand), api.Conditional)
 	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
 	api.AddObject(r, "GET /instances/{id}/explain", "explain-instance",
 		"Explain the status of an instance, and where its pending run would be placed", api.WithTarget(explainInstance))
 	api.AddObject(r, "POST /placements:dry-run", "dry-run-placement", "Check whether runs would be placed now", dryRun)
 }
 
-// An InstanceCommand returns the command that changes an instance. It is called after the check of permissions.
-type InstanceCommand func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error)
+// An CommandBuilder returns the command that changes an instance. It is called after the check of permissions.
+type CommandBuilder func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error)
 
-// StartInstance is an InstanceCommand.
-func StartInstance(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+// StartCommand is an CommandBuilder.
+func StartCommand(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 	digest, err := images.Repin(ctx, v, inst)
 	return &state.StartInstance{ID: inst.ID, ImageDigest: digest}, err
 }
 
-// StopInstance is an InstanceCommand.
-func StopInstance(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
+// StopCommand is an CommandBuilder.
+func StopCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 	return &state.StopInstance{ID: inst.ID}, nil
 }
 
-func restartInstance(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+func restartCommand(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 	digest, err := images.Repin(ctx, v, inst)
 	return &state.RestartInstance{ID: inst.ID, ImageDigest: digest}, err
 }
 
-// DeleteInstance is an InstanceCommand.
-func DeleteInstance(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
+// DeleteCommand is an CommandBuilder.
+func DeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 	return &state.DeleteInstance{ID: inst.ID}, nil
 }
 
 // ChangeInstance proposes a command for the instance with this id. Unlike the native API, it doesn't accept the name of an
 // instance, or the id of a whole gang.
-func ChangeInstance(ctx context.Context, v *api.View, id string, command InstanceCommand) (*model.Instance, error) {
+func ChangeInstance(ctx context.Context, v *api.View, id string, command CommandBuilder) (*model.Instance, error) {
 	return changeInstance(ctx, v, &InstanceTarget{Target: api.Target{ID: id}},
 		func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 			if inst.ID != model.CanonicalID(id) || inst.IsGang() {
@@ -79,13 +79,13 @@ func ChangeInstance(ctx context.Context, v *api.View, id string, command Instanc
 }
 
 // onInstance returns a handler that proposes a command for the instance in the path.
-func onInstance(command InstanceCommand) func(context.Context, *api.View, *InstanceTarget) (*model.Instance, error) {
+func onInstance(command CommandBuilder) func(context.Context, *api.View, *InstanceTarget) (*model.Instance, error) {
 	return func(ctx context.Context, v *api.View, in *InstanceTarget) (*model.Instance, error) {
 		return changeInstance(ctx, v, in, command)
 	}
 }
 
-func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, command InstanceCommand) (*model.Instance, error) {
+func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, command CommandBuilder) (*model.Instance, error) {
 	inst, findErr := in.Find(v) // before the check for a replay: see View.ProposeDeletion
 	if answer, err := replayedInstance(ctx, v, &model.Instance{}); answer != nil || err != nil {
 		return answer, err

@@ -41,7 +41,7 @@ func registerInstances(r *api.Router) {
 	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance, an array or a whole gang", api.WithTarget(getInstance))
 	api.AddRoute(r, "GET /instances/{id}/access", "get-instance-access",
 		"Get the URLs and commands that lead into an instance, with their secrets",
-		api.WithTarget(inFirstMember(getAccess)), api.ReturnsContents)
+		api.WithTarget(withFirstMember(getAccess)), api.ReturnsContents)
 	api.AddRoute(r, "POST /workspaces/{id}/prune", "prune-jobs", "Delete ended jobs with their disks, logs and results", api.WithTarget(pruneJobs))
 	api.AddObject(r, "GET /instances/{id}/source", "get-job-source", "Get the image, the command and the code of a job or an array", api.WithTarget(getSource))
 	api.AddObject(r, "POST /instances/{id}/again", "submit-job-again",
@@ -50,7 +50,7 @@ func registerInstances(r *api.Router) {
 }
 
 func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api.PageResponse[model.Instance], error) {
-	rows, key, err := listedInstances(v, in)
+	rows, key, err := selectInstances(v, in)
 	if err != nil {
 		return nil, err
 	}
@@ -64,8 +64,8 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 // allArrays is the value of the parameter array with which a list also has the members in the queue and on nodes.
 const allArrays = "*"
 
-// listedInstances returns the instances that the parameter array selects, and the key by which the instances are sorted.
-func listedInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.Instance], key func(*model.Instance) string, err error) {
+// selectInstances returns the instances that the parameter array selects, and the key by which the instances are sorted.
+func selectInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.Instance], key func(*model.Instance) string, err error) {
 	if in.Array == "" || in.Array == allArrays {
 		rows, err = workspaceRows(v, in.Ref(), v.Instances)
 		return api.Filter(rows, func(i *model.Instance) bool { return i.Array == "" || in.Array == allArrays }),

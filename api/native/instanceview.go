@@ -18,14 +18,14 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 		return presentGang(v, inst, PresentInstance)
 	}
 	out := *withoutContents(v, inst)
-	out.Warnings, out.ChangeableOptions = warnings(v, inst), inst.Spec.Changeable()
+	out.Warnings, out.ChangeableOptions = instanceWarnings(v, inst), inst.Spec.Changeable()
 	out.After = state.DescribeDependencies(v.View, inst.After)
 	addLatestRun(v, &out)
 	addNextStart(v, &out)
 	addRemedy(v, &out)
 	addPullProgress(v, &out)
 	addMissingMembers(v, &out)
-	addHolders(v, &out)
+	addWaitMessage(v, &out)
 	addGPUFault(v, &out)
 	addNodeProblem(v, &out)
 	addArrayProgress(v, &out)
@@ -143,8 +143,8 @@ func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	return out
 }
 
-// addHolders replaces the message of a pending instance by one that names the runs that use the missing resources.
-func addHolders(v *api.View, inst *model.Instance) {
+// addWaitMessage replaces the message of a pending instance by one that names the runs that use the missing resources.
+func addWaitMessage(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
 	if inst.Status != model.StatusPending || v.DescribeWait == nil || run == nil {
 		return

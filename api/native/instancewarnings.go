@@ -8,8 +8,8 @@ import (
 	"berth/model"
 )
 
-// warnings returns the warnings of an instance and of its run, the earliest end first.
-func warnings(v *api.View, inst *model.Instance) []model.Warning {
+// instanceWarnings returns the warnings of an instance and of its run, the earliest end first.
+func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 	var all []model.Warning
 	if inst.Warning != nil {
 		all = append(all, *inst.Warning)

@@ -34,7 +34,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		return nil, err
 	}
 	cmd := againCommand(job, &in.Body)
-	leaveBehind(v, job, cmd)
+	dropUninheritedSettings(v, job, cmd)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
 	if in.Body.DryRun {
 		return planInstance(v, v.Workspace(job.Workspace), cmd, job.Size)
@@ -122,8 +122,8 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 	return cmd
 }
 
-// leaveBehind removes the settings that belong only to the old job from the command for a new job.
-func leaveBehind(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
+// dropUninheritedSettings removes the settings that belong only to the old job from the command for a new job.
+func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
 	if old.SSHKeyBounds.HasExpired(v.Now()) { // in the new job, a revoked key would be valid again
 		_, cmd.Spec.Env = cmd.Spec.SplitSSHKeys()
 	}

@@ -33,21 +33,21 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 	}
 	reports := func(yield func(*jobmetrics.Report) bool) {
 		for job := range jobs {
-			if report := newReport(v, job); report != nil && !yield(report) {
+			if report := newMetricsReport(v, job); report != nil && !yield(report) {
 				return
 			}
 		}
 	}
 	page, err := api.Paginate(v, "metrics"+inst.ID, &in.Paging, reports, func(r *jobmetrics.Report) string { return memberKey(r.Name) })
 	if err == nil {
-		fillReports(ctx, v, page.Body.Items, in.Curve)
+		fetchMetrics(ctx, v, page.Body.Items, in.Curve)
 	}
 	return page, err
 }
 
-// newReport returns a report with only the names; nil: the job has no run on a node. If the latest run waits, or has
+// newMetricsReport returns a report with only the names; nil: the job has no run on a node. If the latest run waits, or has
 // ended without a start, the report is about the run before.
-func newReport(v *api.View, job *model.Instance) *jobmetrics.Report {
+func newMetricsReport(v *api.View, job *model.Instance) *jobmetrics.Report {
 	run := v.Run(job.Run)
 	for run != nil && !run.Phase.IsActive() && run.Times.Starting.IsZero() && run.ExitCode == nil {
 		run = v.Run(run.Replaces)
@@ -61,8 +61,8 @@ func newReport(v *api.View, job *model.Instance) *jobmetrics.Report {
 // metricsTimeout limits the wait for all answers of a node.
 const metricsTimeout = 15 * time.Second
 
-// fillReports asks all nodes concurrently for the summaries of their runs. If a summary is unavailable, the report says why.
-func fillReports(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
+// fetchMetrics asks all nodes concurrently for the summaries of their runs. If a summary is unavailable, the report says why.
+func fetchMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
 	byNode := map[string]map[string]*jobmetrics.Report{}

@@ -20,14 +20,14 @@ import (
 	"berth/state"
 )
 
-type arrayResultsInput struct {
+type jobResultsInput struct {
 	InstanceTarget
 	api.RawConnection
 }
 
 // getJobResults answers with one folder that has members.csv, and a folder with the results of each member. A member
 // whose results can't be copied doesn't stop the other copies: problems.txt names the member.
-func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
+func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
 	if err := v.CheckOwner(array); err != nil {
 		return nil, err
 	}
@@ -47,11 +47,11 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 		}
 		addLatestRun(v, &shown)
 		members = append(members, shown)
-		if report := newReport(v, m); report != nil {
+		if report := newMetricsReport(v, m); report != nil {
 			reports = append(reports, report)
 		}
 	}
-	fillReports(ctx, v, reports, "")
+	fetchMetrics(ctx, v, reports, "")
 	var filled []jobmetrics.Report
 	for _, report := range reports {
 		filled = append(filled, *report)
@@ -88,9 +88,9 @@ func copiesOfMembers(v *api.View, array *model.Instance, members []model.Instanc
 }
 
 // getSingleJobResults answers with the results of a job without members.
-func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, in *arrayResultsInput) (*huma.StreamResponse, error) {
+func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
 	run, disk := job.Volume, job.Volume // a job that was handed over has no run, and its volume has the id of an earlier run
-	if report := newReport(v, job); report != nil {
+	if report := newMetricsReport(v, job); report != nil {
 		run, disk = report.Run, v.Run(report.Run).Volume
 	}
 	copies := copiesOfOtherDisks(v, job, "", disksByInstance(v, job.Workspace)[job.ID], disk)

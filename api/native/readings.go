@@ -15,7 +15,7 @@ import (
 func registerReadings(r *api.Router) {
 	api.AddObject(r, "GET /runs/readings", "list-run-readings", "List what the running instances of a workspace (* for all workspaces) use now", listRunReadings)
 	api.AddObject(r, "GET /instances/{id}/readings", "get-instance-readings",
-		"Get what the current run of an instance has used in the last hour", api.WithTarget(inFirstMember(getInstanceReadings)))
+		"Get what the current run of an instance has used in the last hour", api.WithTarget(withFirstMember(getInstanceReadings)))
 }
 
 // readingTimeout limits the wait for a node, whose GPU driver may hang.

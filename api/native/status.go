@@ -130,7 +130,7 @@ func endingSoon(v *api.View) []model.ExpiringObject {
 	var all []model.ExpiringObject
 	for w := range v.VisibleWorkspaces() {
 		for inst := range v.Instances(w.ID, "") {
-			for _, warning := range warnings(v, inst) {
+			for _, warning := range instanceWarnings(v, inst) {
 				all = append(all, model.ExpiringObject{Workspace: w.ID, Instance: inst.ID, Name: inst.Name, Run: inst.Run, Warning: warning})
 			}
 		}

@@ -11,17 +11,17 @@ func WithEmptyLists(body any) any {
 	if body == nil {
 		return nil
 	}
-	filled, _ := fill(reflect.ValueOf(body))
+	filled, _ := replaceNils(reflect.ValueOf(body))
 	return filled.Interface()
 }
 
-// fill returns v without nil lists and nil maps, and whether the result is a changed copy.
-func fill(v reflect.Value) (reflect.Value, bool) {
+// replaceNils returns v without nil lists and nil maps, and whether the result is a changed copy.
+func replaceNils(v reflect.Value) (reflect.Value, bool) {
 	switch kind := v.Kind(); {
 	case kind == reflect.Struct:
-		return fillParts(v, listFields(v.Type()), reflect.Value.Field)
+		return replaceNilsInParts(v, listFields(v.Type()), reflect.Value.Field)
 	case kind == reflect.Pointer && !v.IsNil():
-		if target, isCopy := fill(v.Elem()); isCopy {
+		if target, isCopy := replaceNils(v.Elem()); isCopy {
 			return target.Addr(), true // copies of structs have an address
 		}
 	case kind == reflect.Map && v.IsNil():
@@ -29,7 +29,7 @@ func fill(v reflect.Value) (reflect.Value, bool) {
 	case kind == reflect.Map && mayHaveLists(v.Type().Elem()):
 		filled := reflect.MakeMapWithSize(v.Type(), v.Len())
 		for key, value := range v.Seq2() {
-			value, _ = fill(value)
+			value, _ = replaceNils(value)
 			filled.SetMapIndex(key, value)
 		}
 		return filled, true
@@ -40,18 +40,18 @@ func fill(v reflect.Value) (reflect.Value, bool) {
 		for i := range indexes {
 			indexes[i] = i
 		}
-		return fillParts(v, indexes, reflect.Value.Index)
+		return replaceNilsInParts(v, indexes, reflect.Value.Index)
 	}
 	return v, false
 }
 
-// fillParts is fill for some fields of a struct or items of a list.
-func fillParts(v reflect.Value, indexes []int, part func(reflect.Value, int) reflect.Value) (_ reflect.Value, isCopy bool) {
+// replaceNilsInParts is replaceNils for some fields of a struct or items of a list.
+func replaceNilsInParts(v reflect.Value, indexes []int, part func(reflect.Value, int) reflect.Value) (_ reflect.Value, isCopy bool) {
 	for _, i := range indexes {
 		if v.Kind() == reflect.Struct && v.Field(i).IsZero() && canBeAbsent(v.Type().Field(i)) {
 			continue
 		}
-		filled, isChanged := fill(part(v, i))
+		filled, isChanged := replaceNils(part(v, i))
 		if !isChanged {
 			continue
 		}
@@ -90,7 +90,7 @@ func mayHaveLists(t reflect.Type) bool {
 // listFieldsByType caches the results of listFields.
 var listFieldsByType sync.Map
 
-// listFields returns the indexes of the fields of a struct that fill must visit. The struct must not contain itself.
+// listFields returns the indexes of the fields of a struct that replaceNils must visit. The struct must not contain itself.
 func listFields(t reflect.Type) (indexes []int) {
 	if known, ok := listFieldsByType.Load(t); ok {
 		return known.([]int)

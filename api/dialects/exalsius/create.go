@@ -49,7 +49,7 @@ func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named,
 	if !v.Cluster().RequiresLogin {
 		request.Ports = pagesWithLogin(v.Template(request.Template.Name))
 	}
-	return namedOf(native.CreateInstance(ctx, v, in.Workspace, request))
+	return idResponse(native.CreateInstance(ctx, v, in.Workspace, request))
 }
 
 // pagesWithLogin returns the ports to publish on the host: the template's web pages that check a secret themselves,

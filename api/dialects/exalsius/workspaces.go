@@ -61,7 +61,7 @@ type list struct {
 	}
 }
 
-func namedOf(inst *model.Instance, err error) (*named, error) {
+func idResponse(inst *model.Instance, err error) (*named, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -125,11 +125,11 @@ func withExalsiusTerms(err error, id string) error {
 	return err
 }
 
-// change returns a handler that proposes a command for the workspace in the path.
-func change(command native.InstanceCommand) func(context.Context, *api.View, *Target) (*named, error) {
+// commandHandler returns a handler that proposes a command for the workspace in the path.
+func commandHandler(command native.CommandBuilder) func(context.Context, *api.View, *Target) (*named, error) {
 	return func(ctx context.Context, v *api.View, in *Target) (*named, error) {
 		id := strings.ToLower(in.ID)
 		inst, err := native.ChangeInstance(ctx, v, id, command)
-		return namedOf(inst, withExalsiusTerms(err, id))
+		return idResponse(inst, withExalsiusTerms(err, id))
 	}
 }
