@@ -22,6 +22,12 @@ type auditRecordInput struct {
 	api.ReadOptions
 }
 
+func registerAudit(r *api.Router) {
+	api.AddRoute(r, "GET /audit", "list-audit-records", "List changes and refused changes, latest first. "+
+		"Cluster admins see all of them, other callers those of workspaces that they manage", listAudit)
+	api.AddObject(r, "GET /audit/{number}", "get-audit-record", "Get a record of the audit log", getAuditRecord)
+}
+
 func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageResponse[model.AuditRecord], error) {
 	object := model.CanonicalID(in.Object)
 	rows := visibleAudits(v, api.Filter(v.LatestAudits(), func(rec *model.AuditRecord) bool {

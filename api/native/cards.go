@@ -17,6 +17,11 @@ type listCardsInput struct {
 
 const seeCards = "see the history of GPUs"
 
+func registerCards(r *api.Router) {
+	api.AddRoute(r, "GET /cards", "list-cards", "List the histories of all GPUs that are or were in the cluster, in order of UUID", listCards)
+	api.AddObject(r, "GET /cards/{uuid}", "get-card", "Get the history of a GPU that is or was in the cluster", getCard)
+}
+
 func listCards(_ context.Context, v *api.View, in *listCardsInput) (*api.PageResponse[gpu.Card], error) {
 	if err := v.RequireClusterAdmin(seeCards); err != nil {
 		return nil, err

@@ -21,11 +21,7 @@ func registerCluster(r *api.Router) {
 	api.AddRoute(r, "GET /cluster/servers", "list-servers",
 		"List the servers in order of name, with their roles in Raft, and why a server has no vote", listServers)
 	api.AddObject(r, "GET /cluster/servers/{id}", "get-server", "Get a server with its role in Raft", getServer)
-	api.AddObject(r, "POST /cluster/tokens", "create-join-token", "Create a token with which hosts join the cluster", createJoinToken, api.ReturnCreated)
-	api.AddRoute(r, "GET /cluster/tokens", "list-join-tokens", "List the join tokens in order of id, also expired ones, without their secrets", listTokens)
-	api.AddObject(r, "GET /cluster/tokens/{id}", "get-join-token", "Get a join token without its secret", getToken)
-	api.AddRoute(r, "DELETE /cluster/tokens/{id}", "revoke-join-token",
-		"Revoke a join token. Nodes that have joined with the token stay", revokeToken, api.Conditional)
+	api.AddObject(r, "POST /cluster/clock/reset", "reset-clock", "Set the cluster's time back to the time of the leader's clock", resetClock)
 }
 
 func getCluster(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Cluster, error) {

@@ -45,15 +45,11 @@ type deviceInput struct {
 
 func registerDevices(r *api.Router) {
 	api.AddRoute(r, "GET /devices", "list-devices", "List the GPUs in order of UUID", listDevices)
-	api.AddRoute(r, "GET /devices/readings", "list-device-readings", "List what the GPUs measure now, in order of UUID", listReadings)
 	api.AddObject(r, "GET /devices/{uuid}", "get-device", "Get a GPU", api.WithTarget(getDevice))
-	api.AddObject(r, "GET /devices/{uuid}/readings", "get-device-readings", "Get what a GPU has measured in the last hour", api.WithTarget(getDeviceReadings))
 	api.AddObject(r, "POST /devices/{uuid}/clear", "clear-device", "End the faults of a GPU that the driver has reported as events", api.WithTarget(clearDevice))
 	api.AddObject(r, "POST /devices/{uuid}/drain", "drain-device",
 		"Drain a GPU with its MIG slices: no run starts there, and existing runs are stopped at a deadline", api.WithTarget(drainDevice))
 	api.AddObject(r, "POST /devices/{uuid}/enable", "enable-device", "End the caller's drain of a GPU. Drains of others stay", api.WithTarget(enableDevice))
-	api.AddRoute(r, "GET /cards", "list-cards", "List the histories of all GPUs that are or were in the cluster, in order of UUID", listCards)
-	api.AddObject(r, "GET /cards/{uuid}", "get-card", "Get the history of a GPU that is or was in the cluster", getCard)
 	api.AddObject(r, "POST /devices/{uuid}/repair", "repair-device",
 		"Reset a GPU after its runs or reboot its host, and test the GPU. repair_order shows the progress", api.WithTarget(repairDevice))
 	api.AddObject(r, "POST /devices/{uuid}/cancel-repair", "cancel-device-repair",

@@ -15,6 +15,10 @@ type dryRunInput struct {
 	Body            model.PlacementDryRunRequest
 }
 
+func registerDryRun(r *api.Router) {
+	api.AddObject(r, "POST /placements:dry-run", "dry-run-placement", "Check whether runs would be placed now", dryRun)
+}
+
 func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements, error) {
 	run, defaults := &model.Run{Phase: model.PhasePending, User: v.Caller.User}, model.Resources{}
 	if name := in.Body.Template; name != "" {

@@ -22,6 +22,12 @@ type accessResponse struct {
 	Body  *model.InstanceEndpoints
 }
 
+func registerEndpoints(r *api.Router) {
+	api.AddRoute(r, "GET /instances/{id}/access", "get-instance-access",
+		"Get the URLs and commands that lead into an instance, with their secrets",
+		api.WithTarget(withFirstMember(getAccess)), api.ReturnsContents)
+}
+
 func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*accessResponse, error) {
 	if err := v.CheckOwner(inst); err != nil && (inst.Spec.Page != model.PageOwner || slices.Contains(inst.Visitors, v.Caller.User)) {
 		return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: sharedPages(ctx, v, inst)}, nil

@@ -39,9 +39,6 @@ func registerEvents(r *api.Router) {
 		api.ReturnContent("the data of each event is an Event; Last-Event-ID resumes the stream. "+
 			"The type stream.gap says that events after this id were deleted", "text/event-stream",
 			&huma.Schema{Type: "string"}))
-	api.AddRoute(r, "GET /audit", "list-audit-records", "List changes and refused changes, latest first. "+
-		"Cluster admins see all of them, other callers those of workspaces that they manage", listAudit)
-	api.AddObject(r, "GET /audit/{number}", "get-audit-record", "Get a record of the audit log", getAuditRecord)
 }
 
 // heartbeat is the interval of SSE comment lines on a quiet event stream. These lines show clients and proxies that the

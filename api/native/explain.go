@@ -11,6 +11,11 @@ import (
 	"berth/model"
 )
 
+func registerExplain(r *api.Router) {
+	api.AddObject(r, "GET /instances/{id}/explain", "explain-instance",
+		"Explain the status of an instance, and where its pending run would be placed", api.WithTarget(explainInstance))
+}
+
 func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{

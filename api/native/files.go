@@ -38,15 +38,6 @@ func registerFiles(r *api.Router) {
 	api.AddRoute(r, "GET "+filesPath+"/content", "get-file",
 		"Get the content of a single file of an instance. The instance may be stopped",
 		getFile, api.ReturnStream(api.BinaryType, api.Binary()))
-	api.AddRoute(r, "GET /runs/{id}/results", "get-run-results",
-		"Get the files in $BERTH_RESULTS on the volume of a run as a tar archive. The run may have ended, and its instance may be deleted",
-		getRunResults, api.ReturnStream(api.TarType, api.Binary()))
-	api.AddRoute(r, "GET /instances/{id}/results", "get-job-results", "Get the results of a job as a tar archive. "+
-		"For an array or a gang: the results of all members, with a table of their values and metrics",
-		api.WithTarget(getJobResults), api.ReturnStream(api.TarType, api.Binary()))
-	api.AddRoute(r, "GET /instances/{id}/metrics", "list-metrics",
-		"List what a job, or each member of an array, has written to $BERTH_RESULTS/metrics.json. Jobs that haven't started are left out",
-		api.WithTarget(listMetrics), api.ReturnsContents)
 }
 
 func copyFrom(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamResponse, error) {

@@ -15,6 +15,13 @@ type giveInstanceInput struct {
 	Body model.GiveRequest
 }
 
+func registerHandover(r *api.Router) {
+	api.AddObject(r, "POST /instances/{id}/give", "give-instance",
+		"Hand a stopped instance with its volume over to another member. The answer is the instance of the receiver, with a new id",
+		giveInstance, api.Conditional)
+	api.AddObject(r, "POST /volumes/{id}/give", "give-volume", "Hand a detached volume over to another member", api.WithTarget(giveVolume), api.Conditional)
+}
+
 func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*model.Instance, error) {
 	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 		var err error

@@ -10,6 +10,12 @@ import (
 // maxIdentityWorkspaces limits the workspaces in an Identity. Only cluster admins see so many.
 const maxIdentityWorkspaces = 1000
 
+func registerIdentity(r *api.Router) {
+	api.AddObject(r, "GET /me", "get-me", "Get the caller's name, and the caller's role in each workspace", getIdentity)
+	api.AddObject(r, "POST /login-codes", "create-login-code",
+		"Create a one-time code, which signs a browser in with your rights", api.Once(createLoginCode), api.ReturnCreated)
+}
+
 func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Identity, error) {
 	me := &model.Identity{User: v.Caller.User, ClusterAdmin: v.IsClusterAdmin(), ReadOnly: v.Caller.ReadOnly, ReadContents: v.Caller.CheckContents() == nil,
 		Workspaces: []model.WorkspaceRole{}}

@@ -25,21 +25,12 @@ func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "POST /instances/{id}/start", "start-instance", "Start a stopped or failed instance", startInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance", "Stop an instance", onInstance(StopCommand), api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Stop an instance and start it again", onInstance(restartCommand), api.Conditional)
-	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Change an instance, or all members of its gang. "+
-		"A waiting run gets all changes; next_start lists the changes that an active run doesn't get", updateInstance, api.Conditional)
-	api.AddObject(r, "POST /instances/{id}/give", "give-instance",
-		"Hand a stopped instance with its volume over to another member. The answer is the instance of the receiver, with a new id",
-		giveInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance", "Keep an idle instance running until a time", keepInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/ask", "ask-owner",
 		"Ask the owner of a running instance whether the instance is still needed. Every member of the workspace may ask, once an hour",
 		askOwner, api.Conditional)
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance",
 		"Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteCommand), api.Conditional)
-	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
-	api.AddObject(r, "GET /instances/{id}/explain", "explain-instance",
-		"Explain the status of an instance, and where its pending run would be placed", api.WithTarget(explainInstance))
-	api.AddObject(r, "POST /placements:dry-run", "dry-run-placement", "Check whether runs would be placed now", dryRun)
 }
 
 // An CommandBuilder returns the command that changes an instance. It is called after the check of permissions.

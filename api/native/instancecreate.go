@@ -17,6 +17,10 @@ type createInstanceInput struct {
 	Body            model.CreateInstanceRequest
 }
 
+func registerInstanceCreate(r *api.Router) {
+	api.AddObject(r, "POST /instances", "create-instance", "Create an instance and start it", createInstance, api.ReturnCreated)
+}
+
 func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (*model.Instance, error) {
 	return CreateInstance(ctx, v, in.WorkspaceHeader, &in.Body)
 }

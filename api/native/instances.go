@@ -36,17 +36,8 @@ type instanceInput struct {
 }
 
 func registerInstances(r *api.Router) {
-	api.AddObject(r, "POST /instances", "create-instance", "Create an instance and start it", createInstance, api.ReturnCreated)
 	api.AddRoute(r, "GET /instances", "list-instances", "List the instances of a workspace (* for all workspaces), oldest first", listInstances)
 	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance, an array or a whole gang", api.WithTarget(getInstance))
-	api.AddRoute(r, "GET /instances/{id}/access", "get-instance-access",
-		"Get the URLs and commands that lead into an instance, with their secrets",
-		api.WithTarget(withFirstMember(getAccess)), api.ReturnsContents)
-	api.AddRoute(r, "POST /workspaces/{id}/prune", "prune-jobs", "Delete ended jobs with their disks, logs and results", api.WithTarget(pruneJobs))
-	api.AddObject(r, "GET /instances/{id}/source", "get-job-source", "Get the image, the command and the code of a job or an array", api.WithTarget(getSource))
-	api.AddObject(r, "POST /instances/{id}/again", "submit-job-again",
-		"Submit a new job with the image, the code and the settings of a job, an array or a member of an array. "+
-			"The existing job stays as it is", submitAgain, api.ReturnCreated)
 }
 
 func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api.PageResponse[model.Instance], error) {

@@ -17,6 +17,11 @@ type updateInstanceInput struct {
 	Body model.UpdateInstanceRequest
 }
 
+func registerInstanceUpdate(r *api.Router) {
+	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Change an instance, or all members of its gang. "+
+		"A waiting run gets all changes; next_start lists the changes that an active run doesn't get", updateInstance, api.Conditional)
+}
+
 func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (*model.Instance, error) {
 	return changeInstance(ctx, v, &in.InstanceTarget, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 		shown := PresentInstance(v, inst)

@@ -21,6 +21,13 @@ type againInput struct {
 	Body model.AgainRequest
 }
 
+func registerJobAgain(r *api.Router) {
+	api.AddObject(r, "GET /instances/{id}/source", "get-job-source", "Get the image, the command and the code of a job or an array", api.WithTarget(getSource))
+	api.AddObject(r, "POST /instances/{id}/again", "submit-job-again",
+		"Submit a new job with the image, the code and the settings of a job, an array or a member of an array. "+
+			"The existing job stays as it is", submitAgain, api.ReturnCreated)
+}
+
 func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Instance, error) {
 	if answer, err := replayedInstance(ctx, v, &model.Instance{Name: in.Body.Name, Kind: model.KindJob}); answer != nil || err != nil {
 		return answer, err

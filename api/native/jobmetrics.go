@@ -19,6 +19,12 @@ type metricsInput struct {
 	Curve string `query:"curve" maxLength:"256" doc:"name of the metric whose curves are wanted; * (not for arrays): all curves, and the files"`
 }
 
+func registerJobMetrics(r *api.Router) {
+	api.AddRoute(r, "GET /instances/{id}/metrics", "list-metrics",
+		"List what a job, or each member of an array, has written to $BERTH_RESULTS/metrics.json. Jobs that haven't started are left out",
+		api.WithTarget(listMetrics), api.ReturnsContents)
+}
+
 // listMetrics returns a report for the latest run of a job, or for the latest run of each member of an array or a gang.
 func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *metricsInput) (*api.PageResponse[jobmetrics.Report], error) {
 	if err := v.CheckOwner(inst); err != nil {

@@ -25,6 +25,12 @@ type jobResultsInput struct {
 	api.RawConnection
 }
 
+func registerJobResults(r *api.Router) {
+	api.AddRoute(r, "GET /instances/{id}/results", "get-job-results", "Get the results of a job as a tar archive. "+
+		"For an array or a gang: the results of all members, with a table of their values and metrics",
+		api.WithTarget(getJobResults), api.ReturnStream(api.TarType, api.Binary()))
+}
+
 // getJobResults answers with one folder that has members.csv, and a folder with the results of each member. A member
 // whose results can't be copied doesn't stop the other copies: problems.txt names the member.
 func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {

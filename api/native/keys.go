@@ -32,8 +32,6 @@ func registerKeys(r *api.Router) {
 	api.AddRoute(r, "DELETE /keys/{id}", "revoke-key",
 		"Revoke an API key, and the API keys, SSH keys and join tokens that were issued with it. "+
 			"The key of the request stays, unless the path names it", revokeKey, api.Conditional)
-	api.AddObject(r, "POST /login-codes", "create-login-code",
-		"Create a one-time code, which signs a browser in with your rights", api.Once(createLoginCode), api.ReturnCreated)
 }
 
 func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*model.IssuedKey, error) {

@@ -10,11 +10,18 @@ import (
 
 	"berth/api"
 	"berth/internal/stream"
+	"berth/model"
 )
 
 type ledgerInput struct {
 	DateRange
 	api.RawConnection
+}
+
+func registerLedger(r *api.Router) {
+	api.AddRoute(r, "GET /ledger", "export-ledger",
+		"Export the cost of each run on each day, as one JSON object per line. Entries that aren't final may still rise", exportLedger,
+		api.ReturnStream(api.NDJSON, api.SchemaOf[model.LedgerEntry](r)), api.ReturnsMetadata)
 }
 
 // exportLedger writes the entries of one snapshot of the state, however long the export takes. Lines are

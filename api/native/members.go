@@ -31,11 +31,6 @@ type changeMemberInput struct {
 }
 
 func registerMembers(r *api.Router) {
-	api.AddObject(r, "GET /me", "get-me", "Get the caller's name, and the caller's role in each workspace", getIdentity)
-	api.AddRoute(r, "GET /users", "list-users", "List the users with memberships or API keys in the workspaces that you see, in order of name", listUsers)
-	api.AddObject(r, "GET /users/{user}", "get-user", "Get a user with the memberships in the workspaces that you see", getUser)
-	api.AddRoute(r, "DELETE /users/{user}", "remove-user",
-		"End all access and all runs of a user. Files are kept. The header X-Berth-Notice lists what has ended", removeUser)
 	api.AddRoute(r, "GET /workspaces/{id}/members", "list-members",
 		"List the members of a workspace and blocked users, in order of name", api.WithTarget(listMembers))
 	api.AddObject(r, "POST /workspaces/{id}/members", "add-member", "Add a user to a workspace", api.WithTarget(addMember), api.ReturnCreated)

@@ -7,7 +7,7 @@ import (
 	"berth/model"
 )
 
-// Register adds all operations.
+// Register adds all operations. Each file registers the routes of its own handlers.
 func Register(r *api.Router) {
 	for _, register := range []func(*api.Router){
 		registerWorkspaces, registerMembers, registerProjects, registerSecrets, registerSSHKeys, registerKeys,
@@ -15,7 +15,10 @@ func Register(r *api.Router) {
 		registerNodes, registerDevices, registerNodeActions, registerShares, registerEvents, registerTemplates, registerInstances,
 		registerInstanceActions, registerUploads, registerRuns, registerReadings, registerVolumes, registerExec,
 		registerLogs, registerFiles, registerQueue, registerReservations, registerNotifications,
-		registerTimeline,
+		registerTimeline, registerAudit, registerCards, registerJoinTokens, registerUsers, registerIdentity,
+		registerRunResults, registerJobResults, registerJobMetrics, registerDryRun, registerExplain, registerRetention,
+		registerJobAgain, registerEndpoints, registerInstanceCreate, registerInstanceUpdate, registerHandover,
+		registerWait, registerNodeVerify, registerLedger,
 	} {
 		register(r)
 	}

@@ -51,10 +51,6 @@ func registerNodeActions(r *api.Router) {
 		"Drain a node: no run starts there, and existing runs are stopped at a deadline", drainNode, api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/undrain", "undrain-node", "Cancel a drain",
 		onNode(func(node string) state.Command { return &state.DrainNode{Node: node, Off: true} }), api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/verify", "verify-node", "Test the free GPUs of a node in a container, and wait for the results", verifyNode)
-	api.AddObject(r, "POST /nodes/{id}/verify-path", "verify-path",
-		"Measure the path that the packets of gangs take between two nodes, and wait for the results", verifyPath)
-	api.AddObject(r, "GET /nodes/{id}/wait", "wait-for-node", "Wait until a drained node has no runs, or until its runs change", waitForNode)
 	api.AddObject(r, "POST /nodes/{id}/fence", "fence-node", "Confirm that an unreachable host is powered off. Its runs are lost and may start on other nodes",
 		onNode(func(node string) state.Command { return &state.FenceNode{Node: node} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key", "Refuse the key of a node, and let its host join again as the same node with a new key",

@@ -18,6 +18,12 @@ type verifyPathInput struct {
 	Body model.VerifyPathRequest
 }
 
+func registerNodeVerify(r *api.Router) {
+	api.AddObject(r, "POST /nodes/{id}/verify", "verify-node", "Test the free GPUs of a node in a container, and wait for the results", verifyNode)
+	api.AddObject(r, "POST /nodes/{id}/verify-path", "verify-path",
+		"Measure the path that the packets of gangs take between two nodes, and wait for the results", verifyPath)
+}
+
 // verifyNode tests the free GPUs of a node. The test ends with the request.
 func verifyNode(ctx context.Context, v *api.View, in *verifyInput) (*model.NodeVerification, error) {
 	if err := v.RequireClusterAdmin("test GPUs"); err != nil {

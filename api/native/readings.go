@@ -16,6 +16,8 @@ func registerReadings(r *api.Router) {
 	api.AddObject(r, "GET /runs/readings", "list-run-readings", "List what the running instances of a workspace (* for all workspaces) use now", listRunReadings)
 	api.AddObject(r, "GET /instances/{id}/readings", "get-instance-readings",
 		"Get what the current run of an instance has used in the last hour", api.WithTarget(withFirstMember(getInstanceReadings)))
+	api.AddRoute(r, "GET /devices/readings", "list-device-readings", "List what the GPUs measure now, in order of UUID", listReadings)
+	api.AddObject(r, "GET /devices/{uuid}/readings", "get-device-readings", "Get what a GPU has measured in the last hour", api.WithTarget(getDeviceReadings))
 }
 
 // readingTimeout limits the wait for a node, whose GPU driver may hang.

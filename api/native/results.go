@@ -15,6 +15,12 @@ type runResultsInput struct {
 	api.RawConnection
 }
 
+func registerRunResults(r *api.Router) {
+	api.AddRoute(r, "GET /runs/{id}/results", "get-run-results",
+		"Get the files in $BERTH_RESULTS on the volume of a run as a tar archive. The run may have ended, and its instance may be deleted",
+		getRunResults, api.ReturnStream(api.TarType, api.Binary()))
+}
+
 func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma.StreamResponse, error) {
 	files, err := findResults(v, in.ID)
 	if err != nil {

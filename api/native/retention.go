@@ -18,6 +18,10 @@ type pruneInput struct {
 	Body model.PruneRequest
 }
 
+func registerRetention(r *api.Router) {
+	api.AddRoute(r, "POST /workspaces/{id}/prune", "prune-jobs", "Delete ended jobs with their disks, logs and results", api.WithTarget(pruneJobs))
+}
+
 func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneInput) (*struct{}, error) {
 	_, err := v.Propose(ctx, &state.PruneJobs{Workspace: w.ID, Jobs: in.Body.Jobs, EndedBy: in.Body.EndedBy})
 	return nil, err

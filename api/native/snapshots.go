@@ -22,7 +22,6 @@ func registerSnapshots(r *api.Router) {
 		"Get the whole state of the cluster as a file", saveSnapshot, api.ReturnStream(api.BinaryType, api.Binary()))
 	api.AddObject(r, "POST /cluster/snapshot", "restore-snapshot", "Replace the state of the cluster by a snapshot",
 		api.Once(restoreSnapshot), api.TakeStream("a snapshot from GET, streamed", api.BinaryType))
-	api.AddObject(r, "POST /cluster/clock/reset", "reset-clock", "Set the cluster's time back to the time of the leader's clock", resetClock)
 }
 
 func saveSnapshot(ctx context.Context, v *api.View, in *api.RawConnection) (*huma.StreamResponse, error) {

@@ -33,9 +33,6 @@ func registerUsage(r *api.Router) {
 	api.AddObject(r, "GET /usage", "get-usage", "Sum up the costs of a workspace or of all workspaces, with the time of active runs until now", getUsage)
 	api.AddObject(r, "GET /spending", "get-spending", "Get the costs of today and of this month, with forecasts and budgets", getSpending)
 	api.AddObject(r, "GET /usage/fair", "get-fair-share", "Get whose turn is next in the queue, and why", getFairShare)
-	api.AddRoute(r, "GET /ledger", "export-ledger",
-		"Export the cost of each run on each day, as one JSON object per line. Entries that aren't final may still rise", exportLedger,
-		api.ReturnStream(api.NDJSON, api.SchemaOf[model.LedgerEntry](r)), api.ReturnsMetadata)
 }
 
 func getWorkspaceUsage(_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput) (*model.WorkspaceUsage, error) {

@@ -21,6 +21,13 @@ type removeUserInput struct {
 	KeepIssued bool   `query:"keep_issued" doc:"the API keys that the user has issued for other users and for programs stay valid"`
 }
 
+func registerUsers(r *api.Router) {
+	api.AddRoute(r, "GET /users", "list-users", "List the users with memberships or API keys in the workspaces that you see, in order of name", listUsers)
+	api.AddObject(r, "GET /users/{user}", "get-user", "Get a user with the memberships in the workspaces that you see", getUser)
+	api.AddRoute(r, "DELETE /users/{user}", "remove-user",
+		"End all access and all runs of a user. Files are kept. The header X-Berth-Notice lists what has ended", removeUser)
+}
+
 func listUsers(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.User], error) {
 	return api.Paginate(v, "users", in, slices.Values(visibleUsers(v)), func(u *model.User) string { return u.Name })
 }

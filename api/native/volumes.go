@@ -42,7 +42,6 @@ func registerVolumes(r *api.Router) {
 	api.AddObject(r, "GET /volumes/{id}", "get-volume", "Get a volume", getVolume)
 	api.AddObject(r, "POST /volumes/{id}/keep", "keep-volume",
 		"Keep a detached volume longer than its storage policy says", api.WithTarget(keepVolume), api.Conditional)
-	api.AddObject(r, "POST /volumes/{id}/give", "give-volume", "Hand a detached volume over to another member", api.WithTarget(giveVolume), api.Conditional)
 	api.AddRoute(r, "DELETE /volumes/{id}", "delete-volume",
 		"Delete a detached volume. Its id stays valid until the node has deleted the data", removeVolume, api.Conditional)
 }

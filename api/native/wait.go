@@ -20,6 +20,11 @@ type waitInput struct {
 
 const maxWait = 10 * time.Minute
 
+func registerWait(r *api.Router) {
+	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
+	api.AddObject(r, "GET /nodes/{id}/wait", "wait-for-node", "Wait until a drained node has no runs, or until its runs change", waitForNode)
+}
+
 // limitWait returns the context of a long poll, which ends after a timeout such as 60s.
 func limitWait(ctx context.Context, v *api.View, timeout string) (context.Context, context.CancelFunc, error) {
 	d, err := time.ParseDuration(timeout)
