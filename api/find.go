@@ -43,7 +43,9 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	if array := v.InstanceByName(w.ID, ref[:max(0, strings.LastIndexAny(ref, "-_[:."))]); array != nil && array.JobArray != nil {
+	// The rest only chooses the most helpful error.
+	arrayName := ref[:max(0, strings.LastIndexAny(ref, "-_[:."))] // ref may be a misspelled member, such as sweep[3]
+	if array := v.InstanceByName(w.ID, arrayName); array != nil && array.JobArray != nil {
 		return nil, model.Errorf(model.CodeNotFound, "array %s has no member %q", array.Name, ref).
 			Advise("the members have names such as %s, and `berth job ls --array %s` shows them",
 				model.MemberRef(array.Name, array.JobArray.Layout().Number(0)), array.Name)

@@ -49,13 +49,14 @@ func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key fu
 		answer.Total++
 		k := key(row)
 		switch n := len(answer.Body.Items); {
-		case in.Cursor != "" && k <= after:
+		case in.Cursor != "" && k <= after: // on an earlier page
 		case n < in.Limit:
 			for _, f := range show {
 				row = f(row)
 			}
-			answer.Body.Items, last = append(answer.Body.Items, row), k
-		case answer.Body.NextCursor == "":
+			answer.Body.Items = append(answer.Body.Items, row)
+			last = k
+		case answer.Body.NextCursor == "": // the first row after this page
 			answer.Body.NextCursor = encodeCursor(list, last)
 		}
 	}

@@ -138,12 +138,17 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 func (p *Problem) nameFieldsForPeople() {
 	for field := range p.Fields {
 		rule, ok := strings.CutPrefix(p.Detail, field+": ")
+		if !ok {
+			continue
+		}
 		var sign rune
 		var bound, value int64
-		switch n, _ := fmt.Sscanf(rule, "expected number %c= %d, not %d", &sign, &bound, &value); {
-		case ok && p.Details == nil:
+		scanned, _ := fmt.Sscanf(rule, "expected number %c= %d, not %d", &sign, &bound, &value)
+		isOutOfRange := scanned == 3
+		switch {
+		case p.Details == nil: // no violation of the schema
 			p.Detail = words.Field(field) + ": " + rule
-		case ok && n == 3 && len(p.Fields) == 1:
+		case isOutOfRange && len(p.Fields) == 1:
 			problem := map[rune]string{'<': "large; the most", '>': "small; the least"}[sign]
 			p.Detail = fmt.Sprintf("%s: %s is too %s is %s", words.Field(field), words.Amount(field, value), problem, words.Amount(field, bound))
 		}

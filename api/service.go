@@ -34,8 +34,8 @@ type Service struct {
 
 // NewService returns a service without a Gate, which the caller adds.
 func NewService(c Config) (*Service, error) {
-	if c.Cluster == nil && (c.WorkerStatus == nil || c.ServerTransport == nil) ||
-		c.Log == nil || c.Explain == nil || c.DryRun == nil || c.NodeID == "" || c.Version == "" {
+	isWorker := c.WorkerStatus != nil && c.ServerTransport != nil
+	if (c.Cluster == nil && !isWorker) || c.Log == nil || c.Explain == nil || c.DryRun == nil || c.NodeID == "" || c.Version == "" {
 		return nil, errors.New("api: Config needs Cluster, Version, NodeID, Log, Explain and DryRun")
 	}
 	s := &Service{Config: c, streamedBodies: map[string]bool{}, streamedResponses: map[string]bool{}}

@@ -51,7 +51,9 @@ func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 		return nil, err
 	}
 	r = r.Clone(context.WithValue(WithRemoteClient(r.Context()), proxiedKey{}, true))
-	r.RemoteAddr, r.TLS, r.Host = netip.AddrPortFrom(client, 0).String(), &tls.ConnectionState{}, hostName(r.Host)
+	r.RemoteAddr = netip.AddrPortFrom(client, 0).String()
+	r.TLS = &tls.ConnectionState{}
+	r.Host = hostName(r.Host)
 	if port := g.config.Proxy.URL.Port(); port != "" { // some proxies leave the port out
 		r.Host = net.JoinHostPort(r.Host, port)
 	}

@@ -40,10 +40,14 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 		login = session{Principal: caller, IssuedAt: g.api.Now()}
 	}
 	g.cancelAt(ctx, login.ExpiresAt, cancel)
+	hasRights := func(v state.View) bool {
+		isKeyValid := caller.Key == "" || isSameKey(key, v.Key(caller.Key))
+		return isKeyValid && login.checkRemoval(v) == nil && isAllowed(v, caller)
+	}
 	go func() {
 		defer cancel()
 		// The first check is necessary because the rights may have ended after the authentication.
-		for (caller.Key == "" || isSameKey(key, v.Key(caller.Key))) && login.checkRemoval(v) == nil && isAllowed(v, caller) {
+		for hasRights(v) {
 			if v.Wait(ctx, state.TopicMembers, state.TopicKeys, state.TopicRemovals) != nil {
 				return
 			}

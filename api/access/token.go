@@ -66,7 +66,8 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 		return Principal{}, err
 	}
 	m := view.Member(w.ID, claims.User)
-	if claims.Role == "" || m != nil && m.Role == claims.Role && m.IsConfirmed {
+	hasRole := m != nil && m.Role == claims.Role && m.IsConfirmed
+	if claims.Role == "" || hasRole {
 		return p, nil
 	}
 	_, err := g.api.Cluster.Propose(ctx, &state.SetMember{Workspace: w.ID, User: claims.User, Role: claims.Role, New: m == nil || m.Role == ""},

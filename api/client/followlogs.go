@@ -22,10 +22,13 @@ func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.
 		if opened {
 			lostAt = time.Now()
 		}
-		if model.CodeOf(err) != model.CodeUnavailable || isFirst && !opened || time.Since(lostAt) > reconnectTime || !retry.Sleep(ctx, reconnectPause, nil) {
+		wasNeverConnected := isFirst && !opened
+		isFinal := model.CodeOf(err) != model.CodeUnavailable || wasNeverConnected || time.Since(lostAt) > reconnectTime
+		if isFinal || !retry.Sleep(ctx, reconnectPause, nil) {
 			return err
 		}
-		if out.reconnect(); out.resume.time != "" {
+		out.reconnect()
+		if out.resume.time != "" {
 			o.Since, o.Tail = out.resume.time, nil
 		}
 	}
@@ -64,7 +67,7 @@ func (l *resumableLog) reconnect() {
 func (l *resumableLog) Write(p []byte) (int, error) {
 	var out bytes.Buffer
 	for rest := p; len(rest) > 0; {
-		if !l.isInLine {
+		if !l.isInLine { // collect the timestamp, which may arrive in pieces
 			n := min(logTimeWidth-len(l.prefix), len(rest))
 			l.prefix, rest = append(l.prefix, rest[:n]...), rest[n:]
 			if len(l.prefix) == logTimeWidth {
@@ -82,8 +85,8 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 			out.WriteString(l.at.time + " ")
 		}
 		l.at.bytes += end
-		if l.at.bytes > repeated { // otherwise the whole part came before
-			out.Write(rest[max(0, end-(l.at.bytes-repeated)):end])
+		if newBytes := min(end, l.at.bytes-repeated); newBytes > 0 {
+			out.Write(rest[end-newBytes : end])
 			l.resume = logPosition{}
 		}
 		rest = rest[end:]
@@ -99,7 +102,9 @@ func (l *resumableLog) beginLine() {
 	if at != l.at.time {
 		l.at = logPosition{time: at}
 	}
-	l.at.line, l.at.bytes, l.isInLine = l.at.line+1, 0, true
+	l.at.line++
+	l.at.bytes = 0
+	l.isInLine = true
 	l.prefix = l.prefix[:0]
 }
 

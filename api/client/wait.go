@@ -38,13 +38,15 @@ func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Durat
 	for {
 		query := params{"phase": phase, "timeout": "0s"} // the first request returns the current state
 		if last != nil {
-			query["timeout"], query["after"] = max(min(time.Until(deadline), pollTime(last)), 0).String(), last.ModifyIndex
+			query["timeout"] = max(min(time.Until(deadline), pollTime(last)), 0).String()
+			query["after"] = last.ModifyIndex
 		}
 		inst, err := requestObject[model.Instance](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "wait"), query: query})
 		if phase == "deleted" && model.CodeOf(err) == model.CodeNotFound {
 			return last, nil
 		}
-		if model.CodeOf(err) == model.CodeUnavailable && time.Since(answered) < reconnectTime && time.Until(deadline) > 0 && retry.Sleep(ctx, reconnectPause, nil) {
+		mayReconnect := model.CodeOf(err) == model.CodeUnavailable && time.Since(answered) < reconnectTime && time.Until(deadline) > 0
+		if mayReconnect && retry.Sleep(ctx, reconnectPause, nil) {
 			continue
 		}
 		if err != nil {

@@ -3,11 +3,19 @@ package health
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"berth/api"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/message"
+)
+
+// The limits are those of the alerts in packaging/prometheus/alerts.yml.
+const (
+	minLeaseLeft     = 10 * time.Minute // a lease is the time of a run that is already paid for
+	maxDenials       = 30               // for each workspace, day and error code
+	nearlyAllPercent = 90               // of a budget, or of the storage of a node
 )
 
 // checkMoney finds leases that aren't renewed, budgets that are nearly used, and workspaces with many denied starts.

@@ -19,9 +19,6 @@ const (
 	maxPendingTime     = time.Hour
 	maxReleaseTime     = 15 * time.Minute
 	unpaidWindow       = time.Hour
-	minLeaseLeft       = 10 * time.Minute
-	maxDenials         = 30
-	nearlyAllPercent   = 90
 )
 
 // nodeStarts has the recent starts of one node.
@@ -49,7 +46,8 @@ func (f *findings) checkRuns(v *api.View) {
 	waiting := 0
 	for run := range v.AllRuns() {
 		if run.UnpaidMS > 0 && now.Sub(run.Times.Ended) < unpaidWindow {
-			unpaid, lateRun = unpaid+time.Duration(run.UnpaidMS)*time.Millisecond, run
+			unpaid += time.Duration(run.UnpaidMS) * time.Millisecond
+			lateRun = run
 		}
 		if run.Phase == model.PhasePending {
 			if now.Sub(run.Times.Created) > maxPendingTime {
@@ -107,7 +105,9 @@ func (f *findings) checkStarts(n *model.Node, s *nodeStarts, now time.Time) {
 func (f *findings) checkReleases(v *api.View, n *model.Node) {
 	for d := range v.NodeDevices(n.ID) {
 		for _, holder := range d.Holders {
-			if run := v.Run(holder.Run); d.State == gpu.Releasing && run != nil && run.Phase.IsTerminal() && v.Now().Sub(run.Times.Ended) > maxReleaseTime {
+			run := v.Run(holder.Run)
+			hasEndedLongAgo := run != nil && run.Phase.IsTerminal() && v.Now().Sub(run.Times.Ended) > maxReleaseTime
+			if d.State == gpu.Releasing && hasEndedLongAgo {
 				about := aboutNode(n, model.SeverityWarning, codeDeviceReleasing, "")
 				about.More = "berth device get " + d.UUID
 				f.add(about, message.New("%s isn't free, though its run ended at %s",

@@ -30,7 +30,7 @@ func Pin(ctx context.Context, v *api.View, workspace, owner, image string) (stri
 	if digest != "" || err != nil {
 		return digest, err
 	}
-	if digests := digestsOnServers(v, reference, false); len(digests) > 1 {
+	if digests := digestsOnServers(v, reference, false /* pulled */); len(digests) > 1 {
 		return "", newImageError("image %s is ambiguous, because the servers have different images of this name (%s): "+
 			"import the right one with berth image import FILE",
 			image, strings.Join(digests, ", "))
@@ -77,7 +77,7 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 			return name.Digest
 		}
 	}
-	if digests := digestsOnServers(v, reference, false); len(digests) == 1 {
+	if digests := digestsOnServers(v, reference, false /* pulled */); len(digests) == 1 {
 		return digests[0]
 	}
 	return ""
@@ -160,13 +160,14 @@ func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) strin
 		for _, has := range n.Images {
 			_, name := oci.CutScope(has.Reference)
 			reference, err := oci.ParseReference(name)
-			switch {
-			case err != nil || reference.Name() != missing.Name() || reference.Digest() != "" || slices.Contains(names, name) || !isInScope(v, scopes, has):
-			case reference == missing:
-				return fmt.Sprintf(". Node %s has an image of this name, which counts only after berth image import FILE", n.Name)
-			default:
-				names = append(names, name)
+			isSimilar := err == nil && reference.Name() == missing.Name() && reference.Digest() == ""
+			if !isSimilar || slices.Contains(names, name) || !isInScope(v, scopes, has) {
+				continue
 			}
+			if reference == missing {
+				return fmt.Sprintf(". Node %s has an image of this name, which counts only after berth image import FILE", n.Name)
+			}
+			names = append(names, name)
 		}
 	}
 	if len(names) == 0 {

@@ -24,18 +24,20 @@ type DeviceTarget struct {
 
 // Find returns the GPU.
 func (t DeviceTarget) Find(v *api.View) (*gpu.Device, error) {
-	lookUp, list := func() *gpu.Device { return v.Device(t.Ref) }, "berth device ls"
+	lookUp := func() *gpu.Device { return v.Device(t.Ref) }
+	listCommand := "berth device ls"
 	if node, place, hasNode := strings.Cut(t.Ref, "/"); hasNode && lookUp() == nil {
 		n, err := v.FindNode(node)
 		if err != nil {
 			return nil, err
 		}
-		lookUp, list = func() *gpu.Device { return gpu.FindOnHost(place, slices.Collect(v.NodeDevices(n.ID))) }, list+" --node "+n.Name
+		lookUp = func() *gpu.Device { return gpu.FindOnHost(place, slices.Collect(v.NodeDevices(n.ID))) }
+		listCommand += " --node " + n.Name
 	}
 	if d, err := api.Find(v, lookUp); d != nil || err != nil {
 		return d, err
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no GPU %.100q: name a GPU as NODE/INDEX or by its UUID; %s shows them", t.Ref, list)
+	return nil, model.Errorf(model.CodeNotFound, "there is no GPU %.100q: name a GPU as NODE/INDEX or by its UUID; %s shows them", t.Ref, listCommand)
 }
 
 type deviceInput struct {

@@ -29,10 +29,12 @@ func registerEndpoints(r *api.Router) {
 }
 
 func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*accessResponse, error) {
-	if err := v.CheckOwner(inst); err != nil && (inst.Spec.Page != model.PageOwner || slices.Contains(inst.Visitors, v.Caller.User)) {
+	if err := v.CheckOwner(inst); err != nil {
+		isSharedWithCaller := inst.Spec.Page != model.PageOwner || slices.Contains(inst.Visitors, v.Caller.User)
+		if !isSharedWithCaller {
+			return nil, err
+		}
 		return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: sharedPages(ctx, v, inst)}, nil
-	} else if err != nil {
-		return nil, err
 	}
 	secrets, err := revealSecrets(ctx, v, inst)
 	if err != nil {

@@ -124,7 +124,7 @@ func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object 
 	if err := s.write(": berth\n\n"); err != nil {
 		return err
 	}
-	for ; ; v.Refresh() {
+	for {
 		rows, err := v.Events(after)
 		if err != nil {
 			return err
@@ -154,6 +154,7 @@ func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object 
 		if err := cmp.Or(ctx.Err(), err); err != nil {
 			return err
 		}
+		v.Refresh()
 	}
 }
 

@@ -34,7 +34,7 @@ func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *
 				why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
 			}
 			p := v.Explain(v.WithTime(v.Now()), run)
-			if q := why.Queue; q != nil && q.Node != "" && !p.Fits { // the queue has the only forecast
+			if q := why.Queue; q != nil && q.Node != "" && !p.Fits { // the expected start comes only from the forecast of the queue
 				p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
 			} else if p.Expected != nil {
 				p.Expected.StartsBy = time.Time{}
@@ -69,7 +69,8 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 				network.Warnings = append(network.Warnings, m.NodeName+": "+problem)
 			}
 		}
-		network.Members, hosts[m.Node] = append(network.Members, shown), true
+		network.Members = append(network.Members, shown)
+		hosts[m.Node] = true
 	}
 	network.Summary = fmt.Sprintf("VXLAN over UDP between %d hosts", len(hosts))
 	if isOnOneHost {

@@ -33,7 +33,7 @@ func priceOfAll(members []*model.Instance) (sum *model.RunPrice) {
 	rate := int64(0)
 	for _, m := range members {
 		if p := m.Price; p != nil {
-			if sum == nil || !p.PaidUntil.IsZero() && (sum.PaidUntil.IsZero() || p.PaidUntil.Before(sum.PaidUntil)) {
+			if sum == nil || isPaidShorter(p, sum) {
 				sum = new(*p)
 			}
 			rate += p.Rate
@@ -41,6 +41,11 @@ func priceOfAll(members []*model.Instance) (sum *model.RunPrice) {
 		}
 	}
 	return sum
+}
+
+// isPaidShorter reports whether the budget for a ends before the budget for b. A zero PaidUntil means no end.
+func isPaidShorter(a, b *model.RunPrice) bool {
+	return !a.PaidUntil.IsZero() && (b.PaidUntil.IsZero() || a.PaidUntil.Before(b.PaidUntil))
 }
 
 // withFirstMember returns a handler for a request about one container. For a whole gang, handle gets the first member.

@@ -32,7 +32,8 @@ func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*mod
 			}
 		}
 		cmd := &state.GiveInstance{ID: inst.ID, To: in.Body.To, Secrets: map[string]model.SealedSecret{}}
-		cmd.Variables, cmd.Env, secrets = cmp.Or(v.Template(inst.Template.Name), &model.Template{}).RenderForNewOwner(inst, secrets, rand.Text)
+		template := cmp.Or(v.Template(inst.Template.Name), &model.Template{}) // the template may be deleted
+		cmd.Variables, cmd.Env, secrets = template.RenderForNewOwner(inst, secrets, rand.Text)
 		for name, secret := range secrets {
 			if cmd.Secrets[name], err = v.Service.Cluster.Seal(secret); err != nil {
 				return nil, err

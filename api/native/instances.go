@@ -45,11 +45,17 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 	if err != nil {
 		return nil, err
 	}
-	rows = api.Filter(rows, func(i *model.Instance) bool {
-		return (in.Status == "" || string(i.Status) == in.Status) && (in.Name == "" || i.Name == in.Name) &&
-			(in.Kind == "" || string(i.Kind) == in.Kind) && (!in.Mine || i.Owner == v.Caller.User)
-	})
-	return api.Paginate(v, "instances"+in.Array, &in.Paging, rows, key, func(i *model.Instance) *model.Instance { return PresentInstance(v, i) })
+	rows = api.Filter(rows, func(i *model.Instance) bool { return in.matches(i, v.Caller.User) })
+	listName := "instances" + in.Array // a cursor is valid only for the list with this name
+	return api.Paginate(v, listName, &in.Paging, rows, key, func(i *model.Instance) *model.Instance { return PresentInstance(v, i) })
+}
+
+// matches reports whether an instance passes the filters of the query.
+func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool {
+	return (in.Status == "" || string(inst.Status) == in.Status) &&
+		(in.Name == "" || inst.Name == in.Name) &&
+		(in.Kind == "" || string(inst.Kind) == in.Kind) &&
+		(!in.Mine || inst.Owner == caller)
 }
 
 // allArrays is the value of the parameter array with which a list also has the members in the queue and on nodes.
@@ -59,8 +65,8 @@ const allArrays = "*"
 func selectInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.Instance], key func(*model.Instance) string, err error) {
 	if in.Array == "" || in.Array == allArrays {
 		rows, err = workspaceRows(v, in.Ref(), v.Instances)
-		return api.Filter(rows, func(i *model.Instance) bool { return i.Array == "" || in.Array == allArrays }),
-			func(i *model.Instance) string { return i.Workspace + i.ID }, err
+		isListed := func(i *model.Instance) bool { return i.Array == "" || in.Array == allArrays } // only members have Array set
+		return api.Filter(rows, isListed), func(i *model.Instance) string { return i.Workspace + i.ID }, err
 	}
 	array, err := v.FindInstance(in.Array, in.Ref())
 	if err != nil {

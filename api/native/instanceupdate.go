@@ -87,8 +87,9 @@ func checkNoNull(body []byte) error {
 	if err := json.Unmarshal(body, &sent); err != nil {
 		return err
 	}
+	removable := []string{"description", "project", "to_be_deleted_at", "budget_micro_usd"}
 	for _, field := range model.InstanceFields {
-		if value, isSent := sent[field.Name]; isSent && !slices.Contains([]string{"description", "project", "to_be_deleted_at", "budget_micro_usd"}, field.Name) {
+		if value, isSent := sent[field.Name]; isSent && !slices.Contains(removable, field.Name) {
 			if path := findNull(field.Name, value); path != "" {
 				return model.InvalidField(path, "can't be removed with null: send a value, or leave the field out")
 			}

@@ -149,7 +149,7 @@ func addWaitMessage(v *api.View, inst *model.Instance) {
 	if inst.Status != model.StatusPending || v.DescribeWait == nil || run == nil {
 		return
 	}
-	if message := v.DescribeWait(v.View, run, func(run *model.Run) (name, owner string) { return nameOfRun(v, run) }); message != "" {
+	if message := v.DescribeWait(v.View, run, runNamer(v)); message != "" {
 		inst.Message = message
 	}
 }

@@ -96,8 +96,11 @@ func fetchMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report
 				if err == nil {
 					err = askForMetrics(ctx, agent, jobmetrics.Request{Runs: runs, Curve: curve}, ofNode)
 				}
-				for i := 0; err != nil && i < len(runs); i++ {
-					ofNode[runs[i]].Problem, ofNode[runs[i]].IsHostSilent = problem, node != nil
+				if err != nil { // after the first error, the node isn't asked again
+					for _, run := range runs {
+						ofNode[run].Problem = problem
+						ofNode[run].IsHostSilent = node != nil
+					}
 				}
 			}
 		})

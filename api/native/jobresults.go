@@ -80,12 +80,15 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 func copiesOfMembers(v *api.View, array *model.Instance, members []model.Instance, reports []*jobmetrics.Report) (copies []resultCopy) {
 	disks := disksByInstance(v, array.Workspace)
 	for i := range members {
-		m, run, hasFiles := &members[i], &model.Run{}, false
+		m := &members[i]
+		run, hasFiles := &model.Run{}, false // for a member without a report
 		if len(reports) > 0 && reports[0].Instance == m.ID {
-			run, hasFiles, reports = v.Run(reports[0].Run), !reports[0].IsEmpty(), reports[1:]
+			run, hasFiles = v.Run(reports[0].Run), !reports[0].IsEmpty()
+			reports = reports[1:]
 		}
 		copies = append(copies, copiesOfOtherDisks(v, m, m.MemberNumber(), disks[m.ID], run.Volume)...)
-		// A node deletes the summary with the log, and has no summary of a further attempt before its start.
+		// An empty report doesn't prove an empty disk: the node deletes the report of an ended run with the log, and
+		// has no report about a later attempt before that attempt starts.
 		if hasFiles || run.Phase.IsTerminal() || run.Attempt > 1 {
 			copies = append(copies, newResultCopy(v, m.Name, m.MemberNumber(), run.ID))
 		}

@@ -88,7 +88,9 @@ func describeLowLimit(v *api.View, r *model.Reservation) string {
 		limits  *model.LimitValues
 	}{{"berth workspace set " + w.Slug, &w.Limits.LimitTable}, {"berth cluster set", &v.Cluster().Limits}} {
 		for _, l := range model.Limits {
-			if limit := *model.LimitIn(of.limits, l); l.Holds == "gpus" && limit != nil && *limit < int64(r.GPUCount) && (r.User != "" || !l.IsPerUser()) {
+			limit := *model.LimitIn(of.limits, l)
+			appliesToHolder := l.Holds == "gpus" && (r.User != "" || !l.IsPerUser())
+			if appliesToHolder && limit != nil && *limit < int64(r.GPUCount) {
 				return fmt.Sprintf("a limit lets the holder use only %d of the %d GPUs at a time; to raise the limit: %s --%s %[2]d",
 					*limit, r.GPUCount, of.command, l.Flag)
 			}

@@ -33,10 +33,11 @@ func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma
 // checked against the volume and not the instance, because the instance may be deleted.
 func findResults(v *api.View, id string) (*instanceFiles, error) {
 	run, err := v.FindRun(id)
-	if volume := v.Volume(id); err != nil && volume != nil && v.CanSee(volume.Workspace) && isOfJob(v, volume) {
-		run = &model.Run{Kind: model.KindJob, Volume: id} // the volume has the id of its first run, and has outlived that run
-	} else if err != nil {
-		return nil, err
+	if err != nil { // a volume has the id of its first run, and may outlive that run
+		if volume := v.Volume(id); volume == nil || !v.CanSee(volume.Workspace) || !isOfJob(v, volume) {
+			return nil, err
+		}
+		run = &model.Run{Kind: model.KindJob, Volume: id}
 	}
 	volume := v.Volume(run.Volume)
 	if run.Array != "" && (volume == nil || volume.Purging) {

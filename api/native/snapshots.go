@@ -47,7 +47,8 @@ func saveSnapshot(ctx context.Context, v *api.View, in *api.RawConnection) (*hum
 
 func restoreSnapshot(ctx context.Context, v *api.View, in *restoreInput) (result *model.RestoreResult, err error) {
 	body := in.Upload()
-	switch err = v.RequireClusterAdmin("restore the cluster"); {
+	err = v.RequireClusterAdmin("restore the cluster")
+	switch {
 	case err != nil:
 	case in.DryRun:
 		result, err = backup.PlanRestore(ctx, v.Service.Cluster, body)

@@ -64,7 +64,8 @@ func sameTemplate(x, y model.Template) bool {
 
 func putTemplate(ctx context.Context, v *api.View, in *putTemplateInput) (*model.Template, error) {
 	t := &in.Body
-	if t.Name = cmp.Or(t.Name, in.Name); t.Name != in.Name {
+	t.Name = cmp.Or(t.Name, in.Name)
+	if t.Name != in.Name {
 		return nil, model.InvalidField("name", "is %q in the body and %q in the path", t.Name, in.Name)
 	}
 	return writeTemplate(ctx, v, t)

@@ -114,7 +114,8 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 		return nil, err
 	}
 	defer cancel()
-	for first := (*model.Node)(nil); ; v.Refresh() {
+	var first *model.Node // as it was at the start of the request
+	for {
 		n, err := v.FindNode(in.ID)
 		if err != nil {
 			return nil, err
@@ -127,8 +128,10 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 		case !now.Draining:
 			return nil, model.Errorf(model.CodeConflict, "node %s isn't drained, so its runs continue", now.Name).
 				Advise("to drain it, run `berth node drain %s`", now.Name)
-		case v.Wait(ctx, state.TopicRuns, state.TopicNodes) != nil:
+		}
+		if v.Wait(ctx, state.TopicRuns, state.TopicNodes) != nil {
 			return now, nil
 		}
+		v.Refresh()
 	}
 }

@@ -194,7 +194,8 @@ func (v *Verifier) userOf(claims map[string]any) (string, error) {
 			return "", tokenError("the provider hasn't checked the address %.80q: the claim %s_verified must be true. "+
 				"Confirm the address at the provider", names[0], claim)
 		}
-		if user = names[0]; strings.Index(user, "@") < 1 {
+		user = names[0]
+		if strings.Index(user, "@") < 1 {
 			return "", tokenError("%.80q in the claim %s is no e-mail address", user, claim)
 		}
 	}

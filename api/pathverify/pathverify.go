@@ -49,7 +49,9 @@ func Run(ctx context.Context, nodes [2]*model.Node, agentOf func(node string) (m
 	err = measure(ctx, ends)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
-	if err = cmp.Or(err, onBoth(ends, func(e *end) error { return e.step(ctx, model.PathStepClose, &e.closed) })); err != nil {
+	// The nodes close the test also after a failure.
+	closeErr := onBoth(ends, func(e *end) error { return e.step(ctx, model.PathStepClose, &e.closed) })
+	if err := cmp.Or(err, closeErr); err != nil {
 		return nil, err
 	}
 	return &model.PathVerification{Directions: []model.PathDirection{describe(ends[0], ends[1]), describe(ends[1], ends[0])}}, nil

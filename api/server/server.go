@@ -56,7 +56,8 @@ func New(c api.Config) (*API, error) {
 	}
 	a.registerHealth(mux, a.checkReady)
 	s.Gate.Register(mux)
-	a.handler = a.withProxy(a.withPages(withWorkspacePrefix(withDeviceNames(a.withRequest(mux, "there is no such path: GET /openapi.json lists them")))))
+	routes := a.withRequest(mux, "there is no such path: GET /openapi.json lists them")
+	a.handler = a.withProxy(a.withPages(withWorkspacePrefix(withDeviceNames(routes))))
 	return a, nil
 }
 

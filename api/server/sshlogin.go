@@ -107,7 +107,8 @@ func (a *API) ServeSSH(ctx context.Context, client, publicKey, loginName string,
 	go func() {
 		defer cancel()
 		for v.Wait(ctx, state.TopicMembers, state.TopicAuthorizedKeys) == nil {
-			if v = a.Cluster.View(); login.mayEnter(v, c, inst) != nil {
+			v = a.Cluster.View()
+			if login.mayEnter(v, c, inst) != nil {
 				return
 			}
 		}
@@ -145,8 +146,9 @@ func findSSHInstance(v state.View, c sshClient, loginName string) (found sshLogi
 		}
 		found, inst = login, candidate
 	}
+	needsWorkspace := inst != nil && workspace == "" && len(users) > 1
 	switch {
-	case len(names) > 1 || inst != nil && workspace == "" && len(users) > 1:
+	case len(names) > 1 || needsWorkspace:
 		return found, nil, model.Errorf(model.CodeInvalid,
 			"%s isn't unique, because your SSH key is stored in several workspaces or by several users: log in as %s",
 			loginName, strings.Join(names, " or "))

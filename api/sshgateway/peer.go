@@ -103,12 +103,14 @@ func passOn(from ssh.Channel, requests <-chan *ssh.Request, to ssh.Channel) {
 		outputs.Go(func() { _, _ = io.Copy(to.Stderr(), from.Stderr()) })
 	}()
 	defer func() { _ = to.Close() }()
-	for isOpen := true; isOpen; {
+	for {
 		select {
 		case request, ok := <-requests:
-			if isOpen = ok; ok {
-				passOnRequest(request, to)
+			if !ok {
+				<-copied
+				return
 			}
+			passOnRequest(request, to)
 		case <-copied:
 			for len(requests) > 0 {
 				passOnRequest(<-requests, to)
@@ -120,7 +122,6 @@ func passOn(from ssh.Channel, requests <-chan *ssh.Request, to ssh.Channel) {
 			return
 		}
 	}
-	<-copied
 }
 
 func passOnRequest(request *ssh.Request, to ssh.Channel) {

@@ -31,10 +31,13 @@ func (p *components) watchAddress(ctx context.Context) error {
 			continue
 		}
 		present := findSourceAddress(hosts.destinations(), "")
-		if _, err := cluster.AdvertiseAddress(p.config.TLSAdvertise, &net.TCPAddr{}); present == "" || err != nil && p.daemon.Server != nil {
+		isServer := p.daemon.Server != nil
+		_, advertiseErr := cluster.AdvertiseAddress(p.config.TLSAdvertise, &net.TCPAddr{})
+		if present == "" || (isServer && advertiseErr != nil) {
 			continue // a server can't start before it has a default route
 		}
-		if isAlone := p.daemon.Server != nil && p.daemon.Server.Address() == ""; present != last && !isAlone {
+		isAlone := isServer && p.daemon.Server.Address() == ""
+		if present != last && !isAlone {
 			return fmt.Errorf("%w: the address of this host has changed from %s to %s", cluster.ErrRestart, cmp.Or(last, "none"), present)
 		}
 		last = present
@@ -45,7 +48,9 @@ func (p *components) watchAddress(ctx context.Context) error {
 // published ports. If present is the loopback address, nothing is replaced: the host may only be without a network for now.
 func replaceLostAddress(present string) func(string) string {
 	return func(old string) string {
-		if ip := net.ParseIP(old); ip == nil || ip.IsLoopback() || ip.IsUnspecified() || hasAddress(old) || net.ParseIP(present).IsLoopback() {
+		ip := net.ParseIP(old)
+		isLost := ip != nil && !ip.IsLoopback() && !ip.IsUnspecified() && !hasAddress(old)
+		if !isLost || net.ParseIP(present).IsLoopback() {
 			return old
 		}
 		return present

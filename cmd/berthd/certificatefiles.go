@@ -70,7 +70,12 @@ func (f *certificateFiles) describeLogin(advertised, domain string) (address, au
 	if f.loaded == nil || err != nil {
 		return advertised, ""
 	}
-	leaf := f.loaded.Leaf
+	return net.JoinHostPort(chooseHostName(f.loaded.Leaf, domain, host), port), f.authority
+}
+
+// chooseHostName returns the best name of this host for which a certificate is valid; without such a name, host.
+// Loopback names are the last choice.
+func chooseHostName(leaf *x509.Certificate, domain, host string) string {
 	machine, _ := os.Hostname() // empty after an error
 	short, _, _ := strings.Cut(machine, ".")
 	names := []string{domain, host, machine}
@@ -89,10 +94,13 @@ func (f *certificateFiles) describeLogin(advertised, domain string) (address, au
 	names = slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, "*") || leaf.VerifyHostname(name) != nil })
 	for _, name := range names {
 		if name != "localhost" && !net.ParseIP(name).IsLoopback() {
-			return net.JoinHostPort(name, port), f.authority
+			return name
 		}
 	}
-	return net.JoinHostPort(append(names, host)[0], port), f.authority
+	if len(names) > 0 {
+		return names[0]
+	}
+	return host
 }
 
 // unknownAuthority returns the fingerprint of the last certificate of a chain, or "" if this host trusts the chain. The

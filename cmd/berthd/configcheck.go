@@ -15,13 +15,13 @@ import (
 
 // findFileProblems reads the files that a configuration names, and returns the errors with which berthd wouldn't start.
 func findFileProblems(c config.Config, isServer bool) []error {
-	_, reloaded := prepareConfig(c, isServer)
-	_, scrapes := loadMetrics(c.Metrics)
-	problems := []error{reloaded, scrapes}
+	_, prepareErr := prepareConfig(c, isServer)
+	_, metricsErr := loadMetrics(c.Metrics)
+	problems := []error{prepareErr, metricsErr}
 	if isServer {
-		_, acme := c.ACME.Load()
-		_, proxy := c.Proxy.Load()
-		problems = append(problems, acme, proxy, c.Auth.Configure(&api.Config{}))
+		_, acmeErr := c.ACME.Load()
+		_, proxyErr := c.Proxy.Load()
+		problems = append(problems, acmeErr, proxyErr, c.Auth.Configure(&api.Config{}))
 	}
 	return problems
 }

@@ -33,7 +33,8 @@ func withDemo(cmd *cobra.Command) *cobra.Command {
 func runDemo(cmd *cobra.Command) (err error) {
 	flags := map[string]string{}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if flags[f.Name] = f.Value.String(); !slices.Contains(demoFlags, f.Name) {
+		flags[f.Name] = f.Value.String()
+		if !slices.Contains(demoFlags, f.Name) {
 			err = fmt.Errorf("--%s has no effect on the demo, which has its own hosts and keeps everything in memory: leave out --%[1]s or --demo", f.Name)
 		}
 	})

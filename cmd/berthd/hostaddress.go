@@ -64,7 +64,8 @@ func (p *publishAddress) get() string {
 		known = m.Servers[0].Address
 	}
 	host, _, _ := net.SplitHostPort(known)
-	if !m.Joined && !p.hasOtherHosts() || host == "localhost" || net.ParseIP(host).IsLoopback() {
+	isSingleHost := !m.Joined && !p.hasOtherHosts()
+	if isSingleHost || host == "localhost" || net.ParseIP(host).IsLoopback() {
 		return "127.0.0.1"
 	}
 	return p.find()
@@ -81,7 +82,7 @@ func (s *sourceAddress) destinations() []string {
 	for _, server := range m.Servers {
 		all = append(all, server.Address)
 	}
-	return append(all, "192.0.2.1")
+	return append(all, "192.0.2.1") // an address for documentation (RFC 5737), which normally takes the default route
 }
 
 // findSourceAddress returns the IPv4 address from which this host sends to the first destination that has a route and

@@ -25,7 +25,8 @@ func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) 
 			return err
 		}
 		log.Info("berthd starts again; containers go on", "cause", err)
-		if ctx.Err() != nil || os.Getenv("NOTIFY_SOCKET") != "" && live.checkNextStart(log) {
+		isUnderSystemd := os.Getenv("NOTIFY_SOCKET") != ""
+		if ctx.Err() != nil || (isUnderSystemd && live.checkNextStart(log)) {
 			return nil
 		}
 	}

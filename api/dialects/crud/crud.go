@@ -86,7 +86,8 @@ func (p *Paging) Resolve(ctx huma.Context) []error {
 	if ctx.Query("limit") != "" {
 		return nil
 	}
-	if p.Limit = 50; ctx.Query("offset") != "" {
+	p.Limit = 50
+	if ctx.Query("offset") != "" {
 		p.Limit = 10
 	}
 	return nil

@@ -99,7 +99,8 @@ func (settings) Schema(huma.Registry) *huma.Schema {
 
 // UnmarshalJSON keeps the JSON text.
 func (s *settings) UnmarshalJSON(text []byte) error {
-	if *s = bytes.Clone(text); string(text) == "null" {
+	*s = bytes.Clone(text)
+	if string(text) == "null" {
 		*s = nil
 	}
 	return nil

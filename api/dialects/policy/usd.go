@@ -17,8 +17,10 @@ import (
 // usd is an amount in micro-USD. JSON shows the amount as a decimal number of USD.
 type usd int64
 
+const usdDecimals = 6
+
 // MarshalJSON writes every digit and at least one decimal, such as 100.0.
-func (u usd) MarshalJSON() ([]byte, error) { return formatScaled(int64(u), 6), nil }
+func (u usd) MarshalJSON() ([]byte, error) { return formatScaled(int64(u), usdDecimals), nil }
 
 // usdPerToken is a price in micro-USD per million tokens. JSON shows the price as a decimal number
 // of USD per token.
@@ -52,7 +54,7 @@ func microUSD(field string, n *json.Number) (*int64, error) {
 	if n == nil {
 		return nil, nil
 	}
-	micro, ok := scale(*n, 6, model.MaxMoney)
+	micro, ok := scale(*n, usdDecimals, model.MaxMoney)
 	if !ok {
 		return nil, model.InvalidField(field, "%.40s is above %s, the highest amount; null means unlimited", *n, words.ExactMoney(model.MaxMoney))
 	}
@@ -66,8 +68,8 @@ func scale(n json.Number, decimals int, limit int64) (scaled int64, ok bool) {
 	mantissa, exponent, _ := strings.Cut(strings.ToLower(strings.TrimPrefix(n.String(), "-")), "e")
 	whole, fraction, _ := strings.Cut(mantissa, ".")
 	digits := strings.TrimLeft(whole+fraction, "0")
-	shift, _ := strconv.ParseInt(exponent, 10, 32) // none: 0; out of range: the nearest value
-	length := len(digits) + decimals - len(fraction) + int(shift)
+	shift, _ := strconv.ParseInt(exponent, 10, 32)                // none: 0; out of range: the nearest value
+	length := len(digits) + decimals - len(fraction) + int(shift) // number of digits of the result
 	switch {
 	case digits == "" || length < 0:
 		return 0, true
@@ -75,7 +77,7 @@ func scale(n json.Number, decimals int, limit int64) (scaled int64, ok bool) {
 		return 0, false
 	}
 	digits += strings.Repeat("0", max(0, length+1-len(digits)))
-	scaled, _ = strconv.ParseInt("0"+digits[:length], 10, 64) // at limit 16 digits
+	scaled, _ = strconv.ParseInt("0"+digits[:length], 10, 64) // fits: it has no more digits than limit
 	if digits[length] >= '5' {
 		scaled++
 	}

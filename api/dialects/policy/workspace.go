@@ -28,7 +28,9 @@ type answer struct {
 func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *api.WorkspaceChoice) (*answer, error) {
 	out := &answer{}
 	b := &out.Body
-	b.ID, b.Name, b.Slug, b.KillSwitch = w.ID, *cmp.Or(w.Name, &w.Slug), w.Slug, w.KillSwitch
+	b.ID, b.Slug = w.ID, w.Slug
+	b.Name = *cmp.Or(w.Name, &w.Slug)
+	b.KillSwitch = w.KillSwitch
 	b.MaxConcurrentRuns = *cmp.Or(w.Limits.MaxConcurrentRuns, new(int64(math.MaxInt32)))
 	b.DailyBudget.Value, b.UserDailyBudget.Value = (*usd)(w.Limits.DailyBudget), (*usd)(w.Limits.UserDailyBudget)
 	return out, nil
