@@ -16,9 +16,9 @@ type forecastInput struct {
 	at   time.Time
 }
 
-// ForecastQueue returns the result of Forecaster.Queue, and may move the view to a later state. A forecast takes long, and
-// all open web pages ask after the same event. So a new forecast begins from the latest state, and then also answers
-// the requests that have waited meanwhile.
+// ForecastQueue returns the waiting runs with their expected starts. A forecast is slow, but the Forecaster answers
+// fast if state and time are those of its previous call. So requests share one forecastInput, until it is too old or
+// older than their view. ForecastQueue moves the view to the state of that input.
 func (v *View) ForecastQueue(nameOf func(*model.Run) (name, owner string)) []*model.QueueEntry {
 	if v.Forecaster == nil {
 		return nil

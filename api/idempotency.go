@@ -24,6 +24,11 @@ import (
 	"berth/state"
 )
 
+// A client may repeat a request with the same Idempotency-Key, and then gets the result of the first request. The state
+// stores each result under two hashes: the scope (who has sent the key to which route) finds the result, and the hash
+// of the body detects a key that is reused for another request. An answer that the state can't rebuild, such as a new
+// secret, is stored too, encrypted.
+
 const (
 	idempotencyHeader = "Idempotency-Key"
 	maxIdempotencyKey = 255 // bytes

@@ -7,8 +7,8 @@ import (
 	"berth/state"
 )
 
-// WithShutdown returns a context that also ends when the server shuts down, and when the caller's credential ends.
-// Gate.WithRights watches for both; the request needs no further right.
+// WithShutdown returns the context for a long request, such as a stream or a long poll. The context also ends when the
+// server shuts down, and when the caller's credential becomes invalid.
 func (s *Service) WithShutdown(ctx context.Context) (context.Context, context.CancelFunc) {
 	return s.Gate.WithRights(ctx, func(state.View, access.Principal) bool { return true })
 }

@@ -14,6 +14,9 @@ import (
 	"berth/state"
 )
 
+// The ETag of an object is its modify index: the index of the Raft log entry that has changed the object last. For a
+// change, this file only parses If-Match and If-None-Match. The state compares them when it applies the command.
+
 const (
 	ifMatch     = "If-Match"
 	ifNoneMatch = "If-None-Match"

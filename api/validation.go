@@ -12,6 +12,9 @@ import (
 	"berth/model"
 )
 
+// huma, the HTTP framework, validates each request against its schema, and reports a broken rule only as text. This
+// file reads these texts and turns them into a Problem.
+
 // transformError turns huma's own errors, such as failed validation, into the format of the request's API.
 func transformError(ctx huma.Context, _ string, body any) (any, error) {
 	m, ok := body.(*huma.ErrorModel)

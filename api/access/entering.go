@@ -16,6 +16,8 @@ import (
 // causes many requests.
 const visitDuration = 10 * time.Minute
 
+// visit is the access of a caller to the inside of an instance or volume. The entrance is the kind of access, such as a
+// terminal, a port or the logs.
 type visit struct {
 	user, key, object string
 	entrance          state.Entrance

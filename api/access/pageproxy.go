@@ -19,6 +19,9 @@ import (
 	"berth/state"
 )
 
+// The page of an instance is a web page that a program in the container serves, such as Jupyter. This file is the
+// reverse proxy to it. The program isn't trusted: it never gets berth's credentials, and its headers are filtered.
+
 const (
 	pageDialTimeout = 10 * time.Second
 	// maxPageHeader limits the headers of a container's response.

@@ -11,6 +11,9 @@ import (
 	"berth/model"
 )
 
+// In this file, "berth's page" is the web UI below /ui/. A browser signs in there with an API key, a one-time code from
+// berth ui, or an identity provider, and gets a session cookie.
+
 const (
 	uiPath      = "/ui/"
 	sessionPath = "/ui/session"

@@ -11,6 +11,9 @@ import (
 	"berth/model"
 )
 
+// The server can resume a log only at a time, and several lines can have the same time. So the client always asks for
+// timestamps, resumes at the last one, and drops the lines and bytes that come a second time.
+
 // FollowLogs writes the output of an instance to w until the run ends. After a broken connection, FollowLogs
 // reconnects for up to reconnectTime and continues where the output broke off.
 func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.Writer) error {

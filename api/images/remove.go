@@ -10,6 +10,9 @@ import (
 	"berth/state"
 )
 
+// An image belongs to a scope: the cluster (the zero oci.Scope), a workspace or a member. Its "stored name" on a node
+// is the reference with a prefix for that scope.
+
 type removeImageInput struct {
 	api.Scope
 	Reference string `query:"reference" required:"true" doc:"such as python:3.12"`
@@ -46,7 +49,7 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 	if isOnOtherNode(latest, node, scope, reference) || latest.ImageName(scope.StoredName(reference.String())) == nil {
 		return nil, nil
 	}
-	_, err = v.Propose(ctx, setImageNames(scope, []state.NamedImage{{Reference: in.Reference}}))
+	_, err = v.Propose(ctx, setImageNames(scope, []state.NamedImage{{Reference: in.Reference}})) // no digest: deletes the name
 	return nil, err
 }
 

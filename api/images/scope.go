@@ -10,6 +10,9 @@ import (
 	"berth/model/oci"
 )
 
+// A scope is a namespace of image names: the cluster (the zero oci.Scope), a workspace, or one member of a workspace. A
+// node keeps an image under its "stored name", which is the reference with a prefix for the scope.
+
 // scopesOf returns the scopes (namespaces of image names) in which the image of an instance is looked up, in this
 // order: the owner, the workspace, the cluster. An image that a member has imported never replaces an image of other
 // members.

@@ -11,6 +11,10 @@ import (
 	"berth/state"
 )
 
+// An array is one job that is repeated with different values; each repetition is a member. Both are a model.Instance:
+// an array has JobArray set, and a member has the id of its array in Array. The state has rows only for the members
+// that are in the queue or on nodes (StoredMembers).
+
 // memberKey returns a key for the name of a member that sorts member 9 before member 10, and doesn't change with the
 // name of the array.
 func memberKey(name string) string {

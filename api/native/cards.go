@@ -10,6 +10,9 @@ import (
 	"berth/state"
 )
 
+// A card is the history of one physical GPU in all hosts: installations, faults and repairs. A device is a GPU or a MIG
+// slice as a node has it now.
+
 type listCardsInput struct {
 	api.Paging
 	Serial string `query:"serial" doc:"only the GPUs of the board with this serial number"`

@@ -10,6 +10,9 @@ import (
 	"berth/state"
 )
 
+// A dry run asks the scheduler where a run would be placed now, at which price, and whether a limit would deny it. The
+// run exists only in memory: nothing is proposed.
+
 type dryRunInput struct {
 	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"the workspace whose budgets would pay"`
 	Body            model.PlacementDryRunRequest

@@ -15,6 +15,10 @@ import (
 	"berth/state"
 )
 
+// An endpoint says how to reach a port of an instance. A published port (Instance.Access) has an address on its host;
+// other ports need berth port-forward. An HTTP port also has a "page": a URL at berth's proxy, which checks the
+// visitor.
+
 // accessResponse contains secrets in clear, so no cache may store the response.
 type accessResponse struct {
 	api.Meta

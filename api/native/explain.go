@@ -16,6 +16,8 @@ func registerExplain(r *api.Router) {
 		"Explain the status of an instance, and where its pending run would be placed", api.WithTarget(explainInstance))
 }
 
+// explainInstance answers berth explain: why an instance has its status. For a waiting run, the answer also has the
+// position in the queue and the expected node.
 func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{
@@ -51,7 +53,8 @@ func runToExplain(v *api.View, inst *model.Instance) string {
 	return cmp.Or(nextMember(v, inst), inst).Run
 }
 
-// describeGangNetwork returns the network of a run's gang; nil: the run is in no gang, or isn't on a node.
+// describeGangNetwork returns the network between the members of a gang (a job whose containers start together); nil:
+// the run is in no gang, or isn't on a node.
 func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 	if len(run.Members) == 0 || !run.Phase.IsActive() {
 		return nil

@@ -9,6 +9,9 @@ import (
 	"berth/state"
 )
 
+// A gang is a job whose members (containers) start together, often on several hosts. The state stores only the members.
+// The instance that stands for the whole gang is computed from them.
+
 // presentGang describes a whole gang from the results of present for its members. A member with a problem that
 // isn't in the state, such as an unreachable node, decides the status of the gang.
 func presentGang(v *api.View, gang *model.Instance, present func(*api.View, *model.Instance) *model.Instance) *model.Instance {

@@ -15,6 +15,9 @@ import (
 	"berth/state"
 )
 
+// These warnings are part of berth status. A problem of a GPU keeps runs away; a notice, such as a slow PCIe link,
+// doesn't. A drain takes a GPU out of use on purpose, and an eviction stops a run on a broken GPU.
+
 // warnAboutDevices adds a warning for each kind of problem that GPUs of a node have. The warning describes the
 // problem of the first GPU. A MIG slice isn't counted if its parent GPU has the same problem.
 func warnAboutDevices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.Device]) {

@@ -22,6 +22,8 @@ func registerHandover(r *api.Router) {
 	api.AddObject(r, "POST /volumes/{id}/give", "give-volume", "Hand a detached volume over to another member", api.WithTarget(giveVolume), api.Conditional)
 }
 
+// giveInstance hands an instance over to another user. The template is rendered again with new random secrets, so that
+// neither owner knows the secrets of the other.
 func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*model.Instance, error) {
 	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 		var err error

@@ -34,6 +34,7 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 // maxIdentityColours limits the users in an Identity.
 const maxIdentityColours = 1000
 
+// memberColours returns the number of the colour in which clients show each user.
 func memberColours(v *api.View, workspaces []model.WorkspaceRole) map[string]int {
 	colours := map[string]int{}
 	for _, w := range workspaces {

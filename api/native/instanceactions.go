@@ -33,16 +33,16 @@ func registerInstanceActions(r *api.Router) {
 		"Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteCommand), api.Conditional)
 }
 
-// An CommandBuilder returns the command that changes an instance. It is called after the check of permissions.
+// A CommandBuilder returns the command that changes an instance. It is called after the check of permissions.
 type CommandBuilder func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error)
 
-// StartCommand is an CommandBuilder.
+// StartCommand builds the command that starts an instance, with the digest that the name of its image has now.
 func StartCommand(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 	digest, err := images.Repin(ctx, v, inst)
 	return &state.StartInstance{ID: inst.ID, ImageDigest: digest}, err
 }
 
-// StopCommand is an CommandBuilder.
+// StopCommand builds the command that stops an instance.
 func StopCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 	return &state.StopInstance{ID: inst.ID}, nil
 }
@@ -52,7 +52,7 @@ func restartCommand(ctx context.Context, v *api.View, inst *model.Instance) (sta
 	return &state.RestartInstance{ID: inst.ID, ImageDigest: digest}, err
 }
 
-// DeleteCommand is an CommandBuilder.
+// DeleteCommand builds the command that deletes an instance.
 func DeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 	return &state.DeleteInstance{ID: inst.ID}, nil
 }
@@ -76,6 +76,8 @@ func onInstance(command CommandBuilder) func(context.Context, *api.View, *Instan
 	}
 }
 
+// changeInstance finds an instance, checks the caller's permission, and builds and proposes a command. A replay (a
+// repeated request with the same Idempotency-Key) gets the instance of the first request instead.
 func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, command CommandBuilder) (*model.Instance, error) {
 	inst, findErr := in.Find(v) // before the check for a replay: see View.ProposeDeletion
 	if answer, err := replayedInstance(ctx, v, &model.Instance{}); answer != nil || err != nil {

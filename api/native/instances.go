@@ -9,6 +9,10 @@ import (
 	"berth/state"
 )
 
+// An instance is a container with its settings, which can be stopped and started again. Two kinds of jobs look like one
+// instance but have members: an array (one job, repeated with different values) and a gang (containers that start
+// together). The functions present… add computed fields to an instance, and hide what the caller may not see.
+
 // InstanceTarget is an instance in the path of a request.
 type InstanceTarget struct {
 	api.Target
@@ -58,7 +62,7 @@ func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool 
 		(!in.Mine || inst.Owner == caller)
 }
 
-// allArrays is the value of the parameter array with which a list also has the members in the queue and on nodes.
+// allArrays is the query array=*, which also lists those members of all arrays that are in the queue or on nodes.
 const allArrays = "*"
 
 // selectInstances returns the instances that the parameter array selects, and the key by which the instances are sorted.

@@ -8,6 +8,9 @@ import (
 	"berth/model"
 )
 
+// A warning announces that berth will end a run or an instance, for example because it is idle or a budget runs out.
+// Its Fix has the command that prevents the end.
+
 // instanceWarnings returns the warnings of an instance and of its run, the earliest end first.
 func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 	var all []model.Warning

@@ -28,6 +28,8 @@ func registerJobAgain(r *api.Router) {
 			"The existing job stays as it is", submitAgain, api.ReturnCreated)
 }
 
+// submitAgain creates a new job as a copy of an existing job, with the changes in the request. If the job is a gang,
+// job.Size is the number of its members.
 func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Instance, error) {
 	if answer, err := replayedInstance(ctx, v, &model.Instance{Name: in.Body.Name, Kind: model.KindJob}); answer != nil || err != nil {
 		return answer, err
@@ -46,7 +48,8 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	if in.Body.DryRun {
 		return planInstance(v, v.Workspace(job.Workspace), cmd, job.Size)
 	}
-	job.Owner, job.Desired = v.Caller.User, model.DesiredStopped // the image must be available to the owner of the new job
+	// job is a copy. With these values, Repin checks that the image is available to the owner of the new job.
+	job.Owner, job.Desired = v.Caller.User, model.DesiredStopped
 	digest, err := images.Repin(ctx, v, job)
 	if err != nil {
 		return nil, err

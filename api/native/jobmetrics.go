@@ -13,6 +13,9 @@ import (
 	"berth/state"
 )
 
+// A job writes its metrics, such as the loss of a training, to $BERTH_RESULTS/metrics.json. They aren't in the
+// replicated state, so each request asks the nodes.
+
 type metricsInput struct {
 	InstanceTarget
 	api.Paging

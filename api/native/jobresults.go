@@ -20,6 +20,9 @@ import (
 	"berth/state"
 )
 
+// Results are the files that a job writes to $BERTH_RESULTS on its disk (its volume). One download may need several
+// disks: an array or a gang has one for each member, and a job may have disks of earlier attempts.
+
 type jobResultsInput struct {
 	InstanceTarget
 	api.RawConnection

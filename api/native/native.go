@@ -33,7 +33,7 @@ func asInvalidField(field string, err error) error {
 	return err
 }
 
-// idInput is the id of an API key or a join token in the path of a request.
+// idInput is the id of an object in the path of a request.
 type idInput struct {
 	ID string `path:"id"`
 }

@@ -15,8 +15,8 @@ func registerQueue(r *api.Router) {
 		"List the waiting runs of the caller's workspaces in the order of the queue, with their expected starts", listQueue)
 }
 
-// acquirePlanner waits until a request may run the scheduler's rounds, which take long if the queue is long. Only one
-// request runs rounds at a time, and callers take turns, so many requests of one caller delay mainly this caller.
+// acquirePlanner takes the lock for forecasts, which simulate the scheduler and are slow if the queue is long. A
+// request first takes a lock of its caller, so many requests of one caller delay mainly this caller.
 func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error) {
 	// The name has the workspace too, because an API key of a workspace can carry the name of any user.
 	releaseCaller, err := v.Acquire(ctx, "planner of "+v.Caller.User+" in "+v.Caller.Workspace, 1)
@@ -50,7 +50,7 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 // queueKey sorts entries by position, and entries without a position last.
 func queueKey(e *model.QueueEntry) string {
 	if e.Position == 0 {
-		return "~" + e.Run
+		return "~" + e.Run // "~" sorts after all digits
 	}
 	return fmt.Sprintf("%010d", e.Position)
 }

@@ -12,6 +12,8 @@ import (
 	"berth/model"
 )
 
+// A reading is a current measurement of a GPU or a run, such as its utilization. Only the nodes have readings.
+
 func registerReadings(r *api.Router) {
 	api.AddObject(r, "GET /runs/readings", "list-run-readings", "List what the running instances of a workspace (* for all workspaces) use now", listRunReadings)
 	api.AddObject(r, "GET /instances/{id}/readings", "get-instance-readings",

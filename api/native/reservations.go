@@ -13,6 +13,9 @@ import (
 	"berth/state"
 )
 
+// A reservation keeps GPUs for its holder, a user or a whole workspace, during a period. A run of somebody else is "in
+// the way" if it must be stopped when the period begins.
+
 // ReservationTarget is a reservation in the path of a request.
 type ReservationTarget struct {
 	ID string `path:"id" doc:"id or name"`

@@ -12,6 +12,9 @@ import (
 	"berth/state"
 )
 
+// This file says what a starting instance waits for: the pull of its image, or the other members of its gang (a job
+// whose containers start together). A member is "missing" until it is ready, and then until its pings reach the others.
+
 // maxPullTime limits the total time that a request waits for nodes to report the progress of image pulls. Without this
 // limit, a node that hangs would delay a list once for each of its instances.
 const maxPullTime = 2 * time.Second

@@ -64,7 +64,7 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	b := &in.Body
 	onFault := (*model.FaultPolicy)(b.OnFault)
 	if model.TextOf(b.OnFault) == "host" {
-		onFault = new(model.FaultPolicy)
+		onFault = new(model.FaultPolicy) // empty: the setting of each host applies
 	}
 	return ChangeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID: w.ID, Name: b.Name.Value, ClearName: b.Name.Set && b.Name.Value == nil, Slug: b.Slug, SlugUnconfirmed: b.SlugUnconfirmed, Description: b.Description,

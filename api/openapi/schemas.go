@@ -15,7 +15,9 @@ import (
 	"berth/model"
 )
 
-// schemaSet converts huma's schemas to the schemas of the document.
+// schemaSet converts the schemas that huma has made from Go types (registered) to the schemas of the document
+// (published). huma has one schema for each struct. The document may need two, because requests and answers differ in
+// which properties are required or may be null. The document also has a named schema for each enum.
 type schemaSet struct {
 	registered, published huma.Registry
 	answers               map[string]*huma.Schema // by name; only the objects that answers contain
@@ -241,7 +243,9 @@ var layers = map[reflect.Type]string{
 	reflect.TypeFor[model.CreateInstanceRequest](): "request",
 }
 
-// isInLayer reports whether the struct t may have an option. The result is true for all other fields.
+// isInLayer reports whether the schema of the struct t shows the field f. Several structs (layers) embed all options of
+// an instance, but each allows only some. The tags of an option decide: "in" names its only layer, "change" marks it as
+// changeable later, and "see" says who may read it.
 func isInLayer(f reflect.StructField, t reflect.Type) bool {
 	if t == reflect.TypeFor[model.UpdateInstanceRequest]() { // the state refuses the other options, with a clearer error than huma's
 		return f.Tag.Get("change") != ""

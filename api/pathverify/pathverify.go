@@ -31,7 +31,9 @@ type end struct {
 	sendFailure                  string
 }
 
-// Run tests the path between two nodes in both directions. A blocked path is a result, not an error.
+// Run tests the path between two nodes in both directions, as a gang (a job on several hosts) would use it. Each node
+// takes four steps: open (listen), probe (echoes of small and full-size packets), send (throughput) and close. A
+// blocked path is a result, not an error.
 func Run(ctx context.Context, nodes [2]*model.Node, agentOf func(node string) (model.NodeService, error)) (*model.PathVerification, error) {
 	hosts, err := gangAddresses(nodes)
 	if err != nil {

@@ -44,7 +44,7 @@ func (g *Gateway) connect(ctx context.Context, client, publicKey, loginName stri
 		_ = server.Close()
 	}()
 	instance, err := newPeer(ssh.NewClientConn(own, "", &ssh.ClientConfig{User: loginName, HostKeyCallback: ssh.FixedHostKey(host.PublicKey())}))
-	if err == nil && timer.Stop() {
+	if err == nil && timer.Stop() { // Stop returns false after the timeout
 		return instance, nil
 	}
 	_ = own.Close()

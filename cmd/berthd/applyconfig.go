@@ -12,7 +12,8 @@ import (
 	"berth/runtime/network"
 )
 
-// applyConfig gives the values of the keys with the tag reload to the components.
+// applyConfig passes a reloaded configuration to the running components. All steps that can fail come first
+// (prepareConfig), so an error changes nothing.
 func (p *components) applyConfig(ctx context.Context, c config.Config) error {
 	prepared, err := prepareConfig(c, p.daemon.Server != nil)
 	if err != nil {

@@ -62,8 +62,8 @@ func (c *certificates) reload(api *certificateFiles) {
 	}
 }
 
-// describeLogin is certificateFiles.describeLogin for the API. The address is empty if the API has the certificate of
-// the node.
+// describeLogin returns the address and the --ca-hash that users give to berth login. advertised is the address that
+// other nodes use for this host. Both results are empty if the API has the certificate of the node.
 func (c *certificates) describeLogin(advertised, domain string) (address, authority string) {
 	if files := c.api.Load(); files != nil {
 		return files.describeLogin(advertised, domain)

@@ -112,7 +112,7 @@ func withOwnRunDir(c config.Config) (config.Config, error) {
 	case recorded == "":
 		return c, fmt.Errorf("berthd has never run on %s, and %s belongs to the berthd of %s: name the data directory with --data-dir", c.DataDir, c.RunDir, owner)
 	default: // another berthd has taken over the run directory
-		c.RunDir = filepath.Join(c.DataDir, "unused-run-dir")
+		c.RunDir = filepath.Join(c.DataDir, "unused-run-dir") // a placeholder, so that the other berthd's files stay
 	}
 	return c, nil
 }
@@ -136,6 +136,8 @@ func clearNetworks(ctx context.Context, c config.Config, log *slog.Logger) error
 	return networks.Clear(ctx)
 }
 
+// clearContainers ends the containers of this data directory. The "choice" is the record of which containerd berthd has
+// used: its own, or one of the host that may have other containers too.
 func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) error {
 	choice, err := containerd.ReadChoice(c.DataDir)
 	if err != nil || choice == nil {

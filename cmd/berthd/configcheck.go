@@ -26,7 +26,8 @@ func findFileProblems(c config.Config, isServer bool) []error {
 	return problems
 }
 
-// checkConfigFiles is findFileProblems for a command, which runs outside the unit of berthd.
+// checkConfigFiles is findFileProblems for the present role of this host. It ignores unreadable credentials of systemd,
+// because commands such as berthd config check run outside the unit of berthd.
 func checkConfigFiles(c config.Config) error {
 	m, err := cluster.LoadMembership(c.DataDir) // fails for users other than root, who can't read secret files either
 	problems := findFileProblems(c, err == nil && m.Role == trust.Server)

@@ -17,7 +17,9 @@ import (
 
 const dataVersionFile = "version.json" // in the data directory
 
-// dataVersion is the content of dataVersionFile. Every release must be able to read the file of all later releases.
+// dataVersion is the content of dataVersionFile, which keeps an old berthd from starting on newer data. The cluster
+// version is a number that rises when a release changes what the cluster stores; gate.Version is the highest that this
+// berthd knows. Every release must be able to read the file of all later releases.
 type dataVersion struct {
 	ClusterVersion uint64 `json:"cluster_version"` // highest version that the cluster has had, as far as this node knows
 	Release        string `json:"berthd"`          // version of the berthd that has run last

@@ -48,7 +48,8 @@ func withoutGPUMemory(totalMiB int64) int64 { return cmp.Or(nvml.ProcessorMemory
 
 const nvmlChild = "nvml-child"
 
-// nvmlChildCommand talks to berthd on standard input and output; it isn't for users.
+// nvmlChildCommand is the hidden command of the child process that calls NVIDIA's library, which can hang or crash. The
+// child talks to berthd on standard input and output.
 func nvmlChildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: nvmlChild, Short: "Ask the GPU driver for berthd", Hidden: true, Args: cobra.NoArgs,

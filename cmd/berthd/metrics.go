@@ -11,6 +11,7 @@ import (
 	"berth/metrics"
 )
 
+// guardMetrics returns the status of the guard, the process that ends runs at their deadlines even without berthd.
 func (p *components) guardMetrics(ctx context.Context) (metrics.Guard, error) {
 	s, err := p.guard.Status(ctx)
 	return metrics.Guard{Entries: s.Entries, HasError: s.LastError != ""}, err

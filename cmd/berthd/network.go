@@ -36,13 +36,15 @@ func openNetworks(ctx context.Context, c config.Config, log *slog.Logger) (*netw
 	return n, nil
 }
 
-// findInterfaces returns the interface with the gang address, and a faster interface.
+// findInterfaces returns the interface with the gang address, and a faster interface of the host, if any. A gang is a
+// job that can span several hosts; its packets use the gang address of each host.
 func findInterfaces(gangAddress string) (used, faster model.NetworkInterface, err error) {
 	address, _ := netip.ParseAddr(gangAddress) // without a gang address, no interface is found
 	u, f, err := network.FindInterfaces(address)
 	return model.NetworkInterface(u), model.NetworkInterface(f), err
 }
 
+// pathProbeHost returns what the agent needs to test the network path to another node (berth node verify --with).
 func pathProbeHost(c config.Config) pathprobe.Host {
 	return pathprobe.Host{
 		GangPort: int(c.Network.GangPort), InNetNS: network.InNetNS,

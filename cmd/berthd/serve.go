@@ -14,9 +14,9 @@ import (
 	"berth/internal/connlimit"
 )
 
-// serveWithRestarts runs serve again after a change of the host's role or address. Under systemd the process ends
-// instead, so that the watchdog doesn't limit the time of the start, unless the next process would refuse the
-// configuration.
+// serveWithRestarts runs the daemon, and restarts it after a change of the host's role or address. Under systemd the
+// process exits and systemd restarts it, because the watchdog would limit the time of a restart within the process. If
+// a new process would refuse the configuration file, the restart is within the process under systemd too.
 func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) error {
 	defer context.AfterFunc(ctx, func() { sdNotify(log, systemd.SdNotifyStopping) })()
 	for {

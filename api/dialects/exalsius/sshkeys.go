@@ -14,6 +14,8 @@ import (
 	"berth/model"
 )
 
+// An "organization" of exalsius is a model.Workspace, and a "workspace" of exalsius is an instance.
+
 // SSHKey is an SSH key of the caller.
 type SSHKey struct {
 	ID    string `json:"id" format:"uuid"`

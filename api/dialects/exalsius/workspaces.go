@@ -13,6 +13,9 @@ import (
 	"berth/model"
 )
 
+// The words of exalsius differ from those of berth: its "workspace" is a model.Instance, and its "organization" is a
+// model.Workspace.
+
 type listInput struct {
 	Caller
 	api.WorkspaceChoice

@@ -10,7 +10,8 @@ import (
 	"berth/model"
 )
 
-// Workspace is an instance of berth. The published schema allows null in no field.
+// Workspace is an instance of berth in responses. The published schema allows null in no field. In the doc tags, "ours"
+// marks a field that berth adds, and "since 1.46" names a version of the published API.
 type Workspace struct {
 	ID            string       `json:"id" format:"uuid"`
 	Name          string       `json:"name"`

@@ -13,6 +13,9 @@ import (
 	"berth/state"
 )
 
+// The runs of this API are external runs: programs outside of berth, without a container. Such a program asks for
+// permission to start and reports its end, so that the budgets and the kill switch of a workspace apply to it.
+
 // renewAfter is the minimum age of a lease before a request about the run renews it. (An external run ends when its
 // lease expires.) Some callers send a request every second, and each renewal is an entry in the Raft log.
 const renewAfter = time.Hour
