@@ -32,7 +32,8 @@ func TestRolesOfTokens(t *testing.T) {
 	}
 	c.As(model.RoleClusterAdmin, "root", &state.CreateKey{ID: "k", Kind: model.KeyUser, User: "cleo", Hash: "h"})
 	c.As(model.RoleMember, "ann", &state.SetMember{Workspace: w, User: "cleo", Role: model.RoleMember, New: true})
-	if _, err := g.callerOfClaims(t.Context(), TokenClaims{User: "cleo", Workspace: w, Role: model.RoleMember}); err != nil || !c.View().Member(w, "cleo").IsConfirmed {
+	if _, err := g.callerOfClaims(t.Context(), TokenClaims{User: "cleo", Workspace: w, Role: model.RoleMember}); err != nil ||
+		!c.View().Member(w, "cleo").IsConfirmed {
 		t.Errorf("the identity provider hasn't confirmed a member that an admin of the workspace had added: %v", err)
 	}
 	c.As(model.RoleClusterAdmin, "root", &state.BlockUser{Workspace: w, User: "bob", Blocked: true})
