@@ -7,6 +7,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -196,6 +197,40 @@ func (a *Agent) addParts() {
 
 var _ model.NodeService = (*Agent)(nil)
 
+// Run runs the agent until ctx ends and then returns nil; containers keep running.
+// Run returns an error only when the checkpoint can't be written, because the agent
+// could then give a device to two runs, or when this berthd is too old for the cluster.
+//
+// After the cluster was restored or recovered, the agent starts again as after a
+// restart of the daemon: the cluster may have lost reports, and the new assignments
+// decide which containers are adopted or quarantined.
+func (a *Agent) Run(ctx context.Context) error {
+	for {
+		err := a.run(ctx)
+		if !errors.Is(err, errRestart) {
+			return err
+		}
+		a.cfg.Log.Warn(err.Error())
+		a.reset()
+	}
+}
+
+func (a *Agent) run(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	a.group = group
+	a.shares.Announce()
+	group.Go(func() error { return a.watchAssignments(ctx) })
+	for _, loop := range []func(context.Context){
+		a.monitorHost, a.sendHeartbeats, a.sendReports, a.measure, a.collector.Run, a.files.Run, a.devices.Run, a.shares.Run, a.disk.Run,
+	} {
+		group.Go(func() error {
+			loop(ctx)
+			return nil
+		})
+	}
+	return group.Wait()
+}
+
 // LogPath returns the path of the file with the output of a run.
 func (a *Agent) LogPath(run string) string {
 	return filepath.Join(a.cfg.Dir, "logs", filepath.Base(run)+".log")
@@ -217,4 +252,8 @@ func (a *Agent) runtimeUnavailable(err error) error {
 // stamp returns the current time of the boot clock.
 func (a *Agent) stamp() model.BootTimestamp {
 	return model.BootTimestamp{BootID: a.cfg.BootID, BoottimeMS: a.cfg.Boottime().Milliseconds()}
+}
+
+func (a *Agent) warn(message string, err error, args ...any) {
+	retry.Warn(a.cfg.Log, message, err, args...)
 }

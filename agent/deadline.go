@@ -1,242 +1,144 @@
 package agent
 
 import (
-	"context"
-	"errors"
+	"cmp"
 	"fmt"
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/guard"
-	"berth/internal/retry"
+	"berth/internal/words"
+	"berth/model"
 	"berth/runtime"
 )
 
-// Guard ends runs at their deadline, even while this process is paused or dead. Its
-// implementation is guard.Client. After a nil error of Set or Stop the deadline is
-// stored.
-type Guard interface {
-	// Set stores a deadline. The error is guard.ErrEarlier if the guard has a later
-	// deadline for the same run.
-	Set(ctx context.Context, d guard.Deadline) error
-	// Stop stores a deadline, even if the stored deadline is later.
-	Stop(ctx context.Context, d guard.Deadline) error
-	// Clear removes the deadline of a run, if there is one.
-	Clear(ctx context.Context, run string) error
-	// List returns the stored deadlines with their outcome.
-	List(ctx context.Context) ([]guard.Entry, error)
-}
+// startSlack is added to max_duration until the start time is known: twice the
+// longest time that a start may take.
+const startSlack = 2 * actionTimeout
 
-// maxGuardQueries is the number of failed queries after which the agent reports the end of a run without knowing
-// whether the guard has ended the run.
-const maxGuardQueries = 5
+func (in *input) nowMS() int64 { return in.now.Milliseconds() }
 
-// graceSlack is the delay between the end of a run's grace period and the guard's SIGKILL. The agent normally kills the
-// run first.
-const graceSlack = time.Second
-
-// setDeadline stores the deadline of the run with the guard and then in the checkpoint. An error means that the
-// checkpoint can't be written.
-func (w *worker) setDeadline(ctx context.Context, in input) error {
-	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
-	defer cancel()
-	a, p := w.agent, &w.progress
-	next := p.lifecycle
-	if next.StartedMS == 0 {
-		next.BootID = a.cfg.BootID
-	}
-	next.Lease, next.Max = in.wantedDeadlines()
-	err := w.sendDeadline(ctx, in, &next)
-	if errors.Is(err, guard.ErrEarlier) { // the lease was extended before a restore or a crash of this agent
-		var entry *guard.Entry
-		if entry, err = a.guardEntry(ctx, w.run); entry != nil {
-			next.Lease = checkpoint.Deadline{Term: entry.Term, Kill: entry.Kill}
+// wantedDeadlines returns the deadlines that the run should have now: the end of its lease (the time that the run may
+// live without contact to the cluster), and the end of its max_duration. The end of a lease only moves later, and an
+// end on the clock of another boot is ignored.
+func (in *input) wantedDeadlines() (lease, maxDuration checkpoint.Deadline) {
+	a, stored := in.assignment, &in.progress.lifecycle
+	if l := a.Lease; l != nil {
+		lease = stored.Lease
+		if l.End.BootID == in.bootID && l.End.BoottimeMS > stored.Lease.Kill {
+			lease = checkpoint.Deadline{Term: l.GraceStartMS(a.Spec.StopGrace), Kill: l.End.BoottimeMS}
 		}
 	}
-	if err != nil {
-		w.handleGuardError(in, err)
-		return nil
-	}
-	a.cfg.Crash(crashAfterDeadlineSet)
-	p.guard.deadlineUnknown, p.guard.failures = false, 0
-	w.resetFailures()
-	if err := w.saveLifecycle(next); err != nil {
-		return err
-	}
-	a.cfg.Crash(crashAfterDeadlineSaved)
-	return nil
-}
-
-// sendDeadline sends the earlier deadline of next to the guard, or clears the guard's entry if next has no deadline.
-func (w *worker) sendDeadline(ctx context.Context, in input, next *checkpoint.Lifecycle) error {
-	a := w.agent
-	end, _ := next.Deadline()
-	if end.Kill == 0 {
-		return a.cfg.Guard.Clear(ctx, w.run)
-	}
-	d, err := w.newGuardDeadline(end)
-	if err != nil {
-		return err
-	}
-	in.progress.lifecycle = *next
-	d.Notice, d.NoticeText = a.noticePath(w.run), w.expiryNotice(&in, end)
-	if end.Kill == next.Max.Kill { // Stop allows an earlier time: Max is only an estimate until the process starts
-		return a.cfg.Guard.Stop(ctx, d)
-	}
-	return a.cfg.Guard.Set(ctx, d)
-}
-
-// newGuardDeadline returns the guard's form of a deadline, with the cgroups of the
-// container.
-func (w *worker) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, error) {
-	d := guard.Deadline{Run: w.run, BootID: w.agent.cfg.BootID, Term: max(0, end.Term),
-		Kill: max(1, end.Kill), Pid: w.container.Pid, Signal: w.container.StopSignal}
-	var err error
-	if d.Started, err = w.agent.cfg.ProcessStart(d.Pid); err == nil {
-		d.Cgroups, err = w.agent.cfg.CgroupsOf(d.Pid)
-	}
-	if err != nil { // the process has ended
-		w.isContainerStale = true
-		return d, fmt.Errorf("read the container's cgroups: %w", err)
-	}
-	return d, nil
-}
-
-// handleGuardError schedules another try. Before the start the run fails after
-// startTimeout. Later the agent tries without limit, while the old deadline stays
-// in force.
-func (w *worker) handleGuardError(in input, err error) {
-	a, p := w.agent, &w.progress
-	if in.container.State == runtime.StateCreated {
-		p.guard.killedBeforeStart = errors.Is(err, guard.ErrEnded)
-		w.failOrRetry(in, "store its deadline with the guard", &failure{
-			reason: reasonNoGuard, err: err, permanent: errors.Is(err, guard.ErrInvalid),
-			message: "the guard of node " + a.cfg.Facts.Name + " can't store the deadline of the run, which has a time limit",
-		})
-		return
-	}
-	if errors.Is(err, guard.ErrEnded) {
-		p.guard.isQueried = false
-	}
-	w.retryGuard(err)
-}
-
-func (w *worker) retryGuard(err error) {
-	p := &w.progress
-	p.guard.failures++
-	p.guard.retryAt = w.agent.cfg.Boottime() + retry.Backoff(p.guard.failures)
-	if p.guard.failures == 1 || p.guard.failures%100 == 0 {
-		w.agent.warn("the guard doesn't answer for a run; it will be tried again", err, "run", w.run, "tries", p.guard.failures)
-	}
-}
-
-// queryGuard reads the guard's entry of the run: its deadline, and whether the
-// guard has signalled the run.
-func (w *worker) queryGuard(ctx context.Context, in input) {
-	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
-	defer cancel()
-	p := &w.progress
-	entry, err := w.agent.guardEntry(ctx, w.run)
-	if err != nil {
-		w.retryGuard(err)
-		if p.guard.failures >= maxGuardQueries && !in.isRunning() {
-			p.guard.isQueried, p.guard.entry = true, nil // the report of the end doesn't wait any longer
+	if limit := a.Spec.MaxDuration * 1000; limit > 0 {
+		maxDuration.Kill = stored.StartedMS + limit
+		if stored.StartedMS == 0 {
+			latest := in.nowMS() + actionTimeout.Milliseconds() + limit // latest end if Start is called now
+			if maxDuration.Kill = stored.Max.Kill; maxDuration.Kill < latest {
+				maxDuration.Kill = in.nowMS() + startSlack.Milliseconds() + limit
+			}
 		}
-		return
+		maxDuration.Term = maxDuration.Kill - a.Spec.MaxDurationGrace().Milliseconds()
 	}
-	p.guard.isQueried, p.guard.failures, p.guard.retryAt, p.guard.entry = true, 0, 0, entry
-	stored, _ := p.lifecycle.Deadline()
-	p.guard.deadlineUnknown = entry == nil || entry.Kill < stored.Kill
-	switch {
-	case !in.isRunning():
-		if entry != nil && entry.Emptied != 0 && (p.exitedMS == 0 || entry.Emptied < p.exitedMS) {
-			p.exitedMS = entry.Emptied
-		}
-	case entry != nil && entry.Kill > stored.Kill && p.lifecycle.Lease.Kill != 0: // a crash came between the guard's write and the agent's
-		p.lifecycle.Lease = checkpoint.Deadline{Term: entry.Term, Kill: entry.Kill}
-	}
+	return lease, maxDuration
 }
 
-// guardEntry returns the guard's entry of the run in this boot, or nil.
-func (a *Agent) guardEntry(ctx context.Context, run string) (*guard.Entry, error) {
-	entries, err := a.cfg.Guard.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for i := range entries {
-		if entries[i].Run == run && entries[i].BootID == a.cfg.BootID {
-			return &entries[i], nil
-		}
-	}
-	return nil, nil
-}
-
-// setGraceDeadline makes the guard kill the run at the end of its grace period, in case the agent dies earlier. termed
-// reports whether the guard has already sent SIGTERM: a second SIGTERM makes some programs abort.
-func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
-	a := w.agent
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	stored, _ := in.progress.lifecycle.Deadline()
-	kill := (in.killAt() + graceSlack).Milliseconds()
-	if stored.Kill != 0 {
-		kill = min(kill, stored.Kill)
-	}
-	d, err := w.newGuardDeadline(checkpoint.Deadline{Kill: kill})
-	if err == nil {
-		err = a.cfg.Guard.Stop(ctx, d)
-	}
-	if err == nil && stored.Kill == 0 {
+// awaitsLease reports whether the run can't start yet because its lease isn't
+// granted or is about to end.
+func (in *input) awaitsLease() bool {
+	if in.assignment.Lease == nil {
 		return false
 	}
-	var entry *guard.Entry
-	if err == nil {
-		entry, err = a.guardEntry(ctx, w.run)
-	}
-	if err != nil {
-		a.warn("the guard can't store the end of a run's grace; only this daemon can kill the run now", err, "run", w.run)
-	}
-	return entry != nil && entry.Termed != 0
+	lease, _ := in.wantedDeadlines()
+	return lease.Kill == 0 || in.nowMS() >= lease.Term
 }
 
-// clearDeadline removes the guard's entry of a run without a container. After a
-// failure the garbage collection removes the entry.
-func (w *worker) clearDeadline(ctx context.Context) {
-	p := &w.progress
-	if end, _ := p.lifecycle.Deadline(); end.Kill == 0 && p.stop.graceStart == 0 && p.guard.entry == nil && !p.guard.killedBeforeStart {
-		return
-	}
-	if err := w.agent.cfg.Guard.Clear(ctx, w.run); err != nil {
-		w.agent.warn("the guard can't remove the deadline of a run; it will be tried again", err, "run", w.run)
-	}
+// needsDeadlineUpdate reports whether the guard doesn't have the wanted deadlines.
+func (in *input) needsDeadlineUpdate() bool {
+	l := &in.progress.lifecycle
+	lease, maxDuration := in.wantedDeadlines()
+	end, _ := l.Deadline()
+	return lease != l.Lease || maxDuration != l.Max || in.progress.guard.deadlineUnknown && end.Kill != 0
 }
 
-// saveLifecycle updates the lifecycle in memory and on disk.
-func (w *worker) saveLifecycle(l checkpoint.Lifecycle) error {
-	w.progress.lifecycle = l
-	w.publishProcess()
-	return w.agent.checkpoint.SaveLifecycle(w.run, w.progress.lifecycle)
+// needsGuardQuery reports whether the agent must read the guard's entry of the run.
+func (in *input) needsGuardQuery() bool {
+	p := &in.progress
+	end, _ := p.lifecycle.Deadline()
+	ended := in.container == nil || in.container.State == runtime.StateExited
+	limited := in.assignment.Lease != nil || in.assignment.Spec.MaxDuration > 0
+	return (end.Kill != 0 || ended && limited) && !p.guard.isQueried && p.end == nil
 }
 
-// recordStart stores when the run's process started. A zero time means now. An error means that the checkpoint can't be
-// written.
-func (w *worker) recordStart(at time.Time) error {
-	a, l := w.agent, w.progress.lifecycle
-	if l.StartedMS != 0 {
-		return nil
-	}
-	l.BootID = a.cfg.BootID
-	start := a.cfg.Boottime()
-	if !at.IsZero() {
-		start = w.toBootClock(at)
-	}
-	l.StartedMS = (start + time.Millisecond - 1).Milliseconds() // rounded up, so that a part of a millisecond isn't charged
-	w.logStart()
-	return w.saveLifecycle(l)
+// isDeadlineReached reports whether the run must end now: the time has come, or the
+// guard has already signalled the run.
+func (in *input) isDeadlineReached() bool {
+	end, _ := in.progress.lifecycle.Deadline()
+	e := in.progress.guard.entry
+	return end.Kill != 0 && (in.nowMS() >= end.Term || e != nil && (e.Termed != 0 || e.Killed != 0))
 }
 
-// toBootClock converts a time to the boot clock; a time in the future becomes now.
-func (w *worker) toBootClock(at time.Time) time.Duration {
-	now := w.agent.cfg.Boottime()
-	return min(now, now-time.Since(at))
+// isOverdue reports whether the next deadline is reached. Then a back-off doesn't
+// delay the run.
+func (in *input) isOverdue() bool {
+	next := in.nextDeadline()
+	return next != 0 && in.now >= next
+}
+
+// nextDeadline returns the time at which the agent must act on the run's deadline;
+// 0: never.
+func (in *input) nextDeadline() time.Duration {
+	p := &in.progress
+	end, _ := p.lifecycle.Deadline()
+	switch {
+	case end.Kill == 0 || in.assignment == nil || in.assignment.Phase.IsTerminal() || !in.isRunning() || p.stop.killedAt != 0:
+		return 0
+	case !in.mustStop():
+		return milliseconds(end.Term)
+	}
+	return milliseconds(end.Kill)
+}
+
+// killAt returns when a stopping run is killed: at the end of its grace period or at its deadline, whichever is
+// earlier.
+func (in *input) killAt() time.Duration {
+	at := in.progress.stop.graceStart + in.stopGrace()
+	if end, _ := in.progress.lifecycle.Deadline(); end.Kill != 0 {
+		at = min(at, milliseconds(end.Kill))
+	}
+	return at
+}
+
+// wasEndedByGuard reports whether the guard has ended the run's process. Without an
+// answer of the guard, a process that ended after its deadline counts as ended by
+// the guard.
+func (in *input) wasEndedByGuard() bool {
+	const inaccuracy = 100 // ms; the runtime reports the exit on the wall clock
+	p := &in.progress
+	if p.guard.entry == nil {
+		end, _ := p.lifecycle.Deadline()
+		return end.Kill != 0 && p.exitedMS != 0 && p.exitedMS+inaccuracy >= end.Term
+	}
+	first := cmp.Or(p.guard.entry.Termed, p.guard.entry.Killed)
+	return first != 0 && (p.exitedMS == 0 || p.exitedMS+inaccuracy >= first)
+}
+
+// wasEndedBeforeStart reports whether the guard killed the container before its
+// process started, because the start took longer than the lease.
+func (in *input) wasEndedBeforeStart() bool {
+	c := in.container
+	return c != nil && c.State == runtime.StateExited && c.StartedAt.IsZero() && in.progress.lifecycle.StartedMS == 0 &&
+		in.assignment.Desired != model.RunDesiredStopped && in.wasEndedByGuard()
+}
+
+// expiryReport returns the end of a run that has reached its deadline.
+func (in *input) expiryReport() *model.RunReport {
+	a := in.assignment
+	if _, reason := in.progress.lifecycle.Deadline(); reason == model.ReasonMaxDuration {
+		return newEndReport(a, model.PhaseFailed, model.ReasonMaxDuration, fmt.Sprintf(
+			"it reached its max duration of %s", words.Seconds(a.Spec.MaxDuration)))
+	}
+	message := "its lease has ended and wasn't renewed"
+	if a.Lease != nil && !a.Lease.PaidUntil.IsZero() {
+		message += "; its time was paid until " + words.ExactTime(a.Lease.PaidUntil)
+	}
+	return newEndReport(a, model.PhaseStopped, model.ReasonLeaseExpired, message)
 }

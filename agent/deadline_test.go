@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"context"
-	"log/slog"
 	"testing"
 	"time"
 
@@ -10,71 +8,51 @@ import (
 	"berth/agent/guard"
 	"berth/model"
 	"berth/runtime"
-	"berth/runtime/runtimetest"
 )
 
-// newIdleWorker returns the worker of run-1 in an agent that doesn't run. The boot clock is at tableNow.
-func newIdleWorker(t *testing.T, assignment *model.Assignment) *worker {
-	t.Helper()
-	a, err := New(Config{
-		BootID: "boot-1", Dir: t.TempDir(), Runtime: runtimetest.New(), Log: slog.New(slog.DiscardHandler),
-		Boottime: func() time.Duration { return tableNow }, ProcessStart: func(int) (uint64, error) { return 5, nil },
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := &worker{agent: a, run: "run-1"}
-	a.workers[w.run], a.view.assignments[w.run] = w, assignment
-	return w
-}
-
-// listingGuard has entries. entries nil: the guard doesn't answer.
-type listingGuard struct {
-	Guard
-	entries []guard.Entry
-}
-
-func (g listingGuard) List(context.Context) ([]guard.Entry, error) {
-	if g.entries == nil {
-		return nil, guard.ErrUnavailable
-	}
-	return g.entries, nil
-}
-
-// After a crash between the guard's write and the agent's, the agent takes over the later end of the lease.
-func TestLeaseThatOnlyTheGuardKnows(t *testing.T) {
-	for _, test := range []struct {
-		bootID            string
-		stored            checkpoint.Lifecycle
-		ofGuard, wantKill int64
-		isUnknown         bool
+func TestWhenADeadlineCounts(t *testing.T) {
+	for name, test := range map[string]struct {
+		change            func(*input)
+		isNext, isReached bool
 	}{
-		{"boot-1", checkpoint.Lifecycle{Lease: checkpoint.Deadline{Kill: 100}}, 101, 101, false},
-		{"boot-1", checkpoint.Lifecycle{Lease: checkpoint.Deadline{Kill: 100}}, 100, 100, false},
-		{"boot-1", checkpoint.Lifecycle{Lease: checkpoint.Deadline{Kill: 100}}, 99, 100, true},
-		{"boot-0", checkpoint.Lifecycle{Lease: checkpoint.Deadline{Kill: 100}}, 101, 100, true},
-		{"boot-1", checkpoint.Lifecycle{Max: checkpoint.Deadline{Kill: 100}}, 101, 0, false},
+		"running":             {func(*input) {}, true, false},
+		"killed by the guard": {func(in *input) { in.progress.guard.entry = &guard.Entry{Killed: 1} }, true, true},
+		"killed by the agent": {func(in *input) { in.progress.stop.killedAt = 1 }, false, false},
+		"no container":        {func(in *input) { in.container = nil }, false, false},
+		"no assignment":       {func(in *input) { in.assignment = nil }, false, false},
+		"ended":               {func(in *input) { in.assignment.Phase = model.PhaseFailed }, false, false},
 	} {
-		w := newIdleWorker(t, wanted(model.PhaseRunning))
-		w.agent.cfg.Guard = listingGuard{entries: []guard.Entry{{Deadline: guard.Deadline{Run: w.run, BootID: test.bootID, Kill: test.ofGuard}}}}
-		w.container, w.progress.lifecycle = containerIn(runtime.StateRunning), test.stored
-		w.queryGuard(t.Context(), w.input())
-		if p := &w.progress; p.lifecycle.Lease.Kill != test.wantKill || p.guard.deadlineUnknown != test.isUnknown {
-			t.Errorf("%+v: lease %+v, guard %+v", test, p.lifecycle.Lease, p.guard)
+		in := input{assignment: wanted(model.PhaseRunning), container: containerIn(runtime.StateRunning), now: time.Second}
+		in.progress.lifecycle.Lease = checkpoint.Deadline{Term: 2000, Kill: 3000}
+		test.change(&in)
+		if next := in.nextDeadline(); (next != 0) != test.isNext || in.isDeadlineReached() != test.isReached || in.wasEndedByGuard() != test.isReached {
+			t.Errorf("%s: next deadline %s, reached %t, ended by the guard %t", name, next, in.isDeadlineReached(), in.wasEndedByGuard())
 		}
 	}
 }
 
-// The end of a run waits for maxGuardQueries queries. For a running run the agent never gives up.
-func TestQueriesOfAGuardThatDoesNotAnswer(t *testing.T) {
-	for _, c := range []*runtime.Container{nil, containerIn(runtime.StateExited), containerIn(runtime.StateRunning)} {
-		w := newIdleWorker(t, wanted(model.PhaseRunning))
-		w.agent.cfg.Guard, w.container = listingGuard{}, c
-		for query := 1; query <= maxGuardQueries; query++ {
-			w.queryGuard(t.Context(), w.input())
-			if want := query == maxGuardQueries && (c == nil || c.Pid == 0); w.progress.guard.isQueried != want {
-				t.Errorf("container %+v, query %d: has given up: %t", c, query, !want)
+// A process that ended up to 100 ms before the deadline counts as ended by the guard.
+func TestEndAtTheDeadline(t *testing.T) {
+	for _, entry := range []*guard.Entry{nil, {Termed: 1000}, {Killed: 1000}} {
+		for exited, want := range map[int64]bool{899: false, 900: true} {
+			in := &input{progress: progress{exitedMS: exited, guard: guardProgress{entry: entry}}}
+			in.progress.lifecycle.Lease = checkpoint.Deadline{Term: 1000, Kill: 2000}
+			if got := in.wasEndedByGuard(); got != want {
+				t.Errorf("entry %+v, exit at %d ms: %v", entry, exited, got)
 			}
+		}
+	}
+}
+
+// Before the start, the stored end of max_duration is replaced only if the process
+// could live past it.
+func TestMaxDurationBeforeTheStart(t *testing.T) {
+	latest := hourMS + actionTimeout.Milliseconds() + 60_000
+	for stored, want := range map[int64]int64{latest: latest, latest - 1: hourMS + startSlack.Milliseconds() + 60_000} {
+		in := &input{assignment: withMaxDuration(60), now: tableNow}
+		in.progress.lifecycle.Max.Kill = stored
+		if _, got := in.wantedDeadlines(); got.Kill != want {
+			t.Errorf("stored %d: %d, want %d", stored, got.Kill, want)
 		}
 	}
 }

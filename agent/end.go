@@ -14,42 +14,6 @@ import (
 	"berth/runtime"
 )
 
-// Reasons that the agent reports with the phase of a run. Reasons that other packages act on are in model.
-const (
-	reasonPulling  = "pulling_image"
-	reasonStarting = "starting"
-	reasonRunning  = "running"
-	reasonStopped  = "stopped"
-
-	reasonAwaitingProbe   = "waiting_for_probe"
-	reasonNotReady        = "not_ready"
-	reasonInUse           = "in_use"
-	reasonDeleting        = "deleting_files"
-	reasonPortMoved       = "port_moved"
-	reasonNoSpace         = "no_space"
-	reasonImageInvalid    = "image_invalid"
-	reasonNoShare         = "share_unavailable"
-	reasonUploadFailed    = "upload_failed"
-	reasonUpload          = "copying_upload"
-	reasonVolumeCorrupt   = "volume_corrupt"
-	reasonNoPort          = "no_port"
-	reasonNoAddress       = "no_address"
-	reasonStaleEpoch      = "stale_epoch"
-	reasonDisplaced       = "displaced"
-	reasonDeviceBusy      = "device_busy"
-	reasonRuntimeDown     = "runtime_unavailable"
-	reasonRuntimeInsecure = "runtime_insecure"
-	reasonGPUDown         = "gpu_unavailable"
-	reasonGPUStarting     = "gpu_starting"
-	reasonUnkillable      = "unkillable"
-	reasonTermFailed      = "term_failed"
-	reasonKilled          = "killed"
-	reasonContainerLeft   = "container_left"
-	reasonAwaitingTest    = "waiting_for_gpu_test"
-	reasonAwaitingLease   = "waiting_for_lease"
-	reasonNoGuard         = "guard_unavailable"
-)
-
 const sigkillExitCode = 128 + int(syscall.SIGKILL)
 
 // endReport returns how the run ended. endReport returns nil when the cluster has

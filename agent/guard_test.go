@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"log/slog"
 	"testing"
 	"time"
 
@@ -9,6 +10,8 @@ import (
 	"berth/agent/guard"
 	"berth/agent/guard/guardtest"
 	"berth/model"
+	"berth/runtime"
+	"berth/runtime/runtimetest"
 )
 
 // guardedEnd returns the deadline that the guard has for a run, or the zero value.
@@ -70,4 +73,70 @@ func TestEndWithoutTheGuardsAnswer(t *testing.T) {
 		d.stop(t)
 		c.check(t)
 	})
+}
+
+// newIdleWorker returns the worker of run-1 in an agent that doesn't run. The boot clock is at tableNow.
+func newIdleWorker(t *testing.T, assignment *model.Assignment) *worker {
+	t.Helper()
+	a, err := New(Config{
+		BootID: "boot-1", Dir: t.TempDir(), Runtime: runtimetest.New(), Log: slog.New(slog.DiscardHandler),
+		Boottime: func() time.Duration { return tableNow }, ProcessStart: func(int) (uint64, error) { return 5, nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &worker{agent: a, run: "run-1"}
+	a.workers[w.run], a.view.assignments[w.run] = w, assignment
+	return w
+}
+
+// listingGuard has entries. entries nil: the guard doesn't answer.
+type listingGuard struct {
+	Guard
+	entries []guard.Entry
+}
+
+func (g listingGuard) List(context.Context) ([]guard.Entry, error) {
+	if g.entries == nil {
+		return nil, guard.ErrUnavailable
+	}
+	return g.entries, nil
+}
+
+// After a crash between the guard's write and the agent's, the agent takes over the later end of the lease.
+func TestLeaseThatOnlyTheGuardKnows(t *testing.T) {
+	for _, test := range []struct {
+		bootID            string
+		stored            checkpoint.Lifecycle
+		ofGuard, wantKill int64
+		isUnknown         bool
+	}{
+		{"boot-1", checkpoint.Lifecycle{Lease: checkpoint.Deadline{Kill: 100}}, 101, 101, false},
+		{"boot-1", checkpoint.Lifecycle{Lease: checkpoint.Deadline{Kill: 100}}, 100, 100, false},
+		{"boot-1", checkpoint.Lifecycle{Lease: checkpoint.Deadline{Kill: 100}}, 99, 100, true},
+		{"boot-0", checkpoint.Lifecycle{Lease: checkpoint.Deadline{Kill: 100}}, 101, 100, true},
+		{"boot-1", checkpoint.Lifecycle{Max: checkpoint.Deadline{Kill: 100}}, 101, 0, false},
+	} {
+		w := newIdleWorker(t, wanted(model.PhaseRunning))
+		w.agent.cfg.Guard = listingGuard{entries: []guard.Entry{{Deadline: guard.Deadline{Run: w.run, BootID: test.bootID, Kill: test.ofGuard}}}}
+		w.container, w.progress.lifecycle = containerIn(runtime.StateRunning), test.stored
+		w.queryGuard(t.Context(), w.input())
+		if p := &w.progress; p.lifecycle.Lease.Kill != test.wantKill || p.guard.deadlineUnknown != test.isUnknown {
+			t.Errorf("%+v: lease %+v, guard %+v", test, p.lifecycle.Lease, p.guard)
+		}
+	}
+}
+
+// The end of a run waits for maxGuardQueries queries. For a running run the agent never gives up.
+func TestQueriesOfAGuardThatDoesNotAnswer(t *testing.T) {
+	for _, c := range []*runtime.Container{nil, containerIn(runtime.StateExited), containerIn(runtime.StateRunning)} {
+		w := newIdleWorker(t, wanted(model.PhaseRunning))
+		w.agent.cfg.Guard, w.container = listingGuard{}, c
+		for query := 1; query <= maxGuardQueries; query++ {
+			w.queryGuard(t.Context(), w.input())
+			if want := query == maxGuardQueries && (c == nil || c.Pid == 0); w.progress.guard.isQueried != want {
+				t.Errorf("container %+v, query %d: has given up: %t", c, query, !want)
+			}
+		}
+	}
 }

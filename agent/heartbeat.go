@@ -16,17 +16,6 @@ const (
 	saveLifetimeInterval  = 30 * time.Second // between writes of the lifetimes to disk
 )
 
-// processInfo is the state of a run's process for the heartbeat. Guarded by
-// Agent.mu.
-type processInfo struct {
-	startedMS  int64            // on the clock of this boot; 0: not started
-	livedMS    int64            // time for which the process is known to have run
-	unused     model.UnusedTime // parts of livedMS in which GPUs were idle or broken
-	pid        int              // 0: not running
-	leaseEndMS int64            // as stored with the guard; 0: none
-	startTicks uint64           // from /proc/PID/stat, so that a reused pid isn't mistaken for the process
-}
-
 // sendHeartbeats sends a heartbeat with the lifetimes of all runs at every interval until ctx ends. sendHeartbeats also
 // stores the lifetimes on disk, for runs that end while the agent isn't running.
 func (a *Agent) sendHeartbeats(ctx context.Context) {
@@ -70,58 +59,4 @@ func (a *Agent) newHeartbeat() model.Heartbeat {
 			PulledMiB: w.startup.pulledMiB})
 	}
 	return b
-}
-
-// lifetimeAt returns how long a worker's process had lived at a time, without the time that gpuUse.decidedMS holds back.
-// lifetimeAt checks that the process still exists, so that the lifetime is never too long. The caller holds Agent.mu.
-func (a *Agent) lifetimeAt(w *worker, at int64) int64 {
-	s := &w.process
-	if s.startedMS == 0 || s.pid == 0 {
-		return s.livedMS
-	}
-	if ticks, err := a.cfg.ProcessStart(s.pid); err == nil && ticks == s.startTicks {
-		use := a.gpuUseOf(w.run)
-		s.addLifetime(use.decidedMS(at-s.startedMS), use)
-	}
-	return s.livedMS
-}
-
-// publishProcess copies the state of the run's process to w.process, which the heartbeats read. In the other direction,
-// publishProcess copies the lifetime that the heartbeats have measured to the run's lifecycle.
-func (w *worker) publishProcess() {
-	a, l := w.agent, &w.progress.lifecycle
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	l.LivedMS = max(l.LivedMS, w.process.livedMS)
-	next := processInfo{livedMS: l.LivedMS, unused: w.process.unused}
-	if l.BootID == a.cfg.BootID && !w.progress.guard.deadlineUnknown {
-		next.leaseEndMS = l.Lease.Kill
-	}
-	if l.BootID == a.cfg.BootID && l.StartedMS != 0 {
-		next.startedMS = l.StartedMS
-		next.pid, next.startTicks = w.process.pid, w.process.startTicks
-		switch {
-		case w.container == nil || w.container.Pid == 0:
-			next.pid = 0
-			if w.progress.exitedMS != 0 { // the exact end is known
-				lived := max(0, w.progress.exitedMS-l.StartedMS)
-				next.addLifetime(lived, a.gpuUseOf(w.run))
-				next.livedMS = lived
-			}
-		case w.container.Pid != w.process.pid:
-			ticks, err := a.cfg.ProcessStart(w.container.Pid)
-			if next.pid, next.startTicks = w.container.Pid, ticks; err != nil {
-				next.pid = 0
-			}
-		}
-	}
-	w.process, l.Unused = next, next.unused
-}
-
-// saveLifetimes stores the lifetimes of runs on disk. A failure is only logged: the lifetimes matter only for runs
-// whose exact end is unknown.
-func (a *Agent) saveLifetimes(runs []model.RunLifetime) {
-	if err := a.checkpoint.SaveLifetimes(runs); err != nil {
-		a.warn("the lifetimes of runs can't be stored", err)
-	}
 }

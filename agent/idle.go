@@ -7,23 +7,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
-	"berth/runtime"
 )
-
-// runsWithoutStop returns the runs that are running, according to both the cluster and this node, and aren't being
-// stopped.
-func (a *Agent) runsWithoutStop() (list []*model.Assignment) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for run, w := range a.workers {
-		assignment := a.view.assignments[run]
-		if assignment != nil && assignment.Phase == model.PhaseRunning && assignment.Desired == model.RunDesiredRunning &&
-			w.containerState == runtime.StateRunning && !w.isStopping {
-			list = append(list, assignment)
-		}
-	}
-	return list
-}
 
 // reportIdleRuns tells the cluster which runs with an idle timeout have become idle, and which idle runs are used
 // again. A run is in use while one of its GPUs is in use, or while a user is connected to its container. The result

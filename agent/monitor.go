@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -145,65 +144,4 @@ func (a *Agent) checkHardware(ctx context.Context, info runtime.Info, last *host
 		a.warn("the health of the GPUs can't be checked", err)
 	}
 	return nil
-}
-
-// reportFacts reports the properties of this host if they have changed.
-func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *hostReport) (err error) {
-	facts := a.cfg.Facts
-	facts.BootID, facts.PublishAddress = a.cfg.BootID, a.cfg.Publish.Address()
-	facts.Runtime, facts.Weakness = info.Name+" "+info.Version, info.Weakness
-	if info.Runc != "" {
-		facts.Runtime += ", runc " + info.Runc
-	}
-	if a.cfg.Storage != nil {
-		if facts.StorageMiB, err = a.cfg.Storage(); err != nil {
-			return err
-		}
-	}
-	if a.cfg.GangAddress != nil {
-		facts.GangAddress = a.cfg.GangAddress()
-	}
-	if a.cfg.DNSProblem != nil {
-		facts.DNSProblem = a.cfg.DNSProblem()
-	}
-	if a.cfg.DiskProblem != nil {
-		facts.DiskProblem = a.cfg.DiskProblem()
-	}
-	facts.LogProblem = a.collector.LogProblem()
-	facts.RefusesMemberImages = a.refusesMemberImages.Load()
-	a.addInterfaces(&facts)
-	facts.RDMA = a.cfg.RDMA.Facts()
-	facts.GPUSource, facts.GPUMessage = inventory.Source, inventory.Message
-	facts.DriverVersion, facts.CUDAVersion = inventory.DriverVersion, inventory.CUDAVersion
-	if last.facts == nil || *last.facts != facts {
-		last.facts = &facts
-		a.reportedFacts.Store(&facts)
-		a.reports.Add(model.Report{Facts: &facts, RDMAWorkspaces: a.cfg.RDMA.Workspaces})
-	}
-	return nil
-}
-
-// addInterfaces sets the network interfaces in facts, from facts.GangAddress. After an error the earlier values stay, so
-// that the cluster doesn't repeat its warning about a faster interface.
-func (a *Agent) addInterfaces(facts *model.NodeFacts) {
-	if a.cfg.Interfaces == nil {
-		return
-	}
-	used, faster, err := a.cfg.Interfaces(facts.GangAddress)
-	if err != nil {
-		a.warn("the network interfaces can't be read", err)
-		used, faster = a.Facts().GangInterface, a.Facts().FasterInterface
-	}
-	facts.GangInterface, facts.FasterInterface = used, faster
-}
-
-// Facts returns the properties of this host as they were last reported.
-func (a *Agent) Facts() *model.NodeFacts { return cmp.Or(a.reportedFacts.Load(), &a.cfg.Facts) }
-
-// Warnings returns the problems that only this host knows.
-func (a *Agent) Warnings(context.Context) ([]model.StatusWarning, error) {
-	if a.cfg.Warnings == nil {
-		return nil, nil
-	}
-	return a.cfg.Warnings(), nil
 }

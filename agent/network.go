@@ -17,16 +17,6 @@ import (
 	"berth/runtime"
 )
 
-// preparer mounts the volume and attaches the network of one run. The methods may run concurrently with the worker's
-// loop, so they don't use the state of the worker.
-type preparer struct {
-	agent      *Agent
-	run        string
-	assignment *model.Assignment
-	address    string       // for published ports
-	rdma       runtime.RDMA // set by attachNetwork
-}
-
 // attachNetwork attaches the network of the run. moved has the new host ports of
 // all ports whose old host port is used by another program.
 func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, resources *containerspec.Resources) (f *failure, moved map[string]int) {

@@ -9,6 +9,40 @@ import (
 	"berth/runtime"
 )
 
+// stepOrphan handles a container without an assignment. The container is killed in two cases only: the leader confirms
+// that the run has ended, and the leader's log position is at least the epoch in the container's labels; or an operator
+// orders the end of a quarantined container. A quarantined container is reported to the cluster and left running.
+func stepOrphan(in input) action {
+	placement, err := containerspec.ParseLabels(in.container)
+	answer := in.progress.goAhead
+	switch {
+	case in.killOrphan && in.progress.orphanReason != "": // an operator can only mean a container that is in quarantine
+		return stepStop(in)
+	case err != nil:
+		return in.quarantineOrphan("not_ours")
+	case placement.Cluster != in.clusterID:
+		return in.quarantineOrphan("other_cluster")
+	case answer == nil || answer.Cluster != in.clusterID || answer.At.Less(placement.Epoch):
+		return action{do: doAskGoAhead}
+	case placement.Epoch.Incarnation < answer.At.Incarnation && in.container.State == runtime.StateExited:
+		return stepStop(in) // nothing is left to adopt, and the container would block its GPUs and its volume
+	case placement.Epoch.Incarnation < answer.At.Incarnation:
+		return in.quarantineOrphan("earlier_incarnation")
+	case !answer.Known:
+		return in.quarantineOrphan("unknown_run")
+	case !answer.Ended:
+		return action{do: doAskGoAhead}
+	}
+	return stepStop(in)
+}
+
+func (in *input) quarantineOrphan(reason string) action {
+	if in.progress.orphanReason == reason {
+		return action{do: doNothing}
+	}
+	return action{do: doQuarantine, reason: reason}
+}
+
 // setOrphan adds a container to the quarantine, or removes the container if orphan is nil, and reports the new list. A
 // quarantined container has no assignment, and keeps running until an operator decides.
 func (a *Agent) setOrphan(container string, orphan *model.Orphan) {
@@ -59,36 +93,19 @@ func (w *worker) reportOrphan(reason string) error {
 	return nil
 }
 
-// stepOrphan handles a container without an assignment. The container is killed in two cases only: the leader confirms
-// that the run has ended, and the leader's log position is at least the epoch in the container's labels; or an operator
-// orders the end of a quarantined container. A quarantined container is reported to the cluster and left running.
-func stepOrphan(in input) action {
-	placement, err := containerspec.ParseLabels(in.container)
-	answer := in.progress.goAhead
-	switch {
-	case in.killOrphan && in.progress.orphanReason != "": // an operator can only mean a container that is in quarantine
-		return stepStop(in)
-	case err != nil:
-		return in.quarantineOrphan("not_ours")
-	case placement.Cluster != in.clusterID:
-		return in.quarantineOrphan("other_cluster")
-	case answer == nil || answer.Cluster != in.clusterID || answer.At.Less(placement.Epoch):
-		return action{do: doAskGoAhead}
-	case placement.Epoch.Incarnation < answer.At.Incarnation && in.container.State == runtime.StateExited:
-		return stepStop(in) // nothing is left to adopt, and the container would block its GPUs and its volume
-	case placement.Epoch.Incarnation < answer.At.Incarnation:
-		return in.quarantineOrphan("earlier_incarnation")
-	case !answer.Known:
-		return in.quarantineOrphan("unknown_run")
-	case !answer.Ended:
-		return action{do: doAskGoAhead}
-	}
-	return stepStop(in)
-}
+// A restored cluster doesn't know what this host has now. So each start of the agent reports the quarantined containers,
+// and the volumes from before the restore.
 
-func (in *input) quarantineOrphan(reason string) action {
-	if in.progress.orphanReason == reason {
-		return action{do: doNothing}
+// reportFirstOrphans reports the quarantine, even if it is empty, as soon as each container is assigned or quarantined.
+// The cluster may list containers that are gone, and keep runs off their GPUs. The caller holds Agent.mu.
+func (a *Agent) reportFirstOrphans() {
+	if a.view.hasReportedOrphans {
+		return
 	}
-	return action{do: doQuarantine, reason: reason}
+	for id := range a.containers {
+		if _, isOrphan := a.orphans[id]; !isOrphan && a.view.assignments[id] == nil {
+			return
+		}
+	}
+	a.reportOrphans()
 }

@@ -15,6 +15,16 @@ import (
 	"berth/runtime"
 )
 
+// preparer mounts the volume and attaches the network of one run. The methods may run concurrently with the worker's
+// loop, so they don't use the state of the worker.
+type preparer struct {
+	agent      *Agent
+	run        string
+	assignment *model.Assignment
+	address    string       // for published ports
+	rdma       runtime.RDMA // set by attachNetwork
+}
+
 // prepareResources starts a job that mounts the volume and attaches the network in parallel. An error means that the
 // checkpoint can't be written.
 func (w *worker) prepareResources(ctx context.Context, in input) error {
@@ -105,4 +115,18 @@ func (w *worker) handlePrepareError(in input, f *failure) {
 	default:
 		w.failOrRetry(in, "prepare", f)
 	}
+}
+
+// findShares appends the mounts of the run's shared directories to mounts. findShares fails if a directory can't be
+// used.
+func (p *preparer) findShares(mounts *[]runtime.Mount) *failure {
+	for _, m := range p.assignment.Spec.Shares {
+		share := p.agent.shares.Find(m.Name)
+		if share.Problem != "" {
+			return &failure{reason: reasonNoShare,
+				message: fmt.Sprintf("share %s can't be used on node %s", m.Name, p.agent.cfg.Facts.Name), err: errors.New(share.Problem)}
+		}
+		*mounts = append(*mounts, runtime.Mount{Source: share.Path, Target: m.Target, ReadOnly: share.ReadOnly, Share: true})
+	}
+	return nil
 }

@@ -62,3 +62,18 @@ func (a *Agent) running() []readings.Running {
 	}
 	return list
 }
+
+// runsWithoutStop returns the runs that are running, according to both the cluster and this node, and aren't being
+// stopped.
+func (a *Agent) runsWithoutStop() (list []*model.Assignment) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for run, w := range a.workers {
+		assignment := a.view.assignments[run]
+		if assignment != nil && assignment.Phase == model.PhaseRunning && assignment.Desired == model.RunDesiredRunning &&
+			w.containerState == runtime.StateRunning && !w.isStopping {
+			list = append(list, assignment)
+		}
+	}
+	return list
+}

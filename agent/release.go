@@ -136,3 +136,12 @@ func (w *worker) reportStuckDevices(releases []model.DeviceRelease, text message
 	}
 	w.agent.reports.Add(model.Report{Released: releases})
 }
+
+// releasesOf returns the releases of a run's devices.
+func releasesOf(run string, epoch gpu.Epoch, devices []model.DeviceAllocation) []model.DeviceRelease {
+	releases := make([]model.DeviceRelease, len(devices))
+	for i, d := range devices {
+		releases[i] = model.DeviceRelease{Device: d.UUID, Run: run, Epoch: epoch}
+	}
+	return releases
+}

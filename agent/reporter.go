@@ -45,7 +45,3 @@ func (a *Agent) callCrashPoints(recorded model.Report) {
 		a.cfg.Crash(crashAfterRelease)
 	}
 }
-
-func (a *Agent) warn(message string, err error, args ...any) {
-	retry.Warn(a.cfg.Log, message, err, args...)
-}

@@ -1,6 +1,13 @@
 package agent
 
-import "berth/model"
+import (
+	"context"
+	"slices"
+
+	"berth/agent/containerspec"
+	"berth/model"
+	"berth/runtime"
+)
 
 // reportPhase reports that the run has reached a phase, unless it is already in
 // this phase or a later one.
@@ -43,4 +50,37 @@ func (w *worker) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 		run.Access = w.agent.checkpoint.AccessInfo(a)
 	}
 	w.agent.reports.Add(model.Report{Runs: []model.RunReport{run}})
+}
+
+// reportEndAndFaults reports the end of a run after the faults of its GPUs, which may have caused the end.
+func (w *worker) reportEndAndFaults(ctx context.Context, end *model.RunReport, in input) {
+	w.agent.devices.ReportFaults(ctx, end, in.assignment.Devices)
+	if in.container == nil {
+		w.agent.devices.TestAfterEnd(ctx, end, in.assignment)
+	}
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+	defer cancel()
+	w.reportEndAndVolume(ctx, *end, in.assignment)
+}
+
+// reportEndAndVolume reports the end of a run. If the run hasn't mounted its volume, the reports also free the storage
+// that the cluster has promised to the volume.
+func (w *worker) reportEndAndVolume(ctx context.Context, end model.RunReport, a *model.Assignment) {
+	id := containerspec.VolumeID(a)
+	if id != "" && !a.Volume.OnDisk {
+		list, err := w.agent.cfg.Volumes.List(ctx)
+		end.HasNoVolume = err == nil && !slices.ContainsFunc(list, func(v runtime.Volume) bool { return v.ID == id })
+	}
+	w.reportEnd(&end)
+	if id != "" && w.progress.mountedDisk == "" { // otherwise the report follows the unmount
+		w.agent.reportIdleVolume(ctx, id)
+	}
+}
+
+func (w *worker) reportEnd(end *model.RunReport) {
+	w.progress.end, w.progress.endSent = end, true
+	w.progress.phase, w.progress.reason = end.Phase, end.Reason
+	w.logEnd(end)
+	w.agent.count(&w.agent.stats.Ends)
+	w.agent.reports.Add(model.Report{Runs: []model.RunReport{*end}})
 }

@@ -23,17 +23,6 @@ var errDevicesUnknown = errors.New("the devices of this host aren't known yet")
 
 const messageCreated = "its container is created"
 
-// reportEndAndFaults reports the end of a run after the faults of its GPUs, which may have caused the end.
-func (w *worker) reportEndAndFaults(ctx context.Context, end *model.RunReport, in input) {
-	w.agent.devices.ReportFaults(ctx, end, in.assignment.Devices)
-	if in.container == nil {
-		w.agent.devices.TestAfterEnd(ctx, end, in.assignment)
-	}
-	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
-	defer cancel()
-	w.reportEndAndVolume(ctx, *end, in.assignment)
-}
-
 func (w *worker) reserveDevices(in input) error {
 	if len(in.assignment.Devices) > 0 && !w.agent.devices.IsConfigured() {
 		w.reportDelay(in, reasonGPUDown, "the GPUs of the node can't be read; the run starts when the driver answers again")

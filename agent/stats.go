@@ -23,14 +23,6 @@ func (a *Agent) Stats() Stats {
 	return stats
 }
 
-// AcceptCommand returns the command with which a cluster admin accepts new or changed hardware of this host. The result
-// is empty if all hardware is accepted.
-func (a *Agent) AcceptCommand() string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.view.acceptCommand
-}
-
 // count adds 1 to a field of a.stats.
 func (a *Agent) count(counter *uint64) {
 	a.mu.Lock()

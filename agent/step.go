@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"berth/agent/containerspec"
-	"berth/gpu"
 	"berth/model"
 	"berth/runtime"
 )
@@ -312,13 +311,4 @@ func (in *input) stopGrace() time.Duration {
 		seconds, _ = strconv.ParseInt(in.container.Labels[containerspec.LabelStopGrace], 10, 64) // 0 without the label
 	}
 	return time.Duration(seconds) * time.Second
-}
-
-// releasesOf returns the releases of a run's devices.
-func releasesOf(run string, epoch gpu.Epoch, devices []model.DeviceAllocation) []model.DeviceRelease {
-	releases := make([]model.DeviceRelease, len(devices))
-	for i, d := range devices {
-		releases[i] = model.DeviceRelease{Device: d.UUID, Run: run, Epoch: epoch}
-	}
-	return releases
 }

@@ -163,14 +163,6 @@ func (w *worker) handleDeleteError(in input, err error) {
 	w.retryLater("delete", err)
 }
 
-func (w *worker) reportEnd(end *model.RunReport) {
-	w.progress.end, w.progress.endSent = end, true
-	w.progress.phase, w.progress.reason = end.Phase, end.Reason
-	w.logEnd(end)
-	w.agent.count(&w.agent.stats.Ends)
-	w.agent.reports.Add(model.Report{Runs: []model.RunReport{*end}})
-}
-
 // reportStuck handles a run whose processes survive SIGKILL: reportStuck reports the devices as stuck, and reports the
 // end of the run unless that was already done. The agent keeps trying to kill the run.
 func (w *worker) reportStuck(in input) {

@@ -62,20 +62,6 @@ func (p *preparer) diskSpec() runtime.VolumeSpec {
 	return runtime.VolumeSpec{ID: containerspec.DiskID(p.run, containerspec.VolumeID(p.assignment)), SizeMiB: containerspec.DiskMiB(p.assignment)}
 }
 
-// reportEndAndVolume reports the end of a run. If the run hasn't mounted its volume, the reports also free the storage
-// that the cluster has promised to the volume.
-func (w *worker) reportEndAndVolume(ctx context.Context, end model.RunReport, a *model.Assignment) {
-	id := containerspec.VolumeID(a)
-	if id != "" && !a.Volume.OnDisk {
-		list, err := w.agent.cfg.Volumes.List(ctx)
-		end.HasNoVolume = err == nil && !slices.ContainsFunc(list, func(v runtime.Volume) bool { return v.ID == id })
-	}
-	w.reportEnd(&end)
-	if id != "" && w.progress.mountedDisk == "" { // otherwise the report follows the unmount
-		w.agent.reportIdleVolume(ctx, id)
-	}
-}
-
 func (p *preparer) tryMount(ctx context.Context, image string, resources *containerspec.Resources) error {
 	a, volumes := p.assignment, p.agent.cfg.Volumes
 	if containerspec.VolumeID(a) == "" {
@@ -132,18 +118,4 @@ func makeResultsDir(volume string, user runtime.User) (string, error) {
 		return "", errors.Join(fmt.Errorf("%s isn't a directory", dir), err)
 	}
 	return dir, os.Lchown(dir, int(user.UID), int(user.GID))
-}
-
-// findShares appends the mounts of the run's shared directories to mounts. findShares fails if a directory can't be
-// used.
-func (p *preparer) findShares(mounts *[]runtime.Mount) *failure {
-	for _, m := range p.assignment.Spec.Shares {
-		share := p.agent.shares.Find(m.Name)
-		if share.Problem != "" {
-			return &failure{reason: reasonNoShare,
-				message: fmt.Sprintf("share %s can't be used on node %s", m.Name, p.agent.cfg.Facts.Name), err: errors.New(share.Problem)}
-		}
-		*mounts = append(*mounts, runtime.Mount{Source: share.Path, Target: m.Target, ReadOnly: share.ReadOnly, Share: true})
-	}
-	return nil
 }

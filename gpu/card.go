@@ -78,19 +78,6 @@ const (
 // ReasonReplace is the reason of the notice about a card that should be replaced. Only the cluster gives this notice.
 const ReasonReplace = "replace"
 
-// Reasons of faults of memory that can't be repaired.
-const (
-	ReasonRemapFailed        = "row_remap_failed"
-	ReasonSRAMLimit          = "sram_limit"
-	ReasonMemoryUnrepairable = "memory_unrepairable"
-)
-
-// defectReasons are the reasons of faults for which the vendor takes a card back at once, after its own diagnosis.
-var defectReasons = []string{ReasonRemapFailed, ReasonSRAMLimit, ReasonMemoryUnrepairable, ReasonRetiredPagesLimit}
-
-// IsDefect reports whether no reset and no reboot ends the fault for good, so that the card must be replaced.
-func (f Fault) IsDefect() bool { return slices.Contains(defectReasons, f.Reason) }
-
 // NewCard joins the records of one GPU, and judges the card at a time. records must not be empty.
 func NewCard(records []*CardRecord, now time.Time) *Card {
 	records = slices.Clone(records)

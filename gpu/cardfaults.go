@@ -48,3 +48,16 @@ func (f Fault) CountsAgainstCard() bool {
 	// Recovery actions without a repair concern other GPUs or other hosts.
 	return f.IsDefect() || slices.Contains(cardReasons, f.Reason) || f.Reason == ReasonRecoveryAction && f.Repair != ""
 }
+
+// Reasons of faults of memory that can't be repaired.
+const (
+	ReasonRemapFailed        = "row_remap_failed"
+	ReasonSRAMLimit          = "sram_limit"
+	ReasonMemoryUnrepairable = "memory_unrepairable"
+)
+
+// defectReasons are the reasons of faults for which the vendor takes a card back at once, after its own diagnosis.
+var defectReasons = []string{ReasonRemapFailed, ReasonSRAMLimit, ReasonMemoryUnrepairable, ReasonRetiredPagesLimit}
+
+// IsDefect reports whether no reset and no reboot ends the fault for good, so that the card must be replaced.
+func (f Fault) IsDefect() bool { return slices.Contains(defectReasons, f.Reason) }

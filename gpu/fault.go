@@ -32,19 +32,6 @@ const (
 // for sure, so the state fills it in.
 const NodePlaceholder = "NODE"
 
-// Reasons of faults for which IsAbsence is true.
-const (
-	ReasonLost               = "lost"
-	ReasonUnresponsive       = "unresponsive"
-	ReasonDriverUnresponsive = "driver_unresponsive" // for all devices of the host
-)
-
-// IsAbsence reports whether the driver has no access to the device. Such a fault ends when
-// the driver answers for the device again.
-func (f Fault) IsAbsence() bool {
-	return f.Reason == ReasonLost || f.Reason == ReasonUnresponsive || f.Reason == ReasonDriverUnresponsive
-}
-
 // WithClearCommand appends the command "berth device clear" to the message. An operator needs the command after a
 // repair that berth hasn't made and can't detect.
 func (f Fault) WithClearCommand(uuid string) Fault {
@@ -74,4 +61,13 @@ func (s Severity) IsBroken() bool { return s == Broken || s == HostDown }
 func (s Severity) IsWorseThan(other Severity) bool {
 	order := []Severity{SingleGPUOnly, "", Worn, Broken, HostDown}
 	return slices.Index(order, s) > slices.Index(order, other)
+}
+
+// Outranks reports whether a fault has more effect on runs than another fault. A fault that stops all programs outranks
+// the faults that on_fault = "observe" lets runs ignore, unless the device is broken.
+func (f Fault) Outranks(other Fault) bool {
+	if f.StopsAllPrograms() != other.StopsAllPrograms() && !f.Severity.IsBroken() && !other.Severity.IsBroken() {
+		return f.StopsAllPrograms()
+	}
+	return f.Severity.IsWorseThan(other.Severity)
 }

@@ -1,8 +1,6 @@
 package gpu
 
-import (
-	"cmp"
-)
+import "cmp"
 
 // Reasons of faults with the severity SingleGPUOnly.
 const (
@@ -24,11 +22,6 @@ func (d *Device) ShownProblem() Fault {
 		return d.Problem()
 	}
 	return cmp.Or(d.Problem(), d.reportedFault())
-}
-
-// IsRoutine reports whether the reason of a fault stands for a normal wait, which causes no event and no warning.
-func IsRoutine(reason string) bool {
-	return reason == ReasonVerifying || reason == ReasonLinksStarting || reason == ReasonFabricStarting
 }
 
 // NVLinks is the state of the NVLinks of one GPU.

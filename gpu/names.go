@@ -1,6 +1,7 @@
 package gpu
 
 import (
+	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
@@ -61,4 +62,13 @@ func canonicalPCIAddress(text string) string {
 		return ""
 	}
 	return strings.TrimLeft(m[1], "0") + ":" + m[2] + m[3]
+}
+
+// NameOn returns the name of a device of a host for messages, such as "GPU 3 of gpu-1
+// (A100-SXM4-80GB)".
+func (i *Info) NameOn(host string) string {
+	if i.Parent != "" { // the index counts the MIG devices of one GPU
+		return fmt.Sprintf("%s of %s (%s)", i.UUID, host, i.Type)
+	}
+	return fmt.Sprintf("GPU %d of %s (%s)", i.Index, host, i.Type)
 }

@@ -1,6 +1,10 @@
 package gpu
 
-import "berth/model/message"
+import (
+	"slices"
+
+	"berth/model/message"
+)
 
 // Notice is a finding about a device that keeps no run away, such as a PCIe link with too few lanes.
 type Notice struct {
@@ -11,3 +15,11 @@ type Notice struct {
 
 // MaxNotices limits the notices of one device.
 const MaxNotices = 8
+
+// ReasonExclusiveProcess is the reason of the notice of a GPU that only one process at a time can use.
+const ReasonExclusiveProcess = "exclusive_process"
+
+// IsExclusive reports whether only one process at a time can use the device, so that runs can't share the device.
+func (d *Device) IsExclusive() bool {
+	return slices.ContainsFunc(d.Notices, func(n Notice) bool { return n.Reason == ReasonExclusiveProcess })
+}

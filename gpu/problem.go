@@ -2,39 +2,9 @@ package gpu
 
 import (
 	"cmp"
-	"fmt"
 
 	"berth/model/message"
 )
-
-// NameOn returns the name of a device of a host for messages, such as "GPU 3 of gpu-1
-// (A100-SXM4-80GB)".
-func (i *Info) NameOn(host string) string {
-	if i.Parent != "" { // the index counts the MIG devices of one GPU
-		return fmt.Sprintf("%s of %s (%s)", i.UUID, host, i.Type)
-	}
-	return fmt.Sprintf("GPU %d of %s (%s)", i.Index, host, i.Type)
-}
-
-// Reasons of problems for which IsIntended is true.
-const (
-	ReasonUnusable   = "unusable"
-	ReasonBlocked    = "blocked"
-	ReasonUnaccepted = "unaccepted"
-)
-
-// ReasonMissing is the reason of the fault of a device that the driver doesn't list any more.
-const ReasonMissing = "missing"
-
-// ReasonHeldByOther is the reason of the fault of a device that a process outside of berth uses.
-const ReasonHeldByOther = "held_by_other"
-
-// IsIntended reports whether the problem of a device needs no warning. Either an operator has caused the problem, for
-// example with MIG mode or the node's configuration, or there is a warning already: about a drain, about a quarantined
-// container that uses the device, or about hardware that isn't accepted. The reasons of IsRoutine are normal too.
-func (f Fault) IsIntended() bool {
-	return f.Reason == ReasonUnusable || f.Reason == ReasonBlocked || f.Reason == ReasonUnaccepted || IsRoutine(f.Reason) || f.Reason == ReasonDrained
-}
 
 // Problem returns why no run can start on a device. The zero value means that runs can start.
 func (d *Device) Problem() Fault {

@@ -43,11 +43,3 @@ func (i *Inventory) Select(include, exclude []string) {
 		i.AddMessage(fmt.Sprintf("[gpu] include or exclude has %s, which doesn't exist on this host", strings.Join(unknown, ", ")))
 	}
 }
-
-// AddMessage adds a sentence to Message.
-func (i *Inventory) AddMessage(message string) {
-	if i.Message != "" {
-		message = i.Message + "; " + message
-	}
-	i.Message = message
-}

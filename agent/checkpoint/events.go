@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"cmp"
 	"slices"
 
 	"berth/gpu"
@@ -49,4 +50,50 @@ func (f *File) EventLoads() map[string]string {
 		}
 	}
 	return loads
+}
+
+// clearEvent removes everything that events have reported.
+func (h *DeviceHealth) clearEvent() {
+	h.FinalEvent = gpu.Fault{}
+	h.SetNotices(eventSource)
+	h.clearEventFault()
+}
+
+// clearEventFault removes only the fault Event.
+func (h *DeviceHealth) clearEventFault() {
+	h.Event, h.EventMS, h.Undecided = gpu.Fault{}, 0, ""
+	if h.FinalEvent == (gpu.Fault{}) && len(h.Notices[eventSource]) == 0 {
+		h.Load = ""
+	}
+}
+
+// SetEvent stores the fault of an event at a time in ms on the boot clock, unless the fault of an earlier event is at
+// least as bad. hasAction says that the driver reports recovery actions for this GPU. Then the severity is gpu.Worn
+// until Decide is called: no run starts there, and the runs on the device go on.
+func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoad string, atMS int64, hasAction bool) {
+	h.enterLoad(driverLoad)
+	current := cmp.Or(h.Undecided, h.Event.Severity)
+	if !fault.Severity.IsWorseThan(current) {
+		if hasAction && h.Undecided != "" && h.Event.Reason != fault.Reason { // the driver has to judge the new event too
+			h.EventMS = atMS
+		}
+		return
+	}
+	h.Event, h.EventMS, h.Undecided = fault, atMS, ""
+	if hasAction {
+		h.Undecided, h.Event.Severity = fault.Severity, gpu.Worn
+	}
+}
+
+// Decide ends the wait that SetEvent has begun. If the driver reports a recovery action (hasAction), Decide removes
+// Event, because the action alone determines the health. Otherwise Event gets its original severity back. Decide does
+// nothing if Event happened after untilMS on the boot clock.
+func (h *DeviceHealth) Decide(hasAction bool, untilMS int64) {
+	switch {
+	case h.Event == gpu.Fault{} || h.EventMS > untilMS:
+	case hasAction:
+		h.clearEventFault()
+	case h.Undecided != "":
+		h.Event.Severity, h.Undecided = h.Undecided, ""
+	}
 }

@@ -81,21 +81,6 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	return true
 }
 
-// clearEvent removes everything that events have reported.
-func (h *DeviceHealth) clearEvent() {
-	h.FinalEvent = gpu.Fault{}
-	h.SetNotices(eventSource)
-	h.clearEventFault()
-}
-
-// clearEventFault removes only the fault Event.
-func (h *DeviceHealth) clearEventFault() {
-	h.Event, h.EventMS, h.Undecided = gpu.Fault{}, 0, ""
-	if h.FinalEvent == (gpu.Fault{}) && len(h.Notices[eventSource]) == 0 {
-		h.Load = ""
-	}
-}
-
 // SetDriver stores the fault of the latest inventory. A reboot and a new load of the driver end everything that events
 // have reported. If the driver finds a lost device again, the device was reset, which ends the fault Event. The end of a
 // hang repairs nothing.
@@ -107,37 +92,6 @@ func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoad string) {
 		h.clearEventFault()
 	}
 	h.Driver = fault
-}
-
-// SetEvent stores the fault of an event at a time in ms on the boot clock, unless the fault of an earlier event is at
-// least as bad. hasAction says that the driver reports recovery actions for this GPU. Then the severity is gpu.Worn
-// until Decide is called: no run starts there, and the runs on the device go on.
-func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoad string, atMS int64, hasAction bool) {
-	h.enterLoad(driverLoad)
-	current := cmp.Or(h.Undecided, h.Event.Severity)
-	if !fault.Severity.IsWorseThan(current) {
-		if hasAction && h.Undecided != "" && h.Event.Reason != fault.Reason { // the driver has to judge the new event too
-			h.EventMS = atMS
-		}
-		return
-	}
-	h.Event, h.EventMS, h.Undecided = fault, atMS, ""
-	if hasAction {
-		h.Undecided, h.Event.Severity = fault.Severity, gpu.Worn
-	}
-}
-
-// Decide ends the wait that SetEvent has begun. If the driver reports a recovery action (hasAction), Decide removes
-// Event, because the action alone determines the health. Otherwise Event gets its original severity back. Decide does
-// nothing if Event happened after untilMS on the boot clock.
-func (h *DeviceHealth) Decide(hasAction bool, untilMS int64) {
-	switch {
-	case h.Event == gpu.Fault{} || h.EventMS > untilMS:
-	case hasAction:
-		h.clearEventFault()
-	case h.Undecided != "":
-		h.Event.Severity, h.Undecided = h.Undecided, ""
-	}
 }
 
 // WorstFault returns the fault with the most effect on runs; the zero value: the device is healthy.

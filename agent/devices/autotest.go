@@ -22,78 +22,6 @@ const (
 	maxRetestDelay = time.Hour
 )
 
-// whileVerifying is the fault of a device that runs can't use before the end of its test.
-var whileVerifying = gpu.Fault{Reason: gpu.ReasonVerifying,
-	Text: message.New("the GPU is being tested").
-		Advise("runs can start afterwards, without a load usually within seconds")}
-
-// backoff is a delay that doubles with each use.
-type backoff struct {
-	count int
-	until time.Duration // on the boot clock; 0: no delay has begun
-}
-
-func (b *backoff) begin(now time.Duration) {
-	b.until = now + min(minRetestDelay<<min(b.count, 10), maxRetestDelay)
-	b.count++
-}
-
-func (t *tester) isAutomatic() bool { return t.m.cfg.TestsAutomatically && t.m.cfg.Verifier != nil }
-
-// setDriver stores the boot of the host and the load of the driver, and suspends tests until the call of resume.
-func (t *tester) setDriver(load string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.driverLoad, t.isConfigured = load, false
-}
-
-// resume lets tests start, after the runtime has learnt the devices.
-func (t *tester) resume() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.isConfigured = true
-	retry.Notify(t.wake)
-}
-
-// refresh updates whether a device waits for a test.
-func (t *tester) refresh(device string) { t.m.updateHealth(device, func(*checkpoint.DeviceHealth) {}) }
-
-// withTests extends a change of the health of a device: the end of a fault and an order of the cluster request a test,
-// and AwaitedTest is set in the same change. The caller holds t.mu until the change is done.
-func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth)) func(*checkpoint.DeviceHealth) {
-	facts := t.factsOf(device)
-	order, hasOrder := t.orders[device]
-	return func(h *checkpoint.DeviceHealth) {
-		hadFault := h.HasHardwareFault()
-		change(h)
-		if hadFault && !h.HasHardwareFault() {
-			h.RequestTest()
-		}
-		if hasOrder && order.epoch != h.Test.Order && order.at <= t.m.host.Boottime() {
-			h.Test.Order = order.epoch
-			h.RequestTest()
-		}
-		h.AwaitedTest = gpu.Fault{}
-		if state := facts.state(h); (state == testDue || state == testRunning) && h.WorstFault() == (gpu.Fault{}) {
-			h.AwaitedTest = whileVerifying
-		}
-	}
-}
-
-// AwaitsTest returns a message if a run must wait for the test of one of its devices; empty: the run needn't wait.
-func (m *Manager) AwaitsTest(devices []model.DeviceAllocation) string {
-	t := &m.tester
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, a := range devices {
-		if d := m.findDevice(a.UUID); d != nil && t.stateOf(a.UUID).delaysRuns() {
-			retry.Notify(t.wake)
-			return d.NameOn(m.host.Name) + " is being tested; the run starts afterwards"
-		}
-	}
-	return ""
-}
-
 // run tests the devices that need a test, until ctx ends.
 func (t *tester) run(ctx context.Context) {
 	for t.isAutomatic() && ctx.Err() == nil {
@@ -196,4 +124,76 @@ func setUntested(h *checkpoint.DeviceHealth, cause string) {
 			Text: message.New("berth's test can't run, so runs get the GPU untested").
 				Advise("%s", cause)})
 	}
+}
+
+// whileVerifying is the fault of a device that runs can't use before the end of its test.
+var whileVerifying = gpu.Fault{Reason: gpu.ReasonVerifying,
+	Text: message.New("the GPU is being tested").
+		Advise("runs can start afterwards, without a load usually within seconds")}
+
+// backoff is a delay that doubles with each use.
+type backoff struct {
+	count int
+	until time.Duration // on the boot clock; 0: no delay has begun
+}
+
+func (b *backoff) begin(now time.Duration) {
+	b.until = now + min(minRetestDelay<<min(b.count, 10), maxRetestDelay)
+	b.count++
+}
+
+func (t *tester) isAutomatic() bool { return t.m.cfg.TestsAutomatically && t.m.cfg.Verifier != nil }
+
+// setDriver stores the boot of the host and the load of the driver, and suspends tests until the call of resume.
+func (t *tester) setDriver(load string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.driverLoad, t.isConfigured = load, false
+}
+
+// resume lets tests start, after the runtime has learnt the devices.
+func (t *tester) resume() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.isConfigured = true
+	retry.Notify(t.wake)
+}
+
+// refresh updates whether a device waits for a test.
+func (t *tester) refresh(device string) { t.m.updateHealth(device, func(*checkpoint.DeviceHealth) {}) }
+
+// withTests extends a change of the health of a device: the end of a fault and an order of the cluster request a test,
+// and AwaitedTest is set in the same change. The caller holds t.mu until the change is done.
+func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth)) func(*checkpoint.DeviceHealth) {
+	facts := t.factsOf(device)
+	order, hasOrder := t.orders[device]
+	return func(h *checkpoint.DeviceHealth) {
+		hadFault := h.HasHardwareFault()
+		change(h)
+		if hadFault && !h.HasHardwareFault() {
+			h.RequestTest()
+		}
+		if hasOrder && order.epoch != h.Test.Order && order.at <= t.m.host.Boottime() {
+			h.Test.Order = order.epoch
+			h.RequestTest()
+		}
+		h.AwaitedTest = gpu.Fault{}
+		if state := facts.state(h); (state == testDue || state == testRunning) && h.WorstFault() == (gpu.Fault{}) {
+			h.AwaitedTest = whileVerifying
+		}
+	}
+}
+
+// AwaitsTest returns a message if a run must wait for the test of one of its devices; empty: the run needn't wait.
+func (m *Manager) AwaitsTest(devices []model.DeviceAllocation) string {
+	t := &m.tester
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, a := range devices {
+		if d := m.findDevice(a.UUID); d != nil && t.stateOf(a.UUID).delaysRuns() {
+			retry.Notify(t.wake)
+			return d.NameOn(m.host.Name) + " is being tested; the run starts afterwards"
+		}
+	}
+	return ""
 }

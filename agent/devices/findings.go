@@ -12,6 +12,20 @@ import (
 	"berth/model/message"
 )
 
+// findings turns the readings of one GPU into a steady fault and steady notices. The key is the reason. All times are
+// on the boot clock.
+type findings map[string]*finding
+
+// finding is a fault or a notice that readings have shown.
+type finding struct {
+	isNotice        bool
+	reported        gpu.Fault // the zero value: not confirmed yet, or ended
+	isHeld          bool      // the finding is reported although a reading was without the finding
+	readings        int       // in a row with the finding, up to the latest reading
+	since, lastSeen time.Duration
+	history         flap.History
+}
+
 // If gpu.NeedsConfirmation is true, a finding counts only after confirmReadings readings in a row, which must span
 // confirmTime. While a run waits for its start, quickConfirmTime is enough for a fault.
 const (
@@ -34,20 +48,6 @@ const fabricStartTime = 5 * time.Minute
 var fabricStarting = gpu.Fault{Reason: gpu.ReasonFabricStarting,
 	Text: message.New("the switches between the GPUs aren't set up yet").
 		Advise("runs start when the fabric manager is ready")}
-
-// findings turns the readings of one GPU into a steady fault and steady notices. The key is the reason. All times are
-// on the boot clock.
-type findings map[string]*finding
-
-// finding is a fault or a notice that readings have shown.
-type finding struct {
-	isNotice        bool
-	reported        gpu.Fault // the zero value: not confirmed yet, or ended
-	isHeld          bool      // the finding is reported although a reading was without the finding
-	readings        int       // in a row with the finding, up to the latest reading
-	since, lastSeen time.Duration
-	history         flap.History
-}
 
 // newFindings returns the stored fault and notices as findings that need no new confirmation.
 func newFindings(fault gpu.Fault, notices []gpu.Notice) findings {

@@ -10,39 +10,6 @@ import (
 	"berth/model"
 )
 
-// recoveryActionDelay is the time that the driver may need after an error to recommend a recovery action.
-const recoveryActionDelay = 5 * time.Second
-
-// readRecoveryAction reads the recommended recovery action at once, and again after recoveryActionDelay, because the
-// driver may choose the action a moment after the event. Further events during this delay cause no additional read,
-// unless an event reports a new action.
-func (m *Manager) readRecoveryAction(event gpu.Event) {
-	isPlanned := m.isRecoveryReadPlanned.Swap(true)
-	if !isPlanned || event.HasNewAction {
-		m.host.CheckNow()
-	}
-	if !isPlanned {
-		time.AfterFunc(recoveryActionDelay, func() {
-			m.isRecoveryReadPlanned.Store(false)
-			m.host.CheckNow()
-		})
-	}
-}
-
-// hasRecoveryAction reports whether the driver has recommended a recovery action for the GPU of a device in the
-// latest measurements, or has said that no action is needed.
-func (m *Manager) hasRecoveryAction(device string) bool {
-	if inventory := m.inventory.Load(); inventory != nil {
-		device = inventory.GPUOf(device)
-	}
-	values, _ := m.host.Readings.Latest(device)
-	_, hasAction := values[gpu.RecoveryAction]
-	return hasAction
-}
-
-// driverLoad returns an id that changes when the host reboots or the GPU driver is loaded again.
-func (m *Manager) driverLoad() string { return m.host.BootID + "/" + m.cfg.GPU.Status().DriverLoad }
-
 func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHealth)) {
 	m.tester.mu.Lock()
 	defer m.tester.mu.Unlock()
@@ -60,6 +27,9 @@ func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHeal
 		m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{*report}})
 	}
 }
+
+// driverLoad returns an id that changes when the host reboots or the GPU driver is loaded again.
+func (m *Manager) driverLoad() string { return m.host.BootID + "/" + m.cfg.GPU.Status().DriverLoad }
 
 // UnansweredFor returns for how long a call to the driver has had no answer. The device may have been broken since then.
 func (m *Manager) UnansweredFor(device string) time.Duration { return m.cfg.GPU.UnansweredFor(device) }

@@ -2,8 +2,6 @@ package devices
 
 import (
 	"context"
-	"slices"
-	"strings"
 
 	"berth/agent/readings"
 	"berth/gpu"
@@ -38,8 +36,4 @@ func (h thermals) with(values map[gpu.Quantity]float64) thermals {
 		h.slowdown = "the driver has lowered its clocks because the power supply asked for that: check the power supply"
 	}
 	return h
-}
-
-func joinNotes(notes ...string) string {
-	return strings.Join(slices.DeleteFunc(notes, func(n string) bool { return n == "" }), "; ")
 }

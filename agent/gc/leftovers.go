@@ -4,15 +4,12 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"berth/agent/containerspec"
 	"berth/agent/locks"
-	"berth/model"
 )
 
 // removeLeftovers detaches networks, unmounts volumes and deletes temporary disks that no
@@ -93,34 +90,5 @@ func (c *Collector) repairNetworks(ctx context.Context) {
 	if len(missing) > 0 {
 		c.Log.Warn("missing rules of the containers' networks were restored; another program on this host removes them",
 			"missing", strings.Join(missing, ", "))
-	}
-}
-
-// deleteVolumes deletes volumes and reports the outcome. reported has the last
-// reported outcome of each volume.
-func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reported map[string]string) {
-	const deleted = "deleted"
-	maps.DeleteFunc(reported, func(id, _ string) bool { return !slices.Contains(volumes, id) })
-	for _, id := range volumes {
-		if reported[id] == deleted {
-			continue
-		}
-		outcome := deleted
-		if other := c.Locks.TryLock(volumeTask, locks.Volume(id)); other != "" {
-			outcome = "it is still in use by " + other
-		} else if err := c.Volumes.Remove(ctx, id); err != nil {
-			outcome = "it can't be deleted yet, which is tried again: " + err.Error()
-			c.warn("a volume can't be deleted; it will be tried again", err, "volume", id)
-		}
-		c.unlock(volumeTask)
-		if ctx.Err() != nil || reported[id] == outcome {
-			continue
-		}
-		reported[id] = outcome
-		report := model.VolumeReport{ID: id, Deleted: outcome == deleted}
-		if !report.Deleted {
-			report.Message = outcome
-		}
-		c.Report(model.Report{Volumes: []model.VolumeReport{report}})
 	}
 }

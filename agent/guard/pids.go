@@ -70,16 +70,3 @@ func readPids(dir string) ([]int, error) {
 	}
 	return pids, ignoreGone(err)
 }
-
-// writeNotice opens the file without following symbolic links and without blocking
-// on a pipe, because the container may have created either.
-func (hostProcesses) writeNotice(path, text string) error {
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0o644) // #nosec G302 -- users read it
-	if err != nil {
-		return err
-	}
-	if _, err = file.WriteString(text); err == nil {
-		err = file.Truncate(int64(len(text))) // after the write, so that the file needs no new space on a full disk
-	}
-	return errors.Join(err, file.Close())
-}

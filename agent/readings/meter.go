@@ -18,6 +18,29 @@ import (
 	"berth/runtime"
 )
 
+// Meter measures the GPUs and the running containers of a host, and stores the values. All methods are safe for
+// concurrent use.
+type Meter struct {
+	cfg    Config
+	store  *Store
+	latest atomic.Pointer[deviceReadings] // nil: not measured yet
+}
+
+// Config configures a Meter. All fields are required.
+type Config struct {
+	GPU     gpu.Driver
+	Usage   func(ctx context.Context, run string) (runtime.Usage, error) // of the container of a run
+	Holders func(device string) []string                                 // returns the runs that hold a device
+	Running func() []Running                                             // returns the runs with a running container
+	Log     *slog.Logger
+}
+
+// Running is a run with a running container.
+type Running struct {
+	*model.Assignment
+	Started time.Time // of its process; zero: unknown
+}
+
 // idleUtilization is the highest utilization of an idle GPU.
 const idleUtilization = 0.01
 
@@ -38,29 +61,6 @@ type idlePeriod struct {
 type cpuTime struct {
 	used time.Duration
 	at   time.Time
-}
-
-// Config configures a Meter. All fields are required.
-type Config struct {
-	GPU     gpu.Driver
-	Usage   func(ctx context.Context, run string) (runtime.Usage, error) // of the container of a run
-	Holders func(device string) []string                                 // returns the runs that hold a device
-	Running func() []Running                                             // returns the runs with a running container
-	Log     *slog.Logger
-}
-
-// Running is a run with a running container.
-type Running struct {
-	*model.Assignment
-	Started time.Time // of its process; zero: unknown
-}
-
-// Meter measures the GPUs and the running containers of a host, and stores the values. All methods are safe for
-// concurrent use.
-type Meter struct {
-	cfg    Config
-	store  *Store
-	latest atomic.Pointer[deviceReadings] // nil: not measured yet
 }
 
 // NewMeter returns a Meter.

@@ -7,10 +7,8 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"regexp"
 	goruntime "runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -196,35 +194,3 @@ func (c *child) failure() error {
 	defer c.mu.Unlock()
 	return c.failureReason
 }
-
-// stderrTail keeps the first and the last bytes that the child writes to stderr. They are read only after
-// exec.Cmd.Wait, which waits for the last write.
-type stderrTail struct{ first, last []byte }
-
-const maxStderr = 1024
-
-// Write never fails.
-func (c *stderrTail) Write(p []byte) (int, error) {
-	c.first = append(c.first, p[:min(len(p), maxStderr-len(c.first))]...)
-	c.last = append(c.last, p...)
-	c.last = c.last[max(0, len(c.last)-maxStderr):]
-	return len(p), nil
-}
-
-// summary returns ": " and the first line of a Go crash report, or else ": " and the last line of stderr. The result is
-// empty if stderr is empty.
-func (c *stderrTail) summary() string {
-	for line := range strings.Lines(string(c.first)) {
-		if crashLine.MatchString(line) {
-			return ": " + strings.TrimSpace(line)
-		}
-	}
-	lines := strings.Split(strings.TrimSpace(string(c.last)), "\n")
-	if last := lines[len(lines)-1]; last != "" {
-		return ": " + last
-	}
-	return ""
-}
-
-// crashLine matches the first line of a Go crash report.
-var crashLine = regexp.MustCompile(`^(SIG[A-Z]+|fatal error|panic): `)

@@ -9,9 +9,7 @@ package nvml
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -110,117 +108,6 @@ func NewDriver(cfg Config) *Driver {
 		devices:   devices{knownDevices: readKnown(&cfg), failed: map[int]*failedGPU{}, seen: map[string]bool{}},
 	}
 }
-
-// Inventory lists the devices in the driver's order, MIG devices after their GPU. Devices
-// that the driver has lost stay in the list.
-func (d *Driver) Inventory(ctx context.Context) (gpu.Inventory, error) {
-	if err := ctx.Err(); err != nil {
-		return gpu.Inventory{}, err
-	}
-	inventory := noDriver()
-	if Detect(d.cfg.Root).Loaded {
-		var err error
-		if inventory, err = d.listDevices(ctx); err != nil {
-			return gpu.Inventory{}, err
-		}
-	}
-	inventory.Select(d.cfg.Include, d.cfg.Exclude)
-	return inventory, nil
-}
-
-// listDevices returns all devices that the driver lists or has listed. If the driver needs
-// longer than CallTimeout, the result is the previous list, and the listing continues in the background.
-func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
-	listed, err := d.startListing()
-	if err != nil {
-		return gpu.Inventory{}, err
-	}
-	wait, _ := d.answerWait()
-	select {
-	case <-listed:
-	case <-time.After(wait):
-	case <-d.closed:
-		return gpu.Inventory{}, errClosed
-	case <-ctx.Done():
-		return gpu.Inventory{}, ctx.Err()
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.judgeHungGPUs()
-	// With a slow driver only the GPUs wait for the first list, and not the whole node.
-	if !d.devices.isListed && d.devices.driverFault == (gpu.Fault{}) && !d.isSlow() {
-		return gpu.Inventory{}, errStarting
-	}
-	return d.devices.inventory(Detect(d.cfg.Root).Version), nil
-}
-
-// startListing starts updateDevices in a goroutine, unless a call is in progress. The
-// channel is closed at the end of the call.
-func (d *Driver) startListing() (<-chan struct{}, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.isClosed() {
-		return nil, errClosed
-	}
-	if d.listing == nil {
-		listed := make(chan struct{})
-		d.listing, d.slow.listingBegan = listed, time.Now()
-		d.calls.Go(func() {
-			d.updateDevices()
-			d.mu.Lock()
-			defer d.mu.Unlock()
-			d.listing = nil
-			close(listed)
-		})
-	}
-	return d.listing, nil
-}
-
-// updateDevices requests a list of the devices from the child, stores the list, and starts
-// the probes of failed GPUs that are due.
-func (d *Driver) updateDevices() {
-	select {
-	case d.callSlot <- struct{}{}:
-		defer func() { <-d.callSlot }()
-	case <-d.closed:
-		return
-	}
-	for d.requestList() { // a second list follows if the GPUs were renumbered
-	}
-}
-
-// requestList is a single attempt of updateDevices. The result is true if the GPUs were renumbered, so that a new child
-// must list the devices again.
-func (d *Driver) requestList() (again bool) {
-	c, result, err := d.request(methodInventory, nil)
-	var reply inventoryReply
-	if err == nil {
-		err = json.Unmarshal(result, &reply)
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	switch {
-	case err == nil && c == d.child: // the answer of a replaced child is out of date
-		c.hasListed = true
-		if d.devices.update(&reply) {
-			d.replaceChild()
-			return true
-		}
-		d.endDriverFault(c)
-		d.saveKnown()
-	case errors.Is(err, gpu.ErrResetting):
-	case err != nil:
-		d.judgeListError(c, err)
-	}
-	d.startProbes()
-	return false
-}
-
-// errStarting has no numbers that change with time; see gpu.ErrStarting.
-var errStarting = fmt.Errorf("%w, which takes some seconds for each GPU without persistence mode: "+
-	"systemctl enable --now nvidia-persistenced makes that faster", gpu.ErrStarting)
-
-var slowStartText = withKernelLogAdvice("the driver is initialising the GPUs, and answers so slowly that this can take many minutes")
 
 // Readings returns the readings of all GPUs and MIG devices.
 func (d *Driver) Readings(ctx context.Context) ([]gpu.Reading, error) {

@@ -10,6 +10,64 @@ import (
 	"berth/gpu"
 )
 
+// readings returns the readings of all devices.
+func (s *server) readings(p *progress) ([]gpu.Reading, error) {
+	devices, err := s.listOnce(p)
+	if err != nil {
+		return nil, err
+	}
+	s.validateInfoROMs(devices, p, time.Now)
+	s.checks.fabricManager.isCurrent = false
+	return readEachDevice(s, p, s.readingOf)
+}
+
+// checkCache has the values that the child can't read with each reading.
+type checkCache struct {
+	infoROMs      map[string]infoROMResult // by UUID
+	workingWidths map[string]int           // by UUID: PCIe lanes when the GPU last worked
+	fabricManager fabricManager
+}
+
+// readingOf reads all values of a device. The result is empty if the device is lost or has no values.
+func (s *server) readingOf(d *device) []gpu.Reading {
+	v := values{}
+	if ret := s.readMemory(d, v); ret != nvml.SUCCESS && ret != nvml.ERROR_NOT_SUPPORTED {
+		return nil
+	}
+	if d.info.Parent == "" { // a MIG device has only its memory
+		for _, r := range metricReaders {
+			if s.lib.has(r.symbol) && isLost(r.read(d.Device, v)) {
+				return nil
+			}
+		}
+		s.readThrottling(d, v)
+		s.readChecks(d, v)
+	}
+	if len(v) == 0 {
+		return nil
+	}
+	for q, value := range v {
+		if math.IsNaN(value) || math.IsInf(value, 0) {
+			v[q] = -1 // impossible too, and JSON can encode the number
+		}
+	}
+	return []gpu.Reading{{UUID: d.info.UUID, At: time.Now(), Values: v}}
+}
+
+// readChecks reads the settings, the connections and the wear of a GPU.
+func (s *server) readChecks(d *device, v values) {
+	for _, r := range checkReaders {
+		if s.lib.has(r.symbol) {
+			_ = r.read(d.Device, v) // a value that can't be read is left out
+		}
+	}
+	if result := s.checks.infoROMs[d.info.UUID]; result.isKnown {
+		v[gpu.InfoROMCorrupt] = boolValue(result.isCorrupt)
+	}
+	s.readPCIeWidth(d, v)
+	s.readFabric(d, v)
+}
+
 // metricReader reads quantities with one NVML function.
 type metricReader struct {
 	symbol string
@@ -69,6 +127,36 @@ var metricReaders = []metricReader{
 	{"nvmlDeviceGetFieldValues", readLinkErrors},
 }
 
+// checkReaders read the settings and the wear of a GPU.
+var checkReaders = []metricReader{
+	{"nvmlDeviceGetComputeMode", func(d nvml.Device, v values) nvml.Return {
+		mode, ret := d.GetComputeMode()
+		v.set(gpu.ComputeMode, float64(mode), ret)
+		return ret
+	}},
+	{"nvmlDeviceGetEccMode", func(d nvml.Device, v values) nvml.Return {
+		current, next, ret := d.GetEccMode()
+		v.set(gpu.ECCMode, boolValue(current == nvml.FEATURE_ENABLED), ret)
+		v.set(gpu.NextECCMode, boolValue(next == nvml.FEATURE_ENABLED), ret)
+		return ret
+	}},
+	{"nvmlDeviceGetSramEccErrorStatus", func(d nvml.Device, v values) nvml.Return {
+		status, ret := d.GetSramEccErrorStatus()
+		v.set(gpu.SRAMLimitExceeded, float64(status.BThresholdExceeded), ret)
+		return ret
+	}},
+	{"nvmlDeviceGetRepairStatus", func(d nvml.Device, v values) nvml.Return {
+		status, ret := d.GetRepairStatus()
+		v.set(gpu.RepairPending, float64(status.BChannelRepairPending|status.BTpcRepairPending), ret)
+		return ret
+	}},
+	{"nvmlDeviceGetUnrepairableMemoryFlag_v1", func(d nvml.Device, v values) nvml.Return {
+		status, ret := d.GetUnrepairableMemoryFlag_v1()
+		v.set(gpu.MemoryUnrepairable, float64(status.BUnrepairableMemory), ret)
+		return ret
+	}},
+}
+
 // readValue returns the reader of a single quantity. unit is the unit of the function's result.
 func readValue[T int | uint32 | uint64](symbol string, read func(nvml.Device) (T, nvml.Return), q gpu.Quantity, unit float64) metricReader {
 	return metricReader{symbol, func(d nvml.Device, v values) nvml.Return {
@@ -91,32 +179,6 @@ func (s *server) usedMemoryOf(d *device) []gpu.MemoryUse {
 		return nil
 	}
 	return []gpu.MemoryUse{{UUID: d.info.UUID, UsedMiB: int64(v[gpu.MemoryUsed] / mib)}}
-}
-
-// readingOf reads all values of a device. The result is empty if the device is lost or has no values.
-func (s *server) readingOf(d *device) []gpu.Reading {
-	v := values{}
-	if ret := s.readMemory(d, v); ret != nvml.SUCCESS && ret != nvml.ERROR_NOT_SUPPORTED {
-		return nil
-	}
-	if d.info.Parent == "" { // a MIG device has only its memory
-		for _, r := range metricReaders {
-			if s.lib.has(r.symbol) && isLost(r.read(d.Device, v)) {
-				return nil
-			}
-		}
-		s.readThrottling(d, v)
-		s.readChecks(d, v)
-	}
-	if len(v) == 0 {
-		return nil
-	}
-	for q, value := range v {
-		if math.IsNaN(value) || math.IsInf(value, 0) {
-			v[q] = -1 // impossible too, and JSON can encode the number
-		}
-	}
-	return []gpu.Reading{{UUID: d.info.UUID, At: time.Now(), Values: v}}
 }
 
 // readMemory prefers GetMemoryInfo_v2, which doesn't count the driver's reserved
@@ -195,4 +257,13 @@ func boolValue(b bool) float64 {
 		return 1
 	}
 	return 0
+}
+
+// withEntry sets an entry of a map that may be nil.
+func withEntry[V any](m map[string]V, key string, value V) map[string]V {
+	if m == nil {
+		m = map[string]V{}
+	}
+	m[key] = value
+	return m
 }

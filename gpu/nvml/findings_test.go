@@ -1,15 +1,9 @@
 package nvml
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/NVIDIA/go-nvml/pkg/nvml"
-
-	"berth/gpu"
 )
 
 // findingsOf returns severity and reason of the fault of the first GPU, the reasons of its notices, and all messages.
@@ -106,66 +100,4 @@ func TestFabricManagerOfOlderGPUs(t *testing.T) {
 	check("another process has its number", "fabric_down")
 	s.control("capability=9")
 	check("a newer GPU that uses no fabric", "")
-}
-
-func TestWidthOfThePCIeLink(t *testing.T) {
-	s := newStub(t, "new")
-	s.control()
-	d := s.open()
-	check := func(keys, want string) {
-		t.Helper()
-		s.control(strings.Fields(keys)...)
-		if got, _ := findingsOf(t, d); got != want {
-			t.Errorf("%s: %q, want %q", keys, got, want)
-		}
-	}
-	check("pcie_width=16", "")
-	check("pcie_width=2 pstate=8", "")
-	check("pcie_width=8 pstate=2", "+pcie_narrow")
-	check("pcie_width=2 pstate=8", "+pcie_narrow") // the notice doesn't come and go with the load
-
-	port := filepath.Join(s.root, "sys/devices/pci0000:00/0000:00:01.0")
-	s.write(filepath.Join(port, "0000:07:00.0/max_link_width"), "16\n")
-	s.write(filepath.Join(port, "max_link_width"), "8\n")
-	s.write(filepath.Join(s.root, "sys/bus/pci/devices/other"), "")
-	if err := os.Symlink(filepath.Join(port, "0000:07:00.0"), pciDir(s.root, "00000000:07:00.0")); err != nil {
-		t.Fatal(err)
-	}
-	check("pcie_width=8", "")
-	check("pcie_width=4", "+pcie_narrow")
-}
-
-// slowInfoROM is a GPU whose validation takes two seconds on a clock of the test.
-type slowInfoROM struct {
-	nvml.Device
-	now   *time.Time
-	calls *int
-	ret   nvml.Return
-}
-
-func (g slowInfoROM) ValidateInforom() nvml.Return {
-	*g.now, *g.calls = g.now.Add(2*time.Second), *g.calls+1
-	return g.ret
-}
-
-func TestInfoROMIsValidatedRarely(t *testing.T) {
-	now, calls := time.Unix(1, 0), 0
-	s := serverWith("nvmlDeviceValidateInforom")
-	s.out = new(strings.Builder)
-	devices := []*device{
-		{Device: slowInfoROM{now: &now, calls: &calls}, info: gpu.Info{UUID: "good"}},
-		{Device: slowInfoROM{now: &now, calls: &calls, ret: nvml.ERROR_CORRUPTED_INFOROM}, info: gpu.Info{UUID: "corrupt"}},
-	}
-	for i, step := range []struct {
-		wait time.Duration
-		want int
-	}{{0, 1}, {0, 2}, {0, 2}, {corruptInfoROMInterval, 3}, {0, 3}, {infoROMInterval, 4}, {0, 5}} {
-		now = now.Add(step.wait)
-		p := &progress{server: s}
-		s.validateInfoROMs(devices, p, func() time.Time { return now })
-		p.endGPUCalls()
-		if calls != step.want {
-			t.Fatalf("request %d: %d validations, want %d", i, calls, step.want)
-		}
-	}
 }

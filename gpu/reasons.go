@@ -39,19 +39,40 @@ func NeedsConfirmation(reason string) bool {
 	}, reason)
 }
 
-// ReasonExclusiveProcess is the reason of the notice of a GPU that only one process at a time can use.
-const ReasonExclusiveProcess = "exclusive_process"
+// Reasons of problems for which IsIntended is true.
+const (
+	ReasonUnusable   = "unusable"
+	ReasonBlocked    = "blocked"
+	ReasonUnaccepted = "unaccepted"
+)
 
-// IsExclusive reports whether only one process at a time can use the device, so that runs can't share the device.
-func (d *Device) IsExclusive() bool {
-	return slices.ContainsFunc(d.Notices, func(n Notice) bool { return n.Reason == ReasonExclusiveProcess })
+// ReasonMissing is the reason of the fault of a device that the driver doesn't list any more.
+const ReasonMissing = "missing"
+
+// ReasonHeldByOther is the reason of the fault of a device that a process outside of berth uses.
+const ReasonHeldByOther = "held_by_other"
+
+// IsIntended reports whether the problem of a device needs no warning. Either an operator has caused the problem, for
+// example with MIG mode or the node's configuration, or there is a warning already: about a drain, about a quarantined
+// container that uses the device, or about hardware that isn't accepted. The reasons of IsRoutine are normal too.
+func (f Fault) IsIntended() bool {
+	return f.Reason == ReasonUnusable || f.Reason == ReasonBlocked || f.Reason == ReasonUnaccepted || IsRoutine(f.Reason) || f.Reason == ReasonDrained
 }
 
-// Outranks reports whether a fault has more effect on runs than another fault. A fault that stops all programs outranks
-// the faults that on_fault = "observe" lets runs ignore, unless the device is broken.
-func (f Fault) Outranks(other Fault) bool {
-	if f.StopsAllPrograms() != other.StopsAllPrograms() && !f.Severity.IsBroken() && !other.Severity.IsBroken() {
-		return f.StopsAllPrograms()
-	}
-	return f.Severity.IsWorseThan(other.Severity)
+// IsRoutine reports whether the reason of a fault stands for a normal wait, which causes no event and no warning.
+func IsRoutine(reason string) bool {
+	return reason == ReasonVerifying || reason == ReasonLinksStarting || reason == ReasonFabricStarting
+}
+
+// Reasons of faults for which IsAbsence is true.
+const (
+	ReasonLost               = "lost"
+	ReasonUnresponsive       = "unresponsive"
+	ReasonDriverUnresponsive = "driver_unresponsive" // for all devices of the host
+)
+
+// IsAbsence reports whether the driver has no access to the device. Such a fault ends when
+// the driver answers for the device again.
+func (f Fault) IsAbsence() bool {
+	return f.Reason == ReasonLost || f.Reason == ReasonUnresponsive || f.Reason == ReasonDriverUnresponsive
 }

@@ -1,109 +1,9 @@
-// Package gpu defines GPU devices, their types, links, health and holders. Package
-// gpu/nvml has the devices of NVIDIA, package gpu/simulated simulates devices, and package
-// gpu/gputest has a fake and a conformance suite for Driver.
 package gpu
 
 import (
 	"time"
 
 	"berth/model/message"
-)
-
-// MilliPerDevice is a whole device, in thousandths. The GPU shares on one device add up to at most this.
-const MilliPerDevice = 1000
-
-// Inventory has all devices of a host and their links.
-type Inventory struct {
-	Source        string `json:"source" cbor:"1,keyasint"`                                    // which Driver lists the devices: "nvml", "simulated" or "none"
-	DriverVersion string `json:"driver_version,omitempty" cbor:"2,keyasint,omitempty"`        // such as "550.54.15"
-	CUDAVersion   string `json:"cuda_version,omitempty" cbor:"3,keyasint,omitempty"`          // such as "12.4"
-	Message       string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"` // for people: why there are no devices, or what is missing
-	Devices       []Info `json:"devices" cbor:"5,keyasint" max:"devices"`
-	Links         []Link `json:"links,omitempty" cbor:"6,keyasint,omitempty" max:"links"`
-	// Sliceable has the GPUs on which this host makes MIG slices when runs ask for them.
-	Sliceable []SliceableGPU `json:"sliceable,omitempty" cbor:"7,keyasint,omitempty" max:"sliceable"`
-	// Faults has the devices that don't work now, by UUID. The agent reports them as the
-	// health of the devices.
-	Faults map[string]Fault `json:"-" cbor:"-"`
-	// NVLinks has the state of the links of each GPU, by UUID. A GPU whose links don't matter or are off on purpose is
-	// missing: the only GPU of a host, or a GPU in MIG mode.
-	NVLinks map[string]NVLinks `json:"-" cbor:"-"`
-}
-
-// GPUIndex returns the index of the GPU of a device; -1: the device isn't listed.
-func (i *Inventory) GPUIndex(uuid string) int {
-	uuid = i.GPUOf(uuid)
-	for _, d := range i.Devices {
-		if d.UUID == uuid {
-			return d.Index
-		}
-	}
-	return -1
-}
-
-// GPUOf returns the UUID of the GPU to which a MIG device belongs. For a GPU, the result is its own UUID.
-func (i *Inventory) GPUOf(uuid string) string {
-	for _, d := range i.Devices {
-		if d.UUID == uuid && d.Parent != "" {
-			return d.Parent
-		}
-	}
-	return uuid
-}
-
-// Info describes the hardware of one device.
-type Info struct {
-	UUID      string `json:"uuid" cbor:"1,keyasint" doc:"GPU-… or MIG-…"`
-	Index     int    `json:"index" cbor:"2,keyasint" doc:"as the tools of the vendor show it; it can change at every boot"`
-	Minor     int64  `json:"minor" cbor:"3,keyasint" doc:"minor number of the device node"`
-	Model     string `json:"model" cbor:"4,keyasint" doc:"name from the driver, such as NVIDIA A100-SXM4-80GB"`
-	Type      string `json:"type" cbor:"5,keyasint" doc:"name for requests and prices; of a MIG device it ends with -MIG-PROFILE"`
-	Vendor    string `json:"vendor" cbor:"6,keyasint" doc:"such as NVIDIA"`
-	MemoryMiB int64  `json:"memory_mib" cbor:"7,keyasint" max:"capacity"`
-	PCIBusID  string `json:"pci_bus_id,omitempty" cbor:"8,keyasint,omitempty" doc:"such as 00000000:07:00.0"`
-	NUMANode  int    `json:"numa_node" cbor:"9,keyasint" doc:"-1: unknown"`
-	Parent    string `json:"parent,omitempty" cbor:"10,keyasint,omitempty" doc:"of a MIG device: UUID of its GPU"`
-	Profile   string `json:"profile,omitempty" cbor:"11,keyasint,omitempty" doc:"of a MIG device, such as 3g.40gb"`
-	Simulated bool   `json:"simulated,omitempty" cbor:"12,keyasint,omitempty"`
-	// Capability is the CUDA compute capability, such as "8.0".
-	Capability string `json:"cuda_compute_capability,omitempty" cbor:"13,keyasint,omitempty"`
-	// Unusable is the reason why runs can't use a listed device: MIG is enabled,
-	// the driver has lost the device, or the configuration excludes it. Empty:
-	// usable.
-	Unusable       string `json:"unusable,omitempty" cbor:"14,keyasint,omitempty" max:"name"`
-	UnusableAdvice string `json:"unusable_advice,omitempty" cbor:"16,keyasint,omitempty"`
-	// MIGStart is the first memory slice of a MIG device on a GPU in Inventory.Sliceable.
-	MIGStart int `json:"mig_start,omitempty" cbor:"15,keyasint,omitempty" max:"slices"`
-	// Board is empty for a MIG device.
-	Board Board `json:"board,omitzero" cbor:"470,keyasint,omitzero"`
-}
-
-// Board identifies the board of a GPU for its vendor. Values that the driver doesn't give are empty.
-type Board struct {
-	Serial     string `json:"serial,omitempty" cbor:"1,keyasint,omitempty" max:"board" doc:"serial number on the label of the board; most consumer cards have none, and the GPUs of one board have the same"`
-	PartNumber string `json:"part_number,omitempty" cbor:"2,keyasint,omitempty" max:"board"`
-	Firmware   string `json:"firmware,omitempty" cbor:"3,keyasint,omitempty" max:"board" doc:"version of the VBIOS"`
-}
-
-// Link describes the connection of two devices of a host.
-type Link struct {
-	A      string   `json:"a" cbor:"1,keyasint" doc:"the smaller UUID"`
-	B      string   `json:"b" cbor:"2,keyasint"`
-	NVLink int      `json:"nvlink" cbor:"3,keyasint" max:"capacity" doc:"number of NVLinks"`
-	PCIe   PCIeLink `json:"pcie,omitempty" cbor:"4,keyasint" doc:"absent: unknown"`
-}
-
-// PCIeLink is the closest common ancestor of two devices in the PCIe topology.
-type PCIeLink string
-
-// The PCIe links, closest first.
-const (
-	LinkBoard       PCIeLink = "board"
-	LinkSwitch      PCIeLink = "switch"
-	LinkMultiSwitch PCIeLink = "multi_switch"
-	LinkHostBridge  PCIeLink = "host_bridge"
-	LinkCPU         PCIeLink = "cpu"
-	LinkSystem      PCIeLink = "system"
 )
 
 // Device is a device in the state of the cluster.
@@ -243,3 +143,6 @@ func (d *Device) DeriveState() State {
 	}
 	return state
 }
+
+// MilliPerDevice is a whole device, in thousandths. The GPU shares on one device add up to at most this.
+const MilliPerDevice = 1000

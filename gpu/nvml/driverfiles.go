@@ -16,22 +16,6 @@ import (
 	"berth/model/message"
 )
 
-// fixedVersion is a stub of NVML for nvcdi. The stub knows only the driver version. Any other
-// call panics, so that nvcdi never loads the real library.
-type fixedVersion struct {
-	nvml.Interface
-	version string
-}
-
-// Init does nothing.
-func (fixedVersion) Init() nvml.Return { return nvml.SUCCESS }
-
-// Shutdown does nothing.
-func (fixedVersion) Shutdown() nvml.Return { return nvml.SUCCESS }
-
-// SystemGetDriverVersion returns the known version.
-func (k fixedVersion) SystemGetDriverVersion() (string, nvml.Return) { return k.version, nvml.SUCCESS }
-
 // discoverFiles returns the driver's libraries, programs and firmware below root,
 // as found by NVIDIA's container toolkit. Hooks and sockets are excluded. problem
 // says why CUDA can't work in containers, and what to do; empty: CUDA works.
@@ -101,6 +85,22 @@ func findFiles(root, version string) (found []gpu.DriverFile) {
 	}
 	return found
 }
+
+// fixedVersion is a stub of NVML for nvcdi. The stub knows only the driver version. Any other
+// call panics, so that nvcdi never loads the real library.
+type fixedVersion struct {
+	nvml.Interface
+	version string
+}
+
+// Init does nothing.
+func (fixedVersion) Init() nvml.Return { return nvml.SUCCESS }
+
+// Shutdown does nothing.
+func (fixedVersion) Shutdown() nvml.Return { return nvml.SUCCESS }
+
+// SystemGetDriverVersion returns the known version.
+func (k fixedVersion) SystemGetDriverVersion() (string, nvml.Return) { return k.version, nvml.SUCCESS }
 
 // containerMounts returns the mounts of a file. A library is mounted under its
 // soname, because the container has neither a symlink nor an entry in ld.so.cache for the library.

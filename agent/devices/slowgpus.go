@@ -1,0 +1,78 @@
+package devices
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+
+	"berth/agent/checkpoint"
+	"berth/gpu"
+	"berth/model/message"
+)
+
+// slowRatio is the share of the expected speed below which a GPU is slow. Equal GPUs differ by about a tenth.
+const slowRatio = 0.65
+
+// findSlowGPUs returns a message for each GPU that is slow. A GPU that seems slow is measured again alone, because GPUs
+// share PCIe switches, and because only the test of a single GPU runs on the NUMA node of the GPU.
+func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.Verification) map[string]message.Text {
+	messages := map[string]message.Text{}
+	for _, uuid := range slices.Sorted(maps.Keys(results)) {
+		if t.describeSlowness(uuid, results).Message == "" {
+			continue
+		}
+		if alone, err := t.runTest(ctx, []string{uuid}, 0); err == nil {
+			r, again := results[uuid], alone[uuid]
+			r.Compute, r.ToDevice, r.FromDevice = max(r.Compute, again.Compute), max(r.ToDevice, again.ToDevice), max(r.FromDevice, again.FromDevice)
+			results[uuid] = r
+			messages[uuid] = t.describeSlowness(uuid, results)
+		}
+	}
+	return messages
+}
+
+func speedsOf(r gpu.Verification) checkpoint.Speeds {
+	return checkpoint.Speeds{r.Compute, r.ToDevice, r.FromDevice}
+}
+
+// describeSlowness compares the result of a GPU with the other GPUs of its type, and with the GPU's best result. The text
+// is empty unless the GPU is slow. MIG slices aren't judged, because slices share the link and the power of their GPU.
+func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verification) message.Text {
+	d, own := t.m.findDevice(uuid), t.m.host.Checkpoint.Health(uuid).Test
+	if d == nil || d.Parent != "" {
+		return message.Text{}
+	}
+	for i, speed := range speedsOf(results[uuid]) {
+		expected, than := own.Best[i], "its earlier speed"
+		if usual := t.usualSpeed(d, i, results); !own.IsSpeedAccepted && usual > expected {
+			expected, than = usual, "the speed of the other GPUs of its type"
+		}
+		if ratio := float64(speed) / float64(expected); speed > 0 && ratio < slowRatio {
+			work, advice := "computes", "check its cooling, clocks and power limit"
+			if i > 0 {
+				work, advice = "copies data", "check its seat and the lanes of its PCIe slot"
+			}
+			return message.New("the GPU %s at about %.0f %% of %s", work, 10*max(1, math.Round(10*ratio)), than).
+				AdviseFromTable(advice).Also("if this speed is normal: `berth device clear %s`", uuid)
+		}
+	}
+	return message.Text{}
+}
+
+// usualSpeed returns the median of the best results of the other GPUs of the same type; 0: there are none. kind is an
+// index of checkpoint.Speeds.
+func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Verification) int64 {
+	var speeds []int64
+	for _, other := range t.m.inventory.Load().Devices {
+		best := max(t.m.host.Checkpoint.Health(other.UUID).Test.Best[kind], speedsOf(results[other.UUID])[kind])
+		if other.Type == d.Type && other.UUID != d.UUID && best > 0 {
+			speeds = append(speeds, best)
+		}
+	}
+	if len(speeds) == 0 {
+		return 0
+	}
+	slices.Sort(speeds)
+	return speeds[len(speeds)/2]
+}

@@ -1,0 +1,36 @@
+package agent
+
+import (
+	"berth/agent/containerspec"
+	"berth/model"
+)
+
+// hasDisplacedContainer reports whether the container was created before a restore of the cluster, and the restored
+// cluster has placed the same run again. The run can't have a second container.
+func (in *input) hasDisplacedContainer() bool {
+	if in.assignment == nil || in.container == nil {
+		return false
+	}
+	placement, err := containerspec.ParseLabels(in.container)
+	return err == nil && placement.Epoch.Incarnation < in.assignment.Epoch.Incarnation
+}
+
+// stepDisplaced ends the run but leaves its container alone. The container becomes an orphan (a container without an
+// assignment) once the cluster has recorded the end.
+func stepDisplaced(in input) action {
+	p, a := &in.progress, in.assignment
+	switch {
+	case !a.Phase.IsTerminal() && !p.endSent:
+		return action{do: doReportEnd, end: newEndReport(a, model.PhaseFailed, reasonDisplaced,
+			"the node still has a container of this run from before the restore, which is left alone; `berth node orphans` shows it")}
+	case a.Phase.IsTerminal() && a.Unreleased && !p.release.isDone:
+		return action{do: doReleaseUnstarted}
+	}
+	return action{do: doNothing}
+}
+
+// releaseUnstarted releases the devices of a run that never used them.
+func (w *worker) releaseUnstarted(in input) {
+	w.progress.release.isDone = true
+	w.agent.reports.Add(model.Report{Released: releasesOf(w.run, in.assignment.Epoch, in.assignment.Devices)})
+}

@@ -1,0 +1,212 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"berth/agent/checkpoint"
+	"berth/agent/guard"
+	"berth/internal/retry"
+	"berth/runtime"
+)
+
+// Guard ends runs at their deadline, even while this process is paused or dead. Its
+// implementation is guard.Client. After a nil error of Set or Stop the deadline is
+// stored.
+type Guard interface {
+	// Set stores a deadline. The error is guard.ErrEarlier if the guard has a later
+	// deadline for the same run.
+	Set(ctx context.Context, d guard.Deadline) error
+	// Stop stores a deadline, even if the stored deadline is later.
+	Stop(ctx context.Context, d guard.Deadline) error
+	// Clear removes the deadline of a run, if there is one.
+	Clear(ctx context.Context, run string) error
+	// List returns the stored deadlines with their outcome.
+	List(ctx context.Context) ([]guard.Entry, error)
+}
+
+// maxGuardQueries is the number of failed queries after which the agent reports the end of a run without knowing
+// whether the guard has ended the run.
+const maxGuardQueries = 5
+
+// graceSlack is the delay between the end of a run's grace period and the guard's SIGKILL. The agent normally kills the
+// run first.
+const graceSlack = time.Second
+
+// setDeadline stores the deadline of the run with the guard and then in the checkpoint. An error means that the
+// checkpoint can't be written.
+func (w *worker) setDeadline(ctx context.Context, in input) error {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	a, p := w.agent, &w.progress
+	next := p.lifecycle
+	if next.StartedMS == 0 {
+		next.BootID = a.cfg.BootID
+	}
+	next.Lease, next.Max = in.wantedDeadlines()
+	err := w.sendDeadline(ctx, in, &next)
+	if errors.Is(err, guard.ErrEarlier) { // the lease was extended before a restore or a crash of this agent
+		var entry *guard.Entry
+		if entry, err = a.guardEntry(ctx, w.run); entry != nil {
+			next.Lease = checkpoint.Deadline{Term: entry.Term, Kill: entry.Kill}
+		}
+	}
+	if err != nil {
+		w.handleGuardError(in, err)
+		return nil
+	}
+	a.cfg.Crash(crashAfterDeadlineSet)
+	p.guard.deadlineUnknown, p.guard.failures = false, 0
+	w.resetFailures()
+	if err := w.saveLifecycle(next); err != nil {
+		return err
+	}
+	a.cfg.Crash(crashAfterDeadlineSaved)
+	return nil
+}
+
+// sendDeadline sends the earlier deadline of next to the guard, or clears the guard's entry if next has no deadline.
+func (w *worker) sendDeadline(ctx context.Context, in input, next *checkpoint.Lifecycle) error {
+	a := w.agent
+	end, _ := next.Deadline()
+	if end.Kill == 0 {
+		return a.cfg.Guard.Clear(ctx, w.run)
+	}
+	d, err := w.newGuardDeadline(end)
+	if err != nil {
+		return err
+	}
+	in.progress.lifecycle = *next
+	d.Notice, d.NoticeText = a.noticePath(w.run), w.expiryNotice(&in, end)
+	if end.Kill == next.Max.Kill { // Stop allows an earlier time: Max is only an estimate until the process starts
+		return a.cfg.Guard.Stop(ctx, d)
+	}
+	return a.cfg.Guard.Set(ctx, d)
+}
+
+// newGuardDeadline returns the guard's form of a deadline, with the cgroups of the
+// container.
+func (w *worker) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, error) {
+	d := guard.Deadline{Run: w.run, BootID: w.agent.cfg.BootID, Term: max(0, end.Term),
+		Kill: max(1, end.Kill), Pid: w.container.Pid, Signal: w.container.StopSignal}
+	var err error
+	if d.Started, err = w.agent.cfg.ProcessStart(d.Pid); err == nil {
+		d.Cgroups, err = w.agent.cfg.CgroupsOf(d.Pid)
+	}
+	if err != nil { // the process has ended
+		w.isContainerStale = true
+		return d, fmt.Errorf("read the container's cgroups: %w", err)
+	}
+	return d, nil
+}
+
+// handleGuardError schedules another try. Before the start the run fails after
+// startTimeout. Later the agent tries without limit, while the old deadline stays
+// in force.
+func (w *worker) handleGuardError(in input, err error) {
+	a, p := w.agent, &w.progress
+	if in.container.State == runtime.StateCreated {
+		p.guard.killedBeforeStart = errors.Is(err, guard.ErrEnded)
+		w.failOrRetry(in, "store its deadline with the guard", &failure{
+			reason: reasonNoGuard, err: err, permanent: errors.Is(err, guard.ErrInvalid),
+			message: "the guard of node " + a.cfg.Facts.Name + " can't store the deadline of the run, which has a time limit",
+		})
+		return
+	}
+	if errors.Is(err, guard.ErrEnded) {
+		p.guard.isQueried = false
+	}
+	w.retryGuard(err)
+}
+
+func (w *worker) retryGuard(err error) {
+	p := &w.progress
+	p.guard.failures++
+	p.guard.retryAt = w.agent.cfg.Boottime() + retry.Backoff(p.guard.failures)
+	if p.guard.failures == 1 || p.guard.failures%100 == 0 {
+		w.agent.warn("the guard doesn't answer for a run; it will be tried again", err, "run", w.run, "tries", p.guard.failures)
+	}
+}
+
+// queryGuard reads the guard's entry of the run: its deadline, and whether the
+// guard has signalled the run.
+func (w *worker) queryGuard(ctx context.Context, in input) {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	p := &w.progress
+	entry, err := w.agent.guardEntry(ctx, w.run)
+	if err != nil {
+		w.retryGuard(err)
+		if p.guard.failures >= maxGuardQueries && !in.isRunning() {
+			p.guard.isQueried, p.guard.entry = true, nil // the report of the end doesn't wait any longer
+		}
+		return
+	}
+	p.guard.isQueried, p.guard.failures, p.guard.retryAt, p.guard.entry = true, 0, 0, entry
+	stored, _ := p.lifecycle.Deadline()
+	p.guard.deadlineUnknown = entry == nil || entry.Kill < stored.Kill
+	switch {
+	case !in.isRunning():
+		if entry != nil && entry.Emptied != 0 && (p.exitedMS == 0 || entry.Emptied < p.exitedMS) {
+			p.exitedMS = entry.Emptied
+		}
+	case entry != nil && entry.Kill > stored.Kill && p.lifecycle.Lease.Kill != 0: // a crash came between the guard's write and the agent's
+		p.lifecycle.Lease = checkpoint.Deadline{Term: entry.Term, Kill: entry.Kill}
+	}
+}
+
+// guardEntry returns the guard's entry of the run in this boot, or nil.
+func (a *Agent) guardEntry(ctx context.Context, run string) (*guard.Entry, error) {
+	entries, err := a.cfg.Guard.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i := range entries {
+		if entries[i].Run == run && entries[i].BootID == a.cfg.BootID {
+			return &entries[i], nil
+		}
+	}
+	return nil, nil
+}
+
+// setGraceDeadline makes the guard kill the run at the end of its grace period, in case the agent dies earlier. termed
+// reports whether the guard has already sent SIGTERM: a second SIGTERM makes some programs abort.
+func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
+	a := w.agent
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	stored, _ := in.progress.lifecycle.Deadline()
+	kill := (in.killAt() + graceSlack).Milliseconds()
+	if stored.Kill != 0 {
+		kill = min(kill, stored.Kill)
+	}
+	d, err := w.newGuardDeadline(checkpoint.Deadline{Kill: kill})
+	if err == nil {
+		err = a.cfg.Guard.Stop(ctx, d)
+	}
+	if err == nil && stored.Kill == 0 {
+		return false
+	}
+	var entry *guard.Entry
+	if err == nil {
+		entry, err = a.guardEntry(ctx, w.run)
+	}
+	if err != nil {
+		a.warn("the guard can't store the end of a run's grace; only this daemon can kill the run now", err, "run", w.run)
+	}
+	return entry != nil && entry.Termed != 0
+}
+
+// clearDeadline removes the guard's entry of a run without a container. After a
+// failure the garbage collection removes the entry.
+func (w *worker) clearDeadline(ctx context.Context) {
+	p := &w.progress
+	if end, _ := p.lifecycle.Deadline(); end.Kill == 0 && p.stop.graceStart == 0 && p.guard.entry == nil && !p.guard.killedBeforeStart {
+		return
+	}
+	if err := w.agent.cfg.Guard.Clear(ctx, w.run); err != nil {
+		w.agent.warn("the guard can't remove the deadline of a run; it will be tried again", err, "run", w.run)
+	}
+}

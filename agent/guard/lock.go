@@ -1,0 +1,49 @@
+package guard
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+)
+
+// lock locks the directory for one guard. The kernel releases the lock when the
+// process ends.
+func lock(dir string) (unlock func(), err error) {
+	file, err := os.OpenFile(lockFile(dir), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		_ = file.Close()
+		if errors.Is(err, unix.EWOULDBLOCK) {
+			return nil, fmt.Errorf("%w: %s", ErrLocked, dir)
+		}
+		return nil, fmt.Errorf("lock %s: %w", dir, err)
+	}
+	if err := os.WriteFile(lockFile(dir), []byte(strconv.Itoa(os.Getpid())), 0o600); err != nil { // for LockHolder
+		return nil, errors.Join(err, file.Close())
+	}
+	return func() { _ = file.Close() }, nil
+}
+
+// LockHolder returns the pid of the guard that uses a directory, or 0.
+func LockHolder(dir string) int {
+	file, err := os.Open(lockFile(dir))
+	if err != nil {
+		return 0
+	}
+	defer file.Close()
+	if unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB) == nil {
+		return 0
+	}
+	text, _ := io.ReadAll(io.LimitReader(file, 20))
+	pid, _ := strconv.Atoi(string(text))
+	return pid
+}
+
+func lockFile(dir string) string { return filepath.Join(dir, "lock") }

@@ -1,0 +1,51 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"berth/model"
+)
+
+func labelPath(dir, volume string) string { return filepath.Join(dir, "volume-labels", volume) }
+
+// saveLabel stores whose volume a run has mounted.
+func saveLabel(dir string, a *model.Assignment) error {
+	text, err := json.Marshal(model.VolumeLabel{Workspace: a.Workspace, Instance: a.Instance, Name: a.Name, Owner: a.Owner,
+		SizeMiB: a.Volume.SizeMiB, Incarnation: a.Epoch.Incarnation})
+	return errors.Join(err, os.MkdirAll(labelPath(dir, ""), 0o700), os.WriteFile(labelPath(dir, a.Volume.ID), text, 0o600))
+}
+
+// removeLabels removes the labels of the volumes that a report calls deleted.
+func removeLabels(dir string, r model.Report) {
+	for _, v := range r.Volumes {
+		if v.Deleted {
+			_ = os.Remove(labelPath(dir, v.ID)) // a label without a volume is never read
+		}
+	}
+}
+
+// reportOldVolumes reports the labels of the volumes that no run has mounted since the latest restore.
+func (a *Agent) reportOldVolumes(ctx context.Context, view *model.AssignmentView) {
+	list, err := a.cfg.Volumes.List(ctx)
+	if err != nil {
+		a.warn("the volumes can't be listed, so a restored cluster learns of them only at the next start of berthd", err)
+	}
+	for _, v := range list {
+		var label model.VolumeLabel
+		text, err := os.ReadFile(labelPath(a.cfg.Dir, v.ID))
+		if err != nil || json.Unmarshal(text, &label) != nil || label.Incarnation >= view.At.Incarnation ||
+			slices.Contains(view.PurgeVolumes, v.ID) {
+			continue
+		}
+		report := model.VolumeReport{ID: v.ID, Found: &label}
+		if !v.Mounted {
+			report.IdleMiB = max(1, v.DiskMiB)
+		}
+		a.reports.Add(model.Report{Volumes: []model.VolumeReport{report}})
+	}
+}

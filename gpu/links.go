@@ -1,0 +1,39 @@
+package gpu
+
+import "slices"
+
+// Link describes the connection of two devices of a host.
+type Link struct {
+	A      string   `json:"a" cbor:"1,keyasint" doc:"the smaller UUID"`
+	B      string   `json:"b" cbor:"2,keyasint"`
+	NVLink int      `json:"nvlink" cbor:"3,keyasint" max:"capacity" doc:"number of NVLinks"`
+	PCIe   PCIeLink `json:"pcie,omitempty" cbor:"4,keyasint" doc:"absent: unknown"`
+}
+
+// PCIeLink is the closest common ancestor of two devices in the PCIe topology.
+type PCIeLink string
+
+// The PCIe links, closest first.
+const (
+	LinkBoard       PCIeLink = "board"
+	LinkSwitch      PCIeLink = "switch"
+	LinkMultiSwitch PCIeLink = "multi_switch"
+	LinkHostBridge  PCIeLink = "host_bridge"
+	LinkCPU         PCIeLink = "cpu"
+	LinkSystem      PCIeLink = "system"
+)
+
+// PCIeLinks lists all PCIe links, closest first.
+func PCIeLinks() []PCIeLink {
+	return []PCIeLink{LinkBoard, LinkSwitch, LinkMultiSwitch, LinkHostBridge, LinkCPU, LinkSystem}
+}
+
+// Score returns how well two devices are connected (docs/domain.md, topology): 100 per NVLink, plus 10
+// (different CPUs) to 60 (same board) for PCIe. An unknown PCIe link and the zero Link get the lowest score.
+func (l Link) Score() int {
+	links, steps := PCIeLinks(), 1
+	if at := slices.Index(links, l.PCIe); at >= 0 {
+		steps = len(links) - at
+	}
+	return 100*l.NVLink + 10*steps
+}

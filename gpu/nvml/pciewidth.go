@@ -1,0 +1,64 @@
+package nvml
+
+import (
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/NVIDIA/go-nvml/pkg/nvml"
+
+	"berth/gpu"
+)
+
+// maxPCIeLanes is the widest link that PCIe defines.
+const maxPCIeLanes = 32
+
+// readPCIeWidth reads the current and the normal width of the PCIe link. A GPU that saves power may switch lanes off, so
+// a narrow link counts only if the GPU had the link while the GPU worked.
+func (s *server) readPCIeWidth(d *device, v values) {
+	if !s.lib.hasAll("nvmlDeviceGetCurrPcieLinkWidth", "nvmlDeviceGetMaxPcieLinkWidth") || s.usesC2C(d) {
+		return
+	}
+	width, widthRet := d.GetCurrPcieLinkWidth()
+	normal, normalRet := d.GetMaxPcieLinkWidth()
+	if widthRet != nvml.SUCCESS || normalRet != nvml.SUCCESS || min(width, normal) < 1 || max(width, normal) > maxPCIeLanes {
+		return
+	}
+	if slot := slotWidth(s.settings.Root, d.info.PCIBusID); slot >= width { // a virtual machine may invent a narrower slot
+		normal = min(normal, slot)
+	}
+	v[gpu.PCIeMaxWidth] = float64(normal)
+	if width >= normal || !s.savesPower(d) {
+		s.checks.workingWidths = withEntry(s.checks.workingWidths, d.info.UUID, width)
+	}
+	if width, isKnown := s.checks.workingWidths[d.info.UUID]; isKnown {
+		v[gpu.PCIeWidth] = float64(width)
+	}
+}
+
+// slotWidth returns the number of lanes of the port to which a PCI device is connected; 0: unknown.
+func slotWidth(root, address string) int {
+	// The directory of a device is a link into the directory of its port. filepath.Join would drop the link.
+	text, _ := os.ReadFile(pciDir(root, address) + "/../max_link_width") // #nosec G304 -- a file of the kernel
+	lanes, _ := strconv.Atoi(strings.TrimSpace(string(text)))
+	return lanes
+}
+
+// usesC2C reports whether a GPU reaches the processor by NVLink-C2C, as in GH200, GB200 and GB10. Its PCIe link carries
+// no data of programs, and is narrow by design.
+func (s *server) usesC2C(d *device) bool {
+	if !s.lib.has("nvmlDeviceGetC2cModeInfoV") {
+		return false
+	}
+	info, ret := d.GetC2cModeInfoV().V1()
+	return ret == nvml.SUCCESS && info.IsC2cEnabled != 0
+}
+
+// savesPower reports whether a GPU is in a performance state below those in which CUDA programs run.
+func (s *server) savesPower(d *device) bool {
+	if !s.lib.has("nvmlDeviceGetPerformanceState") {
+		return false
+	}
+	state, ret := d.GetPerformanceState()
+	return ret == nvml.SUCCESS && state > nvml.PSTATE_2 && state != nvml.PSTATE_UNKNOWN
+}

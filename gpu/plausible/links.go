@@ -1,0 +1,46 @@
+package plausible
+
+import (
+	"maps"
+	"slices"
+
+	"berth/gpu"
+)
+
+// filterLinks returns one link for each pair of believed GPUs. isReplaced has all these GPUs, and is true for the GPUs that
+// keep their earlier links.
+func (f *Filter) filterLinks(links []gpu.Link, isReplaced map[string]bool) (believed []gpu.Link) {
+	type pair struct{ a, b string }
+	byPair := map[pair]gpu.Link{}
+	for _, l := range slices.Concat(f.listed.Links, links) {
+		_, hasA := isReplaced[l.A]
+		_, hasB := isReplaced[l.B]
+		_, hasPair := byPair[pair{l.A, l.B}]
+		if hasA && hasB && l.A != l.B && 0 <= l.NVLink && l.NVLink <= maxNVLinks && (!hasPair || !isReplaced[l.A] && !isReplaced[l.B]) {
+			byPair[pair{l.A, l.B}] = l
+		}
+	}
+	for _, key := range slices.SortedFunc(maps.Keys(byPair), func(x, y pair) int { return slices.Compare([]string{x.a, x.b}, []string{y.a, y.b}) }) {
+		believed = append(believed, byPair[key])
+	}
+	return believed
+}
+
+// filterNVLinks returns the states of the links of the believed GPUs. A GPU keeps its earlier state if the new state is
+// impossible, or may belong to another GPU with the same UUID (isDisputed).
+func (f *Filter) filterNVLinks(states map[string]gpu.NVLinks, isReplaced, isDisputed map[string]bool) (believed map[string]gpu.NVLinks) {
+	for uuid := range isReplaced {
+		state, ok := states[uuid]
+		if isReplaced[uuid] || isDisputed[uuid] || state.Up < 0 || state.Up > maxNVLinks {
+			state, ok = f.listed.NVLinks[uuid]
+		}
+		if !ok {
+			continue
+		}
+		if believed == nil {
+			believed = map[string]gpu.NVLinks{}
+		}
+		believed[uuid] = state
+	}
+	return believed
+}
