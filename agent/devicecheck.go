@@ -25,11 +25,11 @@ func (in *input) needsDeviceCheck() bool {
 	return len(in.assignment.Devices) > 0 && (at == 0 || in.now-at > deviceCheckValidity)
 }
 
-// checkDevices starts a job that checks whether the GPUs of the run can be used. If not, the run goes back to the
+// checkDevices starts a task that checks whether the GPUs of the run can be used. If not, the run goes back to the
 // queue.
 func (w *worker) checkDevices(ctx context.Context, in input) {
 	a, assignment := w.agent, in.assignment
-	w.startJob(ctx, &w.prepareJob, deviceCheckTimeout, func(ctx context.Context) func(input) {
+	w.startTask(ctx, &w.prepareTask, deviceCheckTimeout, func(ctx context.Context) func(input) {
 		fault, err := a.devices.CheckBeforeStart(ctx, assignment)
 		if err != nil && ctx.Err() != nil {
 			err = errDriverSlow

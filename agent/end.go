@@ -44,9 +44,9 @@ func decideEnd(in input) *model.RunReport {
 		return exitReport(&in, in.container.Exit)
 	case a.Desired == model.RunDesiredStopped:
 		return newEndReport(a, model.PhaseStopped, stopReason(a), cmp.Or(a.StopMessage, "stopped"))
-	case in.isTerminal() && in.wasEndedByGuard():
+	case in.getsNoNewContainer() && in.wasEndedByGuard():
 		return in.expiryReport()
-	case in.isTerminal():
+	case in.getsNoNewContainer():
 		return newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
 			"its container is gone, and its exit status is unknown")
 	}

@@ -50,9 +50,9 @@ func (w *worker) awaitGang(ctx context.Context, do verb, in input) {
 	w.reportDelay(in, reason, message)
 }
 
-// pingGang starts a job that pings the other members. If a member doesn't answer, the gang goes back to the queue.
+// pingGang starts a task that pings the other members. If a member doesn't answer, the gang goes back to the queue.
 func (w *worker) pingGang(ctx context.Context) {
-	w.startJob(ctx, &w.prepareJob, pingTimeout+actionTimeout, func(ctx context.Context) func(input) {
+	w.startTask(ctx, &w.prepareTask, pingTimeout+actionTimeout, func(ctx context.Context) func(input) {
 		unreachable, err := w.agent.cfg.Networks.PingGang(ctx, w.run, pingTimeout)
 		return func(in input) { w.finishPing(in, unreachable, err) }
 	})

@@ -23,7 +23,7 @@ func (a *Agent) newCollector() *gc.Collector {
 			}
 		},
 		Report: func(r model.Report) {
-			removeLabels(a.cfg.Dir, r)
+			removeVolumeLabels(a.cfg.Dir, r)
 			a.reports.Add(r)
 		},
 		Guard: a.cfg.Guard,

@@ -25,7 +25,7 @@ type preparer struct {
 	rdma       runtime.RDMA // set by attachNetwork
 }
 
-// prepareResources starts a job that mounts the volume and attaches the network in parallel. An error means that the
+// prepareResources starts a task that mounts the volume and attaches the network in parallel. An error means that the
 // checkpoint can't be written.
 func (w *worker) prepareResources(ctx context.Context, in input) error {
 	a, assignment := w.agent, in.assignment
@@ -57,7 +57,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	if upload := assignment.Spec.Upload; upload != nil {
 		w.reportDelay(in, reasonUpload, fmt.Sprintf("copying the uploaded files to its disk (%s, compressed)", words.Bytes(upload.Size)))
 	}
-	w.startJob(ctx, &w.prepareJob, prepareTimeout, func(ctx context.Context) func(input) {
+	w.startTask(ctx, &w.prepareTask, prepareTimeout, func(ctx context.Context) func(input) {
 		var resources containerspec.Resources
 		var volumeFailure *failure
 		var mounting sync.WaitGroup

@@ -464,7 +464,7 @@ func TestARunThatGoesWhileItIsPrepared(t *testing.T) {
 	}
 }
 
-// The result of a job is ignored if the run was unassigned at the same moment.
+// The result of a task is ignored if the run was unassigned at the same moment.
 func TestAResultForARunThatHasGone(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		d := h.startDaemon("")
@@ -478,9 +478,9 @@ func TestAResultForARunThatHasGone(t *testing.T) {
 			"probe":   func(w *worker, in input) { w.startProbe(t.Context(), in) },
 		} {
 			h.volumes.FailNext("Mount", runtime.ErrCorrupt)
-			w := &worker{agent: d.Agent, run: "run-1", doneJobs: make(chan *job, 2)}
+			w := &worker{agent: d.Agent, run: "run-1", doneTasks: make(chan *task, 2)}
 			begin(w, input{assignment: a, container: c})
-			w.finishJob(<-w.doneJobs)
+			w.finishTask(<-w.doneTasks)
 			if p := &w.progress; p.end != nil || p.image != "" || p.resources != nil || w.failures != 0 {
 				t.Errorf("%s: %+v", name, p)
 			}

@@ -43,7 +43,7 @@ func probeInterval(waited time.Duration) time.Duration {
 	return time.Second
 }
 
-// startProbe starts a job that probes the container until it is ready or the
+// startProbe starts a task that probes the container until it is ready or the
 // timeout of the probe is over.
 func (w *worker) startProbe(ctx context.Context, in input) {
 	a, assignment, p := w.agent, in.assignment, *in.assignment.Spec.Probe
@@ -53,7 +53,7 @@ func (w *worker) startProbe(ctx context.Context, in input) {
 	elapsed := max(0, a.cfg.Boottime()-milliseconds(in.progress.lifecycle.StartedMS)) // the timeout counts from the start of the process
 	left := max(timeout-elapsed, 0)
 	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: assignment, secrets: w.secrets}
-	w.startJob(ctx, &w.probeJob, left+probeSlack, func(ctx context.Context) func(input) {
+	w.startTask(ctx, &w.probeTask, left+probeSlack, func(ctx context.Context) func(input) {
 		last := probe.untilReady(ctx, a.cfg.Boottime()+left)
 		if last == nil {
 			a.cfg.Crash(crashAfterProbe)

@@ -35,12 +35,12 @@ func (w *worker) retryRuntime(in input, err error) {
 	w.retryLater("get the image", err)
 }
 
-// pullImage starts a job that pulls the image from its registry.
+// pullImage starts a task that pulls the image from its registry.
 func (w *worker) pullImage(ctx context.Context, in input) {
 	assignment := in.assignment
 	w.progress.reason = "" // otherwise reportDelay skips the report: ensureImage has used the same reason
 	w.reportDelay(in, reasonPulling, "pulling image "+assignment.Spec.Image+" from its registry")
-	w.startJob(ctx, &w.prepareJob, pullTimeout, func(ctx context.Context) func(input) {
+	w.startTask(ctx, &w.prepareTask, pullTimeout, func(ctx context.Context) func(input) {
 		reference, err := w.agent.images.PullForRun(ctx, assignment)
 		if err != nil {
 			return func(in input) { w.handlePullError(in, err) }

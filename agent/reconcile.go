@@ -27,7 +27,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 		}
 		state := a.containers[run]
 		w := &worker{
-			agent: a, run: run, wake: make(chan struct{}, 1), exitResults: make(chan exitResult, 1), doneJobs: make(chan *job, 2),
+			agent: a, run: run, wake: make(chan struct{}, 1), exitResults: make(chan exitResult, 1), doneTasks: make(chan *task, 2),
 			containerState: state, isContainerStale: state != "",
 		}
 		// An earlier agent may have left a network and a mounted volume.

@@ -17,8 +17,8 @@ type input struct {
 	bootID           string             // of this host
 	isContainerStale bool               // the runtime doesn't answer, and container is the last known state
 	killOrphan       bool               // ordered by an operator
-	isPreparing      bool               // a job pulls the image or prepares the resources
-	isProbing        bool               // a job probes the container
+	isPreparing      bool               // a task pulls the image or prepares the resources
+	isProbing        bool               // a task probes the container
 	progress         progress
 	now              time.Duration // on the boot clock, never 0
 }
@@ -75,7 +75,7 @@ func step(in input) action {
 		return action{do: doNothing, until: earliest(p.retryAt, in.nextDeadline())}
 	case in.isEndReportOverdue():
 		return action{do: doReportEnd, end: endReportWithContainer(p)}
-	case in.isPreparing: // wait for the job, even if it was canceled
+	case in.isPreparing: // wait for the task, even if it was canceled
 		return action{do: doNothing}
 	case in.isContainerStale && !in.isRunning():
 		return action{do: doNothing}
@@ -85,7 +85,7 @@ func step(in input) action {
 		return stepOrphan(in)
 	case in.hasDisplacedContainer():
 		return stepDisplaced(in)
-	case in.container == nil && in.isTerminal():
+	case in.container == nil && in.getsNoNewContainer():
 		return stepGone(in)
 	case in.container == nil:
 		return stepStart(in)
@@ -267,9 +267,9 @@ func (in *input) mustStop() bool {
 	return a.Desired == model.RunDesiredStopped || a.Phase.IsTerminal() || in.progress.end != nil
 }
 
-// isTerminal reports whether the run gets no new container. A run whose process has started is never started again: if
+// getsNoNewContainer reports whether the run gets no new container. A run whose process has started is never started again: if
 // its container is missing, the run has ended without the agent noticing.
-func (in *input) isTerminal() bool {
+func (in *input) getsNoNewContainer() bool {
 	phase := in.phase()
 	return in.mustStop() || phase == model.PhaseRunning || phase == model.PhaseStopping || in.progress.lifecycle.StartedMS != 0
 }

@@ -388,9 +388,9 @@ func TestStepKillsOrphans(t *testing.T) {
 	}
 }
 
-// Every action waits for the result of a running job, even an action that would
-// undo the job.
-func TestStepWaitsForJobs(t *testing.T) {
+// Every action waits for the result of a running task, even an action that would
+// undo the task.
+func TestStepWaitsForTasks(t *testing.T) {
 	for _, a := range []*model.Assignment{wanted(model.PhasePulling), stopped(model.PhasePulling), nil} {
 		in := input{assignment: a, clusterID: "cluster-1", isPreparing: true, progress: progress{networkAttached: true}, now: tableNow}
 		if got := describe(step(in)); got != "nothing" {
@@ -523,7 +523,7 @@ func TestStepDisplaced(t *testing.T) {
 }
 
 func TestStoppingRunGetsNoSecondContainer(t *testing.T) {
-	if in := (input{assignment: wanted(model.PhaseStopping)}); !in.isTerminal() {
+	if in := (input{assignment: wanted(model.PhaseStopping)}); !in.getsNoNewContainer() {
 		t.Error("a run in phase stopping can get a container")
 	}
 }

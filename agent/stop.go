@@ -34,7 +34,7 @@ func (w *worker) terminate(ctx context.Context, in input) error {
 	a.cfg.Crash(crashBeforeTerm)
 	w.writeStopNotice(in)
 	if w.setGraceDeadline(ctx, w.input()) {
-		w.termWasSent(in)
+		w.recordTermSent(in)
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
@@ -50,12 +50,12 @@ func (w *worker) terminate(ctx context.Context, in input) error {
 	}
 	// ErrNotRunning means that the main process has ended. Other processes may still live; SIGKILL ends them after the
 	// grace period.
-	w.termWasSent(in)
+	w.recordTermSent(in)
 	return nil
 }
 
-// termWasSent records and reports a SIGTERM.
-func (w *worker) termWasSent(in input) {
+// recordTermSent records and reports a SIGTERM.
+func (w *worker) recordTermSent(in input) {
 	w.failures = 0
 	w.progress.stop.termSent = true
 	w.agent.cfg.Crash(crashAfterTerm)

@@ -5,52 +5,52 @@ import (
 	"time"
 )
 
-// job is a long task, such as a pull, that runs in its own goroutine, so that the worker's loop can handle a stop
-// meanwhile. (The type has nothing to do with model.KindJob.)
-type job struct {
-	slot     **job // the field of the worker that has the job until its end
+// task is long work, such as a pull, that runs in its own goroutine, so that the worker's loop can handle a stop
+// meanwhile.
+type task struct {
+	slot     **task // the field of the worker that has the task until its end
 	cancel   context.CancelFunc
 	canceled bool           // by the loop
 	finish   func(in input) // stores the result
 }
 
-// startJob stores a new job in slot and runs work in a goroutine. work returns the function with which the loop
+// startTask stores a new task in slot and runs work in a goroutine. work returns the function with which the loop
 // stores the result.
-func (w *worker) startJob(ctx context.Context, slot **job, timeout time.Duration, work func(context.Context) (finish func(in input))) {
+func (w *worker) startTask(ctx context.Context, slot **task, timeout time.Duration, work func(context.Context) (finish func(in input))) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
-	j := &job{slot: slot, cancel: cancel}
-	*slot = j
+	t := &task{slot: slot, cancel: cancel}
+	*slot = t
 	w.agent.group.Go(func() error {
 		defer cancel()
-		j.finish = work(ctx)
-		w.doneJobs <- j // never blocks: the channel has capacity for prepareJob and probeJob
+		t.finish = work(ctx)
+		w.doneTasks <- t // never blocks: the channel has capacity for prepareTask and probeTask
 		return nil
 	})
 }
 
-// finishJob frees the slot of a job that has ended, and stores the result if the run still needs it.
-func (w *worker) finishJob(j *job) {
-	*j.slot = nil
-	if in := w.input(); !j.canceled && in.assignment != nil && !in.mustStop() {
-		j.finish(in)
+// finishTask frees the slot of a task that has ended, and stores the result if the run still needs it.
+func (w *worker) finishTask(t *task) {
+	*t.slot = nil
+	if in := w.input(); !t.canceled && in.assignment != nil && !in.mustStop() {
+		t.finish(in)
 	}
 }
 
-// abort cancels a job; a nil job is allowed.
-func (j *job) abort() {
-	if j != nil {
-		j.canceled = true
-		j.cancel()
+// abort cancels a task; a nil task is allowed.
+func (t *task) abort() {
+	if t != nil {
+		t.canceled = true
+		t.cancel()
 	}
 }
 
-// abortJobs cancels the jobs that the run doesn't need any more.
-func (w *worker) abortJobs(in *input) {
+// abortTasks cancels the tasks that the run doesn't need any more.
+func (w *worker) abortTasks(in *input) {
 	mustStop := in.assignment == nil || in.mustStop()
 	if mustStop {
-		w.prepareJob.abort()
+		w.prepareTask.abort()
 	}
 	if mustStop || in.container == nil || in.container.Pid == 0 {
-		w.probeJob.abort()
+		w.probeTask.abort()
 	}
 }

@@ -87,7 +87,7 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 		return err
 	}
 	p.agent.reportNewVolume(a)
-	if err := saveLabel(p.agent.cfg.Dir, a); err != nil {
+	if err := saveVolumeLabel(p.agent.cfg.Dir, a); err != nil {
 		p.agent.warn("the owner of a volume can't be stored on this host", err, "volume", a.Volume.ID)
 	}
 	resources.Disk = dir

@@ -11,20 +11,20 @@ import (
 	"berth/model"
 )
 
-func labelPath(dir, volume string) string { return filepath.Join(dir, "volume-labels", volume) }
+func volumeLabelPath(dir, volume string) string { return filepath.Join(dir, "volume-labels", volume) }
 
-// saveLabel stores whose volume a run has mounted.
-func saveLabel(dir string, a *model.Assignment) error {
+// saveVolumeLabel stores whose volume a run has mounted.
+func saveVolumeLabel(dir string, a *model.Assignment) error {
 	text, err := json.Marshal(model.VolumeLabel{Workspace: a.Workspace, Instance: a.Instance, Name: a.Name, Owner: a.Owner,
 		SizeMiB: a.Volume.SizeMiB, Incarnation: a.Epoch.Incarnation})
-	return errors.Join(err, os.MkdirAll(labelPath(dir, ""), 0o700), os.WriteFile(labelPath(dir, a.Volume.ID), text, 0o600))
+	return errors.Join(err, os.MkdirAll(volumeLabelPath(dir, ""), 0o700), os.WriteFile(volumeLabelPath(dir, a.Volume.ID), text, 0o600))
 }
 
-// removeLabels removes the labels of the volumes that a report calls deleted.
-func removeLabels(dir string, r model.Report) {
+// removeVolumeLabels removes the labels of the volumes that a report calls deleted.
+func removeVolumeLabels(dir string, r model.Report) {
 	for _, v := range r.Volumes {
 		if v.Deleted {
-			_ = os.Remove(labelPath(dir, v.ID)) // a label without a volume is never read
+			_ = os.Remove(volumeLabelPath(dir, v.ID)) // a label without a volume is never read
 		}
 	}
 }
@@ -37,7 +37,7 @@ func (a *Agent) reportOldVolumes(ctx context.Context, view *model.AssignmentView
 	}
 	for _, v := range list {
 		var label model.VolumeLabel
-		text, err := os.ReadFile(labelPath(a.cfg.Dir, v.ID))
+		text, err := os.ReadFile(volumeLabelPath(a.cfg.Dir, v.ID))
 		if err != nil || json.Unmarshal(text, &label) != nil || label.Incarnation >= view.At.Incarnation ||
 			slices.Contains(view.PurgeVolumes, v.ID) {
 			continue

@@ -21,7 +21,7 @@ type worker struct {
 	run         string
 	wake        chan struct{}
 	exitResults chan exitResult
-	doneJobs    chan *job
+	doneTasks   chan *task
 
 	// Guarded by Agent.mu.
 	ordersChanged     bool                    // runOrders has changed or a lock was released: skip the back-off
@@ -46,8 +46,8 @@ type worker struct {
 	wasAdopted       bool          // also true if this agent has started the container
 	inspectAt        time.Duration // end of the back-off of Inspect
 	failingSince     time.Duration // first of the current failures before a start; 0: none
-	prepareJob       *job          // pulls the image, or prepares the resources
-	probeJob         *job
+	prepareTask      *task         // pulls the image, or prepares the resources
+	probeTask        *task
 }
 
 // exitResult is the result of the runtime's Wait.
@@ -109,7 +109,7 @@ func (w *worker) observe(ctx context.Context) input {
 	w.publishProcess()
 	in := w.input()
 	w.lastAssignment = cmp.Or(in.assignment, w.lastAssignment)
-	w.abortJobs(&in)
+	w.abortTasks(&in)
 	w.reportMovedAddress(&in)
 	a.mu.Lock()
 	w.isStopping = in.assignment != nil && in.mustStop()
@@ -130,8 +130,8 @@ func (w *worker) input() input {
 		killOrphan:       slices.Contains(a.view.orphansToKill, w.run),
 		bootID:           a.cfg.BootID,
 		isContainerStale: w.isContainerStale,
-		isPreparing:      w.prepareJob != nil,
-		isProbing:        w.probeJob != nil,
+		isPreparing:      w.prepareTask != nil,
+		isProbing:        w.probeTask != nil,
 		progress:         w.progress,
 		now:              a.cfg.Boottime(),
 	}
@@ -213,8 +213,8 @@ func (w *worker) wait(ctx context.Context, until time.Duration) {
 	case <-due:
 	case end := <-w.exitResults:
 		w.handleExit(end)
-	case done := <-w.doneJobs:
-		w.finishJob(done)
+	case done := <-w.doneTasks:
+		w.finishTask(done)
 	}
 }
 

@@ -13,17 +13,17 @@ const eventSource = "event"
 // maxEventNotices leaves room for the notices of other sources, and limits the writes during a storm of events.
 const maxEventNotices = gpu.MaxNotices / 2
 
-// enterLoad removes what events have reported during another boot or another load of the driver.
-func (h *DeviceHealth) enterLoad(driverLoad string) {
-	if h.Load != driverLoad {
+// setDriverLoad removes what events have reported during another boot or another load of the driver.
+func (h *DeviceHealth) setDriverLoad(driverLoad string) {
+	if h.DriverLoad != driverLoad {
 		h.clearEvent()
 	}
-	h.Load = driverLoad
+	h.DriverLoad = driverLoad
 }
 
 // SetFinalEvent stores a fault that Decide doesn't end, unless an earlier fault of this kind is at least as bad.
 func (h *DeviceHealth) SetFinalEvent(fault gpu.Fault, driverLoad string) {
-	h.enterLoad(driverLoad)
+	h.setDriverLoad(driverLoad)
 	if fault.Severity.IsWorseThan(h.FinalEvent.Severity) {
 		h.FinalEvent = fault
 	}
@@ -32,21 +32,21 @@ func (h *DeviceHealth) SetFinalEvent(fault gpu.Fault, driverLoad string) {
 // AddEventNotice stores the notice of an event, unless the device has a notice with the same reason, or
 // already has maxEventNotices notices of events.
 func (h *DeviceHealth) AddEventNotice(notice gpu.Notice, driverLoad string) {
-	h.enterLoad(driverLoad)
+	h.setDriverLoad(driverLoad)
 	notices := h.Notices[eventSource]
 	if len(notices) < maxEventNotices && !slices.ContainsFunc(notices, func(n gpu.Notice) bool { return n.Reason == notice.Reason }) {
 		h.SetNotices(eventSource, append(slices.Clone(notices), notice)...)
 	}
 }
 
-// EventLoads returns DeviceHealth.Load of each device that has the fault of an event.
+// EventLoads returns DeviceHealth.DriverLoad of each device that has the fault of an event.
 func (f *File) EventLoads() map[string]string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	loads := map[string]string{}
 	for device, h := range f.data.Health {
 		if h.Event != (gpu.Fault{}) || h.FinalEvent != (gpu.Fault{}) {
-			loads[device] = h.Load
+			loads[device] = h.DriverLoad
 		}
 	}
 	return loads
@@ -63,7 +63,7 @@ func (h *DeviceHealth) clearEvent() {
 func (h *DeviceHealth) clearEventFault() {
 	h.Event, h.EventMS, h.Undecided = gpu.Fault{}, 0, ""
 	if h.FinalEvent == (gpu.Fault{}) && len(h.Notices[eventSource]) == 0 {
-		h.Load = ""
+		h.DriverLoad = ""
 	}
 }
 
@@ -71,7 +71,7 @@ func (h *DeviceHealth) clearEventFault() {
 // least as bad. hasAction says that the driver reports recovery actions for this GPU. Then the severity is gpu.Worn
 // until Decide is called: no run starts there, and the runs on the device go on.
 func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoad string, atMS int64, hasAction bool) {
-	h.enterLoad(driverLoad)
+	h.setDriverLoad(driverLoad)
 	current := cmp.Or(h.Undecided, h.Event.Severity)
 	if !fault.Severity.IsWorseThan(current) {
 		if hasAction && h.Undecided != "" && h.Event.Reason != fault.Reason { // the driver has to judge the new event too

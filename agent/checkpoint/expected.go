@@ -31,8 +31,8 @@ func (h *DeviceHealth) SetType(name string) {
 	}
 }
 
-// reviewLowValues sets IsRepaired, and with isAccepted also IsAccepted, for each property that is low.
-func (h *DeviceHealth) reviewLowValues(isAccepted bool) {
+// markLowValuesRepaired sets IsRepaired, and with isAccepted also IsAccepted, for each property that is low.
+func (h *DeviceHealth) markLowValuesRepaired(isAccepted bool) {
 	for property, e := range h.Expected {
 		if e.IsLow {
 			e.IsRepaired, e.IsAccepted = true, e.IsAccepted || isAccepted

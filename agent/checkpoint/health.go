@@ -21,9 +21,9 @@ type DeviceHealth struct {
 	Memory  IdleMemory `json:"memory,omitzero"`
 	// FinalEvent is the fault of an event that the driver's recovery action doesn't end.
 	FinalEvent gpu.Fault `json:"final_event,omitzero"`
-	// Load identifies the boot of the host and the load of the driver during which Event, FinalEvent and the notices of
+	// DriverLoad identifies the boot of the host and the load of the driver during which Event, FinalEvent and the notices of
 	// events were reported. A reboot or a reload of the driver ends all three.
-	Load string `json:"load,omitempty"`
+	DriverLoad string `json:"load,omitempty"`
 	// Cleared is the log position of the latest order of an operator to end the fault of an event.
 	Cleared gpu.Epoch `json:"cleared,omitzero"`
 	// EventMS is the time of Event, in ms on the boot clock.
@@ -73,7 +73,7 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	if isAccepting && h.HasTestNotice(gpu.ReasonSlow) {
 		h.Test.Best, h.Test.IsSpeedAccepted, isAccepting = Speeds{}, true, false
 	}
-	h.reviewLowValues(isAccepting)
+	h.markLowValuesRepaired(isAccepting)
 	h.clearEvent()
 	h.Memory.accept()
 	h.clearTest()
@@ -85,7 +85,7 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 // have reported. If the driver finds a lost device again, the device was reset, which ends the fault Event. The end of a
 // hang repairs nothing.
 func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoad string) {
-	if h.Load != driverLoad {
+	if h.DriverLoad != driverLoad {
 		h.clearEvent()
 	}
 	if h.Driver.Reason == gpu.ReasonLost && !fault.IsAbsence() {

@@ -9,8 +9,8 @@ const (
 // IdleMemory is the memory of a device that is in use while no program uses the device. The zero value means that the
 // device wasn't measured yet.
 type IdleMemory struct {
-	MiB  int64  `json:"mib,omitempty"`  // lowest measurement since the driver was loaded
-	Load string `json:"load,omitempty"` // identifies the boot and the driver load in which MiB was measured
+	MiB        int64  `json:"mib,omitempty"`  // lowest measurement since the driver was loaded
+	DriverLoad string `json:"load,omitempty"` // identifies the boot and the driver load in which MiB was measured
 	// LeftMiB is the latest measurement if too much memory was in use; otherwise 0.
 	LeftMiB int64 `json:"left_mib,omitempty"`
 }
@@ -25,7 +25,7 @@ func IsSameMemory(aMiB, bMiB int64) bool {
 // otherwise one wrong value would make all later values too high.
 func (m *IdleMemory) Measure(usedMiB int64, driverLoad string, isSteady bool) bool {
 	highest := m.MiB + idleMemoryTolerance
-	if m.Load != driverLoad {
+	if m.DriverLoad != driverLoad {
 		highest = max(highest, maxNewIdleMemory)
 	}
 	if usedMiB > highest {
@@ -33,8 +33,8 @@ func (m *IdleMemory) Measure(usedMiB int64, driverLoad string, isSteady bool) bo
 		return false
 	}
 	m.LeftMiB = 0
-	if m.Load != driverLoad || isSteady && usedMiB < m.MiB {
-		m.MiB, m.Load = usedMiB, driverLoad
+	if m.DriverLoad != driverLoad || isSteady && usedMiB < m.MiB {
+		m.MiB, m.DriverLoad = usedMiB, driverLoad
 	}
 	return true
 }

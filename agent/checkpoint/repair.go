@@ -9,8 +9,8 @@ import (
 // NoteReset ends the faults that are known only from events before a reset of the device.
 func (h *DeviceHealth) NoteReset() {
 	h.clearEvent()
-	h.reviewLowValues(false /* isAccepted */)
-	h.Memory.Load = "" // as after a load of the driver, the idle memory may differ a little
+	h.markLowValuesRepaired(false /* isAccepted */)
+	h.Memory.DriverLoad = "" // as after a load of the driver, the idle memory may differ a little
 }
 
 // StoppedServices returns the services that a repair has stopped, or was going to stop, and hasn't started again.

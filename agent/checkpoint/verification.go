@@ -9,9 +9,9 @@ import (
 
 // TestHistory has the results of a device's earlier tests that later tests need.
 type TestHistory struct {
-	// Load identifies the boot of the host and the load of the driver during the latest test; empty: a test is requested.
-	Load  string    `json:"load,omitempty"`
-	Order gpu.Epoch `json:"order,omitzero"` // of the latest gpu.TestOrder that has taken effect
+	// DriverLoad identifies the boot of the host and the load of the driver during the latest test; empty: a test is requested.
+	DriverLoad string    `json:"load,omitempty"`
+	Order      gpu.Epoch `json:"order,omitzero"` // of the latest gpu.TestOrder that has taken effect
 	// FailedPeers has the GPUs to which copies have failed.
 	FailedPeers []string `json:"failed_peers,omitempty"`
 	// HasFailedUnderLoad reports that a stress test has found the fault, which a short test may miss.
@@ -37,7 +37,7 @@ func (t *TestHistory) SetDriverVersion(version string) {
 const TestNotices = "test"
 
 // RequestTest asks for a test before the next run of the device. A host without automatic tests ignores the request.
-func (h *DeviceHealth) RequestTest() { h.Test.Load = "" }
+func (h *DeviceHealth) RequestTest() { h.Test.DriverLoad = "" }
 
 // HasTestNotice reports whether a test has left a notice with this reason.
 func (h *DeviceHealth) HasTestNotice(reason string) bool {

@@ -71,7 +71,7 @@ func (m *Manager) handleEvent(event gpu.Event) {
 // isRepairedSinceStart reports whether a device had the fault of an event when the agent started, and the fault has
 // ended since. Events from before the start belong to the fault that has ended.
 func (m *Manager) isRepairedSinceStart(device string) bool {
-	return m.events.loadsAtStart[device] == m.driverLoad() && m.host.Checkpoint.Health(device).Load == ""
+	return m.events.loadsAtStart[device] == m.driverLoad() && m.host.Checkpoint.Health(device).DriverLoad == ""
 }
 
 // storeEventFault stores the fault of an event for the device and, if the device is a GPU, for the MIG devices of

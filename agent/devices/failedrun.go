@@ -63,10 +63,10 @@ func (m *Manager) readFaults(ctx context.Context, devices []model.DeviceAllocati
 const (
 	// testResultTimeout limits how long the final report of a failed run waits for the test of its GPUs.
 	testResultTimeout = time.Minute
-	// After a test, further failed runs cause no test of the same GPUs for quietTimes × the duration of the test, and at least
-	// for minQuietTime. So a broken program can't keep GPUs in tests.
-	quietTimes   = 4
-	minQuietTime = 30 * time.Second
+	// After a test, further failed runs cause no test of the same GPUs for cooldownFactor × the duration of the test, and at least
+	// for minCooldown. So a broken program can't keep GPUs in tests.
+	cooldownFactor = 4
+	minCooldown    = 30 * time.Second
 )
 
 // failureKind is a device together with the kind of run that has failed there. Each kind causes its own test.
@@ -84,7 +84,7 @@ func (m *Manager) TestAfterEnd(ctx context.Context, end *model.RunReport, a *mod
 	case !t.isAutomatic() || len(a.Devices) == 0:
 	case end.Phase == model.PhaseSucceeded || end.LivedMS >= gpu.QuickFailureTime.Milliseconds():
 		t.noteWorkingRun(a.Devices)
-	case end.Phase == model.PhaseFailed && model.IsProcessFailure(end.Reason) && !end.OOM && a.Desired != model.RunDesiredStopped && !t.isQuiet(a.Devices):
+	case end.Phase == model.PhaseFailed && model.IsProcessFailure(end.Reason) && !end.OOM && a.Desired != model.RunDesiredStopped && !t.isInCooldown(a.Devices):
 		t.testAfterFailure(ctx, a)
 	}
 }
@@ -100,13 +100,15 @@ func (t *tester) noteWorkingRun(devices []model.DeviceAllocation) {
 	}
 }
 
-// isQuiet reports whether all devices of a run were just tested after the failure of a similar run.
-func (t *tester) isQuiet(devices []model.DeviceAllocation) bool {
+// isInCooldown reports whether all devices of a run were just tested after the failure of a similar run.
+func (t *tester) isInCooldown(devices []model.DeviceAllocation) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.m.host.Boottime()
-	maps.DeleteFunc(t.quietUntil, func(_ failureKind, until time.Duration) bool { return until <= now })
-	return !slices.ContainsFunc(devices, func(d model.DeviceAllocation) bool { return t.quietUntil[failureKind{d.UUID, len(devices) > 1}] == 0 })
+	maps.DeleteFunc(t.cooldownUntil, func(_ failureKind, until time.Duration) bool { return until <= now })
+	return !slices.ContainsFunc(devices, func(d model.DeviceAllocation) bool {
+		return t.cooldownUntil[failureKind{d.UUID, len(devices) > 1}] == 0
+	})
 }
 
 // testAfterFailure requests the test of the devices of a failed run, and waits for the result. A GPU that other runs
@@ -132,6 +134,6 @@ func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 	delete(t.endedRuns, a.Run)
 	now := t.m.host.Boottime()
 	for _, d := range a.Devices {
-		t.quietUntil[failureKind{d.UUID, len(a.Devices) > 1}] = now + max(minQuietTime, quietTimes*min(now-began, testResultTimeout))
+		t.cooldownUntil[failureKind{d.UUID, len(a.Devices) > 1}] = now + max(minCooldown, cooldownFactor*min(now-began, testResultTimeout))
 	}
 }

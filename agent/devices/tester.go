@@ -31,19 +31,19 @@ type tester struct {
 	wake     chan struct{} // wakes run
 	isManual atomic.Bool   // an operator's test runs or waits
 
-	mu           sync.Mutex // also held during each change of the health of a device
-	driverLoad   string     // see checkpoint.TestHistory.Load
-	isConfigured bool       // the runtime knows the devices of the latest inventory
-	orders       map[string]delayedOrder
-	endedRuns    map[string]bool               // runs without a container that hold their devices until the end of a test
-	retests      map[string]backoff            // by device; a run that works resets the delay
-	quietUntil   map[failureKind]time.Duration // until this time on the boot clock, failed runs cause no test
-	pause        backoff                       // of all automatic tests, after a test that couldn't run
+	mu            sync.Mutex // also held during each change of the health of a device
+	driverLoad    string     // see checkpoint.TestHistory.DriverLoad
+	isConfigured  bool       // the runtime knows the devices of the latest inventory
+	orders        map[string]delayedOrder
+	endedRuns     map[string]bool               // runs without a container that hold their devices until the end of a test
+	retests       map[string]backoff            // by device; a run that works resets the delay
+	cooldownUntil map[failureKind]time.Duration // until this time on the boot clock, failed runs cause no test
+	pause         backoff                       // of all automatic tests, after a test that couldn't run
 }
 
-// testRuns is the value of checkpoint.TestHistory.Load during a test. A request during the test replaces the value, and
+// testInProgress is the value of checkpoint.TestHistory.DriverLoad during a test. A request during the test replaces the value, and
 // so causes another test.
-const testRuns = "running"
+const testInProgress = "running"
 
 // unusedTimeout limits the wait until the driver shows nothing of a test any more.
 const unusedTimeout = 10 * time.Second
@@ -133,7 +133,7 @@ func (t *tester) reserve(device string) bool {
 	isReserved := d != nil && t.isFree(d) && t.m.host.Checkpoint.ReserveForTest(verifier.ContainerID, device, func(run string) bool { return t.endedRuns[run] })
 	t.mu.Unlock()
 	if isReserved {
-		t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.Test.Load = testRuns })
+		t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.Test.DriverLoad = testInProgress })
 	}
 	return isReserved
 }

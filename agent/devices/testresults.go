@@ -24,8 +24,8 @@ func (t *tester) storeResult(device string, results map[string]gpu.Verification,
 		return isTested && (r.Failure == "" || len(r.FailedPeers) > 0)
 	})
 	t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
-		if h.Test.Load == testRuns {
-			h.Test.Load, result.Order = t.driverLoad, h.Test.Order
+		if h.Test.DriverLoad == testInProgress {
+			h.Test.DriverLoad, result.Order = t.driverLoad, h.Test.Order
 		}
 		t.retests[device] = backoff{count: t.retests[device].count}
 		if result.IsInconclusive {

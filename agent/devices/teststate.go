@@ -49,7 +49,7 @@ func (f testFacts) state(h *checkpoint.DeviceHealth) testState {
 		return testRunning
 	case !f.isAvailable || h.HasHardwareFault() || h.Foreign != gpu.Fault{} || h.Test.HasFailedUnderLoad:
 		return testBlocked
-	case h.Test.Load == f.driverLoad:
+	case h.Test.DriverLoad == f.driverLoad:
 		return testDone
 	case f.isMadeOnDemand:
 		return testDueAtNextRun

@@ -17,7 +17,7 @@ func IsRefusal(err error) bool {
 // refusals tracks which parts of the node's state the cluster has refused.
 type refusals struct {
 	ready                    *model.Readiness // the latest readiness that the cluster has accepted
-	isShown                  bool             // the cluster has made the node not ready because of a refusal
+	isNodeNotReady           bool             // the cluster has made the node not ready because of a refusal
 	lacksFacts, lacksDevices bool             // the cluster has refused the latest facts, or the latest devices
 }
 
@@ -30,15 +30,15 @@ func (r *refusals) note(report *model.Report, isRefused bool) {
 		r.lacksDevices = isRefused
 	}
 	if report.Ready != nil && !isRefused {
-		r.ready, r.isShown = report.Ready, false
+		r.ready, r.isNodeNotReady = report.Ready, false
 	}
-	r.isShown = r.isShown || isRefused
+	r.isNodeNotReady = r.isNodeNotReady || isRefused
 }
 
 // takeReadiness returns the readiness that ends the effect of a refusal on the node; nil: there is no such effect, or the
 // cluster lacks the facts or the devices, without which the cluster can't place runs correctly.
 func (r *refusals) takeReadiness() *model.Readiness {
-	if !r.isShown || r.lacksFacts || r.lacksDevices {
+	if !r.isNodeNotReady || r.lacksFacts || r.lacksDevices {
 		return nil
 	}
 	ready := r.ready

@@ -20,7 +20,7 @@ import (
 type child struct {
 	cmd    *exec.Cmd
 	stdin  io.WriteCloser
-	stderr stderrTail
+	stderr stderrExcerpt
 
 	ready     chan struct{} // closed after the answer to hello
 	failed    chan struct{} // closed when no more answers will come; see failureReason
@@ -29,7 +29,7 @@ type child struct {
 	started   time.Time
 	hasListed bool // the child has answered methodInventory; guarded by Driver.mu
 
-	stepEnded      func(step, time.Duration)
+	onStepEnd      func(step, time.Duration)
 	hasGPUAnswered atomic.Bool // all calls of a step with a GPU have ended
 
 	mu            sync.Mutex
@@ -53,14 +53,14 @@ type currentStep struct {
 // stderrDelay is how long descendants of an exited child may keep its stderr open.
 const stderrDelay = time.Second
 
-// startChild starts a child. stepEnded is called with the duration of each step. ended is called with the reason after the exit.
-func startChild(command []string, stepEnded func(step, time.Duration), ended func(*child, error)) (*child, error) {
+// startChild starts a child. onStepEnd is called with the duration of each step. ended is called with the reason after the exit.
+func startChild(command []string, onStepEnd func(step, time.Duration), ended func(*child, error)) (*child, error) {
 	if len(command) == 0 {
 		return nil, errors.New("no command for the process that calls the GPU driver")
 	}
 	c := &child{
 		ready: make(chan struct{}), failed: make(chan struct{}), exited: make(chan struct{}),
-		pending: map[uint64]*pendingRequest{}, started: time.Now(), stepEnded: stepEnded,
+		pending: map[uint64]*pendingRequest{}, started: time.Now(), onStepEnd: onStepEnd,
 	}
 	c.cmd = exec.Command(command[0], command[1:]...) // #nosec G204 -- the command is berthd itself
 	c.cmd.Stderr, c.cmd.WaitDelay = &c.stderr, stderrDelay
@@ -127,11 +127,11 @@ func (c *child) handle(r response) {
 	} else {
 		delete(c.pending, r.ID)
 	}
-	c.mu.Unlock()                                                         // stepEnded takes Driver.mu, which is taken before child.mu
+	c.mu.Unlock()                                                         // onStepEnd takes Driver.mu, which is taken before child.mu
 	if ended.GPU != noGPU && (r.Step == nil || r.Step.GPU != ended.GPU) { // a step is repeated even if its first call hangs
 		c.hasGPUAnswered.Store(true)
 	}
-	c.stepEnded(ended.step, time.Since(ended.began))
+	c.onStepEnd(ended.step, time.Since(ended.began))
 	if r.Step == nil {
 		p.answer <- r
 	}

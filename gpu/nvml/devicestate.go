@@ -12,9 +12,9 @@ import (
 	"berth/gpu/plausible"
 )
 
-// devices is what a Driver knows about the GPUs and MIG devices of the host. Driver.mu
+// deviceState is what a Driver knows about the GPUs and MIG devices of the host. Driver.mu
 // guards all fields.
-type devices struct {
+type deviceState struct {
 	latest   inventoryReply // the child's latest list, without the GPUs that don't answer
 	isListed bool           // latest is set
 	knownDevices
@@ -39,7 +39,7 @@ type failedGPU struct {
 
 // markFailed stores that a GPU doesn't answer. A GPU keeps its first fault, so that the
 // message doesn't change while the GPU is probed.
-func (s *devices) markFailed(index int, fault gpu.Fault) {
+func (s *deviceState) markFailed(index int, fault gpu.Fault) {
 	f := s.failed[index]
 	if f == nil {
 		f = &failedGPU{}
@@ -52,24 +52,24 @@ func (s *devices) markFailed(index int, fault gpu.Fault) {
 }
 
 // markRecovered stores that a GPU answers again.
-func (s *devices) markRecovered(index int) {
+func (s *deviceState) markRecovered(index int) {
 	s.failed[index].fault, s.failed[index].hangBegan = gpu.Fault{}, time.Time{}
 	s.addEvents(gpu.EventRecovered, index)
 }
 
 // forgetFailures makes the next child call all GPUs.
-func (s *devices) forgetFailures() {
+func (s *deviceState) forgetFailures() {
 	s.driverFault, s.hangBegan, s.failed = gpu.Fault{}, time.Time{}, map[int]*failedGPU{}
 }
 
 // noteDriverReload is called after the driver was loaded again. GPUs that the next list doesn't have
 // are then forgotten, because a GPU can leave the host while the driver isn't loaded.
-func (s *devices) noteDriverReload() {
+func (s *deviceState) noteDriverReload() {
 	s.forgetFailures()
 	s.seen, s.filter = map[string]bool{}, plausible.Filter{}
 }
 
-func (s *devices) failedIndexes() (indexes []int) {
+func (s *deviceState) failedIndexes() (indexes []int) {
 	for _, index := range slices.Sorted(maps.Keys(s.failed)) {
 		if s.failed[index].fault != (gpu.Fault{}) {
 			indexes = append(indexes, index)
@@ -78,7 +78,7 @@ func (s *devices) failedIndexes() (indexes []int) {
 	return indexes
 }
 
-func (s *devices) addEvents(kind gpu.EventKind, index int) {
+func (s *deviceState) addEvents(kind gpu.EventKind, index int) {
 	for _, info := range s.Known {
 		if s.indexOf(&info) == index {
 			s.events = append(s.events, gpu.Event{UUID: info.UUID, Kind: kind, At: time.Now()})
@@ -86,14 +86,14 @@ func (s *devices) addEvents(kind gpu.EventKind, index int) {
 	}
 }
 
-func (s *devices) takeEvents() []gpu.Event {
+func (s *deviceState) takeEvents() []gpu.Event {
 	events := s.events
 	s.events = nil
 	return events
 }
 
 // indexOf returns the index of a device's GPU.
-func (s *devices) indexOf(info *gpu.Info) int {
+func (s *deviceState) indexOf(info *gpu.Info) int {
 	for i := range s.Known {
 		if s.Known[i].UUID == info.Parent {
 			return s.Known[i].Index
@@ -105,7 +105,7 @@ func (s *devices) indexOf(info *gpu.Info) int {
 // update stores a new list from the child. The child skips failed GPUs by index, and indexes may change when the number
 // of GPUs changes. So if the number has changed while a GPU is failed, the child may have skipped the wrong GPU. Then
 // update stores only the number, forgets the failures, and returns true.
-func (s *devices) update(reply *inventoryReply) (renumbered bool) {
+func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 	if s.latest.Count != reply.Count {
 		s.filter = plausible.Filter{} // the filter knows GPUs by their indexes too
 	}
@@ -148,7 +148,7 @@ func (s *devices) update(reply *inventoryReply) (renumbered bool) {
 // mayBeInstalled reports whether a device that is missing in the latest list may still be in
 // the host. A GPU can't leave a running host. A MIG device was destroyed if its GPU is listed
 // without the MIG device.
-func (s *devices) mayBeInstalled(info *gpu.Info) bool {
+func (s *deviceState) mayBeInstalled(info *gpu.Info) bool {
 	if info.Parent != "" && containsDevice(s.latest.Inventory.Devices, info.Parent) {
 		return false
 	}
@@ -160,7 +160,7 @@ func containsDevice(list []gpu.Info, uuid string) bool {
 }
 
 // inventory returns all known devices, with a fault for each that doesn't work.
-func (s *devices) inventory(driverVersion string) gpu.Inventory {
+func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 	inventory := s.latest.Inventory
 	inventory.Source, inventory.DriverVersion = "nvml", cmp.Or(inventory.DriverVersion, driverVersion)
 	inventory.Devices, inventory.Links = append([]gpu.Info{}, s.Known...), slices.Clone(inventory.Links)
@@ -193,7 +193,7 @@ func (s *devices) inventory(driverVersion string) gpu.Inventory {
 }
 
 // faultOf returns why a known device doesn't work.
-func (s *devices) faultOf(info *gpu.Info) gpu.Fault {
+func (s *deviceState) faultOf(info *gpu.Info) gpu.Fault {
 	index := s.indexOf(info)
 	switch f := s.failed[index]; {
 	case s.driverFault != gpu.Fault{}:

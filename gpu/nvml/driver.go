@@ -88,7 +88,7 @@ type Driver struct {
 	nextStart time.Time       // end of the back-off
 	status    gpu.DriverStatus
 	listing   chan struct{} // closed at the end of the current inventory; nil: none is running
-	devices   devices
+	devices   deviceState
 	// isResetting keeps children from starting.
 	isResetting bool
 	failures    driverFailures
@@ -105,7 +105,7 @@ func NewDriver(cfg Config) *Driver {
 		closed:    make(chan struct{}),
 		processes: map[*child]bool{},
 		slow:      slowness{answers: map[string]*lateAnswer{}},
-		devices:   devices{knownDevices: readKnown(&cfg), failed: map[int]*failedGPU{}, seen: map[string]bool{}},
+		devices:   deviceState{knownDevices: readKnown(&cfg), failed: map[int]*failedGPU{}, seen: map[string]bool{}},
 	}
 }
 

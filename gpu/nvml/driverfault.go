@@ -19,12 +19,12 @@ var (
 
 // driverFailures has the recent failures of the whole driver. Driver.mu guards all fields.
 type driverFailures struct {
-	count     int // of failures, each less than failureWindow after the one before
-	last      time.Time
-	lastKill  time.Time // of a child, by an operator or the kernel
-	recovered time.Time // end of the latest fault
-	isRelapse bool      // the present fault began soon after the end of another fault
-	hungGPUs  int       // number of GPUs that have hung one after another since the latest list
+	count       int // of failures, each less than failureWindow after the one before
+	last        time.Time
+	lastKill    time.Time // of a child, by an operator or the kernel
+	recovered   time.Time // end of the latest fault
+	isCrashLoop bool      // the present fault began soon after the end of another fault
+	hungGPUs    int       // number of GPUs that have hung one after another since the latest list
 }
 
 // maxFailures is the number of failures after which the driver has a fault, even if each child lists the devices.
@@ -52,7 +52,7 @@ func (d *Driver) judgeChildFailure(c *child, reason error) {
 	if c.hasListed && count < maxFailures {
 		return
 	}
-	d.failures.isRelapse = count > 0 && time.Since(d.failures.recovered) < d.failureWindow()
+	d.failures.isCrashLoop = count > 0 && time.Since(d.failures.recovered) < d.failureWindow()
 	d.devices.setDriverFault(withKernelLogAdvice(reason.Error()), hasHung || count > 1)
 }
 
@@ -92,10 +92,10 @@ func (d *Driver) judgeListError(c *child, err error) {
 // so that a driver that fails again and again has one fault. The caller holds mu.
 func (d *Driver) endDriverFault(c *child) {
 	d.failures.hungGPUs, d.devices.hangBegan = 0, time.Time{}
-	if d.devices.driverFault == (gpu.Fault{}) || d.failures.isRelapse && time.Since(c.started) < d.cfg.MaxBackoff {
+	if d.devices.driverFault == (gpu.Fault{}) || d.failures.isCrashLoop && time.Since(c.started) < d.cfg.MaxBackoff {
 		return
 	}
-	d.devices.driverFault, d.failures.isRelapse, d.failures.recovered = gpu.Fault{}, false, time.Now()
+	d.devices.driverFault, d.failures.isCrashLoop, d.failures.recovered = gpu.Fault{}, false, time.Now()
 	for _, f := range d.devices.failed { // the GPU may have failed only because the driver did
 		if f.probes == 0 {
 			f.nextProbe = time.Now()
@@ -106,7 +106,7 @@ func (d *Driver) endDriverFault(c *child) {
 // setDriverFault stores why the driver can't list the devices. isBroken says that programs can't use the driver either.
 // isBroken is false if only a new process can't load NVML, as after an upgrade of the driver's files. A broken driver keeps
 // its first message.
-func (s *devices) setDriverFault(text message.Text, isBroken bool) {
+func (s *deviceState) setDriverFault(text message.Text, isBroken bool) {
 	switch {
 	case !isBroken:
 		s.driverFault, s.hangBegan = gpu.Fault{Reason: "driver_failed", Text: text}, time.Time{}

@@ -22,7 +22,7 @@ func attachChild(t *testing.T, d *Driver, hasListed bool) *child {
 	}
 	t.Cleanup(func() { _ = input.Close() }) // a failure of the child closes the file too
 	d.child = &child{cmd: &exec.Cmd{Process: &os.Process{Pid: -1}}, stdin: input, failed: make(chan struct{}), pending: map[uint64]*pendingRequest{},
-		stepEnded: d.noteDuration, started: time.Now(), hasListed: hasListed}
+		onStepEnd: d.noteDuration, started: time.Now(), hasListed: hasListed}
 	return d.child
 }
 
@@ -157,7 +157,7 @@ func TestCallsOfASlowDriver(t *testing.T) {
 			if err := <-ended; (err == nil) != test.isWorking || isSlow != test.isSlow {
 				t.Errorf("calls %d: error %v, slow %v", test.calls, err, isSlow)
 			}
-			if time.Sleep(slowMemory); d.Status().IsSlow {
+			if time.Sleep(slowPeriod); d.Status().IsSlow {
 				t.Errorf("calls %d: the driver stays slow", test.calls)
 			}
 		})

@@ -18,7 +18,7 @@ const maxRounds = 10
 // Concurrent callers each get a part of the events. Events retries while the driver doesn't answer.
 func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 	log := &logSource{driver: d, warned: map[string]bool{}}
-	if log.isFailed = !d.kernelLogMu.TryLock(); !log.isFailed {
+	if log.isDisabled = !d.kernelLogMu.TryLock(); !log.isDisabled {
 		defer d.kernelLogMu.Unlock()
 		defer log.close()
 	}

@@ -23,7 +23,7 @@ func (s *server) readFabric(d *device, v values) {
 	case info.State == nvml.GPU_FABRIC_STATE_NOT_SUPPORTED:
 		// Older GPUs have no state. CUDA starts on them only while the fabric manager runs.
 		if capability, err := strconv.ParseFloat(d.info.Capability, 64); err == nil && capability < firstRegisteringCapability {
-			if manager := s.checks.fabricManager.check(s.settings.Root); manager.isNeeded {
+			if manager := s.cache.fabricManager.check(s.settings.Root); manager.isNeeded {
 				v[gpu.FabricReady] = boolValue(manager.process != "")
 			}
 		}

@@ -26,7 +26,7 @@ func (s *server) validateInfoROMs(devices []*device, p *progress, now func() tim
 		if d.info.Parent != "" || !s.lib.has("nvmlDeviceValidateInforom") || now().Sub(began) > infoROMTimePerRequest {
 			continue
 		}
-		if began.Before(s.checks.infoROMs[d.info.UUID].next) {
+		if began.Before(s.cache.infoROMs[d.info.UUID].next) {
 			continue
 		}
 		p.beginGPUCall(d.gpu, true /* isWaking */) // for the longer time limit
@@ -35,6 +35,6 @@ func (s *server) validateInfoROMs(devices []*device, p *progress, now func() tim
 		if ret == nvml.ERROR_CORRUPTED_INFOROM {
 			result = infoROMResult{isKnown: true, isCorrupt: true, next: now().Add(corruptInfoROMInterval)}
 		}
-		s.checks.infoROMs = withEntry(s.checks.infoROMs, d.info.UUID, result)
+		s.cache.infoROMs = withEntry(s.cache.infoROMs, d.info.UUID, result)
 	}
 }

@@ -25,10 +25,10 @@ func logPosition(cfg *Config) kernellog.Position {
 
 // logSource makes events of the reports in the kernel's log.
 type logSource struct {
-	driver   *Driver
-	log      *kernellog.Log // nil: not opened yet, or unreadable
-	isFailed bool
-	warned   map[string]bool
+	driver     *Driver
+	log        *kernellog.Log // nil: not opened yet, or unreadable
+	isDisabled bool
+	warned     map[string]bool
 	// hasReports reports that the position in the log must be stored.
 	hasReports bool
 }
@@ -36,12 +36,12 @@ type logSource struct {
 // read returns the events of new reports. The log is opened when the driver has listed the GPUs, because the reports
 // name GPUs by their PCI addresses.
 func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
-	if s.isFailed || !host.isListed {
+	if s.isDisabled || !host.isListed {
 		return nil
 	}
 	batch, err := s.readBatch()
 	if err != nil {
-		s.isFailed = true
+		s.isDisabled = true
 		s.warnOnce("the kernel's log can't be read, so errors of NVSwitches and errors of GPUs during a restart of berthd are missed: "+
 			"berth doctor says what to do", "error", err)
 		s.warnIfNotStored(logPosition(&s.driver.cfg).SkipExisting()) // NVML reports the errors from now on

@@ -29,9 +29,9 @@ func (s *server) readPCIeWidth(d *device, v values) {
 	}
 	v[gpu.PCIeMaxWidth] = float64(normal)
 	if width >= normal || !s.savesPower(d) {
-		s.checks.workingWidths = withEntry(s.checks.workingWidths, d.info.UUID, width)
+		s.cache.workingWidths = withEntry(s.cache.workingWidths, d.info.UUID, width)
 	}
-	if width, isKnown := s.checks.workingWidths[d.info.UUID]; isKnown {
+	if width, isKnown := s.cache.workingWidths[d.info.UUID]; isKnown {
 		v[gpu.PCIeWidth] = float64(width)
 	}
 }

@@ -32,7 +32,7 @@ func TestSlowGPUs(t *testing.T) {
 					t.Fatal(err)
 				}
 				c := &child{cmd: &exec.Cmd{Process: &os.Process{Pid: -1}}, stdin: input, failed: make(chan struct{}), pending: map[uint64]*pendingRequest{},
-					stepEnded: func(step, time.Duration) {}}
+					onStepEnd: func(step, time.Duration) {}}
 				d.child = c
 				ended := make(chan error, 1)
 				go func() {

@@ -17,12 +17,12 @@ func (s *server) readings(p *progress) ([]gpu.Reading, error) {
 		return nil, err
 	}
 	s.validateInfoROMs(devices, p, time.Now)
-	s.checks.fabricManager.isCurrent = false
+	s.cache.fabricManager.isCurrent = false
 	return readEachDevice(s, p, s.readingOf)
 }
 
-// checkCache has the values that the child can't read with each reading.
-type checkCache struct {
+// readingCache has the values that the child can't read with each reading.
+type readingCache struct {
 	infoROMs      map[string]infoROMResult // by UUID
 	workingWidths map[string]int           // by UUID: PCIe lanes when the GPU last worked
 	fabricManager fabricManager
@@ -41,7 +41,7 @@ func (s *server) readingOf(d *device) []gpu.Reading {
 			}
 		}
 		s.readThrottling(d, v)
-		s.readChecks(d, v)
+		s.readHealth(d, v)
 	}
 	if len(v) == 0 {
 		return nil
@@ -54,14 +54,14 @@ func (s *server) readingOf(d *device) []gpu.Reading {
 	return []gpu.Reading{{UUID: d.info.UUID, At: time.Now(), Values: v}}
 }
 
-// readChecks reads the settings, the connections and the wear of a GPU.
-func (s *server) readChecks(d *device, v values) {
-	for _, r := range checkReaders {
+// readHealth reads the settings, the connections and the wear of a GPU.
+func (s *server) readHealth(d *device, v values) {
+	for _, r := range healthReaders {
 		if s.lib.has(r.symbol) {
 			_ = r.read(d.Device, v) // a value that can't be read is left out
 		}
 	}
-	if result := s.checks.infoROMs[d.info.UUID]; result.isKnown {
+	if result := s.cache.infoROMs[d.info.UUID]; result.isKnown {
 		v[gpu.InfoROMCorrupt] = boolValue(result.isCorrupt)
 	}
 	s.readPCIeWidth(d, v)
@@ -127,8 +127,8 @@ var metricReaders = []metricReader{
 	{"nvmlDeviceGetFieldValues", readLinkErrors},
 }
 
-// checkReaders read the settings and the wear of a GPU.
-var checkReaders = []metricReader{
+// healthReaders read the settings and the wear of a GPU.
+var healthReaders = []metricReader{
 	{"nvmlDeviceGetComputeMode", func(d nvml.Device, v values) nvml.Return {
 		mode, ret := d.GetComputeMode()
 		v.set(gpu.ComputeMode, float64(mode), ret)

@@ -48,8 +48,8 @@ type server struct {
 	devices atomic.Pointer[[]*device] // of the latest list; nil: not listed yet
 
 	watched   watchedDevices
-	portCache portCache  // used by methodInventory only
-	checks    checkCache // used only by the current request of methodReadings
+	portCache portCache    // used by methodInventory only
+	cache     readingCache // used only by the current request of methodReadings
 }
 
 // serve answers each request in its own goroutine, except hello, which is the first

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// slowMemory is for how long the driver counts as slow after a late answer.
-	slowMemory = 10 * time.Minute
+	// slowPeriod is for how long the driver counts as slow after a late answer.
+	slowPeriod = 10 * time.Minute
 	// slowStart is the time after which a driver that hasn't listed the devices counts as slow.
 	slowStart = time.Minute
 	// maxAnswerAge is for how long an answer of a slow driver takes the place of newer answers.
@@ -37,7 +37,7 @@ type lateAnswer struct {
 // list. The caller holds mu.
 func (d *Driver) isSlow() bool {
 	isStartLate := !d.devices.isListed && d.listing != nil && time.Since(d.slow.listingBegan) > slowStart
-	return (isStartLate || time.Since(d.slow.last) < slowMemory) && d.devices.driverFault == gpu.Fault{}
+	return (isStartLate || time.Since(d.slow.last) < slowPeriod) && d.devices.driverFault == gpu.Fault{}
 }
 
 // noteDuration stores that a call has ended late. Loading NVML or initialising a GPU may take longer than other calls.
@@ -51,7 +51,7 @@ func (d *Driver) noteDuration(s step, took time.Duration) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if time.Since(d.slow.last) >= slowMemory {
+	if time.Since(d.slow.last) >= slowPeriod {
 		d.cfg.Log.Warn("the GPU driver answers slowly", "index", s.GPU, "took", took.Round(time.Millisecond))
 		d.slow.longest = 0
 	}
@@ -64,9 +64,9 @@ func (d *Driver) hangTimeout() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
-	case time.Since(d.slow.last) < slowMemory:
+	case time.Since(d.slow.last) < slowPeriod:
 		return min(max(d.cfg.HangTimeout, 3*d.slow.longest), 4*d.cfg.HangTimeout)
-	case d.devices.driverFault != gpu.Fault{} && !d.failures.isRelapse:
+	case d.devices.driverFault != gpu.Fault{} && !d.failures.isCrashLoop:
 		return 2 * d.cfg.HangTimeout
 	}
 	return d.cfg.HangTimeout

@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// stderrTail keeps the first and the last bytes that the child writes to stderr. They are read only after
+// stderrExcerpt keeps the first and the last bytes that the child writes to stderr. They are read only after
 // exec.Cmd.Wait, which waits for the last write.
-type stderrTail struct{ first, last []byte }
+type stderrExcerpt struct{ first, last []byte }
 
 const maxStderr = 1024
 
 // Write never fails.
-func (c *stderrTail) Write(p []byte) (int, error) {
+func (c *stderrExcerpt) Write(p []byte) (int, error) {
 	c.first = append(c.first, p[:min(len(p), maxStderr-len(c.first))]...)
 	c.last = append(c.last, p...)
 	c.last = c.last[max(0, len(c.last)-maxStderr):]
@@ -21,7 +21,7 @@ func (c *stderrTail) Write(p []byte) (int, error) {
 
 // summary returns ": " and the first line of a Go crash report, or else ": " and the last line of stderr. The result is
 // empty if stderr is empty.
-func (c *stderrTail) summary() string {
+func (c *stderrExcerpt) summary() string {
 	for line := range strings.Lines(string(c.first)) {
 		if crashLine.MatchString(line) {
 			return ": " + strings.TrimSpace(line)

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-func TestStderrTail(t *testing.T) {
-	var tail stderrTail
+func TestStderrExcerpt(t *testing.T) {
+	var tail stderrExcerpt
 	for _, text := range []string{strings.Repeat("a", maxStderr), "b"} {
 		if _, err := tail.Write([]byte(text)); err != nil {
 			t.Fatal(err)
