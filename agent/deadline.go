@@ -32,7 +32,8 @@ func (in *input) wantedDeadlines() (lease, maxDuration checkpoint.Deadline) {
 		maxDuration.Kill = stored.StartedMS + limit
 		if stored.StartedMS == 0 {
 			latest := in.nowMS() + actionTimeout.Milliseconds() + limit // latest end if Start is called now
-			if maxDuration.Kill = stored.Max.Kill; maxDuration.Kill < latest {
+			maxDuration.Kill = stored.Max.Kill                          // an earlier estimate stays while it is late enough
+			if maxDuration.Kill < latest {
 				maxDuration.Kill = in.nowMS() + startSlack.Milliseconds() + limit
 			}
 		}

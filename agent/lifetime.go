@@ -56,7 +56,8 @@ func (w *worker) publishProcess() {
 			}
 		case w.container.Pid != w.process.pid:
 			ticks, err := a.cfg.ProcessStart(w.container.Pid)
-			if next.pid, next.startTicks = w.container.Pid, ticks; err != nil {
+			next.pid, next.startTicks = w.container.Pid, ticks
+			if err != nil {
 				next.pid = 0
 			}
 		}

@@ -74,9 +74,11 @@ func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness
 	if err != nil {
 		return notReadyForRuntime(err)
 	}
-	ready, readsDevices := model.Readiness{Ready: true}, false
-	if now := a.cfg.Boottime(); a.hardwareChanged.Swap(false) || last.hardwareCheckedAt == 0 || now >= last.hardwareCheckedAt+hardwareInterval {
-		readsDevices = true
+	ready := model.Readiness{Ready: true}
+	now := a.cfg.Boottime()
+	hasChanged := a.hardwareChanged.Swap(false)
+	readsDevices := hasChanged || last.hardwareCheckedAt == 0 || now >= last.hardwareCheckedAt+hardwareInterval
+	if readsDevices {
 		if err := a.checkHardware(ctx, info, last); err != nil {
 			ready = notReadyForGPU(err)
 		}

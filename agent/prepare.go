@@ -33,10 +33,12 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	w.waitsForLock = true // set before TryLock, so that no unlock is missed
 	a.mu.Unlock()
 	// If a file container (which serves file copies of a stopped instance) holds the volume, end it.
-	if other := a.locks.TryLock(w.run, locksOf(assignment)...); a.files.Close(other, errCopyDisplaced) {
+	other := a.locks.TryLock(w.run, locksOf(assignment)...)
+	if a.files.Close(other, errCopyDisplaced) {
 		w.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // or earlier, when the volume is unlocked
 		return nil
-	} else if other != "" {
+	}
+	if other != "" {
 		w.reportDelay(in, reasonInUse, fmt.Sprintf("it waits for its volume or ports, which %s still uses", other))
 		w.retryLater("prepare", fmt.Errorf("in use by %s", other))
 		return nil

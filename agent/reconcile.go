@@ -25,17 +25,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 		if a.workers[run] != nil {
 			continue
 		}
-		state := a.containers[run]
-		w := &worker{
-			agent: a, run: run, wake: make(chan struct{}, 1), exitResults: make(chan exitResult, 1), doneTasks: make(chan *task, 2),
-			containerState: state, isContainerStale: state != "",
-		}
-		// An earlier agent may have left a network and a mounted volume.
-		w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(run, containerspec.VolumeID(a.view.assignments[run]))
-		w.progress.end, w.progress.stop.graceStart = a.checkpoint.End(run), a.checkpoint.GraceStart(run, a.cfg.BootID)
-		w.progress.lifecycle = a.checkpoint.Lifecycle(run, a.cfg.BootID)
-		w.process.livedMS, w.process.unused = w.progress.lifecycle.LivedMS, w.progress.lifecycle.Unused
-		w.progress.guard.deadlineUnknown = true // until the guard is queried
+		w := a.newWorker(run)
 		a.workers[run] = w
 		a.group.Go(func() error { return w.runLoop(ctx) })
 	}
@@ -45,6 +35,22 @@ func (a *Agent) reconcile(ctx context.Context) {
 	default:
 		close(a.synced)
 	}
+}
+
+// newWorker returns a worker with the progress that the checkpoint has for the run. The caller holds mu.
+func (a *Agent) newWorker(run string) *worker {
+	state := a.containers[run]
+	w := &worker{
+		agent: a, run: run, wake: make(chan struct{}, 1), exitResults: make(chan exitResult, 1), doneTasks: make(chan *task, 2),
+		containerState: state, isContainerStale: state != "",
+	}
+	// An earlier agent may have left a network and a mounted volume.
+	w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(run, containerspec.VolumeID(a.view.assignments[run]))
+	w.progress.end, w.progress.stop.graceStart = a.checkpoint.End(run), a.checkpoint.GraceStart(run, a.cfg.BootID)
+	w.progress.lifecycle = a.checkpoint.Lifecycle(run, a.cfg.BootID)
+	w.process.livedMS, w.process.unused = w.progress.lifecycle.LivedMS, w.progress.lifecycle.Unused
+	w.progress.guard.deadlineUnknown = true // until the guard is queried
+	return w
 }
 
 // retireWorker removes a worker that has neither assignment nor container.

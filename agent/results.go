@@ -46,8 +46,11 @@ func resultsDir(volume string) string { return filepath.Join(volume, runtime.Dis
 // the run. After a restart of the host, job is nil for a lost run, so the kind of the run is unknown.
 func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 	a, id := w.agent, w.progress.mountedDisk
-	if id == "" || containerspec.IsTemporary(id) || job != nil && job.Kind != model.KindJob ||
-		a.results.IsSaved(w.run) || a.locks.TryLock(w.run, locks.Volume(id)) != "" {
+	mayHaveResults := id != "" && !containerspec.IsTemporary(id) && (job == nil || job.Kind == model.KindJob)
+	if !mayHaveResults || a.results.IsSaved(w.run) {
+		return
+	}
+	if other := a.locks.TryLock(w.run, locks.Volume(id)); other != "" {
 		return
 	}
 	list, err := a.cfg.Volumes.List(ctx)

@@ -203,8 +203,7 @@ var gracefulReasons = map[string]bool{reasonNotReady: true, model.ReasonLeaseExp
 // once. An unavailable runtime delays neither the end of the grace period nor SIGKILL.
 func stepStop(in input) action {
 	p := &in.progress
-	mayTerm := (in.assignment == nil && in.stopGrace() > 0 || in.assignment != nil && !in.assignment.Phase.IsTerminal()) &&
-		(p.end == nil || gracefulReasons[p.end.Reason]) && p.stop.killedAt == 0 && !in.isOverdue()
+	mayTerm := in.getsGracePeriod()
 	graceEnd := in.killAt()
 	switch {
 	case in.container.State == runtime.StateExited && in.assignment != nil:
@@ -223,6 +222,18 @@ func stepStop(in input) action {
 		return action{do: doKill}
 	}
 	return action{do: doNothing, until: p.stop.nextKillAt}
+}
+
+// getsGracePeriod reports whether a container that must stop may still end by itself after SIGTERM.
+func (in *input) getsGracePeriod() bool {
+	p := &in.progress
+	switch {
+	case p.stop.killedAt != 0, in.isOverdue(), p.end != nil && !gracefulReasons[p.end.Reason]:
+		return false
+	case in.assignment == nil:
+		return in.stopGrace() > 0
+	}
+	return !in.assignment.Phase.IsTerminal()
 }
 
 // stepGone handles a terminal run without a container.

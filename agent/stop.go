@@ -33,7 +33,7 @@ func (w *worker) terminate(ctx context.Context, in input) error {
 	}
 	a.cfg.Crash(crashBeforeTerm)
 	w.writeStopNotice(in)
-	if w.setGraceDeadline(ctx, w.input()) {
+	if sentByGuard := w.setGraceDeadline(ctx, w.input()); sentByGuard {
 		w.recordTermSent(in)
 		return nil
 	}

@@ -79,7 +79,7 @@ func (r *CardRecord) AddEntry(kind CardEntryKind, note string, at time.Time) {
 	r.IsTreated = r.IsTreated || kind == CardCleared || kind == CardRepaired
 	if len(r.Entries) > MaxCardEntries {
 		dropsFault := r.CountFaults() > MaxCardEntries/2
-		oldest := slices.IndexFunc(r.Entries, func(e CardEntry) bool { return e.Kind == CardFault == dropsFault })
+		oldest := slices.IndexFunc(r.Entries, func(e CardEntry) bool { return (e.Kind == CardFault) == dropsFault })
 		if drain := slices.IndexFunc(r.Entries[:MaxCardEntries], CardEntry.IsAboutDrain); drain >= 0 && !dropsFault {
 			oldest = drain
 		}
@@ -123,19 +123,23 @@ func (r *CardRecord) SetFaults(faults []Fault, bootID string, at time.Time) (isN
 	if len(own) == 0 {
 		return false
 	}
-	incident, counts := r.latestFault(), slices.ContainsFunc(own, Fault.CountsAgainstCard)
+	counts := slices.ContainsFunc(own, Fault.CountsAgainstCard)
+	onlyLinksFail := !slices.ContainsFunc(own, func(f Fault) bool { return f.Severity != SingleGPUOnly })
+	incident := r.latestFault()
 	isUnclear := incident != nil && incident.NotCounted == causeIsUnclear
-	mayReturn := incident != nil && !r.IsTreated && r.FaultBoot == bootID && at.Sub(incident.EndedAt) < returnTime && (!isUnclear || !counts)
+	isRecent := incident != nil && !r.IsTreated && r.FaultBoot == bootID && at.Sub(incident.EndedAt) < returnTime
+	mayReopen := isRecent && (!isUnclear || !counts) // a fault that counts never joins an incident with an unclear cause
 	switch {
-	case incident != nil && incident.EndedAt.IsZero():
-	case mayReturn && !isUnclear && !slices.ContainsFunc(own, func(f Fault) bool { return f.Severity != SingleGPUOnly }):
+	case incident != nil && incident.EndedAt.IsZero(): // the incident goes on
+	case mayReopen && !isUnclear && onlyLinksFail:
 		return false // an entry for a link that stays down would separate a fault of the card from its return
-	case mayReturn && (incident.NotCounted == "" || incident.Findings[0].Reason == own[0].Reason):
+	case mayReopen && (incident.NotCounted == "" || incident.Findings[0].Reason == own[0].Reason):
 		incident.EndedAt = time.Time{}
 		incident.Returns++
 	default:
 		r.AddEntry(CardFault, "", at)
-		r.FaultBoot, r.IsTreated, incident, isNew = bootID, false, r.latestFault(), true
+		r.FaultBoot, r.IsTreated = bootID, false
+		incident, isNew = r.latestFault(), true
 		if !counts {
 			incident.NotCounted = causeIsUnclear
 		}

@@ -39,14 +39,24 @@ func indexText(d *Device, gpuIndexes map[string]int) string {
 // FindOnHost returns the device of a host with an index ("3", "3:0") or a PCI address; nil: there is none, or there are
 // several. A missing device keeps its last index and address, so a device that the driver lists takes precedence.
 func FindOnHost(place string, onHost []*Device) *Device {
-	address, indexes, byMissing := canonicalPCIAddress(place), gpuIndexes(onHost), map[bool][]*Device{}
+	address, indexes := canonicalPCIAddress(place), gpuIndexes(onHost)
+	var listed, missing []*Device
 	for _, d := range onHost {
-		if address != "" && d.Parent == "" && canonicalPCIAddress(d.PCIBusID) == address || address == "" && indexText(d, indexes) == place {
-			byMissing[d.Missing] = append(byMissing[d.Missing], d)
+		hasAddress := address != "" && d.Parent == "" && canonicalPCIAddress(d.PCIBusID) == address
+		hasIndex := address == "" && indexText(d, indexes) == place
+		switch {
+		case !hasAddress && !hasIndex:
+		case d.Missing:
+			missing = append(missing, d)
+		default:
+			listed = append(listed, d)
 		}
 	}
-	if found := byMissing[len(byMissing[false]) == 0]; len(found) == 1 {
-		return found[0]
+	switch {
+	case len(listed) == 1:
+		return listed[0]
+	case len(listed) == 0 && len(missing) == 1:
+		return missing[0]
 	}
 	return nil
 }

@@ -51,10 +51,12 @@ type DeviceHealth struct {
 func (h *DeviceHealth) SetNotices(source string, notices ...gpu.Notice) {
 	all := map[string][]gpu.Notice{}
 	maps.Copy(all, h.Notices)
-	if all[source] = slices.Clone(notices); len(notices) == 0 {
+	all[source] = slices.Clone(notices)
+	if len(notices) == 0 {
 		delete(all, source)
 	}
-	if h.Notices = all; len(all) == 0 {
+	h.Notices = all
+	if len(all) == 0 {
 		h.Notices = nil
 	}
 }
@@ -71,7 +73,8 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	// then a low speed is accepted, and then links that are down and low settings.
 	isAccepting := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Reading, h.Foreign, h.Verification) == gpu.Fault{} && len(h.Notices[eventSource]) == 0
 	if isAccepting && h.HasTestNotice(gpu.ReasonSlow) {
-		h.Test.Best, h.Test.IsSpeedAccepted, isAccepting = Speeds{}, true, false
+		h.Test.Best, h.Test.IsSpeedAccepted = Speeds{}, true
+		isAccepting = false
 	}
 	h.markLowValuesRepaired(isAccepting)
 	h.clearEvent()
@@ -142,7 +145,8 @@ func (f *File) UpdateHealth(device string, change func(*DeviceHealth)) (*model.D
 	next := f.data
 	next.Health = map[string]DeviceHealth{}
 	maps.Copy(next.Health, f.data.Health)
-	if next.Health[device] = after; reflect.ValueOf(after).IsZero() {
+	next.Health[device] = after
+	if reflect.ValueOf(after).IsZero() {
 		delete(next.Health, device)
 	}
 	report := after.Report(device)

@@ -41,15 +41,23 @@ type setting struct {
 	advice   string
 }
 
-var settings = []setting{
-	{property{"power_limit", 0.02, 2}, gpu.PowerLimit, "power_limit_lowered", "the power limit",
-		func(watts float64) string { return fmt.Sprintf("%.0f W", watts) }, "the GPU is slower, so check the setting and the power supplies"},
-	{property{"ecc_mode", 0, 2}, gpu.ECCMode, "ecc_turned_off", "ECC",
-		func(mode float64) string { return map[bool]string{true: "on", false: "off"}[mode != 0] }, "memory errors go unnoticed, so turn ECC on and reboot the host"},
+var settings = []setting{{
+	property: property{name: "power_limit", tolerance: 0.02, confirmations: 2},
+	quantity: gpu.PowerLimit, reason: "power_limit_lowered", subject: "the power limit",
+	format: func(watts float64) string { return fmt.Sprintf("%.0f W", watts) },
+	advice: "the GPU is slower, so check the setting and the power supplies",
+}, {
+	property: property{name: "ecc_mode", confirmations: 2},
+	quantity: gpu.ECCMode, reason: "ecc_turned_off", subject: "ECC",
+	format: func(mode float64) string { return map[bool]string{true: "on", false: "off"}[mode != 0] },
+	advice: "memory errors go unnoticed, so turn ECC on and reboot the host",
+}, {
 	// A link that is narrower than its slot has the notice gpu.ReasonPCIeNarrow instead.
-	{property{"pcie_width", 0, 2}, gpu.PCIeMaxWidth, "pcie_width_lowered", "the width of the PCIe slot",
-		func(lanes float64) string { return fmt.Sprintf("x%.0f", lanes) }, "copies are slower, so check the slot, the riser and the settings of the firmware"},
-}
+	property: property{name: "pcie_width", confirmations: 2},
+	quantity: gpu.PCIeMaxWidth, reason: "pcie_width_lowered", subject: "the width of the PCIe slot",
+	format: func(lanes float64) string { return fmt.Sprintf("x%.0f", lanes) },
+	advice: "copies are slower, so check the slot, the riser and the settings of the firmware",
+}}
 
 func (s *setting) notice(device string, e checkpoint.Expectation) gpu.Notice {
 	comparison := "but was"

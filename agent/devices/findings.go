@@ -79,7 +79,8 @@ func (all findings) add(r *gpu.Reading, now time.Duration, isUrgent bool) {
 	// A reading has only one fault. So an unconfirmed fault may hide a milder fault, which hasn't ended.
 	mayHide := r.Fault != gpu.Fault{} && all[r.Fault.Reason].reported == gpu.Fault{}
 	for reason, f := range all {
-		if _, isSeen := seen[reason]; !isSeen && (!mayHide || f.isNotice || f.reported.Severity != gpu.Worn) {
+		mayBeHidden := mayHide && !f.isNotice && f.reported.Severity == gpu.Worn
+		if _, isSeen := seen[reason]; !isSeen && !mayBeHidden {
 			f.miss(now)
 		}
 	}
@@ -87,7 +88,8 @@ func (all findings) add(r *gpu.Reading, now time.Duration, isUrgent bool) {
 
 // see updates the finding after a reading that shows the finding.
 func (f *finding) see(value gpu.Fault, now time.Duration, isUrgent bool) {
-	if f.readings++; f.readings == 1 {
+	f.readings++
+	if f.readings == 1 {
 		f.since = now
 	}
 	f.lastSeen = now
@@ -122,7 +124,8 @@ func (f *finding) mayFabricBeStarting(now time.Duration) bool {
 // miss updates the finding after a reading that doesn't show the finding.
 func (f *finding) miss(now time.Duration) {
 	f.readings = 0
-	if f.isHeld = f.history.Observe(f.rule(), bootMoment(now), false /* isSeen */); !f.isHeld {
+	f.isHeld = f.history.Observe(f.rule(), bootMoment(now), false /* isSeen */)
+	if !f.isHeld {
 		f.reported = gpu.Fault{}
 	}
 }

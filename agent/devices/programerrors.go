@@ -75,7 +75,8 @@ func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (ne
 	list := slices.DeleteFunc(s.programErrors[key], func(p failedProgram) bool { return failed.at-p.at > repetitionWindow })
 	failed.runs = 1
 	if i := slices.IndexFunc(list, func(p failedProgram) bool { return p.user == failed.user }); i >= 0 {
-		if failed.runs += list[i].runs; list[i].run == failed.run {
+		failed.runs += list[i].runs
+		if list[i].run == failed.run { // each run counts once
 			failed.runs--
 		}
 		list = slices.Delete(list, i, i+1)

@@ -58,10 +58,11 @@ func (m *Manager) CheckReadings(ctx context.Context, inventory *gpu.Inventory) e
 	case <-ctx.Done():
 		return fmt.Errorf("read the GPUs' values: %w", ctx.Err())
 	}
-	if j.judged > stale {
+	if j.judged > stale { // another call has made a fresh reading meanwhile
 		return nil
 	}
-	number, settled := j.begun.Add(1), (m.host.Boottime() - recoveryActionDelay).Milliseconds()
+	number := j.begun.Add(1)
+	settled := (m.host.Boottime() - recoveryActionDelay).Milliseconds() // the driver has judged the events up to this time
 	list, err := m.cfg.GPU.Readings(ctx)
 	if err != nil {
 		return fmt.Errorf("read the GPUs' values: %w", err)

@@ -186,8 +186,9 @@ func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device
 		return gpu.RepairResult{Failure: "the driver doesn't list the GPU", MayNeedReboot: true}, len(inventory.Devices) > 0
 	}
 	if fault := m.host.Checkpoint.Health(device).FaultWithoutTest(); fault != (gpu.Fault{}) {
-		return gpu.RepairResult{Failure: "the GPU still has a fault: " + fault.Brief(),
-			MayNeedReboot: fault.Repair != "" || fault.Severity.IsBroken()}, fault.Severity.IsBroken() || fault.Severity == gpu.Worn
+		result.Failure = "the GPU still has a fault: " + fault.Brief()
+		result.MayNeedReboot = fault.Repair != "" || fault.Severity.IsBroken()
+		return result, fault.Severity.IsBroken() || fault.Severity == gpu.Worn
 	}
 	var own, all []string // own: the GPU under repair, or its MIG devices
 	for _, d := range inventory.Devices {

@@ -22,7 +22,8 @@ func (t *tester) setOrders(orders map[string]gpu.TestOrder) {
 	known := t.orders
 	t.orders = map[string]delayedOrder{}
 	for device, order := range orders {
-		if t.orders[device] = known[device]; known[device].epoch != order.Epoch {
+		t.orders[device] = known[device]
+		if known[device].epoch != order.Epoch {
 			t.orders[device] = delayedOrder{order.Epoch, t.m.host.Boottime() + time.Duration(order.DelaySeconds)*time.Second}
 			retry.Notify(t.wake)
 		}

@@ -36,7 +36,8 @@ func (t *tester) storeResult(device string, results map[string]gpu.Verification,
 			h.Verification, h.Test.FailedPeers = fault, result.FailedPeers
 			h.Test.HasFailedUnderLoad = fault.Severity.IsBroken() && result.LoadSeconds > 0
 		}
-		if h.SetNotices(checkpoint.TestNotices); slowness.Message != "" {
+		h.SetNotices(checkpoint.TestNotices) // removes the notices of the previous test
+		if slowness.Message != "" {
 			h.SetNotices(checkpoint.TestNotices, gpu.Notice{Reason: gpu.ReasonSlow, Text: slowness})
 		}
 		for i, speed := range speedsOf(result) {

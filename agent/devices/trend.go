@@ -41,7 +41,8 @@ func (t *trend) add(value float64, now time.Duration) {
 func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) checkpoint.Expectation {
 	isSteady := t.samples >= steadySamples && now-t.since >= steadyTime
 	isLow := t.value < e.Normal*(1-p.tolerance)
-	if isLow && e.IsAccepted || t.value > e.Normal && isSteady && !e.IsLow {
+	hasImproved := t.value > e.Normal && isSteady && !e.IsLow
+	if hasImproved || isLow && e.IsAccepted {
 		t.lows = flap.History{}
 		return checkpoint.Expectation{Normal: t.value}
 	}
@@ -51,12 +52,14 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 	isConfirmed := t.samples >= p.confirmations
 	isFinding := t.lows.Observe(lowValueHold, bootMoment(now), isLow && (e.IsLow || isConfirmed))
 	switch {
-	case !isLow && (!isFinding || !e.IsLow):
+	case !isLow && (!isFinding || !e.IsLow): // there is no finding, or it ends now
 		return checkpoint.Expectation{Normal: e.Normal}
-	case !isLow, !e.IsLow && !isConfirmed:
+	case !isLow: // the finding stays until the end of lowValueHold
+		return e
+	case !e.IsLow && !isConfirmed: // too few low values for a new finding
 		return e
 	}
-	if !e.IsLow || isConfirmed && t.value < e.Low || isSteady {
+	if !e.IsLow || isConfirmed && t.value < e.Low || isSteady { // e.Low is in a message, so it must change rarely
 		e.Low = t.value
 	}
 	e.IsLow, e.IsRepaired = true, false

@@ -165,7 +165,8 @@ type SpaceWatch struct{ isLow bool }
 // twentieth of a smaller disk, and ends at twice that space. The text doesn't change with the space.
 func (w *SpaceWatch) Problem(dir string, s DiskSpace) string {
 	limit := min(4*maxDiskMark, s.Total/20)
-	if w.isLow = s.Free < limit || w.isLow && s.Free < 2*limit; !w.isLow {
+	w.isLow = s.Free < limit || w.isLow && s.Free < 2*limit
+	if !w.isLow {
 		return ""
 	}
 	return fmt.Sprintf("the free space on the disk of %s has fallen below %s: delete files there, or unused images and volumes", dir, words.Bytes(limit))

@@ -64,7 +64,8 @@ func OwnerOf(a *model.Assignment) oci.Scope {
 func (s *Store) FindOrPull(ctx context.Context, disk *model.StoredDisk) (image runtime.Image, err error) {
 	owner := oci.Scope{Workspace: disk.Workspace, Owner: disk.Owner}
 	image.Digest = disk.Image.Digest
-	switch image.Reference, err = s.Find(ctx, owner, disk.Image.Reference, disk.Image.Digest); {
+	image.Reference, err = s.Find(ctx, owner, disk.Image.Reference, disk.Image.Digest)
+	switch {
 	case err == nil:
 	case !errors.Is(err, ErrMissing):
 		return image, s.cfg.Unavailable(err)

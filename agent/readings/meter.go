@@ -107,7 +107,8 @@ func (m *Meter) findIdleDevices(list []gpu.Reading, earlier map[string]idlePerio
 		if holders == "" || !known || utilization > idleUtilization {
 			continue
 		}
-		if idle[r.UUID] = earlier[r.UUID]; idle[r.UUID].holders != holders {
+		idle[r.UUID] = earlier[r.UUID]
+		if idle[r.UUID].holders != holders {
 			idle[r.UUID] = idlePeriod{holders, r.At}
 		}
 	}

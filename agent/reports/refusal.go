@@ -81,9 +81,9 @@ func divide(report model.Report) (parts []model.Report) {
 	if report.Facts != nil {
 		parts = append(parts, model.Report{Facts: report.Facts, RDMAWorkspaces: report.RDMAWorkspaces})
 	}
-	groups := []model.Report{{Devices: report.Devices}, {Health: report.Health}, {ProgramErrors: report.ProgramErrors}, report, {Ready: report.Ready}}
-	rest := &groups[3]
+	rest := report
 	rest.Facts, rest.RDMAWorkspaces, rest.Devices, rest.Health, rest.ProgramErrors, rest.Ready = nil, nil, nil, nil, nil, nil
+	groups := []model.Report{{Devices: report.Devices}, {Health: report.Health}, {ProgramErrors: report.ProgramErrors}, rest, {Ready: report.Ready}}
 	for _, group := range groups {
 		all := reflect.ValueOf(group)
 		for i := range all.NumField() {

@@ -34,7 +34,8 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 		if !l.isMidLine {
 			written := record.Time.Truncate(time.Millisecond) // as in the output
 			l.isSkipped = written.Before(l.since)
-			if l.number++; l.showNumbers && !l.isSkipped {
+			l.number++
+			if l.showNumbers && !l.isSkipped {
 				out.WriteString(strconv.Itoa(l.number) + " ")
 			}
 			if l.showTimes && !l.isSkipped {

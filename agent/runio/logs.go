@@ -50,7 +50,8 @@ func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.
 		if err != nil || ctx.Err() != nil {
 			return s.logError(ctx, errors.Join(err, ctx.Err()))
 		}
-		if quiet += PollInterval; n > 0 || !ended {
+		quiet += PollInterval
+		if n > 0 || !ended {
 			quiet = 0
 		}
 		if quiet > drainTime {

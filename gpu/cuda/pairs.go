@@ -28,15 +28,18 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.Verificati
 	if err != nil && !isInconclusive(err) {
 		pairs = c.testPairs(ctx, gpus)
 	}
+	hasFailedPair := slices.ContainsFunc(gpus, func(uuid string) bool { return len(pairs.failedPeers(uuid, gpus)) > 0 })
 	for i, uuid := range gpus {
-		result := results[uuid]
-		if err == nil {
+		result, failedPeers := results[uuid], pairs.failedPeers(uuid, gpus)
+		switch {
+		case err == nil:
 			result.ToPeer = speeds[i]
-		} else if isInconclusive(err) {
+		case isInconclusive(err):
 			result.Note = strings.TrimPrefix(result.Note+"; copies to other GPUs weren't tested: "+err.Error(), "; ")
-		} else if result.FailedPeers = pairs.failedPeers(uuid, gpus); len(result.FailedPeers) > 0 {
+		case len(failedPeers) > 0:
+			result.FailedPeers = failedPeers
 			result.Failure = strings.ReplaceAll(pairs[newPair(uuid, result.FailedPeers[0])].Error(), "\n", " ")
-		} else if !slices.ContainsFunc(gpus, func(other string) bool { return len(pairs.failedPeers(other, gpus)) > 0 }) {
+		case !hasFailedPair:
 			result.Note = strings.TrimPrefix(result.Note+"; works in pairs, but not with all other GPUs at once: "+err.Error(), "; ")
 		}
 		results[uuid] = result

@@ -15,22 +15,28 @@ import (
 	"time"
 )
 
-// child is a child process as seen by its parent. A child is started, becomes ready, answers requests, fails (kill), and
-// exits. A child that hangs in the driver may never exit.
+// child is berthd's handle of a child process that calls NVML. berthd writes requests to the stdin of the process, and
+// reads messages from its stdout. Before the answer to a request, the process announces each step of its work, such as
+// the calls to one GPU. So after a hang or a crash, the latest step names the GPU that is the cause.
+//
+// A child goes through the states started → ready → failed → exited, and may skip ready. A child that hangs in the
+// driver may never exit.
 type child struct {
 	cmd    *exec.Cmd
 	stdin  io.WriteCloser
 	stderr stderrExcerpt
 
-	ready     chan struct{} // closed after the answer to hello
-	failed    chan struct{} // closed when no more answers will come; see failureReason
-	exited    chan struct{} // closed after the exit of the process
-	load      string        // result of driverLoad at the start of the child
-	started   time.Time
-	hasListed bool // the child has answered methodInventory; guarded by Driver.mu
+	ready  chan struct{} // closed when the process has loaded NVML
+	failed chan struct{} // closed by kill: no more answers will come
+	exited chan struct{} // closed after the exit of the process
 
-	onStepEnd      func(step, time.Duration)
-	hasGPUAnswered atomic.Bool // all calls of a step with a GPU have ended
+	started   time.Time
+	onStepEnd func(step, time.Duration)
+
+	// With these fields, Driver decides whether to replace the child, and what a failure of the child means.
+	load           string      // identifies the kernel driver that was loaded when the child started
+	hasListed      bool        // the child has listed the devices; guarded by Driver.mu
+	hasGPUAnswered atomic.Bool // at least one GPU has answered all calls of a step
 
 	mu            sync.Mutex
 	failureReason error
@@ -53,8 +59,8 @@ type currentStep struct {
 // stderrDelay is how long descendants of an exited child may keep its stderr open.
 const stderrDelay = time.Second
 
-// startChild starts a child. onStepEnd is called with the duration of each step. ended is called with the reason after the exit.
-func startChild(command []string, onStepEnd func(step, time.Duration), ended func(*child, error)) (*child, error) {
+// startChild starts a child. onStepEnd is called with the duration of each step, and onExit with the cause of the exit.
+func startChild(command []string, onStepEnd func(step, time.Duration), onExit func(*child, error)) (*child, error) {
 	if len(command) == 0 {
 		return nil, errors.New("no command for the process that calls the GPU driver")
 	}
@@ -67,7 +73,7 @@ func startChild(command []string, onStepEnd func(step, time.Duration), ended fun
 	c.cmd.Env = append(os.Environ(), "GOTRACEBACK=none") // keeps the report of a crash short
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	started := make(chan error, 1)
-	go c.run(started, ended)
+	go c.run(started, onExit)
 	if err := <-started; err != nil {
 		return nil, fmt.Errorf("start the process that calls the GPU driver: %w", err)
 	}
@@ -76,7 +82,7 @@ func startChild(command []string, onStepEnd func(step, time.Duration), ended fun
 
 // run starts the process, reads its messages, and waits for its exit. run keeps its OS thread, because
 // Pdeathsig is sent when the thread that forked the process ends.
-func (c *child) run(started chan<- error, ended func(*child, error)) {
+func (c *child) run(started chan<- error, onExit func(*child, error)) {
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
 	stdout, err := c.cmd.StdoutPipe()
@@ -100,12 +106,18 @@ func (c *child) run(started chan<- error, ended func(*child, error)) {
 	}
 	_ = c.cmd.Process.Kill() // a child without stdout is useless
 	_ = c.cmd.Wait()         // error ignored: ProcessState has the exit status
+	onExit(c, c.exitError())
+	close(c.exited)
+}
+
+// exitError says why the process has ended. The error wraps errKilled or errCrashed.
+func (c *child) exitError() error {
 	cause := errCrashed
-	if status, ok := c.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() && slices.Contains(killSignals, status.Signal()) {
+	status, ok := c.cmd.ProcessState.Sys().(syscall.WaitStatus)
+	if ok && status.Signaled() && slices.Contains(killSignals, status.Signal()) {
 		cause = errKilled
 	}
-	ended(c, fmt.Errorf("%w (%s)%s", cause, c.cmd.ProcessState, c.stderr.summary()))
-	close(c.exited)
+	return fmt.Errorf("%w (%s)%s", cause, c.cmd.ProcessState, c.stderr.summary())
 }
 
 // killSignals are the signals that come from other processes or from the kernel's OOM killer, and not from a crash.
@@ -113,28 +125,38 @@ var killSignals = []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM, syscall.SIG
 
 func (c *child) pid() int { return c.cmd.Process.Pid }
 
-// handle stores the new step of a request, or passes the answer to the caller.
+// handle processes a message of the child: the next step of a request, or its answer. Both end the previous step.
 func (c *child) handle(r response) {
-	c.mu.Lock()
-	p := c.pending[r.ID]
+	p, previous := c.advanceRequest(r)
 	if p == nil {
-		c.mu.Unlock()
 		return
 	}
-	ended := p.current
+	isAnswer := r.Step == nil
+	// Another step with the same GPU proves nothing: the child repeats a step even if its first call hangs.
+	if previous.GPU != noGPU && (isAnswer || r.Step.GPU != previous.GPU) {
+		c.hasGPUAnswered.Store(true)
+	}
+	c.onStepEnd(previous.step, time.Since(previous.began)) // locks Driver.mu, so c.mu must not be held
+	if isAnswer {
+		p.answer <- r
+	}
+}
+
+// advanceRequest stores the next step of a request, or removes an answered request. p is nil for an unknown request.
+func (c *child) advanceRequest(r response) (p *pendingRequest, previous currentStep) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p = c.pending[r.ID]
+	if p == nil {
+		return nil, currentStep{}
+	}
+	previous = p.current
 	if r.Step != nil {
 		p.current = currentStep{*r.Step, time.Now()}
 	} else {
 		delete(c.pending, r.ID)
 	}
-	c.mu.Unlock()                                                         // onStepEnd takes Driver.mu, which is taken before child.mu
-	if ended.GPU != noGPU && (r.Step == nil || r.Step.GPU != ended.GPU) { // a step is repeated even if its first call hangs
-		c.hasGPUAnswered.Store(true)
-	}
-	c.onStepEnd(ended.step, time.Since(ended.began))
-	if r.Step == nil {
-		p.answer <- r
-	}
+	return p, previous
 }
 
 func (c *child) stepOf(p *pendingRequest) currentStep {
@@ -155,7 +177,7 @@ func (c *child) calledGPU() int {
 	return noGPU
 }
 
-// send sends a request.
+// send writes a request, and doesn't wait for the answer.
 func (c *child) send(method string, args any) (*pendingRequest, error) {
 	raw, err := json.Marshal(args)
 	if err != nil {

@@ -155,6 +155,10 @@ func (s *deviceState) mayBeInstalled(info *gpu.Info) bool {
 	return s.seen[info.UUID] || slices.Contains(s.failedIndexes(), s.indexOf(info))
 }
 
+func (s *deviceState) isKnownGPU(index int) bool {
+	return slices.ContainsFunc(s.Known, func(info gpu.Info) bool { return info.Parent == "" && info.Index == index })
+}
+
 func containsDevice(list []gpu.Info, uuid string) bool {
 	return slices.ContainsFunc(list, func(info gpu.Info) bool { return info.UUID == uuid })
 }
@@ -174,13 +178,13 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 		}
 	}
 	for _, index := range s.failedIndexes() {
-		if !slices.ContainsFunc(s.Known, func(info gpu.Info) bool { return info.Parent == "" && info.Index == index }) {
+		if !s.isKnownGPU(index) {
 			inventory.AddMessage(fmt.Sprintf("GPU %d: %s", index, s.failed[index].fault.Message))
 		}
 	}
 	causes := s.filter.Causes()
 	for _, index := range slices.Sorted(maps.Keys(causes)) {
-		if !slices.ContainsFunc(s.Known, func(info gpu.Info) bool { return info.Parent == "" && info.Index == index }) {
+		if !s.isKnownGPU(index) {
 			inventory.AddMessage(faults.Impossible(index, causes[index]).Message)
 		}
 	}

@@ -23,7 +23,7 @@ type driverFailures struct {
 	last        time.Time
 	lastKill    time.Time // of a child, by an operator or the kernel
 	recovered   time.Time // end of the latest fault
-	isCrashLoop bool      // the present fault began soon after the end of another fault
+	isCrashLoop bool      // the latest hang or crash came within failureWindow after recovered
 	hungGPUs    int       // number of GPUs that have hung one after another since the latest list
 }
 
@@ -45,7 +45,8 @@ func (d *Driver) countFailure() int {
 // judgeChildFailure sets the fault of the driver after a child has failed outside of a call to a GPU. A single failure of a
 // child that has listed the devices is no fault: the next child decides. The caller holds mu.
 func (d *Driver) judgeChildFailure(c *child, reason error) {
-	hasHung, count := errors.Is(reason, errNoAnswer), 0
+	hasHung := errors.Is(reason, errNoAnswer)
+	count := 0 // stays 0 if the child was killed, or couldn't load NVML
 	if hasHung || errors.Is(reason, errCrashed) {
 		count = d.countFailure()
 	}
@@ -70,7 +71,9 @@ func (d *Driver) countHungGPU(c *child, reason error) {
 // Otherwise the GPUs of a driver that hangs would get their faults one by one, over many minutes. Two GPUs alone aren't
 // enough, because they may share a PCIe switch that has failed. The caller holds mu.
 func (d *Driver) judgeHungGPUs() {
-	if c := d.child; d.failures.hungGPUs >= 2 && c != nil && !c.hasGPUAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout {
+	c := d.child
+	isNextLate := c != nil && !c.hasGPUAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout
+	if d.failures.hungGPUs >= 2 && isNextLate {
 		d.devices.setDriverFault(withKernelLogAdvice("no answer for one GPU after another"), true /* isBroken */)
 	}
 }
@@ -88,14 +91,17 @@ func (d *Driver) judgeListError(c *child, err error) {
 	}
 }
 
-// endDriverFault is called when a child has listed the devices. After a relapse the child must first live for MaxBackoff,
-// so that a driver that fails again and again has one fault. The caller holds mu.
+// endDriverFault ends the fault of the driver after a child has listed the devices. In a crash loop, that child must
+// first live for MaxBackoff, which also resets the back-off of restarts. A time without failures, as in package flap, would
+// prove nothing, because no child runs during the back-off. The caller holds mu.
 func (d *Driver) endDriverFault(c *child) {
 	d.failures.hungGPUs, d.devices.hangBegan = 0, time.Time{}
-	if d.devices.driverFault == (gpu.Fault{}) || d.failures.isCrashLoop && time.Since(c.started) < d.cfg.MaxBackoff {
+	isStable := !d.failures.isCrashLoop || time.Since(c.started) >= d.cfg.MaxBackoff
+	if d.devices.driverFault == (gpu.Fault{}) || !isStable {
 		return
 	}
-	d.devices.driverFault, d.failures.isCrashLoop, d.failures.recovered = gpu.Fault{}, false, time.Now()
+	d.devices.driverFault = gpu.Fault{}
+	d.failures.isCrashLoop, d.failures.recovered = false, time.Now()
 	for _, f := range d.devices.failed { // the GPU may have failed only because the driver did
 		if f.probes == 0 {
 			f.nextProbe = time.Now()

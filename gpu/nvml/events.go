@@ -18,7 +18,8 @@ const maxRounds = 10
 // Concurrent callers each get a part of the events. Events retries while the driver doesn't answer.
 func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 	log := &logSource{driver: d, warned: map[string]bool{}}
-	if log.isDisabled = !d.kernelLogMu.TryLock(); !log.isDisabled {
+	log.isDisabled = !d.kernelLogMu.TryLock() // only one caller reads the log
+	if !log.isDisabled {
 		defer d.kernelLogMu.Unlock()
 		defer log.close()
 	}
@@ -34,8 +35,9 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 		}
 		log.commit()
 		source := batches
-		if rounds++; rounds > maxRounds {
-			source = nil
+		rounds++
+		if rounds > maxRounds {
+			source = nil // only the next tick ends the wait
 		}
 		select {
 		case fromNVML, isOpen = <-source:

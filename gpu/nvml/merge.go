@@ -38,11 +38,14 @@ func (m *merger) merge(fromLog, fromNVML []gpu.Event, host *gpu.Inventory, now t
 	maps.DeleteFunc(m.unmatched, func(_ gpuError, s surplus) bool { return now.Sub(s.at) > sameIncident })
 	var events []gpu.Event
 	for _, e := range fromLog {
-		e.IsDuplicate = e.IsDuplicate || !e.IsOld && m.match(&e, host, +1, now)
+		if !e.IsDuplicate && !e.IsOld {
+			e.IsDuplicate = m.match(&e, host, +1, now)
+		}
 		events = append(events, e)
 	}
 	for _, e := range fromNVML {
-		if e.IsDuplicate = m.match(&e, host, -1, now); !e.IsDuplicate || !faults.NeedsDetails(e.Code) {
+		e.IsDuplicate = m.match(&e, host, -1, now)
+		if !e.IsDuplicate || !faults.NeedsDetails(e.Code) {
 			events = append(events, e)
 		}
 	}

@@ -35,9 +35,10 @@ var noticeHold = flap.Rule{FirstHold: 10 * time.Minute}
 
 // series has the recent samples of one quantity of one device.
 type series struct {
-	believed, jumped sample
-	impossibleSince  time.Time // zero: the latest value was possible
-	notice           flap.History
+	believed        sample    // the latest sample that has passed the filter
+	jumped          sample    // a sample far from believed, which passes only if a later sample confirms it
+	impossibleSince time.Time // zero: the latest value was possible
+	notice          flap.History
 }
 
 // sample is a value with its time. The zero value is no sample.
@@ -48,15 +49,16 @@ type sample struct {
 
 // add returns the value to use in place of a new sample; false: the value is unknown.
 func (s *series) add(next sample, l limits, isPossible bool) (float64, bool) {
+	isJump := !s.believed.at.IsZero() && l.isJump(s.believed.value, next.value)
+	confirmsJump := !s.jumped.at.IsZero() && l.confirms(s.believed.value, s.jumped.value, next.value)
 	switch {
 	case !isPossible && s.impossibleSince.IsZero():
 		s.impossibleSince = next.at
 	case !isPossible:
-	case s.believed.at.IsZero() || !l.isJump(s.believed.value, next.value),
-		!s.jumped.at.IsZero() && next.at.Sub(s.jumped.at) >= time.Second && l.confirms(s.believed.value, s.jumped.value, next.value):
+	case !isJump, confirmsJump && next.at.Sub(s.jumped.at) >= time.Second:
 		*s = series{believed: next, notice: s.notice}
 	default:
-		if s.jumped.at.IsZero() || !l.confirms(s.believed.value, s.jumped.value, next.value) {
+		if !confirmsJump {
 			s.jumped = next
 		}
 		s.impossibleSince = time.Time{}
@@ -90,7 +92,9 @@ func (f *Filter) filterReading(r *gpu.Reading) {
 	if f.series[r.UUID] == nil {
 		f.series[r.UUID] = map[gpu.Quantity]*series{}
 	}
-	all, values, memoryMiB, hasNotice := f.series[r.UUID], map[gpu.Quantity]float64{}, f.memoryOf(r.UUID), false
+	all, memoryMiB := f.series[r.UUID], f.memoryOf(r.UUID)
+	values := map[gpu.Quantity]float64{}
+	hasNotice := false
 	for q, value := range r.Values {
 		if all[q] == nil {
 			all[q] = &series{}
@@ -100,7 +104,8 @@ func (f *Filter) filterReading(r *gpu.Reading) {
 		}
 		hasNotice = all[q].updateNotice(r.At) || hasNotice
 	}
-	if r.Values = values; hasNotice {
+	r.Values = values
+	if hasNotice {
 		r.Notices = append(r.Notices, gpu.Notice{Reason: "impossible_readings",
 			Text: message.New("the driver gives measurements that no GPU can have, and the node leaves them out").
 				Advise("look for errors in the kernel log, and update the driver")})

@@ -59,8 +59,11 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 			*version = ""
 		}
 	}
-	groups, believed := groupByGPU(inventory), gpu.Inventory{Devices: []gpu.Info{}}
-	causes, isReplaced, isDisputed := f.findCauses(groups, known), map[string]bool{}, map[string]bool{}
+	groups := groupByGPU(inventory)
+	believed := gpu.Inventory{Devices: []gpu.Info{}}
+	causes := f.findCauses(groups, known)
+	isReplaced := map[string]bool{} // has the UUIDs of all GPUs in believed; true: the description is a substitute
+	isDisputed := map[string]bool{} // has the UUIDs in impossible descriptions, which may belong to other GPUs
 	for i, g := range groups {
 		f.noteCause(g.devices[0].Index, causes[i], now)
 		if d := &g.devices[0]; causes[i] == "" {
@@ -144,7 +147,7 @@ func groupByGPU(inventory *gpu.Inventory) (groups []group) {
 // GPU that had the value before is right, or else the first.
 func (f *Filter) findCauses(groups []group, known []gpu.Info) []string {
 	causes, isTaken := make([]string, len(groups)), map[any]bool{}
-	for _, wantsUnchanged := range []bool{true, false} {
+	for _, wantsUnchanged := range []bool{true, false} { // two passes: unchanged GPUs take their values first
 		for i, g := range groups {
 			d := &g.devices[0]
 			old := findGPU(known, d.Index)

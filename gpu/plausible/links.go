@@ -16,7 +16,9 @@ func (f *Filter) filterLinks(links []gpu.Link, isReplaced map[string]bool) (beli
 		_, hasA := isReplaced[l.A]
 		_, hasB := isReplaced[l.B]
 		_, hasPair := byPair[pair{l.A, l.B}]
-		if hasA && hasB && l.A != l.B && 0 <= l.NVLink && l.NVLink <= maxNVLinks && (!hasPair || !isReplaced[l.A] && !isReplaced[l.B]) {
+		isValid := hasA && hasB && l.A != l.B && 0 <= l.NVLink && l.NVLink <= maxNVLinks
+		keepsEarlier := hasPair && (isReplaced[l.A] || isReplaced[l.B])
+		if isValid && !keepsEarlier {
 			byPair[pair{l.A, l.B}] = l
 		}
 	}

@@ -58,7 +58,8 @@ func (l *Log) Read() (Batch, error) {
 		if !ok {
 			break
 		}
-		if end = max(end, r.sequence+1); r.sequence < first {
+		end = max(end, r.sequence+1)
+		if r.sequence < first {
 			continue
 		}
 		switch report := l.parser.parse(r.text); report.Kind {
