@@ -5,6 +5,9 @@ import (
 	"berth/model"
 )
 
+// The cluster version says which fields all servers know. It rises after an upgrade of the cluster. gate.Version is the
+// highest version that this berthd supports.
+
 // followClusterVersion takes the cluster version of a view. When the version rises, the agent restarts and so reports
 // everything again, with the fields that the cluster has left out until then.
 func (a *Agent) followClusterVersion(version uint64) error {

@@ -33,6 +33,7 @@ func endReport(in input) *model.RunReport {
 	return &end
 }
 
+// decideEnd returns the phase, the reason and the message for endReport.
 func decideEnd(in input) *model.RunReport {
 	a := in.assignment
 	switch {

@@ -10,6 +10,10 @@ import (
 	"berth/model"
 )
 
+// A gang is a group of runs that start together, such as a training on several hosts. Each member creates its container
+// and reports that it waits. When all wait, the cluster lets them ping each other. When all have got answers, the
+// cluster empties Assignment.GangWait, and the processes start.
+
 // pingTimeout is how long a member of a gang pings members that don't answer. The time is longer than the leader needs
 // to notice a dead host, so that the cluster can tell a dead host from a blocked port.
 const pingTimeout = 15 * time.Second

@@ -3,6 +3,7 @@ package agent
 import "time"
 
 // gpuUse says whether the GPUs of a run can work and do work.
+// The agent reports for billing how long each run has lived, and how much of that time its GPUs were broken or idle.
 type gpuUse struct {
 	isBroken    bool          // the run needs all its GPUs, so one broken GPU is enough
 	idle, total int           // number of GPUs

@@ -12,6 +12,10 @@ import (
 	"berth/runtime"
 )
 
+// The worker of a run stores the run's deadline twice: first with the guard, a separate process, and then in the agent's
+// checkpoint file. The deadline is the end of the lease (Lease) or of max_duration (Max), whichever is earlier. Term and
+// Kill are its times for SIGTERM and SIGKILL, in ms on the boot clock; Kill 0 means no deadline.
+
 // Guard ends runs at their deadline, even while this process is paused or dead. Its
 // implementation is guard.Client. After a nil error of Set or Stop the deadline is
 // stored.

@@ -10,8 +10,8 @@ import (
 	"berth/runtime"
 )
 
-// hostRuns has the current state of the runs, containers and images of this host for
-// packages gc, devices and runio.
+// hostRuns answers the questions of the packages gc, devices and runio about the runs of this host. It implements their
+// interfaces Runs, so that these methods aren't in the API of Agent.
 type hostRuns struct{ agent *Agent }
 
 // IsManaged reports whether the agent has a worker, an assignment or a container

@@ -7,6 +7,9 @@ import (
 	"berth/model"
 )
 
+// The lifetime of a run is the time for which its process has run; the cluster charges for it. Two goroutines need it:
+// the worker of the run has it in progress.lifecycle, which is saved to disk, and the heartbeats have it in processInfo.
+
 // processInfo is the state of a run's process for the heartbeat. Guarded by
 // Agent.mu.
 type processInfo struct {

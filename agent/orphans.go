@@ -93,11 +93,8 @@ func (w *worker) reportOrphan(reason string) error {
 	return nil
 }
 
-// A restored cluster doesn't know what this host has now. So each start of the agent reports the quarantined containers,
-// and the volumes from before the restore.
-
 // reportFirstOrphans reports the quarantine, even if it is empty, as soon as each container is assigned or quarantined.
-// The cluster may list containers that are gone, and keep runs off their GPUs. The caller holds Agent.mu.
+// A restored cluster may list containers that are gone, and keep runs off their GPUs. The caller holds Agent.mu.
 func (a *Agent) reportFirstOrphans() {
 	if a.view.hasReportedOrphans {
 		return

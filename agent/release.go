@@ -14,6 +14,9 @@ import (
 	"berth/model/message"
 )
 
+// After its container is gone, a run releases its network, its disk, and last its GPUs. Each action is repeated until it
+// succeeds, and meanwhile no other run gets the GPUs. cfg.Crash marks the points for crash tests.
+
 // detachNetwork detaches the network of a run without a container.
 func (w *worker) detachNetwork(ctx context.Context, in input) {
 	a := w.agent

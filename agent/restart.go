@@ -8,7 +8,8 @@ import (
 	"berth/runtime"
 )
 
-// errRestart makes Run start again from the checkpoint.
+// errRestart makes Agent.Run call reset and start its loops again, within the same process. The agent then has only its
+// checkpoint file, and reports everything to the cluster again.
 var errRestart = errors.New("the agent restarts, and containers keep running")
 
 // The reasons for a restart.

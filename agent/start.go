@@ -17,6 +17,9 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
+// These are the actions with which a worker starts its run; step chooses them one at a time. A failed action returns no
+// error: it schedules another try, or ends the run by setting progress.end. cfg.Crash marks the points for crash tests.
+
 // errDevicesUnknown reports that the runtime hasn't got the devices of this host
 // yet.
 var errDevicesUnknown = errors.New("the devices of this host aren't known yet")

@@ -11,6 +11,10 @@ import (
 	"berth/model"
 )
 
+// A cluster that was restored from a backup doesn't know the volumes that were created after the backup. So the host
+// keeps a label for each volume, a small file that names the owner, and reports the labels after a restore. The
+// incarnation of the cluster rises with each restore.
+
 func volumeLabelPath(dir, volume string) string { return filepath.Join(dir, "volume-labels", volume) }
 
 // saveVolumeLabel stores whose volume a run has mounted.

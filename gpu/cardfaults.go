@@ -5,6 +5,9 @@ import (
 	"strings"
 )
 
+// A card is one physical GPU. The cluster keeps a history of its faults, and advises to replace the card after several
+// faults or one defect. This file decides which faults are in the history, and which of them count for that advice.
+
 // Reasons of faults that count against a card.
 const (
 	ReasonDoubleBitECC      = "ecc_double_bit"

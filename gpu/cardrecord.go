@@ -11,6 +11,7 @@ import (
 
 // CardRecord is the part of a card's history that one node has reported. A node changes only its own records, so no
 // node can falsify or displace what other nodes have reported. The methods never change the lists of an earlier copy.
+// Faults are stored as incidents: one entry of the kind CardFault has all faults until the card works again.
 type CardRecord struct {
 	UUID      string      `cbor:"1,keyasint"`
 	Node      string      `cbor:"2,keyasint"`

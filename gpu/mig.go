@@ -112,6 +112,8 @@ func (l *MIGLayout) Add(slice *Info) bool {
 
 // Conflicts returns the indexes of the slices that must be removed before the slice s can be made. If there is
 // a choice between several slices, Conflicts chooses the lowest indexes.
+// Slices conflict if their memory overlaps, or if the GPU would have too many compute slices or instances of the
+// profile.
 func (l *MIGLayout) Conflicts(s MIGSlice) (conflicts []int) {
 	compute, alike := s.Profile.Compute, 1
 	for i := range l.Slices {

@@ -2,6 +2,9 @@ package gpu
 
 import "slices"
 
+// A reason is the machine-readable cause of a Fault, which keeps runs off a device, or of a Notice, which only informs
+// operators. This file groups the reasons by how berth treats them. cardfaults.go has those that count against a card.
+
 // Reasons of faults for which StopsAllPrograms is true. These faults have no severity.
 const (
 	ReasonFabricDown        = "fabric_down"     // the switches between the GPUs aren't set up

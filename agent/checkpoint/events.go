@@ -7,6 +7,10 @@ import (
 	"berth/gpu"
 )
 
+// An event is an error that the GPU driver reports once. No later event says that the error is over, so its fault or
+// notice is stored together with driverLoad, an id that changes with each boot and each load of the driver. Newer
+// drivers recommend a recovery action some seconds after an event, which then takes the place of the fault (Decide).
+
 // eventSource is the source of the notices that events of the driver have reported.
 const eventSource = "event"
 

@@ -31,7 +31,8 @@ func (h *DeviceHealth) SetType(name string) {
 	}
 }
 
-// markLowValuesRepaired sets IsRepaired, and with isAccepted also IsAccepted, for each property that is low.
+// markLowValuesRepaired is called after a reset of the GPU or an operator's `berth device clear`. With isAccepted, a
+// value that is still low becomes the normal value.
 func (h *DeviceHealth) markLowValuesRepaired(isAccepted bool) {
 	for property, e := range h.Expected {
 		if e.IsLow {

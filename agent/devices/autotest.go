@@ -14,6 +14,10 @@ import (
 	"berth/model/message"
 )
 
+// A device is tested automatically before its next run: after a boot, a load of the driver, the end of a fault, a run
+// that has failed quickly, or an order of the cluster. These tests are called requested. A test that has found a problem
+// is also repeated, after growing delays, while the device is idle. teststate.go has the states of a device.
+
 const (
 	// planInterval is the time between two checks whether a device has become free or a delay has ended.
 	planInterval = 10 * time.Second

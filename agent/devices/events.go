@@ -10,6 +10,10 @@ import (
 	"berth/internal/retry"
 )
 
+// An event is an error that the driver reports once, such as a memory error. It can cause a fault of the device, a
+// notice for operators, or a message to the user whose program has failed. Newer drivers recommend a recovery action
+// some seconds after an event. Until then, the fault is undecided: no run starts on the device, but its runs go on.
+
 // undecidedInterval is the shortest time between two waits for the recovery action because of equal events. During a
 // storm of events that need no action, the health of a device would otherwise change all the time.
 const undecidedInterval = time.Minute

@@ -10,8 +10,9 @@ import (
 	"berth/model/message"
 )
 
-// expectedState compares the GPUs with the state that the agent has learnt. The checkpoint has the learnt values and
-// the findings; the fields have the recent values. The cluster itself knows which GPUs a host had (gpu.Device.Missing).
+// expectedState finds GPUs that have become worse than they were, for example by a lower power limit or fewer NVLinks.
+// The agent learns the normal value of each property, at first from the GPUs of the same model, and stores it as a
+// checkpoint.Expectation. expectedState has only the recent samples.
 type expectedState struct {
 	mu     sync.Mutex
 	trends map[trendKey]*trend

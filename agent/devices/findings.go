@@ -14,6 +14,8 @@ import (
 
 // findings turns the readings of one GPU into a steady fault and steady notices. The key is the reason. All times are
 // on the boot clock.
+// Two rules keep the result steady. Some findings begin only when several readings have confirmed them. A finding that
+// comes and goes (flaps) is held: it stays reported until it has been absent for some time.
 type findings map[string]*finding
 
 // finding is a fault or a notice that readings have shown.
@@ -34,7 +36,7 @@ const (
 	quickConfirmTime = 2 * time.Second
 )
 
-// findingHold holds a finding that has begun or changed for the third time.
+// findingHold lets a finding end at once twice. After its third begin or change, the finding is held.
 var findingHold = flap.Rule{FirstHold: 5 * time.Minute, FreeEpisodes: 2}
 
 const flapNote = "this comes and goes, and counts until it has stayed away for "

@@ -10,6 +10,8 @@ import (
 	"berth/model"
 )
 
+// updateHealth changes the health of a device in the checkpoint file, and reports a visible change to the cluster. All
+// changes go through updateHealth, so that the tester can request a test when a fault ends.
 func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHealth)) {
 	m.tester.mu.Lock()
 	defer m.tester.mu.Unlock()

@@ -16,6 +16,7 @@ var linkErrorHold = flap.Rule{FirstHold: time.Hour}
 var linkErrorRates = map[gpu.Quantity]float64{gpu.NVLinkReplays: 0, gpu.NVLinkRecoveries: 0, gpu.NVLinkCRCErrors: 100}
 
 // linkErrors has the recent values of the error counters of one GPU.
+// An increase is measured from the sample earlier to the sample previous; the present sample only confirms it.
 type linkErrors struct {
 	earlier, previous counterSample
 	history           flap.History

@@ -13,6 +13,10 @@ import (
 	"berth/internal/retry"
 )
 
+// A reading has the values of one GPU at one time, and the fault and the notices (the findings) that these values show.
+// This file takes readings, periodically and before each start, and stores the confirmed findings as the health of
+// devices.
+
 // noticesOfReadings is the source of the notices that readings show.
 const noticesOfReadings = "reading"
 

@@ -6,6 +6,9 @@ import (
 	"berth/gpu"
 )
 
+// A recovery action is the driver's recommendation after an error of a GPU, such as a reset, or none. Only newer drivers
+// have it. The action is a value in the readings of a GPU, so CheckNow makes the agent read it.
+
 // recoveryActionDelay is the time that the driver may need after an error to recommend a recovery action.
 const recoveryActionDelay = 5 * time.Second
 

@@ -15,6 +15,9 @@ import (
 	"berth/model"
 )
 
+// The driver refuses to reset a GPU that a process has open (an opener), such as a monitoring service. A repair stops
+// such systemd services if the operator has allowed that, and starts them again after the reset.
+
 // Systemd controls the services of the host; systemd.Systemctl implements it.
 type Systemd interface {
 	MainProcess(ctx context.Context, service string) (pid int, err error)

@@ -24,7 +24,9 @@ type Verifier interface {
 	RemoveLeftover(ctx context.Context, list []runtime.Container) ([]runtime.Container, error)
 }
 
-// tester runs berth's own test of GPUs. DESIGN.md of the agent has the rules.
+// tester runs berth's own test of GPUs: a container that computes on the GPUs and copies data between them. One test
+// runs at a time, for an operator, for a repair, or automatically. A test reserves its devices like a run, and its
+// results become part of their health. testDevices has the steps.
 type tester struct {
 	m        *Manager
 	busy     chan struct{} // full during a test

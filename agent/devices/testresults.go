@@ -13,6 +13,9 @@ import (
 	"berth/model/message"
 )
 
+// berth's test checks each GPU alone, and then copies data between the GPUs. The other GPU of a copy is called the peer.
+// A failed copy shows in the results of both GPUs, so this file also finds out which of them is at fault.
+
 // storeResult stores and reports the result of one device of a test. slowness is a message of findSlowGPUs.
 func (t *tester) storeResult(device string, results map[string]gpu.Verification, slowness message.Text) {
 	result := results[device]

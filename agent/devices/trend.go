@@ -13,6 +13,7 @@ const (
 	steadySamples = 3
 )
 
+// lowValueHold is for how long a value must be normal again until its finding ends.
 var lowValueHold = flap.Rule{FirstHold: time.Minute}
 
 // property is something that a GPU is expected to keep.
@@ -37,7 +38,9 @@ func (t *trend) add(value float64, now time.Duration) {
 	t.samples++
 }
 
-// judge returns the expectation after the latest value.
+// judge compares the latest value with the normal value e.Normal, and returns the new expectation. Confirmed low values
+// begin a finding (e.IsLow), which callers show as a fault or a notice. A value becomes the normal value if it is higher
+// and steady, or if an operator has accepted it.
 func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) checkpoint.Expectation {
 	isSteady := t.samples >= steadySamples && now-t.since >= steadyTime
 	isLow := t.value < e.Normal*(1-p.tolerance)

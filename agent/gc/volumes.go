@@ -47,8 +47,9 @@ func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reporte
 // errVolumeInUse reports that a run or a copy still has a volume. The release of the volume wakes the collector.
 var errVolumeInUse = errors.New("the volume is in use")
 
-// trimVolumes carries out the orders, and reports that. reported has the last error of each
-// order; "" means trimmed.
+// trimVolumes frees space on the volumes of the ended members of job arrays, and reports that. To trim a volume is to
+// delete the changes to the image's files, and with DeletesData the data directory; the results stay. reported has the
+// last error of each order; "" means trimmed.
 func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, reported map[model.TrimOrder]string) {
 	maps.DeleteFunc(reported, func(o model.TrimOrder, _ string) bool { return !slices.Contains(orders, o) })
 	for _, order := range orders {

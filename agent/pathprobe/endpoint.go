@@ -44,6 +44,8 @@ const (
 )
 
 // endpoint has the sockets of one test on this host.
+// The test checks the network path to another host, the peer: probe measures the round trip and tries a full-size packet
+// by UDP, and then send measures the throughput by TCP. Meanwhile the endpoint answers the same steps of the peer.
 type endpoint struct {
 	test    string
 	peer    netip.AddrPort

@@ -8,6 +8,9 @@ import (
 	"berth/model/message"
 )
 
+// The cluster refuses a whole report if one part is invalid, and marks the node as not ready. The queue then sends the
+// parts one by one, so that only the invalid part is lost, and at last sends the node's readiness again.
+
 // IsRefusal reports whether the cluster would answer the same report with the same error again.
 func IsRefusal(err error) bool {
 	e, ok := errors.AsType[*model.Error](err)

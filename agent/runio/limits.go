@@ -30,7 +30,7 @@ type requestKind struct {
 
 var (
 	execRequests  = requestKind{"commands, terminals and file copies", 32}
-	keptTerminals = requestKind{"terminals of the web page", 32}
+	keptTerminals = requestKind{"terminals of the web page", 32} // a kept terminal outlives its connection
 	dialRequests  = requestKind{"connections to ports", 256}
 	logRequests   = requestKind{"readers of its output", 64}
 )

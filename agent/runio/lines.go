@@ -13,6 +13,7 @@ import (
 const timeLayout = "2006-01-02T15:04:05.000Z "
 
 // lineWriter gets a log in pieces of any size, and writes the output in the log to w.
+// The log has the format of CRI: each record has a time, and a line of output or a part of a line.
 type lineWriter struct {
 	w           io.Writer
 	showNumbers bool      // write the number before each line

@@ -12,8 +12,9 @@ import (
 	"berth/gpu/plausible"
 )
 
-// deviceState is what a Driver knows about the GPUs and MIG devices of the host. Driver.mu
-// guards all fields.
+// deviceState is what a Driver knows about the GPUs and MIG devices of the host. The child process that calls NVML lists
+// only the GPUs that answer. deviceState adds the GPUs of earlier lists with a fault for each, because runs may still
+// hold them. Driver.mu guards all fields.
 type deviceState struct {
 	latest   inventoryReply // the child's latest list, without the GPUs that don't answer
 	isListed bool           // latest is set

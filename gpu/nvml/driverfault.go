@@ -8,6 +8,9 @@ import (
 	"berth/model/message"
 )
 
+// berthd calls NVML in a child process. A failure in a call to one GPU is the fault of that GPU alone. This file decides
+// when failures of children mean that the whole driver has a fault, which all GPUs then show, and when that fault ends.
+
 var (
 	// errNoAnswer is in the reason of a child that hangs.
 	errNoAnswer = errors.New("no answer")

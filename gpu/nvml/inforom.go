@@ -6,7 +6,7 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// infoROMResult is the result of the latest validation of a GPU's InfoROM.
+// infoROMResult is the result of the latest validation of a GPU's InfoROM, the flash memory with its records of errors.
 type infoROMResult struct {
 	isKnown, isCorrupt bool
 	next               time.Time // of the next validation

@@ -10,6 +10,10 @@ import (
 	"berth/gpu/nvml/faults"
 )
 
+// NVML says which NVLinks of a GPU are up, but not which should be: a card without a bridge, or a virtual machine with a
+// part of a board, has links that are always down. This file estimates from the model how many links must be up, and
+// reads their error counters. The agent decides whether a GPU has a fault.
+
 // boardModels has the GPUs that are modules on a board, which connects their NVLinks, with the number of links that
 // such boards use; 0: the number varies. Cards for PCIe slots have links only with a bridge.
 var boardModels = []struct {
@@ -24,7 +28,7 @@ var boardModels = []struct {
 // smallestBoard is the least number of GPUs on a board. A virtual machine with fewer GPUs doesn't have all links.
 const smallestBoard = 4
 
-// requiredLinks returns gpu.NVLinks.Required. With hasWholeBoard, the host has the peers of all links.
+// requiredLinks returns how many links of a GPU must be up. With hasWholeBoard, the host has the peers of all links.
 func requiredLinks(model string, counts *nvlinkCounts, hasWholeBoard bool) int {
 	if counts.down == 0 { // also true if a virtual GPU or a setting of the driver hides the links
 		return 0

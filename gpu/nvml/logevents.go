@@ -23,7 +23,7 @@ func logPosition(cfg *Config) kernellog.Position {
 	return kernellog.Position{Path: cfg.LogPositionFile, BootID: strings.TrimSpace(string(bootID))}
 }
 
-// logSource makes events of the reports in the kernel's log.
+// logSource turns the errors that the driver writes to the kernel's log (Xid of GPUs, SXid of NVSwitches) into events.
 type logSource struct {
 	driver     *Driver
 	log        *kernellog.Log // nil: not opened yet, or unreadable

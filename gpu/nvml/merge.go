@@ -65,7 +65,8 @@ func (m *merger) match(e *gpu.Event, host *gpu.Inventory, sign int, now time.Tim
 	return before*sign < 0
 }
 
-// silenceCleanups removes the meaning of each faults.CleanupXid that is the consequence of another error.
+// silenceCleanups keeps a faults.CleanupXid (the driver has ended a program) from being shown as an error of the
+// program, if another recent error of the GPU is the cause.
 func (m *merger) silenceCleanups(events []gpu.Event, host *gpu.Inventory, now time.Time) {
 	for i := range events {
 		e := &events[i]

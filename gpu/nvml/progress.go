@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// progress reports the steps of a request to the parent. Only one request at a time
-// calls GPUs, so that the parent knows which GPU is the cause if the process crashes.
+// progress runs in the child process that calls NVML. It tells the parent (berthd) each step of a request before the
+// step begins, and the parent gives each step a time limit. Only one request at a time calls GPUs, so that the parent
+// knows which GPU is the cause of a hang or a crash.
 type progress struct {
 	server    *server
 	id        uint64 // of the request

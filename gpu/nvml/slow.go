@@ -8,6 +8,9 @@ import (
 	"berth/gpu"
 )
 
+// A driver is slow if its calls succeed, but take longer than Config.CallTimeout. A slow driver gets more time before a
+// call counts as a hang. Callers don't wait for it: they get a cached answer, or gpu.ErrSlow.
+
 const (
 	// slowPeriod is for how long the driver counts as slow after a late answer.
 	slowPeriod = 10 * time.Minute

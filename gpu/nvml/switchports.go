@@ -8,6 +8,7 @@ import (
 )
 
 // switchPorts has the UUID of the GPU at each port of the NVSwitches, by the result of portName.
+// An error of a switch in the kernel's log names only a port, so this map is needed to find the affected GPU.
 type switchPorts map[string]string
 
 func portName(switchAddress string, port int) string { return fmt.Sprint(switchAddress, "/", port) }

@@ -7,8 +7,9 @@ import (
 	"berth/gpu"
 )
 
-// UnansweredFor returns the time since the beginning of the first call that has hung, until a child has listed the device
-// again. Without a hang, the result is the age of the oldest call in progress.
+// UnansweredFor implements [gpu.Driver]. The agent holds this time back from billing, because the device may be broken.
+// After a hang, the time counts from the first call that hung, until the device answers again. Otherwise the result is
+// the age of the oldest call that the child process is making to NVML.
 func (d *Driver) UnansweredFor(uuid string) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -13,6 +13,9 @@ import (
 	"berth/gpu/flap"
 )
 
+// A broken driver can list a GPU with nonsense, such as no memory or the UUID of another GPU. Such a description is
+// called impossible, and its cause is a text that says what is wrong. Values that pass the filter are called believed.
+
 // Limits of an inventory.
 const (
 	MaxGPUs       = 64 // of a host

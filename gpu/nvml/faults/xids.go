@@ -9,6 +9,7 @@ import (
 )
 
 // xidFault is the fault of a GPU after an Xid error.
+// An Xid is the driver's number for a kind of error. In all texts of this file, INDEX stands for the index of the GPU.
 type xidFault struct {
 	severity gpu.Severity
 	what     string
