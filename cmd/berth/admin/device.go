@@ -1,22 +1,14 @@
 package admin
 
 import (
-	"cmp"
 	"context"
-	"fmt"
-	"maps"
-	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/gpu"
-	"berth/internal/words"
 )
 
 func DeviceCommand(a *cli.App) *cobra.Command {
@@ -24,163 +16,6 @@ func DeviceCommand(a *cli.App) *cobra.Command {
 		deviceListCommand(a), deviceGetCommand(a), deviceDrainCommand(a), deviceEnableCommand(a),
 		deviceRepairCommand(a), deviceClearCommand(a), deviceForgetCommand(a),
 		cardListCommand(a), cardHistoryCommand(a), cardExportCommand(a))
-}
-
-func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
-	return output.View[gpu.Device]{
-		Columns: []output.Column[gpu.Device]{
-			{Title: "UUID", Wide: true, Cell: func(d *gpu.Device) string { return d.UUID }},
-			{Title: "NAME", Cell: func(d *gpu.Device) string { return d.Name }},
-			{Title: "TYPE", Cell: func(d *gpu.Device) string { return d.Type }},
-			{Title: "MEMORY", Wide: true, Cell: func(d *gpu.Device) string { return words.Size(d.MemoryMiB) }},
-			{Title: "STATE", Cell: func(d *gpu.Device) string { return string(d.State) }},
-			{Title: "HEALTH", Cell: deviceHealth},
-			{Title: "HELD BY", Cell: func(d *gpu.Device) string { return cmp.Or(holderText(n, d), reservationText(d)) }},
-			{Title: "SOURCE", Cell: deviceSource},
-			{Title: "PCI", Wide: true, Cell: func(d *gpu.Device) string { return d.PCIBusID }},
-			{Title: "REASON", Wide: true, Cell: func(d *gpu.Device) string { return d.ShownProblem().Reason }},
-			{Title: "PROBLEM", Cell: problemCause},
-			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(d *gpu.Device) string { return strings.Join(deviceMessages(d), ". ") }},
-		},
-		Detail: func(d *gpu.Device) []output.Section { return deviceDetail(n, d) },
-	}
-}
-
-func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
-	return []output.Section{
-		{Label: "Name", Text: d.Name},
-		{Label: "UUID", Text: d.UUID},
-		{Label: "Node", Text: n.Node(d.Node)},
-		{Label: "Model", Text: d.Model},
-		{Label: "Serial", Text: d.Board.Serial},
-		{Label: "Type", Text: d.Type},
-		{Label: "Memory", Text: words.Size(d.MemoryMiB)},
-		{Label: "Source", Text: deviceSource(d)},
-		{Label: "State", Text: string(d.State)},
-		{Label: "Health", Text: deviceHealth(d)},
-		{Label: "Reason", Text: words.Reason(d.ShownProblem().Reason)},
-		{Label: "Message", Text: d.ShownProblem().Message},
-		{Label: "Drains", Rows: drainRows(d)},
-		{Label: "Notices", Rows: output.Map(d.Notices, func(notice gpu.Notice) []string { return []string{notice.Message} })},
-		{Label: "Since", Text: output.Time(d.Since)},
-		{Label: "Kept for", Text: reservationText(d)},
-		{Label: "Blocked by", Text: d.Blocked},
-		{Label: "Repair", Text: repairText(d)},
-		{Label: "Verified", Text: verifiedText(d)},
-		{Label: "Held by", Rows: output.Map(d.Holders, func(h gpu.Holder) []string {
-			return []string{n.HolderName(h.Run), fmt.Sprintf("%d/%d", h.Milli, gpu.MilliPerDevice), holderState(h), h.Run}
-		})},
-		{Label: "Readings", Rows: readingRows(n, d)},
-		{Label: "Index", Text: n.DeviceIndex(d)},
-		{Label: "Minor", Text: strconv.FormatInt(d.Minor, 10)},
-		{Label: "PCI", Text: d.PCIBusID},
-		{Label: "NUMA node", Text: strconv.Itoa(d.NUMANode)},
-		{Label: "Slice of", Text: d.Parent},
-	}
-}
-
-// readingRows returns the current measurements of a device.
-func readingRows(n *cli.NameResolver, d *gpu.Device) [][]string {
-	values := n.Readings(d)
-	return output.Map(slices.Sorted(maps.Keys(values)), func(q gpu.Quantity) []string {
-		return []string{string(q), strconv.FormatFloat(values[q], 'f', -1, 64)}
-	})
-}
-
-// deviceHealth returns "missing", "broken", "worn" or "single GPU only" if such a word applies, or else
-// the general health of the device.
-func deviceHealth(d *gpu.Device) string {
-	switch {
-	case d.Missing:
-		return "missing"
-	case d.IsBeingTested():
-		return gpu.ReasonVerifying
-	case d.Severity.IsBroken():
-		return string(gpu.Broken)
-	case d.Severity == gpu.Worn:
-		return string(gpu.Worn)
-	case d.IsSingleGPUOnly():
-		return "single GPU only"
-	}
-	return string(d.Health)
-}
-
-// deviceMessages returns the messages of a device's problem, its drains and its notices.
-func deviceMessages(d *gpu.Device) (messages []string) {
-	problem := d.ShownProblem()
-	if problem.Message != "" {
-		messages = append(messages, problem.Message)
-	}
-	if d.IsDrained() && problem.Reason != gpu.ReasonDrained {
-		messages = append(messages, "the GPU is "+d.DescribeDrains())
-	}
-	return append(messages, output.Map(d.Notices, func(notice gpu.Notice) string { return notice.Message })...)
-}
-
-// problemCause is like deviceMessages, but returns one line without advice.
-func problemCause(d *gpu.Device) string {
-	var causes []string
-	problem := d.ShownProblem()
-	isInRepair := problem.Reason == gpu.ReasonDrained && d.RepairDrain() != ""
-	if isInRepair || problem.Message != "" && problem.Reason != gpu.ReasonDrained {
-		causes = append(causes, problem.Brief())
-	}
-	if d.IsDrained() && !isInRepair {
-		causes = append(causes, drainSummary(d))
-	}
-	return strings.Join(append(causes, output.Map(d.Notices, gpu.Notice.Brief)...), "; ")
-}
-
-func deviceSource(d *gpu.Device) string {
-	if d.Simulated {
-		return "SIMULATED"
-	}
-	return "driver"
-}
-
-// holderText returns the instances that hold a device, with their GPU shares, or else the container that blocks the
-// device. Such a container is quarantined: it belongs to no run of this cluster.
-func holderText(n *cli.NameResolver, d *gpu.Device) string {
-	if len(d.Holders) == 0 && d.Blocked != "" {
-		return "container " + d.Blocked
-	}
-	return strings.Join(output.Map(d.Holders, func(h gpu.Holder) string {
-		if h.Milli < gpu.MilliPerDevice {
-			return fmt.Sprintf("%s (%d/%d)", n.HolderName(h.Run), h.Milli, gpu.MilliPerDevice)
-		}
-		return n.HolderName(h.Run)
-	}), ", ")
-}
-
-// reservationText names the present or next reservation of a device; empty: no reservation.
-func reservationText(d *gpu.Device) string {
-	if d.Reservation == "" {
-		return ""
-	}
-	return "reservation " + d.Reservation + " from " + words.Time(d.ReservedFrom)
-}
-
-func holderState(h gpu.Holder) string {
-	switch {
-	case h.Stuck:
-		return string(gpu.Stuck)
-	case h.Releasing:
-		return string(gpu.Releasing)
-	}
-	return string(gpu.Held)
-}
-
-// holderNames returns the instances that hold any of the devices.
-func holderNames(n *cli.NameResolver, devices []gpu.Device) []string {
-	var found []string
-	for i := range devices {
-		for _, h := range devices[i].Holders {
-			if name := n.HolderName(h.Run); !slices.Contains(found, name) {
-				found = append(found, name)
-			}
-		}
-	}
-	return found
 }
 
 func deviceListCommand(a *cli.App) *cobra.Command {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -10,6 +11,29 @@ import (
 	"berth/cmd/berth/output"
 	"berth/model"
 )
+
+func ClusterStatusCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "status",
+		Aliases: []string{"servers"},
+		Short:   "List the servers with role, health and lag",
+		Long: `Lists the servers that hold the cluster's state, as the leader sees them. An odd
+number of servers are voters. The others are candidates: they have a full copy of the
+state but don't vote. A write is confirmed when a majority of the voters has stored
+it.`,
+		Example: "  berth cluster status\n  berth cluster status -o wide",
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			all, err := cl.Servers(c.Context())
+			if err != nil {
+				return err
+			}
+			if err = output.PrintList(a.Printer, serverView(), all); err == nil && a.IsForPeople() {
+				printUpgrade(c.Context(), a, cl)
+			}
+			return err
+		}),
+	}
+}
 
 func serverView() output.View[model.Server] {
 	return output.View[model.Server]{
@@ -44,25 +68,17 @@ func serverRole(s *model.Server) string {
 	return "candidate"
 }
 
-func ClusterStatusCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
-		Use:     "status",
-		Aliases: []string{"servers"},
-		Short:   "List the servers with role, health and lag",
-		Long: `Lists the servers that hold the cluster's state, as the leader sees them. An odd
-number of servers are voters. The others are candidates: they have a full copy of the
-state but don't vote. A write is confirmed when a majority of the voters has stored
-it.`,
-		Example: "  berth cluster status\n  berth cluster status -o wide",
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			all, err := cl.Servers(c.Context())
-			if err != nil {
-				return err
-			}
-			if err = output.PrintList(a.Printer, serverView(), all); err == nil && a.IsForPeople() {
-				printUpgrade(c.Context(), a, cl)
-			}
-			return err
-		}),
+// printUpgrade prints what an unfinished upgrade waits for, if the status comes soon.
+func printUpgrade(ctx context.Context, a *cli.App, cl *client.Client) {
+	ctx, cancel := context.WithTimeout(ctx, readingsTimeout)
+	defer cancel()
+	s, err := cl.Status(ctx)
+	if err != nil {
+		return
+	}
+	for _, warning := range s.Warnings {
+		if warning.Code == "upgrade_unfinished" {
+			a.PrintLine("%s", warningText(&warning))
+		}
 	}
 }

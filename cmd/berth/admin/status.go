@@ -154,21 +154,6 @@ func versionsText(nodes []model.Node) string {
 	return countsText(counts, nil) + "; berth node ls -o wide shows which"
 }
 
-// printUpgrade prints what an unfinished upgrade waits for, if the status comes soon.
-func printUpgrade(ctx context.Context, a *cli.App, cl *client.Client) {
-	ctx, cancel := context.WithTimeout(ctx, readingsTimeout)
-	defer cancel()
-	s, err := cl.Status(ctx)
-	if err != nil {
-		return
-	}
-	for _, warning := range s.Warnings {
-		if warning.Code == "upgrade_unfinished" {
-			a.PrintLine("%s", warningText(&warning))
-		}
-	}
-}
-
 // sshGatewayText returns "" for a server without an SSH gateway.
 func sshGatewayText(g *model.SSHGateway) string {
 	if g == nil {

@@ -1,118 +1,17 @@
 package cli
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 
-	"github.com/pelletier/go-toml/v2"
 	"github.com/spf13/cobra"
 
-	"berth/api/client"
 	"berth/cmd/berth/output"
 )
 
-// localContext is the name of the context for this host's control socket. Every other context is a named savedLogin.
-const localContext = "local"
-
-// savedLogins is the content of the configuration file, which has API keys: only its owner may read
-// the file.
-type savedLogins struct {
-	Current string                `toml:"current"` // name of a login; empty: the control socket of this host
-	Logins  map[string]savedLogin `toml:"context"`
-
-	path string
+func ContextCommand(a *App) *cobra.Command {
+	return a.Group("context", "Manage saved logins to clusters", []string{"contexts"}, nil, contextListCommand(a), contextUseCommand(a), contextRemoveCommand(a))
 }
-
-// savedLogin is the address of a cluster with the API key and the certificate authority to trust. A login to the
-// cluster of this host has a socket instead of the address.
-type savedLogin struct {
-	Address   string `toml:"address,omitempty"`
-	Socket    string `toml:"socket,omitempty"`
-	Token     string `toml:"token"`
-	CAHash    string `toml:"ca_hash,omitempty"`
-	CAFile    string `toml:"ca_file,omitempty"`
-	Workspace string `toml:"workspace,omitempty"`
-}
-
-// ConfigDir returns the directory with the logins and the SSH files of the user. Unlike os.UserConfigDir, it is the same
-// on macOS and on Linux.
-func ConfigDir() (string, error) {
-	if dir := os.Getenv("XDG_CONFIG_HOME"); filepath.IsAbs(dir) {
-		return filepath.Join(dir, "berth"), nil
-	}
-	home, err := os.UserHomeDir()
-	return filepath.Join(home, ".config", "berth"), err
-}
-
-// loadLogins reads the configuration file. A missing file means no logins.
-func loadLogins() (*savedLogins, error) {
-	dir, err := ConfigDir()
-	if err != nil { // no home directory, so there is no file
-		return &savedLogins{}, nil //nolint:nilerr // save reports the missing directory
-	}
-	c := &savedLogins{path: filepath.Join(dir, "config.toml")}
-	info, err := os.Stat(c.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return c, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the saved logins: %w", err)
-	}
-	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return nil, Usagef("other users can read your API keys in %s (mode %04o): run chmod 600 %s; "+
-			"if other people use this host, replace the keys with berth key rotate ID", c.path, mode, c.path)
-	}
-	text, err := os.ReadFile(c.path)
-	if err == nil {
-		err = toml.Unmarshal(text, c)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the saved logins in %s: %w", c.path, err)
-	}
-	return c, nil
-}
-
-// save replaces the configuration file atomically.
-func (c *savedLogins) save() error {
-	if c.path == "" {
-		return errors.New("logins can't be saved: set HOME or XDG_CONFIG_HOME")
-	}
-	text, err := toml.Marshal(c)
-	if err == nil {
-		err = output.WritePrivate(c.path, text)
-	}
-	if err != nil {
-		return fmt.Errorf("save the login: %w", err)
-	}
-	return nil
-}
-
-// clientOptions returns the client's options for a context; an empty name stands for the current
-// context.
-func (c *savedLogins) clientOptions(named string) (client.Options, error) {
-	name := cmp.Or(named, c.Current)
-	if name == "" || name == localContext {
-		return client.Options{}, nil
-	}
-	k, ok := c.Logins[name]
-	if !ok {
-		return client.Options{}, Usagef("context %q doesn't exist: see berth context ls, or create one with berth login ADDRESS", name)
-	}
-	return k.options(), nil
-}
-
-func (k *savedLogin) options() client.Options {
-	return client.Options{Addr: k.Address, Socket: k.Socket, Token: k.Token, CAHash: k.CAHash, CAFile: k.CAFile, Workspace: k.Workspace}
-}
-
-// endpoint returns the address or the socket of a login, for messages.
-func (k *savedLogin) endpoint() string { return cmp.Or(k.Address, k.Socket) }
 
 // contextRow is a context without its API key, as berth context ls shows it.
 type contextRow struct {
@@ -120,10 +19,6 @@ type contextRow struct {
 	Current   bool   `json:"current"`
 	Address   string `json:"address"`
 	Workspace string `json:"workspace,omitempty"`
-}
-
-func ContextCommand(a *App) *cobra.Command {
-	return a.Group("context", "Manage saved logins to clusters", []string{"contexts"}, nil, contextListCommand(a), contextUseCommand(a), contextRemoveCommand(a))
 }
 
 func (c *savedLogins) rows() []contextRow {

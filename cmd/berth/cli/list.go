@@ -1,13 +1,16 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/output"
+	"berth/gpu"
 )
 
 // ViewFunc makes the view (table columns and detail page) for one output. The resolver turns ids into names.
@@ -101,4 +104,19 @@ func ListAll[T any](ctx context.Context, list client.Collection[T], o client.Lis
 		items = append(items, item)
 	}
 	return items, nil
+}
+
+// AllDevices returns devices sorted by node and index, and MIG slices after their GPU.
+func AllDevices(ctx context.Context, cl *client.Client, o client.ListOptions) ([]gpu.Device, error) {
+	devices, err := ListAll(ctx, cl.Devices, o)
+	indexes := map[string]int{}
+	for _, d := range devices {
+		indexes[d.UUID] = d.Index
+	}
+	indexOfGPU := func(d gpu.Device) int { return indexes[cmp.Or(d.Parent, d.UUID)] }
+	slices.SortStableFunc(devices, func(x, y gpu.Device) int {
+		return cmp.Or(cmp.Compare(x.Node, y.Node), cmp.Compare(indexOfGPU(x), indexOfGPU(y)),
+			cmp.Compare(x.Parent, y.Parent), cmp.Compare(x.Index, y.Index))
+	})
+	return devices, err
 }

@@ -130,21 +130,6 @@ func (n *NameResolver) HolderOwner(run string) string {
 	return n.owners[run]
 }
 
-// AllDevices returns devices sorted by node and index, and MIG slices after their GPU.
-func AllDevices(ctx context.Context, cl *client.Client, o client.ListOptions) ([]gpu.Device, error) {
-	devices, err := ListAll(ctx, cl.Devices, o)
-	indexes := map[string]int{}
-	for _, d := range devices {
-		indexes[d.UUID] = d.Index
-	}
-	indexOfGPU := func(d gpu.Device) int { return indexes[cmp.Or(d.Parent, d.UUID)] }
-	slices.SortStableFunc(devices, func(x, y gpu.Device) int {
-		return cmp.Or(cmp.Compare(x.Node, y.Node), cmp.Compare(indexOfGPU(x), indexOfGPU(y)),
-			cmp.Compare(x.Parent, y.Parent), cmp.Compare(x.Index, y.Index))
-	})
-	return devices, err
-}
-
 // DeviceIndex returns the index of a GPU. The result for a MIG slice also has the index of the GPU, such as "1:0".
 func (n *NameResolver) DeviceIndex(d *gpu.Device) string {
 	text := strconv.Itoa(d.Index)

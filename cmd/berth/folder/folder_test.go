@@ -1,15 +1,11 @@
 package folder
 
 import (
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-
-	"berth/test/tier"
 )
 
 // makeFolders creates directories below a new one and returns its path without links.
@@ -69,38 +65,6 @@ func TestIDs(t *testing.T) {
 	}
 }
 
-// TestOpenInside checks that neither links nor dots lead out of a folder.
-func TestOpenInside(t *testing.T) {
-	top := makeFolders(t, "project/data/deep", "project2", "home")
-	t.Setenv("XDG_STATE_HOME", filepath.Join(top, "home"))
-	project := filepath.Join(top, "project")
-	for link, target := range map[string]string{"inside": "data/deep", "outside": "../home",
-		"absolute": filepath.Join(top, "home"), "data/deep/up": "../../../home", "chain": "data/deep/up"} {
-		if err := os.Symlink(target, filepath.Join(project, link)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	f := find(t, project)
-	for path, isInside := range map[string]bool{
-		".": true, "data": true, "inside": true, "data/../data": true, "..": false, "../project2": false, "../home": false,
-		"outside": false, "absolute": false, "chain": false, "inside/up": false, "/": false,
-	} {
-		if !filepath.IsAbs(path) {
-			path = filepath.Join(project, path)
-		}
-		root, err := f.OpenDir(path)
-		if err == nil {
-			root.Close()
-		}
-		if (err == nil) != isInside || err != nil && !errors.Is(err, ErrOutside) {
-			t.Errorf("%s: %v, want inside: %t", path, err, isInside)
-		}
-	}
-	if _, err := f.OpenFile(filepath.Join(project, "none")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("a missing file: %v", err)
-	}
-}
-
 // TestGrants checks that grants belong to one image and one folder, and stay.
 func TestGrants(t *testing.T) {
 	top := makeFolders(t, "a", "b")
@@ -136,15 +100,6 @@ func TestGrants(t *testing.T) {
 	}
 	if got := a.Granted("image"); len(got) > 0 {
 		t.Errorf("with a damaged file, the image may have %q", got)
-	}
-}
-
-// TestUserBeforeSudo checks that only root trusts the files of the user in SUDO_UID.
-func TestUserBeforeSudo(t *testing.T) {
-	tier.Gate(t)
-	t.Setenv("SUDO_UID", "54321")
-	if own := ownUIDs(); slices.Contains(own, 54321) != (os.Geteuid() == 0) {
-		t.Errorf("uid %d trusts %v", os.Geteuid(), own)
 	}
 }
 

@@ -127,6 +127,3 @@ func isInside(dir, file string) bool {
 	below, err := filepath.Rel(dir, file)
 	return err == nil && filepath.IsLocal(below)
 }
-
-// Contains reports whether a path without links is in the folder.
-func (f *Folder) Contains(path string) bool { return isInside(f.Path, path) }

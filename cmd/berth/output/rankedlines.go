@@ -1,23 +1,14 @@
 package output
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"strconv"
-	"strings"
 	"sync"
 )
-
-// Line is a line in the output of a member of a gang.
-type Line struct {
-	Rank int
-	Time string // such as 2026-01-31T12:00:00.000Z
-	Text string // without the end of the line
-}
 
 // RankedLines writes the lines of the members of a gang to W, each line after its rank in brackets.
 type RankedLines struct {
@@ -26,6 +17,13 @@ type RankedLines struct {
 	ShowsTimes bool
 
 	mu sync.Mutex
+}
+
+// Line is a line in the output of a member of a gang.
+type Line struct {
+	Rank int
+	Time string // such as 2026-01-31T12:00:00.000Z
+	Text string // without the end of the line
 }
 
 // Print writes a whole line. Several goroutines may call Print at once.
@@ -112,57 +110,4 @@ func (r *RankedLines) printInOrder(queues []chan Line) error {
 		}
 		next[first], isOpen[first] = <-queues[first]
 	}
-}
-
-// maxLineBytes limits the memory for a line without an end. A longer line continues in the next Line.
-const maxLineBytes = 1 << 20
-
-// LineSplitter is a writer that divides output with timestamps into lines. A carriage return ends a line too: a progress
-// bar would otherwise stay invisible until its end, and then overwrite the rank.
-type LineSplitter struct {
-	emit    func(Line) error
-	line    Line // the rank, and the time of the current line
-	pending []byte
-	hasTime bool // the time of the current line was removed from the output
-	isSplit bool // a carriage return or maxLineBytes has ended a part of the current line
-}
-
-// NewLineSplitter returns a writer that calls emit for each line.
-func NewLineSplitter(rank int, emit func(Line) error) *LineSplitter {
-	return &LineSplitter{emit: emit, line: Line{Rank: rank}}
-}
-
-func (s *LineSplitter) Write(p []byte) (int, error) {
-	for rest := p; len(rest) > 0; {
-		end := bytes.IndexAny(rest, "\r\n")
-		if end < 0 {
-			if s.pending = append(s.pending, rest...); len(s.pending) >= maxLineBytes {
-				return len(p), s.flush(false)
-			}
-			break
-		}
-		s.pending = append(s.pending, rest[:end]...)
-		if err := s.flush(rest[end] == '\n'); err != nil {
-			return 0, err
-		}
-		rest = rest[end+1:]
-	}
-	return len(p), nil
-}
-
-// Close emits a last line that has no end.
-func (s *LineSplitter) Close() error { return s.flush(false) }
-
-// flush emits the pending text. Empty text is emitted only if the whole line is empty.
-func (s *LineSplitter) flush(endsLine bool) error {
-	s.line.Text, s.pending = string(s.pending), s.pending[:0]
-	if !s.hasTime {
-		s.line.Time, s.line.Text, _ = strings.Cut(s.line.Text, " ")
-	}
-	isShown := s.line.Text != "" || endsLine && !s.isSplit
-	s.hasTime, s.isSplit = !endsLine, !endsLine && (s.isSplit || isShown)
-	if !isShown {
-		return nil
-	}
-	return s.emit(s.line)
 }

@@ -26,3 +26,9 @@ func ParseDuration(text string) (time.Duration, error) {
 	}
 	return span, nil
 }
+
+// parseSeconds reads a duration and returns it in seconds, rounded up.
+func parseSeconds(text string) (int64, error) {
+	span, err := ParseDuration(text)
+	return int64((span + time.Second - 1) / time.Second), err
+}

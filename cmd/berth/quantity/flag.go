@@ -1,7 +1,6 @@
 package quantity
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -121,12 +120,6 @@ func NumberFlag[T int | int64](number **T, unit string) pflag.Value {
 // FormatNumber returns a number with a unit of model.Option as people write it.
 func FormatNumber(n int64, unit string) string { return units[unit].format(n) }
 
-// parseSeconds reads a duration and returns it in seconds, rounded up.
-func parseSeconds(text string) (int64, error) {
-	span, err := ParseDuration(text)
-	return int64((span + time.Second - 1) / time.Second), err
-}
-
 // LimitFlag returns a flag value for a limit, or "none". An absent flag leaves target unset.
 func LimitFlag(l *model.Limit, target *model.Optional[int64]) pflag.Value {
 	if l.IsMoney() {
@@ -150,21 +143,4 @@ func limitFlag(kind string, parse func(string) (int64, error), target *model.Opt
 		target.Value = &n
 		return err
 	}}
-}
-
-func parseCount(text string) (int64, error) {
-	n, err := strconv.ParseInt(text, 10, 64)
-	if err != nil || n < 0 {
-		return 0, errors.New("must be a whole number or none")
-	}
-	return n, nil
-}
-
-// ParseUSD reads an amount. The error doesn't name a field, so that the caller can name the flag.
-func ParseUSD(text string) (micro int64, err error) {
-	micro, err = model.ParseUSD("", text)
-	if e, ok := errors.AsType[*model.Error](err); ok {
-		return 0, errors.New(e.Fields[""])
-	}
-	return micro, err
 }

@@ -2,6 +2,7 @@
 package quantity
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -72,4 +73,21 @@ func parseGPUShare(text string) (milli int64, err error) {
 		return 0, fmt.Errorf("%q is not a share of a GPU: use 1%% to 100%%, such as 25%%", text)
 	}
 	return int64(10 * percent), nil
+}
+
+func parseCount(text string) (int64, error) {
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || n < 0 {
+		return 0, errors.New("must be a whole number or none")
+	}
+	return n, nil
+}
+
+// ParseUSD reads an amount. The error doesn't name a field, so that the caller can name the flag.
+func ParseUSD(text string) (micro int64, err error) {
+	micro, err = model.ParseUSD("", text)
+	if e, ok := errors.AsType[*model.Error](err); ok {
+		return 0, errors.New(e.Fields[""])
+	}
+	return micro, err
 }

@@ -16,6 +16,21 @@ import (
 	"berth/model"
 )
 
+func ClusterGetCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "get",
+		Short:   "Show the cluster's settings, its limits and the defaults of new workspaces",
+		Example: `  berth cluster get -o json`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			cluster, err := cl.Cluster(c.Context())
+			if err != nil {
+				return err
+			}
+			return output.PrintObject(a.Printer, cluster, cluster.Name, clusterDetail)
+		}),
+	}
+}
+
 func clusterDetail(c *model.Cluster) []output.Section {
 	killSwitch := "off"
 	if c.KillSwitch {
@@ -42,33 +57,6 @@ func clusterDetail(c *model.Cluster) []output.Section {
 		sections = append(sections, output.Section{Label: "Ceilings of new workspaces", Rows: ceilings})
 	}
 	return sections
-}
-
-func ClusterGetCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
-		Use:     "get",
-		Short:   "Show the cluster's settings, its limits and the defaults of new workspaces",
-		Example: `  berth cluster get -o json`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			cluster, err := cl.Cluster(c.Context())
-			if err != nil {
-				return err
-			}
-			return output.PrintObject(a.Printer, cluster, cluster.Name, clusterDetail)
-		}),
-	}
-}
-
-// parseServerAddresses refuses an empty text, so that an unset variable in a script doesn't delete the addresses.
-func parseServerAddresses(text string) ([]string, error) {
-	addresses := strings.Fields(strings.ReplaceAll(text, ",", " "))
-	switch {
-	case text == "none":
-		return nil, nil
-	case len(addresses) == 0 || slices.Contains(addresses, "none"):
-		return nil, errors.New("give addresses, or only the word none to remove all addresses")
-	}
-	return addresses, nil
 }
 
 func ClusterSetCommand(a *cli.App) *cobra.Command {
@@ -124,4 +112,16 @@ is higher, or a cluster admin changes the workspace.`,
 	addLimitFlags(f, "default-ceiling-",
 		"highest value that the owners of new workspaces may set: ", &change.Defaults.Ceilings.LimitTable, (*model.Limit).HasCeiling)
 	return c
+}
+
+// parseServerAddresses refuses an empty text, so that an unset variable in a script doesn't delete the addresses.
+func parseServerAddresses(text string) ([]string, error) {
+	addresses := strings.Fields(strings.ReplaceAll(text, ",", " "))
+	switch {
+	case text == "none":
+		return nil, nil
+	case len(addresses) == 0 || slices.Contains(addresses, "none"):
+		return nil, errors.New("give addresses, or only the word none to remove all addresses")
+	}
+	return addresses, nil
 }

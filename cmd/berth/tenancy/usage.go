@@ -17,28 +17,6 @@ import (
 	"berth/model"
 )
 
-// daysFlags select a range of days in the ledger, which records the cost of each run for each UTC day.
-type daysFlags struct{ since, until string }
-
-func (d *daysFlags) addTo(c *cobra.Command) {
-	c.Flags().StringVar(&d.since, "since", "", "first UTC day, as a date such as 2026-01-01 or a number of days ago such as 7d")
-	c.Flags().StringVar(&d.until, "until", "", "last UTC day, in the same format")
-}
-
-// query returns the flags as a query. The daemon rejects invalid dates.
-func (d *daysFlags) query(now time.Time) client.UsageQuery {
-	return client.UsageQuery{Since: absoluteDay(now, d.since), Until: absoluteDay(now, d.until)}
-}
-
-func absoluteDay(now time.Time, text string) string {
-	days, isRelative := strings.CutSuffix(text, "d")
-	n, err := strconv.ParseUint(days, 10, 16)
-	if !isRelative || err != nil {
-		return text
-	}
-	return now.UTC().AddDate(0, 0, -int(n)).Format(time.DateOnly)
-}
-
 const usageHelp = `Shows the costs of runs in the workspace given by --workspace. Without the flag, cluster
 admins see the costs of all workspaces, other users those of their default workspace.
 --by groups the costs. --since and --until are inclusive UTC days. TIME is the running
@@ -227,4 +205,26 @@ func writeUsageCSV(a *cli.App, n *cli.NameResolver, report *model.UsageReport) e
 	}
 	w.Flush()
 	return w.Error()
+}
+
+// daysFlags select a range of days in the ledger, which records the cost of each run for each UTC day.
+type daysFlags struct{ since, until string }
+
+func (d *daysFlags) addTo(c *cobra.Command) {
+	c.Flags().StringVar(&d.since, "since", "", "first UTC day, as a date such as 2026-01-01 or a number of days ago such as 7d")
+	c.Flags().StringVar(&d.until, "until", "", "last UTC day, in the same format")
+}
+
+// query returns the flags as a query. The daemon rejects invalid dates.
+func (d *daysFlags) query(now time.Time) client.UsageQuery {
+	return client.UsageQuery{Since: absoluteDay(now, d.since), Until: absoluteDay(now, d.until)}
+}
+
+func absoluteDay(now time.Time, text string) string {
+	days, isRelative := strings.CutSuffix(text, "d")
+	n, err := strconv.ParseUint(days, 10, 16)
+	if !isRelative || err != nil {
+		return text
+	}
+	return now.UTC().AddDate(0, 0, -int(n)).Format(time.DateOnly)
 }

@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -15,9 +14,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
-	"berth/internal/words"
 	"berth/model"
 	"berth/model/label"
 )
@@ -28,60 +25,6 @@ func WorkspaceCommand(a *cli.App) *cobra.Command {
 		workspaceBlockCommand(a), workspaceUnblockCommand(a), workspaceArchiveCommand(a), workspaceRemoveCommand(a))
 }
 
-func workspaceView(*cli.NameResolver) output.View[model.Workspace] {
-	return output.View[model.Workspace]{
-		ID: func(w *model.Workspace) string { return w.ID },
-		Columns: []output.Column[model.Workspace]{
-			{Title: "SLUG", Cell: func(w *model.Workspace) string { return w.Slug }},
-			{Title: "NAME", Cell: func(w *model.Workspace) string { return model.TextOf(w.Name) }},
-			{Title: "STATUS", Cell: workspaceStatus},
-			{Title: "PLAN", Cell: func(w *model.Workspace) string { return string(w.Plan) }},
-			{Title: "MAX RUNS", Cell: func(w *model.Workspace) string {
-				return model.FormatLimit(w.Limits.MaxConcurrentRuns, words.Number)
-			}},
-			{Title: "AGE", Cell: func(w *model.Workspace) string { return output.Age(w.CreatedAt) }},
-			{Title: "DAILY BUDGET", Wide: true, Cell: func(w *model.Workspace) string { return model.FormatLimit(w.Limits.DailyBudget, words.ExactMoney) }},
-			{Title: "POOLS", Wide: true, Cell: poolsText},
-			{Title: "ID", Wide: true, Cell: func(w *model.Workspace) string { return w.ID }},
-			{Title: "DESCRIPTION", Wide: true, Cell: func(w *model.Workspace) string { return model.TextOf(w.Description) }},
-		},
-		Detail: workspaceDetail,
-	}
-}
-
-func workspaceStatus(w *model.Workspace) string {
-	switch {
-	case w.IsArchived():
-		return "archived"
-	case w.KillSwitch:
-		return "kill switch on"
-	case w.IsDefault:
-		return "default"
-	}
-	return "active"
-}
-
-func workspaceDetail(w *model.Workspace) []output.Section {
-	return slices.Concat([]output.Section{
-		{Label: "Slug", Text: slugText(w)},
-		{Label: "Name", IsVerbatim: true, Text: model.TextOf(w.Name)},
-		{Label: "ID", Text: w.ID},
-		{Label: "Description", IsVerbatim: true, Text: model.TextOf(w.Description)},
-		{Label: "Status", Text: workspaceStatus(w)},
-	}, limitSections(w), []output.Section{
-		{Label: "Data retention", Text: fmt.Sprintf("%d %s", w.Retention.Value, w.Retention.Unit)},
-		{Label: "Idle timeout", Text: idleTimeoutText(w)},
-		{Label: "Pools", Text: poolsText(w)},
-		{Label: "On GPU fault", Text: string(w.OnFault)},
-		{Label: "Settings", Text: string(w.Settings)},
-		{Label: "Created", Text: output.Time(w.CreatedAt)},
-		{Label: "Updated", Text: output.Time(w.UpdatedAt)},
-		{Label: "Archived", Text: output.Time(w.ArchivedAt)},
-	})
-}
-
-func poolsText(w *model.Workspace) string { return cmp.Or(strings.Join(w.Pools, ","), label.Open) }
-
 // parsePools refuses the words with which other flags return to their defaults. As names of pools, these words would
 // leave the workspace without nodes.
 func parsePools(text string) ([]string, error) {
@@ -90,17 +33,6 @@ func parsePools(text string) ([]string, error) {
 		return nil, fmt.Errorf("give the names of pools, or %s to return to the default", label.Open)
 	}
 	return pools, nil
-}
-
-func idleTimeoutText(w *model.Workspace) string {
-	if w.IdleTimeout == 0 {
-		return "never"
-	}
-	text := words.Seconds(w.IdleTimeout)
-	if w.IdleWarn > 0 {
-		text += ", with a warning " + words.Seconds(w.IdleWarn) + " before"
-	}
-	return text
 }
 
 func workspaceListCommand(a *cli.App) *cobra.Command {
@@ -247,12 +179,4 @@ spending limit can't be lower than the amount already spent and reserved.`,
 	})
 	addWorkspaceFlags(c, &change.WorkspaceLimitsChange, &change.Retention, &change.IsDefault)
 	return c
-}
-
-// slugText returns the slug of a workspace, with a note if a user has chosen the slug.
-func slugText(w *model.Workspace) string {
-	if w.SlugUnconfirmed {
-		return w.Slug + " (chosen by a user: it doesn't count for the identity provider and for shares)"
-	}
-	return w.Slug
 }

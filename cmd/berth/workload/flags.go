@@ -1,18 +1,15 @@
 package workload
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"berth/cmd/berth/quantity"
-	"berth/internal/words"
 	"berth/model"
 )
 
@@ -88,30 +85,4 @@ func parseShare(text string) ([]model.ShareMount, error) {
 		return nil, fmt.Errorf("%q must be NAME or NAME:/TARGET, as in imagenet:/data: see berth share ls", text)
 	}
 	return []model.ShareMount{m}, nil
-}
-
-// changeText describes a change, such as "idle-timeout 1h → 2h" or "env LR".
-func changeText(c model.Change) string {
-	if c.Item != "" {
-		return c.Flag + " " + c.Item
-	}
-	unit := ""
-	for _, o := range model.OptionsOf(&model.CreateInstanceRequest{}) {
-		if o.Flag == c.Flag {
-			unit = o.Unit
-		}
-	}
-	text := func(value any) string {
-		switch n, isNumber := value.(float64); { // encoding/json decodes numbers as float64
-		case isNumber && n == 0 && unit == "seconds":
-			return "none"
-		case isNumber:
-			return quantity.FormatNumber(int64(n), unit)
-		}
-		if span, err := time.ParseDuration(fmt.Sprint(value)); err == nil && c.Flag == "lifetime" {
-			return words.FlagSeconds(int64(span.Seconds()))
-		}
-		return cmp.Or(fmt.Sprint(value), "none")
-	}
-	return fmt.Sprintf("%s %s → %s", c.Flag, text(c.Has), text(c.Wants))
 }

@@ -101,14 +101,3 @@ func networkSections(network *model.GangNetwork) []output.Section {
 func orDashes(cells ...string) []string {
 	return output.Map(cells, func(cell string) string { return cmp.Or(cell, "-") })
 }
-
-// noteKeptFilesOfGang says until when the volumes of a deleted gang are kept, if a volume has data.
-func noteKeptFilesOfGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance) {
-	volumes, _ := listDetached(ctx, cl) // error ignored: the note is only an addition
-	at := slices.IndexFunc(volumes, func(v model.Volume) bool {
-		return v.MayHaveData() && slices.ContainsFunc(gang.GangMembers, func(m model.GangMemberSummary) bool { return m.ID == v.Instance })
-	})
-	if at >= 0 {
-		a.PrintNote("The files of the members of %s are kept %s; berth volume ls shows them", gang.Name, keptUntil(&volumes[at]))
-	}
-}

@@ -47,48 +47,6 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 	})
 }
 
-// printState prints the status of an instance, and for people also its price and its addresses.
-func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
-	inst = awaitScheduler(ctx, cl, inst)
-	n := cli.NewNameResolver(ctx, cl)
-	if err := a.PrintResult(inst, inst.Name, "%s", n.InWorkspace(inst.Workspace, stateText(inst))); err != nil || !a.IsForPeople() {
-		return err
-	}
-	if price := priceText(inst.Price); price != "" && inst.Desired == model.DesiredRunning {
-		a.PrintLine("  %s", price)
-	}
-	if changes := nextStartText(inst); changes != "" && inst.Desired == model.DesiredRunning && inst.NextRun == "" {
-		a.PrintLine("  at the next start: %s", n.InWorkspace(inst.Workspace, changes))
-	}
-	printQueueLines(ctx, a, cl, inst)
-	for _, line := range accessLines(ctx, cl, inst) {
-		a.PrintLine("  %s", n.InWorkspace(inst.Workspace, line))
-	}
-	return nil
-}
-
-// schedulerTimeout is how long a command waits for the scheduler, which normally needs a hundredth of a second.
-const schedulerTimeout = 2 * time.Second
-
-// awaitScheduler returns an instance once the scheduler has placed its run, or has said why the run waits.
-func awaitScheduler(ctx context.Context, cl *client.Client, inst *model.Instance) *model.Instance {
-	if inst.Reason != model.ReasonWaitingForPlacement {
-		return inst
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	running, err := cl.Wait(ctx, inst.ID, "running", schedulerTimeout, func(next *model.Instance) {
-		inst = next
-		if next.Reason != model.ReasonWaitingForPlacement {
-			cancel()
-		}
-	})
-	if err == nil {
-		return running
-	}
-	return inst // error ignored: the command has succeeded, even if this state is out of date
-}
-
 func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cobra.Command {
 	var w waitFlags
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -150,19 +108,6 @@ func instanceRestartCommand(a *cli.App) *cobra.Command {
 keeps the host and the GPUs, unless it needs more GPUs or doesn't fit there.`,
 		Example: `  berth instance restart demo --wait`,
 	}, instanceAction{apply: (*client.Client).RestartInstance, targetPhase: "running", confirmVerb: "Restart"})
-}
-
-func instanceRemoveCommand(a *cli.App) *cobra.Command {
-	return instanceActionCommand(a, cobra.Command{
-		Use:   "rm NAME...",
-		Short: "Delete instances",
-		Long: `Deletes instances and their containers. Volumes are kept or deleted by their storage
-policy; the command says until when, and how to use them again. The files of an array
-are deleted at once, whatever its storage policy. On a terminal the command asks before
-it deletes a running instance or an array.`,
-		Example: `  berth instance rm demo
-  berth instance rm demo --yes --wait`,
-	}, instanceAction{apply: deleteInstance(a), targetPhase: "deleted", confirmVerb: "Delete"})
 }
 
 // confirmAction asks before the action changes an instance of another user, or deletes a running

@@ -1,9 +1,7 @@
 package workload
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -57,31 +55,4 @@ func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Secti
 		sections = append(sections, failureSections(n, run, e.Name)...)
 	}
 	return sections
-}
-
-// placementText says on which node a run would start and what it would cost, or why the run can't start.
-func placementText(n *cli.NameResolver, p *model.Placement) string {
-	text := placeText(n, p)
-	if p.Denied != "" {
-		text += ", but can't start now: " + p.Denied
-	}
-	if price := priceText(p.Price); price != "" {
-		text += "; " + price
-	}
-	return text
-}
-
-func placeText(n *cli.NameResolver, p *model.Placement) string {
-	switch {
-	case p.Fits && p.Node == "": // several runs, on different nodes
-		return p.Message
-	case p.Fits && len(p.Devices) > 0:
-		uuids := output.Map(p.Devices, func(d model.DeviceAllocation) string { return d.UUID })
-		return fmt.Sprintf("fits on %s with %s", n.Node(p.Node), strings.Join(uuids, ", "))
-	case p.Fits:
-		return "fits on " + n.Node(p.Node)
-	case p.Impossible:
-		return "can never be placed: " + p.Message
-	}
-	return "can't be placed now: " + p.Message
 }

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -144,9 +145,28 @@ func nextStartText(i *model.Instance) string {
 	return strings.Join(output.Map(i.NextStart, changeText), ", ") + "; to end its programs and start it again with its files: " + restart
 }
 
-func idleTimeoutText(i *model.Instance) string {
-	if i.ChangeableOptions == nil || i.IdleTimeout == nil {
-		return ""
+// changeText describes a change, such as "idle-timeout 1h → 2h" or "env LR".
+func changeText(c model.Change) string {
+	if c.Item != "" {
+		return c.Flag + " " + c.Item
 	}
-	return words.Seconds(*i.IdleTimeout)
+	unit := ""
+	for _, o := range model.OptionsOf(&model.CreateInstanceRequest{}) {
+		if o.Flag == c.Flag {
+			unit = o.Unit
+		}
+	}
+	text := func(value any) string {
+		switch n, isNumber := value.(float64); { // encoding/json decodes numbers as float64
+		case isNumber && n == 0 && unit == "seconds":
+			return "none"
+		case isNumber:
+			return quantity.FormatNumber(int64(n), unit)
+		}
+		if span, err := time.ParseDuration(fmt.Sprint(value)); err == nil && c.Flag == "lifetime" {
+			return words.FlagSeconds(int64(span.Seconds()))
+		}
+		return cmp.Or(fmt.Sprint(value), "none")
+	}
+	return fmt.Sprintf("%s %s → %s", c.Flag, text(c.Has), text(c.Wants))
 }

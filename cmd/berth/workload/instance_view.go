@@ -241,73 +241,9 @@ func variableRows(values map[string]string) [][]string {
 	return output.Map(slices.Sorted(maps.Keys(values)), func(name string) []string { return []string{name, values[name]} })
 }
 
-// endText returns when an instance or its run ends by itself, and why. If the reason is the instance's lifetime, the
-// reason is shown only once there is a warning that the end is near.
-func endText(i *model.Instance) string {
-	switch {
-	case i.EndsAt.IsZero():
-		return ""
-	case i.EndsReason == model.ReasonLifetime && len(i.Warnings) == 0:
-		return output.Remaining(i.EndsAt)
-	}
-	return output.Remaining(i.EndsAt) + ": " + words.Reason(i.EndsReason)
-}
-
-// runEndText returns when a run ends by itself, and why.
-func runEndText(r *model.Run) string {
-	end, reason := r.LatestEnd(), model.ReasonMaxDuration
-	for _, w := range r.Warnings {
-		if end.IsZero() || w.EndsAt.Before(end) {
-			end, reason = w.EndsAt, w.Reason
-		}
-	}
-	switch {
-	case r.Phase.IsTerminal():
-		return ""
-	case !end.IsZero():
-		return output.Remaining(end) + ": " + words.Reason(reason)
-	case !r.ExpiresAt.IsZero():
-		return output.Remaining(r.ExpiresAt)
-	}
-	return ""
-}
-
-// maxDurationText returns the maximum duration of a run and, while the run lives, its end.
-func maxDurationText(r *model.Run) string {
-	if r.Spec.MaxDuration == 0 {
+func idleTimeoutText(i *model.Instance) string {
+	if i.ChangeableOptions == nil || i.IdleTimeout == nil {
 		return ""
 	}
-	text := words.Seconds(r.Spec.MaxDuration)
-	if end := r.LatestEnd(); !end.IsZero() && !r.Phase.IsTerminal() {
-		text += ", over at " + output.Time(end)
-	}
-	return text
-}
-
-// warningSections describe what ends soon, each with a command that prevents the end.
-func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID string) []output.Section {
-	var sections []output.Section
-	for _, w := range warnings {
-		sections = append(sections, output.Section{Label: "Warning", Text: n.InWorkspace(workspaceID, output.Ending(w.EndsAt, w.Message))},
-			output.Section{Label: "Fix", Text: n.InWorkspace(workspaceID, w.Fix.String())})
-	}
-	return sections
-}
-
-// warningNotes returns a line for each warning of an instance that has a fix, and a line
-// that says who waits for the instance.
-func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
-	for _, w := range i.Warnings {
-		text := i.Name + " " + output.Ending(w.EndsAt, w.Message)
-		if w.Command == "" { // some messages have a command of their own
-			text += "; to keep it running: " + w.Fix.String()
-		}
-		if w.Fix.Command != "" {
-			notes = append(notes, n.InWorkspace(i.Workspace, text))
-		}
-	}
-	if i.InTheWay != "" {
-		notes = append(notes, n.InWorkspace(i.Workspace, i.InTheWay))
-	}
-	return notes
+	return words.Seconds(*i.IdleTimeout)
 }

@@ -14,6 +14,36 @@ import (
 	"berth/model"
 )
 
+func instanceWaitCommand(a *cli.App) *cobra.Command {
+	phase := "running"
+	var timeout time.Duration
+	c := &cobra.Command{
+		Use:   "wait NAME",
+		Short: "Wait until an instance is running, stopped or deleted",
+		Long: `Waits until an instance is running, stopped or deleted, and shows the progress on
+standard error. The exit code is 5 if the instance can't reach this state, for example
+because it has failed, and 6 after the timeout.`,
+		Example: `  berth instance wait demo
+  berth instance wait demo --for stopped --timeout 30s`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			inst, err := waitForInstance(c.Context(), a, cl, args[0], phase, timeout)
+			switch {
+			case err != nil:
+				return err
+			case inst == nil:
+				a.PrintLine("%s deleted", args[0])
+				return nil
+			case phase == "deleted":
+				return a.PrintResult(inst, inst.Name, "%s deleted", inst.Name)
+			}
+			return printState(c.Context(), a, cl, inst)
+		}),
+	}
+	c.Flags().Var(quantity.WordFlag(&phase, "running", "stopped", "deleted"), "for", "state to wait for: running, stopped, deleted")
+	c.Flags().DurationVar(&timeout, "timeout", defaultWait, "timeout")
+	return c
+}
+
 // waitFlags are the flags of commands that can wait for an instance.
 type waitFlags struct {
 	enabled bool
@@ -43,8 +73,21 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 	return inst, err
 }
 
-// stateText returns the status and the message of an instance as a sentence, such as "nb is running".
-func stateText(i *model.Instance) string { return i.Name + " " + i.DescribeStatus(i.LatestRun) }
+// followProgress returns a function that shows each new state of an instance for which a command waits. When the run
+// begins to wait in the queue, the function also prints the queueLines.
+func followProgress(ctx context.Context, a *cli.App, cl *client.Client, p *output.Progress) func(*model.Instance) {
+	described := "" // id of the run
+	return func(i *model.Instance) {
+		if isQueued(i) && i.Run != described {
+			described = i.Run
+			p.Clear()
+			for _, line := range queueLines(ctx, cl, i) {
+				a.PrintNote("%s: %s", i.Name, line)
+			}
+		}
+		showProgress(a, p, i)
+	}
+}
 
 // showProgress shows stateText, or a progress bar on a terminal while the image is pulled. The wait for the scheduler
 // isn't shown, because each new run has this short wait.
@@ -57,34 +100,4 @@ func showProgress(a *cli.App, p *output.Progress, i *model.Instance) {
 		return
 	}
 	p.ShowState(i.Reason, a.Sprintf("%s", stateText(i)))
-}
-
-func instanceWaitCommand(a *cli.App) *cobra.Command {
-	phase := "running"
-	var timeout time.Duration
-	c := &cobra.Command{
-		Use:   "wait NAME",
-		Short: "Wait until an instance is running, stopped or deleted",
-		Long: `Waits until an instance is running, stopped or deleted, and shows the progress on
-standard error. The exit code is 5 if the instance can't reach this state, for example
-because it has failed, and 6 after the timeout.`,
-		Example: `  berth instance wait demo
-  berth instance wait demo --for stopped --timeout 30s`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			inst, err := waitForInstance(c.Context(), a, cl, args[0], phase, timeout)
-			switch {
-			case err != nil:
-				return err
-			case inst == nil:
-				a.PrintLine("%s deleted", args[0])
-				return nil
-			case phase == "deleted":
-				return a.PrintResult(inst, inst.Name, "%s deleted", inst.Name)
-			}
-			return printState(c.Context(), a, cl, inst)
-		}),
-	}
-	c.Flags().Var(quantity.WordFlag(&phase, "running", "stopped", "deleted"), "for", "state to wait for: running, stopped, deleted")
-	c.Flags().DurationVar(&timeout, "timeout", defaultWait, "timeout")
-	return c
 }

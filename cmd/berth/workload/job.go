@@ -2,15 +2,11 @@ package workload
 
 import (
 	"context"
-	"fmt"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/output"
-	"berth/internal/words"
 	"berth/model"
 )
 
@@ -19,92 +15,6 @@ func JobCommand(a *cli.App) *cobra.Command {
 		jobSubmitCommand(a), jobListCommand(a), jobGetCommand(a), jobWaitCommand(a), jobLogsCommand(a),
 		jobResultsCommand(a), jobMetricsCommand(a), jobAgainCommand(a), jobCancelCommand(a), jobRemoveCommand(a),
 		jobKeepCommand(a), jobPruneCommand(a))
-}
-
-// jobView shows jobs in a list with the flags l.
-func (l *listFlags) jobView(n *cli.NameResolver) output.View[model.Instance] {
-	return l.viewWith(n, []output.Column[model.Instance]{
-		{Title: "ATTEMPT", Wide: true, Cell: attemptText},
-		{Title: "EXIT", Cell: func(j *model.Instance) string { return latestRunText(j, exitText) }},
-		{Title: "GPUS", Cell: gpusCell},
-		{Title: "COST", Cell: totalCostText},
-		{Title: "STARTED", Wide: true, Cell: func(j *model.Instance) string {
-			return latestRunText(j, func(r *model.RunSummary) string { return output.Ago(r.StartedAt) })
-		}},
-		{Title: "ENDED", Wide: true, Cell: func(j *model.Instance) string {
-			return latestRunText(j, func(r *model.RunSummary) string { return output.Ago(r.EndedAt) })
-		}},
-		{Title: "AGE", Cell: func(j *model.Instance) string { return output.Age(j.CreatedAt) }},
-		{Title: "ENDS", Wide: true, Cell: endText},
-		{Title: "KEPT UNTIL", Wide: true, Cell: keptUntilCell},
-	})
-}
-
-// latestRunText applies show to the latest run, or returns "" for a job that was never started.
-func latestRunText(j *model.Instance, show func(*model.RunSummary) string) string {
-	if j.LatestRun == nil {
-		return ""
-	}
-	return show(j.LatestRun)
-}
-
-// attemptText returns the number of the current attempt and, if restarts are limited, the highest
-// possible number.
-func attemptText(j *model.Instance) string {
-	if j.JobArray != nil {
-		return ""
-	}
-	text := strconv.Itoa(j.Attempts)
-	if j.RestartPolicy.ShouldRestart(model.PhaseFailed) && j.RestartPolicy.MaxRestarts > 0 {
-		text += fmt.Sprintf("/%d", j.Attempts+retriesLeft(j))
-	}
-	return text
-}
-
-// retriesLeft returns how many more restarts the restart policy allows.
-func retriesLeft(j *model.Instance) int {
-	left := j.RestartPolicy.MaxRestarts
-	if j.LatestRun != nil {
-		left -= j.LatestRun.Restarts
-	}
-	return max(left, 0)
-}
-
-func retriesText(j *model.Instance) string {
-	switch {
-	case !j.RestartPolicy.ShouldRestart(model.PhaseFailed):
-		return "none: " + restartText(j.RestartPolicy)
-	case j.RestartPolicy.MaxRestarts == 0:
-		return "without end"
-	}
-	return fmt.Sprintf("%d of %d", retriesLeft(j), j.RestartPolicy.MaxRestarts)
-}
-
-// totalCostText returns the cost of all runs of an instance, or "" if no run had a price.
-func totalCostText(i *model.Instance) string {
-	if i.Cost == 0 && (i.LatestRun == nil || i.LatestRun.Rate == 0) {
-		return ""
-	}
-	return words.Money(i.Cost)
-}
-
-// jobSections describe the retries and the times of a job's latest run.
-func jobSections(j *model.Instance, r *model.Run) []output.Section {
-	return []output.Section{
-		{Label: "Attempt", Text: strconv.Itoa(r.Attempt)},
-		{Label: "Retries left", Text: retriesText(j)},
-		{Label: "Not before", Text: notBeforeText(r)},
-		{Label: "Started", Text: output.Time(r.Times.Running)},
-		{Label: "Ended", Text: output.Time(r.Times.Ended)},
-	}
-}
-
-// notBeforeText returns the earliest start of a pending retry.
-func notBeforeText(r *model.Run) string {
-	if r.Phase != model.PhasePending {
-		return ""
-	}
-	return output.Time(r.NotBefore)
 }
 
 func jobGetCommand(a *cli.App) *cobra.Command {

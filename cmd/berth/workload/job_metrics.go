@@ -14,63 +14,6 @@ import (
 	"berth/model/jobmetrics"
 )
 
-const (
-	// shownDigits is the number of significant digits of a metric in a table.
-	shownDigits = 5
-	// narrowMetrics is the number of metrics that a table shows without -o wide.
-	narrowMetrics = 6
-)
-
-// readMetrics returns the metrics of a job, or of all members of an array.
-func readMetrics(ctx context.Context, cl *client.Client, job string) ([]jobmetrics.Report, error) {
-	return cli.ListAll(ctx, cl.Metrics(job), client.ListOptions{})
-}
-
-// columns returns a column for each metric.
-func (m *memberMetrics) columns() (columns []output.Column[model.Instance]) {
-	for at, name := range m.names {
-		columns = append(columns, output.Column[model.Instance]{Title: metricTitle(name), Wide: at >= narrowMetrics, Cell: func(i *model.Instance) string {
-			summary := m.summaries[i.ID]
-			return summary.Format(name, shownDigits)
-		}})
-	}
-	return columns
-}
-
-// memberMetrics has the metrics for a list of the members of an array.
-type memberMetrics struct {
-	names     []string // of the first answer, because --watch prints the titles only once
-	summaries map[string]jobmetrics.Summary
-}
-
-// withMetrics returns a Fetcher that also reads the metrics, if the list is about an array. A caller who may not read
-// the metrics gets the list without these columns.
-func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[model.Instance] {
-	return func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
-		members, err := fetch(ctx, cl)
-		if err != nil || l.Array == "" || l.Array == "*" {
-			return members, err
-		}
-		reports, err := readMetrics(ctx, cl, l.Array)
-		if model.CodeOf(err) == model.CodeDenied {
-			return members, nil
-		}
-		if l.metrics.summaries == nil {
-			l.metrics.names = jobmetrics.Names(reports)
-		}
-		l.metrics.summaries = jobmetrics.ByInstance(reports)
-		return members, err
-	}
-}
-
-// problemNotes returns why metrics of a job are missing or incomplete.
-func (m *memberMetrics) problemNotes(job *model.Instance) []string {
-	if problem := m.summaries[job.ID].Problem; problem != "" {
-		return []string{job.Name + ": " + words.Sanitize(problem)}
-	}
-	return nil
-}
-
 func jobMetricsCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "metrics NAME",
@@ -109,4 +52,61 @@ curves.`,
 	}
 }
 
+const (
+	// shownDigits is the number of significant digits of a metric in a table.
+	shownDigits = 5
+	// narrowMetrics is the number of metrics that a table shows without -o wide.
+	narrowMetrics = 6
+)
+
+// readMetrics returns the metrics of a job, or of all members of an array.
+func readMetrics(ctx context.Context, cl *client.Client, job string) ([]jobmetrics.Report, error) {
+	return cli.ListAll(ctx, cl.Metrics(job), client.ListOptions{})
+}
+
 func metricTitle(name string) string { return words.Sanitize(strings.ToUpper(name)) }
+
+// memberMetrics has the metrics for a list of the members of an array.
+type memberMetrics struct {
+	names     []string // of the first answer, because --watch prints the titles only once
+	summaries map[string]jobmetrics.Summary
+}
+
+// withMetrics returns a Fetcher that also reads the metrics, if the list is about an array. A caller who may not read
+// the metrics gets the list without these columns.
+func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[model.Instance] {
+	return func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
+		members, err := fetch(ctx, cl)
+		if err != nil || l.Array == "" || l.Array == "*" {
+			return members, err
+		}
+		reports, err := readMetrics(ctx, cl, l.Array)
+		if model.CodeOf(err) == model.CodeDenied {
+			return members, nil
+		}
+		if l.metrics.summaries == nil {
+			l.metrics.names = jobmetrics.Names(reports)
+		}
+		l.metrics.summaries = jobmetrics.ByInstance(reports)
+		return members, err
+	}
+}
+
+// columns returns a column for each metric.
+func (m *memberMetrics) columns() (columns []output.Column[model.Instance]) {
+	for at, name := range m.names {
+		columns = append(columns, output.Column[model.Instance]{Title: metricTitle(name), Wide: at >= narrowMetrics, Cell: func(i *model.Instance) string {
+			summary := m.summaries[i.ID]
+			return summary.Format(name, shownDigits)
+		}})
+	}
+	return columns
+}
+
+// problemNotes returns why metrics of a job are missing or incomplete.
+func (m *memberMetrics) problemNotes(job *model.Instance) []string {
+	if problem := m.summaries[job.ID].Problem; problem != "" {
+		return []string{job.Name + ": " + words.Sanitize(problem)}
+	}
+	return nil
+}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 
@@ -117,85 +116,4 @@ func (o *jobOutput) warn(ctx context.Context, what string, err error) {
 	if err != nil && ctx.Err() == nil {
 		o.a.PrintNote("%s can't be shown: %s", what, cli.ErrorText(err))
 	}
-}
-
-// printGangLogs writes the output of all members of a gang.
-func printGangLogs(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance, o client.LogOptions) error {
-	isLive := gang.Status == model.StatusPending || gang.Status == model.StatusRunning
-	if o.Follow && isLive && !o.Previous && o.Run == "" {
-		return followGang(ctx, a, cl, gang, o)
-	}
-	runs, err := startedRuns(ctx, cl, gang)
-	if err != nil {
-		return err
-	}
-	attempt := gang.Attempts
-	if o.Previous {
-		attempt--
-	} else if at := slices.IndexFunc(runs, func(r model.Run) bool { return r.ID == o.Run }); at >= 0 {
-		attempt = runs[at].Attempt
-	} else if o.Run != "" {
-		return model.Errorf(model.CodeNotFound, "gang %s has no started run %q: berth runs ls --instance %[1]s shows the runs", gang.Name, o.Run)
-	}
-	if !slices.ContainsFunc(runs, func(r model.Run) bool { return r.Attempt == attempt }) {
-		return noGangOutputError(gang, attempt, isLive)
-	}
-	var sources []output.LineSource
-	for _, r := range runs {
-		if r.Attempt == attempt {
-			options := client.LogOptions{Run: r.ID, Tail: o.Tail, Since: o.Since, Timestamps: true}
-			sources = append(sources, output.LineSource{Rank: r.Rank,
-				Read: func(ctx context.Context, w io.Writer) error { return cl.Logs(ctx, r.Instance, options, w) }})
-		}
-	}
-	return (&output.RankedLines{W: a.Stdout, Size: gang.Size, ShowsTimes: o.Timestamps}).Merge(ctx, sources)
-}
-
-// noGangOutputError says why an attempt of a gang has no output.
-func noGangOutputError(gang *model.Instance, attempt int, isLive bool) error {
-	if attempt < gang.Attempts {
-		return model.Errorf(model.CodeConflict, "gang %s has no output from before its latest attempt", gang.Name)
-	}
-	text := fmt.Sprintf("gang %s has no output, it %s", gang.Name, gang.DescribeStatus(gang.LatestRun))
-	if isLive {
-		text += "; berth logs -f " + gang.Name + " waits for the output"
-	}
-	if attempt > 1 {
-		text += "; berth logs " + gang.Name + " --previous shows the output of the attempt before"
-	}
-	return model.Errorf(model.CodeConflict, "%s", text)
-}
-
-// followGang writes the output of a gang from its latest attempt on, until the gang has ended in any way.
-func followGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance, o client.LogOptions) error {
-	if _, err := cl.InstanceAccess(ctx, gang.ID); model.CodeOf(err) == model.CodeDenied { // refuse now, not once for each member after the wait
-		return err
-	}
-	out := newJobOutput(a, cl, gang, true)
-	defer out.close()
-	out.firstRange, out.lines.ShowsTimes = o, o.Timestamps
-	p := output.NewProgress(a.Stderr)
-	show := followProgress(ctx, a, cl, p)
-	_, err := cl.Wait(ctx, gang.ID, "stopped", maxJobWait, func(i *model.Instance) {
-		if hasOutput(i) {
-			p.Clear()
-			out.show(ctx)
-		} else {
-			show(i)
-		}
-	})
-	p.Clear()
-	if code := model.CodeOf(err); err != nil && code != model.CodeConflict && code != model.CodeNotFound {
-		return cmp.Or(ctx.Err(), err)
-	}
-	last, err := cl.Instances.Get(ctx, gang.ID)
-	if model.CodeOf(err) == model.CodeNotFound {
-		a.PrintNote("%s was deleted", gang.Name)
-		return nil
-	} else if err != nil {
-		return err
-	}
-	out.finish(ctx)
-	a.PrintNote("%s", stateText(last))
-	return nil
 }

@@ -154,3 +154,39 @@ func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
 func without(names, excluded []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(excluded, name) })
 }
+
+// publicKeys returns the SSH keys among the values of a template's variables.
+func publicKeys(t *model.Template, values map[string]string) (keys []string) {
+	for _, v := range t.Variables {
+		if v.Type == model.VarPublicKey && values[v.Name] != "" {
+			keys = append(keys, values[v.Name])
+		}
+	}
+	return keys
+}
+
+// openPorts returns the ports that the project file, or the template in the file, opens without a login at berth. The SSH
+// port of a template isn't among these ports, because the template has an SSH server there.
+func (u *upFlags) openPorts(t *model.Template) (ports []string) {
+	for _, p := range u.project.request.Ports {
+		if p.IsPublished() {
+			ports = append(ports, cmp.Or(p.Number, p.Name))
+		}
+	}
+	for _, p := range t.Ports {
+		if p.Publish && u.project.request.Template.Name != "" && u.typed.Template.Name == "" {
+			ports = append(ports, p.Name)
+		}
+	}
+	return ports
+}
+
+// gpusOfJob returns the GPUs of the project file as a grant: a job starts without a question about its price, so a person
+// must agree once to the number of GPUs.
+func (u *upFlags) gpusOfJob(a *cli.App) []grant {
+	gpus := u.project.request.Resources.GPUCount
+	if gpus == nil || *gpus == 0 || u.typed.Resources.GPUCount != nil || a.Yes || !a.IsInteractive() {
+		return nil
+	}
+	return []grant{{"GPUs for each job", []string{strconv.Itoa(*gpus)}}}
+}

@@ -2,8 +2,6 @@ package workload
 
 import (
 	"context"
-	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -65,36 +63,6 @@ func spaceOnDisk(v *model.Volume) string {
 		return words.Size(0)
 	}
 	return words.Size(v.PromisedMiB())
-}
-
-// volumeToKeep returns the id of the volume that the replacement of an instance takes over. The result is empty if the
-// instance is starting and its node hasn't created the volume: such a volume is deleted when the run ends.
-func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) string {
-	if inst.Status == model.StatusPending && inst.Volume != "" {
-		if v, err := cl.Volumes.Get(ctx, inst.Volume); err == nil && !v.MayHaveData() {
-			return ""
-		}
-	}
-	return inst.Volume
-}
-
-// keepVolumeSize raises the storage of the request to the size of an instance's volume, which berth instance set may have
-// enlarged. changes are the differences between the instance and the request; the result has the differences that remain.
-func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Client, volume string, changes []model.Change) ([]model.Change, error) {
-	at := slices.IndexFunc(changes, func(c model.Change) bool { return c.Flag == "storage" })
-	if at < 0 || volume == "" {
-		return changes, nil
-	}
-	v, err := cl.Volumes.Get(ctx, volume)
-	if err != nil {
-		return nil, err
-	}
-	if wanted, _ := changes[at].Wants.(float64); int64(wanted) >= v.SizeMiB { // encoding/json decodes numbers as float64
-		return changes, nil
-	}
-	a.PrintNote("The disk of %s keeps its size of %s, because a disk can't shrink", v.Name, words.Size(v.SizeMiB))
-	u.request.Resources.StorageMiB = &v.SizeMiB
-	return slices.Delete(changes, at, at+1), nil
 }
 
 // volumeState returns the most important state of a volume.
@@ -273,37 +241,6 @@ func detachedVolumes(ctx context.Context, cl *client.Client) ([]string, error) {
 }
 
 var listDetached = cli.Volumes.All().Only(func(v *model.Volume) bool { return v.Detached && !v.Purging })
-
-// deleteInstance returns an action that deletes an instance and prints how to get its files back.
-func deleteInstance(a *cli.App) func(*client.Client, context.Context, string) (*model.Instance, error) {
-	return func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
-		before, _ := cl.Instances.Get(ctx, ref) // error ignored: only the note below needs before
-		inst, err := cl.DeleteInstance(ctx, ref)
-		if err == nil && inst.JobArray != nil {
-			a.PrintNote("The results of the members of %s are deleted too", inst.Name)
-		}
-		if err == nil && before != nil && before.IsGang() {
-			noteKeptFilesOfGang(ctx, a, cl, before)
-		} else if err == nil && before != nil && before.Volume != "" {
-			if text := keptFiles(ctx, cl, before.Volume); text != "" {
-				a.PrintNote("%s", text)
-			}
-		}
-		return inst, err
-	}
-}
-
-// keptFiles says until when the volume of a deleted instance is kept, and how a new instance can use the
-// volume. The text is empty if the volume is deleted too, or was never created.
-func keptFiles(ctx context.Context, cl *client.Client, id string) string {
-	volumes, err := listDetached(ctx, cl)
-	at := slices.IndexFunc(volumes, func(v model.Volume) bool { return v.ID == id })
-	if err != nil || at < 0 || !volumes[at].MayHaveData() {
-		return ""
-	}
-	return fmt.Sprintf("The files of %s are kept %s. To use them again, create an instance with --volume %s; berth volume ls shows them",
-		volumes[at].Name, keptUntil(&volumes[at]), volumeNames(volumes)[at])
-}
 
 func keptUntil(v *model.Volume) string {
 	if v.PurgeAt.IsZero() {

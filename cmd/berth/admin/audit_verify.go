@@ -1,0 +1,98 @@
+package admin
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"reflect"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+)
+
+// verifyAudit checks the chain of the exported records and the cluster's records. The two may overlap.
+func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string) error {
+	var chain model.AuditVerifier
+	if file != "" {
+		if err := eachAuditLine(file, chain.Verify); err != nil {
+			return err
+		}
+	}
+	records, err := latestAudit(ctx, cl, client.ListOptions{}, 0)
+	if err != nil {
+		return err
+	}
+	var latestInCluster uint64
+	for i := range records {
+		if err := chain.Verify(&records[i]); err != nil {
+			return err
+		}
+		latestInCluster = records[i].Number
+	}
+	count, latest := chain.Verified()
+	if latest > latestInCluster { // the cluster never deletes its latest record
+		return fmt.Errorf("%s has audit records up to number %d, the cluster only up to %d: "+
+			"records were added to the file, or removed from the cluster", file, latest, latestInCluster)
+	}
+	a.PrintLine("%d records up to number %d are unchanged", count, latest)
+	return nil
+}
+
+// eachAuditLine calls next for each record of an exported audit log.
+func eachAuditLine(file string, next func(*model.AuditRecord) error) error {
+	f, err := os.Open(file) // #nosec G304 -- the caller names it
+	if err != nil {
+		return fmt.Errorf("read the exported audit: %w", err)
+	}
+	defer f.Close()
+	lines := bufio.NewReader(f)
+	for number := 1; ; number++ {
+		line, readErr := lines.ReadBytes('\n')
+		r, err := parseAuditLine(line)
+		if r != nil {
+			err = next(r)
+		}
+		if err != nil {
+			return fmt.Errorf("%s:%d: %w", file, number, err)
+		}
+		switch readErr {
+		case nil:
+		case io.EOF:
+			return nil
+		default:
+			return fmt.Errorf("read the exported audit: %w", readErr)
+		}
+	}
+}
+
+// parseAuditLine parses a line of an exported audit log. The result is nil for a line that a crash has left incomplete,
+// because the export writes that record again.
+func parseAuditLine(line []byte) (*model.AuditRecord, error) {
+	line = bytes.Trim(line, "\x00\r\n") // a file system can leave zeros after a power failure
+	var fields, known map[string]any
+	if err := json.NewDecoder(bytes.NewReader(line)).Decode(&fields); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return nil, nil
+	}
+	r := &model.AuditRecord{}
+	if err := json.Unmarshal(line, r); err != nil {
+		return nil, fmt.Errorf("the line is no audit record: %w", err)
+	}
+	// Unmarshal ignores unknown fields and the case of names, so other programs could see values that no hash covers.
+	text, err := json.Marshal(r)
+	if err := cmp.Or(err, json.Unmarshal(text, &known)); err != nil {
+		return nil, fmt.Errorf("audit record %d: %w", r.Number, err)
+	}
+	for name, value := range fields {
+		if !reflect.DeepEqual(value, known[name]) {
+			return nil, fmt.Errorf("audit record %d was changed after it was written: berth hasn't written the field %.40q in this form", r.Number, name)
+		}
+	}
+	return r, nil
+}

@@ -1,0 +1,206 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/gpu"
+	"berth/internal/words"
+	"berth/model"
+	"berth/model/label"
+)
+
+func nodeView(n *cli.NameResolver) output.View[model.Node] {
+	return output.View[model.Node]{
+		ID: func(w *model.Node) string { return w.ID },
+		Columns: []output.Column[model.Node]{
+			{Title: "NAME", Cell: func(w *model.Node) string { return w.Name }},
+			{Title: "STATUS", Cell: nodeStatus},
+			{Title: "ROLE", Wide: true, Cell: func(w *model.Node) string { return w.Role }},
+			{Title: "GPUS", Cell: func(w *model.Node) string { return inventoryText(n.NodeDevices(w.ID)) }},
+			{Title: "FREE GPUS", Cell: func(w *model.Node) string { return strconv.Itoa(freeDevices(n.NodeDevices(w.ID))) }},
+			{Title: "HELD BY", Wide: true, Cell: func(w *model.Node) string { return strings.Join(holderNames(n, n.NodeDevices(w.ID)), ", ") }},
+			{Title: "FREE CPUS", Cell: func(w *model.Node) string {
+				return words.Milli(w.Free.CPUMilli) + "/" + words.Milli(w.Facts.CPUMilli)
+			}},
+			{Title: "FREE MEMORY", Cell: func(w *model.Node) string {
+				return words.PartOfSize(w.Free.MemoryMiB, w.Facts.MemoryMiB)
+			}},
+			{Title: "FREE STORAGE", Wide: true, Cell: func(w *model.Node) string {
+				return words.PartOfSize(w.Free.StorageMiB, w.Facts.StorageMiB)
+			}},
+			{Title: "AGE", Cell: func(w *model.Node) string { return output.Age(w.CreatedAt) }},
+			{Title: "LABELS", Cell: func(w *model.Node) string { return label.Format(w.Labels) }},
+			{Title: "VERSION", Wide: true, Cell: func(w *model.Node) string { return w.Facts.Version }},
+			{Title: "RUNTIME", Wide: true, Cell: func(w *model.Node) string { return w.Facts.Runtime }},
+			{Title: "KERNEL", Wide: true, Cell: func(w *model.Node) string { return w.Facts.Kernel }},
+			{Title: "ID", Wide: true, Cell: func(w *model.Node) string { return w.ID }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(w *model.Node) string { return w.Message }},
+		},
+		Detail: func(w *model.Node) []output.Section { return nodeDetail(n, w) },
+	}
+}
+
+func nodeStatus(w *model.Node) string {
+	status := "ready"
+	switch {
+	case !w.Reachable:
+		status = "unreachable for " + output.Age(w.Since)
+	case !w.Ready:
+		status = "not ready"
+	}
+	switch {
+	case !w.FencedAt.IsZero():
+		status += ", fenced"
+	case w.Draining && len(w.Runs) == 0:
+		status += ", drained"
+	case w.Draining && w.DrainDeadline.IsZero():
+		status += fmt.Sprintf(", draining for a repair (runs: %d)", len(w.Runs))
+	case w.Draining && !w.DrainDeadlinePassed:
+		status += fmt.Sprintf(", draining (runs: %d, for %s)", len(w.Runs), words.RoughDuration(time.Until(w.DrainDeadline)))
+	case w.Draining:
+		status += fmt.Sprintf(", draining (runs: %d, stopping)", len(w.Runs))
+	case w.Cordoned:
+		status += ", cordoned"
+	}
+	if w.NoRuns {
+		status += ", runs off"
+	}
+	if w.Waiting != nil {
+		status += ", hardware not accepted"
+	}
+	return status
+}
+
+// waitingHardwareSection lists the hardware of a node that waits for acceptance.
+func waitingHardwareSection(w *model.Node) output.Section {
+	s := output.Section{Label: "Not accepted"}
+	if w.Waiting != nil {
+		s.Text = "new or changed hardware gets no runs until a cluster admin accepts it: berth node accept " + w.Name
+		s.Rows = output.Map(w.Waiting.Items, func(item string) []string { return []string{item} })
+	}
+	return s
+}
+
+// nodeRunText returns the cells of a run on a node, with what a drain would do to the run.
+func nodeRunText(r model.NodeRun) []string {
+	ends := ""
+	if !r.EndsAt.IsZero() {
+		ends = "ends by " + words.ExactTime(r.EndsAt)
+	}
+	return []string{cmp.Or(r.Name, r.Run, "(hidden)"), r.User, string(r.Phase), ends, afterDrainTexts[r.AfterStop]}
+}
+
+var afterDrainTexts = map[model.AfterStop]string{
+	model.AfterStopMoves: "a drain moves it to another node",
+	model.AfterStopWaits: "after a drain, it waits for this node",
+	model.AfterStopNone:  "a drain ends it",
+}
+
+func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
+	f, devices, whyNoGPUs := &w.Facts, n.NodeDevices(w.ID), ""
+	if len(devices) == 0 {
+		whyNoGPUs = cmp.Or(f.GPUMessage, "none")
+	}
+	return []output.Section{
+		{Label: "Name", Text: w.Name},
+		{Label: "ID", Text: w.ID},
+		{Label: "Role", Text: w.Role},
+		{Label: "Next role", Text: w.NextRole},
+		{Label: "Role problem", Text: w.RoleProblem},
+		{Label: "Server until", Text: output.Time(w.DemotedAt)},
+		{Label: "Labels", Text: label.Format(w.Labels)},
+		{Label: "Status", Text: nodeStatus(w)},
+		{Label: "Reason", Text: words.Reason(w.Reason)},
+		{Label: "Message", Text: w.Message},
+		{Label: "Cordoned", Text: w.CordonReason},
+		waitingHardwareSection(w),
+		{Label: "Since", Text: output.Time(w.Since)},
+		{Label: "Outlook", Text: w.RunsMessage},
+		{Label: "Address", Text: w.Address},
+		{Label: "Joined from", Text: w.JoinedFrom},
+		{Label: "Capacity", Text: fmt.Sprintf("%s, %s memory, %s storage", words.Cores(f.CPUMilli), words.Size(f.MemoryMiB), words.Size(f.StorageMiB))},
+		{Label: "Free", Text: fmt.Sprintf("%s, %s memory, %s storage", words.Cores(w.Free.CPUMilli), words.Size(w.Free.MemoryMiB), words.Size(w.Free.StorageMiB))},
+		{Label: "CAPACITY NOTE", Text: f.CapacityNote},
+		{Label: "Runtime", Text: f.Runtime},
+		{Label: "Weak isolation", Text: f.Weakness},
+		{Label: "RDMA", Text: rdmaText(f.RDMA)},
+		{Label: "DNS", Text: f.DNSProblem.Message},
+		{Label: "Disk", Text: f.DiskProblem},
+		{Label: "Gang network", Text: cmp.Or(f.GangNetworkProblem().Message, f.GangInterface.String(), f.GangAddress)},
+		{Label: "GPU source", Text: gpuSourceText(f)},
+		{Label: "GPUs", Text: whyNoGPUs, Rows: output.Map(devices, func(d gpu.Device) []string {
+			row := []string{n.DeviceIndex(&d), d.UUID, d.Type, string(d.State), deviceHealth(&d), holderText(n, &d), problemCause(&d)}
+			if verified := verifiedText(&d); verified != "" {
+				row = append(row, "verified: "+verified)
+			}
+			return row
+		})},
+		{Label: "Runs", Rows: output.Map(w.Runs, nodeRunText)},
+		{Label: "Images", Rows: output.Map(w.Images, func(i model.NodeImage) []string {
+			return []string{i.Reference, i.Digest, words.Bytes(i.Size)}
+		})},
+		{Label: "Quarantined containers", Rows: output.Map(w.Orphans, func(o model.Orphan) []string {
+			return []string{o.Container, o.Reason, strings.Join(o.Devices, ", ")}
+		})},
+		{Label: "Publish address", Text: f.PublishAddress},
+		{Label: "berthd", Text: f.Version},
+		{Label: "Kernel", Text: strings.TrimSpace(f.Kernel + " " + f.Arch)},
+		{Label: "Boot ID", Text: f.BootID},
+		{Label: "Joined", Text: output.Time(w.CreatedAt)},
+	}
+}
+
+func gpuSourceText(f *model.NodeFacts) string {
+	switch {
+	case f.GPUSource == "simulated":
+		return "SIMULATED: there is no hardware behind these GPUs"
+	case f.CUDAVersion != "":
+		return fmt.Sprintf("driver %s, CUDA %s", f.DriverVersion, f.CUDAVersion)
+	case f.DriverVersion != "":
+		return "driver " + f.DriverVersion
+	}
+	return f.GPUSource
+}
+
+// inventoryText counts devices by type, such as "8×A100-SXM4-80GB". A GPU with MIG slices counts as its slices.
+func inventoryText(devices []gpu.Device) string {
+	counts := map[string]int{}
+	for i := range devices {
+		if !devices[i].Missing && !hasSlices(devices, &devices[i]) {
+			counts[devices[i].Type]++
+		}
+	}
+	if len(counts) == 0 {
+		return "0"
+	}
+	return strings.Join(output.Map(slices.Sorted(maps.Keys(counts)), func(t string) string {
+		return fmt.Sprintf("%d×%s", counts[t], t)
+	}), ", ")
+}
+
+// freeDevices counts the devices that can be allocated.
+func freeDevices(devices []gpu.Device) int {
+	free := 0
+	for i := range devices {
+		if devices[i].State == gpu.Free {
+			free++
+		}
+	}
+	return free
+}
+
+// rdmaText describes the RDMA devices of a node, or why gangs get none.
+func rdmaText(f model.RDMAFacts) string {
+	if f.Link == "" {
+		return f.Problem
+	}
+	return fmt.Sprintf("%s (%s), for the gangs of trusted workspaces", f.Link, f.Devices)
+}

@@ -1,0 +1,69 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"reflect"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/cmd/berth/input"
+)
+
+// Args checks the number of positional arguments. "NAME" stands for one argument, "NAME..." for one
+// or more, "[NAME]" for an optional one.
+func Args(names ...string) cobra.PositionalArgs {
+	return func(c *cobra.Command, args []string) error {
+		minArgs, maxArgs := 0, len(names)
+		for _, name := range names {
+			if !strings.HasPrefix(name, "[") {
+				minArgs++
+			}
+			if strings.Contains(name, "...") {
+				maxArgs = len(args)
+			}
+		}
+		switch {
+		case len(args) < minArgs:
+			return Usagef("%s needs %s: see %s --help", c.CommandPath(), strings.Join(names[len(args):minArgs], " and "), c.CommandPath())
+		case len(args) > maxArgs:
+			return Usagef("%s has an extra argument %q: see %s --help", c.CommandPath(), args[maxArgs], c.CommandPath())
+		}
+		return nil
+	}
+}
+
+// RejectBoth returns an error if both flags are set.
+func RejectBoth(c *cobra.Command, x, y string) error {
+	if c.Flags().Changed(x) && c.Flags().Changed(y) {
+		return Usagef("--%s and --%s can't be combined", x, y)
+	}
+	return nil
+}
+
+// RequireChange returns an error if the flags of a command have left a request empty.
+func RequireChange(c *cobra.Command, request any) error {
+	if reflect.ValueOf(request).IsZero() {
+		return Usagef("%s needs something to change: see %s --help", c.CommandPath(), c.CommandPath())
+	}
+	return nil
+}
+
+// ReadRequest reads a file of YAML or JSON into v. The file "-" is standard input. If the daemon refuses
+// a field of the request, the error says where the file has the field.
+func (a *App) ReadRequest(file string, v any) error {
+	name, read := file, func() ([]byte, error) { return os.ReadFile(file) }
+	if file == "-" {
+		name, read = "standard input", func() ([]byte, error) { return io.ReadAll(a.Stdin) }
+	}
+	text, err := read()
+	if err != nil {
+		return fmt.Errorf("read the request: %w", err)
+	}
+	if a.request, err = input.Read(name, text, v); err != nil {
+		return Usagef("%v", err)
+	}
+	return nil
+}

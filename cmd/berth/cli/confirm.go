@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// WithYesFlag adds the flag --yes to a command, and returns the command.
+func (a *App) WithYesFlag(c *cobra.Command) *cobra.Command {
+	c.Flags().BoolVarP(&a.Yes, "yes", "y", false, "don't ask for confirmation")
+	return c
+}
+
+// ConfirmOnTerminal asks like Confirm. With --yes or without a terminal, it returns nil and asks nothing.
+func (a *App) ConfirmOnTerminal(format string, args ...any) error {
+	if a.Yes || !a.IsInteractive() {
+		return nil
+	}
+	return a.Confirm(format, args...)
+}
+
+// ConfirmEffects shows the effects of a command and asks a question. Without a terminal, the error asks for --yes.
+func (a *App) ConfirmEffects(effects []string, format string, args ...any) error {
+	if !a.IsInteractive() {
+		return Usagef("%s; nothing was changed, because this needs a confirmation: add --yes", strings.Join(effects, "; "))
+	}
+	for _, line := range effects {
+		a.PrintNote("%s", line)
+	}
+	return a.Confirm(format, args...)
+}

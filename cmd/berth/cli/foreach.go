@@ -1,0 +1,31 @@
+package cli
+
+import (
+	"context"
+	"errors"
+)
+
+// ForEach calls do for each item, and returns all errors together. After an error, ForEach continues with the next
+// item, unless the user has interrupted the command.
+func ForEach[T any](ctx context.Context, items []T, do func(T) error) error {
+	var errs []error
+	for _, item := range items {
+		err := do(item)
+		errs = append(errs, err)
+		if ctx.Err() != nil || errors.Is(err, context.Canceled) {
+			break
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// ForEach calls the function ForEach, and prints a line after each success. done is its format, with %s for the name.
+func (a *App) ForEach(ctx context.Context, names []string, done string, do func(name string) error) error {
+	return ForEach(ctx, names, func(name string) error {
+		err := do(name)
+		if err == nil {
+			a.PrintLine(done, name)
+		}
+		return err
+	})
+}

@@ -1,0 +1,53 @@
+package output
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Screen shows a list on a terminal in place of the previous list.
+type Screen struct {
+	p     *Printer
+	lines int // of the previous list
+}
+
+// NewScreen returns a Screen, or nil if the printer's output isn't a table on a terminal.
+func NewScreen(p *Printer) *Screen {
+	if !p.IsForPeople() || !supportsANSI(p.Stdout) {
+		return nil
+	}
+	return &Screen{p: p}
+}
+
+// ShowList is Show for a list.
+func ShowList[T any](s *Screen, view View[T], items []T) {
+	var text strings.Builder
+	t := s.p.NewTable()
+	t.w = &text
+	printRows(s.p, t, view, items)
+	s.Show(text.String())
+}
+
+// Show replaces the previous text. Lines that don't fit on the terminal are counted in the last line.
+func (s *Screen) Show(text string) {
+	lines := strings.SplitAfter(strings.TrimSuffix(text, "\n"), "\n")
+	_, height := TerminalSize(s.p.Stdout)
+	if most := max(height, 3) - 1; len(lines) > most {
+		hidden := len(lines) - most + 1
+		lines = append(lines[:most-1], fmt.Sprintf("%d more: a larger window or --once shows them", hidden))
+	}
+	before := clearToEnd
+	if s.lines > 0 {
+		before = fmt.Sprintf(moveUpFormat, s.lines) + clearToEnd
+	}
+	s.lines = len(lines)
+	fmt.Fprint(s.p.Stdout, before+lineWrapOff+strings.Join(lines, "")+lineWrapOn+"\n")
+}
+
+// Codes of a terminal (ECMA-48 and DEC). Without line wrap, the terminal cuts lines that are too long.
+const (
+	lineWrapOff  = "\x1b[?7l"
+	lineWrapOn   = "\x1b[?7h"
+	clearToEnd   = "\r\x1b[J"
+	moveUpFormat = "\x1b[%dA"
+)

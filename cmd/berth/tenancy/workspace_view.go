@@ -1,0 +1,87 @@
+package tenancy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/internal/words"
+	"berth/model"
+	"berth/model/label"
+)
+
+func workspaceView(*cli.NameResolver) output.View[model.Workspace] {
+	return output.View[model.Workspace]{
+		ID: func(w *model.Workspace) string { return w.ID },
+		Columns: []output.Column[model.Workspace]{
+			{Title: "SLUG", Cell: func(w *model.Workspace) string { return w.Slug }},
+			{Title: "NAME", Cell: func(w *model.Workspace) string { return model.TextOf(w.Name) }},
+			{Title: "STATUS", Cell: workspaceStatus},
+			{Title: "PLAN", Cell: func(w *model.Workspace) string { return string(w.Plan) }},
+			{Title: "MAX RUNS", Cell: func(w *model.Workspace) string {
+				return model.FormatLimit(w.Limits.MaxConcurrentRuns, words.Number)
+			}},
+			{Title: "AGE", Cell: func(w *model.Workspace) string { return output.Age(w.CreatedAt) }},
+			{Title: "DAILY BUDGET", Wide: true, Cell: func(w *model.Workspace) string { return model.FormatLimit(w.Limits.DailyBudget, words.ExactMoney) }},
+			{Title: "POOLS", Wide: true, Cell: poolsText},
+			{Title: "ID", Wide: true, Cell: func(w *model.Workspace) string { return w.ID }},
+			{Title: "DESCRIPTION", Wide: true, Cell: func(w *model.Workspace) string { return model.TextOf(w.Description) }},
+		},
+		Detail: workspaceDetail,
+	}
+}
+
+func workspaceStatus(w *model.Workspace) string {
+	switch {
+	case w.IsArchived():
+		return "archived"
+	case w.KillSwitch:
+		return "kill switch on"
+	case w.IsDefault:
+		return "default"
+	}
+	return "active"
+}
+
+func workspaceDetail(w *model.Workspace) []output.Section {
+	return slices.Concat([]output.Section{
+		{Label: "Slug", Text: slugText(w)},
+		{Label: "Name", IsVerbatim: true, Text: model.TextOf(w.Name)},
+		{Label: "ID", Text: w.ID},
+		{Label: "Description", IsVerbatim: true, Text: model.TextOf(w.Description)},
+		{Label: "Status", Text: workspaceStatus(w)},
+	}, limitSections(w), []output.Section{
+		{Label: "Data retention", Text: fmt.Sprintf("%d %s", w.Retention.Value, w.Retention.Unit)},
+		{Label: "Idle timeout", Text: idleTimeoutText(w)},
+		{Label: "Pools", Text: poolsText(w)},
+		{Label: "On GPU fault", Text: string(w.OnFault)},
+		{Label: "Settings", Text: string(w.Settings)},
+		{Label: "Created", Text: output.Time(w.CreatedAt)},
+		{Label: "Updated", Text: output.Time(w.UpdatedAt)},
+		{Label: "Archived", Text: output.Time(w.ArchivedAt)},
+	})
+}
+
+func poolsText(w *model.Workspace) string { return cmp.Or(strings.Join(w.Pools, ","), label.Open) }
+
+func idleTimeoutText(w *model.Workspace) string {
+	if w.IdleTimeout == 0 {
+		return "never"
+	}
+	text := words.Seconds(w.IdleTimeout)
+	if w.IdleWarn > 0 {
+		text += ", with a warning " + words.Seconds(w.IdleWarn) + " before"
+	}
+	return text
+}
+
+// slugText returns the slug of a workspace, with a note if a user has chosen the slug.
+func slugText(w *model.Workspace) string {
+	if w.SlugUnconfirmed {
+		return w.Slug + " (chosen by a user: it doesn't count for the identity provider and for shares)"
+	}
+	return w.Slug
+}

@@ -1,0 +1,68 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+)
+
+func instanceRemoveCommand(a *cli.App) *cobra.Command {
+	return instanceActionCommand(a, cobra.Command{
+		Use:   "rm NAME...",
+		Short: "Delete instances",
+		Long: `Deletes instances and their containers. Volumes are kept or deleted by their storage
+policy; the command says until when, and how to use them again. The files of an array
+are deleted at once, whatever its storage policy. On a terminal the command asks before
+it deletes a running instance or an array.`,
+		Example: `  berth instance rm demo
+  berth instance rm demo --yes --wait`,
+	}, instanceAction{apply: deleteInstance(a), targetPhase: "deleted", confirmVerb: "Delete"})
+}
+
+// deleteInstance returns an action that deletes an instance and prints how to get its files back.
+func deleteInstance(a *cli.App) func(*client.Client, context.Context, string) (*model.Instance, error) {
+	return func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
+		before, _ := cl.Instances.Get(ctx, ref) // error ignored: only the note below needs before
+		inst, err := cl.DeleteInstance(ctx, ref)
+		if err == nil && inst.JobArray != nil {
+			a.PrintNote("The results of the members of %s are deleted too", inst.Name)
+		}
+		if err == nil && before != nil && before.IsGang() {
+			noteKeptFilesOfGang(ctx, a, cl, before)
+		} else if err == nil && before != nil && before.Volume != "" {
+			if text := keptFiles(ctx, cl, before.Volume); text != "" {
+				a.PrintNote("%s", text)
+			}
+		}
+		return inst, err
+	}
+}
+
+// keptFiles says until when the volume of a deleted instance is kept, and how a new instance can use the
+// volume. The text is empty if the volume is deleted too, or was never created.
+func keptFiles(ctx context.Context, cl *client.Client, id string) string {
+	volumes, err := listDetached(ctx, cl)
+	at := slices.IndexFunc(volumes, func(v model.Volume) bool { return v.ID == id })
+	if err != nil || at < 0 || !volumes[at].MayHaveData() {
+		return ""
+	}
+	return fmt.Sprintf("The files of %s are kept %s. To use them again, create an instance with --volume %s; berth volume ls shows them",
+		volumes[at].Name, keptUntil(&volumes[at]), volumeNames(volumes)[at])
+}
+
+// noteKeptFilesOfGang says until when the volumes of a deleted gang are kept, if a volume has data.
+func noteKeptFilesOfGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance) {
+	volumes, _ := listDetached(ctx, cl) // error ignored: the note is only an addition
+	at := slices.IndexFunc(volumes, func(v model.Volume) bool {
+		return v.MayHaveData() && slices.ContainsFunc(gang.GangMembers, func(m model.GangMemberSummary) bool { return m.ID == v.Instance })
+	})
+	if at >= 0 {
+		a.PrintNote("The files of the members of %s are kept %s; berth volume ls shows them", gang.Name, keptUntil(&volumes[at]))
+	}
+}

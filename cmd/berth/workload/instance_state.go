@@ -1,0 +1,55 @@
+package workload
+
+import (
+	"context"
+	"time"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+)
+
+// printState prints the status of an instance, and for people also its price and its addresses.
+func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
+	inst = awaitScheduler(ctx, cl, inst)
+	n := cli.NewNameResolver(ctx, cl)
+	if err := a.PrintResult(inst, inst.Name, "%s", n.InWorkspace(inst.Workspace, stateText(inst))); err != nil || !a.IsForPeople() {
+		return err
+	}
+	if price := priceText(inst.Price); price != "" && inst.Desired == model.DesiredRunning {
+		a.PrintLine("  %s", price)
+	}
+	if changes := nextStartText(inst); changes != "" && inst.Desired == model.DesiredRunning && inst.NextRun == "" {
+		a.PrintLine("  at the next start: %s", n.InWorkspace(inst.Workspace, changes))
+	}
+	printQueueLines(ctx, a, cl, inst)
+	for _, line := range accessLines(ctx, cl, inst) {
+		a.PrintLine("  %s", n.InWorkspace(inst.Workspace, line))
+	}
+	return nil
+}
+
+// stateText returns the status and the message of an instance as a sentence, such as "nb is running".
+func stateText(i *model.Instance) string { return i.Name + " " + i.DescribeStatus(i.LatestRun) }
+
+// schedulerTimeout is how long a command waits for the scheduler, which normally needs a hundredth of a second.
+const schedulerTimeout = 2 * time.Second
+
+// awaitScheduler returns an instance once the scheduler has placed its run, or has said why the run waits.
+func awaitScheduler(ctx context.Context, cl *client.Client, inst *model.Instance) *model.Instance {
+	if inst.Reason != model.ReasonWaitingForPlacement {
+		return inst
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	running, err := cl.Wait(ctx, inst.ID, "running", schedulerTimeout, func(next *model.Instance) {
+		inst = next
+		if next.Reason != model.ReasonWaitingForPlacement {
+			cancel()
+		}
+	})
+	if err == nil {
+		return running
+	}
+	return inst // error ignored: the command has succeeded, even if this state is out of date
+}

@@ -1,0 +1,89 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// fetchResultsOfMembers copies the results of each member of an array or a gang into a folder with the member's number,
+// and writes the table of the members. A member whose results can't be copied doesn't stop the copies of the other members.
+func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
+	if to == "-" {
+		return cli.Usagef("the results of %s are many archives: name a directory, or one member (berth job ls --array %[1]s shows the members)", array.Name)
+	}
+	members, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array.ID})
+	if err != nil {
+		return err
+	}
+	if array.JobArray != nil && members[0].Values == nil {
+		return model.Errorf(model.CodeDenied,
+			"array %s belongs to %s: only this user, and owners and admins of the workspace, may read its results", array.Name, array.Owner)
+	}
+	reports, err := readMetrics(ctx, cl, array.ID)
+	if err != nil {
+		return err
+	}
+	// #nosec G301 -- the umask applies
+	if err := cmp.Or(os.MkdirAll(to, 0o777), writeMemberTable(filepath.Join(to, model.MemberTableName), model.MemberTable(members, reports))); err != nil {
+		return err
+	}
+	copied, failed := 0, 0
+	for i := 0; i < len(members) && ctx.Err() == nil; i++ {
+		switch hasResults, err := fetchMemberResults(ctx, a, cl, &members[i], to); {
+		case err != nil:
+			failed++
+			a.PrintNote("%s: %s", members[i].Name, cli.ErrorText(err))
+		case hasResults:
+			copied++
+		}
+	}
+	a.PrintNote("%s has the results of %d of %d members, and %s with the status and the values of each member", to, copied, len(members), model.MemberTableName)
+	a.PrintNote("berth keeps the results %s", keptText(array))
+	if failed > 0 {
+		return fmt.Errorf("the results of %s weren't copied: see above", words.Count(failed, "member"))
+	}
+	return ctx.Err()
+}
+
+func fetchMemberResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string) (hasResults bool, err error) {
+	run := m.LatestRun
+	// Only a lost run may have started without a report. After a hand-over, a member has files without a run.
+	isUnstarted := run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost
+	if (m.Attempts == 0 || m.Attempts == 1 && run != nil && isUnstarted) && m.Volume == "" && m.JobStatus() != model.JobSucceeded {
+		return false, nil
+	}
+	runs := []model.Run{{ID: m.Run}}
+	if m.Attempts > 1 || isUnstarted {
+		if runs, err = findRunsWithResults(ctx, cl, m.ID, ""); model.CodeOf(err) == model.CodeConflict { // no attempt has started
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+	}
+	copyResults := func() error { return fetchResults(ctx, a, cl, m.Name, runs, filepath.Join(to, m.MemberNumber())) }
+	if err = copyResults(); model.CodeOf(err) == model.CodeConflict { // the disk of a member without files is deleted after the member's end
+		err = copyResults()
+	}
+	if model.CodeOf(err) == model.CodeNotFound {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func writeMemberTable(path string, rows [][]string) error {
+	file, err := os.Create(path) // #nosec G304 -- the user has named the directory
+	if err != nil {
+		return err
+	}
+	return errors.Join(csv.NewWriter(file).WriteAll(rows), file.Close())
+}

@@ -1,0 +1,107 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+// queueSections describe the wait of a run in the queue. e may be nil.
+func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
+	if e == nil || e.Position == 0 {
+		return nil
+	}
+	return []output.Section{
+		{Label: "Position", Text: positionText(e) + " in the queue"},
+		{Label: "Expected start", Text: startText(e)},
+		{Label: "In the way", Rows: output.Map(e.InTheWay, blockerCells)},
+		{Label: "To start sooner", Rows: output.Map(adviceLines(n, e), func(line string) []string { return []string{line} })},
+	}
+}
+
+func blockerCells(b model.Blocker) []string {
+	who, end := "a run of another workspace", "no known end"
+	if b.Name != "" {
+		who = b.Name + " (" + b.Owner + ")"
+	}
+	if !b.EndsBy.IsZero() {
+		end = "ends " + output.Remaining(b.EndsBy) + " at the latest"
+	}
+	return []string{who, b.Holds + " on " + b.Node, end}
+}
+
+// adviceLines say what would make a run start sooner, each with a command.
+func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
+	add := func(text, flags string) {
+		lines = append(lines, n.InWorkspace(e.Workspace, fmt.Sprintf("%s: berth set %s %s", text, cmp.Or(e.Array, e.Name), flags)))
+	}
+	for _, advice := range e.Advice {
+		when := "now"
+		if !advice.StartsAt.IsZero() {
+			when = output.Remaining(advice.StartsAt)
+		}
+		add("with "+advice.Flags+" it would start "+when, advice.Flags)
+	}
+	if e.StartsAt.IsZero() && len(e.InTheWay) > 0 && e.OnWait != model.WaitAsk {
+		add("ask the owners in the way to make room", "--on-wait ask")
+	}
+	return lines
+}
+
+// printQueueLines prints the queueLines of an instance below its status.
+func printQueueLines(ctx context.Context, a *cli.App, cl *client.Client, i *model.Instance) {
+	if a.IsForPeople() {
+		for _, line := range queueLines(ctx, cl, i) {
+			a.PrintLine("  %s", line)
+		}
+	}
+}
+
+// queueLines say when a waiting instance is expected to start, and what would help. There are no lines for other instances.
+func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []string {
+	if !isQueued(i) {
+		return nil
+	}
+	why, err := cl.ExplainInstance(ctx, i.ID)
+	if err != nil || why.Queue == nil || why.Queue.Position == 0 {
+		return nil // error ignored: the lines are only an addition
+	}
+	e := why.Queue
+	return append([]string{positionAndStartText(e)}, adviceLines(cli.NewNameResolver(ctx, cl), e)...)
+}
+
+// maxWaitNotes is the number of waiting instances whose expected start a list of instances shows. A list shows only
+// a few notes, and the warnings of other instances need room.
+const maxWaitNotes = 2
+
+// newWaitNotes returns a function with the note for each instance of one list: the position and the expected start.
+func newWaitNotes(n *cli.NameResolver) func(*model.Instance) []string {
+	count := 0
+	return func(i *model.Instance) []string {
+		if count > maxWaitNotes || !isQueued(i) && (i.JobArray == nil || !isActiveOrFailed(i)) {
+			return nil
+		}
+		e := n.QueueEntry(i.ID)
+		if e == nil {
+			return nil
+		}
+		if count++; count > maxWaitNotes {
+			return []string{"berth queue shows the expected starts of all waiting runs"}
+		}
+		return []string{fmt.Sprintf("%s: %s", e.Name, positionAndStartText(e))}
+	}
+}
+
+func positionAndStartText(e *model.QueueEntry) string {
+	return fmt.Sprintf("position %d in the queue; expected start: %s", e.Position, startText(e))
+}
+
+// isQueued reports whether the scheduler has looked at the run of an instance, and the run waits.
+func isQueued(i *model.Instance) bool {
+	return i.LatestRun != nil && i.LatestRun.Phase == model.PhasePending && i.Reason != model.ReasonWaitingForPlacement
+}

@@ -1,0 +1,62 @@
+package workload
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"golang.org/x/crypto/ssh"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+)
+
+// sshHostSeed returns the Ed25519 seed of the SSH host key, in hexadecimal digits. The client sends the seed to the SSH
+// server in the instance, so all instances have the same host key for this user. The first call creates the seed.
+func sshHostSeed() (string, error) {
+	file, err := sshFile("ssh_host_key")
+	if err != nil {
+		return "", fmt.Errorf("the host key of instances can't be saved: %w", err)
+	}
+	text, err := output.ReadOrCreate(file, func() string {
+		seed := make([]byte, ed25519.SeedSize)
+		_, _ = rand.Read(seed) // never fails
+		return hex.EncodeToString(seed)
+	})
+	if err != nil {
+		return "", fmt.Errorf("create the host key of instances: %w", err)
+	}
+	return text, nil
+}
+
+// writeKnownHosts writes the file of known hosts for ssh, with the host key of all instances, and returns the
+// path of the file.
+func writeKnownHosts() (file string, err error) {
+	text, err := sshHostSeed()
+	if err != nil {
+		return "", err
+	}
+	seed, err := hex.DecodeString(text)
+	if err != nil || len(seed) != ed25519.SeedSize {
+		return "", errors.New("the file ssh_host_key in the directory of your logins is damaged: delete the file")
+	}
+	key, err := ssh.NewPublicKey(ed25519.NewKeyFromSeed(seed).Public())
+	if err != nil {
+		return "", err
+	}
+	if file, err = sshFile("ssh_known_hosts"); err != nil {
+		return "", err
+	}
+	return file, output.WritePrivate(file, fmt.Appendf(nil, "%s %s", sshHostAlias, ssh.MarshalAuthorizedKey(key)))
+}
+
+// sshHostAlias is the name of all instances in the file of known hosts.
+const sshHostAlias = "berth"
+
+func sshFile(name string) (string, error) {
+	dir, err := cli.ConfigDir()
+	return filepath.Join(dir, name), err
+}

@@ -1,0 +1,100 @@
+package workload
+
+import (
+	"archive/tar"
+	"errors"
+	"fmt"
+	"io"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/internal/words"
+	"berth/runtime/archive"
+)
+
+// transfer shows the progress and the result of one copy. Bytes that are written to a transfer count as progress.
+type transfer struct {
+	a          *cli.App
+	progress   *output.Progress
+	sent, next int64 // bytes until now, and at the next update of the progress
+	done       archive.Stats
+
+	// Notes are messages about single files. A container decides how many files there are, so only the first notes are kept.
+	notes            []string
+	noteCount        int
+	isFileIncomplete bool
+}
+
+const maxCopyNotes = 10
+
+func newTransfer(a *cli.App) *transfer {
+	return &transfer{a: a, progress: output.NewProgress(a.Stderr)}
+}
+
+func (t *transfer) Write(p []byte) (int, error) {
+	t.sent += int64(len(p))
+	if t.progress.IsLive && t.sent >= t.next {
+		t.next = t.sent + output.ProgressStep
+		t.progress.Show(words.Bytes(t.sent) + " copied")
+	}
+	return len(p), nil
+}
+
+func (t *transfer) addNote(note string, isFileIncomplete bool) {
+	if t.noteCount++; t.noteCount <= maxCopyNotes {
+		t.notes = append(t.notes, note)
+	}
+	t.isFileIncomplete = t.isFileIncomplete || isFileIncomplete
+}
+
+// skip notes an entry of an archive that isn't copied.
+func (t *transfer) skip(entry *tar.Header, reason string) {
+	t.addNote(fmt.Sprintf("%.200q wasn't copied: %s", entry.Name, reason), entry.Typeflag == tar.TypeReg)
+}
+
+// pack writes an archive of local files.
+func (t *transfer) pack(w io.Writer, sources ...archive.Source) (err error) {
+	t.done, err = archive.Pack(w, func(err error) { t.addNote(err.Error(), true /* isFileIncomplete */) }, sources...)
+	return err
+}
+
+// printNotes replaces the progress by the notes.
+func (t *transfer) printNotes() {
+	t.progress.Clear()
+	for _, note := range t.notes {
+		t.a.PrintNote("%s", note)
+	}
+	if t.noteCount > maxCopyNotes {
+		t.a.PrintNote("… and %d more", t.noteCount-maxCopyNotes)
+	}
+}
+
+// finish prints the notes, then the result of the copy. err is the error of the copy.
+func (t *transfer) finish(err error, destination string) error {
+	t.printNotes()
+	if err != nil {
+		return err
+	}
+	t.a.PrintLine("%s (%s) copied to %s", words.Count(t.done.Files, "file"), words.Bytes(t.done.Bytes), destination)
+	if t.isFileIncomplete {
+		return errors.New("some files weren't copied, or not completely: see above")
+	}
+	return nil
+}
+
+// pipe passes the output of write to read while both run. If both fail, the result is the error that has caused the other.
+func pipe(write func(io.Writer) error, read func(io.Reader) error) error {
+	source, sink := io.Pipe()
+	written := make(chan error, 1)
+	go func() {
+		err := write(sink)
+		sink.CloseWithError(err)
+		written <- err
+	}()
+	err := read(source)
+	source.CloseWithError(io.ErrClosedPipe) // unblocks write if read has ended early
+	if writeErr := <-written; writeErr != nil && !errors.Is(writeErr, io.ErrClosedPipe) {
+		return writeErr
+	}
+	return err
+}

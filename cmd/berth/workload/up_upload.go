@@ -1,0 +1,68 @@
+package workload
+
+import (
+	"context"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/folder"
+	"berth/model"
+	"berth/runtime/archive"
+)
+
+// sendFiles uploads the directory of the project. If the new instance gets the volume of old, the volume may have the
+// directory already, with changes that people have made there. An upload would overwrite these changes, so in this
+// case sendFiles uploads only if --upload is on the command line.
+func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
+	if old == nil || u.upload.dir == "" || u.upload.project == nil {
+		return u.upload.send(ctx, a, cl, &u.request)
+	}
+	dirName, err := u.upload.nameOnDisk()
+	if err != nil {
+		return err
+	}
+	runs, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{})
+	if err != nil {
+		return err
+	}
+	for i := range runs {
+		r := &runs[i]
+		if r.Volume == old.Volume && !r.Times.Running.IsZero() && path.Base(r.Spec.WorkDir) == dirName {
+			u.request.WorkDir = dirName
+			a.PrintNote("%s stays as it is on the disk of %s. To replace its files by those of this machine: %s",
+				r.Spec.WorkDir, old.Name, u.upLine(u.typed.Name, "--recreate", "--upload", u.upload.dir))
+			return nil
+		}
+	}
+	return u.upload.send(ctx, a, cl, &u.request)
+}
+
+// noteChangedFiles says which files have changed on this machine since their upload to an instance.
+func (u *upFlags) noteChangedFiles(a *cli.App, inst *model.Instance) {
+	last := u.folder.LastUpload(uploadKey(inst))
+	// git pull can replace a directory by a link to ~/.ssh, and the suggested command would follow this link.
+	isReplaced := func(dir string) bool {
+		resolved, err := resolvePath(dir)
+		return err != nil || resolved != dir
+	}
+	if last == nil || isReplaced(last.Dir) {
+		return
+	}
+	last.Followed = slices.DeleteFunc(last.Followed, isReplaced)
+	changed := folder.Select(archive.Source{Path: last.Dir, Name: filepath.Base(last.Dir)}, last.Followed).ChangesSince(last.Files)
+	if len(changed) == 0 {
+		return
+	}
+	flags := []string{"--recreate", "--upload", last.Dir}
+	for _, dir := range without(last.Followed, u.upload.followedByFile) {
+		flags = append(flags, "--follow-links", dir)
+	}
+	a.PrintNote("The code has changed since its upload to %s (%s). To upload it again, which replaces the container and the instance's versions of the files: %s",
+		inst.Name, summarizeNames(changed), u.upLine(u.typed.Name, flags...))
+}
+
+// uploadKey names an instance among the instances of a folder. The key stays when --recreate replaces the instance.
+func uploadKey(inst *model.Instance) string { return inst.Workspace + "/" + inst.Name }

@@ -1,0 +1,96 @@
+package workload
+
+import (
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/folder"
+	"berth/internal/words"
+	"berth/runtime/archive"
+)
+
+// summarize returns the number and size of the files to upload, and some names in this order: files that may have
+// secrets, hidden files, and files at the top level of the directory.
+func (u *uploadFlags) summarize() (string, error) {
+	files, _, err := u.selectFiles()
+	if err != nil {
+		return "", err
+	}
+	source := files.Sources[0]
+	defer source.Root.Close()
+	var done archive.Stats
+	var private, hidden, top []string
+	for _, e := range files.Entries {
+		if e.Info.Mode().IsRegular() {
+			done.Files++
+			done.Bytes += e.Info.Size()
+		}
+		switch name := path.Base(e.Name); {
+		case privateName.MatchString(name):
+			private = append(private, e.Name)
+		case privateName.MatchString(filepath.Base(e.File)): // the target of a link with a harmless name
+			private = append(private, e.Name+" -> "+filepath.Base(e.File))
+		case strings.HasPrefix(name, "."):
+			hidden = append(hidden, e.Name)
+		case !strings.Contains(e.Name, "/"):
+			top = append(top, e.Name)
+		}
+	}
+	return fmt.Sprintf("%d (%s) of %s: %s", done.Files, words.Bytes(done.Bytes), source.Path, summarizeNames(slices.Concat(private, hidden, top))), nil
+}
+
+// summarizeNames returns the first names, and shortens long names, so that a list can't move other lines out of the window.
+func summarizeNames(names []string) string {
+	var shown []string
+	for _, name := range names[:min(len(names), maxNamedFiles)] {
+		if letters := []rune(name); len(letters) > maxShownName {
+			name = "…" + string(letters[len(letters)-maxShownName:]) // the end says which kind of file it is
+		}
+		shown = append(shown, name)
+	}
+	if others := len(names) - len(shown); others > 0 {
+		shown = append(shown, fmt.Sprintf("and %d more", others))
+	}
+	return strings.Join(shown, ", ")
+}
+
+// maxNamedFiles is the number of names in a summary.
+const maxNamedFiles = 12
+
+// maxShownName is the length of a name in a summary, in characters.
+const maxShownName = 60
+
+// deadLinksText says which links won't work in the instance, and how to copy their targets. If the targets may contain
+// secrets, as in ~/.ssh, the text doesn't suggest --follow-links, because people copy suggestions without checking.
+func deadLinksText(d folder.DeadLinks) string {
+	text := fmt.Sprintf("the link %s leads to %s, which isn't uploaded", summarizeNames(d.Names[:1]), d.Place)
+	if len(d.Names) > 1 {
+		text = fmt.Sprintf("%s and %s lead to %s, which isn't uploaded", summarizeNames(d.Names[:1]), words.Count(len(d.Names)-1, "other link"), d.Place)
+	}
+	if mayHaveSecrets(d.Place) {
+		return text + " and may have secrets"
+	}
+	return text + ": to copy the files, add --follow-links " + cli.ShellQuote(d.Place)
+}
+
+// mayHaveSecrets reports whether a path without links contains the home directory, is among the hidden files of the home
+// directory, such as ~/.pgpass, or has a usual name of secrets.
+func mayHaveSecrets(place string) bool {
+	home, _ := os.UserHomeDir()
+	if resolved, err := filepath.EvalSymlinks(home); err == nil {
+		home = resolved
+	}
+	return strings.HasPrefix(home+"/", strings.TrimSuffix(place, "/")+"/") || strings.HasPrefix(place, home+"/.") ||
+		strings.HasPrefix(place+"/", home+"/Library/") || // the keychains and cookies of macOS
+		filepath.Base(place) == ".git" || slices.ContainsFunc(strings.Split(place, "/"), privateName.MatchString)
+}
+
+// privateName matches the usual names of files with secrets, such as .env, id_ed25519 or credentials.json.
+var privateName = regexp.MustCompile(
+	`(?i)(^\.(env|netrc|npmrc|pypirc|aws|ssh|kube)|^id_[a-z0-9]+$|secret|credential|password|tokens?(\.[a-z]+)?$|\.(pem|key|p12)$|^\.(gnupg|config|docker)$)`)
