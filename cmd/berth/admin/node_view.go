@@ -89,8 +89,8 @@ func waitingHardwareSection(w *model.Node) output.Section {
 	return s
 }
 
-// nodeRunText returns the cells of a run on a node, with what a drain would do to the run.
-func nodeRunText(r model.NodeRun) []string {
+// nodeRunCells returns the cells of a run on a node, with what a drain would do to the run.
+func nodeRunCells(r model.NodeRun) []string {
 	ends := ""
 	if !r.EndsAt.IsZero() {
 		ends = "ends by " + words.ExactTime(r.EndsAt)
@@ -143,7 +143,7 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 			}
 			return row
 		})},
-		{Label: "Runs", Rows: output.Map(w.Runs, nodeRunText)},
+		{Label: "Runs", Rows: output.Map(w.Runs, nodeRunCells)},
 		{Label: "Images", Rows: output.Map(w.Images, func(i model.NodeImage) []string {
 			return []string{i.Reference, i.Digest, words.Bytes(i.Size)}
 		})},

@@ -64,10 +64,10 @@ the next such time; for --until, the next after the start.`,
 	return a.WithYesFlag(c)
 }
 
-var gpusText = regexp.MustCompile(`^(\d{1,6})(?: ?[xX×*] ?(\S.*))?$`)
+var gpusPattern = regexp.MustCompile(`^(\d{1,6})(?: ?[xX×*] ?(\S.*))?$`)
 
 func (f *reserveFlags) setGPUs(text string) (err error) {
-	m := gpusText.FindStringSubmatch(text)
+	m := gpusPattern.FindStringSubmatch(text)
 	if m == nil {
 		return cli.Usagef("%q is not a number of GPUs such as 8 or 8xH100; berth reservation ls shows the reservations", text)
 	}

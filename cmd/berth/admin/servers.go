@@ -70,7 +70,7 @@ func serverRole(s *model.Server) string {
 
 // printUpgrade prints what an unfinished upgrade waits for, if the status comes soon.
 func printUpgrade(ctx context.Context, a *cli.App, cl *client.Client) {
-	ctx, cancel := context.WithTimeout(ctx, readingsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, optionalRequestTimeout)
 	defer cancel()
 	s, err := cl.Status(ctx)
 	if err != nil {

@@ -207,13 +207,13 @@ func hasSlices(devices []gpu.Device, whole *gpu.Device) bool {
 	return slices.ContainsFunc(devices, func(d gpu.Device) bool { return d.Parent == whole.UUID })
 }
 
-// readingsTimeout limits the wait for nodes whose GPU driver hangs.
-const readingsTimeout = 2 * time.Second
+// optionalRequestTimeout limits the wait for nodes whose GPU driver hangs.
+const optionalRequestTimeout = 2 * time.Second
 
 // idleDevicesText says how many GPUs are held by runs but idle, and what they cost; empty: none, or the
 // nodes don't answer.
 func idleDevicesText(ctx context.Context, cl *client.Client) string {
-	ctx, cancel := context.WithTimeout(ctx, readingsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, optionalRequestTimeout)
 	defer cancel()
 	readings, err := cli.ListAll(ctx, cl.Readings, client.ListOptions{})
 	if err != nil {

@@ -50,9 +50,9 @@ berth ui shows who had which GPU when.`,
 // gpuLoad is a GPU with its current measurements.
 type gpuLoad struct {
 	gpu.Device
-	Values    load      `json:"values"`
-	IdleSince time.Time `json:"idle_since,omitzero"`
-	Owners    []string  `json:"owners,omitempty"` // of the instances that hold the GPU and that the caller can see
+	Values    measurements `json:"values"`
+	IdleSince time.Time    `json:"idle_since,omitzero"`
+	Owners    []string     `json:"owners,omitempty"` // of the instances that hold the GPU and that the caller can see
 }
 
 func fetchGPULoad(ctx context.Context, cl *client.Client) ([]gpuLoad, error) {
@@ -125,7 +125,7 @@ func shortagesText(n *cli.NameResolver, holders []gpu.Holder) (text string) {
 // instanceLoad is a running instance with its current measurements.
 type instanceLoad struct {
 	model.Instance
-	Values load `json:"values"`
+	Values measurements `json:"values"`
 }
 
 func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, error) {
@@ -137,7 +137,7 @@ func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, 
 	if err != nil {
 		return nil, err
 	}
-	values := map[string]load{}
+	values := map[string]measurements{}
 	for _, r := range readings.Items {
 		values[r.Instance] = r.Values
 	}
@@ -165,11 +165,11 @@ func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 	}
 }
 
-// load maps each measured quantity, such as power or temperature, to its current value.
-type load map[gpu.Quantity]float64
+// measurements maps each measured quantity, such as power or temperature, to its current value.
+type measurements map[gpu.Quantity]float64
 
 // format returns the text of a measurement, or "" if the quantity is unknown.
-func (l load) format(q gpu.Quantity, text func(value float64) string) string {
+func (l measurements) format(q gpu.Quantity, text func(value float64) string) string {
 	value, known := l[q]
 	if !known {
 		return ""
@@ -178,12 +178,12 @@ func (l load) format(q gpu.Quantity, text func(value float64) string) string {
 }
 
 // text returns a measurement multiplied by factor, with its unit.
-func (l load) text(q gpu.Quantity, factor float64, unit string) string {
+func (l measurements) text(q gpu.Quantity, factor float64, unit string) string {
 	return l.format(q, func(value float64) string { return fmt.Sprintf("%.0f%s", value*factor, unit) })
 }
 
 // gpuMemory returns the used memory and the size of GPUs, such as 54/80 GiB.
-func (l load) gpuMemory(q gpu.Quantity, size float64) string {
+func (l measurements) gpuMemory(q gpu.Quantity, size float64) string {
 	return l.format(q, func(used float64) string { return words.PartOfSize(int64(used)>>20, int64(size)>>20) })
 }
 

@@ -36,7 +36,7 @@ func (a *App) AddDefaults(c *cobra.Command, flags map[string]cobra.CompletionFun
 	if c.Args == nil && !strings.Contains(c.Use, "COMMAND") {
 		c.Args = Args(argumentsOf(c)...)
 	}
-	addSameFlags(c)
+	addFlagAliases(c)
 	a.completeArguments(c, InstanceNames)
 	completeFlags(c, flags)
 }

@@ -47,16 +47,16 @@ func normalizeFlag(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 	return pflag.NormalizedName(cmp.Or(flagSynonyms[name], name))
 }
 
-// sameFlags are groups of names that different commands, or other programs, use for the same thing.
-var sameFlags = [][]string{
+// flagAliasGroups are groups of names that different commands, or other programs, use for the same thing.
+var flagAliasGroups = [][]string{
 	{"stdin", "interactive"}, {"tail", "last"}, {"status", "state", "phase"}, {"file", "from-file"}, {"dir", "workdir"},
 	{"policy", "storage-policy"}, {"node", "nodes"},
 }
 
-// addSameFlags lets a command that has one flag of a group in sameFlags accept the other names too.
-func addSameFlags(c *cobra.Command) {
+// addFlagAliases lets a command that has one flag of a group in flagAliasGroups accept the other names too.
+func addFlagAliases(c *cobra.Command) {
 	f := c.Flags()
-	for _, names := range sameFlags {
+	for _, names := range flagAliasGroups {
 		at := slices.IndexFunc(names, func(name string) bool { return f.Lookup(name) != nil })
 		for _, name := range names {
 			if at >= 0 && f.Lookup(name) == nil {

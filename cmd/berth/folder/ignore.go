@@ -23,7 +23,7 @@ import (
 //
 // All paths are absolute and without symbolic links.
 type ignoreRules struct {
-	own          *gitignore.Matcher     // rules of all .berthignore files
+	berthIgnore  *gitignore.Matcher     // rules of all .berthignore files
 	repositories map[string]*repository // by directory; filled by enter
 	warnings     []string
 }
@@ -48,14 +48,14 @@ func newIgnoreRules(dir string) *ignoreRules {
 		dirs = slices.Insert(dirs, 0, parent)
 	}
 	r := readRules(dirs...)
-	if len(dirs) > 1 && (r.own.MatchPath(dir[1:], true) || r.repositories[dir].matches(dir, true)) {
+	if len(dirs) > 1 && (r.berthIgnore.MatchPath(dir[1:], true) || r.repositories[dir].matches(dir, true)) {
 		return readRules(dir) // the outer rules ignore dir itself, but the user has asked for dir
 	}
 	return r
 }
 
 func readRules(dirs ...string) *ignoreRules {
-	r := &ignoreRules{own: gitignore.New(""), repositories: map[string]*repository{}}
+	r := &ignoreRules{berthIgnore: gitignore.New(""), repositories: map[string]*repository{}}
 	for _, dir := range dirs {
 		r.enter(dir)
 	}
@@ -75,7 +75,7 @@ func (r *ignoreRules) enter(dir string) {
 	}
 	r.repositories[dir] = repo
 	addRules(repo.matcher, filepath.Join(dir, ".gitignore"), strings.TrimPrefix(dir[len(repo.root):], "/"))
-	addRules(r.own, filepath.Join(dir, ".berthignore"), dir[1:])
+	addRules(r.berthIgnore, filepath.Join(dir, ".berthignore"), dir[1:])
 }
 
 // addRules reads an ignore file whose rules apply below the directory scope.
@@ -92,7 +92,7 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	if isDir {
 		name += "/"
 	}
-	own, repo := r.own.MatchDetail(name), r.repositories[filepath.Dir(file)]
+	own, repo := r.berthIgnore.MatchDetail(name), r.repositories[filepath.Dir(file)]
 	if filepath.Base(file) == ".git" || own.Ignored {
 		return true
 	}
@@ -114,7 +114,7 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 // isInIncludedDir reports whether a file is below a directory that git ignores and a .berthignore includes.
 func (r *ignoreRules) isInIncludedDir(file string, repo *repository) bool {
 	for dir := filepath.Dir(file); len(dir) > len(repo.root); dir = filepath.Dir(dir) {
-		if r.own.MatchDetail(dir[1:]+"/").Negate && repo.matches(dir, true) {
+		if r.berthIgnore.MatchDetail(dir[1:]+"/").Negate && repo.matches(dir, true) {
 			return true
 		}
 	}

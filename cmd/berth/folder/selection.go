@@ -19,8 +19,8 @@ type Selection struct {
 	Dead     []DeadLinks
 	Warnings []string
 
-	names   map[string]string // paths in the archive, by the path on this machine
-	targets map[string]string // new targets of links, by the path of the link in the archive
+	archivePaths map[string]string // paths in the archive, by the path on this machine
+	targets      map[string]string // new targets of links, by the path of the link in the archive
 }
 
 // Entry is a file, directory or link of an upload.
@@ -41,7 +41,7 @@ type DeadLinks struct {
 // of its target only if the target is inside one of the directories in followed: a link in an untrusted repository may
 // lead to ~/.ssh. dir.Path and the paths in followed must be absolute and without links.
 func Select(dir archive.Source, followed []string) *Selection {
-	s := &Selection{names: map[string]string{}, targets: map[string]string{}}
+	s := &Selection{archivePaths: map[string]string{}, targets: map[string]string{}}
 	rules := newIgnoreRules(dir.Path)
 	s.addSource(dir, rules.isIgnored)
 	s.Warnings = rules.warnings
@@ -50,7 +50,7 @@ func Select(dir archive.Source, followed []string) *Selection {
 			s.addLink(link, followed)
 		}
 	}
-	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool { return e.Info.Mode().Type() == fs.ModeSymlink && s.names[e.File] == "" })
+	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool { return e.Info.Mode().Type() == fs.ModeSymlink && s.archivePaths[e.File] == "" })
 	return s
 }
 
@@ -58,11 +58,11 @@ func Select(dir archive.Source, followed []string) *Selection {
 func (s *Selection) addSource(source archive.Source, isIgnored func(file string, isDir bool) bool) {
 	source.IsIgnored = func(below string, isDir bool) bool {
 		file := filepath.Join(source.Path, below)
-		return s.names[file] != "" || isIgnored(file, isDir) // a followed directory may contain an earlier source
+		return s.archivePaths[file] != "" || isIgnored(file, isDir) // a followed directory may contain an earlier source
 	}
 	_ = source.Walk(func(below string, entry fs.DirEntry, err error) error { // Pack reports the files that can't be read
 		file, name := filepath.Join(source.Path, below), path.Join(source.Name, below)
-		s.names[file] = name
+		s.archivePaths[file] = name
 		if _, inside, isBelow := strings.Cut(name, "/"); err == nil && isBelow {
 			if info, err := entry.Info(); err == nil {
 				s.Entries = append(s.Entries, Entry{inside, info, file})
@@ -71,7 +71,7 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 		return nil
 	})
 	source.IsIgnored = func(below string, _ bool) bool {
-		return s.names[filepath.Join(source.Path, below)] != path.Join(source.Name, below)
+		return s.archivePaths[filepath.Join(source.Path, below)] != path.Join(source.Name, below)
 	}
 	source.LinkTargets = s.targets
 	s.Sources = append(s.Sources, source)
@@ -80,16 +80,16 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 // addLink handles a link in one of four ways: the link stays as it is, gets a relative target, is replaced by a copy of
 // its target, or is listed in s.Dead.
 func (s *Selection) addLink(link Entry, followed []string) {
-	name := s.names[link.File]
+	name := s.archivePaths[link.File]
 	written, _ := os.Readlink(link.File) // after an error, EvalSymlinks fails too
 	target, err := filepath.EvalSymlinks(link.File)
 	switch {
 	case err != nil: // the link is dead here, but may be meant for the container, such as a link to /shares/imagenet
-	case !path.IsAbs(written) && s.names[filepath.Join(filepath.Dir(link.File), written)] == path.Join(path.Dir(name), written):
-	case s.names[target] != "":
-		s.targets[name], _ = filepath.Rel(path.Dir(name), s.names[target]) // never fails for two relative paths
+	case !path.IsAbs(written) && s.archivePaths[filepath.Join(filepath.Dir(link.File), written)] == path.Join(path.Dir(name), written):
+	case s.archivePaths[target] != "":
+		s.targets[name], _ = filepath.Rel(path.Dir(name), s.archivePaths[target]) // never fails for two relative paths
 	case slices.ContainsFunc(followed, func(dir string) bool { return canFollow(dir, target) }):
-		delete(s.names, link.File)
+		delete(s.archivePaths, link.File)
 		s.addSource(archive.Source{Path: target, Name: name}, func(file string, _ bool) bool { return filepath.Base(file) == ".git" })
 	default:
 		place := s.placeOf(target)
@@ -116,7 +116,7 @@ func (s *Selection) placeOf(target string) string {
 	if cache := linkCache.FindStringSubmatch(target); cache != nil {
 		return cache[1] + cache[2]
 	}
-	for isInside(s.Sources[0].Path, filepath.Dir(target)) && s.names[filepath.Dir(target)] == "" {
+	for isInside(s.Sources[0].Path, filepath.Dir(target)) && s.archivePaths[filepath.Dir(target)] == "" {
 		target = filepath.Dir(target)
 	}
 	return target

@@ -49,7 +49,7 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 	if len(days) > 1 && !inZone(wall, now.Location()).After(after) {
 		wall = days[1].Add(clock)
 	}
-	return checkUnique(wall, now.Location())
+	return unambiguousInZone(wall, now.Location())
 }
 
 // parseClock returns the time since midnight. A number alone is refused, since the number may be a day or an hour.
@@ -102,8 +102,8 @@ func inZone(wall time.Time, zone *time.Location) time.Time {
 	return time.Date(wall.Year(), wall.Month(), wall.Day(), wall.Hour(), wall.Minute(), wall.Second(), 0, zone)
 }
 
-// checkUnique is inZone with an error for a time that the clocks skip or repeat when daylight saving time begins or ends.
-func checkUnique(wall time.Time, zone *time.Location) (time.Time, error) {
+// unambiguousInZone is inZone with an error for a time that the clocks skip or repeat when daylight saving time begins or ends.
+func unambiguousInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	at, matches := inZone(wall, zone), 0
 	for shift := -2 * time.Hour; shift <= 2*time.Hour; shift += 30 * time.Minute {
 		if at.Add(shift).Format(time.DateTime) == wall.Format(time.DateTime) {

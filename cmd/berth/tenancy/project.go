@@ -104,7 +104,7 @@ func addProjectFlags(c *cobra.Command, description, icon **string, settings *jso
 	})
 }
 
-const statusFlag = "status, as any text (default " + model.ProjectActive + ")"
+const statusFlagHelp = "status, as any text (default " + model.ProjectActive + ")"
 
 func projectCreateCommand(a *cli.App) *cobra.Command {
 	var r model.CreateProjectRequest
@@ -125,7 +125,7 @@ func projectCreateCommand(a *cli.App) *cobra.Command {
 		}),
 	}
 	addProjectFlags(c, &r.Description, &r.Icon, &r.Settings)
-	c.Flags().StringVar(&r.Status, "status", "", statusFlag)
+	c.Flags().StringVar(&r.Status, "status", "", statusFlagHelp)
 	return c
 }
 
@@ -150,7 +150,7 @@ or id.`,
 	}
 	addProjectFlags(c, &change.Description, &change.Icon, &change.Settings)
 	c.Flags().Var(quantity.TextFlag(&change.Title), "title", "new title")
-	c.Flags().Var(quantity.TextFlag(&change.Status), "status", statusFlag)
+	c.Flags().Var(quantity.TextFlag(&change.Status), "status", statusFlagHelp)
 	return c
 }
 

@@ -39,7 +39,7 @@ func secretListCommand(a *cli.App) *cobra.Command {
 	}, cli.Secrets.All(), secretView)
 }
 
-const sharedFlag = "the secret of the workspace, for all members; only admins and owners may change it"
+const sharedFlagHelp = "the secret of the workspace, for all members; only admins and owners may change it"
 
 func secretSetCommand(a *cli.App) *cobra.Command {
 	var file string
@@ -79,7 +79,7 @@ all members can.`,
 		}),
 	}
 	c.Flags().StringVar(&file, "from-file", "", "read the value from this file (-: standard input)")
-	c.Flags().BoolVar(&shared, "shared", false, sharedFlag)
+	c.Flags().BoolVar(&shared, "shared", false, sharedFlagHelp)
 	return c
 }
 
@@ -98,6 +98,6 @@ a deleted secret can't start again until there is a secret with this name.`,
 			})
 		}),
 	}
-	c.Flags().BoolVar(&shared, "shared", false, sharedFlag)
+	c.Flags().BoolVar(&shared, "shared", false, sharedFlagHelp)
 	return c
 }

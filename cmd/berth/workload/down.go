@@ -18,10 +18,10 @@ starts the instance again.`,
 		Example: `  berth down
   berth down --rm     # also deletes the instance; its files are kept as its storage policy says`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			if err := u.readProject(); err != nil {
+			if err := u.readUpFile(); err != nil {
 				return err
 			}
-			if err := u.chooseName(); err != nil {
+			if err := u.setWantedName(); err != nil {
 				return err
 			}
 			own, err := ownInstances(c.Context(), cl)
@@ -45,7 +45,7 @@ starts the instance again.`,
 			return a.PrintResult(inst, inst.Name, "%s", stateText(inst))
 		}),
 	}
-	c.Flags().StringVarP(&u.typedFile, "file", "f", "", "file with the settings (default: the nearest "+projectFile+")")
+	c.Flags().StringVarP(&u.typedFile, "file", "f", "", "file with the settings (default: the nearest "+upFileName+")")
 	c.Flags().BoolVar(&remove, "rm", false, "delete the instance")
 	c.Flags().StringVar(&u.typed.Name, "name", "", "name of the instance, if berth up had the same flag")
 	return c

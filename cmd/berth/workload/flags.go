@@ -61,7 +61,7 @@ func optionFlag(o model.Option) pflag.Value {
 	case *[]model.ShareMount:
 		return quantity.ListFlag(field, parseShare)
 	case *[]model.Port:
-		return quantity.ListFlag(field, parseOwnPorts)
+		return quantity.ListFlag(field, parsePortList)
 	}
 	return nil
 }

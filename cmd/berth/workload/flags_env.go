@@ -19,9 +19,9 @@ import (
 // envFlags are the flags for environment variables. --env works as with docker run, and the files are read as
 // Docker Compose reads .env.
 type envFlags struct {
-	variables []string
-	files     []string
-	project   *folder.Folder // directory of berth.yaml, which must contain the files; nil: typed flags, any path
+	variables  []string
+	files      []string
+	confinedTo *folder.Folder // directory of berth.yaml, which must contain the files; nil: typed flags, any path
 
 	// Names of variables, set by read:
 	ofFiles []string // all variables of the files
@@ -74,8 +74,8 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 // readFile reads a file of --env-file, and says which variables of this machine the file uses or misses.
 func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	open := os.Open
-	if e.project != nil {
-		open = e.project.OpenFile
+	if e.confinedTo != nil {
+		open = e.confinedTo.OpenFile
 	}
 	opened, err := open(name)
 	if err != nil {
@@ -89,7 +89,7 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	for _, warning := range file.Warnings {
 		a.PrintNote("%s", warning)
 	}
-	if len(file.OfHost) > 0 && e.project == nil { // for berth.yaml, the question of berth up has the names
+	if len(file.OfHost) > 0 && e.confinedTo == nil { // for berth.yaml, the question of berth up has the names
 		a.PrintNote("%s uses variables of this machine: %s", name, strings.Join(file.OfHost, ", "))
 	}
 	return file, nil

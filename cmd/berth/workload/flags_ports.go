@@ -8,8 +8,8 @@ import (
 	"berth/model"
 )
 
-// parseOwnPorts reads the value of --ports, such as 8080,db:5432/tcp.
-func parseOwnPorts(text string) (ports []model.Port, err error) {
+// parsePortList reads the value of --ports, such as 8080,db:5432/tcp.
+func parsePortList(text string) (ports []model.Port, err error) {
 	for text := range strings.SplitSeq(text, ",") {
 		port, err := parsePort(text)
 		if err != nil {

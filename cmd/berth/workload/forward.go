@@ -68,7 +68,7 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		}
 	}()
 	for _, port := range ports {
-		local, remote, err := parsePorts(port, run.Spec.Ports)
+		local, remote, err := parsePortMapping(port, run.Spec.Ports)
 		if err != nil {
 			return err
 		}
@@ -91,8 +91,8 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	return listeners.Wait()
 }
 
-// parsePorts reads [LOCAL:]PORT. PORT may be the name of one of the instance's ports.
-func parsePorts(text string, named []model.Port) (local, remote int, err error) {
+// parsePortMapping reads [LOCAL:]PORT. PORT may be the name of one of the instance's ports.
+func parsePortMapping(text string, named []model.Port) (local, remote int, err error) {
 	here, there, both := strings.Cut(text, ":")
 	if !both {
 		there = here

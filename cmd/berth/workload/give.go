@@ -41,7 +41,7 @@ begins again.
 
 All files go along, also logins and tokens in the home directory.`,
 		Example:           `  berth volume give nb --to bob`,
-		ValidArgsFunction: a.Complete(detachedVolumes),
+		ValidArgsFunction: a.Complete(detachedVolumeNames),
 	}, func(ctx context.Context, cl *client.Client, ref, to string) error {
 		v, err := cl.Volumes.Give(ctx, ref, to)
 		if err != nil {

@@ -36,7 +36,7 @@ func deleteInstance(a *cli.App) func(*client.Client, context.Context, string) (*
 		if err == nil && before != nil && before.IsGang() {
 			noteKeptFilesOfGang(ctx, a, cl, before)
 		} else if err == nil && before != nil && before.Volume != "" {
-			if text := keptFiles(ctx, cl, before.Volume); text != "" {
+			if text := keptFilesText(ctx, cl, before.Volume); text != "" {
 				a.PrintNote("%s", text)
 			}
 		}
@@ -44,16 +44,16 @@ func deleteInstance(a *cli.App) func(*client.Client, context.Context, string) (*
 	}
 }
 
-// keptFiles says until when the volume of a deleted instance is kept, and how a new instance can use the
+// keptFilesText says until when the volume of a deleted instance is kept, and how a new instance can use the
 // volume. The text is empty if the volume is deleted too, or was never created.
-func keptFiles(ctx context.Context, cl *client.Client, id string) string {
+func keptFilesText(ctx context.Context, cl *client.Client, id string) string {
 	volumes, err := listDetached(ctx, cl)
 	at := slices.IndexFunc(volumes, func(v model.Volume) bool { return v.ID == id })
 	if err != nil || at < 0 || !volumes[at].MayHaveData() {
 		return ""
 	}
 	return fmt.Sprintf("The files of %s are kept %s. To use them again, create an instance with --volume %s; berth volume ls shows them",
-		volumes[at].Name, keptUntil(&volumes[at]), volumeNames(volumes)[at])
+		volumes[at].Name, volumeRetentionText(&volumes[at]), volumeNames(volumes)[at])
 }
 
 // noteKeptFilesOfGang says until when the volumes of a deleted gang are kept, if a volume has data.
@@ -63,6 +63,6 @@ func noteKeptFilesOfGang(ctx context.Context, a *cli.App, cl *client.Client, gan
 		return v.MayHaveData() && slices.ContainsFunc(gang.GangMembers, func(m model.GangMemberSummary) bool { return m.ID == v.Instance })
 	})
 	if at >= 0 {
-		a.PrintNote("The files of the members of %s are kept %s; berth volume ls shows them", gang.Name, keptUntil(&volumes[at]))
+		a.PrintNote("The files of the members of %s are kept %s; berth volume ls shows them", gang.Name, volumeRetentionText(&volumes[at]))
 	}
 }

@@ -148,7 +148,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "On wait", Text: string(i.OnWait)},
 		{Label: "Volume", Text: i.Volume},
 		{Label: "To be deleted", Text: output.Time(i.ToBeDeletedAt)},
-		{Label: "Kept", Text: keptText(i)},
+		{Label: "Kept", Text: jobRetentionText(i)},
 		{Label: "Created", Text: output.Time(i.CreatedAt)},
 	}
 	runs := runSections

@@ -35,7 +35,7 @@ itself once more, with the files on its disk, use berth job submit NAME --again.
 				return err
 			}
 			implyOneGPU(&request.Resources)
-			request.Command, request.JobArray, request.Budget = programArguments(command), s.array.over(job.JobArray), s.array.budget
+			request.Command, request.JobArray, request.Budget = programArguments(command), s.array.applyTo(job.JobArray), s.array.budget
 			inst, err := cl.Instances.DoWith(c.Context(), job.ID, "again", request)
 			if err != nil {
 				return err
@@ -54,8 +54,8 @@ itself once more, with the files on its disk, use berth job submit NAME --again.
 	return c
 }
 
-// over returns the spec of an array, changed by the flags; nil: the flags change nothing. old is nil for a single job.
-func (f *arrayFlags) over(old *model.Array) *model.ArraySpec {
+// applyTo returns the spec of an array, changed by the flags; nil: the flags change nothing. old is nil for a single job.
+func (f *arrayFlags) applyTo(old *model.Array) *model.ArraySpec {
 	if f.indexes == nil && f.sweep == nil {
 		return nil
 	}

@@ -23,14 +23,14 @@ type jobOutput struct {
 	firstAttempt int
 	firstRange   client.LogOptions
 
-	attempt   int                           // the attempt whose output is being shown; 0: none yet
-	seen      map[string]context.CancelFunc // by run id; the function stops following the run
-	followers sync.WaitGroup
-	lines     *output.RankedLines // nil: the job is no gang
+	attempt       int                           // the attempt whose output is being shown; 0: none yet
+	stopFollowing map[string]context.CancelFunc // by run id; the function stops following the run
+	followers     sync.WaitGroup
+	lines         *output.RankedLines // nil: the job is no gang
 }
 
 func newJobOutput(a *cli.App, cl *client.Client, job *model.Instance, skipsEarlierRuns bool) *jobOutput {
-	o := &jobOutput{a: a, cl: cl, job: job, seen: map[string]context.CancelFunc{}}
+	o := &jobOutput{a: a, cl: cl, job: job, stopFollowing: map[string]context.CancelFunc{}}
 	if skipsEarlierRuns {
 		o.firstAttempt = job.Attempts
 	}
@@ -46,13 +46,13 @@ func hasOutput(job *model.Instance) bool {
 		slices.ContainsFunc(job.GangMembers, func(m model.GangMemberSummary) bool { return m.Status != model.StatusPending })
 }
 
-// hasRun reports whether the process of a run has started, even if the node has reported only its end.
-func hasRun(r *model.Run) bool { return !r.Times.Running.IsZero() || r.ExitCode != nil }
+// hasStarted reports whether the process of a run has started, even if the node has reported only its end.
+func hasStarted(r *model.Run) bool { return !r.Times.Running.IsZero() || r.ExitCode != nil }
 
 // startedRuns returns the runs of a job or a gang whose processes have started, by attempt and rank.
 func startedRuns(ctx context.Context, cl *client.Client, job *model.Instance) ([]model.Run, error) {
 	runs, err := cli.ListAll(ctx, cl.InstanceRuns(job.ID), client.ListOptions{})
-	runs = slices.DeleteFunc(runs, func(r model.Run) bool { return !hasRun(&r) })
+	runs = slices.DeleteFunc(runs, func(r model.Run) bool { return !hasStarted(&r) })
 	slices.SortFunc(runs, func(x, y model.Run) int { return cmp.Or(x.Attempt-y.Attempt, x.Rank-y.Rank) })
 	return runs, err
 }
@@ -67,7 +67,7 @@ func (o *jobOutput) show(ctx context.Context) {
 	}
 	for i := range runs {
 		r := &runs[i]
-		if stop := o.seen[r.ID]; stop != nil && r.Phase == model.PhaseLost {
+		if stop := o.stopFollowing[r.ID]; stop != nil && r.Phase == model.PhaseLost {
 			stop() // the output of a lost node may never end, and would delay the next attempt
 		} else if stop == nil && r.Attempt >= o.firstAttempt {
 			o.follow(ctx, r)
@@ -76,7 +76,7 @@ func (o *jobOutput) show(ctx context.Context) {
 }
 
 func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
-	ctx, o.seen[r.ID] = context.WithCancel(ctx)
+	ctx, o.stopFollowing[r.ID] = context.WithCancel(ctx)
 	options := client.LogOptions{Run: r.ID}
 	if r.Attempt == o.firstAttempt {
 		options.Tail, options.Since = o.firstRange.Tail, o.firstRange.Since
@@ -105,7 +105,7 @@ func (o *jobOutput) finish(ctx context.Context) {
 
 // close stops following.
 func (o *jobOutput) close() {
-	for _, stop := range o.seen {
+	for _, stop := range o.stopFollowing {
 		stop()
 	}
 	o.followers.Wait()

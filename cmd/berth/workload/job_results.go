@@ -149,9 +149,9 @@ func noteEndOfResults(ctx context.Context, a *cli.App, cl *client.Client, run *m
 	if err != nil {
 		return
 	}
-	text := keptUntil(volume)
+	text := volumeRetentionText(volume)
 	if job, err := cl.Instances.Get(ctx, cmp.Or(volume.Array, volume.Instance)); err == nil && (volume.Job != "" || !volume.Detached) {
-		text = cmp.Or(keptText(job), text)
+		text = cmp.Or(jobRetentionText(job), text)
 	}
 	a.PrintNote("berth keeps the results %s", text)
 }

@@ -48,7 +48,7 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 		}
 	}
 	a.PrintNote("%s has the results of %d of %d members, and %s with the status and the values of each member", to, copied, len(members), model.MemberTableName)
-	a.PrintNote("berth keeps the results %s", keptText(array))
+	a.PrintNote("berth keeps the results %s", jobRetentionText(array))
 	if failed > 0 {
 		return fmt.Errorf("the results of %s weren't copied: see above", words.Count(failed, "member"))
 	}

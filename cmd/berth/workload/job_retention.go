@@ -16,8 +16,8 @@ import (
 	"berth/model"
 )
 
-// keptText says how long a job is kept with its files, logs and results; empty: the instance is no job.
-func keptText(j *model.Instance) string {
+// jobRetentionText says how long a job is kept with its files, logs and results; empty: the instance is no job.
+func jobRetentionText(j *model.Instance) string {
 	switch {
 	case j.Kind != model.KindJob:
 		return ""
@@ -56,7 +56,7 @@ their end, and removes their lifetime.`,
 				if err != nil {
 					return err
 				}
-				return a.PrintResult(j, j.Name, "%s is kept %s", j.Name, keptText(j))
+				return a.PrintResult(j, j.Name, "%s is kept %s", j.Name, jobRetentionText(j))
 			})
 		}),
 	}

@@ -105,7 +105,7 @@ func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, 
 	if err := s.checkCommandLine(a, c, args, command); err != nil {
 		return err
 	}
-	if s.request.Template.Name == "" && s.below.Template.Name == "" && s.file == "" {
+	if s.request.Template.Name == "" && s.base.Template.Name == "" && s.file == "" {
 		s.request.Template.Name = defaultJobTemplate
 	}
 	if err := s.buildRequest(a, c, args); err != nil {

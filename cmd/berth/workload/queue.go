@@ -39,7 +39,7 @@ func queueView(n *cli.NameResolver) output.View[model.QueueEntry] {
 			{Title: "GPUS", Cell: func(e *model.QueueEntry) string { return gpusText(&e.Resources) }},
 			{Title: "WAITED", Cell: func(e *model.QueueEntry) string { return output.Age(e.Since) }},
 			{Title: "REASON", Wide: true, Cell: func(e *model.QueueEntry) string { return words.Reason(e.Reason) }},
-			{Title: "START", HasAdvice: true, Cell: func(e *model.QueueEntry) string { return n.InWorkspace(e.Workspace, startText(e)) }},
+			{Title: "START", HasAdvice: true, Cell: func(e *model.QueueEntry) string { return n.InWorkspace(e.Workspace, expectedStartText(e)) }},
 		},
 	}
 }
@@ -51,8 +51,8 @@ func positionText(e *model.QueueEntry) string {
 	return strconv.Itoa(e.Position)
 }
 
-// startText returns the expected start of a run, or why the start is unknown.
-func startText(e *model.QueueEntry) string {
+// expectedStartText returns the expected start of a run, or why the start is unknown.
+func expectedStartText(e *model.QueueEntry) string {
 	if e.StartsAt.IsZero() {
 		return "unknown, because " + e.UnknownBecause
 	}

@@ -18,7 +18,7 @@ func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
 	}
 	return []output.Section{
 		{Label: "Position", Text: positionText(e) + " in the queue"},
-		{Label: "Expected start", Text: startText(e)},
+		{Label: "Expected start", Text: expectedStartText(e)},
 		{Label: "In the way", Rows: output.Map(e.InTheWay, blockerCells)},
 		{Label: "To start sooner", Rows: output.Map(adviceLines(n, e), func(line string) []string { return []string{line} })},
 	}
@@ -98,7 +98,7 @@ func newWaitNotes(n *cli.NameResolver) func(*model.Instance) []string {
 }
 
 func positionAndStartText(e *model.QueueEntry) string {
-	return fmt.Sprintf("position %d in the queue; expected start: %s", e.Position, startText(e))
+	return fmt.Sprintf("position %d in the queue; expected start: %s", e.Position, expectedStartText(e))
 }
 
 // isQueued reports whether the scheduler has looked at the run of an instance, and the run waits.

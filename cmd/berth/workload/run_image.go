@@ -86,7 +86,7 @@ func runImage(c *cobra.Command, a *cli.App, cl *client.Client, r *runFlags, args
 	r.request.Name, r.request.Image = cmp.Or(r.request.Name, nameFromImage(image)), image
 	r.request.Template.Name = imageJobTemplate
 	if r.isInteractive() {
-		r.request.Template.Name = imageTemplate
+		r.request.Template.Name = shellTemplate
 	} else if len(command) > 0 {
 		r.request.Command = programArguments(command)
 	}

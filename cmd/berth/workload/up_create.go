@@ -50,7 +50,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 			return err
 		}
 	}
-	inst, err := u.createNamed(ctx, a, cl)
+	inst, err := u.createWithFreeName(ctx, a, cl)
 	if err != nil && old != nil && u.request.Volume != "" {
 		return fmt.Errorf("%w. The files of %s are kept in the volume %s: when the cause is removed, %s uses them",
 			err, u.request.Name, u.request.Volume, u.upLine(u.typed.Name, "--volume", u.request.Volume))
@@ -67,12 +67,12 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 }
 
 // confirm asks one question for two things: whether to create the instance, and whether the image may get the local
-// files, variables and secrets that the project file names.
+// files, variables and secrets that berth.yaml names.
 func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance, image string) error {
 	question, others := "Create %s?", []grant(nil)
 	if old != nil {
 		question, others = "Replace the container of %s? Its files stay.", grantsOfDisk(ctx, cl, old, image)
-		if u.upload.dir != "" && u.upload.project == nil {
+		if u.upload.dir != "" && u.upload.confinedTo == nil {
 			question = "Replace the container of %s, and its files by those of the uploaded directory? Files with other names stay."
 		}
 	}
@@ -84,10 +84,10 @@ func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, ol
 	return a.ConfirmOnTerminal("%s", question)
 }
 
-// createNamed creates the instance. Somebody may have taken the name since nameInstance chose it, for example when many
-// students start from the same repository; createNamed then takes the next free name. If berth up in another terminal
-// has created the instance of the project, createNamed returns this instance.
-func (u *upFlags) createNamed(ctx context.Context, a *cli.App, cl *client.Client) (inst *model.Instance, err error) {
+// createWithFreeName creates the instance. Somebody may have taken the name since pickFreeName chose it, for example when many
+// students start from the same repository; createWithFreeName then takes the next free name. If berth up in another terminal
+// has created the instance of the folder, createWithFreeName returns this instance.
+func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client.Client) (inst *model.Instance, err error) {
 	for attempt := range maxNameAttempts {
 		var own []model.Instance
 		if own, err = ownInstances(ctx, cl); err != nil {
@@ -98,7 +98,7 @@ func (u *upFlags) createNamed(ctx context.Context, a *cli.App, cl *client.Client
 			return inst, nil
 		}
 		if attempt > 0 {
-			if _, err := u.nameInstance(ctx, a, cl, own); err != nil {
+			if _, err := u.pickFreeName(ctx, a, cl, own); err != nil {
 				return nil, err
 			}
 		}

@@ -17,12 +17,12 @@ import (
 	"berth/cmd/berth/output"
 )
 
-// projectFile is the name of the file that describes the instance of a project. Here, a project is the directory with
+// upFileName is the name of the file that describes the instance of a project. Here, a project is the directory with
 // this file, not a model.Project. Each user of the directory gets a separate instance.
-const projectFile = "berth.yaml"
+const upFileName = "berth.yaml"
 
-// readProject finds the directory of the project, and reads the settings of its file.
-func (u *upFlags) readProject() error {
+// readUpFile finds the directory of berth.yaml, and reads the settings of its file.
+func (u *upFlags) readUpFile() error {
 	text, err := u.readFile()
 	if err != nil {
 		return err
@@ -34,8 +34,8 @@ func (u *upFlags) readProject() error {
 	if u.folder, err = folder.Find(filepath.Dir(u.settingsFile)); err != nil {
 		return err
 	}
-	u.project.upload.project, u.project.env.project = u.folder, u.folder
-	flags := projectSettings(&u.project)
+	u.fromFile.upload.confinedTo, u.fromFile.env.confinedTo = u.folder, u.folder
+	flags := upFileSettings(&u.fromFile)
 	for _, s := range settings {
 		flag := flags.Lookup(s.Name)
 		if flag == nil {
@@ -58,26 +58,26 @@ func (u *upFlags) readProject() error {
 	return nil
 }
 
-// layOverProject makes the settings of the file the base of the request (u.below), which the flags override.
-func (u *upFlags) layOverProject(a *cli.App) (err error) {
-	if err := u.chooseName(); err != nil {
+// useFileAsBase makes the settings of the file the base of the request (u.base), which the flags override.
+func (u *upFlags) useFileAsBase(a *cli.App) (err error) {
+	if err := u.setWantedName(); err != nil {
 		return err
 	}
 	// Drop the file's variables that the command line overrides, so that their values aren't looked up on this machine.
-	u.project.variables = withoutNames(u.project.variables, u.variables)
-	u.project.env.variables = withoutNames(u.project.env.variables, u.env.variables)
-	if err := u.project.complete(a); err != nil {
+	u.fromFile.variables = withoutNames(u.fromFile.variables, u.variables)
+	u.fromFile.env.variables = withoutNames(u.fromFile.env.variables, u.env.variables)
+	if err := u.fromFile.complete(a); err != nil {
 		return err
 	}
-	u.below = u.project.request
-	u.below.Name = u.name
+	u.base = u.fromFile.request
+	u.base.Name = u.name
 	if gpus := u.typed.Resources.GPUCount; gpus != nil && *gpus == 0 { // an idle timeout needs GPUs
-		u.below.IdleTimeout, u.below.IdleWarn = nil, nil
+		u.base.IdleTimeout, u.base.IdleWarn = nil, nil
 	}
 	if u.upload.dir == "" {
-		u.upload.dir, u.upload.project = u.project.upload.dir, u.folder
+		u.upload.dir, u.upload.confinedTo = u.fromFile.upload.dir, u.folder
 	}
-	u.upload.followedByFile, err = checkFollowed(u.folder, u.project.upload.followed)
+	u.upload.followedByFile, err = checkFollowed(u.folder, u.fromFile.upload.followed)
 	return err
 }
 
@@ -88,7 +88,7 @@ func withoutNames(texts, others []string) []string {
 	})
 }
 
-// absolutePath returns the absolute path for a path in a project file in dir.
+// absolutePath returns the absolute path for a path in berth.yaml in dir.
 func absolutePath(dir, path string) string {
 	if filepath.IsAbs(path) {
 		return path
@@ -96,7 +96,7 @@ func absolutePath(dir, path string) string {
 	return filepath.Join(dir, path)
 }
 
-// readFile reads the file that the command line names, or else the project file in the working directory, or else in
+// readFile reads the file that the command line names, or else berth.yaml in the working directory, or else in
 // the nearest directory above.
 func (u *upFlags) readFile() (text []byte, err error) {
 	if u.settingsFile = u.typedFile; u.settingsFile != "" {
@@ -107,17 +107,17 @@ func (u *upFlags) readFile() (text []byte, err error) {
 		return nil, err
 	}
 	for at := dir; ; at = filepath.Dir(at) {
-		u.settingsFile = filepath.Join(at, projectFile)
+		u.settingsFile = filepath.Join(at, upFileName)
 		if _, err := os.Lstat(u.settingsFile); !errors.Is(err, fs.ErrNotExist) {
 			return readFound(u.settingsFile, at != dir)
 		}
 		if at == filepath.Dir(at) {
-			return nil, cli.Usagef("there is no %s in %s or above: a single line is enough, such as image: pytorch/pytorch", projectFile, dir)
+			return nil, cli.Usagef("there is no %s in %s or above: a single line is enough, such as image: pytorch/pytorch", upFileName, dir)
 		}
 	}
 }
 
-// readFound reads a project file that the search has found. isAbove means that the file is in a parent of the working
+// readFound reads berth.yaml that the search has found. isAbove means that the file is in a parent of the working
 // directory. There, a file of another user is refused: anybody can create files in a parent such as /tmp.
 func readFound(file string, isAbove bool) ([]byte, error) {
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() { // reading a pipe or /dev/zero has no end
@@ -133,18 +133,18 @@ func readFound(file string, isAbove bool) ([]byte, error) {
 	return text, err
 }
 
-// projectSettings returns the flags whose names are the settings of the file.
-func projectSettings(r *requestFlags) *pflag.FlagSet {
+// upFileSettings returns the flags whose names are the settings of the file.
+func upFileSettings(r *requestFlags) *pflag.FlagSet {
 	c := &cobra.Command{}
 	r.addFlags(c)
 	return c.Flags()
 }
 
-func printProjectSchema(a *cli.App) error {
+func printUpFileSchema(a *cli.App) error {
 	properties := map[string]any{}
-	projectSettings(&requestFlags{}).VisitAll(func(f *pflag.Flag) { properties[f.Name] = map[string]string{"description": f.Usage} })
+	upFileSettings(&requestFlags{}).VisitAll(func(f *pflag.Flag) { properties[f.Name] = map[string]string{"description": f.Usage} })
 	return a.WriteDocument(map[string]any{
-		"$schema": "http://json-schema.org/draft-07/schema#", "title": projectFile, "type": "object",
+		"$schema": "http://json-schema.org/draft-07/schema#", "title": upFileName, "type": "object",
 		"properties": properties, "additionalProperties": false,
 	})
 }

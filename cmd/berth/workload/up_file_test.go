@@ -16,7 +16,7 @@ import (
 func requestOf(t *testing.T, settings string) model.CreateInstanceRequest {
 	t.Helper()
 	r := &requestFlags{}
-	flags := projectSettings(r)
+	flags := upFileSettings(r)
 	for _, setting := range strings.Fields(settings) {
 		name, value, _ := strings.Cut(setting, "=")
 		if err := flags.Set(name, value); err != nil {
@@ -49,7 +49,7 @@ func TestGrantsOfFile(t *testing.T) {
 		{"template=t", "", "ports open to everybody in the network: open"},
 		{"template=t", "template=t", ""},
 	} {
-		u := &upFlags{project: requestFlags{request: requestOf(t, c.file)}, typed: requestOf(t, c.typed)}
+		u := &upFlags{fromFile: requestFlags{request: requestOf(t, c.file)}, typed: requestOf(t, c.typed)}
 		var got []string
 		for _, g := range u.grantsOfFile(template) {
 			got = append(got, g.entry(strings.Join(g.names, ",")))

@@ -16,7 +16,7 @@ import (
 	"berth/model"
 )
 
-// grant is a permission that the project file asks for, such as access of the image to secrets or local files. The file
+// grant is a permission that berth.yaml asks for, such as access of the image to secrets or local files. The file
 // may come from somebody else, for example in a cloned repository, so the user must agree once.
 type grant struct {
 	kind  string // such as secrets
@@ -104,10 +104,10 @@ func grantsOfDisk(ctx context.Context, cl *client.Client, old *model.Instance, i
 	return []grant{{"files on the disk of", []string{old.Name}}}
 }
 
-// grantsOfFile returns what the project file gives to the image, and to other people. Settings from the command line
+// grantsOfFile returns what berth.yaml gives to the image, and to other people. Settings from the command line
 // need no grant.
 func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
-	file, typed := &u.project.request, &u.typed
+	file, typed := &u.fromFile.request, &u.typed
 	add := func(kind string, names ...string) {
 		if i := slices.IndexFunc(grants, func(g grant) bool { return g.kind == kind }); i >= 0 {
 			names = slices.Concat(grants[i].names, names)
@@ -117,16 +117,16 @@ func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
 			grants = append(grants, grant{kind, names})
 		}
 	}
-	if u.upload.dir != "" && u.upload.project != nil {
+	if u.upload.dir != "" && u.upload.confinedTo != nil {
 		dir, err := filepath.Rel(u.folder.Path, u.upload.dir)
 		add(grantOfFiles, cmp.Or(dir, fmt.Sprint(err)))
 	}
 	add("targets of links into", u.upload.followedByFile...)
-	env := &u.project.env
+	env := &u.fromFile.env
 	add(grantOfEnvFile, without(env.ofFiles, env.ofHost)...)
 	const ofHost = "variables of this machine"
 	add(ofHost, env.ofHost...)
-	add(ofHost, slices.DeleteFunc(slices.Clone(u.project.variables), func(text string) bool { return strings.Contains(text, "=") })...)
+	add(ofHost, slices.DeleteFunc(slices.Clone(u.fromFile.variables), func(text string) bool { return strings.Contains(text, "=") })...)
 	secretName, shareName := func(r model.SecretRef) string { return r.Name }, func(m model.ShareMount) string { return m.Name }
 	add("secrets", without(output.Map(file.Secrets, secretName), output.Map(typed.Secrets, secretName))...)
 	add("shares", without(output.Map(file.Shares, shareName), output.Map(typed.Shares, shareName))...)
@@ -142,8 +142,8 @@ func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
 		add("priority over the runs of others", strconv.Itoa(*p))
 	}
 	add("ports open to everybody in the network", u.openPorts(t)...)
-	if u.project.lifetime != nil && u.lifetime == nil {
-		add("a lifetime, after which the instance is deleted", words.FlagSeconds(int64(u.project.lifetime.Seconds())))
+	if u.fromFile.lifetime != nil && u.lifetime == nil {
+		add("a lifetime, after which the instance is deleted", words.FlagSeconds(int64(u.fromFile.lifetime.Seconds())))
 	}
 	if file.StoragePolicy != "" && typed.StoragePolicy == "" {
 		add("a storage-policy for its files after the deletion", file.StoragePolicy)
@@ -168,23 +168,23 @@ func publicKeys(t *model.Template, values map[string]string) (keys []string) {
 // openPorts returns the ports that the project file, or the template in the file, opens without a login at berth. The SSH
 // port of a template isn't among these ports, because the template has an SSH server there.
 func (u *upFlags) openPorts(t *model.Template) (ports []string) {
-	for _, p := range u.project.request.Ports {
+	for _, p := range u.fromFile.request.Ports {
 		if p.IsPublished() {
 			ports = append(ports, cmp.Or(p.Number, p.Name))
 		}
 	}
 	for _, p := range t.Ports {
-		if p.Publish && u.project.request.Template.Name != "" && u.typed.Template.Name == "" {
+		if p.Publish && u.fromFile.request.Template.Name != "" && u.typed.Template.Name == "" {
 			ports = append(ports, p.Name)
 		}
 	}
 	return ports
 }
 
-// gpusOfJob returns the GPUs of the project file as a grant: a job starts without a question about its price, so a person
+// gpusOfJob returns the GPUs of berth.yaml as a grant: a job starts without a question about its price, so a person
 // must agree once to the number of GPUs.
 func (u *upFlags) gpusOfJob(a *cli.App) []grant {
-	gpus := u.project.request.Resources.GPUCount
+	gpus := u.fromFile.request.Resources.GPUCount
 	if gpus == nil || *gpus == 0 || u.typed.Resources.GPUCount != nil || a.Yes || !a.IsInteractive() {
 		return nil
 	}

@@ -12,11 +12,11 @@ import (
 	"berth/model"
 )
 
-// chooseName sets u.name, the wanted name of the instance: from --name, or else the file, or else the directory.
-func (u *upFlags) chooseName() error {
-	if u.name = cmp.Or(u.typed.Name, u.project.request.Name, model.Slugify(filepath.Base(u.folder.Path))); u.name == "" {
+// setWantedName sets u.name, the wanted name of the instance: from --name, or else the file, or else the directory.
+func (u *upFlags) setWantedName() error {
+	if u.name = cmp.Or(u.typed.Name, u.fromFile.request.Name, model.Slugify(filepath.Base(u.folder.Path))); u.name == "" {
 		return cli.Usagef("the directory %s can't give the instance its name, which needs letters from a to z or digits: "+
-			"add a line such as name: lab to %s, or use --name", filepath.Base(u.folder.Path), projectFile)
+			"add a line such as name: lab to %s, or use --name", filepath.Base(u.folder.Path), upFileName)
 	}
 	return nil
 }
@@ -25,7 +25,7 @@ func (u *upFlags) chooseName() error {
 var ownInstances = cli.Instances.Where(&client.ListOptions{Mine: true}).
 	Only(func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
 
-// findInstance returns the project's instance among the caller's instances, or nil. The folder id must match, because
+// findInstance returns the folder's instance among the caller's instances, or nil. The folder id must match, because
 // other directories may use the same name. If the wanted name was taken at the creation, the instance has another name,
 // and LocalFolder.Name has the wanted name. A name from --name matches only the instance's real name.
 func (u *upFlags) findInstance(own []model.Instance) *model.Instance {
@@ -42,9 +42,9 @@ func (u *upFlags) findInstance(own []model.Instance) *model.Instance {
 	return renamed
 }
 
-// nameInstance puts a free name into the request, for a project without an instance, and returns nil. If --name names
-// another instance of the caller and --recreate is set, nameInstance returns this instance, to be replaced.
-func (u *upFlags) nameInstance(ctx context.Context, a *cli.App, cl *client.Client, own []model.Instance) (*model.Instance, error) {
+// pickFreeName puts a free name into the request, for a folder without an instance, and returns nil. If --name names
+// another instance of the caller and --recreate is set, pickFreeName returns this instance, to be replaced.
+func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Client, own []model.Instance) (*model.Instance, error) {
 	u.request.Name = u.name
 	taken, err := findByName(ctx, cl, u.name)
 	if taken == nil || err != nil {

@@ -13,11 +13,11 @@ import (
 	"berth/runtime/archive"
 )
 
-// sendFiles uploads the directory of the project. If the new instance gets the volume of old, the volume may have the
+// sendFiles uploads the directory of berth.yaml. If the new instance gets the volume of old, the volume may have the
 // directory already, with changes that people have made there. An upload would overwrite these changes, so in this
 // case sendFiles uploads only if --upload is on the command line.
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
-	if old == nil || u.upload.dir == "" || u.upload.project == nil {
+	if old == nil || u.upload.dir == "" || u.upload.confinedTo == nil {
 		return u.upload.send(ctx, a, cl, &u.request)
 	}
 	dirName, err := u.upload.nameOnDisk()

@@ -24,8 +24,8 @@ import (
 
 // uploadFlags are the flags of commands that create instances with files of this machine.
 type uploadFlags struct {
-	dir     string
-	project *folder.Folder // directory of berth.yaml, which must contain dir; nil: dir was typed and may be any path
+	dir        string
+	confinedTo *folder.Folder // directory of berth.yaml, which must contain dir; nil: dir was typed and may be any path
 	// isNameChecked means that the command has chosen a free name, or replaces the instance with the name.
 	isNameChecked bool
 
@@ -102,19 +102,19 @@ func (u *uploadFlags) selectFiles() (files *folder.Selection, followed []string,
 	return folder.Select(*source, followed), followed, nil
 }
 
-// checkFollowed resolves the directories in follow-links of berth.yaml, which must be inside of the project. Directories that
+// checkFollowed resolves the directories in follow-links of berth.yaml, which must be inside of root. Directories that
 // don't exist are dropped: a fresh clone has no cache yet.
-func checkFollowed(project *folder.Folder, dirs []string) (resolved []string, err error) {
+func checkFollowed(root *folder.Folder, dirs []string) (resolved []string, err error) {
 	for _, dir := range dirs {
 		if dir, err = resolvePath(dir); errors.Is(err, fs.ErrNotExist) {
 			continue
 		} else if err != nil {
 			return nil, err
 		}
-		if !project.Contains(dir) {
+		if !root.Contains(dir) {
 			return nil, cli.Usagef("%s can follow only links into its own directory, and %s is outside of %s. "+
 				"If you want to upload the files, name the directory on the command line: --follow-links DIRECTORY",
-				projectFile, dir, project.Path)
+				upFileName, dir, root.Path)
 		}
 		resolved = append(resolved, dir)
 	}
@@ -143,12 +143,12 @@ func (u *uploadFlags) open() (*archive.Source, error) {
 		return nil, cli.Usagef("--upload %s is the whole file system of this machine", u.dir)
 	}
 	open := os.OpenRoot
-	if u.project != nil {
-		open = func(string) (*os.Root, error) { return u.project.OpenDir(u.dir) }
+	if u.confinedTo != nil {
+		open = func(string) (*os.Root, error) { return u.confinedTo.OpenDir(u.dir) }
 	}
 	root, err := open(dir)
 	if errors.Is(err, folder.ErrOutside) {
-		return nil, cli.Usagef("%s can upload only what is in its own directory: %v. If you want to upload it, name it: --upload DIRECTORY", projectFile, err)
+		return nil, cli.Usagef("%s can upload only what is in its own directory: %v. If you want to upload it, name it: --upload DIRECTORY", upFileName, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--upload: %w", err)

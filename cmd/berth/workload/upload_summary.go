@@ -32,9 +32,9 @@ func (u *uploadFlags) summarize() (string, error) {
 			done.Bytes += e.Info.Size()
 		}
 		switch name := path.Base(e.Name); {
-		case privateName.MatchString(name):
+		case secretFileName.MatchString(name):
 			private = append(private, e.Name)
-		case privateName.MatchString(filepath.Base(e.File)): // the target of a link with a harmless name
+		case secretFileName.MatchString(filepath.Base(e.File)): // the target of a link with a harmless name
 			private = append(private, e.Name+" -> "+filepath.Base(e.File))
 		case strings.HasPrefix(name, "."):
 			hidden = append(hidden, e.Name)
@@ -88,9 +88,9 @@ func mayHaveSecrets(place string) bool {
 	}
 	return strings.HasPrefix(home+"/", strings.TrimSuffix(place, "/")+"/") || strings.HasPrefix(place, home+"/.") ||
 		strings.HasPrefix(place+"/", home+"/Library/") || // the keychains and cookies of macOS
-		filepath.Base(place) == ".git" || slices.ContainsFunc(strings.Split(place, "/"), privateName.MatchString)
+		filepath.Base(place) == ".git" || slices.ContainsFunc(strings.Split(place, "/"), secretFileName.MatchString)
 }
 
-// privateName matches the usual names of files with secrets, such as .env, id_ed25519 or credentials.json.
-var privateName = regexp.MustCompile(
+// secretFileName matches the usual names of files with secrets, such as .env, id_ed25519 or credentials.json.
+var secretFileName = regexp.MustCompile(
 	`(?i)(^\.(env|netrc|npmrc|pypirc|aws|ssh|kube)|^id_[a-z0-9]+$|secret|credential|password|tokens?(\.[a-z]+)?$|\.(pem|key|p12)$|^\.(gnupg|config|docker)$)`)

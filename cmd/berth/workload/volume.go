@@ -14,7 +14,7 @@ import (
 )
 
 func VolumeCommand(a *cli.App) *cobra.Command {
-	return a.Group("volume", "Manage volumes, including those of deleted instances", []string{"volumes", "vol"}, allVolumes,
+	return a.Group("volume", "Manage volumes, including those of deleted instances", []string{"volumes", "vol"}, allVolumeNames,
 		volumeListCommand(a), volumeGetCommand(a), volumeKeepCommand(a), volumeGiveCommand(a), volumeRemoveCommand(a), volumePruneCommand(a))
 }
 
@@ -130,7 +130,7 @@ func volumeKeepCommand(a *cli.App) *cobra.Command {
 removes them, or as long as --policy says from now on.`,
 		Example: `  berth volume keep nb
   berth volume keep nb --policy retain:90`,
-		ValidArgsFunction: a.Complete(detachedVolumes),
+		ValidArgsFunction: a.Complete(detachedVolumeNames),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			return cli.ForEach(c.Context(), args, func(id string) error {
 				v, err := cl.KeepVolume(c.Context(), id, policy)
@@ -157,7 +157,7 @@ func volumeRemoveCommand(a *cli.App) *cobra.Command {
 confirmation. The volume of an existing instance can't be deleted: delete the instance
 first.`,
 		Example:           `  berth volume rm nb --yes`,
-		ValidArgsFunction: a.Complete(detachedVolumes),
+		ValidArgsFunction: a.Complete(detachedVolumeNames),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			return a.ForEach(c.Context(), args, "volume %s is being deleted", func(id string) error {
 				if err := a.ConfirmOnTerminal("Delete volume %s with all its data?", id); err != nil {
@@ -228,21 +228,21 @@ func volumeNames(volumes []model.Volume) []string {
 	})
 }
 
-// allVolumes completes the volumes of the workspace.
-func allVolumes(ctx context.Context, cl *client.Client) ([]string, error) {
+// allVolumeNames completes the volumes of the workspace.
+func allVolumeNames(ctx context.Context, cl *client.Client) ([]string, error) {
 	items, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{})
 	return volumeNames(items), err
 }
 
-// detachedVolumes completes the volumes of deleted instances.
-func detachedVolumes(ctx context.Context, cl *client.Client) ([]string, error) {
+// detachedVolumeNames completes the volumes of deleted instances.
+func detachedVolumeNames(ctx context.Context, cl *client.Client) ([]string, error) {
 	items, err := listDetached(ctx, cl)
 	return volumeNames(items), err
 }
 
 var listDetached = cli.Volumes.All().Only(func(v *model.Volume) bool { return v.Detached && !v.Purging })
 
-func keptUntil(v *model.Volume) string {
+func volumeRetentionText(v *model.Volume) string {
 	if v.PurgeAt.IsZero() {
 		return "until you delete them"
 	}
