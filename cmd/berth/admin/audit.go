@@ -56,7 +56,7 @@ written, and finds changed, missing and inserted records.`,
 // latestAudit returns the latest audit records, oldest first; last = 0 means all.
 func latestAudit(ctx context.Context, cl *client.Client, o client.ListOptions, last int) ([]model.AuditRecord, error) {
 	var records []model.AuditRecord
-	o.Limit = 500
+	o.Limit = cli.PageSize
 	if last > 0 {
 		o.Limit = min(last, o.Limit)
 	}
@@ -64,7 +64,8 @@ func latestAudit(ctx context.Context, cl *client.Client, o client.ListOptions, l
 		if err != nil {
 			return nil, err
 		}
-		if records = append(records, r); len(records) == last {
+		records = append(records, r)
+		if len(records) == last {
 			break
 		}
 	}

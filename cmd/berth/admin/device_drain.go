@@ -66,7 +66,7 @@ func (f *deviceDrainFlags) completeRequest(now time.Time) (err error) {
 		if f.request.Until, err = quantity.ParseMoment(f.until, now, now); err != nil {
 			return cli.Usagef("--until: %v", err)
 		}
-	case f.length == nil:
+	case f.length == nil: // the drain has no end
 	case *f.length < time.Second || *f.length > model.MaxDrainDuration:
 		return cli.Usagef("--for must be between 1 s and %s: leave it out for a drain without an end", words.Duration(model.MaxDrainDuration))
 	default:
@@ -118,7 +118,8 @@ func countRunsOn(ctx context.Context, cl *client.Client, d *gpu.Device) (now *gp
 
 // awaitEmptyGPU waits until no run holds a drained GPU or its slices.
 func awaitEmptyGPU(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Device, runs int) (*gpu.Device, int, error) {
-	p, tick := output.NewProgress(a.Stderr), time.NewTicker(time.Second/2)
+	p := output.NewProgress(a.Stderr)
+	tick := time.NewTicker(time.Second / 2)
 	defer p.Clear()
 	defer tick.Stop()
 	for runs > 0 {

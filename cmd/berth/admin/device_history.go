@@ -139,7 +139,8 @@ func cardEntries(c *gpu.Card) output.Section {
 		e := &c.Entries[i]
 		head := []string{words.Time(e.At), slotName(&e.Place), words.Reason(string(e.Kind))}
 		for _, line := range entryLines(e) {
-			rows, head = append(rows, append(head, line)), []string{" ", " ", " "}
+			rows = append(rows, append(head, line))
+			head = []string{" ", " ", " "} // blanks, because an empty cell is shown as a dash
 		}
 	}
 	return output.Section{Label: "History", Rows: rows, IsVerbatim: true}

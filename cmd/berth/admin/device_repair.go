@@ -112,10 +112,11 @@ func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		return a.PrintResult(d, d.UUID, "%s is repaired: %s%s", d.Name, o.Message, describeRemainingProblem(d))
 	case o.Step == gpu.RepairCanceled:
 		return fmt.Errorf("the repair of %s was %s", d.Name, o.Message)
-	case len(o.NeededServices) > 0 && a.IsInteractive() &&
-		a.Confirm("Stop %s during the reset, and start them again?", strings.Join(o.NeededServices, ", ")) == nil:
-		f.request.StopServices = slices.Concat(o.StopServices, o.NeededServices)
-		return repairDevice(ctx, a, cl, d.UUID, f)
+	case len(o.NeededServices) > 0 && a.IsInteractive():
+		if a.Confirm("Stop %s during the reset, and start them again?", strings.Join(o.NeededServices, ", ")) == nil {
+			f.request.StopServices = slices.Concat(o.StopServices, o.NeededServices)
+			return repairDevice(ctx, a, cl, d.UUID, f)
+		}
 	}
 	return fmt.Errorf("the repair of %s has failed, and the GPU gets no runs: %s", d.Name, d.RepairOrder.Message)
 }
@@ -139,7 +140,8 @@ func warnOfOnlyServer(ctx context.Context, a *cli.App, cl *client.Client, ref st
 func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Device) (*gpu.Device, error) {
 	tick := time.NewTicker(time.Second / 2)
 	defer tick.Stop()
-	for shown, message := "", d.RepairOrder.Message; d.RepairOrder.IsActive(); {
+	shown, message := "", d.RepairOrder.Message
+	for d.RepairOrder.IsActive() {
 		if message != shown {
 			a.PrintNote("%s: %s", d.Name, message)
 			shown = message
@@ -149,7 +151,8 @@ func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Dev
 			return nil, fmt.Errorf("interrupted: the repair of %s goes on, and berth device get %[1]s shows it", d.Name)
 		case <-tick.C:
 		}
-		switch now, err := cl.Devices.Get(ctx, d.UUID); {
+		now, err := cl.Devices.Get(ctx, d.UUID)
+		switch {
 		case err != nil && slices.Contains([]model.Code{model.CodeNotFound, model.CodeUnauthorized, model.CodeDenied}, model.ErrorOf(err).Code):
 			return nil, err
 		case err != nil:

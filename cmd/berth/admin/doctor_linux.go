@@ -51,7 +51,8 @@ first). The exit code is 1 if a check failed.`,
 			return cli.Usagef("berth doctor checks the host on which it runs: run it there, without --addr")
 		}
 		var err error
-		if o.Subnet, err = netip.ParsePrefix(subnet); subnet != "" && (err != nil || !o.Subnet.Addr().Is4()) {
+		o.Subnet, err = netip.ParsePrefix(subnet)
+		if subnet != "" && (err != nil || !o.Subnet.Addr().Is4()) {
 			return cli.Usagef("--subnet %q isn't an IPv4 network such as 10.89.0.0/16", subnet)
 		}
 		o.Socket = cmp.Or(a.Socket, os.Getenv("BERTH_SOCKET"), client.DefaultSocket)
@@ -91,7 +92,8 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 		return d, err
 	}
 	d.Version = s.Version
-	if d.IsWorker = s.Role == model.NodeWorker; d.IsWorker {
+	d.IsWorker = s.Role == model.NodeWorker
+	if d.IsWorker { // a worker doesn't have the cluster's state, so only its warnings describe it
 		for _, w := range s.Warnings {
 			switch w.Code {
 			case model.WarningNoServer:
@@ -111,7 +113,9 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 	case err != nil:
 		return d, err
 	}
-	d.Node, d.Ready, d.Reason, d.Message, d.DNSProblem = node.Name, node.Ready, node.Reason, node.Message, node.Facts.DNSProblem
+	d.Node = node.Name
+	d.Ready, d.Reason, d.Message = node.Ready, node.Reason, node.Message
+	d.DNSProblem = node.Facts.DNSProblem
 	d.GangNetworkProblem = node.Facts.GangNetworkProblem()
 	shares, err := cli.ListAll(ctx, cl.Shares, client.ListOptions{Node: node.ID})
 	d.Shares = output.Map(shares, func(s model.ShareOnNode) model.Share { return s.Share })

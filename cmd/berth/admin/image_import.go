@@ -69,7 +69,8 @@ func importToNodes(ctx context.Context, a *cli.App, cl *client.Client, file stri
 	}
 	var done []importedImage
 	var errs []error
-	for _, o.Node = range nodes {
+	for _, node := range nodes {
+		o.Node = node
 		images, err := sendArchive(ctx, a, cl, file, o)
 		if err != nil && len(nodes) > 1 {
 			err = fmt.Errorf("node %s: %w", o.Node, err)

@@ -101,7 +101,8 @@ func prefetchImage(ctx context.Context, a *cli.App, cl *client.Client, r model.P
 		case e.Image != nil:
 			done = append(done, importedImage{*e.Image, e.Node})
 		}
-		if progress[e.Node] = e; p.IsLive {
+		progress[e.Node] = e
+		if p.IsLive {
 			p.Show(progress.describe(r.Reference))
 		}
 	})
@@ -136,7 +137,8 @@ func (p prefetchProgress) describe(reference string) string {
 	for _, e := range p {
 		switch {
 		case e.Image != nil || e.Error != nil:
-			complete, percent = complete+1, percent+100
+			complete++
+			percent += 100
 		case e.Progress != nil:
 			percent += downloadedPercent(e.Progress)
 		}

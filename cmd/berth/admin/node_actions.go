@@ -45,7 +45,7 @@ func nodeMessage(n *model.Node, text string) string {
 }
 
 func nodeAcceptCommand(a *cli.App) *cobra.Command {
-	var waiting *model.WaitingHardware
+	var waiting *model.WaitingHardware // set by the action for each node, and read by its message
 	return a.WithYesFlag(nodeActionCommand(a, cobra.Command{
 		Use:   "accept",
 		Short: "Let runs use the new or changed hardware of workers",
@@ -62,7 +62,8 @@ this command, run berth cluster set --auto-accept always.`,
 		if err != nil {
 			return nil, err
 		}
-		if waiting = n.Waiting; waiting == nil {
+		waiting = n.Waiting
+		if waiting == nil {
 			return n, nil
 		}
 		if len(waiting.Items) > 0 { // the server refuses callers who don't see the items
@@ -84,7 +85,7 @@ this command, run berth cluster set --auto-accept always.`,
 }
 
 func nodeFenceCommand(a *cli.App) *cobra.Command {
-	var lost int
+	var lost int // number of runs; set by the action for each node, and read by its message
 	return a.WithYesFlag(nodeActionCommand(a, cobra.Command{
 		Use:   "fence",
 		Short: "Declare unreachable hosts switched off, so that their runs can start elsewhere",

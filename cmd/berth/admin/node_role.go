@@ -24,7 +24,9 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 		return n, err
 	}
 	a.PrintNote("waiting until node %s is a %s; its containers go on", n.Name, role)
-	for deadline, tick := time.Now().Add(roleTimeout), time.Tick(roleInterval); time.Now().Before(deadline); {
+	deadline := time.Now().Add(roleTimeout)
+	tick := time.Tick(roleInterval)
+	for time.Now().Before(deadline) {
 		select {
 		case <-ctx.Done():
 			a.PrintNote("the change goes on; to cancel the change, run berth node set %s --role %s", n.Name, n.Role)
@@ -35,7 +37,8 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 		switch {
 		case err != nil: // the leader changes, the node was removed, or the server of this client is the node itself
 			s, statusErr := cl.Status(ctx)
-			if statusErr == nil && s.Server == n.ID && s.Role == model.NodeWorker {
+			hasOwnServerBecomeWorker := statusErr == nil && s.Server == n.ID && s.Role == model.NodeWorker
+			if hasOwnServerBecomeWorker {
 				n.Role, n.NextRole, n.Address = model.NodeWorker, "", ""
 				return n, nil
 			}

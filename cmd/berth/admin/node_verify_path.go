@@ -24,7 +24,8 @@ func verifyPaths(ctx context.Context, a *cli.App, cl *client.Client, nodes []str
 		if nodes, err = reachableNodes(ctx, cl); err != nil {
 			return err
 		}
-		if nodes = slices.DeleteFunc(nodes, func(name string) bool { return name == peer.Name }); len(nodes) == 0 {
+		nodes = slices.DeleteFunc(nodes, func(name string) bool { return name == peer.Name })
+		if len(nodes) == 0 {
 			return fmt.Errorf("a path needs two nodes, and no node other than %s is reachable: berth node ls lists the nodes", peer.Name)
 		}
 	}

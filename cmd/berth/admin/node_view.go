@@ -105,7 +105,9 @@ var afterDrainTexts = map[model.AfterStop]string{
 }
 
 func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
-	f, devices, whyNoGPUs := &w.Facts, n.NodeDevices(w.ID), ""
+	f := &w.Facts
+	devices := n.NodeDevices(w.ID)
+	whyNoGPUs := ""
 	if len(devices) == 0 {
 		whyNoGPUs = cmp.Or(f.GPUMessage, "none")
 	}

@@ -103,7 +103,8 @@ func (f *reserveFlags) setPeriod(now time.Time) error {
 // reserve makes a reservation. If runs are in the way, reserve first asks for confirmation on a terminal.
 func reserve(ctx context.Context, a *cli.App, cl *client.Client, request model.CreateReservationRequest) error {
 	n := cli.NewNameResolver(ctx, cl)
-	if trial := request; !request.DryRun && !a.Yes && a.IsInteractive() {
+	if !request.DryRun && !a.Yes && a.IsInteractive() {
+		trial := request
 		trial.DryRun = true
 		r, err := cl.Reservations.Create(ctx, trial)
 		if err == nil && len(r.InTheWay) > 0 {
@@ -121,8 +122,7 @@ func reserve(ctx context.Context, a *cli.App, cl *client.Client, request model.C
 	if request.DryRun {
 		head = "dry run, nothing was reserved"
 	}
-	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil ||
-		a.IsMachineReadable() || a.Format == "name" {
+	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil || !a.IsForPeople() {
 		return err
 	}
 	a.PrintLine("from  %s, %s", localMoment(r.From), output.Remaining(r.From))

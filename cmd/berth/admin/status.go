@@ -109,8 +109,10 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 	if err != nil {
 		return err
 	}
-	n, nodeCounts := cli.NewNameResolver(ctx, cl), ""
-	if len(nodes) > maxListedNodes && !isAll {
+	n := cli.NewNameResolver(ctx, cl)
+	listsNodes := isAll || len(nodes) <= maxListedNodes
+	nodeCounts := ""
+	if !listsNodes {
 		nodeCounts = nodeCountsText(s.Nodes)
 	}
 	a.WriteSections([]output.Section{
@@ -129,7 +131,7 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		{Label: "Workspaces", Text: fmt.Sprint(s.Workspaces)},
 	})
 	a.PrintLine("")
-	if nodeCounts == "" {
+	if listsNodes {
 		if err := output.PrintList(a.Printer, nodeView(n), nodes); err != nil {
 			return err
 		}
@@ -175,7 +177,8 @@ func clusterText(s *model.Overview) string {
 
 // deviceCounts returns the number of GPUs by state. A GPU with MIG slices counts as its slices.
 func deviceCounts(devices []gpu.Device) string {
-	counts, total, bad, simulated := map[string]int{}, 0, 0, 0
+	counts := map[string]int{}
+	var total, bad, simulated int
 	for i := range devices {
 		if hasSlices(devices, &devices[i]) {
 			continue

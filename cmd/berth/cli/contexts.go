@@ -71,7 +71,8 @@ override this choice. The context local stands for this host's berthd.`,
 			if _, err := c.clientOptions(args[0]); err != nil {
 				return err
 			}
-			if c.Current = args[0]; c.Current == localContext {
+			c.Current = args[0]
+			if c.Current == localContext {
 				c.Current = ""
 			}
 			if err := c.save(); err != nil {

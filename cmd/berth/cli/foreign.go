@@ -58,10 +58,16 @@ func addFlagAliases(c *cobra.Command) {
 	f := c.Flags()
 	for _, names := range flagAliasGroups {
 		at := slices.IndexFunc(names, func(name string) bool { return f.Lookup(name) != nil })
+		if at < 0 {
+			continue
+		}
+		original := names[at]
 		for _, name := range names {
-			if at >= 0 && f.Lookup(name) == nil {
-				f.Func(name, "", func(value string) error { return f.Set(names[at], value) })
-				f.Lookup(name).Hidden, f.Lookup(name).NoOptDefVal = true, f.Lookup(names[at]).NoOptDefVal
+			if f.Lookup(name) == nil {
+				f.Func(name, "", func(value string) error { return f.Set(original, value) })
+				alias := f.Lookup(name)
+				alias.Hidden = true
+				alias.NoOptDefVal = f.Lookup(original).NoOptDefVal // a boolean flag needs no value
 			}
 		}
 	}

@@ -91,7 +91,8 @@ func (fetch Fetcher[T]) Names(nameOf func(*T) string) NameLister {
 		seen := map[string]bool{}
 		for i := range items {
 			if name := nameOf(&items[i]); !seen[name] {
-				seen[name], names = true, append(names, name)
+				seen[name] = true
+				names = append(names, name)
 			}
 		}
 		return names, err

@@ -26,7 +26,8 @@ func (n *NameResolver) LastOutput(r *model.Run) []string {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, lastOutputTimeout)
 	defer cancel()
-	tail, end := 2*lastOutputLines, &endBuffer{} // half of the lines may be empty
+	end := &endBuffer{}
+	tail := 2 * lastOutputLines // half of the lines may be empty
 	if n.cl.Logs(ctx, r.Instance, client.LogOptions{Run: r.ID, Tail: &tail}, end) != nil {
 		return nil
 	}

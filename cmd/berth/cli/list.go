@@ -93,9 +93,12 @@ func DeleteCommand[T any](a *App, c cobra.Command, kind Kind[T], done string) *c
 	return &c
 }
 
+// PageSize is the number of objects that one request for a list asks for.
+const PageSize = 500
+
 // ListAll returns the objects of all pages of a list.
 func ListAll[T any](ctx context.Context, list client.Collection[T], o client.ListOptions) ([]T, error) {
-	o.Limit = 500
+	o.Limit = PageSize
 	var items []T
 	for item, err := range client.All(ctx, list, o) {
 		if err != nil {

@@ -123,14 +123,16 @@ func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	if err != nil {
 		return err
 	}
-	login.Workspace, name = a.workspace, cmp.Or(name, status.Cluster.Name)
+	login.Workspace = a.workspace
+	name = cmp.Or(name, status.Cluster.Name)
 	if name == localContext {
 		return Usagef("the context name %s is reserved for this host's berthd: choose another with --name", localContext)
 	}
 	if known.Logins == nil {
 		known.Logins = map[string]savedLogin{}
 	}
-	known.Logins[name], known.Current = login, name
+	known.Logins[name] = login
+	known.Current = name
 	if err := known.save(); err != nil {
 		return err
 	}

@@ -22,13 +22,14 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 	own := c.Root().Version
 	var flags []string
 	for _, field := range unknown.Fields {
-		if flag := flagOfField(c, field); flag != "" && !strings.HasPrefix(unknown.Err.Fields[field], "expected value") {
+		isOnlyValueUnknown := strings.HasPrefix(unknown.Err.Fields[field], "expected value")
+		if flag := flagOfField(c, field); flag != "" && !isOnlyValueUnknown {
 			flags = append(flags, flag)
 		}
 	}
 	what := strings.Join(flags, " and ")
 	switch {
-	case what != "":
+	case what != "": // this client has the flags, so they are no typing errors
 	case unknown.Version == own:
 		return err
 	case len(unknown.Fields) == 0:
@@ -48,7 +49,10 @@ func flagOfField(c *cobra.Command, path string) (best string) {
 	field = strings.ReplaceAll(field, "_", "-")
 	c.Flags().Visit(func(f *pflag.Flag) {
 		isSimilar := strings.HasPrefix(field, f.Name) || strings.HasSuffix(f.Name, field)
-		if flag := "--" + f.Name; isSimilar && best != "--"+field && (f.Name == field || len(flag) > len(best)) {
+		flag := "--" + f.Name
+		hasExactMatch := best == "--"+field
+		isBetter := f.Name == field || len(flag) > len(best)
+		if isSimilar && isBetter && !hasExactMatch {
 			best = flag
 		}
 	})

@@ -75,13 +75,15 @@ func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 	if n.queue == nil {
 		n.queue = []model.QueueEntry{}
 		// One page has all runs with an expected start, and each further page would cost the daemon a simulation.
-		if page, err := n.cl.Queue.List(n.ctx, client.ListOptions{Limit: 500}); err == nil {
+		if page, err := n.cl.Queue.List(n.ctx, client.ListOptions{Limit: PageSize}); err == nil {
 			n.queue = append(n.queue, page.Items...)
 		}
 	}
 	for i := range n.queue {
 		e := &n.queue[i]
-		if array, _, isMember := model.SplitMemberRef(e.Instance); e.Position > 0 && (e.Instance == instance || isMember && array == instance) {
+		array, _, isMember := model.SplitMemberRef(e.Instance)
+		isOfInstance := e.Instance == instance || isMember && array == instance
+		if isOfInstance && e.Position > 0 {
 			return e
 		}
 	}
@@ -115,7 +117,8 @@ func (n *NameResolver) HolderName(run string) string {
 	}
 	name := run
 	if r, err := n.cl.Runs.Get(n.ctx, run); err == nil && r.Instance != "" { // run isn't the latest of its instance
-		name, n.owners[run] = n.Instance(r.Instance), r.User
+		name = n.Instance(r.Instance)
+		n.owners[run] = r.User
 	}
 	n.instances[run] = name
 	return name

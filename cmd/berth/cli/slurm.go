@@ -74,10 +74,11 @@ func slurmHintFor(c *cobra.Command, option string) string {
 
 // slurmValueHint returns the hint for an invalid value of one of berth's flags, if the value has a format of Slurm.
 func slurmValueHint(c *cobra.Command, flag, value string) string {
-	switch hasColon := strings.Contains(value, ":"); {
-	case flag == "max-duration" && value != "" && strings.Trim(value, "0123456789:-") == "" && value[0] != '-':
+	isSlurmTime := value != "" && strings.Trim(value, "0123456789:-") == "" && value[0] != '-' // such as 90 or 1-12:00:00
+	switch {
+	case flag == "max-duration" && isSlurmTime:
 		return slurmHintFor(c, "--time")
-	case flag == "gpus" && hasColon:
+	case flag == "gpus" && strings.Contains(value, ":"):
 		return slurmHintFor(c, "--gres")
 	case flag == "output" && strings.ContainsAny(value, "./%"):
 		return slurmHintFor(c, "--output")

@@ -68,11 +68,19 @@ func (s *Selection) ChangesSince(old Manifest) (names []string) {
 		}
 		was, isKnown := old[e.Name]
 		delete(deleted, e.Name)
-		if !isKnown || was.Size != e.Info.Size() || !was.ModifiedAt.Equal(e.Info.ModTime()) && was.Content != e.content() {
+		if !isKnown || e.differsFrom(was) {
 			names = append(names, e.Name)
 		}
 	}
 	return append(names, slices.Sorted(maps.Keys(deleted))...)
+}
+
+// differsFrom reads the file only if its size is the same and its modification time is not.
+func (e Entry) differsFrom(old fileVersion) bool {
+	if old.Size != e.Info.Size() {
+		return true
+	}
+	return !old.ModifiedAt.Equal(e.Info.ModTime()) && old.Content != e.content()
 }
 
 // Upload is what berth up has uploaded to an instance of the folder.

@@ -27,7 +27,11 @@ func (f *Folder) grantsFile() string { return filepath.Join(f.state, "grants", f
 func (f *Folder) readGrants() grants {
 	g := grants{}
 	text, err := os.ReadFile(f.grantsFile())
-	if err != nil || json.Unmarshal(text, &g) != nil || g.Images == nil || g.Birth == "" || g.Birth != f.birth() {
+	if err == nil {
+		err = json.Unmarshal(text, &g)
+	}
+	isIntact := err == nil && g.Images != nil
+	if !isIntact || g.Birth == "" || g.Birth != f.birth() {
 		return grants{Images: map[string][]string{}}
 	}
 	return g
@@ -41,7 +45,8 @@ func (f *Folder) Grant(image string, things []string) error {
 	g := f.readGrants()
 	all := slices.Concat(g.Images[image], things)
 	slices.Sort(all)
-	g.Folder, g.Birth, g.Images[image] = f.Path, f.birth(), slices.Compact(all)
+	g.Folder, g.Birth = f.Path, f.birth()
+	g.Images[image] = slices.Compact(all)
 	text, _ := json.Marshal(g) // texts and lists always have a JSON form
 	if err := output.WritePrivate(f.grantsFile(), append(text, '\n')); err != nil {
 		return fmt.Errorf("remember the answer: %w", err)

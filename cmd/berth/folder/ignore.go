@@ -92,11 +92,13 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	if isDir {
 		name += "/"
 	}
-	own, repo := r.berthIgnore.MatchDetail(name), r.repositories[filepath.Dir(file)]
+	own := r.berthIgnore.MatchDetail(name)
+	repo := r.repositories[filepath.Dir(file)]
 	if filepath.Base(file) == ".git" || own.Ignored {
 		return true
 	}
-	if !own.Matched && !repo.tracked[file] && repo.matches(file, isDir) && !r.isInIncludedDir(file, repo) {
+	isIncluded := own.Matched || repo.tracked[file] // by a line with ! in a .berthignore, or by git's index
+	if !isIncluded && repo.matches(file, isDir) && !r.isInIncludedDir(file, repo) {
 		if repo.indexErr != nil {
 			r.warnings = append(r.warnings,
 				fmt.Sprintf("files that .gitignore names are left out even if they are committed, because git can't list the files of %s: %v",

@@ -50,7 +50,8 @@ func Select(dir archive.Source, followed []string) *Selection {
 			s.addLink(link, followed)
 		}
 	}
-	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool { return e.Info.Mode().Type() == fs.ModeSymlink && s.archivePaths[e.File] == "" })
+	isReplacedLink := func(e Entry) bool { return e.Info.Mode().Type() == fs.ModeSymlink && s.archivePaths[e.File] == "" }
+	s.Entries = slices.DeleteFunc(s.Entries, isReplacedLink)
 	return s
 }
 
@@ -83,10 +84,11 @@ func (s *Selection) addLink(link Entry, followed []string) {
 	name := s.archivePaths[link.File]
 	written, _ := os.Readlink(link.File) // after an error, EvalSymlinks fails too
 	target, err := filepath.EvalSymlinks(link.File)
+	worksInCopy := !path.IsAbs(written) && s.archivePaths[filepath.Join(filepath.Dir(link.File), written)] == path.Join(path.Dir(name), written)
 	switch {
 	case err != nil: // the link is dead here, but may be meant for the container, such as a link to /shares/imagenet
-	case !path.IsAbs(written) && s.archivePaths[filepath.Join(filepath.Dir(link.File), written)] == path.Join(path.Dir(name), written):
-	case s.archivePaths[target] != "":
+	case worksInCopy:
+	case s.archivePaths[target] != "": // the target is uploaded too
 		s.targets[name], _ = filepath.Rel(path.Dir(name), s.archivePaths[target]) // never fails for two relative paths
 	case slices.ContainsFunc(followed, func(dir string) bool { return canFollow(dir, target) }):
 		delete(s.archivePaths, link.File)
@@ -95,7 +97,8 @@ func (s *Selection) addLink(link Entry, followed []string) {
 		place := s.placeOf(target)
 		at := slices.IndexFunc(s.Dead, func(d DeadLinks) bool { return d.Place == place })
 		if at < 0 {
-			at, s.Dead = len(s.Dead), append(s.Dead, DeadLinks{Place: place})
+			at = len(s.Dead)
+			s.Dead = append(s.Dead, DeadLinks{Place: place})
 		}
 		s.Dead[at].Names = append(s.Dead[at].Names, link.Name)
 	}

@@ -25,7 +25,8 @@ var (
 // convert turns a YAML node into a value whose JSON encoding can be decoded into the type t. field is the path of the
 // node for errors, such as resources.gpu_count.
 func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, error) {
-	if d.nodes++; d.nodes > maxNodes {
+	d.nodes++
+	if d.nodes > maxNodes {
 		return nil, d.errorf(n, field, "the file has more than %d values", maxNodes)
 	}
 	if n.Kind == yaml.AliasNode {

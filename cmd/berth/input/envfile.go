@@ -82,7 +82,8 @@ var lineNumber = regexp.MustCompile(`^line \d+: `)
 func (p *envParser) readStatement(place string, lines []string) (count int, err error) {
 	text := ""
 	for i, line := range lines {
-		text, p.unset = text+line+"\n", nil
+		text += line + "\n"
+		p.unset = nil
 		values, err := dotenv.UnmarshalWithLookup(text, p.lookUp)
 		switch {
 		case err != nil && strings.Contains(err.Error(), "unterminated quoted value"):
@@ -116,7 +117,8 @@ func (p *envParser) addWarnings(place, text string, values map[string]string) {
 		hasDefault[match[1]] = true
 	}
 	unset := slices.DeleteFunc(p.unset, func(name string) bool { return hasDefault[name] })
-	names, result := strings.Join(slices.Sorted(maps.Keys(values)), ", "), strings.Join(slices.Collect(maps.Values(values)), " ")
+	names := strings.Join(slices.Sorted(maps.Keys(values)), ", ")
+	result := strings.Join(slices.Collect(maps.Values(values)), " ")
 	warn := func(format string, args ...any) {
 		p.Warnings = append(p.Warnings, place+": "+fmt.Sprintf(format, args...))
 	}
@@ -132,7 +134,8 @@ func (p *envParser) addWarnings(place, text string, values map[string]string) {
 
 // lookUp returns the value of a variable that the file refers to.
 func (p *envParser) lookUp(name string) (value string, isSet bool) {
-	if value, isSet = os.LookupEnv(name); !isSet {
+	value, isSet = os.LookupEnv(name)
+	if !isSet {
 		value, isSet = p.earlier[name]
 	} else if !slices.Contains(p.OfHost, name) {
 		p.OfHost = append(p.OfHost, name)
@@ -141,7 +144,8 @@ func (p *envParser) lookUp(name string) (value string, isSet bool) {
 		p.unset = append(p.unset, name)
 		return "", len(p.unset) > maxUnsetNames
 	}
-	if p.inserted += len(value); p.inserted > maxEnvFile {
+	p.inserted += len(value)
+	if p.inserted > maxEnvFile {
 		return "", true // readStatement returns an error
 	}
 	return value, true

@@ -11,9 +11,18 @@ type LineSplitter struct {
 	emit    func(Line) error
 	line    Line // the rank, and the time of the current line
 	pending []byte
-	hasTime bool // the time of the current line was removed from the output
-	isSplit bool // a carriage return or maxLineBytes has ended a part of the current line
+	state   lineState
 }
+
+// lineState says how much of the current line a LineSplitter has handled. Only a line feed begins a new line with a
+// timestamp. A carriage return or maxLineBytes ends a part of the line.
+type lineState int
+
+const (
+	atLineStart    lineState = iota // the pending text begins with the timestamp
+	afterTimestamp                  // the timestamp was read, and no text was emitted
+	afterText                       // a part of the line was emitted
+)
 
 // NewLineSplitter returns a writer that calls emit for each line.
 func NewLineSplitter(rank int, emit func(Line) error) *LineSplitter {
@@ -24,7 +33,8 @@ func (s *LineSplitter) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		end := bytes.IndexAny(rest, "\r\n")
 		if end < 0 {
-			if s.pending = append(s.pending, rest...); len(s.pending) >= maxLineBytes {
+			s.pending = append(s.pending, rest...)
+			if len(s.pending) >= maxLineBytes {
 				return len(p), s.flush(false)
 			}
 			break
@@ -44,11 +54,16 @@ func (s *LineSplitter) Close() error { return s.flush(false) }
 // flush emits the pending text. Empty text is emitted only if the whole line is empty.
 func (s *LineSplitter) flush(endsLine bool) error {
 	s.line.Text, s.pending = string(s.pending), s.pending[:0]
-	if !s.hasTime {
+	if s.state == atLineStart {
 		s.line.Time, s.line.Text, _ = strings.Cut(s.line.Text, " ")
+		s.state = afterTimestamp
 	}
-	isShown := s.line.Text != "" || endsLine && !s.isSplit
-	s.hasTime, s.isSplit = !endsLine, !endsLine && (s.isSplit || isShown)
+	isShown := s.line.Text != "" || endsLine && s.state == afterTimestamp
+	if endsLine {
+		s.state = atLineStart
+	} else if isShown {
+		s.state = afterText
+	}
 	if !isShown {
 		return nil
 	}

@@ -19,6 +19,9 @@ type Progress struct {
 	reason string // of the last ShowState
 }
 
+// clearLine is the ANSI code that moves the cursor to the start of the line, and erases the line.
+const clearLine = "\r\x1b[K"
+
 // NewProgress returns a progress display on w.
 func NewProgress(w io.Writer) *Progress {
 	return &Progress{w: w, IsLive: supportsANSI(w)}
@@ -38,13 +41,13 @@ func (p *Progress) Show(line string) {
 	if width, _ := TerminalSize(p.w); utf8.RuneCountInString(line) >= width {
 		line = string([]rune(line)[:max(width-2, 0)]) + "…"
 	}
-	fmt.Fprintf(p.w, "\r\x1b[K%s", line)
+	fmt.Fprint(p.w, clearLine+line)
 }
 
 // Clear removes the progress line from the terminal.
 func (p *Progress) Clear() {
 	if p.IsLive && p.last != "" {
-		fmt.Fprint(p.w, "\r\x1b[K")
+		fmt.Fprint(p.w, clearLine)
 	}
 }
 
@@ -61,7 +64,7 @@ func (p *Progress) ShowState(reason, text string) {
 		return
 	}
 	p.last = text
-	fmt.Fprintf(p.w, "\r\x1b[K%s\n", strings.Join(wrap(text, width-1), "\n"))
+	fmt.Fprintf(p.w, clearLine+"%s\n", strings.Join(wrap(text, width-1), "\n"))
 }
 
 var wordOrCommand = regexp.MustCompile(`\(?(sudo )?berth [^;)]*[;)]?\S*|\S+`)

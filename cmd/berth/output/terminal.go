@@ -24,6 +24,14 @@ func supportsANSI(stream any) bool { return prompt.IsTerminal(stream) && os.Gete
 // hasColours reports whether the stream is a terminal on which colours aren't switched off (https://no-color.org).
 func hasColours(stream any) bool { return os.Getenv("NO_COLOR") == "" && supportsANSI(stream) }
 
+// ANSI codes of colours.
+const (
+	red         = "\x1b[31m"
+	green       = "\x1b[32m"
+	yellow      = "\x1b[33m"
+	resetColour = "\x1b[0m"
+)
+
 // stateColorizer returns a function that colours states such as RUNNING, or nil if the stream has no colours.
 func stateColorizer(stream io.Writer) func(string) string {
 	if !hasColours(stream) {
@@ -32,11 +40,11 @@ func stateColorizer(stream io.Writer) func(string) string {
 	return func(cell string) string {
 		switch cell {
 		case "RUNNING", "SUCCEEDED", "running", "ready", "free", "healthy", "ok":
-			return "\x1b[32m" + cell + "\x1b[0m"
+			return green + cell + resetColour
 		case "PENDING", "pending", "assigned", "pulling", "starting", "stopping", "releasing", "unavailable", "worn", "single GPU only", "warn":
-			return "\x1b[33m" + cell + "\x1b[0m"
+			return yellow + cell + resetColour
 		case "FAILED", "failed", "lost", "stuck", "unhealthy", "broken", "missing", "not ready", "unreachable", "fail":
-			return "\x1b[31m" + cell + "\x1b[0m"
+			return red + cell + resetColour
 		}
 		return cell
 	}

@@ -1,7 +1,6 @@
 package quantity
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -54,20 +53,23 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 
 // parseClock returns the time since midnight. A number alone is refused, since the number may be a day or an hour.
 func parseClock(hour, minute, second, half string) (clock time.Duration, ok bool) {
-	var parts [3]int
-	for i, text := range []string{hour, minute, second} {
-		parts[i], _ = strconv.Atoi(text) // digits, or empty for 0
-	}
-	if half != "" {
-		if parts[0] < 1 || parts[0] > 12 {
+	// Each text has only digits, or is empty for 0.
+	h, _ := strconv.Atoi(hour)
+	m, _ := strconv.Atoi(minute)
+	s, _ := strconv.Atoi(second)
+	if half != "" { // am or pm
+		if h < 1 || h > 12 {
 			return 0, false
 		}
-		if parts[0] %= 12; half == "pm" {
-			parts[0] += 12
+		h %= 12
+		if half == "pm" {
+			h += 12
 		}
 	}
-	clock = time.Duration(parts[0]*3600+parts[1]*60+parts[2]) * time.Second
-	return clock, clock <= 24*time.Hour && parts[1] < 60 && parts[2] < 60 && (hour == "" || cmp.Or(minute, half) != "")
+	clock = time.Duration(h*3600+m*60+s) * time.Second
+	isInRange := clock <= 24*time.Hour && m < 60 && s < 60
+	isNumberAlone := hour != "" && minute == "" && half == ""
+	return clock, isInRange && !isNumberAlone
 }
 
 // findDays returns the first day that a word and a date can mean, and the next such day if there is one. Each day is

@@ -85,7 +85,8 @@ which you create it, and it ends when your key is revoked.`,
   berth key create --admin -o json`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			key.Kind, key.TTLSeconds = model.KeyWorkspace, int64(lasts.Seconds())
+			key.TTLSeconds = int64(lasts.Seconds())
+			key.Kind = model.KeyWorkspace
 			for kind, chosen := range kinds {
 				if *chosen {
 					key.Kind = kind
@@ -93,7 +94,10 @@ which you create it, and it ends when your key is revoked.`,
 			}
 			key.Name = strings.Join(args, "")
 			made, err := cl.CreateKey(c.Context(), key)
-			return showKey(c.Context(), a, cl, made, cl.DefaultWorkspace(), err)
+			if err != nil {
+				return err
+			}
+			return showKey(c.Context(), a, cl, made, cl.DefaultWorkspace())
 		}),
 	}
 	c.Flags().BoolVar(kinds[model.KeyAdmin], "admin", false, "valid for the whole cluster, as cluster admin")
@@ -110,13 +114,11 @@ which you create it, and it ends when your key is revoked.`,
 	return c
 }
 
-// showKey prints a new API key, unless err, the error of the request for the key, isn't nil. A terminal gets the login
-// command for the key's user; scripts get the secret alone. workspace names the key's workspace; empty: unknown.
-func showKey(ctx context.Context, a *cli.App, cl *client.Client, made *model.IssuedKey, workspace string, err error) error {
-	switch {
-	case err != nil:
-		return err
-	case a.IsForPeople() && prompt.IsTerminal(a.Stdout) && made.Kind != model.KeyMetrics && made.Kind != model.KeyDrain:
+// showKey prints a new API key. A terminal gets the login command for the key's user; scripts get the secret alone.
+// workspace names the key's workspace; empty: unknown.
+func showKey(ctx context.Context, a *cli.App, cl *client.Client, made *model.IssuedKey, workspace string) error {
+	isForLogin := made.Kind != model.KeyMetrics && made.Kind != model.KeyDrain
+	if isForLogin && a.IsForPeople() && prompt.IsTerminal(a.Stdout) {
 		return printLogin(ctx, a, cl, made, workspace)
 	}
 	return a.PrintResult(made, made.ID, "%s", made.Secret)
@@ -159,7 +161,10 @@ with the old secret stay valid. So after a theft, use berth key revoke instead.`
 		Example: `  berth key rotate k3tq7mzpw2ab`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			made, err := cl.RotateKey(c.Context(), args[0])
-			return showKey(c.Context(), a, cl, made, "", err)
+			if err != nil {
+				return err
+			}
+			return showKey(c.Context(), a, cl, made, "")
 		}),
 	}
 }
@@ -209,12 +214,13 @@ func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids [
 			continue
 		}
 		var users []string
-		for _, k := range first.Family(slices.Values(others)) {
+		for _, k := range first.Family(slices.Values(others)) { // the key, and all keys that were issued through it
 			if k.User != first.User && k.Status(time.Now()) == "valid" && !slices.Contains(users, k.User) {
 				users = append(users, k.User)
 			}
 		}
-		if slices.Sort(users); len(users) > 0 {
+		slices.Sort(users)
+		if len(users) > 0 {
 			effects = append(effects, "API key "+first.ID+" has issued keys of "+strings.Join(users, ", ")+
 				", which end too; if the key wasn't stolen, keep them: berth key revoke "+first.ID+" --keep-issued")
 		}

@@ -94,8 +94,9 @@ so that two people don't share a name: add the same person without --key.`,
 		}
 		request := model.AddMemberRequest{User: args[0], Role: cmp.Or(role, model.RoleMember), NewLogin: withKey}
 		m, err := cl.Members(ref).Create(c.Context(), request)
+		needsOnlyKey := model.CodeOf(err) == model.CodeExists && role == "" // a member already, who keeps the role
 		switch {
-		case withKey && (err == nil || model.CodeOf(err) == model.CodeExists && role == ""):
+		case withKey && (err == nil || needsOnlyKey):
 			return createLogin(c.Context(), a, cl, ref, args[0])
 		case err != nil:
 			return err
@@ -113,8 +114,11 @@ func createLogin(ctx context.Context, a *cli.App, cl *client.Client, workspace, 
 		return model.Errorf(model.CodeDenied, "%s is a member of workspace %s, but only a cluster admin may create a key for %[1]s",
 			user, workspace)
 	}
-	if err != nil || !a.IsForPeople() {
-		return showKey(ctx, a, cl, made, workspace, err)
+	if err != nil {
+		return err
+	}
+	if !a.IsForPeople() {
+		return showKey(ctx, a, cl, made, workspace)
 	}
 	a.PrintLine("%s is a member of workspace %s.", user, workspace)
 	return printLogin(ctx, a, cl, made, workspace)

@@ -124,11 +124,12 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 			return nil
 		},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
-			if request.URL = strings.Join(args, ""); request.URL == "" || request.URL == "-" {
+			request.URL = strings.Join(args, "")
+			isArgument := request.URL != "" && request.URL != "-"
+			if !isArgument {
 				if request.URL, err = a.ReadSecret("URL: ", request.URL); err != nil {
 					return err
 				}
-				args = nil
 			}
 			for _, kind := range on {
 				request.On = append(request.On, model.NotificationKind(strings.TrimSpace(kind)))
@@ -140,7 +141,7 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printAddedTarget(a, t, len(args) > 0)
+			return printAddedTarget(a, t, isArgument)
 		}),
 	}
 	c.Flags().StringSliceVar(&on, "on", nil, "kinds of notifications, separated by commas (default: all that you may get)")
@@ -234,7 +235,8 @@ const (
 // testTarget starts a test and waits for its result.
 func testTarget(ctx context.Context, cl *client.Client, ref string) (*model.NotificationTarget, error) {
 	t, err := cl.Targets.Do(ctx, ref, "test")
-	for start := time.Now(); err == nil && t.PendingTest != 0; t, err = cl.Targets.Get(ctx, t.ID) {
+	start := time.Now()
+	for err == nil && t.PendingTest != 0 {
 		if time.Since(start) > testTimeout {
 			return nil, model.Errorf(model.CodeUnavailable, "the test of notification target %s has no result yet: berth notify ls shows the result later", t.Name)
 		}
@@ -243,6 +245,7 @@ func testTarget(ctx context.Context, cl *client.Client, ref string) (*model.Noti
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
+		t, err = cl.Targets.Get(ctx, t.ID)
 	}
 	if err == nil && t.LastError != "" {
 		return nil, fmt.Errorf("notification target %s (%s) didn't get the test message: %s", t.Name, t.Address, t.LastError)

@@ -97,7 +97,8 @@ func addProjectFlags(c *cobra.Command, description, icon **string, settings *jso
 	f.Var(quantity.TextFlag(description), "description", "description")
 	f.Var(quantity.TextFlag(icon), "icon", "icon, such as an emoji")
 	f.Func("settings", "any JSON `object`, which replaces the current settings", func(text string) error {
-		if *settings = json.RawMessage(text); !json.Valid(*settings) {
+		*settings = json.RawMessage(text)
+		if !json.Valid(*settings) {
 			return errors.New("isn't valid JSON")
 		}
 		return nil

@@ -68,7 +68,8 @@ func UsageCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := showUsage(c.Context(), a, cl, report); err != nil || days.until != "" || a.IsMachineReadable() || a.Format == "csv" || a.NoHeaders {
+			showsForecast := days.until == "" && a.IsForPeople() && !a.NoHeaders
+			if err := showUsage(c.Context(), a, cl, report); err != nil || !showsForecast {
 				return err
 			}
 			return showForecast(c.Context(), a, cl)

@@ -68,8 +68,8 @@ func (f *arrayFlags) mergeInto(r *model.CreateInstanceRequest, followsLogs bool)
 	}
 	l, err := r.JobArray.Layout()
 	if err != nil {
-		return cli.Usagef("%s", strings.NewReplacer("job_array.indexes",
-			"--array", "job_array.sweep", "--sweep", "job_array", "the array").Replace(cli.ErrorText(err)))
+		fieldsToFlags := strings.NewReplacer("job_array.indexes", "--array", "job_array.sweep", "--sweep", "job_array", "the array")
+		return cli.Usagef("%s", fieldsToFlags.Replace(cli.ErrorText(err)))
 	}
 	if followsLogs {
 		return cli.Usagef("--logs can't show all members of an array: use --wait, and berth logs -f %s for one member", model.MemberRef(r.Name, l.Number(0)))

@@ -16,7 +16,7 @@ import (
 func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 	hasNone := false
 	c.Flags().Var(quantity.ListFlag(after, func(text string) (more []model.Dependency, err error) {
-		*after = append([]model.Dependency{}, *after...)
+		*after = append([]model.Dependency{}, *after...) // not nil from now on
 		if text == model.NoDependencies {
 			hasNone = true
 		} else if more, err = model.ParseDependencies(text); err != nil {
@@ -45,12 +45,18 @@ func dependencyRows(after []model.Dependency) [][]string {
 // awaitedJobsText names the first job that prevents the start of an instance, and counts the other jobs. The text is
 // empty if the instance waits for no job.
 func awaitedJobsText(i *model.Instance) string {
-	state, isAwaiting := map[string]model.DependencyState{
-		model.ReasonWaitingForDependency: model.DependencyWaiting, model.ReasonDependencyFailed: model.DependencyFailed,
-	}[i.Reason]
+	var state model.DependencyState
+	switch i.Reason {
+	case model.ReasonWaitingForDependency:
+		state = model.DependencyWaiting
+	case model.ReasonDependencyFailed:
+		state = model.DependencyFailed
+	default:
+		return ""
+	}
 	var names []string
 	for _, d := range i.After {
-		if isAwaiting && d.State == state {
+		if d.State == state {
 			names = append(names, d.Job)
 		}
 	}

@@ -46,7 +46,8 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 			if err := model.ValidateEnvName(v.Place, v.Name); err != nil {
 				return nil, err
 			}
-			env, e.ofFiles = append(env, v.EnvVar), append(e.ofFiles, v.Name)
+			env = append(env, v.EnvVar)
+			e.ofFiles = append(e.ofFiles, v.Name)
 		}
 		e.ofHost = append(e.ofHost, file.OfHost...)
 	}

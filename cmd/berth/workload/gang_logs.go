@@ -65,9 +65,10 @@ func followGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.
 	if _, err := cl.InstanceAccess(ctx, gang.ID); model.CodeOf(err) == model.CodeDenied { // refuse now, not once for each member after the wait
 		return err
 	}
-	out := newJobOutput(a, cl, gang, true)
+	out := newJobOutput(a, cl, gang, true /* skipsEarlierRuns */)
 	defer out.close()
-	out.firstRange, out.lines.ShowsTimes = o, o.Timestamps
+	out.firstRange = o
+	out.lines.ShowsTimes = o.Timestamps
 	p := output.NewProgress(a.Stderr)
 	show := followProgress(ctx, a, cl, p)
 	_, err := cl.Wait(ctx, gang.ID, "stopped", maxJobWait, func(i *model.Instance) {
@@ -79,7 +80,8 @@ func followGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.
 		}
 	})
 	p.Clear()
-	if code := model.CodeOf(err); err != nil && code != model.CodeConflict && code != model.CodeNotFound {
+	isFailedOrDeleted := model.CodeOf(err) == model.CodeConflict || model.CodeOf(err) == model.CodeNotFound
+	if err != nil && !isFailedOrDeleted {
 		return cmp.Or(ctx.Err(), err)
 	}
 	last, err := cl.Instances.Get(ctx, gang.ID)

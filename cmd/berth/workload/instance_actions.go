@@ -18,12 +18,15 @@ import (
 
 // instanceAction is a command that changes instances, such as stop.
 type instanceAction struct {
-	apply       func(*client.Client, context.Context, string) (*model.Instance, error)
+	apply       actionFunc
 	targetPhase string // the phase in which --wait ends
 	// confirmVerb is the verb of a command that ends the processes of running instances, such as
 	// "Stop". On a terminal such a command asks before it ends the run of another user.
 	confirmVerb string
 }
+
+// actionFunc sends the request of an action. The client comes first, so that (*client.Client).StopInstance fits.
+type actionFunc func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error)
 
 // applyAction applies an action to one instance after another.
 func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []string, act instanceAction, w waitFlags) error {
@@ -111,7 +114,7 @@ keeps the host and the GPUs, unless it needs more GPUs or doesn't fit there.`,
 }
 
 // confirmAction asks before the action changes an instance of another user, or deletes a running
-// instance.
+// instance or an array.
 func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []string, act instanceAction) error {
 	me, err := cl.Identity(ctx)
 	if err != nil {
@@ -124,6 +127,11 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		} else if err != nil {
 			return err
 		}
+		isOwn := inst.Owner == me.User
+		losesWork := act.targetPhase == "deleted" && (inst.Status == model.StatusRunning || inst.JobArray != nil)
+		if isOwn && !losesWork {
+			continue
+		}
 		state := "is " + strings.ToLower(inst.JobStatus())
 		if inst.JobArray != nil && act.targetPhase == "deleted" {
 			state += ", and the results of its members are deleted with it"
@@ -131,10 +139,8 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		if inst.IsGang() {
 			state += fmt.Sprintf(", with %s", words.Count(len(inst.GangMembers), "member"))
 		}
-		if inst.Owner != me.User {
+		if !isOwn {
 			state = "belongs to " + inst.Owner + " and " + state
-		} else if act.targetPhase != "deleted" || inst.Status != model.StatusRunning && inst.JobArray == nil {
-			continue
 		}
 		if err := a.Confirm("%s %s. %s %s?", inst.Name, state, act.confirmVerb, inst.Name); err != nil {
 			return err

@@ -26,21 +26,24 @@ it deletes a running instance or an array.`,
 }
 
 // deleteInstance returns an action that deletes an instance and prints how to get its files back.
-func deleteInstance(a *cli.App) func(*client.Client, context.Context, string) (*model.Instance, error) {
+func deleteInstance(a *cli.App) actionFunc {
 	return func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
 		before, _ := cl.Instances.Get(ctx, ref) // error ignored: only the note below needs before
 		inst, err := cl.DeleteInstance(ctx, ref)
-		if err == nil && inst.JobArray != nil {
+		if err != nil {
+			return inst, err
+		}
+		if inst.JobArray != nil {
 			a.PrintNote("The results of the members of %s are deleted too", inst.Name)
 		}
-		if err == nil && before != nil && before.IsGang() {
+		if before != nil && before.IsGang() {
 			noteKeptFilesOfGang(ctx, a, cl, before)
-		} else if err == nil && before != nil && before.Volume != "" {
+		} else if before != nil && before.Volume != "" {
 			if text := keptFilesText(ctx, cl, before.Volume); text != "" {
 				a.PrintNote("%s", text)
 			}
 		}
-		return inst, err
+		return inst, nil
 	}
 }
 

@@ -117,8 +117,11 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	if run != nil && run.Phase == model.PhasePending {
 		text += "; its waiting run has the new settings, and keeps its place in the queue"
 	}
-	if err := a.PrintResult(inst, inst.Name, "%s", text); err != nil || !a.IsForPeople() || run == nil || !run.Phase.IsActive() {
+	if err := a.PrintResult(inst, inst.Name, "%s", text); err != nil || !a.IsForPeople() {
 		return err
+	}
+	if run == nil || !run.Phase.IsActive() {
+		return nil
 	}
 	var now []string
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {

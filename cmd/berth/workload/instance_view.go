@@ -11,6 +11,7 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -35,7 +36,7 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 		own = append(own, output.Column[model.Instance]{Title: "VALUES", Cell: valuesText})
 		own = append(own, l.metrics.columns()...)
 	}
-	waitNotes := newWaitNotes(n)
+	waiting := &waitNotes{resolver: n}
 	return output.View[model.Instance]{
 		ID: func(i *model.Instance) string { return i.ID },
 		Columns: slices.Concat([]output.Column[model.Instance]{
@@ -50,7 +51,7 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 		}),
 		Detail: func(i *model.Instance) []output.Section { return instanceDetail(n, i) },
 		Notes: func(i *model.Instance) []string {
-			return slices.Concat(warningNotes(n, i), waitNotes(i), l.metrics.problemNotes(i))
+			return slices.Concat(warningNotes(n, i), waiting.next(i), l.metrics.problemNotes(i))
 		},
 	}
 }
@@ -106,7 +107,7 @@ func guaranteeText(run *model.Run) string {
 func gpusText(r *model.Resources) string {
 	count := strconv.Itoa(r.GPUCount)
 	if r.IsShared() {
-		count = strconv.FormatFloat(float64(r.GPUShare)/1000, 'f', -1, 64)
+		count = strconv.FormatFloat(float64(r.GPUShare)/gpu.MilliPerDevice, 'f', -1, 64)
 	}
 	if r.GPUCount > 0 && r.GPUType != "" {
 		return count + "×" + r.GPUType

@@ -68,9 +68,7 @@ func findJob(ctx context.Context, cl *client.Client, ref string) (*model.Instanc
 }
 
 // requireJob wraps the action do, so that the action fails for an instance that isn't a job.
-func requireJob(
-	do func(*client.Client, context.Context, string) (*model.Instance, error),
-) func(*client.Client, context.Context, string) (*model.Instance, error) {
+func requireJob(do actionFunc) actionFunc {
 	return func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
 		j, err := findJob(ctx, cl, ref)
 		if err != nil {

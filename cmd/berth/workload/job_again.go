@@ -35,7 +35,9 @@ itself once more, with the files on its disk, use berth job submit NAME --again.
 				return err
 			}
 			implyOneGPU(&request.Resources)
-			request.Command, request.JobArray, request.Budget = programArguments(command), s.array.applyTo(job.JobArray), s.array.budget
+			request.Command = programArguments(command)
+			request.JobArray = s.array.applyTo(job.JobArray)
+			request.Budget = s.array.budget
 			inst, err := cl.Instances.DoWith(c.Context(), job.ID, "again", request)
 			if err != nil {
 				return err

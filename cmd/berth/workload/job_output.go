@@ -24,7 +24,7 @@ type jobOutput struct {
 	firstRange   client.LogOptions
 
 	attempt       int                           // the attempt whose output is being shown; 0: none yet
-	stopFollowing map[string]context.CancelFunc // by run id; the function stops following the run
+	stopFollowing map[string]context.CancelFunc // by id, for each run that is or was followed
 	followers     sync.WaitGroup
 	lines         *output.RankedLines // nil: the job is no gang
 }
@@ -67,9 +67,10 @@ func (o *jobOutput) show(ctx context.Context) {
 	}
 	for i := range runs {
 		r := &runs[i]
-		if stop := o.stopFollowing[r.ID]; stop != nil && r.Phase == model.PhaseLost {
+		stop, isFollowed := o.stopFollowing[r.ID]
+		if isFollowed && r.Phase == model.PhaseLost {
 			stop() // the output of a lost node may never end, and would delay the next attempt
-		} else if stop == nil && r.Attempt >= o.firstAttempt {
+		} else if !isFollowed && r.Attempt >= o.firstAttempt {
 			o.follow(ctx, r)
 		}
 	}
@@ -89,7 +90,8 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		o.followers.Wait()
 		o.a.PrintNote("%s: attempt %d begins", o.job.Name, r.Attempt)
 	}
-	o.attempt, options.Timestamps = max(o.attempt, r.Attempt), true
+	o.attempt = max(o.attempt, r.Attempt)
+	options.Timestamps = true // a LineSplitter expects them
 	o.followers.Go(func() {
 		w := output.NewLineSplitter(r.Rank, o.lines.Print)
 		err := o.cl.FollowLogs(ctx, r.Instance, options, w)

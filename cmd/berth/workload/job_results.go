@@ -60,7 +60,10 @@ gang, name a member, such as train-0.`,
 }
 
 // findRunsWithResults returns the run with the given id. Without an id, it returns for each disk of the job the last run
-// that has begun to start there, the latest disk first. A deleted job is found through its volume, which has its name.
+// that has begun to start there, the latest disk first.
+//
+// The API serves results by the id of a run, and a disk (volume) has the id of its first run. So for a disk whose runs
+// aren't listed, the result has a placeholder run with the id of the disk.
 func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string) ([]model.Run, error) {
 	if id != "" {
 		run, err := cl.Runs.Get(ctx, id)
@@ -69,14 +72,9 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 		}
 		return []model.Run{*run}, nil
 	}
-	instance, disk := "", ""
-	inst, missing := cl.Instances.Get(ctx, job)
-	if missing == nil {
-		instance, disk = inst.ID, inst.Volume
-	} else if volume, err := cl.Volumes.Get(ctx, job); err == nil {
-		instance, disk = volume.Instance, volume.ID
-	} else {
-		return nil, missing
+	instance, disk, err := findJobAndDisk(ctx, cl, job)
+	if err != nil {
+		return nil, err
 	}
 	runs, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{Instance: instance})
 	if err != nil {
@@ -85,7 +83,7 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 	runs = slices.DeleteFunc(runs, func(r model.Run) bool {
 		return r.Times.Starting.IsZero() && r.Times.Running.IsZero() && r.ExitCode == nil
 	})
-	if len(runs) == 0 && disk != "" { // the job was handed over, or its runs are deleted; a disk has the id of its first run
+	if len(runs) == 0 && disk != "" { // the job was handed over, or its runs are deleted
 		runs = []model.Run{{ID: disk, Volume: disk}}
 	}
 	disks, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Instance: instance})
@@ -104,6 +102,18 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 	return slices.CompactFunc(runs, func(a, b model.Run) bool { return a.Volume == b.Volume }), nil
 }
 
+// findJobAndDisk returns the ids of a job and of its disk. A deleted job is found through its disk, which has its name.
+func findJobAndDisk(ctx context.Context, cl *client.Client, job string) (instance, disk string, err error) {
+	inst, err := cl.Instances.Get(ctx, job)
+	if err == nil {
+		return inst.ID, inst.Volume, nil
+	}
+	if volume, volumeErr := cl.Volumes.Get(ctx, job); volumeErr == nil {
+		return volume.Instance, volume.ID, nil
+	}
+	return "", "", err
+}
+
 // fetchResults copies the results of a job to a directory, or to standard output. runs is a result of
 // findRunsWithResults. An earlier disk that can't be read causes only a note, since its host may never return.
 func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string) error {
@@ -118,9 +128,10 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 		if err == nil {
 			err = fetchResultsOfDisk(ctx, a, cl, run.ID, filepath.Join(to, folder))
 		}
+		isEmptyDiskOfMember := run.Array != "" && model.CodeOf(err) == model.CodeNotFound // such a disk is deleted
 		if err == nil && model.CodeOf(latestErr) == model.CodeNotFound {
-			latestErr = nil
-		} else if err != nil && (run.Array == "" || model.CodeOf(err) != model.CodeNotFound) { // the empty disk of a member is deleted
+			latestErr = nil // only an earlier disk has results
+		} else if err != nil && !isEmptyDiskOfMember {
 			a.PrintNote("the results on an earlier disk of %s (%s) are missing: %s", job, folder, cli.ErrorText(err))
 		}
 	}

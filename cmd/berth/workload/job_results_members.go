@@ -25,7 +25,7 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 	if err != nil {
 		return err
 	}
-	if array.JobArray != nil && members[0].Values == nil {
+	if array.JobArray != nil && members[0].Values == nil { // the server hides the values from other users
 		return model.Errorf(model.CodeDenied,
 			"array %s belongs to %s: only this user, and owners and admins of the workspace, may read its results", array.Name, array.Owner)
 	}
@@ -39,7 +39,8 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 	}
 	copied, failed := 0, 0
 	for i := 0; i < len(members) && ctx.Err() == nil; i++ {
-		switch hasResults, err := fetchMemberResults(ctx, a, cl, &members[i], to); {
+		hasResults, err := fetchMemberResults(ctx, a, cl, &members[i], to)
+		switch {
 		case err != nil:
 			failed++
 			a.PrintNote("%s: %s", members[i].Name, cli.ErrorText(err))
@@ -57,9 +58,12 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 
 func fetchMemberResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string) (hasResults bool, err error) {
 	run := m.LatestRun
-	// Only a lost run may have started without a report. After a hand-over, a member has files without a run.
+	// Only a lost run may have started without a report.
 	isUnstarted := run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost
-	if (m.Attempts == 0 || m.Attempts == 1 && run != nil && isUnstarted) && m.Volume == "" && m.JobStatus() != model.JobSucceeded {
+	hasNeverStarted := m.Attempts == 0 || m.Attempts == 1 && run != nil && isUnstarted
+	// A member that was given to another user has files without a run.
+	mayHaveFiles := m.Volume != "" || m.JobStatus() == model.JobSucceeded
+	if hasNeverStarted && !mayHaveFiles {
 		return false, nil
 	}
 	runs := []model.Run{{ID: m.Run}}
@@ -71,7 +75,9 @@ func fetchMemberResults(ctx context.Context, a *cli.App, cl *client.Client, m *m
 		}
 	}
 	copyResults := func() error { return fetchResults(ctx, a, cl, m.Name, runs, filepath.Join(to, m.MemberNumber())) }
-	if err = copyResults(); model.CodeOf(err) == model.CodeConflict { // the disk of a member without files is deleted after the member's end
+	err = copyResults()
+	// The disk of a member without files is deleted after the member's end, perhaps during the copy. So try once more.
+	if model.CodeOf(err) == model.CodeConflict {
 		err = copyResults()
 	}
 	if model.CodeOf(err) == model.CodeNotFound {

@@ -131,7 +131,9 @@ func (f *pruneFlags) selectJobs(ctx context.Context, cl *client.Client) (selecte
 	for i := range all {
 		j := &all[i]
 		isOfOwner := f.owner == "" || f.owner == "*" || f.owner == j.Owner
-		if j.EndedAt.IsZero() || j.Keep || isSeen[j.Group] || !isOfOwner || f.olderThan != nil && time.Since(j.EndedAt) < *f.olderThan {
+		isPrunable := !j.EndedAt.IsZero() && !j.Keep
+		isOldEnough := f.olderThan == nil || time.Since(j.EndedAt) >= *f.olderThan
+		if !isPrunable || !isOfOwner || !isOldEnough || isSeen[j.Group] {
 			continue
 		}
 		if j.Group != "" {

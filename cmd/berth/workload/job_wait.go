@@ -62,14 +62,15 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	if w.logs && job.JobArray != nil {
 		return cli.Usagef("--logs can't show all members of an array: name one member (berth job ls --array %s shows the members)", job.Name)
 	}
-	id, again := job.ID, "berth job wait "+job.Name
+	again := "berth job wait " + job.Name
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	out := newJobOutput(a, cl, job, w.skipsEarlierRuns)
 	defer out.close()
 	p := output.NewProgress(a.Stderr)
-	hasNotedEnd, show := false, followProgress(waiting, a, cl, p)
-	_, err := cl.Wait(waiting, id, "stopped", maxJobWait, func(i *model.Instance) {
+	hasNotedEnd := false // the time at which a budget ends the job is printed once
+	show := followProgress(waiting, a, cl, p)
+	_, err := cl.Wait(waiting, job.ID, "stopped", maxJobWait, func(i *model.Instance) {
 		if !hasNotedEnd && hasBudgetEnd(i) {
 			p.Clear()
 			noteBudgetEnd(a, i)
@@ -89,10 +90,10 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 		return model.Errorf(model.CodeUnavailable, "the job hasn't ended after %s: it continues in the background (%s)", words.Duration(w.timeout), again)
 	case model.CodeOf(err) == model.CodeUnavailable:
 		return fmt.Errorf("%w. The job continues in the background (%s)", err, again)
-	case err != nil && model.CodeOf(err) != model.CodeConflict:
+	case err != nil && model.CodeOf(err) != model.CodeConflict: // a conflict means that the job has failed, which printJobEnd reports
 		return err
 	}
-	j, err := cl.Instances.Get(ctx, id)
+	j, err := cl.Instances.Get(ctx, job.ID)
 	if err != nil {
 		return err
 	}
@@ -125,14 +126,15 @@ func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.In
 // says why there is no exit code.
 func jobExitError(j *model.Instance) error {
 	r := j.LatestRun
+	isArrayMember := j.Array != ""
 	switch {
 	case j.Reason == model.ReasonDependencyFailed:
 		return model.Errorf(model.CodeConflict, "job %s: %s", j.Name, j.Message)
 	case j.JobArray != nil:
 		return arrayExitError(j)
-	case j.Array != "" && j.JobStatus() == model.JobSucceeded:
+	case isArrayMember && j.JobStatus() == model.JobSucceeded:
 		return nil
-	case j.Array != "" && (r == nil || j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped):
+	case isArrayMember && (r == nil || j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped):
 		return model.Errorf(model.CodeConflict, "%s", stateText(j))
 	case r == nil:
 		return model.Errorf(model.CodeConflict, "job %s was never started: start it with berth instance start %s", j.Name, j.Name)

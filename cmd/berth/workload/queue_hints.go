@@ -79,22 +79,29 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 // a few notes, and the warnings of other instances need room.
 const maxWaitNotes = 2
 
-// newWaitNotes returns a function with the note for each instance of one list: the position and the expected start.
-func newWaitNotes(n *cli.NameResolver) func(*model.Instance) []string {
-	count := 0
-	return func(i *model.Instance) []string {
-		if count > maxWaitNotes || !isQueued(i) && (i.JobArray == nil || !isActiveOrFailed(i)) {
-			return nil
-		}
-		e := n.QueueEntry(i.ID)
-		if e == nil {
-			return nil
-		}
-		if count++; count > maxWaitNotes {
-			return []string{"berth queue shows the expected starts of all waiting runs"}
-		}
-		return []string{fmt.Sprintf("%s: %s", e.Name, positionAndStartText(e))}
+// waitNotes makes the notes about waiting instances below one list.
+type waitNotes struct {
+	resolver *cli.NameResolver
+	count    int // notes until now
+}
+
+// next returns the note for the next instance of the list. The first maxWaitNotes waiting instances get their position
+// and expected start, one more gets a hint at berth queue, and all others get no note.
+func (w *waitNotes) next(i *model.Instance) []string {
+	isLiveArray := i.JobArray != nil && isActiveOrFailed(i) // its members may wait
+	mayWait := isQueued(i) || isLiveArray
+	if !mayWait || w.count > maxWaitNotes {
+		return nil
 	}
+	e := w.resolver.QueueEntry(i.ID)
+	if e == nil {
+		return nil
+	}
+	w.count++
+	if w.count > maxWaitNotes {
+		return []string{"berth queue shows the expected starts of all waiting runs"}
+	}
+	return []string{fmt.Sprintf("%s: %s", e.Name, positionAndStartText(e))}
 }
 
 func positionAndStartText(e *model.QueueEntry) string {

@@ -83,7 +83,8 @@ func (r *runFlags) isInteractive() bool { return r.terminal.sendStdin || r.termi
 // runImage creates a job or, with -i or -t, an instance of the image, and deletes it with --rm.
 func runImage(c *cobra.Command, a *cli.App, cl *client.Client, r *runFlags, args []string) error {
 	image, command := args[0], args[1:]
-	r.request.Name, r.request.Image = cmp.Or(r.request.Name, nameFromImage(image)), image
+	r.request.Name = cmp.Or(r.request.Name, nameFromImage(image))
+	r.request.Image = image
 	r.request.Template.Name = imageJobTemplate
 	if r.isInteractive() {
 		r.request.Template.Name = shellTemplate
@@ -107,7 +108,8 @@ func runImage(c *cobra.Command, a *cli.App, cl *client.Client, r *runFlags, args
 		err = waitForJob(c.Context(), a, cl, inst, jobWaitFlags{logs: true})
 	}
 	ctx := context.WithoutCancel(c.Context())
-	if !r.remove || !r.isInteractive() && !hasJobEnded(ctx, cl, inst.ID) {
+	mustDelete := r.remove && (r.isInteractive() || hasJobEnded(ctx, cl, inst.ID))
+	if !mustDelete {
 		return err
 	}
 	_, deleteErr := cl.DeleteInstance(ctx, inst.ID)

@@ -41,7 +41,8 @@ func (t *transfer) Write(p []byte) (int, error) {
 }
 
 func (t *transfer) addNote(note string, isFileIncomplete bool) {
-	if t.noteCount++; t.noteCount <= maxCopyNotes {
+	t.noteCount++
+	if t.noteCount <= maxCopyNotes {
 		t.notes = append(t.notes, note)
 	}
 	t.isFileIncomplete = t.isFileIncomplete || isFileIncomplete

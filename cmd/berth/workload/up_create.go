@@ -58,7 +58,8 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	if err != nil {
 		return err
 	}
-	if u.upload.sent != nil || old == nil { // without an upload, a new instance has no files of an earlier instance with its name
+	// For a new instance without an upload, saving nil erases the record of an earlier instance with the same name.
+	if u.upload.sent != nil || old == nil {
 		if err := u.folder.SaveUpload(uploadKey(inst), u.upload.sent); err != nil {
 			a.PrintNote("%v", err)
 		}
@@ -69,10 +70,12 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 // confirm asks one question for two things: whether to create the instance, and whether the image may get the local
 // files, variables and secrets that berth.yaml names.
 func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance, image string) error {
-	question, others := "Create %s?", []grant(nil)
+	question := "Create %s?"
+	var others []grant
 	if old != nil {
-		question, others = "Replace the container of %s? Its files stay.", grantsOfDisk(ctx, cl, old, image)
-		if u.upload.dir != "" && u.upload.confinedTo == nil {
+		question = "Replace the container of %s? Its files stay."
+		others = grantsOfDisk(ctx, cl, old, image)
+		if u.upload.dir != "" && !u.upload.isFromUpFile() {
 			question = "Replace the container of %s, and its files by those of the uploaded directory? Files with other names stay."
 		}
 	}
@@ -103,7 +106,8 @@ func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client
 			}
 		}
 		inst, err = cl.Instances.Create(ctx, u.request)
-		if model.CodeOf(err) != model.CodeExists || u.request.Volume != "" || u.typed.Name != "" {
+		isNameFixed := u.request.Volume != "" || u.typed.Name != ""
+		if model.CodeOf(err) != model.CodeExists || isNameFixed {
 			return inst, err
 		}
 	}

@@ -99,7 +99,8 @@ func absolutePath(dir, path string) string {
 // readFile reads the file that the command line names, or else berth.yaml in the working directory, or else in
 // the nearest directory above.
 func (u *upFlags) readFile() (text []byte, err error) {
-	if u.settingsFile = u.typedFile; u.settingsFile != "" {
+	if u.typedFile != "" {
+		u.settingsFile = u.typedFile
 		return os.ReadFile(u.settingsFile)
 	}
 	dir, err := os.Getwd()

@@ -117,7 +117,7 @@ func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
 			grants = append(grants, grant{kind, names})
 		}
 	}
-	if u.upload.dir != "" && u.upload.confinedTo != nil {
+	if u.upload.isFromUpFile() {
 		dir, err := filepath.Rel(u.folder.Path, u.upload.dir)
 		add(grantOfFiles, cmp.Or(dir, fmt.Sprint(err)))
 	}

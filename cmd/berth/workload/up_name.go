@@ -14,7 +14,8 @@ import (
 
 // setWantedName sets u.name, the wanted name of the instance: from --name, or else the file, or else the directory.
 func (u *upFlags) setWantedName() error {
-	if u.name = cmp.Or(u.typed.Name, u.fromFile.request.Name, model.Slugify(filepath.Base(u.folder.Path))); u.name == "" {
+	u.name = cmp.Or(u.typed.Name, u.fromFile.request.Name, model.Slugify(filepath.Base(u.folder.Path)))
+	if u.name == "" {
 		return cli.Usagef("the directory %s can't give the instance its name, which needs letters from a to z or digits: "+
 			"add a line such as name: lab to %s, or use --name", filepath.Base(u.folder.Path), upFileName)
 	}
@@ -33,6 +34,7 @@ func (u *upFlags) findInstance(own []model.Instance) *model.Instance {
 	for i := range own {
 		switch inst := &own[i]; {
 		case inst.LocalFolder.ID != u.folder.ID:
+			continue
 		case inst.Name == u.name:
 			return inst
 		case inst.LocalFolder.Name == u.name && u.typed.Name == "" && renamed == nil:

@@ -17,7 +17,7 @@ import (
 // directory already, with changes that people have made there. An upload would overwrite these changes, so in this
 // case sendFiles uploads only if --upload is on the command line.
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
-	if old == nil || u.upload.dir == "" || u.upload.confinedTo == nil {
+	if old == nil || !u.upload.isFromUpFile() {
 		return u.upload.send(ctx, a, cl, &u.request)
 	}
 	dirName, err := u.upload.nameOnDisk()
@@ -30,7 +30,8 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 	}
 	for i := range runs {
 		r := &runs[i]
-		if r.Volume == old.Volume && !r.Times.Running.IsZero() && path.Base(r.Spec.WorkDir) == dirName {
+		hasRunOnVolume := r.Volume == old.Volume && !r.Times.Running.IsZero()
+		if hasRunOnVolume && path.Base(r.Spec.WorkDir) == dirName {
 			u.request.WorkDir = dirName
 			a.PrintNote("%s stays as it is on the disk of %s. To replace its files by those of this machine: %s",
 				r.Spec.WorkDir, old.Name, u.upLine(u.typed.Name, "--recreate", "--upload", u.upload.dir))

@@ -45,6 +45,9 @@ func (u *uploadFlags) addFlags(c *cobra.Command) {
 	cli.Must(c.MarkFlagDirname("follow-links"))
 }
 
+// isFromUpFile reports whether berth.yaml, and not the command line, names a directory to upload.
+func (u *uploadFlags) isFromUpFile() bool { return u.dir != "" && u.confinedTo != nil }
+
 // send uploads the directory without the files that git or a .berthignore ignores, and adds the upload to the request.
 func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r *model.CreateInstanceRequest) error {
 	if u.dir == "" {

@@ -86,9 +86,11 @@ func mayHaveSecrets(place string) bool {
 	if resolved, err := filepath.EvalSymlinks(home); err == nil {
 		home = resolved
 	}
-	return strings.HasPrefix(home+"/", strings.TrimSuffix(place, "/")+"/") || strings.HasPrefix(place, home+"/.") ||
-		strings.HasPrefix(place+"/", home+"/Library/") || // the keychains and cookies of macOS
-		filepath.Base(place) == ".git" || slices.ContainsFunc(strings.Split(place, "/"), secretFileName.MatchString)
+	containsHome := strings.HasPrefix(home+"/", strings.TrimSuffix(place, "/")+"/")
+	isHiddenInHome := strings.HasPrefix(place, home+"/.")
+	isInLibrary := strings.HasPrefix(place+"/", home+"/Library/") // the keychains and cookies of macOS
+	hasSecretName := filepath.Base(place) == ".git" || slices.ContainsFunc(strings.Split(place, "/"), secretFileName.MatchString)
+	return containsHome || isHiddenInHome || isInLibrary || hasSecretName
 }
 
 // secretFileName matches the usual names of files with secrets, such as .env, id_ed25519 or credentials.json.
