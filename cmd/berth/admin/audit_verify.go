@@ -17,7 +17,9 @@ import (
 	"berth/model"
 )
 
-// verifyAudit checks the chain of the exported records and the cluster's records. The two may overlap.
+// verifyAudit is berth audit --verify. Audit records form a hash chain, so a changed, missing or inserted record is found.
+// The chain is checked through the exported file, if there is one, and then through the cluster's records. The two may
+// overlap.
 func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string) error {
 	var chain model.AuditVerifier
 	if file != "" {

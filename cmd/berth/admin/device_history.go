@@ -18,6 +18,9 @@ import (
 	"berth/model"
 )
 
+// A card (gpu.Card) is the history of one physical GPU in all hosts. Unlike a device, a card stays known after the GPU has
+// left its host.
+
 func cardListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
 		Use:   "cards",

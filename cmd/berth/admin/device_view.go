@@ -14,6 +14,9 @@ import (
 	"berth/internal/words"
 )
 
+// A device is a GPU or a MIG slice. Its holders are the runs to which it is allocated, each with a share in thousandths. A
+// drain keeps new runs off the device.
+
 func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 	return output.View[gpu.Device]{
 		Columns: []output.Column[gpu.Device]{

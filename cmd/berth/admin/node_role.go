@@ -17,7 +17,8 @@ const (
 	roleInterval = 250 * time.Millisecond
 )
 
-// changeRole orders the role of a node, and waits until the node has the role.
+// changeRole makes a node a server (a member of Raft) or a worker, and waits until the node has the role. The cluster
+// carries out the change in the background; NextRole is set until then.
 func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role string) (*model.Node, error) {
 	n, err := cl.SetNodeRole(ctx, ref, role)
 	if err != nil || n.NextRole == "" {

@@ -13,8 +13,8 @@ import (
 	"berth/model"
 )
 
-// verifyPaths measures the paths between a node and the given nodes, or all other nodes that answer. The paths are
-// measured one after the other, because all paths share the link of the node "with".
+// verifyPaths is berth node verify --with. It measures the network paths between the node "with" and the given nodes, or
+// all other nodes that answer. The paths are measured one after the other, because they share the link of that node.
 func verifyPaths(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, with string) error {
 	peer, err := cl.Nodes.Get(ctx, with)
 	if err != nil {

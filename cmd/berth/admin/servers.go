@@ -68,7 +68,7 @@ func serverRole(s *model.Server) string {
 	return "candidate"
 }
 
-// printUpgrade prints what an unfinished upgrade waits for, if the status comes soon.
+// printUpgrade prints what an unfinished upgrade waits for. It prints nothing if the request is slow or fails.
 func printUpgrade(ctx context.Context, a *cli.App, cl *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, optionalRequestTimeout)
 	defer cancel()

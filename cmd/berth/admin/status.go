@@ -70,7 +70,8 @@ in a cluster with more than ten nodes. --all shows everything.`,
 
 var severityLabels = map[model.Severity]string{model.SeverityError: "ERROR", model.SeverityInfo: "NOTE"}
 
-// warningText returns the line of a warning. The line ends with the command More, unless the message has that command.
+// warningText returns the line of a warning. w.More is a command that shows details; it is added unless the message
+// suggests the same command.
 func warningText(w *model.StatusWarning) string {
 	text := cmp.Or(severityLabels[w.Severity], "WARNING") + ": " + w.Message
 	if w.More != "" && w.Severity != model.SeverityInfo && w.More != w.Command {
@@ -210,7 +211,7 @@ func hasSlices(devices []gpu.Device, whole *gpu.Device) bool {
 	return slices.ContainsFunc(devices, func(d gpu.Device) bool { return d.Parent == whole.UUID })
 }
 
-// optionalRequestTimeout limits the wait for nodes whose GPU driver hangs.
+// optionalRequestTimeout limits requests that only add details. They may wait for a node whose GPU driver hangs.
 const optionalRequestTimeout = 2 * time.Second
 
 // idleDevicesText says how many GPUs are held by runs but idle, and what they cost; empty: none, or the

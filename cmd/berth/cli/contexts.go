@@ -9,6 +9,7 @@ import (
 	"berth/cmd/berth/output"
 )
 
+// ContextCommand makes the commands for contexts. As in kubectl, a context is a named login to a cluster.
 func ContextCommand(a *App) *cobra.Command {
 	return a.Group("context", "Manage saved logins to clusters", []string{"contexts"}, nil, contextListCommand(a), contextUseCommand(a), contextRemoveCommand(a))
 }

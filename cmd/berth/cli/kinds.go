@@ -9,7 +9,9 @@ import (
 	"berth/model"
 )
 
-// Kind stands for one type of API objects, such as templates. The function returns the collection of these objects.
+// Kind stands for one type of API objects, such as templates. The function returns the collection of these objects. It is
+// a function because commands are built before there is a client. For example, Nodes.All().Only(isReady) sends no request:
+// it returns a Fetcher, which the command calls when it runs.
 type Kind[T any] func(context.Context, *client.Client) (client.Collection[T], error)
 
 // The kinds that commands list, get and delete.

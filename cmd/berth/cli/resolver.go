@@ -11,8 +11,8 @@ import (
 	"berth/model"
 )
 
-// NameResolver finds the names of objects by id. Each list is requested once, when the first name
-// of that kind is needed. Without a name the id is shown.
+// NameResolver looks up what a table or a detail page shows besides its own objects, mostly the names for ids. Each list
+// is requested once, when it is first needed. Errors are ignored: without a name, the id is shown.
 type NameResolver struct {
 	ctx        context.Context
 	cl         *client.Client
@@ -64,9 +64,9 @@ func (n *NameResolver) Instance(id string) string {
 	})
 }
 
-// Shortage returns the model.Instance.Shortage of the instance whose latest run has the id.
+// Shortage returns which resource, such as storage, the latest run of an instance lacks; empty: none.
 func (n *NameResolver) Shortage(run string) string {
-	n.Instance(run)
+	n.Instance(run) // requests the instances
 	return n.shortages[run]
 }
 

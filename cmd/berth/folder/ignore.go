@@ -21,7 +21,7 @@ import (
 //  3. A file in git's index is uploaded.
 //  4. A file that git ignores is left out.
 //
-// All paths are absolute and without symbolic links.
+// All paths are absolute and without symbolic links. Matchers take relative paths, so path[1:] drops the first slash.
 type ignoreRules struct {
 	berthIgnore  *gitignore.Matcher     // rules of all .berthignore files
 	repositories map[string]*repository // by directory; filled by enter

@@ -13,6 +13,9 @@ import (
 	"syscall"
 )
 
+// berth.yaml may come from a stranger. So the files that it names must be inside of its folder, and a berth.yaml in a
+// parent directory must belong to the user.
+
 // ErrOutside is the error for a file or directory that isn't inside of the folder.
 var ErrOutside = errors.New("outside of the directory")
 

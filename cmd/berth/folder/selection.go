@@ -55,7 +55,8 @@ func Select(dir archive.Source, followed []string) *Selection {
 	return s
 }
 
-// addSource adds a directory or a file. The source later packs only the files that addSource has seen.
+// addSource adds a directory or a file. source.IsIgnored is set twice: first for the walk here, and then for the later
+// packing, which must take only the files that the walk has seen.
 func (s *Selection) addSource(source archive.Source, isIgnored func(file string, isDir bool) bool) {
 	source.IsIgnored = func(below string, isDir bool) bool {
 		file := filepath.Join(source.Path, below)

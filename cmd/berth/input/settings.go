@@ -49,7 +49,7 @@ func (d *Document) textsOf(key string, n *yaml.Node) (texts []string, err error)
 		switch {
 		case n.Kind == yaml.SequenceNode:
 			texts = append(texts, item.Value)
-		case i%2 == 1:
+		case i%2 == 1: // in a mapping, keys and values alternate
 			texts = append(texts, n.Content[i-1].Value+"="+item.Value)
 		}
 	}

@@ -67,6 +67,7 @@ func (p *Progress) ShowState(reason, text string) {
 	fmt.Fprintf(p.w, clearLine+"%s\n", strings.Join(wrap(text, width-1), "\n"))
 }
 
+// wordOrCommand matches a suggested berth command up to the next ; or ), or else one word.
 var wordOrCommand = regexp.MustCompile(`\(?(sudo )?berth [^;)]*[;)]?\S*|\S+`)
 
 // wrap divides a text between words into lines of at most width characters. Later lines are indented. A

@@ -10,7 +10,8 @@ import (
 	"sync"
 )
 
-// RankedLines writes the lines of the members of a gang to W, each line after its rank in brackets.
+// RankedLines writes the output of a gang to W. A gang is a group of jobs (members) that run together, and the rank is a
+// member's number. Each line begins with its rank in brackets.
 type RankedLines struct {
 	W          io.Writer
 	Size       int // number of members

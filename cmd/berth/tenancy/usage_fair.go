@@ -12,7 +12,9 @@ import (
 	"berth/model"
 )
 
-// showFairShare prints whose turn is next, and why.
+// showFairShare is berth usage --fair: it prints whose turn is next in the queue, and why. The score of a user is the
+// recent GPU time, plus a GPU time for what the user holds now. The lowest score goes first. Users who count together
+// against other workspaces also have a group score.
 func showFairShare(ctx context.Context, a *cli.App, cl *client.Client) error {
 	report, err := cl.FairShare(ctx)
 	if err != nil {

@@ -16,6 +16,9 @@ import (
 	"berth/model"
 )
 
+// An endpoint is a port of an instance. People reach it in up to three ways: as a page, through berthd's web proxy; as a
+// published port of the host; or with a command such as berth port-forward.
+
 func instanceAccessCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "access NAME",

@@ -14,7 +14,8 @@ import (
 )
 
 // addOptionFlags adds a flag for each option of a layer. A layer is a struct with optional settings, such as a
-// *model.CreateInstanceRequest. Without its flag, an option stays unset, so that a file or the template can set it.
+// *model.CreateInstanceRequest; model.OptionsOf lists its fields with their flags and units. Without its flag, an option
+// stays unset, so that a file or the template can set it.
 func addOptionFlags(c *cobra.Command, layer any, except ...string) {
 	for _, o := range model.OptionsOf(layer) {
 		value := optionFlag(o)

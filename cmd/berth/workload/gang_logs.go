@@ -13,7 +13,8 @@ import (
 	"berth/model"
 )
 
-// printGangLogs writes the output of all members of a gang.
+// printGangLogs is berth logs for a gang: jobs (members) that start and end together. Each start of the gang is an
+// attempt, with one run for each member. The lines of the runs of one attempt are merged by their times.
 func printGangLogs(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance, o client.LogOptions) error {
 	isLive := gang.Status == model.StatusPending || gang.Status == model.StatusRunning
 	if o.Follow && isLive && !o.Previous && o.Run == "" {

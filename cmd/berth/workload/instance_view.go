@@ -67,7 +67,7 @@ func reasonText(i *model.Instance) string {
 	if jobs := awaitedJobsText(i); jobs != "" {
 		return words.Reason(i.Reason) + " " + jobs
 	}
-	if i.InTheWay != "" && i.Reason == string(model.PhaseRunning) {
+	if i.InTheWay != "" && i.Reason == string(model.PhaseRunning) { // other runs wait for this one
 		return "in the way"
 	}
 	return words.Reason(i.Reason)
@@ -84,7 +84,8 @@ func accessText(i *model.Instance) string {
 	return fmt.Sprintf("%s +%d", accessURL(i.Access[0]), len(i.Access)-1)
 }
 
-// gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (lent)".
+// gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (lent)". A run on lent GPUs may be
+// stopped when another workspace needs its guaranteed GPUs.
 func gpusCell(i *model.Instance) string {
 	if i.Lent {
 		return gpusText(i.ResourcesInUse()) + " (lent)"

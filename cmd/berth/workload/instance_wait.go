@@ -76,7 +76,7 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 // followProgress returns a function that shows each new state of an instance for which a command waits. When the run
 // begins to wait in the queue, the function also prints the queueLines.
 func followProgress(ctx context.Context, a *cli.App, cl *client.Client, p *output.Progress) func(*model.Instance) {
-	described := "" // id of the run
+	described := "" // id of the run whose queueLines were printed
 	return func(i *model.Instance) {
 		if isQueued(i) && i.Run != described {
 			described = i.Run

@@ -7,6 +7,9 @@ import (
 	"berth/model"
 )
 
+// berth ends a run or an instance by itself for reasons such as its max duration, its lifetime, a budget or idle GPUs.
+// Some time before, the server adds a model.Warning with the time of the end, and with a fix that prevents the end.
+
 // warningSections describe what ends soon, each with a command that prevents the end.
 func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID string) []output.Section {
 	var sections []output.Section

@@ -13,8 +13,9 @@ import (
 	"berth/model"
 )
 
-// jobOutput shows the output of a job's attempts in order, each run once. The runs of one attempt of a gang are
-// followed at the same time.
+// jobOutput shows the output of a job while a command waits for the job. Each start or retry of the job is an attempt. An
+// attempt has one run, or in a gang one run for each member; these runs are followed at the same time. The command calls
+// show after changes of the job, finish after its end, and always close.
 type jobOutput struct {
 	a   *cli.App
 	cl  *client.Client

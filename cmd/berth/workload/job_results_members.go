@@ -56,6 +56,7 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 	return ctx.Err()
 }
 
+// fetchMemberResults copies the results of one member into its folder below to. A member without results is no error.
 func fetchMemberResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string) (hasResults bool, err error) {
 	run := m.LatestRun
 	// Only a lost run may have started without a report.

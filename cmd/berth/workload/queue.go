@@ -45,7 +45,7 @@ func queueView(n *cli.NameResolver) output.View[model.QueueEntry] {
 }
 
 func positionText(e *model.QueueEntry) string {
-	if e.Position == 0 {
+	if e.Position == 0 { // positions count from 1
 		return ""
 	}
 	return strconv.Itoa(e.Position)

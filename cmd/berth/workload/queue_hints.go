@@ -11,7 +11,11 @@ import (
 	"berth/model"
 )
 
-// queueSections describe the wait of a run in the queue. e may be nil.
+// Commands such as explain, start and ps tell the user when a waiting run will start, and what would help. The server
+// computes this as a model.QueueEntry. The position 0 means that something else, such as a limit, keeps the run out of the
+// queue.
+
+// queueSections describe the wait of a run for berth explain. e may be nil.
 func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
 	if e == nil || e.Position == 0 {
 		return nil
@@ -24,6 +28,7 @@ func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
 	}
 }
 
+// blockerCells describes a run that must end before the waiting run can start.
 func blockerCells(b model.Blocker) []string {
 	who, end := "a run of another workspace", "no known end"
 	if b.Name != "" {
@@ -108,7 +113,8 @@ func positionAndStartText(e *model.QueueEntry) string {
 	return fmt.Sprintf("position %d in the queue; expected start: %s", e.Position, expectedStartText(e))
 }
 
-// isQueued reports whether the scheduler has looked at the run of an instance, and the run waits.
+// isQueued reports whether the scheduler has tried to place the run of an instance, and the run still waits. A run has
+// ReasonWaitingForPlacement only before the first try.
 func isQueued(i *model.Instance) bool {
 	return i.LatestRun != nil && i.LatestRun.Phase == model.PhasePending && i.Reason != model.ReasonWaitingForPlacement
 }

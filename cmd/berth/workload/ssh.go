@@ -19,6 +19,7 @@ import (
 // sshDomain is the end of the host names of instances for OpenSSH's client, such as nb.berth.
 const sshDomain = ".berth"
 
+// sshCommand runs ssh with berth ssh-proxy as its ProxyCommand. The proxy reaches the container through berthd.
 func sshCommand(a *cli.App) *cobra.Command {
 	start := false
 	c := &cobra.Command{
@@ -144,6 +145,7 @@ func connectSSH(ctx context.Context, a *cli.App, cl *client.Client, name string,
 			return err
 		}
 	}
+	// The server reads the seed of its host key from the first line. The SSH protocol follows.
 	code, err := cl.Exec(ctx, inst.ID, process.ExecSpec{SSH: true}, process.ExecStreams{
 		Stdin: io.MultiReader(strings.NewReader(seed+"\n"), a.Stdin), Stdout: a.Stdout, Stderr: a.Stderr,
 	})

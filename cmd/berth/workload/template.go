@@ -157,6 +157,7 @@ func secretArgument(t *model.Template) string {
 			if variable.Type != model.VarSecret || !strings.Contains(env.Value, "${"+variable.Name+"}") {
 				continue
 			}
+			// Matches, for example, --token $NAME and --token="${NAME}".
 			option := regexp.MustCompile(`(^|\s)-[-\w]+[= ]?"?\$+\{?` + regexp.QuoteMeta(env.Name) + `\b`)
 			if slices.ContainsFunc(t.Command, option.MatchString) {
 				return env.Name

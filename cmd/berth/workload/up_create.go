@@ -11,6 +11,10 @@ import (
 	"berth/model"
 )
 
+// berth up creates the instance of a local folder from berth.yaml. With --recreate, it deletes the old instance and gives
+// its volume to the new one. Checks, the question and the upload come before the deletion, so that their failure leaves
+// the old instance as it is.
+
 // create shows the price and the placement, asks on a terminal, creates the instance and waits until it runs. If old
 // isn't nil, the new instance replaces old and gets its volume.
 func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {

@@ -17,11 +17,11 @@ import (
 	"berth/cmd/berth/output"
 )
 
-// upFileName is the name of the file that describes the instance of a project. Here, a project is the directory with
-// this file, not a model.Project. Each user of the directory gets a separate instance.
+// upFileName is the name of the file that describes the instance of a folder for berth up. The keys of the file are the
+// names of flags, and the flags parse the values.
 const upFileName = "berth.yaml"
 
-// readUpFile finds the directory of berth.yaml, and reads the settings of its file.
+// readUpFile finds berth.yaml, and sets u.folder and u.fromFile.
 func (u *upFlags) readUpFile() error {
 	text, err := u.readFile()
 	if err != nil {
@@ -118,7 +118,7 @@ func (u *upFlags) readFile() (text []byte, err error) {
 	}
 }
 
-// readFound reads berth.yaml that the search has found. isAbove means that the file is in a parent of the working
+// readFound reads a berth.yaml that the search has found. isAbove means that the file is in a parent of the working
 // directory. There, a file of another user is refused: anybody can create files in a parent such as /tmp.
 func readFound(file string, isAbove bool) ([]byte, error) {
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() { // reading a pipe or /dev/zero has no end

@@ -165,7 +165,7 @@ func publicKeys(t *model.Template, values map[string]string) (keys []string) {
 	return keys
 }
 
-// openPorts returns the ports that the project file, or the template in the file, opens without a login at berth. The SSH
+// openPorts returns the ports that berth.yaml, or the template in the file, opens without a login at berth. The SSH
 // port of a template isn't among these ports, because the template has an SSH server there.
 func (u *upFlags) openPorts(t *model.Template) (ports []string) {
 	for _, p := range u.fromFile.request.Ports {

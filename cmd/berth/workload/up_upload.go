@@ -13,7 +13,7 @@ import (
 	"berth/runtime/archive"
 )
 
-// sendFiles uploads the directory of berth.yaml. If the new instance gets the volume of old, the volume may have the
+// sendFiles uploads the directory for berth up. If the new instance gets the volume of old, the volume may have the
 // directory already, with changes that people have made there. An upload would overwrite these changes, so in this
 // case sendFiles uploads only if --upload is on the command line.
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
@@ -41,7 +41,8 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 	return u.upload.send(ctx, a, cl, &u.request)
 }
 
-// noteChangedFiles says which files have changed on this machine since their upload to an instance.
+// noteChangedFiles says which files have changed on this machine since their upload to an instance. berth up records the
+// hashes of each upload on this machine, and never uploads again by itself.
 func (u *upFlags) noteChangedFiles(a *cli.App, inst *model.Instance) {
 	last := u.folder.LastUpload(uploadKey(inst))
 	// git pull can replace a directory by a link to ~/.ssh, and the suggested command would follow this link.

@@ -22,7 +22,8 @@ import (
 	"berth/runtime/archive"
 )
 
-// uploadFlags are the flags of commands that create instances with files of this machine.
+// uploadFlags are the flags of commands that create instances with files of this machine. The client first sends a
+// compressed archive to the server; the request for the instance then refers to this upload.
 type uploadFlags struct {
 	dir        string
 	confinedTo *folder.Folder // directory of berth.yaml, which must contain dir; nil: dir was typed and may be any path
@@ -33,7 +34,7 @@ type uploadFlags struct {
 	followed       []string // from the command line
 	followedByFile []string // of berth.yaml; checkFollowed has checked these paths
 
-	isRecorded bool           // whether send stores the upload in the field sent
+	isRecorded bool           // send fills the field sent, with which berth up finds changed files later
 	sent       *folder.Upload // nil: nothing was uploaded
 }
 

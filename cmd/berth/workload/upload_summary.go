@@ -15,6 +15,9 @@ import (
 	"berth/runtime/archive"
 )
 
+// These texts tell the user what an upload contains, and what it leaves out. The directory may be a stranger's repository,
+// so the texts point out files that may have secrets.
+
 // summarize returns the number and size of the files to upload, and some names in this order: files that may have
 // secrets, hidden files, and files at the top level of the directory.
 func (u *uploadFlags) summarize() (string, error) {

@@ -9,8 +9,8 @@ import (
 	"berth/model/process"
 )
 
-// VerbCommands returns the commands that users of docker and ssh type: ps, stop, start, restart, set, rm
-// and shell, and explain. They are shorter names for commands of berth instance and berth exec.
+// VerbCommands returns the everyday commands that need no noun, such as berth ps and berth stop. Many are shorter names
+// for commands of berth instance.
 func VerbCommands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
 		runImageCommand(a), psCommand(a), queueCommand(a), shellCommand(a), sshCommand(a), sshConfigCommand(a), sshProxyCommand(a), upCommand(a), downCommand(a),
