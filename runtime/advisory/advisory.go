@@ -9,28 +9,6 @@ import (
 	"golang.org/x/mod/semver"
 )
 
-var versionPattern = regexp.MustCompile(`\b(?:v)?(\d+\.\d+(?:\.\d+)?)(?:[-~](rc|beta|alpha)\.?(\d+))?`)
-
-// ParseVersion returns the first version in a text as a semantic version, or "". Examples are "runc
-// version 1.2.0-rc.3" and "1.6.20~ds1"; a distribution's suffix is dropped.
-func ParseVersion(text string) string {
-	m := versionPattern.FindStringSubmatch(text)
-	if m == nil {
-		return ""
-	}
-	v := "v" + m[1]
-	if strings.Count(m[1], ".") == 1 {
-		v += ".0"
-	}
-	if m[2] != "" {
-		v += "-" + m[2] + "." + m[3]
-	}
-	if !semver.IsValid(v) { // such as a date with leading zeros
-		return ""
-	}
-	return v
-}
-
 // Advisory describes a published vulnerability.
 type Advisory struct {
 	CVEs       []string
@@ -64,6 +42,28 @@ func (a Advisory) Describe(cves []string) string {
 // Affecting returns the advisories that affect a version from ParseVersion.
 func Affecting(known []Advisory, version string) []Advisory {
 	return slices.DeleteFunc(slices.Clone(known), func(a Advisory) bool { return !a.affects(version) })
+}
+
+var versionPattern = regexp.MustCompile(`\b(?:v)?(\d+\.\d+(?:\.\d+)?)(?:[-~](rc|beta|alpha)\.?(\d+))?`)
+
+// ParseVersion returns the first version in a text as a semantic version, or "". Examples are "runc
+// version 1.2.0-rc.3" and "1.6.20~ds1"; a distribution's suffix is dropped.
+func ParseVersion(text string) string {
+	m := versionPattern.FindStringSubmatch(text)
+	if m == nil {
+		return ""
+	}
+	v := "v" + m[1]
+	if strings.Count(m[1], ".") == 1 {
+		v += ".0"
+	}
+	if m[2] != "" {
+		v += "-" + m[2] + "." + m[3]
+	}
+	if !semver.IsValid(v) { // such as a date with leading zeros
+		return ""
+	}
+	return v
 }
 
 // Known vulnerabilities, from the projects' advisories and release notes. The lists are incomplete: a

@@ -32,10 +32,3 @@ func (u *unpacker) fill(f *os.File, entry *tar.Header) error {
 	u.stats.Bytes += size
 	return setTime(f, entry.ModTime)
 }
-
-func (u *unpacker) closeDir() {
-	if u.dir != nil {
-		_ = u.dir.Close() // error ignored: closing a directory loses no data
-		u.dir = nil
-	}
-}

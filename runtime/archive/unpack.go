@@ -224,3 +224,10 @@ func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 	u.checked = dir
 	return nil
 }
+
+func (u *unpacker) closeDir() {
+	if u.dir != nil {
+		_ = u.dir.Close() // error ignored: closing a directory loses no data
+		u.dir = nil
+	}
+}

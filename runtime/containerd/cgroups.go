@@ -3,11 +3,8 @@ package containerd
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"path"
-	"strconv"
 	"time"
 
 	"github.com/containerd/containerd/v2/core/containers"
@@ -78,34 +75,6 @@ func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error)
 	return "", fmt.Errorf("containerd at %s doesn't answer, and container %s has no cgroup %s; "+
 		"the container may have ended or may have another cgroup; check that containerd runs: %w: %w",
 		r.cfg.Address, id, name, runtime.ErrUnavailable, err)
-}
-
-// cpuLabel is the container label with the processor time that the container may use, in thousandths of a
-// core. The OCI spec has no such limit, because runc would need seconds to create a container that may
-// use a hundredth of a core. Start sets the limit before the first process of the container runs.
-const cpuLabel = "berth.dev/cpu-milli"
-
-// limitCPU applies the container's cpuLabel and coresLabel to its cgroup. The error is runtime.ErrNotFound if the
-// container has no cgroup and therefore no process.
-func (r *Runtime) limitCPU(record containers.Container) error {
-	label := record.Labels[cpuLabel]
-	if label == "" {
-		return nil
-	}
-	milli, err := strconv.ParseInt(label, 10, 64)
-	if err != nil || milli <= 0 {
-		return fmt.Errorf("the label %s is %q, not a number of thousandths of a core", cpuLabel, label)
-	}
-	r.cpuMu.Lock()
-	defer r.cpuMu.Unlock()
-	err = r.cgroups.LimitCPU(r.recordedCgroupPath(record), milli)
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: %w", runtime.ErrNotFound, err)
-	}
-	if err != nil {
-		return err
-	}
-	return r.assignCores(record, milli)
 }
 
 // Freeze implements runtime.Runtime. Freeze doesn't need containerd if this Runtime has created or

@@ -58,11 +58,6 @@ func (c Config) ImagePolicy() (imagestore.Policy, error) {
 	return imagestore.Policy{Registries: registries, MaxImport: c.MaxImport, MaxWorkspaceBytes: c.MaxWorkspaceBytes, MaxMemberBytes: c.MaxMemberBytes}, err
 }
 
-// The private directories below RunDir: for CDI specs, for the pipes of Exec, and for the mounts of disks.
-func (c Config) cdiDir() string   { return filepath.Join(c.RunDir, "cdi") }
-func (c Config) execDir() string  { return filepath.Join(c.RunDir, "exec") }
-func (c Config) disksDir() string { return filepath.Join(c.RunDir, "disks") }
-
 // Runtime implements runtime.Runtime. The state of the containers is in containerd and in the
 // kernel. Runtime only caches values, for speed and for times when containerd doesn't answer.
 type Runtime struct {

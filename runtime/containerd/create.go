@@ -22,9 +22,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
-	"berth/internal/retry"
 	"berth/runtime"
-	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/imagestore"
 )
 
@@ -206,79 +204,4 @@ func (r *Runtime) logAddress(spec runtime.Spec) (string, error) {
 	target := strconv.FormatInt(cmp.Or(spec.Limits.LogBytes, defaultLogBytes), 10) + ":" + spec.LogPath
 	logger := url.URL{Scheme: "binary", Path: r.cfg.Helper, RawQuery: url.Values{"log": {target}}.Encode()}
 	return logger.String(), nil
-}
-
-// removeContainer kills the processes of a container and removes all its parts. The container
-// record is removed last, so that List shows a container whose removal has failed.
-func (r *Runtime) removeContainer(ctx context.Context, record containers.Container) error {
-	path := r.recordedCgroupPath(record)
-	if err := r.cgroups.Kill(ctx, path); err != nil {
-		return err
-	}
-	isKnown, err := r.deleteTask(ctx, record.ID)
-	if err == nil && !isKnown {
-		err = r.endForgottenTask(ctx, record.ID, path)
-	}
-	if err != nil {
-		return r.client.WrapError(err, "delete the task of container %s", record.ID)
-	}
-	if record.SnapshotKey != "" {
-		err := r.client.SnapshotService(record.Snapshotter).Remove(ctx, record.SnapshotKey)
-		if connection.IgnoreNotFound(err) != nil {
-			return r.client.WrapError(err, "remove the snapshot of container %s", record.ID)
-		}
-	}
-	if err := errors.Join(r.unmapDisk(record.ID), r.cgroups.Remove(path), os.RemoveAll(r.coresPath(record.ID))); err != nil {
-		return err
-	}
-	if err := r.client.SandboxStore().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {
-		return r.client.WrapError(err, "delete the sandbox record of container %s", record.ID)
-	}
-	if err := r.client.ContainerService().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {
-		return r.client.WrapError(err, "delete container %s", record.ID)
-	}
-	r.cgroupPaths.Delete(record.ID)
-	r.disks.Delete(record.ID)
-	if r.ids != nil {
-		r.ids.release(record.ID)
-	}
-	return nil
-}
-
-// deleteTask waits until containerd has noticed the end of a dead process, and deletes the task. isKnown is false if
-// containerd has no such task. While containerd cleans up after a dead shim, calls fail with
-// various errors. Therefore deleteTask tries again for shimCleanupTimeout.
-func (r *Runtime) deleteTask(ctx context.Context, id string) (isKnown bool, err error) {
-	service := r.client.TaskService()
-	for deadline := time.Now().Add(shimCleanupTimeout); ; {
-		// An error of Wait means that there is no process to wait for.
-		_, _ = service.Wait(ctx, &tasks.WaitRequest{ContainerID: id})
-		_, err := service.Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: id})
-		if err == nil || connection.IsNotFound(err) {
-			return err == nil, nil
-		}
-		if connection.IsUnavailable(err) || time.Now().After(deadline) || !retry.Sleep(ctx, deleteRetryInterval, nil) {
-			return false, err
-		}
-	}
-}
-
-// endForgottenTask removes what runc has created for a task that containerd doesn't know. If berthd is killed during a
-// start, containerd interrupts runc or forgets a shim whose runc has just finished.
-func (r *Runtime) endForgottenTask(ctx context.Context, id, cgroup string) error {
-	for _, pid := range findProcesses("-namespace", r.cfg.Namespace+"\x00-id\x00"+id+"\x00-address\x00"+r.cfg.Address) {
-		bounded, cancel := context.WithTimeout(ctx, answerTimeout)
-		err := endProcess(bounded, pid, unix.SIGTERM) // the shim removes its socket
-		cancel()
-		if err != nil {
-			err = endProcess(ctx, pid, unix.SIGKILL)
-		}
-		if err != nil {
-			return fmt.Errorf("end the shim: %w", err)
-		}
-	}
-	if err := r.cgroups.Kill(ctx, cgroup); err != nil {
-		return err
-	}
-	return os.RemoveAll(filepath.Join(runcStateDir, r.cfg.Namespace, id))
 }

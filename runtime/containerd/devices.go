@@ -133,13 +133,3 @@ func addDeviceNodes(linux *specs.Linux, nodes []gpu.DeviceNode) {
 		})
 	}
 }
-
-// bindOptions returns the options of a bind mount. Device nodes and setuid programs below the mount
-// have no effect.
-func bindOptions(m runtime.Mount) []string {
-	options := []string{"rbind", "rprivate", "nosuid", "nodev"}
-	if m.ReadOnly {
-		return append(options, "ro")
-	}
-	return append(options, "rw")
-}

@@ -21,9 +21,6 @@ import (
 // maxUserFile limits the size of /etc/passwd and of /etc/group in an image, in bytes.
 const maxUserFile = 1 * mib
 
-// imagesDir returns the directory for the mounts of readFiles and mountShares.
-func (c Config) imagesDir() string { return filepath.Join(c.RunDir, "images") }
-
 // readFiles mounts the files of an image or of a container read-only, calls read with the path of the
 // mount, and unmounts the files.
 //
@@ -50,27 +47,6 @@ func (r *Runtime) readFiles(layers []mount.Mount, read func(root string) error) 
 		return fmt.Errorf("mount the files: %w", err)
 	}
 	return read(root)
-}
-
-// removeStaleMounts removes the mounts of readFiles and mountShares that a killed berthd has left. Such a
-// mount would keep the disk of a container in use.
-func (c Config) removeStaleMounts() error {
-	if err := unmountBelow(c.imagesDir()); err != nil {
-		return err
-	}
-	stale, err := filepath.Glob(filepath.Join(c.imagesDir(), "*"))
-	for _, dir := range stale {
-		err = errors.Join(err, os.Remove(dir))
-	}
-	return err
-}
-
-// makeRootDir creates a directory that belongs to root. All users can read the directory.
-func makeRootDir(dir string) error {
-	if err := os.Mkdir(dir, 0o755); err != nil { // #nosec G301 -- a directory for all users of the container
-		return err
-	}
-	return errors.Join(os.Chmod(dir, 0o755), os.Chown(dir, 0, 0)) // #nosec G302 -- independent of the umask
 }
 
 // readUser returns the user of an image and the home directory of this user in /etc/passwd, or "" if the

@@ -1,19 +1,14 @@
 package containerd
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/containerd/containerd/v2/pkg/namespaces"
-	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"berth/runtime/containerd/cgroup"
@@ -80,21 +75,6 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 	return os.RemoveAll(stateDir(dir))
 }
 
-// ClearRunDirs removes the mounts and files that a Runtime keeps for its containers below Config.RunDir. No Runtime
-// may use the directory any more.
-func ClearRunDirs(runDir string) error {
-	cfg := Config{RunDir: runDir}
-	var errs []error
-	for _, dir := range []string{cfg.imagesDir(), cfg.disksDir()} {
-		entries, err := os.ReadDir(dir)
-		errs = append(errs, ignoreNotExist(err))
-		for _, entry := range entries {
-			errs = append(errs, removeMount(filepath.Join(dir, entry.Name())))
-		}
-	}
-	return errors.Join(append(errs, os.RemoveAll(cfg.coresDir()), os.RemoveAll(cfg.execDir()), os.RemoveAll(cfg.cdiDir()))...)
-}
-
 // bundlePath returns the directory in which the containerd of a directory stores the OCI spec of a container.
 func bundlePath(dir, namespace, id string) string {
 	return filepath.Join(stateDir(dir), "io.containerd.runtime.v2.task", namespace, id)
@@ -145,81 +125,4 @@ func clearContainer(ctx context.Context, bundle, path string) error {
 		cgroup.Host().RemoveEmpty(filepath.Dir(path))
 	}
 	return os.RemoveAll(filepath.Join(runcStateDir, filepath.Base(filepath.Dir(bundle)), filepath.Base(bundle)))
-}
-
-// findContainerd returns the PID of the containerd of a directory, or 0. containerd is a session leader. A child that
-// containerd has just forked has the same command line, but isn't a session leader. A process in a container may also
-// have this command line, but has another PID namespace.
-func findContainerd(dir string) int {
-	for _, pid := range findProcesses("--config", filepath.Join(dir, configName)) {
-		if session, err := unix.Getsid(pid); err == nil && session == pid && sharesPIDNamespace(pid) {
-			return pid
-		}
-	}
-	return 0
-}
-
-func sharesPIDNamespace(pid int) bool {
-	own, ownErr := os.Readlink("/proc/self/ns/pid")
-	other, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", pid))
-	return ownErr == nil && err == nil && own == other
-}
-
-// findProcesses returns the processes whose command line contains the flag with the value.
-func findProcesses(flag, value string) []int {
-	wanted := []byte("\x00" + flag + "\x00" + value + "\x00")
-	var pids []int
-	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
-	for _, line := range lines {
-		content, err := os.ReadFile(line)
-		if err != nil || !bytes.Contains(content, wanted) {
-			continue
-		}
-		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(line))); err == nil {
-			pids = append(pids, pid)
-		}
-	}
-	return pids
-}
-
-// endProcess sends a signal to a process and waits until the process has ended. A zombie counts as
-// ended.
-func endProcess(ctx context.Context, pid int, signal unix.Signal) error {
-	fd, err := unix.PidfdOpen(pid, 0)
-	if errors.Is(err, unix.ESRCH) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer unix.Close(fd)
-	if err := unix.PidfdSendSignal(fd, signal, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
-		return err
-	}
-	for ctx.Err() == nil {
-		// A pidfd becomes readable when the process has ended. The timeout is short, so that the
-		// end of ctx is noticed.
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int((100 * time.Millisecond).Milliseconds()))
-		if n > 0 {
-			return nil
-		}
-		if err != nil && !errors.Is(err, unix.EINTR) {
-			return err
-		}
-	}
-	return fmt.Errorf("process %d: %w", pid, context.Cause(ctx))
-}
-
-func unmountBelow(dir string) error {
-	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
-	if err != nil {
-		return err
-	}
-	var failures []error
-	for _, mount := range slices.Backward(mounts) {
-		if err := unix.Unmount(mount.Mountpoint, unix.UMOUNT_NOFOLLOW); err != nil && !errors.Is(err, unix.EINVAL) {
-			failures = append(failures, fmt.Errorf("unmount %s: %w", mount.Mountpoint, err))
-		}
-	}
-	return errors.Join(failures...)
 }

@@ -3,8 +3,7 @@ package imagearchive
 
 import (
 	"archive/tar"
-	"bytes"
-	"cmp"
+	"bufio"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
-	"slices"
 
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
@@ -22,18 +20,6 @@ import (
 
 // ErrInvalid reports that an archive or a document of an image is invalid or too large.
 var ErrInvalid = errors.New("invalid")
-
-// Limits for images, far above the sizes of real images. A document is a JSON file of an image: an
-// index, a manifest or a configuration. The number of JSON elements is limited too, because the
-// decoded form of "{}," needs a hundred times as much memory as the text.
-const (
-	MaxDocument = 1 << 20 // bytes
-
-	maxElements = 16_384  // of a document
-	maxEntries  = 10_000  // tar entries of an archive
-	maxImages   = 128     // images of an archive
-	maxPadding  = 1 << 20 // bytes after the end mark of an archive
-)
 
 // blobPath matches the path of a blob in an OCI image layout. SHA-256 is the only digest in use.
 var blobPath = regexp.MustCompile(`^blobs/sha256/([0-9a-f]{64})$`)
@@ -197,76 +183,32 @@ func NewTarError(err error) error {
 	return fmt.Errorf("%w: the archive isn't a complete tar file: %w", ErrInvalid, err)
 }
 
-// namedImages returns the images of an index with their names: name, or the names in the
-// annotations.
-func namedImages(index *ocispec.Index, name string) ([]Image, error) {
-	if count := len(index.Manifests); count == 0 || count > maxImages {
-		return nil, newCountError(count)
+// storeFile stores a file of the archive as a blob. known is the digest in the name of the file. If known is
+// empty, storeFile computes the digest.
+func (a *Archive) storeFile(name string, known digest.Digest, size int64) error {
+	buffered := bufio.NewReader(a.files)
+	blob := ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayer + string(detectCompression(buffered)), Digest: known, Size: size}
+	var content io.Reader = buffered
+	sum := digest.SHA256.Digester()
+	if known == "" {
+		content = io.TeeReader(buffered, sum.Hash())
 	}
-	if name != "" {
-		first := index.Manifests[0]
-		if slices.ContainsFunc(index.Manifests, func(d ocispec.Descriptor) bool { return d.Digest != first.Digest }) {
-			return nil, fmt.Errorf("%w: the archive contains %d images, so they can't all be named %s; leave out the name", ErrInvalid, len(index.Manifests), name)
-		}
-		index.Manifests = index.Manifests[:1]
+	if err := a.storeBlob(known, size, content); err != nil {
+		return err
 	}
-	var found []Image
-	taken := map[oci.Reference]bool{}
-	for _, manifest := range index.Manifests {
-		image := Image{Name: cmp.Or(name, manifest.Annotations[annotationName], manifest.Annotations[ocispec.AnnotationRefName]), Target: manifest}
-		image.Target.Annotations = nil
-		parsed, err := oci.ParseReference(image.Name)
-		switch {
-		case image.Name == "":
-			return nil, fmt.Errorf("%w: the archive contains an image without a name; give it a name such as demo:latest (--name)", ErrInvalid)
-		case err != nil:
-			return nil, fmt.Errorf("%w: %.100q can't be the name of an image; give it a name such as demo:latest: %w", ErrInvalid, image.Name, err)
-		case parsed.Digest() != "" && parsed.Digest() != manifest.Digest.String():
-			return nil, fmt.Errorf("%w: the image has digest %.100s, not that of its name %s", ErrInvalid, manifest.Digest, image.Name)
-		case taken[parsed]:
-			return nil, fmt.Errorf("%w: the archive gives the name %s to more than one image", ErrInvalid, image.Name)
-		}
-		taken[parsed] = true
-		found = append(found, image)
+	if known == "" {
+		blob.Digest = sum.Digest()
 	}
-	return found, nil
-}
-
-func newCountError(count int) error {
-	return fmt.Errorf("%w: the archive contains %d images; 1 to %d are allowed", ErrInvalid, count, maxImages)
-}
-
-// annotationName is the annotation in which containerd and Docker store the complete name.
-const annotationName = "io.containerd.image.name"
-
-// CheckSize returns an error if a document is too large to be read.
-func CheckSize(name string, size int64) error {
-	if size <= MaxDocument {
-		return nil
-	}
-	return fmt.Errorf("%w: %s has %d bytes, more than the %d that any image needs", ErrInvalid, name, size, MaxDocument)
-}
-
-// CheckElements returns an error if a document has too many JSON elements. CheckElements must be
-// called before the document is decoded. It counts the commas between the elements.
-func CheckElements(name string, document []byte) error {
-	if elements := bytes.Count(document, []byte(",")); elements > maxElements {
-		return fmt.Errorf("%w: %s has %d elements, more than the %d that any image needs", ErrInvalid, name, elements, maxElements)
-	}
+	a.blobs[name] = blob
 	return nil
 }
 
-// addScope adds a scope to the names of images.
-func addScope(scope string, images []Image) error {
-	for i := range images {
-		reference, err := oci.ParseReference(images[i].Name)
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrInvalid, err)
-		}
-		images[i].Name = scope + oci.ScopeEnd + reference.String()
-		if len(images[i].Name) > oci.MaxReference {
-			return fmt.Errorf("%w: the name %.100s of an image is too long; give it a shorter name (--name)", ErrInvalid, reference)
-		}
+func (a *Archive) storeBlob(known digest.Digest, size int64, content io.Reader) error {
+	if a.StoreBlob != nil {
+		return a.StoreBlob(known, size, content)
+	}
+	if _, err := io.Copy(io.Discard, content); err != nil {
+		return NewTarError(err)
 	}
 	return nil
 }

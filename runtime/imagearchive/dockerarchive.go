@@ -2,11 +2,9 @@ package imagearchive
 
 import (
 	"archive/tar"
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
 	"path"
 	"regexp"
 
@@ -30,36 +28,6 @@ type dockerImage struct {
 	Config   string
 	RepoTags []string
 	Layers   []string
-}
-
-// storeFile stores a file of the archive as a blob. known is the digest in the name of the file. If known is
-// empty, storeFile computes the digest.
-func (a *Archive) storeFile(name string, known digest.Digest, size int64) error {
-	buffered := bufio.NewReader(a.files)
-	blob := ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayer + string(detectCompression(buffered)), Digest: known, Size: size}
-	var content io.Reader = buffered
-	sum := digest.SHA256.Digester()
-	if known == "" {
-		content = io.TeeReader(buffered, sum.Hash())
-	}
-	if err := a.storeBlob(known, size, content); err != nil {
-		return err
-	}
-	if known == "" {
-		blob.Digest = sum.Digest()
-	}
-	a.blobs[name] = blob
-	return nil
-}
-
-func (a *Archive) storeBlob(known digest.Digest, size int64, content io.Reader) error {
-	if a.StoreBlob != nil {
-		return a.StoreBlob(known, size, content)
-	}
-	if _, err := io.Copy(io.Discard, content); err != nil {
-		return NewTarError(err)
-	}
-	return nil
 }
 
 // addLink records a link to a file of the archive.

@@ -9,6 +9,15 @@ import (
 	"berth/model/jobmetrics"
 )
 
+// table has a series for each of the first MaxMetrics keys.
+type table struct {
+	byName       map[string]*series
+	all          []*series
+	isIncomplete bool // a key was left out
+}
+
+func newTable() *table { return &table{byName: map[string]*series{}} }
+
 // axisKeys are the keys that say how far a job has come, the best key first.
 var axisKeys = []string{"step", "global_step", "_step", "steps", "iteration", "iter", "epoch"}
 
@@ -46,15 +55,6 @@ func (r *record) add(s *series, key []byte, v value) {
 		r.entries = append(r.entries, entry{s, v})
 	}
 }
-
-// table has a series for each of the first MaxMetrics keys.
-type table struct {
-	byName       map[string]*series
-	all          []*series
-	isIncomplete bool // a key was left out
-}
-
-func newTable() *table { return &table{byName: map[string]*series{}} }
 
 // find returns the series with a name, which may be new. The result is nil if the key is left out.
 func (t *table) find(name []byte) *series {
@@ -115,81 +115,4 @@ func (t *table) metrics() (metrics []jobmetrics.Metric) {
 		metrics = append(metrics, m)
 	}
 	return metrics
-}
-
-// maxKeptPoints limits the memory of a series. At the limit, every second point is dropped.
-const maxKeptPoints = 2048
-
-// series has the values of one key.
-type series struct {
-	name   string
-	isAxis bool // the key is one of axisKeys, and gets no curve
-	last   value
-	count  float64 // of the numbers, including the estimate for unread parts of the file
-	newest point
-	points []point
-	// After a kept point, the next gap numbers are dropped. skipped counts these numbers.
-	gap, skipped int
-	axis         string // empty: the records have no common axis that only goes forward
-}
-
-type point struct{ count, step, value float64 }
-
-func (s *series) add(v value, axis string, step float64) {
-	if s.last = v; !v.isNumber {
-		return
-	}
-	if len(s.points) == 0 {
-		s.axis = axis
-	} else if axis != s.axis || step < s.newest.step {
-		s.axis = ""
-	}
-	s.count++
-	s.newest = point{s.count, step, v.number}
-	if s.skipped++; s.skipped <= s.gap {
-		return
-	}
-	s.points, s.skipped = append(s.points, s.newest), 0
-	if len(s.points) > maxKeptPoints {
-		for i := range maxKeptPoints/2 + 1 {
-			s.points[i] = s.points[2*i]
-		}
-		s.points, s.gap = s.points[:maxKeptPoints/2+1], 2*s.gap+1
-	}
-}
-
-// curve returns points that are evenly spaced along the axis; nil: the series has fewer than two numbers.
-func (s *series) curve() *jobmetrics.Curve {
-	if s.isAxis || len(s.points) < 2 {
-		return nil
-	}
-	points := s.points
-	if s.skipped > 0 {
-		points = append(points, s.newest)
-	}
-	c, stepOf := &jobmetrics.Curve{Axis: s.axis}, func(p point) float64 { return p.step }
-	if length := s.newest.step - points[0].step; s.axis == "" || length == 0 || !isFinite(length) {
-		c.Axis, stepOf = "", func(p point) float64 { return p.count }
-	}
-	first, last := stepOf(points[0]), stepOf(s.newest)
-	next := first
-	for i, p := range points {
-		isLast := i == len(points)-1
-		if !isLast && len(points) > jobmetrics.MaxPoints && (stepOf(p) < next || len(c.Steps) == jobmetrics.MaxPoints-1) {
-			continue
-		}
-		c.Steps, c.Values = append(c.Steps, stepOf(p)), append(c.Values, rounded(p.value))
-		distance := (last - first) / (jobmetrics.MaxPoints - 1)
-		next = first + distance*(math.Floor((stepOf(p)-first)/distance)+1)
-	}
-	return c
-}
-
-// rounded returns a number with six significant digits, which keeps answers small; nil: the number isn't finite.
-func rounded(x float64) *float64 {
-	short, err := strconv.ParseFloat(strconv.FormatFloat(x, 'g', 6, 64), 64)
-	if err != nil || !isFinite(short) {
-		return nil
-	}
-	return &short
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/vishvananda/netlink"
@@ -110,27 +109,6 @@ func (n *Networks) create(ctx context.Context, r record, records map[string]reco
 	return n.connect(ctx, bridge, r, records)
 }
 
-// ensureHost creates what all attachments share, except for the firewall rules, and returns
-// descriptions of what was missing.
-func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err error) {
-	bridge, missing, err = n.ensureBridge()
-	if err != nil {
-		return nil, nil, err
-	}
-	changed, err := n.ensureSysctls()
-	if err != nil {
-		return nil, nil, err
-	}
-	missing = append(missing, changed...)
-	if bridge.Attrs().Flags&net.FlagUp == 0 {
-		missing = append(missing, "bridge "+n.bridge+" was down")
-		if err := netlink.LinkSetUp(bridge); err != nil {
-			return nil, nil, fmt.Errorf("set %s up: %w", n.bridge, err)
-		}
-	}
-	return bridge, missing, nil
-}
-
 // Detach implements runtime.Networks.
 func (n *Networks) Detach(ctx context.Context, id string) error {
 	if err := checkID(id); err != nil {
@@ -187,51 +165,4 @@ func (n *Networks) List(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	return n.knownIDs()
-}
-
-// Clear removes everything that this package has created on the host: attachments, rules,
-// bridges and directories. Call Clear when berth is removed from the host.
-func (n *Networks) Clear(ctx context.Context) error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if err := n.removeBridges(ctx); err != nil {
-		return err
-	}
-	ids, err := n.knownIDs()
-	if err != nil {
-		return err
-	}
-	for _, id := range ids {
-		if err := n.remove(ctx, id, nil); err != nil { // without records, remove sets no rules
-			return fmt.Errorf("network %s: %w", id, err)
-		}
-	}
-	return errors.Join(os.RemoveAll(n.dir), os.RemoveAll(n.subnetFile()),
-		os.RemoveAll(filepath.Join(n.runDir, "netns")), os.RemoveAll(filepath.Join(n.runDir, "sys")))
-}
-
-// removeBridges removes the bridges of this Config.Dir with their ports and rules, also a bridge of an earlier
-// configuration. If the configured bridge belongs to another berth, the bridge and its rules stay.
-func (n *Networks) removeBridges(ctx context.Context) error {
-	links, err := listLinks()
-	if err != nil {
-		return err
-	}
-	var errs []error
-	if !slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Name == n.bridge }) {
-		errs = append(errs, n.firewall.removeRules(ctx))
-	}
-	for _, bridge := range links {
-		name := bridge.Attrs().Name
-		if n.checkOwner(bridge) != nil || name != n.bridge && bridge.Attrs().Alias == "" {
-			continue
-		}
-		for _, port := range links {
-			if port.Attrs().MasterIndex == bridge.Attrs().Index && port.Type() == "veth" {
-				errs = append(errs, removeLink(port.Attrs().Name))
-			}
-		}
-		errs = append(errs, (&firewall{bridge: name}).removeRules(ctx), removeLink(name))
-	}
-	return errors.Join(errs...)
 }

@@ -2,11 +2,33 @@ package network
 
 import (
 	"fmt"
+	"net"
 
 	"github.com/vishvananda/netlink"
 
 	"berth/runtime"
 )
+
+// ensureHost creates what all attachments share, except for the firewall rules, and returns
+// descriptions of what was missing.
+func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err error) {
+	bridge, missing, err = n.ensureBridge()
+	if err != nil {
+		return nil, nil, err
+	}
+	changed, err := n.ensureSysctls()
+	if err != nil {
+		return nil, nil, err
+	}
+	missing = append(missing, changed...)
+	if bridge.Attrs().Flags&net.FlagUp == 0 {
+		missing = append(missing, "bridge "+n.bridge+" was down")
+		if err := netlink.LinkSetUp(bridge); err != nil {
+			return nil, nil, fmt.Errorf("set %s up: %w", n.bridge, err)
+		}
+	}
+	return bridge, missing, nil
+}
 
 // ensureBridge creates the missing parts of the bridge and returns their descriptions.
 func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err error) {

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"text/template"
 
@@ -31,92 +29,6 @@ const (
 var memberRulesText string
 
 var memberRulesTemplate = template.Must(template.New("member.nft").Parse(memberRulesText))
-
-var memberName = regexp.MustCompile(`^[a-zA-Z0-9_.-]+$`)
-
-// remoteHosts returns the sorted addresses of the other hosts of a gang.
-func remoteHosts(gang *runtime.GangSpec) (hosts []netip.Addr) {
-	for _, member := range gang.Members {
-		if member.Host != gang.Members[gang.Rank].Host {
-			hosts = append(hosts, member.Host)
-		}
-	}
-	slices.SortFunc(hosts, netip.Addr.Compare)
-	return slices.Compact(hosts)
-}
-
-// validateGang returns runtime.ErrInvalid for a gang that can't have a network. The addresses come from other nodes,
-// which may be hostile.
-func (n *Networks) validateGang(gang *runtime.GangSpec) error {
-	most := 1<<(32-runtime.GangSubnet().Bits()) - 2
-	if size := len(gang.Members); gang.Rank < 0 || gang.Rank >= size || size > most {
-		return fmt.Errorf("rank %d in a gang of %d members: want a rank below the size, and at most %d members: %w", gang.Rank, size, most, runtime.ErrInvalid)
-	}
-	hasRemote := len(remoteHosts(gang)) > 0
-	for rank, member := range gang.Members {
-		isTaken := slices.ContainsFunc(gang.Members[:rank], func(m runtime.GangMember) bool { return m.VNI == member.VNI })
-		switch {
-		case !memberName.MatchString(member.Name):
-			return fmt.Errorf("name %q of member %d: want a host name: %w", member.Name, rank, runtime.ErrInvalid)
-		case member.VNI == 0 || member.VNI > maxVNI || isTaken:
-			return fmt.Errorf("VNI %d of %s: want 1 to %d, and another VNI for each member: %w", member.VNI, member.Name, maxVNI, runtime.ErrInvalid)
-		case hasRemote && (!member.Host.Is4() || !member.Host.IsGlobalUnicast() || n.subnet.Contains(member.Host)):
-			return fmt.Errorf("other hosts can't reach the host of %s at the address %s: set network.gang_address there: %w",
-				member.Name, member.Host, runtime.ErrInvalid)
-		}
-	}
-	return nil
-}
-
-// checkGang returns an error if this host can't attach the member of a gang that spec describes.
-func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record) error {
-	gang := spec.Gang
-	if gang == nil {
-		return nil
-	}
-	if err := n.validateGang(gang); err != nil {
-		return err
-	}
-	if n.subnet.Overlaps(runtime.GangSubnet()) {
-		return fmt.Errorf("the containers' network %s overlaps with %s, the network of gangs: change network.subnet: %w",
-			n.subnet, runtime.GangSubnet(), runtime.ErrUnavailable)
-	}
-	self := gang.Members[gang.Rank]
-	for id, r := range records {
-		if other := r.Spec.Gang; id != spec.ID && other != nil && other.Members[other.Rank].VNI == self.VNI {
-			return fmt.Errorf("network %s still has the VNI %d: %w", id, self.VNI, runtime.ErrUnavailable)
-		}
-	}
-	if len(remoteHosts(gang)) == 0 {
-		return nil
-	}
-	if routes, err := netlink.RouteGet(self.Host.AsSlice()); err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_LOCAL {
-		return fmt.Errorf("this host has no address %s for the packets of gangs: set network.gang_address to an address of this host: %w",
-			self.Host, runtime.ErrUnavailable)
-	}
-	return nil
-}
-
-// gangMTU returns the size of the largest packet that fits, with the headers of VXLAN, through the routes to all other
-// hosts of a gang.
-func gangMTU(gang *runtime.GangSpec) int {
-	var sizes []int
-	for _, host := range remoteHosts(gang) {
-		routes, _ := netlink.RouteGet(host.AsSlice()) // PingGang finds a host without a route
-		for _, route := range routes {
-			if link, err := netlink.LinkByIndex(route.LinkIndex); err == nil {
-				sizes = append(sizes, min(link.Attrs().MTU, unix.IP_MAXPACKET))
-			}
-			if route.MTU > 0 {
-				sizes = append(sizes, route.MTU)
-			}
-		}
-	}
-	if len(sizes) == 0 {
-		return usualMTU
-	}
-	return slices.Min(sizes) - vxlanOverhead
-}
 
 // connectGang creates the missing parts of a member's network: the rules in the namespace, eth0, and the veth pairs to
 // the members on this host.
@@ -160,6 +72,38 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 		}
 	}
 	return nil
+}
+
+// remoteHosts returns the sorted addresses of the other hosts of a gang.
+func remoteHosts(gang *runtime.GangSpec) (hosts []netip.Addr) {
+	for _, member := range gang.Members {
+		if member.Host != gang.Members[gang.Rank].Host {
+			hosts = append(hosts, member.Host)
+		}
+	}
+	slices.SortFunc(hosts, netip.Addr.Compare)
+	return slices.Compact(hosts)
+}
+
+// gangMTU returns the size of the largest packet that fits, with the headers of VXLAN, through the routes to all other
+// hosts of a gang.
+func gangMTU(gang *runtime.GangSpec) int {
+	var sizes []int
+	for _, host := range remoteHosts(gang) {
+		routes, _ := netlink.RouteGet(host.AsSlice()) // PingGang finds a host without a route
+		for _, route := range routes {
+			if link, err := netlink.LinkByIndex(route.LinkIndex); err == nil {
+				sizes = append(sizes, min(link.Attrs().MTU, unix.IP_MAXPACKET))
+			}
+			if route.MTU > 0 {
+				sizes = append(sizes, route.MTU)
+			}
+		}
+	}
+	if len(sizes) == 0 {
+		return usualMTU
+	}
+	return slices.Min(sizes) - vxlanOverhead
 }
 
 // ensureIdlePair runs in the namespace of a member whose gang is on one host. There eth0 only holds the address, so eth0
@@ -240,82 +184,6 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 		return fmt.Errorf("give %s the address %s: %w", containerInterface, own.IPNet, err)
 	}
 	return nil
-}
-
-// localMembers returns the other members of a gang that have a namespace on this host. Members of an earlier attempt of
-// the gang have other VNIs, so they don't count.
-func (n *Networks) localMembers(r record, records map[string]record) (members []record) {
-	gang := r.Spec.Gang
-	for id, other := range records {
-		g := other.Spec.Gang
-		if g == nil || g.Rank == gang.Rank || !slices.Equal(g.Members, gang.Members) {
-			continue
-		}
-		if g.Members[g.Rank].Host == gang.Members[gang.Rank].Host && isNetNS(n.nsPath(id)) {
-			members = append(members, other)
-		}
-	}
-	return members
-}
-
-// memberLinkName returns the name of the interface that leads to a member on the same host.
-func memberLinkName(to record) string { return "member" + strconv.Itoa(to.Spec.Gang.Rank) }
-
-// connectMembers connects two members on this host by a veth pair without addresses. VXLAN can't be used: within
-// a host, the kernel hands a packet over with the route of the sender, and the receiver drops the packet.
-func (n *Networks) connectMembers(a, b record, mtu int) error {
-	pathA, pathB := n.nsPath(a.Spec.ID), n.nsPath(b.Spec.ID)
-	if !hasLinks(pathA, memberLinkName(b)) || !hasLinks(pathB, memberLinkName(a)) {
-		nsB, err := os.Open(pathB) // #nosec G304 -- below RunDir
-		if err != nil {
-			return err
-		}
-		defer nsB.Close()
-		attrs := netlink.NewLinkAttrs()
-		attrs.Name, attrs.MTU, attrs.HardwareAddr = memberLinkName(b), mtu, macOf(a.visibleAddress())
-		veth := netlink.NewVeth(attrs)
-		veth.PeerName, veth.PeerHardwareAddr, veth.PeerMTU = memberLinkName(a), macOf(b.visibleAddress()), uint32(mtu) // #nosec G115 -- at most 65535
-		veth.PeerNamespace = netlink.NsFd(int(nsB.Fd()))
-		// An existing end of the pair is stale: its peer is in an earlier namespace of the other member.
-		if err := inNetNS(pathB, func() error { return removeLink(veth.PeerName) }); err != nil {
-			return err
-		}
-		if err := inNetNS(pathA, func() error { return errors.Join(removeLink(attrs.Name), netlink.LinkAdd(veth)) }); err != nil {
-			return err
-		}
-	}
-	return errors.Join(inNetNS(pathB, func() error { return routeToMember(b, a) }), inNetNS(pathA, func() error { return routeToMember(a, b) }))
-}
-
-// routeToMember runs in the namespace of a member, and sends the packets for another member through their veth pair.
-func routeToMember(from, to record) error {
-	link, err := netlink.LinkByName(memberLinkName(to))
-	if err != nil {
-		return err
-	}
-	return errors.Join(
-		netlink.LinkSetUp(link),
-		netlink.NeighSet(neighbour(link, to.visibleAddress())),
-		netlink.RouteReplace(&netlink.Route{
-			LinkIndex: link.Attrs().Index, Dst: hostNetwork(to.visibleAddress()), Src: from.visibleAddress().AsSlice(), Scope: netlink.SCOPE_LINK,
-		}),
-	)
-}
-
-// hasLinks reports whether all named interfaces exist in a namespace and are up.
-func hasLinks(nsPath string, names ...string) bool {
-	return inNetNS(nsPath, func() error {
-		for _, name := range names {
-			link, err := netlink.LinkByName(name)
-			if err != nil {
-				return err
-			}
-			if link.Attrs().RawFlags&unix.IFF_UP == 0 {
-				return unix.ENETDOWN
-			}
-		}
-		return nil
-	}) == nil
 }
 
 // isGangConnected reports whether a member has its interfaces to the gang, and whether the bridge knows the hardware

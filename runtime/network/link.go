@@ -1,30 +1,16 @@
 package network
 
 import (
-	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
-// containerInterface is the name of the network interface in containers.
-const containerInterface = "eth0"
-
 const usualMTU = 1500
-
-// linkName returns the name of the host's end of a container's veth pair: at most 15 characters, unique for id and
-// bridge.
-func (n *Networks) linkName(id string) string {
-	sum := sha256.Sum256([]byte(n.bridge + "/" + id))
-	return "berth" + hex.EncodeToString(sum[:5])
-}
 
 // macOf derives the hardware address from the IP address.
 func macOf(address netip.Addr) net.HardwareAddr {
@@ -71,117 +57,11 @@ func uplinkMTU() int {
 	return usualMTU
 }
 
-// connect creates the missing parts of the veth pair between bridge and network namespace, and of the network of a
-// gang.
-func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, records map[string]record) error {
-	ns, err := os.Open(n.nsPath(r.Spec.ID))
-	if err != nil {
-		return err
-	}
-	defer ns.Close()
-	if r.Spec.Gang != nil { // first, so that eth0 has the lowest index: some programs take the first interface
-		if err := n.connectGang(ctx, ns, r, records); err != nil {
-			return err
-		}
-	}
-	outer, err := findLink(n.linkName(r.Spec.ID))
-	if err != nil {
-		return err
-	}
-	if outer == nil {
-		attrs := netlink.NewLinkAttrs()
-		attrs.Name, attrs.MTU = n.linkName(r.Spec.ID), bridge.Attrs().MTU
-		veth := netlink.NewVeth(attrs)
-		veth.PeerName, veth.PeerHardwareAddr, veth.PeerMTU = r.bridgeInterface(), macOf(r.Address), uint32(attrs.MTU) // #nosec G115 -- at most 1500
-		veth.PeerNamespace = netlink.NsFd(int(ns.Fd()))
-		if err := netlink.LinkAdd(veth); err != nil {
-			return fmt.Errorf("make interface %s: %w", attrs.Name, err)
-		}
-		if outer, err = netlink.LinkByName(attrs.Name); err != nil {
-			return fmt.Errorf("interface %s: %w", attrs.Name, err)
-		}
-	}
-	if err := inNetNS(ns.Name(), func() error { return n.configureInside(bridge, r) }); err != nil {
-		return fmt.Errorf("inside the namespace: %w", err)
-	}
-	return n.attachToBridge(bridge, outer, r.Address)
-}
-
-// attachToBridge connects the host's end of the veth pair to the bridge. The port is isolated, so its frames reach only
-// the host. The address behind the port is set statically and never learned, so a container can't take over the address
-// of another.
-func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr) error {
-	if err := setGate(outer); err != nil { // before packets can flow
-		return err
-	}
-	err := errors.Join(
-		netlink.LinkSetMaster(outer, bridge),
-		netlink.LinkSetIsolated(outer, true),
-		netlink.LinkSetLearning(outer, false),
-		netlink.LinkSetUp(outer),
-		netlink.NeighSet(&netlink.Neigh{ // removed together with the interface
-			LinkIndex: outer.Attrs().Index, Family: unix.AF_BRIDGE, Flags: netlink.NTF_MASTER,
-			State: netlink.NUD_NOARP, HardwareAddr: macOf(address),
-		}),
-		netlink.NeighSet(neighbour(bridge, address)),
-	)
-	if err != nil {
-		return fmt.Errorf("connect %s to %s: %w", outer.Attrs().Name, n.bridge, err)
-	}
-	return nil
-}
-
 func neighbour(link netlink.Link, address netip.Addr) *netlink.Neigh {
 	return &netlink.Neigh{
 		LinkIndex: link.Attrs().Index, Family: netlink.FAMILY_V4,
 		State: netlink.NUD_PERMANENT, IP: address.AsSlice(), HardwareAddr: macOf(address),
 	}
-}
-
-// forgetNeighbour removes the address from the bridge. An unknown address is not an error.
-func (n *Networks) forgetNeighbour(address netip.Addr) error {
-	bridge, err := findLink(n.bridge)
-	if err != nil || bridge == nil {
-		return err
-	}
-	if err := netlink.NeighDel(neighbour(bridge, address)); err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("remove %s from the neighbours of %s: %w", address, n.bridge, err)
-	}
-	return nil
-}
-
-// configureInside sets the address of the container's interface with a prefix length of 32. So
-// packets to other containers go to the host too, which refuses them at once.
-// The interface of a member of a gang gets no address, see member.nft.tmpl.
-func (n *Networks) configureInside(bridge netlink.Link, r record) error {
-	name, source := r.bridgeInterface(), r.visibleAddress().AsSlice()
-	link, err := netlink.LinkByName(name)
-	if err != nil {
-		return fmt.Errorf("interface %s: %w", name, err)
-	}
-	if err := netlink.LinkSetUp(link); err != nil {
-		return fmt.Errorf("set %s up: %w", name, err)
-	}
-	if r.Spec.Gang == nil {
-		err = netlink.AddrReplace(link, &netlink.Addr{IPNet: hostNetwork(r.Address)})
-	} else { // a host with rp_filter doesn't answer ARP requests from the address in the gang
-		gateway := neighbour(link, n.gateway)
-		gateway.HardwareAddr = bridge.Attrs().HardwareAddr
-		err = netlink.NeighSet(gateway)
-	}
-	if err != nil {
-		return fmt.Errorf("configure %s for the address %s: %w", name, r.Address, err)
-	}
-	index := link.Attrs().Index
-	for _, route := range []netlink.Route{
-		{LinkIndex: index, Src: source, Dst: hostNetwork(n.gateway), Scope: netlink.SCOPE_LINK},
-		{LinkIndex: index, Src: source, Gw: n.gateway.AsSlice()},
-	} {
-		if err := netlink.RouteReplace(&route); err != nil {
-			return fmt.Errorf("route %v: %w", route, err)
-		}
-	}
-	return nil
 }
 
 // hostNetwork returns the network that has only this address.
@@ -226,4 +106,20 @@ func setLoopbackUp() error {
 		return err
 	}
 	return netlink.LinkSetUp(link)
+}
+
+// hasLinks reports whether all named interfaces exist in a namespace and are up.
+func hasLinks(nsPath string, names ...string) bool {
+	return inNetNS(nsPath, func() error {
+		for _, name := range names {
+			link, err := netlink.LinkByName(name)
+			if err != nil {
+				return err
+			}
+			if link.Attrs().RawFlags&unix.IFF_UP == 0 {
+				return unix.ENETDOWN
+			}
+		}
+		return nil
+	}) == nil
 }

@@ -7,8 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	goruntime "runtime"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -123,24 +121,4 @@ func removeMountPoint(path string) error {
 func isNetNS(path string) bool {
 	var stat unix.Statfs_t
 	return unix.Statfs(path, &stat) == nil && stat.Type == unix.NSFS_MAGIC
-}
-
-// setSysctl writes a value below /proc/sys if the current value differs.
-func setSysctl(name, value string) (changed bool, err error) {
-	path := "/proc/sys/" + name
-	old, err := os.ReadFile(path) // #nosec G304 -- names are ours
-	if err != nil {
-		return false, err
-	}
-	if string(old) == value+"\n" {
-		return false, nil
-	}
-	return true, os.WriteFile(path, []byte(value), 0o644) // #nosec G306 -- a kernel setting
-}
-
-// sysctlAtLeast returns the value of a kernel setting, or least if the setting is lower or can't be read.
-func sysctlAtLeast(name string, least int) int {
-	text, _ := os.ReadFile("/proc/sys/" + name) // #nosec G304 -- names are ours
-	now, _ := strconv.Atoi(strings.TrimSpace(string(text)))
-	return max(now, least)
 }

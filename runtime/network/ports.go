@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -73,4 +74,33 @@ func checkPortFree(ctx context.Context, port runtime.PublishedPort) error {
 		return fmt.Errorf("port %d of %s: %w", port.HostPort, port.HostIP, err)
 	}
 	return listener.Close()
+}
+
+// MovePorts changes the addresses of all published ports, because containers outlive a change of the host's address.
+// replace returns its argument for an address that stays.
+func (n *Networks) MovePorts(ctx context.Context, replace func(hostIP string) string) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	records, err := n.records()
+	if err != nil {
+		return err
+	}
+	hasMoved := false
+	for id, r := range records {
+		if !slices.ContainsFunc(r.Spec.Ports, func(p runtime.PublishedPort) bool { return p.HostIP != replace(p.HostIP) }) {
+			continue
+		}
+		r.Spec.Ports = slices.Clone(r.Spec.Ports)
+		for i := range r.Spec.Ports {
+			r.Spec.Ports[i].HostIP = replace(r.Spec.Ports[i].HostIP)
+		}
+		if err := n.saveRecord(r); err != nil {
+			return err
+		}
+		records[id], hasMoved = r, true
+	}
+	if !hasMoved {
+		return nil
+	}
+	return n.applyRules(ctx, records)
 }

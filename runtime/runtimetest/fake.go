@@ -6,10 +6,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,7 +14,6 @@ import (
 
 	"berth/gpu"
 	"berth/runtime"
-	"berth/runtime/crilog"
 )
 
 // Fake implements runtime.Runtime with simulated containers. A test that restarts a daemon
@@ -203,89 +199,4 @@ func (f *Fake) SetDevices(ctx context.Context, devices []gpu.ContainerDevice) er
 		f.devices[device.Name] = true
 	}
 	return nil
-}
-
-// Create implements runtime.Runtime.
-func (f *Fake) Create(ctx context.Context, spec runtime.Spec) (runtime.Created, error) {
-	if err := f.enter(ctx, "Create"); err != nil {
-		return runtime.Created{}, err
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	image, ok := f.images[spec.Image]
-	switch {
-	case spec.ID == "" || strings.ContainsAny(spec.ID, "/ "):
-		return runtime.Created{}, fmt.Errorf("container id %q: %w", spec.ID, runtime.ErrInvalid)
-	case f.containers[spec.ID] != nil:
-		return runtime.Created{}, fmt.Errorf("container %s: %w", spec.ID, runtime.ErrExists)
-	case !ok:
-		return runtime.Created{}, fmt.Errorf("image %s: %w", spec.Image, runtime.ErrNotFound)
-	case spec.Digest != "" && spec.Digest != image.Digest:
-		return runtime.Created{}, fmt.Errorf("image %s is %s: %w", spec.Image, image.Digest, runtime.ErrNotFound)
-	}
-	for _, device := range spec.Devices {
-		if !f.devices[device] {
-			return runtime.Created{}, fmt.Errorf("device %s: %w", device, runtime.ErrInvalid)
-		}
-	}
-	f.nextPid++
-	labels := maps.Clone(spec.Labels)
-	if labels == nil {
-		labels = map[string]string{}
-	}
-	c := &container{
-		Container: runtime.Container{
-			ID: spec.ID, Image: spec.Image, Labels: labels, State: runtime.StateCreated,
-			Pid: f.nextPid, CgroupPath: "/berth/" + spec.ID, StopSignal: int(unix.SIGTERM), CreatedAt: time.Now().UTC(),
-		},
-		args: spec.Args, log: spec.LogPath, ended: make(chan struct{}),
-	}
-	f.containers[spec.ID] = c
-	return runtime.Created{CgroupPath: c.CgroupPath, Pid: c.Pid, StopSignal: c.StopSignal}, nil
-}
-
-// Start implements runtime.Runtime.
-func (f *Fake) Start(ctx context.Context, id string) (runtime.Process, error) {
-	if err := f.enter(ctx, "Start"); err != nil {
-		return runtime.Process{}, err
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	c := f.containers[id]
-	if c == nil {
-		return runtime.Process{}, fmt.Errorf("container %s: %w", id, runtime.ErrNotFound)
-	}
-	if c.State != runtime.StateCreated {
-		return runtime.Process{}, fmt.Errorf("container %s was started before", id)
-	}
-	c.State = runtime.StateRunning
-	process := runtime.Process{Pid: c.Pid, StartedAt: time.Now().UTC()}
-	c.StartedAt = process.StartedAt
-	return process, c.begin()
-}
-
-// begin starts the simulated command: "exit N" ends the container at once, and every command
-// writes "ready" to the log.
-func (c *container) begin() error {
-	if behaviour, argument := c.behaviour(); behaviour == "exit" {
-		code, _ := strconv.Atoi(argument)
-		c.finish(runtime.Exit{Known: true, Code: code})
-	}
-	if c.log == "" {
-		return nil
-	}
-	return os.WriteFile(c.log, crilog.Append(nil, time.Now(), crilog.Stdout, []byte("ready\n")), 0o640)
-}
-
-func (c *container) behaviour() (name, argument string) {
-	if len(c.args) < 2 || c.args[0] != workload {
-		return "", ""
-	}
-	return c.args[1], strings.Join(c.args[2:], " ")
-}
-
-func (c *container) finish(exit runtime.Exit) {
-	exit.At = time.Now().UTC()
-	c.State, c.Pid, c.Exit = runtime.StateExited, 0, exit
-	close(c.ended)
 }

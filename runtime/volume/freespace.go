@@ -3,6 +3,8 @@ package volume
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -70,4 +72,28 @@ func markNoSpace(err error) error {
 		return fmt.Errorf("%w: %w", err, runtime.ErrNoSpace)
 	}
 	return err
+}
+
+// AvailableMiB returns the space for all volumes of a directory together: the free space of the host's
+// disk, and the space that the existing volumes occupy. New need not have created the directory.
+func AvailableMiB(dir string) (int64, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return 0, err
+	}
+	free, _, err := diskSpace(dir)
+	if err != nil {
+		return 0, err
+	}
+	images, err := filepath.Glob(filepath.Join(dir, imagesDir, "*"+imageSuffix))
+	if err != nil {
+		return 0, err
+	}
+	occupied := int64(0)
+	for _, image := range images {
+		var stat unix.Stat_t
+		if unix.Stat(image, &stat) == nil { // the volume may have been removed in the meantime
+			occupied += stat.Blocks * sectorSize
+		}
+	}
+	return free/mebibyte + occupied/mebibyte, nil
 }

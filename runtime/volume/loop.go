@@ -6,8 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -87,43 +85,6 @@ func configureLoopLegacy(fd, image int, info unix.LoopInfo64) error {
 	return nil
 }
 
-// findDeviceInUse returns the loop device of an image whose file system is active, or nil. A file
-// system can be active although it isn't mounted in this mount namespace: because of a mount in
-// another namespace, or because a process still has files open after a lazy unmount. A second
-// loop device for the same image would destroy the data, because two file systems would write to
-// the image.
-func findDeviceInUse(image *os.File) (*loopDevice, error) {
-	attached, err := filepath.Glob("/sys/block/loop*/loop")
-	if err != nil {
-		return nil, err
-	}
-	for _, dir := range attached {
-		number, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(filepath.Dir(dir)), "loop"))
-		if err != nil {
-			continue
-		}
-		device, err := openLoop(number)
-		if errors.Is(err, unix.ENXIO) {
-			continue // the device was removed in the meantime
-		}
-		if err != nil {
-			return nil, err
-		}
-		found, err := device.isBackedBy(image)
-		if found && err == nil {
-			found, err = device.isMounted()
-		}
-		if found && err == nil {
-			return device, nil
-		}
-		device.Close()
-		if err != nil {
-			return nil, err
-		}
-	}
-	return nil, nil
-}
-
 // isBackedBy reports whether the image is the backing file of the device. The names of the files
 // don't matter, because the image may have been replaced by another file.
 func (d *loopDevice) isBackedBy(image *os.File) (bool, error) {
@@ -141,58 +102,12 @@ func (d *loopDevice) isBackedBy(image *os.File) (bool, error) {
 	return status.Device == stat.Dev && status.Inode == stat.Ino, nil
 }
 
-// describeUser returns a part of an error message that names a process which uses the file system
-// of the device.
-func (d *loopDevice) describeUser() string {
-	var stat unix.Stat_t
-	if err := unix.Fstat(int(d.Fd()), &stat); err != nil {
-		return "the file system is still mounted"
-	}
-	number := fmt.Sprintf(" %d:%d ", unix.Major(stat.Rdev), unix.Minor(stat.Rdev))
-	processes, _ := filepath.Glob("/proc/[0-9]*")
-	for _, process := range processes {
-		if mounts, _ := os.ReadFile(filepath.Join(process, "mountinfo")); !strings.Contains(string(mounts), number) && !hasOpenFile(process, stat.Rdev) {
-			continue
-		}
-		name, _ := os.ReadFile(filepath.Join(process, "comm"))
-		return fmt.Sprintf("process %s (%s) still uses the file system", filepath.Base(process), strings.TrimSpace(string(name)))
-	}
-	return "another process still uses the file system"
-}
-
-// hasOpenFile reports whether a process has an open file or its working directory on a device. The
-// argument process is a directory such as /proc/1.
-func hasOpenFile(process string, device uint64) bool {
-	files, _ := filepath.Glob(filepath.Join(process, "fd", "*"))
-	for _, file := range append(files, filepath.Join(process, "cwd")) {
-		var stat unix.Stat_t
-		if unix.Stat(file, &stat) == nil && stat.Dev == device {
-			return true
-		}
-	}
-	return false
-}
-
 // updateCapacity sets the size of the device to the size of the backing file.
 func (d *loopDevice) updateCapacity() error {
 	if err := unix.IoctlSetInt(int(d.Fd()), unix.LOOP_SET_CAPACITY, 0); err != nil {
 		return fmt.Errorf("resize %s: %w", d.Name(), err)
 	}
 	return nil
-}
-
-// isMounted reports whether the file system of the device is active, whether in this mount
-// namespace, in another one, or after a lazy unmount. The kernel refuses to open such a device
-// exclusively.
-func (d *loopDevice) isMounted() (bool, error) {
-	exclusive, err := os.OpenFile(d.Name(), os.O_RDONLY|unix.O_EXCL|unix.O_CLOEXEC, 0)
-	if errors.Is(err, unix.EBUSY) {
-		return true, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	return false, exclusive.Close()
 }
 
 // openLoop opens the device /dev/loop<number>. openLoop reads the device number from sysfs,

@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
-	"strings"
 
-	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"berth/internal/words"
@@ -134,43 +131,6 @@ func (v *Volumes) reuseMount(ctx context.Context, id string, image *os.File) (*l
 		mounted.FSType, mounted.Source, v.mountPath(id), runtime.ErrCorrupt)
 }
 
-// mountWithRepair mounts an image that isn't mounted at the path of the volume. A damaged file
-// system is repaired once: before the mount if the superblock shows an error, or else after a
-// failed mount. An unfinished journal after a power failure is no damage, because the kernel
-// replays the journal.
-func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error) {
-	if err := v.makeMountPoint(id); err != nil {
-		return nil, err
-	}
-	device, err := findDeviceInUse(image)
-	if err != nil {
-		return nil, err
-	}
-	if device != nil { // an active file system can't be repaired
-		if super, err := readSuperblock(device); err == nil && super.hasErrors {
-			defer device.Close()
-			return nil, fmt.Errorf("the file system must be repaired, but %s: %w", device.describeUser(), runtime.ErrInUse)
-		}
-		return v.mountDevice(id, device)
-	}
-	if super, err := readSuperblock(image); err == nil && !super.hasErrors {
-		device, err := v.attachAndMount(id, image)
-		if !isDamageError(err) {
-			return device, err
-		}
-		v.log.Warn("a volume can't be mounted and is repaired now", "volume", id, "error", err)
-	}
-	if err := runE2fsck(image); err != nil {
-		return nil, err
-	}
-	v.log.Warn("repaired a volume", "volume", id)
-	device, err = v.attachAndMount(id, image)
-	if isDamageError(err) {
-		return nil, corruptError(image, err)
-	}
-	return device, err
-}
-
 // attachAndMount mounts an image through a free loop device.
 func (v *Volumes) attachAndMount(id string, image *os.File) (*loopDevice, error) {
 	device, err := attachLoop(image)
@@ -209,64 +169,4 @@ func (v *Volumes) makeMountPoint(id string) error {
 			"move the files to another directory: %w", v.mountPath(id), entries[0].Name(), runtime.ErrCorrupt)
 	}
 	return nil
-}
-
-// isDamageError reports whether mountDevice has failed because the file system is damaged. Errors of
-// attachLoop can have the same codes, and don't count.
-func isDamageError(err error) bool {
-	failed, ok := errors.AsType[*os.PathError](err)
-	return ok && failed.Op == "mount" && slices.Contains([]error{unix.EUCLEAN, unix.EBADMSG, unix.EINVAL, unix.EIO}, failed.Err)
-}
-
-// runE2fsck checks a file system and repairs all damage that e2fsck can repair safely without an
-// operator. The error is ErrCorrupt if other damage remains. runE2fsck takes no context, because an
-// interrupted repair could damage the file system further.
-func runE2fsck(image *os.File) error {
-	const corrected = 2 // exit codes 1 and 2 mean that all errors were corrected
-	err := runTool(context.Background(), corrected, "e2fsck", "-p", "-f", image.Name())
-	if err != nil && !errors.Is(err, errNoTool) {
-		return corruptError(image, err)
-	}
-	return err
-}
-
-func corruptError(image *os.File, err error) error {
-	return fmt.Errorf("the file system is damaged: make a copy of %s, then try to repair the file with e2fsck -f: %w: %w",
-		image.Name(), err, runtime.ErrCorrupt)
-}
-
-// findMount returns the topmost mount at the mount point of a volume, or nil if there is none.
-func (v *Volumes) findMount(id string) (*mountinfo.Info, error) {
-	mounted, err := v.findMounts()
-	return mounted[id], err
-}
-
-// openMountedDevice opens the loop device of a mount. The result is nil if the mounted device
-// isn't a loop device.
-func openMountedDevice(mounted *mountinfo.Info) (*loopDevice, error) {
-	if mounted.Major != loopMajor {
-		return nil, nil
-	}
-	file, err := os.OpenFile(mounted.Source, os.O_RDWR|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil, err
-	}
-	var stat unix.Stat_t
-	err = unix.Fstat(int(file.Fd()), &stat)
-	if err == nil && stat.Rdev != unix.Mkdev(uint32(mounted.Major), uint32(mounted.Minor)) {
-		err = fmt.Errorf("%s isn't the mounted device %d:%d", mounted.Source, mounted.Major, mounted.Minor)
-	}
-	if err != nil {
-		file.Close()
-		return nil, err
-	}
-	return &loopDevice{file}, nil
-}
-
-// isReadOnly reports whether the kernel has made a file system read-only after an error. The
-// mount table shows this state as "ro" before Linux 6.12, and as "emergency_ro" since Linux 6.15.
-// Linux 6.12 to 6.14 don't show the state, so isReadOnly returns false there.
-func isReadOnly(mounted *mountinfo.Info) bool {
-	options := strings.Split(mounted.VFSOptions, ",")
-	return slices.Contains(options, "ro") || slices.Contains(options, "emergency_ro")
 }

@@ -170,3 +170,13 @@ func (c FS) Freeze(path string, frozen bool) error {
 	}
 	return writeExisting(c.file("freezer", path, name), states[frozen])
 }
+
+// writeExisting replaces the content of a file. A missing file isn't created.
+func writeExisting(name, content string) error {
+	file, err := os.OpenFile(name, os.O_WRONLY|os.O_TRUNC, 0) // #nosec G304 -- a file of a cgroup
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(content)
+	return errors.Join(err, file.Close())
+}

@@ -237,21 +237,3 @@ func (m *diskSpace) watch(ctx context.Context) (watched context.Context, stop fu
 		watching.Wait()
 	}
 }
-
-// unpackTimeout limits the unpacking of an image, for which other imports wait. The space limits aren't enough: a small
-// archive can decompress to terabytes that take no disk space.
-const unpackTimeout = 30 * time.Minute
-
-// watchUnpacking is space.watch with a time limit.
-func (s *Store) watchUnpacking(ctx context.Context, space *diskSpace) (watched context.Context, stop func()) {
-	ctx, cancel := context.WithTimeoutCause(ctx, s.UnpackTimeout, newUnpackTimeoutError(s.UnpackTimeout))
-	watched, stopWatch := space.watch(ctx)
-	return watched, func() {
-		stopWatch()
-		cancel()
-	}
-}
-
-func newUnpackTimeoutError(limit time.Duration) error {
-	return fmt.Errorf("%w: its layers can't be unpacked within %s", runtime.ErrInvalid, words.Duration(limit))
-}

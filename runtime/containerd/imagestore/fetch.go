@@ -16,7 +16,6 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"berth/runtime"
-	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/registry"
 	"berth/runtime/imagearchive"
 )
@@ -214,40 +213,4 @@ func (p *pull) labelChildren(ctx context.Context, image images.Image, found *ima
 		return found.children[d.Digest], nil
 	})
 	return images.Walk(ctx, images.SetChildrenLabels(p.client.ContentStore(), chosen), image.Target)
-}
-
-// unpackWithLimits unpacks a stored image with the limits of an import, one image at a time.
-func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error {
-	leave, err := acquireSlot(ctx, s.importSlot)
-	if err != nil {
-		return err
-	}
-	defer leave()
-	space, err := s.newDiskSpace(ctx)
-	if err != nil {
-		return err
-	}
-	watched, stop := s.watchUnpacking(ctx, space)
-	defer stop()
-	if err := s.unpack(watched, image); err != nil {
-		return s.unpackError(ctx, watched, image, err)
-	}
-	return space.check(0)
-}
-
-// unpackError explains why an image couldn't be unpacked. watched is the context of the unpacking, derived from ctx:
-// its cause says which limit was exceeded.
-func (s *Store) unpackError(ctx, watched context.Context, image images.Image, err error) error {
-	switch {
-	case watched.Err() != nil && ctx.Err() == nil:
-		return context.Cause(watched)
-	case errors.Is(err, runtime.ErrNoSpace), errors.Is(err, runtime.ErrInvalid), errors.Is(err, runtime.ErrNotFound):
-		return err
-	case ctx.Err() == nil && connection.IsDiskFull(err):
-		s.cfg.Log.Warn("an image can't be unpacked, because the disk is full", "image", image.Name, "error", err)
-		return fmt.Errorf("%w: the disk of the images is full; remove some (berth image rm IMAGE)", runtime.ErrNoSpace)
-	case ctx.Err() != nil, connection.IsUnavailable(err):
-		return s.client.WrapError(err, "unpack image %s", image.Name)
-	}
-	return fmt.Errorf("%w: its layers can't be unpacked: %w", runtime.ErrInvalid, err)
 }

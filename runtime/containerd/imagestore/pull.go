@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/containerd/containerd/v2/core/images"
@@ -14,7 +13,6 @@ import (
 
 	"berth/model/oci"
 	"berth/runtime"
-	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/registry"
 )
 
@@ -126,36 +124,6 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 	}
 	stored, err := p.namePulledImage(ctx, image)
 	return stored, p.client.WrapError(err, "store image %s", p.source.Reference)
-}
-
-// namePulledImage stores the name of a pulled image. An image that was imported under the name stays, because a pull
-// must not replace the image that other users run. The pulled image then gets a name with its digest; berth finds the
-// image for a container by the digest.
-func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime.Image, error) {
-	p.namesMu.Lock()
-	defer p.namesMu.Unlock()
-	old, err := p.client.ImageService().Get(ctx, image.Name)
-	wasImported := err == nil && old.Labels[labelPulled] == ""
-	switch {
-	case connection.IgnoreNotFound(err) != nil:
-		return runtime.Image{}, err
-	case wasImported && old.Target.Digest == image.Target.Digest:
-		return p.describeImage(ctx, old)
-	case wasImported:
-		_, name := oci.CutScope(image.Name)
-		reference, err := oci.ParseReference(name)
-		if err != nil {
-			return runtime.Image{}, err
-		}
-		if reference, err = reference.WithDigest(image.Target.Digest.String()); err != nil {
-			return runtime.Image{}, err
-		}
-		image.Name = strings.TrimSuffix(image.Name, name) + reference.String()
-	}
-	if err := p.putImage(ctx, image); err != nil {
-		return runtime.Image{}, err
-	}
-	return p.describeImage(ctx, image)
 }
 
 // explainError returns an error that wraps the corresponding error of package runtime.

@@ -3,6 +3,8 @@ package imagestore
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -83,4 +85,14 @@ func (s *Store) SetImagePolicy(p Policy) {
 func (s *Store) KeepImages() (release func()) {
 	s.removal.RLock()
 	return s.removal.RUnlock
+}
+
+// acquireSlot waits for a free slot and takes the slot until leave is called.
+func acquireSlot(ctx context.Context, slots chan struct{}) (leave func(), err error) {
+	select {
+	case slots <- struct{}{}:
+		return func() { <-slots }, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("wait for the end of another import: %w", context.Cause(ctx))
+	}
 }

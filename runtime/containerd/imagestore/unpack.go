@@ -3,6 +3,7 @@ package imagestore
 import (
 	"context"
 	"errors"
+	"fmt"
 	goruntime "runtime"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,9 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/semaphore"
 
+	"berth/internal/words"
+	"berth/runtime"
+	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/registry"
 )
 
@@ -92,4 +96,66 @@ func (a *limitedApplier) Apply(ctx context.Context, layer ocispec.Descriptor, mo
 		a.fail(tooSlow)
 	}
 	return applied, err
+}
+
+// unpack unpacks an image whose layers are stored. The error is ErrNotFound if a layer is missing.
+func (s *Store) unpack(ctx context.Context, image images.Image) error {
+	return s.unpackLayers(ctx, image, s.client.DiffService(), func(ctx context.Context, layer ocispec.Descriptor) error {
+		_, err := s.client.ContentStore().Info(ctx, layer.Digest)
+		return s.client.WrapError(err, "layer %s of image %s", layer.Digest, image.Name)
+	})
+}
+
+// unpackWithLimits unpacks a stored image with the limits of an import, one image at a time.
+func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error {
+	leave, err := acquireSlot(ctx, s.importSlot)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	space, err := s.newDiskSpace(ctx)
+	if err != nil {
+		return err
+	}
+	watched, stop := s.watchUnpacking(ctx, space)
+	defer stop()
+	if err := s.unpack(watched, image); err != nil {
+		return s.unpackError(ctx, watched, image, err)
+	}
+	return space.check(0)
+}
+
+// unpackError explains why an image couldn't be unpacked. watched is the context of the unpacking, derived from ctx:
+// its cause says which limit was exceeded.
+func (s *Store) unpackError(ctx, watched context.Context, image images.Image, err error) error {
+	switch {
+	case watched.Err() != nil && ctx.Err() == nil:
+		return context.Cause(watched)
+	case errors.Is(err, runtime.ErrNoSpace), errors.Is(err, runtime.ErrInvalid), errors.Is(err, runtime.ErrNotFound):
+		return err
+	case ctx.Err() == nil && connection.IsDiskFull(err):
+		s.cfg.Log.Warn("an image can't be unpacked, because the disk is full", "image", image.Name, "error", err)
+		return fmt.Errorf("%w: the disk of the images is full; remove some (berth image rm IMAGE)", runtime.ErrNoSpace)
+	case ctx.Err() != nil, connection.IsUnavailable(err):
+		return s.client.WrapError(err, "unpack image %s", image.Name)
+	}
+	return fmt.Errorf("%w: its layers can't be unpacked: %w", runtime.ErrInvalid, err)
+}
+
+// unpackTimeout limits the unpacking of an image, for which other imports wait. The space limits aren't enough: a small
+// archive can decompress to terabytes that take no disk space.
+const unpackTimeout = 30 * time.Minute
+
+// watchUnpacking is space.watch with a time limit.
+func (s *Store) watchUnpacking(ctx context.Context, space *diskSpace) (watched context.Context, stop func()) {
+	ctx, cancel := context.WithTimeoutCause(ctx, s.UnpackTimeout, newUnpackTimeoutError(s.UnpackTimeout))
+	watched, stopWatch := space.watch(ctx)
+	return watched, func() {
+		stopWatch()
+		cancel()
+	}
+}
+
+func newUnpackTimeoutError(limit time.Duration) error {
+	return fmt.Errorf("%w: its layers can't be unpacked within %s", runtime.ErrInvalid, words.Duration(limit))
 }

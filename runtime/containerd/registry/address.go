@@ -3,34 +3,52 @@ package registry
 import (
 	"errors"
 	"net"
-	"net/netip"
-	"slices"
+	"net/url"
+	"path"
+	"strings"
 
-	"berth/runtime"
+	"github.com/containerd/containerd/v2/core/remotes/docker"
 )
 
-// errForbidden reports that a pull may not connect to an address. The error doesn't contain the address, and users get
-// the same message as for a failed DNS lookup, so that a user can't learn what exists in the networks of this host.
-var errForbidden = errors.New("an address that this pull may not reach")
-
-// isPrivate reports whether an address isn't public, or belongs to a network of this host.
-func isPrivate(ip netip.Addr) bool {
-	ip = runtime.PlainAddress(ip)
-	contains := func(network netip.Prefix) bool { return network.Contains(ip) }
-	return !runtime.IsPublic(ip) || slices.ContainsFunc(hostNetworks(), contains)
+// address is the base URL of a registry or a mirror.
+type address struct {
+	scheme, host, path string
 }
 
-// hostNetworks returns the networks of this host's interfaces.
-func hostNetworks() []netip.Prefix {
-	addresses, err := net.InterfaceAddrs()
-	if err != nil {
-		return []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")} // without the list, no address is known to be public
-	}
-	var networks []netip.Prefix
-	for _, address := range addresses {
-		if network, err := netip.ParsePrefix(address.String()); err == nil {
-			networks = append(networks, network)
+// hostPort returns the host and port of the address, which is the key of several maps in
+// Client.
+func (a address) hostPort() string { return hostPort(a.scheme, a.host) }
+
+func hostPort(scheme, host string) string {
+	host = strings.ToLower(host)
+	if parsed := (&url.URL{Host: host}); parsed.Port() == "" {
+		port := "443"
+		if scheme == "http" {
+			port = "80"
 		}
+		return net.JoinHostPort(parsed.Hostname(), port)
 	}
-	return networks
+	return host
+}
+
+func parseMirror(text string) (address, error) {
+	parsed, err := url.Parse(text)
+	if err != nil || parsed.Scheme != "http" && parsed.Scheme != "https" || parsed.Host == "" || parsed.User != nil || parsed.RawQuery != "" {
+		return address{}, errors.New("each mirror must be a URL without a login, such as https://mirror.lab:5000")
+	}
+	root := path.Clean("/" + parsed.Path)
+	if root != "/v2" && !strings.HasPrefix(root, "/v2/") {
+		root = path.Join(root, "v2")
+	}
+	return address{scheme: parsed.Scheme, host: parsed.Host, path: root}, nil
+}
+
+// ownAddress returns the address of a registry, as opposed to its mirrors. name is the registry's
+// name in references.
+func ownAddress(name string, plain bool) address {
+	host, _ := docker.DefaultHost(name) // never fails
+	if plain {
+		return address{scheme: "http", host: host, path: "/v2"}
+	}
+	return address{scheme: "https", host: host, path: "/v2"}
 }

@@ -5,14 +5,8 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
-	"net/url"
 	"os"
-	"path"
 	"slices"
-	"strings"
-
-	"github.com/containerd/containerd/v2/core/remotes/docker"
 
 	"berth/model/oci"
 	"berth/runtime"
@@ -34,27 +28,6 @@ type Client struct {
 	configured map[string]bool           // host:port of registries, mirrors and proxies; may have any IP address
 	plainHTTP  map[string]bool           // host:port that may be used without TLS
 	roots      map[string]*x509.CertPool // by host:port, for registries with a CAFile
-}
-
-// address is the base URL of a registry or a mirror.
-type address struct {
-	scheme, host, path string
-}
-
-// hostPort returns the host and port of the address, which is the key of several maps in
-// Client.
-func (a address) hostPort() string { return hostPort(a.scheme, a.host) }
-
-func hostPort(scheme, host string) string {
-	host = strings.ToLower(host)
-	if parsed := (&url.URL{Host: host}); parsed.Port() == "" {
-		port := "443"
-		if scheme == "http" {
-			port = "80"
-		}
-		return net.JoinHostPort(parsed.Hostname(), port)
-	}
-	return host
 }
 
 // New checks the configuration and reads the files of certificate authorities.
@@ -120,18 +93,6 @@ func (c *Client) add(registry Config) error {
 	return nil
 }
 
-func parseMirror(text string) (address, error) {
-	parsed, err := url.Parse(text)
-	if err != nil || parsed.Scheme != "http" && parsed.Scheme != "https" || parsed.Host == "" || parsed.User != nil || parsed.RawQuery != "" {
-		return address{}, errors.New("each mirror must be a URL without a login, such as https://mirror.lab:5000")
-	}
-	root := path.Clean("/" + parsed.Path)
-	if root != "/v2" && !strings.HasPrefix(root, "/v2/") {
-		root = path.Join(root, "v2")
-	}
-	return address{scheme: parsed.Scheme, host: parsed.Host, path: root}, nil
-}
-
 func readRoots(file string) (*x509.CertPool, error) {
 	content, err := os.ReadFile(file) // #nosec G304 -- the operator names it
 	if err != nil {
@@ -145,16 +106,6 @@ func readRoots(file string) (*x509.CertPool, error) {
 		return nil, fmt.Errorf("its ca_file %s holds no certificate in PEM form", file)
 	}
 	return roots, nil
-}
-
-// ownAddress returns the address of a registry, as opposed to its mirrors. name is the registry's
-// name in references.
-func ownAddress(name string, plain bool) address {
-	host, _ := docker.DefaultHost(name) // never fails
-	if plain {
-		return address{scheme: "http", host: host, path: "/v2"}
-	}
-	return address{scheme: "https", host: host, path: "/v2"}
 }
 
 // addresses returns the addresses of the mirrors of a registry and, last, of the registry itself.

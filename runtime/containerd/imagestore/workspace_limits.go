@@ -1,17 +1,14 @@
 package imagestore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/images"
-	"github.com/containerd/containerd/v2/core/snapshots"
 	"github.com/opencontainers/image-spec/identity"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
@@ -30,135 +27,6 @@ const (
 	maxWorkspaceImages    = 200 // of one workspace
 	maxAllWorkspaceImages = 400 // of all workspaces together
 )
-
-// maxWorkspaceImports is how many archives are received at a time, at most one for each oci.Scope.
-const maxWorkspaceImports = 8
-
-// Images of workspaces leave 1/workspaceKeepFree of a disk and of its inodes free, so that members with many
-// workspaces can't stop the pulls of other users.
-const workspaceKeepFree = 10
-
-// importForWorkspace imports images with the scope of a workspace. A member of the workspace may send the archive
-// slowly, so the import takes importSlot only for the unpacking.
-func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, workspace string,
-	needed []string) ([]runtime.Image, error) {
-	scope, _ := oci.CutScope(name)
-	unlock, err := s.importLocks.Lock(ctx, scope)
-	if err != nil {
-		return nil, fmt.Errorf("wait for the end of another import: %w", err)
-	}
-	defer unlock()
-	leave, err := acquireSlot(ctx, s.workspaceSlots)
-	if err != nil {
-		return nil, err
-	}
-	defer leave()
-	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration,
-		fmt.Errorf("%w: the import has taken longer than %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
-	defer cancel()
-	left, full, err := s.importSpaceLeft(ctx, scope, nil)
-	if err != nil {
-		return nil, err
-	}
-	space, err := s.newWorkspaceDiskSpace(ctx)
-	if err != nil {
-		return nil, err
-	}
-	space.unpacked = func() snapshots.Usage { return snapshots.Usage{} } // this phase unpacks nothing
-	ctx, release, err := s.CreateLease(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
-	found, err := s.readArchive(ctx, stream, name, func(size int64) error {
-		if left -= size; left < 0 {
-			return full
-		}
-		return space.reserve(size)
-	})
-	if err != nil {
-		return nil, cmp.Or(context.Cause(ctx), err)
-	}
-	return s.unpackForWorkspace(ctx, found, scope, workspace, needed)
-}
-
-// newWorkspaceDiskSpace returns the limits of newDiskSpace, with more space that must stay free.
-func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
-	space, err := s.newDiskSpace(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for i := range space.disks {
-		disk := &space.disks[i]
-		disk.keepFree = max(disk.keepFree, disk.size/workspaceKeepFree)
-		disk.keepInodes = max(disk.keepInodes, disk.allInodes/workspaceKeepFree)
-	}
-	return space, space.check(0)
-}
-
-// unpackForWorkspace unpacks and names images whose blobs are stored. Only one import does so at a time, so
-// the limits hold for all imports of the workspace together.
-func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, scope, workspace string,
-	needed []string) ([]runtime.Image, error) {
-	leave, err := acquireSlot(ctx, s.importSlot)
-	if err != nil {
-		return nil, err
-	}
-	defer leave()
-	kept, total, err := s.findKept(ctx, found, needed)
-	if err != nil {
-		return nil, err
-	}
-	left, full, err := s.importSpaceLeft(ctx, scope, slices.Concat(found, kept))
-	if err != nil {
-		return nil, err
-	} else if len(kept) > 0 {
-		full = fmt.Errorf("%w. The old version of the image counts too, until its jobs have ended and its instances are deleted", full)
-	}
-	space, err := s.newWorkspaceDiskSpace(ctx)
-	if err != nil {
-		return nil, err
-	}
-	space.max = min(space.max, left)
-	watched, stop := s.watchUnpacking(ctx, space)
-	defer stop()
-	result, err := s.completeImages(watched, found)
-	if err != nil {
-		return nil, limitOrError(ctx, watched, err)
-	}
-	for i, image := range found {
-		need, err := s.spaceOf(ctx, image)
-		if err != nil {
-			return nil, s.client.WrapError(err, "size of image %s", image.Name)
-		}
-		if total += need; total > left {
-			return nil, full
-		}
-		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
-	}
-	if err := s.makeWorkspaceSpace(ctx, workspace, slices.Concat(found, kept), total); err != nil {
-		return nil, err
-	}
-	if err := s.nameImages(ctx, found); err != nil {
-		return nil, err
-	}
-	return result, nil
-}
-
-// findKept returns the images with needed digests that new images will replace, and their space in bytes.
-func (s *Store) findKept(ctx context.Context, found []images.Image, needed []string) (kept []images.Image, total int64, err error) {
-	for _, image := range found {
-		old, err := s.findReplaced(ctx, image)
-		if err != nil {
-			return nil, 0, s.client.WrapError(err, "look up image %s", image.Name)
-		}
-		if old.Name != "" && slices.Contains(needed, old.Target.Digest.String()) {
-			need, _ := strconv.ParseInt(old.Labels[labelSpace], 10, 64)
-			kept, total = append(kept, old), total+need
-		}
-	}
-	return kept, total, nil
-}
 
 // bytesPerFile is how many bytes of a workspace's space each file needs at least, because disks have a limited
 // number of inodes: ext4 has one for 16 KiB.

@@ -2,6 +2,13 @@ package diagnose
 
 import "golang.org/x/sys/unix"
 
+// Exit codes for a command that can't be started.
+const (
+	ExitCannotRun = 126
+	ExitNotFound  = 127
+	exitOfRunc    = 255
+)
+
 // ShellCode returns the exit code that a shell shows for a process.
 func ShellCode(status unix.WaitStatus) int {
 	if status.Signaled() {

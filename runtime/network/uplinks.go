@@ -52,18 +52,6 @@ func uplinks() ([]string, error) {
 	return names, nil
 }
 
-// connectionRate returns how many connections a container may open per second. A closed connection stays in the
-// connection tracking table for two minutes. At the returned rate, the closed connections of one container fill at most
-// a quarter of the table.
-func connectionRate() int {
-	const usual, closedSeconds = 500, 120
-	size := sysctlAtLeast("net/netfilter/nf_conntrack_max", 0)
-	if size == 0 {
-		return usual // the sysctl is missing until the first firewall rule loads conntrack
-	}
-	return max(size/4/closedSeconds, 1)
-}
-
 // allRoutes returns the routes of all tables. A change of the routes interrupts the netlink dump; then allRoutes tries
 // again.
 func allRoutes() (routes []netlink.Route, err error) {

@@ -1,0 +1,81 @@
+package runtime
+
+import "time"
+
+// Container describes an existing container.
+type Container struct {
+	ID         string
+	Image      string
+	Labels     map[string]string
+	State      State
+	Pid        int    // 0 without a process
+	CgroupPath string // as in Created
+	StopSignal int    // makes PID 1 end the container: SIGTERM, or the STOPSIGNAL of an image with its own init
+	CreatedAt  time.Time
+	StartedAt  time.Time // start of the process; zero if there is none or the time is unknown
+	Exit       Exit      // valid in StateExited
+}
+
+// State is the state of a container.
+type State string
+
+// The states of a container.
+const (
+	// StateCreated: never started, or without a task after a crash.
+	StateCreated State = "created"
+	// StateRunning: the process is alive.
+	StateRunning State = "running"
+	// StateExited: the process has ended. Container.Exit has the exit code if it is known.
+	StateExited State = "exited"
+)
+
+// Created describes a container that is created but not started.
+type Created struct {
+	CgroupPath string // relative to the mount point of each controller (cgroup v1) or to the root (v2), such as /berth/<id>
+	Pid        int    // PID of the process that waits for Start
+	StopSignal int    // as in Container
+	// RootSetAside reports that changes of an earlier container were set aside.
+	RootSetAside bool
+}
+
+// Process is PID 1 of a started container as seen by the host.
+type Process struct {
+	Pid       int
+	StartedAt time.Time
+}
+
+// Exit describes how a process ended.
+type Exit struct {
+	Known bool // false if nobody observed the end; Code is invalid then
+	Code  int  // 128 + signal when killed
+	OOM   bool // the kernel killed a process of the cgroup because of the memory limit
+	// PidsExceeded reports that the container has tried to start more processes or threads than
+	// Limits.Pids.
+	PidsExceeded bool
+	Disk         DiskShortage // measured when the runtime returns the Exit
+	At           time.Time
+}
+
+// Shortages says which resources a container lacks or has lacked. The zero value means none, or unknown.
+type Shortages struct {
+	OOMKills         int64 // processes that the kernel has killed for lack of memory, since the start
+	RefusedProcesses int64 // processes and threads beyond Limits.Pids that the kernel hasn't started, since the start
+	Disk             DiskShortage
+	IsShmFull        bool
+}
+
+// DiskShortage says why programs can't write to the disk of a container.
+type DiskShortage int
+
+// The shortages of a disk.
+const (
+	DiskHasSpace    DiskShortage = iota
+	DiskFull                     // nearly no bytes are free
+	DiskOutOfInodes              // no further files can be created
+)
+
+// Usage is what the processes of a container use. Zero means unknown.
+type Usage struct {
+	CPU    time.Duration // CPU time of all processes since the start of the container
+	Memory int64         // bytes, without page cache that the kernel can drop
+}

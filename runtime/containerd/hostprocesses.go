@@ -1,0 +1,77 @@
+package containerd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// findContainerd returns the PID of the containerd of a directory, or 0. containerd is a session leader. A child that
+// containerd has just forked has the same command line, but isn't a session leader. A process in a container may also
+// have this command line, but has another PID namespace.
+func findContainerd(dir string) int {
+	for _, pid := range findProcesses("--config", filepath.Join(dir, configName)) {
+		if session, err := unix.Getsid(pid); err == nil && session == pid && sharesPIDNamespace(pid) {
+			return pid
+		}
+	}
+	return 0
+}
+
+func sharesPIDNamespace(pid int) bool {
+	own, ownErr := os.Readlink("/proc/self/ns/pid")
+	other, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", pid))
+	return ownErr == nil && err == nil && own == other
+}
+
+// findProcesses returns the processes whose command line contains the flag with the value.
+func findProcesses(flag, value string) []int {
+	wanted := []byte("\x00" + flag + "\x00" + value + "\x00")
+	var pids []int
+	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	for _, line := range lines {
+		content, err := os.ReadFile(line)
+		if err != nil || !bytes.Contains(content, wanted) {
+			continue
+		}
+		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(line))); err == nil {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+// endProcess sends a signal to a process and waits until the process has ended. A zombie counts as
+// ended.
+func endProcess(ctx context.Context, pid int, signal unix.Signal) error {
+	fd, err := unix.PidfdOpen(pid, 0)
+	if errors.Is(err, unix.ESRCH) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	if err := unix.PidfdSendSignal(fd, signal, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
+		return err
+	}
+	for ctx.Err() == nil {
+		// A pidfd becomes readable when the process has ended. The timeout is short, so that the
+		// end of ctx is noticed.
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int((100 * time.Millisecond).Milliseconds()))
+		if n > 0 {
+			return nil
+		}
+		if err != nil && !errors.Is(err, unix.EINTR) {
+			return err
+		}
+	}
+	return fmt.Errorf("process %d: %w", pid, context.Cause(ctx))
+}

@@ -1,0 +1,93 @@
+package imagestore
+
+import (
+	"context"
+	"strings"
+
+	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/errdefs"
+
+	"berth/model/oci"
+	"berth/runtime"
+	"berth/runtime/containerd/connection"
+)
+
+// nameImages stores the names of imported images, which replace earlier images of the same names. Labels on the
+// documents protect the parts from containerd's garbage collector. The labels are set together with the name, so that
+// DiscardLayers removes none of them.
+func (s *Store) nameImages(ctx context.Context, found []images.Image) error {
+	s.namesMu.Lock()
+	defer s.namesMu.Unlock()
+	for _, image := range found {
+		err := images.Walk(ctx, images.SetChildrenLabels(s.client.ContentStore(), s.storedParts()), image.Target)
+		if err == nil {
+			err = s.keepReplaced(ctx, image)
+		}
+		if err == nil {
+			err = s.putImage(ctx, image)
+		}
+		if err != nil {
+			return s.client.WrapError(err, "store image %s", image.Name)
+		}
+	}
+	return nil
+}
+
+// keepReplaced gives a second name to the imported image that a new image will replace, because runs may wait for the old
+// image. The cluster orders its removal when no instance needs it.
+func (s *Store) keepReplaced(ctx context.Context, next images.Image) error {
+	old, err := s.findReplaced(ctx, next)
+	if old.Name == "" {
+		return err
+	}
+	return s.putImage(ctx, old)
+}
+
+// findReplaced returns the imported image that a new image will replace, under its oci.ReplacedName; no name: there is none.
+func (s *Store) findReplaced(ctx context.Context, next images.Image) (images.Image, error) {
+	old, err := s.client.ImageService().Get(ctx, next.Name)
+	if err != nil || old.Labels[labelPulled] != "" || old.Target.Digest == next.Target.Digest {
+		return images.Image{}, connection.IgnoreNotFound(err)
+	}
+	old.Name = oci.ReplacedName(old.Name, old.Target.Digest.String())
+	return old, nil
+}
+
+func (s *Store) putImage(ctx context.Context, image images.Image) error {
+	service := s.client.ImageService()
+	_, err := service.Create(ctx, image)
+	if errdefs.IsAlreadyExists(connection.Native(err)) {
+		_, err = service.Update(ctx, image, "target", "labels") // an import removes labelPulled
+	}
+	return err
+}
+
+// namePulledImage stores the name of a pulled image. An image that was imported under the name stays, because a pull
+// must not replace the image that other users run. The pulled image then gets a name with its digest; berth finds the
+// image for a container by the digest.
+func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime.Image, error) {
+	p.namesMu.Lock()
+	defer p.namesMu.Unlock()
+	old, err := p.client.ImageService().Get(ctx, image.Name)
+	wasImported := err == nil && old.Labels[labelPulled] == ""
+	switch {
+	case connection.IgnoreNotFound(err) != nil:
+		return runtime.Image{}, err
+	case wasImported && old.Target.Digest == image.Target.Digest:
+		return p.describeImage(ctx, old)
+	case wasImported:
+		_, name := oci.CutScope(image.Name)
+		reference, err := oci.ParseReference(name)
+		if err != nil {
+			return runtime.Image{}, err
+		}
+		if reference, err = reference.WithDigest(image.Target.Digest.String()); err != nil {
+			return runtime.Image{}, err
+		}
+		image.Name = strings.TrimSuffix(image.Name, name) + reference.String()
+	}
+	if err := p.putImage(ctx, image); err != nil {
+		return runtime.Image{}, err
+	}
+	return p.describeImage(ctx, image)
+}

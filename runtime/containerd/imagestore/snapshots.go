@@ -1,0 +1,64 @@
+package imagestore
+
+import (
+	"context"
+	"errors"
+
+	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/mount"
+	"github.com/containerd/containerd/v2/core/snapshots"
+
+	"berth/runtime"
+	"berth/runtime/containerd/connection"
+)
+
+// CreateSnapshot calls create, which must create a snapshot on top of the image's layers. parent is the key of their
+// snapshot. If the layers aren't unpacked, because another program has stored the image, CreateSnapshot unpacks them
+// first. If the layers are missing too, the error is ErrNotFound, and the record of a pulled image is deleted, so that
+// the next pull fetches the layers.
+func (s *Store) CreateSnapshot(ctx context.Context, image images.Image, parent string, create func() ([]mount.Mount, error)) ([]mount.Mount, error) {
+	mounts, err := create()
+	if !connection.IsNotFound(err) {
+		return mounts, err
+	}
+	err = s.unpackWithLimits(ctx, image)
+	if errors.Is(err, runtime.ErrNotFound) && image.Labels[labelPulled] != "" {
+		return nil, errors.Join(err, s.client.ImageService().Delete(ctx, image.Name))
+	}
+	if err == nil {
+		err = s.checkLayerSize(ctx, parent) // earlier attempts may have unpacked some layers
+	}
+	if err != nil {
+		_ = s.client.SnapshotService(Snapshotter).Remove(ctx, parent) // so that the next use checks again; fails if the layer wasn't unpacked
+		return nil, err
+	}
+	return create()
+}
+
+// checkLayerSize returns an error if a snapshot and its parents are larger than an image may be.
+func (s *Store) checkLayerSize(ctx context.Context, key string) error {
+	sum, err := s.layerUsage(ctx, key)
+	if err != nil {
+		return err
+	}
+	space := diskSpace{max: s.policy.Load().MaxImport}
+	return space.checkUnpacked(sum.Size, sum.Inodes)
+}
+
+// layerUsage returns the size of a snapshot and its parents.
+func (s *Store) layerUsage(ctx context.Context, key string) (sum snapshots.Usage, err error) {
+	service := s.client.SnapshotService(Snapshotter)
+	for key != "" {
+		usage, err := service.Usage(ctx, key)
+		if err != nil {
+			return sum, err
+		}
+		sum.Add(usage)
+		info, err := service.Stat(ctx, key)
+		if err != nil {
+			return sum, err
+		}
+		key = info.Parent
+	}
+	return sum, nil
+}

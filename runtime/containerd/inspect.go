@@ -1,0 +1,130 @@
+package containerd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	tasks "github.com/containerd/containerd/api/services/tasks/v1"
+	tasktypes "github.com/containerd/containerd/api/types/task"
+	"github.com/containerd/containerd/v2/core/containers"
+	"golang.org/x/sys/unix"
+
+	"berth/runtime"
+	"berth/runtime/containerd/connection"
+)
+
+// Inspect implements runtime.Runtime.
+func (r *Runtime) Inspect(ctx context.Context, id string) (runtime.Container, error) {
+	record, process, err := r.getContainer(ctx, id)
+	if err != nil {
+		return runtime.Container{}, r.client.WrapError(err, "container %s", id)
+	}
+	return r.describeContainer(record, process), nil
+}
+
+// getContainer returns the record of a container and the process of its task. The process is nil if there is no task.
+func (r *Runtime) getContainer(ctx context.Context, id string) (containers.Container, *tasktypes.Process, error) {
+	record, err := r.client.ContainerService().Get(ctx, id)
+	if err != nil {
+		return record, nil, err
+	}
+	response, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: id})
+	return record, response.GetProcess(), connection.IgnoreNotFound(err)
+}
+
+// List implements runtime.Runtime.
+func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
+	mapped, err := os.ReadDir(r.cfg.disksDir())
+	if ignoreNotExist(err) != nil {
+		return nil, fmt.Errorf("list the mounted disks of containers: %w", err)
+	}
+	// The tasks are listed after the records. In the opposite order, a container that is created
+	// between the two calls would look like a container whose task is gone.
+	records, err := r.client.ContainerService().List(ctx)
+	if err != nil {
+		return nil, r.client.WrapError(err, "list containers")
+	}
+	r.unmapUnused(mapped, records)
+	response, err := r.client.TaskService().List(ctx, &tasks.ListTasksRequest{})
+	if err != nil {
+		return nil, r.client.WrapError(err, "list tasks")
+	}
+	processes := make(map[string]*tasktypes.Process, len(response.Tasks))
+	for _, process := range response.Tasks {
+		processes[process.ID] = process
+	}
+	list := make([]runtime.Container, len(records))
+	for i, record := range records {
+		list[i] = r.describeContainer(record, processes[record.ID])
+	}
+	return list, nil
+}
+
+// describeContainer combines the record of a container with the process of its task; process is nil
+// if there is no task. Without a task, the cgroup decides: a started container with live processes
+// is still running.
+func (r *Runtime) describeContainer(record containers.Container, process *tasktypes.Process) runtime.Container {
+	path := r.recordedCgroupPath(record)
+	startedAt, _ := time.Parse(time.RFC3339Nano, record.Labels[startedLabel]) // zero before the start
+	c := runtime.Container{
+		ID:         record.ID,
+		Image:      record.Image,
+		Labels:     map[string]string{},
+		CgroupPath: path,
+		CreatedAt:  record.CreatedAt,
+		StartedAt:  startedAt,
+		StopSignal: recordedStopSignal(record),
+	}
+	for key, value := range record.Labels {
+		if !slices.Contains([]string{startedLabel, idLabel, stopSignalLabel, diskLabel, cpuLabel, coresLabel, sharesLabel}, key) {
+			c.Labels[key] = value
+		}
+	}
+	switch process.GetStatus() {
+	case tasktypes.Status_CREATED:
+		c.State, c.Pid = runtime.StateCreated, int(process.Pid)
+		if hasExecuted(process.Pid) {
+			c.State = runtime.StateRunning
+		}
+	case tasktypes.Status_RUNNING, tasktypes.Status_PAUSED, tasktypes.Status_PAUSING:
+		c.State, c.Pid = runtime.StateRunning, int(process.Pid)
+	case tasktypes.Status_STOPPED:
+		c.State = runtime.StateExited
+		c.Exit = r.describeExit(record.ID, path, process.ExitStatus, process.ExitedAt.AsTime())
+	default:
+		switch _, started := record.Labels[startedLabel]; {
+		case started && len(r.cgroups.Processes(path)) > 0:
+			c.State = runtime.StateRunning
+		case started:
+			c.State = runtime.StateExited
+		default:
+			c.State = runtime.StateCreated
+		}
+	}
+	return c
+}
+
+// hasExecuted reports whether a process has executed a program since its fork. The waiting process of a created
+// container hasn't. If containerd is killed during a start, the shim can miss that runc has started the program.
+func hasExecuted(pid uint32) bool {
+	const forkedWithoutExec = 0x40 // PF_FORKNOEXEC, in the ninth field
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // from the third field on
+	if len(fields) < 7 {
+		return false // the process is gone, which the shim reports next
+	}
+	flags, err := strconv.ParseUint(string(fields[6]), 10, 64)
+	return err == nil && flags&forkedWithoutExec == 0
+}
+
+// recordedStopSignal returns the signal of stopSignalLabel, or SIGTERM.
+func recordedStopSignal(record containers.Container) int {
+	stop, _ := strconv.Atoi(record.Labels[stopSignalLabel])
+	return cmp.Or(stop, int(unix.SIGTERM))
+}

@@ -1,0 +1,77 @@
+package containerd
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+)
+
+// The private directories below RunDir: for CDI specs, for the pipes of Exec, and for the mounts of disks.
+func (c Config) cdiDir() string   { return filepath.Join(c.RunDir, "cdi") }
+func (c Config) execDir() string  { return filepath.Join(c.RunDir, "exec") }
+func (c Config) disksDir() string { return filepath.Join(c.RunDir, "disks") }
+
+func (c Config) coresDir() string { return filepath.Join(c.RunDir, "cores") }
+
+// imagesDir returns the directory for the mounts of readFiles and mountShares.
+func (c Config) imagesDir() string { return filepath.Join(c.RunDir, "images") }
+
+// removeStaleMounts removes the mounts of readFiles and mountShares that a killed berthd has left. Such a
+// mount would keep the disk of a container in use.
+func (c Config) removeStaleMounts() error {
+	if err := unmountBelow(c.imagesDir()); err != nil {
+		return err
+	}
+	stale, err := filepath.Glob(filepath.Join(c.imagesDir(), "*"))
+	for _, dir := range stale {
+		err = errors.Join(err, os.Remove(dir))
+	}
+	return err
+}
+
+// ClearRunDirs removes the mounts and files that a Runtime keeps for its containers below Config.RunDir. No Runtime
+// may use the directory any more.
+func ClearRunDirs(runDir string) error {
+	cfg := Config{RunDir: runDir}
+	var errs []error
+	for _, dir := range []string{cfg.imagesDir(), cfg.disksDir()} {
+		entries, err := os.ReadDir(dir)
+		errs = append(errs, ignoreNotExist(err))
+		for _, entry := range entries {
+			errs = append(errs, removeMount(filepath.Join(dir, entry.Name())))
+		}
+	}
+	return errors.Join(append(errs, os.RemoveAll(cfg.coresDir()), os.RemoveAll(cfg.execDir()), os.RemoveAll(cfg.cdiDir()))...)
+}
+
+// removeMount unmounts a directory and deletes the empty directory. A missing mount or directory is not an error.
+func removeMount(path string) error {
+	err := unix.Unmount(path, unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)
+	if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
+		return fmt.Errorf("unmount %s: %w", path, err)
+	}
+	// RemoveAll could delete the mounted files.
+	if err := unix.Rmdir(path); err != nil && !errors.Is(err, unix.ENOENT) {
+		return fmt.Errorf("remove %s: %w", path, err)
+	}
+	return nil
+}
+
+func unmountBelow(dir string) error {
+	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
+	if err != nil {
+		return err
+	}
+	var failures []error
+	for _, mount := range slices.Backward(mounts) {
+		if err := unix.Unmount(mount.Mountpoint, unix.UMOUNT_NOFOLLOW); err != nil && !errors.Is(err, unix.EINVAL) {
+			failures = append(failures, fmt.Errorf("unmount %s: %w", mount.Mountpoint, err))
+		}
+	}
+	return errors.Join(failures...)
+}

@@ -1,0 +1,47 @@
+package network
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"berth/runtime"
+)
+
+// freeAddress returns an unused address, searching from the last assigned address, so that late
+// packets for the previous owner of an address reach nobody. Other networks inside the subnet are left out.
+func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork) (netip.Addr, error) {
+	used := map[netip.Addr]bool{}
+	last := n.lastAddress
+	for _, r := range records {
+		used[r.Address] = true
+		if !n.lastAddress.IsValid() && n.subnet.Contains(r.Address) && (!last.IsValid() || last.Less(r.Address)) {
+			last = r.Address
+		}
+	}
+	first := n.gateway.Next()
+	start := first
+	if last.IsValid() && n.isUsable(last.Next()) {
+		start = last.Next()
+	}
+	for address := start; ; {
+		isForeign := slices.ContainsFunc(overlaps, func(u usedNetwork) bool { return u.prefix.Bits() > n.subnet.Bits() && u.prefix.Contains(address) })
+		if !used[address] && !isForeign {
+			n.lastAddress = address
+			return address, nil
+		}
+		if address = address.Next(); !n.isUsable(address) {
+			address = first
+		}
+		if address == start {
+			return netip.Addr{}, fmt.Errorf("all %d addresses of %s are in use; a larger network.subnet has more: %w",
+				len(used), n.subnet, runtime.ErrNoAddress)
+		}
+	}
+}
+
+// isUsable reports whether the address may be assigned to a container: not the address of the
+// network, of the host or the broadcast address (the last one).
+func (n *Networks) isUsable(address netip.Addr) bool {
+	return n.subnet.Contains(address.Next()) && n.gateway.Less(address)
+}

@@ -1,0 +1,59 @@
+package network
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+)
+
+// Clear removes everything that this package has created on the host: attachments, rules,
+// bridges and directories. Call Clear when berth is removed from the host.
+func (n *Networks) Clear(ctx context.Context) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err := n.removeBridges(ctx); err != nil {
+		return err
+	}
+	ids, err := n.knownIDs()
+	if err != nil {
+		return err
+	}
+	for _, id := range ids {
+		if err := n.remove(ctx, id, nil); err != nil { // without records, remove sets no rules
+			return fmt.Errorf("network %s: %w", id, err)
+		}
+	}
+	return errors.Join(os.RemoveAll(n.dir), os.RemoveAll(n.subnetFile()),
+		os.RemoveAll(filepath.Join(n.runDir, "netns")), os.RemoveAll(filepath.Join(n.runDir, "sys")))
+}
+
+// removeBridges removes the bridges of this Config.Dir with their ports and rules, also a bridge of an earlier
+// configuration. If the configured bridge belongs to another berth, the bridge and its rules stay.
+func (n *Networks) removeBridges(ctx context.Context) error {
+	links, err := listLinks()
+	if err != nil {
+		return err
+	}
+	var errs []error
+	if !slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Name == n.bridge }) {
+		errs = append(errs, n.firewall.removeRules(ctx))
+	}
+	for _, bridge := range links {
+		name := bridge.Attrs().Name
+		if n.checkOwner(bridge) != nil || name != n.bridge && bridge.Attrs().Alias == "" {
+			continue
+		}
+		for _, port := range links {
+			if port.Attrs().MasterIndex == bridge.Attrs().Index && port.Type() == "veth" {
+				errs = append(errs, removeLink(port.Attrs().Name))
+			}
+		}
+		errs = append(errs, (&firewall{bridge: name}).removeRules(ctx), removeLink(name))
+	}
+	return errors.Join(errs...)
+}

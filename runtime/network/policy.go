@@ -1,0 +1,58 @@
+package network
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"berth/runtime"
+)
+
+// Policy has the settings that can change while containers run.
+type Policy struct {
+	dns         []netip.Addr
+	deny, allow []netip.Prefix
+}
+
+// DenyList returns the networks that the operator has closed to users.
+func (p Policy) DenyList() runtime.DenyList { return runtime.DenyList{Deny: p.deny, Allow: p.allow} }
+
+// ParsePolicy checks DNS, Deny and Allow of a configuration.
+func ParsePolicy(cfg Config) (p Policy, err error) {
+	for _, server := range cfg.DNS {
+		address, err := netip.ParseAddr(server)
+		if err != nil {
+			return p, fmt.Errorf("network.dns %q: want the address of a DNS server", server)
+		}
+		p.dns = append(p.dns, address)
+	}
+	if p.deny, err = parseNetworks("deny", cfg.Deny); err != nil {
+		return p, err
+	}
+	p.allow, err = parseNetworks("allow", cfg.Allow)
+	return p, err
+}
+
+// SetPolicy replaces the policy. The next call of Attach or Repair changes the firewall for all containers.
+func (n *Networks) SetPolicy(p Policy) { n.policy.Store(&p) }
+
+// parseNetworks parses a list of networks. Networks inside of others are omitted, because an
+// nftables set can't contain overlapping ranges.
+func parseNetworks(key string, texts []string) ([]netip.Prefix, error) {
+	var all []netip.Prefix
+	for _, text := range texts {
+		prefix, err := netip.ParsePrefix(text)
+		if err != nil {
+			return nil, fmt.Errorf("network.%s %q: want a network, such as 192.168.0.0/16", key, text)
+		}
+		all = append(all, prefix.Masked())
+	}
+	slices.SortStableFunc(all, func(a, b netip.Prefix) int { return a.Bits() - b.Bits() }) // widest first
+	var networks []netip.Prefix
+	for _, prefix := range all {
+		if !slices.ContainsFunc(networks, prefix.Overlaps) {
+			networks = append(networks, prefix)
+		}
+	}
+	return networks, nil
+}
