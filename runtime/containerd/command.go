@@ -105,11 +105,11 @@ func addPrelude(p *specs.Process, prelude []string) {
 	}
 }
 
-// allowInit lets berth-helper signal the processes of all users in the container, such as processes that sudo has
+// addInitCapabilities lets berth-helper signal the processes of all users in the container, such as processes that sudo has
 // started, and write to directories of root: links to the libraries of the GPU driver, and the files of a prelude. For
-// that, allowInit adds ambient capabilities if the container's user isn't root. berth-helper doesn't pass them on to the
+// that, addInitCapabilities adds ambient capabilities if the container's user isn't root. berth-helper doesn't pass them on to the
 // container's command.
-func allowInit(p *specs.Process, hasPrelude bool) {
+func addInitCapabilities(p *specs.Process, hasPrelude bool) {
 	isInit := len(p.Args) > 1 && p.Args[0] == runtime.HelperPath && p.Args[1] == "init"
 	if p.User.UID != 0 && (isInit || hasPrelude) {
 		needed := []string{"CAP_KILL", "CAP_DAC_OVERRIDE"}

@@ -71,12 +71,12 @@ func TestFirstProcess(t *testing.T) {
 // of PID 1.
 func TestOnlyInitHasCapabilities(t *testing.T) {
 	p := &specs.Process{Args: []string{runtime.HelperPath, "init"}, User: specs.User{UID: 1000}, Capabilities: &specs.LinuxCapabilities{}}
-	allowInit(p, false)
+	addInitCapabilities(p, false)
 	if !slices.Equal(p.Capabilities.Ambient, []string{"CAP_KILL", "CAP_DAC_OVERRIDE"}) {
 		t.Errorf("PID 1 has %+v", p.Capabilities)
 	}
 	p = &specs.Process{Args: []string{runtime.HelperPath, "sshd"}, User: specs.User{UID: 1000}, Capabilities: &specs.LinuxCapabilities{}}
-	allowInit(p, false)
+	addInitCapabilities(p, false)
 	if len(p.Capabilities.Ambient) > 0 {
 		t.Errorf("an SSH server as PID 1 has %+v, and passes that on to its users", p.Capabilities)
 	}
@@ -99,7 +99,7 @@ func TestLimitsOfCommands(t *testing.T) {
 		}
 	}
 	p := &specs.Process{Args: []string{runtime.HelperPath}, User: specs.User{UID: 1}, Capabilities: &specs.LinuxCapabilities{}}
-	if allowInit(p, false); len(p.Capabilities.Ambient) > 0 {
+	if addInitCapabilities(p, false); len(p.Capabilities.Ambient) > 0 {
 		t.Errorf("a process that isn't the init gets %s", p.Capabilities.Ambient)
 	}
 }

@@ -84,8 +84,8 @@ type Runtime struct {
 
 	socketFilter func() (*socketfilter.Filter, error) // socketfilter.Load, except in tests
 
-	mu      sync.Mutex
-	details map[digest.Digest]*imageDetails
+	detailsMu sync.Mutex
+	details   map[digest.Digest]*imageDetails
 
 	// Close cancels closing by calling stop, and waits for background. background counts the goroutines that may
 	// outlive the call that has started them.
@@ -110,7 +110,7 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 	if err := cfg.removeStaleMounts(); err != nil {
 		return nil, fmt.Errorf("remove the mounts of an earlier berthd: %w", err)
 	}
-	devices, err := openDevices(cfg.cdiDir())
+	devices, err := openCDICache(cfg.cdiDir())
 	if err != nil {
 		return nil, err
 	}

@@ -94,9 +94,9 @@ func offeredCores() cpuset.CPUSet {
 
 func (r *Runtime) coresPath(id string) string { return filepath.Join(r.cfg.coresDir(), id) }
 
-// limitMounts returns the mounts from which programs learn the limits of their container. The root of the cgroup file
+// cgroupInfoMounts returns the mounts from which programs learn the limits of their container. The root of the cgroup file
 // system is the container's own cgroup, because the container has a cgroup namespace.
-func (r *Runtime) limitMounts(spec runtime.Spec) []specs.Mount {
+func (r *Runtime) cgroupInfoMounts(spec runtime.Spec) []specs.Mount {
 	kernelMount := func(kind string) specs.Mount {
 		return specs.Mount{Source: kind, Destination: "/sys/fs/cgroup", Type: kind, Options: []string{"ro", "nosuid", "noexec", "nodev"}}
 	}

@@ -32,7 +32,7 @@ func (r *Runtime) prepareDataDirs(ctx context.Context, mounts []runtime.Mount, l
 		if !m.FromImage || recordedUser(m.Source) == strconv.Itoa(int(user.UID)) {
 			continue
 		}
-		if err := r.readFiles(layers, func(root string) error { return r.prepareDataDir(ctx, root, m, user) }); err != nil {
+		if err := r.withReadOnlyMount(layers, func(root string) error { return r.prepareDataDir(ctx, root, m, user) }); err != nil {
 			return fmt.Errorf("prepare the data directory %s: %w", m.Target, err)
 		}
 	}
@@ -67,7 +67,7 @@ func (r *Runtime) prepareDataDir(ctx context.Context, root string, m runtime.Mou
 		owner = specs.User{UID: stat.Uid, GID: stat.Gid}
 	}
 	if user.UID != 0 || recordedUser(m.Source) != "" {
-		if err := r.handOver(ctx, m.Source, owner); err != nil {
+		if err := r.changeOwner(ctx, m.Source, owner); err != nil {
 			return err
 		}
 	}
@@ -83,8 +83,8 @@ func recordUser(dir, value string) error {
 	return nil
 }
 
-// handOver changes the owner of a directory and of all its files, and makes the directory writable for the owner.
-func (r *Runtime) handOver(ctx context.Context, dir string, owner specs.User) error {
+// changeOwner changes the owner of a directory and of all its files, and makes the directory writable for the owner.
+func (r *Runtime) changeOwner(ctx context.Context, dir string, owner specs.User) error {
 	stored, _ := r.chowns.LoadAndDelete(dir)
 	chown, ok := stored.(*tenantfiles.Chown)
 	if !ok || chown.UID != owner.UID || recordedUser(dir) != changingUser {

@@ -22,7 +22,7 @@ const (
 	deviceFile = "berth-gpu.json"
 )
 
-func openDevices(dir string) (*cdi.Cache, error) {
+func openCDICache(dir string) (*cdi.Cache, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the directory of device specs: %w", err)
 	}

@@ -43,10 +43,10 @@ func (r *Runtime) mapDisk(disk, target string, ids idMapping) error {
 // unmapDisk removes the mount of mapDisk. A missing mount is not an error.
 func (r *Runtime) unmapDisk(id string) error { return removeMount(filepath.Join(r.cfg.disksDir(), id)) }
 
-// unmapUnused removes the mounts of containers that another program has deleted. mapped has the entries of disksDir.
+// unmapUnusedDisks removes the mounts of containers that another program has deleted. mapped has the entries of disksDir.
 // The caller must read mapped before records: in the opposite order, a container that is created in between would look
 // deleted.
-func (r *Runtime) unmapUnused(mapped []os.DirEntry, records []containers.Container) {
+func (r *Runtime) unmapUnusedDisks(mapped []os.DirEntry, records []containers.Container) {
 	for _, entry := range mapped {
 		id := entry.Name()
 		if slices.ContainsFunc(records, func(c containers.Container) bool { return c.ID == id }) {
@@ -58,9 +58,9 @@ func (r *Runtime) unmapUnused(mapped []os.DirEntry, records []containers.Contain
 	}
 }
 
-// sourceOf returns the source path of a mount for the OCI spec. A source below spec.Disk becomes the same path below
+// mountSource returns the source path of a mount for the OCI spec. A source below spec.Disk becomes the same path below
 // diskPath.
-func (r *Runtime) sourceOf(spec runtime.Spec, source string, ids idMapping) string {
+func (r *Runtime) mountSource(spec runtime.Spec, source string, ids idMapping) string {
 	if below, ok := strings.CutPrefix(source, spec.Disk+"/"); ok && spec.Disk != "" {
 		return filepath.Join(r.diskPath(spec, ids), below)
 	}

@@ -64,8 +64,8 @@ func hasDriver(mounts []specs.Mount) bool {
 // addDriverPath puts the directories of the driver's libraries first in LD_LIBRARY_PATH. The result has no
 // empty element, because an empty element means the working directory.
 func addDriverPath(env []string) []string {
-	dirs := gpu.LibraryDirs(func(name string) string { return valueOf(env, name) })
-	for dir := range strings.SplitSeq(valueOf(env, loaderVariable), ":") {
+	dirs := gpu.LibraryDirs(func(name string) string { return envValue(env, name) })
+	for dir := range strings.SplitSeq(envValue(env, loaderVariable), ":") {
 		if dir != "" && !slices.Contains(dirs, dir) {
 			dirs = append(dirs, dir)
 		}
@@ -73,8 +73,8 @@ func addDriverPath(env []string) []string {
 	return mergeEnv(env, []string{loaderVariable + "=" + strings.Join(dirs, ":")})
 }
 
-// valueOf returns the value of an environment variable; empty: the variable isn't set.
-func valueOf(env []string, name string) string {
+// envValue returns the value of an environment variable; empty: the variable isn't set.
+func envValue(env []string, name string) string {
 	for _, variable := range env {
 		if value, ok := strings.CutPrefix(variable, name+"="); ok {
 			return value

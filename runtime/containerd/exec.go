@@ -181,7 +181,7 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 		}
 		err = fmt.Errorf("exec in container %s: %w", e.dir.container, context.Cause(ctx))
 	}
-	e.pipes.discards.Store(true)
+	e.pipes.isDiscarding.Store(true)
 	e.pipes.markEnded()
 	<-drained
 	return 0, err

@@ -45,10 +45,10 @@ type pipes struct {
 	outputs       []*os.File // reading ends
 	outputWriters []*os.File // writing ends; prevent an EOF until the shim has opened its own
 
-	reading  sync.WaitGroup // the goroutines that read the outputs
-	ended    atomic.Bool    // the process has ended
-	heldOpen atomic.Bool    // another process held an output open after the end of the process
-	discards atomic.Bool    // the caller wants no more output
+	reading      sync.WaitGroup // the goroutines that read the outputs
+	ended        atomic.Bool    // the process has ended
+	heldOpen     atomic.Bool    // another process held an output open after the end of the process
+	isDiscarding atomic.Bool    // the caller wants no more output
 }
 
 func newPipes(dir string, terminal, input bool) (_ *pipes, err error) {
@@ -187,7 +187,7 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 			_ = output.SetReadDeadline(now.Add(quietTime))
 		}
 		switch {
-		case !ended || !p.discards.Load():
+		case !ended || !p.isDiscarding.Load():
 		case discardUntil.IsZero():
 			discardUntil = now.Add(quietTime)
 		case now.After(discardUntil):
@@ -195,7 +195,7 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 			return nil
 		}
 		n, err := output.Read(buffer)
-		if n > 0 && !p.discards.Load() {
+		if n > 0 && !p.isDiscarding.Load() {
 			if _, err := w.Write(buffer[:n]); err != nil {
 				return err
 			}

@@ -41,21 +41,21 @@ func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (imag
 		return images.Image{}, nil, fmt.Errorf("image %s has digest %s on this host, but the container needs %s; import that image: %w",
 			reference, digest, wanted, runtime.ErrNotFound)
 	}
-	r.mu.Lock()
+	r.detailsMu.Lock()
 	details := r.details[digest]
-	r.mu.Unlock()
+	r.detailsMu.Unlock()
 	if details != nil {
 		return image, details, nil
 	}
 	if details, err = r.readDetails(ctx, image); err != nil {
 		return images.Image{}, nil, r.client.WrapError(err, "read image %s", reference)
 	}
-	r.mu.Lock()
+	r.detailsMu.Lock()
 	if len(r.details) >= maxDetails {
 		clear(r.details)
 	}
 	r.details[digest] = details
-	r.mu.Unlock()
+	r.detailsMu.Unlock()
 	return image, details, nil
 }
 
@@ -78,7 +78,7 @@ func (r *Runtime) readDetails(ctx context.Context, image images.Image) (*imageDe
 		return nil, err
 	}
 	defer func() { _ = snapshotter.Remove(context.WithoutCancel(ctx), key) }()
-	return details, r.readFiles(layers, func(root string) (err error) {
+	return details, r.withReadOnlyMount(layers, func(root string) (err error) {
 		details.user, details.home, err = readUser(root, details.config.User)
 		details.isUserUnnamed = details.home == "" && details.user.UID != 0
 		if !canWriteTo(root, details.home, details.user) {

@@ -21,14 +21,14 @@ import (
 // maxUserFile limits the size of /etc/passwd and of /etc/group in an image, in bytes.
 const maxUserFile = 1 * mib
 
-// readFiles mounts the files of an image or of a container read-only, calls read with the path of the
+// withReadOnlyMount mounts the files of an image or of a container read-only, calls read with the path of the
 // mount, and unmounts the files.
 //
 // The files aren't trusted. Other users of the host can't reach the mount, because its parent directory is private: the
 // files may contain a setuid-root program. On the mount, devices can't be opened. read must use the package
 // tenantfiles.
-func (r *Runtime) readFiles(layers []mount.Mount, read func(root string) error) (err error) {
-	parent := r.cfg.imagesDir()
+func (r *Runtime) withReadOnlyMount(layers []mount.Mount, read func(root string) error) (err error) {
+	parent := r.cfg.tempMountsDir()
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return err
 	}

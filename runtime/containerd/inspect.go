@@ -50,7 +50,7 @@ func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 	if err != nil {
 		return nil, r.client.WrapError(err, "list containers")
 	}
-	r.unmapUnused(mapped, records)
+	r.unmapUnusedDisks(mapped, records)
 	response, err := r.client.TaskService().List(ctx, &tasks.ListTasksRequest{})
 	if err != nil {
 		return nil, r.client.WrapError(err, "list tasks")

@@ -19,7 +19,7 @@ func TestRootCannotBeMounted(t *testing.T) {
 	if _, _, err := r.mountRoot("a", mount.Mount{Type: "no-such-type", Source: "none"}); err == nil {
 		t.Fatal("an unknown file system was mounted")
 	}
-	if left, err := os.ReadDir(r.cfg.imagesDir()); err != nil || len(left) > 0 {
+	if left, err := os.ReadDir(r.cfg.tempMountsDir()); err != nil || len(left) > 0 {
 		t.Errorf("left: %v, %v", left, err)
 	}
 }

@@ -124,10 +124,10 @@ func TestHostileUserFiles(t *testing.T) {
 	if err := r.RemoveImage(t.Context(), "hostile:1"); err != nil {
 		t.Error(err)
 	}
-	if err := unix.Access(r.cfg.imagesDir(), unix.F_OK); err != nil {
+	if err := unix.Access(r.cfg.tempMountsDir(), unix.F_OK); err != nil {
 		t.Error(err)
 	}
-	if left, _ := filepath.Glob(filepath.Join(r.cfg.imagesDir(), "*")); len(left) > 0 {
+	if left, _ := filepath.Glob(filepath.Join(r.cfg.tempMountsDir(), "*")); len(left) > 0 {
 		t.Errorf("left mounted: %q", left)
 	}
 }

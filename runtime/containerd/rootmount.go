@@ -18,7 +18,7 @@ import (
 // The files aren't trusted. Other users of the host can't reach the mount, because its parent directory is
 // private. Until allowPrograms, devices can't be opened on the mount, and no programs can run.
 func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ func(), err error) {
-	root, layers := filepath.Join(r.cfg.imagesDir(), "root-"+container), filepath.Join(r.cfg.imagesDir(), "layers-"+container)
+	root, layers := filepath.Join(r.cfg.tempMountsDir(), "root-"+container), filepath.Join(r.cfg.tempMountsDir(), "layers-"+container)
 	// Errors ignored: at the next start of berthd, removeStaleMounts unmounts the files.
 	unmount := func() { _, _ = removeMount(root), removeMount(layers) }
 	defer func() {

@@ -18,16 +18,16 @@ func (c Config) disksDir() string { return filepath.Join(c.RunDir, "disks") }
 
 func (c Config) coresDir() string { return filepath.Join(c.RunDir, "cores") }
 
-// imagesDir returns the directory for the mounts of readFiles and mountShares.
-func (c Config) imagesDir() string { return filepath.Join(c.RunDir, "images") }
+// tempMountsDir returns the directory for the mounts of withReadOnlyMount and mountShares.
+func (c Config) tempMountsDir() string { return filepath.Join(c.RunDir, "images") }
 
-// removeStaleMounts removes the mounts of readFiles and mountShares that a killed berthd has left. Such a
+// removeStaleMounts removes the mounts of withReadOnlyMount and mountShares that a killed berthd has left. Such a
 // mount would keep the disk of a container in use.
 func (c Config) removeStaleMounts() error {
-	if err := unmountBelow(c.imagesDir()); err != nil {
+	if err := unmountBelow(c.tempMountsDir()); err != nil {
 		return err
 	}
-	stale, err := filepath.Glob(filepath.Join(c.imagesDir(), "*"))
+	stale, err := filepath.Glob(filepath.Join(c.tempMountsDir(), "*"))
 	for _, dir := range stale {
 		err = errors.Join(err, os.Remove(dir))
 	}
@@ -39,7 +39,7 @@ func (c Config) removeStaleMounts() error {
 func ClearRunDirs(runDir string) error {
 	cfg := Config{RunDir: runDir}
 	var errs []error
-	for _, dir := range []string{cfg.imagesDir(), cfg.disksDir()} {
+	for _, dir := range []string{cfg.tempMountsDir(), cfg.disksDir()} {
 		entries, err := os.ReadDir(dir)
 		errs = append(errs, ignoreNotExist(err))
 		for _, entry := range entries {

@@ -109,7 +109,7 @@ func (r *Runtime) filterSockets(record containers.Container) error {
 // sharePath returns the path at which runc finds a share while it creates a container. i is the index of
 // the mount in the spec.
 func (r *Runtime) sharePath(container string, i int) string {
-	return filepath.Join(r.cfg.imagesDir(), "share-"+container+"-"+strconv.Itoa(i))
+	return filepath.Join(r.cfg.tempMountsDir(), "share-"+container+"-"+strconv.Itoa(i))
 }
 
 // mountShares mounts the shares of a container at sharePath. The caller must call the returned function,

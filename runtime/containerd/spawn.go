@@ -126,7 +126,7 @@ func startService(ctx context.Context, cfg SpawnConfig, binary, address string, 
 	command, log := []string{"systemctl", "enable", "--now", cfg.Unit}, "journalctl -u "+cfg.Unit
 	if cfg.Unit == "" {
 		log = filepath.Join(filepath.Dir(address), logName)
-		command = newUnit(binary, log)
+		command = transientUnitCommand(binary, log)
 	}
 	out, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput() // #nosec G204 -- programs of systemd
 	if err == nil {
@@ -139,12 +139,12 @@ func startService(ctx context.Context, cfg SpawnConfig, binary, address string, 
 	return nil
 }
 
-// newUnit returns the command that starts containerd in a new unit with the settings of packageUnit. The unit is
+// transientUnitCommand returns the command that starts containerd in a new unit with the settings of packageUnit. The unit is
 // transient and has a new name each time, because the shims of an earlier containerd still run in the earlier unit.
-func newUnit(binary, log string) []string {
+func transientUnitCommand(binary, log string) []string {
 	dir := filepath.Dir(log)
 	command := []string{"systemd-run", "--quiet", "--collect", "--service-type=notify", "--description=containerd of berth in " + dir,
-		"--setenv=" + programPath(binary), "--setenv=" + threadLimit()}
+		"--setenv=" + pathVariable(binary), "--setenv=" + maxProcsVariable()}
 	for _, property := range []string{
 		"KillMode=process", "Delegate=yes", "OOMScoreAdjust=-999", "LimitNOFILE=1048576", "LimitNPROC=infinity", "LimitCORE=infinity",
 		"TasksMax=infinity", "StandardOutput=append:" + log, "StandardError=append:" + log,
@@ -154,16 +154,16 @@ func newUnit(binary, log string) []string {
 	return append(command, binary, "--config", filepath.Join(dir, configName))
 }
 
-// programPath returns the variable PATH for containerd. The shim and runc are in the directory of
+// pathVariable returns the variable PATH for containerd. The shim and runc are in the directory of
 // containerd.
-func programPath(binary string) string {
+func pathVariable(binary string) string {
 	return "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")
 }
 
-// threadLimit returns a raised GOMAXPROCS variable for containerd. By default, Go runs one thread for each processor.
+// maxProcsVariable returns a raised GOMAXPROCS variable for containerd. By default, Go runs one thread for each processor.
 // While all of these threads unpack layers, containerd is several times slower to receive other layers and to answer
 // calls.
-func threadLimit() string {
+func maxProcsVariable() string {
 	return fmt.Sprintf("GOMAXPROCS=%d", goruntime.NumCPU()+imagestore.MaxParallelUnpacks)
 }
 
@@ -214,7 +214,7 @@ func writeConfig(dir string) error {
 		return err
 	}
 	return errors.Join(
-		os.WriteFile(filepath.Join(dir, environmentName), []byte(threadLimit()+"\n"), 0o600),
+		os.WriteFile(filepath.Join(dir, environmentName), []byte(maxProcsVariable()+"\n"), 0o600),
 		os.WriteFile(filepath.Join(dir, configName), []byte(text.String()), 0o600))
 }
 
@@ -232,7 +232,7 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 	defer log.Close()
 	cmd := exec.Command(binary, "--config", filepath.Join(dir, configName))
 	cmd.Dir = "/"
-	cmd.Env = append(slices.DeleteFunc(os.Environ(), isFromServiceManager), programPath(binary), threadLimit())
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), isFromServiceManager), pathVariable(binary), maxProcsVariable())
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	// Under nohup, berthd ignores SIGHUP. containerd and the programs in containers would inherit that, and would

@@ -94,7 +94,7 @@ func TestUnbufferedPython(t *testing.T) {
 	} {
 		image := &imageDetails{}
 		image.config.Env = test.image
-		if got := valueOf(environment(image, runtime.Spec{Env: test.user}), "PYTHONUNBUFFERED"); got != test.want {
+		if got := envValue(environment(image, runtime.Spec{Env: test.user}), "PYTHONUNBUFFERED"); got != test.want {
 			t.Errorf("%+v: %q", test, got)
 		}
 	}

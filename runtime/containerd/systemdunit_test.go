@@ -13,7 +13,7 @@ func TestNewUnit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	command := newUnit("/usr/lib/berth/containerd", "/srv/berth/containerd/"+logName)
+	command := transientUnitCommand("/usr/lib/berth/containerd", "/srv/berth/containerd/"+logName)
 	settings := 0
 	for line := range strings.Lines(string(raw)) {
 		line = strings.TrimSpace(line)

@@ -21,9 +21,9 @@ const (
 	minVersion = "v2.0.0"
 	// runcVersionKey is the annotation in the output of "runc features".
 	runcVersionKey = "org.opencontainers.runc.version"
-	// runcInterval is how long the version of runc is cached. Reading the version starts two
+	// runcCacheTime is how long the version of runc is cached. Reading the version starts two
 	// processes.
-	runcInterval = 10 * time.Minute
+	runcCacheTime = 10 * time.Minute
 )
 
 // runcCache stores the version of the runc that containerd uses.
@@ -61,7 +61,7 @@ func (r *Runtime) Info(ctx context.Context) (runtime.Info, error) {
 func (r *Runtime) runcVersion(ctx context.Context) (string, error) {
 	r.runc.mu.Lock()
 	defer r.runc.mu.Unlock()
-	if r.runc.version != "" && time.Since(r.runc.readAt) < runcInterval {
+	if r.runc.version != "" && time.Since(r.runc.readAt) < runcCacheTime {
 		return r.runc.version, nil
 	}
 	response, err := r.client.IntrospectionService().PluginInfo(ctx, "io.containerd.runtime.v2", "task", &apitypes.RuntimeRequest{RuntimePath: runcRuntime})

@@ -23,7 +23,7 @@ type parser struct {
 	name  []byte // keys that lead to the current value, joined with dots
 
 	badLines, firstBadLine int
-	isCut                  bool // the text ends inside of an object
+	isTruncated            bool // the text ends inside of an object
 }
 
 // parseLines parses a text. After an error, parsing goes on at the next line that begins with a brace.
@@ -36,7 +36,7 @@ func (p *parser) parseLines(text []byte) {
 			continue
 		}
 		if p.at >= len(text) {
-			p.isCut = true
+			p.isTruncated = true
 			return
 		}
 		if p.badLines++; p.badLines == 1 {

@@ -46,7 +46,7 @@ func Read(name string, file io.ReaderAt, size int64, isFinished bool) jobmetrics
 		s.AddProblem(fmt.Sprintf(`line %d of %s isn't valid JSON: write one object such as {"loss": 0.3}, or one object on each line`, p.firstBadLine, name))
 	case p.badLines > 0:
 		s.AddProblem(fmt.Sprintf("line %d of %s isn't a JSON object, and all such lines are left out", p.firstBadLine, name))
-	case p.isCut && isFinished:
+	case p.isTruncated && isFinished:
 		s.AddProblem(name + " ends in the middle of a JSON object, which is left out")
 	}
 	if p.table.isIncomplete {

@@ -21,7 +21,7 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 	}
 	first := n.gateway.Next()
 	start := first
-	if last.IsValid() && n.isUsable(last.Next()) {
+	if last.IsValid() && n.isAssignable(last.Next()) {
 		start = last.Next()
 	}
 	for address := start; ; {
@@ -30,7 +30,7 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 			n.lastAddress = address
 			return address, nil
 		}
-		if address = address.Next(); !n.isUsable(address) {
+		if address = address.Next(); !n.isAssignable(address) {
 			address = first
 		}
 		if address == start {
@@ -40,8 +40,8 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 	}
 }
 
-// isUsable reports whether the address may be assigned to a container: not the address of the
+// isAssignable reports whether the address may be assigned to a container: not the address of the
 // network, of the host or the broadcast address (the last one).
-func (n *Networks) isUsable(address netip.Addr) bool {
+func (n *Networks) isAssignable(address netip.Addr) bool {
 	return n.subnet.Contains(address.Next()) && n.gateway.Less(address)
 }

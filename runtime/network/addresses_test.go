@@ -16,7 +16,7 @@ func TestLimitsOfAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 	for address, want := range map[string]bool{"10.0.0.1": false, "10.0.0.2": true, "10.255.255.254": true, "10.255.255.255": false} {
-		if n.isUsable(netip.MustParseAddr(address)) != want {
+		if n.isAssignable(netip.MustParseAddr(address)) != want {
 			t.Errorf("%s for a container: want %t", address, want)
 		}
 	}

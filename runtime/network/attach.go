@@ -28,7 +28,7 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 	if known && n.isComplete(old) && slices.Equal(old.Spec.Ports, spec.Ports) && old.Spec.Gang.Equal(spec.Gang) &&
 		slices.Equal(old.Spec.RoCEInterfaces, spec.RoCEInterfaces) {
 		old.Spec.Hostname = spec.Hostname
-		return n.attachment(old), n.writeFiles(old)
+		return n.attachment(old), n.writeEtcFiles(old)
 	}
 	if err := errors.Join(checkPorts(ctx, spec, records), n.checkGang(spec, records)); err != nil {
 		return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, err)
@@ -38,7 +38,7 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 		return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, err)
 	}
 	r := record{Spec: spec, Address: old.Address}
-	if !known || !n.isUsable(r.Address) {
+	if !known || !n.isAssignable(r.Address) {
 		if r.Address, err = n.freeAddress(records, overlaps); err != nil {
 			return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, err)
 		}
@@ -66,14 +66,14 @@ func (n *Networks) isComplete(r record) bool {
 		return false
 	}
 	link, err := findLink(n.linkName(r.Spec.ID))
-	if err != nil || link == nil || !isPluggedIn(link, bridge) {
+	if err != nil || link == nil || !isBridgePortUp(link, bridge) {
 		return false
 	}
 	path := n.nsPath(r.Spec.ID)
-	return n.isUsable(r.Address) && isNetNS(path) && hasAddress(path, r.visibleAddress())
+	return n.isAssignable(r.Address) && isNetNS(path) && hasAddress(path, r.visibleAddress())
 }
 
-func isPluggedIn(link, bridge netlink.Link) bool {
+func isBridgePortUp(link, bridge netlink.Link) bool {
 	return link.Attrs().MasterIndex == bridge.Attrs().Index && link.Attrs().Flags&net.FlagUp != 0
 }
 
@@ -94,7 +94,7 @@ func (n *Networks) create(ctx context.Context, r record, records map[string]reco
 	if _, err := n.ensureChains(ctx, records); err != nil {
 		return err
 	}
-	if err := n.writeFiles(r); err != nil {
+	if err := n.writeEtcFiles(r); err != nil {
 		return err
 	}
 	if err := n.applyRules(ctx, records); err != nil {

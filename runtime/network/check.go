@@ -40,13 +40,13 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 		warnings = append(warnings, "one container can fill this host's connection tracking table: "+
 			"the kernel has no nft_connlimit, which is part of the distribution's full kernel")
 	}
-	return append(warnings, foreignDrops(chains, n.bridge)...), nil
+	return append(warnings, findDroppingChains(chains, n.bridge)...), nil
 }
 
-// foreignDrops returns a warning for each nftables chain of another program that drops forwarded packets by default. No
+// findDroppingChains returns a warning for each nftables chain of another program that drops forwarded packets by default. No
 // rule of berth can override such a chain. The FORWARD chain of iptables is not reported, because it jumps to berth's
 // chain.
-func foreignDrops(chains, bridge string) (warnings []string) {
+func findDroppingChains(chains, bridge string) (warnings []string) {
 	table, chain := "", ""
 	for line := range strings.Lines(chains) {
 		line = strings.TrimSpace(line)

@@ -7,9 +7,9 @@ import (
 	"berth/runtime"
 )
 
-// writeFiles writes the files that are mounted at /etc/resolv.conf and /etc/hosts. Existing
+// writeEtcFiles writes the files that are mounted at /etc/resolv.conf and /etc/hosts. Existing
 // files are overwritten in place, because containers may have them mounted.
-func (n *Networks) writeFiles(r record) error {
+func (n *Networks) writeEtcFiles(r record) error {
 	a := n.attachment(r)
 	resolv, _ := n.resolvConf()
 	if err := writeInPlace(a.Hosts, hostsFile(r)); err != nil {

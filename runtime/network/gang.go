@@ -101,7 +101,7 @@ func gangMTU(gang *runtime.GangSpec) int {
 		}
 	}
 	if len(sizes) == 0 {
-		return usualMTU
+		return defaultMTU
 	}
 	return slices.Min(sizes) - vxlanOverhead
 }

@@ -64,7 +64,7 @@ func routeToMember(from, to record) error {
 		netlink.LinkSetUp(link),
 		netlink.NeighSet(neighbour(link, to.visibleAddress())),
 		netlink.RouteReplace(&netlink.Route{
-			LinkIndex: link.Attrs().Index, Dst: hostNetwork(to.visibleAddress()), Src: from.visibleAddress().AsSlice(), Scope: netlink.SCOPE_LINK,
+			LinkIndex: link.Attrs().Index, Dst: singleAddressNetwork(to.visibleAddress()), Src: from.visibleAddress().AsSlice(), Scope: netlink.SCOPE_LINK,
 		}),
 	)
 }

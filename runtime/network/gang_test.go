@@ -382,7 +382,7 @@ func TestGangRefused(t *testing.T) {
 
 func TestGangMTU(t *testing.T) {
 	addOtherHost(t)
-	if err := netlink.RouteAdd(&netlink.Route{Dst: hostNetwork(mustAddr(thirdHost)), Gw: mustAddr(otherHost).AsSlice(), MTU: 4000}); err != nil {
+	if err := netlink.RouteAdd(&netlink.Route{Dst: singleAddressNetwork(mustAddr(thirdHost)), Gw: mustAddr(otherHost).AsSlice(), MTU: 4000}); err != nil {
 		t.Fatal(err)
 	}
 	for want, hosts := range map[int][]string{

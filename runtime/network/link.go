@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const usualMTU = 1500
+const defaultMTU = 1500
 
 // macOf derives the hardware address from the IP address.
 func macOf(address netip.Addr) net.HardwareAddr {
@@ -46,15 +46,15 @@ func listLinks() ([]netlink.Link, error) {
 
 // uplinkMTU returns the MTU of the interface with the host's default route.
 func uplinkMTU() int {
-	routes, _ := netlink.RouteList(nil, netlink.FAMILY_V4) // without routes, the result is usualMTU
+	routes, _ := netlink.RouteList(nil, netlink.FAMILY_V4) // without routes, the result is defaultMTU
 	for _, route := range routes {
 		if route.Dst == nil || route.Dst.IP.IsUnspecified() {
 			if link, err := netlink.LinkByIndex(route.LinkIndex); err == nil {
-				return min(link.Attrs().MTU, usualMTU)
+				return min(link.Attrs().MTU, defaultMTU)
 			}
 		}
 	}
-	return usualMTU
+	return defaultMTU
 }
 
 func neighbour(link netlink.Link, address netip.Addr) *netlink.Neigh {
@@ -64,8 +64,8 @@ func neighbour(link netlink.Link, address netip.Addr) *netlink.Neigh {
 	}
 }
 
-// hostNetwork returns the network that has only this address.
-func hostNetwork(address netip.Addr) *net.IPNet { return ipNetwork(address, 32) }
+// singleAddressNetwork returns the network that has only this address.
+func singleAddressNetwork(address netip.Addr) *net.IPNet { return ipNetwork(address, 32) }
 
 func ipNetwork(address netip.Addr, bits int) *net.IPNet {
 	return &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(bits, 32)}

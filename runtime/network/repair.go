@@ -54,12 +54,12 @@ func (n *Networks) reconnect(ctx context.Context, bridge netlink.Link, records m
 	}
 	isConnected := map[string]bool{}
 	for _, link := range links {
-		isConnected[link.Attrs().Name] = isPluggedIn(link, bridge) && hasGate(link)
+		isConnected[link.Attrs().Name] = isBridgePortUp(link, bridge) && hasGate(link)
 	}
 	var errs []error // an error in one network doesn't stop the repair of the other networks
 	for id, r := range records {
 		isIntact := isConnected[n.linkName(id)] && (r.Spec.Gang == nil || n.isGangConnected(bridge, r, records))
-		if isIntact || !isNetNS(n.nsPath(id)) || !n.isUsable(r.Address) {
+		if isIntact || !isNetNS(n.nsPath(id)) || !n.isAssignable(r.Address) {
 			continue
 		}
 		if err := n.connect(ctx, bridge, r, records); err != nil {

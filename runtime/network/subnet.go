@@ -70,7 +70,7 @@ func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 	if err != nil {
 		return nil, err
 	}
-	routes, err := listAllRoutes()
+	routes, err := listIPv4Routes()
 	for _, route := range routes {
 		// VPNs replace the default route by two halves. Routers discard the unused rest of a private network.
 		isDefault := prefixLength(route) < 8
@@ -95,8 +95,8 @@ func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 	return used, err
 }
 
-// listAllRoutes returns the IPv4 routes of all tables. Tailscale and wg-quick have tables of their own.
-func listAllRoutes() ([]netlink.Route, error) {
+// listIPv4Routes returns the IPv4 routes of all tables. Tailscale and wg-quick have tables of their own.
+func listIPv4Routes() ([]netlink.Route, error) {
 	for tries := 1; ; tries++ {
 		routes, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
 		if err == nil {

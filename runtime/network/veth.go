@@ -108,7 +108,7 @@ func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 		return fmt.Errorf("set %s up: %w", name, err)
 	}
 	if r.Spec.Gang == nil {
-		err = netlink.AddrReplace(link, &netlink.Addr{IPNet: hostNetwork(r.Address)})
+		err = netlink.AddrReplace(link, &netlink.Addr{IPNet: singleAddressNetwork(r.Address)})
 	} else { // a host with rp_filter doesn't answer ARP requests from the address in the gang
 		gateway := neighbour(link, n.gateway)
 		gateway.HardwareAddr = bridge.Attrs().HardwareAddr
@@ -119,7 +119,7 @@ func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 	}
 	index := link.Attrs().Index
 	for _, route := range []netlink.Route{
-		{LinkIndex: index, Src: source, Dst: hostNetwork(n.gateway), Scope: netlink.SCOPE_LINK},
+		{LinkIndex: index, Src: source, Dst: singleAddressNetwork(n.gateway), Scope: netlink.SCOPE_LINK},
 		{LinkIndex: index, Src: source, Gw: n.gateway.AsSlice()},
 	} {
 		if err := netlink.RouteReplace(&route); err != nil {

@@ -33,7 +33,7 @@ type Fake struct {
 	devices    map[string]bool
 	containers map[string]*container
 	lifetimes  map[string]time.Duration // lifetimes of deleted containers
-	orders
+	faults
 	programs map[string]Program
 	nextPid  int
 }

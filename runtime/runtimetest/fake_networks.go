@@ -23,7 +23,7 @@ import (
 type FakeNetworks struct {
 	dir    string
 	subnet netip.Prefix
-	orders
+	faults
 
 	mu       sync.Mutex
 	attached map[string]fakeAttachment

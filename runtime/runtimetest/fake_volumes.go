@@ -24,7 +24,7 @@ type FakeVolumes struct {
 
 	mu      sync.Mutex
 	volumes map[string]*fakeVolume
-	orders
+	faults
 }
 
 var _ runtime.Volumes = (*FakeVolumes)(nil)

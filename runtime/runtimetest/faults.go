@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// orders makes methods of a fake fail or wait. The zero value changes no method.
-type orders struct {
+// faults makes methods of a fake fail or wait. The zero value changes no method.
+type faults struct {
 	mu       sync.Mutex
 	failures map[string][]error
 	gates    map[string]chan struct{}
@@ -14,39 +14,39 @@ type orders struct {
 
 // FailNext makes the next call of a method, such as "Create", return err without an effect.
 // After two calls of FailNext, the next two calls of the method fail.
-func (o *orders) FailNext(method string, err error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.failures == nil {
-		o.failures = map[string][]error{}
+func (f *faults) FailNext(method string, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.failures == nil {
+		f.failures = map[string][]error{}
 	}
-	o.failures[method] = append(o.failures[method], err)
+	f.failures[method] = append(f.failures[method], err)
 }
 
 // Block makes calls of a method wait before any effect, until release is called or the context
 // of the call ends.
-func (o *orders) Block(method string) (release func()) {
+func (f *faults) Block(method string) (release func()) {
 	gate := make(chan struct{})
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.gates == nil {
-		o.gates = map[string]chan struct{}{}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.gates == nil {
+		f.gates = map[string]chan struct{}{}
 	}
-	o.gates[method] = gate
+	f.gates[method] = gate
 	return sync.OnceFunc(func() {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		delete(o.gates, method)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		delete(f.gates, method)
 		close(gate)
 	})
 }
 
 // enter must be called first in every method of a fake. enter waits while the method is
 // blocked, and returns the error that FailNext has set.
-func (o *orders) enter(ctx context.Context, method string) error {
-	o.mu.Lock()
-	gate := o.gates[method]
-	o.mu.Unlock()
+func (f *faults) enter(ctx context.Context, method string) error {
+	f.mu.Lock()
+	gate := f.gates[method]
+	f.mu.Unlock()
 	if gate != nil {
 		select {
 		case <-gate:
@@ -56,11 +56,11 @@ func (o *orders) enter(ctx context.Context, method string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if ordered := o.failures[method]; len(ordered) > 0 {
-		o.failures[method] = ordered[1:]
-		return ordered[0]
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if queued := f.failures[method]; len(queued) > 0 {
+		f.failures[method] = queued[1:]
+		return queued[0]
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ const (
 	mib               = 1 << 20  // bytes
 	defaultMaxImport  = 64 << 30 // bytes
 	maxKeepFree       = 4 << 30  // bytes
-	minFreeInodes     = 20       // 1/minFreeInodes of the inodes must stay free
+	freeInodesDivisor = 20       // 1/freeInodesDivisor of the inodes must stay free
 	maxFiles          = 5e6      // unpacked files of an image
 	diskCheckInterval = 100 * time.Millisecond
 )
@@ -40,13 +40,13 @@ type diskSpace struct {
 }
 
 type disk struct {
-	path       string
-	size       int64  // bytes
-	atStart    int64  // free bytes
-	keepFree   int64  // bytes that must stay free
-	allInodes  uint64 // 0: the file system has no limit
-	inodes     uint64 // free at the start
-	keepInodes uint64 // inodes that must stay free
+	path          string
+	size          int64  // bytes
+	freeAtStart   int64  // free bytes
+	keepFree      int64  // bytes that must stay free
+	allInodes     uint64 // 0: the file system has no limit
+	inodesAtStart uint64 // free at the start
+	keepInodes    uint64 // inodes that must stay free
 }
 
 // newDiskSpace returns the limits of an import or a pull that starts now. ctx has the lease for its layers.
@@ -65,8 +65,8 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 		}
 		size := int64(stat.Blocks) * stat.Bsize
 		m.disks = append(m.disks, disk{
-			path: path, size: size, atStart: freeBytes(&stat), keepFree: keepFree(size),
-			allInodes: stat.Files, inodes: stat.Ffree, keepInodes: stat.Files / minFreeInodes,
+			path: path, size: size, freeAtStart: freeBytes(&stat), keepFree: keepFree(size),
+			allInodes: stat.Files, inodesAtStart: stat.Ffree, keepInodes: stat.Files / freeInodesDivisor,
 		})
 	}
 	return m, m.check(0)
@@ -185,7 +185,7 @@ func (m *diskSpace) check(more int64) error {
 			return fmt.Errorf("%w: %s has %d of %d inodes free, and %d must stay free; remove images with many files, or other files",
 				runtime.ErrNoSpace, disk.path, stat.Ffree, stat.Files, disk.keepInodes)
 		}
-		if err := m.checkUnpacked(disk.atStart-now, int64(disk.inodes)-int64(stat.Ffree)); err != nil {
+		if err := m.checkUnpacked(disk.freeAtStart-now, int64(disk.inodesAtStart)-int64(stat.Ffree)); err != nil {
 			return err
 		}
 	}

@@ -29,7 +29,7 @@ func TestDiskSpace(t *testing.T) {
 	m := &diskSpace{max: 60 * mib, archiveLeft: 60 * mib, statfs: func(_ string, stat *unix.Statfs_t) error {
 		*stat = unix.Statfs_t{Bsize: mib, Blocks: 200, Bavail: available}
 		return nil
-	}, disks: []disk{{path: "/d", atStart: 100 * mib, keepFree: 10 * mib}}}
+	}, disks: []disk{{path: "/d", freeAtStart: 100 * mib, keepFree: 10 * mib}}}
 	for _, step := range []struct {
 		free uint64
 		take int64
@@ -51,7 +51,7 @@ func TestDiskSpace(t *testing.T) {
 	if err := m.check(0); !errors.Is(err, runtime.ErrInvalid) {
 		t.Errorf("one byte more than may be: %v", err)
 	}
-	available, m.disks[0].inodes = 100, 2*maxFiles // of which none is free
+	available, m.disks[0].inodesAtStart = 100, 2*maxFiles // of which none is free
 	m.unpacked = func() snapshots.Usage { return snapshots.Usage{Inodes: maxFiles + 1} }
 	if err := m.check(0); !errors.Is(err, runtime.ErrInvalid) || !strings.Contains(err.Error(), "files") {
 		t.Errorf("one file more than may be: %v", err)

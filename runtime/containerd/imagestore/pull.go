@@ -104,7 +104,7 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 	if err := p.labelChildren(ctx, image, found); err != nil {
 		return runtime.Image{}, err
 	}
-	done, err := p.addRunningPull(ctx, image, found)
+	done, err := p.addUnfinished(ctx, image, found)
 	if err != nil {
 		return runtime.Image{}, err
 	}

@@ -27,8 +27,8 @@ type unfinishedImage struct {
 	ingests   []string // directories in which containerd stores unfinished blobs
 }
 
-// addRunningPull makes the parts of an image readable for ReadBlob until done is called.
-func (s *Store) addRunningPull(ctx context.Context, image images.Image, found *imageParts) (done func(), err error) {
+// addUnfinished makes the parts of an image readable for ReadBlob until done is called.
+func (s *Store) addUnfinished(ctx context.Context, image images.Image, found *imageParts) (done func(), err error) {
 	roots, err := s.imageRoots(ctx)
 	if err != nil {
 		return nil, err

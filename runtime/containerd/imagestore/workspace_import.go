@@ -19,9 +19,9 @@ import (
 // maxWorkspaceImports is how many archives are received at a time, at most one for each oci.Scope.
 const maxWorkspaceImports = 8
 
-// Images of workspaces leave 1/workspaceKeepFree of a disk and of its inodes free, so that members with many
+// Images of workspaces leave 1/workspaceFreeDivisor of a disk and of its inodes free, so that members with many
 // workspaces can't stop the pulls of other users.
-const workspaceKeepFree = 10
+const workspaceFreeDivisor = 10
 
 // importForWorkspace imports images with the scope of a workspace. A member of the workspace may send the archive
 // slowly, so the import takes importSlot only for the unpacking.
@@ -41,7 +41,7 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration,
 		fmt.Errorf("%w: the import has taken longer than %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
 	defer cancel()
-	left, full, err := s.importSpaceLeft(ctx, scope, nil)
+	left, errFull, err := s.importSpaceLeft(ctx, scope, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 	defer release()
 	found, err := s.readArchive(ctx, stream, name, func(size int64) error {
 		if left -= size; left < 0 {
-			return full
+			return errFull
 		}
 		return space.reserve(size)
 	})
@@ -75,8 +75,8 @@ func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
 	}
 	for i := range space.disks {
 		disk := &space.disks[i]
-		disk.keepFree = max(disk.keepFree, disk.size/workspaceKeepFree)
-		disk.keepInodes = max(disk.keepInodes, disk.allInodes/workspaceKeepFree)
+		disk.keepFree = max(disk.keepFree, disk.size/workspaceFreeDivisor)
+		disk.keepInodes = max(disk.keepInodes, disk.allInodes/workspaceFreeDivisor)
 	}
 	return space, space.check(0)
 }
@@ -90,15 +90,15 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 		return nil, err
 	}
 	defer leave()
-	kept, total, err := s.findKept(ctx, found, needed)
+	kept, total, err := s.findNeededOldVersions(ctx, found, needed)
 	if err != nil {
 		return nil, err
 	}
-	left, full, err := s.importSpaceLeft(ctx, scope, slices.Concat(found, kept))
+	left, errFull, err := s.importSpaceLeft(ctx, scope, slices.Concat(found, kept))
 	if err != nil {
 		return nil, err
 	} else if len(kept) > 0 {
-		full = fmt.Errorf("%w. The old version of the image counts too, until its jobs have ended and its instances are deleted", full)
+		errFull = fmt.Errorf("%w. The old version of the image counts too, until its jobs have ended and its instances are deleted", errFull)
 	}
 	space, err := s.newWorkspaceDiskSpace(ctx)
 	if err != nil {
@@ -117,7 +117,7 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 			return nil, s.client.WrapError(err, "size of image %s", image.Name)
 		}
 		if total += need; total > left {
-			return nil, full
+			return nil, errFull
 		}
 		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
 	}
@@ -130,8 +130,8 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 	return result, nil
 }
 
-// findKept returns the images with needed digests that new images will replace, and their space in bytes.
-func (s *Store) findKept(ctx context.Context, found []images.Image, needed []string) (kept []images.Image, total int64, err error) {
+// findNeededOldVersions returns the images with needed digests that new images will replace, and their space in bytes.
+func (s *Store) findNeededOldVersions(ctx context.Context, found []images.Image, needed []string) (kept []images.Image, total int64, err error) {
 	for _, image := range found {
 		old, err := s.findReplaced(ctx, image)
 		if err != nil {

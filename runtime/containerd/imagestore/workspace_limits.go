@@ -53,10 +53,10 @@ func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) 
 }
 
 // importSpaceLeft returns how many more bytes the imported images of a scope (oci.Scope as a text) may take on this host.
-// full is the error for an import that needs more. found has the new images; stored images that they replace don't count.
-func (s *Store) importSpaceLeft(ctx context.Context, scope string, found []images.Image) (left int64, full, err error) {
+// errFull is the error for an import that needs more. added has the new images; stored images that they replace don't count.
+func (s *Store) importSpaceLeft(ctx context.Context, scope string, added []images.Image) (left int64, errFull, err error) {
 	workspace, owner := oci.SplitScope(scope)
-	left, err = s.workspaceSpaceLeft(ctx, workspace, found, false)
+	left, err = s.workspaceSpaceLeft(ctx, workspace, added, false)
 	if err != nil || owner == "" || s.policy.Load().MaxMemberBytes == 0 {
 		return left, s.newWorkspaceSpaceError(), err
 	}
@@ -64,21 +64,21 @@ func (s *Store) importSpaceLeft(ctx context.Context, scope string, found []image
 	if err != nil {
 		return 0, nil, s.client.WrapError(err, "list images")
 	}
-	ownLeft, count := s.policy.Load().MaxMemberBytes, len(found)
+	ownLeft, count := s.policy.Load().MaxMemberBytes, len(added)
 	for _, image := range stored {
-		if of, _ := oci.CutScope(image.Name); of == scope && !isReplaced(image, found) && image.Labels[labelPulled] == "" {
+		if of, _ := oci.CutScope(image.Name); of == scope && !isReplaced(image, added) && image.Labels[labelPulled] == "" {
 			need, _ := strconv.ParseInt(image.Labels[labelSpace], 10, 64)
 			ownLeft, count = ownLeft-need, count+1
 		}
 	}
-	full = fmt.Errorf("%w: each member may have %d images with %s there (images.member_gib); "+
+	errFull = fmt.Errorf("%w: each member may have %d images with %s there (images.member_gib); "+
 		"remove some (berth image rm IMAGE), or ask an admin of the workspace to import the image",
 		runtime.ErrNoSpace, maxMemberImages, words.Bytes(s.policy.Load().MaxMemberBytes))
 	switch {
 	case count > maxMemberImages || ownLeft <= 0:
-		return 0, nil, full
+		return 0, nil, errFull
 	case ownLeft < left:
-		return ownLeft, full, nil
+		return ownLeft, errFull, nil
 	}
 	return left, s.newWorkspaceSpaceError(), nil
 }
@@ -87,9 +87,9 @@ func (s *Store) importSpaceLeft(ctx context.Context, scope string, found []image
 var errManyImages = errors.New("the workspaces have too many images there")
 
 // workspaceSpaceLeft returns how many more bytes the images of a workspace may take on this host, and an error if the
-// host can't have more images of the workspace. found has the new images; stored images that they replace don't count.
+// host can't have more images of the workspace. added has the new images; stored images that they replace don't count.
 // Images that were copied from other hosts count only if withCopies is true.
-func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, found []images.Image, withCopies bool) (int64, error) {
+func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, added []images.Image, withCopies bool) (int64, error) {
 	stored, err := s.client.ImageService().List(ctx)
 	if err != nil {
 		return 0, s.client.WrapError(err, "list images")
@@ -97,7 +97,7 @@ func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, found 
 	left, own, all := s.policy.Load().MaxWorkspaceBytes, 0, 0
 	for _, image := range stored {
 		owner := oci.WorkspaceOf(image.Name)
-		if owner == "" || isReplaced(image, found) || !withCopies && image.Labels[labelPulled] != "" {
+		if owner == "" || isReplaced(image, added) || !withCopies && image.Labels[labelPulled] != "" {
 			continue
 		}
 		if owner == workspace {
@@ -112,17 +112,17 @@ func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, found 
 		return 0, fmt.Errorf("%w: members can't import images here (images.workspace_gib is 0); ask a cluster admin to import the image", runtime.ErrNoSpace)
 	case left <= 0:
 		return 0, s.newWorkspaceSpaceError()
-	case own+len(found) > maxWorkspaceImages:
+	case own+len(added) > maxWorkspaceImages:
 		return 0, fmt.Errorf("%w: the workspace has %d images there, and at most %d are allowed; remove some (berth image rm IMAGE)",
 			runtime.ErrNoSpace, own, maxWorkspaceImages)
-	case all+len(found) > s.MaxAllWorkspaceImages:
+	case all+len(added) > s.MaxAllWorkspaceImages:
 		return 0, fmt.Errorf("%w: %w: at most %d are allowed; remove some (berth image rm IMAGE)", runtime.ErrNoSpace, errManyImages, s.MaxAllWorkspaceImages)
 	}
 	return left, nil
 }
 
-func isReplaced(image images.Image, found []images.Image) bool {
-	return slices.ContainsFunc(found, func(other images.Image) bool { return other.Name == image.Name })
+func isReplaced(image images.Image, added []images.Image) bool {
+	return slices.ContainsFunc(added, func(other images.Image) bool { return other.Name == image.Name })
 }
 
 func (s *Store) newWorkspaceSpaceError() error {
@@ -134,15 +134,15 @@ func (s *Store) newWorkspaceSpaceError() error {
 // workspaces. If necessary, makeWorkspaceSpace removes unused images that were copied from other hosts, oldest first;
 // these hosts still have the originals. It removes only copies of this workspace, unless all workspaces together have
 // too many images.
-func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, found []images.Image, need int64) error {
+func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added []images.Image, need int64) error {
 	copies, err := s.client.ImageService().List(ctx, fmt.Sprintf("labels.%q", labelPulled))
 	if err != nil {
 		return s.client.WrapError(err, "list images")
 	}
-	copies = slices.DeleteFunc(copies, func(i images.Image) bool { return oci.WorkspaceOf(i.Name) == "" || isReplaced(i, found) })
+	copies = slices.DeleteFunc(copies, func(i images.Image) bool { return oci.WorkspaceOf(i.Name) == "" || isReplaced(i, added) })
 	slices.SortFunc(copies, func(a, b images.Image) int { return a.UpdatedAt.Compare(b.UpdatedAt) })
 	for {
-		left, err := s.workspaceSpaceLeft(ctx, workspace, found, true)
+		left, err := s.workspaceSpaceLeft(ctx, workspace, added, true)
 		if err == nil && left < need {
 			err = s.newWorkspaceSpaceError()
 		}

@@ -43,9 +43,9 @@ func parseMirror(text string) (address, error) {
 	return address{scheme: parsed.Scheme, host: parsed.Host, path: root}, nil
 }
 
-// ownAddress returns the address of a registry, as opposed to its mirrors. name is the registry's
+// registryAddress returns the address of a registry, as opposed to its mirrors. name is the registry's
 // name in references.
-func ownAddress(name string, plain bool) address {
+func registryAddress(name string, plain bool) address {
 	host, _ := docker.DefaultHost(name) // never fails
 	if plain {
 		return address{scheme: "http", host: host, path: "/v2"}

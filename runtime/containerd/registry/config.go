@@ -80,7 +80,7 @@ func (c *Client) add(registry Config) error {
 			return err
 		}
 	}
-	for _, a := range append(slices.Clone(addresses), ownAddress(name, registry.PlainHTTP)) {
+	for _, a := range append(slices.Clone(addresses), registryAddress(name, registry.PlainHTTP)) {
 		key := a.hostPort()
 		c.configured[key] = true
 		if a.scheme == "http" {
@@ -110,8 +110,8 @@ func readRoots(file string) (*x509.CertPool, error) {
 
 // addresses returns the addresses of the mirrors of a registry and, last, of the registry itself.
 func (c *Client) addresses(name string) []address {
-	plain := c.plainHTTP[ownAddress(name, true).hostPort()]
-	return append(slices.Clone(c.mirrors[name]), ownAddress(name, plain))
+	plain := c.plainHTTP[registryAddress(name, true).hostPort()]
+	return append(slices.Clone(c.mirrors[name]), registryAddress(name, plain))
 }
 
 // allows reports whether images of a registry may be pulled.

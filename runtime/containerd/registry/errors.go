@@ -54,7 +54,7 @@ func (e *endpoint) explainError(err error) *runtime.PullError {
 func (e *endpoint) classifyError(err error) *runtime.PullError {
 	var status remoteerrors.ErrUnexpectedStatus
 	switch {
-	case errors.Is(err, errPlain):
+	case errors.Is(err, errNoTLS):
 		return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "leads to " + withoutURL(err).Error(),
 			Advice: "if that is right, set plain_http" + adviceSettings}
 	case hasType[*http.MaxBytesError](err) || errdefs.IsFailedPrecondition(err):

@@ -37,7 +37,7 @@ func (m *Image) Fetch(ctx context.Context, store content.Store, d ocispec.Descri
 // second call, which starts at the first byte, may succeed: the existing part may have been wrong, or the endpoint may be
 // unable to send only the rest.
 func (e *endpoint) fetch(ctx context.Context, store content.Store, d ocispec.Descriptor, progress func(done int64)) (retry bool, err error) {
-	source := &countedFetcher{fetcher: e.fetcher, progress: progress}
+	source := &progressFetcher{fetcher: e.fetcher, progress: progress}
 	err = remotes.Fetch(ctx, store, source, d)
 	if err == nil || errdefs.IsAlreadyExists(err) {
 		progress(d.Size)
@@ -67,9 +67,9 @@ func isRangeRefused(err error) bool {
 	return ok && status.StatusCode == http.StatusRequestedRangeNotSatisfiable
 }
 
-// countedFetcher fetches one blob and reports the progress. countedFetcher also stores errors of the endpoint, to
+// progressFetcher fetches one blob and reports the progress. progressFetcher also stores errors of the endpoint, to
 // distinguish these errors from errors of the content store.
-type countedFetcher struct {
+type progressFetcher struct {
 	io.ReadCloser       // the body of the blob, after Fetch
 	offset        int64 // in the blob
 
@@ -81,7 +81,7 @@ type countedFetcher struct {
 }
 
 // Fetch implements remotes.Fetcher.
-func (f *countedFetcher) Fetch(ctx context.Context, d ocispec.Descriptor) (io.ReadCloser, error) {
+func (f *progressFetcher) Fetch(ctx context.Context, d ocispec.Descriptor) (io.ReadCloser, error) {
 	f.requested = true
 	if f.ReadCloser, f.err = f.fetcher.Fetch(ctx, d); f.err != nil {
 		return nil, f.err
@@ -89,7 +89,7 @@ func (f *countedFetcher) Fetch(ctx context.Context, d ocispec.Descriptor) (io.Re
 	return f, nil
 }
 
-func (f *countedFetcher) Read(p []byte) (int, error) {
+func (f *progressFetcher) Read(p []byte) (int, error) {
 	n, err := f.ReadCloser.Read(p)
 	f.offset += int64(n)
 	f.progress(f.offset)
@@ -100,7 +100,7 @@ func (f *countedFetcher) Read(p []byte) (int, error) {
 }
 
 // Seek is called before the rest of a partial blob is read.
-func (f *countedFetcher) Seek(offset int64, whence int) (int64, error) {
+func (f *progressFetcher) Seek(offset int64, whence int) (int64, error) {
 	at, err := seek(f.ReadCloser, offset, whence)
 	f.offset, f.resumed = at, at > 0
 	return at, err

@@ -29,7 +29,7 @@ const (
 )
 
 var (
-	errPlain    = errors.New("without TLS")
+	errNoTLS    = errors.New("without TLS")
 	errRedirect = errors.New("redirected too often, or with a login to another host")
 )
 
@@ -146,7 +146,7 @@ func (c *connections) RoundTrip(request *http.Request) (*http.Response, error) {
 // proxy may connect to the address.
 func (c *connections) check(target *url.URL, key string) error {
 	if target.Scheme != "https" && !c.plainHTTP[key] {
-		return fmt.Errorf("%s %w", target.Host, errPlain)
+		return fmt.Errorf("%s %w", target.Host, errNoTLS)
 	}
 	if ip, err := netip.ParseAddr(target.Hostname()); err == nil && !c.mayReach(key, ip) {
 		return errForbidden

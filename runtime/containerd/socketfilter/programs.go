@@ -11,22 +11,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernel builds BPF programs for the running kernel. The offsets of fields differ between kernel versions.
-type kernel struct {
+// builder builds BPF programs for the running kernel. The offsets of fields differ between kernel versions.
+type builder struct {
 	types *btf.Spec
 	err   error // of fields that weren't found
 }
 
 // programs returns the programs by the name of their hook. A program gets the address of the hook's arguments in R1. A
 // program that reaches its last instructions refuses the call, with EPERM.
-func (k *kernel) programs() map[string]asm.Instructions {
+func (b *builder) programs() map[string]asm.Instructions {
 	const (
 		allow         = "allow"
 		readOnlyMount = 0x40 // MNT_READONLY of linux/mount.h
 	)
 	argument := func(to asm.Register, index int16) asm.Instruction { return asm.LoadMem(to, asm.R1, 8*index, asm.DWord) }
 	field := func(to, from asm.Register, path string, size asm.Size) asm.Instruction {
-		return asm.LoadMem(to, from, k.offset(path), size)
+		return asm.LoadMem(to, from, b.offset(path), size)
 	}
 	verdict := asm.Instructions{asm.Mov.Imm(asm.R0, 0), asm.Return(), asm.Mov.Imm(asm.R0, 1).WithSymbol(allow), asm.Return()}
 	sameNetwork := asm.Instructions{ // R2 and R3 point to a struct sock each
@@ -52,18 +52,18 @@ func (k *kernel) programs() map[string]asm.Instructions {
 
 // offset returns the position of a field in bytes. path is the name of a structure and of nested fields, with dots
 // between the names.
-func (k *kernel) offset(path string) int16 {
+func (b *builder) offset(path string) int16 {
 	names := strings.Split(path, ".")
 	var root *btf.Struct
-	if err := k.types.TypeByName(names[0], &root); err != nil {
-		k.err = errors.Join(k.err, err)
+	if err := b.types.TypeByName(names[0], &root); err != nil {
+		b.err = errors.Join(b.err, err)
 		return 0
 	}
 	current := btf.Member{Type: root}
 	for _, name := range names[1:] {
 		var ok bool
 		if current, ok = findMember(current, name); !ok {
-			k.err = errors.Join(k.err, fmt.Errorf("the kernel has no field %s", path))
+			b.err = errors.Join(b.err, fmt.Errorf("the kernel has no field %s", path))
 			return 0
 		}
 	}

@@ -60,9 +60,9 @@ func load() (*Filter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the types of the kernel (BTF) can't be read: %w", err)
 	}
-	k, f := &kernel{types: types}, &Filter{}
-	for hook, instructions := range k.programs() {
-		program, err := k.load(hook, instructions)
+	b, f := &builder{types: types}, &Filter{}
+	for hook, instructions := range b.programs() {
+		program, err := b.load(hook, instructions)
 		if err != nil {
 			return nil, fmt.Errorf("the kernel refuses a BPF program for the security hook %s: %w", hook, err)
 		}
@@ -123,12 +123,12 @@ func readModules() (string, error) {
 
 // load loads a program for a hook of the security modules. load calls the kernel itself, because the package ebpf can't
 // load such programs for a cgroup.
-func (k *kernel) load(hook string, instructions asm.Instructions) (*os.File, error) {
+func (b *builder) load(hook string, instructions asm.Instructions) (*os.File, error) {
 	var target *btf.Func
-	if err := errors.Join(k.err, k.types.TypeByName("bpf_lsm_"+hook, &target)); err != nil {
+	if err := errors.Join(b.err, b.types.TypeByName("bpf_lsm_"+hook, &target)); err != nil {
 		return nil, err
 	}
-	id, err := k.types.TypeID(target)
+	id, err := b.types.TypeID(target)
 	if err != nil {
 		return nil, err
 	}
