@@ -19,6 +19,9 @@ import (
 	"berth/internal/logwriter"
 )
 
+// The guard is a small process on the host that ends containers at their deadline, also while berthd is down (package
+// guard). With --daemon, this program starts a copy of itself with --detached, waits until the copy answers, and exits.
+
 type guardArgs struct {
 	dir, socket string
 	daemon      bool // start a guard in the background, unless one is running

@@ -21,9 +21,11 @@ const (
 	guardPollInterval = 10 * time.Millisecond
 )
 
-// startGuard starts a guard for the directory, unless a guard is running. A new guard has its own
-// session, cgroup and log, and is reparented to init when this process exits. A guard that doesn't
-// answer is killed, and the next guard loads the stored deadlines.
+// startGuard starts a guard (the process that ends containers at their deadline) for the directory, unless a guard is
+// running. A new guard has its own session, cgroup and log, and is reparented to init when this process exits.
+//
+// A running guard holds the lock of the directory. If no guard answers after the first attempt, the second attempt kills
+// the holder of the lock first. The next guard loads the stored deadlines.
 func startGuard(a guardArgs) error {
 	ctx, client := context.Background(), guard.NewClient(a.socket)
 	s, err := client.Status(ctx)
@@ -39,6 +41,7 @@ func startGuard(a guardArgs) error {
 		}
 		retry.Poll(ctx, guardPollInterval, guardStartTimeout, func() bool {
 			s, err = client.Status(ctx)
+			// The new process is the guard, or has exited because another guard has the lock.
 			return err == nil && (s.Pid == started || unix.Kill(started, 0) != nil)
 		})
 	}

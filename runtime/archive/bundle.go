@@ -49,6 +49,7 @@ func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 	return err
 }
 
+// copyEntries copies files, directories and links, and replaces the first element of each path by dir.
 func (b *Bundle) copyEntries(dir string, in *tar.Reader) error {
 	rename := func(name string) string {
 		_, below, _ := strings.Cut(path.Clean("/" + name)[1:], "/")

@@ -7,7 +7,8 @@ import (
 	"os"
 )
 
-// addNamedFile adds a file that has its name from the start.
+// addNamedFile creates a file with the content of the current entry of the archive. addFile calls it with a temporary name
+// if the system can't create a file without a name (O_TMPFILE).
 func (u *unpacker) addNamedFile(name string, entry *tar.Header) error {
 	f, err := u.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, entry.FileInfo().Mode().Perm())
 	if err != nil {

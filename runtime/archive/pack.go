@@ -77,7 +77,8 @@ func (p *packer) addSource(source Source) error {
 	if !info.IsDir() {
 		return nil
 	}
-	source.Path, p.linkTargets = top, source.LinkTargets
+	source.Path = top
+	p.linkTargets = source.LinkTargets
 	if source.Root == nil {
 		if source.Root, err = os.OpenRoot(top); err != nil {
 			return p.leaveOut(err)

@@ -61,5 +61,5 @@ func (u *unpacker) writeEntry(out *tar.Writer, name string, entry *tar.Header) e
 	if size == entry.Size {
 		return nil
 	}
-	return out.WriteHeader(sizeHeader(size))
+	return out.WriteHeader(sizeHeader(size)) // the file became shorter while it was packed
 }

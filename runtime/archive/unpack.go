@@ -62,7 +62,7 @@ type unpacker struct {
 	buffer  []byte      // for the content of files
 	ahead   *tar.Header // the next entry, if finalSize has read it
 	stats   Stats
-	dir     *os.File // see openDir
+	dir     *os.File // on Linux, the directory of the last regular file, kept open for the next file
 	dirName string
 	// checked is a directory that exists and whose path has no link. The check stays valid, because the unpacker never
 	// removes or replaces a directory.
@@ -112,7 +112,9 @@ func (u *unpacker) checkEnd() error {
 
 // next returns the next entry, or nil at the end of the archive. Global headers aren't entries.
 func (u *unpacker) next() (entry *tar.Header, err error) {
-	for entry, u.ahead = u.ahead, nil; entry == nil || entry.Typeflag == tar.TypeXGlobalHeader; {
+	entry = u.ahead
+	u.ahead = nil
+	for entry == nil || entry.Typeflag == tar.TypeXGlobalHeader {
 		entry, err = u.entries.Next()
 		if errors.Is(err, io.EOF) {
 			return nil, nil
@@ -124,8 +126,8 @@ func (u *unpacker) next() (entry *tar.Header, err error) {
 	return entry, nil
 }
 
-// finalSize returns the size of the file that was just read. The size is smaller than in the header of
-// the file if Pack has added a sizeRecord.
+// finalSize returns the size of the file that was just read. If a file becomes shorter while it is packed, Pack fills it
+// up with zeros, and writes the real size in a global header after the file. So finalSize reads one header ahead.
 func (u *unpacker) finalSize(file *tar.Header) int64 {
 	next, err := u.entries.Next()
 	if err != nil {

@@ -15,6 +15,9 @@ import (
 	"berth/runtime"
 )
 
+// PID 1 of a container is usually "berth-helper init", which starts the command, unless the image has its own init. A
+// prelude is another command of berth-helper that runs first, for example to set up SSH, and then replaces itself by PID 1.
+
 // inits are programs that work only as PID 1: s6-overlay, the images of linuxserver.io, and the inits
 // of distributions.
 var inits = []string{"/init", "/sbin/init", "/usr/sbin/init", "/lib/systemd/systemd", "/usr/lib/systemd/systemd", "s6-svscan", "/bin/s6-svscan"}

@@ -18,6 +18,9 @@ import (
 	"berth/runtime/containerd/cgroup"
 )
 
+// The CPU limit of a container has two parts: a quota of processor time and, with Spec.OwnCores, a set of cores. Create
+// stores the wanted values as labels of the container, and Start applies the labels to the cgroup (limitCPU).
+
 // cpuLabel is the container label with the processor time that the container may use, in thousandths of a
 // core. The OCI spec has no such limit, because runc would need seconds to create a container that may
 // use a hundredth of a core. Start sets the limit before the first process of the container runs.

@@ -18,6 +18,10 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
+// A data directory is a directory on the disk of a container that is kept when the container gets another image
+// (runtime.Mount.FromImage). It starts as a copy of the image's directory at the mount point. Images run as different
+// users, so the files get a new owner when the user changes.
+
 // userAttribute is the extended attribute of a data directory with the user id of the latest image that has used the
 // directory. Containers can neither read nor change attributes of the class "trusted".
 const userAttribute = "trusted.berth.user"
@@ -83,7 +87,8 @@ func recordUser(dir, value string) error {
 	return nil
 }
 
-// changeOwner changes the owner of a directory and of all its files, and makes the directory writable for the owner.
+// changeOwner changes the owner of a directory and of all its files, and makes the directory writable for the owner. With
+// very many files, ctx may end first. Then r.chowns keeps the progress for the next call.
 func (r *Runtime) changeOwner(ctx context.Context, dir string, owner specs.User) error {
 	stored, _ := r.chowns.LoadAndDelete(dir)
 	chown, ok := stored.(*tenantfiles.Chown)

@@ -89,7 +89,8 @@ func (r *Runtime) deleteTask(ctx context.Context, id string) (isKnown bool, err 
 // endForgottenTask removes what runc has created for a task that containerd doesn't know. If berthd is killed during a
 // start, containerd interrupts runc or forgets a shim whose runc has just finished.
 func (r *Runtime) endForgottenTask(ctx context.Context, id, cgroup string) error {
-	for _, pid := range findProcesses("-namespace", r.cfg.Namespace+"\x00-id\x00"+id+"\x00-address\x00"+r.cfg.Address) {
+	shims := findProcesses("-namespace", r.cfg.Namespace, "-id", id, "-address", r.cfg.Address)
+	for _, pid := range shims {
 		bounded, cancel := context.WithTimeout(ctx, answerTimeout)
 		err := endProcess(bounded, pid, unix.SIGTERM) // the shim removes its socket
 		cancel()

@@ -17,6 +17,9 @@ import (
 	"berth/runtime"
 )
 
+// GPUs get into containers through the Container Device Interface (CDI). SetDevices writes one CDI spec with the device
+// nodes, files and variables of each GPU. injectDevices copies those of the wanted GPUs into the OCI spec of a container.
+
 const (
 	deviceKind = "berth.dev/gpu"
 	deviceFile = "berth-gpu.json"

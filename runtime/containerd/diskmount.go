@@ -13,6 +13,9 @@ import (
 	"berth/runtime"
 )
 
+// The disk of a container is a mounted volume (runtime.Spec.Disk) that stores its files with the ids 0 to 65535. A
+// container with a user namespace has other ids on the host, so it uses the disk through a second, idmapped mount.
+
 // diskPath returns the path at which the mounts of a container find the disk. With a user namespace, this is the
 // idmapped mount that mapDisk creates.
 func (r *Runtime) diskPath(spec runtime.Spec, ids idMapping) string {

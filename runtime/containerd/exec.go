@@ -21,6 +21,9 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
+// An exec is an additional process in a running container. The shim, containerd's process beside each container, starts
+// it with runc. The standard streams pass through FIFOs between the shim and berthd (exec_pipes.go).
+
 const (
 	// killTimeout limits the wait for the end of a killed process.
 	killTimeout = 10 * time.Second
@@ -260,7 +263,8 @@ func (e *execution) deleteProcess(ctx context.Context) error {
 	_, _ = service.CloseIO(ctx, &tasks.CloseIORequest{ContainerID: e.dir.container, ExecID: e.dir.exec, Stdin: true})
 	for {
 		_, err := service.DeleteProcess(ctx, &tasks.DeleteProcessRequest{ContainerID: e.dir.container, ExecID: e.dir.exec})
-		if err = connection.IgnoreNotFound(err); err == nil || connection.IsUnavailable(err) || !retry.Sleep(ctx, deleteRetryInterval, nil) {
+		err = connection.IgnoreNotFound(err)
+		if err == nil || connection.IsUnavailable(err) || !retry.Sleep(ctx, deleteRetryInterval, nil) {
 			return e.r.client.WrapError(err, "delete an exec of container %s", e.dir.container)
 		}
 	}

@@ -90,7 +90,8 @@ func lockAbandonedExecs(parent string) ([]*execDir, error) {
 		if !ok {
 			continue
 		}
-		switch d.lock, err = lockDir(d.path, unix.LOCK_NB); {
+		d.lock, err = lockDir(d.path, unix.LOCK_NB)
+		switch {
 		case err == nil:
 			abandoned = append(abandoned, d)
 		case !errors.Is(err, unix.EWOULDBLOCK) && !errors.Is(err, os.ErrNotExist):
@@ -100,6 +101,7 @@ func lockAbandonedExecs(parent string) ([]*execDir, error) {
 	return abandoned, nil
 }
 
+// parseExecDir parses a name of the form CONTAINER-UUID.
 func parseExecDir(parent, name string) (d *execDir, ok bool) {
 	at := len(name) - len(uuid.Nil.String())
 	if at < 2 || name[at-1] != '-' || !validID.MatchString(name[:at-1]) || uuid.Validate(name[at:]) != nil {

@@ -35,7 +35,7 @@ func (e *execution) copyInput(ctx context.Context, input io.Reader, fail func(er
 			return
 		}
 	}
-	if e.pipes.stderrPath == "" {
+	if e.pipes.stderrPath == "" { // only a terminal has no separate stderr
 		e.endTerminalInput(newline)
 		return
 	}

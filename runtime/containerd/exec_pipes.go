@@ -36,7 +36,12 @@ const (
 	stderrName = "stderr"
 )
 
-// pipes are the FIFOs between this process and the shim of an exec.
+// pipes are the FIFOs for the standard streams of a process of Exec. At their other ends is the shim, containerd's
+// process beside the container. Each output is read in three phases:
+//  1. While the process runs, copyStream copies the output to the caller.
+//  2. After markEnded, copyStream copies the rest. A background process may hold the pipe open, so a silence of quietTime
+//     ends this phase too.
+//  3. discard reads until the shim closes the pipe, because a full pipe would block the shim.
 type pipes struct {
 	stdinPath, stdoutPath, stderrPath string // empty: no such stream
 
@@ -186,13 +191,13 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 		if ended {
 			_ = output.SetReadDeadline(now.Add(quietTime))
 		}
-		switch {
-		case !ended || !p.isDiscarding.Load():
-		case discardUntil.IsZero():
-			discardUntil = now.Add(quietTime)
-		case now.After(discardUntil):
-			p.heldOpen.Store(true)
-			return nil
+		if ended && p.isDiscarding.Load() {
+			if discardUntil.IsZero() {
+				discardUntil = now.Add(quietTime)
+			} else if now.After(discardUntil) {
+				p.heldOpen.Store(true)
+				return nil
+			}
 		}
 		n, err := output.Read(buffer)
 		if n > 0 && !p.isDiscarding.Load() {

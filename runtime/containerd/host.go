@@ -12,7 +12,8 @@ import (
 	"berth/runtime"
 )
 
-// HostRuntime is the Runtime of a data directory. HostRuntime also starts berth's own containerd.
+// HostRuntime is the Runtime of berthd's data directory. It uses either a containerd that the operator runs, or "berth's
+// own containerd": a private containerd that HostRuntime starts and supervises.
 type HostRuntime struct {
 	*Runtime
 	isOwn   bool // berthd starts this containerd, and restarts it when it has ended
@@ -63,7 +64,7 @@ const (
 // If containerd's directory is packageUnitDir, containerd runs in packageUnit.
 func spawnConfig(dataDir string, log *slog.Logger) SpawnConfig {
 	s := SpawnConfig{Dir: OwnDir(dataDir), Programs: runtime.ProgramDir(), Log: log}
-	s.Service = os.Getenv("INVOCATION_ID") != "" && os.Getppid() == 1
+	s.Service = os.Getenv("INVOCATION_ID") != "" && os.Getppid() == 1 // systemd has started this process
 	if s.Service && s.Dir == packageUnitDir {
 		if _, err := os.Stat(filepath.Join("/lib/systemd/system", packageUnit)); err == nil {
 			s.Unit = packageUnit

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -31,9 +32,9 @@ func sharesPIDNamespace(pid int) bool {
 	return ownErr == nil && err == nil && own == other
 }
 
-// findProcesses returns the processes whose command line contains the flag with the value.
-func findProcesses(flag, value string) []int {
-	wanted := []byte("\x00" + flag + "\x00" + value + "\x00")
+// findProcesses returns the processes whose command line contains args in a row.
+func findProcesses(args ...string) []int {
+	wanted := []byte("\x00" + strings.Join(args, "\x00") + "\x00")
 	var pids []int
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, line := range lines {

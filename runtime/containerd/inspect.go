@@ -38,7 +38,7 @@ func (r *Runtime) getContainer(ctx context.Context, id string) (containers.Conta
 	return record, response.GetProcess(), connection.IgnoreNotFound(err)
 }
 
-// List implements runtime.Runtime.
+// List implements runtime.Runtime. List also unmounts the disks of containers that another program has deleted.
 func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 	mapped, err := os.ReadDir(r.cfg.disksDir())
 	if ignoreNotExist(err) != nil {
@@ -66,6 +66,9 @@ func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 	return list, nil
 }
 
+// internalLabels are the labels that this package adds to a container. Callers don't see them.
+var internalLabels = []string{startedLabel, idLabel, stopSignalLabel, diskLabel, cpuLabel, coresLabel, sharesLabel}
+
 // describeContainer combines the record of a container with the process of its task; process is nil
 // if there is no task. Without a task, the cgroup decides: a started container with live processes
 // is still running.
@@ -82,7 +85,7 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 		StopSignal: recordedStopSignal(record),
 	}
 	for key, value := range record.Labels {
-		if !slices.Contains([]string{startedLabel, idLabel, stopSignalLabel, diskLabel, cpuLabel, coresLabel, sharesLabel}, key) {
+		if !slices.Contains(internalLabels, key) {
 			c.Labels[key] = value
 		}
 	}
@@ -98,7 +101,8 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 		c.State = runtime.StateExited
 		c.Exit = r.describeExit(record.ID, path, process.ExitStatus, process.ExitedAt.AsTime())
 	default:
-		switch _, started := record.Labels[startedLabel]; {
+		_, started := record.Labels[startedLabel]
+		switch {
 		case started && len(r.cgroups.Processes(path)) > 0:
 			c.State = runtime.StateRunning
 		case started:

@@ -75,7 +75,8 @@ func raiseKernelLimits(dir string) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // this kernel has no such objects
 		}
-		if now, parseErr := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil && (parseErr != nil || now < least) {
+		current, parseErr := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+		if err == nil && (parseErr != nil || current < least) {
 			err = os.WriteFile(path, []byte(strconv.FormatInt(least, 10)), 0)
 		}
 		errs = append(errs, err)

@@ -59,5 +59,5 @@ func (l rlimits) spec(openFiles int64) []specs.POSIXRlimit {
 // directory of the host, as core(5) describes. Otherwise a dump is a file in the working directory, on
 // the disk of the container.
 func dumpsToHost(corePattern string) bool {
-	return corePattern != "" && strings.Contains("|@/", corePattern[:1])
+	return corePattern != "" && strings.Contains("|@/", corePattern[:1]) // a pipe, a socket or an absolute path
 }

@@ -12,10 +12,15 @@ import (
 	"berth/runtime/containerd/imagestore"
 )
 
+// The root file system of a container is an overlay: the layers of the image, and a writable "root layer". If the container
+// has a disk (a mounted volume), the root layer is there and outlives the container. Otherwise containerd stores it.
+
 // rootFS prepares the root file system of a container and returns its mount for mountRoot. setAside reports whether the
 // root layer of an earlier container was moved to runtime.DiskPreviousRoot.
 func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, setAside bool, err error) {
-	spec, parent, snapshotter := c.spec, c.details.parent, r.client.SnapshotService(imagestore.Snapshotter)
+	spec := c.spec
+	parent := c.details.parent // the snapshot of all layers of the image
+	snapshotter := r.client.SnapshotService(imagestore.Snapshotter)
 	layers, err := r.CreateSnapshot(ctx, c.image, parent, func() ([]mount.Mount, error) {
 		switch {
 		case spec.Disk != "": // the disk has the writable layer

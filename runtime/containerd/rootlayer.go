@@ -20,9 +20,11 @@ const (
 
 // prepareRootLayer creates the root layer on a disk, unless the layer of an earlier container can
 // be used. chain identifies the layers of the image. The new layer is renamed last, so that a crash
-// leaves a complete layer or no layer.
+// leaves a complete layer or no layer. setAside reports that the earlier layer is now in runtime.DiskPreviousRoot.
 func prepareRootLayer(ctx context.Context, disk, chain string, policy runtime.RootPolicy) (setAside bool, err error) {
-	current, previous, fresh := filepath.Join(disk, runtime.DiskRoot), filepath.Join(disk, runtime.DiskPreviousRoot), filepath.Join(disk, ".new-root")
+	current := filepath.Join(disk, runtime.DiskRoot)
+	previous := filepath.Join(disk, runtime.DiskPreviousRoot)
+	fresh := filepath.Join(disk, ".new-root")
 	currentChain, err := os.ReadFile(filepath.Join(current, imageFile)) // #nosec G304 -- containers can't change this file
 	exists := err == nil
 	if ignoreNotExist(err) != nil {
@@ -43,7 +45,6 @@ func prepareRootLayer(ctx context.Context, disk, chain string, policy runtime.Ro
 		if err := removeTree(ctx, previous); err != nil {
 			return false, err
 		}
-		exists = false
 	}
 	if err := removeTree(ctx, fresh); err != nil {
 		return false, err
@@ -51,7 +52,8 @@ func prepareRootLayer(ctx context.Context, disk, chain string, policy runtime.Ro
 	if err := makeRootLayer(fresh, chain); err != nil {
 		return false, err
 	}
-	return exists, os.Rename(fresh, current)
+	setAside = exists && policy != runtime.RootDelete
+	return setAside, os.Rename(fresh, current)
 }
 
 // removeTree deletes files that a container has written.

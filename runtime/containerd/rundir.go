@@ -11,18 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The private directories below RunDir: for CDI specs, for the pipes of Exec, and for the mounts of disks.
+// The private directories below RunDir: for CDI specs, the pipes of Exec, the mounts of disks, and the lists of cores.
 func (c Config) cdiDir() string   { return filepath.Join(c.RunDir, "cdi") }
 func (c Config) execDir() string  { return filepath.Join(c.RunDir, "exec") }
 func (c Config) disksDir() string { return filepath.Join(c.RunDir, "disks") }
-
 func (c Config) coresDir() string { return filepath.Join(c.RunDir, "cores") }
 
-// tempMountsDir returns the directory for the mounts of withReadOnlyMount and mountShares.
+// tempMountsDir returns the directory for mounts that exist only while berthd reads an image or creates a container.
 func (c Config) tempMountsDir() string { return filepath.Join(c.RunDir, "images") }
 
-// removeStaleMounts removes the mounts of withReadOnlyMount and mountShares that a killed berthd has left. Such a
-// mount would keep the disk of a container in use.
+// removeStaleMounts removes the temporary mounts that a killed berthd has left. Such a mount would keep the disk of a
+// container in use.
 func (c Config) removeStaleMounts() error {
 	if err := unmountBelow(c.tempMountsDir()); err != nil {
 		return err

@@ -17,7 +17,11 @@ import (
 	"berth/runtime"
 )
 
-// errOwnedByRoot is the error for a writable share (a host directory that several containers use) that belongs to root.
+// A share is a directory of the host that several containers use. A share is "mapped" if it gets an idmapped mount, on
+// which the container's user acts as the owner of the directory (cloneShare). The "socket filter" keeps containers from
+// the Unix sockets of other processes; not every kernel supports it. In the texts of errors, "its" means the share's.
+
+// errOwnedByRoot is the error for a writable share that belongs to root.
 var errOwnedByRoot = errors.New("its directory belongs to root, and containers never write as root of the host: " +
 	"give it to a user without other rights (chown USER:GROUP)")
 
@@ -46,7 +50,9 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	} else if _, err := dir.Readdirnames(1); errors.Is(err, io.EOF) {
 		return info, errors.New("its directory is empty: is its file system mounted?")
 	}
-	tree, isMapped, err := r.cloneShare(dir, readOnly, runtime.User{UID: uint32(DefaultIDRange.First), GID: uint32(DefaultIDRange.First)})
+	// A trial mount shows whether the share can be mapped.
+	anyUser := runtime.User{UID: uint32(DefaultIDRange.First), GID: uint32(DefaultIDRange.First)}
+	tree, isMapped, err := r.cloneShare(dir, readOnly, anyUser)
 	if err != nil {
 		return info, err
 	}
@@ -55,10 +61,11 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	if _, err := r.socketFilter(); err != nil {
 		info.OpenSockets = err.Error()
 	}
+	const readableByAll = unix.S_IROTH | unix.S_IXOTH
 	switch {
 	case !readOnly:
 		return info, r.checkWriters(dir, isMapped, true)
-	case !isMapped && stat.Mode&0o005 != 0o005:
+	case !isMapped && stat.Mode&readableByAll != readableByAll:
 		return info, errors.New("containers can't read its directory, because only some users of the host may: chmod o+rx the directory")
 	}
 	return info, nil
@@ -94,7 +101,8 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 }
 
 // checkWriters checks that containers act in a writable share as its owner, and reach no socket of the host there.
-// checkSquash explains mayUseCache.
+// If the share isn't mapped, the file server must treat all users as the owner. With mayUseCache, an earlier test of the
+// server is enough.
 func (r *Runtime) checkWriters(dir *os.File, isMapped, mayUseCache bool) error {
 	if err := r.checkNoSockets(dir, isMapped); err != nil || isMapped {
 		return err
@@ -121,9 +129,14 @@ func (r *Runtime) checkNoSockets(dir *os.File, isMapped bool) error {
 	for _, match := range boundPath.FindAllStringSubmatch(string(sockets), -1) {
 		name := strings.TrimPrefix(filepath.Clean(match[1]), filepath.Clean(dir.Name())+"/")
 		var stat unix.Stat_t
-		if filepath.IsLocal(name) && unix.Fstatat(int(dir.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW) == nil &&
-			stat.Mode&unix.S_IFMT == unix.S_IFSOCK && (!isMapped || stat.Uid == owner.Uid && stat.Gid == owner.Gid) {
-			return fmt.Errorf("containers could connect to a process of the host through the socket %q: move the socket out of the share, or set read_only = true", name)
+		if !filepath.IsLocal(name) || unix.Fstatat(int(dir.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW) != nil {
+			continue // not in the share
+		}
+		isSocket := stat.Mode&unix.S_IFMT == unix.S_IFSOCK
+		belongsToOwner := stat.Uid == owner.Uid && stat.Gid == owner.Gid
+		if isSocket && (!isMapped || belongsToOwner) {
+			return fmt.Errorf("containers could connect to a process of the host through the socket %q: "+
+				"move the socket out of the share, or set read_only = true", name)
 		}
 	}
 	return nil

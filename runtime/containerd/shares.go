@@ -45,6 +45,7 @@ func openShare(dir string) (*os.File, error) {
 // A read-only mount includes the file systems that are mounted below the directory. A writable mount
 // doesn't, because checkWritableShare checks only the file system of the directory.
 //
+// The socket filter keeps containers from the Unix sockets of other processes, but not every kernel supports it.
 // On a host without the socket filter, a read-only mount maps no group. The kernel then refuses to write to any file of
 // the mount, which includes connections to sockets.
 func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tree int, isMapped bool, err error) {
@@ -67,7 +68,8 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attributes); err != nil {
 		return -1, false, errors.Join(fmt.Errorf("protect the mount, which needs Linux 5.12 or later: %w", err), unix.Close(tree))
 	}
-	uid, gid, isOfRoot := stat.Uid, stat.Gid, stat.Uid == 0 || stat.Gid == 0
+	uid, gid := stat.Uid, stat.Gid
+	isOfRoot := stat.Uid == 0 || stat.Gid == 0
 	if isOfRoot {
 		uid, gid = unusedID, unusedID
 	}
@@ -131,7 +133,8 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 		return unmount, nil
 	}
 	onHost := runtime.User{UID: user.UID + uint32(ids.first), GID: user.GID + uint32(ids.first)} // #nosec G115 -- checked by newIDTable
-	done, failure := make(chan struct{}), error(nil)
+	var failure error
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for _, i := range shares {

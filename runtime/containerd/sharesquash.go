@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// A share is a directory of the host that several containers use. Containers must write there as the owner of the share.
 // A file system that can't map owners, such as NFS, is writable for containers if the file server squashes all users:
 // the server then treats every user of this host as one user, who must be the owner of the share. A client can't read
 // the options of an export, so berthd tests how the server behaves.

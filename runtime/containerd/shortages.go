@@ -35,7 +35,8 @@ func (r *Runtime) Shortages(ctx context.Context, id string) (runtime.Shortages, 
 // diskShortage returns the state of the disk of a container that this Runtime has created or seen.
 func (r *Runtime) diskShortage(id string) runtime.DiskShortage {
 	var stat unix.Statfs_t
-	switch disk, _ := r.disks.Load(id); {
+	disk, _ := r.disks.Load(id)
+	switch {
 	case disk == nil || unix.Statfs(disk.(string), &stat) != nil: // also for a container without a disk
 	case isFull(&stat):
 		return runtime.DiskFull

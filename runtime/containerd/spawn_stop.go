@@ -15,6 +15,9 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
+// For each container, containerd has a shim, a process that outlives containerd, and a bundle, a directory with the OCI spec.
+// Clear finds both without containerd, which may be dead.
+
 // Stop ends the containerd that Spawn has started in a directory. The containers continue. A
 // missing containerd is not an error.
 func Stop(ctx context.Context, dir string) error {

@@ -316,7 +316,8 @@ func TestThreadsOfContainerd(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, environment := range map[string]string{
-		"process": string(running), "installed unit": string(ofUnit), "new unit": strings.Join(transientUnitCommand("containerd", filepath.Join(dir, logName)), "\n"),
+		"process": string(running), "installed unit": string(ofUnit),
+		"new unit": strings.Join(transientUnitCommand("containerd", filepath.Join(dir, logName)), "\n"),
 	} {
 		_, value, _ := strings.Cut(environment, "GOMAXPROCS=")
 		threads := 0

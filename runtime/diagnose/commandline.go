@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// The functions here guess which scripts and programs a command runs, also inside of sh -c "...". Each file becomes a
+// suspect, which Explain checks after the command has failed. Only a small part of the shell's syntax is understood.
+
 // wrappers are words before the program of a simple command.
 var wrappers = []string{"exec", "env", "nohup", "time", "sudo", "then", "else", "do", "{", "!"}
 
@@ -39,7 +42,7 @@ func filesOf(words []string, dir string, how use) []suspect {
 
 // filesOfShell returns the files that a shell with the given arguments runs.
 func filesOfShell(args []string, dir string) []suspect {
-	isLine := false
+	isLine := false // the shell has the option -c, so its first argument is a command line
 	for _, arg := range args {
 		switch {
 		case strings.HasPrefix(arg, "-"):

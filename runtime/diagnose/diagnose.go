@@ -47,7 +47,9 @@ func suspectsOf(command []string, code int) []suspect {
 	isNotStarted := code == ExitCannotRun || code == ExitNotFound || code == exitOfRunc
 	hasFailed := code > 0 && code < ExitCannotRun
 	found := slices.DeleteFunc(filesOf(command, "", executed), func(s suspect) bool {
-		return s.use != readByShell && !isNotStarted && (!hasFailed || !strings.Contains(s.name, "/"))
+		isNamedByPath := strings.Contains(s.name, "/")
+		mayBeCause := s.use == readByShell || isNotStarted || hasFailed && isNamedByPath
+		return !mayBeCause
 	})
 	// An entrypoint may have failed to start its first argument. exitOfRunc doesn't count here: runc starts only the
 	// entrypoint itself, and many programs exit with 255, such as Python after sys.exit(-1).

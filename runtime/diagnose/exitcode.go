@@ -6,7 +6,7 @@ import "golang.org/x/sys/unix"
 const (
 	ExitCannotRun = 126
 	ExitNotFound  = 127
-	exitOfRunc    = 255
+	exitOfRunc    = 255 // runc couldn't execute the program
 )
 
 // ShellCode returns the exit code that a shell shows for a process.

@@ -21,14 +21,19 @@ const headSize = 4096
 // architectures has the names that images use for the processors of GPU hosts.
 var architectures = map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64", elf.EM_PPC64: "ppc64le", elf.EM_386: "386"}
 
-// check returns what is wrong with the file; empty: nothing that check knows, or the file doesn't exist.
+// check returns a sentence for the user that says why the suspect, a script or program of a failed command, can't run.
+// The result is empty if check finds no cause, or if the file doesn't exist.
 func (s suspect) check() string {
 	name, isOutsideOfPath := resolve(s.dir, s.name), false
 	if s.use != readByShell && !strings.Contains(s.name, "/") {
-		if found, err := exec.LookPath(s.name); err == nil {
+		found, err := exec.LookPath(s.name)
+		switch {
+		case err == nil:
 			name = found
-		} else if isOutsideOfPath = true; path.Ext(name) == "" { // may be a command of the shell itself
+		case path.Ext(name) == "": // may be a command of the shell itself
 			return ""
+		default:
+			isOutsideOfPath = true
 		}
 	}
 	info, err := os.Stat(name)
@@ -110,7 +115,8 @@ func checkProgram(name string, file io.ReaderAt) string {
 	if !isKnown {
 		architecture = program.Machine.String()
 	}
-	if architecture != goruntime.GOARCH && architecture+goruntime.GOARCH != "386amd64" {
+	runsHere := architecture == goruntime.GOARCH || architecture == "386" && goruntime.GOARCH == "amd64"
+	if !runsHere {
 		return fmt.Sprintf("%s is a program for %s, but this host is %s: build the program or the image for linux/%[3]s", name, architecture, goruntime.GOARCH)
 	}
 	for _, part := range program.Progs {

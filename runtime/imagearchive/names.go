@@ -52,7 +52,7 @@ func newCountError(count int) error {
 // annotationName is the annotation in which containerd and Docker store the complete name.
 const annotationName = "io.containerd.image.name"
 
-// addScope adds a scope to the names of images.
+// addScope puts a scope before the names of images. The scope says which workspace or member may use them (oci.Scope).
 func addScope(scope string, images []Image) error {
 	for i := range images {
 		reference, err := oci.ParseReference(images[i].Name)

@@ -16,6 +16,7 @@ const maxDepth = 32
 // which Python writes, and needs memory for all keys of an object.
 //
 // Each object at the top level or in a list is a record. The values of a record enter the table when the record is complete.
+// The parse methods begin at text[at], move at past what they have read, and return false for invalid or incomplete text.
 type parser struct {
 	table *table
 	text  []byte
@@ -39,7 +40,8 @@ func (p *parser) parseLines(text []byte) {
 			p.isTruncated = true
 			return
 		}
-		if p.badLines++; p.badLines == 1 {
+		p.badLines++
+		if p.badLines == 1 {
 			p.firstBadLine = p.lineOfError(start)
 		}
 		from := max(start, p.at-1) // the brace of the next line may have caused the error
@@ -111,7 +113,8 @@ func (p *parser) parseObject(depth int, r *record) bool {
 		if !p.parseValue(depth+1, r, key) {
 			return false
 		}
-		if p.name = p.name[:outer]; !p.accept(',') {
+		p.name = p.name[:outer]
+		if !p.accept(',') {
 			return p.accept('}')
 		}
 	}

@@ -73,7 +73,8 @@ func (p *parser) readSamples(file io.ReaderAt, size int64) error {
 			return err
 		}
 		if i > 0 {
-			p.table.skip(float64(i*distance) / float64((i-1)*distance+sampleSize))
+			gapStart, gapEnd := (i-1)*distance+sampleSize, i*distance // the unread bytes before this part
+			p.table.skip(float64(gapEnd) / float64(gapStart))
 			_, text, _ = bytes.Cut(text, []byte("\n{")) // the part begins somewhere in a line
 			text = append([]byte("{"), text...)
 		}

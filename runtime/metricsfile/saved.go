@@ -30,7 +30,8 @@ func Save(path string, s jobmetrics.Summary) error {
 	return os.Rename(path+".new", path)
 }
 
-// Load returns the summary that Save has written, reduced as by WithCurve(curve).
+// Load returns the summary that Save has written, with the last values and the curve of the metric with the name curve.
+// For jobmetrics.Everything, the summary has all curves and the list of result files.
 func Load(path, curve string) (s jobmetrics.Summary, err error) {
 	text, err := os.ReadFile(path) // #nosec G304 -- a file of the agent
 	if err != nil {

@@ -9,7 +9,9 @@ import (
 	"berth/model/jobmetrics"
 )
 
-// table has a series for each of the first MaxMetrics keys.
+// table collects the values of a job's metrics file, which has JSON objects such as {"step": 10, "loss": 0.3}. Each object
+// is a record. Each of the first MaxMetrics keys gets a series, from which a curve is drawn. A key such as "step" is the
+// x axis for the other values of its record.
 type table struct {
 	byName       map[string]*series
 	all          []*series
@@ -47,7 +49,8 @@ type entry struct {
 // add notes a value. s is nil if the table has no room for the key.
 func (r *record) add(s *series, key []byte, v value) {
 	rank := slices.IndexFunc(axisKeys, func(k string) bool { return k == string(key) })
-	if rank >= 0 && v.isNumber && isFinite(v.number) && (r.axis == "" || rank < slices.Index(axisKeys, r.axis)) {
+	isBetterAxis := rank >= 0 && (r.axis == "" || rank < slices.Index(axisKeys, r.axis))
+	if isBetterAxis && v.isNumber && isFinite(v.number) {
 		r.axis, r.step = axisKeys[rank], v.number
 	}
 	if s != nil && len(r.entries) < 2*jobmetrics.MaxMetrics { // an object can repeat a key
@@ -66,7 +69,8 @@ func (t *table) find(name []byte) *series {
 		return nil
 	}
 	s := &series{name: string(name)}
-	t.byName[s.name], t.all = s, append(t.all, s)
+	t.byName[s.name] = s
+	t.all = append(t.all, s)
 	return s
 }
 
@@ -82,7 +86,7 @@ func (t *table) addToList(s *series, name []byte, v value) *series {
 		if s = t.find(name); s == nil {
 			return nil
 		}
-		*s = series{name: s.name, points: s.points[:0]}
+		*s = series{name: s.name, points: s.points[:0]} // a list replaces the earlier values of its key
 	}
 	s.add(v, "", 0)
 	return s

@@ -12,11 +12,15 @@ import (
 // packets for the previous owner of an address reach nobody. Other networks inside the subnet are left out.
 func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork) (netip.Addr, error) {
 	used := map[netip.Addr]bool{}
-	last := n.lastAddress
 	for _, r := range records {
 		used[r.Address] = true
-		if !n.lastAddress.IsValid() && n.subnet.Contains(r.Address) && (!last.IsValid() || last.Less(r.Address)) {
-			last = r.Address
+	}
+	last := n.lastAddress
+	if !last.IsValid() { // after a restart or a change of the subnet: take the highest address in use
+		for address := range used {
+			if n.subnet.Contains(address) && (!last.IsValid() || last.Less(address)) {
+				last = address
+			}
 		}
 	}
 	first := n.gateway.Next()
@@ -30,7 +34,8 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 			n.lastAddress = address
 			return address, nil
 		}
-		if address = address.Next(); !n.isAssignable(address) {
+		address = address.Next()
+		if !n.isAssignable(address) {
 			address = first
 		}
 		if address == start {

@@ -13,6 +13,10 @@ import (
 	"berth/runtime"
 )
 
+// An attachment is the network of one container: a network namespace, a veth pair to the host's bridge, an address, and
+// firewall rules. A record in a file describes each attachment. A member of a gang (a group of cooperating containers) also
+// has interfaces to the other members.
+
 // Attach implements runtime.Networks.
 func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtime.Attachment, error) {
 	if err := checkID(spec.ID); err != nil {
@@ -25,8 +29,7 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 		return runtime.Attachment{}, err
 	}
 	old, known := records[spec.ID]
-	if known && n.isComplete(old) && slices.Equal(old.Spec.Ports, spec.Ports) && old.Spec.Gang.Equal(spec.Gang) &&
-		slices.Equal(old.Spec.RoCEInterfaces, spec.RoCEInterfaces) {
+	if known && n.isComplete(old) && isSameNetwork(old.Spec, spec) {
 		old.Spec.Hostname = spec.Hostname
 		return n.attachment(old), n.writeEtcFiles(old)
 	}
@@ -57,7 +60,12 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 	return n.attachment(r), nil
 }
 
-// isComplete reports whether all parts of an attachment (the network of one container) exist. Firewall rules are not
+// isSameNetwork reports whether two specs need the same interfaces and rules. The host names may differ.
+func isSameNetwork(a, b runtime.NetworkSpec) bool {
+	return slices.Equal(a.Ports, b.Ports) && a.Gang.Equal(b.Gang) && slices.Equal(a.RoCEInterfaces, b.RoCEInterfaces)
+}
+
+// isComplete reports whether all parts of an attachment exist. Firewall rules are not
 // checked: Repair and every change set all rules together. The port of the bridge is connected last, so a connected
 // port also stands for the interfaces of a gang.
 func (n *Networks) isComplete(r record) bool {

@@ -9,7 +9,7 @@ import (
 	"berth/runtime"
 )
 
-// ensureHost creates what all attachments share, except for the firewall rules, and returns
+// ensureHost creates the bridge that all containers share, sets the kernel parameters, and returns
 // descriptions of what was missing.
 func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err error) {
 	bridge, missing, err = n.ensureBridge()
@@ -99,7 +99,8 @@ func (n *Networks) owner() string {
 // which a crash may have left.
 func (n *Networks) checkOwner(link netlink.Link) error {
 	alias := link.Attrs().Alias
-	if link.Type() == "bridge" && (alias == n.owner() || alias == "" && link.Attrs().HardwareAddr.String() == macOf(n.gateway).String()) {
+	isLeftByCrash := alias == "" && link.Attrs().HardwareAddr.String() == macOf(n.gateway).String()
+	if link.Type() == "bridge" && (alias == n.owner() || isLeftByCrash) {
 		return nil
 	}
 	return fmt.Errorf("interface %s exists and isn't of this berth (%s, marked %q, want %q): "+

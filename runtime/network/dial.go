@@ -13,7 +13,7 @@ import (
 	"berth/runtime"
 )
 
-// Dial implements runtime.Networks.
+// Dial implements runtime.Networks. It connects to a TCP port on 127.0.0.1 inside the network namespace of a container.
 func (n *Networks) Dial(ctx context.Context, id string, port int) (net.Conn, error) {
 	if err := checkID(id); err != nil {
 		return nil, err
@@ -48,10 +48,14 @@ func connect(ctx context.Context, socket *os.File, port int) (net.Conn, error) {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { _ = socket.SetWriteDeadline(time.Now()) })() // ends the wait
-	target, hasStarted, failure := &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}, false, error(nil)
+	target := &unix.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}
+	hasStarted := false
+	var failure error
+	// Write calls the function at once, and again whenever the socket is writable, until the function returns true.
 	err = raw.Write(func(fd uintptr) (isDone bool) {
 		if !hasStarted {
-			hasStarted, failure = true, unix.Connect(int(fd), target)
+			hasStarted = true
+			failure = unix.Connect(int(fd), target)
 			return !errors.Is(failure, unix.EINPROGRESS)
 		}
 		isDone, failure = connectResult(int(fd))

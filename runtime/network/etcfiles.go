@@ -18,7 +18,8 @@ func (n *Networks) writeEtcFiles(r record) error {
 	return writeInPlace(a.ResolvConf, resolv)
 }
 
-// hostsFile returns the text of /etc/hosts: the container itself, and all members of its gang.
+// hostsFile returns the text of /etc/hosts: the container itself, and all members of its gang (a group of
+// cooperating containers).
 func hostsFile(r record) string {
 	text, gang := "127.0.0.1\tlocalhost\n", r.Spec.Gang
 	if gang != nil {

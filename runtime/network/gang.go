@@ -18,6 +18,13 @@ import (
 	"berth/runtime"
 )
 
+// A gang is a group of cooperating containers, its members, which have a private network. The rank of a member is its index.
+// The network namespace of a member has these interfaces:
+//   - eth0 has the address in the gang. It reaches the members on other hosts through VXLAN. Each member has its own VXLAN
+//     network identifier (VNI).
+//   - memberN is a veth pair to the member with rank N, if that member is on the same host (gang_samehost.go).
+//   - wan leads to the host's bridge, for all other traffic.
+
 const (
 	wanInterface  = "wan"  // name of the interface to the bridge in a member of a gang, whose eth0 leads to the gang
 	idleInterface = "idle" // other end of eth0 in a member whose gang is on one host

@@ -9,6 +9,9 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
+// A gang is a group of cooperating containers, its members; the rank of a member is its index. Any two members on the same
+// host have a veth pair between their network namespaces. A record describes the network of one container.
+
 // localMembers returns the other members of a gang that have a namespace on this host. Members of an earlier attempt of
 // the gang have other VNIs, so they don't count.
 func (n *Networks) localMembers(r record, records map[string]record) (members []record) {

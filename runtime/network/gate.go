@@ -32,9 +32,9 @@ func gateProgram() []unix.SockFilter {
 	)
 	return []unix.SockFilter{
 		{Code: load, K: protocol},
-		{Code: jumpIfEqual, K: unix.ETH_P_ARP, Jt: 3},
+		{Code: jumpIfEqual, K: unix.ETH_P_ARP, Jt: 3}, // to TC_ACT_OK, which lets the packet pass
 		{Code: load, K: mark},
-		{Code: jumpIfEqual, K: checkedMark, Jt: 1},
+		{Code: jumpIfEqual, K: checkedMark, Jt: 1}, // to TC_ACT_OK; otherwise TC_ACT_SHOT drops the packet
 		{Code: unix.BPF_RET, K: uint32(netlink.TC_ACT_SHOT)},
 		{Code: unix.BPF_RET, K: uint32(netlink.TC_ACT_OK)},
 	}

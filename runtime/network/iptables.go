@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// acceptChain is a chain of berth in iptables, which a built-in chain calls before its own rules.
+// acceptChain is a chain of berth in iptables, which a built-in chain calls before its own rules. berth filters with
+// nftables. But if the policy of iptables is DROP, as Docker and ufw set it, only a rule in iptables can accept a packet.
 type acceptChain struct {
 	builtin, name string
 	rules         []string // as printed by iptables; without rules, the chain doesn't exist
@@ -24,7 +25,7 @@ func (f *firewall) forwardChain() acceptChain {
 	}}
 }
 
-// inputChain returns the chain for the VXLAN packets from the other hosts of gangs.
+// inputChain returns the chain for the VXLAN packets from the other hosts of gangs (groups of cooperating containers).
 func (f *firewall) inputChain(port int, hosts []netip.Addr) acceptChain {
 	chain := acceptChain{builtin: "INPUT", name: "BERTH-IN-" + f.bridge}
 	for _, host := range hosts {
@@ -69,7 +70,9 @@ func setChains(ctx context.Context, chains ...acceptChain) (missing []string, er
 func (c acceptChain) corrections(listing string) string {
 	jump := c.builtin + " -j " + c.name
 	var rules []string
-	jumps, exists, isJumpTooLate := 0, false, false // too late: a rule drops packets before the jump
+	exists := false
+	jumps := 0             // from the built-in chain to this chain
+	isJumpTooLate := false // a rule drops packets before the jump
 	for line := range strings.Lines(listing) {
 		line = strings.TrimSpace(line)
 		switch {
@@ -84,10 +87,11 @@ func (c acceptChain) corrections(listing string) string {
 		}
 	}
 	reset := ":" + c.name + " - [0:0]\n" + strings.Repeat("-D "+jump+"\n", jumps) // declaring a chain empties it
+	isCorrect := jumps == 1 && !isJumpTooLate && slices.Equal(rules, c.rules)
 	switch {
 	case len(c.rules) == 0 && exists:
 		return reset + "-X " + c.name + "\n"
-	case len(c.rules) == 0, jumps == 1 && !isJumpTooLate && slices.Equal(rules, c.rules):
+	case len(c.rules) == 0, isCorrect:
 		return ""
 	}
 	return reset + strings.Join(c.rules, "\n") + "\n-I " + c.builtin + " 1 -j " + c.name + "\n"

@@ -16,7 +16,8 @@ import (
 
 const pingInterval = 100 * time.Millisecond
 
-// PingGang implements runtime.Networks.
+// PingGang implements runtime.Networks. From the network of one member of a gang (a group of cooperating containers), it pings
+// the other members until the timeout, and returns the ranks (indexes) of those that haven't answered.
 func (n *Networks) PingGang(ctx context.Context, id string, timeout time.Duration) (unreachable []int, err error) {
 	if err := checkID(id); err != nil {
 		return nil, err

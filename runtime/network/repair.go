@@ -9,10 +9,14 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Repair implements runtime.Networks. If nothing is missing, Repair only runs two programs that list rules and reads a
-// few files. If no container has a network, Repair only keeps the nftables table that this process has set, because the
-// table keeps the users of this host from sending to gangs. A missing network namespace can't be restored, because only
-// its container still has access to it.
+// Repair implements runtime.Networks. It restores what other programs have removed or changed, and returns descriptions of
+// these parts: nftables rules, iptables chains, the bridge with its kernel parameters, and the interfaces of containers.
+// If nothing is missing, Repair only runs two programs that list rules and reads a few files.
+//
+// Without containers, Repair restores only the nftables table, and only if this process has set it: the table keeps the
+// users of this host from sending into the private networks of gangs (groups of cooperating containers).
+//
+// A missing network namespace can't be restored, because only its container still has access to it.
 func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -45,8 +49,8 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	return slices.Concat(rules, chains, missing, links), err
 }
 
-// reconnect connects interfaces that are no longer part of the bridge, that have lost their gate, or that no longer
-// lead to their gang.
+// reconnect connects interfaces that are no longer part of the bridge, that have lost their packet filter (gate.go), or
+// that no longer lead to their gang.
 func (n *Networks) reconnect(ctx context.Context, bridge netlink.Link, records map[string]record) (missing []string, err error) {
 	links, err := listLinks()
 	if err != nil {

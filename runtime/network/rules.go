@@ -18,7 +18,7 @@ var rulesText string
 
 var rulesTemplate = template.Must(template.New("rules.nft").Parse(rulesText))
 
-// rules has the variable parts of the nftables rules.
+// rules has the values for rules.nft.tmpl, the nftables rules of the host.
 type rules struct {
 	Table, Bridge         string
 	Subnet                netip.Prefix
@@ -27,10 +27,10 @@ type rules struct {
 	Uplinks, LANKinds     []string       // names and kinds of interfaces that lead to other hosts
 	Published, Anywhere   []published    // ports on one address of the host, and ports on all addresses
 	Targets               []published    // Published and Anywhere
-	CheckedMark           uint32
-	CountsConnections     bool
-	ConnectionRate        int // new connections of a container per second
-	GangPort              int
+	CheckedMark           uint32         // marks the packets that the rules have accepted; see gate.go
+	CountsConnections     bool           // the kernel can limit the open connections of a container
+	ConnectionRate        int            // new connections of a container per second
+	GangPort              int            // UDP port of the VXLAN between the members of gangs (groups of cooperating containers)
 	GangSenders           []senders
 }
 
@@ -87,7 +87,7 @@ func (r rules) DNSPorts() string {
 
 // senders are the hosts that may send to a member of a gang on this host.
 type senders struct {
-	VNI   uint32 // of the member
+	VNI   uint32 // VXLAN network identifier of the member
 	Hosts []netip.Addr
 }
 

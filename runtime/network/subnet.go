@@ -17,11 +17,19 @@ import (
 	"berth/runtime"
 )
 
+// The containers of a host get their addresses from one subnet, which must not overlap with a network that the host uses,
+// such as a LAN or a VPN. Unless the operator has set the subnet, berthd chooses one (choosesSubnet), and changes to
+// another after a new overlap. The change waits until no container runs.
+
 // candidateSubnets are tried in this order if Config.Subnet is empty. The last subnet is reserved for benchmarks, and is
 // for hosts whose VPN takes all private networks.
 var candidateSubnets = []string{
 	"10.89.0.0/16", "10.189.0.0/16", "10.229.0.0/16", "172.27.0.0/16", "172.23.0.0/16", "192.168.208.0/20", "198.19.0.0/16",
 }
+
+// minNetworkBits is the shortest prefix of a network. A wider route counts as a default route, because VPNs replace the
+// default route by two halves.
+const minNetworkBits = 8
 
 // subnetFile has the subnet that was chosen last. So the choice stays if berthd starts before a VPN does.
 func (n *Networks) subnetFile() string { return n.dir + ".subnet" }
@@ -72,9 +80,8 @@ func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 	}
 	routes, err := listIPv4Routes()
 	for _, route := range routes {
-		// VPNs replace the default route by two halves. Routers discard the unused rest of a private network.
-		isDefault := prefixLength(route) < 8
-		isDiscard := route.Type != unix.RTN_UNICAST && route.Type != unix.RTN_LOCAL
+		isDefault := prefixLength(route) < minNetworkBits
+		isDiscard := route.Type != unix.RTN_UNICAST && route.Type != unix.RTN_LOCAL // such as a blackhole for the unused rest of a network
 		if isDefault || isDiscard || bridge != nil && route.LinkIndex == bridge.Attrs().Index {
 			continue
 		}
@@ -146,7 +153,7 @@ func (n *Networks) avoidOverlaps(records map[string]record) ([]usedNetwork, erro
 	return nil, nil
 }
 
-// moveIdleBridge lets the bridge of a host without containers make way for a network that has appeared since.
+// moveIdleBridge gives the bridge of a host without containers another subnet, if the present subnet has a new overlap.
 func (n *Networks) moveIdleBridge(ctx context.Context, records map[string]record) error {
 	before := n.subnet
 	if _, err := n.avoidOverlaps(records); err != nil || n.subnet == before {
@@ -183,9 +190,9 @@ func (n *Networks) checkRouteTo(address netip.Addr, bridge netlink.Link) error {
 	route := routes[0]
 	prefix := netip.PrefixFrom(address, prefixLength(route)).Masked()
 	if route.Table == unix.RT_TABLE_MAIN && prefix.Bits() < n.subnet.Bits() {
-		return nil // with ignore_routes_with_linkdown, the route of the bridge counts only from its first port on
+		return nil // with the sysctl ignore_routes_with_linkdown, the kernel ignores the bridge's route until it has a port
 	}
-	if prefix.Bits() < 8 {
+	if prefix.Bits() < minNetworkBits {
 		return fmt.Errorf("the packets for containers go to %s: exclude %s from this VPN, or let the VPN permit the local network: %w",
 			usedNetwork{prefix, &route}, n.subnet, runtime.ErrUnavailable)
 	}

@@ -9,6 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// The firewall lets containers send only through interfaces that lead to other hosts: physical interfaces, lanKinds and
+// uplinks. The kind of an interface is its type in "ip link add".
+
 // lanKinds are the kinds of virtual interfaces that lead to a physical network. Physical interfaces
 // have no kind. Behind all other kinds are containers and virtual machines of this host (bridge,
 // veth, tun) or a VPN (wireguard, tun).

@@ -13,6 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Each container has a veth pair: the outer end is a port of the host's bridge, the inner end is in the container. In a
+// member of a gang (a group of cooperating containers), eth0 leads to the gang, and the inner end has another name.
+
 // containerInterface is the name of the network interface in containers.
 const containerInterface = "eth0"
 
@@ -63,7 +66,7 @@ func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, r
 // the host. The address behind the port is set statically and never learned, so a container can't take over the address
 // of another.
 func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr) error {
-	if err := setGate(outer); err != nil { // before packets can flow
+	if err := setGate(outer); err != nil { // the filter for unchecked packets must exist before packets can flow
 		return err
 	}
 	err := errors.Join(

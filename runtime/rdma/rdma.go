@@ -43,7 +43,8 @@ func (h Host) Find() (runtime.RDMA, error) {
 	if len(devices) == 0 {
 		return runtime.RDMA{}, errors.New("no RDMA device has an active port: check rdma link, the module ib_uverbs, and [rdma] devices")
 	}
-	found := runtime.RDMA{IsRoCE: !slices.ContainsFunc(devices, func(d device) bool { return !d.isRoCE })}
+	hasInfiniBand := slices.ContainsFunc(devices, func(d device) bool { return !d.isRoCE })
+	found := runtime.RDMA{IsRoCE: !hasInfiniBand}
 	for _, d := range devices {
 		if d.isRoCE != found.IsRoCE {
 			continue
@@ -84,7 +85,8 @@ func (h Host) activeDevices() (devices []device) {
 				d.interfaces = append(d.interfaces, name)
 			}
 		}
-		if d.isRoCE = !hasInfiniBand; hasInfiniBand || len(d.interfaces) > 0 {
+		d.isRoCE = !hasInfiniBand
+		if hasInfiniBand || len(d.interfaces) > 0 {
 			devices = append(devices, d)
 		}
 	}

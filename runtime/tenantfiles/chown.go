@@ -54,13 +54,15 @@ func (c *Chown) changeTree(ctx context.Context, parent *os.File, name string, de
 	defer dir.Close()
 	count := 0
 	return forEachName(ctx, dir, func(entry string) error {
-		if count++; count <= c.finished[depth] {
+		count++
+		if count <= c.finished[depth] { // an earlier call has finished the entry
 			return nil
 		}
 		if err := c.changeTree(ctx, dir, entry, depth+1); err != nil {
 			return err
 		}
-		c.finished[depth], c.finished[depth+1] = count, 0
+		c.finished[depth] = count
+		c.finished[depth+1] = 0 // for the next subdirectory
 		return nil
 	})
 }

@@ -58,7 +58,8 @@ func (d *loopDevice) describeUser() string {
 	number := fmt.Sprintf(" %d:%d ", unix.Major(stat.Rdev), unix.Minor(stat.Rdev))
 	processes, _ := filepath.Glob("/proc/[0-9]*")
 	for _, process := range processes {
-		if mounts, _ := os.ReadFile(filepath.Join(process, "mountinfo")); !strings.Contains(string(mounts), number) && !hasOpenFile(process, stat.Rdev) {
+		mounts, _ := os.ReadFile(filepath.Join(process, "mountinfo"))
+		if !strings.Contains(string(mounts), number) && !hasOpenFile(process, stat.Rdev) {
 			continue
 		}
 		name, _ := os.ReadFile(filepath.Join(process, "comm"))

@@ -21,6 +21,8 @@ func (v *Volumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (string, e
 	return v.mountPath(spec.ID), nil
 }
 
+// mount creates, mounts and grows a volume as necessary. A volume is an ext4 file system in a file, its image. After an
+// error, a volume that wasn't mounted before is unmounted again, and a new image is deleted.
 func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 	if spec.SizeMiB < minSizeMiB {
 		return fmt.Errorf("the size is %s, but must be at least %s: %w", words.Size(spec.SizeMiB), words.Size(minSizeMiB), runtime.ErrInvalid)

@@ -18,17 +18,21 @@ var errNoExt4 = errors.New("the image has no ext4 file system")
 
 func readSuperblock(image io.ReaderAt) (superblock, error) {
 	const (
-		start       = 1024
-		size        = 1024
-		blocksLow   = 0x4
-		logBlock    = 0x18
-		magic       = 0x38
-		state       = 0x3a
-		incompat    = 0x60
-		blocksHigh  = 0x150
+		start = 1024 // of the superblock in the image, in bytes
+		size  = 1024
+
+		// Offsets of fields.
+		blocksLow  = 0x4
+		logBlock   = 0x18 // the block size is 1 KiB shifted left by this field, at most 64 KiB
+		magic      = 0x38
+		state      = 0x3a
+		incompat   = 0x60
+		blocksHigh = 0x150
+
+		// Values of fields.
 		magicNumber = 0xef53
 		stateErrors = 0x2
-		incompat64  = 0x80
+		incompat64  = 0x80 // the number of blocks has 64 bits
 	)
 	raw := make([]byte, size)
 	if _, err := image.ReadAt(raw, start); err != nil {

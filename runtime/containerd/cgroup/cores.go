@@ -30,7 +30,8 @@ type claim struct {
 // from LimitCPU, and processes. So calls of AssignCores must not overlap.
 func (c FS) AssignCores(path string, milli int64, offered, near cpuset.CPUSet) (cpuset.CPUSet, error) {
 	all, err := c.cores(filepath.Dir(path))
-	if both := all.Intersection(offered); !both.IsEmpty() { // else the operator keeps berthd away from the containers' cores
+	// offered has the cores of berthd. If the operator has given berthd none of the containers' cores, offered is ignored.
+	if both := all.Intersection(offered); !both.IsEmpty() {
 		all = both
 	}
 	if err == nil {
@@ -107,7 +108,8 @@ func coreLoads(claims []claim) map[int]int64 {
 		slices.SortStableFunc(cores, func(a, b int) int { return users[a] - users[b] })
 		for _, core := range cores {
 			part := min(left, wholeCore)
-			loads[core], left = loads[core]+part, left-part
+			loads[core] += part
+			left -= part
 		}
 	}
 	return loads
@@ -131,10 +133,14 @@ func chooseCores(milli int64, all, near cpuset.CPUSet, siblingLoads, hostLoads m
 		}
 		best := slices.MinFunc(free, func(a, b int) int {
 			return cmp.Or(
-				cmp.Compare(overload(siblingLoads[a]), overload(siblingLoads[b])), cmp.Compare(overload(hostLoads[a]), overload(hostLoads[b])),
-				distance(a)-distance(b), cmp.Compare(hostLoads[b], hostLoads[a]), a-b)
+				cmp.Compare(overload(siblingLoads[a]), overload(siblingLoads[b])),
+				cmp.Compare(overload(hostLoads[a]), overload(hostLoads[b])),
+				distance(a)-distance(b),
+				cmp.Compare(hostLoads[b], hostLoads[a]),
+				a-b)
 		})
-		chosen, free = append(chosen, best), slices.DeleteFunc(free, func(core int) bool { return core == best })
+		chosen = append(chosen, best)
+		free = slices.DeleteFunc(free, func(core int) bool { return core == best })
 	}
 	return cpuset.New(chosen...)
 }

@@ -16,7 +16,8 @@ import (
 	"berth/runtime"
 )
 
-// ReadBlob implements runtime.Puller.
+// ReadBlob implements runtime.Puller. Other hosts of the cluster copy images with it. The blob may belong to a stored
+// image, or to an unfinished image, which this host is still pulling.
 func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
 	missing := fmt.Errorf("%w: blob %.80q of image %.80q", runtime.ErrNotFound, blob.Digest, blob.Image)
 	found, err := s.findBlob(ctx, blob)
@@ -66,8 +67,12 @@ func (s *Store) findBlob(ctx context.Context, blob oci.Blob) (found ocispec.Desc
 func localParts(ctx context.Context, store content.Provider, image images.Image, isRead func(mediaType string) bool) iter.Seq[ocispec.Descriptor] {
 	return func(yield func(ocispec.Descriptor) bool) {
 		seen := map[digest.Digest]bool{}
-		for queue := []ocispec.Descriptor{image.Target}; len(queue) > 0 && yield(queue[0]); queue = queue[1:] {
-			if d := queue[0]; isRead(d.MediaType) && !seen[d.Digest] {
+		for queue := []ocispec.Descriptor{image.Target}; len(queue) > 0; queue = queue[1:] {
+			d := queue[0]
+			if !yield(d) {
+				return
+			}
+			if isRead(d.MediaType) && !seen[d.Digest] {
 				seen[d.Digest] = true
 				children, _ := images.Children(ctx, store, d)
 				queue = append(queue, children...)

@@ -14,7 +14,9 @@ import (
 // layerLabel is the prefix of the labels with which a manifest protects its layers from containerd's garbage collector.
 const layerLabel = "containerd.io/gc.ref.content.l."
 
-// DiscardLayers implements runtime.Puller. The manifests of pulled images lose the labels that protect the layers.
+// DiscardLayers implements runtime.Puller. It frees disk space: containers need only the unpacked files, so the compressed
+// layers of pulled images are deleted. Images that were imported from a file keep their layers, because perhaps no
+// registry has them.
 func (s *Store) DiscardLayers(ctx context.Context) error {
 	discarded, err := s.unprotectLayers(ctx)
 	if err != nil {
@@ -29,29 +31,34 @@ func (s *Store) DiscardLayers(ctx context.Context) error {
 // unprotectLayers removes the layer labels from the manifests of pulled images. A manifest that also belongs to an
 // imported image keeps its labels.
 func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
-	s.namesMu.Lock() // see nameImages
+	s.namesMu.Lock() // an import sets the labels and the name of an image under this lock
 	defer s.namesMu.Unlock()
 	store := s.client.ContentStore()
 	found := map[digest.Digest]content.Info{}
-	if err := store.Walk(ctx, func(manifest content.Info) error {
+	const hasFirstLayer = `labels."` + layerLabel + `0"` // a filter of containerd
+	err = store.Walk(ctx, func(manifest content.Info) error {
 		found[manifest.Digest] = manifest
 		return nil
-	}, `labels."`+layerLabel+`0"`); err != nil || len(found) == 0 {
+	}, hasFirstLayer)
+	if err != nil || len(found) == 0 {
 		return false, err
 	}
 	stored, err := s.client.ImageService().List(ctx)
 	if err != nil {
 		return false, err
 	}
-	isPulled := map[digest.Digest]bool{} // true: no imported image has the manifest or index
+	isPulled, isImported := map[digest.Digest]bool{}, map[digest.Digest]bool{} // by manifest or index
 	for _, image := range stored {
 		for part := range localParts(ctx, store, image, images.IsIndexType) {
-			before, known := isPulled[part.Digest]
-			isPulled[part.Digest] = image.Labels[labelPulled] != "" && (before || !known)
+			if image.Labels[labelPulled] != "" {
+				isPulled[part.Digest] = true
+			} else {
+				isImported[part.Digest] = true
+			}
 		}
 	}
 	for name, manifest := range found {
-		if !isPulled[name] {
+		if !isPulled[name] || isImported[name] {
 			continue
 		}
 		var labels []string

@@ -72,11 +72,10 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 	return m, m.check(0)
 }
 
-// keepFree returns how many bytes must stay free on a disk of this size when images are stored. The result must be
-// above the node agent's threshold of 2 GiB, or a tenth of a small disk: if the disk also has volumes and can't reserve
-// their space, the agent accepts no new containers below that threshold, and later freezes the running containers. The
-// result must also be below 15 percent, because unused images are usually removed only when the disk is 85 percent
-// full.
+// keepFree returns how many bytes must stay free on a disk of this size when images are stored. The result lies between
+// two thresholds of the node agent:
+//   - It is above 2 GiB, or a tenth of a small disk. With less free space, the agent may refuse and freeze containers.
+//   - It is below 15 percent. Only with less free space, the agent usually removes unused images.
 func keepFree(size int64) int64 { return min(maxKeepFree, size/8) }
 
 // unpackedBy returns the total size and number of files of the layers that were unpacked with the lease of ctx. If

@@ -15,6 +15,10 @@ import (
 	"berth/runtime/imagearchive"
 )
 
+// A document is a JSON file of an image: an index, a manifest or a configuration. Images are hostile input, so the size of
+// each document is checked before the document is decoded. The first child of a manifest is its configuration, the other
+// children are its layers.
+
 // ReadConfig returns the configuration of an image for this host.
 func (s *Store) ReadConfig(ctx context.Context, image images.Image) (config ocispec.Image, err error) {
 	store := s.client.ContentStore()

@@ -94,10 +94,10 @@ func newPlatformError(has string) error {
 }
 
 // checkManifest fetches the configuration of an image, and checks the platform and the layers
-// before the layers are fetched.
+// before the layers are fetched. It adds the layers to found and to the progress meter.
 func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []ocispec.Descriptor) error {
-	config := parts[0]
-	if err := checkLayerCount(parts[1:]); err != nil {
+	config, layers := parts[0], parts[1:]
+	if err := checkLayerCount(layers); err != nil {
 		return err
 	}
 	if err := p.fetchDocument(ctx, config); err != nil {
@@ -112,12 +112,12 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 	}
 	chain := identity.ChainIDs(slices.Clone(image.RootFS.DiffIDs))
 	var size int64
-	for i, layer := range parts[1:] {
+	for i, layer := range layers {
 		if !images.IsLayerType(layer.MediaType) {
 			return fmt.Errorf("%w: its part %s is of type %.100q, which isn't a layer of a container image", runtime.ErrInvalid, layer.Digest, layer.MediaType)
 		}
 		if i >= len(chain) {
-			return fmt.Errorf("%w: it has %d layers, and its configuration lists %d", runtime.ErrInvalid, len(parts)-1, len(chain))
+			return fmt.Errorf("%w: it has %d layers, and its configuration lists %d", runtime.ErrInvalid, len(layers), len(chain))
 		}
 		found.snapshots[layer.Digest] = chain[i].String()
 		if slices.ContainsFunc(found.layers, func(d ocispec.Descriptor) bool { return d.Digest == layer.Digest }) {

@@ -12,6 +12,9 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
+// An image gets its name last, when all its content is stored. The image is either imported from an archive, or pulled
+// (labelPulled). An import replaces any image of the same name. A pull never replaces an imported image.
+
 // nameImages stores the names of imported images, which replace earlier images of the same names. Labels on the
 // documents protect the parts from containerd's garbage collector. The labels are set together with the name, so that
 // DiscardLayers removes none of them.

@@ -112,7 +112,7 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 	if err := p.fetchAndUnpack(ctx, image, found); err != nil {
 		return runtime.Image{}, err
 	}
-	if workspace := oci.WorkspaceOf(image.Name); workspace != "" {
+	if workspace := oci.WorkspaceOf(image.Name); workspace != "" { // a copy of a tenant's imported image counts for the tenant's limits
 		need, err := p.spaceOf(ctx, image)
 		if err == nil {
 			image.Labels[labelSpace] = strconv.FormatInt(need, 10)

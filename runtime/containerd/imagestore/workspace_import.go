@@ -16,6 +16,10 @@ import (
 	"berth/runtime"
 )
 
+// Members of a workspace (a tenant) may import images that only the workspace, or only the member, can use. The name of
+// such an image begins with this scope (oci.Scope). The import has two phases, which both check the limits of
+// workspace_limits.go: receive the archive, then unpack and name its images.
+
 // maxWorkspaceImports is how many archives are received at a time, at most one for each oci.Scope.
 const maxWorkspaceImports = 8
 
@@ -24,7 +28,7 @@ const maxWorkspaceImports = 8
 const workspaceFreeDivisor = 10
 
 // importForWorkspace imports images with the scope of a workspace. A member of the workspace may send the archive
-// slowly, so the import takes importSlot only for the unpacking.
+// slowly, so the import takes importSlot only for the unpacking. needed has the digests of the images that are still in use.
 func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, workspace string,
 	needed []string) ([]runtime.Image, error) {
 	scope, _ := oci.CutScope(name)
@@ -56,7 +60,8 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 	}
 	defer release()
 	found, err := s.readArchive(ctx, stream, name, func(size int64) error {
-		if left -= size; left < 0 {
+		left -= size
+		if left < 0 {
 			return errFull
 		}
 		return space.reserve(size)
@@ -116,7 +121,8 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 		if err != nil {
 			return nil, s.client.WrapError(err, "size of image %s", image.Name)
 		}
-		if total += need; total > left {
+		total += need
+		if total > left {
 			return nil, errFull
 		}
 		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
@@ -139,7 +145,8 @@ func (s *Store) findNeededOldVersions(ctx context.Context, found []images.Image,
 		}
 		if old.Name != "" && slices.Contains(needed, old.Target.Digest.String()) {
 			need, _ := strconv.ParseInt(old.Labels[labelSpace], 10, 64)
-			kept, total = append(kept, old), total+need
+			kept = append(kept, old)
+			total += need
 		}
 	}
 	return kept, total, nil

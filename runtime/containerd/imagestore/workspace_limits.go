@@ -17,7 +17,11 @@ import (
 	"berth/runtime"
 )
 
-// labelSpace is the label of images that belong to a workspace (a tenant; see oci.Scope). Its value is the number of
+// The images of a workspace (a tenant) on this host have limits for their bytes and their number, and so have the images of
+// each member. Such an image was either imported on this host, or is a copy from another host (labelPulled). Copies
+// that no container uses are removed when new images need the space.
+
+// labelSpace is the label of images that belong to a workspace. Its value is the number of
 // bytes that the image needs, stored and unpacked.
 const labelSpace = "berth.dev/space"
 
@@ -64,11 +68,13 @@ func (s *Store) importSpaceLeft(ctx context.Context, scope string, added []image
 	if err != nil {
 		return 0, nil, s.client.WrapError(err, "list images")
 	}
-	ownLeft, count := s.policy.Load().MaxMemberBytes, len(added)
+	ownLeft := s.policy.Load().MaxMemberBytes
+	count := len(added)
 	for _, image := range stored {
 		if of, _ := oci.CutScope(image.Name); of == scope && !isReplaced(image, added) && image.Labels[labelPulled] == "" {
 			need, _ := strconv.ParseInt(image.Labels[labelSpace], 10, 64)
-			ownLeft, count = ownLeft-need, count+1
+			ownLeft -= need
+			count++
 		}
 	}
 	errFull = fmt.Errorf("%w: each member may have %d images with %s there (images.member_gib); "+
@@ -94,7 +100,8 @@ func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, added 
 	if err != nil {
 		return 0, s.client.WrapError(err, "list images")
 	}
-	left, own, all := s.policy.Load().MaxWorkspaceBytes, 0, 0
+	left := s.policy.Load().MaxWorkspaceBytes
+	own, all := 0, 0 // numbers of images of this workspace, and of all workspaces
 	for _, image := range stored {
 		owner := oci.WorkspaceOf(image.Name)
 		if owner == "" || isReplaced(image, added) || !withCopies && image.Labels[labelPulled] != "" {

@@ -11,7 +11,8 @@ import (
 	"berth/runtime"
 )
 
-// endpoint is a registry or a mirror, with the clients of one pull.
+// endpoint is a source from which one pull can fetch its image: the registry, a mirror, or other hosts of the cluster, which
+// count as a mirror. A pull tries its endpoints in order, the registry last.
 type endpoint struct {
 	registry string // as in references, such as docker.io
 	address  address

@@ -46,15 +46,14 @@ func (e *endpoint) fetch(ctx context.Context, store content.Store, d ocispec.Des
 	if ctx.Err() != nil {
 		return false, err
 	}
-	wrong := errdefs.IsFailedPrecondition(err) || errdefs.IsInvalidArgument(err) ||
-		// A complete answer can be too short.
-		source.err == nil && errors.Is(err, io.ErrUnexpectedEOF)
-	if wrong || isRangeRefused(err) {
+	isTooShort := source.err == nil && errors.Is(err, io.ErrUnexpectedEOF) // although the answer was complete
+	isWrongContent := errdefs.IsFailedPrecondition(err) || errdefs.IsInvalidArgument(err) || isTooShort
+	if isWrongContent || isRangeRefused(err) {
 		_ = store.Abort(ctx, remotes.MakeRefKey(ctx, d)) // fails if there is no partial blob
 		retry = source.resumed || !source.requested
 	}
 	switch {
-	case wrong:
+	case isWrongContent:
 		return retry, fmt.Errorf("%w: %s serves something else as blob %s of %d bytes", runtime.ErrInvalid, e.name(), d.Digest, d.Size)
 	case source.err != nil:
 		return retry, source.err

@@ -59,7 +59,7 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 	for i, address := range addresses {
 		e := &endpoint{registry: registry, address: address, isMirror: i < len(addresses)-1, isKnown: isNamed || registry == oci.DefaultRegistry}
 		login := source
-		if address.hostPort() != own.hostPort() {
+		if address.hostPort() != own.hostPort() { // a mirror doesn't get the login of the registry
 			login.Username, login.Password = "", ""
 		}
 		if err := e.createClients(ctx, m.connections, m.FullName, login); err != nil {

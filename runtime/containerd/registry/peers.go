@@ -36,7 +36,9 @@ const (
 	maxImportSilence = time.Minute
 )
 
-// peers is an http.RoundTripper that makes the other hosts of the cluster look like one registry.
+// peers is an http.RoundTripper that makes the other hosts of the cluster look like one registry, so that containerd's
+// client can fetch from them. If they have pulled the image from a registry, their answers have NeedsRegistry set: the
+// image may be private, so the registry must confirm that this pull has access.
 type peers struct {
 	read   runtime.BlobReader
 	source int // as in runtime.BlobReader: selects one host; 0: any host
@@ -187,7 +189,8 @@ func (b *peerBody) next() ([]byte, error) {
 func (t *peers) readPart(ctx context.Context, name string, offset int64, isDocument bool) (oci.BlobPart, error) {
 	for began := time.Now(); ; {
 		part, err := t.readOnce(ctx, name, offset)
-		if err != nil || len(part.Data) > 0 || part.Size > 0 && offset == part.Size {
+		isAtEnd := part.Size > 0 && offset == part.Size
+		if err != nil || len(part.Data) > 0 || isAtEnd {
 			return part, err
 		}
 		limit := maxImportSilence

@@ -22,8 +22,10 @@ const (
 
 var errSlowPeers = errors.New("they send the image more slowly than the registry")
 
-// speedTest compares the speed of the other hosts with that of the registry, so that a slow host can't
-// delay the pulls of others. The zero value never compares.
+// speedTest keeps a slow host from delaying the pulls of others. While a pull copies a blob from other hosts of the
+// cluster (a peerBody), speedTest sometimes reads the next bytes from the registry instead, and compares the speeds. If the
+// registry is much faster, the copy fails with errSlowPeers, and the pull continues with its next source. The zero value
+// never compares.
 type speedTest struct {
 	// registry has the mirrors and the registry of the image, in the order of their use.
 	registry []*endpoint
@@ -37,7 +39,10 @@ type speedTest struct {
 // compare returns the next bytes of a blob from the registry if a test is due, and errSlowPeers if the
 // registry is faster. Otherwise the result is empty.
 func (s *speedTest) compare(b *peerBody) ([]byte, error) {
-	if !b.needsRegistry || b.peers.isRegistryDown.Load() || !s.mu.TryLock() {
+	if !b.needsRegistry || b.peers.isRegistryDown.Load() { // an imported image has no registry
+		return nil, nil
+	}
+	if !s.mu.TryLock() { // the copy of another blob is testing
 		return nil, nil
 	}
 	defer s.mu.Unlock()
@@ -46,7 +51,8 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 	}
 	passed := time.Since(b.began)
 	rate := float64(b.received) / passed.Seconds()
-	if passed < speedTestTime || time.Now().Before(s.next) || float64(b.size-b.offset) < rate*speedTestTime.Seconds() {
+	isNearlyDone := float64(b.size-b.offset) < rate*speedTestTime.Seconds()
+	if passed < speedTestTime || time.Now().Before(s.next) || isNearlyDone {
 		return nil, nil
 	}
 	s.pause = 2 * max(s.pause, speedTestTime)
@@ -57,7 +63,8 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 		if err != nil {
 			continue
 		}
-		if s.isSlow = registryRate > speedFactor*rate; s.isSlow {
+		if registryRate > speedFactor*rate {
+			s.isSlow = true
 			return nil, errSlowPeers
 		}
 		return data, nil

@@ -17,8 +17,8 @@ type builder struct {
 	err   error // of fields that weren't found
 }
 
-// programs returns the programs by the name of their hook. A program gets the address of the hook's arguments in R1. A
-// program that reaches its last instructions refuses the call, with EPERM.
+// programs returns the programs by the name of their hook in the Linux security modules. A program gets the address of
+// the hook's arguments in R1. It either jumps to allow and returns 1, or returns 0, which refuses the call with EPERM.
 func (b *builder) programs() map[string]asm.Instructions {
 	const (
 		allow         = "allow"
@@ -35,11 +35,13 @@ func (b *builder) programs() map[string]asm.Instructions {
 		asm.JEq.Reg(asm.R2, asm.R3, allow),
 	}
 	return map[string]asm.Instructions{
+		// A Unix socket may connect and send only to a socket of the same network namespace.
 		"unix_stream_connect": slices.Concat(asm.Instructions{argument(asm.R2, 0), argument(asm.R3, 1)}, sameNetwork, verdict),
 		"unix_may_send": slices.Concat(asm.Instructions{
 			argument(asm.R2, 0), field(asm.R2, asm.R2, "socket.sk", asm.DWord),
 			argument(asm.R3, 1), field(asm.R3, asm.R3, "socket.sk", asm.DWord),
 		}, sameNetwork, verdict),
+		// Any file may be opened, except a named pipe on a read-only mount.
 		"file_open": slices.Concat(asm.Instructions{
 			argument(asm.R2, 0),
 			field(asm.R3, asm.R2, "file.f_inode", asm.DWord), field(asm.R3, asm.R3, "inode.i_mode", asm.Half),
