@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"berth/internal/words"
@@ -87,6 +88,14 @@ func (c *CreateKey) validate() error {
 
 // serviceUser returns the name of the user that a service key gets.
 func serviceUser(keyID string) string { return "key-" + keyID }
+
+// isServiceUser reports whether a user belongs to a service key. Such a user can't be the last owner of a workspace,
+// because the membership ends with the key.
+func isServiceUser(in memdb.Reader, user string) bool {
+	id, ok := strings.CutPrefix(user, serviceUser(""))
+	key := keys.Get(in, "id", id)
+	return ok && key != nil && key.Service
+}
 
 // checkGrant refuses a key of a kind, a user or a workspace for which the caller may not have a key.
 func (t keyRules) checkGrant(n *model.Key) error {
@@ -242,3 +251,7 @@ func (v View) Key(id string) *model.Key { return keys.Get(v.txn, "id", id) }
 
 // Keys returns all API keys by id, also expired and revoked ones.
 func (v View) Keys() iter.Seq[*model.Key] { return keys.Scan(v.txn, "id") }
+
+func (t keyRules) countValid(user string) int {
+	return memdb.Count(keys.Scan(t, "id"), func(k *model.Key) bool { return k.User == user && k.Status(t.at) == "valid" })
+}

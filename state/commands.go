@@ -8,16 +8,16 @@ import (
 	"berth/model"
 )
 
-// Type is the number of a command in the log. The meaning of a number never changes, and no
-// number is used again: a command with another meaning gets a new number.
-type Type uint16
-
 // Command is a change of the state. Its struct is the body of a log entry.
 type Command interface {
 	// apply changes the state, or returns why the command is refused. The writes of a refused
 	// command are rolled back.
 	apply(tx *entryTx) error
 }
+
+// Type is the number of a command in the log. The meaning of a number never changes, and no
+// number is used again: a command with another meaning gets a new number.
+type Type uint16
 
 // checkNewID refuses an id for a new object if another object (old) has it. The leader makes
 // the ids; a repeated id would overwrite the row of the other object.

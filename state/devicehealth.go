@@ -91,21 +91,3 @@ func (t deviceRules) setNotices(d *gpu.Device, notices []gpu.Notice) *gpu.Device
 	}
 	return &n
 }
-
-// setBlocked marks the devices that quarantined containers use. The order in which a node
-// reports devices and containers doesn't matter.
-func (t deviceRules) setBlocked(node string, orphans []model.Orphan) {
-	by := map[string]string{}
-	for _, o := range orphans {
-		for _, uuid := range o.Devices {
-			by[uuid] = o.Container
-		}
-	}
-	for d := range devices.Scan(t, "node", node) {
-		if d.Blocked != by[d.UUID] {
-			n := *d
-			n.Blocked = by[d.UUID]
-			t.put(&n)
-		}
-	}
-}

@@ -55,17 +55,6 @@ func (c *RepairDevice) apply(t *entryTx) error {
 	return nil
 }
 
-func isServer(n *model.Node) bool { return n.Role == model.NodeServer }
-
-// requireGPU returns the GPU that a command names, and refuses a MIG slice. action names the command in the error.
-func (t deviceRules) requireGPU(uuid, action string) (*gpu.Device, error) {
-	d, err := t.require(uuid)
-	if err == nil && d.Parent != "" {
-		return nil, model.InvalidField("uuid", "%s is a MIG slice, and %s applies to a GPU with all its slices: name the GPU, %s", t.name(d), action, d.Parent)
-	}
-	return d, err
-}
-
 // CancelRepair ends a repair in progress, or lets runs use a GPU again whose repair has failed. Faults of the GPU stay.
 type CancelRepair struct {
 	UUID string `cbor:"1,keyasint"`

@@ -226,3 +226,12 @@ func holdersOf(in memdb.Reader, d *gpu.Device) []gpu.Holder {
 	}
 	return holders
 }
+
+// requireGPU returns the GPU that a command names, and refuses a MIG slice. action names the command in the error.
+func (t deviceRules) requireGPU(uuid, action string) (*gpu.Device, error) {
+	d, err := t.require(uuid)
+	if err == nil && d.Parent != "" {
+		return nil, model.InvalidField("uuid", "%s is a MIG slice, and %s applies to a GPU with all its slices: name the GPU, %s", t.name(d), action, d.Parent)
+	}
+	return d, err
+}

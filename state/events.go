@@ -1,6 +1,7 @@
 package state
 
 import (
+	"iter"
 	"strconv"
 	"strings"
 
@@ -17,6 +18,9 @@ type eventRow struct {
 }
 
 var events = memdb.NewTable("events", func(e *eventRow) []byte { return memdb.Key(e.Index) })
+
+// MaxEvents is how many events are stored.
+const MaxEvents = 10_000
 
 // addEvent adds an event to the entry.
 func (t *entryTx) addEvent(e model.Event) {
@@ -145,4 +149,27 @@ func (v View) HasDeletedEvents(after string) bool {
 	index, n, _ := parseEventID(after)
 	oldest := memdb.First(events.Scan(v.txn, "id"))
 	return n > 0 && oldest != nil && oldest.Seq > 0 && index < oldest.Index
+}
+
+// Events returns the events after the one with this id, the oldest first. With an empty id, or
+// if the event is already deleted, it returns all stored events. The error for a malformed id
+// is CodeInvalid.
+func (v View) Events(after string) (iter.Seq[*model.Event], error) {
+	index, n, err := parseEventID(after)
+	if err != nil {
+		return nil, err
+	}
+	return func(yield func(*model.Event) bool) {
+		for row := range events.ScanFrom(v.txn, "id", index) {
+			skip := 0
+			if row.Index == index {
+				skip = int(min(n, uint64(len(row.Events)))) // #nosec G115 -- at most the length
+			}
+			for i := range row.Events[skip:] {
+				if !yield(&row.Events[skip+i]) {
+					return
+				}
+			}
+		}
+	}, nil
 }

@@ -36,10 +36,6 @@ func (c *EvictRuns) apply(t *entryTx) error {
 	return nil
 }
 
-// maxGPUFailures is how many runs of an instance in a row may end because of a GPU without using up a restart. After
-// that the program may be the cause of the faults.
-const maxGPUFailures = 3
-
 // wantsEviction reports whether the fault policy moves a run from its faulty GPUs.
 func wantsEviction(in memdb.Reader, run *model.Run) bool {
 	inst, node := instanceOfLatest(in, run), nodes.Get(in, "id", run.Node)

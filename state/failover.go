@@ -13,27 +13,6 @@ import (
 // A job that starts again by itself leaves its volume behind if the node of the volume is out of use. The placement
 // replaces the volume (volumeRules.replace), so a job that finds no other place keeps its volume.
 
-// isPendingJobRestart reports whether a run of a job is pending, and was created by the restart policy. Among pending
-// runs, only such restarts have CountedForMonth set.
-func isPendingJobRestart(run *model.Run) bool {
-	return run.Kind == model.KindJob && run.Phase == model.PhasePending && run.CountedForMonth
-}
-
-// replaceableVolume returns the volume of a run if the instance is a job and the volume was created for this job; nil:
-// the run has no volume, or the volume may have a person's work.
-func replaceableVolume(in memdb.Reader, run *model.Run) *model.Volume {
-	if v := instanceVolume(in, run); v != nil && v.Job != "" {
-		return v
-	}
-	return nil
-}
-
-// FailsOver reports whether the restart of an active run leaves the volume behind if the node is drained or lacks
-// working GPUs.
-func FailsOver(in memdb.Reader, run *model.Run) bool {
-	return replaceableVolume(in, run) != nil && instances.Get(in, "id", run.Instance).HasFailover()
-}
-
 // whyVolumeIsLeft says why a pending run doesn't wait for the node of its volume, as the end of a sentence about the
 // node; empty: the run waits.
 func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
@@ -65,6 +44,27 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 		return "has too few working GPUs"
 	}
 	return ""
+}
+
+// isPendingJobRestart reports whether a run of a job is pending, and was created by the restart policy. Among pending
+// runs, only such restarts have CountedForMonth set.
+func isPendingJobRestart(run *model.Run) bool {
+	return run.Kind == model.KindJob && run.Phase == model.PhasePending && run.CountedForMonth
+}
+
+// replaceableVolume returns the volume of a run if the instance is a job and the volume was created for this job; nil:
+// the run has no volume, or the volume may have a person's work.
+func replaceableVolume(in memdb.Reader, run *model.Run) *model.Volume {
+	if v := instanceVolume(in, run); v != nil && v.Job != "" {
+		return v
+	}
+	return nil
+}
+
+// FailsOver reports whether the restart of an active run leaves the volume behind if the node is drained or lacks
+// working GPUs.
+func FailsOver(in memdb.Reader, run *model.Run) bool {
+	return replaceableVolume(in, run) != nil && instances.Get(in, "id", run.Instance).HasFailover()
 }
 
 // failoverDueAt returns when the node with the volume of a run has been unreachable, or not ready, for the failover

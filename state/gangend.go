@@ -8,23 +8,6 @@ import (
 	"berth/state/memdb"
 )
 
-// endsGang reports whether a run has ended or is stopping so that the other members can't go
-// on. A run that has succeeded doesn't end the gang.
-func endsGang(run *model.Run) bool {
-	if run.Phase.IsTerminal() {
-		return run.Phase != model.PhaseSucceeded
-	}
-	return run.Desired == model.RunDesiredStopped || run.Phase == model.PhaseStopping
-}
-
-// isSucceededLauncher reports whether a run is the launcher of its gang, and has succeeded.
-func isSucceededLauncher(run *model.Run) bool {
-	return run.HasLauncher && run.Rank == 0 && run.Phase == model.PhaseSucceeded
-}
-
-// stopsOtherMembers reports whether the other members of a run's gang must stop.
-func stopsOtherMembers(run *model.Run) bool { return endsGang(run) || isSucceededLauncher(run) }
-
 // stopGangs stops the other members of each gang that this entry has ended. It is called after
 // the command, whose own reasons for stopping a run have precedence.
 func (t instanceRules) stopGangs() {
@@ -50,6 +33,23 @@ func (t instanceRules) stopGangs() {
 	}
 }
 
+// stopsOtherMembers reports whether the other members of a run's gang must stop.
+func stopsOtherMembers(run *model.Run) bool { return endsGang(run) || isSucceededLauncher(run) }
+
+// endsGang reports whether a run has ended or is stopping so that the other members can't go
+// on. A run that has succeeded doesn't end the gang.
+func endsGang(run *model.Run) bool {
+	if run.Phase.IsTerminal() {
+		return run.Phase != model.PhaseSucceeded
+	}
+	return run.Desired == model.RunDesiredStopped || run.Phase == model.PhaseStopping
+}
+
+// isSucceededLauncher reports whether a run is the launcher of its gang, and has succeeded.
+func isSucceededLauncher(run *model.Run) bool {
+	return run.HasLauncher && run.Rank == 0 && run.Phase == model.PhaseSucceeded
+}
+
 // gangEndCause returns the run whose end decides whether the gang restarts. The result is nil until the last member has
 // ended, and if a member is deleted or stopped for good.
 func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *model.Run {
@@ -71,4 +71,16 @@ func findEndCause(in memdb.Reader, members []*model.Instance) *model.Run {
 		latest[i] = runs.Get(in, "id", m.Run)
 	}
 	return members[0].FindEndCause(latest)
+}
+
+// WithGangs returns the runs that end if some active runs are stopped: these runs, and the other members of their gangs.
+func WithGangs(in memdb.Reader, stopped []*model.Run) (all []*model.Run) {
+	for _, run := range stopped {
+		for _, member := range gangMembers(in, instances.Get(in, "id", run.Instance)) {
+			if r := runs.Get(in, "id", member.Run); r.Phase.IsActive() && r.Desired == model.RunDesiredRunning && !slices.Contains(all, r) {
+				all = append(all, r)
+			}
+		}
+	}
+	return all
 }

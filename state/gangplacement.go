@@ -6,7 +6,6 @@ import (
 
 	"berth/model"
 	"berth/state/billing"
-	"berth/state/fit"
 )
 
 // placeGang places all members of a gang. If one member can't be placed, none is, and the runs
@@ -23,75 +22,6 @@ func (t placer) placeGang(members []Placement) {
 		t.connectGang(members)
 	}
 }
-
-// checkGangPaths returns why the suggested nodes can't exchange the packets of a gang; empty: no conflict between the
-// nodes is known.
-func (t placer) checkGangPaths(members []Placement) (reason, message string) {
-	var hosts []fit.GangHost
-	for i := range members {
-		if node := nodes.Get(t, "id", members[i].Suggestion.Node); node != nil {
-			hosts = append(hosts, fit.GangHostOf(node))
-		}
-	}
-	if conflict := fit.FindGangConflict(hosts, t.at); conflict != nil {
-		return model.ReasonGangUnreachable, conflict.Message
-	}
-	return "", ""
-}
-
-// connectGang gives each member of a placed gang a VXLAN network identifier (VNI) and the places of all members.
-func (t placer) connectGang(placements []Placement) {
-	members, vnis := make([]model.PlacedMember, len(placements)), t.takeVNIs(len(placements))
-	for i := range placements {
-		run := runs.Get(t, "id", placements[i].Run)
-		node := nodes.Get(t, "id", run.Node)
-		members[run.Rank] = model.PlacedMember{Run: run.ID, Name: instanceName(t, run), Node: node.ID, NodeName: node.Name,
-			Address: node.Facts.GangAddress, VNI: vnis[run.Rank]}
-	}
-	rdma := t.commonRDMA(members)
-	for i := range members {
-		n := *runs.Get(t, "id", members[i].Run)
-		n.Members, n.GangWait, n.RDMA = members, model.GangAwaitsContainers, rdma
-		t.runs.put(&n)
-	}
-}
-
-// commonRDMA returns the kind of RDMA that the nodes of all members give to the workspace of a gang; empty: none.
-func (t placer) commonRDMA(members []model.PlacedMember) model.RDMALink {
-	w := workspaces.Get(t, "id", runs.Get(t, "id", members[0].Run).Workspace)
-	link := nodes.Get(t, "id", members[0].Node).RDMAFor(w)
-	for _, m := range members[1:] {
-		if nodes.Get(t, "id", m.Node).RDMAFor(w) != link {
-			return ""
-		}
-	}
-	return link
-}
-
-// takeVNIs returns the next values of the cluster's counter. A free VNI isn't used again before the counter wraps
-// around, because a container that the state has given up may still send to the VNI. After the wrap-around, the counter
-// skips every VNI to which a live member can send.
-func (t placer) takeVNIs(count int) (vnis []uint32) {
-	isLive := map[uint32]bool{}
-	for run := range runs.Scan(t, "connected") {
-		for i := range run.Members {
-			isLive[run.Members[i].VNI] = true
-		}
-	}
-	c := *t.cluster()
-	for len(vnis) < count {
-		vni := uint32((c.VNICounter+(c.Incarnation-1)*vnisPerIncarnation)%model.MaxMemberVNI + 1) // #nosec G115 -- 24 bits
-		if c.VNICounter++; !isLive[vni] {
-			vnis = append(vnis, vni)
-		}
-	}
-	clusters.Put(t, &c)
-	return vnis
-}
-
-// vnisPerIncarnation is how many VNIs each new incarnation skips. After a loss of log entries the incarnation rises by
-// incarnationGap, so a million VNIs are skipped: the gangs of the lost entries may still run in quarantine.
-const vnisPerIncarnation = 1024
 
 // placeFunc places a run, or returns why the run can't be placed.
 type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string)

@@ -12,6 +12,41 @@ import (
 	"berth/state/memdb"
 )
 
+// GPUFaultMessage returns since when a GPU of an instance's run has a fault, and what will happen to the run; empty:
+// the GPUs have no fault. canMove reports whether another place could hold a run.
+func (v View) GPUFaultMessage(inst *model.Instance, now time.Time, canMove func(*model.Run) bool) string {
+	run := v.Run(inst.Run)
+	if run == nil || !run.Phase.IsActive() || run.Desired != model.RunDesiredRunning {
+		return ""
+	}
+	faulty := faultyDevicesOf(v.txn, run)
+	if len(faulty) == 0 {
+		return cmp.Or(describeSharedGPU(v.txn, run), describeMultiGPUFault(v.txn, run))
+	}
+	return describeFault(v.txn, faulty[0]) + ": " + v.evictionOutlook(inst, run, faulty, now, canMove)
+}
+
+// evictionOutlook says what will happen to a run on a faulty GPU.
+func (v View) evictionOutlook(inst *model.Instance, run *model.Run, faulty []*gpu.Device, now time.Time, canMove func(*model.Run) bool) string {
+	node := v.Node(run.Node)
+	switch {
+	case hasFailingGPUs(run, faulty):
+		return fmt.Sprintf("the run goes on there, because the GPUs of the %d runs before failed too: the program may be the cause", run.GPUFailures)
+	case node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault):
+		return "the run goes on there"
+	case !canMove(run):
+		return "the run goes on there, because no other place could hold it"
+	case wantsEviction(v.txn, run):
+		if at := newEvictionLimit(v.txn, now).allowedAt(emptiedGPUs(v.txn, run)); !at.IsZero() {
+			return fmt.Sprintf("the run starts again on another GPU after %s, because %s", words.Time(at), EvictionLimitMessage)
+		}
+		return "the run starts again on another GPU"
+	case inst.Group == "" && inst.Spec.Stoppable:
+		return fmt.Sprintf("the run goes on there; berth restart %s starts it again on another GPU", inst.Name)
+	}
+	return "the run goes on there"
+}
+
 // describeFault says since when a GPU has a fault, for the users of its runs.
 func describeFault(in memdb.Reader, d *gpu.Device) string {
 	name, since, problem := d.NameOn(nodeName(in, d.Node)), words.Time(d.FaultySince), d.ShownProblem()
@@ -51,41 +86,6 @@ func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 	return ""
 }
 
-// GPUFaultMessage returns since when a GPU of an instance's run has a fault, and what will happen to the run; empty:
-// the GPUs have no fault. canMove reports whether another place could hold a run.
-func (v View) GPUFaultMessage(inst *model.Instance, now time.Time, canMove func(*model.Run) bool) string {
-	run := v.Run(inst.Run)
-	if run == nil || !run.Phase.IsActive() || run.Desired != model.RunDesiredRunning {
-		return ""
-	}
-	faulty := faultyDevicesOf(v.txn, run)
-	if len(faulty) == 0 {
-		return cmp.Or(describeSharedGPU(v.txn, run), describeMultiGPUFault(v.txn, run))
-	}
-	return describeFault(v.txn, faulty[0]) + ": " + v.evictionOutlook(inst, run, faulty, now, canMove)
-}
-
-// evictionOutlook says what will happen to a run on a faulty GPU.
-func (v View) evictionOutlook(inst *model.Instance, run *model.Run, faulty []*gpu.Device, now time.Time, canMove func(*model.Run) bool) string {
-	node := v.Node(run.Node)
-	switch {
-	case hasFailingGPUs(run, faulty):
-		return fmt.Sprintf("the run goes on there, because the GPUs of the %d runs before failed too: the program may be the cause", run.GPUFailures)
-	case node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault):
-		return "the run goes on there"
-	case !canMove(run):
-		return "the run goes on there, because no other place could hold it"
-	case wantsEviction(v.txn, run):
-		if at := newEvictionLimit(v.txn, now).allowedAt(emptiedGPUs(v.txn, run)); !at.IsZero() {
-			return fmt.Sprintf("the run starts again on another GPU after %s, because %s", words.Time(at), EvictionLimitMessage)
-		}
-		return "the run starts again on another GPU"
-	case inst.Group == "" && inst.Spec.Stoppable:
-		return fmt.Sprintf("the run goes on there; berth restart %s starts it again on another GPU", inst.Name)
-	}
-	return "the run goes on there"
-}
-
 // explainBroken stores in the meters of the runs on a broken device why these runs aren't charged. The node measures
 // and reports for how long the device is broken.
 func (t deviceRules) explainBroken(d *gpu.Device) {
@@ -101,5 +101,26 @@ func (t deviceRules) explainBroken(d *gpu.Device) {
 	}
 	for _, h := range holdersOf(t, d) {
 		t.books().SetBrokenReason(h.Run, reason)
+	}
+}
+
+// addRunFaults tells the users of devices that the devices have a new fault, with one event for each run.
+func (t deviceRules) addRunFaults(faulty ...*gpu.Device) {
+	isTold := map[string]bool{}
+	for _, d := range faulty {
+		for _, h := range d.Holders {
+			run := runs.Get(t, "id", h.Run)
+			if d.ShownProblem().Severity == "" || run == nil || !run.Phase.IsActive() || isTold[run.ID] {
+				continue
+			}
+			message := describeFault(t, d)
+			if d.Problem().Severity == "" {
+				message = describeMultiGPUFault(t, run)
+			}
+			if message != "" {
+				isTold[run.ID] = true
+				t.addEventOf("run.gpu_faulty", run, d.ShownProblem().Reason, message)
+			}
+		}
 	}
 }

@@ -8,13 +8,6 @@ import (
 	"berth/state/memdb"
 )
 
-// isFoldable reports whether FoldHistory may delete a run: the run has ended, its node has released the devices and
-// deleted the log, and no Sweep will delete the run.
-func isFoldable(r *model.Run) bool {
-	return r.Phase.IsTerminal() && !r.Unreleased && r.ExpiresAt.IsZero() &&
-		(r.Log == "" || r.Log == model.LogDeleted)
-}
-
 // FoldHistory deletes ended runs with their ledger entries, and old audit records. The leader
 // exports both before it proposes the command. The daily sums of usage stay. Counts of denials
 // are added up over the days.
@@ -36,6 +29,13 @@ func (c *FoldHistory) apply(t *entryTx) error {
 	t.pruneAudits(c.Audits)
 	t.foldDenials(model.DayOf(time.UnixMicro(before)))
 	return nil
+}
+
+// isFoldable reports whether FoldHistory may delete a run: the run has ended, its node has released the devices and
+// deleted the log, and no Sweep will delete the run.
+func isFoldable(r *model.Run) bool {
+	return r.Phase.IsTerminal() && !r.Unreleased && r.ExpiresAt.IsZero() &&
+		(r.Log == "" || r.Log == model.LogDeleted)
 }
 
 // foldDenials adds up the counts of denials before a day. The sum for each workspace and code

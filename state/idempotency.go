@@ -7,6 +7,16 @@ import (
 	"berth/state/memdb"
 )
 
+// IdempotencyKey marks requests that a client sends more than once but wants carried out once.
+// Scope is a hash of principal, method, path and key. Body is a hash of the request's body.
+type IdempotencyKey struct {
+	Scope string `cbor:"1,keyasint"`
+	Body  string `cbor:"2,keyasint"`
+	// Answer is a part of the response that the state doesn't have otherwise, such as the secret of a new API key. The
+	// server has encrypted Answer. A repeated request gets Answer in its Result.
+	Answer string `cbor:"3,keyasint,omitempty"`
+}
+
 // How long outcomes are stored (docs/domain.md, idempotency).
 const (
 	requestRetention     = 10 * time.Minute
@@ -109,16 +119,6 @@ func (t *entryTx) pruneOutcomes() {
 	for _, o := range old {
 		outcomes.Delete(t, o)
 	}
-}
-
-// IdempotencyKey marks requests that a client sends more than once but wants carried out once.
-// Scope is a hash of principal, method, path and key. Body is a hash of the request's body.
-type IdempotencyKey struct {
-	Scope string `cbor:"1,keyasint"`
-	Body  string `cbor:"2,keyasint"`
-	// Answer is a part of the response that the state doesn't have otherwise, such as the secret of a new API key. The
-	// server has encrypted Answer. A repeated request gets Answer in its Result.
-	Answer string `cbor:"3,keyasint,omitempty"`
 }
 
 // StoreAnswer changes nothing. A request whose effect isn't a command proposes StoreAnswer afterwards, so that the state

@@ -3,7 +3,6 @@ package state
 import (
 	"cmp"
 
-	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -203,52 +202,6 @@ func (c *RestartInstance) apply(t *entryTx) error {
 			"instance %s can't be restarted, because its template doesn't allow it (stoppable = false)", inst.Name)
 	}
 	return t.instances.restartInPlace(inst, c.Run, c.ImageDigest)
-}
-
-// DeleteInstance deletes an instance. The row is deleted when the container is gone.
-type DeleteInstance struct {
-	ID string `cbor:"1,keyasint"`
-}
-
-func (c *DeleteInstance) apply(t *entryTx) error {
-	_, err := t.instances.requireOrDeleting(c.ID)
-	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err != nil {
-		return err
-	}
-	t.result.Object = c.ID
-	for named := range namedInstances(t, c.ID) {
-		t.instances.delete(named, "deleted by "+t.env.Principal)
-	}
-	return nil
-}
-
-// delete marks an instance as deleted, detaches its volume and stops its run.
-func (t instanceRules) delete(inst *model.Instance, why string) { t.deleteFor(inst, "", why) }
-
-// deleteFor is delete with a reason for the event.
-func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
-	n := *inst
-	n.Desired, n.NextRun, n.NextUser, n.DeletedAt, n.Warning = model.DesiredDeleted, "", "", t.at, nil
-	message := "instance " + n.Name + " " + why
-	t.retention.releaseFiles(&n)
-	if fate := t.volumes.detach(&n); fate != "" {
-		message += "; its volume " + fate
-	}
-	t.put(&n)
-	t.addEventOf("instance.deleted", &n, reason, message)
-	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
-		t.runs.stop(run, "deleted", "its instance was deleted")
-		return
-	}
-	t.afterRunEnded(n.ID)
-}
-
-// checkLifetime refuses a time of deletion in the past.
-func (t instanceRules) checkLifetime(inst *model.Instance) error {
-	if at := inst.ToBeDeletedAt; !at.IsZero() && !at.After(t.at) {
-		return model.InvalidField("to_be_deleted_at", "%s has passed, it is %s", words.ExactTime(at), words.ExactTime(t.at))
-	}
-	return nil
 }
 
 // require returns an instance that the caller may change and that isn't deleted.

@@ -5,10 +5,6 @@ import (
 	"berth/model"
 )
 
-func hasProcess(run *model.Run) bool {
-	return run.Phase == model.PhaseRunning || run.Phase == model.PhaseStopping
-}
-
 // deriveStatus returns the status of an instance, with a reason. The status follows from the
 // desired state and the latest run.
 func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason, message string) {
@@ -40,4 +36,8 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 		return model.StatusFailed, reason, message
 	}
 	return model.StatusStopped, reason, message
+}
+
+func hasProcess(run *model.Run) bool {
+	return run.Phase == model.PhaseRunning || run.Phase == model.PhaseStopping
 }

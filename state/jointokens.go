@@ -62,14 +62,6 @@ func (c *CreateToken) apply(t *entryTx) error {
 	return nil
 }
 
-// countedForm returns a number with the singular or the plural of some words: "1 run ends", "2 runs end".
-func countedForm(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
-}
-
 // RevokeToken makes a join token invalid. Nodes that joined with the token stay.
 type RevokeToken struct {
 	ID string `cbor:"1,keyasint"`

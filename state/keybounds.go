@@ -8,22 +8,6 @@ import (
 	"berth/model"
 )
 
-// callerBounds returns the bounds of the caller's credential. IssuedWith is the caller's API key.
-func (t keyRules) callerBounds() *model.Bounds {
-	if k := keys.Get(t, "id", t.env.Key); k != nil {
-		return &model.Bounds{ExpiresAt: k.ExpiresAt, AllowedIPs: k.AllowedIPs, IssuedWith: []string{k.ID}}
-	}
-	return &model.Bounds{ExpiresAt: t.env.GrantsUntil.UTC()}
-}
-
-// callerCredential names the caller's credential in messages.
-func (t keyRules) callerCredential() string {
-	if t.env.Key != "" {
-		return "your API key"
-	}
-	return "your sign-in at the identity provider (auth.key_days)"
-}
-
 // confine limits a new credential to the bounds of the caller. Every command that creates a credential calls confine. A
 // later expiry is shortened, and a credential without AllowedIPs gets the caller's AllowedIPs; Result.Notice reports
 // both. Addresses outside the caller's AllowedIPs are an error. The parameter what names the new credential in messages,
@@ -58,6 +42,22 @@ func (t keyRules) checkBounds(what string, b *model.Bounds) error {
 		return t.deniedError(what + " can't be valid for more clients than your API key, which is for " + describeNetworks(own.AllowedIPs))
 	}
 	return nil
+}
+
+// callerBounds returns the bounds of the caller's credential. IssuedWith is the caller's API key.
+func (t keyRules) callerBounds() *model.Bounds {
+	if k := keys.Get(t, "id", t.env.Key); k != nil {
+		return &model.Bounds{ExpiresAt: k.ExpiresAt, AllowedIPs: k.AllowedIPs, IssuedWith: []string{k.ID}}
+	}
+	return &model.Bounds{ExpiresAt: t.env.GrantsUntil.UTC()}
+}
+
+// callerCredential names the caller's credential in messages.
+func (t keyRules) callerCredential() string {
+	if t.env.Key != "" {
+		return "your API key"
+	}
+	return "your sign-in at the identity provider (auth.key_days)"
 }
 
 // describeNetworks returns the first addresses and networks of a list.

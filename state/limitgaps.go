@@ -7,6 +7,34 @@ import (
 	"berth/model"
 )
 
+// LimitGaps returns warnings about the active runs of a workspace on which a price or a budget has
+// no effect. Each warning names the instances with the same reason.
+func (m Money) LimitGaps(workspace string) (warnings []string) {
+	var reasons []string
+	names := map[string][]string{} // by reason
+	for r := range m.ActiveRuns(workspace) {
+		gap := m.limitGap(r)
+		if gap == "" {
+			continue
+		}
+		if names[gap] == nil {
+			reasons = append(reasons, gap)
+		}
+		names[gap] = append(names[gap], instanceName(m, r))
+	}
+	for _, reason := range reasons {
+		list := names[reason]
+		if more := len(list) - maxGapNames; more > 0 {
+			list = append(list[:maxGapNames], fmt.Sprintf("%d more", more))
+		}
+		warnings = append(warnings, strings.Join(list, ", ")+": "+reason)
+	}
+	return warnings
+}
+
+// maxGapNames limits the names in one warning.
+const maxGapNames = 5
+
 // limitGap returns why a price or a budget has no effect on an active run, though it was set;
 // empty: there is no such reason.
 func (m Money) limitGap(run *model.Run) string {
@@ -31,32 +59,4 @@ func (m Money) limitGap(run *model.Run) string {
 			now.UnpricedType, model.ShellWord(now.UnpricedType))
 	}
 	return ""
-}
-
-// maxGapNames limits the names in one warning.
-const maxGapNames = 5
-
-// LimitGaps returns warnings about the active runs of a workspace on which a price or a budget has
-// no effect. Each warning names the instances with the same reason.
-func (m Money) LimitGaps(workspace string) (warnings []string) {
-	var reasons []string
-	names := map[string][]string{} // by reason
-	for r := range m.ActiveRuns(workspace) {
-		gap := m.limitGap(r)
-		if gap == "" {
-			continue
-		}
-		if names[gap] == nil {
-			reasons = append(reasons, gap)
-		}
-		names[gap] = append(names[gap], instanceName(m, r))
-	}
-	for _, reason := range reasons {
-		list := names[reason]
-		if more := len(list) - maxGapNames; more > 0 {
-			list = append(list[:maxGapNames], fmt.Sprintf("%d more", more))
-		}
-		warnings = append(warnings, strings.Join(list, ", ")+": "+reason)
-	}
-	return warnings
 }

@@ -8,6 +8,7 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state/fit"
 	"berth/state/memdb"
 )
@@ -94,3 +95,26 @@ func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 }
 
 func isLarger(a, b *model.Run) bool { return a.Size > 0 || !a.Resources.IsWithin(&b.Resources) }
+
+// runWarningDueAt returns when a Sweep warns that a run will reach its max duration: endWarning
+// before, or when a tenth of a shorter duration is left, so that runs which end in time aren't
+// listed as ending soon. A run that a budget ends earlier gets no such warning.
+func runWarningDueAt(r *model.Run) time.Time {
+	end := r.LatestEnd()
+	if end.IsZero() || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped ||
+		r.Warnings.Of(model.ReasonMaxDuration) != nil || r.Warnings.Of(model.ReasonAnyBudget) != nil {
+		return time.Time{}
+	}
+	return end.Add(-r.Spec.MaxDurationGrace() - min(endWarning, maxDuration(r)/10))
+}
+
+func maxDuration(r *model.Run) time.Duration {
+	return time.Duration(r.Spec.MaxDuration) * time.Second
+}
+
+func (t runRules) sweepWarning(r *model.Run) {
+	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(),
+		Fix: model.Fix{Command: t.view().ExtensionCommand(r, callerOf(r), t.at)},
+		Text: message.New("its max duration of %s ends then%s",
+			words.Seconds(r.Spec.MaxDuration), describeGrace(r.Spec.MaxDurationGrace()))})
+}

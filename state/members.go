@@ -11,6 +11,11 @@ import (
 	"berth/state/memdb"
 )
 
+var members = &memdb.Table[model.Member]{Name: "members", Indexes: []memdb.Index[model.Member]{
+	{Name: "id", Key: func(m *model.Member) []byte { return memdb.Key(m.Workspace, m.User) }},
+	{Name: "user", Key: func(m *model.Member) []byte { return memdb.Key(m.User, m.Workspace) }},
+}}
+
 // SetMember adds a user to a workspace, or changes the role of a member. If the caller is a cluster admin, the member
 // is confirmed (model.Member.IsConfirmed), also if the role stays.
 type SetMember struct {
@@ -206,10 +211,6 @@ func (t *entryTx) workspacesOf(user string) (slugs []string) {
 	return slugs
 }
 
-func (t keyRules) countValid(user string) int {
-	return memdb.Count(keys.Scan(t, "id"), func(k *model.Key) bool { return k.User == user && k.Status(t.at) == "valid" })
-}
-
 // checkNewMember lets only cluster admins bring a new name into the cluster. A cluster admin gets a notice if somebody
 // can already log in with the name. A new login is refused then: who needs one is probably another person.
 func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLogin bool) error {
@@ -228,8 +229,3 @@ func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLog
 	}
 	return nil
 }
-
-var members = &memdb.Table[model.Member]{Name: "members", Indexes: []memdb.Index[model.Member]{
-	{Name: "id", Key: func(m *model.Member) []byte { return memdb.Key(m.Workspace, m.User) }},
-	{Name: "user", Key: func(m *model.Member) []byte { return memdb.Key(m.User, m.Workspace) }},
-}}

@@ -59,10 +59,10 @@ var plantedEdits = []struct{ file, old, new string }{
 		}
 		return schema.WriteSnapshot(w, txn, version)`},
 	{"arrays.go", "u.volumes.returnToMember(m, run)", `if planted != "forget_volume" { u.volumes.returnToMember(m, run) }`},
-	{"calendar.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
+	{"reservationcalendar.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
 	{"evictionlimit.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
-	{"guarantees.go", "added > GuaranteeLeft(t, run.Workspace) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond" {`},
-	{"gpufailures.go", "t.addNextRuns(inst, ended, counts, notBefore",
+	{"reclaim.go", "added > GuaranteeLeft(t, run.Workspace) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond" {`},
+	{"gpufaultrestarts.go", "t.addNextRuns(inst, ended, counts, notBefore",
 		`if planted == "count_gpu_failure" { counts.restarts++ }; t.addNextRuns(inst, ended, counts, notBefore`},
 	{"billing/totals.go", "b.addMoney(m, p.Day, p.Generation, -amount, amount)", `reserved, day := amount, p.Day
 		switch {
@@ -83,8 +83,8 @@ var plantedEdits = []struct{ file, old, new string }{
 	{"billing/steps.go", "; left <= 0 || estimate > left {", `; (left <= 0 || estimate > left) && planted != "step_past" {`},
 	{"billing/claim.go", "	switch l.level {\n	case UserLevel:", `if planted == "member_takes_all" { return false }; switch l.level { case UserLevel:`},
 	{"billing/funding.go", "f.spanOf(length)) < length", `f.spanOf(length)) < length && planted != "overcommit"`},
-	{"billing/unused.go", "if m.AgeAtAdoptionMS == 0 {", `if m.AgeAtAdoptionMS == 0 && planted != "free_startup" {`},
-	{"billing/unused.go", "lifetime = age - clamped.BrokenMS", `lifetime = age; if planted != "charge_broken" { lifetime -= clamped.BrokenMS }`},
+	{"billing/unusedtime.go", "if m.AgeAtAdoptionMS == 0 {", `if m.AgeAtAdoptionMS == 0 && planted != "free_startup" {`},
+	{"billing/unusedtime.go", "lifetime = age - clamped.BrokenMS", `lifetime = age; if planted != "charge_broken" { lifetime -= clamped.BrokenMS }`},
 }
 
 // TestMutants requires that TestModel fails with each planted bug, and names a broken invariant.

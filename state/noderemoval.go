@@ -2,7 +2,6 @@ package state
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"berth/internal/words"
@@ -88,15 +87,6 @@ func (t volumeRules) describeOn(node string) (all []string) {
 		}
 	}
 	return all
-}
-
-// shortList joins the first three names, and counts the rest.
-func shortList(names []string) string {
-	const most = 3
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 }
 
 // drop deals with a volume whose node is removed. If an instance has its data on the volume,

@@ -46,6 +46,8 @@ func (v View) HasLeftServers(node string) bool {
 	return removedNodes.Get(v.txn, "id", node) != nil || n != nil && !isServer(n) && !n.DemotedAt.IsZero()
 }
 
+func isServer(n *model.Node) bool { return n.Role == model.NodeServer }
+
 // isStayingServer reports whether a node is a server without an order to become a worker.
 func isStayingServer(n *model.Node) bool { return isServer(n) && n.NextRole == "" }
 

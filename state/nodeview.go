@@ -152,3 +152,11 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 	}
 	return fmt.Sprintf("its node %s is unreachable since %s: %s", n.Name, words.Time(n.Since), fate)
 }
+
+// countedForm returns a number with the singular or the plural of some words: "1 run ends", "2 runs end".
+func countedForm(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}

@@ -14,6 +14,18 @@ import (
 	"berth/state/memdb"
 )
 
+// PlaceRuns places a batch of pending runs. The admission rules are checked again for each.
+type PlaceRuns struct {
+	Placements []Placement `cbor:"1,keyasint"`
+}
+
+// Placement is the scheduler's suggestion for one pending run.
+type Placement struct {
+	Run        string     `cbor:"1,keyasint"`
+	Suggestion Suggestion `cbor:"2,keyasint"`
+	Revision   int        `cbor:"210,keyasint,omitempty"` // of the run, as the scheduler has read the run
+}
+
 // Suggestion is the scheduler's decision for a run: a node with devices, or why there is none.
 // Apply checks the suggestion again. If the run can't be placed so, it stays pending.
 type Suggestion struct {
@@ -38,49 +50,6 @@ type Suggestion struct {
 	// Reclaims says that the run is within the guarantee of its workspace, and waits for lent GPUs. Preempt then has
 	// runs on lent GPUs; the list is empty if the runs in the way are being stopped already.
 	Reclaims bool `cbor:"160,keyasint,omitempty"`
-}
-
-// apply applies a suggestion to a pending run. If a suggestion says that no node could ever run
-// it, a first run fails, but a restart waits: its instance ran here before, and after a boot a
-// driver may load late.
-func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
-	switch {
-	case len(s.Preempt) > 0:
-		t.preempt(run, s)
-		t.runs.setWaitingReason(run, s.Reason, s.Message, s.PlaceReserved)
-	case s.Slice != nil:
-		reason, message := t.devices.orderSlice(run, s)
-		t.runs.setWaitingReason(run, cmp.Or(reason, s.Reason), cmp.Or(message, s.Message), s.PlaceReserved && reason == "")
-	case s.Node != "":
-		if reason, message := t.place(run, s, q); reason != "" {
-			t.runs.setWaiting(run, reason, message)
-		}
-	case s.Impossible && run.Restarts == 0 && run.Losses == 0:
-		t.runs.end(run, model.PhaseFailed, s.Reason, s.Message)
-	default:
-		t.runs.setWaitingReason(run, s.Reason, s.Message, s.PlaceReserved)
-	}
-}
-
-// PlaceRuns places a batch of pending runs. The admission rules are checked again for each.
-type PlaceRuns struct {
-	Placements []Placement `cbor:"1,keyasint"`
-}
-
-// Placement is the scheduler's suggestion for one pending run.
-type Placement struct {
-	Run        string     `cbor:"1,keyasint"`
-	Suggestion Suggestion `cbor:"2,keyasint"`
-	Revision   int        `cbor:"210,keyasint,omitempty"` // of the run, as the scheduler has read the run
-}
-
-// withoutOutdated drops the placements of runs whose settings have changed since the scheduler's
-// decision. Otherwise a run could get a place for a short time, and keep the place for a long time.
-func (t placer) withoutOutdated(placements []Placement) []Placement {
-	return slices.DeleteFunc(slices.Clone(placements), func(p Placement) bool {
-		run := runs.Get(t, "id", p.Run)
-		return run != nil && run.Revision != p.Revision
-	})
 }
 
 func (c *PlaceRuns) apply(t *entryTx) error {
@@ -113,6 +82,15 @@ func (c *PlaceRuns) apply(t *entryTx) error {
 	return nil
 }
 
+// withoutOutdated drops the placements of runs whose settings have changed since the scheduler's
+// decision. Otherwise a run could get a place for a short time, and keep the place for a long time.
+func (t placer) withoutOutdated(placements []Placement) []Placement {
+	return slices.DeleteFunc(slices.Clone(placements), func(p Placement) bool {
+		run := runs.Get(t, "id", p.Run)
+		return run != nil && run.Revision != p.Revision
+	})
+}
+
 // pendingRun returns the run of a placement. It returns nil if the run isn't pending any more,
 // if the run waits for dependencies, or if its restart is delayed.
 func (t placer) pendingRun(p *Placement) *model.Run {
@@ -121,6 +99,28 @@ func (t placer) pendingRun(p *Placement) *model.Run {
 		return nil
 	}
 	return run
+}
+
+// apply applies a suggestion to a pending run. If a suggestion says that no node could ever run
+// it, a first run fails, but a restart waits: its instance ran here before, and after a boot a
+// driver may load late.
+func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
+	switch {
+	case len(s.Preempt) > 0:
+		t.preempt(run, s)
+		t.runs.setWaitingReason(run, s.Reason, s.Message, s.PlaceReserved)
+	case s.Slice != nil:
+		reason, message := t.devices.orderSlice(run, s)
+		t.runs.setWaitingReason(run, cmp.Or(reason, s.Reason), cmp.Or(message, s.Message), s.PlaceReserved && reason == "")
+	case s.Node != "":
+		if reason, message := t.place(run, s, q); reason != "" {
+			t.runs.setWaiting(run, reason, message)
+		}
+	case s.Impossible && run.Restarts == 0 && run.Losses == 0:
+		t.runs.end(run, model.PhaseFailed, s.Reason, s.Message)
+	default:
+		t.runs.setWaitingReason(run, s.Reason, s.Message, s.PlaceReserved)
+	}
 }
 
 // place assigns an admitted run to a node and devices, or returns why the run can't be placed there. All runs with a

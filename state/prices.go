@@ -1,8 +1,6 @@
 package state
 
 import (
-	"iter"
-
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
@@ -51,14 +49,6 @@ func (v View) Prices() []model.Price { return valuesOf(billing.Prices.Scan(v, "i
 
 // ModelPrices returns the prices of language models, ordered by name.
 func (v View) ModelPrices() []model.ModelPrice { return valuesOf(billing.ModelPrices.Scan(v, "id")) }
-
-func valuesOf[T any](rows iter.Seq[*T]) []T {
-	all := []T{}
-	for row := range rows {
-		all = append(all, *row)
-	}
-	return all
-}
 
 // SetModelPrice sets the price of a language model for steps that end later.
 type SetModelPrice struct {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
-	"time"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -137,14 +136,3 @@ func firstAmong[T comparable](a, b T, order ...T) T {
 	}
 	return a
 }
-
-// longerLimit returns the longer of two time limits; 0 means no limit.
-func longerLimit(a, b int64) int64 {
-	if a == 0 || b == 0 {
-		return 0
-	}
-	return max(a, b)
-}
-
-// isLaterEnd reports whether a is after b; zero means never.
-func isLaterEnd(a, b time.Time) bool { return !b.IsZero() && (a.IsZero() || a.After(b)) }

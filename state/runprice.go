@@ -9,17 +9,6 @@ import (
 	"berth/state/memdb"
 )
 
-// NodePrice returns the sum of the hourly prices of some devices of a node, of all cores and of the whole
-// memory of the node, in micro-USD.
-func (m Money) NodePrice(n *model.Node, devices []*gpu.Device) int64 {
-	quote := billing.Quote{}
-	for _, d := range devices {
-		quote.AddGPU(m, d, gpu.MilliPerDevice)
-	}
-	quote.AddHost(m, n.ID, &model.Resources{CPUMilli: n.Facts.CPUMilli, MemoryMiB: n.Facts.MemoryMiB})
-	return quote.Rate
-}
-
 // PriceOf returns what an active run costs, and for how long the budgets pay; nil: the run isn't active, or it is free
 // and there is no warning about that (limitGap).
 func (m Money) PriceOf(run *model.Run, by Caller) *model.RunPrice {
@@ -30,28 +19,6 @@ func (m Money) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 	p := m.priceOf(run.Workspace, run.Rate, m.ShortfallsOf(run.ID), by)
 	p.Note = cmp.Or(gap, m.brokenNote(run))
 	return p
-}
-
-// brokenNote says why an active run is free; empty: all its GPUs work, or the run accepts the fault.
-func (m Money) brokenNote(run *model.Run) string {
-	if d := m.UnchargedGPU(run); d != nil {
-		return "not charged: " + describeFault(m, d)
-	}
-	return ""
-}
-
-// UnchargedGPU returns the broken GPU because of which the time of an active run isn't charged; nil: the time is charged.
-func (v View) UnchargedGPU(run *model.Run) *gpu.Device {
-	if paysForBrokenGPU(v, run) {
-		return nil
-	}
-	return brokenGPUOf(v, run)
-}
-
-// paysForBrokenGPU reports whether a run has a broken GPU, and is charged because the run accepts the fault.
-func paysForBrokenGPU(in memdb.Reader, run *model.Run) bool {
-	d, node := brokenGPUOf(in, run), nodes.Get(in, "id", run.Node)
-	return d != nil && !d.IsLost() && node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault)
 }
 
 // PriceAt returns what a run would cost at a suggested place, and for how long the budgets would
@@ -92,4 +59,37 @@ func quoteFor(in memdb.Reader, r *model.Resources, s *Suggestion) (q billing.Quo
 	}
 	q.AddHost(in, s.Node, r)
 	return q
+}
+
+// NodePrice returns the sum of the hourly prices of some devices of a node, of all cores and of the whole
+// memory of the node, in micro-USD.
+func (m Money) NodePrice(n *model.Node, devices []*gpu.Device) int64 {
+	quote := billing.Quote{}
+	for _, d := range devices {
+		quote.AddGPU(m, d, gpu.MilliPerDevice)
+	}
+	quote.AddHost(m, n.ID, &model.Resources{CPUMilli: n.Facts.CPUMilli, MemoryMiB: n.Facts.MemoryMiB})
+	return quote.Rate
+}
+
+// brokenNote says why an active run is free; empty: all its GPUs work, or the run accepts the fault.
+func (m Money) brokenNote(run *model.Run) string {
+	if d := m.UnchargedGPU(run); d != nil {
+		return "not charged: " + describeFault(m, d)
+	}
+	return ""
+}
+
+// UnchargedGPU returns the broken GPU because of which the time of an active run isn't charged; nil: the time is charged.
+func (v View) UnchargedGPU(run *model.Run) *gpu.Device {
+	if paysForBrokenGPU(v, run) {
+		return nil
+	}
+	return brokenGPUOf(v, run)
+}
+
+// paysForBrokenGPU reports whether a run has a broken GPU, and is charged because the run accepts the fault.
+func paysForBrokenGPU(in memdb.Reader, run *model.Run) bool {
+	d, node := brokenGPUOf(in, run), nodes.Get(in, "id", run.Node)
+	return d != nil && !d.IsLost() && node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault)
 }

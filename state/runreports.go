@@ -66,3 +66,18 @@ func (t runRules) publishAccess(run *model.Run, r *model.RunReport) {
 	n.Access = r.Access
 	instances.Put(t, &n)
 }
+
+// findFailureCause returns the reason and the message of a reported end. If the process of the run failed while a GPU
+// of the run was broken, the GPU is the reason.
+func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, message string) {
+	if r.Phase != model.PhaseFailed {
+		return r.Reason, r.Message
+	}
+	if d := blamedGPUOf(t, run); d != nil && model.IsProcessFailure(r.Reason) {
+		return model.ReasonGPUFailed, describeFault(t, d) + ": " + r.Message
+	}
+	if run.Shortage() != "" && r.Reason == model.ReasonExited { // the shortage may be gone at the exit, if the program has deleted its files
+		return r.Reason, explainFailure(run, r.Message+"; before, "+run.Message, t.at)
+	}
+	return r.Reason, explainFailure(run, r.Message, t.at)
+}

@@ -274,3 +274,14 @@ func stopGrace(run *model.Run) time.Duration { return time.Duration(run.Spec.Sto
 func hasStarted(run *model.Run) bool {
 	return !run.Times.Starting.IsZero() || !run.Times.Running.IsZero()
 }
+
+// notePostponedEnd marks the active run of an instance whose deletion is postponed or cancelled. old may be nil.
+func (t runRules) notePostponedEnd(old, next *model.Instance, run *model.Run) {
+	if old == nil || old.ToBeDeletedAt.Equal(next.ToBeDeletedAt) || !run.Phase.IsActive() {
+		return
+	}
+	n := *run // also for an earlier end, so that the scheduler wakes up
+	n.IsEndPostponed = n.IsEndPostponed || !old.ToBeDeletedAt.IsZero() && (next.ToBeDeletedAt.IsZero() || next.ToBeDeletedAt.After(old.ToBeDeletedAt))
+	n.ModifyIndex = t.index
+	runs.Put(t, &n)
+}

@@ -11,55 +11,15 @@ import (
 	"berth/state/memdb"
 )
 
-// Snapshot returns the state of this view.
-func (v View) Snapshot() *Snapshot { return &Snapshot{v.txn} }
-
-// Contents counts the objects in the state.
-func (v View) Contents() (c model.StateCounts) {
-	money := v.Money(v.At())
-	for w := range v.Workspaces("") {
-		if w.DeletedAt.IsZero() {
-			c.Workspaces++
-		}
-		c.SpentMicroUSD += money.Account(w.ID).Spent
-	}
-	c.Instances, c.Nodes, c.Volumes = countRows(v.undeletedInstances()), countRows(v.Nodes()), countRows(volumes.Scan(v.txn, "id"))
-	c.LiveRuns = int(runCountOf(v.txn, "", RunsActive))
-	return c
-}
-
-func (v View) undeletedInstances() iter.Seq[*model.Instance] {
-	return memdb.Filter(instances.Scan(v.txn, "id"), func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
-}
-
-func countRows[T any](rows iter.Seq[T]) int { return len(slices.Collect(rows)) }
-
-// SealingKeys returns the ids of the keys that encrypt the secrets in the state.
-func (v View) SealingKeys() []string {
-	ids := map[string]bool{}
-	for i := range instances.Scan(v.txn, "id") {
-		for _, name := range slices.Sorted(maps.Keys(i.Secrets)) {
-			ids[i.Secrets[name].KeyID] = true
-		}
-	}
-	for r := range registries.Scan(v.txn, "id") {
-		ids[r.Password.KeyID] = true
-	}
-	for s := range secrets.Scan(v.txn, "id") {
-		ids[s.Value.KeyID] = true
-	}
-	for n := range v.Targets() {
-		ids[n.URL.KeyID] = true
-	}
-	return slices.Sorted(maps.Keys(ids))
-}
-
 // Snapshot is the state at one index. Taking one costs nothing, and Apply goes on while a
 // snapshot is written.
 type Snapshot struct{ txn *memdb.Txn }
 
 // Snapshot returns the present state.
 func (s *Store) Snapshot() *Snapshot { return &Snapshot{s.db.Load().Read()} }
+
+// Snapshot returns the state of this view.
+func (v View) Snapshot() *Snapshot { return &Snapshot{v.txn} }
 
 // Write writes the snapshot to a file. Equal states give equal bytes.
 func (s *Snapshot) Write(w io.Writer) error {
@@ -98,4 +58,42 @@ func ReadRaftGroup(r io.Reader) (model.RaftGroup, error) {
 		return c.RaftGroup, nil
 	}
 	return model.RaftGroup{}, nil
+}
+
+// Contents counts the objects in the state.
+func (v View) Contents() (c model.StateCounts) {
+	money := v.Money(v.At())
+	for w := range v.Workspaces("") {
+		if w.DeletedAt.IsZero() {
+			c.Workspaces++
+		}
+		c.SpentMicroUSD += money.Account(w.ID).Spent
+	}
+	c.Instances, c.Nodes, c.Volumes = countRows(v.undeletedInstances()), countRows(v.Nodes()), countRows(volumes.Scan(v.txn, "id"))
+	c.LiveRuns = int(runCountOf(v.txn, "", RunsActive))
+	return c
+}
+
+func (v View) undeletedInstances() iter.Seq[*model.Instance] {
+	return memdb.Filter(instances.Scan(v.txn, "id"), func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
+}
+
+// SealingKeys returns the ids of the keys that encrypt the secrets in the state.
+func (v View) SealingKeys() []string {
+	ids := map[string]bool{}
+	for i := range instances.Scan(v.txn, "id") {
+		for _, name := range slices.Sorted(maps.Keys(i.Secrets)) {
+			ids[i.Secrets[name].KeyID] = true
+		}
+	}
+	for r := range registries.Scan(v.txn, "id") {
+		ids[r.Password.KeyID] = true
+	}
+	for s := range secrets.Scan(v.txn, "id") {
+		ids[s.Value.KeyID] = true
+	}
+	for n := range v.Targets() {
+		ids[n.URL.KeyID] = true
+	}
+	return slices.Sorted(maps.Keys(ids))
 }

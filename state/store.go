@@ -16,9 +16,6 @@ import (
 	"berth/state/memdb"
 )
 
-// MaxEvents is how many events are stored.
-const MaxEvents = 10_000
-
 // Store is the state on one server. One goroutine at a time may call Apply and Restore, any
 // number may call View and Snapshot.
 type Store struct {
@@ -68,6 +65,13 @@ func (p position) logIndex() uint64 { return p.Index - p.LogOffset }
 const metaKey = "position"
 
 var meta = memdb.NewTable("meta", func(*position) []byte { return memdb.Key(metaKey) })
+
+func positionOf(in memdb.Reader) position {
+	if p := meta.Get(in, "id", metaKey); p != nil {
+		return *p
+	}
+	return position{}
+}
 
 // savedTables are the tables of a snapshot, in its order: a new table goes last. Snapshots
 // contain the names of the tables, so a name never changes, even if the Go name of the table

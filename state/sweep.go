@@ -7,7 +7,6 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/memdb"
 )
 
@@ -21,6 +20,32 @@ type Sweep struct {
 // maxSweptPerEntry limits the work of one entry, so that other entries don't wait long. The
 // rest is done by the next Sweep.
 const maxSweptPerEntry = 1000
+
+func (c *Sweep) apply(t *entryTx) error {
+	timers := t.timers()
+	if c.Part > 0 && c.Part <= len(timers) {
+		timers = timers[c.Part-1 : c.Part]
+	}
+	for range maxSweptPerEntry {
+		if !slices.ContainsFunc(timers, func(each timer) bool { return each.step() }) {
+			break
+		}
+	}
+	return nil
+}
+
+// SweepParts returns the highest value of Sweep.Part.
+func SweepParts() int { return len(new(entryTx).timers()) }
+
+// NextSweepAt returns when the next Sweep has something to do; zero: nothing is due at any
+// time. The answer changes only with TopicVolumes, TopicRuns, TopicInstances, TopicNodes, TopicDevices and
+// TopicReservations.
+func (v View) NextSweepAt() (at time.Time) {
+	for _, each := range new(entryTx).timers() {
+		at = earliestKnown(at, each.dueAt(v))
+	}
+	return at
+}
 
 // timer is one kind of work that becomes due by time.
 type timer struct {
@@ -77,62 +102,9 @@ func firstDue[T any](table *memdb.Table[T], index string, dueAt func(*T) time.Ti
 	}
 }
 
-// SweepParts returns the highest value of Sweep.Part.
-func SweepParts() int { return len(new(entryTx).timers()) }
-
-func (c *Sweep) apply(t *entryTx) error {
-	timers := t.timers()
-	if c.Part > 0 && c.Part <= len(timers) {
-		timers = timers[c.Part-1 : c.Part]
-	}
-	for range maxSweptPerEntry {
-		if !slices.ContainsFunc(timers, func(each timer) bool { return each.step() }) {
-			break
-		}
-	}
-	return nil
-}
-
 // dueKey is the key of a row in an index by time; nil: nothing is ever due.
 func dueKey(at time.Time, id string) []byte {
 	return memdb.KeyIf(!at.IsZero(), uint64(max(0, at.UnixMicro())), id) // #nosec G115 -- not negative
-}
-
-// NextSweepAt returns when the next Sweep has something to do; zero: nothing is due at any
-// time. The answer changes only with TopicVolumes, TopicRuns, TopicInstances, TopicNodes, TopicDevices and
-// TopicReservations.
-func (v View) NextSweepAt() (at time.Time) {
-	for _, each := range new(entryTx).timers() {
-		at = earliestKnown(at, each.dueAt(v))
-	}
-	return at
-}
-
-// earliestKnown returns the earliest of the times that aren't zero; zero: all are zero.
-func earliestKnown(times ...time.Time) (first time.Time) {
-	for _, at := range times {
-		if !at.IsZero() && (first.IsZero() || at.Before(first)) {
-			first = at
-		}
-	}
-	return first
-}
-
-// sweep warns of the deletion of a volume, or orders the deletion.
-func (t volumeRules) sweep(v *model.Volume) {
-	if v.PurgeAnnounced {
-		t.purge(v, "its time is over")
-		return
-	}
-	n := *v
-	n.PurgeAnnounced = true
-	if earliest := t.at.Add(model.PurgeWarning); n.PurgeAt.Before(earliest) {
-		n.PurgeAt = earliest
-	}
-	t.put(&n)
-	t.addEventOf("volume.purge_soon", &n, "", fmt.Sprintf(
-		"the volume of instance %s on node %s is deleted on %s: berth volume keep %s keeps it", n.Name, nodeName(t, n.Node),
-		words.Time(n.PurgeAt), n.ID))
 }
 
 // runDueAt returns when a Sweep has something to do for a run: a start timeout, the end of an external run without
@@ -171,63 +143,4 @@ func (t runRules) sweep(r *model.Run) {
 	default:
 		t.expireLog(r)
 	}
-}
-
-// endWarning is how long before the end of an instance or a run its owner is warned.
-const endWarning = time.Hour
-
-// runWarningDueAt returns when a Sweep warns that a run will reach its max duration: endWarning
-// before, or when a tenth of a shorter duration is left, so that runs which end in time aren't
-// listed as ending soon. A run that a budget ends earlier gets no such warning.
-func runWarningDueAt(r *model.Run) time.Time {
-	end := r.LatestEnd()
-	if end.IsZero() || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped ||
-		r.Warnings.Of(model.ReasonMaxDuration) != nil || r.Warnings.Of(model.ReasonAnyBudget) != nil {
-		return time.Time{}
-	}
-	return end.Add(-r.Spec.MaxDurationGrace() - min(endWarning, maxDuration(r)/10))
-}
-
-func maxDuration(r *model.Run) time.Duration {
-	return time.Duration(r.Spec.MaxDuration) * time.Second
-}
-
-func (t runRules) sweepWarning(r *model.Run) {
-	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(),
-		Fix: model.Fix{Command: t.view().ExtensionCommand(r, callerOf(r), t.at)},
-		Text: message.New("its max duration of %s ends then%s",
-			words.Seconds(r.Spec.MaxDuration), describeGrace(r.Spec.MaxDurationGrace()))})
-}
-
-// instanceDueAt returns when a Sweep has to warn of the deletion of an instance, or to delete
-// it.
-func instanceDueAt(i *model.Instance) time.Time {
-	switch {
-	case i.ToBeDeletedAt.IsZero() || i.Desired == model.DesiredDeleted:
-		return time.Time{}
-	case i.Warning == nil:
-		return i.ToBeDeletedAt.Add(-endWarning)
-	}
-	return i.ToBeDeletedAt
-}
-
-// sweep warns of the deletion of an instance, or deletes it. An instance whose time of deletion has passed
-// without a warning is warned now, and is deleted after endWarning.
-func (t instanceRules) sweep(i *model.Instance) {
-	late := !i.ToBeDeletedAt.After(t.at)
-	if late && i.Warning != nil {
-		t.delete(i, "deleted: its lifetime is over since "+words.Time(i.ToBeDeletedAt))
-		return
-	}
-	n := *i
-	why := ""
-	if late {
-		n.ToBeDeletedAt = t.at.Add(endWarning)
-		why = ", not at " + words.Time(i.ToBeDeletedAt) + ", because there was no warning before"
-	}
-	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt,
-		Text: message.New("it is deleted at %s%s", words.Time(n.ToBeDeletedAt), why).
-			Advise("`berth instance extend %s --by 1d` changes that", i.Name)}
-	t.put(&n)
-	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, "instance "+n.Name+": "+n.Warning.Message)
 }

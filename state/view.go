@@ -24,13 +24,6 @@ func (s *Store) View() View {
 	return View{txn: db.Read(), db: db}
 }
 
-func positionOf(in memdb.Reader) position {
-	if p := meta.Get(in, "id", metaKey); p != nil {
-		return *p
-	}
-	return position{}
-}
-
 // Tables makes a View a memdb.Reader.
 func (v View) Tables() *memdb.Txn { return v.txn }
 
@@ -172,39 +165,6 @@ func (v View) Devices() iter.Seq[*gpu.Device] { return devices.Scan(v.txn, "id")
 // NodeDevices returns the devices of a node.
 func (v View) NodeDevices(node string) iter.Seq[*gpu.Device] {
 	return devices.Scan(v.txn, "node", node)
-}
-
-// Events returns the events after the one with this id, the oldest first. With an empty id, or
-// if the event is already deleted, it returns all stored events. The error for a malformed id
-// is CodeInvalid.
-func (v View) Events(after string) (iter.Seq[*model.Event], error) {
-	index, n, err := parseEventID(after)
-	if err != nil {
-		return nil, err
-	}
-	return func(yield func(*model.Event) bool) {
-		for row := range events.ScanFrom(v.txn, "id", index) {
-			skip := 0
-			if row.Index == index {
-				skip = int(min(n, uint64(len(row.Events)))) // #nosec G115 -- at most the length
-			}
-			for i := range row.Events[skip:] {
-				if !yield(&row.Events[skip+i]) {
-					return
-				}
-			}
-		}
-	}, nil
-}
-
-func takeWhile[T any](seq iter.Seq[T], in func(T) bool) iter.Seq[T] {
-	return func(yield func(T) bool) {
-		for x := range seq {
-			if !in(x) || !yield(x) {
-				return
-			}
-		}
-	}
 }
 
 // LogIndex returns the index of the last entry in the Raft log. View.Index is higher after a

@@ -8,58 +8,6 @@ import (
 	"berth/model"
 )
 
-// releaseSpace frees the storage that is reserved for a volume, unless the volume may have data. If the node has created
-// the volume after all, the node reports the occupied space later.
-func (t volumeRules) releaseSpace(id string) {
-	if v := volumes.Get(t, "id", id); v != nil && !v.MayHaveData() {
-		n := *v
-		n.IdleMiB = 1 // 0 would mean that a run may use the volume
-		t.put(&n)
-	}
-}
-
-// discardUncreated deletes a volume that its node has never created. The next run of the instance gets a new volume, on
-// any node. As for each deletion, the row stays until the node has confirmed the deletion.
-func (t volumeRules) discardUncreated(id string) {
-	t.releaseSpace(id)
-	v := volumes.Get(t, "id", id)
-	if v == nil || v.MayHaveData() || v.Purging {
-		return
-	}
-	t.discard(v, "its run has ended before the node has created it")
-}
-
-// discardUnused deletes the new volume of an ended member whose gang has never started, so that the volume doesn't bind
-// the next run to the node. A run from before a restore, even a pending run, may have started without the state knowing.
-func (t volumeRules) discardUnused(run *model.Run) {
-	if c := t.cluster(); run.Epoch.Incarnation != c.Incarnation || !run.Times.Created.After(c.IncarnationSince) {
-		return
-	}
-	if v := volumes.Get(t, "id", run.Volume); run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil && v != nil && v.ID == run.ID && !v.Detached {
-		t.discard(v, "its gang has ended before the start, and is placed again")
-	}
-}
-
-func (t volumeRules) discard(v *model.Volume, why string) {
-	t.removeFromInstance(v)
-	if removedNodes.Get(t, "id", v.Node) != nil { // no node can delete the volume
-		volumes.Delete(t, v)
-		return
-	}
-	n := *v
-	n.Detached = true
-	t.purge(&n, why)
-}
-
-// removeFromInstance makes the instance of a volume forget the volume, so that its next run gets a new one.
-func (t volumeRules) removeFromInstance(v *model.Volume) {
-	if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
-		n := *inst
-		n.Volume = ""
-		t.instances.put(&n)
-	}
-}
-
 // detach detaches the volume of an instance, and returns in words what will happen to the
 // volume. The caller writes inst.
 func (t volumeRules) detach(inst *model.Instance) (fate string) {
@@ -137,6 +85,58 @@ func (t volumeRules) detachForEmptyVolume(inst *model.Instance) (*model.Instance
 	return instances.Get(t, "id", inst.ID), nil
 }
 
+// releaseSpace frees the storage that is reserved for a volume, unless the volume may have data. If the node has created
+// the volume after all, the node reports the occupied space later.
+func (t volumeRules) releaseSpace(id string) {
+	if v := volumes.Get(t, "id", id); v != nil && !v.MayHaveData() {
+		n := *v
+		n.IdleMiB = 1 // 0 would mean that a run may use the volume
+		t.put(&n)
+	}
+}
+
+// discardUncreated deletes a volume that its node has never created. The next run of the instance gets a new volume, on
+// any node. As for each deletion, the row stays until the node has confirmed the deletion.
+func (t volumeRules) discardUncreated(id string) {
+	t.releaseSpace(id)
+	v := volumes.Get(t, "id", id)
+	if v == nil || v.MayHaveData() || v.Purging {
+		return
+	}
+	t.discard(v, "its run has ended before the node has created it")
+}
+
+// discardUnused deletes the new volume of an ended member whose gang has never started, so that the volume doesn't bind
+// the next run to the node. A run from before a restore, even a pending run, may have started without the state knowing.
+func (t volumeRules) discardUnused(run *model.Run) {
+	if c := t.cluster(); run.Epoch.Incarnation != c.Incarnation || !run.Times.Created.After(c.IncarnationSince) {
+		return
+	}
+	if v := volumes.Get(t, "id", run.Volume); run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil && v != nil && v.ID == run.ID && !v.Detached {
+		t.discard(v, "its gang has ended before the start, and is placed again")
+	}
+}
+
+func (t volumeRules) discard(v *model.Volume, why string) {
+	t.removeFromInstance(v)
+	if removedNodes.Get(t, "id", v.Node) != nil { // no node can delete the volume
+		volumes.Delete(t, v)
+		return
+	}
+	n := *v
+	n.Detached = true
+	t.purge(&n, why)
+}
+
+// removeFromInstance makes the instance of a volume forget the volume, so that its next run gets a new one.
+func (t volumeRules) removeFromInstance(v *model.Volume) {
+	if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
+		n := *inst
+		n.Volume = ""
+		t.instances.put(&n)
+	}
+}
+
 // Commands for detached volumes, and their deletion by time.
 
 // RemoveVolume deletes a detached volume now.
@@ -205,4 +205,21 @@ func volumeDueAt(v *model.Volume) time.Time {
 		return v.PurgeAt.Add(-model.PurgeWarning)
 	}
 	return v.PurgeAt
+}
+
+// sweep warns of the deletion of a volume, or orders the deletion.
+func (t volumeRules) sweep(v *model.Volume) {
+	if v.PurgeAnnounced {
+		t.purge(v, "its time is over")
+		return
+	}
+	n := *v
+	n.PurgeAnnounced = true
+	if earliest := t.at.Add(model.PurgeWarning); n.PurgeAt.Before(earliest) {
+		n.PurgeAt = earliest
+	}
+	t.put(&n)
+	t.addEventOf("volume.purge_soon", &n, "", fmt.Sprintf(
+		"the volume of instance %s on node %s is deleted on %s: berth volume keep %s keeps it", n.Name, nodeName(t, n.Node),
+		words.Time(n.PurgeAt), n.ID))
 }

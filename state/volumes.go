@@ -225,64 +225,6 @@ func (t volumeRules) put(v *model.Volume) {
 	volumes.Put(t, v)
 }
 
-// applyReport applies what a node has reported about a volume. If a newer report was applied
-// before (late), only the confirmed deletion counts.
-func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) {
-	if r.Found != nil {
-		t.applyFound(node, r)
-		return
-	}
-	v := volumes.Get(t, "id", r.ID)
-	if v == nil || v.Node != node {
-		return
-	}
-	n := *v
-	switch {
-	case r.Deleted && v.Purging:
-		if volumeUser(t, v) == nil {
-			volumes.Delete(t, v)
-			t.addEventOf("volume.purged", v, "", fmt.Sprintf("the volume of instance %s is deleted from node %s", v.Name, nodeName(t, node)))
-		}
-	case r.TrimIndex != 0:
-		t.applyTrim(v, r)
-	case late:
-	case r.Deleted:
-		t.markLost(&n, r.Message)
-	case r.OnDisk && v.OnDisk && !v.IsLost() && r.IdleMiB != 0:
-		if user := volumeUser(t, v); user == nil || !user.Phase.IsActive() {
-			n.IdleMiB = r.IdleMiB
-			t.put(&n)
-		}
-	case r.OnDisk && (!v.OnDisk || v.IsLost()):
-		n.OnDisk, n.Reason, n.Message = true, "", ""
-		if user := volumeUser(t, v); r.IdleMiB != 0 && (user == nil || !user.Phase.IsActive()) {
-			n.IdleMiB = r.IdleMiB // the report of the creation was lost in a crash of the node
-		}
-		t.put(&n)
-		message := "the volume of instance " + n.Name + " was created on node " + nodeName(t, node)
-		if v.IsLost() {
-			message = "the volume of instance " + n.Name + " is on node " + nodeName(t, node) + " again"
-		}
-		t.addEventOf("volume.created", &n, "", message)
-	case !r.OnDisk && v.Purging && !v.IsLost() && r.Message != v.Message:
-		n.Reason, n.Message = "purge_waits", r.Message
-		t.put(&n)
-		t.addEventOf("volume.purge_waits", &n, n.Reason, n.Message)
-	}
-}
-
-// markLost marks a volume as lost: its node doesn't have it, although nobody has ordered the
-// deletion. A volume that was never created isn't lost.
-func (t volumeRules) markLost(n *model.Volume, why string) {
-	if !n.OnDisk {
-		return
-	}
-	n.OnDisk, n.Reason = false, model.ReasonVolumeLost
-	n.Message = cmp.Or(why, "its node doesn't have it any more")
-	t.put(n)
-	t.addEventOf("volume.lost", n, n.Reason, fmt.Sprintf("the volume of instance %s isn't on node %s any more: %s", n.Name, nodeName(t, n.Node), n.Message))
-}
-
 func (v View) Volume(id string) *model.Volume { return volumes.Get(v.txn, "id", id) }
 
 // Volumes returns the volumes of a workspace from an id on, by id.

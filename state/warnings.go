@@ -15,6 +15,9 @@ import (
 // Each stop that the cluster can foresee is a warning in Run.Warnings. From there it reaches the owner's notifications,
 // the API and the notice file in the container. For any other stop, the event of runRules.stop is the notification.
 
+// endWarning is how long before the end of an instance or a run its owner is warned.
+const endWarning = time.Hour
+
 // warn writes a run with a new or changed warning, and tells the owner.
 func (t runRules) warn(run *model.Run, w model.Warning) {
 	n, stored := *run, w

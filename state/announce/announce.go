@@ -26,6 +26,42 @@ type State interface {
 	EventsSince(at time.Time) iter.Seq[*model.Event]
 }
 
+// Annotate sets Event.Notification in the events of one log entry. Equal notifications, such as those for the members
+// of a gang, are given only once.
+func Annotate(s State, events []model.Event) {
+	isGiven := map[sameness]bool{}
+	var wasGiven map[sameness]bool // by earlier entries; nil: not read yet
+	for i := range events {
+		e := &events[i]
+		if !HasRule(e.Type) {
+			continue
+		}
+		n := rules[e.Type](entry{s, events}, e)
+		if n == nil {
+			continue
+		}
+		if slug := s.WorkspaceFlag(e.Workspace); slug != "" {
+			n.Title += " (workspace " + slug + ")"
+			n.Text = strings.ReplaceAll(n.Text, " berth ", " berth -w "+slug+" ")
+		}
+		if len(n.Text) > model.MaxNotificationText {
+			n.Text = strings.ToValidUTF8(n.Text[:model.MaxNotificationText-len("…")], "") + "…"
+		}
+		key := samenessOf(e, n)
+		if isRepetitive(s, e) {
+			if wasGiven == nil {
+				wasGiven = findGivenSince(s, e.At.Add(-repeatInterval))
+			}
+			if wasGiven[key] {
+				continue
+			}
+		}
+		if !isGiven[key] {
+			isGiven[key], e.Notification = true, n
+		}
+	}
+}
+
 // entry is a log entry with its events.
 type entry struct {
 	State
@@ -126,42 +162,6 @@ func findGivenSince(s State, at time.Time) map[sameness]bool {
 		}
 	}
 	return isGiven
-}
-
-// Annotate sets Event.Notification in the events of one log entry. Equal notifications, such as those for the members
-// of a gang, are given only once.
-func Annotate(s State, events []model.Event) {
-	isGiven := map[sameness]bool{}
-	var wasGiven map[sameness]bool // by earlier entries; nil: not read yet
-	for i := range events {
-		e := &events[i]
-		if !HasRule(e.Type) {
-			continue
-		}
-		n := rules[e.Type](entry{s, events}, e)
-		if n == nil {
-			continue
-		}
-		if slug := s.WorkspaceFlag(e.Workspace); slug != "" {
-			n.Title += " (workspace " + slug + ")"
-			n.Text = strings.ReplaceAll(n.Text, " berth ", " berth -w "+slug+" ")
-		}
-		if len(n.Text) > model.MaxNotificationText {
-			n.Text = strings.ToValidUTF8(n.Text[:model.MaxNotificationText-len("…")], "") + "…"
-		}
-		key := samenessOf(e, n)
-		if isRepetitive(s, e) {
-			if wasGiven == nil {
-				wasGiven = findGivenSince(s, e.At.Add(-repeatInterval))
-			}
-			if wasGiven[key] {
-				continue
-			}
-		}
-		if !isGiven[key] {
-			isGiven[key], e.Notification = true, n
-		}
-	}
 }
 
 // instanceRule returns a notification without a user. The title lacks its subject, such as "job train".

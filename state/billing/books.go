@@ -101,3 +101,8 @@ func (b *Books) Flush() {
 	b.flushArrayAccounts()
 	b.flushCommittedSums()
 }
+
+// Tables returns the tables of billing in the order in which snapshots have them.
+func Tables() []memdb.AnyTable {
+	return []memdb.AnyTable{Prices, Meters, Totals, Accounts, Ledger, UsageSums}
+}

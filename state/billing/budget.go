@@ -163,6 +163,21 @@ func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
 	return s.Spent, s.Reserved
 }
 
+// left returns how much more money the budget can reserve on a day beside its commitments, in micro-USD.
+func (l *budget) left(b *Books, day model.Day) int64 {
+	return l.leftBeside(b, day, l.openSum(b, day).Amount)
+}
+
+// leftBeside is like left, but keeps the given amount free in place of the commitments.
+func (l *budget) leftBeside(b *Books, day model.Day, committed int64) int64 {
+	spent, reserved := l.used(b, day)
+	left := l.limit - spent - reserved - committed
+	if l.isHalved(b) {
+		return (left - l.claimed(b, day)) / 2
+	}
+	return left
+}
+
 // affordableUntil returns the end of the part of a span that the budget pays, in ms of the
 // run's lifetime.
 func (l *budget) affordableUntil(b *Books, s span) int64 {

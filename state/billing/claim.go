@@ -17,21 +17,6 @@ type Claim struct {
 // SetClaim applies the limits of a claim to all later budget checks of this log entry.
 func (b *Books) SetClaim(c Claim) { b.claim = c }
 
-// left returns how much more money the budget can reserve on a day beside its commitments, in micro-USD.
-func (l *budget) left(b *Books, day model.Day) int64 {
-	return l.leftBeside(b, day, l.openSum(b, day).Amount)
-}
-
-// leftBeside is like left, but keeps the given amount free in place of the commitments.
-func (l *budget) leftBeside(b *Books, day model.Day, committed int64) int64 {
-	spent, reserved := l.used(b, day)
-	left := l.limit - spent - reserved - committed
-	if l.isHalved(b) {
-		return (left - l.claimed(b, day)) / 2
-	}
-	return left
-}
-
 // isHalved reports whether the claim of this entry gets only half of what is left of the budget.
 func (l *budget) isHalved(b *Books) bool {
 	switch l.level {

@@ -2,166 +2,283 @@ package billing
 
 import (
 	"cmp"
+	"math/bits"
 	"slices"
+	"sort"
 	"time"
 
 	"berth/model"
+	"berth/state/memdb"
 )
 
-// maxForecastMS is how far a forecast looks ahead.
-const maxForecastMS = 365 * msPerDay
-
-const msPerDay = 24 * msPerHour
-
-// Demand is the expected further spending of a run.
-type Demand struct {
-	Rate   int64 // micro-USD an hour
-	LeftMS int64 // from now to the end of the max duration
+// Forecast has the expected money of all days until the end of the month. For the rest of today, only the
+// expenses count. A later day costs a workspace the sum of its expenses, but at least as much as a usual day. No budget
+// is exceeded.
+type Forecast struct {
+	now      *Books
+	then     *Books // a private copy, to which the forecast adds the expected costs
+	spenders []*spender
+	rates    map[totalsKey]int64 // present cost in micro-USD an hour; the keys have no day
+	usedUpAt map[budget]time.Time
 }
 
-// NewDemand returns the demand of a run that starts now. maxDuration is in seconds; 0: unlimited.
-func NewDemand(rate, maxDuration int64) Demand {
-	return Demand{rate, cmp.Or(maxDuration*1000, maxForecastMS)}
+// usualDays is the number of past days whose mean is the usual cost of a day.
+const usualDays = 14
+
+// Expense is money that a user is expected to spend at a constant rate.
+type Expense struct {
+	Workspace, User string
+	Rate            int64     // micro-USD an hour
+	From, Until     time.Time // Until is zero if no end is known
+	IsCharging      bool      // the run costs money now
 }
 
-func (m *Meter) demandAt(at time.Time) Demand {
-	if m.MaxDurationMS == 0 {
-		return Demand{m.Rate, maxForecastMS}
-	}
-	return Demand{m.Rate, m.MaxDurationMS - m.GrantedMS - m.leaseSlackMS() + m.Lease.PaidUntil.Sub(at).Milliseconds()}
+// spender is a user in a workspace.
+type spender struct {
+	workspace, user string
+	expenses        []Expense
+	usual           int64 // mean cost of a day
+	// For the day that the forecast works on:
+	unplanned int64 // cost of runs that nobody has started yet
+	cost      int64
 }
 
-// Shortfall is a budget that will be used up, if all active runs go on to their max duration and no other run starts.
-type Shortfall struct {
-	Kind   string // as in model.BudgetUsage
-	Flag   string // of the limit in model.Limits; empty for an array
-	Level  Level
-	Code   model.Code
-	Title  string
-	Array  *model.Instance // the array that has the budget; nil for other kinds
-	EndsAt time.Time
-	Limit  int64
-	// Needed is the limit at which a daily or monthly budget pays for all runs, or a spending limit for one more day.
-	Needed int64
-}
-
-// ShortfallsOf returns the budgets that will end an active run, the earliest first.
-func (b *Books) ShortfallsOf(run string) []Shortfall {
-	m := Meters.Get(b.state, run)
-	if m == nil || m.Rate == 0 || m.leaseSlackMS() > 0 { // with a slack, the whole max duration is reserved
-		return nil
-	}
-	all := b.shortfalls(m.Workspace, m.User, m.Array, m.demandAt(b.at).LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
-		if m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS && l.keepsCommitments(b) {
-			return nil
-		}
-		s, isKnown := b.forecasts[*l]
-		if !isKnown {
-			s = l.forecast(b, w, nil)
-			b.forecasts[*l] = s
-		}
-		return s
-	})
-	for i := range all {
-		if all[i].EndsAt.Before(m.Lease.PaidUntil) { // the run keeps the time that is reserved
-			all[i].EndsAt = m.Lease.PaidUntil
-		}
-	}
-	return all
-}
-
-// keepsCommitments is false if a budget was lowered below its commitments of today or tomorrow.
-func (l *budget) keepsCommitments(b *Books) bool {
+// Forecast returns the forecast for the whole cluster. The forecast decides nothing.
+func (b *Books) Forecast(expenses []Expense) *Forecast {
+	f := &Forecast{now: b, then: Read(b.state, b.at), rates: map[totalsKey]int64{}, usedUpAt: map[budget]time.Time{}}
+	f.findSpenders(expenses)
 	today := model.DayOf(b.at)
-	return l.left(b, today) >= 0 && l.left(b, today+1) >= 0
+	_, nextMonth := today.Month()
+	f.spend(b.at, (today + 1).Start())
+	for day := today + 1; day < nextMonth; day++ {
+		f.addUnplanned(day)
+		f.spend(day.Start(), (day + 1).Start())
+	}
+	return f
 }
 
-// ShortfallsWith returns the budgets that would end a new run of a user, the earliest first.
-func (b *Books) ShortfallsWith(workspace, user string, added Demand) []Shortfall {
-	return b.shortfalls(workspace, user, "", added.LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
-		return l.forecast(b, w, []Demand{added})
-	})
+func (e *Expense) costBetween(from, until time.Time) int64 {
+	if e.From.After(from) {
+		from = e.From
+	}
+	if !e.Until.IsZero() && e.Until.Before(until) {
+		until = e.Until
+	}
+	return model.Cost(e.Rate, until.Sub(from).Milliseconds())
 }
 
-// shortfalls returns the budgets of a user that are used up within a time.
-func (b *Books) shortfalls(workspace, user, array string, withinMS int64, forecast func(*budget, *model.Workspace) *Shortfall) (all []Shortfall) {
-	w, budgets := b.budgetScope(workspace, user).workspace, b.budgetsOf(workspace, user, array)
-	for i := range budgets {
-		if s := forecast(&budgets[i], w); s != nil && s.EndsAt.Sub(b.at) < millis(withinMS) {
-			all = append(all, *s)
-		}
-	}
-	slices.SortStableFunc(all, func(x, y Shortfall) int { return x.EndsAt.Compare(y.EndsAt) })
-	return all
-}
-
-// forecast returns when a budget is used up by its active runs and by more demands; nil: never. The money that is
-// reserved for the active runs pays them until the end of their leases, and the free money after that.
-func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Shortfall {
-	day := model.DayOf(b.at)
-	_, next := l.period.around(day)
-	_, afterNext := l.period.around(next)
-	reset, nextReset := next.Start().Sub(b.at).Milliseconds(), afterNext.Start().Sub(b.at).Milliseconds()
-	spent, reserved := l.used(b, day)
-	open, forOpen := slices.Clone(demands), l.left(b, day) // the runs without a commitment, and their money
-	used := spent + reserved                               // the loop subtracts the money that is reserved for the future
-	for m := range b.activeMeters(l.workspace) {
-		if m.Rate == 0 || !l.covers(m.Workspace, m.User, m.Array) {
-			continue
-		}
-		paid := m.Lease.PaidUntil.Sub(b.at).Milliseconds()
-		if l.period != forever {
-			paid = min(paid, reset)
-		}
-		used -= model.Cost(m.Rate, paid)
-		demands = append(demands, m.demandAt(b.at))
-		if m.Commitment.EndMS == 0 {
-			open, forOpen = append(open, m.demandAt(b.at)), forOpen+model.Cost(m.Rate, paid)
-		}
-	}
-	end := usedUpAfter(demands, 0, l.limit-used)
-	if l.openSum(b, day).Amount > 0 {
-		end = min(end, usedUpAfter(open, 0, forOpen))
-	}
-	s := &Shortfall{Kind: l.kind, Flag: l.flag, Level: l.level, Code: l.code,
-		Title: l.title(w), Array: l.array, Limit: l.limit, Needed: used + costBetween(demands, 0, end+msPerDay)}
-	if l.period != forever {
-		s.Needed = max(used+costBetween(demands, 0, reset), costBetween(demands, reset, nextReset))
-		if end >= reset { // the budget starts again
-			end = usedUpAfter(demands, reset, l.limit)
-		}
-	}
-	if end >= maxForecastMS || l.period != forever && end >= nextReset {
-		return nil
-	}
-	s.EndsAt = b.at.Add(millis(end))
-	return s
-}
-
-// usedUpAfter returns when demands have used an amount of money that pays from a time on. Both
-// times are in ms from now. The result is maxForecastMS if the money is enough.
-func usedUpAfter(demands []Demand, from, money int64) int64 {
-	slices.SortFunc(demands, func(x, y Demand) int { return cmp.Compare(x.LeftMS, y.LeftMS) })
-	var rate int64
-	for _, d := range demands {
-		rate += d.Rate
-	}
-	for _, d := range demands {
-		if span := d.LeftMS - from; span > 0 && rate > 0 {
-			if paid := model.MaxAffordableMS(rate, money); paid < span {
-				return from + paid
-			}
-			from, money = d.LeftMS, money-model.Cost(rate, span)
-		}
-		rate -= d.Rate
-	}
-	return maxForecastMS
-}
-
-// costBetween returns the cost of demands between two times in ms from now, at most model.MaxMoney.
-func costBetween(demands []Demand, from, to int64) (cost int64) {
-	for _, d := range demands {
-		cost = min(cost+model.Cost(d.Rate, max(0, min(to, d.LeftMS)-from)), model.MaxMoney)
+// costBetween returns the cost of a part of a day, without regard to budgets.
+func (s *spender) costBetween(from, until time.Time) int64 {
+	cost := scale(s.unplanned, until.Sub(from).Milliseconds(), msPerDay)
+	for i := range s.expenses {
+		cost = min(cost+s.expenses[i].costBetween(from, until), model.MaxMoney)
 	}
 	return cost
+}
+
+// scale returns amount × part / whole. No number is negative, and part is at most whole.
+func scale(amount, part, whole int64) int64 {
+	if whole == 0 {
+		return 0
+	}
+	hi, lo := bits.Mul64(uint64(amount), uint64(part)) // #nosec G115 -- not negative
+	q, _ := bits.Div64(hi, lo, uint64(whole))          // #nosec G115 -- not negative
+	return int64(q)                                    // #nosec G115 -- at most amount
+}
+
+// findSpenders lists the users with expenses or with costs on the last days, sorted by workspace.
+func (f *Forecast) findSpenders(expenses []Expense) {
+	known := map[[2]string]*spender{}
+	spenderOf := func(workspace, user string) *spender {
+		key := [2]string{workspace, user}
+		if known[key] == nil {
+			known[key] = &spender{workspace: workspace, user: user}
+			f.spenders = append(f.spenders, known[key])
+		}
+		return known[key]
+	}
+	for _, e := range expenses {
+		s := spenderOf(e.Workspace, e.User)
+		s.expenses = append(s.expenses, e)
+		if e.IsCharging {
+			f.rates[totalsKey{level: ClusterLevel}] += e.Rate
+			f.rates[totalsKey{level: WorkspaceLevel, workspace: e.Workspace}] += e.Rate
+			f.rates[totalsKey{level: UserLevel, workspace: e.Workspace, user: e.User}] += e.Rate
+		}
+	}
+	state, today := f.now.state, model.DayOf(f.now.at)
+	for a := range Accounts.Scan(state, "id") {
+		w, first := state.Workspace(a.Workspace), memdb.First(Totals.Scan(state, "id", string(WorkspaceLevel), a.Workspace))
+		if first == nil || w == nil || w.IsArchived() || !w.DeletedAt.IsZero() || w.KillSwitch || state.Cluster().KillSwitch {
+			continue
+		}
+		since := max(first.Day, today-usualDays)
+		for day := since; day < today; day++ {
+			for s := range usersWithMoney(state, w.ID, day) {
+				spenderOf(w.ID, s.User).usual += s.Spent / int64(today-since)
+			}
+		}
+	}
+	slices.SortStableFunc(f.spenders, func(x, y *spender) int { return cmp.Compare(x.workspace, y.workspace) })
+}
+
+// addUnplanned raises the cost of a day to the usual cost in each workspace. The added money goes to the users whose
+// expenses are below their usual cost.
+func (f *Forecast) addUnplanned(day model.Day) {
+	lacking, ofUsers := map[string]int64{}, map[string]int64{} // by workspace
+	for _, s := range f.spenders {
+		s.unplanned = 0
+		below := s.usual - s.costBetween(day.Start(), (day+1).Start())
+		s.unplanned = max(0, below)
+		lacking[s.workspace] += below
+		ofUsers[s.workspace] += s.unplanned
+	}
+	for _, s := range f.spenders {
+		s.unplanned = scale(s.unplanned, max(0, lacking[s.workspace]), ofUsers[s.workspace])
+	}
+}
+
+// spend adds the cost of a day, or of its rest, to the books of the forecast, as far as the budgets pay.
+func (f *Forecast) spend(from, until time.Time) {
+	var budgets []budget
+	spendersOf := map[budget][]*spender{}
+	for _, s := range f.spenders {
+		s.cost = s.costBetween(from, until)
+		for _, l := range f.then.budgetScope(s.workspace, s.user).budgets {
+			if spendersOf[l] == nil {
+				budgets = append(budgets, l)
+			}
+			spendersOf[l] = append(spendersOf[l], s)
+		}
+	}
+	for _, level := range []Level{UserLevel, WorkspaceLevel, ClusterLevel} {
+		for _, l := range budgets {
+			if l.level == level {
+				f.limitCosts(l, spendersOf[l], from, until)
+			}
+		}
+	}
+	for _, s := range f.spenders {
+		generation := f.then.budgetScope(s.workspace, s.user).generation()
+		f.then.addMoney(&Meter{Workspace: s.workspace, User: s.user}, model.DayOf(from), generation, 0, s.cost)
+	}
+}
+
+// limitCosts lowers the costs of the spenders under a budget to the rest of the budget, and notes when the budget
+// is used up.
+func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Time) {
+	spent, _ := l.used(f.then, model.DayOf(from))
+	left, wanted := max(0, l.limit-spent), int64(0)
+	for _, s := range spenders {
+		wanted = min(wanted+s.cost, model.MaxMoney)
+	}
+	if wanted <= left {
+		return
+	}
+	if _, isKnown := f.usedUpAt[l]; !isKnown && (l.period != daily || from.Equal(f.now.at)) {
+		minutes := sort.Search(int(until.Sub(from)/time.Minute), func(minutes int) bool {
+			cost := int64(0)
+			for _, s := range spenders {
+				cost += min(s.cost, s.costBetween(from, from.Add(time.Duration(minutes)*time.Minute)))
+			}
+			return cost >= left
+		})
+		f.usedUpAt[l] = from.Add(time.Duration(minutes) * time.Minute)
+	}
+	for _, s := range spenders {
+		s.cost = scale(s.cost, left, wanted)
+	}
+}
+
+// Spending returns the sums and the budgets of some workspaces, as a user sees them.
+func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.Spending {
+	out := &model.Spending{At: f.now.at, Day: f.sumPeriod(workspaces, daily), Month: f.sumPeriod(workspaces, monthly), Budgets: []model.BudgetForecast{}}
+	for _, w := range workspaces {
+		out.Rate += f.rates[totalsKey{level: WorkspaceLevel, workspace: w.ID}]
+	}
+	add := func(k *budgetKind, w *model.Workspace, of string) {
+		l, isSet := k.budgetOf(f.now.state, w, of)
+		if !isSet || l.user != "" && l.user != user && f.usedUpAt[l].IsZero() {
+			return
+		}
+		forecast, _ := l.used(f.then, model.DayOf(f.now.at))
+		out.Budgets = append(out.Budgets, model.BudgetForecast{BudgetUsage: l.usage(f.now, true), Workspace: l.workspace,
+			Rate: f.rates[totalsKey{level: l.level, workspace: l.workspace, user: l.user}], Forecast: forecast, UsedUpAt: f.usedUpAt[l]})
+	}
+	for _, k := range budgetKinds {
+		if k.level == ClusterLevel && len(workspaces) > 0 {
+			add(k, nil, "")
+		}
+		for _, w := range workspaces {
+			if k.level == ClusterLevel || w.IsArchived() || !w.DeletedAt.IsZero() {
+				continue
+			}
+			users := f.now.usersOf(k, w.ID)
+			if k.level == UserLevel && !slices.Contains(users, user) {
+				users = append(users, user)
+			}
+			for _, of := range users {
+				add(k, w, of)
+			}
+		}
+	}
+	return out
+}
+
+// sumPeriod returns the money of some workspaces on this day or in this month.
+func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.SpendingPeriod {
+	today := model.DayOf(f.now.at)
+	first, next := p.around(today)
+	sum := model.SpendingPeriod{From: first.Start(), Until: next.Start()}
+	var spending []*model.Workspace // with money in this month
+	for _, w := range workspaces {
+		key := totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}
+		sum.Spent += f.now.sumTotals(key, p).Spent
+		sum.Forecast += f.then.sumTotals(key, p).Spent
+		if f.then.sumTotals(key, monthly).Spent > 0 {
+			spending = append(spending, w)
+		}
+	}
+	if len(spending) == 0 {
+		spending = workspaces
+	}
+	for _, k := range budgetKinds {
+		if k.period != p || k.level == UserLevel || len(spending) == 0 {
+			continue
+		}
+		if limit, usedUpAt := f.jointLimit(k, spending); limit != nil && model.IsAbove(sum.Limit, limit) {
+			sum.Limit, sum.UsedUpAt = limit, usedUpAt
+		}
+	}
+	return sum
+}
+
+// jointLimit returns the limit of a kind for some workspaces together, and when all of the limit is used up. The limit
+// is nil if one of the workspaces has no such budget, or if other workspaces spend from the budget too.
+func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (limit *int64, usedUpAt time.Time) {
+	var sum, spent int64
+	isEnough, today := false, model.DayOf(f.now.at)
+	for _, w := range workspaces {
+		l, isSet := k.budgetOf(f.now.state, w, "")
+		if !isSet {
+			return nil, time.Time{}
+		}
+		sum = min(sum+l.limit, model.MaxMoney)
+		spent += f.then.sumTotals(totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}, monthly).Spent
+		if k.level == ClusterLevel {
+			sum = l.limit
+		}
+		if at := f.usedUpAt[l]; at.After(usedUpAt) {
+			usedUpAt = at
+		} else if at.IsZero() {
+			isEnough = true
+		}
+	}
+	switch {
+	case k.level == ClusterLevel && spent < f.then.sumTotals(totalsKey{level: ClusterLevel, day: today}, monthly).Spent:
+		return nil, time.Time{}
+	case isEnough:
+		return &sum, time.Time{}
+	}
+	return &sum, usedUpAt
 }

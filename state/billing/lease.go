@@ -8,18 +8,6 @@ import (
 	"berth/model"
 )
 
-// maxDurationSlack is added to the lease of a run whose whole max duration is reserved, so that the lease doesn't end
-// first. The guard (the process on each node that enforces deadlines) ends such a run after the max duration, which is
-// counted from the start of the process and so ends somewhat after the reserved time.
-const maxDurationSlack = 10 * time.Second
-
-func (m *Meter) leaseSlackMS() int64 {
-	if m.MaxDurationMS > 0 && m.GrantedMS >= m.MaxDurationMS {
-		return maxDurationSlack.Milliseconds()
-	}
-	return 0
-}
-
 // Start grants the first lease, in the entry that places the run. CheckBudgets must have found before that the budgets
 // pay for the shortest grant (a grant is run time whose price is reserved in advance). The lease ends by the boot clock
 // of the node if the node's latest heartbeat (nil: none) is of the node's present boot. Otherwise the next renewal sets
@@ -37,6 +25,18 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 	m.AssignedAt, m.LeaseIndex = b.at, b.index
 	m.DeadlineConfirmed = r.isDeadline // a node starts no run before the guard has the deadline
 	Meters.Put(b.out, m)
+}
+
+// maxDurationSlack is added to the lease of a run whose whole max duration is reserved, so that the lease doesn't end
+// first. The guard (the process on each node that enforces deadlines) ends such a run after the max duration, which is
+// counted from the start of the process and so ends somewhat after the reserved time.
+const maxDurationSlack = 10 * time.Second
+
+func (m *Meter) leaseSlackMS() int64 {
+	if m.MaxDurationMS > 0 && m.GrantedMS >= m.MaxDurationMS {
+		return maxDurationSlack.Milliseconds()
+	}
+	return 0
 }
 
 // renewal is what a run would get if the lease were renewed now.
@@ -118,9 +118,6 @@ func (m *Meter) confirmsDeadline(heartbeat model.BootTimestamp, r *model.RunLife
 	return m.Lease.IsDeadline && end.BootID == heartbeat.BootID &&
 		(r.EndMS == end.BoottimeMS || r.EndMS > end.BoottimeMS && !m.MayHaveLaterDeadline)
 }
-
-// maxClockError is how far the cluster's clock may lag behind the clock of a node.
-const maxClockError = 24 * time.Hour
 
 // RenewLeases charges runs on a node for their lifetime, and renews the leases that are due.
 // Runs that aren't on the node are ignored. renewed is called for each run with the meter

@@ -2,8 +2,6 @@ package billing
 
 import (
 	"iter"
-	"maps"
-	"slices"
 	"time"
 
 	"berth/model"
@@ -67,11 +65,6 @@ func (u *Usage) add(o *Usage, sign int64) {
 
 // UsageSums has the usage of all days.
 var UsageSums = memdb.NewTable("usage", (*Usage).key)
-
-// Tables returns the tables of billing in the order in which snapshots have them.
-func Tables() []memdb.AnyTable {
-	return []memdb.AnyTable{Prices, Meters, Totals, Accounts, Ledger, UsageSums}
-}
 
 // LedgerEntry returns the open entry in the form of the ledger.
 func (m *Meter) LedgerEntry() *model.LedgerEntry {
@@ -197,80 +190,4 @@ func workspacePrefix(workspace string) []any {
 		return nil
 	}
 	return []any{workspace}
-}
-
-// Usage sums the ledger by the dimensions of a query, and returns the sums in their order. Sums by hour don't contain
-// old runs that the state has deleted.
-func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
-	groups := map[string]*model.UsageRow{}
-	add := func(u *Usage) {
-		if q.Since != 0 && u.Day < q.Since || q.Until != 0 && u.Day > q.Until || q.Includes != nil && !q.Includes(u.Workspace) {
-			return
-		}
-		row, k := newUsageRow(u, q.By)
-		sum := groups[k]
-		if sum == nil {
-			sum = &row
-			groups[k] = sum
-		}
-		sum.Spent += u.Spent
-		sum.MS += u.MS
-		sum.GPUMS += u.GPUMS
-		sum.Runs += u.Runs
-		sum.PromptTokens += u.PromptTokens
-		sum.CompletionTokens += u.CompletionTokens
-		sum.IdleGPUMS += u.IdleGPUMS
-		sum.IdleSpent += u.IdleSpent
-		sum.BrokenGPUMS += u.BrokenGPUMS
-	}
-	if slices.Contains(q.By, "hour") {
-		for e := range b.Ledger(q.Workspace, q.Since, q.Until) {
-			for u := range hourlyUsage(e, b.state.Run(e.Run)) {
-				add(u)
-			}
-		}
-	} else {
-		for u := range UsageSums.Scan(b.state, "id", workspacePrefix(q.Workspace)...) {
-			add(u)
-		}
-		for m := range memdb.Filter(b.activeMeters(q.Workspace), (*Meter).hasOpenEntry) {
-			add(m.openEntryUsage())
-		}
-	}
-	rows := make([]model.UsageRow, 0, len(groups))
-	for _, k := range slices.Sorted(maps.Keys(groups)) {
-		rows = append(rows, *groups[k])
-	}
-	return rows
-}
-
-// newUsageRow returns an empty row for the dimensions of a query, and a key that sorts the row.
-func newUsageRow(u *Usage, by []string) (row model.UsageRow, k string) {
-	var parts []any
-	for _, dimension := range by {
-		switch dimension {
-		case "workspace":
-			row.Workspace = u.Workspace
-			parts = append(parts, u.Workspace)
-		case "user":
-			row.User = u.User
-			parts = append(parts, u.User)
-		case "project":
-			row.Project = u.Project
-			parts = append(parts, u.Project)
-		case "day":
-			row.Day = &u.Day
-			parts = append(parts, DayKey(u.Day))
-		case "hour":
-			row.Hour = u.hour
-			parts = append(parts, uint64(u.hour.Unix())) // #nosec G115 -- no hour is before 1970
-		case "gpu_type":
-			row.GPUType = u.GPUType
-			parts = append(parts, u.GPUType)
-		case "model":
-			row.Model = u.Model
-			parts = append(parts, u.Model)
-		}
-	}
-	return row, string(memdb.Key(parts...))
 }

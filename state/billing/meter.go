@@ -306,3 +306,7 @@ func (b *Books) ResetDeadlines() {
 }
 
 func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+
+const msPerHour = int64(time.Hour / time.Millisecond)
+
+const msPerDay = 24 * msPerHour

@@ -14,6 +14,9 @@ var Prices = memdb.NewTable("prices", func(p *model.Price) []byte {
 	return memdb.Key(p.Resource, p.Node, gpu.TypeKey(p.GPUType))
 })
 
+// ModelPrices has the prices of language models, by name.
+var ModelPrices = memdb.NewTable("model_prices", func(p *model.ModelPrice) []byte { return memdb.Key(p.Model) })
+
 // The resources that have prices.
 const (
 	gpuResource    = "gpu"

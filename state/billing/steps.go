@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/state/memdb"
 )
 
 // Step is a paid action of an external run, such as a call of a language model. A step is open until its cost is
@@ -23,9 +22,6 @@ type Step struct {
 
 // Estimate returns the estimated cost, in micro-USD.
 func (s *Step) Estimate() int64 { return s.Reserved + s.Released }
-
-// ModelPrices has the prices of language models, by name.
-var ModelPrices = memdb.NewTable("model_prices", func(p *model.ModelPrice) []byte { return memdb.Key(p.Model) })
 
 // FindStep returns an open step of a run, and nil if there is none with this id.
 func (m *Meter) FindStep(id string) *Step {

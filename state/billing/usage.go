@@ -3,116 +3,88 @@ package billing
 import (
 	"cmp"
 	"iter"
+	"maps"
+	"slices"
 	"time"
 
 	"berth/model"
 	"berth/state/memdb"
 )
 
-// Gauge is a budget with the money that counts for it, in micro-USD.
-type Gauge struct {
-	Budget                 string // kind, as in model.BudgetUsage
-	Limit, Spent, Reserved int64
-}
-
-// Gauges returns the own budgets of a workspace, without those of its users. An empty workspace stands for the cluster.
-func (b *Books) Gauges(workspace string) (all []Gauge) {
-	w, level := b.state.Workspace(workspace), WorkspaceLevel
-	if workspace == "" {
-		level = ClusterLevel
-	}
-	for _, k := range budgetKinds {
-		if k.level != level {
-			continue
+// Usage sums the ledger by the dimensions of a query, and returns the sums in their order. Sums by hour don't contain
+// old runs that the state has deleted.
+func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
+	groups := map[string]*model.UsageRow{}
+	add := func(u *Usage) {
+		if q.Since != 0 && u.Day < q.Since || q.Until != 0 && u.Day > q.Until || q.Includes != nil && !q.Includes(u.Workspace) {
+			return
 		}
-		if l, isSet := k.budgetOf(b.state, w, ""); isSet {
-			all = append(all, l.gauge(b))
+		row, k := newUsageRow(u, q.By)
+		sum := groups[k]
+		if sum == nil {
+			sum = &row
+			groups[k] = sum
 		}
+		sum.Spent += u.Spent
+		sum.MS += u.MS
+		sum.GPUMS += u.GPUMS
+		sum.Runs += u.Runs
+		sum.PromptTokens += u.PromptTokens
+		sum.CompletionTokens += u.CompletionTokens
+		sum.IdleGPUMS += u.IdleGPUMS
+		sum.IdleSpent += u.IdleSpent
+		sum.BrokenGPUMS += u.BrokenGPUMS
 	}
-	return all
-}
-
-func (l *budget) gauge(b *Books) Gauge {
-	g := Gauge{Budget: l.kind, Limit: l.limit}
-	g.Spent, g.Reserved = l.used(b, model.DayOf(b.at))
-	return g
-}
-
-// BudgetUsages returns what is used of each budget that applies in a workspace, with a daily budget for each user who
-// has money on this day. Daily budgets and the spending limit are also listed where no limit is set.
-func (b *Books) BudgetUsages(w *model.Workspace) (all []model.BudgetUsage) {
-	for _, k := range budgetKinds {
-		for _, user := range b.usersOf(k, w.ID) {
-			if l, isSet := k.budgetOf(b.state, w, user); isSet || k.period != monthly {
-				all = append(all, l.usage(b, isSet))
+	if slices.Contains(q.By, "hour") {
+		for e := range b.Ledger(q.Workspace, q.Since, q.Until) {
+			for u := range hourlyUsage(e, b.state.Run(e.Run)) {
+				add(u)
 			}
 		}
-	}
-	return all
-}
-
-// usersOf returns the users with money on this day if each user has a budget of a kind. Otherwise the result has one empty name.
-func (b *Books) usersOf(k *budgetKind, workspace string) (users []string) {
-	if k.level != UserLevel {
-		return []string{""}
-	}
-	for s := range usersWithMoney(b.state, workspace, model.DayOf(b.at)) {
-		users = append(users, s.User)
-	}
-	return users
-}
-
-func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
-	u, day := model.BudgetUsage{Budget: l.kind, User: l.user}, model.DayOf(b.at)
-	u.Spent, u.Reserved = l.used(b, day)
-	switch first, next := l.period.around(day); {
-	case l.period != forever:
-		u.Day, u.ResetsAt = first, next.Start()
-	case isSet:
-		u.Generation = b.state.Workspace(l.workspace).Generation
-	default:
-		a := b.openAccount(l.workspace)
-		u.Spent, u.Reserved = a.Spent, a.Reserved
-	}
-	if isSet {
-		u.Reserved += l.openSum(b, day).Amount
-		u.Limit, u.Left = new(l.limit), new(max(0, l.limit-u.Spent-u.Reserved))
-	}
-	return u
-}
-
-// ExhaustedUsers counts the users who have used up a daily budget of some amount.
-func (b *Books) ExhaustedUsers(workspace string, limit int64) int {
-	return memdb.Count(usersWithMoney(b.state, workspace, model.DayOf(b.at)), func(s *DailyTotals) bool { return s.Spent+s.Reserved >= limit })
-}
-
-// usersWithMoney returns the totals of a day of all users in a workspace. The search jumps from
-// user to user, since the number of rows of each user grows by one every day.
-func usersWithMoney(in memdb.Reader, workspace string, day model.Day) iter.Seq[*DailyTotals] {
-	return func(yield func(*DailyTotals) bool) {
-		for user := ""; ; {
-			s := memdb.First(Totals.ScanFrom(in, "id", string(UserLevel), workspace, user, DayKey(day)))
-			switch {
-			case s == nil || s.Level != UserLevel || s.Workspace != workspace:
-				return
-			case s.User != user:
-				user = s.User // the row may be of another day: look up the right one
-			default:
-				if s.Day == day && !yield(s) {
-					return
-				}
-				user += "\x01" // sorts after all rows of this user
-			}
+	} else {
+		for u := range UsageSums.Scan(b.state, "id", workspacePrefix(q.Workspace)...) {
+			add(u)
+		}
+		for m := range memdb.Filter(b.activeMeters(q.Workspace), (*Meter).hasOpenEntry) {
+			add(m.openEntryUsage())
 		}
 	}
+	rows := make([]model.UsageRow, 0, len(groups))
+	for _, k := range slices.Sorted(maps.Keys(groups)) {
+		rows = append(rows, *groups[k])
+	}
+	return rows
 }
 
-const msPerHour = int64(time.Hour / time.Millisecond)
-
-// idleUntil returns the idle time of an entry up to a lifetime, as if the GPUs were idle for the same part of
-// each hour.
-func idleUntil(e *model.LedgerEntry, lifetime int64) int64 {
-	return e.Unused.IdleMS * (lifetime - e.ChargedThrough + e.MS) / e.MS
+// newUsageRow returns an empty row for the dimensions of a query, and a key that sorts the row.
+func newUsageRow(u *Usage, by []string) (row model.UsageRow, k string) {
+	var parts []any
+	for _, dimension := range by {
+		switch dimension {
+		case "workspace":
+			row.Workspace = u.Workspace
+			parts = append(parts, u.Workspace)
+		case "user":
+			row.User = u.User
+			parts = append(parts, u.User)
+		case "project":
+			row.Project = u.Project
+			parts = append(parts, u.Project)
+		case "day":
+			row.Day = &u.Day
+			parts = append(parts, DayKey(u.Day))
+		case "hour":
+			row.Hour = u.hour
+			parts = append(parts, uint64(u.hour.Unix())) // #nosec G115 -- no hour is before 1970
+		case "gpu_type":
+			row.GPUType = u.GPUType
+			parts = append(parts, u.GPUType)
+		case "model":
+			row.Model = u.Model
+			parts = append(parts, u.Model)
+		}
+	}
+	return row, string(memdb.Key(parts...))
 }
 
 // hourlyUsage divides a ledger entry of a run into the hours in which the run used the charged time. All
@@ -153,4 +125,10 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 			charged, left = end, left-cost
 		}
 	}
+}
+
+// idleUntil returns the idle time of an entry up to a lifetime, as if the GPUs were idle for the same part of
+// each hour.
+func idleUntil(e *model.LedgerEntry, lifetime int64) int64 {
+	return e.Unused.IdleMS * (lifetime - e.ChargedThrough + e.MS) / e.MS
 }

@@ -3,7 +3,6 @@ package state
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"berth/gpu"
@@ -19,6 +18,34 @@ import (
 type runPlace struct {
 	device *gpu.Device // nil: the place is the node
 	node   *model.Node
+}
+
+// noteOutcome stores what the end of a run says about its node and its devices. lived is the age of the process.
+func (t runRules) noteOutcome(run *model.Run, lived time.Duration) {
+	places := placesOf(t, run)
+	if len(places) == 0 { // an external run, or a run without a place
+		return
+	}
+	switch {
+	case run.Phase == model.PhaseSucceeded || lived >= gpu.QuickFailureTime:
+		for _, p := range places {
+			t.forgetFailures(p)
+		}
+		for _, p := range suspiciousPlaces(t) {
+			t.suspendIfAtFault(t.noteWorkingRun(p, run))
+		}
+	case run.StopReason == "" && mayPlaceBeCause(run):
+		for _, p := range places {
+			t.suspendIfAtFault(t.noteWorkingRuns(t.setFailures(p, addFailure(t, p.failures(), run))))
+		}
+	}
+}
+
+// mayPlaceBeCause reports whether the node or a device may be the reason why a run has failed. Limits of the run and
+// known faults of GPUs are other reasons.
+func mayPlaceBeCause(run *model.Run) bool {
+	return run.Phase == model.PhaseFailed && !run.OOM &&
+		!slices.Contains([]string{model.ReasonPidsLimit, model.ReasonStorageFull, model.ReasonMaxDuration, model.ReasonGPUFailed}, run.Reason)
 }
 
 // placesOf returns the node and the devices of a run.
@@ -101,34 +128,6 @@ func (t runRules) forgetFailures(p runPlace) {
 	}
 }
 
-// noteOutcome stores what the end of a run says about its node and its devices. lived is the age of the process.
-func (t runRules) noteOutcome(run *model.Run, lived time.Duration) {
-	places := placesOf(t, run)
-	if len(places) == 0 { // an external run, or a run without a place
-		return
-	}
-	switch {
-	case run.Phase == model.PhaseSucceeded || lived >= gpu.QuickFailureTime:
-		for _, p := range places {
-			t.forgetFailures(p)
-		}
-		for _, p := range suspiciousPlaces(t) {
-			t.suspendIfAtFault(t.noteWorkingRun(p, run))
-		}
-	case run.StopReason == "" && mayPlaceBeCause(run):
-		for _, p := range places {
-			t.suspendIfAtFault(t.noteWorkingRuns(t.setFailures(p, addFailure(t, p.failures(), run))))
-		}
-	}
-}
-
-// mayPlaceBeCause reports whether the node or a device may be the reason why a run has failed. Limits of the run and
-// known faults of GPUs are other reasons.
-func mayPlaceBeCause(run *model.Run) bool {
-	return run.Phase == model.PhaseFailed && !run.OOM &&
-		!slices.Contains([]string{model.ReasonPidsLimit, model.ReasonStorageFull, model.ReasonMaxDuration, model.ReasonGPUFailed}, run.Reason)
-}
-
 // Bounds of the failures that a place remembers. The failures of one person can't replace all failures of other people.
 const (
 	maxFailures          = 16
@@ -163,14 +162,6 @@ func personBehind(in memdb.Reader, run *model.Run) string {
 		return "workspace " + run.Workspace
 	}
 	return run.User
-}
-
-// isServiceUser reports whether a user belongs to a service key. Such a user can't be the last owner of a workspace,
-// because the membership ends with the key.
-func isServiceUser(in memdb.Reader, user string) bool {
-	id, ok := strings.CutPrefix(user, serviceUser(""))
-	key := keys.Get(in, "id", id)
-	return ok && key != nil && key.Service
 }
 
 // noteWorkingRun marks the failures of a place that another run shows to be faults of the place.

@@ -116,13 +116,6 @@ func (t deviceRules) redate() {
 	}
 }
 
-func earliest(a, b time.Time) time.Time {
-	if a.After(b) {
-		return b
-	}
-	return a
-}
-
 // ClockResets returns how often the state's time was set back. A leader must compute again what
 // it has derived from the time before.
 func (v View) ClockResets() uint64 { return positionOf(v.txn).ClockResets }

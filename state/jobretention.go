@@ -65,8 +65,6 @@ func endOfAll(jobs []*model.Instance) (end time.Time) {
 	return end
 }
 
-func latestOf(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
-
 // expiryAfter returns the clock of a job that has ended at a time. There is always time for a whole warning.
 func (t retentionRules) expiryAfter(job *model.Instance, end, notBefore time.Time) model.Expiry {
 	r := t.workspace(job.Workspace).Retention

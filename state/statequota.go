@@ -78,6 +78,51 @@ type spaceUse struct {
 	bytes     int
 }
 
+// checkSpace refuses the entry of a user if a row that the entry has added exceeds a limit. Rows that
+// the cluster itself adds, such as restarted runs, are never refused.
+func (t *entryTx) checkSpace() error {
+	if !t.env.Role.IsMember() {
+		return nil
+	}
+	for _, s := range t.grown {
+		if err := checkSpaceOf(t, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func checkSpaceOf(in memdb.Reader, s spaceUse) error {
+	if s.kind == spaceHistory || s.kind == spaceRuns { // each run becomes history
+		if err := checkHistory(in, s); err != nil || s.kind == spaceHistory {
+			return err
+		}
+	}
+	if user := limitedMember(in, s); user != "" {
+		if sum, limit := spaceOf(in, s, user); sum.Bytes > limit.bytes {
+			return spaceError("user "+user, sum, limit)
+		}
+	}
+	sum, limit := spaceOf(in, s, "")
+	if sum.Bytes <= limit.bytes {
+		return nil
+	}
+	return spaceError(ownerName(in, sum.Owner), sum, limit)
+}
+
+func spaceError(name string, sum usedSpace, limit spaceLimit) error {
+	return model.Errorf(model.CodeConflict, "%s would have %d %s, which need more than the %s that the cluster stores of them: %s",
+		name, sum.Rows, limit.what, words.Bytes(limit.bytes), limit.advice)
+}
+
+// checkRequestSpace refuses a new request with an Idempotency-Key if the user has sent too many.
+func (t *entryTx) checkRequestSpace() error {
+	if t.env.IdempotencyKey == nil || !t.env.Role.IsMember() {
+		return nil
+	}
+	return checkSpaceOf(t, spaceUse{workspace: t.env.Workspace, user: t.env.Principal, kind: spaceRequests})
+}
+
 func spaceUseOf(row any) spaceUse {
 	switch r := row.(type) {
 	case *model.Instance:
@@ -207,20 +252,6 @@ func rebuildSpace(txn *memdb.Txn) {
 	}
 }
 
-// checkSpace refuses the entry of a user if a row that the entry has added exceeds a limit. Rows that
-// the cluster itself adds, such as restarted runs, are never refused.
-func (t *entryTx) checkSpace() error {
-	if !t.env.Role.IsMember() {
-		return nil
-	}
-	for _, s := range t.grown {
-		if err := checkSpaceOf(t, s); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // spaceOf returns the space that the owner of a row uses, and the limit. With a user it is the
 // space of this user's rows.
 func spaceOf(in memdb.Reader, s spaceUse, user string) (sum usedSpace, limit spaceLimit) {
@@ -244,37 +275,6 @@ func limitedMember(in memdb.Reader, s spaceUse) string {
 		return s.user
 	}
 	return ""
-}
-
-func checkSpaceOf(in memdb.Reader, s spaceUse) error {
-	if s.kind == spaceHistory || s.kind == spaceRuns { // each run becomes history
-		if err := checkHistory(in, s); err != nil || s.kind == spaceHistory {
-			return err
-		}
-	}
-	if user := limitedMember(in, s); user != "" {
-		if sum, limit := spaceOf(in, s, user); sum.Bytes > limit.bytes {
-			return spaceError("user "+user, sum, limit)
-		}
-	}
-	sum, limit := spaceOf(in, s, "")
-	if sum.Bytes <= limit.bytes {
-		return nil
-	}
-	return spaceError(ownerName(in, sum.Owner), sum, limit)
-}
-
-func spaceError(name string, sum usedSpace, limit spaceLimit) error {
-	return model.Errorf(model.CodeConflict, "%s would have %d %s, which need more than the %s that the cluster stores of them: %s",
-		name, sum.Rows, limit.what, words.Bytes(limit.bytes), limit.advice)
-}
-
-// checkRequestSpace refuses a new request with an Idempotency-Key if the user has sent too many.
-func (t *entryTx) checkRequestSpace() error {
-	if t.env.IdempotencyKey == nil || !t.env.Role.IsMember() {
-		return nil
-	}
-	return checkSpaceOf(t, spaceUse{workspace: t.env.Workspace, user: t.env.Principal, kind: spaceRequests})
 }
 
 // historyOf returns the space that the history of a row's user takes, and the limit. Each user has a limit of their own, so

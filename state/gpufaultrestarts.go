@@ -13,6 +13,10 @@ import (
 
 // Runs whose GPU has failed start again, and this restart doesn't count for max_restarts.
 
+// maxGPUFailures is how many runs of an instance in a row may end because of a GPU without using up a restart. After
+// that the program may be the cause of the faults.
+const maxGPUFailures = 3
+
 // restartAfterGPUFailure starts an instance again whose run has ended because a GPU failed. It returns false if the
 // restart policy decides as after any other failure: the program of the run may be the cause, or the next run may
 // start on the same GPU.
@@ -103,40 +107,4 @@ func blamedGPUOf(in memdb.Reader, run *model.Run) *gpu.Device {
 		}
 	}
 	return nil
-}
-
-// findFailureCause returns the reason and the message of a reported end. If the process of the run failed while a GPU
-// of the run was broken, the GPU is the reason.
-func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, message string) {
-	if r.Phase != model.PhaseFailed {
-		return r.Reason, r.Message
-	}
-	if d := blamedGPUOf(t, run); d != nil && model.IsProcessFailure(r.Reason) {
-		return model.ReasonGPUFailed, describeFault(t, d) + ": " + r.Message
-	}
-	if run.Shortage() != "" && r.Reason == model.ReasonExited { // the shortage may be gone at the exit, if the program has deleted its files
-		return r.Reason, explainFailure(run, r.Message+"; before, "+run.Message, t.at)
-	}
-	return r.Reason, explainFailure(run, r.Message, t.at)
-}
-
-// addRunFaults tells the users of devices that the devices have a new fault, with one event for each run.
-func (t deviceRules) addRunFaults(faulty ...*gpu.Device) {
-	isTold := map[string]bool{}
-	for _, d := range faulty {
-		for _, h := range d.Holders {
-			run := runs.Get(t, "id", h.Run)
-			if d.ShownProblem().Severity == "" || run == nil || !run.Phase.IsActive() || isTold[run.ID] {
-				continue
-			}
-			message := describeFault(t, d)
-			if d.Problem().Severity == "" {
-				message = describeMultiGPUFault(t, run)
-			}
-			if message != "" {
-				isTold[run.ID] = true
-				t.addEventOf("run.gpu_faulty", run, d.ShownProblem().Reason, message)
-			}
-		}
-	}
 }

@@ -8,6 +8,40 @@ import (
 	"berth/model"
 )
 
+// ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all GPUs if the hosts have fewer. ChooseGPUs
+// takes as few hosts as possible, and then the GPUs with the lowest cost (choiceCost).
+func ChooseGPUs(r *model.Reservation, hosts []FreeHost, count int, now time.Time) (uuids []string) {
+	for hosts = slices.Clone(hosts); len(uuids) < count && len(hosts) > 0; {
+		best, bestCost, bestGPUs := 0, choiceCost{}, []string(nil)
+		for i := range hosts {
+			n := min(count-len(uuids), len(hosts[i].GPUs))
+			if n < len(bestGPUs) {
+				continue
+			}
+			if gpus, cost := hosts[i].choose(r, n, now); n > len(bestGPUs) || cost.compare(bestCost) < 0 {
+				best, bestCost, bestGPUs = i, cost, gpus
+			}
+		}
+		uuids, hosts = append(uuids, bestGPUs...), slices.Delete(hosts, best, best+1)
+	}
+	return uuids
+}
+
+// PreferGPUs returns the hosts with only the preferred GPUs, or the unchanged hosts if fewer than count of these GPUs are free.
+func PreferGPUs(hosts []FreeHost, preferred []string, count int) []FreeHost {
+	var narrowed []FreeHost
+	for _, h := range hosts {
+		h.GPUs = slices.DeleteFunc(slices.Clone(h.GPUs), func(g FreeGPU) bool { return !slices.Contains(preferred, g.UUID) })
+		if count -= len(h.GPUs); len(h.GPUs) > 0 {
+			narrowed = append(narrowed, h)
+		}
+	}
+	if count > 0 {
+		return hosts
+	}
+	return narrowed
+}
+
 // FreeHost is a node with GPUs that a reservation could get.
 type FreeHost struct {
 	Calendar           // without the reservation
@@ -37,40 +71,6 @@ func (c choiceCost) compare(o choiceCost) int {
 
 func (c choiceCost) plus(o choiceCost) choiceCost {
 	return choiceCost{c.isAway, c.displaced + o.displaced, c.taken + o.taken, c.added + o.added, c.idle + o.idle}
-}
-
-// PreferGPUs returns the hosts with only the preferred GPUs, or the unchanged hosts if fewer than count of these GPUs are free.
-func PreferGPUs(hosts []FreeHost, preferred []string, count int) []FreeHost {
-	var narrowed []FreeHost
-	for _, h := range hosts {
-		h.GPUs = slices.DeleteFunc(slices.Clone(h.GPUs), func(g FreeGPU) bool { return !slices.Contains(preferred, g.UUID) })
-		if count -= len(h.GPUs); len(h.GPUs) > 0 {
-			narrowed = append(narrowed, h)
-		}
-	}
-	if count > 0 {
-		return hosts
-	}
-	return narrowed
-}
-
-// ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all GPUs if the hosts have fewer. ChooseGPUs
-// takes as few hosts as possible, and then the GPUs with the lowest cost (choiceCost).
-func ChooseGPUs(r *model.Reservation, hosts []FreeHost, count int, now time.Time) (uuids []string) {
-	for hosts = slices.Clone(hosts); len(uuids) < count && len(hosts) > 0; {
-		best, bestCost, bestGPUs := 0, choiceCost{}, []string(nil)
-		for i := range hosts {
-			n := min(count-len(uuids), len(hosts[i].GPUs))
-			if n < len(bestGPUs) {
-				continue
-			}
-			if gpus, cost := hosts[i].choose(r, n, now); n > len(bestGPUs) || cost.compare(bestCost) < 0 {
-				best, bestCost, bestGPUs = i, cost, gpus
-			}
-		}
-		uuids, hosts = append(uuids, bestGPUs...), slices.Delete(hosts, best, best+1)
-	}
-	return uuids
 }
 
 // gpuOption is a GPU with the cost of its choice.

@@ -7,6 +7,9 @@ import (
 	"berth/model"
 )
 
+// maxClockError is how far the cluster's clock may lag behind the clock of a node.
+const maxClockError = 24 * time.Hour
+
 // ClampTimes checks the times that a node reports for a run, all in ms. It returns the lifetime, which is the charged
 // start-up plus the age of the process without the time in which a GPU was broken, and the unused time. The sum is at most
 // the time since the placement plus maxClockError: without this limit, one wrong number would reserve money for years.

@@ -1,0 +1,132 @@
+package state
+
+import (
+	"cmp"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// start starts a new array, or starts the failed and cancelled members of an array again.
+func (t arrayRules) start(inst *model.Instance) error {
+	if a := inst.JobArray; a.Counts.Succeeded == a.Counts.Total {
+		return model.Errorf(model.CodeConflict, "all %d members of array %s have succeeded", a.Counts.Total, inst.Name).
+			Advise("to run one member again, name the member, as in `berth start %s`",
+				model.MemberRef(inst.Name, a.Layout().Number(0)))
+	}
+	u := t.edit(inst)
+	u.ExitCode = 0
+	for position, s := range u.States {
+		if s == model.MemberFailed || s == model.MemberCancelled {
+			u.States[position] = model.MemberWaiting
+		}
+	}
+	return u.resume()
+}
+
+// resume checks and writes an array that a user has started.
+func (u *arrayUpdate) resume() error {
+	if denial := checkArchived(u.workspace(u.inst.Workspace)); denial != nil {
+		u.deniedWorkspace = u.inst.Workspace
+		return denial
+	}
+	if u.inst.Desired != model.DesiredRunning && u.Counts.Running > 0 {
+		return model.Errorf(model.CodeConflict, "members of array %s are still stopping", u.inst.Name).
+			Advise("try again after `berth job wait %s`", u.inst.Name)
+	}
+	if err := u.dependencies.holdArray(u.inst); err != nil {
+		return err
+	}
+	u.inst.Desired, u.inst.Spec.FreshRoot = model.DesiredRunning, false
+	u.User, u.StopReason, u.StopMessage = cmp.Or(u.env.Principal, u.inst.Owner), "", ""
+	u.Count(u.Counts.Running)
+	u.instances.put(u.inst)
+	return cmp.Or(u.instances.checkStartable(u.inst), checkSpaceOf(u, spaceUse{workspace: u.inst.Workspace, user: u.User, kind: spaceRuns}))
+}
+
+// findUnstored returns the array and the position of a member without a row; nil: no such member has the id.
+func findUnstored(in memdb.Reader, id string) (array *model.Instance, position int) {
+	arrayID, _, ok := model.SplitMemberRef(id)
+	if !ok {
+		return nil, 0
+	}
+	if array = instances.Get(in, "id", arrayID); array == nil || array.JobArray == nil || array.Desired == model.DesiredDeleted {
+		return nil, 0
+	}
+	if position, ok = array.JobArray.Layout().Position(id); !ok || array.JobArray.States[position] == model.MemberStored {
+		return nil, 0
+	}
+	return array, position
+}
+
+// changeUnstored starts or cancels a member without a row. isHandled is false for all other ids.
+func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest string) (isHandled bool, err error) {
+	array, position := findUnstored(t, id)
+	if array == nil {
+		return false, nil
+	}
+	if _, err := t.instances.require(array.ID); err != nil {
+		return true, err
+	}
+	t.result.Object = id
+	if array.JobArray.HasEnded() { // its image may be replaced and deleted
+		array = withDigest(array, imageDigest)
+	}
+	u, isWaiting := t.edit(array), array.JobArray.States[position] == model.MemberWaiting
+	switch {
+	case desired == model.DesiredRunning && !isWaiting:
+		u.States[position] = model.MemberWaiting
+		return true, u.resume()
+	case desired == model.DesiredStopped && isWaiting:
+		u.States[position] = model.MemberCancelled
+		t.instances.put(u.inst)
+	}
+	return true, nil
+}
+
+// refuseMember refuses a command that works only on a whole array. The id may be that of any instance.
+func (t arrayRules) refuseMember(id string) error {
+	arrayID, _, ok := model.SplitMemberRef(id)
+	if array := instances.Get(t, "id", arrayID); ok && array != nil && array.JobArray != nil && t.isMemberOf(array.Workspace) {
+		return model.Errorf(model.CodeConflict,
+			"%s is a member of array %s, and can only be cancelled (berth job cancel %[1]s) or started again (berth start %[1]s): "+
+				"to change or delete the members, name the array",
+			array.Name+id[len(arrayID):], array.Name)
+	}
+	return nil
+}
+
+// refuseRestart refuses the restart of an array: a restart of a job stops the job, but a start of an array doesn't.
+func refuseRestart(inst *model.Instance) error {
+	if inst == nil || inst.JobArray == nil {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "%s is an array", inst.Name).
+		Advise("`berth start %s` runs the failed and cancelled members again, and "+
+			"`berth job cancel %s` stops all members", inst.Name, inst.Name)
+}
+
+// checkBudgetChange refuses a budget below the money that the members have spent or reserved.
+func (t arrayRules) checkBudgetChange(n *model.Instance) error {
+	if n.Budget == nil {
+		return nil
+	}
+	if a := t.books().ArrayAccount(n.ID); *n.Budget < a.Spent+a.Reserved {
+		return model.InvalidField("budget_micro_usd",
+			"%s is less than the %s that are spent and the %s that running members have reserved: berth job cancel %s stops all members",
+			words.ExactMoney(*n.Budget), words.ExactMoney(a.Spent), words.ExactMoney(a.Reserved), n.Name)
+	}
+	return nil
+}
+
+// stopAllOf prevents the start of further members in the arrays that a user owns or has started. Active members go on.
+func (t arrayRules) stopAllOf(workspace, user string) {
+	for inst := range instances.Scan(t, "workspace", workspace) {
+		if a := inst.JobArray; a != nil && !a.HasEnded() && a.StopReason == "" && (inst.Owner == user || a.User == user) {
+			n := *inst
+			n.JobArray = a.WithStop(reasonUserRemoved, "no further member starts, because "+user+" was removed from the workspace", "")
+			t.instances.put(&n)
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state/fit"
+	"berth/state/memdb"
+)
+
+// connectGang gives each member of a placed gang a VXLAN network identifier (VNI) and the places of all members.
+func (t placer) connectGang(placements []Placement) {
+	members, vnis := make([]model.PlacedMember, len(placements)), t.takeVNIs(len(placements))
+	for i := range placements {
+		run := runs.Get(t, "id", placements[i].Run)
+		node := nodes.Get(t, "id", run.Node)
+		members[run.Rank] = model.PlacedMember{Run: run.ID, Name: instanceName(t, run), Node: node.ID, NodeName: node.Name,
+			Address: node.Facts.GangAddress, VNI: vnis[run.Rank]}
+	}
+	rdma := t.commonRDMA(members)
+	for i := range members {
+		n := *runs.Get(t, "id", members[i].Run)
+		n.Members, n.GangWait, n.RDMA = members, model.GangAwaitsContainers, rdma
+		t.runs.put(&n)
+	}
+}
+
+// commonRDMA returns the kind of RDMA that the nodes of all members give to the workspace of a gang; empty: none.
+func (t placer) commonRDMA(members []model.PlacedMember) model.RDMALink {
+	w := workspaces.Get(t, "id", runs.Get(t, "id", members[0].Run).Workspace)
+	link := nodes.Get(t, "id", members[0].Node).RDMAFor(w)
+	for _, m := range members[1:] {
+		if nodes.Get(t, "id", m.Node).RDMAFor(w) != link {
+			return ""
+		}
+	}
+	return link
+}
+
+// takeVNIs returns the next values of the cluster's counter. A free VNI isn't used again before the counter wraps
+// around, because a container that the state has given up may still send to the VNI. After the wrap-around, the counter
+// skips every VNI to which a live member can send.
+func (t placer) takeVNIs(count int) (vnis []uint32) {
+	isLive := map[uint32]bool{}
+	for run := range runs.Scan(t, "connected") {
+		for i := range run.Members {
+			isLive[run.Members[i].VNI] = true
+		}
+	}
+	c := *t.cluster()
+	for len(vnis) < count {
+		vni := uint32((c.VNICounter+(c.Incarnation-1)*vnisPerIncarnation)%model.MaxMemberVNI + 1) // #nosec G115 -- 24 bits
+		if c.VNICounter++; !isLive[vni] {
+			vnis = append(vnis, vni)
+		}
+	}
+	clusters.Put(t, &c)
+	return vnis
+}
+
+// vnisPerIncarnation is how many VNIs each new incarnation skips. After a loss of log entries the incarnation rises by
+// incarnationGap, so a million VNIs are skipped: the gangs of the lost entries may still run in quarantine.
+const vnisPerIncarnation = 1024
+
+// checkGangPaths returns why the suggested nodes can't exchange the packets of a gang; empty: no conflict between the
+// nodes is known.
+func (t placer) checkGangPaths(members []Placement) (reason, message string) {
+	var hosts []fit.GangHost
+	for i := range members {
+		if node := nodes.Get(t, "id", members[i].Suggestion.Node); node != nil {
+			hosts = append(hosts, fit.GangHostOf(node))
+		}
+	}
+	if conflict := fit.FindGangConflict(hosts, t.at); conflict != nil {
+		return model.ReasonGangUnreachable, conflict.Message
+	}
+	return "", ""
+}
+
+// noteFailedPaths keeps gangs off the pairs of nodes whose members couldn't reach each other. A report only affects
+// pairs that include the reporting node.
+func (t runRules) noteFailedPaths(run *model.Run, r *model.RunReport) {
+	if r.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings || !hasStayedUp(t, run.Node, run.Times.Assigned) {
+		return
+	}
+	own := run.Members[run.Rank]
+	for rank, peer := range run.Members {
+		if slices.Contains(r.UnreachableRanks, rank) && peer.Node != own.Node && hasStayedUp(t, peer.Node, run.Times.Assigned) {
+			t.nodes.addFailedPath(own.Node, peer)
+			t.nodes.addFailedPath(peer.Node, own)
+		}
+	}
+}
+
+// hasStayedUp reports whether a node has been reachable, with unchanged readiness, since a time. Pings also fail during
+// the outage of a host, which is no reason to avoid the host later.
+func hasStayedUp(in memdb.Reader, id string, since time.Time) bool {
+	node := nodes.Get(in, "id", id)
+	return node != nil && node.Reachable && !node.Since.After(since)
+}
+
+func (t nodeRules) addFailedPath(node string, peer model.PlacedMember) {
+	n := *nodes.Get(t, "id", node)
+	n.FailedPaths = slices.DeleteFunc(slices.Clone(n.FailedPaths), func(p model.FailedPath) bool { return p.Node == peer.Node || !p.Until.After(t.at) })
+	n.FailedPaths = append(n.FailedPaths, model.FailedPath{Node: peer.Node, Address: peer.Address, Until: t.at.Add(model.FailedPathDuration)})
+	t.put(&n)
+}

@@ -1,0 +1,49 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"berth/model"
+	"berth/model/oci"
+	"berth/state/memdb"
+)
+
+// ImageSources returns the reachable nodes that have an image and may send the image to other nodes for a run of owner.
+func (v View) ImageSources(owner oci.Scope, spec *model.RunSpec) iter.Seq[*model.Node] {
+	return memdb.Filter(v.Nodes(), func(n *model.Node) bool {
+		return n.Reachable && slices.ContainsFunc(n.Images, func(i model.NodeImage) bool { return i.CanBeCopied(owner, spec.Image, spec.ImageDigest) })
+	})
+}
+
+// CanCopyImage reports whether a reachable node has the image of a run of owner and may send the image to other nodes.
+func (v View) CanCopyImage(owner oci.Scope, spec *model.RunSpec) bool {
+	return memdb.First(v.ImageSources(owner, spec)) != nil
+}
+
+// NodesGettingImage returns the reachable nodes that need the image of a run for runs of their own that haven't
+// started yet. The order is that in which the first of these runs was placed, so all servers return the same
+// order. An image that was imported for a member or a workspace counts only if the import is for the run too.
+func (v View) NodesGettingImage(run *model.Run) []*model.Node {
+	var others []*model.Run
+	for other := range runs.Scan(v.txn, "node") {
+		needsImage := (other.Phase == model.PhaseAssigned || other.Phase == model.PhasePulling) && other.Desired == model.RunDesiredRunning
+		if !needsImage || !other.Spec.CanShareImage(&run.Spec) {
+			continue
+		}
+		if scope := v.ImageScope(other); scope == (oci.Scope{}) || scope == v.ImageScope(run) {
+			others = append(others, other)
+		}
+	}
+	slices.SortFunc(others, func(a, b *model.Run) int {
+		return cmp.Or(cmp.Compare(a.Epoch.Incarnation, b.Epoch.Incarnation), cmp.Compare(a.Epoch.Index, b.Epoch.Index), cmp.Compare(a.ID, b.ID))
+	})
+	var found []*model.Node
+	for _, other := range others {
+		if n := v.Node(other.Node); n != nil && n.Reachable && !slices.Contains(found, n) {
+			found = append(found, n)
+		}
+	}
+	return found
+}

@@ -1,0 +1,89 @@
+package state
+
+import (
+	"cmp"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/model/message"
+)
+
+// DeleteInstance deletes an instance. The row is deleted when the container is gone.
+type DeleteInstance struct {
+	ID string `cbor:"1,keyasint"`
+}
+
+func (c *DeleteInstance) apply(t *entryTx) error {
+	_, err := t.instances.requireOrDeleting(c.ID)
+	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err != nil {
+		return err
+	}
+	t.result.Object = c.ID
+	for named := range namedInstances(t, c.ID) {
+		t.instances.delete(named, "deleted by "+t.env.Principal)
+	}
+	return nil
+}
+
+// delete marks an instance as deleted, detaches its volume and stops its run.
+func (t instanceRules) delete(inst *model.Instance, why string) { t.deleteFor(inst, "", why) }
+
+// deleteFor is delete with a reason for the event.
+func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
+	n := *inst
+	n.Desired, n.NextRun, n.NextUser, n.DeletedAt, n.Warning = model.DesiredDeleted, "", "", t.at, nil
+	message := "instance " + n.Name + " " + why
+	t.retention.releaseFiles(&n)
+	if fate := t.volumes.detach(&n); fate != "" {
+		message += "; its volume " + fate
+	}
+	t.put(&n)
+	t.addEventOf("instance.deleted", &n, reason, message)
+	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
+		t.runs.stop(run, "deleted", "its instance was deleted")
+		return
+	}
+	t.afterRunEnded(n.ID)
+}
+
+// checkLifetime refuses a time of deletion in the past.
+func (t instanceRules) checkLifetime(inst *model.Instance) error {
+	if at := inst.ToBeDeletedAt; !at.IsZero() && !at.After(t.at) {
+		return model.InvalidField("to_be_deleted_at", "%s has passed, it is %s", words.ExactTime(at), words.ExactTime(t.at))
+	}
+	return nil
+}
+
+// instanceDueAt returns when a Sweep has to warn of the deletion of an instance, or to delete
+// it.
+func instanceDueAt(i *model.Instance) time.Time {
+	switch {
+	case i.ToBeDeletedAt.IsZero() || i.Desired == model.DesiredDeleted:
+		return time.Time{}
+	case i.Warning == nil:
+		return i.ToBeDeletedAt.Add(-endWarning)
+	}
+	return i.ToBeDeletedAt
+}
+
+// sweep warns of the deletion of an instance, or deletes it. An instance whose time of deletion has passed
+// without a warning is warned now, and is deleted after endWarning.
+func (t instanceRules) sweep(i *model.Instance) {
+	late := !i.ToBeDeletedAt.After(t.at)
+	if late && i.Warning != nil {
+		t.delete(i, "deleted: its lifetime is over since "+words.Time(i.ToBeDeletedAt))
+		return
+	}
+	n := *i
+	why := ""
+	if late {
+		n.ToBeDeletedAt = t.at.Add(endWarning)
+		why = ", not at " + words.Time(i.ToBeDeletedAt) + ", because there was no warning before"
+	}
+	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt,
+		Text: message.New("it is deleted at %s%s", words.Time(n.ToBeDeletedAt), why).
+			Advise("`berth instance extend %s --by 1d` changes that", i.Name)}
+	t.put(&n)
+	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, "instance "+n.Name+": "+n.Warning.Message)
+}

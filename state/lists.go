@@ -1,0 +1,37 @@
+package state
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+)
+
+func takeWhile[T any](seq iter.Seq[T], in func(T) bool) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		for x := range seq {
+			if !in(x) || !yield(x) {
+				return
+			}
+		}
+	}
+}
+
+func countRows[T any](rows iter.Seq[T]) int { return len(slices.Collect(rows)) }
+
+func valuesOf[T any](rows iter.Seq[*T]) []T {
+	all := []T{}
+	for row := range rows {
+		all = append(all, *row)
+	}
+	return all
+}
+
+// shortList joins the first three names, and counts the rest.
+func shortList(names []string) string {
+	const most = 3
+	if len(names) <= most {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+}

@@ -1,0 +1,177 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"strconv"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// TopicTargets changes with each notification target, and with its queue.
+const TopicTargets Topic = "notification_targets"
+
+var targets = &memdb.Table[model.NotificationTarget]{Name: TopicTargets, Indexes: []memdb.Index[model.NotificationTarget]{
+	{Name: "id", Key: func(n *model.NotificationTarget) []byte { return memdb.Key(n.ID) }},
+	{Name: "user", Key: func(n *model.NotificationTarget) []byte { return memdb.Key(n.User, n.ID) }},
+	{Name: "admin", Key: func(n *model.NotificationTarget) []byte { return memdb.KeyIf(n.IsAdmin, n.ID) }},
+}}
+
+// targetSpace is the space that counts for a target, with a full queue.
+const targetSpace = model.MaxQueuedNotifications << 10
+
+// AddTarget stores a notification target of the caller. The target gets only what the caller's credential may read, and
+// ends with the credential. A target with the same URL is replaced, and keeps its queue.
+type AddTarget struct {
+	ID          string                   `cbor:"1,keyasint"`
+	Name        string                   `cbor:"2,keyasint,omitempty"` // empty: the name of the service
+	On          []model.NotificationKind `cbor:"3,keyasint,omitempty"` // empty: all that the caller may get
+	Destination model.Destination        `cbor:"4,keyasint"`
+}
+
+func (c *AddTarget) apply(t *entryTx) (err error) {
+	if !t.env.isClusterAdmin() && !t.isMemberAnywhere() {
+		return t.deniedError("only members of a workspace may add notification targets")
+	}
+	if err := checkNewID("notification target", c.ID, targets.Get(t, "id", c.ID)); err != nil {
+		return err
+	}
+	n := model.NotificationTarget{ID: c.ID, User: t.env.Principal, Workspace: t.env.Workspace, CreatedAt: t.at}
+	var takenNames []string
+	for old := range targets.Scan(t, "user", n.User) {
+		if old.Workspace == n.Workspace && old.Fingerprint == c.Destination.Fingerprint {
+			n = *old
+		} else if old.Workspace == n.Workspace {
+			takenNames = append(takenNames, old.Name)
+		}
+	}
+	n.Name = cmp.Or(c.Name, n.Name, freeName(c.Destination.Service, takenNames))
+	n.Destination, n.IsAdmin = c.Destination, t.env.isClusterAdmin()
+	if n.On, err = model.ChooseNotificationKinds(c.On, n.IsAdmin); err != nil {
+		return err
+	}
+	n.Bounds = model.Bounds{AllowedIPs: t.keys.callerBounds().AllowedIPs}
+	if err := cmp.Or(n.Validate(), t.keys.confine("the notification target", &n.Bounds)); err != nil {
+		return err
+	}
+	n.AllowedIPs = nil // a target has no clients
+	switch {
+	case slices.Contains(takenNames, n.Name):
+		return model.Errorf(model.CodeExists, "you have a notification target %s", n.Name).
+			Advise("choose another name, or run `berth notify rm %s` first", n.Name)
+	case len(takenNames) >= model.MaxTargets:
+		return model.Errorf(model.CodeConflict, "you have %d notification targets, the most that are stored", len(takenNames)).
+			Advise("`berth notify ls` shows them")
+	}
+	t.putTarget(&n)
+	t.result.Object = n.ID
+	return nil
+}
+
+func (t *entryTx) isMemberAnywhere() bool {
+	return memdb.Count(members.Scan(t, "user", t.env.Principal), func(m *model.Member) bool { return t.isMemberOf(m.Workspace) }) > 0
+}
+
+// freeName returns the first of name, name-2, name-3 and so on that isn't taken.
+func freeName(name string, taken []string) string {
+	free := name
+	for i := 2; slices.Contains(taken, free); i++ {
+		free = name + "-" + strconv.Itoa(i)
+	}
+	return free
+}
+
+func (t *entryTx) putTarget(n *model.NotificationTarget) {
+	n.ModifyIndex = t.index
+	targets.Put(t, n)
+}
+
+// MaySeeTarget reports whether a caller may see, test and remove a target. A credential for one workspace doesn't reach
+// the user's other targets.
+func MaySeeTarget(by Caller, n *model.NotificationTarget) bool {
+	return by.isClusterAdmin() || by.Role.IsMember() && n.User == by.Principal && (by.Workspace == "" || by.Workspace == n.Workspace)
+}
+
+func (t *entryTx) requireTarget(id string) (*model.NotificationTarget, error) {
+	n := targets.Get(t, "id", id)
+	if n == nil || !MaySeeTarget(t.env.Caller, n) {
+		return nil, model.Errorf(model.CodeNotFound, "there is no notification target %.40q", id).
+			Advise("`berth notify ls` shows them")
+	}
+	t.result.Object = n.ID
+	return n, nil
+}
+
+// RemoveTarget deletes a notification target and its queue.
+type RemoveTarget struct {
+	ID string `cbor:"1,keyasint"`
+}
+
+func (c *RemoveTarget) apply(t *entryTx) error {
+	n, err := t.requireTarget(c.ID)
+	if err == nil {
+		t.removeTarget(n)
+	}
+	return err
+}
+
+func (t *entryTx) removeTarget(n *model.NotificationTarget) {
+	notificationQueue.DeleteAll(t, "id", n.ID)
+	targets.Delete(t, n)
+}
+
+// removeTargets deletes some targets, and returns their number.
+func (t *entryTx) removeTargets(isRemoved func(*model.NotificationTarget) bool) (count int) {
+	for n := range memdb.Filter(targets.Scan(t, "id"), isRemoved) {
+		t.removeTarget(n)
+		count++
+	}
+	return count
+}
+
+// TestTarget asks the leader to send a test message to a target. RecordDelivery stores the result.
+type TestTarget struct {
+	ID string `cbor:"1,keyasint"`
+}
+
+func (c *TestTarget) apply(t *entryTx) error {
+	old, err := t.requireTarget(c.ID)
+	if err != nil {
+		return err
+	}
+	if old.HasExpired(t.at) {
+		return model.Errorf(model.CodeConflict,
+			"notification target %s has expired with the credential that added the target", old.Name).
+			Advise("add its URL again with `berth notify add`")
+	}
+	n := *old
+	n.PendingTest = t.index
+	t.putTarget(&n)
+	return nil
+}
+
+// restoreTargets replaces the targets and queues of a snapshot by those of the state before the restore, so that no
+// removed target comes back and no notification is sent again. If the snapshot is of another cluster, its targets stay.
+func (t restorer) restoreTargets(present View) {
+	if present.Cluster().ID != t.cluster().ID {
+		return
+	}
+	t.removeTargets(func(*model.NotificationTarget) bool { return true })
+	for n := range present.Targets() {
+		if w := t.workspace(n.Workspace); n.Workspace != "" && (w == nil || !w.DeletedAt.IsZero()) {
+			continue
+		}
+		targets.Put(t, n)
+		for q := range present.QueueOf(n.ID) {
+			notificationQueue.Put(t, q)
+		}
+	}
+}
+
+// Targets returns all notification targets, the oldest first.
+func (v View) Targets() iter.Seq[*model.NotificationTarget] { return targets.Scan(v.txn, "id") }
+
+// Target returns the notification target with an id; nil: the id is unknown.
+func (v View) Target(id string) *model.NotificationTarget { return targets.Get(v.txn, "id", id) }

@@ -1,0 +1,207 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/model/message"
+	"berth/state/fit"
+	"berth/state/memdb"
+)
+
+// A pending run within the guarantee of its workspace reclaims lent GPUs in two steps. The first suggestion warns the
+// runs in the way, the victims. A suggestion after the end of the warning stops the victims. Both steps check the whole
+// rule. If no run needs the GPUs any more, the second suggestion doesn't come, and a Sweep removes the warning.
+
+// reclaim warns or stops the victims of a run, or of all members of a gang. If the rule doesn't allow the stop of all
+// victims, the entry touches no victim.
+func (t placer) reclaim(members []Placement) {
+	t.runs.applyGuarantees() // earlier placements of the entry count
+	victims, reason, message := t.checkReclaim(members)
+	for i := range members {
+		t.setBlockers(members[i].Run, nil)
+		run := runs.Get(t, "id", members[i].Run)
+		if reason != "" {
+			t.runs.setWaiting(run, reason, message)
+			continue
+		}
+		t.runs.setWaitingReason(run, model.ReasonWaitingForLentGPUs, members[i].Suggestion.Message, true)
+		t.runs.setGuaranteed(runs.Get(t, "id", run.ID), true)
+	}
+	switch end, areWarned := ReclaimEnd(victims, t.at); {
+	case !areWarned:
+		for _, v := range victims {
+			t.runs.warnReclaimed(v, end)
+		}
+	case !end.After(t.at):
+		for _, v := range victims {
+			t.runs.stopReclaimed(v)
+		}
+	}
+}
+
+// leadingReclaimSize returns how many of the first placements reclaim GPUs for one pending run or one gang.
+func (t placer) leadingReclaimSize(placements []Placement) (n int) {
+	for group := ""; n < len(placements) && placements[n].Suggestion.Reclaims; n++ {
+		run := t.pendingRun(&placements[n])
+		if run == nil || n > 0 && (group == "" || run.Group != group) {
+			break
+		}
+		group = run.Group
+	}
+	return n
+}
+
+// ReclaimEnd returns when the victims of a run are stopped, and whether all victims have a warning already. All
+// victims are stopped together, so that no run is stopped in vain.
+func ReclaimEnd(victims []*model.Run, now time.Time) (end time.Time, areWarned bool) {
+	for _, v := range victims {
+		w := v.Warnings.Of(model.ReasonReclaimed)
+		if w == nil {
+			return now.Add(model.ReclaimWarningTime), false
+		}
+		if w.EndsAt.After(end) {
+			end = w.EndsAt
+		}
+	}
+	return end, true
+}
+
+// checkReclaim returns the victims of a run or a gang, with all members of their gangs, or why the run may stop no run.
+func (t placer) checkReclaim(members []Placement) (victims []*model.Run, reason, message string) {
+	const refused = "reclaim_refused"
+	var planned []*model.Run // the members so far, as if they were placed
+	added := int64(0)        // thousandths of GPUs that don't count for the guarantee yet
+	for i := range members {
+		run, s := *runs.Get(t, "id", members[i].Run), &members[i].Suggestion
+		if len(members) != max(1, run.Size) || slices.ContainsFunc(planned, func(r *model.Run) bool { return r.ID == run.ID }) {
+			return nil, "waiting_for_gang", fmt.Sprintf("there is no place for all %d members of its gang", run.Size)
+		}
+		if !run.Guaranteed {
+			added += run.Resources.GPUMilli()
+		}
+		if run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace) {
+			return nil, refused, "the run isn't within the guaranteed GPUs of its workspace"
+		}
+		request := newAdmissionRequest(t, &run, s, t.at)
+		request.needs.Add(&run.Resources, int64(i))
+		request.gangSize = 0 // needs has the members so far
+		if denial := t.admit(request); denial != nil {
+			return nil, string(denial.Code), denial.Message
+		}
+		named, isAllowed := t.victimsOf(&run, s)
+		if !isAllowed {
+			return nil, refused, "the runs in its way may not be stopped"
+		}
+		victims = WithGangs(t, append(victims, named...))
+		run.Node, run.Devices = s.Node, s.Devices
+		if !t.fitsWithout(&run, victims, planned) {
+			return nil, refused, "the run wouldn't fit after the stop of the runs on lent GPUs"
+		}
+		leaving := slices.AppendSeq(slices.Clone(victims), runs.Scan(t, "reclaimed"))
+		if reason, message = t.calendar.check(&run, nodes.Get(t, "id", s.Node), s.Devices, leaving...); reason != "" {
+			return nil, reason, message
+		}
+		planned = append(planned, &run)
+	}
+	return victims, "", ""
+}
+
+// victimsOf returns the runs that a suggestion names, except for runs that end anyway, and whether the pending run
+// may stop these victims.
+func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, isAllowed bool) {
+	for _, id := range s.Preempt {
+		switch v := runs.Get(t, "id", id); {
+		case v == nil || v.Phase.IsTerminal() || v.Desired == model.RunDesiredStopped:
+		case v.Node != s.Node || !v.IsReclaimableBy(run.Workspace):
+			return nil, false
+		default:
+			victims = append(victims, v)
+		}
+	}
+	return victims, run.Resources.MayStopAll(victims)
+}
+
+// fitsWithout reports whether a run will fit on its node and devices beside the planned runs, when the victims, the
+// stopping runs and the warned victims of other runs have ended.
+func (t placer) fitsWithout(run *model.Run, victims, planned []*model.Run) bool {
+	node := nodes.Get(t, "id", run.Node)
+	if node == nil || fit.NodeStatus(node) != 0 || !mayRunOn(t, run, node) || !matchesRequest(run, run.Devices) {
+		return false
+	}
+	cpu, memory, held := node.Facts.CPUMilli, node.Facts.MemoryMiB, map[string]int{}
+	for _, r := range slices.Concat(slices.Collect(runs.Scan(t, "node", node.ID)), planned, []*model.Run{run}) {
+		if r.Node != node.ID || r.Desired == model.RunDesiredStopped || r.Phase.IsTerminal() ||
+			r.Warnings.Of(model.ReasonReclaimed) != nil || slices.Contains(victims, r) {
+			continue
+		}
+		cpu, memory = cpu-r.Resources.CPUMilli, memory-r.Resources.MemoryMiB
+		for _, a := range r.Devices {
+			held[a.UUID] += a.Milli
+		}
+	}
+	return cpu >= 0 && memory >= 0 && !slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool {
+		d := devices.Get(t, "id", a.UUID)
+		return d == nil || d.Node != node.ID || held[a.UUID] > gpu.MilliPerDevice || fit.IsKeptOff(d, run, node.Facts.OnFault) ||
+			(fit.DeviceStatus(d)|fit.CheckHardware(&d.Info, &run.Resources))&^(fit.DeviceReleasing|fit.DeviceFaulty) != 0
+	})
+}
+
+const reclaimCause = "its GPUs are lent, and another workspace needs its guaranteed GPUs; "
+
+// reclaimOutlook describes the state of an instance after its GPUs are reclaimed. An interactive instance stays stopped,
+// unless the instance is preemptible, isn't stoppable, or has the restart policy always.
+func reclaimOutlook(inst *model.Instance) (text string, returnsToQueue bool) {
+	switch {
+	case inst.Kind == model.KindJob || inst.Preemptible || !inst.Spec.Stoppable || inst.RestartPolicy.Mode == model.RestartAlways:
+		return "it goes back to the queue", true
+	case inst.Volume != "":
+		return "its files are kept, and berth start " + inst.Name + " starts it again", false
+	}
+	return "it has no volume that keeps its files, and berth start " + inst.Name + " starts it again", false
+}
+
+func (t runRules) warnReclaimed(run *model.Run, end time.Time) {
+	if w := run.Warnings.Of(model.ReasonReclaimed); w != nil && w.EndsAt.Equal(end) {
+		return
+	}
+	outlook, _ := reclaimOutlook(instances.Get(t, "id", run.Instance))
+	t.warn(run, model.Warning{Reason: model.ReasonReclaimed, EndsAt: end, Text: message.Plain(reclaimCause + outlook)})
+}
+
+func (t runRules) stopReclaimed(run *model.Run) {
+	inst := instances.Get(t, "id", run.Instance)
+	if outlook, returnsToQueue := reclaimOutlook(inst); returnsToQueue {
+		t.stop(run, model.ReasonReclaimed, reclaimCause+outlook)
+	} else {
+		t.instances.stop(inst, model.ReasonReclaimed, reclaimCause+outlook)
+	}
+}
+
+// reclaimSlack is how long after the end of a warning the scheduler can still stop a run without a new warning.
+const reclaimSlack = 30 * time.Second
+
+// reclaimExpiresAt returns when a Sweep removes the warning of a victim that wasn't stopped; zero: never.
+func reclaimExpiresAt(r *model.Run) time.Time {
+	if r.Warnings.Of(model.ReasonReclaimed) == nil || !r.Phase.IsActive() || r.Desired == model.RunDesiredStopped {
+		return time.Time{}
+	}
+	return r.Warnings.Of(model.ReasonReclaimed).EndsAt.Add(reclaimSlack)
+}
+
+func (t runRules) sweepReclaim(r *model.Run) {
+	t.withdrawWarning(r, model.ReasonReclaimed, "its lent GPUs aren't needed any more, so it goes on")
+}
+
+// NextReclaimEnd returns the first end of a warning about lent GPUs after a time; zero: there is none.
+func NextReclaimEnd(in memdb.Reader, after time.Time) time.Time {
+	for r := range runs.Scan(in, "reclaimed") {
+		if end := r.Warnings.Of(model.ReasonReclaimed).EndsAt; end.After(after) {
+			return end
+		}
+	}
+	return time.Time{}
+}
