@@ -29,7 +29,7 @@ const (
 
 // auditCount counts the commands of a caller on the latest day with such a command.
 type auditCount struct {
-	Owner string     `cbor:"1,keyasint"` // from ownerOf
+	Owner string     `cbor:"1,keyasint"` // from spaceOwnerOf
 	Day   model.Day  `cbor:"2,keyasint"`
 	Count uint64     `cbor:"3,keyasint"`
 	Class auditClass `cbor:"4,keyasint"`
@@ -70,7 +70,7 @@ func (t *entryTx) auditCountOf(class auditClass) auditCount {
 	if isServiceUser(t, caller.user) {
 		caller.workspace = t.env.Workspace
 	}
-	n := auditCount{Owner: ownerOf(t, caller), Day: model.DayOf(t.at), Class: class}
+	n := auditCount{Owner: spaceOwnerOf(t, caller), Day: model.DayOf(t.at), Class: class}
 	if old := auditCounts.Get(t, "id", n.Owner, string(class)); old != nil && old.Day == n.Day {
 		return *old
 	}

@@ -106,7 +106,7 @@ func (t deviceRules) inheritDrains(slice *gpu.Device) {
 // runsOnGPU returns the runs on a GPU or its slices that aren't being stopped.
 func runsOnGPU(in memdb.Reader, d *gpu.Device) (all []*model.Run) {
 	for _, h := range holdersOf(in, d) {
-		if run := runs.Get(in, "id", h.Run); run != nil && run.Node == d.Node && goesOn(run) && !slices.Contains(all, run) {
+		if run := runs.Get(in, "id", h.Run); run != nil && run.Node == d.Node && isActiveAndNotStopping(run) && !slices.Contains(all, run) {
 			all = append(all, run)
 		}
 	}
@@ -126,7 +126,7 @@ func describeDrain(in memdb.Reader, d *gpu.Device) string {
 // if no GPU is drained, or if a fault of a GPU matters more to the run.
 func (v View) GPUDrainMessage(inst *model.Instance) string {
 	run := v.Run(inst.Run)
-	if run == nil || !goesOn(run) {
+	if run == nil || !isActiveAndNotStopping(run) {
 		return ""
 	}
 	switch d, faulty := drainedGPUOf(v.txn, run), faultyDevicesOf(v.txn, run); {

@@ -65,7 +65,7 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	}
 	n.Since = t.at
 	t.put(&n)
-	t.explainBroken(&n)
+	t.setBrokenReasons(&n)
 	message := t.name(&n) + ": " + h.Message
 	if h.Health == gpu.Healthy {
 		message = t.name(&n) + " works again"
@@ -73,7 +73,7 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	if !gpu.IsRoutine(h.Reason) && (hadFault || h.Health != gpu.Healthy) {
 		t.addEventOf("device."+string(h.Health), &n, h.Reason, message)
 	}
-	t.addRunFaults(&n)
+	t.addRunFaultEvents(&n)
 }
 
 // setNotices stores the notices of a device, and returns the new row. A notice with a new reason gets an event.

@@ -78,7 +78,7 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 			n.ReplacedBy = added[d.PCIBusID]
 		}
 		t.put(&n)
-		t.explainBroken(&n)
+		t.setBrokenReasons(&n)
 		switch {
 		case n.ReplacedBy != "":
 			t.nodes.revokeGPU(&n)
@@ -92,7 +92,7 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 		return
 	}
 	t.addEventOf("device.missing", missing[0], gpu.ReasonMissing, "the driver doesn't list "+shortList(names)+" any more")
-	t.addRunFaults(missing...)
+	t.addRunFaultEvents(missing...)
 }
 
 // deleteMissing deletes missing devices while a node has more than model.MaxNodeDevices. New MIG

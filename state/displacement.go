@@ -66,7 +66,7 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 
 // displacedAt returns when a Sweep stops a run for a reservation; zero: never.
 func displacedAt(run *model.Run) time.Time {
-	if run.Warnings.Of(model.ReasonReserved) == nil || !goesOn(run) {
+	if run.Warnings.Of(model.ReasonReserved) == nil || !isActiveAndNotStopping(run) {
 		return time.Time{}
 	}
 	return run.Warnings.Of(model.ReasonReserved).EndsAt.Add(-stopGrace(run))

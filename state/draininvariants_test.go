@@ -17,7 +17,7 @@ func drainsHold(before, after View, cmd Command) error {
 		isOver := slices.ContainsFunc(d.Drains, func(o gpu.Drain) bool { return o.DeadlinePassed })
 		for _, h := range d.Holders {
 			run, old := after.Run(h.Run), before.Run(h.Run)
-			if run == nil || !goesOn(run) {
+			if run == nil || !isActiveAndNotStopping(run) {
 				continue
 			}
 			if _, isRestore := cmd.(*RestoreSnapshot); isOver || d.IsDrained() && !isRestore && (old == nil || old.Node == "") {

@@ -31,7 +31,7 @@ func (c *EvictRuns) apply(t *entryTx) error {
 		}
 		limit.count(gpus, t.at)
 		t.devices.markEmptied(gpus)
-		t.runs.stop(run, model.ReasonGPUFailed, describeFault(t, faultyGPUs(t, run)[0])+"; it starts again on another GPU")
+		t.runs.stop(run, model.ReasonGPUFailed, describeFault(t, faultyGPUsOfGang(t, run)[0])+"; it starts again on another GPU")
 	}
 	return nil
 }
@@ -47,7 +47,7 @@ func wantsEviction(in memdb.Reader, run *model.Run) bool {
 	gpus := faultyDevicesOf(in, run)
 	own, host := run.Spec.OnFault, node.Facts.OnFault
 	switch {
-	case len(gpus) == 0 || hasFailingGPUs(run, gpus) || host.AcceptsFaults(own) || !mayRunAgain(inst, run):
+	case len(gpus) == 0 || mayCauseGPUFaults(run, gpus) || host.AcceptsFaults(own) || !mayRunAgain(inst, run):
 		return false
 	case !hasStarted(run): // no new run starts on a faulty GPU
 		return true
@@ -61,9 +61,9 @@ func wantsEviction(in memdb.Reader, run *model.Run) bool {
 	return run.Kind == model.KindJob && gpus[0].IsLost()
 }
 
-// hasFailingGPUs reports whether so many runs in a row had a broken GPU that the program may be the cause. gpus has the
+// mayCauseGPUFaults reports whether so many runs in a row had a broken GPU that the program may be the cause. gpus has the
 // faulty GPUs of the run.
-func hasFailingGPUs(run *model.Run, gpus []*gpu.Device) bool {
+func mayCauseGPUFaults(run *model.Run, gpus []*gpu.Device) bool {
 	return gpuFailuresUntil(run, gpus[0].FaultySince) >= maxGPUFailures
 }
 
@@ -74,8 +74,8 @@ func mayRunAgain(inst *model.Instance, run *model.Run) bool {
 		inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
 }
 
-// faultyGPUs returns the faulty GPUs of a run, or of all runs of its gang, the most serious fault first.
-func faultyGPUs(in memdb.Reader, run *model.Run) (gpus []*gpu.Device) {
+// faultyGPUsOfGang returns the faulty GPUs of a run, or of all runs of its gang, the most serious fault first.
+func faultyGPUsOfGang(in memdb.Reader, run *model.Run) (gpus []*gpu.Device) {
 	inst := instances.Get(in, "id", run.Instance)
 	if inst == nil || inst.Group == "" {
 		return faultyDevicesOf(in, run)

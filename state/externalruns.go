@@ -51,7 +51,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 		t.runs.setPhase(run, model.PhaseFailed, string(denial.Code), denial.Message)
 		return nil
 	}
-	t.countRun(run)
+	t.countMonthlyRun(run)
 	t.countExternalRun(run)
 	billing.Meters.Put(t, billing.NewMeter(run, nil, billing.Quote{}))
 	t.runs.setPhase(run, model.PhaseRunning, "running", "admitted; it runs elsewhere")

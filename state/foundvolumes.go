@@ -28,7 +28,7 @@ func (t restorer) restoreNewVolumes(present View) {
 // goes into quarantine is attached only by an adoption.
 func (t restorer) attachNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
-		inst, user := instances.Get(t, "id", v.Instance), volumeUser(present, v)
+		inst, user := instances.Get(t, "id", v.Instance), runUsingVolume(present, v)
 		isUsable := v.OnDisk && !v.Purging && (!v.Detached || v.AwaitsMember) && (user == nil || !user.Phase.IsActive())
 		if isUsable && inst != nil && inst.Volume == "" && inst.Owner == v.Owner && inst.Desired != model.DesiredDeleted &&
 			volumes.Get(t, "id", v.ID) == nil {

@@ -30,7 +30,7 @@ func (v View) GPUFaultMessage(inst *model.Instance, now time.Time, canMove func(
 func (v View) evictionOutlook(inst *model.Instance, run *model.Run, faulty []*gpu.Device, now time.Time, canMove func(*model.Run) bool) string {
 	node := v.Node(run.Node)
 	switch {
-	case hasFailingGPUs(run, faulty):
+	case mayCauseGPUFaults(run, faulty):
 		return fmt.Sprintf("the run goes on there, because the GPUs of the %d runs before failed too: the program may be the cause", run.GPUFailures)
 	case node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault):
 		return "the run goes on there"
@@ -86,9 +86,9 @@ func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 	return ""
 }
 
-// explainBroken stores in the meters of the runs on a broken device why these runs aren't charged. The node measures
+// setBrokenReasons stores in the meters of the runs on a broken device why these runs aren't charged. The node measures
 // and reports for how long the device is broken.
-func (t deviceRules) explainBroken(d *gpu.Device) {
+func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 	if !d.Problem().Severity.IsBroken() {
 		return
 	}
@@ -104,8 +104,8 @@ func (t deviceRules) explainBroken(d *gpu.Device) {
 	}
 }
 
-// addRunFaults tells the users of devices that the devices have a new fault, with one event for each run.
-func (t deviceRules) addRunFaults(faulty ...*gpu.Device) {
+// addRunFaultEvents tells the users of devices that the devices have a new fault, with one event for each run.
+func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 	isTold := map[string]bool{}
 	for _, d := range faulty {
 		for _, h := range d.Holders {

@@ -46,8 +46,8 @@ func guaranteedMilli(in memdb.Reader, workspace string) (active, pending int64) 
 	return active, pending
 }
 
-// otherOwner returns the id of another workspace with a guarantee; empty: there is none.
-func otherOwner(in memdb.Reader, workspace string) string {
+// findLender returns the id of another workspace with a guarantee; empty: there is none.
+func findLender(in memdb.Reader, workspace string) string {
 	for w := range workspaces.Scan(in, "guaranteed") {
 		if w.ID != workspace {
 			return w.ID
@@ -58,13 +58,13 @@ func otherOwner(in memdb.Reader, workspace string) string {
 
 // IsLent reports whether another workspace may reclaim the GPUs of a run.
 func IsLent(in memdb.Reader, run *model.Run) bool {
-	owner := otherOwner(in, run.Workspace)
+	owner := findLender(in, run.Workspace)
 	return owner != "" && run.IsReclaimableBy(owner)
 }
 
 // GuaranteeUsageOf returns the guaranteed and the lent GPUs of a workspace's runs; nil: no workspace has a guarantee.
 func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage {
-	hasLender := otherOwner(in, w.ID) != ""
+	hasLender := findLender(in, w.ID) != ""
 	if !hasLender && w.GuaranteedMilli() == 0 {
 		return nil
 	}

@@ -39,7 +39,7 @@ func (t retentionRules) updateAll() {
 		end := endOfAll(members)
 		for _, job := range members {
 			switch {
-			case end.IsZero() || isExempt(job):
+			case end.IsZero() || isExemptFromExpiry(job):
 				t.put(job, model.Expiry{EndedAt: end})
 			case job.ExpiresAt.IsZero() || end.After(job.EndedAt):
 				t.put(job, t.expiryAfter(job, end, time.Time{}))
@@ -48,9 +48,9 @@ func (t retentionRules) updateAll() {
 	}
 }
 
-// isExempt reports whether an ended job doesn't expire. The job of a removed user waits for a hand-over, since a warning
+// isExemptFromExpiry reports whether an ended job doesn't expire. The job of a removed user waits for a hand-over, since a warning
 // would reach nobody.
-func isExempt(job *model.Instance) bool {
+func isExemptFromExpiry(job *model.Instance) bool {
 	return job.Keep || !job.ToBeDeletedAt.IsZero() || strings.HasPrefix(job.Owner, model.FormerUserPrefix)
 }
 

@@ -48,7 +48,7 @@ func (t instanceRules) restartInPlace(named *model.Instance, run, digest string)
 		obstacle = cmp.Or(obstacle, t.whyPlaceIsLost(m, t.latestRun(m)))
 	}
 	t.result.Run = instances.Get(t, "id", named.ID).NextRun
-	if obstacle != "" && goesOn(t.latestRun(named)) {
+	if obstacle != "" && isActiveAndNotStopping(t.latestRun(named)) {
 		t.result.Notice = named.JobName() + " doesn't keep its place and may have to wait, because " + obstacle
 	}
 	for _, m := range members {
@@ -65,7 +65,7 @@ func (t instanceRules) restartInPlace(named *model.Instance, run, digest string)
 // whyPlaceIsLost returns why the next run of an instance has no right to the place of a run; empty: it has the right. The
 // max duration begins again, so the caller must be allowed to give more time to the present run.
 func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) string {
-	if !goesOn(run) {
+	if !isActiveAndNotStopping(run) {
 		return "not all of it is running"
 	}
 	node, used := nodes.Get(t, "id", run.Node), UsedCapacity(t, run.Node)

@@ -13,7 +13,7 @@ func placesKept(before, after View, cmd Command) error {
 	_, isRestart := cmd.(*RestartInstance)
 	for i := range instances.Scan(after, "id") {
 		run, old, kept := after.Run(i.Run), before.Run(i.Run), after.Run(i.KeptPlace)
-		isRestarted := isRestart && old != nil && goesOn(old) && run.StopReason == model.ReasonRestartRequested
+		isRestarted := isRestart && old != nil && isActiveAndNotStopping(old) && run.StopReason == model.ReasonRestartRequested
 		isPlain := isRestarted && i.Group == "" && i.Resources == old.Resources && old.Spec.MaxDuration == 0 && len(old.Warnings) == 0 &&
 			old.FreeHoldMS <= maxFreeHold.Milliseconds() &&
 			fit.NodeStatus(after.Node(old.Node)) == 0 && drainedGPUOf(after, old) == nil && len(faultyDevicesOf(after, old)) == 0

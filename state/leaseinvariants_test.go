@@ -217,7 +217,7 @@ func heldTimeCounts(before, after View, cmd Command) error {
 			return fmt.Errorf("I50: run %s has held its place for %d ms, and is charged for %d", m.Run, held, m.ChargedMS)
 		}
 		isLate := run.Spec.MaxDuration > 0 && m.Unused.StartupMS > (9*60+run.Spec.MaxDuration)*1000+said.PulledMiB*500
-		if isLate && said.LivedMS == 0 && !hasStarted(run) && run.Group == "" && goesOn(run) {
+		if isLate && said.LivedMS == 0 && !hasStarted(run) && run.Group == "" && isActiveAndNotStopping(run) {
 			return fmt.Errorf("I50: run %s goes on after a start-up of %d ms", m.Run, m.Unused.StartupMS)
 		}
 	}

@@ -48,7 +48,7 @@ func (t runRules) releaseLog(run *model.Run, at time.Time) {
 // limitLogTime shortens the time of a log that no job holds, if the history of its user is nearly full. The user has no
 // command that deletes such a log, and would have to wait for the whole retention.
 func (t runRules) limitLogTime(run *model.Run, at time.Time) time.Time {
-	if sum, limit := historyOf(t, spaceUse{workspace: run.Workspace, user: run.User}); isNearlyFull(sum, limit) {
+	if sum, limit := historySpaceOf(t, spaceUse{workspace: run.Workspace, user: run.User}); isNearlyFull(sum, limit) {
 		return earliest(at, t.at.Add(minHistory))
 	}
 	return at

@@ -37,9 +37,9 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 	}
 	const later = "; the same command gives it more time when the other run has started"
 	switch {
-	case run.IsBackfill && v.hasPassed(run, func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }):
+	case run.IsBackfill && v.hasOvertaken(run, func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }):
 		return "it has passed a waiting run by its early end" + later
-	case run.IsPlacedByPriority && !by.isClusterAdmin() && v.hasPassed(run, func(*model.Run) bool { return true }):
+	case run.IsPlacedByPriority && !by.isClusterAdmin() && v.hasOvertaken(run, func(*model.Run) bool { return true }):
 		return "it has passed a waiting run by a priority that was granted for its present time" + later
 	}
 	return ""
@@ -76,9 +76,9 @@ func (v View) ExtensionCommand(run *model.Run, by Caller, now time.Time) string 
 	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.Array, run.Instance)).Name, words.FlagSeconds(seconds))
 }
 
-// hasPassed reports whether a matching run has waited since before an active run got its place, for hardware or for
+// hasOvertaken reports whether a matching run has waited since before an active run got its place, for hardware or for
 // GPUs under a limit that it shares with other users.
-func (v View) hasPassed(active *model.Run, matches func(waiting *model.Run) bool) bool {
+func (v View) hasOvertaken(active *model.Run, matches func(waiting *model.Run) bool) bool {
 	return memdb.First(memdb.Filter(v.PendingRuns(), func(waiting *model.Run) bool {
 		return !waiting.Times.Created.After(active.Times.Assigned) && matches(waiting) &&
 			(!model.Code(waiting.Reason).IsAdmission() || v.waitsForGPUsOf(waiting, active))

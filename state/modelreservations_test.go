@@ -48,7 +48,7 @@ func (m *modelRun) reserve(t *rapid.T) {
 // reserveInTheWay reserves the GPUs of a node with an active run for a short time, from now on or soon.
 func (m *modelRun) reserveInTheWay(t *rapid.T) {
 	for run := range m.view().AllRuns() {
-		if goesOn(run) && len(run.Devices) > 0 {
+		if isActiveAndNotStopping(run) && len(run.Devices) > 0 {
 			c := &CreateReservation{ID: m.newID(t, "v", nil), Workspace: run.Workspace, User: "root", Node: run.Node, GPUCount: 2 + upTo(t, 2, "more"),
 				From: unixMicro(m.now + m.skew + within(t, 0, 60e6, "soon")), Seconds: 120}
 			m.do(t, c, rootCaller)
@@ -154,7 +154,7 @@ func calendarSwept(_, v View, _ Command) error {
 		for _, h := range r.Hosts {
 			cores := h.CPUMilli
 			for run := range v.NodeRuns(h.Node) {
-				if !goesOn(run) || isHolder(r, run) {
+				if !isActiveAndNotStopping(run) || isHolder(r, run) {
 					continue
 				}
 				cores += run.Resources.CPUMilli

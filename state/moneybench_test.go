@@ -128,7 +128,7 @@ func (w *world) benchMoney(b *testing.B) {
 		if denial := t.admit(ask); denial != nil {
 			b.Fatal(denial)
 		}
-		t.countRun(run)
+		t.countMonthlyRun(run)
 		t.books().Start(billing.NewMeter(run, inst, ask.quote), &stamp, stamp.BootID)
 		t.flushBooks()
 		took = append(took, time.Since(begun))

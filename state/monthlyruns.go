@@ -29,9 +29,9 @@ func monthlyRuns(in memdb.Reader, workspace, user string, m int) int64 {
 	return 0
 }
 
-// countRun counts a run for the month of the first placement; the caller writes the run. Runs
+// countMonthlyRun counts a run for the month of the first placement; the caller writes the run. Runs
 // that a restart policy makes are counted already.
-func (t *entryTx) countRun(n *model.Run) {
+func (t *entryTx) countMonthlyRun(n *model.Run) {
 	if n.CountedForMonth {
 		return
 	}

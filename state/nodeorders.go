@@ -24,9 +24,9 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		}
 	}
 	for x := range v.NodeVolumes(node) {
-		if x.Purging && volumeUser(v, x) == nil {
+		if x.Purging && runUsingVolume(v, x) == nil {
 			orders.PurgeVolumes = append(orders.PurgeVolumes, x.ID)
-		} else if x.TrimIndex != 0 && volumeUser(v, x) == nil {
+		} else if x.TrimIndex != 0 && runUsingVolume(v, x) == nil {
 			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimOrder{Volume: x.ID, Index: x.TrimIndex, DeletesData: x.Policy == "delete"})
 		}
 	}

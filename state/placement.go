@@ -157,7 +157,7 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	n.Unreleased, n.IsBackfill, n.IsPlacedByPriority = len(s.Devices) > 0, s.IsBackfill, n.Priority > 0
 	n.Rate, n.ExpiresAt, n.PlaceReserved, n.Blockers = q.Rate, time.Time{}, false, nil
 	n.RequiresLogin = t.cluster().RequiresLogin
-	t.countRun(&n)
+	t.countMonthlyRun(&n)
 	t.books().Start(billing.NewMeter(&n, instances.Get(t, "id", n.Instance), q), s.Stamp, node.Stamp.BootID)
 	if volume != nil {
 		t.volumes.attach(volume, &n)

@@ -38,7 +38,7 @@ func bookingsOn(in memdb.Reader, node string) (all []fit.Booking) {
 func newCalendar(in memdb.Reader, node *model.Node, bookings []fit.Booking) fit.Calendar {
 	c := fit.Calendar{Total: fit.Capacity{CPUMilli: node.Facts.CPUMilli, MemoryMiB: node.Facts.MemoryMiB}, Bookings: bookings}
 	for run := range runs.Scan(in, "node", node.ID) {
-		if goesOn(run) {
+		if isActiveAndNotStopping(run) {
 			c.Runs = append(c.Runs, occupantOf(in, run, run.Times.Assigned))
 		}
 	}

@@ -66,7 +66,7 @@ func (t calendarRules) mayUseNodeOf(r *model.Reservation, d *gpu.Device) bool {
 func (t calendarRules) isInUse(r *model.Reservation, d *gpu.Device) bool {
 	return r.IsActive && d != nil && slices.ContainsFunc(d.Holders, func(h gpu.Holder) bool {
 		run := runs.Get(t, "id", h.Run)
-		return run != nil && goesOn(run) && r.IsHeldBy(run.Workspace, run.User) &&
+		return run != nil && isActiveAndNotStopping(run) && r.IsHeldBy(run.Workspace, run.User) &&
 			!slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool { return !t.works(devices.Get(t, "id", a.UUID)) })
 	})
 }

@@ -27,6 +27,6 @@ const restartsWithoutSpace = 3
 
 // lacksSpaceForRestarts reports whether the user of a run has used three quarters of the space for history.
 func lacksSpaceForRestarts(in memdb.Reader, run *model.Run) bool {
-	used, limit := historyOf(in, spaceUse{workspace: run.Workspace, user: run.User})
+	used, limit := historySpaceOf(in, spaceUse{workspace: run.Workspace, user: run.User})
 	return used.Bytes > limit.bytes/4*3
 }

@@ -227,7 +227,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	t.devices.markReleasing(&n)
 	t.keepLog(&n)
 	t.setPhase(&n, phase, reason, message)
-	t.noteOutcome(&n, time.Duration(lived-n.Unused.StartupMS)*time.Millisecond)
+	t.noteEndOnPlaces(&n, time.Duration(lived-n.Unused.StartupMS)*time.Millisecond)
 	t.instances.afterRunEnded(n.Instance)
 }
 
@@ -263,8 +263,8 @@ func (t runRules) put(run *model.Run) {
 	}
 }
 
-// goesOn reports whether a run is active, and nothing has begun to stop it.
-func goesOn(run *model.Run) bool {
+// isActiveAndNotStopping reports whether a run is active, and nothing has begun to stop it.
+func isActiveAndNotStopping(run *model.Run) bool {
 	return run.Phase.IsActive() && run.Phase != model.PhaseStopping && run.Desired == model.RunDesiredRunning
 }
 

@@ -19,7 +19,7 @@ import (
 // Rows with a User count the part that one user has in these workspaces. Every write updates the sums. Snapshots don't
 // contain the sums, so a restore computes them again.
 type usedSpace struct {
-	Owner string // see ownerOf
+	Owner string // see spaceOwnerOf
 	User  string // whose rows are counted; empty: all rows of the owner
 	Kind  spaceKind
 	Rows  int64
@@ -35,7 +35,7 @@ const (
 	spaceObjects  spaceKind = "objects"  // instances, volumes, names of images, members, keys, secrets
 	spaceProjects spaceKind = "projects" // separate limit, because projects have no quota per member
 	spaceRuns     spaceKind = "runs"     // that haven't ended
-	spaceHistory  spaceKind = "history"  // ended jobs and runs, volumes of jobs, usage; see historyOf
+	spaceHistory  spaceKind = "history"  // ended jobs and runs, volumes of jobs, usage; see historySpaceOf
 	spaceRequests spaceKind = "requests" // with an Idempotency-Key
 )
 
@@ -180,8 +180,8 @@ func spaceUseOf(row any) spaceUse {
 	return spaceUse{}
 }
 
-// ownerOf returns whose space a row uses.
-func ownerOf(in memdb.Reader, s spaceUse) string {
+// spaceOwnerOf returns whose space a row uses.
+func spaceOwnerOf(in memdb.Reader, s spaceUse) string {
 	if s.workspace == "" {
 		return "user " + s.user
 	}
@@ -194,7 +194,7 @@ func ownerOf(in memdb.Reader, s spaceUse) string {
 // LimitOwner returns the name, for messages too, of the owner for whose limits a workspace counts: the workspace itself, or
 // all workspaces of its creator, because the creator can create more workspaces.
 func (v View) LimitOwner(workspaceID string) string {
-	return ownerName(v.txn, ownerOf(v.txn, spaceUse{workspace: workspaceID}))
+	return ownerName(v.txn, spaceOwnerOf(v.txn, spaceUse{workspace: workspaceID}))
 }
 
 func ownerName(in memdb.Reader, owner string) string {
@@ -223,7 +223,7 @@ func addSpace(txn *memdb.Txn, s spaceUse, sign int64) {
 	if s.kind == "" {
 		return
 	}
-	owner := ownerOf(txn, s)
+	owner := spaceOwnerOf(txn, s)
 	addToSum(txn, usedSpace{Owner: owner, Kind: s.kind}, s, sign)
 	if s.workspace != "" && s.user != "" {
 		addToSum(txn, usedSpace{Owner: owner, User: s.user, Kind: s.kind}, s, sign)
@@ -262,7 +262,7 @@ func spaceOf(in memdb.Reader, s spaceUse, user string) (sum usedSpace, limit spa
 	if user != "" {
 		limit.bytes /= memberDivisor
 	}
-	if found := usedSpaces.Get(in, "id", ownerOf(in, s), user, string(s.kind)); found != nil {
+	if found := usedSpaces.Get(in, "id", spaceOwnerOf(in, s), user, string(s.kind)); found != nil {
 		sum = *found
 	}
 	return sum, limit
@@ -277,10 +277,10 @@ func limitedMember(in memdb.Reader, s spaceUse) string {
 	return ""
 }
 
-// historyOf returns the space that the history of a row's user takes, and the limit. Each user has a limit of their own, so
+// historySpaceOf returns the space that the history of a row's user takes, and the limit. Each user has a limit of their own, so
 // nobody is refused for the history of others. Only while all histories of the workspace together exceed its space, the
 // limit is an equal part of this space: otherwise many users could fill the memory of the servers.
-func historyOf(in memdb.Reader, s spaceUse) (sum usedSpace, limit spaceLimit) {
+func historySpaceOf(in memdb.Reader, s spaceUse) (sum usedSpace, limit spaceLimit) {
 	s.kind = spaceHistory
 	sum, limit = spaceOf(in, s, s.user)
 	if all, ofAll := spaceOf(in, s, ""); all.Bytes > ofAll.bytes {
@@ -291,7 +291,7 @@ func historyOf(in memdb.Reader, s spaceUse) (sum usedSpace, limit spaceLimit) {
 }
 
 func checkHistory(in memdb.Reader, s spaceUse) error {
-	if sum, limit := historyOf(in, s); sum.Bytes > limit.bytes {
+	if sum, limit := historySpaceOf(in, s); sum.Bytes > limit.bytes {
 		return spaceError("user "+s.user, sum, limit)
 	}
 	return nil
@@ -305,11 +305,11 @@ func isNearlyFull(sum usedSpace, limit spaceLimit) bool {
 // limit it is; an empty user: the limit is that of the whole workspace.
 func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 	return func(yield func(user, message string) bool) {
-		for row := range usedSpaces.Scan(v, "id", ownerOf(v, spaceUse{workspace: workspace})) {
+		for row := range usedSpaces.Scan(v, "id", spaceOwnerOf(v, spaceUse{workspace: workspace})) {
 			s := spaceUse{workspace: workspace, user: row.User, kind: row.Kind}
 			sum, limit := spaceOf(v, s, row.User)
 			if row.User != "" && row.Kind == spaceHistory {
-				sum, limit = historyOf(v, s)
+				sum, limit = historySpaceOf(v, s)
 			} else if row.User != limitedMember(v, s) {
 				continue
 			}

@@ -20,8 +20,8 @@ type runPlace struct {
 	node   *model.Node
 }
 
-// noteOutcome stores what the end of a run says about its node and its devices. lived is the age of the process.
-func (t runRules) noteOutcome(run *model.Run, lived time.Duration) {
+// noteEndOnPlaces stores what the end of a run says about its node and its devices. lived is the age of the process.
+func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 	places := placesOf(t, run)
 	if len(places) == 0 { // an external run, or a run without a place
 		return

@@ -63,7 +63,7 @@ func (p runPlace) isSuspended() bool {
 
 // isAtFault reports whether the failures of a place prove a fault of the place at a time.
 func isAtFault(in memdb.Reader, p runPlace, at time.Time) bool {
-	if !p.failures().AreSuspicious() || isInUse(in, p, at) {
+	if !p.failures().AreSuspicious() || hasWorkingRun(in, p, at) {
 		return false
 	}
 	retried := failedRuns(in, p, func(f *gpu.RunFailure) bool { return f.RetryWorked })
@@ -74,10 +74,10 @@ func isAtFault(in memdb.Reader, p runPlace, at time.Time) bool {
 	return len(p.failures()) >= manyFailures && len(others) > 0 && areIndependent(in, p, others)
 }
 
-// isInUse reports whether a run works on a place at a time, and was placed there after the first failure. For a device,
+// hasWorkingRun reports whether a run works on a place at a time, and was placed there after the first failure. For a device,
 // each running program counts: its end will show whether the device works. For a node, young runs don't count, because
 // a broken node may always have a run that is about to fail.
-func isInUse(in memdb.Reader, p runPlace, at time.Time) bool {
+func hasWorkingRun(in memdb.Reader, p runPlace, at time.Time) bool {
 	first := runs.Get(in, "id", p.failures()[0].Run)
 	for run := range runs.Scan(in, "node", p.node.ID) {
 		if run.Phase == model.PhaseRunning && p.includes(run) && (p.device != nil || hasWorked(run, at)) &&

@@ -23,8 +23,8 @@ func (t instanceRules) forgetUpload(id string) {
 	t.put(&n)
 }
 
-// codeOf returns the upload that a new volume of a job gets; nil: there is none.
-func codeOf(inst *model.Instance) *model.Upload {
+// jobUploadOf returns the upload that a new volume of a job gets; nil: there is none.
+func jobUploadOf(inst *model.Instance) *model.Upload {
 	if inst.Code == nil || inst.Code.ID == "" {
 		return nil
 	}
@@ -38,7 +38,7 @@ func neededUpload(inst *model.Instance) *model.Upload {
 	case inst.Desired == model.DesiredDeleted:
 		return nil
 	case inst.Status == model.StatusPending || inst.Status == model.StatusRunning:
-		return cmp.Or(inst.Spec.Upload, codeOf(inst))
+		return cmp.Or(inst.Spec.Upload, jobUploadOf(inst))
 	}
 	return inst.Spec.Upload
 }

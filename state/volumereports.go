@@ -21,7 +21,7 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 	n := *v
 	switch {
 	case r.Deleted && v.Purging:
-		if volumeUser(t, v) == nil {
+		if runUsingVolume(t, v) == nil {
 			volumes.Delete(t, v)
 			t.addEventOf("volume.purged", v, "", fmt.Sprintf("the volume of instance %s is deleted from node %s", v.Name, nodeName(t, node)))
 		}
@@ -31,13 +31,13 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 	case r.Deleted:
 		t.markLost(&n, r.Message)
 	case r.OnDisk && v.OnDisk && !v.IsLost() && r.IdleMiB != 0:
-		if user := volumeUser(t, v); user == nil || !user.Phase.IsActive() {
+		if user := runUsingVolume(t, v); user == nil || !user.Phase.IsActive() {
 			n.IdleMiB = r.IdleMiB
 			t.put(&n)
 		}
 	case r.OnDisk && (!v.OnDisk || v.IsLost()):
 		n.OnDisk, n.Reason, n.Message = true, "", ""
-		if user := volumeUser(t, v); r.IdleMiB != 0 && (user == nil || !user.Phase.IsActive()) {
+		if user := runUsingVolume(t, v); r.IdleMiB != 0 && (user == nil || !user.Phase.IsActive()) {
 			n.IdleMiB = r.IdleMiB // the report of the creation was lost in a crash of the node
 		}
 		t.put(&n)

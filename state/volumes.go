@@ -49,19 +49,19 @@ func instanceVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	return volumes.Get(in, "id", inst.Volume)
 }
 
-// volumeUser returns the run that may have a volume mounted: an active run, or an ended run
+// runUsingVolume returns the run that may have a volume mounted: an active run, or an ended run
 // whose node hasn't released its devices. It returns nil if there is none.
-func volumeUser(in memdb.Reader, v *model.Volume) *model.Run {
+func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
 	return memdb.First(memdb.Filter(runs.Scan(in, "node", v.Node), func(run *model.Run) bool { return run.Volume == v.ID }))
 }
 
 // VolumeBlocker returns why a run can't use its volume now, on any node; empty: it can.
 func VolumeBlocker(in memdb.Reader, run *model.Run) (reason, message string) {
-	return blockerOf(in, VolumeOf(in, run), run)
+	return whyVolumeIsUnusable(in, VolumeOf(in, run), run)
 }
 
-// blockerOf returns why a run can't use a volume now; empty: the volume is usable or nil.
-func blockerOf(in memdb.Reader, v *model.Volume, run *model.Run) (reason, message string) {
+// whyVolumeIsUnusable returns why a run can't use a volume now; empty: the volume is usable or nil.
+func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reason, message string) {
 	if v == nil {
 		return "", ""
 	}
@@ -78,7 +78,7 @@ func blockerOf(in memdb.Reader, v *model.Volume, run *model.Run) (reason, messag
 				"attach the disk again, or start the instance with an empty one (berth instance start %s --fresh-volume)",
 			node, instanceName(in, run))
 	}
-	if user := volumeUser(in, v); user != nil {
+	if user := runUsingVolume(in, v); user != nil {
 		return reasonVolume, fmt.Sprintf("its volume is in use by an earlier run, which is %s: it waits until node %s has confirmed the end of that run",
 			user.Phase, node)
 	}
@@ -109,7 +109,7 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	case old.Node != node.ID && removedNodes.Get(t, "id", old.Node) == nil:
 		return nil, reasonVolume, fmt.Sprintf("its volume is on node %s: it waits for that node", nodeName(t, old.Node))
 	default:
-		if reason, message = blockerOf(t, old, run); reason != "" {
+		if reason, message = whyVolumeIsUnusable(t, old, run); reason != "" {
 			return nil, reason, message
 		}
 		n = *old
@@ -136,7 +136,7 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	if inst := instances.Get(t, "id", run.Instance); inst.Volume != v.ID {
 		n := *inst
 		n.Volume = v.ID
-		if code := codeOf(inst); code != nil && !v.OnDisk {
+		if code := jobUploadOf(inst); code != nil && !v.OnDisk {
 			n.Spec.Upload, run.Spec.Upload = code, code
 		}
 		t.instances.put(&n)
@@ -149,7 +149,7 @@ func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	inst := *instances.Get(t, "id", run.Instance)
 	why := cmp.Or(whyVolumeIsLeft(t, run), "has no room for it while its gang moves")
 	message := fmt.Sprintf("%s gets a new volume on node %s, because node %s %s. ", inst.Name, nodeName(t, run.Node), nodeName(t, old.Node), why)
-	if inst.Spec.Upload != nil || codeOf(&inst) != nil {
+	if inst.Spec.Upload != nil || jobUploadOf(&inst) != nil {
 		message += "Its upload is unpacked again. "
 	}
 	message += fmt.Sprintf("It lacks all files that earlier runs wrote to its disk (%s): volume %s ", run.Spec.VolumePath, old.ID)

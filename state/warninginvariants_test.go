@@ -12,7 +12,7 @@ import (
 // drainsAnnounced: a run has the warning of a drain exactly if a drain of its place, or of a place of its gang, has a deadline.
 func drainsAnnounced(_, v View, _ Command) error {
 	for r := range v.AllRuns() {
-		if !goesOn(r) || r.Node == "" {
+		if !isActiveAndNotStopping(r) || r.Node == "" {
 			continue
 		}
 		var ofNode, ofGPU time.Time
@@ -40,7 +40,7 @@ func drainsAnnounced(_, v View, _ Command) error {
 func stopsAnnounced(before, after View, cmd Command) error {
 	for r := range after.AllRuns() {
 		old, inst := before.Run(r.ID), after.Instance(r.Instance)
-		if cmd == nil || old == nil || !goesOn(old) || r.StopReason == "" || inst == nil || inst.Owner == "" ||
+		if cmd == nil || old == nil || !isActiveAndNotStopping(old) || r.StopReason == "" || inst == nil || inst.Owner == "" ||
 			r.Warnings.Of(r.StopReason) != nil || strings.HasSuffix(r.StopMessage, " by "+inst.Owner) ||
 			r.StopReason == model.ReasonGangMemberEnded || r.StopReason == model.ReasonLauncherEnded {
 			continue

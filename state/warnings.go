@@ -116,7 +116,7 @@ func (t *entryTx) noteWarningChange(was, row any) {
 func (t runRules) updatePlaceWarnings() {
 	slices.Sort(t.staleWarnings)
 	for _, node := range slices.Compact(t.staleWarnings) {
-		for run := range memdb.Filter(runs.Scan(t, "node", node), goesOn) {
+		for run := range memdb.Filter(runs.Scan(t, "node", node), isActiveAndNotStopping) {
 			t.warnOfPlaces(WithGangs(t, []*model.Run{run}))
 		}
 	}

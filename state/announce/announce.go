@@ -29,8 +29,8 @@ type State interface {
 // Annotate sets Event.Notification in the events of one log entry. Equal notifications, such as those for the members
 // of a gang, are given only once.
 func Annotate(s State, events []model.Event) {
-	isGiven := map[sameness]bool{}
-	var wasGiven map[sameness]bool // by earlier entries; nil: not read yet
+	isGiven := map[dedupKey]bool{}
+	var wasGiven map[dedupKey]bool // by earlier entries; nil: not read yet
 	for i := range events {
 		e := &events[i]
 		if !HasRule(e.Type) {
@@ -47,7 +47,7 @@ func Annotate(s State, events []model.Event) {
 		if len(n.Text) > model.MaxNotificationText {
 			n.Text = strings.ToValidUTF8(n.Text[:model.MaxNotificationText-len("…")], "") + "…"
 		}
-		key := samenessOf(e, n)
+		key := dedupKeyOf(e, n)
 		if isRepetitive(s, e) {
 			if wasGiven == nil {
 				wasGiven = findGivenSince(s, e.At.Add(-repeatInterval))
@@ -144,21 +144,21 @@ func isRepetitive(s State, e *model.Event) bool {
 	return e.Type == "run.waiting" || inst != nil && inst.Array != ""
 }
 
-// sameness is the key by which duplicate notifications are found.
-type sameness struct{ user, workspace, title, text string }
+// dedupKey is the key by which duplicate notifications are found.
+type dedupKey struct{ user, workspace, title, text string }
 
-func samenessOf(e *model.Event, n *model.Notification) sameness {
+func dedupKeyOf(e *model.Event, n *model.Notification) dedupKey {
 	if n.User == "" { // each GPU of a host has its own text
-		return sameness{title: n.Title, text: n.Text}
+		return dedupKey{title: n.Title, text: n.Text}
 	}
-	return sameness{user: n.User, workspace: e.Workspace, title: n.Title}
+	return dedupKey{user: n.User, workspace: e.Workspace, title: n.Title}
 }
 
-func findGivenSince(s State, at time.Time) map[sameness]bool {
-	isGiven := map[sameness]bool{}
+func findGivenSince(s State, at time.Time) map[dedupKey]bool {
+	isGiven := map[dedupKey]bool{}
 	for e := range s.EventsSince(at) {
 		if e.Notification != nil {
-			isGiven[samenessOf(e, e.Notification)] = true
+			isGiven[dedupKeyOf(e, e.Notification)] = true
 		}
 	}
 	return isGiven

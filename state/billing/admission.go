@@ -54,7 +54,7 @@ func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model
 	return l.denialOf(b, w, "step", needs, l.committedNow(b) > 0)
 }
 
-func (l *budget) committedNow(b *Books) int64 { return l.openSum(b, model.DayOf(b.at)).Amount }
+func (l *budget) committedNow(b *Books) int64 { return l.committedSum(b, model.DayOf(b.at)).Amount }
 
 func (l *budget) denialOf(b *Books, w *model.Workspace, what, needs string, waitsForJobs bool) *model.Error {
 	day := model.DayOf(b.at)

@@ -165,7 +165,7 @@ func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
 
 // left returns how much more money the budget can reserve on a day beside its commitments, in micro-USD.
 func (l *budget) left(b *Books, day model.Day) int64 {
-	return l.leftBeside(b, day, l.openSum(b, day).Amount)
+	return l.leftBeside(b, day, l.committedSum(b, day).Amount)
 }
 
 // leftBeside is like left, but keeps the given amount free in place of the commitments.
@@ -193,8 +193,8 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 			left, end = l.leftBeside(b, day, 0), min(end, s.committedMS)
 		}
 		left -= model.Cost(s.rate, from) - model.Cost(s.rate, periodFrom)
-		if s.sparesOpenRuns {
-			left -= l.costOfOpenRuns(b, day, s)
+		if s.sparesOpenEndedRuns {
+			left -= l.costOfOpenEndedRuns(b, day, s)
 		}
 		if left < 0 {
 			return from

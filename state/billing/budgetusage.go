@@ -73,7 +73,7 @@ func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
 		u.Spent, u.Reserved = a.Spent, a.Reserved
 	}
 	if isSet {
-		u.Reserved += l.openSum(b, day).Amount
+		u.Reserved += l.committedSum(b, day).Amount
 		u.Limit, u.Left = new(l.limit), new(max(0, l.limit-u.Spent-u.Reserved))
 	}
 	return u

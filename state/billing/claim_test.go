@@ -79,7 +79,7 @@ func TestStartOfExternalRunIgnoresCommitments(t *testing.T) {
 	for limit, starts := range map[int64]bool{40: false, 100: true} {
 		b := claimOf(WorkspaceDaily, Claim{HalfOfWorkspace: true})
 		l := &b.budgetScope("w1", "eve").budgets[0]
-		l.limit, l.openSum(b, model.DayOf(noon)).Amount = limit, 60
+		l.limit, l.committedSum(b, model.DayOf(noon)).Amount = limit, 60
 		if denial := b.CheckBudgets("w1", "eve", Quote{}, 0); (denial == nil) != starts {
 			t.Errorf("40 of %d are spent, and 60 are committed: the denial is %v", limit, denial)
 		}

@@ -45,8 +45,8 @@ var CommittedSums = memdb.NewTable("commitments", func(s *CommittedSum) []byte {
 	return memdb.Key(s.Of.Kind, s.Of.Workspace, s.Of.Holder, DayKey(s.Of.FirstDay))
 })
 
-// openSum returns the sum of the period that contains a day.
-func (l *budget) openSum(b *Books, day model.Day) *CommittedSum {
+// committedSum returns the sum of the period that contains a day.
+func (l *budget) committedSum(b *Books, day model.Day) *CommittedSum {
 	k := SumKey{Kind: l.kind, Workspace: l.workspace, Holder: l.user}
 	if k.FirstDay, _ = l.period.around(day); l.array != nil {
 		k.Holder = l.array.ID
@@ -84,7 +84,7 @@ func (b *Books) countCommitment(m *Meter, sign int64) {
 }
 
 func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
-	c, active := m.Commitment, l.openSum(b, 0)
+	c, active := m.Commitment, l.committedSum(b, 0)
 	if c.EndMS == 0 {
 		active.OpenRate += sign * m.Rate
 	}
@@ -97,7 +97,7 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	s := span{to: c.EndMS, startedAtMS: c.StartedAtMS}
 	for from := c.FromMS; from < s.to; {
 		day, end := s.segment(from)
-		l.openSum(b, day).Amount += sign * m.Cost(from, end)
+		l.committedSum(b, day).Amount += sign * m.Cost(from, end)
 		from = end
 	}
 }
@@ -124,7 +124,7 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 		return
 	}
 	end := min(c.EndMS+ms, m.ChargedMS+maxCommitmentMS)
-	added := span{rate: m.Rate, from: min(end, max(c.EndMS, m.GrantedMS)), to: end, startedAtMS: c.StartedAtMS, sparesOpenRuns: true}
+	added := span{rate: m.Rate, from: min(end, max(c.EndMS, m.GrantedMS)), to: end, startedAtMS: c.StartedAtMS, sparesOpenEndedRuns: true}
 	if _, short := b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Array), added, end); short == nil {
 		b.countCommitment(m, -1)
 		c.EndMS = end
@@ -132,15 +132,15 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 	}
 }
 
-// costOfOpenRuns returns what the open-ended runs need in the period around a day, from the end of their leases in about an
+// costOfOpenEndedRuns returns what the open-ended runs need in the period around a day, from the end of their leases in about an
 // hour. They count until the end of a job's span, for up to a day; jobs count at least for the assumed length.
-func (l *budget) costOfOpenRuns(b *Books, day model.Day, job span) int64 {
+func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, job span) int64 {
 	now := b.at.UnixMilli()
 	from, to := now+msPerHour, now+msPerDay
 	if first, next := l.period.around(day); l.period != forever {
 		from, to = max(from, first.StartMS()), min(to, next.StartMS())
 	}
-	active, end := l.openSum(b, 0), job.startedAtMS+job.to
+	active, end := l.committedSum(b, 0), job.startedAtMS+job.to
 	return model.Cost(active.OpenRate-active.OpenJobRate, min(to, end)-from) +
 		model.Cost(active.OpenJobRate, min(to, max(end, now+assumedLengthMS))-from)
 }

@@ -141,8 +141,8 @@ type span struct {
 	from, to    int64 // ms of the lifetime
 	startedAtMS int64 // when the lifetime began, in ms since 1970
 	committedMS int64 // Commitment.EndMS of the run
-	// sparesOpenRuns is set for the span of a new commitment, which must not end a notebook or another job at once.
-	sparesOpenRuns bool
+	// sparesOpenEndedRuns is set for the span of a new commitment, which must not end a notebook or another job at once.
+	sparesOpenEndedRuns bool
 }
 
 // spanUntil returns the time from the end of the present grant to a new end. A span never

@@ -118,7 +118,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 		}
 	}
 	end := usedUpAfter(demands, 0, l.limit-used)
-	if l.openSum(b, day).Amount > 0 {
+	if l.committedSum(b, day).Amount > 0 {
 		end = min(end, usedUpAfter(open, 0, forOpen))
 	}
 	s := &Shortfall{Kind: l.kind, Flag: l.flag, Level: l.level, Code: l.code,

@@ -167,7 +167,7 @@ func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 		at := latest(next.From, now)
 		active := slices.DeleteFunc(c.activeAt(at), func(b Booking) bool { return len(b.Host.Unusable) == len(b.Host.GPUs) })
 		runs = slices.DeleteFunc(runs, func(o Occupant) bool { return !o.livesAt(at, now) })
-		slices.SortFunc(runs, func(a, b Occupant) int { return compareClaims(&a, &b, at) })
+		slices.SortFunc(runs, func(a, b Occupant) int { return compareRightToStay(&a, &b, at) })
 		var staying []Occupant
 		for i := range runs {
 			if r := c.findDisplacer(active, staying, &runs[i]); r != nil {
@@ -181,10 +181,10 @@ func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 	return all
 }
 
-// compareClaims puts the runs first that should stay if cores or memory are short. Runs whose stop is announced come
+// compareRightToStay puts the runs first that should stay if cores or memory are short. Runs whose stop is announced come
 // last, so that the choice is stable. Extended runs come just before, so that an extension stops no run of a colleague.
 // Small runs come before large runs, so that few runs are stopped.
-func compareClaims(a, b *Occupant, at time.Time) int {
+func compareRightToStay(a, b *Occupant, at time.Time) int {
 	return cmp.Or(compareBools(a.isStoppedBy(at), b.isStoppedBy(at)), compareBools(a.IsEndPostponed, b.IsEndPostponed),
 		cmp.Compare(a.Uses.CPUMilli, b.Uses.CPUMilli), cmp.Compare(a.Uses.MemoryMiB, b.Uses.MemoryMiB), cmp.Compare(a.Run, b.Run))
 }
