@@ -185,7 +185,8 @@ func (t keyRules) addKeyEvent(k *model.Key, what string) {
 // is, or any key for cluster admins. For other keys, the error is the same as for an unknown id.
 func (t keyRules) require(id string) (*model.Key, error) {
 	k := keys.Get(t, "id", id)
-	if k != nil && (t.env.isClusterAdmin() || k.User == t.env.Principal && t.env.Role.IsMember() && (t.env.Workspace == "" || k.Workspace == t.env.Workspace)) {
+	isOwn := k != nil && k.User == t.env.Principal && t.env.Role.IsMember() && (t.env.Workspace == "" || k.Workspace == t.env.Workspace)
+	if isOwn || k != nil && t.env.isClusterAdmin() {
 		return k, nil
 	}
 	if k != nil && k.Workspace != "" {

@@ -51,7 +51,8 @@ func findUnstored(in memdb.Reader, id string) (array *model.Instance, position i
 	if !ok {
 		return nil, 0
 	}
-	if array = instances.Get(in, "id", arrayID); array == nil || array.JobArray == nil || array.Desired == model.DesiredDeleted {
+	array = instances.Get(in, "id", arrayID)
+	if array == nil || array.JobArray == nil || array.Desired == model.DesiredDeleted {
 		return nil, 0
 	}
 	if position, ok = array.JobArray.Layout().Position(id); !ok || array.JobArray.States[position] == model.MemberStored {

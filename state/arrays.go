@@ -130,7 +130,8 @@ func (u *arrayUpdate) countMembers() (n memberCounts) {
 			n.active++
 			continue
 		}
-		if n.pending++; m.Volume == "" && run.NotBefore.IsZero() {
+		n.pending++
+		if m.Volume == "" && run.NotBefore.IsZero() {
 			n.fresh++
 		}
 	}
@@ -155,7 +156,8 @@ func (u *arrayUpdate) removeEndedMembers() {
 		case run.Phase == model.PhaseStopped && m.Desired == model.DesiredStopped:
 			u.States[position] = model.MemberCancelled
 		default:
-			u.States[position], u.ExitCode = model.MemberFailed, max(u.ExitCode, *cmp.Or(run.ExitCode, new(0)))
+			u.States[position] = model.MemberFailed
+			u.ExitCode = max(u.ExitCode, *cmp.Or(run.ExitCode, new(0)))
 		}
 		u.isOutOfMoney = u.isOutOfMoney || run.Reason == string(model.CodeArrayBudget)
 		u.volumes.keepForMember(u.inst, m, run.Phase == model.PhaseSucceeded)
@@ -168,8 +170,8 @@ func (u *arrayUpdate) removeEndedMembers() {
 // checkBudget ends an array whose budget pays for no further member. While a member is active or restarts, the budget
 // may get reserved money back.
 func (u *arrayUpdate) checkBudget() {
-	if u.inst.Budget == nil || u.StopReason != "" || u.countMembers().active > 0 ||
-		slices.ContainsFunc(u.view().KeptPlaces(u.at), func(r *model.Run) bool { return r.Array == u.inst.ID }) {
+	isMember := func(r *model.Run) bool { return r.Array == u.inst.ID }
+	if u.inst.Budget == nil || u.StopReason != "" || u.countMembers().active > 0 || slices.ContainsFunc(u.view().KeptPlaces(u.at), isMember) {
 		return
 	}
 	for m := range storedMembers(u, u.inst.ID) {

@@ -73,7 +73,8 @@ func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport) {
 	}
 	n := *v
 	n.TrimIndex, n.IdleMiB = 0, cmp.Or(r.IdleMiB, n.IdleMiB)
-	if t.put(&n); r.IsEmpty {
+	t.put(&n)
+	if r.IsEmpty {
 		t.purge(&n, "the member has left no files")
 	}
 }

@@ -33,7 +33,8 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	}
 	if !t.env.isClusterAdmin() {
 		var isRecorded bool
-		if n.Count, isRecorded = t.countForAudit(res); !isRecorded {
+		n.Count, isRecorded = t.countForAudit(res)
+		if !isRecorded {
 			return
 		}
 	}

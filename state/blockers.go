@@ -29,7 +29,8 @@ func (t placer) setBlockers(id string, blockers []string) {
 	if waiting.Phase != model.PhasePending {
 		return
 	}
-	if blockers = blockers[:min(len(blockers), MaxBlockers)]; !slices.Equal(waiting.Blockers, blockers) {
+	blockers = blockers[:min(len(blockers), MaxBlockers)]
+	if !slices.Equal(waiting.Blockers, blockers) {
 		n := *waiting
 		n.Blockers = blockers
 		t.runs.put(&n)
@@ -69,14 +70,16 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 	if old == nil || asks && !old.IsRequest {
 		return next
 	}
+	// The notice stays with the run that it names while that run waits. Only a request replaces a plain notice.
 	if other := waitingBehind(in, blocker); other != nil && other.ID != waiting.ID && (!asks || WaitPolicyOf(in, other) == model.WaitAsk) {
 		return nil
 	}
 	isSameRun, elapsed := old.Run == waiting.ID, now.Sub(old.At)
+	isDueForOtherUser := old.User != waiting.User && elapsed >= minNoticeInterval
+	isDueForOtherRun := !isSameRun && elapsed >= noticeInterval
+	requestInterval := min(max(old.At.Sub(waiting.Since), minNoticeInterval), noticeInterval)
 	switch {
-	case old.User != waiting.User && elapsed >= minNoticeInterval,
-		!isSameRun && elapsed >= noticeInterval,
-		asks && elapsed >= min(max(old.At.Sub(waiting.Since), minNoticeInterval), noticeInterval):
+	case isDueForOtherUser, isDueForOtherRun, asks && elapsed >= requestInterval:
 		return next
 	case isSameRun:
 		return nil

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -38,7 +39,8 @@ func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 	var ofArray, ofWorkspace, ofCluster string
 	needsClusterAdmin := false
 	for _, s := range short {
-		amount := min((max(s.Needed, s.Limit)+rate/60)/usd+1, model.MaxMoney/usd) * usd // with the shortest lease as a margin
+		needed := max(s.Needed, s.Limit) + rate/60            // with a minute as a margin, for the shortest lease
+		amount := min(needed/usd+1, model.MaxMoney/usd) * usd // the next whole dollar
 		if s.Array != nil {
 			ofArray = "berth set " + s.Array.Name + " --budget " + words.FlagMoney(amount)
 			continue
@@ -85,11 +87,11 @@ func (m Money) nameManagers(workspace string) string {
 // before the expected end. The second warning has the exact end, and comes when the lease isn't renewed.
 func (t runRules) warnOfBudgets(money Money, before, after *billing.Meter) {
 	switch after.DenialCode {
-	case before.DenialCode:
+	case before.DenialCode: // still denied, or still paid
 		t.moveWarning(after.Run, after.Lease.PaidUntil)
 	case "":
 		t.withdrawWarning(runs.Get(t, "id", after.Run), model.ReasonAnyBudget, "its lease is renewed again")
-	default:
+	default: // a new denial
 		n := *runs.Get(t, "id", after.Run)
 		n.Warnings = n.Warnings.With(model.Warning{Reason: string(after.DenialCode), EndsAt: after.Lease.PaidUntil, Text: message.Plain(after.DenialMessage)})
 		n.IsBudgetEndAnnounced = true
@@ -98,7 +100,7 @@ func (t runRules) warnOfBudgets(money Money, before, after *billing.Meter) {
 	if after.DenialCode != "" {
 		return
 	}
-	left := 3 * model.BudgetWarningTime
+	left := time.Duration(math.MaxInt64) // no budget ends the run
 	if all := money.ShortfallsOf(after.Run); len(all) > 0 {
 		left = all[0].EndsAt.Sub(t.at)
 	}

@@ -280,7 +280,8 @@ func (t cardRules) restore(present View) {
 func (t cardRules) redate(ahead time.Duration) {
 	for old := range cards.Scan(t, "id") {
 		r := *old
-		if r.Redate(t.at, ahead); !reflect.DeepEqual(old, &r) {
+		r.Redate(t.at, ahead)
+		if !reflect.DeepEqual(old, &r) {
 			cards.Put(t, &r)
 		}
 	}
@@ -314,7 +315,8 @@ func Cards(in memdb.Reader, serial string, now time.Time) iter.Seq[*gpu.Card] {
 			if last != nil && last.UUID == r.UUID {
 				continue
 			}
-			if last = CardOf(in, r.UUID, now); (serial == "" || last.Board.Serial == serial) && !yield(last) {
+			last = CardOf(in, r.UUID, now)
+			if (serial == "" || last.Board.Serial == serial) && !yield(last) {
 				return
 			}
 		}

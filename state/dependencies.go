@@ -206,7 +206,8 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 		return nil
 	}
 	n := *run
-	if t.hold(inst, &n); !n.AwaitsDependencies {
+	t.hold(inst, &n)
+	if !n.AwaitsDependencies {
 		return nil
 	}
 	if err := t.checkAwaitingInstances(inst); err != nil {

@@ -103,7 +103,8 @@ func (v *verdict) remedy(owner string) string {
 func judgeDependencies(in memdb.Reader, after []model.Dependency) (all []verdict, failed *verdict) {
 	for _, d := range after {
 		v := judgeDependency(in, d)
-		if all = append(all, v); failed == nil && v.State == model.DependencyFailed {
+		all = append(all, v)
+		if failed == nil && v.State == model.DependencyFailed {
 			failed = &v
 		}
 	}
@@ -160,7 +161,8 @@ func explainWait(all []verdict, owner string) (reason, message string) {
 		if v.Condition == model.AfterAny {
 			end = v.Job + " has ended"
 		}
-		if ends = append(ends, end); v.problem != "" {
+		ends = append(ends, end)
+		if v.problem != "" {
 			hint = fmt.Sprintf("; %s %s: %s", v.Job, v.problem, v.remedy(owner))
 		}
 	}

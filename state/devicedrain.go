@@ -143,8 +143,8 @@ func (v View) GPUDrainMessage(inst *model.Instance) string {
 func drainedGPUOf(in memdb.Reader, run *model.Run) (first *gpu.Device) {
 	for _, a := range run.Devices {
 		d := devices.Get(in, "id", a.UUID)
-		if d != nil && d.Node == run.Node && d.IsDrained() &&
-			(first == nil || !earliestKnown(first.DrainDeadline(), d.DrainDeadline()).Equal(first.DrainDeadline())) {
+		isDrained := d != nil && d.Node == run.Node && d.IsDrained()
+		if isDrained && (first == nil || isLaterEnd(first.DrainDeadline(), d.DrainDeadline())) {
 			first = d
 		}
 	}

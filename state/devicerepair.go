@@ -204,7 +204,8 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 		if memdb.Count(devices.Scan(t, "repair", other.ID), func(d *gpu.Device) bool { return d.RepairOrder.IsRebootInProgress() }) > 0 {
 			return "the reboot of server " + other.Name
 		}
-		if servers++; !other.Reachable {
+		servers++
+		if !other.Reachable {
 			away = append(away, other.Name)
 		}
 	}
@@ -231,7 +232,8 @@ func describeWait(node *model.Node, o *gpu.RepairOrder, runs int) string {
 func (t deviceRules) updateRepairDrains(own []*gpu.Device) {
 	for _, d := range own {
 		n := *d
-		if n.Drains = gpu.WithRepairDrains(d, own, t.at); d.Parent == "" && !slices.Equal(n.Drains, d.Drains) {
+		n.Drains = gpu.WithRepairDrains(d, own, t.at)
+		if d.Parent == "" && !slices.Equal(n.Drains, d.Drains) {
 			t.putDrained(&n)
 			t.enforceDeadlines(&n)
 		}
@@ -246,7 +248,9 @@ func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
 			isNeeded, deadline = true, earliestKnown(deadline, o.Deadline)
 		}
 	}
-	if n.Draining && !n.IsDrainedForRepair || n.Draining == isNeeded && n.DrainDeadline.Equal(deadline) {
+	isDrainedByOperator := n.Draining && !n.IsDrainedForRepair
+	isUpToDate := n.Draining == isNeeded && n.DrainDeadline.Equal(deadline)
+	if isDrainedByOperator || isUpToDate {
 		return
 	}
 	n.Draining, n.IsDrainedForRepair, n.DrainDeadline, n.DrainDeadlinePassed = isNeeded, isNeeded, deadline, false

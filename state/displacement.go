@@ -52,16 +52,15 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 	}
 	n := *run
 	n.Warnings, n.InTheWayOf = n.Warnings.With(w), d.For.ID
-	switch old := run.Warnings.Of(model.ReasonReserved); {
-	case old == nil || old.Message != w.Message || !isDue && !old.EndsAt.Equal(w.EndsAt) || run.InTheWayOf != d.For.ID:
+	old := run.Warnings.Of(model.ReasonReserved)
+	isAnnounced := old != nil && old.Message == w.Message && run.InTheWayOf == d.For.ID && (isDue || old.EndsAt.Equal(w.EndsAt))
+	if !isAnnounced {
 		t.runs.warn(&n, w)
-	case !isDue:
-		return false
 	}
 	if isDue {
 		t.runs.stop(&n, model.ReasonReserved, fmt.Sprintf("it is stopped for reservation %s, %s", d.For.Name, d.For.Period()))
 	}
-	return true
+	return isDue || !isAnnounced
 }
 
 // displacedAt returns when a Sweep stops a run for a reservation; zero: never.

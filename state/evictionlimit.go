@@ -61,7 +61,8 @@ func emptiedGPUs(in memdb.Reader, stopped ...*model.Run) (gpus []*gpu.Device) {
 			}
 			for _, a := range r.Devices {
 				d := devices.Get(in, "id", a.UUID)
-				if d = cmp.Or(devices.Get(in, "id", d.Parent), d); !slices.Contains(gpus, d) {
+				d = cmp.Or(devices.Get(in, "id", d.Parent), d)
+				if !slices.Contains(gpus, d) {
 					gpus = append(gpus, d)
 				}
 			}

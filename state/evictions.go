@@ -39,9 +39,8 @@ func (c *EvictRuns) apply(t *entryTx) error {
 // wantsEviction reports whether the fault policy moves a run from its faulty GPUs.
 func wantsEviction(in memdb.Reader, run *model.Run) bool {
 	inst, node := instanceOfLatest(in, run), nodes.Get(in, "id", run.Node)
-	if inst == nil || inst.Desired != model.DesiredRunning || inst.NextRun != "" ||
-		run.Desired != model.RunDesiredRunning || !run.Phase.IsActive() || run.Phase == model.PhaseStopping ||
-		node == nil || !node.Reachable {
+	isWanted := inst != nil && inst.Desired == model.DesiredRunning && inst.NextRun == ""
+	if !isWanted || !isActiveAndNotStopping(run) || node == nil || !node.Reachable {
 		return false
 	}
 	gpus := faultyDevicesOf(in, run)

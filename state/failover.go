@@ -24,21 +24,23 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 		return ""
 	}
 	node, due := nodes.Get(in, "id", v.Node), failoverDueAt(in, run)
+	isTimeOver := !due.IsZero() && !isFailoverAhead(run, due)
 	switch {
 	case node == nil:
 		return "was removed from the cluster"
 	case !node.FencedAt.IsZero():
 		return "is fenced"
 	case !FailsOver(in, run):
+		return ""
 	case v.IsLost():
 		return "has lost the volume"
 	case node.Draining || node.Cordoned:
 		return "takes no new runs"
 	case !mayRunOn(in, run, node):
 		return NodeRuleOf(in, run.Workspace, &run.Resources).Describe(fit.SettingsOf(node))
-	case !due.IsZero() && !isFailoverAhead(run, due) && node.Reachable:
+	case isTimeOver && node.Reachable:
 		return "isn't ready"
-	case !due.IsZero() && !isFailoverAhead(run, due):
+	case isTimeOver:
 		return "is unreachable"
 	case lacksWorkingGPUs(in, run, node):
 		return "has too few working GPUs"

@@ -30,8 +30,8 @@ func (t restorer) attachNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
 		inst, user := instances.Get(t, "id", v.Instance), runUsingVolume(present, v)
 		isUsable := v.OnDisk && !v.Purging && (!v.Detached || v.AwaitsMember) && (user == nil || !user.Phase.IsActive())
-		if isUsable && inst != nil && inst.Volume == "" && inst.Owner == v.Owner && inst.Desired != model.DesiredDeleted &&
-			volumes.Get(t, "id", v.ID) == nil {
+		lacksVolume := inst != nil && inst.Volume == "" && inst.Desired != model.DesiredDeleted
+		if isUsable && lacksVolume && inst.Owner == v.Owner && volumes.Get(t, "id", v.ID) == nil {
 			n := *v
 			n.AwaitsMember, n.TrimIndex = false, 0
 			t.volumes.put(&n)
@@ -46,8 +46,9 @@ const maxFoundVolumes = 2000
 // applyFound applies the label of a volume. Only a node from before the restore can have such a volume.
 func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 	c, l := t.cluster(), r.Found
-	if r.ID == "" || nodes.Get(t, "id", node).CreatedAt.After(c.IncarnationSince) ||
-		memdb.Count(volumes.Scan(t, "node", node), func(v *model.Volume) bool { return v.Detached && v.Policy == "retain" }) >= maxFoundVolumes {
+	isNewNode := nodes.Get(t, "id", node).CreatedAt.After(c.IncarnationSince)
+	isRetained := func(v *model.Volume) bool { return v.Detached && v.Policy == "retain" }
+	if r.ID == "" || isNewNode || memdb.Count(volumes.Scan(t, "node", node), isRetained) >= maxFoundVolumes {
 		return
 	}
 	t.addFound(model.Volume{ID: r.ID, Workspace: l.Workspace, Instance: l.Instance, Name: l.Name, Owner: l.Owner, Node: node,
@@ -73,7 +74,8 @@ func (t volumeRules) addFound(v model.Volume) {
 		v.Owner = model.FormerUserPrefix + strings.TrimPrefix(v.Owner, model.FormerUserPrefix)
 	}
 	v.Workspace, v.Detached, v.Policy = w.ID, true, "retain"
-	if t.put(&v); !v.Purging {
+	t.put(&v)
+	if !v.Purging {
 		t.addEventOf("volume.detached", &v, "restored", message)
 	}
 }

@@ -51,7 +51,8 @@ func (t placer) takeVNIs(count int) (vnis []uint32) {
 	c := *t.cluster()
 	for len(vnis) < count {
 		vni := uint32((c.VNICounter+(c.Incarnation-1)*vnisPerIncarnation)%model.MaxMemberVNI + 1) // #nosec G115 -- 24 bits
-		if c.VNICounter++; !isLive[vni] {
+		c.VNICounter++
+		if !isLive[vni] {
 			vnis = append(vnis, vni)
 		}
 	}

@@ -178,7 +178,8 @@ func (t instanceRules) startGang(named *model.Instance, run, digest string) erro
 		if r == nil {
 			continue
 		}
-		if live = live || !r.Phase.IsTerminal(); !r.Phase.IsTerminal() && endsGang(r) {
+		live = live || !r.Phase.IsTerminal()
+		if !r.Phase.IsTerminal() && endsGang(r) {
 			return model.Errorf(model.CodeConflict, "%s, of the gang of instance %s, is still stopping: try again when it has ended", m.Name, named.Name)
 		}
 	}

@@ -29,8 +29,9 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 		counts.gpuFailures++
 	}
 	isEvicted := ended.StopReason == model.ReasonGPUFailed
-	if node := nodes.Get(t, "id", ended.Node); !isEvicted &&
-		(counts.gpuFailures > maxGPUFailures || node == nil || node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)) {
+	node := nodes.Get(t, "id", ended.Node)
+	avoidsFaultyGPU := node != nil && !node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)
+	if !isEvicted && (counts.gpuFailures > maxGPUFailures || !avoidsFaultyGPU) {
 		return false
 	}
 	notBefore, when := t.delayAfterUnusableGPUs(ended)

@@ -86,8 +86,10 @@ func (t *entryTx) noteGuaranteeChange(was, row any) {
 		old, _ := was.(*model.Run)
 		// A stop counts too: the rest of a gang may fit into the guarantee.
 		isStopped := old != nil && old.Desired != n.Desired
-		if n.Resources.GPUCount > 0 && (isStopped || n.Phase.IsActive() != (old != nil && old.Phase.IsActive())) ||
-			old != nil && old.Guaranteed && !old.Phase.IsActive() {
+		wasActive := old != nil && old.Phase.IsActive()
+		changesGPUUse := n.Resources.GPUCount > 0 && (isStopped || n.Phase.IsActive() != wasActive)
+		wasReclaiming := old != nil && old.Guaranteed && !wasActive
+		if changesGPUUse || wasReclaiming {
 			workspace = n.Workspace
 		}
 	}
@@ -103,9 +105,9 @@ func (t runRules) applyGuarantees() {
 		for _, gang := range t.competingRuns(workspace, left > 0) {
 			first := gang[0]
 			needs := first.Resources.GPUMilli() * int64(len(gang))
-			isWanted := first.Phase.IsActive() || len(gang) == max(1, first.Size) &&
+			isReclaiming := len(gang) == max(1, first.Size) &&
 				!slices.ContainsFunc(gang, func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForLentGPUs })
-			fits := isWanted && needs <= left
+			fits := (first.Phase.IsActive() || isReclaiming) && needs <= left
 			if fits {
 				left -= needs
 			}
@@ -146,7 +148,8 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 			gangs[at] = append(gangs[at], r)
 			continue
 		}
-		positions[r.Group], gangs = len(gangs), append(gangs, []*model.Run{r})
+		positions[r.Group] = len(gangs)
+		gangs = append(gangs, []*model.Run{r})
 	}
 	return gangs
 }

@@ -111,7 +111,8 @@ func (t *entryTx) pruneOutcomes() {
 			next = o.ID
 			break
 		}
-		if checked++; o.Until < t.at.UnixMicro() {
+		checked++
+		if o.Until < t.at.UnixMicro() {
 			old = append(old, o)
 		}
 	}

@@ -89,7 +89,8 @@ func (t retentionRules) followWorkspace(id string) (notice string) {
 			continue
 		}
 		e := t.expiryAfter(job, job.EndedAt, earliest(job.ExpiresAt, t.at.Add(model.PurgeWarning)))
-		if t.put(job, e); e.ExpiresAt.Before(job.ExpiresAt) {
+		t.put(job, e)
+		if e.ExpiresAt.Before(job.ExpiresAt) {
 			earlier, first = earlier+1, earliestKnown(first, e.ExpiresAt)
 		}
 	}

@@ -109,8 +109,9 @@ func (t instanceRules) needsKeptPlace(inst *model.Instance, latest *model.Run) b
 // startPromisedRuns creates the promised run of an instance, or the promised runs of a gang, once all members have ended.
 // If one member has lost its promise, no member starts.
 func (t instanceRules) startPromisedRuns(members []*model.Instance) {
-	if !slices.ContainsFunc(members, func(m *model.Instance) bool { return m.NextRun != "" }) ||
-		slices.ContainsFunc(members, func(m *model.Instance) bool { return !t.latestRun(m).Phase.IsTerminal() }) {
+	hasPromise := func(m *model.Instance) bool { return m.NextRun != "" }
+	isLive := func(m *model.Instance) bool { return !t.latestRun(m).Phase.IsTerminal() }
+	if !slices.ContainsFunc(members, hasPromise) || slices.ContainsFunc(members, isLive) {
 		return
 	}
 	isCanceled := slices.ContainsFunc(members, func(m *model.Instance) bool {
@@ -118,7 +119,8 @@ func (t instanceRules) startPromisedRuns(members []*model.Instance) {
 	})
 	for _, m := range members {
 		next := *m
-		if next.NextRun, next.NextUser = "", ""; isCanceled {
+		next.NextRun, next.NextUser = "", ""
+		if isCanceled {
 			t.put(&next)
 			continue
 		}
@@ -126,7 +128,8 @@ func (t instanceRules) startPromisedRuns(members []*model.Instance) {
 		run.User = cmp.Or(m.NextUser, run.User)
 		old := t.latestRun(m)
 		if m.KeptPlace != "" {
-			run.IsEndPostponed, run.FreeHoldMS = old.IsEndPostponed || old.Spec.MaxDuration > 0, freeHoldAfter(old)
+			run.IsEndPostponed = old.IsEndPostponed || old.Spec.MaxDuration > 0
+			run.FreeHoldMS = freeHoldAfter(old)
 		}
 		if old.Node == "" { // the restart of a waiting run keeps its age in the queue
 			run.QueueKey = cmp.Or(old.QueueKey, old.ID)

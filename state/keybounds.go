@@ -1,7 +1,6 @@
 package state
 
 import (
-	"fmt"
 	"strings"
 
 	"berth/internal/words"
@@ -24,7 +23,7 @@ func (t keyRules) confine(what string, b *model.Bounds) error {
 	}
 	if len(b.AllowedIPs) == 0 && len(own.AllowedIPs) > 0 {
 		b.AllowedIPs = own.AllowedIPs
-		limits = append(limits, "for clients at "+describeNetworks(own.AllowedIPs))
+		limits = append(limits, "for clients at "+shortList(own.AllowedIPs))
 	}
 	if len(limits) > 0 {
 		t.result.Notice = what + " is valid only " + strings.Join(limits, " and ") + ", the limit of " + t.callerCredential()
@@ -39,7 +38,7 @@ func (t keyRules) checkBounds(what string, b *model.Bounds) error {
 	case b.Outlasts(own):
 		return t.deniedError(what + " is valid longer than " + t.callerCredential() + ", which ends on " + words.Time(own.ExpiresAt))
 	case !own.Covers(b.AllowedIPs):
-		return t.deniedError(what + " can't be valid for more clients than your API key, which is for " + describeNetworks(own.AllowedIPs))
+		return t.deniedError(what + " can't be valid for more clients than your API key, which is for " + shortList(own.AllowedIPs))
 	}
 	return nil
 }
@@ -58,13 +57,4 @@ func (t keyRules) callerCredential() string {
 		return "your API key"
 	}
 	return "your sign-in at the identity provider (auth.key_days)"
-}
-
-// describeNetworks returns the first addresses and networks of a list.
-func describeNetworks(all []string) string {
-	const shown = 3
-	if len(all) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(all[:shown], ", "), len(all)-shown)
-	}
-	return strings.Join(all, ", ")
 }

@@ -21,16 +21,17 @@ func (c *RenewLeases) apply(t *entryTx) error {
 	if node == nil || node.Stamp.BootID != c.Stamp.BootID {
 		return model.Errorf(model.CodeConflict, "the heartbeat is of boot %s, but node %s has another boot now", c.Stamp.BootID, c.Node)
 	}
-	var limited [][2]*billing.Meter // before and after the renewal
+	type renewal struct{ before, after *billing.Meter }
+	var limited []renewal // of the runs that a budget may end
 	t.books().RenewLeases(c.Node, c.Stamp, c.Runs, func(before, after *billing.Meter) {
 		if after.Rate > 0 && (before.Lease.IsDeadline || after.Lease.IsDeadline) {
-			limited = append(limited, [2]*billing.Meter{before, after})
+			limited = append(limited, renewal{before, after})
 		}
 	})
 	t.flushBooks()
 	money := t.view().Money(t.at)
 	for _, m := range limited {
-		t.runs.warnOfBudgets(money, m[0], m[1])
+		t.runs.warnOfBudgets(money, m.before, m.after)
 	}
 	return nil
 }

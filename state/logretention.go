@@ -76,7 +76,8 @@ func (t runRules) markLogDeleted(node, id string) {
 // logOrders returns the ids of the next runs whose logs a node has to delete.
 func logOrders(in memdb.Reader, node string) (ids []string) {
 	for r := range runs.Scan(in, "expiring", node) {
-		if ids = append(ids, r.ID); len(ids) == maxLogOrders {
+		ids = append(ids, r.ID)
+		if len(ids) == maxLogOrders {
 			break
 		}
 	}

@@ -106,7 +106,8 @@ func colourFor(in memdb.Reader, user string) int {
 		if m.User == last {
 			continue
 		}
-		if counted++; counted > maxCounted {
+		counted++
+		if counted > maxCounted {
 			break
 		}
 		last = m.User

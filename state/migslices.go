@@ -80,7 +80,8 @@ func (t deviceRules) applySliceable(d *gpu.Device, sliceable []gpu.SliceableGPU)
 		if !order.IsPending() || s.Order != order.Epoch {
 			return
 		}
-		if d.SliceOrder = nil; s.Error == "" {
+		d.SliceOrder = nil
+		if s.Error == "" {
 			return
 		}
 		failed := *order

@@ -23,10 +23,12 @@ func (c *CordonNode) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "node %s is being drained", old.Name).
 			Advise("`berth node undrain %s` ends that", old.Name)
 	}
-	if old.Cordoned == c.On && old.CordonReason == "" && (c.On || old.FencedAt.IsZero() && len(old.FailedPaths) == 0) {
+	isSuspended := old.CordonReason != "" // the cluster has cordoned the node, because runs fail there
+	liftsOtherBlocks := !c.On && (!old.FencedAt.IsZero() || len(old.FailedPaths) > 0)
+	if old.Cordoned == c.On && !isSuspended && !liftsOtherBlocks {
 		return nil
 	}
-	if old.CordonReason != "" {
+	if isSuspended {
 		t.devices.requireTests(old.ID, 0)
 	}
 	n := *old

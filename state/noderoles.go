@@ -58,7 +58,8 @@ func (t nodeRules) checkDemotion(leaving *model.Node) error {
 		if n.ID == leaving.ID || !isStayingServer(n) {
 			continue
 		}
-		if staying++; !n.Reachable {
+		staying++
+		if !n.Reachable {
 			unreachable = append(unreachable, n.Name)
 		}
 	}

@@ -53,33 +53,39 @@ type Suggestion struct {
 }
 
 func (c *PlaceRuns) apply(t *entryTx) error {
-	c = &PlaceRuns{Placements: t.placer.withoutOutdated(c.Placements)}
-	for i := 0; i < len(c.Placements); i++ {
-		if n := t.placer.leadingReclaimSize(c.Placements[i:]); n > 0 {
-			t.placer.reclaim(c.Placements[i : i+n])
-			i += n - 1
-			continue
-		}
-		if n := t.placer.leadingGangSize(c.Placements[i:]); n > 0 {
-			t.placer.placeGang(c.Placements[i : i+n])
-			i += n - 1
-			continue
-		}
-		p := &c.Placements[i]
-		run := t.placer.pendingRun(p)
-		if run == nil {
-			continue
-		}
-		request := newAdmissionRequest(t, run, &p.Suggestion, t.at)
-		if denial := t.admit(request); denial != nil {
-			t.runs.setWaiting(run, string(denial.Code), denial.Message)
-			t.placer.setBlockers(run.ID, nil)
-			continue
-		}
-		t.placer.apply(run, &p.Suggestion, request.quote)
-		t.placer.setBlockers(run.ID, p.Suggestion.Blockers)
+	rest := t.placer.withoutOutdated(c.Placements)
+	for len(rest) > 0 {
+		count := t.placer.applyNext(rest)
+		rest = rest[count:]
 	}
 	return nil
+}
+
+// applyNext applies the first placement, or the first placements if they belong to one gang, and returns their number.
+func (t placer) applyNext(placements []Placement) (count int) {
+	if n := t.leadingReclaimSize(placements); n > 0 {
+		t.reclaim(placements[:n])
+		return n
+	}
+	if n := t.leadingGangSize(placements); n > 0 {
+		t.placeGang(placements[:n])
+		return n
+	}
+	if run := t.pendingRun(&placements[0]); run != nil {
+		t.admitAndApply(run, &placements[0].Suggestion)
+	}
+	return 1
+}
+
+func (t placer) admitAndApply(run *model.Run, s *Suggestion) {
+	request := newAdmissionRequest(t, run, s, t.at)
+	if denial := t.admit(request); denial != nil {
+		t.runs.setWaiting(run, string(denial.Code), denial.Message)
+		t.setBlockers(run.ID, nil)
+		return
+	}
+	t.apply(run, s, request.quote)
+	t.setBlockers(run.ID, s.Blockers)
 }
 
 // withoutOutdated drops the placements of runs whose settings have changed since the scheduler's
@@ -182,7 +188,8 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	}
 	problems := n.Check(&fit.Run{Adds: adds, GPUMilli: r.MilliPerGPU()})
 	shareProblem, share := fit.SharesOf(workspaces.Get(t, "id", run.Workspace), run.Spec.Shares).Check(node.Shares)
-	switch problems |= shareProblem; {
+	problems |= shareProblem
+	switch {
 	case !mayRunOn(t, run, node):
 		return "waiting_for_node", "node " + node.Name + " " + NodeRuleOf(t, run.Workspace, r).Describe(fit.SettingsOf(node))
 	case problems&fit.NodeUnreachable != 0:

@@ -31,8 +31,11 @@ func mayRunOn(in memdb.Reader, run *model.Run, node *model.Node) bool {
 
 // closedPools returns the sorted pools that workspaces name. Of the workspaces with equal pools, closedPools reads only one.
 func closedPools(in memdb.Reader) (pools []string) {
-	for w := memdb.First(workspaces.Scan(in, "pools")); w != nil; w = memdb.First(workspaces.ScanFrom(in, "pools", strings.Join(w.Pools, ",")+" ")) {
+	w := memdb.First(workspaces.Scan(in, "pools"))
+	for w != nil {
 		pools = append(pools, w.Pools...)
+		nextKey := strings.Join(w.Pools, ",") + " " // sorts just after all workspaces with these pools
+		w = memdb.First(workspaces.ScanFrom(in, "pools", nextKey))
 	}
 	slices.Sort(pools)
 	return slices.DeleteFunc(slices.Compact(pools), func(pool string) bool { return pool == label.Open })

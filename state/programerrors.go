@@ -14,7 +14,8 @@ func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
 		return
 	}
 	hasEnded := run.Phase.IsTerminal()
-	if hasEnded && (run.Phase != model.PhaseFailed || t.at.Sub(run.Times.Ended) > model.ProgramErrorFailureGap || hasRecentProgramError(run, run.Times.Ended)) {
+	hasJustFailed := run.Phase == model.PhaseFailed && t.at.Sub(run.Times.Ended) <= model.ProgramErrorFailureGap
+	if hasEnded && (!hasJustFailed || hasRecentProgramError(run, run.Times.Ended)) {
 		return
 	}
 	n := *run

@@ -142,7 +142,8 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 // usable GPUs. Until endWarning before the start, the old GPUs may come back unless they are gone. So until then, a
 // replacement must be complete, must not need more hosts, and must be on the requested node.
 func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model.Reservation {
-	node, isUrgent := old.Node, !t.at.Before(old.From.Add(-endWarning)) || len(reservedGPUs(old)) < old.GPUCount
+	node := old.Node
+	isUrgent := !t.at.Before(old.From.Add(-endWarning)) || len(reservedGPUs(old)) < old.GPUCount
 	if isUrgent {
 		node = ""
 	}
@@ -154,7 +155,9 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 		}
 	}
 	r := *old
-	if now := t.setGPUs(&r, uuids); now <= usable || !isUrgent && (now < r.GPUCount || len(r.Hosts) > len(old.Hosts)) {
+	newUsable := t.setGPUs(&r, uuids)
+	isFullReplacement := newUsable >= r.GPUCount && len(r.Hosts) <= len(old.Hosts)
+	if newUsable <= usable || !isUrgent && !isFullReplacement {
 		return nil
 	}
 	return &r

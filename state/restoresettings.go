@@ -33,7 +33,8 @@ func (t restorer) keepSafeSettings(present View) {
 			continue
 		}
 		if n.Policy == model.PolicyWithJob || isLaterEnd(current.PurgeAt, n.PurgeAt) { // a user has kept or attached the volume
-			if n.Policy, n.PurgeAt, n.Job = current.Policy, current.PurgeAt, ""; n.PurgeAt.IsZero() {
+			n.Policy, n.PurgeAt, n.Job = current.Policy, current.PurgeAt, ""
+			if n.PurgeAt.IsZero() {
 				n.Policy = "retain"
 			}
 			t.volumes.put(&n)
@@ -49,6 +50,7 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 	}
 	for now := range present.Members(w.ID) {
 		m := t.workspaces.copyMember(&w, now.User)
+		// The role with fewer rights wins.
 		role := firstAmong(m.Role, cmp.Or(now.Role, m.Role), "", model.RoleMember, model.RoleAdmin) // see also repeatRemovals
 		if role != m.Role || now.Blocked && !m.Blocked {
 			m.Role, m.Blocked = role, m.Blocked || now.Blocked
@@ -95,7 +97,8 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 	if end, atOnce := model.PurgeTime(storagePolicy(current), t.at); !atOnce && (n.StoragePolicy == "delete" || isLaterEnd(end, savedEnd)) {
 		n.StoragePolicy = current.StoragePolicy
 	}
-	if n.Keep = n.Keep || current.Keep && n.Array == ""; isLaterEnd(current.ToBeDeletedAt, n.ToBeDeletedAt) {
+	n.Keep = n.Keep || current.Keep && n.Array == ""
+	if isLaterEnd(current.ToBeDeletedAt, n.ToBeDeletedAt) {
 		n.ToBeDeletedAt = current.ToBeDeletedAt
 	}
 	if len(old.ChangedFields(&n)) > 0 {
@@ -116,7 +119,8 @@ func (t restorer) mergeRun(inst *model.Instance, old, current *model.Run) {
 		n.Spec.IdleTimeout = longerLimit(old.Spec.IdleTimeout, current.Spec.IdleTimeout)
 	}
 	if w := current.Warnings.Of(model.ReasonIdle); old.Warnings.Of(model.ReasonIdle) != nil {
-		if n.Warnings = n.Warnings.Without(model.ReasonIdle); w != nil {
+		n.Warnings = n.Warnings.Without(model.ReasonIdle)
+		if w != nil {
 			n.Warnings = n.Warnings.With(*w)
 		}
 	}

@@ -51,6 +51,10 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 	return failed
 }
 
+// neutralStopReasons say nothing about the program, so a run with such a stop doesn't end a series of failures.
+var neutralStopReasons = []string{model.ReasonPreempted, model.ReasonReclaimed, model.ReasonNodeDrained,
+	model.ReasonGPUDrained, model.ReasonReserved, model.ReasonGangMemberEnded}
+
 // addSeries adds the places of a failed run, and of the failed runs before.
 func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
 	for range maxEarlierRuns {
@@ -60,8 +64,7 @@ func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
 		switch {
 		case mayPlaceBeCause(run) || run.Phase == model.PhaseLost || hasEndedBeforeStart(run):
 			f.add(in, run)
-		case !slices.Contains([]string{model.ReasonPreempted, model.ReasonReclaimed, model.ReasonNodeDrained,
-			model.ReasonGPUDrained, model.ReasonReserved, model.ReasonGangMemberEnded}, run.StopReason):
+		case !slices.Contains(neutralStopReasons, run.StopReason):
 			return
 		}
 		run = runs.Get(in, "id", run.Replaces)

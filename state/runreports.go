@@ -10,7 +10,8 @@ import (
 // applyReport applies the phase of a run that its node has reported. late means that a newer report was applied before.
 func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	run := runs.Get(t, "id", r.Run)
-	if run == nil || run.Node != node || run.Kind == model.KindExternal || run.Epoch != r.Epoch || !r.Phase.IsReportedByAgent() || run.Phase.IsTerminal() {
+	isOfThisPlacement := run != nil && run.Node == node && run.Epoch == r.Epoch
+	if !isOfThisPlacement || run.Kind == model.KindExternal || !r.Phase.IsReportedByAgent() || run.Phase.IsTerminal() {
 		return
 	}
 	lived, unused := billing.Meters.Get(t, run.ID).ClampTimes(r.LivedMS, r.Unused, t.at)
@@ -27,7 +28,7 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 			t.put(&n)
 			t.addShortageEvent(run, &n)
 		}
-	case !run.Phase.CanBecome(r.Phase):
+	case !run.Phase.CanBecome(r.Phase): // a phase never goes back
 	case r.Phase.IsTerminal():
 		n.ExitCode, n.OOM = r.ExitCode, r.OOM
 		if r.HasNoVolume {

@@ -77,15 +77,11 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	request := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	request.countsWaiting = true
 	denial := t.admit(request)
-	if t.dependencies.hold(inst, run); run.AwaitsDependencies && denial != nil && denial.Code == model.CodeConcurrency {
+	t.dependencies.hold(inst, run)
+	if run.AwaitsDependencies && denial != nil && denial.Code == model.CodeConcurrency {
 		denial = nil // the limit may be filled by the jobs that the run waits for
 	}
-	switch {
-	case denial == nil:
-	case inst.Kind == model.KindJob && denial.Code != model.CodeWorkspaceArchived:
-	case denial.Code == model.CodeConcurrency && t.waitsForColleagues(run):
-	case denial.Code.IsOfBudget() && t.waitsForCommittedMoney(request):
-	default:
+	if denial != nil && !t.waitsAfterDenial(run, request, denial.Code) {
 		return denial
 	}
 	if err := cmp.Or(t.instances.checkStartable(inst), t.checkNewID(id), t.dependencies.checkStart(inst)); err != nil {
@@ -97,6 +93,13 @@ func (t runRules) start(inst *model.Instance, id string) error {
 		t.setWaiting(run, string(denial.Code), denial.Message)
 	}
 	return nil
+}
+
+// waitsAfterDenial reports whether a new run that admission denies goes into the queue. Otherwise its start is refused.
+func (t runRules) waitsAfterDenial(run *model.Run, request admissionRequest, code model.Code) bool {
+	return run.Kind == model.KindJob && code != model.CodeWorkspaceArchived ||
+		code == model.CodeConcurrency && t.waitsForColleagues(run) ||
+		code.IsOfBudget() && t.waitsForCommittedMoney(request)
 }
 
 // checkNewID checks the id for a new run. No volume may have the id either: a new volume gets the id of its first run,
@@ -281,7 +284,7 @@ func (t runRules) notePostponedEnd(old, next *model.Instance, run *model.Run) {
 		return
 	}
 	n := *run // also for an earlier end, so that the scheduler wakes up
-	n.IsEndPostponed = n.IsEndPostponed || !old.ToBeDeletedAt.IsZero() && (next.ToBeDeletedAt.IsZero() || next.ToBeDeletedAt.After(old.ToBeDeletedAt))
+	n.IsEndPostponed = n.IsEndPostponed || isLaterEnd(next.ToBeDeletedAt, old.ToBeDeletedAt)
 	n.ModifyIndex = t.index
 	runs.Put(t, &n)
 }

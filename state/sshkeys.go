@@ -89,7 +89,8 @@ func (t keyRules) removeSSHKeysOf(old *model.AuthorizedKeys, isRemoved func(mode
 		return 0
 	}
 	n := *old
-	if n.Keys = slices.DeleteFunc(slices.Clone(old.Keys), isRemoved); len(n.Keys) == 0 {
+	n.Keys = slices.DeleteFunc(slices.Clone(old.Keys), isRemoved)
+	if len(n.Keys) == 0 {
 		authorizedKeys.Delete(t, old)
 	} else {
 		authorizedKeys.Put(t, &n)

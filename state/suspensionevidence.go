@@ -36,7 +36,8 @@ func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 		}
 	case run.StopReason == "" && mayPlaceBeCause(run):
 		for _, p := range places {
-			t.suspendIfAtFault(t.noteWorkingRuns(t.setFailures(p, addFailure(t, p.failures(), run))))
+			p = t.setFailures(p, addFailure(t, p.failures(), run))
+			t.suspendIfAtFault(t.noteWorkingRuns(p))
 		}
 	}
 }
@@ -140,10 +141,12 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 	added := gpu.RunFailures{{Run: run.ID}} // the latest first
 	for i, f := range slices.Backward(failures) {
 		failed := runs.Get(in, "id", f.Run)
-		if failed != nil && personBehind(in, failed) == person {
+		isOfSamePerson := failed != nil && personBehind(in, failed) == person
+		if isOfSamePerson {
 			same++
 		}
-		if i == 0 || failed != nil && len(added) < maxFailures-1 && (same <= maxFailuresPerPerson || personBehind(in, failed) != person) {
+		hasRoom := len(added) < maxFailures-1 && (!isOfSamePerson || same <= maxFailuresPerPerson)
+		if i == 0 || failed != nil && hasRoom {
 			added = append(added, f)
 		}
 	}

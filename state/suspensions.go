@@ -100,9 +100,10 @@ func failedRuns(in memdb.Reader, p runPlace, isProven func(*gpu.RunFailure) bool
 // areIndependent reports whether enough people are behind the failed runs. Runs that all used the same device say
 // nothing about the node.
 func areIndependent(in memdb.Reader, p runPlace, failed []*model.Run) bool {
-	if p.device == nil && slices.ContainsFunc(failed[0].Devices, func(a model.DeviceAllocation) bool {
+	isUsedByAll := func(a model.DeviceAllocation) bool {
 		return !slices.ContainsFunc(failed, func(run *model.Run) bool { return !usesDevice(run, a.UUID) })
-	}) {
+	}
+	if p.device == nil && slices.ContainsFunc(failed[0].Devices, isUsedByAll) {
 		return false
 	}
 	people := map[string]bool{}

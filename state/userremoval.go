@@ -202,7 +202,8 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 		}
 		if run := r.latestRun(old); run != nil && run.User == user && !run.Phase.IsTerminal() {
 			n := *run
-			if n.IsUserRemoved = n.Phase.IsActive(); !n.IsUserRemoved {
+			n.IsUserRemoved = n.Phase.IsActive()
+			if !n.IsUserRemoved {
 				n.User = former
 			}
 			r.runs.put(&n)

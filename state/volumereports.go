@@ -27,15 +27,15 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 		}
 	case r.TrimIndex != 0:
 		t.applyTrim(v, r)
-	case late:
+	case late: // a newer report has described the volume
 	case r.Deleted:
 		t.markLost(&n, r.Message)
-	case r.OnDisk && v.OnDisk && !v.IsLost() && r.IdleMiB != 0:
+	case r.OnDisk && v.OnDisk && !v.IsLost() && r.IdleMiB != 0: // the node has measured an unused volume
 		if user := runUsingVolume(t, v); user == nil || !user.Phase.IsActive() {
 			n.IdleMiB = r.IdleMiB
 			t.put(&n)
 		}
-	case r.OnDisk && (!v.OnDisk || v.IsLost()):
+	case r.OnDisk && (!v.OnDisk || v.IsLost()): // created, or found again
 		n.OnDisk, n.Reason, n.Message = true, "", ""
 		if user := runUsingVolume(t, v); r.IdleMiB != 0 && (user == nil || !user.Phase.IsActive()) {
 			n.IdleMiB = r.IdleMiB // the report of the creation was lost in a crash of the node
@@ -46,7 +46,7 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 			message = "the volume of instance " + n.Name + " is on node " + nodeName(t, node) + " again"
 		}
 		t.addEventOf("volume.created", &n, "", message)
-	case !r.OnDisk && v.Purging && !v.IsLost() && r.Message != v.Message:
+	case !r.OnDisk && v.Purging && !v.IsLost() && r.Message != v.Message: // the node can't delete the volume yet
 		n.Reason, n.Message = "purge_waits", r.Message
 		t.put(&n)
 		t.addEventOf("volume.purge_waits", &n, n.Reason, n.Message)

@@ -48,7 +48,8 @@ func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string
 func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string) {
 	v.PurgeAt, v.Purging = end, !end.After(t.at)
 	v.PurgeAnnounced = end.Sub(t.at) < model.PurgeWarning // by the event about the deletion of the job
-	if t.put(v); v.Purging {
+	t.put(v)
+	if v.Purging {
 		return "is deleted now"
 	}
 	return fmt.Sprintf("is kept until %s (retention of the job)", words.Time(end))
@@ -112,7 +113,9 @@ func (t volumeRules) discardUnused(run *model.Run) {
 	if c := t.cluster(); run.Epoch.Incarnation != c.Incarnation || !run.Times.Created.After(c.IncarnationSince) {
 		return
 	}
-	if v := volumes.Get(t, "id", run.Volume); run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil && v != nil && v.ID == run.ID && !v.Detached {
+	hasNeverStarted := run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil
+	isNew := run.Volume == run.ID // a volume has the id of its first run
+	if v := volumes.Get(t, "id", run.Volume); v != nil && hasNeverStarted && isNew && !v.Detached {
 		t.discard(v, "its gang has ended before the start, and is placed again")
 	}
 }
@@ -136,8 +139,6 @@ func (t volumeRules) removeFromInstance(v *model.Volume) {
 		t.instances.put(&n)
 	}
 }
-
-// Commands for detached volumes, and their deletion by time.
 
 // RemoveVolume deletes a detached volume now.
 type RemoveVolume struct {

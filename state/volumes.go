@@ -104,8 +104,8 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 		n.Job = cmp.Or(inst.Array, inst.ID)
 	}
 	switch old := instanceVolume(t, run); {
-	case old == nil:
-	case (old.Node != node.ID || old.IsLost()) && (whyVolumeIsLeft(t, run) != "" || MayFollowGang(t, run)):
+	case old == nil: // the first volume of the instance
+	case (old.Node != node.ID || old.IsLost()) && (whyVolumeIsLeft(t, run) != "" || MayFollowGang(t, run)): // failover to a new volume
 	case old.Node != node.ID && removedNodes.Get(t, "id", old.Node) == nil:
 		return nil, reasonVolume, fmt.Sprintf("its volume is on node %s: it waits for that node", nodeName(t, old.Node))
 	default:

@@ -127,7 +127,7 @@ func (t runRules) warnOfPlaces(gang []*model.Run) {
 	for _, kind := range placeWarnings {
 		var first model.Warning
 		for _, member := range gang {
-			if w := kind.find(t, member); !earliestKnown(first.EndsAt, w.EndsAt).Equal(first.EndsAt) {
+			if w := kind.find(t, member); isLaterEnd(first.EndsAt, w.EndsAt) {
 				first = w
 			}
 		}

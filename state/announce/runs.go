@@ -111,7 +111,8 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	run := inst.FindEndCause(in.gangRuns(inst, in.Run(e.Run)))
 	next := in.Run(inst.Run)
 	startsAgain := next != nil && next.ID != e.Run
-	if run == nil || startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run) || isEndWanted(inst, run) {
+	isInRestartLoop := run != nil && startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run)
+	if run == nil || isInRestartLoop || isEndWanted(inst, run) {
 		return nil
 	}
 	n := &model.Notification{Kinds: append(causeKinds(cmp.Or(run.StopReason, run.Reason)), model.NotifyEnded)}

@@ -44,8 +44,9 @@ func (d disks) placeProblem(dir, dataDir string) string {
 // mountOf returns the mount that has a path, or that would have the path if it was created.
 func (d disks) mountOf(path string) (found *mountinfo.Info) {
 	resolved, err := filepath.EvalSymlinks(path)
-	for ; err != nil && path != filepath.Dir(path); resolved, err = filepath.EvalSymlinks(path) {
+	for err != nil && path != filepath.Dir(path) { // go up to the first directory that exists
 		path = filepath.Dir(path)
+		resolved, err = filepath.EvalSymlinks(path)
 	}
 	for _, m := range d.mounts { // a later mount hides an earlier mount
 		if strings.HasPrefix(resolved+"/", strings.TrimSuffix(m.Mountpoint, "/")+"/") && (found == nil || len(m.Mountpoint) >= len(found.Mountpoint)) {

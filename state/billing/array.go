@@ -74,7 +74,8 @@ func (b *Books) limitToShare(m *Meter, lifetime, end int64) int64 {
 	a := inst.JobArray
 	atOnce := max(1, min(a.Counts.Waiting+a.Counts.Running, a.Layout().MaxActive))
 	share := (*inst.Budget - b.openArrayAccount(m.Array).Spent) / int64(atOnce)
-	return max(m.GrantedMS, lifetime+min(end-lifetime, max(minShareMS, m.Commitment.EndMS-lifetime, model.MaxAffordableMS(m.Rate, share))))
+	longestGrant := max(minShareMS, m.Commitment.EndMS-lifetime, model.MaxAffordableMS(m.Rate, share))
+	return max(m.GrantedMS, lifetime+min(end-lifetime, longestGrant))
 }
 
 // firstGrantMS returns the time that a budget must pay for a start. While members of an array have reserved money, the

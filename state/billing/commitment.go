@@ -48,11 +48,15 @@ var CommittedSums = memdb.NewTable("commitments", func(s *CommittedSum) []byte {
 // committedSum returns the sum of the period that contains a day.
 func (l *budget) committedSum(b *Books, day model.Day) *CommittedSum {
 	k := SumKey{Kind: l.kind, Workspace: l.workspace, Holder: l.user}
-	if k.FirstDay, _ = l.period.around(day); l.array != nil {
+	k.FirstDay, _ = l.period.around(day)
+	if l.array != nil {
 		k.Holder = l.array.ID
 	}
 	return openRow(b, b.committed, k, CommittedSums, CommittedSum{Of: k})
 }
+
+// activeRates returns the row with the rates of the active runs under a budget.
+func (l *budget) activeRates(b *Books) *CommittedSum { return l.committedSum(b, 0) }
 
 func (b *Books) flushCommittedSums() {
 	for _, k := range slices.SortedFunc(maps.Keys(b.committed), SumKey.compare) {
@@ -84,7 +88,7 @@ func (b *Books) countCommitment(m *Meter, sign int64) {
 }
 
 func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
-	c, active := m.Commitment, l.committedSum(b, 0)
+	c, active := m.Commitment, l.activeRates(b)
 	if c.EndMS == 0 {
 		active.OpenRate += sign * m.Rate
 	}
@@ -140,7 +144,7 @@ func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, job span) int64 {
 	if first, next := l.period.around(day); l.period != forever {
 		from, to = max(from, first.StartMS()), min(to, next.StartMS())
 	}
-	active, end := l.committedSum(b, 0), job.startedAtMS+job.to
+	active, end := l.activeRates(b), job.startedAtMS+job.to
 	return model.Cost(active.OpenRate-active.OpenJobRate, min(to, end)-from) +
 		model.Cost(active.OpenJobRate, min(to, max(end, now+assumedLengthMS))-from)
 }

@@ -101,7 +101,7 @@ func (f *funding) checkOtherJobs(length int64) *model.Error {
 // checkNextDay denies a job if a daily budget doesn't pay for a length in ms now, but will at midnight.
 func (f *funding) checkNextDay(length int64) *model.Error {
 	return f.findDenial(length, func(l *budget) bool {
-		active := l.committedSum(f.Books, 0)
+		active := l.activeRates(f.Books)
 		others := l.costInPeriod(active.OpenRate-active.OpenJobRate, max(length, msPerHour)) + model.Cost(active.JobRate, msPerDay)
 		return l.period == daily && l.costInPeriod(f.rate, length)+others <= l.limit
 	})
@@ -119,7 +119,7 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	least, expected = a.ShortestMS+grace, a.LongestMS+grace+model.MinLeaseDuration.Milliseconds()
 	// The shortest members end first. So each success only halves the assumed length, and each active member doubles it.
 	ofArray := budget{budgetKind: arrayKind, workspace: array.Workspace, array: array}
-	active := ofArray.committedSum(f.Books, 0).JobRate / f.rate
+	active := ofArray.activeRates(f.Books).JobRate / f.rate
 	expected = max(expected, assumedLengthMS>>max(0, int64(a.Counts.Succeeded)-active))
 	limit := min(cmp.Or(f.run.Spec.MaxDuration*1000, maxCommitmentMS), maxCommitmentMS)
 	return min(least, limit), min(expected, limit)
@@ -160,7 +160,7 @@ func (f *funding) restartsUnder(l *budget) []*model.Run {
 }
 
 func (f *funding) hasOtherJobs(l *budget) bool {
-	rate := l.committedSum(f.Books, 0).JobRate
+	rate := l.activeRates(f.Books).JobRate
 	for _, r := range f.restartsUnder(l) {
 		rate += r.Rate
 	}
@@ -195,7 +195,7 @@ func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Er
 		return l.denialOf(f.Books, w, "run", ", and a job that is being restarted needs the rest", true)
 	}
 	needs := fmt.Sprintf(", and the job may need %s for %s", words.Money(model.Cost(f.rate, length)), words.Duration(millis(length)))
-	if rate := l.committedSum(f.Books, 0).OpenRate; rate > 0 {
+	if rate := l.activeRates(f.Books).OpenRate; rate > 0 {
 		needs += ", while other runs go on at " + words.Money(rate) + " an hour"
 	}
 	needs += "; if it needs less time, say so with --max-duration"

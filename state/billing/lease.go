@@ -89,7 +89,9 @@ func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *r
 	}
 	used := heartbeat.BoottimeMS - (l.End.BoottimeMS - l.GrantedMS)
 	endsLater := heartbeat.BoottimeMS+r.span.to-lifetime > l.End.BoottimeMS
-	return used > 0 && (r.isDeadline != l.IsDeadline || used >= m.renewalIntervalMS(lifetime) && (endsLater || r.deniedBy != nil))
+	isIntervalOver := used >= m.renewalIntervalMS(lifetime)
+	hasNews := endsLater || r.deniedBy != nil
+	return used > 0 && (r.isDeadline != l.IsDeadline || isIntervalOver && hasNews)
 }
 
 // renewalIntervalMS returns after which time a lease is renewed: a quarter of the lease, or of a shorter failover time.

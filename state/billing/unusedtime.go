@@ -29,7 +29,8 @@ func (m *Meter) ClampTimes(ageMS int64, unused model.UnusedTime, at time.Time) (
 // setStartup raises the charged start-up of a run. The process still gets its whole max duration.
 func (m *Meter) setStartup(ms int64) {
 	added := max(0, ms-m.Unused.StartupMS)
-	if m.Unused.StartupMS += added; m.MaxDurationMS > 0 {
+	m.Unused.StartupMS += added
+	if m.MaxDurationMS > 0 {
 		m.MaxDurationMS += added
 	}
 }

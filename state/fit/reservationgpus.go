@@ -32,7 +32,8 @@ func PreferGPUs(hosts []FreeHost, preferred []string, count int) []FreeHost {
 	var narrowed []FreeHost
 	for _, h := range hosts {
 		h.GPUs = slices.DeleteFunc(slices.Clone(h.GPUs), func(g FreeGPU) bool { return !slices.Contains(preferred, g.UUID) })
-		if count -= len(h.GPUs); len(h.GPUs) > 0 {
+		count -= len(h.GPUs)
+		if len(h.GPUs) > 0 {
 			narrowed = append(narrowed, h)
 		}
 	}
@@ -91,8 +92,12 @@ func (h *FreeHost) choose(r *model.Reservation, n int, now time.Time) (uuids []s
 	for len(host.GPUs) < n {
 		i := findNextGPU(options, stopped, n-len(host.GPUs))
 		o := options[i]
-		options, stopped, cost = slices.Delete(options, i, i+1), append(stopped, o.inTheWay...), cost.plus(o.cost)
-		host.GPUs, host.CPUMilli, host.MemoryMiB = append(host.GPUs, o.UUID), host.CPUMilli+o.Share.CPUMilli, host.MemoryMiB+o.Share.MemoryMiB
+		options = slices.Delete(options, i, i+1)
+		stopped = append(stopped, o.inTheWay...)
+		cost = cost.plus(o.cost)
+		host.GPUs = append(host.GPUs, o.UUID)
+		host.CPUMilli += o.Share.CPUMilli
+		host.MemoryMiB += o.Share.MemoryMiB
 	}
 	with := h.Calendar
 	with.Bookings = append(slices.Clone(with.Bookings), Booking{r, host})
@@ -149,7 +154,8 @@ func findNextGPU(options []gpuOption, stopped []string, needed int) (best int) {
 				freed++
 			}
 		}
-		if cmp.Or(cmp.Compare(min(freed, needed)*bestRuns, min(bestFreed, needed)*len(runs)), cmp.Compare(bestFreed, freed)) > 0 {
+		byFreedPerRun := cmp.Compare(min(freed, needed)*bestRuns, min(bestFreed, needed)*len(runs)) // two fractions, cross-multiplied
+		if cmp.Or(byFreedPerRun, cmp.Compare(bestFreed, freed)) > 0 {
 			best, bestRuns, bestFreed = i, len(runs), freed
 		}
 	}

@@ -92,7 +92,8 @@ func (t *tree) set(key []byte, row any) (previous any) {
 	for !root.leaf && len(root.items) == 1 {
 		root = root.items[0].row.(*treeNode)
 	}
-	if t.root = root; len(root.items) == 0 {
+	t.root = root
+	if len(root.items) == 0 {
 		t.root = nil
 	}
 	return previous
