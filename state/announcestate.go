@@ -8,7 +8,8 @@ import (
 	"berth/state/memdb"
 )
 
-// announceState is the state for the package announce. The state includes the rows that the entry has deleted.
+// announceState implements announce.State, from which events get the texts of their notifications. It also finds the rows
+// that the entry has deleted, so that the notification about a deletion can name the object.
 type announceState struct {
 	View
 	deleted []any

@@ -8,6 +8,10 @@ import (
 	"berth/state/memdb"
 )
 
+// The commands for instances also start, stop and change an array (one job with many numbered members) and its members. A
+// member that is neither in the queue nor on a node is "unstored": it has no row, only a byte in Array.States. The
+// functions here write the desired state, and arrayRules.updateAll carries it out after the command.
+
 // start starts a new array, or starts the failed and cancelled members of an array again.
 func (t arrayRules) start(inst *model.Instance) error {
 	if a := inst.JobArray; a.Counts.Succeeded == a.Counts.Total {

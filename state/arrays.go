@@ -12,9 +12,11 @@ import (
 	"berth/state/memdb"
 )
 
-// An array (model.Array) is created, started, stopped, changed and deleted by the commands for instances. These commands
-// write only the desired state. After each command, updateAll removes the rows of ended members, stops members, and
-// creates the next members.
+// An array is one job with up to 10,000 numbered members, as in Slurm. A member is one byte in Array.States, and has a row
+// in the table instances (is "stored") only while it is in the queue or on a node:
+// waiting → stored → succeeded, failed or cancelled.
+// Commands write only the desired state of the array (arraycommands.go). After each command, updateAll removes the rows of
+// ended members, stops members, and creates the next members.
 
 // The window of an array limits its members in the queue. The entry that places a member creates the next member, so a
 // small window fills a large cluster too.

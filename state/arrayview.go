@@ -12,6 +12,9 @@ import (
 	"berth/state/memdb"
 )
 
+// An array is one job with many numbered members. Only the members in the queue or on nodes have rows. For readers, the
+// other members are built from the array, their byte in Array.States, and their earlier runs.
+
 // InstanceOrMember returns the instance with an id; nil: there is none. The instance may have no row: a member of
 // an array, or a whole gang.
 func InstanceOrMember(in memdb.Reader, id string) *model.Instance {

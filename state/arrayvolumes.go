@@ -9,6 +9,7 @@ import (
 
 // An ended member of an array has no row. Its volume is detached, stays until the array is deleted, and is attached
 // again at the next start of the member.
+// To save disk space in between, the node "trims" the volume: it deletes the changes to the files of the image.
 
 // keepForMember detaches the volume of an ended member, and orders its node to trim the volume. If the storage policy of
 // the array is delete, a member that has succeeded keeps only its results.

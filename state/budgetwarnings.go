@@ -13,6 +13,9 @@ import (
 	"berth/state/billing"
 )
 
+// A run lives on a lease: time whose price is reserved in the budgets. If a budget can't pay for the renewal, the run ends
+// with its lease. A shortfall (billing.Shortfall) is the forecast of such an end. Amounts are in micro-USD.
+
 // BudgetWarning returns when a budget ends an active run, and what a caller can do about the end; nil: the budgets pay.
 // The time is a forecast until the renewal of the lease is denied.
 func (m Money) BudgetWarning(run *model.Run, by Caller) *model.Warning {

@@ -13,6 +13,9 @@ import (
 	"berth/state/memdb"
 )
 
+// A card is a physical GPU. Its history has the hosts, faults and repairs of the card, and outlasts the row in the table
+// devices. To "review" a card means to decide from its history whether to advise a replacement.
+
 // cards has the histories of GPUs, with one row for each GPU and node. No command writes the table: its rows follow
 // from the writes to the table devices, and from the events about devices.
 var cards = &memdb.Table[gpu.CardRecord]{Name: "cards", Indexes: []memdb.Index[gpu.CardRecord]{

@@ -9,6 +9,10 @@ import (
 	"berth/state/billing"
 )
 
+// Each active run has a meter (billing.Meter) with the time that is charged, and the time that is granted: reserved in the
+// budgets by a lease. Charges follow the heartbeats of the nodes, so the readers in this file add an estimate for the time
+// since the latest charge.
+
 // ChargeRuns charges active runs for the times in the latest heartbeats of their nodes, and renews no lease. Heartbeats
 // aren't in the log, so without this command a run whose host is lost would pay only until its last renewal.
 type ChargeRuns struct {

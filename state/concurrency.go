@@ -6,6 +6,9 @@ import (
 	"berth/state/memdb"
 )
 
+// Concurrency limits bound the runs or the GPUs that a user, a workspace or the cluster holds at a time. Runs can share a
+// GPU, so all amounts are compared in thousandths ("milli").
+
 // activeLimit is a limit on the runs or GPUs that the active runs of a scope hold at a time.
 type activeLimit struct {
 	*model.Limit

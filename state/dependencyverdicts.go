@@ -10,6 +10,9 @@ import (
 	"berth/state/memdb"
 )
 
+// A dependent is an instance that waits for other jobs (--after): for their success (AfterOK), or for any end (AfterAny).
+// This file decides whether each dependency is met, waiting or failed, and explains the result to the user.
+
 // verdict is a dependency with its present state, and with the present name of its job.
 type verdict struct {
 	model.Dependency

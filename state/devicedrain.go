@@ -13,6 +13,9 @@ import (
 	"berth/state/memdb"
 )
 
+// A GPU can have several drains at once. Each has an owner: a user and a "source", a name that the user chooses, such as
+// that of a monitoring tool. The GPU gets runs again after the end of its last drain.
+
 // DrainDevice takes a GPU with its MIG slices out of use: no run starts there, and the remaining runs are stopped at a
 // deadline. A second command of the same user and source changes the drain of the first.
 type DrainDevice struct {

@@ -13,6 +13,10 @@ import (
 	"berth/state/memdb"
 )
 
+// A repair (gpu.RepairOrder) has the steps waiting → resetting → testing, or with a reboot of the host, draining →
+// rebooting → testing. The state keeps new runs away by drains, and ends the first step when no run is in the way
+// (advanceRepairs). The node carries out the other steps, and reports their results (applyRepairResult).
+
 // RepairDevice orders the repair of a GPU: its node resets and tests the GPU when no run uses the GPU any more. For a
 // repair in progress, the command only adds permissions or shortens the wait.
 type RepairDevice struct {

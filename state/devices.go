@@ -12,6 +12,10 @@ import (
 	"berth/state/memdb"
 )
 
+// A device is a GPU, or a MIG slice with its GPU as Parent. A holder is a run with a share of the device, in thousandths
+// ("milli"). The placement adds the holder (reserve). After the end of the run the holder stays (markReleasing), until the
+// node confirms that no process is left (release).
+
 var devices = &memdb.Table[gpu.Device]{Name: "devices", Indexes: []memdb.Index[gpu.Device]{
 	{Name: "id", Key: func(d *gpu.Device) []byte { return memdb.Key(d.UUID) }},
 	{Name: "node", Key: func(d *gpu.Device) []byte { return memdb.Key(d.Node, d.UUID) }},

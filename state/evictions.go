@@ -37,6 +37,8 @@ func (c *EvictRuns) apply(t *entryTx) error {
 }
 
 // wantsEviction reports whether the fault policy moves a run from its faulty GPUs.
+// The policy (OnFault) of the run has precedence over that of the host. Without both, a started run moves only if it is a
+// job and its GPU is lost.
 func wantsEviction(in memdb.Reader, run *model.Run) bool {
 	inst, node := instanceOfLatest(in, run), nodes.Get(in, "id", run.Node)
 	isWanted := inst != nil && inst.Desired == model.DesiredRunning && inst.NextRun == ""

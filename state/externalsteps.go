@@ -10,8 +10,8 @@ import (
 	"berth/state/billing"
 )
 
-// A step is a part of an external run that costs money, such as a call of a language model. The
-// program asks for permission before the step, and reports the cost afterwards.
+// An external run is a program outside of the cluster that uses berth's budgets. A step is an action of this program that
+// costs money, such as a call of a language model. The program asks before the step, and reports the cost afterwards.
 
 // StartStep asks for permission for a step of an external run. The estimated cost is reserved
 // until EndStep, until the run ends, or for model.StepReservation.
@@ -43,7 +43,7 @@ func (c *StartStep) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict,
 			"external run %s has %d open steps, which is the limit: report the cost of finished steps first", run.ID, len(m.Steps))
 	}
-	// Check the storage quota (checkSpace) now: EndStep may add a ledger entry, and the quota must not refuse it.
+	// Check the state quota (checkSpace) now: EndStep may add a ledger entry, and the quota must not refuse it.
 	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})
 	t.result.Object, t.result.Run = c.ID, run.ID
 	if denial := t.claimBooks(run).StartStep(run.ID, c.ID, c.Model, c.Estimate); denial != nil {

@@ -10,8 +10,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A job that starts again by itself leaves its volume behind if the node of the volume is out of use. The placement
-// replaces the volume (volumeRules.replace), so a job that finds no other place keeps its volume.
+// A volume is on the disk of one node, so the next run of its instance normally waits for this node. Failover is the
+// exception: if the node is out of use, the automatic restart of a job leaves the volume behind, and starts elsewhere with
+// a new volume. Only the placement replaces the volume, so a job that finds no other node keeps it.
 
 // whyVolumeIsLeft says why a pending run doesn't wait for the node of its volume, as the end of a sentence about the
 // node; empty: the run waits.

@@ -8,6 +8,9 @@ import (
 	"berth/state/memdb"
 )
 
+// A gang is a group of jobs that start together. If one member fails or is stopped, all members stop. In a gang with a
+// launcher, only member 0 runs the command, as with mpirun, and its success stops the other members too.
+
 // stopGangs stops the other members of each gang that this entry has ended. It is called after
 // the command, whose own reasons for stopping a run have precedence.
 func (t instanceRules) stopGangs() {

@@ -9,6 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
+// The members of a gang (jobs that start and end together) share a VXLAN network, and ping each other before their start.
+// If a ping fails, both nodes store a "failed path", and gangs avoid this pair of nodes for a while.
+
 // connectGang gives each member of a placed gang a VXLAN network identifier (VNI) and the places of all members.
 func (t placer) connectGang(placements []Placement) {
 	members, vnis := make([]model.PlacedMember, len(placements)), t.takeVNIs(len(placements))

@@ -9,8 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
-// Run.Guaranteed marks the runs within the guarantee of their workspace (model/guarantee.go explains guarantees). These runs
-// never have more GPUs than the guarantee, and keep the mark until their end, unless the guarantee is lowered.
+// A guarantee is a number of GPUs that a workspace owns. GPUs that its runs hold beyond this number are "lent": a
+// workspace below its own guarantee may reclaim them (reclaim.go). Run.Guaranteed marks the runs within the guarantee.
+// They keep the mark until their end, unless the guarantee is lowered.
 
 // GuaranteedGPUs returns the sum of the guarantees of all workspaces.
 func GuaranteedGPUs(in memdb.Reader) (sum int64) {

@@ -11,6 +11,7 @@ import (
 // FoldHistory deletes ended runs with their ledger entries, and old audit records. The leader
 // exports both before it proposes the command. The daily sums of usage stay. Counts of denials
 // are added up over the days.
+// To "fold" means to delete the details and to keep their sums.
 type FoldHistory struct {
 	Before int64    `cbor:"1,keyasint"` // µs since 1970: runs that ended later stay
 	Runs   []string `cbor:"2,keyasint"`

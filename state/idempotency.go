@@ -33,7 +33,7 @@ type outcome struct {
 	Until  int64  `cbor:"2,keyasint"` // µs since 1970
 	Body   string `cbor:"3,keyasint,omitempty"`
 	Result Result `cbor:"4,keyasint"`
-	User   string `cbor:"5,keyasint,omitempty"` // whose storage quota the outcome uses; empty: no quota
+	User   string `cbor:"5,keyasint,omitempty"` // whose state quota the outcome uses; empty: no quota
 	// Workspace is set if the caller's API key is limited to a workspace, whose quota the outcome then uses. Otherwise
 	// an admin of the workspace would get a further quota with each service key.
 	Workspace string `cbor:"6,keyasint,omitempty"`

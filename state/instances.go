@@ -7,6 +7,9 @@ import (
 	"berth/state/memdb"
 )
 
+// An instance is what a user creates: a job or an interactive container, with its settings and its volume. Each start of
+// an instance is a run (runs.go). Commands set Instance.Desired, and the status follows from the latest run.
+
 var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb.Index[model.Instance]{
 	{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
 	{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
@@ -136,7 +139,7 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	n.Desired, n.NextRun, n.NextUser = model.DesiredRunning, run, t.env.Principal
 	t.result.Run = run
 	t.put(n)
-	// Check the storage quota (checkSpace) for the next run now: the entry that ends the current run creates the next
+	// Check the state quota (checkSpace) for the next run now: the entry that ends the current run creates the next
 	// run, and must not be refused.
 	t.grown = append(t.grown, spaceUseOf(t.runs.next(n, run)))
 	return nil

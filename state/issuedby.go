@@ -8,9 +8,9 @@ import (
 	"berth/state/memdb"
 )
 
-// Who issues an API key sees its secret, and can act with it in another name. So each credential stores the people who
-// may have made it (model.Bounds.IssuedBy), and a removal ends credentials by this list. The list is a copy, which no later
-// rotation or revocation of another key changes.
+// Whoever issues an API key for another user sees its secret, and can act under that user's name. So each credential
+// stores the people who may have made it (model.Bounds.IssuedBy), and the removal of a user ends the credentials that list
+// this user. The list is a copy, which no later rotation or revocation of another key changes.
 
 // peopleBehindCaller returns the people who may have sent the command, each once. The caller is the last one, unless the
 // caller is a program.

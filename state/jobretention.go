@@ -12,8 +12,9 @@ import (
 	"berth/state/memdb"
 )
 
-// An ended job has one clock, model.Expiry, for its row, disks, logs and results. No command sets the clock: after each
-// command, updateAll derives it from the status of the whole job, gang or array.
+// An ended job is deleted with its disks, logs and results after the retention time of its workspace. The job's "clock"
+// (model.Expiry) has the times of the end, of the warning and of the deletion. No command sets the clock: after each
+// command, updateAll derives it from the status of the whole job, gang or array. A Sweep then warns and deletes.
 
 // noteInstance notes a written or deleted job for updateAll, if the write can change a clock.
 func (t retentionRules) noteInstance(inst *model.Instance) {

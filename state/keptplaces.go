@@ -13,11 +13,12 @@ import (
 
 // A restart by a user keeps the place of the run: its node, GPUs, cores and memory, and its share of the limits. The
 // state decides who has this right (Instance.KeptPlace), and the scheduler gives the place to nobody else.
+// The next run is created only after the end of the old run. Until then it is "promised": Instance.NextRun has its id.
 
 // keptPlaceSlack is the time that a node has to release and test the GPUs of a restart.
 const keptPlaceSlack = 3 * time.Minute
 
-// The start-up of each run is free for a while, so a series of restarts could hold a place without paying. The series loses
+// The start-up of each run costs nothing for a while, so a series of restarts could hold a place without paying. The series loses
 // the place when its free time exceeds its charged time by maxFreeHold. Each restart counts with at least minFreeHold.
 const (
 	maxFreeHold = 3 * time.Minute

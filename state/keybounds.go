@@ -7,6 +7,9 @@ import (
 	"berth/model"
 )
 
+// The bounds of a credential (API key, SSH key, join token) are its expiry and the client addresses that may use it.
+// Nobody can create a credential with wider bounds than their own, so a stolen key can't be turned into a better key.
+
 // confine limits a new credential to the bounds of the caller. Every command that creates a credential calls confine. A
 // later expiry is shortened, and a credential without AllowedIPs gets the caller's AllowedIPs; Result.Notice reports
 // both. Addresses outside the caller's AllowedIPs are an error. The parameter what names the new credential in messages,

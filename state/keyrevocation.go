@@ -10,6 +10,9 @@ import (
 	"berth/state/memdb"
 )
 
+// Each credential names the API keys with which it was created or rotated (IssuedWith). The "family" of a key is the key
+// and all keys that descend from it. A thief may have created these keys, so they are revoked together.
+
 // RevokeKey revokes an API key and the credentials that were issued with the key, directly or through other keys;
 // findRevocable has the exceptions. Revoking a revoked key is no error.
 type RevokeKey struct {

@@ -7,6 +7,9 @@ import (
 	"berth/model"
 )
 
+// A limit gap is an active run on which a price or a budget has no effect, against the expectation of the operator. For
+// example, the price of a run is fixed at its placement, so a later price doesn't apply.
+
 // LimitGaps returns warnings about the active runs of a workspace on which a price or a budget has
 // no effect. Each warning names the instances with the same reason.
 func (m Money) LimitGaps(workspace string) (warnings []string) {

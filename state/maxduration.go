@@ -13,8 +13,11 @@ import (
 	"berth/state/memdb"
 )
 
+// The max duration is the time limit of a run, and the scheduler relies on it: a short run may overtake a waiting run
+// (backfill), or use GPUs until their reservation begins. So an active run can't always get more time.
+
 // MaxDurationBlocker returns why a caller can't change the max duration (in seconds) of an active run now; empty: the
-// change is allowed. More time is checked like a new start. A run must not delay a run that it has passed.
+// change is allowed. More time is checked like a new start. A run must not delay a run that it has overtaken.
 func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now time.Time) string {
 	n := *run
 	n.Spec.MaxDuration = seconds

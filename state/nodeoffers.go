@@ -10,7 +10,9 @@ import (
 	"berth/state/fit"
 )
 
-// An offer is hardware or a setting that a worker reports. Runs use only accepted offers; model.Offer says why.
+// A node gets the secrets of its runs, so a compromised worker could attract secrets by reporting hardware that it doesn't
+// have. Each piece of hardware and each setting that lets more runs fit is therefore only an "offer". An offer waits until
+// a cluster admin or the policy AutoAccept accepts it. Runs use only accepted offers.
 
 // AcceptNode lets runs use the new or changed hardware of a worker.
 type AcceptNode struct {

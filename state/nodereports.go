@@ -9,6 +9,9 @@ import (
 	"berth/model/message"
 )
 
+// Reports can arrive out of order. Report.Stamp orders them: the boot id of the host, and the time since this boot. A
+// report is "late" if a newer report of the same boot was applied before.
+
 // maxPastBoots is how many earlier boot ids of a node are stored, to recognise late reports.
 const maxPastBoots = 8
 

@@ -11,6 +11,9 @@ import (
 	"berth/state/memdb"
 )
 
+// A target is a chat, a mailbox or a webhook of a user (notificationtargets.go). The entry that causes an event queues it
+// for the targets that want it. The leader sends the queue, and stores the result with RecordDelivery.
+
 // QueuedNotification is an event that a target hasn't received yet. The queue has copies of the events, because the
 // runs of other users push old events out of the table of events.
 type QueuedNotification struct {

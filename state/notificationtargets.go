@@ -10,6 +10,9 @@ import (
 	"berth/state/memdb"
 )
 
+// A notification target is a chat, a mailbox or a webhook to which the leader sends events. notifications.go fills its
+// queue.
+
 // TopicTargets changes with each notification target, and with its queue.
 const TopicTargets Topic = "notification_targets"
 
@@ -19,7 +22,7 @@ var targets = &memdb.Table[model.NotificationTarget]{Name: TopicTargets, Indexes
 	{Name: "admin", Key: func(n *model.NotificationTarget) []byte { return memdb.KeyIf(n.IsAdmin, n.ID) }},
 }}
 
-// targetSpace is the space that counts for a target, with a full queue.
+// targetSpace is the number of bytes with which a target counts for the state quota: 1 KiB for each item of a full queue.
 const targetSpace = model.MaxQueuedNotifications << 10
 
 // AddTarget stores a notification target of the caller. The target gets only what the caller's credential may read, and

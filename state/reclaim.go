@@ -12,7 +12,8 @@ import (
 	"berth/state/memdb"
 )
 
-// A pending run within the guarantee of its workspace reclaims lent GPUs in two steps. The first suggestion warns the
+// A guarantee is a number of GPUs that a workspace owns. GPUs that its runs hold beyond this number are "lent".
+// A pending run within the guarantee of its workspace reclaims lent GPUs in two steps. The scheduler's first suggestion warns the
 // runs in the way, the victims. A suggestion after the end of the warning stops the victims. Both steps check the whole
 // rule. If no run needs the GPUs any more, the second suggestion doesn't come, and a Sweep removes the warning.
 

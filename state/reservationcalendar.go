@@ -12,7 +12,9 @@ import (
 	"berth/state/memdb"
 )
 
-// The calendars of nodes.
+// A reservation keeps GPUs, with their part of the cores and memory, for a user or a workspace during a period. The
+// calendar of a node has its reservations and the expected ends of its runs. This file builds the calendar from the
+// tables, and the package fit decides whether a run would overlap a reservation.
 
 // CalendarOf returns the reservations and the runs of a node; nil: the node has no reservation.
 func CalendarOf(in memdb.Reader, node *model.Node) *fit.Calendar {

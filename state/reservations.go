@@ -232,8 +232,6 @@ func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
 	return &shown
 }
 
-// The work of Sweep.
-
 // sweep begins, ends and moves reservations, and warns and stops the runs in their way. It compares the present state
 // with the needs of the reservations, so the commands that change nodes and devices don't update reservations. The
 // result is false if nothing has changed.

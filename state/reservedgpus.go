@@ -13,7 +13,8 @@ import (
 	"berth/state/memdb"
 )
 
-// The GPUs of reservations.
+// A reservation keeps certain GPUs for its holder, a user or a workspace, during a period. This file decides which GPUs a
+// reservation can have, and moves the reservation to other GPUs if some become unusable.
 
 // maxNodeAbsence is how long a node may be unreachable or not ready until its reservations move. A move can stop runs on
 // the new GPUs, so a restart of berthd must not cause a move.

@@ -5,8 +5,9 @@ import (
 	"berth/state/memdb"
 )
 
-// Each restart adds a run to the state, and no request of a user could be refused for it. So the earlier runs of an
-// instance are small, and a loop of quick restarts ends before it has filled the space of its user.
+// Each restart adds a run to the replicated state, where each user has a quota of bytes ("space", statequota.go). An
+// automatic restart has no request that the quota could refuse. So earlier runs are shrunk, and a loop of quick restarts
+// ends before it fills the quota.
 
 // maxReplacedSpecBytes is the size of the texts up to which a run keeps all its options after the next run was created.
 const maxReplacedSpecBytes = 4 << 10

@@ -9,6 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
+// During a restore, t has the rows of the snapshot, and present is the state that is being replaced. Below, old is a row
+// of the snapshot, and current is the same object in the present state.
+
 // keepSafeSettings chooses the later end and the narrower access, where the snapshot and the present state differ.
 // Nobody could undo a stop, a deletion or a leak that an old setting causes.
 func (t restorer) keepSafeSettings(present View) {

@@ -11,6 +11,7 @@ import (
 )
 
 // FailedPlaces has the places (nodes and devices) on which the earlier runs of an instance have failed in a row.
+// The scheduler reads them, to try the next run elsewhere.
 type FailedPlaces struct {
 	Latest  *model.Run // the latest of these runs
 	Nodes   []string   // ids

@@ -11,6 +11,10 @@ import (
 	"berth/state/memdb"
 )
 
+// A run is one attempt to execute an instance, in one container: pending → assigned → pulling → starting → running →
+// stopping → succeeded, failed, stopped or lost. Phase is what has happened, and Desired is what the node must do. A
+// restart is a new run.
+
 var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Run]{
 	{Name: "id", Key: func(r *model.Run) []byte { return memdb.Key(r.ID) }},
 	{Name: "workspace", Key: func(r *model.Run) []byte { return memdb.Key(r.Workspace, r.ID) }},

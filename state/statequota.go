@@ -11,7 +11,11 @@ import (
 	"berth/state/memdb"
 )
 
-// usedSpace is how many bytes of the replicated state an owner uses, for storage quotas. An owner is one of:
+// The whole replicated state is in the memory of each server, so users must not make it grow without end. "Space" is the
+// estimated number of bytes of their rows, and has nothing to do with disks. Each write updates the sums (updateSpace),
+// and checkSpace refuses a command that exceeds a quota.
+
+// usedSpace is how many bytes of the replicated state an owner uses. An owner is one of:
 //   - a workspace that a cluster admin has created;
 //   - all workspaces together that a user has created without being a cluster admin;
 //   - a user, for API keys that are valid in all workspaces, and for requests with such keys.

@@ -9,6 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
+// suspensionevidence.go collects the failures. A suspension ends when a GPU passes the test that its node runs after
+// suspensionTime, when the host reboots, or by the command of an operator.
+
 // A device or a node is suspended if runs fail there that work elsewhere. A suspended place gets no new runs. The
 // failures of one person aren't enough (neededPeople), and most places stay in use (suspensionDivisor).
 const (

@@ -10,6 +10,8 @@ import (
 	"berth/state/memdb"
 )
 
+// The state reads no clock, so nothing expires by itself: all work that is due by time needs the log entry Sweep.
+
 // Sweep does what is due by now, such as deletions and warnings. The leader proposes it at the time of
 // View.NextSweepAt. An earlier Sweep changes nothing. A volume is deleted only after a warning, given at least
 // PurgeWarning before, even if there was no leader for a while.

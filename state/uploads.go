@@ -8,6 +8,9 @@ import (
 	"berth/state/memdb"
 )
 
+// An upload is an archive of a user's files, which the node unpacks into the volume before the start. Spec.Upload is an
+// archive that still has to be unpacked. Afterwards a job keeps it in Instance.Code, in case the job gets a new volume.
+
 // forgetUpload removes the upload of an instance whose volume has the files: later runs must not replace
 // files that the user has changed since.
 func (t instanceRules) forgetUpload(id string) {

@@ -7,6 +7,9 @@ import (
 	"berth/state/memdb"
 )
 
+// The pages of an instance are the web applications in its container, such as Jupyter. A visitor is a member of the
+// workspace who was invited to open these pages.
+
 // checkVisitors refuses new visitors of an instance who aren't members of the workspace, and all visitors of an array.
 func (t instanceRules) checkVisitors(w *model.Workspace, old, n *model.Instance) error {
 	if n.JobArray != nil && len(n.Visitors) > 0 {

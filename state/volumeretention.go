@@ -8,6 +8,10 @@ import (
 	"berth/model"
 )
 
+// A volume can outlast its instance: attached → detached → deletion announced (PurgeAnnounced) → deletion ordered from the
+// node (Purging) → row deleted, after the node's confirmation. The storage policy says how long a detached volume stays:
+// delete (not at all), retain (until a user removes it), or retain:DAYS.
+
 // detach detaches the volume of an instance, and returns in words what will happen to the
 // volume. The caller writes inst.
 func (t volumeRules) detach(inst *model.Instance) (fate string) {

@@ -7,6 +7,9 @@ import (
 	"berth/model"
 )
 
+// A run starts only if each budget can pay for its first grant, the run time whose price is reserved in advance. Money
+// that is "committed" is kept for active jobs to finish, and isn't available. Rates are in micro-USD an hour.
+
 // CheckBudgets is the part of admission that is about money. CheckBudgets returns why a run of a user can't start: a
 // budget is exhausted, a budget doesn't pay for minGrantMS (the shortest lease) or for the whole job, or a GPU has no
 // price although a budget applies.

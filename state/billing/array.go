@@ -9,6 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
+// An array is one job with many members, and can have one budget for all of them. Each active member reserves money in
+// advance for some run time (a grant), and ends when the budget pays for no further grant.
+
 // ArrayAccount is the money of all members of an array, in micro-USD. An account exists without a budget as well, for a
 // budget that is set later.
 type ArrayAccount struct {

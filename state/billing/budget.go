@@ -2,6 +2,10 @@ package billing
 
 import "berth/model"
 
+// Money counts for a budget in three forms: spent, reserved for the leases of active runs, and committed, which means kept
+// for jobs to finish. Days and months are in UTC. A spending limit has no period: it counts the money since it was set,
+// which is called its generation.
+
 // budget is a limit on money that applies to a run.
 type budget struct {
 	*budgetKind

@@ -9,6 +9,10 @@ import (
 	"berth/state/memdb"
 )
 
+// The lifetime of a run has three parts: charged (to ChargedMS), reserved by its lease (to GrantedMS), and for a job,
+// committed (to Commitment.EndMS). A run without a commitment, such as a notebook, is "open-ended". The sums by budget and
+// period save each admission from reading all active runs.
+
 // Commitment is the time that the budgets keep for a job beyond its lease, so that the job can finish. Other runs can't
 // reserve the money for this time. funding.go decides about commitments.
 type Commitment struct {

@@ -15,7 +15,7 @@ import (
 // expenses count. A later day costs a workspace the sum of its expenses, but at least as much as a usual day. No budget
 // is exceeded.
 type Forecast struct {
-	now      *Books
+	now      *Books // the real money
 	then     *Books // a private copy, to which the forecast adds the expected costs
 	spenders []*spender
 	rates    map[totalsKey]int64 // present cost in micro-USD an hour; the keys have no day

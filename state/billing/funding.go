@@ -10,8 +10,12 @@ import (
 	"berth/model"
 )
 
-// A job starts when all its budgets can pay for its whole length. If a budget can't, the job starts only without other
-// jobs under this budget, and only if waiting wouldn't help. DESIGN.md has the reasons.
+// A lease pays for an hour at most, so leases alone would start many jobs and finish none. Therefore the budgets "commit"
+// money at the placement: they keep it for the whole length of the job. plan has three results:
+//   - All budgets can pay for the length: the job starts with a commitment.
+//   - Waiting helps, because other jobs use the budget or a daily budget begins again at midnight: the job waits.
+//   - Otherwise the job starts without a commitment, and runs as long as the money lasts.
+// Lengths are in ms, and rates in micro-USD an hour.
 
 const (
 	maxCommitmentMS = 31 * msPerDay
@@ -63,6 +67,8 @@ func (f *funding) planRestart() int64 {
 	return length
 }
 
+// plan decides about a job. Its length is the max duration, or for a member of an array, the length that earlier members
+// suggest; 0: unknown.
 func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	least, expected := f.measuredLengths()
 	length := cmp.Or(min(f.run.Spec.MaxDuration*1000, maxCommitmentMS), expected)

@@ -8,6 +8,10 @@ import (
 	"berth/model"
 )
 
+// A lease lets a run go on until a time on the boot clock of its node. Each grant reserves the price of more lifetime (the
+// run's chargeable time, in ms) in the budgets, and moves this end. If a budget applies or the run can fail over, the
+// lease is a "deadline": the node's guard process stops the run at the end, even without contact to the cluster.
+
 // Start grants the first lease, in the entry that places the run. CheckBudgets must have found before that the budgets
 // pay for the shortest grant (a grant is run time whose price is reserved in advance). The lease ends by the boot clock
 // of the node if the node's latest heartbeat (nil: none) is of the node's present boot. Otherwise the next renewal sets

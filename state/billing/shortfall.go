@@ -99,6 +99,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	day := model.DayOf(b.at)
 	_, next := l.period.around(day)
 	_, afterNext := l.period.around(next)
+	// All times are in ms from now. The present period of the budget ends at reset, and the next period at nextReset.
 	reset, nextReset := next.Start().Sub(b.at).Milliseconds(), afterNext.Start().Sub(b.at).Milliseconds()
 	spent, reserved := l.used(b, day)
 	open, forOpen := slices.Clone(demands), l.left(b, day) // the runs without a commitment, and their money
@@ -118,7 +119,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 		}
 	}
 	end := usedUpAfter(demands, 0, l.limit-used)
-	if l.committedSum(b, day).Amount > 0 {
+	if l.committedSum(b, day).Amount > 0 { // money is kept for jobs, so the other runs may end earlier
 		end = min(end, usedUpAfter(open, 0, forOpen))
 	}
 	s := &Shortfall{Kind: l.kind, Flag: l.flag, Level: l.level, Code: l.code,

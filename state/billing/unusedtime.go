@@ -7,6 +7,11 @@ import (
 	"berth/model"
 )
 
+// A node reports three times in which a run holds GPUs without using them (model.UnusedTime):
+//   - broken: a GPU doesn't work. This time is free, and isn't part of the lifetime, the time that a run pays for.
+//   - idle: the program doesn't use the GPUs. This time is charged, and only shown separately.
+//   - start-up: the time before the process starts, beyond model.FreeStartupTime. This time is charged.
+
 // maxClockError is how far the cluster's clock may lag behind the clock of a node.
 const maxClockError = 24 * time.Hour
 

@@ -9,6 +9,10 @@ import (
 	"berth/model"
 )
 
+// A reservation keeps GPUs, with their part of the cores and memory, for its holder (a user or a workspace) during a
+// period. Runs of others may use these resources only if they end before. CheckGPU and CheckCapacity decide about a new
+// run, and Displacements finds the active runs that must be stopped.
+
 // Calendar has the reservations and the runs of one node.
 type Calendar struct {
 	Total    Capacity

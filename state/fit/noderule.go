@@ -11,6 +11,9 @@ import (
 	"berth/model/label"
 )
 
+// A pool is the nodes with the same value of the label pool. A pool that a workspace names is closed: only the workspaces
+// that name it may use it. All other nodes are open, and label.Open stands for them in a list of pools.
+
 // NodeRule says which nodes a run may use: the nodes that the run selects, in the pools that its workspace may use. The
 // zero value allows all nodes that take runs. Runs with equal values may use the same nodes.
 type NodeRule struct {

@@ -7,6 +7,10 @@ import (
 	"berth/model"
 )
 
+// An offer is hardware or a setting that a worker reports and that lets more runs fit there. A node gets the secrets of
+// its runs, so false reports could attract secrets. The cluster therefore stores which offers are accepted, and cuts each
+// report down to these offers (Accepted).
+
 // driftPercent is by how much memory and storage may exceed the accepted amount. Updates of the kernel and of the GPU
 // driver change these amounts a little.
 const driftPercent = 5

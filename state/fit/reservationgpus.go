@@ -8,6 +8,9 @@ import (
 	"berth/model"
 )
 
+// A reservation keeps GPUs for its holder during a period, and the runs of others on these GPUs are stopped at its start.
+// The choice of the GPUs is greedy: host by host, and on each host GPU by GPU, so that few runs are stopped.
+
 // ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all GPUs if the hosts have fewer. ChooseGPUs
 // takes as few hosts as possible, and then the GPUs with the lowest cost (choiceCost).
 func ChooseGPUs(r *model.Reservation, hosts []FreeHost, count int, now time.Time) (uuids []string) {

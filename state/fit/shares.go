@@ -35,7 +35,8 @@ func SharesOf(w *model.Workspace, mounts []model.ShareMount) Shares {
 // Names returns the names of the shares in alphabetical order.
 func (s Shares) Names() []string { return strings.Fields(s.names) }
 
-// UnconfirmedSlug returns the slug of the workspace if the slug doesn't count for shares, else "".
+// UnconfirmedSlug returns the slug (short name) of the workspace if a user has chosen it and no cluster admin has
+// confirmed it, else "". Such a slug gives no access to shares: a user could choose a slug that a share allows.
 func (s Shares) UnconfirmedSlug() string {
 	if s.slugUnconfirmed {
 		return s.slug
