@@ -60,7 +60,7 @@ each direction. The exit code is 1 if gangs can't use a path.`,
 	}
 	c.Flags().DurationVar(&load, "load", 0, "how long the GPUs compute without a pause, such as 60s")
 	c.Flags().StringVar(&with, "with", "", "measure the network path to this `node` instead of testing GPUs")
-	cli.Must(c.RegisterFlagCompletionFunc("with", a.Complete(reachableNodes)))
+	a.CompleteFlag(c, "with", a.Complete(reachableNodes))
 	return c
 }
 

@@ -110,15 +110,15 @@ func (a *App) AddConnectionFlags(root *cobra.Command) {
 	f.StringVar(&a.Addr, "addr", "", "address of berthd, such as http://127.0.0.1:7180 (BERTH_ADDR)")
 	f.StringVar(&a.context, "context", "", "saved login to use, see berth context ls (BERTH_CONTEXT)")
 	f.StringVarP(&a.workspace, "workspace", "w", "", "slug or id of the workspace (BERTH_WORKSPACE; default: the default workspace)")
-	Must(root.RegisterFlagCompletionFunc("context", contextNames))
-	Must(root.RegisterFlagCompletionFunc("workspace", a.Complete(WorkspaceNames)))
+	a.CompleteFlag(root, "context", contextNames)
+	a.CompleteFlag(root, "workspace", a.Complete(WorkspaceNames))
 }
 
 func (a *App) addOutputFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
 	f.StringVarP(&a.Format, "output", "o", "table", "output format: "+strings.Join(outputFormats, ", "))
 	f.BoolVar(&a.NoHeaders, "no-headers", false, "print tables without headings")
-	Must(root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(outputFormats, cobra.ShellCompDirectiveNoFileComp)))
+	a.CompleteFlag(root, "output", cobra.FixedCompletions(outputFormats, cobra.ShellCompDirectiveNoFileComp))
 }
 
 func (a *App) checkOutputFormat(c *cobra.Command) error {

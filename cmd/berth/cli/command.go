@@ -38,7 +38,9 @@ func (a *App) AddDefaults(c *cobra.Command, flags map[string]cobra.CompletionFun
 	}
 	addFlagAliases(c)
 	a.completeArguments(c, InstanceNames)
-	completeFlags(c, flags)
+	if a.isCompleting() {
+		a.completeFlags(c, flags)
+	}
 }
 
 // argumentsOf returns the arguments in the usage line of a command, such as NAME... and [DIRECTORY].

@@ -71,16 +71,29 @@ func (a *App) completeArguments(c *cobra.Command, names NameLister) {
 	}
 }
 
+// isCompleting reports whether a shell has called berth to complete a word.
+func (a *App) isCompleting() bool {
+	return slices.Contains(a.args, cobra.ShellCompRequestCmd) || slices.Contains(a.args, cobra.ShellCompNoDescRequestCmd)
+}
+
+// CompleteFlag sets the function that completes the values of a flag, if a shell asks for a completion. cobra keeps these
+// functions in a global map, so a process that runs many command lines would otherwise never free their commands.
+func (a *App) CompleteFlag(c *cobra.Command, flag string, complete cobra.CompletionFunc) {
+	if a.isCompleting() {
+		Must(c.RegisterFlagCompletionFunc(flag, complete))
+	}
+}
+
 // completeFlags completes the flags with fixed values, and the flags whose names are in completions.
-func completeFlags(c *cobra.Command, completions map[string]cobra.CompletionFunc) {
+func (a *App) completeFlags(c *cobra.Command, completions map[string]cobra.CompletionFunc) {
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if _, isComplete := c.GetFlagCompletionFunc(f.Name); isComplete {
 			return
 		}
 		if fixed, ok := f.Value.(interface{ Words() []string }); ok && fixed.Words() != nil {
-			Must(c.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(fixed.Words(), cobra.ShellCompDirectiveNoFileComp)))
+			a.CompleteFlag(c, f.Name, cobra.FixedCompletions(fixed.Words(), cobra.ShellCompDirectiveNoFileComp))
 		} else if names := completions[f.Name]; names != nil {
-			Must(c.RegisterFlagCompletionFunc(f.Name, names))
+			a.CompleteFlag(c, f.Name, names)
 		}
 	})
 }

@@ -26,8 +26,10 @@ func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, st
 func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	out := &checkedFile{File: stdout}
 	a := &App{Printer: &output.Printer{Stdout: out}, Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
+	a.args = args
 	root := newRoot(a)
-	a.root, a.args, a.CompleteCommands = root, args, a.completeCommands
+	a.root = root
+	a.CompleteCommands = a.completeCommands
 	root.Args, root.RunE = cobra.ArbitraryArgs, helpOrUnknown
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.CompletionOptions = cobra.CompletionOptions{DisableDefaultCmd: true}

@@ -78,7 +78,7 @@ func UsageCommand(a *cli.App) *cobra.Command {
 	days.addTo(c)
 	c.Flags().StringSliceVar(&by, "by", nil, "group by "+strings.Join(dimensions, ", "))
 	c.Flags().BoolVar(&isFair, "fair", false, "show whose turn is next in the queue, and why")
-	cli.Must(c.RegisterFlagCompletionFunc("by", cobra.FixedCompletions(dimensions, cobra.ShellCompDirectiveNoFileComp)))
+	a.CompleteFlag(c, "by", cobra.FixedCompletions(dimensions, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
