@@ -60,7 +60,7 @@ func (t restarter) delayAfterUnusableGPUs(ended *model.Run) (notBefore time.Time
 		return notBefore, ""
 	}
 	notBefore = t.at.Add(model.RestartDelay(count - 1))
-	return notBefore, " at " + words.Clock(notBefore)
+	return notBefore, " at " + words.ExactTime(notBefore)
 }
 
 // maxUnusableGPUs is the number of unusable GPUs in a row after which the delay has reached [model.MaxRestartDelay].

@@ -25,7 +25,7 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	case isStopping:
 		reason = "stopping"
 	case hasProcess(run) && run.ProgramError != nil:
-		message += "; at " + words.Clock(run.ProgramError.At) + ", " + run.ProgramError.Message
+		message += "; at " + words.ExactTime(run.ProgramError.At) + ", " + run.ProgramError.Message
 	}
 	switch {
 	case hasProcess(run):

@@ -106,7 +106,7 @@ func (s *runState) describe(a *model.Assignment, measured runtime.Shortages, now
 	add := func(partReason, text string) { reason, parts = cmp.Or(reason, partReason), append(parts, text) }
 	when := "earlier" // the counters may be older than this daemon
 	if s.isMeasured {
-		when = "at " + words.Clock(time.Now())
+		when = "at " + words.ExactTime(time.Now())
 	}
 	if measured.Disk != runtime.DiskHasSpace {
 		add(model.ReasonStorageFull, DescribeDisk(a, measured.Disk))

@@ -1,21 +1,27 @@
 package words
 
-import "time"
+import (
+	"regexp"
+	"time"
+)
 
-// All times are in UTC. The state stores messages, and doesn't know the time zones of their readers; the tables of the
-// client stand beside these messages.
+// Times are formatted in UTC, because the state stores messages and doesn't know the time zones of their readers. The
+// client converts them with InZone when it prints a text, and the web page does the same.
+
+const (
+	minuteLayout = "2006-01-02 15:04 MST"
+	secondLayout = "2006-01-02 15:04:05 MST"
+	milliLayout  = "2006-01-02 15:04:05.000 MST"
+)
 
 // Time returns a time such as "2026-01-31 18:00 UTC", or "" for the zero time.
-func Time(at time.Time) string { return inUTC(at, "2006-01-02 15:04 UTC") }
+func Time(at time.Time) string { return inUTC(at, minuteLayout) }
 
 // ExactTime is Time with seconds.
-func ExactTime(at time.Time) string { return inUTC(at, "2006-01-02 15:04:05 UTC") }
+func ExactTime(at time.Time) string { return inUTC(at, secondLayout) }
 
 // MilliTime is Time with milliseconds.
-func MilliTime(at time.Time) string { return inUTC(at, "2006-01-02 15:04:05.000 UTC") }
-
-// Clock is ExactTime without the date, for a time near to the message.
-func Clock(at time.Time) string { return inUTC(at, "15:04:05 UTC") }
+func MilliTime(at time.Time) string { return inUTC(at, milliLayout) }
 
 // Date is Time without the time of day.
 func Date(at time.Time) string { return inUTC(at, time.DateOnly) }
@@ -25,4 +31,32 @@ func inUTC(at time.Time, layout string) string {
 		return ""
 	}
 	return at.UTC().Format(layout)
+}
+
+var formattedTime = regexp.MustCompile(`\d{4}-\d\d-\d\d [\d:.]+ UTC`)
+
+// InZone converts the results of Time, ExactTime and MilliTime in a text to a time zone: "2026-01-31 19:00 CET".
+func InZone(text string, zone *time.Location) string {
+	return formattedTime.ReplaceAllStringFunc(text, func(found string) string {
+		if at, layout := parseTime(found, time.UTC); layout != "" {
+			return at.In(zone).Format(layout)
+		}
+		return found
+	})
+}
+
+// ParseInZone reads a time that InZone has written for the same zone.
+func ParseInZone(text string, zone *time.Location) (at time.Time, ok bool) {
+	at, layout := parseTime(text, zone)
+	return at, layout != ""
+}
+
+// parseTime returns an empty layout if the text is no time of the zone.
+func parseTime(text string, zone *time.Location) (at time.Time, layout string) {
+	for _, layout := range []string{milliLayout, secondLayout, minuteLayout} {
+		if at, err := time.ParseInLocation(layout, text, zone); err == nil && at.Location() == zone {
+			return at, layout
+		}
+	}
+	return time.Time{}, ""
 }

@@ -140,9 +140,9 @@ func cardEntries(c *gpu.Card) output.Section {
 	var rows [][]string
 	for i := range c.Entries {
 		e := &c.Entries[i]
-		head := []string{words.Time(e.At), slotName(&e.Place), words.Reason(string(e.Kind))}
+		head := []string{output.InLocalTime(words.Time(e.At)), slotName(&e.Place), words.Reason(string(e.Kind))}
 		for _, line := range entryLines(e) {
-			rows = append(rows, append(head, line))
+			rows = append(rows, append(head, output.InLocalTime(line)))
 			head = []string{" ", " ", " "} // blanks, because an empty cell is shown as a dash
 		}
 	}

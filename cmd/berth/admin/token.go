@@ -121,7 +121,7 @@ users of a host can read: berthd join reads it from standard input.`,
 // printJoinLines prints the lines to paste into the shell of the new host. A here-document passes the token, because
 // all users of a host can read command lines. "sudo NAME=TOKEN berthd" would show the token too.
 func printJoinLines(a *cli.App, made *model.IssuedJoinToken) {
-	a.PrintLine("Paste these lines as root on the new %s (valid until %s):", made.Role, output.Time(made.ExpiresAt))
+	a.PrintLine("Paste these lines as root on the new %s (valid until %s):", made.Role, words.Time(made.ExpiresAt))
 	for _, line := range []string{"", "berthd join " + made.Address + " <<END", made.Token, "END", ""} {
 		a.PrintLine("%s", line)
 	}

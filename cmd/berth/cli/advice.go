@@ -124,7 +124,7 @@ func (a *App) completeCommands(text string) string {
 	})
 }
 
-// PrintNote writes a line to standard error, with the commands in the line completed.
+// PrintNote writes a line to standard error, formatted by Sprintf.
 func (a *App) PrintNote(format string, args ...any) {
 	a.Console.PrintNote("%s", a.Sprintf(format, args...))
 }

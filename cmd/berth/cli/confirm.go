@@ -12,6 +12,11 @@ func (a *App) WithYesFlag(c *cobra.Command) *cobra.Command {
 	return c
 }
 
+// Confirm asks a question that is formatted like a note. See prompt.Console.Confirm.
+func (a *App) Confirm(format string, args ...any) error {
+	return a.Console.Confirm("%s", a.Sprintf(format, args...))
+}
+
 // ConfirmOnTerminal asks like Confirm. With --yes or without a terminal, it returns nil and asks nothing.
 func (a *App) ConfirmOnTerminal(format string, args ...any) error {
 	if a.Yes || !a.IsInteractive() {

@@ -49,7 +49,7 @@ func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args
 	if err != nil {
 		var text strings.Builder
 		printError(&text, err, a.request)
-		fmt.Fprint(stderr, a.completeCommands(text.String()))
+		fmt.Fprint(stderr, a.Sprintf("%s", text.String()))
 	}
 	return exitCode(err)
 }

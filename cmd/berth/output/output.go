@@ -53,9 +53,9 @@ type Printer struct {
 	CompleteCommands func(text string) string
 }
 
-// Sprintf formats a text for people, with the commands in the text completed.
+// Sprintf formats a text for people, with its commands completed and its times in the zone of the user.
 func (p *Printer) Sprintf(format string, args ...any) string {
-	text := fmt.Sprintf(format, args...)
+	text := InLocalTime(fmt.Sprintf(format, args...))
 	if p == nil || p.CompleteCommands == nil {
 		return text
 	}

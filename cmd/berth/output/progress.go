@@ -29,7 +29,7 @@ func NewProgress(w io.Writer) *Progress {
 
 // Show writes a line unless it equals the previous line.
 func (p *Progress) Show(line string) {
-	line = words.Sanitize(line)
+	line = words.Sanitize(InLocalTime(line))
 	if line == p.last {
 		return
 	}

@@ -15,9 +15,21 @@ type Column[T any] struct {
 	Title string
 	Cell  func(*T) string
 	Wide  bool // shown only with -o wide
-	// HasAdvice means that the cells are messages of berth, which may suggest commands. Other cells, such as the names of
-	// files, are shown as they are.
+	// HasAdvice means that the cells are messages of berth, which may suggest commands.
 	HasAdvice bool
+	// IsVerbatim means that the cells are data of users, such as the names of files, in which times aren't converted.
+	IsVerbatim bool
+}
+
+// text returns the cell of a row as it is printed.
+func (c *Column[T]) text(p *Printer, row *T) string {
+	switch {
+	case c.IsVerbatim:
+		return cellText(c.Cell(row))
+	case c.HasAdvice:
+		return cellText(p.Sprintf("%s", c.Cell(row)))
+	}
+	return cellText(InLocalTime(c.Cell(row)))
 }
 
 // table writes rows in aligned columns. The widths only grow, so that rows that a watch adds later
@@ -37,12 +49,7 @@ func writeRows[T any](t *table, columns []Column[T], rows []T) {
 		lines = append(lines, Map(columns, func(c Column[T]) string { return c.Title }))
 	}
 	for i := range rows {
-		lines = append(lines, Map(columns, func(c Column[T]) string {
-			if c.HasAdvice {
-				return cellText(t.printer.Sprintf("%s", c.Cell(&rows[i])))
-			}
-			return cellText(c.Cell(&rows[i]))
-		}))
+		lines = append(lines, Map(columns, func(c Column[T]) string { return c.text(t.printer, &rows[i]) }))
 	}
 	t.widths = growWidths(t.widths, lines)
 	writeAligned(t.w, t.widths, lines, t.colorize)

@@ -6,6 +6,9 @@ import (
 	"berth/internal/words"
 )
 
+// InLocalTime converts the times in a text to the time zone of the user. A Printer does this for all that isn't verbatim.
+func InLocalTime(text string) string { return words.InZone(text, time.Local) }
+
 // Age returns the time since a moment, such as "5 min", or "" for the zero time.
 func Age(at time.Time) string {
 	if at.IsZero() {

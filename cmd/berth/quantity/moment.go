@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -18,12 +19,12 @@ var momentText = regexp.MustCompile(`^(?:([a-z]+),? ?)??(\d{4}-\d\d-\d\d)?[ t]?(
 // RFC 3339. A time without "UTC" or an offset is in the zone of now. A weekday or a time of day without a date means the
 // first such time after the time "after".
 func ParseMoment(text string, now, after time.Time) (time.Time, error) {
-	words := strings.ToLower(strings.Join(strings.Fields(text), " "))
-	if words == "now" {
+	lower := strings.ToLower(strings.Join(strings.Fields(text), " "))
+	if lower == "now" {
 		return now, nil
 	}
 	for _, prefix := range []string{"+", "now+", "in "} {
-		if span, ok := strings.CutPrefix(words, prefix); ok {
+		if span, ok := strings.CutPrefix(lower, prefix); ok {
 			d, err := ParseDuration(span)
 			return now.Add(d), err
 		}
@@ -31,8 +32,11 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 	if at, err := model.ParseTime("", text); err == nil {
 		return at, nil
 	}
+	if at, ok := words.ParseInZone(text, now.Location()); ok {
+		return at, nil
+	}
 	invalid := fmt.Errorf(`%q is not a time: use a value such as now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00" or "2026-12-31 9:00"`, text)
-	m := momentText.FindStringSubmatch(words)
+	m := momentText.FindStringSubmatch(lower)
 	if m == nil || m[1]+m[2]+m[3] == "" {
 		return time.Time{}, invalid
 	}
@@ -119,7 +123,7 @@ func unambiguousInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	return at, nil
 }
 
-// FormatMoment repeats a time that a person has typed in a zone, and converts the time to UTC, as all other output shows it:
+// FormatMoment repeats a time that a person has typed in a zone, and adds the time in UTC, for colleagues in other zones:
 // "Thu 2026-12-31 09:00 CET (08:00 UTC)".
 func FormatMoment(at time.Time, zone *time.Location) string {
 	local, clock := at.In(zone), "15:04"

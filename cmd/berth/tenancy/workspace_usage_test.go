@@ -43,7 +43,7 @@ func TestUsageForPeople(t *testing.T) {
 		"  nb    alice  interactive  running  -     ", "  $1.00     2026-01-01 13:00:00 UTC",
 		"  max concurrent runs exceeded  3",
 	} {
-		if !strings.Contains(out.String(), want) {
+		if !strings.Contains(out.String(), output.InLocalTime(want)) {
 			t.Errorf("no %q in\n%s", want, out.String())
 		}
 	}

@@ -62,7 +62,7 @@ func fileView() output.View[listing.File] {
 			{Title: "MODE", Cell: func(f *listing.File) string { return f.Mode }},
 			{Title: "SIZE", Cell: fileSizeText},
 			{Title: "MODIFIED", Cell: func(f *listing.File) string { return output.Ago(f.ModifiedAt) }},
-			{Title: "NAME", Cell: fileNameText},
+			{Title: "NAME", IsVerbatim: true, Cell: fileNameText},
 		},
 	}
 }
