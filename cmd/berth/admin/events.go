@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,14 +13,12 @@ import (
 	"berth/model"
 )
 
-// eventMessage returns the message of an event. An event of a node names the node, since only the wide table has a column for nodes.
-func eventMessage(n *cli.NameResolver, e *model.Event) string {
-	text := n.InWorkspace(e.Workspace, e.Message)
-	switch e.Type {
-	case "node.ready", "node.not_ready", "node.disk_low", "node.faster_interface": // the node has written the message
-		return strings.TrimSuffix("node "+n.Node(e.Node)+": "+text, ": ")
+// eventSubject returns the instance that an event is about, or else its node.
+func eventSubject(n *cli.NameResolver, e *model.Event) string {
+	if e.Instance == "" && e.Node != "" {
+		return "node " + n.Node(e.Node)
 	}
-	return text
+	return n.Instance(e.Instance)
 }
 
 func eventView(n *cli.NameResolver) output.View[model.Event] {
@@ -30,9 +27,9 @@ func eventView(n *cli.NameResolver) output.View[model.Event] {
 		Columns: []output.Column[model.Event]{
 			{Title: "TIME", Cell: func(e *model.Event) string { return words.MilliTime(e.At) }},
 			{Title: "TYPE", Cell: func(e *model.Event) string { return e.Type }},
-			{Title: "INSTANCE", Cell: func(e *model.Event) string { return n.Instance(e.Instance) }},
+			{Title: "ABOUT", Cell: func(e *model.Event) string { return eventSubject(n, e) }},
 			{Title: "REASON", Cell: func(e *model.Event) string { return words.Reason(e.Reason) }},
-			{Title: "MESSAGE", HasAdvice: true, Cell: func(e *model.Event) string { return eventMessage(n, e) }},
+			{Title: "MESSAGE", HasAdvice: true, Cell: func(e *model.Event) string { return n.InWorkspace(e.Workspace, e.Message) }},
 			{Title: "NODE", Wide: true, Cell: func(e *model.Event) string { return n.Node(e.Node) }},
 			{Title: "BY", Wide: true, Cell: func(e *model.Event) string { return e.Principal }},
 			{Title: "OBJECT", Wide: true, Cell: func(e *model.Event) string { return e.Object }},

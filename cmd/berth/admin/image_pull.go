@@ -97,7 +97,7 @@ func prefetchImage(ctx context.Context, a *cli.App, cl *client.Client, r model.P
 	err := cl.PrefetchImage(ctx, r, func(e model.PrefetchEvent) {
 		switch {
 		case e.Error != nil:
-			errs = append(errs, nameNode(e.Node, e.Error))
+			errs = append(errs, fmt.Errorf("node %s: %w", e.Node, e.Error))
 		case e.Image != nil:
 			done = append(done, importedImage{*e.Image, e.Node})
 		}
@@ -118,14 +118,6 @@ func prefetchImage(ctx context.Context, a *cli.App, cl *client.Client, r model.P
 		errs = append(errs, printStored(a, done, "ready"))
 	}
 	return errors.Join(append(errs, err)...)
-}
-
-// nameNode adds the name of a node to an error that doesn't begin with the name.
-func nameNode(node string, err error) error {
-	if strings.HasPrefix(err.Error(), "node "+node+" ") {
-		return err
-	}
-	return fmt.Errorf("node %s: %w", node, err)
 }
 
 // prefetchProgress has the latest progress of each node.
