@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"berth/cmd/berth/cli"
+	"berth/model/message"
 	"berth/test/arguments"
 )
 
@@ -30,9 +31,9 @@ var sentences = strings.Fields(
 type textKind int
 
 const (
-	message textKind = iota // suggests commands, which must have all their arguments
-	example                 // has only commands for a shell
-	help                    // also mentions commands without their arguments
+	sentence textKind = iota // suggests commands, which must have all their arguments
+	example                  // has only commands for a shell
+	help                     // also mentions commands without their arguments
 )
 
 var advice = regexp.MustCompile("(?:^|[^:\\w./-])berth ([a-z-][^`\n]*)")
@@ -62,7 +63,7 @@ func TestPrintedCommands(t *testing.T) {
 		case strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go"):
 			file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 			if err == nil {
-				visitTexts(file, message, func(text string, kind textKind) { check(path, text, kind) })
+				visitTexts(file, sentence, func(text string, kind textKind) { check(path, text, kind) })
 			}
 			return err
 		case strings.Contains(path, "web/src/") && strings.Contains(path, ".ts") && !strings.Contains(path, ".test.") && !strings.HasSuffix(path, ".d.ts"):
@@ -86,15 +87,19 @@ var (
 	pageCommand = regexp.MustCompile("[\"`>]berth [^\"`<]*|.berth\\(\"[^\"]*")
 )
 
-// TestCommandsOfPage checks that the web page adds -w to the same commands in messages as the command line does.
-func TestCommandsOfPage(t *testing.T) {
+// TestWorkspaceCommands checks that notifications and the web page add -w to the same commands as the client does.
+func TestWorkspaceCommands(t *testing.T) {
 	var names []string
 	for _, c := range newRootCommand(&cli.App{}).Commands() {
 		if cli.ScopeOf(c) == cli.ScopeWorkspace && !c.Hidden {
 			names = append(names, c.Name())
 		}
 	}
-	want := `const workspaceCommands = "` + strings.Join(names, " ") + `"`
+	list := strings.Join(names, " ")
+	if message.WorkspaceCommands != list {
+		t.Errorf("message.WorkspaceCommands must be %q", list)
+	}
+	want := `const workspaceCommands = "` + list + `"`
 	if text, err := os.ReadFile("../../web/src/commands.ts"); err != nil || !strings.Contains(string(text), want) {
 		t.Errorf("web/src/commands.ts lacks the line %s (%v)", want, err)
 	}
@@ -220,7 +225,7 @@ func checkArguments(c *cobra.Command, words []string, kind textKind) error {
 		return err
 	}
 	args := flags.Args()
-	if kind == message && len(args) > 0 && !valueWord.MatchString(args[len(args)-1]) && c.ValidateArgs(args) != nil {
+	if kind == sentence && len(args) > 0 && !valueWord.MatchString(args[len(args)-1]) && c.ValidateArgs(args) != nil {
 		args = args[:len(args)-1] // the word after a flag without a value continues the sentence
 	}
 	return c.ValidateArgs(args)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/model/message"
 )
 
 // State is the state after a log entry.
@@ -42,7 +43,7 @@ func Annotate(s State, events []model.Event) {
 		}
 		if slug := s.WorkspaceFlag(e.Workspace); slug != "" {
 			n.Title += " (workspace " + slug + ")"
-			n.Text = strings.ReplaceAll(n.Text, " berth ", " berth -w "+slug+" ")
+			n.Text = message.InWorkspace(n.Text, slug)
 		}
 		if len(n.Text) > model.MaxNotificationText {
 			n.Text = strings.ToValidUTF8(n.Text[:model.MaxNotificationText-len("…")], "") + "…"

@@ -1,0 +1,20 @@
+package message
+
+import (
+	"regexp"
+	"strings"
+)
+
+// WorkspaceCommands are the commands of berth that depend on a workspace. A test of the client compares them with the
+// real commands.
+const WorkspaceCommands = "audit cp down events exec explain image instance job key ledger logs ls member placement " +
+	"port-forward project ps restart rm run runs secret set share shell ssh ssh-config ssh-key start stop top ui up " +
+	"usage volume workspace"
+
+var workspaceCommand = regexp.MustCompile(`(^|[ (])berth (` + strings.ReplaceAll(WorkspaceCommands, " ", "|") + `)\b`)
+
+// InWorkspace adds -w to the commands in a text that is read outside of the client and the web page, such as a mail.
+// slug must be a valid slug of a workspace.
+func InWorkspace(text, slug string) string {
+	return workspaceCommand.ReplaceAllString(text, "${1}berth -w "+slug+" ${2}")
+}
