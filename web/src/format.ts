@@ -137,3 +137,9 @@ export const inLocalTime = (message = "") =>
 
 /** Reports whether a line is one call of berth without syntax of a shell. A host can report any line as its advice. */
 export const isPlainCommand = (line = "") => /^berth [\w ./:=-]+$/.test(line);
+
+/** Removes the commas of a typed number. A comma separates thousands in "1,000", and is the decimal sign in "2,50" and "0,125". */
+export function withDecimalPoint(typed: string): string {
+  const text = typed.trim();
+  return /^\$?[1-9]\d{0,2}(,\d{3})+(\.\d*)?$/.test(text) ? text.replaceAll(",", "") : text.replace(",", ".");
+}

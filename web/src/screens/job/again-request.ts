@@ -1,6 +1,6 @@
 // Converts between a job and the texts of the form "Again with…", which submits a changed copy of the job.
 import { quote, workspaceOption } from "../../commands";
-import { flagSize } from "../../format";
+import { flagSize, withDecimalPoint } from "../../format";
 import type { Instance } from "../../model";
 import type { components } from "../../native.gen";
 import { commandOf, joinValues, lineOf, splitValues } from "./command";
@@ -33,7 +33,7 @@ export function requestOf(job: Instance, command: string[], changed: Record<stri
   const flags: string[] = [];
   let mistake = "";
   const numberOf = (label: string, text: string, factor: number) => {
-    const value = Math.round(Number(text.replace(",", ".")) * factor);
+    const value = Math.round(Number(withDecimalPoint(text)) * factor);
     if (!(value > 0) || !Number.isSafeInteger(value)) mistake ||= `${label} must be a number above 0.`;
     return value || 0;
   };

@@ -1,9 +1,9 @@
 // Amounts that people choose.
-import { money } from "../../format";
+import { money, withDecimalPoint } from "../../format";
 
 /** Returns an amount such as "12.50" in millionths of a US dollar, or undefined if the text is no amount. */
 export function parseAmount(text: string): number | undefined {
-  const match = /^\$?(\d{1,9})(?:\.(\d{0,6}))?$/.exec(text.trim().replaceAll(",", ""));
+  const match = /^\$?(\d{1,9})(?:\.(\d{0,6}))?$/.exec(withDecimalPoint(text));
   return match ? Number(match[1]) * 1e6 + Number((match[2] ?? "").padEnd(6, "0")) : undefined;
 }
 

@@ -10,6 +10,11 @@ import { gridLines, stackEdges, sumRows } from "./sums";
 
 const newYear = Date.parse("2027-01-01T00:30:00Z");
 
+test("a comma never multiplies an amount by mistake", () => {
+  const amounts = { "2,50": 2_500_000, "0,125": 125_000, "12,000.50": 12_000_500_000, "1.000,50": undefined, "1,2,3": undefined };
+  for (const [text, micro] of Object.entries(amounts)) assert.equal(parseAmount(text), micro, text);
+});
+
 test("amounts are exact", () => {
   const amounts = { "12.50": 12_500_000, "$1,000": 1e9, "0.000001": 1, " 7. ": 7e6, "0": 0, "4.35": 4_350_000 };
   for (const [text, micro] of Object.entries(amounts)) assert.equal(parseAmount(text), micro, text);
