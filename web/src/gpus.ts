@@ -57,7 +57,7 @@ export function gpuRemarks(device: Device, isShort = false): string[] {
   return [
     ...(isInRepair(device) ? [`repair by ${device.repair_order!.by}: ${inLocalTime(device.repair_order!.message)}`] : []),
     ...drainsOf(device).map((drain) => describeDrain(drain, !!device.holders?.length)),
-    ...(device.notices ?? []).map(({ message, cause = message }) => (isShort ? cause : message)),
+    ...(device.notices ?? []).map(({ message, cause = message }) => inLocalTime(isShort ? cause : message)),
   ];
 }
 
@@ -65,11 +65,11 @@ export function gpuRemarks(device: Device, isShort = false): string[] {
 export const gpuProblem = (device: Device): string =>
   device.reason === "drained" && (isInRepair(device) || drainsOf(device).length > 0)
     ? "" // gpuRemarks has the text
-    : device.message || device.holders?.find((holder) => holder.stuck)?.message || device.unusable || "";
+    : inLocalTime(device.message || device.holders?.find((holder) => holder.stuck)?.message || device.unusable);
 
 /** Returns the part of gpuProblem before the advice, for lists. */
 export const gpuCause = (device: Device): string =>
-  gpuProblem(device) && ((device.message ? device : device.holders?.find(({ stuck }) => stuck))?.cause ?? gpuProblem(device));
+  gpuProblem(device) && inLocalTime((device.message ? device : device.holders?.find(({ stuck }) => stuck))?.cause ?? gpuProblem(device));
 
 /** Returns the GPUs of a host that need attention. A MIG slice isn't in the list if its GPU is. */
 export function brokenGpus(devices: Device[]): Device[] {

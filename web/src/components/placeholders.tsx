@@ -1,5 +1,6 @@
 // What a screen shows instead of data: while the data loads, if there is none, and after an error.
 import type { ComponentChildren } from "preact";
+import { inLocalTime } from "../format";
 import { isStale } from "../live";
 import type { Resource } from "../resource";
 
@@ -17,7 +18,7 @@ export function Failure({ error }: { error: Error | undefined }) {
   if (!error) return null;
   return (
     <p class="failure" role="alert">
-      {error.message}
+      {inLocalTime(error.message)}
     </p>
   );
 }

@@ -6,7 +6,7 @@ import { Empty, Skeleton, Problem } from "../../components/placeholders";
 import { Head, Section } from "../../components/sections";
 import { Elapsed } from "../../components/time";
 import { useDevices, useReadings } from "../../data";
-import { bytes, inLocalTime } from "../../format";
+import { bytes } from "../../format";
 import { gpuIndex } from "../../gpus";
 import { useResource } from "../../live";
 import type { Device, Node } from "../../model";
@@ -81,7 +81,7 @@ function Title({ node, devices }: { node: Node; devices: Device[] | undefined })
       <Head crumb={crumb} title={node.name} state={<Badge tone={tone}>{text}</Badge>} sentence={sentence}>
         <HostActions node={node} />
       </Head>
-      {message && <p class="reason">{inLocalTime(message)}</p>}
+      {message && <p class="reason">{message}</p>}
       {hostWarnings(node).map((warning) => (
         <p key={warning} class="host-notes reason">
           {warning}

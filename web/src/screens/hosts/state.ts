@@ -1,5 +1,6 @@
 // How a host is doing, for people.
 import type { Tone } from "../../components/badges";
+import { inLocalTime } from "../../format";
 import type { Node } from "../../model";
 
 interface HostState {
@@ -14,7 +15,7 @@ interface HostState {
 const waitingMessage = "The host reports new or changed hardware, which gets no runs until a cluster administrator accepts it.";
 
 export function hostState(node: Node): HostState {
-  const message = [node.message, node.runs_message].filter(Boolean).join("; ");
+  const message = inLocalTime([node.message, node.runs_message].filter(Boolean).join("; "));
   const state = (tone: Tone, text: string, standard = "") => ({ tone, text, message: message || standard, isReady: false });
   if (node.fenced_at) return state("off", "Fenced");
   if (!node.reachable) return state("bad", "Unreachable");

@@ -92,15 +92,15 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
       </>
     );
   if (run.phase === "stopped") {
-    const cause = clause(full?.stop_message || instance.message, instance);
+    const cause = full?.stop_message || instance.message;
     const files = instance.volume ? " Its files are kept." : "";
     return isStoppedByUser(reason, instance) ? (
       <>
-        {it} was {cause.slice(0, -1)} at {at(run.ended_at)}.{files}
+        {it} was {cause} at {at(run.ended_at)}.{files}
       </>
     ) : (
       <>
-        {it} was stopped at {at(run.ended_at)}: {cause}
+        {it} was stopped at {at(run.ended_at)}: {clause(cause, instance)}
       </>
     );
   }

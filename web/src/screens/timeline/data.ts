@@ -1,5 +1,4 @@
 // What the timeline reads. Other workspaces cause no events that the user may read, so everything is also polled.
-// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time.
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import { api, bodyOf, listAll } from "../../api";
 import { readDevices } from "../../data";

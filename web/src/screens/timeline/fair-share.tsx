@@ -4,7 +4,7 @@ import { api, bodyOf } from "../../api";
 import { withWorkspace } from "../../commands";
 import { Dialog } from "../../components/controls";
 import { Skeleton, Problem } from "../../components/placeholders";
-import { short } from "../../format";
+import { inLocalTime, short } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";
 import type { FairShareUser } from "../../model";
@@ -91,7 +91,7 @@ function Turn({ row, hasWorkspace }: { row: FairShareUser; hasWorkspace: boolean
       <td class="text">
         {row.next_instance && <a href={href(`instances/${row.next_instance}`)}>{row.next_name}</a>}
         {row.next_instance && ": "}
-        {withWorkspace(row.workspace, row.why)}
+        {withWorkspace(row.workspace, inLocalTime(row.why))}
       </td>
     </tr>
   );

@@ -66,7 +66,7 @@ export function Faults({ faults, status, now }: { faults: Fault[]; status: Overv
 }
 
 function faultSentence({ host, outage: { kind, gpus, from, cause } }: Fault, now: number) {
-  const [time, end] = [when(from, now), cause && kind !== "maintenance" ? `: ${cause}.` : "."];
+  const [time, end] = [when(from, now), cause && kind !== "maintenance" ? `: ${inLocalTime(cause)}.` : "."];
   if (kind === "broken")
     return (
       <>

@@ -6,7 +6,7 @@ import { Action, Dialog, Field } from "../../components/controls";
 import { CopyLine } from "../../components/copy";
 import { Failure } from "../../components/placeholders";
 import { toast } from "../../components/toasts";
-import { count, inLocalTime, listOf, money, when } from "../../format";
+import { count, listOf, money, when } from "../../format";
 import { useResource } from "../../live";
 import { me, openWorkspaces } from "../../me";
 import type { CreateReservationRequest } from "../../model";
@@ -112,7 +112,7 @@ function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onR
   const stopped = result?.in_the_way?.map((run) => `${run.instance_name} of ${run.user}`) ?? [];
   return (
     <div class="stack outcome">
-      <Failure error={error && new Error(inLocalTime(error.message))} />
+      <Failure error={error} />
       {stopped.length > 0 && <p class="warn">The reservation stops {listOf(stopped)} when it begins.</p>}
       {result?.note && <p class="warn">Note: {result.note}</p>}
       {me.value?.cluster_admin && (

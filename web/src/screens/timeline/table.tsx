@@ -1,5 +1,4 @@
 // The blocks of the picture as a table, for screen readers and for exact times.
-// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time.
 import { useSignal } from "@preact/signals";
 import { when } from "../../format";
 import { query } from "../../router";

@@ -1,5 +1,4 @@
 // The row above the lanes: which time, which hosts, whose runs, and what the patterns mean.
-// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time.
 import type { ComponentChildren } from "preact";
 import { Avatar } from "../../components/badges";
 import { Segments } from "../../components/controls";

@@ -1,5 +1,4 @@
 // What the timeline says about a block, in labels, in the tooltip and in the table.
-// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time.
 import { count, gpuName, inLocalTime, listOf, money, span, when } from "../../format";
 import type { LaneRun, Outage, QueueEntry } from "../../model";
 import { youOr } from "../../people";
@@ -30,7 +29,7 @@ export function needsOf({ resources: { gpu_count: gpus, gpu_type: type } }: Queu
 }
 
 const outageNames: Record<string, string> = { broken: "Broken", down: "Down", maintenance: "Maintenance" };
-export const outageName = ({ kind, cause }: Outage) => (cause ? `${outageNames[kind]}: ${cause}` : outageNames[kind]);
+export const outageName = ({ kind, cause }: Outage) => (cause ? `${outageNames[kind]}: ${inLocalTime(cause)}` : outageNames[kind]);
 
 export const runName = (run: LaneRun) =>
   run.hidden ? anotherWorkspace : run.count && run.count > 1 ? run.array || run.name || count(run.count, "short run") : (run.name ?? "");
