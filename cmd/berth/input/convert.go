@@ -25,12 +25,9 @@ var (
 // convert turns a YAML node into a value whose JSON encoding can be decoded into the type t. field is the path of the
 // node for errors, such as resources.gpu_count.
 func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, error) {
-	d.nodes++
-	if d.nodes > maxNodes {
-		return nil, d.errorf(n, field, "the file has more than %d values", maxNodes)
-	}
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
+	n, err := d.resolve(n, field)
+	if err != nil {
+		return nil, err
 	}
 	if n.Tag == "!!null" {
 		return nil, nil
@@ -74,6 +71,18 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 	}
 }
 
+// resolve follows an alias. It counts all nodes, because an alias can contain itself.
+func (d *Document) resolve(n *yaml.Node, field string) (*yaml.Node, error) {
+	d.nodes++
+	if d.nodes > maxNodes {
+		return nil, d.errorf(n, field, "the file has more than %d values", maxNodes)
+	}
+	if n.Kind == yaml.AliasNode {
+		return n.Alias, nil
+	}
+	return n, nil
+}
+
 // object converts a YAML mapping. For a struct, fields has the allowed keys with their types. For a map, fields is nil:
 // all keys are allowed, and the parameter value is the type of all their values.
 func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type) (any, error) {
@@ -110,8 +119,9 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 // merge adds the mapping of a key << to an object. The key << must come before the object's own keys, which
 // override the keys of the mapping.
 func (d *Document) merge(result map[string]any, n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type) error {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
+	n, err := d.resolve(n, field)
+	if err != nil {
+		return err
 	}
 	if len(result) > 0 || n.Kind != yaml.MappingNode {
 		return d.errorf(n, field, "<< must be the first key, and stand for keys and values")
