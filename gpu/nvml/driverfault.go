@@ -26,7 +26,7 @@ type driverFailures struct {
 	last        time.Time
 	lastKill    time.Time // of a child, by an operator or the kernel
 	recovered   time.Time // end of the latest fault
-	isCrashLoop bool      // the latest hang or crash came within failureWindow after recovered
+	isCrashLoop bool      // the hangs or crashes have begun within failureWindow after recovered
 	hungGPUs    int       // number of GPUs that have hung one after another since the latest list
 }
 
@@ -34,6 +34,8 @@ type driverFailures struct {
 const maxFailures = 3
 
 func (d *Driver) failureWindow() time.Duration { return 5 * d.cfg.MaxBackoff }
+
+func (d *Driver) hasJustRecovered() bool { return time.Since(d.failures.recovered) < d.failureWindow() }
 
 // countFailure adds a failure, and returns the number of recent failures. The caller holds mu.
 func (d *Driver) countFailure() int {
@@ -56,7 +58,7 @@ func (d *Driver) judgeChildFailure(c *child, reason error) {
 	if c.hasListed && count < maxFailures {
 		return
 	}
-	d.failures.isCrashLoop = count > 0 && time.Since(d.failures.recovered) < d.failureWindow()
+	d.failures.isCrashLoop = count > 0 && (d.failures.isCrashLoop || d.hasJustRecovered())
 	d.devices.setDriverFault(withKernelLogAdvice(reason.Error()), hasHung || count > 1)
 }
 

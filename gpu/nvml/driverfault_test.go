@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -78,6 +79,7 @@ func TestFaultOfTheWholeDriver(t *testing.T) {
 		"recovery":                    {[]event{crash, crash, crash, lists(0)}, ""},
 		"relapse":                     {[]event{crash, crash, crash, lists(0), crash, lists(time.Second)}, broken},
 		"recovery after a relapse":    {[]event{crash, crash, crash, lists(0), crash, lists(time.Minute)}, ""},
+		"crashes for minutes":         {slices.Repeat([]event{crash, lists(50 * time.Second)}, 10), broken},
 		"kills make no run free":      {[]event{kill, kill, kill, kill, fails(errKilled, noGPU, false)}, "driver_failed"},
 		"one GPU hangs":               {[]event{hangsAtLast(0), waits(20*time.Second, 1)}, ""},
 		"one GPU after another hangs": {[]event{hangsAtLast(0), hangsAtLast(1), waits(20*time.Second, 2)}, broken},

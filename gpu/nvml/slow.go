@@ -69,7 +69,7 @@ func (d *Driver) hangTimeout() time.Duration {
 	switch {
 	case time.Since(d.slow.last) < slowPeriod:
 		return min(max(d.cfg.HangTimeout, 3*d.slow.longest), 4*d.cfg.HangTimeout)
-	case d.devices.driverFault != gpu.Fault{} && !d.failures.isCrashLoop:
+	case d.devices.driverFault != gpu.Fault{} && (!d.failures.isCrashLoop || !d.hasJustRecovered()):
 		return 2 * d.cfg.HangTimeout
 	}
 	return d.cfg.HangTimeout
