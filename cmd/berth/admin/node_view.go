@@ -130,7 +130,7 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		{Label: "Joined from", Text: w.JoinedFrom},
 		{Label: "Capacity", Text: fmt.Sprintf("%s, %s memory, %s storage", words.Cores(f.CPUMilli), words.Size(f.MemoryMiB), words.Size(f.StorageMiB))},
 		{Label: "Free", Text: fmt.Sprintf("%s, %s memory, %s storage", words.Cores(w.Free.CPUMilli), words.Size(w.Free.MemoryMiB), words.Size(w.Free.StorageMiB))},
-		{Label: "CAPACITY NOTE", Text: f.CapacityNote},
+		{Label: "Capacity note", Text: f.CapacityNote},
 		{Label: "Runtime", Text: f.Runtime},
 		{Label: "Weak isolation", Text: f.Weakness},
 		{Label: "RDMA", Text: rdmaText(f.RDMA)},

@@ -150,12 +150,11 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 }
 
 func printAddedTarget(a *cli.App, t *model.AddedTarget, wasArgument bool) error {
-	text := fmt.Sprintf("notification target %s (%s) gets: %s", t.Name, t.Address, joinKinds(t.On))
-	if t.Secret != "" {
-		text += "\nsigning secret, shown only now: " + t.Secret
-	}
-	if err := a.PrintResult(t, t.Name, "%s", text); err != nil {
+	if err := a.PrintResult(t, t.Name, "notification target %s (%s) gets: %s", t.Name, t.Address, joinKinds(t.On)); err != nil {
 		return err
+	}
+	if t.Secret != "" && a.IsForPeople() {
+		a.PrintLine("signing secret, shown only now: %s", t.Secret)
 	}
 	if wasArgument && t.Service != "mailto" {
 		a.PrintNote("other users of this host can see command lines, and your shell's history has the URL: without the argument, berth asks for the URL")
