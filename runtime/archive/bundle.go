@@ -3,6 +3,7 @@ package archive
 import (
 	"archive/tar"
 	"errors"
+	"fmt"
 	"io"
 	"path"
 	"strings"
@@ -38,7 +39,7 @@ func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 		writer.CloseWithError(err)
 		written <- err
 	}()
-	err := b.copyEntries(path.Join(b.dir, name), tar.NewReader(reader))
+	padded, err := b.copyEntries(path.Join(b.dir, name), tar.NewReader(reader))
 	if err == nil {
 		_, err = io.Copy(io.Discard, reader)
 	}
@@ -46,22 +47,31 @@ func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 	if writeErr := <-written; writeErr != nil {
 		return writeErr
 	}
+	if err == nil && padded != "" { // people unpack a bundle with tar, which can't remove the zeros
+		return fmt.Errorf("%.200q became shorter while it was read, so its copy ends with zero bytes: download it again", padded)
+	}
 	return err
 }
 
-// copyEntries copies files, directories and links, and replaces the first element of each path by dir.
-func (b *Bundle) copyEntries(dir string, in *tar.Reader) error {
+// copyEntries copies files, directories and links, and replaces the first element of each path by dir. padded is the
+// last file that Pack has filled up with zeros, if any.
+func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err error) {
 	rename := func(name string) string {
 		_, below, _ := strings.Cut(path.Clean("/" + name)[1:], "/")
 		return path.Join(dir, below)
 	}
+	previous := ""
 	for b.err == nil {
 		h, err := in.Next()
 		if errors.Is(err, io.EOF) {
-			return nil
+			return padded, nil
 		} else if err != nil {
-			return err
+			return "", err
 		}
+		if h.PAXRecords[sizeRecord] != "" {
+			padded = previous
+		}
+		previous = rename(h.Name)
 		entry := &tar.Header{Typeflag: h.Typeflag, Name: rename(h.Name), Linkname: h.Linkname, Size: h.Size, Mode: h.Mode & 0o777, ModTime: h.ModTime}
 		switch h.Typeflag {
 		case tar.TypeLink:
@@ -74,7 +84,7 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) error {
 			_, b.err = io.Copy(b.out, in) // #nosec G110 -- the archive isn't compressed
 		}
 	}
-	return b.err
+	return "", b.err
 }
 
 // Err returns the error that has left an entry incomplete.
