@@ -158,6 +158,7 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 			o.Step = gpu.RepairResetting
 		}
 	case gpu.RepairDraining:
+		t.stopRunsForReboot(node, &o)
 		if obstacle = t.whyNoReboot(node, &o); obstacle == "" {
 			o.Step = gpu.RepairRebooting
 			t.addEventOf("node.rebooting", node, "", "node "+node.Name+" is rebooted to repair "+t.name(d))
@@ -186,13 +187,17 @@ func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 	return describeWait(node, o, len(holders))
 }
 
-// whyNoReboot returns what a reboot waits for; empty: nothing. After the deadline, whyNoReboot stops the runs of the host.
-func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
+// stopRunsForReboot stops the runs of a host if the deadline of its repair has passed.
+func (t deviceRules) stopRunsForReboot(node *model.Node, o *gpu.RepairOrder) {
 	for run := range runs.Scan(t, "node", node.ID) {
 		if run.Phase.IsActive() && !o.Deadline.IsZero() && !o.Deadline.After(t.at) {
 			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonNodeDrained, "its node "+node.Name+" is rebooted to repair a GPU")
 		}
 	}
+}
+
+// whyNoReboot returns what a reboot waits for; empty: nothing.
+func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 	if len(node.Orphans) > 0 {
 		return "a quarantined container: berth node orphans " + node.Name
 	}
