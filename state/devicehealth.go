@@ -29,15 +29,6 @@ func (c *ClearDevice) apply(t *entryTx) error {
 	return nil
 }
 
-// fillNodeName returns a copy of a report whose commands have the name of the node.
-func fillNodeName(h model.DeviceHealth, name string) model.DeviceHealth {
-	h.Text, h.Notices = h.Fill(gpu.NodePlaceholder, name), slices.Clone(h.Notices)
-	for i, notice := range h.Notices {
-		h.Notices[i].Text = notice.Fill(gpu.NodePlaceholder, name)
-	}
-	return h
-}
-
 // setHealth stores the health of a device as its node has judged it.
 func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	d := devices.Get(t, "id", h.Device)

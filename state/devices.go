@@ -156,7 +156,7 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 	n := *d
 	n.Holders = slices.Clone(n.Holders)
 	if rel.Stuck {
-		n.Holders[i].Stuck, n.Holders[i].Text = true, rel.Fill(gpu.NodePlaceholder, nodeName(t, node))
+		n.Holders[i].Stuck, n.Holders[i].Text = true, withSafeCommand(t, node, rel.Text)
 	} else {
 		n.Holders = slices.Delete(n.Holders, i, i+1)
 	}

@@ -77,7 +77,7 @@ func (t nodeRules) applyHostReport(old *model.Node, r *model.Report) {
 		t.devices.setInventory(nodes.Get(t, "id", r.Node), r.Devices)
 	}
 	for i := range r.Health {
-		h := fillNodeName(r.Health[i], nodeName(t, r.Node))
+		h := healthWithSafeCommands(t, r.Node, r.Health[i])
 		t.devices.setHealth(r.Node, &h)
 		t.devices.applyVerification(r.Node, &h)
 		t.devices.applyRepairResult(r.Node, h.Device, h.RepairResult)
@@ -127,7 +127,8 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 		n.Shares = *r.Shares
 	}
 	if r.Ready != nil && (n.Ready != r.Ready.Ready || n.Reason != r.Ready.Reason || n.Message != r.Ready.Message) {
-		n.Ready, n.Reason, n.Text, n.Since = r.Ready.Ready, r.Ready.Reason, r.Ready.Text, t.at
+		n.Ready, n.Reason, n.Since = r.Ready.Ready, r.Ready.Reason, t.at
+		n.Text = withSafeCommand(t, n.ID, r.Ready.Text)
 		kind := "node.not_ready"
 		if n.Ready {
 			kind = "node.ready"
@@ -151,6 +152,7 @@ func (t nodeRules) setFacts(n *model.Node, facts *model.NodeFacts) {
 	knownFaster := n.Facts.FasterInterface.Name
 	n.Name, n.Facts = t.chooseName(n, facts.Name), *facts
 	n.Facts.Name = n.Name
+	n.Facts.DNSProblem = withSafeCommand(t, n.ID, facts.DNSProblem)
 	if faster := facts.FasterInterface.Name; faster != "" && faster != knownFaster {
 		t.addEventOf("node.faster_interface", n, "", n.Facts.GangNetworkProblem().Message)
 	}

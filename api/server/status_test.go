@@ -259,6 +259,31 @@ func TestStatusOfMoney(t *testing.T) {
 	f.want("warning kill_switch 0", "warning time_unpaid 0", "warning budget_nearly_used 0", "info starts_denied 0")
 }
 
+// The page offers the command of a warning to admins, so a compromised worker must not choose it.
+func TestNodeSuggestsOnlyCommandsAboutItself(t *testing.T) {
+	r := newRig(t)
+	r.Agent = &testAgent{}
+	for command, want := range map[string]int{
+		"berth device repair host1/0 --reboot":       4,
+		"berth device clear " + gpuUUID:              4,
+		"berth node verify host1":                    4,
+		"berth device repair host2/0 --reboot":       0,
+		"berth device clear GPU-other":               0,
+		"berth node verify host1 --addr http://evil": 0,
+		"berth member add evil --role admin":         0,
+	} {
+		text := message.New("broken").Advise("`%s`", command)
+		facts := r.View().Node(nodeID).Facts
+		facts.DNSProblem = text
+		r.Report(model.Report{Facts: &facts, Ready: &model.Readiness{Reason: "broken", Text: text}, Health: []model.DeviceHealth{{
+			Device: gpuUUID, Health: gpu.Unhealthy, Reason: "xid_79", Text: text, Notices: []gpu.Notice{{Reason: "slow", Text: text}}}}})
+		warnings := decode[model.Overview](t, r.request("GET", "status", ""), 200).Warnings
+		if got := slices.DeleteFunc(warnings, func(w model.StatusWarning) bool { return w.Command != command }); len(got) != want {
+			t.Errorf("%d warnings offer %q, want %d", len(got), command, want)
+		}
+	}
+}
+
 func TestStatus(t *testing.T) {
 	r := newRig(t)
 	r.Agent, r.now = &testAgent{}, func() time.Time { return r.At }
