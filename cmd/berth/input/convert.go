@@ -1,6 +1,7 @@
 package input
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"maps"
@@ -165,11 +166,26 @@ func (d *Document) variables(n *yaml.Node, field string) (any, error) {
 		return nil, err
 	}
 	items := []any{}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		name := n.Content[i].Value
-		items = append(items, map[string]any{"name": name, "value": values.(map[string]any)[name]})
+	left := values.(map[string]any)
+	for _, name := range keysOf(n) {
+		if value, isNew := left[name]; isNew {
+			items = append(items, map[string]any{"name": name, "value": value})
+			delete(left, name)
+		}
 	}
 	return items, nil
+}
+
+// keysOf returns the keys of a mapping that object has accepted, in their order. The merged keys take the place of <<.
+func keysOf(n *yaml.Node) (keys []string) {
+	for pair := range slices.Chunk(cmp.Or(n.Alias, n).Content, 2) {
+		if pair[0].Tag == "!!merge" {
+			keys = append(keys, keysOf(pair[1])...)
+		} else {
+			keys = append(keys, pair[0].Value)
+		}
+	}
+	return keys
 }
 
 // text returns a scalar as it is written: 3.10 stays 3.10, and yes stays yes.
