@@ -37,11 +37,11 @@ func warnAboutDevices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.De
 		gpus := slices.DeleteFunc(affected[reason], func(d *gpu.Device) bool { return reasonOf[d.Parent] == reason })
 		first, about := gpus[0], model.StatusWarning{Severity: model.SeverityError, Code: "device_unusable", Reason: reason}
 		if p := first.ShownProblem(); p.Severity == gpu.SingleGPUOnly {
-			warnAboutGPUs(s, about, n, gpus, p.Prefix(" can be used only by runs with one GPU (%s): ", reason))
+			warnAboutGPUs(s, about, n, gpus, p.Prefix(" can be used only by runs with one GPU (%s): ", words.Reason(reason)))
 			continue
 		}
 		since := words.Time(cmp.Or(first.FaultySince, first.Since))
-		warnAboutGPUs(s, about, n, gpus, first.Problem().Prefix(" can't be used since %s (%s): ", since, reason))
+		warnAboutGPUs(s, about, n, gpus, first.Problem().Prefix(" can't be used since %s (%s): ", since, words.Reason(reason)))
 	}
 }
 

@@ -23,9 +23,6 @@ func ExactTime(at time.Time) string { return inUTC(at, secondLayout) }
 // MilliTime is Time with milliseconds.
 func MilliTime(at time.Time) string { return inUTC(at, milliLayout) }
 
-// Date is Time without the time of day.
-func Date(at time.Time) string { return inUTC(at, time.DateOnly) }
-
 func inUTC(at time.Time, layout string) string {
 	if at.IsZero() {
 		return ""
@@ -33,11 +30,12 @@ func inUTC(at time.Time, layout string) string {
 	return at.UTC().Format(layout)
 }
 
-var formattedTime = regexp.MustCompile(`\d{4}-\d\d-\d\d [\d:.]+ UTC`)
+// timeOrQuote also matches quoted strings, so that a time in a quoted name isn't found.
+var timeOrQuote = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|\d{4}-\d\d-\d\d [\d:.]+ UTC`)
 
 // InZone converts the results of Time, ExactTime and MilliTime in a text to a time zone: "2026-01-31 19:00 CET".
 func InZone(text string, zone *time.Location) string {
-	return formattedTime.ReplaceAllStringFunc(text, func(found string) string {
+	return timeOrQuote.ReplaceAllStringFunc(text, func(found string) string {
 		if at, layout := parseTime(found, time.UTC); layout != "" {
 			return at.In(zone).Format(layout)
 		}

@@ -40,7 +40,7 @@ func TestLinksAndExpectedState(t *testing.T) {
 	}
 	create("second")
 	shows("2 with a fault that allows only runs with one GPU", "explain", "second")
-	shows("can be used only by runs with one GPU (nvlink_down): all NVLinks are down", "status")
+	shows("can be used only by runs with one GPU (NVLink down): all NVLinks are down", "status")
 
 	// A link goes down under a run. The second of two readings confirms the lower power limit.
 	changed := append(firstPairDown, "nvlinks_up@2=3", "power_limit@3=300")

@@ -78,7 +78,7 @@ func auditView(n *cli.NameResolver) output.View[model.AuditRecord] {
 		Columns: []output.Column[model.AuditRecord]{
 			{Title: "NO", Cell: func(r *model.AuditRecord) string { return strconv.FormatUint(r.Number, 10) }},
 			{Title: "TIME", Cell: func(r *model.AuditRecord) string { return words.ExactTime(r.At) }},
-			{Title: "ACTOR", Cell: func(r *model.AuditRecord) string { return r.Actor }},
+			{Title: "ACTOR", IsVerbatim: true, Cell: func(r *model.AuditRecord) string { return r.Actor }},
 			{Title: "KEY", Cell: func(r *model.AuditRecord) string { return r.Key }},
 			{Title: "ACTION", Cell: func(r *model.AuditRecord) string { return r.Action }},
 			{Title: "TARGET", Cell: func(r *model.AuditRecord) string { return r.Target }},

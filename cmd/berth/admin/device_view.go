@@ -29,7 +29,7 @@ func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 			{Title: "HELD BY", Cell: func(d *gpu.Device) string { return cmp.Or(holderText(n, d), reservationText(d)) }},
 			{Title: "SOURCE", Cell: deviceSource},
 			{Title: "PCI", Wide: true, Cell: func(d *gpu.Device) string { return d.PCIBusID }},
-			{Title: "REASON", Wide: true, Cell: func(d *gpu.Device) string { return d.ShownProblem().Reason }},
+			{Title: "REASON", Wide: true, Cell: func(d *gpu.Device) string { return words.Reason(d.ShownProblem().Reason) }},
 			{Title: "PROBLEM", Cell: problemCause},
 			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(d *gpu.Device) string { return strings.Join(deviceMessages(d), ". ") }},
 		},
@@ -59,7 +59,7 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "Repair", Text: repairText(d)},
 		{Label: "Verified", Text: verifiedText(d)},
 		{Label: "Held by", Rows: output.Map(d.Holders, func(h gpu.Holder) []string {
-			return []string{n.HolderName(h.Run), fmt.Sprintf("%d/%d", h.Milli, gpu.MilliPerDevice), holderState(h), h.Run}
+			return []string{n.HolderName(h.Run), words.Percent(int64(h.Milli)), holderState(h), h.Run}
 		})},
 		{Label: "Readings", Rows: readingRows(n, d)},
 		{Label: "Index", Text: n.DeviceIndex(d)},
@@ -74,7 +74,7 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 func readingRows(n *cli.NameResolver, d *gpu.Device) [][]string {
 	values := n.Readings(d)
 	return output.Map(slices.Sorted(maps.Keys(values)), func(q gpu.Quantity) []string {
-		return []string{string(q), strconv.FormatFloat(values[q], 'f', -1, 64)}
+		return []string{words.Reason(string(q)), measurementText(q, values[q])}
 	})
 }
 

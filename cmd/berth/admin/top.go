@@ -87,10 +87,10 @@ func gpuLoadView(n *cli.NameResolver) output.View[gpuLoad] {
 			{Title: "NODE", Cell: func(l *gpuLoad) string { return n.Node(l.Node) }},
 			{Title: "GPU", Cell: func(l *gpuLoad) string { return strconv.Itoa(l.Index) }},
 			{Title: "TYPE", Cell: func(l *gpuLoad) string { return l.Type }},
-			{Title: "LOAD", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Utilization, 100, "%") }},
+			{Title: "LOAD", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Utilization) }},
 			{Title: "MEMORY", Cell: func(l *gpuLoad) string { return l.Values.gpuMemory(gpu.MemoryUsed, float64(l.MemoryMiB<<20)) }},
-			{Title: "POWER", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Power, 1, "W") }},
-			{Title: "TEMP", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Temperature, 1, "°C") }},
+			{Title: "POWER", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Power) }},
+			{Title: "TEMP", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Temperature) }},
 			{Title: "IDLE", Cell: func(l *gpuLoad) string { return output.Age(l.IdleSince) }},
 			{Title: "OWNER", Cell: func(l *gpuLoad) string { return strings.Join(l.Owners, ", ") }},
 			{Title: "HELD BY", Cell: func(l *gpuLoad) string {
@@ -155,7 +155,7 @@ func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 			{Title: "CPUS", Cell: (*instanceLoad).cores},
 			{Title: "MEMORY", Cell: (*instanceLoad).memory},
 			{Title: "GPUS", Cell: func(l *instanceLoad) string { return strconv.Itoa(l.ResourcesInUse().GPUCount) }},
-			{Title: "LOAD", Cell: func(l *instanceLoad) string { return l.Values.text(model.RunGPUUtilization, 100, "%") }},
+			{Title: "LOAD", Cell: func(l *instanceLoad) string { return l.Values.text(model.RunGPUUtilization) }},
 			{Title: "GPU MEMORY", Cell: func(l *instanceLoad) string {
 				return l.Values.gpuMemory(model.RunGPUMemoryUsed, l.Values[model.RunGPUMemoryTotal])
 			}},
@@ -177,9 +177,9 @@ func (l measurements) format(q gpu.Quantity, text func(value float64) string) st
 	return text(value)
 }
 
-// text returns a measurement multiplied by factor, with its unit.
-func (l measurements) text(q gpu.Quantity, factor float64, unit string) string {
-	return l.format(q, func(value float64) string { return fmt.Sprintf("%.0f%s", value*factor, unit) })
+// text returns a measurement with its unit.
+func (l measurements) text(q gpu.Quantity) string {
+	return l.format(q, func(value float64) string { return measurementText(q, value) })
 }
 
 // gpuMemory returns the used memory and the size of GPUs, such as 54/80 GiB.

@@ -21,7 +21,7 @@ func MemberCommand(a *cli.App) *cobra.Command {
 func memberView(*cli.NameResolver) output.View[model.Member] {
 	return output.View[model.Member]{
 		Columns: []output.Column[model.Member]{
-			{Title: "USER", Cell: func(m *model.Member) string { return m.User }},
+			{Title: "USER", IsVerbatim: true, Cell: func(m *model.Member) string { return m.User }},
 			{Title: "ROLE", Cell: func(m *model.Member) string { return string(m.Role) }},
 			{Title: "STATUS", Cell: func(m *model.Member) string {
 				if m.Blocked {

@@ -26,9 +26,9 @@ func projectView(*cli.NameResolver) output.View[model.Project] {
 	return output.View[model.Project]{
 		ID: func(p *model.Project) string { return p.ID },
 		Columns: []output.Column[model.Project]{
-			{Title: "TITLE", Cell: func(p *model.Project) string { return p.Title }},
+			{Title: "TITLE", IsVerbatim: true, Cell: func(p *model.Project) string { return p.Title }},
 			{Title: "STATUS", Cell: func(p *model.Project) string { return p.Status }},
-			{Title: "DESCRIPTION", Cell: func(p *model.Project) string { return model.TextOf(p.Description) }},
+			{Title: "DESCRIPTION", IsVerbatim: true, Cell: func(p *model.Project) string { return model.TextOf(p.Description) }},
 			{Title: "AGE", Cell: func(p *model.Project) string { return output.Age(p.CreatedAt) }},
 			{Title: "ID", Wide: true, Cell: func(p *model.Project) string { return p.ID }},
 		},

@@ -53,7 +53,7 @@ on the hosts.`,
 func userView(n *cli.NameResolver) output.View[model.User] {
 	return output.View[model.User]{
 		Columns: []output.Column[model.User]{
-			{Title: "USER", Cell: func(u *model.User) string { return u.Name }},
+			{Title: "USER", IsVerbatim: true, Cell: func(u *model.User) string { return u.Name }},
 			{Title: "WORKSPACES", Cell: func(u *model.User) string {
 				return strings.Join(output.Map(u.Memberships, func(m model.Member) string { return n.Workspace(m.Workspace) + " " + membershipText(m) }), ", ")
 			}},

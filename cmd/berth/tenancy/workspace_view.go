@@ -18,7 +18,7 @@ func workspaceView(*cli.NameResolver) output.View[model.Workspace] {
 		ID: func(w *model.Workspace) string { return w.ID },
 		Columns: []output.Column[model.Workspace]{
 			{Title: "SLUG", Cell: func(w *model.Workspace) string { return w.Slug }},
-			{Title: "NAME", Cell: func(w *model.Workspace) string { return model.TextOf(w.Name) }},
+			{Title: "NAME", IsVerbatim: true, Cell: func(w *model.Workspace) string { return model.TextOf(w.Name) }},
 			{Title: "STATUS", Cell: workspaceStatus},
 			{Title: "PLAN", Cell: func(w *model.Workspace) string { return string(w.Plan) }},
 			{Title: "MAX RUNS", Cell: func(w *model.Workspace) string {
@@ -28,7 +28,7 @@ func workspaceView(*cli.NameResolver) output.View[model.Workspace] {
 			{Title: "DAILY BUDGET", Wide: true, Cell: func(w *model.Workspace) string { return model.FormatLimit(w.Limits.DailyBudget, words.ExactMoney) }},
 			{Title: "POOLS", Wide: true, Cell: poolsText},
 			{Title: "ID", Wide: true, Cell: func(w *model.Workspace) string { return w.ID }},
-			{Title: "DESCRIPTION", Wide: true, Cell: func(w *model.Workspace) string { return model.TextOf(w.Description) }},
+			{Title: "DESCRIPTION", IsVerbatim: true, Wide: true, Cell: func(w *model.Workspace) string { return model.TextOf(w.Description) }},
 		},
 		Detail: workspaceDetail,
 	}

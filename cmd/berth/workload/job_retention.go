@@ -32,7 +32,7 @@ func jobRetentionText(j *model.Instance) string {
 func keptUntilCell(j *model.Instance) string {
 	switch {
 	case !j.DeletionTime().IsZero():
-		return words.Date(j.DeletionTime())
+		return words.Time(j.DeletionTime())
 	case j.Keep || !j.EndedAt.IsZero():
 		return "no limit"
 	}

@@ -12,6 +12,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -75,7 +76,7 @@ func templateDetail(t *model.Template) []output.Section {
 		{Label: "Shares", Text: strings.Join(output.Map(t.Shares, func(m model.ShareMount) string { return m.Name + ":" + m.Target }), " ")},
 		{Label: "Resources", Text: resourcesText(&full)},
 		{Label: "Stoppable", Text: strconv.FormatBool(spec.Stoppable)},
-		{Label: "Stop grace", Text: strconv.FormatInt(spec.StopGrace, 10) + "s"},
+		{Label: "Stop grace", Text: words.Seconds(spec.StopGrace)},
 		{Label: "Storage policy", Text: t.StoragePolicy},
 		{Label: "Built in", Text: output.YesOrNothing(t.BuiltIn)},
 		{Label: "Created", Text: output.Time(t.CreatedAt)},

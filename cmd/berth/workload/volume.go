@@ -246,5 +246,5 @@ func volumeRetentionText(v *model.Volume) string {
 	if v.PurgeAt.IsZero() {
 		return "until you delete them"
 	}
-	return "until " + words.Date(v.PurgeAt)
+	return "until " + words.Time(v.PurgeAt)
 }
