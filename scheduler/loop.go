@@ -173,6 +173,6 @@ func (l *Loop) proposeEntries(ctx context.Context, entries <-chan []state.Placem
 
 // isKnownReason reports whether a suggestion would change nothing for a waiting run.
 func isKnownReason(run *model.Run, s *state.Suggestion) bool {
-	final := s.Impossible && run.Restarts == 0 // the state fails an impossible run, unless it is a restart
-	return !final && run.Reason == s.Reason && run.Message == s.Message && run.PlaceReserved == s.PlaceReserved && slices.Equal(run.Blockers, s.Blockers)
+	return !s.FailsRun(run) && run.Reason == s.Reason && run.Message == s.Message &&
+		run.PlaceReserved == s.PlaceReserved && slices.Equal(run.Blockers, s.Blockers)
 }

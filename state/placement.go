@@ -122,11 +122,17 @@ func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 		if reason, message := t.place(run, s, q); reason != "" {
 			t.runs.setWaiting(run, reason, message)
 		}
-	case s.Impossible && run.Restarts == 0 && run.Losses == 0:
+	case s.FailsRun(run):
 		t.runs.end(run, model.PhaseFailed, s.Reason, s.Message)
 	default:
 		t.runs.setWaitingReason(run, s.Reason, s.Message, s.PlaceReserved)
 	}
+}
+
+// FailsRun reports whether the suggestion ends a run that no node could ever take. The restart of a failed or lost run
+// waits instead.
+func (s *Suggestion) FailsRun(run *model.Run) bool {
+	return s.Impossible && run.Restarts == 0 && run.Losses == 0
 }
 
 // place assigns an admitted run to a node and devices, or returns why the run can't be placed there. All runs with a

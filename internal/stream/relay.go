@@ -40,7 +40,7 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 	})
 	frames := &frameScanner{}
 	err := frames.copy(client, node)
-	if frames.isClosed || frames.isMidFrame() {
+	if frames.isClosed || frames.isMidFrame() { // after a broken or forbidden frame, no End can follow safely
 		return
 	}
 	if err == nil {
