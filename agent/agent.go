@@ -115,10 +115,10 @@ type Agent struct {
 	heartbeatNow    chan struct{}   // wakes sendHeartbeats
 
 	reportedFacts       atomic.Pointer[model.NodeFacts] // nil before the first report
-	refusesMemberImages atomic.Bool                     // see Settings
+	refusesMemberImages atomic.Bool                     // this host stores no images that members of workspaces have imported
 
 	mu               sync.Mutex               // guards all fields below, and the fields of the workers that say so
-	view             clusterView              // what the cluster wants
+	view             clusterView              // the latest assignments and orders
 	containersListed bool                     // since the agent's start or the cluster's last restore
 	containers       map[string]runtime.State // as the runtime listed them last
 	workers          map[string]*worker       // by run or container
@@ -166,7 +166,7 @@ func New(cfg Config) (*Agent, error) {
 	return a, nil
 }
 
-// addParts creates the parts of the agent that call the agent.
+// addParts creates the parts that need callbacks into the agent, and so need a to exist first.
 func (a *Agent) addParts() {
 	cfg := &a.cfg
 	a.images = images.New(images.Config{
@@ -198,12 +198,12 @@ func (a *Agent) addParts() {
 var _ model.NodeService = (*Agent)(nil)
 
 // Run runs the agent until ctx ends and then returns nil; containers keep running.
-// Run returns an error only when the checkpoint can't be written, because the agent
+// Run returns an error only when the checkpoint (the file agent.json) can't be written, because the agent
 // could then give a device to two runs, or when this berthd is too old for the cluster.
 //
 // After the cluster was restored or recovered, the agent starts again as after a
 // restart of the daemon: the cluster may have lost reports, and the new assignments
-// decide which containers are adopted or quarantined.
+// decide which containers the agent takes over, and which it leaves running for an operator to decide.
 func (a *Agent) Run(ctx context.Context) error {
 	for {
 		err := a.run(ctx)

@@ -46,6 +46,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 		if err := a.followClusterVersion(view.ClusterVersion); err != nil {
 			return err
 		}
+		// An incarnation above 1 means that the cluster was restored or recovered, so it may not know all volumes here.
 		if !a.view.isReceived && view.At.Incarnation > 1 {
 			a.reportOldVolumes(ctx, &view)
 		}
@@ -109,6 +110,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		a.view.logsToDelete, a.view.imagesToDelete = view.DeleteLogs, view.DeleteImages
 		a.collector.Wake()
 	}
+	// A lease is the time that a run may live without contact to the cluster.
 	if slices.ContainsFunc(view.Upsert, func(as model.Assignment) bool { return as.Lease != nil && as.Lease.End.BootID != a.cfg.BootID }) {
 		retry.Notify(a.heartbeatNow) // the leader needs a heartbeat to convert the lease's end to this boot's clock
 	}

@@ -8,8 +8,8 @@ import (
 // The cluster version says which fields all servers know. It rises after an upgrade of the cluster. gate.Version is the
 // highest version that this berthd supports.
 
-// followClusterVersion takes the cluster version of a view. When the version rises, the agent restarts and so reports
-// everything again, with the fields that the cluster has left out until then.
+// followClusterVersion stores the cluster version that a server has sent with the assignments. When the version rises,
+// the agent restarts and so reports everything again, with the fields that fitReport has left out until then.
 func (a *Agent) followClusterVersion(version uint64) error {
 	if version > gate.Version { // this agent would ignore parts of its assignments
 		return &gate.NewerDataError{Data: "the state of the cluster", Version: version}

@@ -18,7 +18,8 @@ import (
 // Config configures an Agent. All fields are required unless their comment names a
 // default.
 type Config struct {
-	// OnClusterVersion gets the cluster version at the start, and each higher version; may be nil.
+	// OnClusterVersion gets the cluster version (the version of the data format that all servers know) at the start, and
+	// each higher version; may be nil.
 	OnClusterVersion func(version uint64)
 
 	Node     string // id of this node
@@ -28,7 +29,7 @@ type Config struct {
 	Runtime  runtime.Runtime
 	Volumes  runtime.Volumes
 	Networks runtime.Networks
-	Guard    Guard
+	Guard    Guard // a separate process that ends runs at their deadlines, even while berthd is down
 	Devices  devices.Config
 	Facts    model.NodeFacts // static part; the agent adds runtime, driver and publish address
 	// Storage returns the disk space for all volumes together in MiB; nil: as in Facts.
@@ -50,7 +51,7 @@ type Config struct {
 	// IsOnlyHost reports whether the cluster has no other host. Then no host needs the compressed layers of pulled
 	// images.
 	IsOnlyHost func() bool
-	// GangAddress returns the value of model.NodeFacts.GangAddress; nil: as in Facts.
+	// GangAddress returns this host's IP address for the traffic between the members of gangs; nil: as in Facts.
 	GangAddress func() string
 	// DNSProblem returns why containers can't resolve names, or the zero value if they can. It may be nil.
 	DNSProblem func() message.Text
@@ -92,14 +93,14 @@ func (c *Config) setDefaults() {
 // Settings are the parts of Config that can change while the agent runs.
 type Settings struct {
 	Shares      []model.Share
-	Tolerate    []string // see devices.Config
+	Tolerate    []string // names of processes that may use GPUs beside runs, such as Xorg
 	Images      gc.ImagePolicy
 	MaxLogBytes int64
 
-	RefusesMemberImages bool // see model.NodeFacts
+	RefusesMemberImages bool // this node stores no images that members of workspaces have imported
 }
 
-// Reconfigure applies new settings. Running containers keep their shares.
+// Reconfigure applies new settings. Running containers keep their shared directories.
 func (a *Agent) Reconfigure(s Settings) {
 	a.shares.Configure(s.Shares)
 	a.devices.SetTolerated(s.Tolerate)

@@ -81,8 +81,8 @@ func (in *input) isDeadlineReached() bool {
 	return end.Kill != 0 && (in.nowMS() >= end.Term || e != nil && (e.Termed != 0 || e.Killed != 0))
 }
 
-// isOverdue reports whether the next deadline is reached. Then a back-off doesn't
-// delay the run.
+// isOverdue reports whether the next deadline is reached. Then the agent acts at once, even during the pause after a
+// failed action.
 func (in *input) isOverdue() bool {
 	next := in.nextDeadline()
 	return next != 0 && in.now >= next

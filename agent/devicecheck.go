@@ -40,6 +40,8 @@ func (w *worker) checkDevices(ctx context.Context, in input) {
 
 // finishDeviceCheck stores the result of checkDevices.
 func (w *worker) finishDeviceCheck(in input, fault gpu.Fault, err error) {
+	// During the reset of one GPU, no GPU of the host can be read. The run waits for its end, whatever maxDeviceChecks
+	// says.
 	if errors.Is(err, gpu.ErrResetting) || err != nil && w.failures < maxDeviceChecks-1 {
 		w.retryLater("check the GPUs", err)
 		return

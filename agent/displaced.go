@@ -6,8 +6,8 @@ import (
 )
 
 // hasDisplacedContainer reports whether the container was created before a restore of the cluster, and the restored
-// cluster has placed the same run again. The run can't have a second container.
-// The incarnation of the cluster rises with each restore from a backup.
+// cluster has placed the same run again. The run can't have a second container. The incarnation is a counter of the
+// cluster that rises with each restore from a backup.
 func (in *input) hasDisplacedContainer() bool {
 	if in.assignment == nil || in.container == nil {
 		return false

@@ -45,6 +45,7 @@ func decideEnd(in input) *model.RunReport {
 		return exitReport(&in, in.container.Exit)
 	case a.Desired == model.RunDesiredStopped:
 		return newEndReport(a, model.PhaseStopped, stopReason(a), cmp.Or(a.StopMessage, "stopped"))
+	// The guard is the process on each node that ends runs at their deadlines.
 	case in.getsNoNewContainer() && in.wasEndedByGuard():
 		return in.expiryReport()
 	case in.getsNoNewContainer():

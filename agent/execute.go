@@ -2,8 +2,8 @@ package agent
 
 import "context"
 
-// execute runs one action. The next call of step sees the outcome. An error means that the checkpoint can't be written,
-// which is fatal to the agent.
+// execute carries out the action that the function step has chosen for a run. The next call of step sees the outcome. An
+// error means that the checkpoint (the agent's state file) can't be written, which is fatal to the agent.
 func (w *worker) execute(ctx context.Context, next action, in input) error {
 	actionCtx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()

@@ -45,8 +45,9 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	return nil
 }
 
-// addInterfaces sets the network interfaces in facts, from facts.GangAddress. After an error the earlier values stay, so
-// that the cluster doesn't repeat its warning about a faster interface.
+// addInterfaces sets the network interfaces in facts, from facts.GangAddress. After an error the earlier values stay,
+// because the cluster warns when a node newly reports a faster interface than the one that gangs use. If the values
+// disappeared and came back, the warning would be repeated.
 func (a *Agent) addInterfaces(facts *model.NodeFacts) {
 	if a.cfg.Interfaces == nil {
 		return

@@ -35,7 +35,8 @@ func (a *Agent) newFileContainers() *filecontainer.Server {
 	})
 }
 
-// OpenDisk implements model.NodeService.
+// OpenDisk implements model.NodeService. It starts a file container and returns its id, which the methods below accept in
+// place of the id of a run.
 func (a *Agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (id string, err error) {
 	if err := (hostRuns{a}).WaitUntilSynced(ctx); err != nil {
 		return "", err

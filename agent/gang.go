@@ -14,13 +14,13 @@ import (
 // and reports that it waits. When all wait, the cluster lets them ping each other. When all have got answers, the
 // cluster empties Assignment.GangWait, and the processes start.
 
-// pingTimeout is how long a member of a gang pings members that don't answer. The time is longer than the leader needs
-// to notice a dead host, so that the cluster can tell a dead host from a blocked port.
+// pingTimeout is how long a member of a gang pings members that don't answer. The time is longer than the leader needs to
+// notice a dead host, so that the cluster can distinguish a dead host from a blocked port.
 const pingTimeout = 15 * time.Second
 
-// stepAwaitGang handles a member of a gang whose container is created, and whose process must not start yet. The
-// guard has no deadline and the run holds none of the startTurns meanwhile, so the wait uses up no max duration and delays no
-// other run.
+// stepAwaitGang handles a member of a gang whose container is created, and whose process must not start yet. The run's
+// deadline isn't set yet, so the wait doesn't count toward its max duration. The run also doesn't count toward the limit
+// on simultaneous starts (startTurns), so it delays no other run.
 func stepAwaitGang(in input) action {
 	p := &in.progress
 	switch reason, _ := in.gangReason(); {
@@ -31,6 +31,7 @@ func stepAwaitGang(in input) action {
 	case p.reason != reason:
 		return action{do: doAwaitGang}
 	case len(in.assignment.Devices) > 0:
+		// Wake up when the latest check of the GPUs has expired, to check them again.
 		return action{do: doNothing, until: p.devicesCheckedAt + deviceCheckValidity + time.Millisecond}
 	}
 	return action{do: doNothing}

@@ -10,17 +10,19 @@ type gpuUse struct {
 	unanswered  time.Duration // for how long a call to the driver has had no answer
 }
 
-// maxUndecidedTime limits the time that isn't reported while a call to the driver has no answer. A driver that hangs gets
-// its fault within this time.
+// maxUndecidedTime limits the time that isn't reported while a call to the driver has no answer. If the driver hangs, the
+// agent marks its GPUs as broken within this time.
 const maxUndecidedTime = 5 * time.Minute
 
-// decidedMS returns the part of a running process's age of which the agent knows whether the GPUs have worked. The cluster
-// never takes a charge back, so the rest is reported later: as broken time if a GPU gets a fault, or else as used time.
+// decidedMS returns how much of a running process's age can be reported now. While a call to the driver has no answer,
+// the agent doesn't know whether the GPUs work, so that time is left out. The cluster never takes a charge back, so the
+// rest is reported later: as broken time if a GPU gets a fault, or else as used time.
 func (use gpuUse) decidedMS(ageMS int64) int64 {
 	if use.isBroken {
 		return ageMS
 	}
-	// After a lifetime of 0, addLifetime would count the rest as used.
+	// Return at least 1 ms. After a lifetime of 0, addLifetime would count the time that is left out here as used, even
+	// if the GPUs turn out to be broken.
 	return max(ageMS-min(use.unanswered, maxUndecidedTime).Milliseconds(), min(ageMS, 1))
 }
 

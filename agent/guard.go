@@ -12,9 +12,10 @@ import (
 	"berth/runtime"
 )
 
-// The worker of a run stores the run's deadline twice: first with the guard, a separate process, and then in the agent's
-// checkpoint file. The deadline is the end of the lease (Lease) or of max_duration (Max), whichever is earlier. Term and
-// Kill are its times for SIGTERM and SIGKILL, in ms on the boot clock; Kill 0 means no deadline.
+// The worker of a run (the goroutine that manages it) stores the run's deadline twice: first with the guard, a separate
+// process, and then in the agent's checkpoint file. The deadline is the end of the lease (Lease: how long the run may
+// live without contact to the cluster) or of max_duration (Max), whichever is earlier. Term and Kill are its times for
+// SIGTERM and SIGKILL, in ms on the boot clock; Kill 0 means no deadline.
 
 // Guard ends runs at their deadline, even while this process is paused or dead. Its
 // implementation is guard.Client. After a nil error of Set or Stop the deadline is
@@ -61,6 +62,7 @@ func (w *worker) setDeadline(ctx context.Context, in input) error {
 		w.handleGuardError(in, err)
 		return nil
 	}
+	// Crash has an effect only in tests.
 	a.cfg.Crash(crashAfterDeadlineSet)
 	p.guard.deadlineUnknown, p.guard.failures = false, 0
 	w.resetFailures()
@@ -153,6 +155,7 @@ func (w *worker) queryGuard(ctx context.Context, in input) {
 	p.guard.deadlineUnknown = entry == nil || entry.Kill < stored.Kill
 	switch {
 	case !in.isRunning():
+		// Emptied is when the last process was gone after the guard's SIGKILL.
 		if entry != nil && entry.Emptied != 0 && (p.exitedMS == 0 || entry.Emptied < p.exitedMS) {
 			p.exitedMS = entry.Emptied
 		}

@@ -16,8 +16,8 @@ const (
 	saveLifetimeInterval  = 30 * time.Second // between writes of the lifetimes to disk
 )
 
-// sendHeartbeats sends a heartbeat with the lifetimes of all runs at every interval until ctx ends. sendHeartbeats also
-// stores the lifetimes on disk, for runs that end while the agent isn't running.
+// sendHeartbeats sends a heartbeat with the lifetimes of all runs (the ages of their processes) at every interval until
+// ctx ends. sendHeartbeats also stores the lifetimes on disk, for runs that end while the agent isn't running.
 func (a *Agent) sendHeartbeats(ctx context.Context) {
 	var lastWarning, lastSaved, lastAnswered time.Duration
 	for ctx.Err() == nil {

@@ -14,8 +14,8 @@ import (
 // interfaces Runs, so that these methods aren't in the API of Agent.
 type hostRuns struct{ agent *Agent }
 
-// IsManaged reports whether the agent has a worker, an assignment or a container
-// with this id.
+// IsManaged reports whether the agent has a worker (here: the goroutine that manages one run), an assignment or a
+// container with this id.
 func (r hostRuns) IsManaged(id string) bool {
 	a := r.agent
 	a.mu.Lock()
@@ -72,6 +72,7 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 		return err
 	}
 	a := r.agent
+	// A helper container that serves the files of an ended run counts as running.
 	if a.files.IsOpen(run) {
 		return nil
 	}

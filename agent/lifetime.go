@@ -17,12 +17,13 @@ type processInfo struct {
 	livedMS    int64            // time for which the process is known to have run
 	unused     model.UnusedTime // parts of livedMS in which GPUs were idle or broken
 	pid        int              // 0: not running
-	leaseEndMS int64            // as stored with the guard; 0: none
+	leaseEndMS int64            // when the guard process kills the run unless its lease is renewed; 0: never
 	startTicks uint64           // from /proc/PID/stat, so that a reused pid isn't mistaken for the process
 }
 
-// lifetimeAt returns how long a worker's process had lived at a time, without the time that gpuUse.decidedMS holds back.
-// lifetimeAt checks that the process still exists, so that the lifetime is never too long. The caller holds Agent.mu.
+// lifetimeAt returns how long a worker's process had lived at a time. Recent time in which the GPU driver hasn't answered
+// is reported later: a GPU may turn out to be broken, and the cluster never takes a charge back. lifetimeAt checks that
+// the process still exists, so that the lifetime is never too long. The caller holds Agent.mu.
 func (a *Agent) lifetimeAt(w *worker, at int64) int64 {
 	s := &w.process
 	if s.startedMS == 0 || s.pid == 0 {

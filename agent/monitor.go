@@ -100,7 +100,7 @@ func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness
 		return notReadyForRuntime(err)
 	}
 	a.updateContainers(list)
-	if readsDevices { // after updateContainers, so that the processes of runs don't count as foreign
+	if readsDevices { // after updateContainers, so that processes of runs aren't taken for processes outside of berth
 		if err := a.devices.FindForeignUse(ctx); err != nil {
 			a.warn("the use of the GPUs can't be checked", err)
 		}

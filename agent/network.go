@@ -48,8 +48,8 @@ func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.
 	})
 }
 
-// reportMovedAddress reports the ports of a running run again if they have moved to another address of the host. A
-// report since the start of this agent has had the new address already.
+// reportMovedAddress reports the ports of a running run again if they have moved to another address of the host. It does
+// nothing if this agent has already reported the run (progress.phase is set), because that report had the new address.
 func (w *worker) reportMovedAddress(in *input) {
 	if in.assignment == nil || w.progress.phase != "" || in.phase() != model.PhaseRunning || !in.isRunning() || in.mustStop() {
 		return

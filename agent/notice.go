@@ -42,7 +42,8 @@ func (n notice) encode() string {
 // warningNotice returns the notice of a run that isn't stopping.
 func warningNotice(a *model.Assignment) string { return notice{Warnings: a.Warnings}.encode() }
 
-// expiryNotice returns the notice that the guard writes when it sends SIGTERM.
+// expiryNotice returns the notice for the time when the run reaches its deadline. The guard, a separate process that
+// enforces deadlines, writes this notice when it sends SIGTERM.
 func (w *worker) expiryNotice(in *input, end checkpoint.Deadline) string {
 	e := in.expiryReport()
 	n := notice{Warnings: in.assignment.Warnings, Stopping: &stopNotice{Reason: e.Reason, Message: e.Message, KillAt: w.toWallClock(milliseconds(end.Kill))}}
@@ -77,7 +78,7 @@ func (w *worker) writeFiles(a *model.Assignment) {
 	}
 }
 
-// writeGangFiles writes the host files for a member of a gang.
+// writeGangFiles writes the files that list the hosts of a gang, for one of its members.
 func (w *worker) writeGangFiles(a *model.Assignment) error {
 	for name, text := range containerspec.GangFiles(a) {
 		if err := replaceNoticeFile(filepath.Join(filepath.Dir(w.agent.noticePath(w.run)), name), text); err != nil {

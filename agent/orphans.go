@@ -9,9 +9,10 @@ import (
 	"berth/runtime"
 )
 
-// stepOrphan handles a container without an assignment. The container is killed in two cases only: the leader confirms
-// that the run has ended, and the leader's log position is at least the epoch in the container's labels; or an operator
-// orders the end of a quarantined container. A quarantined container is reported to the cluster and left running.
+// stepOrphan handles an orphan: a container without an assignment. When in doubt, the agent quarantines the container:
+// it reports the container to the cluster and leaves it running. A running container is killed only if an operator
+// orders that, or if the leader confirms that the run has ended. The leader's answer counts only if its log has reached
+// the position at which the run was placed (placement.Epoch).
 func stepOrphan(in input) action {
 	placement, err := containerspec.ParseLabels(in.container)
 	answer := in.progress.goAhead
@@ -24,6 +25,7 @@ func stepOrphan(in input) action {
 		return in.quarantineOrphan("other_cluster")
 	case answer == nil || answer.Cluster != in.clusterID || answer.At.Less(placement.Epoch):
 		return action{do: doAskGoAhead}
+	// A lower incarnation means that the cluster was restored or recovered after the run was placed.
 	case placement.Epoch.Incarnation < answer.At.Incarnation && in.container.State == runtime.StateExited:
 		return stepStop(in) // nothing is left to adopt, and the container would block its GPUs and its volume
 	case placement.Epoch.Incarnation < answer.At.Incarnation:

@@ -15,8 +15,8 @@ import (
 	"berth/runtime"
 )
 
-// preparer mounts the volume and attaches the network of one run. The methods may run concurrently with the worker's
-// loop, so they don't use the state of the worker.
+// preparer mounts the volume and attaches the network of one run. The methods may run concurrently with the worker (the
+// goroutine that manages the run), so they don't use the state of the worker.
 type preparer struct {
 	agent      *Agent
 	run        string
@@ -26,7 +26,7 @@ type preparer struct {
 }
 
 // prepareResources starts a task that mounts the volume and attaches the network in parallel. An error means that the
-// checkpoint can't be written.
+// checkpoint (the agent's state file, which has the host ports) can't be written.
 func (w *worker) prepareResources(ctx context.Context, in input) error {
 	a, assignment := w.agent, in.assignment
 	a.mu.Lock()
@@ -102,7 +102,7 @@ func (w *worker) handlePrepareError(in input, f *failure) {
 	case errors.Is(f.err, errNoImageUser) && errors.Is(f.err, runtime.ErrNotFound):
 		w.progress.image = "" // the image was removed: find or pull it again
 		w.failOrRetry(in, "read the image's user", f)
-	case f.reason == model.ReasonHostNotReady: // the run goes back to the queue, and the next placement has the new facts
+	case f.reason == model.ReasonHostNotReady: // back to the queue; the scheduler gets fresh data about this host
 		w.agent.checkHardwareNow()
 		w.progress.end = newEndReport(in.assignment, model.PhaseStopped, f.reason, f.message+": "+f.err.Error())
 	case f.canHostBeCause():
@@ -111,6 +111,7 @@ func (w *worker) handlePrepareError(in input, f *failure) {
 			w.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonHostNotReady, fault.Message)
 			return
 		}
+		// Test whether any container can start on this host. A later try finds the result above.
 		w.agent.startTest.Require()
 		retry.Notify(w.agent.hostCheckNow)
 		w.failOrRetry(in, "prepare", f)

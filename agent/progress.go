@@ -10,7 +10,7 @@ import (
 )
 
 // progress records what this agent has done for a run. A new agent loads end,
-// graceStart and lifecycle from the checkpoint; everything else starts empty. Times
+// graceStart and lifecycle from the checkpoint (its state file); everything else starts empty. Times
 // are on the boot clock, and 0 means "not yet".
 type progress struct {
 	phase            model.Phase              // last reported
@@ -37,7 +37,7 @@ type progress struct {
 	end              *model.RunReport // decided end of the run
 	endSent          bool
 	release          releaseProgress
-	orphanReason     string        // why the container is in quarantine
+	orphanReason     string        // why the container has no assignment and is left running for an operator
 	retryAt          time.Duration // end of the back-off
 }
 

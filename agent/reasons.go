@@ -9,19 +9,19 @@ const (
 
 	reasonAwaitingProbe   = "waiting_for_probe"
 	reasonNotReady        = "not_ready"
-	reasonInUse           = "in_use"
+	reasonInUse           = "in_use" // another run or task still uses the volume or the ports
 	reasonDeleting        = "deleting_files"
-	reasonPortMoved       = "port_moved"
+	reasonPortMoved       = "port_moved" // another program has taken the old host port
 	reasonNoSpace         = "no_space"
 	reasonImageInvalid    = "image_invalid"
-	reasonNoShare         = "share_unavailable"
+	reasonNoShare         = "share_unavailable" // a shared directory of the node can't be used
 	reasonUploadFailed    = "upload_failed"
 	reasonUpload          = "copying_upload"
 	reasonVolumeCorrupt   = "volume_corrupt"
 	reasonNoPort          = "no_port"
 	reasonNoAddress       = "no_address"
 	reasonStaleEpoch      = "stale_epoch"
-	reasonDisplaced       = "displaced"
+	reasonDisplaced       = "displaced" // the node has a container of this run from before a restore
 	reasonDeviceBusy      = "device_busy"
 	reasonRuntimeDown     = "runtime_unavailable"
 	reasonRuntimeInsecure = "runtime_insecure"
@@ -30,8 +30,8 @@ const (
 	reasonUnkillable      = "unkillable"
 	reasonTermFailed      = "term_failed"
 	reasonKilled          = "killed"
-	reasonContainerLeft   = "container_left"
+	reasonContainerLeft   = "container_left" // the processes have ended, but the container can't be deleted
 	reasonAwaitingTest    = "waiting_for_gpu_test"
 	reasonAwaitingLease   = "waiting_for_lease"
-	reasonNoGuard         = "guard_unavailable"
+	reasonNoGuard         = "guard_unavailable" // the guard is the process that ends runs at their deadline
 )

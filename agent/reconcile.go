@@ -10,9 +10,9 @@ import (
 	"berth/runtime"
 )
 
-// reconcile starts the missing workers: one for each assignment and each container.
-// Before both lists are known, reconcile does nothing, because every run would look
-// unstarted or every container orphaned.
+// reconcile starts the missing workers: one for each assignment and each container. Here a worker is the goroutine that
+// manages one run, and an assignment is a run that the cluster has placed on this node. Before both lists are known,
+// reconcile does nothing, because every run would look unstarted or every container orphaned.
 func (a *Agent) reconcile(ctx context.Context) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -37,7 +37,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 	}
 }
 
-// newWorker returns a worker with the progress that the checkpoint has for the run. The caller holds mu.
+// newWorker returns a worker with the progress that the agent's checkpoint file has for the run. The caller holds mu.
 func (a *Agent) newWorker(run string) *worker {
 	state := a.containers[run]
 	w := &worker{
@@ -49,7 +49,7 @@ func (a *Agent) newWorker(run string) *worker {
 	w.progress.end, w.progress.stop.graceStart = a.checkpoint.End(run), a.checkpoint.GraceStart(run, a.cfg.BootID)
 	w.progress.lifecycle = a.checkpoint.Lifecycle(run, a.cfg.BootID)
 	w.process.livedMS, w.process.unused = w.progress.lifecycle.LivedMS, w.progress.lifecycle.Unused
-	w.progress.guard.deadlineUnknown = true // until the guard is queried
+	w.progress.guard.deadlineUnknown = true // until the guard, the process that enforces deadlines, is queried
 	return w
 }
 

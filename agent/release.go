@@ -36,6 +36,7 @@ func (w *worker) detachNetwork(ctx context.Context, in input) {
 // unused blocks are returned to the host.
 func (w *worker) unmountDisk(ctx context.Context, in input) {
 	a, id := w.agent, w.progress.mountedDisk
+	// TryLock returns the other owner of the lock, or "" on success.
 	if a.locks.TryLock(w.run, locks.Volume(id)) == "" {
 		ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
 		defer cancel()
@@ -89,6 +90,7 @@ func (w *worker) releaseDevices(ctx context.Context, in input) {
 	a := w.agent
 	a.cfg.Crash(crashBeforeRelease)
 	releases := w.heldDevices(in)
+	// If a process has run, the GPUs' memory must be free too. A container that belongs to no known run may have had one.
 	hasRun := in.assignment == nil || w.progress.lifecycle.StartedMS != 0
 	if err := a.devices.CheckUnused(ctx, w.run, releases, hasRun); errors.Is(err, gpu.ErrResetting) {
 		w.retryLater("release the devices", err) // the devices aren't stuck

@@ -35,6 +35,8 @@ func (a *Agent) sendReports(ctx context.Context) {
 	})
 }
 
+// callCrashPoints lets tests crash the daemon just after the cluster has recorded the start of a run or the release of a
+// GPU.
 func (a *Agent) callCrashPoints(recorded model.Report) {
 	for _, run := range recorded.Runs {
 		if run.Phase == model.PhaseRunning {

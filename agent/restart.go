@@ -18,8 +18,8 @@ var (
 	errUpgraded = fmt.Errorf("the cluster version has risen; %w", errRestart)
 )
 
-// isRestored reports whether the cluster was restored or recovered since the last
-// view.
+// isRestored reports whether the cluster was restored or recovered since the agent received its last view (the list of
+// this node's assignments). Each restore or recovery raises the number Incarnation.
 func (a *Agent) isRestored(view *model.AssignmentView) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -43,7 +43,8 @@ func (a *Agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]j
 func resultsDir(volume string) string { return filepath.Join(volume, runtime.DiskResults) }
 
 // saveMetrics stores the summary of the results of a job whose processes have ended. A failure doesn't delay the end of
-// the run. After a restart of the host, job is nil for a lost run, so the kind of the run is unknown.
+// the run. job is nil for a run that was lost in a reboot of the host. Such a run may have been a job, so it is treated
+// as one.
 func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 	a, id := w.agent, w.progress.mountedDisk
 	mayHaveResults := id != "" && !containerspec.IsTemporary(id) && (job == nil || job.Kind == model.KindJob)

@@ -17,8 +17,9 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// These are the actions with which a worker starts its run; step chooses them one at a time. A failed action returns no
-// error: it schedules another try, or ends the run by setting progress.end. cfg.Crash marks the points for crash tests.
+// These are the actions with which a worker (here: the goroutine of one run) starts its run; the function step chooses
+// them one at a time. A failed action returns no error: it schedules another try, or ends the run by setting
+// progress.end. cfg.Crash marks the points for crash tests.
 
 // errDevicesUnknown reports that the runtime hasn't got the devices of this host
 // yet.
@@ -112,6 +113,7 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 		message += "; it starts with the files of the image, and earlier changes outside of the data directory were set aside on its volume"
 	}
 	w.progress.createdMessage = message
+	// A member of a gang must first wait for the other members, so startContainer reports this phase.
 	if in.assignment.Gang == nil {
 		w.reportPhase(in, model.PhaseStarting, reasonStarting, message)
 	}
@@ -164,6 +166,7 @@ func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error 
 		return nil
 	}
 	a.count(&a.stats.Starts)
+	// This keeps adoptContainer from counting the container as taken over from an earlier agent.
 	w.wasAdopted = true
 	w.failures = 0
 	a.cfg.Crash(crashAfterStart)
@@ -180,7 +183,7 @@ func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error 
 	return nil
 }
 
-// reportRunning reports the run as running, unless it has a probe.
+// reportRunning reports the run as running, unless a readiness probe must succeed first.
 func (w *worker) reportRunning(in input) {
 	if w.progress.resources == nil { // an earlier daemon has mounted the volume, and may have crashed before its report
 		w.agent.reportNewVolume(in.assignment)

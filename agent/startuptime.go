@@ -23,7 +23,7 @@ var hostDelays = []string{
 	reasonNoShare, reasonNoAddress, hostcheck.ReasonNetworkFailed, hostcheck.ReasonVolumeFailed,
 }
 
-// isStartingUp reports whether a wanted run has no process yet, and the host isn't the cause.
+// isStartingUp reports whether a run that should start has no process yet, and the host isn't the cause of the delay.
 func (in *input) isStartingUp() bool {
 	return in.assignment != nil && !in.getsNoNewContainer() && !slices.Contains(hostDelays, in.progress.reason)
 }

@@ -3,7 +3,7 @@ package agent
 // Stats counts the work of an agent since New.
 type Stats struct {
 	Starts         uint64 // started containers
-	Adoptions      uint64 // adopted running containers
+	Adoptions      uint64 // running containers that the agent has found and taken over
 	Ends           uint64 // reported ends of runs
 	Kills          uint64 // SIGKILLs sent to cgroups
 	Reaped         uint64 // removed containers without an assignment

@@ -16,7 +16,7 @@ type input struct {
 	clusterID        string             // of the assignments
 	bootID           string             // of this host
 	isContainerStale bool               // the runtime doesn't answer, and container is the last known state
-	killOrphan       bool               // ordered by an operator
+	killOrphan       bool               // an operator has ordered to end this container, which has no run
 	isPreparing      bool               // a task pulls the image or prepares the resources
 	isProbing        bool               // a task probes the container
 	progress         progress
@@ -26,23 +26,24 @@ type input struct {
 // verb is the kind of an action.
 type verb string
 
-// The verbs, in the usual order of a run.
+// The verbs, in the usual order of a run. The guard is a separate process that ends runs at their deadline, even while
+// berthd is down.
 const (
 	doNothing          verb = "nothing" // until something changes or action.until is reached
 	doPull             verb = "pull"
 	doReserveDevices   verb = "reserve-devices"
 	doPrepare          verb = "prepare"
 	doCheckDevices     verb = "check-devices"
-	doAskGoAhead       verb = "ask-go-ahead"
+	doAskGoAhead       verb = "ask-go-ahead" // ask the leader whether the run may start
 	doCreate           verb = "create"
 	doAwaitLease       verb = "await-lease"
 	doAwaitGang        verb = "await-gang"
 	doPingGang         verb = "ping-gang"
-	doSetDeadline      verb = "set-deadline"
+	doSetDeadline      verb = "set-deadline" // send the deadline to the guard
 	doStart            verb = "start"
-	doAdopt            verb = "adopt"
+	doAdopt            verb = "adopt" // begin to watch a container that is running already
 	doQueryGuard       verb = "query-guard"
-	doWriteNotice      verb = "write-notice"
+	doWriteNotice      verb = "write-notice" // update the files with warnings and SSH keys in the container
 	doExpire           verb = "expire"
 	doProbe            verb = "probe"
 	doTerm             verb = "term"
@@ -54,7 +55,7 @@ const (
 	doUnmount          verb = "unmount"
 	doRelease          verb = "release"
 	doReleaseUnstarted verb = "release-unstarted"
-	doQuarantine       verb = "quarantine"
+	doQuarantine       verb = "quarantine" // report a container without a run, and leave it running
 	doForget           verb = "forget"
 )
 
@@ -83,7 +84,7 @@ func step(in input) action {
 		return stepCleanUp(in)
 	case in.assignment == nil:
 		return stepOrphan(in)
-	case in.hasDisplacedContainer():
+	case in.hasDisplacedContainer(): // the container is from before a restore, and the run was placed again since
 		return stepDisplaced(in)
 	case in.container == nil && in.getsNoNewContainer():
 		return stepGone(in)
@@ -195,7 +196,8 @@ func earliest(a, b time.Duration) time.Duration {
 	return a
 }
 
-// gracefulReasons are the reasons for which a run with a decided end still gets SIGTERM and its grace period.
+// gracefulReasons are the reasons for which a run that this agent has decided to end still gets SIGTERM and its grace
+// period.
 var gracefulReasons = map[string]bool{reasonNotReady: true, model.ReasonLeaseExpired: true, model.ReasonMaxDuration: true}
 
 // stepStop handles a container that must be removed. A run that the cluster considers live gets SIGTERM and its grace
@@ -254,7 +256,7 @@ func stepGone(in input) action {
 	return action{do: doNothing}
 }
 
-// stepCleanUp handles a worker with neither assignment nor container.
+// stepCleanUp handles a run with neither assignment nor container.
 func stepCleanUp(in input) action {
 	switch p := &in.progress; {
 	case p.networkAttached:

@@ -16,12 +16,15 @@ import (
 )
 
 // terminate sends the container's stop signal: SIGTERM, or the STOPSIGNAL of an image whose own init runs as PID 1. The
-// grace period starts with the first attempt and is stored on disk, so that neither an unavailable runtime nor a
-// restart of the daemon extends the grace period. An error means that the checkpoint can't be written.
+// grace period starts with the first attempt and is stored on disk, so that neither an unavailable runtime nor a restart
+// of the daemon extends the grace period. An error means that the checkpoint, the agent's file on disk, can't be
+// written.
 func (w *worker) terminate(ctx context.Context, in input) error {
 	a, p, grace := w.agent, &w.progress, in.stopGrace()
 	if p.stop.graceStart == 0 {
-		if p.end != nil { // otherwise an agent after a crash would adopt the running container
+		// p.end says how the agent has decided to end the run. Save it first: otherwise, after a crash, the next agent
+		// would let the container run on.
+		if p.end != nil {
 			if err := a.checkpoint.SaveEnd(*p.end); err != nil {
 				return err
 			}
@@ -31,8 +34,10 @@ func (w *worker) terminate(ctx context.Context, in input) error {
 		}
 		p.stop.graceStart = a.cfg.Boottime()
 	}
-	a.cfg.Crash(crashBeforeTerm)
+	a.cfg.Crash(crashBeforeTerm) // only tests crash at such points
 	w.writeStopNotice(in)
+	// The guard, a separate process, kills the run after the grace period even if the agent dies. If the guard has
+	// already sent SIGTERM, no second one is sent, because that makes some programs abort.
 	if sentByGuard := w.setGraceDeadline(ctx, w.input()); sentByGuard {
 		w.recordTermSent(in)
 		return nil
@@ -67,6 +72,7 @@ func (w *worker) recordTermSent(in input) {
 func (w *worker) explainStop(in input) (reason, message string) {
 	p := &w.progress
 	left := min(in.stopGrace(), w.killAt()-p.stop.graceStart).Round(time.Second)
+	// A container without an assignment belongs to no run, as after the restore of a snapshot: it is "in quarantine".
 	reason, cause := "restored", "the container is in quarantine, and an admin has ended it"
 	if in.assignment != nil {
 		reason, cause = stopReason(in.assignment), in.assignment.StopMessage

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// task is long work, such as a pull, that runs in its own goroutine, so that the worker's loop can handle a stop
-// meanwhile.
+// task is long work, such as a pull, that runs in its own goroutine, so that the worker can handle a stop meanwhile. In
+// this package, a worker is the loop that manages one run.
 type task struct {
 	slot     **task // the field of the worker that has the task until its end
 	cancel   context.CancelFunc

@@ -22,7 +22,7 @@ type startTurns struct {
 	queue []turn
 }
 
-// turn is the queue entry of a run that has a turn or waits for a turn.
+// turn is the queue entry of a run that has a turn or waits for a turn. A worker is the goroutine that manages one run.
 type turn struct {
 	worker *worker
 	user   string
@@ -50,7 +50,8 @@ func (s *startTurns) take(w *worker, user string, now time.Duration) (ok bool, a
 		}
 	}
 	if !s.isAmongNext(at, free, busy) {
-		// Runs ahead in the queue may begin a turn that expires without a wake-up.
+		// A run ahead in the queue may take a turn later. If that turn expires, nothing wakes this worker, so it asks
+		// again after longestTurn at the latest.
 		return false, earliest(askAgain, now+longestTurn)
 	}
 	s.queue[at].began = now
@@ -97,7 +98,7 @@ func (s *startTurns) leave(w *worker) {
 // run is running need a turn.
 func (w *worker) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration) {
 	turns := &w.agent.turns
-	if next == doStart && in.assignment.Gang != nil { // the other members are starting now
+	if next == doStart && in.assignment.Gang != nil { // a gang starts together, so no member may wait for a turn
 		return true, 0
 	}
 	switch next {
@@ -106,6 +107,7 @@ func (w *worker) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration)
 	case doCheckDevices, doAskGoAhead, doSetDeadline: // these actions neither need a turn nor end it
 		return true, 0
 	}
+	// All other actions end the turn, unless the run's volume and network are still being prepared in the background.
 	if !in.isPreparing {
 		turns.leave(w)
 	}

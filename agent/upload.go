@@ -46,7 +46,9 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 	}
 	markPath, mark := filepath.Join(resources.Disk, uploadMarkFile), p.assignment.Instance+" "+p.assignment.Spec.Upload.ID
 	if _, _, isMember := model.SplitMemberRef(p.assignment.Instance); isMember {
-		mark = p.assignment.Spec.Upload.ID // the disk stays with its member of an array, whose id changes in a hand-over
+		// The id of an array's member changes when the array gets another owner. The mark doesn't need this id, because
+		// the disk never moves to another instance.
+		mark = p.assignment.Spec.Upload.ID
 	}
 	if text, _ := os.ReadFile(markPath); string(text) == mark { // #nosec G304 -- users can't write there
 		return nil

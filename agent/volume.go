@@ -15,7 +15,7 @@ import (
 	"berth/runtime"
 )
 
-// errNoImageUser reports that the owner of a new volume is unknown.
+// errNoImageUser reports that the user of the image is unknown. This user must own the results directory of the volume.
 var errNoImageUser = errors.New("the image's user can't be read")
 
 // errVolumeLost reports that a volume is missing, although the cluster has recorded that the volume exists on this

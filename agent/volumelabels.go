@@ -13,7 +13,7 @@ import (
 
 // A cluster that was restored from a backup doesn't know the volumes that were created after the backup. So the host
 // keeps a label for each volume, a small file that names the owner, and reports the labels after a restore. The
-// incarnation of the cluster rises with each restore.
+// incarnation is a counter of the cluster that rises with each restore.
 
 func volumeLabelPath(dir, volume string) string { return filepath.Join(dir, "volume-labels", volume) }
 
@@ -47,6 +47,7 @@ func (a *Agent) reportOldVolumes(ctx context.Context, view *model.AssignmentView
 			continue
 		}
 		report := model.VolumeReport{ID: v.ID, Found: &label}
+		// IdleMiB is the disk space of an unused volume. It is at least 1, because 0 means that a run may use the volume.
 		if !v.Mounted {
 			report.IdleMiB = max(1, v.DiskMiB)
 		}

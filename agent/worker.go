@@ -14,8 +14,8 @@ import (
 	"berth/runtime"
 )
 
-// worker manages one run, or one container without a run. Each worker has its own
-// goroutine, so that a slow runtime call delays no other run.
+// worker manages one run, or one container without a run. Each worker has its own goroutine, so that a slow runtime call
+// delays no other run. It is a part of the agent, not a worker node.
 type worker struct {
 	agent       *Agent
 	run         string
@@ -24,7 +24,7 @@ type worker struct {
 	doneTasks   chan *task
 
 	// Guarded by Agent.mu.
-	ordersChanged     bool                    // runOrders has changed or a lock was released: skip the back-off
+	ordersChanged     bool                    // new orders from the cluster, or a released lock: skip the back-off
 	stateContradicted bool                    // the runtime lists another state than containerState
 	containerState    runtime.State           // empty: no container
 	hasRun            bool                    // the container is or was running
@@ -43,7 +43,7 @@ type worker struct {
 	failures         int // in a row
 	createFailures   int
 	inspectFailures  int           // in a row
-	wasAdopted       bool          // also true if this agent has started the container
+	wasAdopted       bool          // this agent has started the container, or has found it running
 	inspectAt        time.Duration // end of the back-off of Inspect
 	failingSince     time.Duration // first of the current failures before a start; 0: none
 	prepareTask      *task         // pulls the image, or prepares the resources
@@ -65,6 +65,7 @@ func (w *worker) runLoop(ctx context.Context) error {
 	for ctx.Err() == nil {
 		in := w.observe(ctx)
 		next := step(in)
+		// Only a limited number of runs may start at the same time. The others wait for their turn.
 		if ok, askAgain := w.hasTurn(next.do, &in); !ok {
 			w.wait(ctx, askAgain)
 			continue
@@ -102,6 +103,7 @@ func (w *worker) observe(ctx context.Context) input {
 	if w.isContainerStale && a.cfg.Boottime() >= w.inspectAt {
 		w.inspect(ctx)
 	}
+	// An orphan is a container without a run in the cluster. With an assignment, the container is no orphan any more.
 	if assignment != nil && w.progress.orphanReason != "" {
 		w.progress.orphanReason = ""
 		a.setOrphan(w.run, nil)
@@ -180,7 +182,8 @@ func (w *worker) inspect(ctx context.Context) {
 func (w *worker) setContainer(c *runtime.Container) {
 	p := &w.progress
 	if c == nil || c.State == runtime.StateExited && (w.container == nil || w.container.State != c.State) {
-		p.guard.isQueried = false // the guard may have ended the process
+		// The guard, a separate process that ends runs at their deadlines, may have ended this run: ask it again.
+		p.guard.isQueried = false
 	}
 	w.container = c
 	state := runtime.State("")

@@ -34,8 +34,8 @@ type Cluster interface {
 	Seal(model.Secret) (model.SealedSecret, error)
 	// Open decrypts a secret that Seal has encrypted.
 	Open(model.SealedSecret) (model.Secret, error)
-	// Missing returns the sealing keys that this server lacks, and the file that should contain
-	// them.
+	// Missing returns those of the given encryption keys (see Seal) that this server lacks, and the file that should
+	// contain them.
 	Missing(keys []string) (missing []string, file string)
 	// Status returns what this server knows about the leader and about itself.
 	Status() ClusterStatus
@@ -102,7 +102,7 @@ type Config struct {
 	// server can be reached. Workers need this function.
 	ServerTransport func() http.RoundTripper
 	Now             func() time.Time // nil: time.Now
-	// Dialects are the published APIs that are served beside the native API.
+	// Dialects are the APIs of other products that are served beside the native API.
 	Dialects []*Dialect
 	// Observe is called at the start of each request with the matching route (empty: none), and
 	// with whether the request is long-lived (a stream or a long poll). The returned function is

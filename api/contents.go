@@ -17,7 +17,8 @@ const contentsKey = "contents"
 // ReturnsContents marks a route whose response is JSON with contents.
 func ReturnsContents(op *huma.Operation) { op.Metadata = map[string]any{contentsKey: true} }
 
-// ReturnsMetadata marks a route that has a RawConnection, but sends no contents.
+// ReturnsMetadata marks a route that has a RawConnection (direct access to the HTTP request and response), but sends no
+// contents.
 func ReturnsMetadata(op *huma.Operation) { op.Metadata = map[string]any{contentsKey: false} }
 
 // returnsContents reports whether the route with the input I returns contents. A route without a mark returns contents

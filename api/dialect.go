@@ -34,7 +34,7 @@ type Dialect struct {
 	ErrorResponse func(*Problem) *ErrorResponse
 	// PlainSchemas are types whose names in the OpenAPI document don't begin with Name.
 	PlainSchemas []string
-	// FieldNames replaces native field names in problems by the dialect's names. It may be nil.
+	// FieldNames replaces native field names in errors (Problem) by the dialect's names. It may be nil.
 	FieldNames *strings.Replacer
 }
 

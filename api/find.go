@@ -8,9 +8,9 @@ import (
 	"berth/state"
 )
 
-// Find returns the result of lookUp, or the zero value when the object is missing. This server
-// may have lost its connection to the leader: before a change fails because of a missing
-// object, Find updates the view once and calls lookUp again.
+// Find returns the result of lookUp, or the zero value when the object is missing. This server may be behind the leader,
+// and so lack a new object. Therefore, in a request that changes something (v.verify is set), Find updates the view once
+// and calls lookUp again.
 func Find[T comparable](v *View, lookUp func() T) (T, error) {
 	var none T
 	found := lookUp()
@@ -59,8 +59,8 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 		Advise("`berth instance ls` shows them")
 }
 
-// FindOwnInstance returns an instance whose contents the caller may read and change. For a whole gang, the result is
-// its first member.
+// FindOwnInstance returns an instance whose contents, such as files and logs, the caller may read and change. For a whole
+// gang, the result is its first member.
 func (v *View) FindOwnInstance(ref, workspaceRef string) (*model.Instance, error) {
 	inst, err := v.FindInstance(ref, workspaceRef)
 	if err != nil {

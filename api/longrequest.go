@@ -13,9 +13,9 @@ func (s *Service) WithShutdown(ctx context.Context) (context.Context, context.Ca
 	return s.Gate.WithRights(ctx, func(state.View, access.Principal) bool { return true })
 }
 
-// Enter is WithShutdown for a request that reaches into the instance or volume with the id objectID; empty: into none.
-// Enter writes the audit record if the object belongs to another user. The context also ends with the caller's right to
-// read the object.
+// Enter is WithShutdown for a request that accesses the contents of an instance or a volume, such as a shell or a copy of
+// files. objectID is the id of this object; empty: the request accesses none. Enter writes the audit record if the object
+// belongs to another user. The context also ends with the caller's right to read the object.
 func (v *View) Enter(ctx context.Context, objectID string, entrance state.Entrance) (context.Context, context.CancelFunc, error) {
 	if objectID != "" {
 		if err := v.Gate.RecordEntering(ctx, v.Caller, objectID, entrance); err != nil {

@@ -129,7 +129,7 @@ func describeLimits(schemas huma.Registry) {
 	schemas.Schema(reflect.TypeFor[model.CeilingChanges](), false, "").Nullable = true // see CeilingChanges.UnmarshalJSON
 }
 
-// describeInstanceUpdate marks the fields of an instance that an active run doesn't get.
+// describeInstanceUpdate marks the fields of an instance whose change has no effect on an active run.
 func describeInstanceUpdate(schemas huma.Registry) {
 	s := schemas.Schema(reflect.TypeFor[model.UpdateInstanceRequest](), false, "")
 	for _, field := range model.InstanceFields {

@@ -29,7 +29,7 @@ type pageKey struct {
 	list   string
 	limit  int
 	caller access.Principal
-	chosen string // View.Chosen
+	chosen string // id of the workspace that the URL names with /w/WORKSPACE
 	second int64  // Unix time; sums of money grow without a change of the state
 }
 

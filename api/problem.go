@@ -42,8 +42,8 @@ type Unknown struct {
 
 const problemType = "application/problem+json"
 
-// statusOf returns the HTTP status of a code in the native API. Dialects start from this status
-// and may change it.
+// statusOf returns the HTTP status of a code in the native API. Dialects (the APIs of other products) start from this
+// status and may change it.
 func statusOf(code model.Code) int {
 	switch code {
 	case model.CodeInvalid, model.CodeIdempotencyKeyReused, model.CodeCostTooHigh:
@@ -133,8 +133,8 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 }
 
 // nameFieldsForPeople replaces the path of an invalid field at the beginning of the detail, such as resources.cpu_milli,
-// by words. Programs find the path in Fields. A violation of the schema keeps its path, except for a number out of
-// range, because only programs cause the other violations.
+// by words. Programs find the path in Fields. Of the violations of the OpenAPI schema, only a number out of range is
+// reworded. Only programs cause the other violations, so these keep the path.
 func (p *Problem) nameFieldsForPeople() {
 	for field := range p.Fields {
 		rule, ok := strings.CutPrefix(p.Detail, field+": ")

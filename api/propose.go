@@ -50,8 +50,9 @@ func (v *View) ReplayedResult(ctx context.Context) (*state.Result, error) {
 }
 
 // ProposeDeletion proposes the command that deletes an object. findErr is the error from the look-up of the object.
-// findErr is ignored if an earlier request with the same Idempotency-Key has deleted the object. Look the object up
-// first: for a missing object, Find updates the view, and an older view may lack the result of the earlier request.
+// findErr is ignored if an earlier request with the same Idempotency-Key has deleted the object. The look-up must come
+// before this call: if the object is missing, the look-up refreshes the view, and only the refreshed view is sure to have
+// the result of the earlier request.
 func (v *View) ProposeDeletion(ctx context.Context, findErr error, command func() state.Command) error {
 	if earlier, err := v.ReplayedResult(ctx); earlier != nil || err != nil {
 		return err

@@ -16,7 +16,8 @@ import (
 	"berth/model"
 )
 
-// Router registers the operations of the native API or of a dialect.
+// Router registers the operations of berth's own (native) API, or of a dialect: the API of another product that berth
+// also serves. huma is the HTTP framework.
 type Router struct {
 	huma.API
 	service  *Service
@@ -97,6 +98,7 @@ func AddObject[I, T any](r *Router, pattern, id, summary string, handle func(con
 func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(context.Context, *View, *I) (*O, error),
 	options ...func(*huma.Operation)) {
 	op := r.newOperation(pattern, id, summary, options)
+	// Contents are data such as logs and files. Callers who may read only metadata are refused there.
 	if returnsContents[I](&op) {
 		handle = requireContents(handle)
 	}

@@ -14,11 +14,11 @@ import (
 	"berth/state"
 )
 
-// Service is shared by the handlers of all resources and dialects. It reads the state as a
-// caller may see it, and proposes changes in the caller's name.
+// Service is shared by the handlers of berth's own API and of the dialects, the APIs of other products that berth also
+// serves. It reads the state as a caller may see it, and proposes changes in the caller's name.
 type Service struct {
 	Config
-	Gate *access.Gate
+	Gate *access.Gate // authenticates callers and limits their requests
 	// Shutdown ends when a server shuts down, and with it all long polls and streams.
 	Shutdown      context.Context
 	StartShutdown context.CancelFunc

@@ -56,6 +56,7 @@ const shutdownWriteTimeout = 2 * time.Second
 func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, objectID string, mayBeSilent bool,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
 	response := &stream.Response{Writer: raw.w, ContentType: contentType}
+	// Enter writes an audit record if the object belongs to another user. entrance is the kind of access in that record.
 	entrance := state.EnterForLogs
 	if contentType == TarType || contentType == BinaryType {
 		entrance = state.EnterToRead
@@ -73,11 +74,13 @@ func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, obje
 		defer time.AfterFunc(headerDelay, response.Begin).Stop()
 	}
 	err = v.ShutdownError(write(ctx, response))
+	// End returns false if nothing was sent yet. The client then gets a normal error response.
 	if !response.End(model.ErrorOf(err)) {
 		return nil, err
 	}
 	if err != nil && (RequestOf(ctx).IsFromBrowser || access.IsProxied(ctx)) {
-		// Browsers can't read trailers, and nginx drops them. Both report a broken connection as a failure.
+		// The error is in an HTTP trailer, but browsers can't read trailers, and nginx drops them. So the panic breaks
+		// the connection, which both report as a failure.
 		if !errors.Is(err, context.Canceled) {
 			v.Log.Info("a response was interrupted by an error", "request_id", RequestOf(ctx).ID, "path", RequestOf(ctx).Path, "error", err)
 		}

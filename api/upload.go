@@ -26,9 +26,9 @@ type Upload struct {
 // uploadIdleTimeout is the longest pause between two parts of an upload.
 const uploadIdleTimeout = time.Minute
 
-// minUploadRate is the smallest average rate in bytes per second at which a member may send an archive,
-// because a slow upload keeps other members from importing. The rate is checked after the first minute, and
-// only the time in which the server waits for the client counts.
+// minUploadRate is the smallest average rate in bytes per second at which a member of a workspace may send an image
+// archive, because a slow upload keeps other members from importing. The rate is checked after the first minute, and only
+// the time in which the server waits for the client counts.
 const minUploadRate = 64 << 10
 
 // Upload returns the streamed body of a request.

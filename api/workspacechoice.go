@@ -42,7 +42,8 @@ func (v *View) chooseWorkspace(ctx context.Context) error {
 	return err
 }
 
-// WorkspaceChoice selects the workspace of a request to a dialect whose paths have no workspace.
+// WorkspaceChoice selects the workspace of a request to a dialect (the API of another product that berth also serves)
+// whose paths have no workspace.
 type WorkspaceChoice struct {
 	Workspace string `header:"X-Berth-Workspace" doc:"id or slug of a workspace of berth; /w/WORKSPACE before the path chooses a workspace too"`
 }

@@ -33,7 +33,7 @@ const (
 type autopilotLoop struct {
 	c           *Cluster
 	startedAt   time.Time
-	loggedIndex uint64 // log index of the last logged digest mismatch in which no digest had a majority
+	loggedIndex uint64 // log index of the last logged case in which no majority of servers had the same state hash
 
 	mu     sync.Mutex
 	health map[string]*serverHealth // by node id
@@ -92,6 +92,7 @@ func (a *autopilotLoop) pollServer(ctx context.Context, id string, client *http.
 }
 
 // raftID returns the present id of a node in Raft, as far as this server knows.
+// A node gets a new id in Raft when it has lost its log.
 func (a *autopilotLoop) raftID(node string, configured map[string]raft.Server) raft.ServerID {
 	if node == a.c.cfg.NodeID {
 		return a.c.raftID
@@ -175,7 +176,9 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 		return errors.Join(a.finishDemotions(ctx), a.raiseVersion(ctx, all))
 	}
 	a.c.log.Info("changing the servers of the cluster", "server", next.ID, "address", next.Address, "change", string(next.Kind))
-	if len(all) > 1 { // a single server may lose its log: an operator then restores a snapshot there
+	// After markInQuorum, this server refuses to start without its log. A single server doesn't get the mark: after the
+	// loss of its log it must start, so that an operator can restore a snapshot there.
+	if len(all) > 1 {
 		if err := a.c.markInQuorum(); err != nil {
 			return err
 		}
@@ -201,8 +204,8 @@ func (a *autopilotLoop) change(next autopilot.Change) raft.Future {
 	return a.c.raft.AddNonvoter(id, address, 0, serverTimeout) // for a known server, also a voter, Raft changes only the address
 }
 
-// raiseVersion raises the cluster version as soon as all nodes support a newer one. The servers' answers to the leader
-// are more recent than their reports in the state.
+// raiseVersion raises the cluster version (the version of the state's format) as soon as all nodes support a newer one.
+// It also checks the servers' answers to pollServer, which are more recent than the versions in the state.
 func (a *autopilotLoop) raiseVersion(ctx context.Context, all []autopilot.Server) error {
 	view, supported := a.c.View(), a.supportedVersion(all)
 	if view.Cluster() == nil || supported <= view.Cluster().Version || view.VersionObstacles(supported) != "" {

@@ -93,6 +93,7 @@ func Open(cfg Config) (*Cluster, error) {
 	if err := c.openRaftGroup(); err != nil {
 		return nil, errors.Join(c.membership.withAdvice(err), c.stores.Close())
 	}
+	// Digests are checksums of the state, which servers compare. A server that was always alone needs none.
 	if c.membership.get().InQuorum {
 		c.fsm.digests.Enable()
 	}

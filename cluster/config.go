@@ -36,7 +36,8 @@ type Config struct {
 	// OnHeartbeat gets the heartbeats of all nodes, on the leader. Default: heartbeats are
 	// ignored.
 	OnHeartbeat func(model.Heartbeat)
-	// GPUHistory returns this server's history of a day for another server, see Cluster.GPUHistoryOf. May be nil.
+	// GPUHistory returns this server's history of GPU use on one day for another server, see Cluster.GPUHistoryOf. May be
+	// nil.
 	GPUHistory func(model.Day) (json.RawMessage, error)
 	// EventLog gets the events of the state. May be nil.
 	EventLog EventLog

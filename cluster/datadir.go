@@ -23,7 +23,7 @@ const (
 // OldFilesPrefix begins the names of the folders from NewOldFilesDir.
 const OldFilesPrefix = "before-"
 
-// NewOldFilesDir creates a folder in a data directory for the files from before a command of berthd, such as join.
+// NewOldFilesDir creates a folder in a data directory for the old files that a command such as "berthd join" replaces.
 func NewOldFilesDir(dir, command string) (string, error) {
 	return os.MkdirTemp(dir, OldFilesPrefix+command+time.Now().UTC().Format("-20060102T150405Z-"))
 }

@@ -46,7 +46,9 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 				a.c.log.Error("a server with a wrong state didn't confirm its end; the next report of the server leads to another attempt",
 					"server", id, "index", d.Index, "error", err)
 			}
-			if model.CodeOf(err) != model.CodeConflict { // the server may end before its answer is sent
+			// CodeConflict means that the server refuses to stop. Any other error counts as a stop, because the server
+			// may exit before its answer is sent.
+			if model.CodeOf(err) != model.CodeConflict {
 				a.markDiverged(id, d.Index)
 			}
 		}

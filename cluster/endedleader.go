@@ -8,10 +8,10 @@ import (
 	"berth/internal/retry"
 )
 
-// replaceEndedLeader starts an election if the process of the leader has ended. The mesh calls replaceEndedLeader for
-// each server that refuses a TCP connection; nothing happens unless that server is the leader. Raft's followers check
-// only at random times whether they have contact to the leader: they notice a lost leader after one to three heartbeat
-// timeouts. replaceEndedLeader lets this server check after one heartbeat timeout.
+// replaceEndedLeader starts an election if the process of the leader has ended. The code that connects the servers (mesh)
+// calls replaceEndedLeader for each server that refuses a TCP connection; nothing happens unless that server is the
+// leader. Raft's followers check only at random times whether they have contact to the leader: they notice a lost leader
+// after one to three heartbeat timeouts. replaceEndedLeader lets this server check after one heartbeat timeout.
 func (c *Cluster) replaceEndedLeader(node string) {
 	followers := c.configuredServers()
 	delete(followers, node)

@@ -46,11 +46,12 @@ func FindMember(ctx context.Context, j JoinConfig) (*Member, error) {
 	return &member, nil
 }
 
-// memberIdentity returns the identity of this host if its files are those of a working member of the cluster with
-// the authority; otherwise nil.
+// memberIdentity returns the identity of this host if its files are those of a working member of the cluster whose
+// certificate authority has this hash; otherwise nil.
 func (j *JoinConfig) memberIdentity(authority string) *trust.Identity {
 	m, err := LoadMembership(j.Dir)
-	// A host that is alone and has never opened its port may come from the same disk image as the first server.
+	// A host that is alone and has never opened its port may come from the same disk image as the first server. Then it
+	// has the same authority, but is no member.
 	mayBeCopy := m.IsAlone() && m.Address == ""
 	hasStoppedForGood := m.Diverged != "" || m.Successor.Reason != ""
 	if err != nil || mayBeCopy || hasStoppedForGood {

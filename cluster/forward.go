@@ -26,8 +26,9 @@ type proposedOutcome struct {
 	Lost      string       `json:"lost,omitempty"`       // why the outcome is unknown; empty: Result is valid
 }
 
-// forward sends a command from a follower to the leader, and waits until this server has applied the entry. After
-// outcome.err, Propose decides whether to try again. The second result ends the request.
+// forward sends a command from a follower to the leader, and waits until this server has applied the entry. There are two
+// kinds of errors: after an error in outcome.err, the caller (Propose) may try again; an error in the second result is
+// final.
 func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command, caller state.Caller) (outcome, error) {
 	entry, err := p.encode(cmd, caller, time.Time{})
 	if err != nil {

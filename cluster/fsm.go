@@ -127,6 +127,7 @@ type fsmSnapshot struct {
 }
 
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
+	// Export the events first: after a restart, the entries in the snapshot aren't applied again.
 	if s.events != nil {
 		s.events.Flush()
 	}

@@ -17,8 +17,8 @@ func raftLogger(log *slog.Logger) hclog.Logger {
 
 type slogSink struct{ log *slog.Logger }
 
-// missingEntry is a warning of a follower that lacks an entry, which is normal: sendCommitIndex can
-// be faster than the entry.
+// missingEntry is a warning of a follower that lacks an entry, which is normal: the leader announces commits in extra
+// messages (sendCommitIndex), which can arrive before the entry itself.
 const missingEntry = "failed to get previous log"
 
 // Accept logs warnings of Raft as info and info lines as debug; errors stay errors. Raft's info

@@ -8,9 +8,10 @@ import (
 	"berth/model"
 )
 
-// Heartbeat passes the heartbeat of a node to Config.OnHeartbeat on the leader. If this server finds no leader
-// within model.HeartbeatInterval, Heartbeat returns CodeUnavailable. Then a worker sends the heartbeat to another
-// server: without heartbeats the leader doesn't renew the leases of the worker's runs.
+// Heartbeat passes the heartbeat of a node to Config.OnHeartbeat on the leader. If this server finds no leader within
+// model.HeartbeatInterval, Heartbeat returns CodeUnavailable. Then a worker sends the heartbeat to another server:
+// without heartbeats the leader doesn't renew the leases of the worker's runs. A lease is the time that a run may live
+// without contact to the cluster.
 func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
 	waiting, cancel := context.WithTimeout(ctx, model.HeartbeatInterval)
 	defer cancel()

@@ -54,7 +54,8 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	if err := link.Call(ctx, link.JoinClient(j.Server, token.Authority, identity), pathJoin, request, &answer); err != nil {
 		return JoinResult{}, fmt.Errorf("join the cluster at %s: %w", j.Server, err)
 	}
-	wasMember := trust.AuthorityHash(identity.Authority()) == token.Authority // a former member has lost its old log
+	// A server that was a member before has lost its old log, so it gets a new id in Raft.
+	wasMember := trust.AuthorityHash(identity.Authority()) == token.Authority
 	files, err := j.newMemberFiles(identity, &answer, wasMember)
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("join the cluster at %s: %w", j.Server, err)

@@ -18,7 +18,7 @@ import (
 // Certificates are valid from an hour before they are issued.
 const maxJoinClockSkew = 10 * time.Minute
 
-// Paths for hosts that aren't connected.
+// Paths for hosts that have no session with this server.
 const (
 	pathJoin   = "/join"
 	pathRejoin = "/rejoin"
@@ -98,7 +98,7 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	return c.newJoinAnswer(view, in.Role, chain), nil
 }
 
-// newJoinAnswer returns the answer for an admitted host. Only servers get the keys.
+// newJoinAnswer returns the answer for an admitted host. Only servers get the keys that decrypt secrets.
 func (c *Cluster) newJoinAnswer(view state.View, role string, chain []byte) joinAnswer {
 	out := joinAnswer{Cluster: view.Cluster().Name, Servers: c.knownServers(), ServerAddresses: view.Cluster().ServerAddresses, Chain: chain}
 	if role == trust.Server {

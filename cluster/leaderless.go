@@ -28,8 +28,8 @@ type voterContact struct {
 
 func (v voterContact) hasMajority() bool { return v.reached > v.voters/2 }
 
-// explain returns why there is no leader. silent has the names of the silent voters, and search is
-// addressBook.advice.
+// explain returns why there is no leader. silent has the names of the voters that don't answer. search says which
+// addresses were tried, and what an operator can do.
 func (v voterContact) explain(silent, search string) string {
 	if v.hasMajority() {
 		return "the cluster has no leader: the servers elect one, which takes some seconds"

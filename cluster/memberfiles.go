@@ -7,7 +7,7 @@ import (
 	"berth/internal/durablefile"
 )
 
-// memberFiles has the content of the new files of a host that a server has admitted.
+// memberFiles has the content of the new files of a host that a server has allowed to join the cluster.
 type memberFiles struct {
 	dir        string
 	identity   *trust.Identity
@@ -26,7 +26,7 @@ func (j *JoinConfig) newMemberFiles(old *trust.Identity, answer *joinAnswer, was
 }
 
 // newMemberFiles combines the key of the host with the answer of a server. A server that was a member of the cluster
-// before gets a new id in Raft.
+// before gets a new id in Raft: it starts without its old log, so it must not vote under its old id.
 func newMemberFiles(dir string, old *trust.Identity, answer *joinAnswer, wasMember bool) (*memberFiles, error) {
 	identity, err := trust.NewIdentity(old.Key(), answer.Chain)
 	if err != nil {

@@ -33,16 +33,17 @@ type Membership struct {
 	JoinedAt        string   `json:"joined_at,omitempty"`
 	// RaftID is the id of this server in Raft after the loss of an earlier log, see newRaftID; empty: the node id.
 	RaftID raft.ServerID `json:"raft_id,omitempty"`
-	// InQuorum says that the cluster may have counted this server's log when it committed an entry.
-	// If such a server loses its log, or starts with an old copy of the log, the server must never
-	// vote under its id in Raft again: the vote could elect a leader without a committed entry.
+	// InQuorum says that the cluster may have counted this server's log when it committed an entry. If such a server
+	// loses its log, or starts with an old copy of the log, the server must never vote under its id in Raft again: the
+	// vote could elect a leader that lacks a committed entry.
 	InQuorum bool   `json:"counted,omitempty"`
 	Diverged string `json:"sealed,omitempty"` // why this server must never start again; empty: no reason
 	// RaftGroup identifies the servers that share one Raft log, at the time when this host created or joined the
 	// cluster. berthd recover begins a new group: a worker saves the new group here, and the recovered server has the
 	// new group in its state.
 	RaftGroup model.RaftGroup `json:"raft_group,omitzero"`
-	Successor successor       `json:"successor,omitzero"` // if a recovery has replaced the group, this server must never start again
+	// Successor is set if a recovery has replaced this server's Raft group. Then this server must never start again.
+	Successor successor `json:"successor,omitzero"`
 }
 
 // IsAlone reports whether the host has neither joined a cluster nor shared its log with other servers.
@@ -153,6 +154,7 @@ func (s *savedMembership) checkUsable() error {
 	if m.Diverged != "" {
 		return raftstore.Untrusted(fmt.Errorf("this server must not continue with its Raft log: %s", m.Diverged))
 	}
+	// The Raft folder gets an owner mark when the server creates or joins a cluster. Without the mark, the log is gone.
 	hasOwner, err := raftstore.HasOwner(raftDir)
 	if err != nil || hasOwner || !m.InQuorum {
 		return err
@@ -160,8 +162,8 @@ func (s *savedMembership) checkUsable() error {
 	return raftstore.Untrusted(fmt.Errorf("the Raft log in %s is gone", raftDir))
 }
 
-// stopWithoutMembership stops a server that has lost cluster.json, but not its log with the addresses of other servers.
-// The port would stay closed, so that no leader could reach this server.
+// stopWithoutMembership stops a server that has lost cluster.json while its Raft log still names other servers. Without
+// the file, the server wouldn't open its port, and no leader could reach this server.
 func (c *Cluster) stopWithoutMembership() {
 	if c.cfg.Listen == "" || !c.membership.get().IsAlone() {
 		return

@@ -114,6 +114,7 @@ func (m *mesh) dialError(node string) error {
 func (m *mesh) serve(ctx context.Context, s *link.Session) {
 	defer s.Close() //nolint:errcheck // the session has ended
 	checked := make(chan struct{})
+	// A peer with an expired certificate may only ask for a new one, so its session is served but not registered.
 	if s.Expired() {
 		close(checked)
 	} else {
@@ -179,7 +180,9 @@ func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 		if err == nil {
 			pause, logged = minDialPause, ""
 			release := m.addresses.use(node, s.RemoteAddr().String())
-			m.tasks.Go(func() { m.serve(ctx, s) }) // serve waits for requests that don't end with the session, for example when a disk hangs
+			// serve has its own goroutine, so that it can't delay the next dial: it waits for all its requests, and a
+			// request can outlive the session, for example when a disk hangs.
+			m.tasks.Go(func() { m.serve(ctx, s) })
 			waitFor(ctx, s.Done(), nil)
 			release()
 		} else if text := err.Error(); text != logged && ctx.Err() == nil {

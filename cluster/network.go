@@ -19,7 +19,7 @@ import (
 type network struct {
 	*lifecycle
 	cfg         Config
-	authority   *trust.Authority // its certificates name the Raft group of this server
+	authority   *trust.Authority // its certificates name this server's Raft group: the servers that share one log
 	membership  *savedMembership
 	identity    atomic.Pointer[trust.Identity]
 	mesh        *mesh

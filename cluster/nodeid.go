@@ -44,8 +44,8 @@ func saveNodeID(dir, id string) error {
 // together with the lost log, and the server may have voted in the present term. So a server that lost its log gets a
 // new id in Raft, the id of its node with a random suffix. For all other servers, the id in Raft is the node id.
 
-// newRaftID returns a new id in Raft for a node. The suffix is random and not a number, because a copy of
-// the data directory could bring an old number back.
+// newRaftID returns a new id in Raft for a node. The suffix is random and not a number, because a counter would repeat an
+// old value if the data directory were restored from a copy.
 func newRaftID(node string) raft.ServerID {
 	return raft.ServerID(node + "." + strings.ToLower(rand.Text()[:10]))
 }

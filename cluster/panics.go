@@ -55,8 +55,9 @@ func (p *PanicLog) Warning() string {
 		"Report the bug with the stack from the log: journalctl -u berthd -g 'a rule has failed'", p.latest, words.Time(at))
 }
 
-// snapshotAfterPanics keeps refused entries from being applied again at the next start. A berthd without the bug would
-// accept such an entry, although its caller was told that nothing was done.
+// snapshotAfterPanics writes a snapshot after a panic. A log entry that causes a panic is refused, and the snapshot keeps
+// it from being applied again at the next start. A berthd without the bug would accept such an entry, although its caller
+// was told that nothing was done.
 func (c *Cluster) snapshotAfterPanics() {
 	for {
 		select {

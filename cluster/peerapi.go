@@ -26,7 +26,8 @@ const (
 // its user.
 func (c *Cluster) SetAPI(api http.Handler) { c.api.Store(&api) }
 
-// SetAgent sets the agent of this host. All other agents are reached through sessions.
+// SetAgent sets the agent of this host. All other agents are reached through sessions, the TLS connections between
+// nodes.
 func (c *Cluster) SetAgent(agent model.NodeService) { c.agent.Store(&agent) }
 
 // Node returns the agent of a node: CodeNotFound if the cluster has no such node,
@@ -107,6 +108,7 @@ func (c *Cluster) serveAPI(w http.ResponseWriter, r *http.Request) {
 func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 	mux.Handle(pathPropose, link.Handle(func(ctx context.Context, in proposedEntry) (proposedOutcome, error) {
 		out, err := c.handleForwarded(ctx, in)
+		// The other server waits for this commit. Raft itself would tell it up to 100 ms later.
 		if out.Result.Index > 0 {
 			c.sendCommitIndex(ctx, node)
 		}

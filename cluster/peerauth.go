@@ -8,9 +8,9 @@ import (
 	"berth/model"
 )
 
-// checkMember refuses all nodes except members of the cluster. Until this server has caught up
-// with the log, checkMember accepts every server with a valid certificate: servers can catch up
-// only together.
+// checkMember refuses all nodes except members of the cluster. Until this server has caught up with the log, checkMember
+// accepts every server with a valid certificate: its own list of members may be old, and it needs the other servers to
+// catch up.
 func (c *Cluster) checkMember(p trust.Peer, keyHash string) error {
 	node, isReady := c.View().Node(p.Node), c.isReady()
 	switch {

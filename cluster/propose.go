@@ -270,7 +270,8 @@ func (p *proposer) enqueue(proposal *proposal, entryTime time.Time) {
 }
 
 // encode returns an entry that all servers of the cluster can read, also the servers with an older berthd. The view of
-// this server may lag, but the cluster version never falls.
+// this server may lag, which is safe: the cluster version (the format that all servers can read) never falls, so an old
+// view only gives an older format.
 func (p *proposer) encode(cmd state.Command, caller state.Caller, entryTime time.Time) ([]byte, error) {
 	cmd, caller, err := p.fsm.view().FitToVersion(cmd, caller)
 	if err != nil {

@@ -29,7 +29,8 @@ type successor struct {
 }
 
 // latestRaftGroup returns the group of a server. A recovery writes the next group into the snapshot with the recovered
-// state, so that a crash leaves either the old group or the next group. Without a recovery, the group is in the membership.
+// state, so that a crash leaves either the old group or the next group. Without a recovery, the group is in m (the file
+// cluster.json).
 func (m *Membership) latestRaftGroup(recovered model.RaftGroup) model.RaftGroup {
 	if recovered.ID != "" {
 		return recovered
@@ -85,7 +86,7 @@ func (c *Cluster) contactServer(ctx context.Context, id string) {
 	if sim := c.cfg.simulated; sim != nil {
 		sim.contact(ctx, c, id)
 	} else if c.cfg.Listen != "" {
-		_ = tryHandshake(ctx, c.savedServers[id], c.network.mesh.link) // a server that is off can't tell of a recovery
+		_ = tryHandshake(ctx, c.savedServers[id], c.network.mesh.link) // a server that is off can't report a recovery
 	}
 }
 

@@ -58,7 +58,8 @@ func (r *reader) Current(ctx context.Context) state.View {
 	return r.fsm.view()
 }
 
-// settledRoute returns the route to the leader when this server is no unsettled leader, or when ctx has ended.
+// settledRoute returns the route to the leader (route.client is nil unless another server leads and is connected). If
+// this server is a new leader, settledRoute first waits until it is settled or ctx ends.
 func (r *reader) settledRoute(ctx context.Context) route {
 	route := r.leader.route()
 	for r.isUnsettledLeader(&route) && waitFor(ctx, route.changed, nil) {

@@ -34,6 +34,8 @@ func (r *reader) catchUp(ctx context.Context, leader route, queries *indexQuerie
 	return r.fsm.waitIndex(ctx, answer.Index, r.stopping)
 }
 
+// handleIndex answers an indexRequest. A new leader answers only when it is "settled": when it has applied all entries of
+// earlier terms.
 func (r *reader) handleIndex(ctx context.Context, in indexRequest) (indexAnswer, error) {
 	route := r.settledRoute(ctx)
 	if !r.isSettledLeader(&route) || in.Verified && r.waitVerified(ctx, route.changed, nil) != nil {

@@ -46,8 +46,8 @@ func Rejoin(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	return JoinResult{Cluster: answer.Cluster, Role: files.membership.Role, MovedTo: files.movedTo}, nil
 }
 
-// nodeIdentity loads the certificate and the key of this node. If the file is damaged or lost, a server can issue a new
-// certificate for a new key.
+// nodeIdentity loads the certificate and the key of this node. If the file is damaged or lost, and this host is a
+// server, it issues itself a new certificate: servers have the key of the certificate authority.
 func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 	identity, err := trust.LoadIdentity(filepath.Join(j.Dir, identityFile))
 	if err == nil {

@@ -12,8 +12,8 @@ import (
 
 // handleRejoin answers berthd rejoin: a node that has lost files gets a new certificate, the addresses of the servers
 // and, if the node is a server, secret.key. The certificate of the node may have expired, but the node must still be a
-// member. A rejoining server must be stopped. Then the successful call of Consistent proves that the other servers have
-// a majority on their own, and therefore have all acknowledged entries.
+// member. A rejoining server must be stopped. Then the successful call of Consistent, a linearizable read, proves that
+// the other servers have a majority on their own, and therefore have all acknowledged entries.
 func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer, error) {
 	certificate, _ := link.JoiningHost(ctx)
 	peer, err := c.identifyHost(certificate)

@@ -17,7 +17,8 @@ import (
 // host then gets the certificate and the keys for its new role from a server (roleserver.go), closes its Cluster or
 // Worker, writes the files, and starts again.
 
-// ErrRestart ends Cluster.Run or Worker.Run if the host must be opened again, because the host has another role.
+// ErrRestart ends Cluster.Run or Worker.Run if the caller must open a new Cluster or Worker, because the host has another
+// role.
 var ErrRestart = errors.New("berthd must start again")
 
 // roleWatcher finds out whether the state has another role for this host than the running berthd has.
@@ -97,7 +98,9 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*memberFiles, err
 		}
 	}
 	if files.membership.Role == trust.Server {
-		if request.Problem != "" { // after an interrupted promotion: the host's containers need berthd, as a worker if need be
+		// The state says "server", but this host can't be one. berthd goes on as a worker, because the containers need
+		// it.
+		if request.Problem != "" { // possible after an interrupted promotion
 			return nil, errors.New(request.Problem)
 		}
 		files.membership.Address = request.Address

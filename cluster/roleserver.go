@@ -55,8 +55,9 @@ func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, e
 	return c.newJoinAnswer(view, peer.Role, chain), nil
 }
 
-// promoteWorker proposes the promotion of a worker, and returns a view in which the node is a server. The command also
-// succeeds if it ends the order because of a problem, so only the state afterwards says whether the host may get the keys.
+// promoteWorker proposes the promotion of a worker, and returns a view in which the node is a server. If the host can't
+// be a server, the command cancels the promotion but returns no error. So only the state afterwards says whether the host
+// may get the keys.
 func (c *Cluster) promoteWorker(ctx context.Context, node, key string, in *roleRequest) (view state.View, err error) {
 	promote := &state.PromoteNode{Node: node, Key: key, Address: in.Address, Problem: in.Problem}
 	if err := in.check(c.View().Cluster().Version, c.cfg.Now()); err != nil {

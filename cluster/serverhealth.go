@@ -35,7 +35,7 @@ type serverHealth struct {
 	clockOffset  time.Duration // to the leader's clock
 	lastContact  time.Time
 	healthySince time.Time // zero: the server isn't healthy
-	divergedAt   uint64    // see autopilot.Server.DivergedAt; each report resets the field to 0
+	divergedAt   uint64    // index at which the server had a wrong state and stopped; each report resets it to 0
 }
 
 // update records a new report of the server. lastIndex and term are the leader's.

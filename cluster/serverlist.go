@@ -26,8 +26,8 @@ func (c *Cluster) otherServers() map[string]string {
 	return all
 }
 
-// listServers is otherServers. It also saves all addresses: Rejoin can't read them from a damaged log, and a server
-// without a leader can't read them from the state.
+// listServers returns otherServers, and also saves the addresses in cluster.json: Rejoin can't read them from a damaged
+// log, and a server without a leader can't read them from the state.
 func (c *Cluster) listServers() map[string]string {
 	all, isReady := c.otherServers(), c.isReady()
 	cluster := c.View().Cluster()

@@ -29,7 +29,7 @@ func (c *Cluster) Status() Status {
 	s.LastSnapshotIndex, _ = strconv.ParseUint(c.raft.Stats()["last_snapshot_index"], 10, 64) // always a number
 	if s.Role != "leader" {
 		s.SinceLeader = c.cfg.Now().Sub(cmp.Or(c.raft.LastContact(), c.openedAt))
-	} else if c.checkDisk() != nil { // another server leads now, or nobody
+	} else if c.checkDisk() != nil { // the disk hangs, so the role is outdated: another server leads now, or nobody
 		s.SinceLeader = c.stores.Hanging()
 	}
 	return s

@@ -38,10 +38,10 @@ const (
 	jumpConfirmations = 5 // comparisons in a row, so that a briefly wrong clock or leader has no effect
 )
 
-// waitForClockJump waits until the wall clock has been ahead of the term's clock for five minutes, and returns
-// the difference; 0: ctx has ended. The clock of a host can be behind when berthd starts, and be corrected later.
-// Without this check, the times of the entries would stay behind for the whole term. The time of the state would even
-// stand still until the entries reach that time.
+// waitForClockJump waits until the wall clock has been ahead of the term's clock for five minutes, and returns the
+// difference; 0: ctx has ended. The clock of a host can be behind when berthd starts, and be corrected later. Without
+// this check, the times of the entries would stay behind for the whole term. If earlier entries had later times, the time
+// of the state would even stand still until the new entries catch up, because an ordinary entry can't set that time back.
 func (t termClock) waitForClockJump(ctx context.Context) time.Duration {
 	for ahead := 0; ; ahead++ {
 		jump := t.wall().Sub(t.entryTime())

@@ -129,8 +129,9 @@ func (c *Cluster) checkDisk() error {
 	return nil
 }
 
-// idTransport is Raft's network transport with the receiver's id in each connection. In raft 1.7.3 only the
-// address says for whom a message is. So a server with a new id would answer a request for the vote of its old id.
+// idTransport is Raft's network transport with the receiver's id in each connection. A server that has lost its log
+// comes back with a new id at the same address, and must not vote under its old id. But raft 1.7.3 names the receiver
+// only by its address, so without idTransport the server would answer requests for its old id.
 type idTransport struct{ *raft.NetworkTransport }
 
 // withRaftID returns the address of a server with its id, for link.DialRaft.

@@ -91,8 +91,8 @@ type serverOrWorker interface {
 	SetAgent(model.NodeService)
 }
 
-// Open opens a host as a server or as a worker, by the membership in its data directory. A host without a membership
-// becomes the server of a new cluster.
+// Open opens a host as a server or as a worker, as the membership file in its data directory says. A host without this
+// file becomes the server of a new cluster.
 func Open(c Config) (*Daemon, error) {
 	if err := cluster.CheckMembershipKept(c.Dir); err != nil {
 		return nil, err
@@ -112,8 +112,8 @@ func Open(c Config) (*Daemon, error) {
 	return d, nil
 }
 
-// Attach creates the metrics, the agent and the API. It is apart from Open, because the addresses and keys of a host
-// depend on its role and its cluster.
+// Attach creates the metrics, the agent and the API. It is separate from Open, because the caller needs the result of
+// Open to fill in Host: addresses and keys depend on the host's role and its cluster.
 func (d *Daemon) Attach(h Host) error {
 	d.hostWarnings = h.Warnings
 	d.Metrics = d.newMetrics(h.Metrics, h.Agent.Devices.GPU)

@@ -26,7 +26,8 @@ type ServerSettings struct {
 	Sender    send.Sender // of notifications
 }
 
-// NewLeader returns the leader's work, with the built-in templates and the settings of a new cluster.
+// NewLeader returns the component that works while this server is the leader, with the built-in templates and the
+// settings of a new cluster.
 func NewLeader(clusterName string, c leader.Config) *leader.Leader {
 	c.Templates, c.NewCluster = packaging.Templates(), state.InitCluster{Name: clusterName, AutoAccept: model.AutoAcceptNever}
 	return leader.New(c)

@@ -63,8 +63,8 @@ func (d *Daemon) historyWarning() string {
 	return ""
 }
 
-// CheckSnapshotPlace warns if this server's snapshots wouldn't help after the loss of its disk. With several servers
-// the finding is only a note, because the other servers have the state too. The call can hang with a disk.
+// CheckSnapshotPlace warns if this server's snapshots wouldn't help after the loss of its disk. With several servers the
+// finding is only a note, because the other servers have the state too. The call blocks if a disk hangs.
 func (d *Daemon) CheckSnapshotPlace() []model.StatusWarning {
 	if d.Server == nil {
 		return nil

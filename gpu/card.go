@@ -36,7 +36,7 @@ type CardPlace struct {
 }
 
 // CardEntry is an entry in the history of a card. An entry of the kind CardFault is an incident: a fault, together with
-// the faults that follow before the card works again, and with their quick returns.
+// the faults that follow before the card works again, or that come back within an hour.
 type CardEntry struct {
 	Kind   CardEntryKind `json:"kind" cbor:"1,keyasint"`
 	At     time.Time     `json:"at" cbor:"2,keyasint"`
@@ -78,7 +78,8 @@ const (
 // ReasonReplace is the reason of the notice about a card that should be replaced. Only the cluster gives this notice.
 const ReasonReplace = "replace"
 
-// NewCard joins the records of one GPU, and judges the card at a time. records must not be empty.
+// NewCard joins the records that different nodes have of one GPU, and decides whether the card should be replaced.
+// records must not be empty.
 func NewCard(records []*CardRecord, now time.Time) *Card {
 	records = slices.Clone(records)
 	slices.SortStableFunc(records, func(a, b *CardRecord) int { return a.Since.Compare(b.Since) })

@@ -17,7 +17,8 @@ const (
 	ReasonSimulatedFault    = "simulated_fault"
 )
 
-// The reason of the fault after an error of a GPU or of a switch between GPUs is a prefix and the number of the error.
+// The driver numbers the errors of GPUs (Xid) and of switches between GPUs (SXid). The reason of the resulting fault is a
+// prefix and this number, such as xid_79.
 const (
 	ReasonPrefixGPUError    = "xid_"
 	ReasonPrefixSwitchError = "sxid_"
@@ -48,7 +49,7 @@ func (f Fault) CountsAgainstCard() bool {
 	if number, isError := strings.CutPrefix(f.Reason, ReasonPrefixGPUError); isError {
 		return !slices.Contains(linkErrors, number)
 	}
-	// Recovery actions without a repair concern other GPUs or other hosts.
+	// A recovery action is a recommendation of the driver. If it names no repair, it concerns other GPUs or other hosts.
 	return f.IsDefect() || slices.Contains(cardReasons, f.Reason) || f.Reason == ReasonRecoveryAction && f.Repair != ""
 }
 

@@ -9,9 +9,10 @@ import (
 	"berth/model/message"
 )
 
-// CardRecord is the part of a card's history that one node has reported. A node changes only its own records, so no
-// node can falsify or displace what other nodes have reported. The methods never change the lists of an earlier copy.
-// Faults are stored as incidents: one entry of the kind CardFault has all faults until the card works again.
+// CardRecord is the part of the history of a card (a physical GPU) that one node has reported. A node changes only its
+// own records, so no node can falsify or displace what other nodes have reported. The methods clone slices before they
+// change them, because copies of a record share the slices. Faults are stored as incidents: one entry of the kind
+// CardFault has all faults until the card works again.
 type CardRecord struct {
 	UUID      string      `cbor:"1,keyasint"`
 	Node      string      `cbor:"2,keyasint"`
@@ -39,13 +40,14 @@ const (
 )
 
 const (
-	// returnTime is the time after its end in which a fault that comes back belongs to the same incident.
+	// returnTime is how long after the end of an incident a returning fault still belongs to that incident.
 	returnTime = time.Hour
 	// togetherTime is the time in which all GPUs of a host must get the same fault for the host to count as the cause.
 	togetherTime = 2 * time.Minute
 )
 
-// Values of CardEntry.NotCounted.
+// Values of CardEntry.NotCounted. berth counts the incidents of a card to advise when to replace it. These values say why
+// an incident doesn't count.
 const (
 	causeIsHost    = "all GPUs of the host got the fault together"
 	causeIsUnclear = "a link, another GPU or the host may be the cause"
@@ -120,11 +122,13 @@ func (r *CardRecord) FaultEndedAt() time.Time {
 func (r *CardRecord) SetFaults(faults []Fault, bootID string, at time.Time) (isNew bool) {
 	r.Entries = slices.Clone(r.Entries)
 	r.endIncident(faults, at)
+	// own has the faults that the card itself may have caused.
 	own := slices.DeleteFunc(slices.Clone(faults), func(f Fault) bool { return !f.IsInHistory() })
 	if len(own) == 0 {
 		return false
 	}
 	counts := slices.ContainsFunc(own, Fault.CountsAgainstCard)
+	// SingleGPUOnly means that the GPU works alone, but not together with other GPUs.
 	onlyLinksFail := !slices.ContainsFunc(own, func(f Fault) bool { return f.Severity != SingleGPUOnly })
 	incident := r.latestFault()
 	isUnclear := incident != nil && incident.NotCounted == causeIsUnclear
@@ -132,8 +136,10 @@ func (r *CardRecord) SetFaults(faults []Fault, bootID string, at time.Time) (isN
 	mayReopen := isRecent && (!isUnclear || !counts) // a fault that counts never joins an incident with an unclear cause
 	switch {
 	case incident != nil && incident.EndedAt.IsZero(): // the incident goes on
+	// Only the latest incident can be reopened. If a link that stays down got a new entry here, a return of the card's
+	// recent fault would count as another incident.
 	case mayReopen && !isUnclear && onlyLinksFail:
-		return false // an entry for a link that stays down would separate a fault of the card from its return
+		return false
 	case mayReopen && (incident.NotCounted == "" || incident.Findings[0].Reason == own[0].Reason):
 		incident.EndedAt = time.Time{}
 		incident.Returns++
@@ -153,8 +159,8 @@ func (r *CardRecord) SetFaults(faults []Fault, bootID string, at time.Time) (isN
 }
 
 // endIncident ends the latest incident if the card works again. During a test or a failure of the host, nobody knows
-// whether the card works. A link can be down for months while the card is in use, so the faults that count against the
-// card get incidents of their own, which end although the link stays down.
+// whether the card works, so the incident goes on. A link can be down for months while the card is in use, so the faults
+// that count against the card get incidents of their own, which end although the link stays down.
 func (r *CardRecord) endIncident(faults []Fault, at time.Time) {
 	incident := r.latestFault()
 	if incident == nil || !incident.EndedAt.IsZero() {
@@ -203,7 +209,7 @@ func (r *CardRecord) BlameHost() {
 	incident.NotCounted = cmp.Or(incident.NotCounted, causeIsHost)
 }
 
-// Redate moves the times that are in the future back by the error of a clock.
+// Redate corrects the record after the clock was set back: it subtracts ahead from each time that is after now.
 func (r *CardRecord) Redate(now time.Time, ahead time.Duration) {
 	r.Entries = slices.Clone(r.Entries)
 	times := []*time.Time{&r.Since, &r.LeftAt}

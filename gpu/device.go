@@ -38,9 +38,10 @@ type Device struct {
 	Notices     []Notice  `json:"notices,omitempty" cbor:"27,keyasint,omitempty" doc:"findings that keep no run away"`
 	// ReviewAt is the time at which the notice that the card should be replaced changes or ends; zero: never.
 	ReviewAt time.Time `json:"-" cbor:"470,keyasint,omitzero"`
-	// RepairOrder is the latest repair of the GPU. Its drains follow from the order (WithRepairDrains).
+	// RepairOrder is the latest repair of the GPU. WithRepairDrains derives from it the drains that the repair needs.
 	RepairOrder *RepairOrder `json:"repair_order,omitempty" cbor:"460,keyasint,omitempty" doc:"the latest repair; absent: none"`
-	// EvictedAt is the time at which the device last lost a run because of a fault, or of a drain by a program.
+	// EvictedAt is the time at which a run was last moved off the device, because of a fault or because a program (not a
+	// person) has drained the device.
 	EvictedAt time.Time `json:"-" cbor:"16,keyasint,omitzero"`
 	// MIGProfiles has the kinds of slices that the node makes on the GPU when runs ask for them; empty: the
 	// node makes none. SliceOrder is the latest order to make a slice, if that order is pending or has failed.

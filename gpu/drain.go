@@ -23,7 +23,8 @@ type Drain struct {
 	DeadlinePassed bool `json:"deadline_passed,omitempty" cbor:"7,keyasint,omitempty"`
 	// DeadlineSeconds is the time that the owner has given the runs. A repeated request with this time keeps Deadline.
 	DeadlineSeconds int64 `json:"-" cbor:"8,keyasint,omitempty"`
-	// IsRateLimited reports that the runs are stopped only within the cluster's limit on evictions.
+	// IsRateLimited reports that the stop of the runs may come after Deadline, if the cluster has recently stopped the
+	// runs of too many GPUs.
 	IsRateLimited bool   `json:"-" cbor:"9,keyasint,omitempty"`
 	RepairOf      string `json:"repair_of,omitempty" cbor:"460,keyasint,omitempty" doc:"UUID of the GPU whose repair has made the drain, and ends it"`
 }

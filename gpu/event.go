@@ -8,8 +8,9 @@ type Event struct {
 	Kind EventKind `json:"kind"`
 	Code uint64    `json:"code,omitempty"`
 	At   time.Time `json:"at"`
-	// Fault is the fault of the device that the event reports. On a device with a RecoveryAction, the fault is
-	// preliminary: the next Reading decides.
+	// Fault is the fault of the device that the event reports. For some devices, the driver itself recommends what to do
+	// after an error (RecoveryAction). There the fault is preliminary: the recommendation in the next Reading of the
+	// device decides.
 	Fault Fault `json:"fault,omitzero"`
 	// IsFinal reports that Fault stays whatever the RecoveryAction is, because the cause is outside of the device.
 	IsFinal bool `json:"final,omitempty"`

@@ -63,8 +63,9 @@ func (s Severity) IsWorseThan(other Severity) bool {
 	return slices.Index(order, s) > slices.Index(order, other)
 }
 
-// Outranks reports whether a fault has more effect on runs than another fault. A fault that stops all programs outranks
-// the faults that on_fault = "observe" lets runs ignore, unless the device is broken.
+// Outranks reports whether a fault has more effect on runs than another fault. If one of them means that the device is
+// broken, the severity decides. Otherwise a fault that stops all programs comes first, because the policy on_fault =
+// "observe" lets runs ignore the other faults.
 func (f Fault) Outranks(other Fault) bool {
 	if f.StopsAllPrograms() != other.StopsAllPrograms() && !f.Severity.IsBroken() && !other.Severity.IsBroken() {
 		return f.StopsAllPrograms()

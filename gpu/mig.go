@@ -24,7 +24,7 @@ const MaxMIGSlices = 16
 type SliceableGPU struct {
 	UUID     string       `json:"uuid" cbor:"1,keyasint"`
 	Profiles []MIGProfile `json:"profiles" cbor:"2,keyasint" max:"profiles"`
-	// Order identifies, by its Epoch, the latest SliceOrder that the node has executed on the GPU. Error is the reason
+	// Order is the Raft log position of the latest SliceOrder that the node has executed on the GPU. Error is the reason
 	// why the order failed; empty: the slice was made.
 	Order Epoch  `json:"order,omitzero" cbor:"3,keyasint,omitzero"`
 	Error string `json:"error,omitempty" cbor:"4,keyasint,omitempty" max:"message"`

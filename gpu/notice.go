@@ -6,7 +6,7 @@ import (
 	"berth/model/message"
 )
 
-// Notice is a finding about a device that keeps no run away, such as a PCIe link with too few lanes.
+// Notice is a finding about a device that doesn't prevent runs there, such as a PCIe link with too few lanes.
 type Notice struct {
 	Reason string `json:"reason" cbor:"1,keyasint" doc:"machine-readable, such as slow"`
 	// Each new text is an entry in the Raft log, so the text has no numbers that change all the time.

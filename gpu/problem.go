@@ -27,6 +27,7 @@ func (d *Device) Problem() Fault {
 		return Fault{Reason: ReasonRunsFail, CanClear: true,
 			Text: RunsFailText("repair the GPU or its driver", "berth device clear "+d.UUID)}
 	}
+	// A holder is a run that has the device. It is stuck if the node can't release the device after the run's end.
 	for _, h := range d.Holders {
 		if h.Stuck {
 			return Fault{Reason: "release_unconfirmed", Text: h.Text}

@@ -76,7 +76,7 @@ type Reading struct {
 	Values map[Quantity]float64 `json:"values"`
 	// Fault is the fault of the device that the values show.
 	Fault Fault `json:"-"`
-	// Notices has the findings that the values show, and that keep no run away.
+	// Notices has the findings that the values show, and that don't prevent runs on the device.
 	Notices []Notice `json:"-"`
 	// IdleSince is the time since which the same runs have held the device with a utilization of at most
 	// 1 %; zero: no run holds the device, the device is in use, or its utilization is unknown.

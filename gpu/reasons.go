@@ -3,7 +3,8 @@ package gpu
 import "slices"
 
 // A reason is the machine-readable cause of a Fault, which keeps runs off a device, or of a Notice, which only informs
-// operators. This file groups the reasons by how berth treats them. cardfaults.go has those that count against a card.
+// operators. This file groups the reasons by how berth treats them. cardfaults.go has the reasons that point to a defect
+// of the physical card.
 
 // Reasons of faults for which StopsAllPrograms is true. These faults have no severity.
 const (
@@ -34,8 +35,8 @@ const (
 	ReasonPCIeNarrow        = "pcie_narrow"
 )
 
-// NeedsConfirmation reports whether a single reading with a finding proves nothing: the finding is normal for a moment,
-// or follows from a number that may be wrong once.
+// NeedsConfirmation reports whether a problem counts only after several readings have shown it. Such a problem is normal
+// for a moment, or follows from a number that may be wrong once.
 func NeedsConfirmation(reason string) bool {
 	return slices.Contains([]string{
 		ReasonHardwareSlowdown, ReasonFabricUnhealthy, ReasonRetiredPagesLimit, ReasonMemoryWear, ReasonMemoryErrors, ReasonTooHot, ReasonPCIeNarrow,
@@ -56,8 +57,9 @@ const ReasonMissing = "missing"
 const ReasonHeldByOther = "held_by_other"
 
 // IsIntended reports whether the problem of a device needs no warning. Either an operator has caused the problem, for
-// example with MIG mode or the node's configuration, or there is a warning already: about a drain, about a quarantined
-// container that uses the device, or about hardware that isn't accepted. The reasons of IsRoutine are normal too.
+// example with MIG mode or the node's configuration, or there is a warning already: about a drain, about a container that
+// uses the device but belongs to no run (ReasonBlocked), or about new hardware that a cluster admin must accept first.
+// The reasons of IsRoutine are normal too.
 func (f Fault) IsIntended() bool {
 	return f.Reason == ReasonUnusable || f.Reason == ReasonBlocked || f.Reason == ReasonUnaccepted || IsRoutine(f.Reason) || f.Reason == ReasonDrained
 }

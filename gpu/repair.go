@@ -64,8 +64,8 @@ func (o *RepairOrder) IsForNode() bool {
 	return o != nil && (o.Step == RepairResetting || o.Step == RepairRebooting || o.Step == RepairTesting)
 }
 
-// stepTimeout is the time after which a reset or a reboot can be canceled, so that a node that never answers can't keep a
-// repair active for ever.
+// stepTimeout is the time after which a reset or a reboot can be canceled, so that the repair doesn't stay active for
+// ever if its node never answers.
 const stepTimeout = 30 * time.Minute
 
 // CancelableAt returns from when the repair can be canceled while its node is reachable; zero: at any time.
@@ -185,7 +185,8 @@ func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 	case result.MayNeedReboot && o.MayReboot && !o.DrainsHost && !o.HasRebooted:
 		o.Step, o.DrainsHost, o.ResetFailure = RepairDraining, true, result.Failure
 	default:
-		if !slices.ContainsFunc(result.NeededServices, func(name string) bool { return !IsServiceName(name) }) { // the names go into a command
+		// The names come from the node, and nextAction puts them into a shell command. So all must be valid names.
+		if !slices.ContainsFunc(result.NeededServices, func(name string) bool { return !IsServiceName(name) }) {
 			o.NeededServices = result.NeededServices
 		}
 		o.Step, o.Message = RepairFailed, result.Failure+"; "+o.nextAction(d.UUID, result.MayNeedReboot)
@@ -207,8 +208,9 @@ func (o *RepairOrder) nextAction(uuid string, mayNeedReboot bool) string {
 	return "to try again, run " + command
 }
 
-// WithRepairDrains returns the drains that a GPU must have, given all devices of its host: a drain for each active
-// repair that resets the GPU, a drain if the GPU's own repair has failed, and the drains of operators and programs.
+// WithRepairDrains returns the drains (orders that keep runs off a GPU) that d must have. all has the devices of its
+// host. The result has a drain for each active repair that resets the GPU, a drain if the GPU's own repair has failed,
+// and the drains of operators and programs.
 func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 	drains := slices.DeleteFunc(slices.Clone(d.Drains), func(drain Drain) bool { return drain.RepairOf != "" })
 	for _, other := range all {

@@ -6,7 +6,7 @@ import (
 	"berth/model/message"
 )
 
-// QuickFailureTime is the age from which on a run counts as working. A program that can't use its GPU fails earlier, even
+// QuickFailureTime is how long a run must live to count as working. A program that can't use its GPU fails earlier, even
 // if the program first loads its libraries from a slow disk.
 const QuickFailureTime = 2 * time.Minute
 

@@ -8,8 +8,9 @@ import (
 )
 
 // Select marks devices as unusable that are in exclude, or that aren't in include if include isn't empty. The UUID of a
-// GPU stands for its MIG devices too. Select adds a message about unknown UUIDs, and keeps an earlier reason why a
-// device is unusable. Select also removes the GPUs that it marks from Sliceable.
+// GPU stands for its MIG devices too. Select adds a message about unknown UUIDs, and keeps an earlier reason why a device
+// is unusable. Select also removes the GPUs that it marks from Sliceable, the GPUs on which MIG slices are made on
+// demand. Only for these GPUs is the earlier reason replaced, because it says that slices will be made.
 func (i *Inventory) Select(include, exclude []string) {
 	listed := map[string]bool{}
 	for n := range i.Devices {

@@ -24,7 +24,7 @@ type Verification struct {
 	IsInconclusive bool `json:"inconclusive,omitempty" cbor:"402,keyasint,omitempty" doc:"the failure concerns only the test, and keeps no run away"`
 	// FailedPeers has the UUIDs of the GPUs to which copies fail, although the device works alone. Failure has the error.
 	FailedPeers []string `json:"failed_peers,omitempty" cbor:"403,keyasint,omitempty" max:"gpus" doc:"the GPU works alone, but copies between the GPU and these GPUs fail"`
-	// Order is the epoch of the latest TestOrder that the node had accepted before the test began.
+	// Order is the log position of the latest TestOrder that the node had accepted before the test began.
 	Order Epoch `json:"order,omitzero" cbor:"400,keyasint,omitzero" doc:"position in the Raft log of the order that the test answers"`
 }
 

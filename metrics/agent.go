@@ -4,6 +4,7 @@ import "github.com/prometheus/client_golang/prometheus"
 
 // Agent has the counts of this node's agent since the daemon started.
 type Agent struct {
+	// An adoption takes over an existing container. Reaped counts removed containers that had no assigned run.
 	Starts, Adoptions, Ends, Kills, Reaped uint64 // containers
 	GoAheads                               uint64 // permissions to start that the agent has asked the leader for
 	Reports, ReportFailures                uint64 // batches of reports to the cluster

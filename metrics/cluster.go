@@ -81,6 +81,7 @@ func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 		if n.HasWaitingHardware() {
 			nodeHardwareWaiting.send(ch, 1, n.ID)
 		}
+		// NodeStatus has a bit for each reason why a node takes no runs.
 		accepting[n.ID] = fit.NodeStatus(n) == 0
 	}
 	for name, number := range status {

@@ -24,7 +24,7 @@ func sendHistory(ch chan<- prometheus.Metric, view state.View, h History) {
 	historyRetention.send(ch, h.Retention.Seconds())
 	historyFailed.send(ch, boolValue(h.Failed))
 	oldest := 0.0
-	for r := range view.FoldableRuns(time.Now()) {
+	for r := range view.FoldableRuns(time.Now()) { // the ended runs that may be deleted, the oldest first
 		oldest = unixSeconds(r.Times.Ended)
 		break
 	}

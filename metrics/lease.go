@@ -7,7 +7,8 @@ import (
 	"berth/state"
 )
 
-// A lease is the time that is paid for a run in advance. A hard lease ends its run unless the leader renews the lease.
+// A lease is the time that is paid for a run in advance. A hard lease ends its run unless the leader renews the lease. A
+// soft lease never ends its run.
 var (
 	runsLeased        = gauge("runs_leased", "Live runs with a lease, by whether the run ends with the lease; sent by the leader.", "hard")
 	leasesOverdue     = gauge("leases_overdue", "Hard leases of which more than half is used, though renewals are due at a quarter; sent by the leader.")

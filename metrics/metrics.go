@@ -22,8 +22,9 @@ import (
 	"berth/state"
 )
 
-// Config has the sources of the metrics. Scrapes call the functions from any goroutine,
-// so they must not block. GPU.Readings, Disks and Guard may block: only Run calls them.
+// Config has the sources of the metrics. Scrapes call the functions from any goroutine, so they must not block.
+// GPU.Readings, Disks and Guard may block: only Run calls them. The guard is a separate process that ends runs at their
+// deadlines.
 type Config struct {
 	Version string
 	Node    string // id of this host's node

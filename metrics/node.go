@@ -43,7 +43,7 @@ func (m *Metrics) collectNode(ch chan<- prometheus.Metric) {
 	}
 	view, isLeader := m.View(), m.isLeader()
 	for n := range view.Nodes() {
-		if n.ID == m.Node || isLeader && n.Role == model.NodeWorker { // a worker has no state
+		if n.ID == m.Node || isLeader && n.Role == model.NodeWorker { // a worker has no state, so the leader exports its metrics
 			sendNode(ch, view, n)
 			sendVolumes(ch, view, n.ID)
 			sendNodeDevices(ch, view, n)

@@ -63,7 +63,8 @@ func newRunCounters() *runCounters {
 	for _, k := range kinds {
 		c.starts.WithLabelValues(string(k))
 	}
-	// Prometheus sees no increase in the first value of a series, so it would miss the first failures.
+	// Prometheus sees no increase in the first value of a series, so it would miss the first failures. Therefore these
+	// series are created now, with the value 0.
 	for _, reason := range slices.Concat(model.HostStartFailures, model.AmbiguousStartFailures) {
 		c.ends.WithLabelValues(string(model.PhaseFailed), reason)
 	}
@@ -87,6 +88,7 @@ func (c *runCounters) countNewEvents(m *Metrics) {
 	defer c.mu.Unlock()
 	view, isLeader := m.View(), m.isLeader()
 	if c.lastEvent == "" || eventIndex(c.lastEvent) > view.Index() { // after a restore, the state may be older than the event
+		// An event id is LOG_INDEX.NUMBER, so this id comes after all events of the current state.
 		c.lastEvent = fmt.Sprintf("%d.%d", view.Index(), math.MaxUint32)
 		return
 	}

@@ -12,8 +12,8 @@ import (
 	"berth/model/message"
 )
 
-// Trends returns the problems that show only in the growth of this host's counters. With them, berth status knows
-// what the alerts know, also without Prometheus.
+// Trends returns the problems that show only in the growth of this host's counters. So `berth status` shows the same
+// problems as berth's Prometheus alerts, even if no Prometheus runs.
 func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 	warn := func(code string, text message.Text) {
 		warnings = append(warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: code, Text: text})

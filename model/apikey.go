@@ -51,7 +51,8 @@ func (k *Key) Status(now time.Time) string {
 	return "valid"
 }
 
-// Family returns the key, then the keys that were issued with the key, directly or through other keys in all.
+// Family returns k, then the keys that a caller has created or rotated using k, then the keys created or rotated using
+// those, and so on. It searches the keys in "all".
 func (k *Key) Family(all iter.Seq[*Key]) []*Key {
 	issued := map[string][]*Key{}
 	for other := range all {

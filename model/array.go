@@ -24,8 +24,9 @@ const (
 	indexParameter = "index"
 )
 
-// ArraySpec says which members an array has. With a sweep, there is a member for each combination of the values and the
-// indexes, and the members are numbered from 0. Without a sweep, the number of a member is its index.
+// ArraySpec says which members an array has. With a sweep (lists of parameter values, such as lr=0.1,0.2), there is a
+// member for each combination of the values and the indexes, and the members are numbered from 0. Without a sweep, the
+// number of a member is its index.
 type ArraySpec struct {
 	Indexes string           `json:"indexes,omitempty" cbor:"1,keyasint,omitempty" doc:"as in Slurm: numbers and ranges such as 0-99, 1,3,7 or 0-20:5; %10 at the end lets at most 10 members run at a time"`
 	Sweep   []SweepParameter `json:"sweep,omitempty" cbor:"2,keyasint,omitempty" doc:"a member for each combination of the values; absent in answers for all but the owner and the admins of the workspace"`
@@ -42,8 +43,8 @@ type MemberState = byte
 
 // The states of members. The values are stored.
 const (
-	MemberWaiting   MemberState = 'w' // has no row yet
-	MemberStored    MemberState = 'q' // has a row, and a run that hasn't ended
+	MemberWaiting   MemberState = 'w' // isn't stored as an Instance yet
+	MemberStored    MemberState = 'q' // is stored as an Instance, and has a run that hasn't ended
 	MemberSucceeded MemberState = 's'
 	MemberFailed    MemberState = 'f'
 	MemberCancelled MemberState = 'c'

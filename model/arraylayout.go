@@ -10,7 +10,8 @@ import (
 
 // ArrayLayout is a parsed ArraySpec. The position of a member counts from 0 in the order of the members' numbers.
 // The number is the end of the member's name. With the indexes 1,3,7, the member at position 2 has the number 7. With a
-// sweep (lists of values, with a member for each combination), number and position are equal.
+// sweep (lists of values, with a member for each combination), number and position are equal. An array can have both:
+// it then has a member for each combination and each index.
 type ArrayLayout struct {
 	Size      int
 	MaxActive int // members in the queue and on nodes together

@@ -19,15 +19,15 @@ type Assignment struct {
 	Desired    RunDesired         `json:"desired"`
 	StopReason string             `json:"stop_reason,omitempty"`
 	Phase      Phase              `json:"phase"` // as recorded by the cluster
-	Epoch      gpu.Epoch          `json:"epoch"`
+	Epoch      gpu.Epoch          `json:"epoch"` // log position of the run's placement
 	Devices    []DeviceAllocation `json:"devices,omitempty"`
 	Resources  Resources          `json:"resources"`
 	Spec       RunSpec            `json:"spec"`
 	Volume     *AssignedVolume    `json:"volume,omitempty"`
 	Secrets    map[string]Secret  `json:"-"` // plain text, decrypted by the server that sends the assignment
 	Login      *RegistryLogin     `json:"-"` // login to the registry of the image, in plain text
-	// Lease is set if the run has a deadline. While Lease.End has no time of the node's current
-	// boot, the lease is not granted yet and the run must not start.
+	// Lease is the time that the run may live without contact to the cluster; nil: no limit. While Lease.End has no time
+	// of the node's current boot, the lease is not granted yet and the run must not start.
 	Lease *Lease `json:"lease,omitempty"`
 	// AuthorizedKeys are the SSH keys of the instance's owner, in the form of authorized_keys. The SSH
 	// server of the container reads them from a file.
@@ -36,7 +36,7 @@ type Assignment struct {
 	Warnings []Warning `json:"warnings,omitempty"`
 	// IsIdle reports that the cluster has warned the owner of the run because its GPUs are idle.
 	IsIdle bool `json:"is_idle,omitempty"`
-	// Shortage is Run.Shortage as the cluster has recorded it.
+	// Shortage says which resource the container lacks, as the cluster has recorded it; empty: none.
 	Shortage string `json:"shortage,omitempty"`
 	// Unreleased reports that the run has ended and that the cluster waits for the node to
 	// release the devices.
@@ -82,7 +82,7 @@ type NodeOrders struct {
 	// Uploads are the ids of the uploads that an instance needs. The node deletes all others.
 	Uploads      []string `json:"uploads,omitempty"`
 	DeleteImages []string `json:"delete_images,omitempty"` // names of images of deleted workspaces, and of replaced images
-	KillOrphans  []string `json:"kill_orphans,omitempty"`  // ids of quarantined containers
+	KillOrphans  []string `json:"kill_orphans,omitempty"`  // ids of containers that have no assignment
 	// ClearedDevices has the epoch of the latest order to clear the faults of a device, by UUID.
 	ClearedDevices map[string]gpu.Epoch `json:"cleared_devices,omitempty"`
 	// TestOrders has the devices to test, by UUID.
@@ -91,7 +91,8 @@ type NodeOrders struct {
 	SliceOrders map[string]gpu.SliceOrder `json:"slice_orders,omitempty"`
 	// RepairOrders has the repairs whose current step the node carries out, by the UUID of the GPU.
 	RepairOrders map[string]gpu.RepairOrder `json:"repair_orders,omitempty"`
-	// AcceptCommand accepts the waiting hardware of the node; empty: none waits. The node shows the command to its operator.
+	// AcceptCommand is the command with which a cluster admin allows runs on new or changed hardware of the node; empty:
+	// there is no such hardware. The node shows the command to its operator.
 	AcceptCommand string `json:"accept_command,omitempty"`
 }
 

@@ -20,8 +20,9 @@ type Cluster struct {
 	ModifyIndex uint64            `json:"modify_index" cbor:"10,keyasint"`
 	// ServerAddresses are host:port. Each node keeps a copy on its disk.
 	ServerAddresses []string `json:"server_addresses,omitempty" cbor:"500,keyasint,omitempty" doc:"DNS names or IP addresses at which nodes search for servers whose addresses have changed"`
-	// RaftGroup is the group that the latest `berthd recover` has created. Without a recovery the field is zero, and
-	// each server knows its group only from outside the replicated state.
+	// RaftGroup identifies the set of servers that share one Raft log. `berthd recover` begins a new group and stores it
+	// here. Without a recovery the field is zero, and each server knows its group only from outside the replicated
+	// state.
 	RaftGroup RaftGroup `json:"-" cbor:"11,keyasint,omitzero"`
 	// VNICounter counts the VXLAN network identifiers that placements of gangs have assigned or skipped. The counter isn't a
 	// setting, so ModifyIndex doesn't follow the counter.

@@ -9,8 +9,8 @@ import (
 )
 
 // Bounds say how long and for which clients a credential is valid. A credential is an API key, an SSH key or a join
-// token. A new credential stays within the bounds of the caller who creates it. The zero value has no limits.
-// The CBOR keys are reserved in all structs that embed Bounds.
+// token. A new credential stays within the bounds of the caller who creates it. The zero value has no limits. A struct
+// that embeds Bounds must not use the same CBOR field numbers.
 type Bounds struct {
 	ExpiresAt  time.Time `json:"expires_at,omitzero" cbor:"10,keyasint,omitzero" doc:"absent: never"`
 	AllowedIPs []string  `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"addresses and networks of the clients that may use the key; absent: all"`

@@ -8,8 +8,7 @@ import (
 
 // The data directory of an instance is the directory of its volume for the user's files. Uploads are unpacked there.
 
-// DefaultDataDir is the data directory of an instance with a working directory whose template has no
-// volume_path.
+// DefaultDataDir is the data directory of an instance that has a working directory, but no volume_path from its template.
 const DefaultDataDir = "/workspace"
 
 // DataDir returns the path in the container at which the data directory of the disk is mounted; empty: it

@@ -23,8 +23,8 @@ type Endpoint struct {
 	Page     string `json:"page,omitempty" doc:"address of the page by name, which has no secret: visitors need a login"`
 }
 
-// AccessInfo describes a published port of a running instance. The field names are those of the
-// exalsius API.
+// AccessInfo describes a published port of a running instance. The field names are those of the API of exalsius, another
+// product, whose clients berth serves too.
 type AccessInfo struct {
 	Type     string `json:"type" cbor:"1,keyasint" enum:"NODE_PORT"`
 	Protocol string `json:"protocol,omitempty" cbor:"2,keyasint" enum:"HTTP,HTTPS,TCP,SSH"`

@@ -31,7 +31,7 @@ const (
 	CodeInternal             Code = "internal_error"
 	CodeRuleFailed           Code = "rule_failed"   // a bug in berthd has caused a panic; nothing was changed, and a retry fails too
 	CodeMissingPrice         Code = "unpriced"      // a budget applies, and a requested resource has no price
-	CodeCostTooHigh          Code = "cost_too_high" // an external run reports too high a cost for a step
+	CodeCostTooHigh          Code = "cost_too_high" // a run outside of berth reports too high a cost for one of its steps
 
 	CodeWorkspaceArchived Code = "WORKSPACE_ARCHIVED"
 	CodeKillSwitch        Code = "KILL_SWITCH_ACTIVE"

@@ -14,11 +14,11 @@ const MaxOpenSteps = 256
 // StepReservation is how long the estimated cost of an open step stays reserved in the budgets.
 const StepReservation = time.Hour
 
-// MaxUnexpectedCost is the highest cost of a step that a member may report, whatever the estimate was.
+// MaxUnexpectedCost is the cost up to which a step may be reported, however low its estimate was.
 const MaxUnexpectedCost int64 = 10 * microUSD
 
-// MaxReportedCost returns the highest cost that a member may report for a step with an estimated cost:
-// twice the estimate, and at least MaxUnexpectedCost.
+// MaxReportedCost returns the highest cost that a workspace member who is neither owner nor admin may report for a step
+// with an estimated cost: twice the estimate, and at least MaxUnexpectedCost.
 func MaxReportedCost(estimate int64) int64 { return max(2*estimate, MaxUnexpectedCost) }
 
 // Bounds of a step, so that sums over all steps can't overflow. MaxStepTokens prompt tokens plus MaxStepTokens

@@ -10,8 +10,9 @@ type FairShare struct {
 	Items   []FairShareUser `json:"items" doc:"users with runs in the queue, in the order of their turns; then other users with recent use, the lowest score first"`
 }
 
-// FairShareUser is the fair share of a user in one workspace. The use of a confirmed member is the sum over all
-// workspaces in which the member is confirmed, or that the member has created.
+// FairShareUser is the fair share of a user in one workspace. A member is confirmed if a cluster admin or the identity
+// provider has given the member a role in the workspace. The use of a confirmed member is the sum over all workspaces in
+// which the member is confirmed, or that the member has created.
 type FairShareUser struct {
 	Workspace     string `json:"workspace"`
 	User          string `json:"user"`

@@ -59,10 +59,11 @@ type GangMemberSummary struct {
 	LatestRun *RunSummary `json:"latest_run,omitempty"`
 }
 
-// gangSuffix ends the id of a whole gang. No name has an underscore, and the members of arrays end with a number.
+// gangSuffix ends the id of a whole gang. Such an id can't be mistaken for anything else: no name has an underscore, and
+// the id of a member of an array ends with a number.
 const gangSuffix = "_all"
 
-// GangID returns the id that stands for all members of the gang with a group.
+// GangID returns the id that stands for all members of a gang. group is Gang.Group.
 func GangID(group string) string { return group + gangSuffix }
 
 // GroupOf is the inverse of GangID.
@@ -99,6 +100,7 @@ func DescribeGang(members []*Instance, deciding *Instance) *Instance {
 			g.EndsAt, g.EndsReason = m.EndsAt, m.EndsReason
 		}
 	}
+	// If the message is true only for some members, it names the member that it comes from.
 	isAboutAll := g.Message == MessageRunning || g.Message == MessageReady || g.Reason == ReasonWaitingForGang
 	if !isAboutAll && slices.ContainsFunc(members, func(m *Instance) bool { return m.Message != g.Message }) {
 		g.Message = fmt.Sprintf("member %d: %s", deciding.Rank, g.Message)

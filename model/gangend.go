@@ -6,8 +6,9 @@ import (
 )
 
 // FindEndCause returns the run that has ended the gang of an instance: the first run that has ended by itself without
-// success, or the first run if all have succeeded. A lost run comes before a failed process, which often fails because of
-// the loss. The result is nil until all runs have ended. Status, restart, dependencies and notification all follow this run.
+// success, or the first run if all have succeeded. If that run's process has failed and another run was lost with its
+// node, the lost run is the result, because the loss has often caused the failure. The result is nil until all runs have
+// ended. Status, restart, dependencies and notification all follow this run.
 func (i *Instance) FindEndCause(runs []*Run) *Run {
 	if len(runs) == 0 || slices.ContainsFunc(runs, func(r *Run) bool { return !r.Phase.IsTerminal() }) {
 		return nil
@@ -33,8 +34,8 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 // ended.
 const ReasonGangMemberEnded = "gang_member_ended"
 
-// ReasonLauncherEnded is the stop reason of the other members after the launcher of a gang has succeeded. These members
-// end in PhaseSucceeded, with this reason.
+// ReasonLauncherEnded is the stop reason of the other members after the launcher of a gang (member 0, if only it runs the
+// command) has succeeded. These members end in PhaseSucceeded, with this reason.
 const ReasonLauncherEnded = "launcher_ended"
 
 // ReasonEndedBeforeLauncher is the reason of the failure of a member that should serve SSH, but has exited with code 0.

@@ -9,11 +9,11 @@ import "time"
 type AssignedGang struct {
 	Rank    int              `json:"rank"`    // of the assigned run
 	Members []AssignedMember `json:"members"` // by rank, including the assigned run
-	// HasLauncher is Gang.HasLauncher.
+	// HasLauncher reports that only member 0 runs the command. The other members serve SSH.
 	HasLauncher bool     `json:"launcher,omitempty"`
 	RDMA        RDMALink `json:"rdma,omitempty"` // as in Run
-	// WorkspaceNames are the TrustedNames of the run's workspace, if RDMA is set. Unlike the other fields, the names
-	// can change.
+	// WorkspaceNames are the names (id, slug) by which a node's configuration can allow RDMA for the run's workspace.
+	// They are set only with RDMA. Unlike the other fields, the names can change.
 	WorkspaceNames []string `json:"workspace_names,omitempty"`
 }
 
@@ -46,6 +46,6 @@ const (
 // GangStartTimeout is how long the first ready member of a gang waits for the last.
 const GangStartTimeout = time.Hour
 
-// GangSecretKey is the key in Assignment.Secrets of the secret that the members of a gang share. No variable has a name
-// with a blank.
+// GangSecretKey is the key in Assignment.Secrets of the secret that the members of a gang share. The blank prevents a
+// collision with the name of a secret variable.
 const GangSecretKey = "gang ssh" // #nosec G101 -- a name

@@ -6,15 +6,16 @@ import (
 	"berth/model/process"
 )
 
-// GiveRequest hands an instance or a detached volume over to another member of the workspace.
+// GiveRequest hands an instance or a detached volume (one without an instance) over to another member of the workspace.
 type GiveRequest struct {
 	To string `json:"to" required:"true" doc:"user who becomes the owner"`
 }
 
 // RenderForNewOwner returns the variables, the environment and the secrets that an instance of the template has after a
 // hand-over. The public keys of the old owner are left out, and the environment is that of the template alone.
-// oldSecrets has the secret variables of the old instance. Secrets get random values, because an empty password may let
-// everybody in. The template may have got more variables since the instance was created.
+// oldSecrets has the secret variables of the old instance. The new owner doesn't get their values. They are replaced by
+// random values, not emptied, because an empty password may let everybody in. A plain variable that was added to the
+// template later gets its default.
 func (t *Template) RenderForNewOwner(
 	old *Instance, oldSecrets map[string]Secret, random func() string,
 ) (variables map[string]string, env []process.EnvVar, secrets map[string]Secret) {

@@ -32,8 +32,8 @@ type RunLifetime struct {
 	PulledMiB int64 `json:"pulled_mib,omitempty" cbor:"30,keyasint,omitempty"`
 }
 
-// Validate checks the number of runs and the length of all ids. The boot id enters the log with
-// each renewal of a lease.
+// Validate checks the number of runs and the length of all ids. The boot id needs a limit because it is written to the
+// Raft log each time that the leader extends a run's paid time.
 func (b *Heartbeat) Validate() error {
 	err := cmp.Or(
 		validateText("stamp.boot_id", b.Stamp.BootID, MaxNodeID),

@@ -63,8 +63,8 @@ type ImageName struct {
 
 func (n *ImageName) Ownership() Ownership { return Ownership{n.Workspace, n.Owner, "the image"} }
 
-// ImagePass permits a node to copy an image from other nodes without a run of the image. A server encrypts the
-// pass, and the node shows the pass in each BlobRequest.
+// ImagePass permits a node to copy an image from other nodes although no run on the node needs the image. A server
+// encrypts the pass, and the node shows the pass in each BlobRequest.
 type ImagePass struct {
 	Node      string    `json:"node"`
 	Image     string    `json:"image"` // reference
@@ -80,8 +80,8 @@ type BlobRequest struct {
 	Pass   *SealedSecret `json:"pass,omitempty"`
 	Digest string        `json:"digest"`
 	Offset int64         `json:"offset"`
-	// Source selects which of the nodes with the blob is asked, from 1 to oci.MaxBlobSources; 0: any node. Only
-	// requests for images that no registry has set Source.
+	// Source selects which of the nodes with the blob is asked, from 1 to oci.MaxBlobSources; 0: any node. Source is set
+	// only if the image isn't available from a registry.
 	Source int `json:"source,omitempty"`
 }
 

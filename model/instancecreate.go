@@ -46,8 +46,8 @@ type InstancePlan struct {
 }
 
 // Render overrides the options of the template with the request, and replaces the template's variables by their values.
-// A variable needs no value if the request overrides all texts that use the variable. The results are as in
-// Template.Render.
+// A variable needs no value if the request overrides all texts that use the variable. public and secrets have the values
+// of the plain and of the secret variables.
 func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec RunSpec, public map[string]string, secrets map[string]Secret, err error) {
 	if err := r.validateRequest(); err != nil {
 		return spec, nil, nil, err
@@ -56,7 +56,9 @@ func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec 
 	requested := r.mapTexts(func(_, text string, _ bool) string { return escape(text) })
 	values := map[string]string{}
 	maps.Copy(values, r.Template.Variables)
-	if r.Image != "" && isVariable(t.Image) { // the image becomes the value of the variable, whose options may limit the choice
+	// If the template's image is a variable such as ${image}, the requested image becomes its value. So the variable's
+	// list of allowed values also applies to the request.
+	if r.Image != "" && isVariable(t.Image) {
 		name := placeholderNames(t.Image)[0]
 		if other := values[name]; other != "" && other != r.Image {
 			return spec, nil, nil, InvalidField("image", "is given twice: %s, and %s as variable %q of template %s; leave one out", r.Image, other, name, t.Name)

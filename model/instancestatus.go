@@ -6,7 +6,7 @@ import "strings"
 // run.
 type Status string
 
-// The statuses. The names are those of the exalsius API.
+// The statuses. The names are those of the API of exalsius, another product whose API berth also serves.
 const (
 	StatusPending Status = "PENDING"
 	StatusRunning Status = "RUNNING"

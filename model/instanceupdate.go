@@ -31,11 +31,12 @@ func (s *RunSpec) Changeable() *ChangeableOptions {
 	shown := &ChangeableOptions{StopGrace: new(s.StopGrace)} // an absent grace time would mean the default, not 0
 	from, to := reflect.ValueOf(*s), reflect.ValueOf(shown).Elem()
 	for i, o := range layerTypes[from.Type()] {
+		// The tag see:"members" marks the options that all members of the workspace may read.
 		if o.change == "" || o.see != "members" || from.Field(i).IsZero() {
 			continue
 		}
 		field := to.Field(i)
-		if field.Type() != from.Field(i).Type() { // a layer has pointers to numbers
+		if field.Type() != from.Field(i).Type() { // Spec has a pointer where RunSpec has a number
 			field.Set(reflect.New(field.Type().Elem()))
 			field = field.Elem()
 		}
@@ -113,8 +114,9 @@ func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
 	}
 }
 
-// WithSettingsOf returns a copy of the run with the present settings of its instance. A pending run gets all settings,
-// an active run gets the settings that need no start, and a stopping run gets only the access to its pages.
+// WithSettingsOf returns a copy of the run with the present settings of its instance. A pending run gets all settings, an
+// active run gets the settings that need no start, and a stopping run gets only the setting that says who may open its
+// web pages.
 func (r *Run) WithSettingsOf(i *Instance) *Run {
 	n, isPending := *r, r.Phase == PhasePending
 	if r.Desired == RunDesiredStopped || r.Phase == PhaseStopping {
@@ -134,6 +136,7 @@ func (r *Run) WithSettingsOf(i *Instance) *Run {
 func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
 	started := *i
 	started.Spec.CopyChangeable(&run.Spec, true)
+	// The run has its OnFault from the workspace, so the instance had no value of its own at the start.
 	if run.InheritsOnFault {
 		started.Spec.OnFault = ""
 	}

@@ -6,12 +6,14 @@ const (
 	JobCancelled = "CANCELLED"
 )
 
-// JobStatus returns the status, but JobSucceeded or JobCancelled for a stopped job that was started.
+// JobStatus returns the status of the instance. For a job that was started and is stopped now, it returns JobSucceeded
+// or JobCancelled instead.
 func (i *Instance) JobStatus() string {
 	countsAsStarted := i.Run != "" || i.JobArray != nil || i.Array != "" // arrays and their members can end without a run
 	switch {
 	case i.Kind != KindJob || i.Status != StatusStopped || !countsAsStarted:
 		return string(i.Status)
+	// ReasonLauncherEnded: in a gang, the one member that runs the command (such as mpirun) has succeeded.
 	case i.Reason == ReasonExited, i.Reason == ReasonLauncherEnded:
 		return JobSucceeded
 	}

@@ -21,7 +21,8 @@ type JoinToken struct {
 	// Hosts says from where each node joined, also after its removal. Nodes that joined before berth stored this are
 	// missing.
 	Hosts []JoinedHost `json:"hosts,omitempty" cbor:"11,keyasint,omitempty" doc:"the hosts that joined with it"`
-	// AllowedIPs, IssuedWith and IssuedBy are as in Bounds.
+	// AllowedIPs, IssuedWith and IssuedBy tie the token to the credential and the user that have created it, as in
+	// Bounds.
 	AllowedIPs []string          `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"addresses and networks from which hosts may join: those of the API key that has created the token; absent: all"`
 	IssuedWith []string          `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"id of the API key that has created the token. Its revocation also revokes the token"`
 	IssuedBy   []string          `json:"-" cbor:"641,keyasint,omitempty"`

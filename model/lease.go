@@ -16,12 +16,14 @@ type Lease struct {
 // Durations of leases.
 const (
 	DefaultLeaseDuration = time.Hour
-	MinLeaseDuration     = time.Minute    // shorter only if the run asks for less
-	ExternalLease        = 24 * time.Hour // of an external run, from the start and from each renewal; a denied run is deleted after the same time
+	MinLeaseDuration     = time.Minute // shorter only if the run asks for less
+	// ExternalLease is for external runs: programs outside of the cluster that count for its limits. An external run
+	// whose start was denied is deleted after the same time.
+	ExternalLease = 24 * time.Hour // from the start, and from each renewal
 )
 
-// GraceStartMS returns the time at which the process gets SIGTERM, in milliseconds of the boot
-// clock of End. grace is in seconds.
+// GraceStartMS returns the time at which the process gets SIGTERM, in milliseconds of the boot clock of End. grace is the
+// time between SIGTERM and the end of the lease, in seconds. It is cut to half of the granted time.
 func (l *Lease) GraceStartMS(grace int64) int64 {
 	return l.End.BoottimeMS - min(grace*1000, l.GrantedMS/2)
 }

@@ -10,8 +10,9 @@ type Member struct {
 	Blocked   bool      `json:"blocked,omitempty" cbor:"4,keyasint,omitempty" doc:"the user can't start runs in the workspace"`
 	CreatedAt time.Time `json:"created_at" cbor:"5,keyasint"`
 	UpdatedAt time.Time `json:"updated_at" cbor:"6,keyasint"`
-	// IsConfirmed is true if a cluster admin or the identity provider has given the user a role in the workspace. The
-	// admins of a workspace can add service users, so only confirmed members have a fair share of their own.
+	// IsConfirmed is true if a cluster admin or the identity provider has given the user a role in the workspace. Only
+	// such members have a fair share of their own in the queue. Otherwise the admins of a workspace could get more turns
+	// by adding users for programs (service users).
 	IsConfirmed bool `json:"-" cbor:"140,keyasint,omitempty"`
 	// Colour is the number of the user's colour on the web page, from 1 to Colours. All rows of a user have the same number.
 	Colour int `json:"-" cbor:"250,keyasint,omitempty"`
@@ -26,7 +27,7 @@ const (
 	RoleOwner        Role = "owner"
 	RoleAdmin        Role = "admin"
 	RoleMember       Role = "member"
-	RoleDrainer      Role = "drainer" // a program with an API key of the kind KeyDrain
+	RoleDrainer      Role = "drainer" // a program that may drain GPUs, with an API key of the kind KeyDrain
 	RoleNode         Role = "node"    // the agent of a node
 	RoleSystem       Role = "system"  // the background loops of the leader
 )

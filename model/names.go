@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// Maximum lengths of texts. 60 comes from the exalsius API, 63 from DNS labels.
+// Maximum lengths of texts. 60 comes from the API of the product exalsius, which berth also serves, and 63 from DNS
+// labels.
 const (
 	MaxInstanceName = 60
 	MaxSlug         = 63

@@ -68,7 +68,8 @@ type Node struct {
 	Suspensions int `json:"-" cbor:"400,keyasint,omitempty"`
 	// FailedPaths has the nodes with which this node couldn't exchange the packets of a gang.
 	FailedPaths []FailedPath `json:"-" cbor:"330,keyasint,omitempty"`
-	// Offers says which hardware of a worker is accepted; nil for a server. The API fills Waiting in answers.
+	// Offers says which hardware of a worker may get runs, and which a cluster admin must accept first; nil for a server.
+	// In answers, the API puts the hardware that isn't accepted yet into Waiting.
 	Offers  *Offers          `json:"-" cbor:"50,keyasint,omitempty"`
 	Waiting *WaitingHardware `json:"waiting_hardware,omitempty" cbor:"-" doc:"new or changed hardware, which gets no runs until a cluster administrator accepts it; absent: none"`
 	// Only cluster admins change Labels and NoRuns; no report of a node has them.
@@ -110,8 +111,8 @@ type SetNodeRoleRequest struct {
 	Role string `json:"role" enum:"server,worker" doc:"the present role cancels a change"`
 }
 
-// Orphan is a container that belongs to no run of the cluster and is left alone (quarantined):
-// its run is unknown, or it is of another cluster or of an earlier incarnation of this cluster.
+// Orphan is a container that belongs to no run of the cluster and is left alone (quarantined): its run is unknown, or it
+// is of another cluster or from before a restore of this cluster from a backup.
 type Orphan struct {
 	Container string        `json:"container" cbor:"1,keyasint"`
 	Cluster   string        `json:"cluster" cbor:"2,keyasint"`

@@ -7,9 +7,9 @@ import (
 	"berth/model/message"
 )
 
-// NodeFacts describe a host, as reported by its agent. CPU, memory and storage are the capacity
-// for runs, without the part that the configuration reserves for the host. In the row of a worker, capacity and
-// settings are limited to the accepted Offers.
+// NodeFacts describe a host, as reported by its agent. CPU, memory and storage are the capacity for runs, without the
+// part that the configuration reserves for the host. If a worker reports more capacity or wider settings than were
+// accepted before, the state keeps the accepted values until a cluster admin accepts the new ones (Offer).
 type NodeFacts struct {
 	Name           string       `json:"name" cbor:"1,keyasint" max:"name"`
 	BootID         string       `json:"boot_id" cbor:"2,keyasint"`

@@ -62,13 +62,13 @@ type NodeService interface {
 
 	// VerifyGPUs tests the free GPUs of the node.
 	VerifyGPUs(ctx context.Context, request VerifyNodeRequest) ([]DeviceVerification, error)
-	// TestPath runs one step of a test of the path between the node and another node.
+	// TestPath runs one step of a test of the network path between the node and another node.
 	TestPath(ctx context.Context, request PathTestRequest) (PathTestAnswer, error)
 	// Warnings returns the problems that only the node knows, from its memory.
 	Warnings(ctx context.Context) ([]StatusWarning, error)
 	// Readings returns the current measurements of the node's GPUs.
 	Readings(ctx context.Context) ([]gpu.Reading, error)
-	// RunReadings returns the current measurements of all running containers, without their instances.
+	// RunReadings returns the current measurements of all running containers. RunReading.Instance stays empty.
 	RunReadings(ctx context.Context) ([]RunReading, error)
 	// ReadingHistory returns the measurements of a run with its GPUs, or of one GPU, in the last hour.
 	ReadingHistory(ctx context.Context, id string) (ReadingHistory, error)
@@ -86,7 +86,7 @@ type StoredDisk struct {
 	SizeMiB    int64       `json:"size_mib"`
 	Workspace  string      `json:"workspace"`
 	Owner      string      `json:"owner"`
-	LimitOwner string      `json:"limit_owner"` // see state.View.LimitOwner
+	LimitOwner string      `json:"limit_owner"` // whose limits apply: the workspace, or all workspaces of its creator
 	Instance   string      `json:"instance"`
 	Name       string      `json:"name"`                // name of the instance, for messages
 	Image      ImageSource `json:"-"`                   // of the last run that has used the disk
@@ -103,7 +103,7 @@ type ImageSource struct {
 	Workspace string         `json:"workspace,omitempty"` // id; if set, the pull counts for the limits of User in this workspace
 	User      string         `json:"user,omitempty"`
 	Scope     oci.Scope      `json:"scope,omitzero"` // for whom the image was imported
-	Pass      *SealedSecret  `json:"pass,omitempty"` // see ImagePass; nil: the image comes from the registry only
+	Pass      *SealedSecret  `json:"pass,omitempty"` // permission to copy from other nodes; nil: only the registry
 	// StaysUntilUsed protects the image from the removal of unused images for some days, or until a run has used
 	// the image.
 	StaysUntilUsed bool `json:"stays_until_used,omitempty"`

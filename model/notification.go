@@ -17,7 +17,7 @@ type Notification struct {
 	IsOfJob bool               `json:"of_job,omitempty" cbor:"5,keyasint,omitempty" doc:"the instance of the event is a job"`
 }
 
-// NotificationKind is a subject of notifications, which a user can choose for a target.
+// NotificationKind is a subject of notifications, which a user can choose for each NotificationTarget.
 type NotificationKind string
 
 // The kinds of notifications. A notification can have several kinds: a run that has failed has also ended.

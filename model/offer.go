@@ -9,8 +9,8 @@ import (
 )
 
 // Offer is a piece of hardware or a setting of a worker that decides which runs fit on the worker. A node gets the
-// secrets of its runs, so a worker could attract secrets with false offers. The cluster therefore uses only accepted
-// offers.
+// secrets of its runs, so a worker could attract secrets with false offers. The cluster therefore uses an offer only
+// after a cluster admin, or the setting AutoAccept, has accepted it. Until then the offer is "waiting".
 type Offer struct {
 	Kind      OfferKind `cbor:"1,keyasint"`
 	GPU       string    `cbor:"2,keyasint,omitempty"` // UUID of the GPU, or of the GPU with the slices
@@ -33,7 +33,7 @@ const (
 	OfferStorage      OfferKind = "storage"
 	OfferSharing      OfferKind = "sharing"       // several runs on one GPU
 	OfferFaultyGPUs   OfferKind = "faulty_gpus"   // new runs on faulty GPUs (FaultObserve)
-	OfferMemberImages OfferKind = "member_images" // copies of the images that members have imported
+	OfferMemberImages OfferKind = "member_images" // copies of the images that workspace members have imported
 	OfferShare        OfferKind = "share"         // a shared directory for one workspace, or for all
 )
 

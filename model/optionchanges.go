@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// Which settings differ between two versions of an instance? The comparison walks over the structs with options by
-// reflection. A layer is such a struct, and its tags (layerTypes) give each option its flag.
+// This file finds the settings that differ between two versions of an instance, by reflection. A "layer" is a struct
+// whose fields are options, such as ResourceRequest. Its struct tags, parsed into layerTypes, name the command-line flag
+// of each option.
 
 // Change is a difference in one option between an existing instance and a request.
 type Change struct {
@@ -19,8 +20,8 @@ type Change struct {
 	Wants any    `json:"wants,omitempty"`
 }
 
-// ChangesTo returns the options with a flag that differ. have and want are pointers to values of the same type. layer is a
-// pointer to a layer of this type.
+// ChangesTo returns the options with a flag that differ. have and want are pointers to values of the same type. layer
+// points to the struct that has the tags for these fields, such as ResourceRequest for Resources.
 func ChangesTo(have, want, layer any) []Change {
 	return changes(reflect.ValueOf(have).Elem(), reflect.ValueOf(want).Elem(), reflect.TypeOf(layer).Elem())
 }
@@ -55,7 +56,7 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 		}
 	}
 	have, want := i.Resources, next.Resources
-	have.GPUShare, want.GPUShare = have.MilliPerGPU(), want.MilliPerGPU() // 0 and 1000 mean the same
+	have.GPUShare, want.GPUShare = have.MilliPerGPU(), want.MilliPerGPU() // both 0 and 1000 mean a whole GPU
 	all = slices.Concat(all, ChangesTo(&have, &want, &ResourceRequest{}),
 		ChangesTo(&i.Spec, &next.Spec, &i.Spec), ChangesTo(&i.Policies, &next.Policies, &i.Policies), []Change{
 			{Flag: "upload", Has: path.Base(i.Spec.WorkDir), Wants: path.Base(next.Spec.WorkDir)},
@@ -74,7 +75,7 @@ func (i *Instance) lifetime() string {
 	return i.ToBeDeletedAt.Sub(i.CreatedAt).Round(time.Minute).String()
 }
 
-// show returns the value of the option for people: an empty text becomes the word of the tag zero.
+// show returns the value of the option for people: an empty text becomes "any" if the field has the tag zero:"any".
 func (o *Option) show(v reflect.Value) any {
 	if v.Kind() == reflect.String && v.IsZero() && o.zero != "" {
 		return o.zero

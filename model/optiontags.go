@@ -13,7 +13,7 @@ import (
 // forget a new option.
 
 // Option is a field of a layer, with its tags. A layer is the set of options from one source, such as a template or a
-// request; higher layers override lower layers. Options explains the tags.
+// request; higher layers override lower layers. The comment of the type Options (spec.go) explains the tags.
 type Option struct {
 	Name  string // in requests, such as idle_timeout_seconds
 	Flag  string // on the command line and in berth.yaml, such as idle-timeout

@@ -1,7 +1,7 @@
 package model
 
-// Owned is an object of a workspace that belongs to a user: an instance, a volume or an external
-// run.
+// Owned is an object of a workspace that belongs to a user: an instance, a volume or an external run (a program outside
+// of the cluster that reports its costs).
 type Owned interface {
 	Ownership() Ownership
 }

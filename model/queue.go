@@ -32,7 +32,8 @@ type QueueEntry struct {
 	Advice   []Advice  `json:"advice,omitempty" doc:"changes with which the run would start sooner; absent in lists"`
 }
 
-// Blocker is an active run that must end before a waiting run can start, or a waiting run with a reserved place.
+// Blocker is an active run that must end before a waiting run can start, or another waiting run for which resources are
+// kept free.
 type Blocker struct {
 	Name   string    `json:"name,omitempty" doc:"of the instance; absent: the caller may not see the workspace"`
 	Owner  string    `json:"owner,omitempty"`

@@ -21,7 +21,8 @@ const ReasonWaitingForPlacement = "waiting_for_placement"
 // ReasonRestartRequested is the stop reason of a run that a user has restarted.
 const ReasonRestartRequested = "restart_requested"
 
-// ReasonWaitingForKeptPlace is the reason of a restart that waits until the node has released the GPUs of the run before.
+// ReasonWaitingForKeptPlace is the reason of a restart that gets the GPUs of the previous run, and waits until the node
+// reports that this run's processes are gone.
 const ReasonWaitingForKeptPlace = "restarting"
 
 // Reasons for the end of a run that agent, state and APIs share.
@@ -58,7 +59,7 @@ var AmbiguousStartFailures = []string{ReasonCreateFailed, "image_missing", Reaso
 const (
 	ReasonNodeFenced           = "node_fenced"            // reason of a run in phase lost
 	ReasonNodeUnreachable      = "node_unreachable"       // reason of an instance whose node doesn't answer
-	ReasonWaitingForAcceptance = "waiting_for_acceptance" // reason of a run that needs hardware that isn't accepted yet
+	ReasonWaitingForAcceptance = "waiting_for_acceptance" // reason of a run that needs new hardware, which a cluster admin must accept first
 	ReasonDiskFull             = "disk_full"              // reason of a node whose containers are or will soon be frozen, and of its running instances
 )
 

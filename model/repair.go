@@ -6,7 +6,8 @@ import (
 	"berth/gpu"
 )
 
-// RepairDeviceRequest orders the repair of a GPU. For a repair in progress, the request adds permissions or shortens the wait.
+// RepairDeviceRequest orders the repair of a GPU. For a repair in progress, the request can allow more (a reboot, or
+// stopping services), or set an earlier deadline for the runs in the way.
 type RepairDeviceRequest struct {
 	Reboot          bool     `json:"reboot,omitempty" doc:"drain and reboot the host if a reset doesn't help"`
 	StopServices    []string `json:"stop_services,omitempty" doc:"systemd services that may be stopped during the reset, such as dcgm.service, or all"`

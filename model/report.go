@@ -21,14 +21,15 @@ type Report struct {
 	Volumes  []VolumeReport  `json:"volumes,omitempty" cbor:"11,keyasint,omitempty"`
 	Expired  []string        `json:"expired,omitempty" cbor:"12,keyasint,omitempty"`             // ids of the runs whose logs were deleted as ordered
 	Shares   *[]Share        `json:"shares,omitempty" cbor:"20,keyasint,omitempty" max:"shares"` // the complete list
-	// RDMAWorkspaces is the value for Node.RDMAWorkspaces. The field belongs to Facts: with Facts, nil means none.
+	// RDMAWorkspaces is the value for Node.RDMAWorkspaces. It is sent together with Facts: if Facts is set, nil means an
+	// empty list.
 	RDMAWorkspaces []string `json:"rdma_workspaces,omitempty" cbor:"380,keyasint,omitempty" max:"workspaces"`
 	// Idle has the runs whose Assignment.IsIdle is out of date.
 	Idle *[]RunIdle `json:"idle,omitempty" cbor:"30,keyasint,omitempty" max:"idle"`
 	// ProgramErrors has errors of programs on GPUs.
 	ProgramErrors []RunProgramError `json:"program_errors,omitempty" cbor:"40,keyasint,omitempty"`
-	// BasicFacts stands in for Facts while the container runtime or the GPU driver doesn't answer: an upgrade must
-	// know the berthd of every node, and messages need the name.
+	// BasicFacts stands in for Facts while the container runtime or the GPU driver doesn't answer: an upgrade must know
+	// the version of every node, and messages need the node's name.
 	BasicFacts *BasicFacts `json:"basic_facts,omitempty" cbor:"490,keyasint,omitempty"`
 }
 
@@ -46,7 +47,8 @@ type VolumeReport struct {
 	Deleted bool   `json:"deleted,omitempty" cbor:"3,keyasint,omitempty"`                 // the volume is gone: as ordered by PurgeVolumes, otherwise lost
 	Message string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"`   // why the volume can't be deleted yet
 	IdleMiB int64  `json:"idle_mib,omitempty" cbor:"5,keyasint,omitempty" max:"capacity"` // space on the disk after the volume was unmounted; 0: unchanged
-	// TrimIndex answers the TrimOrder with this Index. IsEmpty adds that the volume has no files left.
+	// TrimIndex confirms the TrimOrder (an order to delete unneeded files of the volume) with this Index. IsEmpty adds
+	// that the volume has no files left.
 	TrimIndex uint64 `json:"trim_index,omitempty" cbor:"600,keyasint,omitempty"`
 	IsEmpty   bool   `json:"is_empty,omitempty" cbor:"181,keyasint,omitempty"`
 	// Found describes a volume from before a restore, which the cluster may not know.
@@ -60,7 +62,7 @@ type VolumeLabel struct {
 	Name        string `json:"name" cbor:"3,keyasint" max:"name"` // of the instance
 	Owner       string `json:"owner" cbor:"4,keyasint" max:"name"`
 	SizeMiB     int64  `json:"size_mib" cbor:"5,keyasint" max:"capacity"`
-	Incarnation uint64 `json:"incarnation" cbor:"6,keyasint"`
+	Incarnation uint64 `json:"incarnation" cbor:"6,keyasint"` // of the cluster; rises with each restore from a backup
 }
 
 // Readiness reports whether a node accepts runs, and why not.
@@ -86,7 +88,7 @@ type RunReport struct {
 	Unused UnusedTime `json:"unused,omitzero" cbor:"15,keyasint,omitzero"`
 	// HasNoVolume reports that the run has ended before the node has created the run's new volume.
 	HasNoVolume bool `json:"has_no_volume,omitempty" cbor:"16,keyasint,omitempty"`
-	// UnreachableRanks has the members that haven't answered the pings, with ReasonGangUnreachable.
+	// UnreachableRanks has the gang members that haven't answered the pings, with ReasonGangUnreachable.
 	UnreachableRanks []int `json:"unreachable_ranks,omitempty" cbor:"330,keyasint,omitempty" max:"members"`
 }
 

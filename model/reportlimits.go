@@ -24,7 +24,7 @@ const (
 	MaxNodeDevices   = 1024       // GPUs and MIG slices
 	MaxNodeLinks     = 2016       // between 64 GPUs
 	MaxNodeImages    = 1000       // stored images
-	MaxNodeOrphans   = 100        // quarantined containers
+	MaxNodeOrphans   = 100        // quarantined containers: they have no run, and wait for an operator
 	MaxNodeRuns      = 4096       // live runs in a heartbeat; a bridge of Linux connects 1023 containers
 	MaxSliceableGPUs = 64         // GPUs on which the node makes MIG slices
 	MaxMIGProfiles   = 24         // of a GPU; GPUs have up to 18
@@ -62,6 +62,7 @@ func eachReportPart(v reflect.Value, field string, tag reflect.StructTag, visit 
 		}
 	case reflect.Slice:
 		visit(field, v, 0, most)
+		// In a list of ints, the tag limits each number too. In other lists, it limits only the length.
 		if v.Type().Elem().Kind() != reflect.Int {
 			tag = ""
 		}

@@ -22,7 +22,8 @@ type Resources struct {
 }
 
 // ResourceRequest has the resources that a request sets, with the fields of Resources in the same order. A nil field
-// gets the value of the template or, if the template has none, the default of the cluster. Options explains the tags.
+// gets the value of the template or, if the template has none, the default of the cluster. The tags flag, unit and zero
+// describe the field's command-line flag (see Options).
 type ResourceRequest struct {
 	GPUCount     *int    `json:"gpu_count,omitempty" cbor:"1,keyasint,omitempty" flag:"gpus" doc:"number of GPUs"`
 	GPUVendor    *string `json:"gpu_vendor,omitempty" cbor:"2,keyasint,omitempty"`

@@ -27,7 +27,7 @@ type RestartOptions[N any] struct {
 // RestartPolicy is the policy of an instance. An empty Mode means on-loss for interactive instances and never for jobs.
 type RestartPolicy RestartOptions[int]
 
-// RestartRequest is one layer of a restart policy.
+// RestartRequest is the restart policy of a request or a template, in which each field may be unset.
 type RestartRequest RestartOptions[*int]
 
 // The delay before a restart doubles with each restart in a row.
@@ -49,8 +49,8 @@ func RestartDelay(n int) time.Duration {
 // ReasonRestartBackoff is the reason of a pending run that waits for its restart delay.
 const ReasonRestartBackoff = "restart_backoff"
 
-// ReasonWaitingForOtherPlace is the reason of a restart that waits for another node or GPU, because the previous run
-// has just failed on the free node or GPU.
+// ReasonWaitingForOtherPlace is the reason of a restart that waits for another node or GPU, because the only free node
+// or GPU is the one on which the previous run has just failed.
 const ReasonWaitingForOtherPlace = "waiting_for_other_place"
 
 // IsDelayed reports whether a restart waits on purpose: for its backoff, or for another node or GPU. A start request of
@@ -75,8 +75,8 @@ func (p RestartPolicy) WithDefault(kind RunKind) RestartPolicy {
 // elsewhere. The node enforces the same time as a lease, which the leader renews.
 
 // GangFailoverAfter is the default failover time of a gang in seconds. The other members can't work without a lost member.
-// A node can't tell a cluster without a leader from a cluster that gives its runs to other nodes. So the time is long
-// enough for an upgrade: a lease is renewed after a quarter, and the rest is more than ten minutes.
+// The time can't be much shorter: during an upgrade the cluster may have no leader that renews leases, and the nodes would
+// stop healthy gangs. A lease is renewed after a quarter of its time, so gangs survive more than ten minutes without a leader.
 const GangFailoverAfter = 15 * 60
 
 // MaxUncountedLosses is how many runs of a job in a row may be lost with their nodes without using up a restart. Further
@@ -91,6 +91,7 @@ func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
 		p.FailoverAfter = GangFailoverAfter
 	}
 	if t.Kind == KindJob && p.FailoverAfter > 0 && p.RestartPolicy.Mode == "" {
+		// By default, the uncounted losses are followed by as many counted ones.
 		p.RestartPolicy = RestartPolicy{Mode: RestartOnLoss, MaxRestarts: cmp.Or(p.RestartPolicy.MaxRestarts, MaxUncountedLosses)}
 	}
 	return p

@@ -38,7 +38,7 @@ func (w *Warning) IsOfBudget() bool {
 // BudgetWarningTime is the time between the warning of a run's owner and the expected end of the budget.
 const BudgetWarningTime = 2 * time.Hour
 
-// Warnings has at most one warning for each reason, and at most one of a budget. No method changes the list.
+// Warnings has at most one warning for each reason, and all budgets count as one reason. No method changes the list.
 type Warnings []Warning
 
 // ReasonAnyBudget stands for the codes of all budgets in the methods of Warnings.

@@ -97,5 +97,5 @@ func (s *RunSpec) validateShares() error {
 	return nil
 }
 
-// containsPath reports whether a clean path is a directory or lies in the directory.
+// containsPath reports whether the clean path name equals dir or lies below dir.
 func containsPath(dir, name string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }

@@ -15,6 +15,7 @@ func Nearest(name string, known []string) string {
 		if len(short) >= 3 && strings.HasPrefix(long, short) { // such as environment and env
 			distance = min(distance, 2)
 		}
+		// At most half of the letters may differ: otherwise all very short names would be similar.
 		if distance < least && distance < len(long)/2+1 {
 			best, least = k, distance
 		}

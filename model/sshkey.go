@@ -21,6 +21,7 @@ type SSHKey struct {
 	Name      string    `json:"name" cbor:"2,keyasint"`
 	PublicKey string    `json:"public_key" cbor:"3,keyasint" doc:"type and key, as in authorized_keys"`
 	CreatedAt time.Time `json:"created_at" cbor:"4,keyasint"`
+	// Bounds say until when, and from which addresses, the key is valid.
 	Bounds
 }
 

@@ -3,7 +3,8 @@ package model
 import "time"
 
 // The start-up of a run is the time between its placement and the start of its process: the run holds its GPUs while it
-// pulls the image, unpacks the upload or waits for its gang. A user can stretch all of these.
+// pulls the image, unpacks the upload or waits for its gang. A user can make each of these steps slow on purpose, so a
+// long start-up is charged and limited.
 const (
 	// FreeStartupTime is the part of a start-up that isn't charged.
 	FreeStartupTime = time.Minute

@@ -29,7 +29,7 @@ type StatusWarning struct {
 // Codes of warnings that several packages use.
 const (
 	WarningNoServer        = "no_server"        // a worker reaches no server
-	WarningHardwareWaiting = "hardware_waiting" // see Node.Waiting
+	WarningHardwareWaiting = "hardware_waiting" // a worker has hardware that no cluster admin has accepted yet
 	WarningGangNetwork     = "gang_network"     // see NodeFacts.GangNetworkProblem
 	WarningHostCheck       = "host_check"       // of berth doctor; the reason is the name of the check
 	WarningSnapshotsOff    = "snapshots_off"

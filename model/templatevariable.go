@@ -110,8 +110,8 @@ func (v *Variable) missingError(template string) error {
 // variableUse is a ${name} in a text of a template.
 type variableUse struct {
 	name, field string
-	// allowsSecrets reports whether the text may contain secrets: the node replaces the secrets, and only
-	// the owner can read the text.
+	// allowsSecrets reports whether the text may contain secrets: only the node inserts their values, and only the owner
+	// can read the text.
 	allowsSecrets bool
 }
 
@@ -126,7 +126,7 @@ func (s *Spec) variableUses() (uses []variableUse) {
 }
 
 // mapTexts returns a copy of the spec, with replace applied to each text that may contain template variables. isForNode
-// is true for texts in which the node later replaces the secrets.
+// is true for texts in which the node later inserts the values of secrets.
 func (s *Spec) mapTexts(replace func(field, text string, isForNode bool) string) Spec {
 	t := *s
 	t.Image = replace("image", t.Image, false)

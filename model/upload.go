@@ -25,7 +25,8 @@ type Upload struct {
 }
 
 // UploaderID identifies a user in a workspace. The ids of the user's uploads begin with this text, and only this user
-// can use these uploads. limitOwner is the result of state.View.LimitOwner for the workspace.
+// can use these uploads. limitOwner names the group that shares MaxUploadsTogether: the workspace, or all workspaces of
+// its creator.
 func UploaderID(limitOwner, workspace, user string) string {
 	groupHash, userHash := sha256.Sum256([]byte(limitOwner)), sha256.Sum256([]byte(workspace+"\x00"+user))
 	return hex.EncodeToString(groupHash[:4]) + hex.EncodeToString(userHash[:8]) + "-"

@@ -2,8 +2,8 @@ package model
 
 import "time"
 
-// LedgerEntry is a cost of one run on one UTC day in one generation of the workspace's spending limit (each new limit
-// is a new generation). For each such combination, one entry charges the running time. An external run also reports
+// LedgerEntry is a cost of one run on one UTC day. If the workspace gets a new spending limit (a new Generation), a new
+// entry begins too. One such entry charges the running time. An external run, which runs outside of berth, also reports
 // steps, such as calls of a language model; their costs go into one more entry per Model. The amount grows until Final
 // is set.
 type LedgerEntry struct {
@@ -121,7 +121,7 @@ type RunMetering struct {
 	ChargedMS         int64  `json:"charged_ms"`         // age up to which the run is charged
 	GrantedMS         int64  `json:"granted_ms"`         // age up to which the cost is reserved
 	Reserved          int64  `json:"reserved_micro_usd"` // reserved but not charged yet
-	DeadlineConfirmed bool   `json:"deadline_confirmed"` // the node has confirmed that it enforces the deadline
+	DeadlineConfirmed bool   `json:"deadline_confirmed"` // the node has confirmed that it ends the run when the paid time ends
 	// Unused has the time in which GPUs of the run were broken or idle. BrokenReason says which GPU was broken.
 	Unused       UnusedTime `json:"unused,omitzero"`
 	BrokenReason string     `json:"broken_reason,omitempty"`

@@ -3,6 +3,7 @@ package model
 import "encoding/json"
 
 // WorkspaceLimits are the limits of a workspace.
+// A ceiling is the highest value to which the owners of the workspace may set a limit.
 type WorkspaceLimits struct {
 	LimitTable[*int64] `cbor:"7,keyasint,omitzero"`
 	Ceilings           LimitValues    `json:"ceilings,omitzero" cbor:"8,keyasint,omitzero" doc:"highest limits that the owners of the workspace may set"`

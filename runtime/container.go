@@ -21,7 +21,7 @@ type State string
 
 // The states of a container.
 const (
-	// StateCreated: never started, or without a task after a crash.
+	// StateCreated: never started, or without a task in containerd after a crash.
 	StateCreated State = "created"
 	// StateRunning: the process is alive.
 	StateRunning State = "running"
@@ -34,7 +34,8 @@ type Created struct {
 	CgroupPath string // relative to the mount point of each controller (cgroup v1) or to the root (v2), such as /berth/<id>
 	Pid        int    // PID of the process that waits for Start
 	StopSignal int    // as in Container
-	// RootSetAside reports that changes of an earlier container were set aside.
+	// RootSetAside reports that the container starts with the unchanged files of its image. The changes that an earlier
+	// container made to these files were moved to the directory DiskPreviousRoot of the disk.
 	RootSetAside bool
 }
 

@@ -60,7 +60,7 @@ type ImageSource struct {
 	Scope     oci.Scope // scope of the imported image that the pull copies from another host; zero: the whole cluster
 	Username  string    // login for the registry; empty means anonymous
 	Password  string
-	// StaysUntilUsed is stored with the image; see Image.StaysUntilUsed.
+	// StaysUntilUsed marks an image that is pulled in advance, and that shouldn't be removed before its first use.
 	StaysUntilUsed bool
 	// Peers reads the blobs of the image with Digest from other hosts of the cluster. A pull asks the other hosts
 	// before the registry. nil: the pull asks only the registry.

@@ -41,10 +41,11 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 		if start := s.starts[run.ID]; expected.IsZero() || start.Before(expected) {
 			return start
 		}
-		return time.Time{} // for example, lent GPUs come back no sooner for a smaller run
+		return time.Time{} // for example, GPUs that another workspace must give back come no sooner for a smaller run
 	}
 	for _, kind := range possibleChanges(o.queue[at], o.present.hosts) {
 		smaller, largest := kind[:len(kind)-1], kind[len(kind)-1]
+		// Try the largest change first. If it doesn't help, the smaller ones aren't tried.
 		best := startWith(largest, expected)
 		if best.IsZero() {
 			continue
@@ -60,6 +61,7 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 				break
 			}
 		}
+		// In the result, the zero time means that the run would start now.
 		if advice.StartsAt.Equal(now) {
 			advice.StartsAt = time.Time{}
 		}

@@ -29,10 +29,11 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 	if isEnding(r) {
 		return r.Since
 	}
-	var displaced time.Time // the owner can't postpone this end
+	var displaced time.Time // when the run is stopped for a reservation; the owner can't postpone this
 	if w := r.Warnings.Of(model.ReasonReserved); w != nil {
 		displaced = w.EndsAt
 	}
+	// An owner who has extended the run once may do so again, so the run's own limits don't count.
 	if r.IsEndPostponed {
 		return displaced
 	}
@@ -49,8 +50,8 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 	return earlierTime(end, displaced)
 }
 
-// LatestEnd returns the end of an active run with which the expected starts are computed; zero: unknown. Unlike the
-// expected starts, LatestEnd also trusts an end that the owner has postponed before.
+// LatestEnd returns the latest end of an active run; zero: unknown. Unlike the function latestEnd, which predicts the
+// starts of waiting runs, it also trusts an end that the owner has postponed before.
 func (*Planner) LatestEnd(view state.View, run *model.Run) time.Time {
 	trusted := *run
 	trusted.IsEndPostponed = false

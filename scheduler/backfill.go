@@ -6,8 +6,8 @@ import (
 )
 
 // A reserved place keeps resources of a host free for a waiting run. Backfill lets another run use these resources
-// meanwhile, if that run has a time limit. The round lifts the reserved place (the resources look free again), places
-// the run as usual, and imposes the reserved place again (the resources look taken).
+// meanwhile, if that run has a time limit. The round (one pass over the queue) lifts the reserved place (the resources
+// look free again), places the run as usual, and imposes the reserved place again (the resources look taken).
 
 // lift takes the reserved places for which isLifted is true off their hosts, and returns these places.
 func (r *round) lift(isLifted func(*reservedPlace) bool) (lifted []*reservedPlace) {
@@ -29,8 +29,8 @@ func (r *round) lift(isLifted func(*reservedPlace) bool) (lifted []*reservedPlac
 	return lifted
 }
 
-// impose puts new or lifted reserved places on their hosts. A host has at most one reserved place, besides rooms for
-// MIG slices.
+// impose puts new or lifted reserved places on their hosts. A host has at most one reserved place, besides "rooms": parts
+// of a GPU that are kept free for a new MIG slice.
 func (r *round) impose(all ...*reservedPlace) {
 	for _, res := range all {
 		switch h := &r.hosts[res.hostIndex]; {
@@ -56,7 +56,8 @@ func (r *round) liftForBackfill(limit time.Duration) (lifted []*reservedPlace) {
 	})
 }
 
-// backfillOrMakeSlice places a run on the reserved places that the run may use, or else returns the results of makeSlice.
+// backfillOrMakeSlice places a run on the reserved places that the run may use, or else tries to order a new MIG slice
+// for the run (makeSlice).
 func (r *round) backfillOrMakeSlice(d *demand) (decision Decision, options []sliceOption, ok bool) {
 	if lifted := r.liftForBackfill(d.request.TimeLimit); lifted != nil {
 		defer r.impose(lifted...)

@@ -12,7 +12,8 @@ import (
 // their owners are told who waits. Nothing here stops a run. gap.go says which runs are expected to end soon.
 
 // findBlockers returns the runs that must end before a request fits, on the host that is likely to get free first.
-// Reserved places count as free. The result is empty if no run is in the way, or if the ends of runs wouldn't help.
+// Resources that are only kept free for waiting runs count as free: lift removes these claims, and impose puts them
+// back. The result is empty if no run is in the way, or if the ends of runs wouldn't help.
 func (r *round) findBlockers(request *Request) []*allocation {
 	lifted := r.lift(func(*reservedPlace) bool { return true })
 	defer r.impose(lifted...)
@@ -66,7 +67,7 @@ func (r *round) countLasting(blockers []*allocation, request *Request) (n int) {
 	return n
 }
 
-// maxBlockedRequests is the number of different requests for which a round looks for the runs in the way.
+// maxBlockedRequests is the number of different requests for which one pass over the queue looks for the runs in the way.
 const maxBlockedRequests = 16
 
 // blockedKey is equal for waiting runs with the same runs in the way, and the same message to their owners.

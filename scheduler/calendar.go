@@ -11,10 +11,11 @@ import (
 
 // A reservation (model.Reservation) keeps certain GPUs, with cores and memory, for a holder during a period. The holder
 // is a user or a workspace. The calendar of a host has its reservations and its runs, the occupants. [fit.Calendar] has
-// the rules; this file keeps the calendars up to date while a round places runs.
+// the rules; this file keeps the calendars up to date while a round (one pass over the queue) places runs.
 
 // calendarInput has the properties of a run that matter to reservations. The zero value means that the cluster has no
-// reservation. Workspace and user are set only for holders, so that the requests of other users stay equal.
+// reservation. Workspace and user are set only for holders, so that equal runs of other users have equal requests, and
+// can share cached results.
 type calendarInput struct {
 	hasReservations bool
 	workspace, user string

@@ -15,8 +15,8 @@ import (
 // A reservation keeps certain GPUs for a holder (a user or a workspace) during a period. Other runs may use these GPUs
 // only if they end before the period. So the messages of waiting runs name the reservation, and suggest a max duration.
 
-// explainReservation returns the reason of a run that would start now without reservations, or that reservations keep
-// off all hosts even when other runs have ended; nil: the run waits for something else.
+// explainReservation says which reservation a run waits for; nil: the run waits for something else. There are two cases:
+// the run would start now without reservations, or reservations would keep it off all hosts even if these were idle.
 func (r *round) explainReservation(d *demand) *Reason {
 	if h, res := r.findObstacle(d, (*host).clone); res != nil {
 		return describeObstacle(h, res, r.now, d.request.Gang == "")
@@ -28,8 +28,8 @@ func (r *round) explainReservation(d *demand) *Reason {
 	return describeObstacle(h, res, r.now, false)
 }
 
-// explainOwnReservation returns the reason of a holder's run that waits before the start of the reservation; nil: the
-// run would fit into no such reservation.
+// explainOwnReservation says that a run waits for a future reservation of its own user or workspace; nil: the run would
+// fit into no such reservation.
 func (r *round) explainOwnReservation(request *Request) *Reason {
 	d, first := newDemand(request), (*model.Reservation)(nil)
 	for _, i := range r.calendar.hosts {
@@ -113,7 +113,7 @@ func adviseDuration(left time.Duration) (text string, validFor time.Duration) {
 }
 
 // considerAdvice calls consider with the times after which the messages of waiting runs suggest a shorter max duration.
-// The start and the end of a reservation change the state, which wakes the loop.
+// The start and the end of a reservation change the state, which wakes the scheduler anyway, so these times are left out.
 func considerAdvice(view state.View, now time.Time, consider func(time.Duration)) {
 	for res := range state.Reservations(view) {
 		if text, validFor := adviseDuration(res.From.Sub(now)); text != "" {

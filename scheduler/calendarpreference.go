@@ -74,9 +74,9 @@ func choosePreferred(c candidate) (chosen []int, sum preference) {
 	return chosen, sum
 }
 
-// placeReservationHolders places runs on the GPUs of their own active reservations, ahead of the queue: otherwise earlier runs in
-// the queue could use up a limit of the workspace or the cluster. A holder's first run that doesn't fit there now keeps
-// its turn in the queue, and so do the later runs of this holder.
+// placeReservationHolders places runs on the GPUs of their own active reservations, ahead of the queue: otherwise earlier
+// runs in the queue could use up a limit of the workspace or the cluster. If a run doesn't fit on these GPUs now, this
+// run and the later runs of the same holder wait for their normal turn in the queue.
 func (r *round) placeReservationHolders(waiting []*model.Run) {
 	for res := range state.Reservations(r.view) {
 		if !res.Covers(r.now) {

@@ -13,8 +13,8 @@ type Decision struct {
 	Node             string // empty: not placed
 	Devices          []model.DeviceAllocation
 	Reason           *Reason              // nil: placed
-	HasReservedPlace bool                 // not placed, but a place is reserved
-	IsBackfill       bool                 // placed on a reserved place, because of the time limit of the run
+	HasReservedPlace bool                 // not placed, but the scheduler keeps resources free for the run
+	IsBackfill       bool                 // uses resources kept for a waiting run, because it will end in time
 	Expected         *model.ExpectedPlace // place that a waiting run will probably get; nil: unknown
 	// Preparation is what a node must do before the run fits there: stop other runs, or make a MIG slice. Zero: nothing.
 	Preparation state.Suggestion

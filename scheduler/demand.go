@@ -18,7 +18,7 @@ type demand struct {
 	// acceptsNewSlice is true if the run can wait for a MIG slice that a node makes for it. Gangs and runs with several
 	// slices get existing slices only.
 	acceptsNewSlice bool
-	isMultiGPU      bool      // see fit.IsMultiGPU
+	isMultiGPU      bool      // the run has several GPUs, or is a member of a gang
 	avoids          avoidance // hosts or GPUs that the current search skips, because runs have failed there
 	ignoresRule     bool      // only for explanations: the run may use all hosts, whatever Request.Nodes says
 }
@@ -75,6 +75,7 @@ func (d *demand) candidateOn(h *host) candidate {
 	d.freeDevices = d.freeDevices[:0]
 	for i := range h.devices {
 		info := &h.node.Devices[i]
+		// An unaccepted device is new or changed, and gets no runs until a cluster admin accepts it.
 		if info.Unaccepted || !d.matches(&info.Info) {
 			continue
 		}
@@ -137,8 +138,8 @@ func (c *candidate) hasMatchingSlice(i int, mustHaveRoom bool) bool {
 	return false
 }
 
-// idleDevicesNeeded returns how many idle devices a run with a GPU share would use,
-// because too few partly held devices have room.
+// idleDevicesNeeded returns how many idle devices a run that needs a fraction of each GPU would use, because too few
+// partly held devices have room.
 func (c *candidate) idleDevicesNeeded() int {
 	partlyHeld := 0
 	for _, i := range c.freeDevices {

@@ -67,7 +67,8 @@ func (c candidate) competesForGPUs(device int) bool {
 	return c.host.hasSlices || c.demand.matches(&c.host.node.Devices[device].Info)
 }
 
-// describeDrainsInTheWay returns describeDrains of the first host that could hold a run without its drains and its runs.
+// describeDrainsInTheWay returns describeDrains of the first host on which the run would fit if the host were empty and
+// none of its GPUs were drained.
 func describeDrainsInTheWay(hosts []host, d *demand) string {
 	for i := range hosts {
 		h := &hosts[i]

@@ -47,6 +47,7 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 	if ahead := p.waits.describeQueue(run); ahead != "" {
 		parts = append(parts, ahead)
 	}
+	// New hardware of a worker gets no runs until a cluster admin accepts it. The text says if that would help.
 	if text := describeUnaccepted(p.cache.hosts, d); text != "" {
 		parts = append(parts, text)
 	}

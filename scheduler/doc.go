@@ -3,8 +3,8 @@
 // docs/scheduling.md explains the rules.
 //
 // Loop calls Planner.Suggest, which makes one round over the queue (round.go). Four things hold resources back:
-//   - a reservation, which an admin makes (calendar.go)
+//   - a reservation of GPUs for a period, which an admin makes (calendar.go)
 //   - a reserved place, for a waiting run that fits nowhere (reservedplace.go)
 //   - a kept place, for the restart of an ended run (keptplace.go)
-//   - kept room under a GPU limit (limitroom.go)
+//   - a part of a GPU limit, which is kept for a large waiting run (limitroom.go)
 package scheduler

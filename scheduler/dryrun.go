@@ -9,14 +9,14 @@ import (
 	"berth/state"
 )
 
-// DryRun returns where up to count equal runs would be placed now, behind all waiting runs.
-// Nodes with an id in without are ignored. The result ends with the first run that gets no
-// place, since the next runs would wait for the same reason. Nothing is reserved.
+// DryRun returns where up to count equal runs would be placed now, behind all waiting runs. The parameter "without" has
+// the ids of nodes to ignore. The result ends with the first run that gets no place, since the next runs would wait for
+// the same reason. Nothing is reserved.
 func (p *Planner) DryRun(view state.View, request Request, count int, without []string) (decisions []Decision) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cache.update(view, &p.scores)
-	p.updateMix(view)
+	p.updateMix(view) // the statistics of earlier requests, on which the scores of hosts depend
 	hosts, scores := p.cache.hosts, &p.scores
 	if len(without) > 0 {
 		ignored := make(map[string]bool, len(without))
@@ -32,7 +32,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int, without []
 	}
 	r := newRound(view, view.At(), hosts, scores)
 	defer p.resetHosts(r)
-	r.holdKeptPlaces()
+	r.holdKeptPlaces() // resources that are kept for restarts aren't free
 	run := &model.Run{ID: request.Run, Workspace: request.Workspace, User: request.User, Priority: request.Priority, Resources: request.Resources}
 	r.placeRunsAhead(queue.Eligible(view, view.At(), nil), run)
 	for range count {
@@ -48,6 +48,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int, without []
 // placeRunsAhead places the runs that are before a run in the queue. eligible is the queue; the run itself may be
 // missing there.
 func (r *round) placeRunsAhead(eligible []*model.Run, run *model.Run) {
+	// Runs that fit on the GPUs of their own reservation are placed first, whatever their position in the queue.
 	if len(r.calendar.hosts) > 0 {
 		r.placeReservationHolders(queue.Sort(r.view, slices.Clone(eligible)))
 	}

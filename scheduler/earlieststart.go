@@ -10,7 +10,8 @@ import (
 )
 
 // When could a waiting run start on a busy host? The search ends the host's runs one after another, on a copy of the
-// host, until the waiting run fits. Reserved places and the lists of runs in the way build on the result.
+// host, until the waiting run fits. The scheduler uses the result to keep resources free for the waiting run (a reserved
+// place), and to list the runs that it waits for.
 
 // earliestStart describes the earliest start of a run on a host.
 type earliestStart struct {
@@ -44,9 +45,9 @@ func (f freeResources) compare(o freeResources) int {
 	return cmp.Or(cmp.Compare(f.devices, o.devices), cmp.Compare(f.cpu, o.cpu), cmp.Compare(f.memory, o.memory))
 }
 
-// isBetterThan prefers the earlier known start, then fewer and less important victims, then the
-// host that has more free already. No other run gets the free resources of a reserved host. So a later round
-// chooses the same host again, or a better host, and the run starts in the end.
+// isBetterThan prefers the earlier known start, then fewer and less important victims, then the host that has more free
+// already. No other run gets the free resources of a reserved host. So a later round (a pass over the queue) chooses the
+// same host again, or a better host, and the run starts in the end.
 func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 	if known := !e.start.IsZero(); known != !other.start.IsZero() {
 		return known
@@ -79,12 +80,15 @@ func (r *round) forecastOf(h *host) *releaseForecast {
 		return f
 	}
 	allocations := r.allocationsOn(h)
+	// Resources that are kept for the restart of an ended run count as used.
 	for _, k := range r.keptPlaces {
 		if k.hostIndex == h.index {
 			allocations = append(allocations, k.allocation)
 		}
 	}
-	for _, d := range r.started[h.node.ID] { // without these runs, the next large run would get no place, and later runs would pass
+	// Add the runs that this round has just placed. Otherwise their resources would never get free in the forecast: a
+	// large run would get no reserved place, and later runs would overtake it.
+	for _, d := range r.started[h.node.ID] {
 		if run := r.view.Run(d.Run); run != nil {
 			a := newAllocation(r.view, h, run, d.Devices, r.now)
 			a.run.Preemptible = false // the state can stop only active runs
@@ -122,7 +126,7 @@ func (r *round) startWithoutPreemption(h *host, d *demand) *earliestStart {
 // fits.
 func (h *host) findEarliestStart(d *demand) *earliestStart {
 	later, hasPreempted := h.afterTests(), false
-	if d.fitsOn(&later) { // the run waits for a test, or for the other members of its gang
+	if d.fitsOn(&later) { // the run waits only for a test of a GPU, or for the other members of its gang
 		e := h.newEarliestStart(&later, d)
 		e.start = time.Unix(0, 0) // a known start, before all others
 		return e
@@ -162,7 +166,8 @@ func neededEnds(later host, d *demand, ended []*allocation) (needed []*allocatio
 }
 
 // startAtUnknownTime holds back the devices that are free now, because it is unknown which devices get free. The
-// expected devices that are partly free are held back too: GPU shares would fill these devices again and again.
+// expected devices that are partly free are held back too: otherwise runs that need a fraction of a GPU would fill these
+// devices again and again.
 func (h *host) startAtUnknownTime(d *demand, expected []int) *earliestStart {
 	present := h.clone()
 	e := h.newEarliestStart(&present, d)

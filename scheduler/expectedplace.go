@@ -16,7 +16,7 @@ import (
 type expectedPlace struct {
 	model.Place
 	endsBy time.Time // zero: unknown
-	isLent bool      // the run waits for GPUs that its workspace has lent
+	isLent bool      // the run waits for guaranteed GPUs of its workspace, which other workspaces use now
 	after  *endedRun // the run whose end has allowed the start; nil: no run ended at that time
 }
 
@@ -27,8 +27,8 @@ type endedRun struct {
 }
 
 // findPredecessor returns the run whose end lets another run start now on devices of a node. Of the runs that have just
-// ended, a run on the same devices is the best cause, and then a run on the same node. A run elsewhere has counted for a
-// limit, or has made room for another member of a gang.
+// ended, a run on the same devices is the best cause, and then a run on the same node. A run on another node can be the
+// cause too: its end has made room under a limit, or for another member of a gang.
 func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *endedRun) {
 	bestScore := -1
 	for i := range s.ended {

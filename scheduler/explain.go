@@ -22,6 +22,7 @@ func explain(hosts []host, d *demand) *Reason {
 	if reason == nil {
 		reason = explainBusy(hosts, d)
 	}
+	// Also say if the run could use new hardware that no cluster admin has accepted yet.
 	return withUnaccepted(reason, hosts, d)
 }
 
@@ -64,8 +65,9 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	return nil
 }
 
-// explainBusy groups the hosts by the first filter that they fail. The code of the result comes from the host that is
-// closest to fitting: the host that gets furthest in the list of filters.
+// explainBusy groups the hosts by the first filter that they fail. A filter is one condition, such as enough free memory.
+// The code of the result comes from the host that is closest to fitting: the host that gets furthest in the list of
+// filters.
 func explainBusy(hosts []host, d *demand) *Reason {
 	closest, reached := schedulableFilter, -1
 	filters := append(slices.Clone(filters), reservedFilter)
@@ -73,6 +75,7 @@ func explainBusy(hosts []host, d *demand) *Reason {
 	largest := make([]int64, len(filters))
 	for i := range hosts {
 		c := d.candidateOn(&hosts[i])
+		// If a host passes all filters, its free resources must be reserved for other waiting runs.
 		f := cmp.Or(firstFailedFilter(c), reservedFilter)
 		at, label := slices.Index(filters, f), ""
 		if failing[at] == nil {
@@ -131,7 +134,7 @@ func summaryOf(f *filter, d *demand) string {
 	return ""
 }
 
-// detachedText says how much storage detached volumes use; empty: none.
+// detachedText says how much storage is used by volumes that belong to no instance any more; empty: none.
 func detachedText(hosts []host) string {
 	sum := int64(0)
 	for i := range hosts {
@@ -153,8 +156,8 @@ func sentenceAbout(names []string, description string) string {
 	return fmt.Sprintf("%d nodes %s %s", len(names), map[string]string{"has": "have", "is": "are"}[verb], rest)
 }
 
-// describeLack says that hosts have too little of the resource of a filter without describe. free is the largest amount
-// that one of the hosts has.
+// describeLack says that hosts have too little of a resource. It is for filters that have no text of their own
+// (f.describe is nil). free is the largest amount that one of the hosts has.
 func describeLack(f *filter, d *demand, free int64, areSeveral bool) string {
 	only := "only"
 	if areSeveral {

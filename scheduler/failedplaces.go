@@ -18,7 +18,8 @@ type avoidance int
 const (
 	avoidNothing avoidance = iota
 	// avoidGPUs skips GPUs on which earlier runs of the instance have failed. If the run won't be restarted after a
-	// failure, avoidGPUs also skips GPUs on which several runs in a row have failed.
+	// failure, avoidGPUs also skips GPUs on which several runs in a row have failed. A run that will be restarted may use
+	// these GPUs: its restart elsewhere shows whether the GPU is the cause.
 	avoidGPUs
 	avoidHosts // like avoidGPUs, and also skips hosts by the same rules
 )
@@ -60,7 +61,7 @@ func (d *demand) hasInstanceFailedOnGPU(h *host, i int) bool {
 	return failed != nil && (slices.Contains(failed.Devices, info.UUID) || info.Parent != "" && slices.Contains(failed.Devices, info.Parent))
 }
 
-// checkFailures returns a problem for hosts that the current search avoids.
+// checkFailures makes a host that the current search avoids look cordoned, so that the search skips it.
 func (d *demand) checkFailures(h *host) fit.Problems {
 	if d.avoids == avoidHosts && d.haveRunsFailedOnHost(h) {
 		return fit.NodeCordoned
@@ -73,7 +74,7 @@ func (d *demand) checkFailures(h *host) fit.Problems {
 // doesn't wait.
 func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 	failed := d.request.Failed
-	if failed == nil || d.request.IsGuaranteed { // other runs may have been stopped for this place
+	if failed == nil || d.request.IsGuaranteed { // other runs may have been stopped for a guaranteed run
 		return nil
 	}
 	where, until := "node "+h.node.Name, time.Time{}

@@ -56,7 +56,8 @@ func (f *filter) capacityOf(c candidate) int64 {
 	return f.capacity(c)
 }
 
-// filters has all filters. A message counts a host under the first filter that fails.
+// filters has all filters. The order matters: the message that says why a run waits names only the first failed filter
+// of each host.
 var filters = []*filter{volumeFilter, ruleFilter, schedulableFilter, sharedDirFilter, kindFilter, gpuSharingFilter,
 	multiGPUFilter, gpuFilter, cpuFilter, memoryFilter, storageFilter, fullFilter, imageFilter, calendarFilter}
 
@@ -101,7 +102,7 @@ var kindFilter = &filter{
 	},
 }
 
-// gpuSharingFilter fails for a GPU share on hosts that give runs whole GPUs only.
+// gpuSharingFilter fails if the run wants a fraction of a GPU, on hosts that give runs whole GPUs only.
 var gpuSharingFilter = &filter{
 	code:       CodeSharingOff,
 	problems:   fit.SharingOff,

@@ -22,8 +22,9 @@ func NewFleet(nodes []*NodeInfo) *Fleet {
 	return f
 }
 
-// Place returns the node that a request gets, and the indexes of its devices; nil: the request
-// fits on no node. The caller must add the run to the node. The mix counts each request.
+// Place returns the node that a request gets, and the indexes of its devices; nil: the request fits on no node. The
+// caller must add the run to the node. Each request is added to f.mix, the statistics from which the scores of hosts
+// predict later requests.
 func (f *Fleet) Place(request *Request) (on *NodeInfo, devices []int) {
 	f.mix.Add(request.Resources)
 	d := newDemand(request)

@@ -9,13 +9,15 @@ import (
 	"berth/state"
 )
 
-// A gang is a group of runs, its members, that start together or not at all. The round places the members one after
-// another on its copies of the hosts, and restores the hosts if a member doesn't fit.
+// A gang is a group of runs, its members, that start together or not at all. A round (one pass over the queue) places the
+// members one after another on its copies of the hosts, and restores the hosts if a member doesn't fit. A gang that must
+// wait can get reserved places: resources that are kept free for it.
 
 // placeMember returns the decision for a gang member. The first request of a gang places all
 // members, or none of them.
 func (r *round) placeMember(request *Request) Decision {
 	if _, known := r.gangDecisions[request.Run]; !known {
+		// Some reserved places block only the other runs of the same user. They apply while this gang is placed.
 		liftOwnPlaces := r.imposeOwnPlaces(request.User)
 		defer liftOwnPlaces()
 		for _, d := range r.placeOrReserveGang(request) {
@@ -35,6 +37,7 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	if failure.reason == nil {
 		failure = r.placeGang(members, decisions)
 	}
+	// To reclaim is to stop runs of other workspaces that use the GPUs guaranteed to this workspace.
 	reclaiming := r.reclaimForGang(members, failure)
 	switch {
 	case reclaiming != nil && !reclaiming[0].HasReservedPlace: // a limit prevents the start
@@ -69,8 +72,8 @@ type gangFailure struct {
 	fitting int // the size of the gang if room isn't the problem, but for example a limit
 }
 
-// checkGangLimits returns a reason if the gang of a member exceeds a limit only together with the runs that the round
-// has placed. If the gang exceeds a limit without these runs, the state names the limit.
+// checkGangLimits returns a reason if the gang of a member exceeds a limit only together with the runs that the round has
+// placed. If the gang exceeds a limit without these runs, the result is nil: checkGangAdmission then names the limit.
 func (r *round) checkGangLimits(m *model.Run) *Reason {
 	others := map[state.RunScope]state.RunTotals{} // the other members
 	for _, scope := range state.ScopesOf(m.Workspace, m.User) {
@@ -87,7 +90,7 @@ func (r *round) checkGangLimits(m *model.Run) *Reason {
 }
 
 // placeGang writes the host and devices of each member to decisions, or returns why the members don't fit. It caches
-// failures: during a round (one pass over the queue), hosts only fill up and limits don't change.
+// failures: during a round, hosts only fill up and limits don't change.
 func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailure {
 	if reason := r.checkVolumes(members); reason != nil {
 		return gangFailure{reason, len(members)}
@@ -100,6 +103,7 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 	}
 	failure := r.placeConnected(members, decisions)
 	if failure.fitting < len(members) {
+		// A gang with a time limit may use places that are reserved for other runs. Try again with these places.
 		if lifted := r.liftForBackfill(shape.member.TimeLimit); lifted != nil {
 			failure = r.placeConnected(members, decisions)
 			r.impose(lifted...)
@@ -139,6 +143,8 @@ func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failur
 		order = order[1:]
 		d := newDemand(&requests[i])
 		h, chosen := findBest(r.hosts, r.scores, d)
+		// The node with the member's volume has no room. In a restart, a member may leave its volume if another member
+		// does.
 		if h == nil && requests[i].Node != "" && state.MayFollowGang(r.view, members[i]) {
 			requests[i] = requests[i].withoutVolume()
 			order = append(order, i) // try the member again, on all hosts

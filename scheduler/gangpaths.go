@@ -90,7 +90,8 @@ func (r *round) placeConnected(members []*model.Run, decisions []Decision) (fail
 	return failure
 }
 
-// connectedSlots is slotsForMembers on hosts with working network paths between all pairs.
+// connectedSlots is slotsForMembers (the earliest future places for all members) on hosts with working network paths
+// between all pairs.
 func (r *round) connectedSlots(members []*model.Run, startOn func(*host, *demand) *earliestStart) (slots []gangSlot) {
 	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
 		slots = r.slotsForMembers(members, startOn)
@@ -105,7 +106,8 @@ func (r *round) connectedSlots(members []*model.Run, startOn func(*host, *demand
 	return slots
 }
 
-// planConnectedReclaim is planReclaim on hosts with working network paths between all pairs.
+// planConnectedReclaim is planReclaim (which runs to stop, so that a workspace gets its guaranteed GPUs back) on hosts
+// with working network paths between all pairs.
 func (r *round) planConnectedReclaim(members []Request) (plans []*reclaimPlan) {
 	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
 		plans = r.planReclaim(members)

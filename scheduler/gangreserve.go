@@ -12,9 +12,9 @@ import (
 	"berth/state"
 )
 
-// The members of a gang start together. If only some members fit now, the round keeps resources free on several hosts
-// until all fit. gangslots.go finds a slot (a host and an earliest start) for each member; the slots of one host become
-// one reserved place.
+// The members of a gang start together. If only some members fit now, the round (one pass over the queue) keeps resources
+// free on several hosts until all fit. gangslots.go finds a slot (a host and an earliest start) for each member; the
+// slots of one host become one reserved place.
 
 // reserveGang reserves resources for all members of a gang. fitting is the number of members that fit now. It returns false
 // if it reserves nothing. Only one gang has reserved places at a time. reserveGang updates the reasons in decisions: they
@@ -36,6 +36,7 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fitting 
 		expected[i].Run = members[s.member].ID
 	}
 	if reason := r.checkGangAdmission(expected, true); reason != nil {
+		// Remember the refusal for equal gangs of the same user later in the queue.
 		withOwner, _ := r.gangShapes(members)
 		r.gangFailures[withOwner] = gangFailure{reason, len(members)}
 		for i := range decisions {
@@ -45,6 +46,8 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fitting 
 	}
 	r.gangsChecked++
 	reason := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(members), fitting)
+	// If the user's own runs are in the way, the places are reserved only against the other runs of this user. goesFirst
+	// says whether the gang comes before the runs without a reserved place.
 	goesFirst := r.markOwnPlace(members[0].User, reservedPlaces...)
 	if cause := decisions[0].Reason; cause.Code == CodeGangUnreachable {
 		reason.Message, reason.Summary = reason.Message+"; "+cause.Message, reason.Summary+"; "+cause.Message

@@ -45,7 +45,8 @@ func (r *round) findGangSlots(members []*model.Run) []gangSlot {
 	return slots
 }
 
-// onlySoon limits a search for earliest starts to the starts for which a place may be reserved.
+// onlySoon limits a search for earliest starts to the starts for which all runs in the way are expected to end soon.
+// Resources stay idle while they are reserved for the gang, so nothing is reserved behind a long run.
 func (r *round) onlySoon(startOn func(*host, *demand) *earliestStart) func(*host, *demand) *earliestStart {
 	return func(h *host, d *demand) *earliestStart {
 		if e := startOn(h, d); e != nil && allEndSoon(e.blockers, d.request, r.now) {
@@ -77,7 +78,7 @@ func (r *round) slotsForMembers(members []*model.Run, startOn func(*host, *deman
 			}
 			sums = append(sums, newDemand(&request))
 		}
-		// sums doesn't count the members that earlier iterations have put on a host
+		// Skip the hosts on which earlier iterations have put members, because sums doesn't include those members.
 		hosts := slices.DeleteFunc(r.slotsByHost(sums, startOn), func(onHost []gangSlot) bool {
 			return slices.ContainsFunc(all, func(s gangSlot) bool { return s.host == onHost[0].host })
 		})
@@ -107,6 +108,7 @@ func sumRequests(a, b *Request) Request {
 func (r *round) slotsByHost(sums []*demand, startOn func(*host, *demand) *earliestStart) (all [][]gangSlot) {
 	for i := range r.hosts {
 		h := &r.hosts[i]
+		// A host can keep resources free for only one waiting run or gang.
 		if r.reservedPlaceOn(h) != nil {
 			continue
 		}
@@ -128,9 +130,8 @@ func (r *round) slotsByHost(sums []*demand, startOn func(*host, *demand) *earlie
 	return all
 }
 
-// earliestSlots returns the n slots that start first. If fewer slots have a known start, it
-// returns slots on as few hosts as possible, and prefers hosts that have most free already;
-// nil: there aren't enough slots.
+// earliestSlots returns the n slots that start first. If fewer slots have a known start, it returns slots on as few hosts
+// as possible, and prefers hosts that lack the least resources now; nil: there aren't enough slots.
 func earliestSlots(hosts [][]gangSlot, n int) (slots []gangSlot) {
 	for _, onHost := range hosts {
 		for _, s := range onHost {

@@ -10,16 +10,17 @@ import (
 
 // A reserved place keeps resources of a host idle for a waiting run, until the runs in its way have ended. So a place is
 // reserved only while each run in the way is expected to end soon. The gap is the longest running time that counts as
-// soon. The scheduler expects this of a run
+// soon. The scheduler expects an end soon of each run
 //
 //   - whose end is known and at most maxKnownWait away
 //   - whose whole running time is known and fits into the gap of the waiting run
 //   - without a known end that has run for less than the gap so far
 //
-// The gap is half of the time that the waiting run has waited. A run that was there before the waiting run is older
-// than the gap, so after minGap nothing is kept free beside a run that never ends. Among jobs that do end, the gap
-// grows until it is longer than each job, and the host gets empty. The gap depends on no stored state, so a run that is
-// submitted again gains nothing.
+// The gap is half of the time that the waiting run has waited: after 4 hours, a place is reserved behind jobs that have
+// run for less than 2 hours. A run that started before the wait began is always older than the gap (except during
+// minGap). So if this run never ends, no resources stay idle beside it. If jobs on the host end and others follow, the
+// gap grows until it is longer than each job. Then the place is reserved, and the host gets empty. The gap depends on no
+// stored state, so a run that is submitted again gains nothing.
 const (
 	maxKnownWait = 25 * time.Hour // a max duration of one day counts, with the time for the start
 	// minGap is the gap of a run that has just begun to wait. For interactive runs in the way the gap doesn't grow,
@@ -56,6 +57,7 @@ func (a *allocation) endsSoon(request *Request, now time.Time) bool {
 func (a *allocation) outgrowsGapAt(waitsSince time.Time) time.Time {
 	began, gap := a.run.Times.Assigned, minGap
 	if a.run.Kind == model.KindJob {
+		// The job's age grows faster than the gap. They are equal at age = (began - waitsSince + age) / waitPerGap.
 		gap = max(gap, min(began.Sub(waitsSince)/(waitPerGap-1), maxGap))
 	}
 	return began.Add(gap)

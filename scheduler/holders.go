@@ -31,8 +31,8 @@ func (all *holders) add(run string, amount int64) {
 	*all = append(*all, holder{run: run, amount: amount})
 }
 
-// findHolders returns the runs that use a filter's resource on the host. For storage there are none, because most
-// storage belongs to volumes, which may have no run.
+// findHolders returns the runs that use the resource that f checks (GPUs, cores or memory) on the host. For storage
+// there are none, because most storage belongs to volumes, which may have no run.
 func (c candidate) findHolders(view state.View, f *filter) (all holders) {
 	if f == gpuFilter {
 		for i := range c.host.node.Devices {

@@ -61,6 +61,7 @@ func newHost(n *NodeInfo) host {
 	for i := range h.devices {
 		d, info := &h.devices[i], &n.Devices[i]
 		*d = device{status: fit.DeviceStatus(info), heldMilli: info.HeldMilli(), parent: -1, isExclusive: info.IsExclusive()}
+		// With the fault policy "observe", the host lets runs start on faulty devices.
 		if n.OnFault == model.FaultObserve && d.status&fit.DeviceFaulty != 0 {
 			d.status &^= fit.DeviceFaulty
 			d.isFaulty = true
@@ -116,6 +117,7 @@ func (h *host) check(d *demand) fit.Problems {
 	}
 	sharedDirs, _ := d.request.Shares.Check(h.node.Shares)
 	problems := n.Check(&fit.Run{Adds: d.addsTo(h), GPUMilli: d.milli}) | sharedDirs | d.request.Image.check(h.node) | h.calendar.check(d)
+	// The rule (Request.Nodes) says which nodes the run may use. It is ignored only to explain why a run waits.
 	if d.ignoresRule {
 		return problems &^ fit.RuleProblems
 	}
@@ -155,8 +157,8 @@ func (h *host) clone() host {
 	return c
 }
 
-// afterTests returns a copy of the host on which the tests of GPUs have ended. A test takes seconds, so no run is
-// preempted for a run that needs a tested GPU.
+// afterTests returns a copy of the host on which the tests of GPUs have ended. A test takes seconds, so a run should wait
+// for a GPU under test instead of preempting another run.
 func (h *host) afterTests() host {
 	later := h.clone()
 	for i := range later.devices {
@@ -186,7 +188,7 @@ func (h *host) updateTotals() {
 	}
 }
 
-// withoutRuns returns the host as if no run were there, without the GPUs whose faults keep a demand away.
+// withoutRuns returns the host as if no run were there, and with only the GPUs that would then be usable for the demand.
 func (h *host) withoutRuns(demand *demand) host {
 	node := *h.node
 	node.Used, node.Runs = fit.Capacity{}, 0

@@ -7,8 +7,8 @@ import (
 	"berth/state"
 )
 
-// hostCache keeps the hosts between two rounds, and reads only changed nodes again. With a
-// thousand nodes, reading all of them took more than half of the time of a start.
+// hostCache keeps the hosts between two passes over the queue, and reads only changed nodes again. With a thousand nodes,
+// reading all of them took more than half of the time to start a run.
 type hostCache struct {
 	mark  state.ChangeCursor // version of the state that the hosts show, except stale hosts
 	hosts []host
@@ -20,6 +20,7 @@ type hostCache struct {
 func (c *hostCache) update(view state.View, scores *score.Scorer) {
 	changed, mark, ok := view.ChangedNodes(c.mark)
 	c.mark = mark
+	// The changes since the mark are unknown, so all nodes are read again.
 	if !ok {
 		c.hosts, c.stale = nil, map[string]bool{}
 		for n := range view.Nodes() {

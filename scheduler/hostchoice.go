@@ -13,8 +13,8 @@ import (
 
 // findCheapest returns the host where this run takes the least usable capacity from future runs, and the devices that
 // the run gets there; nil: the run fits on no host. If there are no statistics of requests yet, or the run is bound to
-// the node of its volume, bestFit chooses the host. The GPUs of an admin's reservation go before any cost
-// (findPreferred).
+// the node of its volume, bestFit chooses the host. If the run can use GPUs of a reservation, findPreferred chooses
+// first, whatever the costs are.
 func findCheapest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen []int) {
 	best, chosen, _ = findPreferred(hosts, d)
 	if best != nil {
@@ -32,7 +32,7 @@ func findCheapest(hosts []host, scores *score.Scorer, d *demand) (best *host, ch
 	return best, chooseDevices(d.candidateOn(best))
 }
 
-// scoredHosts implements [score.Hosts] for one demand.
+// scoredHosts implements [score.Hosts] for the request (demand) of one run.
 type scoredHosts struct {
 	hosts  []host
 	demand *demand
@@ -48,7 +48,7 @@ func (s scoredHosts) Fits(i int) bool { return s.demand.fitsOn(&s.hosts[i]) }
 
 func (s scoredHosts) Describe(i int) (score.Host, bool) {
 	h := &s.hosts[i]
-	if h.node.Status != 0 {
+	if h.node.Status != 0 { // a problem keeps all new runs off the node
 		return score.Host{}, false
 	}
 	out := score.Host{CPUMilli: h.free.CPUMilli, MemoryMiB: h.free.MemoryMiB, AllowsSharing: h.node.AllowsSharing, Devices: make([]score.Device, len(h.devices))}

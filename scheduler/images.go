@@ -16,12 +16,13 @@ type importedImage struct {
 	name      string // as in the request of the user
 	digest    string
 	workspace string // id of the run's workspace
-	// isCopyable is true if a node can get the image from another node, unless the node refuses images of members.
+	// isCopyable is true if a node can get the image from another node, unless the node is configured to refuse images
+	// that members of workspaces have imported.
 	isCopyable bool
 }
 
-// importedImageOf returns the image of a run if the image was imported for the owner of the instance, so that only
-// some nodes can have the image. owner is empty if the owner isn't known yet.
+// importedImageOf returns the image of a run if the image was imported from an archive and the owner of the instance may
+// use it. The result is the zero value if every node can get the image. owner is empty if the owner isn't known yet.
 func importedImageOf(view state.View, workspace, owner string, spec *model.RunSpec) importedImage {
 	if spec.ImageDigest == "" || !view.IsImportedImage(spec.ImageDigest, workspace, owner) {
 		return importedImage{}

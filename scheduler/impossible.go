@@ -28,9 +28,11 @@ func (p *Planner) CheckPossible(view state.View, request Request, runs int) *mod
 // explainImpossibleRuns returns why a number of equal runs could never run at the same time, even on idle
 // hosts; nil: they could.
 func explainImpossibleRuns(hosts []host, d *demand, runs int) *Reason {
+	// A node makes a new MIG slice only for a single run. A gang must fit on existing slices.
 	d.acceptsNewSlice = d.acceptsNewSlice && runs == 1
 	possible := 0
 	for i := range hosts {
+		// New hardware counts too, even if no cluster admin has accepted it yet.
 		possible += d.maxRunsOn(hosts[i].ifAccepted())
 		if possible >= runs {
 			return nil
@@ -167,6 +169,7 @@ func (d *demand) maxRunsOn(h *host) int {
 	runs := int64(math.MaxInt32)
 	for _, f := range []*filter{kindFilter, cpuFilter, memoryFilter, storageFilter} {
 		capacity := min(f.capacityOf(c), math.MaxInt32)
+		// kindFilter counts the GPUs of the requested kind. Runs that need a fraction of a GPU can share each of them.
 		if f == kindFilter {
 			capacity *= int64(gpu.MilliPerDevice / d.milli)
 		}

@@ -15,7 +15,8 @@ type keptPlace struct {
 	hostIndex int
 }
 
-// holdKeptPlaces takes the kept places from the hosts and from the limits. It is called at the beginning of a round.
+// holdKeptPlaces counts the kept places as used, on the hosts and for the limits. It is called at the beginning of a
+// round (one pass over the queue).
 func (r *round) holdKeptPlaces() {
 	for _, ended := range r.view.KeptPlaces(r.now) {
 		i, isKnown := findHost(r.hosts, ended.Node)
@@ -26,7 +27,7 @@ func (r *round) holdKeptPlaces() {
 		if slices.ContainsFunc(a.devices, func(d heldDevice) bool { return d.index < 0 }) {
 			continue
 		}
-		a.run.Desired, a.run.Preemptible = model.RunDesiredRunning, false // the state can stop only active runs
+		a.run.Desired, a.run.Preemptible = model.RunDesiredRunning, false // an ended run can't be preempted
 		a.run.Times.Starting = r.now
 		a.endsBy = latestEnd(r.view, a.run)
 		if v := r.view.Volume(ended.Volume); v != nil {
@@ -45,8 +46,9 @@ func (r *round) keptPlaceOf(run *model.Run) *keptPlace {
 	return nil
 }
 
-// placeRestart decides about a restart and the other members of its gang. ok is false unless all have kept places. With
-// any reason but ReasonWaitingForKeptPlace the state gives the places up, and the next round treats the runs like others.
+// placeRestart decides about a restart and the other members of its gang. ok is false unless all have kept places. If the
+// decision is to wait for another reason than ReasonWaitingForKeptPlace, the state gives the places up, and the next
+// round treats the runs like others.
 func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	if len(r.keptPlaces) == 0 || r.view.Run(request.Run) == nil {
 		return decision, false

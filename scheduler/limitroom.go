@@ -10,8 +10,9 @@ import (
 )
 
 // Under the GPU limit of a workspace or of the cluster, small runs would take each GPU that gets free, and a larger run
-// would wait forever. So a round keeps the room under the limit free for such a run, by the rules for reserved places:
-// only while the runs in the way are expected to end soon (gap.go), and not against runs that end in time.
+// would wait forever. So a round (one pass over the queue) keeps the room, the unused part of the limit, for such a run.
+// It does so only while the runs in the way are expected to end soon. Other runs may still use the room if their time
+// limit ends before the waiting run can start.
 
 // limitRooms has what a round knows about the room under GPU limits.
 type limitRooms struct {
@@ -119,6 +120,7 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 		return false
 	}
 	reason := r.admit(newDecision(slots[0].demand, &r.hosts[slots[0].host], slots[0].earliest.expected)).Reason
+	// The GPU limit itself still denies the run, with CodeConcurrency. That is expected here.
 	return reason == nil || model.Code(reason.Code) == model.CodeConcurrency
 }
 

@@ -28,8 +28,8 @@ type Loop struct {
 // Cluster is the part of the cluster that the loop needs.
 type Cluster interface {
 	View() state.View
-	// RenewLeases extends the leases of active runs. Their budgets are charged before new runs
-	// start.
+	// RenewLeases reserves money for the next period (lease) of each active run. It is called before new runs are placed,
+	// so that active runs get the budget first.
 	RenewLeases(ctx context.Context) error
 	// ProposePlacements proposes one log entry. It returns when the position of the entry in the log is fixed. The
 	// returned function waits until the entry is applied.
@@ -108,7 +108,8 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 			builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: s}, run.Group)
 			hasPlaced = hasPlaced || s.Reason == ""
 		case hasPlaced && run.Reason == string(model.CodeConcurrency) && s.Reason == string(CodeWaitingForTurn):
-			// The next round would restore the old reason: two events for each run of a long sweep, after each start.
+			// The run keeps its old reason, the limit on concurrent runs, because the next round would set that reason
+			// again. Changing it back and forth would add two events for each waiting run after each start.
 		default:
 			addReason(run, s)
 		}

@@ -15,7 +15,8 @@ import (
 )
 
 // MIG divides a GPU into slices, and a profile is a size of slice. If no free slice fits a run, the scheduler orders a
-// node to make one. The node reports the slice as a new device, and a later round places the run on this device.
+// node to make one. The node reports the slice as a new device, and a later round (pass over the queue) places the run on
+// this device.
 
 // makeSlice orders a new MIG slice for a run that fits nowhere now. The run waits until the slice exists. ok is false
 // if the run doesn't accept a new slice, or if no GPU has room; options then has the GPUs that may have room after
@@ -81,6 +82,7 @@ func (c *candidate) findNewSlices() {
 // canMakeSlices reports whether the host has a working GPU on which it can create slices of the requested kind.
 func (c *candidate) canMakeSlices() bool {
 	return slices.ContainsFunc(c.host.sliceKinds, func(k sliceKind) bool {
+		// DeviceUnusable is ignored, because a GPU in MIG mode is always unusable as a whole.
 		return c.demand.matches(&k.info) && c.host.devices[k.gpu].status&^fit.DeviceUnusable == 0
 	})
 }
@@ -92,21 +94,23 @@ type sliceOption struct {
 	layout fit.MIGLayout
 }
 
-// withReservedRooms returns a layout of the GPU with the placements that are reserved for other runs.
+// withReservedRooms returns a layout of the GPU in which the space that is kept for the slices of other waiting runs
+// counts as taken.
 func (o *sliceOption) withReservedRooms(l gpu.MIGLayout) gpu.MIGLayout {
 	l.Slices = append(slices.Clip(l.Slices), o.host.devices[o.gpu].reserved...)
 	return l
 }
 
-// newOrder returns the decision that the node makes the slice for a run. start is the first memory slice.
+// newOrder returns the decision that the node makes the slice for a run. start is the position of the slice in the memory
+// of the GPU.
 func (o *sliceOption) newOrder(d *demand, start int) Decision {
 	slice := &state.NewSlice{GPU: o.host.node.Devices[o.gpu].UUID, Profile: o.profile.Name, Start: start}
 	return Decision{Run: d.request.Run, Preparation: state.Suggestion{Node: o.host.node.ID, Slice: slice}}
 }
 
-// findSliceOptions returns the GPUs on which a slice for a run may be made, now or after other runs have ended. If a
-// node is making such a slice already, findSliceOptions returns only this GPU, as ordered. failure says why a GPU gets
-// no order now; empty: no GPU is left out for this reason.
+// findSliceOptions returns the GPUs on which a slice for a run may be made, now or after other runs have ended. If a node
+// is making such a slice already, findSliceOptions returns only this GPU, in the result named ordered. failure says why a
+// GPU gets no order now; empty: no GPU is left out for this reason.
 func (r *round) findSliceOptions(d *demand) (options []sliceOption, ordered *sliceOption, failure string) {
 	if !d.acceptsNewSlice {
 		return nil, nil, ""

@@ -33,11 +33,11 @@ type NodeInfo struct {
 	Links              []gpu.Link
 	Shares             []model.Share // shared directories of the node
 	Images             []model.NodeImage
-	// RefusesMemberImages is true if images that members have imported can't be copied to the node.
+	// RefusesMemberImages is true if images that members of workspaces have imported can't be copied to the node.
 	RefusesMemberImages bool
 	Gang                fit.GangHost
 	calendar            hostCalendar
-	// IfAccepted is the node with the hardware that waits for the acceptance of a cluster admin; nil: no hardware waits.
+	// IfAccepted is this node as it would be if a cluster admin accepted its new hardware; nil: it has no new hardware.
 	IfAccepted *NodeInfo
 }
 

@@ -22,7 +22,7 @@ type outlook struct {
 	queue      []*model.Run // in order
 	future     *simulation  // after the last step
 	final      *round       // on the hosts of future; nil: not needed so far
-	isComplete bool         // the simulation didn't stop at maxWork
+	isComplete bool         // the simulation didn't stop early at its limit of computing work
 	nameOf     RunNamer
 	causes     map[Request]string // cache of explainUnknownStart
 }
@@ -192,7 +192,7 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 }
 
 // listBlockers returns the active runs that must end before the run at an index of the queue fits. If the run would fit
-// now, the result has the run for which the place is reserved.
+// now, but the resources are kept free for a run before it in the queue, the result has that run.
 func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 	view, r := o.present.view, o.present.newRound()
 	add := func(run *model.Run, node, holds string, end time.Time) {
@@ -209,6 +209,7 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 	for _, earlier := range o.queue[:at] {
 		r.placeNext(new(RequestForRun(view, earlier)))
 	}
+	// "Own places" are reserved resources that block only the other runs of the same user.
 	liftOwnPlaces := r.imposeOwnPlaces(request.User)
 	defer liftOwnPlaces()
 	if res := r.findBlockingPlace(newDemand(&request)); res != nil && Code(o.queue[at].Reason) == CodeWaitingForTurn {

@@ -2,12 +2,13 @@ package scheduler
 
 import "slices"
 
-// A reserved place keeps resources of a host free for a waiting run. Usually the place holds against all later runs of
-// the round (one pass over the queue). An own place is imposed on its host only while a run of the same user is placed.
+// A reserved place keeps resources of a host free for a waiting run. Usually the place blocks all later runs of the
+// round (one pass over the queue). An "own place" blocks only the runs of the same user: the round applies (imposes) it
+// before it places such a run, and removes (lifts) it afterwards.
 
-// markOwnPlace decides whether new reserved places are an own place: a place that holds only against the other runs of
-// the same user, because runs of this user are in the way. Otherwise a user could keep a host idle at the price of one
-// small run. When the user's runs have ended, the place holds against everybody.
+// markOwnPlace marks new reserved places as own places if the waiting run waits for a run of the same user. Otherwise a
+// user could start one small run, queue a large run behind it, and so keep the rest of the host idle. When the user's
+// runs have ended, the place blocks everybody.
 //
 // goesFirst reports whether the waiting run comes before runs without a reserved place. Of the users with own places,
 // only the first user in the queue goes first. A run that replaces an equal run never goes first: a series of equal jobs

@@ -39,10 +39,13 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 		p.updateMix(view)
 		r := newRound(view, now, p.cache.hosts, &p.scores)
 		defer p.resetHosts(r)
+		// A round is one pass over the queue. Two kinds of runs go before the queue: an instance that restarts keeps its
+		// node and GPUs, and users who have booked GPUs (a reservation) get these GPUs.
 		r.holdKeptPlaces()
 		r.placeReservationHolders(waiting)
 		placed := 0
 		for i, run := range waiting {
+			// Never stop between the members of a gang (Group).
 			if placed >= maxRoundPlacements && (run.Group == "" || run.Group != waiting[i-1].Group) {
 				return
 			}
@@ -52,6 +55,7 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 				placed++
 			}
 			s := newSuggestion(d)
+			// Blockers are runs in the way of this run. Their owners learn that somebody waits.
 			s.Blockers = r.blockersToTell(run, &request, &d)
 			if !yield(run, s) {
 				return
@@ -73,14 +77,15 @@ func (p *Planner) resetHosts(r *round) {
 func (p *Planner) updateMix(view state.View) {
 	index := view.Index()
 	isRecent := p.scores.Mix != nil && index >= p.mixIndex && index-p.mixIndex < uint64(score.MinRequests+p.scores.Mix.Total())
+	// The statistics help to choose between hosts, so a single host needs none.
 	if isRecent || len(p.cache.hosts) < 2 {
 		return
 	}
 	p.scores.Mix, p.mixIndex = countRequests(view), index
 }
 
-// countRequests counts the resource requests of all active and pending runs. Long runs are counted more often than
-// short runs, which matches their use of the hosts.
+// countRequests counts the resource requests of all active and pending runs. A long run is seen by more calls than a
+// short run, which matches their use of the hosts.
 func countRequests(view state.View) *score.Mix {
 	m := &score.Mix{}
 	for n := range view.Nodes() {
@@ -96,9 +101,9 @@ func countRequests(view state.View) *score.Mix {
 	return m
 }
 
-// CanMove reports whether the cluster could hold a run, or all runs of its gang, once other runs have ended. Faulty
-// GPUs and nodes that take no new runs don't count. A run with a volume must fit on the node of the volume, unless the
-// run fails over.
+// CanMove reports whether the cluster could hold a run, or all runs of its gang, once other runs have ended. Faulty GPUs
+// and nodes that take no new runs don't count. A run with a volume must fit on the node of the volume, unless the run may
+// restart elsewhere without its volume (failover).
 func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 	members := []*model.Run{run}
 	if run.Group != "" {

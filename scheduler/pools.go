@@ -29,8 +29,8 @@ func (d *demand) mayUse(h *host) bool { return d.request.Nodes.Check(h.node.sett
 // explainOnAllowedHosts returns why runs could never start on the hosts that they may use; nil: they could. check
 // returns such a reason for a list of hosts, which the message calls by the given name.
 //
-// If other hosts would be large enough, the code is CodeNoMatchingNode. Such a run is refused when it is new, but stays in
-// the queue: a change of labels must not end waiting runs.
+// If other hosts would be large enough, the code is CodeNoMatchingNode. With this code a new run is refused, but a run
+// that already waits stays in the queue: a change of labels must not end waiting runs.
 func explainOnAllowedHosts(hosts []host, d *demand, check func(hosts []host, d *demand, name string) *Reason) *Reason {
 	if !slices.ContainsFunc(hosts, func(h host) bool { return !d.mayUse(&h) }) {
 		return check(hosts, d, "the cluster")

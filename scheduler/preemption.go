@@ -58,8 +58,8 @@ func spareVictims(victims []*allocation, fits func(victims []*allocation) bool) 
 	return victims
 }
 
-// compareVictims sorts the runs first that should not be preempted if possible: runs with a higher priority, then runs
-// that were placed earlier.
+// compareVictims puts the runs that should be spared at the front: runs with a higher priority, then runs that were
+// placed earlier.
 func compareVictims(a, b *allocation) int {
 	return cmp.Or(cmp.Compare(b.run.Priority, a.run.Priority), a.run.Times.Assigned.Compare(b.run.Times.Assigned))
 }

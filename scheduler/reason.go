@@ -10,8 +10,8 @@ type Reason struct {
 	// Message. The summary has no numbers that change when other runs start or end, because each
 	// change of the stored text is a log entry and an event.
 	Summary string
-	// AdviceFormat is the end of the message, as a format for the name of the instance. Equal requests share a reason, so only
-	// round.refuse appends the advice.
+	// AdviceFormat is the end of the message, as a format for the name of the instance. Runs with equal requests share
+	// one Reason, so Message can't contain that name. round.refuse appends the advice for each run.
 	AdviceFormat string
 }
 
@@ -26,7 +26,7 @@ const (
 	CodeResourcesImpossible      = Code(model.CodeResourcesImpossible)
 	CodeSharingOff               = Code(model.CodeGPUSharingOff)
 	CodeShareAbsent              = Code(model.CodeShareAbsent)
-	CodeNoMatchingNode           = Code(model.CodeNoMatchingNode) // a run that is in the queue already waits all the same
+	CodeNoMatchingNode           = Code(model.CodeNoMatchingNode) // but a run that is already in the queue keeps waiting
 	CodeWaitingForNode      Code = "waiting_for_node"
 	CodeWaitingForVolume    Code = "waiting_for_volume"
 	CodeWaitingForShare     Code = "waiting_for_share"

@@ -11,7 +11,8 @@ import (
 // guarantees are lent.
 //
 // A run within the guarantee of its workspace that fits nowhere reclaims lent GPUs: the runs in its way, the victims,
-// are warned and then stopped. Each round chooses the victims again, and prefers the runs that are warned already.
+// are warned and then stopped. Each round (one pass of the scheduler over the queue) chooses the victims again, and
+// prefers the runs that are warned already.
 
 // reclaims has what a round knows about guarantees.
 type reclaims struct {
@@ -62,6 +63,7 @@ func (r *round) reclaim(members []Request) []Decision {
 // reclaimForGang is reclaim for a gang that placeGang couldn't place.
 func (r *round) reclaimForGang(members []*model.Run, failure gangFailure) []Decision {
 	first := RequestForRun(r.view, members[0])
+	// If all members fit, the obstacle isn't a lack of GPUs but, for example, a limit.
 	if failure.fitting == len(members) || failure.reason.Final() || !r.mayReclaim(&first, len(members)) {
 		return nil
 	}
@@ -85,7 +87,8 @@ func (r *round) guaranteeLeft(workspace string) int64 {
 	return left
 }
 
-// useGuarantee counts the GPUs of a run that starts or reclaims GPUs.
+// useGuarantee subtracts the GPUs of a run that starts or reclaims GPUs from the rest of its workspace's guarantee. It
+// skips a run for which an earlier round has reclaimed GPUs (IsGuaranteed).
 func (r *round) useGuarantee(request *Request, d *Decision) {
 	if !request.IsGuaranteed && (d.Reason == nil || d.Reason.Code == CodeWaitingForLentGPUs) {
 		r.reclaims.left[request.Workspace] = r.guaranteeLeft(request.Workspace) - request.Resources.GPUMilli()
@@ -113,8 +116,8 @@ func (r *round) checkReclaimAdmission(places []Decision) *Reason {
 	return r.admit(places[0]).Reason
 }
 
-// awaitVictims returns the decisions that the runs wait for their places. The decisions name the victims only if the
-// log entry would change something.
+// awaitVictims returns a decision for each reclaiming run: wait until the victims are gone. The decisions name the
+// victims only if the state must change: to warn the victims, to stop them, or to update the waiting run.
 func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, victims []*model.Run) []Decision {
 	end, areWarned := state.ReclaimEnd(victims, r.now)
 	changesState := !areWarned || len(victims) > 0 && !end.After(r.now)

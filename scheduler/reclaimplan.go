@@ -41,6 +41,7 @@ func (p *reclaimPlan) reason(node string) *Reason {
 func (r *round) planReclaim(members []Request) []*reclaimPlan {
 	plans := r.planMembers(members, nil)
 	for i := 0; i < len(plans)-1; i++ {
+		// This plan warns no further run, so it is left as it is.
 		if plans[i].cost.unwarned == 0 {
 			continue
 		}
@@ -69,7 +70,7 @@ func (r *round) planMembers(members []Request, candidates map[string]bool) (plan
 				continue
 			}
 			h := r.hosts[at].clone()
-			if !d.request.IsGuaranteed { // the run must still end before a reservation if it starts after its victims
+			if !d.request.IsGuaranteed { // check reservations for a start after the victims have ended
 				h.calendar.start = r.now.Add(model.ReclaimWarningTime + maxStopTime)
 			}
 			for _, p := range plans {
@@ -97,7 +98,7 @@ func (r *round) planOnHost(h *host, d *demand, leaving, candidates map[string]bo
 	var ending, lent []*allocation
 	for _, a := range r.allocationsOn(h) {
 		switch {
-		case isEnding(a.run) && a.hasEnd() || leaving[a.run.ID]: // a stopping run without an end is stuck
+		case isEnding(a.run) && a.hasEnd() || leaving[a.run.ID]: // a stopping run with no expected end is stuck
 			ending = append(ending, &a)
 		case a.run.IsReclaimableBy(d.request.Workspace) && (candidates == nil || candidates[a.run.ID]):
 			lent = append(lent, &a)
@@ -114,6 +115,8 @@ func (r *round) planOnHost(h *host, d *demand, leaving, candidates map[string]bo
 		return nil
 	}
 	victims := chooseVictims(lent, fits)
+	// The number of victims is limited by the requested GPUs. Otherwise a request for one GPU and all cores would empty a
+	// node.
 	if !d.request.Resources.MayStopAll(runsOf(victims)) {
 		return nil
 	}
@@ -151,6 +154,7 @@ func runsOf(all []*allocation) []*model.Run {
 }
 
 // victimCost is the harm of stopping some runs. Earlier fields matter more. A member of a gang counts as the whole gang.
+// unwarned is the number of runs that haven't been warned of a stop yet.
 type victimCost struct {
 	unwarned, runs int
 	gpuMilli       int64

@@ -21,7 +21,7 @@ type Request struct {
 	TimeLimit        time.Duration
 	WaitsSince       time.Time    // zero: the run is new
 	HasReservedPlace bool         // an earlier pass over the queue has reserved resources for the run
-	IsGuaranteed     bool         // an earlier pass over the queue has reclaimed lent GPUs for the run
+	IsGuaranteed     bool         // for this run, an earlier pass has taken back guaranteed GPUs from other workspaces
 	Gang             string       // group id of the run's gang; empty: none
 	IsGangMember     bool         // Gang isn't empty; fitKey removes Gang, but keeps this field
 	Nodes            fit.NodeRule // which nodes the run may use

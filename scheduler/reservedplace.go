@@ -12,9 +12,10 @@ import (
 )
 
 // reservedPlace keeps resources of a host free for a run that fits nowhere now. Otherwise smaller runs would take
-// everything that becomes free, and the run would wait forever. While the place is imposed, later runs of the round see
-// the host without these resources. gap.go says when a place is reserved, and backfill.go says which other runs may use
-// the place. The model.Reservation of an admin is something else (calendar.go).
+// everything that becomes free, and the run would wait forever. While the place is in force ("imposed"), later runs of
+// the round (one pass over the queue) see the host without these resources. A place is reserved only if the runs in the
+// way end soon. backfill.go says which other runs may use the place. The model.Reservation of an admin is something else
+// (calendar.go).
 type reservedPlace struct {
 	request    *Request // of the waiting run
 	hostIndex  int      // in round.hosts
@@ -25,7 +26,7 @@ type reservedPlace struct {
 	// has started.
 	spare  fit.Capacity
 	room   *sliceRoom // if not nil, the reserved place is room for a new MIG slice; unreserved, milli and spare are unused then
-	isOwn  bool       // see markOwnPlace
+	isOwn  bool       // the place blocks only runs of the same user, because that user's runs are in the way
 	isGang bool
 }
 
@@ -66,13 +67,13 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 // would stop the cluster.
 func maxReservedPlaces(hosts int) int { return min(4, max(1, hosts/4)) }
 
-// maxFailedSearches limits how often a round searches all hosts for a place and then reserves nothing. Among runs without
-// an end, each different request in the queue would cause such a search.
+// maxFailedSearches limits how often a round searches all hosts for a place and then reserves nothing. If the active runs
+// have no known end, each different request in the queue would cause such a search.
 const maxFailedSearches = 64
 
 // findPlaceToReserve returns the best place to reserve for a run that fits nowhere now; nil: there is none, or too many
-// runs have a reserved place. Places that preemption frees don't count, because the wait is short. The caller must
-// check whether the runs in the way end soon.
+// runs have a reserved place. Places that preemption frees don't count for that limit, because the wait is short. The
+// caller must check whether the runs in the way end soon.
 func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 	count := 0
 	for _, res := range r.reservedPlaces {
@@ -142,7 +143,8 @@ func (r *round) findBlockingPlace(d *demand) (blocking *reservedPlace) {
 	return blocking
 }
 
-// holdsNoGPU reports whether the run can use any GPU that gets free, so that no free part of a GPU is held back.
+// holdsNoGPU reports whether the place keeps no GPU idle: the run needs one GPU, and the GPU that it expects is fully
+// used.
 func (res *reservedPlace) holdsNoGPU(d *demand) bool {
 	e := res.earliest
 	return d.count == 1 && !e.byPreemption && e.free.devices == 0 && !res.unreserved.hasRoom(e.expected[0], 1)

@@ -25,22 +25,22 @@ type round struct {
 	allocationsOn func(*host) []allocation
 	isSimulated   bool // the hosts are in a future state, so the state can't check a place
 
-	calendar         roundCalendar
-	keptPlaces       []*keptPlace
+	calendar         roundCalendar       // reservations of GPUs for a period
+	keptPlaces       []*keptPlace        // places of ended runs, kept for their restarts
 	restartDecisions map[string]Decision // by run: the decisions of placeRestart
 
 	// The placements and reserved places of the round so far.
 	reservedPlaces []*reservedPlace
-	sliceRooms     []*reservedPlace                   // for new MIG slices
-	ownPlaces      map[string][]*reservedPlace        // by user; see markOwnPlace
+	sliceRooms     []*reservedPlace                   // room on GPUs that is reserved for new MIG slices
+	ownPlaces      map[string][]*reservedPlace        // by user: places that block only this user's other runs
 	placed         map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
 	started        map[string][]Decision              // by node: the runs with a place
 	changedNodes   []string                           // ids of the nodes of changed hosts
 	gangDecisions  map[string]Decision                // by run; for gangs that the round has already handled
 	gangsChecked   int                                // number of gangs for which the round tried to reserve places
-	failedSearches int                                // see maxFailedSearches
-	reclaims       reclaims
-	limitRooms     limitRooms
+	failedSearches int                                // searches of all hosts that have reserved nothing
+	reclaims       reclaims                           // GPUs that workspaces take back from others
+	limitRooms     limitRooms                         // parts of GPU limits that are kept for large runs
 
 	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
 	unplaceable    map[Request]refusal   // by refusalKey: requests that fit on no host
@@ -57,7 +57,8 @@ type refusal struct {
 	waited time.Duration
 }
 
-// denialKey has the properties of a run that decide whether admission denies the run at a place.
+// denialKey has the properties of a run that decide whether admission (the check of limits and budgets) denies the run
+// at a place.
 type denialKey struct {
 	Request
 	kind  model.RunKind
@@ -84,6 +85,7 @@ func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer
 // placeNext places the next run of the queue. A run that will exceed a limit as soon as the
 // earlier runs have started gets neither a place nor a reserved place.
 func (r *round) placeNext(request *Request) Decision {
+	// Runs that fit on the GPUs of their own reservation were placed before all other runs.
 	if decision, ok := r.calendar.holders[request.Run]; ok {
 		return decision
 	}
@@ -153,7 +155,7 @@ func (r *round) place(request *Request) Decision {
 }
 
 // findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, lent GPUs, and a new
-// reserved place.
+// reserved place. Lent GPUs are those that other workspaces hold beyond their guaranteed number.
 func (r *round) findPlace(request *Request) Decision {
 	if request.Gang != "" {
 		return r.placeMember(request)
@@ -276,7 +278,7 @@ func (r *round) allocate(h *host, d *demand, chosen []int) {
 	}
 }
 
-// changeHost changes a host so that the change stays when the reserved place of the host is lifted.
+// changeHost changes a host so that the change stays when the reserved place of the host is removed.
 func (r *round) changeHost(index int, change func(*host)) {
 	h, res := &r.hosts[index], placeAt(r.reservedPlaces, index)
 	if res != nil {

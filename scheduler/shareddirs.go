@@ -36,7 +36,9 @@ func explainMissingDirs(hosts []host, d *demand) *Reason {
 	for _, name := range names {
 		if len(hostsByDir[name]) == 0 {
 			message := fmt.Sprintf("no node has the share %s for this workspace; %s", name, sharedDirsText(slices.Sorted(maps.Keys(hostsByDir)), hostsByDir))
-			if slug := d.request.Shares.UnconfirmedSlug(); slug != "" { // also if no such share exists: the shares of others are hidden
+			// A directory can allow a workspace by its slug (short name), but only after a cluster admin has confirmed
+			// the slug. The hint appears even if no directory allows this slug, so that it reveals nothing about others.
+			if slug := d.request.Shares.UnconfirmedSlug(); slug != "" {
 				message += fmt.Sprintf(
 					". A user has chosen the slug %s, so shares for this slug count only after a cluster admin has checked the owners: "+
 						"berth workspace set %[1]s --confirm-slug", slug)

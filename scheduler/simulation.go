@@ -11,9 +11,9 @@ import (
 	"berth/state/fit"
 )
 
-// simulation runs the scheduler's rounds in the future: each run uses all of its time, and no new run arrives. The
-// simulation uses the real code of a round, so expected starts follow all rules for reserved places, backfill and
-// preemption.
+// simulation predicts when waiting runs start. It plays the scheduler's future rounds (passes over the queue), and
+// assumes that each run uses its whole time limit and that no new run arrives. It uses the real code of a round, so all
+// rules apply: backfill, preemption, and reserved places (resources kept free for a run that fits nowhere yet).
 type simulation struct {
 	view   state.View
 	now    time.Time
@@ -125,7 +125,7 @@ func (s *simulation) endDrains() {
 	}
 }
 
-// isOnReservedGPU reports whether a run of the state holds a GPU of another holder's active reservation. Such a run is
+// isOnReservedGPU reports whether a run of the state holds a GPU that is reserved for somebody else now. Such a run is
 // stopped.
 func (s *simulation) isOnReservedGPU(run *model.Run) bool {
 	index, _ := findHost(s.hosts, run.Node)
@@ -154,6 +154,7 @@ func (s *simulation) step() (next time.Time) {
 	}
 	s.last = r
 	s.work += len(s.waiting) + hostWork*len(s.hosts)*(1+len(r.unplaceable)+len(r.gangFailures))
+	// A workspace reclaims its guaranteed GPUs by stopping the runs of other workspaces that have borrowed them.
 	hasReclaimed := s.end(func(a *allocation) bool { return r.reclaims.victims[a.run.ID] })
 	if hasReclaimed {
 		next = s.now
@@ -267,7 +268,7 @@ func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 	return hasEnded
 }
 
-// count changes the totals for the limits by a number of runs.
+// count adds a run (n = 1) to the totals that limits are checked against, or removes it (n = -1).
 func (s *simulation) count(run *model.Run, n int64) {
 	for _, scope := range state.ScopesOf(run.Workspace, run.User) {
 		totals := s.totals[scope]

@@ -18,7 +18,7 @@ type sliceRoom struct {
 	place    gpu.MIGSlice
 	adds     fit.Capacity // of the run
 	overlaps []int        // indexes of the existing slices in the way
-	blocked  []int        // the unused overlaps, which the method hold has marked as removed
+	blocked  []int        // overlapping slices without a run; hold marks them as removed, so no run gets them
 }
 
 // reserveSlice reserves a MIG placement for a slice for which no GPU has room now. Otherwise runs with smaller slices
@@ -29,16 +29,19 @@ func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decisio
 		return decision, false
 	}
 	best := r.findNextPlacement(options, d.request)
+	// Reserved room stays idle, so it is reserved only if all runs in the way are expected to end soon.
 	if !allEndSoon(best.blockers, d.request, r.now) {
 		return decision, false
 	}
 	h, profile := best.host, best.profile
+	// If a limit or a budget forbids the run, return that reason and reserve nothing.
 	if order := r.admit(best.newOrder(d, best.start)); order.Reason != nil {
 		return order, true
 	}
 	res := &reservedPlace{request: d.request, hostIndex: h.index, earliest: &earliestStart{start: lastEnd(best.blockers), blockers: best.blockers},
 		room: &sliceRoom{gpu: best.gpu, place: gpu.MIGSlice{Profile: profile, Start: best.start}, overlaps: best.overlaps, adds: d.addsTo(h)}}
 	r.impose(res)
+	// If the user's own runs are in the way, the room is reserved only against the other runs of this user.
 	goesFirst := r.markOwnPlace(d.request.User, res)
 	return Decision{Run: d.request.Run, HasReservedPlace: goesFirst, Reason: &Reason{Code: CodeWaitingForGPU,
 		Message: fmt.Sprintf("room for a %s slice is reserved for the run on %s, where %s must become free first",
@@ -54,8 +57,8 @@ type slicePlacement struct {
 	overlaps []int         // indexes of all existing slices that overlap, also of unused slices
 }
 
-// explainReservedRoom returns the reason of a run if only the reserved room of another run keeps a slice off a GPU; nil:
-// other slices are in the way everywhere.
+// explainReservedRoom says that a run's slice would fit on a GPU, but the room is reserved for another run; nil: other
+// slices are in the way everywhere.
 func explainReservedRoom(options []sliceOption) *Reason {
 	for i := range options {
 		o := &options[i]

@@ -8,8 +8,9 @@ import (
 	"berth/state/fit"
 )
 
-// New or changed hardware of a worker gets no runs until a cluster admin accepts it. A run that could use such waiting
-// hardware must not fail as impossible, and its message names the command for the admin.
+// New or changed hardware of a worker gets no runs until a cluster admin accepts it. Until then it is called waiting
+// hardware, and the node's new values are in Node.Offers. A run that could use waiting hardware must not fail as
+// impossible, and its message names the command for the admin.
 
 // infoIfAccepted returns a node as it would be if a cluster admin accepted its waiting hardware; nil: no hardware waits.
 func infoIfAccepted(n *model.Node, devices []gpu.Device, used fit.Capacity) *NodeInfo {
@@ -44,7 +45,8 @@ func describeUnaccepted(hosts []host, d *demand) string {
 		}
 		now, accepted := &hosts[i], hosts[i].ifAccepted()
 		becomesPossible := d.maxRunsOn(now) == 0 && d.maxRunsOn(accepted) > 0
-		beginsToFit := d.fitsOn(accepted) && !d.fitsOn(new(newHost(now.node))) // both hosts are without the changes of the round
+		// newHost leaves out the placements of the current pass over the queue, which the host accepted lacks too.
+		beginsToFit := d.fitsOn(accepted) && !d.fitsOn(new(newHost(now.node)))
 		if becomesPossible || beginsToFit {
 			return unacceptedText(now.node)
 		}

@@ -39,8 +39,8 @@ const overdueRetryDelay = time.Second
 const recheckInterval = 20 * time.Second
 
 // timeUntilDue returns when a waiting run may get a place without any change: when a reserved place may have ended, at
-// the next delayed restart, at the end of a warning about lent GPUs, after a late or failed order for a MIG slice, or
-// at the end of the UTC day, when budgets start again.
+// the next delayed restart, when a run must give back GPUs that are guaranteed to another workspace ("lent" GPUs), after
+// a late or failed order for a MIG slice, or at the end of the UTC day, when budgets start again.
 func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	consider := func(left time.Duration) {
 		if left <= 0 {
@@ -50,6 +50,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			d, ok = left, true
 		}
 	}
+	// Messages of waiting runs suggest a max duration that ends before a reservation. That advice gets out of date.
 	considerAdvice(view, now, consider)
 	for r := range view.PendingRuns() {
 		switch {
@@ -58,7 +59,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 		case r.Reason == string(CodeWaitingForOtherPlace):
 			consider(timeUntilRetry(view.FailedPlaces(r), now))
 		case r.Reason == string(CodeWaitingForLentGPUs):
-			consider(recheckInterval) // a victim may be stuck
+			consider(recheckInterval) // a run that was told to give the GPUs back may fail to stop
 			if end := state.NextReclaimEnd(view, now); !end.IsZero() {
 				consider(end.Sub(now))
 			}
@@ -67,7 +68,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 		case slices.Contains(resourceWaits, Code(r.Reason)), r.Reason == string(CodeGangUnreachable),
 			r.Reason == model.ReasonWaitingForKeptPlace:
 			consider(recheckInterval)
-		case model.Code(r.Reason).IsAdmission():
+		case model.Code(r.Reason).IsAdmission(): // a limit or a budget keeps the run waiting
 			consider((model.DayOf(now) + 1).Start().Sub(now))
 		}
 	}

@@ -52,6 +52,8 @@ func (s announceState) EventsSince(at time.Time) iter.Seq[*model.Event] {
 	}
 }
 
+// WorkspaceFlag returns the value of -w for the commands that a notification suggests. The result is empty if the cluster
+// has no other workspace.
 func (s announceState) WorkspaceFlag(id string) string {
 	w := s.Workspace(id)
 	if w == nil || memdb.First(memdb.Filter(s.Workspaces(""), func(other *model.Workspace) bool { return other.ID != id })) == nil {

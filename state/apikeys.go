@@ -29,8 +29,8 @@ type CreateKey struct {
 	TTLSeconds int64         `cbor:"7,keyasint,omitempty"` // 0: as long as the caller's credential
 	AllowedIPs []string      `cbor:"8,keyasint,omitempty"` // empty: those of the caller's credential
 	ReadOnly   bool          `cbor:"9,keyasint,omitempty"`
-	Service    bool          `cbor:"10,keyasint,omitempty"` // the key gets a user of its own
-	// ReadContents makes a read-only key that also reads contents.
+	Service    bool          `cbor:"10,keyasint,omitempty"` // a key for a program, which gets a user of its own
+	// ReadContents makes a read-only key that also reads contents, such as logs and files.
 	ReadContents bool `cbor:"11,keyasint,omitempty"`
 }
 
@@ -40,6 +40,7 @@ func (c *CreateKey) apply(t *entryTx) error {
 	}
 	n := &model.Key{ID: c.ID, Kind: c.Kind, Name: c.Name, User: cmp.Or(c.User, t.env.Principal), Workspace: c.Workspace, Hash: c.Hash,
 		CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index, ReadOnly: c.ReadOnly || c.ReadContents, ReadContents: c.ReadContents, Service: c.Service}
+	// A KeyDrain is for a program that drains GPUs. Each drain belongs to the user who has ordered it.
 	if c.Service || c.Kind == model.KeyDrain && c.User == "" { // a program must not own the drains of the person who has set it up
 		n.User = serviceUser(c.ID)
 	}
@@ -133,7 +134,7 @@ func (t keyRules) checkRank(workspaceID, user string) error {
 	return err
 }
 
-// maxIssuers limits Bounds.IssuedWith.
+// maxIssuers limits Bounds.IssuedWith, the list of the API keys with which a key was created or rotated.
 const maxIssuers = 16
 
 // RotateKey changes the secret of a key. The old secret is invalid at once.
@@ -241,6 +242,7 @@ func (t keyRules) checkCaller(cmd Command) error {
 	case k.User != t.env.Principal, k.Workspace != t.env.Workspace, (k.Kind == model.KeyAdmin) != (t.env.Role == model.RoleClusterAdmin),
 		(k.Kind == model.KeyDrain) != (t.env.Role == model.RoleDrainer):
 		return model.Errorf(model.CodeUnauthorized, "API key %s doesn't permit this", k.ID)
+	// EnterInstance only writes the audit record of an access, so a read-only key needs it too.
 	case k.ReadOnly && typeOf(cmd) != typeOf(&EnterInstance{}):
 		return model.Errorf(model.CodeDenied, "API key %s can only read", k.ID)
 	}

@@ -95,6 +95,7 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 		b.at = time.UnixMicro(before.At).UTC()
 		return Result{Index: before.Index}, nil
 	}
+	// Indexes in the state never fall, so after a restore or a recovery they can be ahead of the Raft log's indexes.
 	ahead := before.LogOffset + offset
 	now := position{Index: e.Index + ahead, At: max(before.At, env.At), OutcomeCursor: before.OutcomeCursor, LogOffset: ahead, ClockResets: before.ClockResets}
 	b.txn.DiscardUndo()
@@ -134,7 +135,7 @@ type Result struct {
 	Object string       `cbor:"2,keyasint,omitempty"` // id of the created or changed object
 	Run    string       `cbor:"3,keyasint,omitempty"` // id of the created run, if any
 	Err    *model.Error `cbor:"4,keyasint,omitempty"`
-	Cost   int64        `cbor:"5,keyasint,omitempty"` // cost that EndStep has charged, in micro-USD
+	Cost   int64        `cbor:"5,keyasint,omitempty"` // micro-USD that the command EndStep has charged
 	Answer string       `cbor:"6,keyasint,omitempty"` // IdempotencyKey.Answer of the first request; only in replays
 	Notice string       `cbor:"7,keyasint,omitempty"` // for model.NoticeHeader
 	Replay bool         `cbor:"-"`                    // the result is that of an earlier entry for the same request
@@ -175,8 +176,9 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	if !t.env.isClusterAdmin() && t.env.Role != model.RoleNode {
 		t.auditClass = t.classifyForAudit(cmd)
 	}
-	// The error of the command comes before that of the precondition, so that only a caller with the permission learns
-	// the version of the object. In both cases the writes of the command are rolled back.
+	// The error of the command comes before that of the precondition (the version of the object that the caller expects),
+	// so that only a caller with the permission learns the version of the object. In both cases the writes of the command
+	// are rolled back.
 	mismatch := t.checkPrecondition(cmd)
 	if err := cmp.Or(cmd.apply(t), mismatch, t.checkAuditLimit()); err != nil {
 		return err

@@ -75,7 +75,7 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 		return true, err
 	}
 	t.result.Object = id
-	if array.JobArray.HasEnded() { // its image may be replaced and deleted
+	if array.JobArray.HasEnded() { // its old image may have been replaced and deleted since, so the current digest is used
 		array = withDigest(array, imageDigest)
 	}
 	u, isWaiting := t.edit(array), array.JobArray.States[position] == model.MemberWaiting
@@ -102,7 +102,8 @@ func (t arrayRules) refuseMember(id string) error {
 	return nil
 }
 
-// refuseRestart refuses the restart of an array: a restart of a job stops the job, but a start of an array doesn't.
+// refuseRestart refuses the restart of an array. A restart must first stop what is running, but starting an array again
+// only repeats the failed and cancelled members.
 func refuseRestart(inst *model.Instance) error {
 	if inst == nil || inst.JobArray == nil {
 		return nil

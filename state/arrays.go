@@ -18,8 +18,8 @@ import (
 // Commands write only the desired state of the array (arraycommands.go). After each command, updateAll removes the rows of
 // ended members, stops members, and creates the next members.
 
-// The window of an array limits its members in the queue. The entry that places a member creates the next member, so a
-// small window fills a large cluster too.
+// An array has at most arrayWindow new members in the queue at a time: this is its window. The entry that places a member
+// creates the next member, so a small window fills a large cluster too.
 const (
 	arrayWindow = 8
 	// maxPendingMembers also counts restarts, which wait for their delay or their node and don't use the window.
@@ -37,8 +37,8 @@ func (t arrayRules) noteInstance(inst *model.Instance) {
 	}
 }
 
-// updateAll updates the arrays that this entry has touched. Members never make the command fail for lack of space:
-// addMember checks the space.
+// updateAll updates the arrays that this entry has touched. New members must not make the command exceed the quota for
+// the size of the state. So updateAll removes them from t.grown, and addMember checks the quota itself.
 func (t arrayRules) updateAll() {
 	grown := len(t.grown)
 	for len(t.staleArrays) > 0 {
@@ -75,7 +75,9 @@ func (t arrayRules) edit(old *model.Instance) *arrayUpdate {
 func (t arrayRules) update(old *model.Instance) {
 	u := t.edit(old)
 	u.removeEndedMembers()
-	if u.ShortestMS == old.JobArray.ShortestMS { // billing reads the stored length; the next denial leads here again
+	// The check of the budget reads ShortestMS (the shortest successful member) from the stored array, so it is skipped
+	// while the new value isn't stored. The next denial of a member calls update again.
+	if u.ShortestMS == old.JobArray.ShortestMS {
 		u.checkBudget()
 	}
 	u.addMembers()
@@ -169,8 +171,8 @@ func (u *arrayUpdate) removeEndedMembers() {
 	}
 }
 
-// checkBudget ends an array whose budget pays for no further member. While a member is active or restarts, the budget
-// may get reserved money back.
+// checkBudget ends an array whose budget pays for no further member. It does nothing while a member is active or
+// restarts, because the budget may still get reserved money back.
 func (u *arrayUpdate) checkBudget() {
 	isMember := func(r *model.Run) bool { return r.Array == u.inst.ID }
 	if u.inst.Budget == nil || u.StopReason != "" || u.countMembers().active > 0 || slices.ContainsFunc(u.view().KeptPlaces(u.at), isMember) {

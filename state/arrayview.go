@@ -50,7 +50,8 @@ func describeMember(in memdb.Reader, array *model.Instance, l *model.ArrayLayout
 	return m
 }
 
-// deletedRun stands for the run of a member after FoldHistory or a hand-over.
+// deletedRun stands for the run of a member if that run is gone: it was deleted because of its age, or the array was
+// given to another user.
 var deletedRun = model.Run{Reason: "run_deleted", Message: "its run is older than the retention time, or than a hand-over"}
 
 // MembersOf returns all members of an array or a whole gang in the order of their numbers, also the members without rows.
@@ -77,7 +78,8 @@ func (v View) StoredMembers(array string) iter.Seq[*model.Instance] {
 	return storedMembers(v.txn, array)
 }
 
-// ArrayPrice returns the price of the members of an array; nil: the members are free.
+// ArrayPrice returns the price of the members of an array at the most expensive place that they could get; nil: the
+// members are free.
 func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
 	r, rate := &array.Resources, int64(0)
 	for node := range memdb.Filter(nodes.Scan(in, "id"), NodeRuleOf(in, array.Workspace, r).Allows) {

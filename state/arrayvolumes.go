@@ -7,9 +7,9 @@ import (
 	"berth/state/memdb"
 )
 
-// An ended member of an array has no row. Its volume is detached, stays until the array is deleted, and is attached
-// again at the next start of the member.
-// To save disk space in between, the node "trims" the volume: it deletes the changes to the files of the image.
+// An ended member of an array has no row in the table of instances. Its volume is detached, stays until the array is
+// deleted, and is attached again at the next start of the member. To save disk space in between, the node "trims" the
+// volume: it deletes the changes to the files of the image.
 
 // keepForMember detaches the volume of an ended member, and orders its node to trim the volume. If the storage policy of
 // the array is delete, a member that has succeeded keeps only its results.
@@ -45,8 +45,10 @@ func (t volumeRules) returnToMember(m *model.Instance, run *model.Run) {
 	n.Name, n.Detached, n.TrimIndex, n.AwaitsMember = m.Name, false, 0, false
 	t.put(&n)
 	m.Volume = v.ID
+	// If an earlier attempt has unpacked the user's uploaded files, unpacking them again would overwrite the member's
+	// changes. So the upload is removed from the specs, and only remembered in Code.
 	hasUnpacked := func(r *model.Run) bool { return r.Volume == v.ID && (!r.Times.Running.IsZero() || r.ExitCode != nil) }
-	if memdb.Count(runs.Scan(t, "member", m.ID), hasUnpacked) > 0 { // the upload would replace files that the member has changed
+	if memdb.Count(runs.Scan(t, "member", m.ID), hasUnpacked) > 0 {
 		m.Code, m.Spec.Upload, run.Spec.Upload = m.Spec.Upload, nil, nil
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // AskOwner asks the owner of an instance whether the active run is still needed. Every member of the workspace may ask.
-// The message has no text of the caller, and stops nothing.
+// The owner gets a fixed text, and the run isn't stopped.
 type AskOwner struct {
 	ID string `cbor:"1,keyasint"`
 }

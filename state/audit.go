@@ -13,9 +13,9 @@ import (
 	"berth/state/memdb"
 )
 
-// audits has a record of each command from a person, also of refused commands. Commands about steps (paid calls) of
-// external runs have a record only if they were refused (isStep). Changes that the cluster makes by itself are in the
-// events.
+// audits has a record of each command from a person, also of refused commands. An external run is a program outside of
+// berth that asks for permission before each paid call, a "step". Commands about steps have a record only if they were
+// refused (isStep). Changes that the cluster makes by itself are in the events.
 var audits = memdb.NewTable("audits", func(r *model.AuditRecord) []byte { return memdb.Key(r.Number) })
 
 // addAuditRecord writes who asked for the command of this entry, and the result.
@@ -31,6 +31,8 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	if c, ok := cmd.(*EnterInstance); ok && res.Err == nil {
 		n.Action = "enter_" + string(c.Entrance)
 	}
+	// The records of other callers than cluster admins are limited. Beyond the limit, one record stands for many
+	// commands.
 	if !t.env.isClusterAdmin() {
 		var isRecorded bool
 		n.Count, isRecorded = t.countForAudit(res)

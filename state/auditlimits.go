@@ -16,12 +16,12 @@ type auditClass string
 
 const (
 	auditRefusal auditClass = "refusal"
-	auditOwnWork auditClass = "work"    // the caller's instances and volumes, and external runs
+	auditOwnWork auditClass = "work"    // the caller's instances and volumes, and runs outside of the cluster
 	auditCleanup auditClass = "cleanup" // stops and deletions of the instances and volumes of others
 	auditOther   auditClass = "other"   // must never happen without a record, so the limit refuses the command
 )
 
-// The numbers of commands of one caller and class that get an audit record each, in a UTC day.
+// Up to these limits, every command gets its own audit record. The limits are for one caller, class and UTC day.
 const (
 	singleRefusals = 100
 	singleChanges  = 1000
@@ -29,7 +29,7 @@ const (
 
 // auditCount counts the commands of a caller on the latest day with such a command.
 type auditCount struct {
-	Owner string     `cbor:"1,keyasint"` // from spaceOwnerOf
+	Owner string     `cbor:"1,keyasint"` // whose commands are counted; see auditCountOf
 	Day   model.Day  `cbor:"2,keyasint"`
 	Count uint64     `cbor:"3,keyasint"`
 	Class auditClass `cbor:"4,keyasint"`
@@ -63,8 +63,8 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 	return ofOthers
 }
 
-// auditCountOf returns today's count of the caller. The service keys of a workspace count together, because an admin
-// can create any number of them.
+// auditCountOf returns today's count of the caller. The service keys of a workspace (API keys for programs, each with its
+// own user) count together, because an admin can create any number of them.
 func (t *entryTx) auditCountOf(class auditClass) auditCount {
 	caller := spaceUse{user: t.env.Principal}
 	if isServiceUser(t, caller.user) {
@@ -91,7 +91,8 @@ func (t *entryTx) checkAuditLimit() error {
 }
 
 // countForAudit counts the command of a caller, and reports whether the command gets a record. Beyond the limit, a
-// command gets one only each time that the count has doubled; count is 0 for all other records.
+// command gets one only each time that the count has doubled, such as at 2000, 4000 and 8000. Within the limit, the
+// returned count is 0.
 func (t *entryTx) countForAudit(res Result) (count uint64, isRecorded bool) {
 	class, limit := t.auditClass, uint64(singleChanges)
 	if res.Err != nil {

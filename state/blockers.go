@@ -15,9 +15,11 @@ import (
 // MaxBlockers is the largest number of runs whose owners are told of one waiting run.
 const MaxBlockers = 64
 
-// The owner of a run in the way gets the next message after noticeInterval if another run of the same user waits, and
-// after minNoticeInterval if a run of another user waits. The first request to make room (model.WaitAsk) comes at once.
-// A request is repeated each time the wait has doubled, with a pause between minNoticeInterval and noticeInterval.
+// Pauses between two notices (messages to the owner of a blocker). If the next waiting run belongs to the same user as
+// the previous one, the pause is noticeInterval; otherwise it is minNoticeInterval.
+//
+// With the policy model.WaitAsk, the notice is a request to make room. The first request is sent at once. It is repeated
+// each time the wait has doubled, with a pause between minNoticeInterval and noticeInterval.
 const (
 	noticeInterval    = 24 * time.Hour
 	minNoticeInterval = time.Hour
@@ -52,7 +54,8 @@ func (t placer) setBlockers(id string, blockers []string) {
 	}
 }
 
-// WaitPolicyOf returns the wait policy of a run's instance.
+// WaitPolicyOf returns the wait policy of a run's instance, which decides whether the owners of blockers are asked to
+// make room.
 func WaitPolicyOf(in memdb.Reader, run *model.Run) model.WaitPolicy {
 	if inst := instances.Get(in, "id", run.Instance); inst != nil {
 		return inst.OnWait

@@ -36,7 +36,7 @@ func (m Money) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 }
 
 // adviseRaise returns a command line that raises the budgets that will end a run. short has these budgets, the earliest
-// first, and rate is the rate of the run.
+// first, and rate is the price of the run per hour.
 func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) model.Fix {
 	const usd = 1_000_000
 	var ofArray, ofWorkspace, ofCluster string
@@ -52,6 +52,7 @@ func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 			continue
 		}
 		l := model.Limits[slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == s.Flag })]
+		// A ceiling is the highest value to which the owners of a workspace may set a limit.
 		switch ceiling := *model.LimitIn(&w.Limits.Ceilings, l); {
 		case by.isClusterAdmin():
 		case s.Level == billing.ClusterLevel || l.IsForAdmins || ceiling != nil && *ceiling < min(amount, s.Limit+rate):

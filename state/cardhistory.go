@@ -110,7 +110,8 @@ func (t cardRules) record(key cardKey) {
 	}
 }
 
-// isAcceptedGPU reports whether the cluster believes that a node has a GPU. Otherwise a worker could add to the history of
+// isAcceptedGPU reports whether the cluster believes a node's report of a GPU. Servers are trusted. The GPU of a worker
+// must have been accepted, by a cluster admin or automatically. Without this check, a worker could add to the history of
 // any card that is in no host at the moment.
 func isAcceptedGPU(node *model.Node, d *gpu.Device) bool {
 	return node.Role != model.NodeWorker ||
@@ -130,7 +131,8 @@ func (t cardRules) trustedInfo(d *gpu.Device) *gpu.Info {
 }
 
 // faultsOf returns the faults of a GPU and of its MIG devices, and their tests that have just failed. isKnown is false if
-// the driver lists no GPU at all, or if a fault is from before the end of the latest incident, as in a restored state.
+// the driver lists no GPU at all, or if a fault is older than endedAt, the end of the latest fault in the history. That
+// happens after the restore of a snapshot.
 func (t cardRules) faultsOf(d *gpu.Device, endedAt time.Time) (faults []gpu.Fault, isKnown bool) {
 	if d.Missing {
 		isListed := func(o *gpu.Device) bool { return !o.Missing }
@@ -141,13 +143,14 @@ func (t cardRules) faultsOf(d *gpu.Device, endedAt time.Time) (faults []gpu.Faul
 			continue
 		}
 		fault := gpu.Fault{Reason: part.Reason, Text: part.Text, Severity: part.Severity, Repair: part.Repair}
-		if fault.Severity != "" && fault.Severity != gpu.SingleGPUOnly && part.Since.Before(endedAt) { // an incident can end while a link stays down
+		// SingleGPUOnly is exempt: a link to another GPU can stay down after the end of the fault in the history.
+		if fault.Severity != "" && fault.Severity != gpu.SingleGPUOnly && part.Since.Before(endedAt) {
 			return nil, false
 		}
 		if !slices.ContainsFunc(faults, func(f gpu.Fault) bool { return f.Reason == part.Reason }) {
 			faults = append(faults, fault)
 		}
-		// A fault of the host or of a link may be the cause of a failed test.
+		// A failed test is added only beside a fault of the card itself. Otherwise the host or a link may be the cause.
 		if v := part.Verification; v != nil && v.Failure != "" && v.At.Equal(t.at) && part.Reason != gpu.ReasonVerificationFailed && fault.CountsAgainstCard() {
 			faults = append(faults, gpu.Fault{Reason: gpu.ReasonVerificationFailed,
 				Text: message.Plain("berth's test has failed, " + v.Failure), Severity: part.Severity})
@@ -244,8 +247,9 @@ func (t cardRules) trim(node string, most int) bool {
 	return excess <= len(left)
 }
 
-// noteRemovedNode ends the stay of all cards of a removed node, and keeps the rows of removed nodes within their bound. The
-// node with the most rows loses rows first, so a node with invented cards displaces no card of a node with fewer cards.
+// noteRemovedNode records that all cards have left a removed node, and keeps the rows of removed nodes within their
+// bound. The node with the most rows loses rows first, so a hostile node that has reported many invented cards can't push
+// out the histories of nodes with fewer cards.
 func (t cardRules) noteRemovedNode(node string) {
 	for r := range cards.Scan(t, "node", node) {
 		t.record(cardKey{r.UUID, node})

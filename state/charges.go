@@ -31,7 +31,8 @@ func (c *ChargeRuns) apply(t *entryTx) error {
 }
 
 // limitStartup stops a run without a process if its start-up has used up the paid time, or is too long for its max
-// duration. No deadline on the node ends such a run.
+// duration. The start-up is the time from the placement to the start of the process. The node enforces no deadline during
+// this time, so the state must stop the run.
 func (t runRules) limitStartup(r *model.RunLifetime) {
 	run, m := runs.Get(t, "id", r.Run), billing.Meters.Get(t, r.Run)
 	elapsed := model.FreeStartupTime + time.Duration(m.Unused.StartupMS)*time.Millisecond
@@ -39,7 +40,7 @@ func (t runRules) limitStartup(r *model.RunLifetime) {
 	case r.LivedMS > 0 || hasStarted(run):
 	case m.DenialCode != "" && m.Unused.StartupMS >= m.GrantedMS:
 		t.stop(run, string(m.DenialCode), "the paid time was over before its start: "+m.DenialMessage)
-	case run.Group != "" && readinessOf(t, run) != memberUnprepared: // the limit of the slowest member decides
+	case run.Group != "" && readinessOf(t, run) != memberUnprepared: // it only waits for a slower member of its gang
 	case run.Spec.MaxDuration > 0 && elapsed > run.Spec.StartupLimit(r.PulledMiB):
 		t.stop(run, model.ReasonStartTooSlow, fmt.Sprintf("it hasn't started after %s, which is too long for a max duration of %s: "+
 			"raise --max-duration, or copy the image in advance: berth image prefetch IMAGE",
@@ -96,8 +97,8 @@ func (v View) Meter(run string) *model.RunMetering {
 		Reserved: m.Reserved(), DeadlineConfirmed: m.DeadlineConfirmed, Unused: m.UnusedTime(), BrokenReason: m.ExplainBrokenTime()}
 }
 
-// WithMeter returns a run for the API. An active run gets its cost until now, and gets its
-// lease if the lease is a deadline.
+// WithMeter returns a run for the API. An active run gets its cost until now, and gets its lease if the node stops the
+// run at the end of the lease.
 func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 	m := billing.Meters.Get(v, run.ID)
 	if m == nil {

@@ -72,7 +72,7 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	}
 	n.KeptUntil = earliest(n.KeptUntil, t.at.Add(model.MaxIdleTimeout*time.Second))
 	n.Warnings = n.Warnings.Without(model.ReasonIdle)      // the node reports the idle run again
-	n.Warnings = n.Warnings.Without(model.ReasonReclaimed) // the scheduler reclaims the GPUs again
+	n.Warnings = n.Warnings.Without(model.ReasonReclaimed) // the scheduler asks for the borrowed GPUs again
 	if e := old.ProgramError; e != nil && e.At.After(t.at) {
 		dated := *e
 		dated.At = e.At.Add(-ahead)
@@ -99,8 +99,8 @@ func (t *entryTx) redateOutcomes(was time.Time) {
 	}
 }
 
-// redate moves the times of all devices that are in the future back to the state's time, after the clock was set
-// back. A failed order for a slice is deleted, so that the GPU gets its next order soon.
+// redate moves the times of all devices that are in the future back to the state's time, after the clock was set back.
+// This includes the times of an order to make a MIG slice.
 func (t deviceRules) redate() {
 	for old := range devices.Scan(t, "id") {
 		d := *old

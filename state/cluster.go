@@ -9,7 +9,7 @@ import (
 	"berth/state/memdb"
 )
 
-// clusters has one row: the settings that the members of the cluster share.
+// clusters has one row: the settings of the whole cluster.
 var clusters = memdb.NewTable("cluster", func(*model.Cluster) []byte { return memdb.Key("cluster") })
 
 func (t *entryTx) cluster() *model.Cluster { return clusters.Get(t, "id", "cluster") }
@@ -82,6 +82,7 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	clusters.Put(t, &n)
 	t.result.Object = n.ID
 	t.addEventOf("cluster.updated", &n, "", "cluster "+n.Name+" updated")
+	// With AutoAcceptAlways, new hardware of workers no longer waits for a cluster admin to accept it.
 	for node := range nodes.Scan(t, "id") {
 		if n.AutoAccept == model.AutoAcceptAlways && node.HasWaitingHardware() {
 			t.nodes.acceptOffers(node, "by "+t.env.Principal+", who has switched on the automatic acceptance")
@@ -147,6 +148,7 @@ func checkClusterLimit(l *model.Limit, n *int64) error {
 	return nil
 }
 
+// checkDefaultLimit refuses a default for a value that gives something to a workspace, such as guaranteed GPUs.
 func checkDefaultLimit(l *model.Limit, _ *int64) error {
 	if l.IsGrant {
 		return model.InvalidField(l.Name, "is given to one workspace at a time: berth workspace set SLUG --%s NUMBER", l.Flag)

@@ -34,6 +34,7 @@ type commandKind struct {
 	access func(*entryTx) error
 }
 
+// forSystem is for a command that only berthd itself may propose, such as from a background loop of the leader.
 func forSystem(c Command) commandKind {
 	return commandKind{reflect.TypeOf(c), (*entryTx).requireSystem}
 }

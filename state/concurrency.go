@@ -23,6 +23,7 @@ func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (all []act
 		limits    *model.LimitValues
 	}{{w.ID, &w.Limits.LimitTable}, {"", &clusters.Get(in, "id", "cluster").Limits}} {
 		for _, l := range model.Limits {
+			// Holds is "runs" or "gpus" for a concurrency limit, and empty for other limits, such as budgets.
 			if l.Holds == "" {
 				continue
 			}
@@ -122,8 +123,9 @@ func FindGPUShortage(in memdb.Reader, run *model.Run) (shortage *GPUShortage) {
 }
 
 // waitsForColleagues reports whether a GPU limit of the workspace or of the cluster denies a new run only because of the
-// jobs and the waiting runs of other users. An interactive run then waits for its turn. A refusal would last as long as
-// the array of a colleague, whose next member takes each GPU that becomes free.
+// jobs and the waiting runs of other users. An interactive run, which a limit normally refuses at once, then waits in the
+// queue. Otherwise each new attempt would be refused as long as a colleague's array runs, because its next member takes
+// each GPU that becomes free.
 func (t runRules) waitsForColleagues(run *model.Run) bool {
 	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
 		held := CountRuns(t, s, RunsActive).RunTotals

@@ -6,7 +6,8 @@ import (
 	"berth/state/memdb"
 )
 
-// denialCount counts the starts that an admission rule has denied in a workspace on a UTC day.
+// denialCount counts the starts that admission (the check of limits and budgets before a start) has denied in a
+// workspace on a UTC day.
 type denialCount struct {
 	Workspace string     `cbor:"1,keyasint"`
 	Day       model.Day  `cbor:"2,keyasint"` // 0: the sum of all old days, see foldDenials

@@ -12,7 +12,8 @@ import (
 
 // An instance with dependencies (Instance.After) is a dependent. Its pending run stays out of the queue until all
 // dependencies are met (Run.AwaitsDependencies); an array creates no members until then (Array.WaitReason). A failed
-// dependency doesn't end the wait: the dependent gets the reason dependency_failed, and waits on if the job starts again.
+// dependency doesn't end the wait: the dependent gets the reason dependency_failed, and can still start if the failed job
+// is run again.
 
 // dependencyLink leads from a job to one of its dependents. Every write of an instance updates the links. Snapshots
 // don't contain the links, so a restore computes them again.
@@ -52,7 +53,7 @@ func jobsOf(in memdb.Reader, id string) []*model.Instance {
 }
 
 // resolveDependencies finds the jobs that a request names for a dependent. A dependency that the dependent has already
-// stays as it is, so that a client can send an answer back after the job was deleted.
+// stays as it is, so that a client can send back the list that it has read, even if a job in the list was deleted.
 func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested []model.Dependency) (all []model.Dependency, err error) {
 	if len(requested) > model.MaxDependencies {
 		return nil, model.InvalidField("after", "%d jobs; at most %d: wait for an array, or for jobs that wait for the others", len(requested), model.MaxDependencies)
@@ -103,6 +104,7 @@ func findDependency(in memdb.Reader, workspace, ref string) (model.Dependency, e
 			"there is no job %.60q in workspace %s, and jobs of other workspaces can't be waited for: berth job ls shows the jobs",
 			ref, workspaces.Get(in, "id", workspace).Slug)
 	}
+	// IsLost: a member of the gang was deleted.
 	return model.Dependency{Job: inst.JobName(), ID: dependencyID(inst), IsLost: len(gangMembers(in, inst)) < inst.Size}, nil
 }
 
@@ -320,6 +322,7 @@ func (t dependencyRules) update(inst *model.Instance) {
 	default:
 		t.runs.setWaiting(run, reason, message)
 	}
+	// A gang gets only one event, from the member with rank 0.
 	if reason == model.ReasonDependencyFailed && inst.Reason != reason && inst.Rank == 0 {
 		t.addEventOf("instance.never_starts", inst, reason, "instance "+inst.Name+": "+message)
 	}

@@ -21,9 +21,10 @@ type verdict struct {
 	command string          // the command with which the owner of the job solves the problem; empty: none
 }
 
-// judgeDependency returns the state of a dependency. The entry that ends a run also creates the restart, so an ended
-// run is the final result of its job.
+// judgeDependency returns the state of a dependency. The log entry that ends a run also creates the next run if the job
+// restarts. So if the latest run of a job has ended, its result is final.
 func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
+	// For a gang, jobs has all its members.
 	jobs := jobsOf(in, d.ID)
 	d.IsDeleted = len(jobs) == 0
 	if len(jobs) > 0 {
@@ -115,7 +116,8 @@ func judgeDependencies(in memdb.Reader, after []model.Dependency) (all []verdict
 }
 
 // explainDependencies returns why a dependent can't start; the reason is empty if all dependencies are met. The message
-// of a failed dependency names all jobs, so that the dependents further down a chain can have the same message.
+// of a failed dependency names both the waiting and the failed job. So if C waits for B, and B for the failed job A, C
+// can show the message of B.
 func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason, message string) {
 	all, failed := judgeDependencies(in, dependent.After)
 	switch {

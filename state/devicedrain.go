@@ -44,7 +44,7 @@ func (c *DrainDevice) apply(t *entryTx) error {
 	}
 	isOwn := func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) }
 	limit := maxDrains
-	if drain.IsRateLimited { // programs must leave room for operators
+	if drain.IsRateLimited { // the caller is a program, and must leave room for the drains of cluster admins
 		limit /= 2
 	}
 	if len(d.Drains) >= limit && !slices.ContainsFunc(d.Drains, isOwn) {
@@ -67,7 +67,7 @@ func (t deviceRules) requireDrainable(uuid string) (*gpu.Device, error) {
 }
 
 // drain adds a drain to a GPU, or replaces the drain of the same owner. A program may repeat its request any number of
-// times: a repetition doesn't postpone the deadline, and a later end alone causes no event.
+// times: a repetition doesn't postpone the deadline, and causes no event if it only extends the drain (Until).
 func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	n, isNews := *d, true
 	n.Drains, drain.Since = slices.Clone(d.Drains), t.at
@@ -125,8 +125,9 @@ func describeDrain(in memdb.Reader, d *gpu.Device) string {
 	return text + ": the run goes on there"
 }
 
-// GPUDrainMessage returns who has drained a GPU of an instance's run, and when the run is stopped. The result is empty
-// if no GPU is drained, or if a fault of a GPU matters more to the run.
+// GPUDrainMessage returns who has drained a GPU of an instance's run, and when the run is stopped. The result is empty if
+// no GPU is drained, or if a GPU of the run has a fault that matters more: the drain has no deadline, or the run is to be
+// moved because of the fault.
 func (v View) GPUDrainMessage(inst *model.Instance) string {
 	run := v.Run(inst.Run)
 	if run == nil || !isActiveAndNotStopping(run) {
@@ -156,7 +157,8 @@ func drainedGPUOf(in memdb.Reader, run *model.Run) (first *gpu.Device) {
 
 // enforceDeadlines stops the runs of a GPU if the deadline of a drain has come. The desired state of their instances
 // stays "running", so they start again on other GPUs. A program that drains all GPUs by mistake must not empty the
-// cluster: the deadline of its drain moves to the time that evictionLimit allows.
+// cluster. So programs may stop the runs of only some GPUs at a time (evictionLimit), and the deadlines of their other
+// drains are postponed.
 func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 	n, active := *d, runsOnGPU(t, d)
 	n.Drains = slices.Clone(d.Drains)
@@ -240,8 +242,10 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 	t.cards.addNote(&n, gpu.CardEnabled, note, "")
 }
 
-// drainDueAt returns when a Sweep has to stop the runs of a drained GPU, or to end a drain; zero: never.
+// drainDueAt returns when a Sweep (the leader's command for work that is due) has to stop the runs of a drained GPU, or
+// to end a drain; zero: never.
 func drainDueAt(d *gpu.Device) time.Time {
+	// A MIG slice has only copies of the drains of its GPU.
 	if d.Parent != "" {
 		return time.Time{}
 	}

@@ -43,7 +43,8 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 		n.Verification = &result
 	}
 	n.Health, n.Reason, n.Text, n.Severity, n.Repair, n.CanClear = h.Health, h.Reason, h.Text, h.Severity, h.Repair, h.CanClear
-	// A test is no fault, but a device with a fault stays unhealthy until the end of its test.
+	// A test is no fault, but a device with a fault stays unhealthy until the end of its test. A routine reason
+	// (IsRoutine) stands for a normal wait, such as for a test, and causes no event.
 	hadFault := d.Health != gpu.Healthy && (d.IsBeingTested() || !gpu.IsRoutine(d.Reason))
 	if n.IsBeingTested() && !hadFault {
 		n.Health = gpu.Healthy
@@ -67,7 +68,8 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	t.addRunFaultEvents(&n)
 }
 
-// setNotices stores the notices of a device, and returns the new row. A notice with a new reason gets an event.
+// setNotices stores the notices of a device, and returns the new row. A notice is a finding that doesn't keep runs off
+// the device. A notice with a new reason gets an event.
 func (t deviceRules) setNotices(d *gpu.Device, notices []gpu.Notice) *gpu.Device {
 	if slices.Equal(d.Notices, notices) {
 		return d

@@ -17,6 +17,8 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 	from := ""
 	for _, info := range inv.Devices {
 		listed[info.UUID] = true
+		// A new device of a worker gets no runs until it is accepted, normally by a cluster admin. revokeGPU takes this
+		// acceptance back when a GPU leaves its node.
 		n := gpu.Device{Info: info, Node: node.ID, Health: gpu.Healthy, Since: t.at, Unaccepted: node.Role == model.NodeWorker}
 		switch old := devices.Get(t, "id", info.UUID); {
 		case old == nil:
@@ -26,13 +28,14 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			n.Info, n.Missing, n.LeftHost, n.ReplacedBy = info, false, false, ""
 		case old.LeftHost && len(old.Holders) == 0:
 			moved, from = append(moved, info.UUID), old.Node
-			n.Drains = old.Drains // a move to another host repairs no card
+			n.Drains = old.Drains // a move repairs nothing, so a GPU that was taken out of use stays so
 			t.nodes.revokeGPU(old)
 			added[info.PCIBusID] = info.UUID
 		default:
 			foreign = append(foreign, info.UUID)
 			continue
 		}
+		// After a reboot, forget that the node has failed to make a MIG slice.
 		if n.ListedAtBoot != node.Stamp.BootID {
 			n.SliceOrder = n.SliceOrder.WithoutFailure()
 		}
@@ -95,8 +98,8 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 	t.addRunFaultEvents(missing...)
 }
 
-// deleteMissing deletes missing devices while a node has more than model.MaxNodeDevices. New MIG
-// slices have new UUIDs, and a node may invent any number. Devices in use stay.
+// deleteMissing deletes missing devices while a node has more than model.MaxNodeDevices. New MIG slices have new UUIDs,
+// and a hostile node can report any number of invented devices. Devices in use stay.
 func (t deviceRules) deleteMissing(node *model.Node) {
 	all := slices.Collect(devices.Scan(t, "node", node.ID))
 	excess := len(all) - model.MaxNodeDevices

@@ -143,7 +143,7 @@ func (t deviceRules) advanceRepairs() {
 func (t deviceRules) advanceRepair(d *gpu.Device) {
 	o, node := *d.RepairOrder, nodes.Get(t, "id", d.Node)
 	switch {
-	case o.Epoch.Incarnation != t.epoch().Incarnation: // the operator may have canceled the repair since the snapshot
+	case o.Epoch.Incarnation != t.epoch().Incarnation: // ordered before a restore, and maybe canceled since the snapshot
 		t.endRepair(d, o, gpu.RepairCanceled, "canceled by the restore of the cluster")
 		return
 	case o.BootID != node.Stamp.BootID: // each boot resets the GPU, whoever has caused the boot
@@ -168,7 +168,8 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 	t.putRepair(d, o)
 }
 
-// whyNoReset returns what a reset waits for; empty: nothing. A stuck holder is no obstacle: the reset may free the GPU.
+// whyNoReset returns what a reset waits for; empty: nothing. A run whose GPU the node can't release (Stuck) is no
+// obstacle: the reset may free the GPU.
 func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 	var holders []string
 	for d := range devices.Scan(t, "node", node.ID) {

@@ -26,6 +26,7 @@ var devices = &memdb.Table[gpu.Device]{Name: "devices", Indexes: []memdb.Index[g
 		return memdb.KeyIf(d.RunFailures.AreSuspicious() && d.RunsFailSince.IsZero(), d.UUID)
 	}},
 	{Name: "drain_due", Key: func(d *gpu.Device) []byte { return dueKey(drainDueAt(d), d.UUID) }},
+	// review: by the time at which the advice to replace the GPU changes or ends
 	{Name: "review", Key: func(d *gpu.Device) []byte { return dueKey(d.ReviewAt, d.UUID) }},
 	// repair: the devices with an active repair, or with the drain of a repair
 	{Name: "repair", Key: func(d *gpu.Device) []byte {
@@ -186,7 +187,8 @@ func (t deviceRules) updateUnreleased(run *model.Run) {
 }
 
 // put writes a device with the state that follows from the other fields, and with the time since which the device has
-// faults. A missing device that nothing uses is deleted instead if it is a MIG device, was replaced, or was never accepted.
+// faults. A missing device that nothing uses is deleted instead if it is a MIG device, was replaced, or is new hardware
+// that no cluster admin has accepted.
 func (t deviceRules) put(d *gpu.Device) {
 	if d.Parent != "" {
 		t.inheritDrains(d)

@@ -9,7 +9,8 @@ import (
 	"berth/state/fit"
 )
 
-// A run is displaced if it holds resources that a reservation needs. It is warned, and then stopped.
+// A reservation keeps GPUs for a user or a workspace during a period. Another run is displaced, or "in the way", if it
+// holds resources that the reservation needs. It is warned, and then stopped.
 
 // updateRuns warns or stops the runs that are in the way of a reservation, and withdraws the warnings of other runs.
 func (t calendarRules) updateRuns() (hasChanged bool) {
@@ -37,8 +38,8 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 	return hasChanged
 }
 
-// displace warns a run in the way at once, and again endWarning before its end. Then displace stops the run, so that the
-// grace time ends when the reservation begins.
+// displace warns a run in the way at once, and again when only the time endWarning is left. Then displace stops the run,
+// so that the grace time (from SIGTERM to SIGKILL) ends when the reservation begins.
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged bool) {
 	w := model.Warning{Reason: model.ReasonReserved, EndsAt: d.At,
 		Text: message.New("reservation %s needs the resources of this run on %s", d.For.Name, nodeName(t, run.Node))}
@@ -63,7 +64,8 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 	return isDue || !isAnnounced
 }
 
-// displacedAt returns when a Sweep stops a run for a reservation; zero: never.
+// displacedAt returns when a Sweep (the command that does all work that is due) stops a run for a reservation; zero:
+// never.
 func displacedAt(run *model.Run) time.Time {
 	if run.Warnings.Of(model.ReasonReserved) == nil || !isActiveAndNotStopping(run) {
 		return time.Time{}
@@ -71,8 +73,8 @@ func displacedAt(run *model.Run) time.Time {
 	return run.Warnings.Of(model.ReasonReserved).EndsAt.Add(-stopGrace(run))
 }
 
-// restartDisplaced starts a run again that was stopped for a reservation. Jobs always go back to the queue. For other
-// instances the stop counts as a loss of the node.
+// restartDisplaced starts a run again that was stopped for a reservation. Jobs always go back to the queue. Other
+// instances go back only if their restart policy would restart them after the loss of their node.
 func (t restarter) restartDisplaced(inst *model.Instance, ended *model.Run, policy model.RestartPolicy) {
 	if inst.Kind == model.KindJob || policy.ShouldRestart(model.PhaseLost) {
 		t.requeue(inst, ended, "for a reservation")

@@ -15,7 +15,7 @@ const (
 	EnterByTerminal Entrance = "terminal"
 	EnterBySSH      Entrance = "ssh" // the SSH gateway
 	EnterByPort     Entrance = "port"
-	EnterByPage     Entrance = "page"
+	EnterByPage     Entrance = "page" // a web page that the instance serves, such as Jupyter
 	EnterToList     Entrance = "list_files"
 	EnterToRead     Entrance = "read_files"
 	EnterToWrite    Entrance = "write_files"
@@ -44,8 +44,8 @@ func (c *EnterInstance) apply(t *entryTx) error {
 	return nil
 }
 
-// EnteredObject returns what the audit log names for an instance or a volume: the instance of an attached volume, and
-// the array of a member. The id is empty for an unknown object.
+// EnteredObject returns the object under which the audit log records an access. For a volume, that is its instance if
+// both have the same owner. For a member of an array, it is the array. The id is empty for an unknown object.
 func (v View) EnteredObject(objectID string) (id string, o model.Ownership) {
 	if volume := v.Volume(objectID); volume != nil {
 		id, o, objectID = volume.ID, volume.Ownership(), volume.Instance

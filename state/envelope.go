@@ -32,7 +32,7 @@ type Caller struct {
 	Workspace      string          `cbor:"9,keyasint,omitempty"` // id of the only workspace that the caller may use; empty: no such limit
 	Precondition   *Precondition   `cbor:"20,keyasint,omitempty"`
 	// GrantsUntil is the latest expiry of the credentials that a user of the identity provider creates; zero: no limit.
-	// For a caller with an API key, the bounds of the key apply.
+	// For a caller with an API key, the expiry of that key applies instead.
 	GrantsUntil time.Time `cbor:"10,keyasint,omitzero"`
 }
 
@@ -96,7 +96,8 @@ func decodeEntry(entry []byte) (Envelope, Command, error) {
 	return env, cmd, nil
 }
 
-// newerEntryError is the error for an entry that is as its writer has meant it, and that this binary can't decode.
+// newerEntryError is the error for an entry that this binary can't decode although it isn't damaged: a newer version of
+// berthd has written it.
 func newerEntryError(cause error) error {
 	return &gate.NewerDataError{Data: "the log entry", Cause: cause}
 }
@@ -110,8 +111,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// frameVersion is the first byte of every entry. The CRC-32C of the content follows: the log
-// store doesn't detect a flipped bit, so each entry has its own checksum (docs/domain.md, I12).
+// frameVersion is the first byte of every entry. The CRC-32C of the content follows, so that a damaged entry is never
+// applied (docs/domain.md, I12).
 const frameVersion = 1
 
 const frameHeader = 5

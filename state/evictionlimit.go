@@ -10,8 +10,8 @@ import (
 	"berth/state/memdb"
 )
 
-// evictionLimit bounds the number of GPUs whose runs are evicted within evictionWindow. A bug of a driver that
-// reports all GPUs as broken can't empty a cluster.
+// evictionLimit bounds the number of GPUs whose runs are evicted (stopped, to start again on other GPUs) within
+// evictionWindow. A bug of a driver that reports all GPUs as broken can't empty a cluster.
 type evictionLimit struct {
 	most   int
 	recent []*gpu.Device // GPUs with an eviction within the window, the earliest first
@@ -27,6 +27,8 @@ const (
 func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {
 	l, total := &evictionLimit{}, 0
 	for d := range devices.Scan(in, "id") {
+		// Not counted: MIG slices, GPUs that were taken out of their host, and new GPUs that no cluster admin has
+		// accepted.
 		if d.Parent == "" && !d.LeftHost && !d.Unaccepted {
 			total++
 		}
@@ -47,6 +49,7 @@ func (l *evictionLimit) allowedAt(gpus []*gpu.Device) time.Time {
 	if len(l.recent) == 0 || added == 0 || excess <= 0 {
 		return time.Time{}
 	}
+	// Wait until enough of the oldest evictions have left the window.
 	return l.recent[min(excess, len(l.recent))-1].EvictedAt.Add(evictionWindow)
 }
 
@@ -84,7 +87,7 @@ func isSameDevice(d *gpu.Device) func(*gpu.Device) bool {
 	return func(o *gpu.Device) bool { return o.UUID == d.UUID }
 }
 
-// count counts GPUs whose runs are evicted at a time.
+// count records in l that the runs of these GPUs are evicted at the given time. It doesn't change the state.
 func (l *evictionLimit) count(gpus []*gpu.Device, at time.Time) {
 	for _, d := range gpus {
 		n := *d

@@ -11,8 +11,8 @@ import (
 	"berth/state/memdb"
 )
 
-// EvictRuns stops runs because their GPUs are broken. The runs start again on other GPUs. The leader proposes runs that
-// other GPUs could hold. A run stays if the fault policy, the state of its GPUs or the rate limit (evictionLimit)
+// EvictRuns stops runs because their GPUs are broken. The runs start again on other GPUs. The leader proposes only runs
+// that would fit on other GPUs. A run stays if the fault policy, the state of its GPUs or the rate limit (evictionLimit)
 // doesn't allow the eviction.
 type EvictRuns struct {
 	Runs []string `cbor:"1,keyasint"`
@@ -69,7 +69,8 @@ func mayCauseGPUFaults(run *model.Run, gpus []*gpu.Device) bool {
 }
 
 // mayRunAgain reports whether a run may start again after the failure of its GPU, which the restart policy treats like
-// the loss of a node. Only the run's own fault policy overrides the restart policy.
+// the loss of a node. The fault policy "evict" overrides the restart policy, but only if it was set for the run itself,
+// and not for its workspace or its host.
 func mayRunAgain(inst *model.Instance, run *model.Run) bool {
 	return !hasStarted(run) || run.Spec.OnFault == model.FaultEvict && !run.InheritsOnFault ||
 		inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)

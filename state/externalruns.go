@@ -9,8 +9,8 @@ import (
 )
 
 // An external run is a process that another program runs elsewhere: without a node, devices or an agent. The run counts
-// for the limits, and has a lease by the cluster's clock. Only its steps, such as calls of a language model, cost
-// money.
+// for the limits, and ends at Run.ExpiresAt unless that program renews this lease. Only its steps, such as calls of a
+// language model, cost money.
 
 // StartExternal asks for an external run. An admitted run is running at once. A denied run
 // stays visible for a day, as failed with the denial's code as the reason.
@@ -47,6 +47,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 	denial := t.admit(admissionRequest{workspace: w, user: run.User, at: t.at, needs: runTotalsOf(&run.Resources), countsWaiting: true})
 	if denial = cmp.Or(denial, t.checkExternalRuns(run, w)); denial != nil {
 		t.countDenial(w.ID, denial.Code)
+		// The result isn't stored for retries of the request, so a retry is decided again.
 		t.skipOutcome = true
 		t.runs.setPhase(run, model.PhaseFailed, string(denial.Code), denial.Message)
 		return nil
@@ -98,8 +99,8 @@ func (c *EndExternal) apply(t *entryTx) error {
 	return nil
 }
 
-// requireExternalRun returns an external run that the caller may change and that hasn't ended.
-// The error doesn't tell runs of other workspaces from unknown runs.
+// requireExternalRun returns an external run that the caller may change and that hasn't ended. A run of another workspace
+// gives the same error as an unknown run.
 func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
 	run := runs.Get(t, "id", id)
 	// A deleted workspace counts too: its runs must be able to end.
@@ -116,10 +117,11 @@ func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
 }
 
 // An external run is a process outside of the cluster, and berth can't verify that this process exists. So the external
-// runs of a member get at most half of what other runs leave of a workspace's limit, and all external runs together at
-// most half of what other runs leave of the cluster's limit. billing.Claim has the same rule for money.
+// runs of an ordinary workspace member get at most half of what other runs leave of a workspace's limit, and all external
+// runs together at most half of what other runs leave of the cluster's limit. billing.Claim has the same rule for money.
 
-// claimOf returns which limits the caller may use only half of, for an external run.
+// claimOf says whether this rule applies to the caller. Owners and admins are exempt for the limits of their workspace,
+// and cluster admins for all limits.
 func (t *entryTx) claimOf(run *model.Run) billing.Claim {
 	role := roleOf(t, t.env.Caller, run.Workspace)
 	return billing.Claim{Workspace: run.Workspace, User: run.User, HalfOfWorkspace: !role.IsManager(), HalfOfCluster: role != model.RoleClusterAdmin}

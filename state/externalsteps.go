@@ -43,7 +43,8 @@ func (c *StartStep) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict,
 			"external run %s has %d open steps, which is the limit: report the cost of finished steps first", run.ID, len(m.Steps))
 	}
-	// Check the state quota (checkSpace) now: EndStep may add a ledger entry, and the quota must not refuse it.
+	// A quota limits the size of a user's objects in the state. EndStep may add a record of the cost, which the quota
+	// must not refuse. So the quota is checked now, through t.grown.
 	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})
 	t.result.Object, t.result.Run = c.ID, run.ID
 	if denial := t.claimBooks(run).StartStep(run.ID, c.ID, c.Model, c.Estimate); denial != nil {
@@ -98,7 +99,8 @@ func (c *EndStep) apply(t *entryTx) error {
 }
 
 // checkReportedCost refuses a cost that is far above the estimate, or that takes more than half of the rest of a shared
-// budget. Both limits apply to ordinary members; claimOf has the exceptions for admins. After a refusal, the cost of
+// budget. berth can't verify reported costs, so both limits apply to ordinary members. For owners and admins of the
+// workspace, only the limit on the cluster's budgets applies, and for cluster admins none. After a refusal, the cost of
 // the step can be reported again.
 func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64) error {
 	most := t.claimBooks(run).MaxCost(s)

@@ -11,8 +11,9 @@ import (
 )
 
 // A volume is on the disk of one node, so the next run of its instance normally waits for this node. Failover is the
-// exception: if the node is out of use, the automatic restart of a job leaves the volume behind, and starts elsewhere with
-// a new volume. Only the placement replaces the volume, so a job that finds no other node keeps it.
+// exception: if the node is out of use, the automatic restart of a job leaves the volume behind, and starts elsewhere
+// with a new volume. The volume is replaced only when the run is placed on another node, so a job that finds no other
+// node keeps it.
 
 // whyVolumeIsLeft says why a pending run doesn't wait for the node of its volume, as the end of a sentence about the
 // node; empty: the run waits.
@@ -29,6 +30,7 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 	switch {
 	case node == nil:
 		return "was removed from the cluster"
+	// Fenced means that an operator has confirmed that no run is left on the host.
 	case !node.FencedAt.IsZero():
 		return "is fenced"
 	case !FailsOver(in, run):
@@ -49,8 +51,9 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 	return ""
 }
 
-// isPendingJobRestart reports whether a run of a job is pending, and was created by the restart policy. Among pending
-// runs, only such restarts have CountedForMonth set.
+// isPendingJobRestart reports whether a run of a job is pending, and was created by the restart policy. CountedForMonth
+// shows that: a restart has it set from the beginning, so that it doesn't count against the monthly limit on runs. No
+// other pending run has it set.
 func isPendingJobRestart(run *model.Run) bool {
 	return run.Kind == model.KindJob && run.Phase == model.PhasePending && run.CountedForMonth
 }
@@ -70,8 +73,8 @@ func FailsOver(in memdb.Reader, run *model.Run) bool {
 	return replaceableVolume(in, run) != nil && instances.Get(in, "id", run.Instance).HasFailover()
 }
 
-// failoverDueAt returns when the node with the volume of a run has been unreachable, or not ready, for the failover
-// time; zero: the node works, or the run doesn't fail over.
+// failoverDueAt returns when the node with the volume of a run has been unreachable, or not ready, for the failover time
+// (Instance.FailoverAfter); zero: the node works, or the run doesn't fail over.
 func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
 	if !FailsOver(in, run) {
 		return time.Time{}
@@ -83,7 +86,7 @@ func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
 	return node.Since.Add(time.Duration(inst.FailoverAfter) * time.Second)
 }
 
-// isFailoverAhead reports whether a run still needs a Sweep at the time "due".
+// isFailoverAhead reports whether the state has yet to record that the time "due" has passed (see sweepFailover).
 func isFailoverAhead(run *model.Run, due time.Time) bool {
 	return due.After(run.Times.Created) && due.After(run.FailoverCheckedAt)
 }
@@ -105,8 +108,9 @@ func (t runRules) sweepFailover(run *model.Run) {
 	t.put(&n)
 }
 
-// lacksWorkingGPUs reports whether a GPU of the previous run is broken or drained, and the other GPUs of the node are too
-// few for the run and for the members of its gang with volumes on the node. After a reboot, missing GPUs may only be late.
+// lacksWorkingGPUs reports whether a GPU of the previous run is broken or drained, and the other GPUs of the node are
+// too few for the run and for the members of its gang with volumes on the node. The result is false if the previous run
+// was lost, as in a reboot: then missing GPUs may still appear.
 func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
 	previous := runs.Get(in, "id", run.Replaces)
 	if previous == nil || previous.Phase == model.PhaseLost || blamedGPUOf(in, previous) == nil && drainedGPUOf(in, previous) == nil {

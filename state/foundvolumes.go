@@ -10,22 +10,26 @@ import (
 	"berth/state/memdb"
 )
 
-// A restored state lacks the volumes that were made since its snapshot. They come back as detached volumes: from the
-// replaced state, or from the labels on their nodes if that state was lost.
+// After the restore of a snapshot, the state lacks the volumes that were made since the snapshot. These "found" volumes
+// are added again as detached volumes, which no instance uses. They are copied from the state before the restore (the
+// argument "present"). If that state was lost, they come from the label that a node stores with each volume.
 
 func (t restorer) restoreNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
 		found := model.Volume{ID: v.ID, Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, Node: v.Node,
 			SizeMiB: v.SizeMiB, IdleMiB: v.IdleMiB, OnDisk: v.MayHaveData(), Purging: v.Purging, CreatedAt: v.CreatedAt}
 		if instances.Get(t, "id", v.Job) == nil {
-			found.Job = v.Job // so the disks of a large array count as history, and don't prevent new work
+			// A user's space in the state is limited. A volume with Job set uses the separate space for history, so the
+			// many volumes of a large array don't prevent new work.
+			found.Job = v.Job
 		}
 		t.volumes.addFound(found)
 	}
 }
 
-// attachNewVolumes gives instances the first volumes that they have got since the snapshot. The volume of a container that
-// goes into quarantine is attached only by an adoption.
+// attachNewVolumes attaches a volume to each instance that had none in the snapshot, and has got one since. It skips the
+// volumes of active runs. Their containers go into quarantine: they keep running until an operator decides. If the
+// operator adopts such a container as a run, its volume is attached then.
 func (t restorer) attachNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
 		inst, user := instances.Get(t, "id", v.Instance), runUsingVolume(present, v)
@@ -43,7 +47,8 @@ func (t restorer) attachNewVolumes(present View) {
 // maxFoundVolumes limits the rows that the reports of one node can add.
 const maxFoundVolumes = 2000
 
-// applyFound applies the label of a volume. Only a node from before the restore can have such a volume.
+// applyFound adds a found volume from the label that its node reports. A node that has joined after the restore can't
+// have such a volume, so its reports are ignored.
 func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 	c, l := t.cluster(), r.Found
 	isNewNode := nodes.Get(t, "id", node).CreatedAt.After(c.IncarnationSince)
@@ -55,8 +60,9 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 		SizeMiB: l.SizeMiB, IdleMiB: r.IdleMiB, OnDisk: true, CreatedAt: t.at})
 }
 
-// addFound adds a volume unless the state has the volume, or has a run that is going to create the volume. The name of
-// an owner who is no member may be given to another person, so such a volume is left to the admins of the workspace.
+// addFound adds a volume unless the state has the volume, or has a run that is going to create the volume. A volume has
+// the id of its first run. If the owner is no member of the workspace, another person may get the same user name later.
+// So the owner becomes "former:NAME", which leaves the volume to the admins of the workspace.
 func (t volumeRules) addFound(v model.Volume) {
 	w, first := t.workspace(v.Workspace), runs.Get(t, "id", v.ID)
 	if volumes.Get(t, "id", v.ID) != nil || first != nil && !first.Phase.IsTerminal() || nodes.Get(t, "id", v.Node) == nil {
@@ -97,7 +103,7 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 	return w
 }
 
-// returnFound attaches a found volume to its instance, whose container is being adopted. It returns the instance's row.
+// returnFound attaches a found volume to the instance that it was made for. It returns the instance's row.
 func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.Instance {
 	v := volumes.Get(t, "id", id)
 	if v == nil || inst.Volume != "" || v.Instance != inst.ID || v.Workspace != inst.Workspace || v.Node != node || v.Purging ||

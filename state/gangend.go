@@ -11,8 +11,8 @@ import (
 // A gang is a group of jobs that start together. If one member fails or is stopped, all members stop. In a gang with a
 // launcher, only member 0 runs the command, as with mpirun, and its success stops the other members too.
 
-// stopGangs stops the other members of each gang that this entry has ended. It is called after
-// the command, whose own reasons for stopping a run have precedence.
+// stopGangs stops the other members of each gang in which the current log entry has ended or stopped a member. It is
+// called after the command, so that a run which the command itself stops keeps the command's reason.
 func (t instanceRules) stopGangs() {
 	for len(t.gangEndingRuns) > 0 {
 		run := runs.Get(t, "id", t.gangEndingRuns[0])
@@ -67,7 +67,8 @@ func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *mode
 	return findEndCause(t, members)
 }
 
-// findEndCause is model.Instance.FindEndCause for the latest runs of the members of a gang. Each member must have a run.
+// findEndCause returns the run that has caused the end of a gang, among the latest runs of its members. Each member must
+// have a run.
 func findEndCause(in memdb.Reader, members []*model.Instance) *model.Run {
 	latest := make([]*model.Run, len(members))
 	for i, m := range members {

@@ -63,8 +63,9 @@ func (t placer) takeVNIs(count int) (vnis []uint32) {
 	return vnis
 }
 
-// vnisPerIncarnation is how many VNIs each new incarnation skips. After a loss of log entries the incarnation rises by
-// incarnationGap, so a million VNIs are skipped: the gangs of the lost entries may still run in quarantine.
+// vnisPerIncarnation is how many VNIs are skipped for each step of Cluster.Incarnation, which rises with each restore or
+// recovery. If log entries were lost, the gangs of these entries may still run and use their VNIs. The incarnation then
+// rises by 1000 (incarnationGap), so a million VNIs are skipped.
 const vnisPerIncarnation = 1024
 
 // checkGangPaths returns why the suggested nodes can't exchange the packets of a gang; empty: no conflict between the

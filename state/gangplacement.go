@@ -44,6 +44,7 @@ func (t placer) tryPlaceGang(members []Placement, place placeFunc) (reason, mess
 		}
 		request := newAdmissionRequest(t, run, s, t.at)
 		laterRate -= request.quote.Rate
+		// The budgets must be able to pay for this member and for all later members together.
 		request.quote.OtherMembersRate = laterRate
 		if denial := t.admit(request); denial != nil {
 			reason, message = string(denial.Code), denial.Message
@@ -76,9 +77,8 @@ func (t placer) leadingGangSize(placements []Placement) (n int) {
 	return n
 }
 
-// GangRefusal returns why the next entry would refuse to place a gang on these nodes and
-// devices; empty: it would place the gang. With ignoresDevices the devices needn't be free yet, and only
-// limits are checked.
+// GangRefusal returns why the next log entry would refuse to place a gang on these nodes and devices; empty: it would
+// place the gang. With ignoresDevices the devices needn't be free yet, and only limits are checked.
 func (v View) GangRefusal(members []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
 	t := v.forkAt(now)
 	if reason, message = t.placer.checkGangPaths(members); reason != "" {

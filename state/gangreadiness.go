@@ -9,9 +9,10 @@ import (
 	"berth/state/memdb"
 )
 
-// The processes of a gang start together. The nodes report how far their members are, and the entry with the last
-// report ends the wait (Run.GangWait) of all members. A wait never begins again, so a member that starts late after a
-// crash or a change of the leader doesn't wait for members that are running.
+// The processes of a gang start together. The members first wait until all containers exist, and then until all members
+// can ping each other. The nodes report these stages, and the log entry with the last report ends the wait (Run.GangWait)
+// of all members. A wait never begins again, so a member that starts late after a crash or a change of the leader doesn't
+// wait for members that are running.
 
 // readiness is the stage that a member of a gang has reached before its start.
 type readiness int
@@ -38,7 +39,7 @@ func readinessOf(in memdb.Reader, run *model.Run) readiness {
 	return memberUnprepared
 }
 
-// awaitsGang reports whether a run is wanted, and waits for the start of its gang.
+// awaitsGang reports whether a run is active, isn't being stopped, and waits for the start of its gang.
 func awaitsGang(run *model.Run) bool {
 	return run.GangWait != "" && run.Phase.IsActive() && !endsGang(run)
 }

@@ -98,8 +98,8 @@ func instanceOrGangByName(in memdb.Reader, workspace, name string) *model.Instan
 	return nil
 }
 
-// findGang returns the description of a whole gang, which has no row; nil: the id isn't that of an existing gang. Deleted
-// members decide the status only if no other member is left.
+// findGang returns an instance that stands for a whole gang. It is built from the members, because only they are stored;
+// nil: the id isn't that of an existing gang. Deleted members decide the status only if no other member is left.
 func findGang(in memdb.Reader, id string) *model.Instance {
 	group, isGang := model.GroupOf(id)
 	if !isGang {
@@ -113,14 +113,15 @@ func findGang(in memdb.Reader, id string) *model.Instance {
 	for m := range namedInstances(in, id) {
 		latest = append(latest, runs.Get(in, "id", m.Run))
 	}
-	if len(latest) == 0 || slices.Contains(latest, nil) { // a gang has no runs after a hand-over
+	if len(latest) == 0 || slices.Contains(latest, nil) { // a gang has no runs after it was given to another user
 		return model.DescribeGang(members, members[0])
 	}
 	return model.DescribeGang(members, instances.Get(in, "id", decidingRun(members[0], latest).Instance))
 }
 
-// decidingRun returns the run whose status is the status of a gang: the first ready run that waits for its gang, or
-// else the first run that hasn't started, or else the first run that hasn't ended, or else the run that has ended the gang.
+// decidingRun returns the run whose status is the status of a gang: the first run that is ready to start and waits for
+// the other members, or else the first run that hasn't started, or else the first run that hasn't ended, or else the run
+// that has ended the gang.
 func decidingRun(inst *model.Instance, latest []*model.Run) *model.Run {
 	if at := slices.IndexFunc(latest, func(r *model.Run) bool { return awaitsGang(r) && r.Reason == model.ReasonWaitingForGang }); at >= 0 {
 		return latest[at]

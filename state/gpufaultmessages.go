@@ -78,6 +78,8 @@ func describeSharedGPU(in memdb.Reader, run *model.Run) string {
 // describeMultiGPUFault returns which GPU of a run doesn't work together with the other GPUs of the run; empty: none.
 func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 	for _, a := range run.Devices {
+		// IsKeptOff: the GPU has a fault that allows only runs with one GPU. IsRoutine: the cause is only a normal wait,
+		// such as for a test.
 		if d := devices.Get(in, "id", a.UUID); d != nil && fit.IsKeptOff(d, run, model.FaultExclude) && !gpu.IsRoutine(d.Reason) {
 			return fmt.Sprintf("its %s doesn't work well together with other GPUs (%s), so the run may be slow or hang",
 				d.NameOn(nodeName(in, d.Node)), words.Reason(d.Reason))
@@ -86,8 +88,8 @@ func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 	return ""
 }
 
-// setBrokenReasons stores in the meters of the runs on a broken device why these runs aren't charged. The node measures
-// and reports for how long the device is broken.
+// setBrokenReasons stores in the billing records (meters) of the runs on a broken device why these runs aren't charged.
+// The node measures and reports for how long the device is broken.
 func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 	if !d.Problem().Severity.IsBroken() {
 		return
@@ -114,6 +116,7 @@ func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 				continue
 			}
 			message := describeFault(t, d)
+			// ShownProblem also includes faults that affect only runs with several GPUs, and Problem doesn't.
 			if d.Problem().Severity == "" {
 				message = describeMultiGPUFault(t, run)
 			}

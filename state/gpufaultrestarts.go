@@ -17,9 +17,9 @@ import (
 // that the program may be the cause of the faults.
 const maxGPUFailures = 3
 
-// restartAfterGPUFailure starts an instance again whose run has ended because a GPU failed. It returns false if the
-// restart policy decides as after any other failure: the program of the run may be the cause, or the next run may
-// start on the same GPU.
+// restartAfterGPUFailure starts an instance again whose run has ended because a GPU failed. If it returns false, the
+// caller applies the normal restart policy. That also happens after a GPU failure, if the program of the run may be the
+// cause, or if the next run may start on the same GPU.
 func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run) bool {
 	if !hasGPUFailed(t, inst, ended) || !mayRunAgain(inst, ended) {
 		return false

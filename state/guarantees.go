@@ -10,8 +10,8 @@ import (
 )
 
 // A guarantee is a number of GPUs that a workspace owns. GPUs that its runs hold beyond this number are "lent": a
-// workspace below its own guarantee may reclaim them (reclaim.go). Run.Guaranteed marks the runs within the guarantee.
-// They keep the mark until their end, unless the guarantee is lowered.
+// workspace below its own guarantee may reclaim them, which stops these runs. Run.Guaranteed marks the runs within the
+// guarantee. They keep the mark until their end, unless the guarantee is lowered.
 
 // GuaranteedGPUs returns the sum of the guarantees of all workspaces.
 func GuaranteedGPUs(in memdb.Reader) (sum int64) {
@@ -21,11 +21,12 @@ func GuaranteedGPUs(in memdb.Reader) (sum int64) {
 	return sum
 }
 
-// IsWholeGPU reports whether a device counts as one of the cluster's GPUs.
+// IsWholeGPU reports whether a device counts as one of the cluster's GPUs. MIG slices, missing GPUs, and new GPUs that no
+// cluster admin has accepted don't count.
 func IsWholeGPU(d *gpu.Device) bool { return d.Parent == "" && !d.Missing && !d.Unaccepted }
 
-// GuaranteeLeft returns the thousandths of GPUs that further runs of a workspace may reclaim: the guarantee without the
-// GPUs of all active runs, and of the runs that reclaim GPUs already.
+// GuaranteeLeft returns the thousandths of GPUs that further runs of a workspace may reclaim: the guarantee minus the
+// GPUs of all active runs, and minus the GPUs that pending runs are reclaiming already.
 func GuaranteeLeft(in memdb.Reader, workspace string) int64 {
 	left := workspaces.Get(in, "id", workspace).GuaranteedMilli()
 	if left == 0 {
@@ -106,6 +107,7 @@ func (t runRules) applyGuarantees() {
 		for _, gang := range t.competingRuns(workspace, left > 0) {
 			first := gang[0]
 			needs := first.Resources.GPUMilli() * int64(len(gang))
+			// A pending run or gang stays within the guarantee only while all its runs wait for lent GPUs to come back.
 			isReclaiming := len(gang) == max(1, first.Size) &&
 				!slices.ContainsFunc(gang, func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForLentGPUs })
 			fits := (first.Phase.IsActive() || isReclaiming) && needs <= left

@@ -12,10 +12,11 @@ import (
 	"berth/model/process"
 )
 
-// GiveInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a
-// new instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and the logins to its
-// pages, aren't handed over. The new instance is stopped. It has no secrets or SSH keys of the old owner and no published
-// ports, and only its owner may open its pages. An array or a gang is handed over with all its members.
+// GiveInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a new
+// instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and the logins to its web
+// pages (such as Jupyter), aren't handed over. The new instance is stopped. It has no secrets or SSH keys of the old
+// owner and no published ports, and only its owner may open its pages. An array or a gang is handed over with all its
+// members.
 type GiveInstance struct {
 	ID    string `cbor:"1,keyasint"`
 	To    string `cbor:"2,keyasint"`
@@ -78,8 +79,9 @@ func (c *GiveInstance) replace(t *entryTx, old, n *model.Instance) error {
 	return nil
 }
 
-// followHandOver lets the dependents of a job wait for the job of the receiver. A success stays valid, and so does any end
-// for a dependent that waits already.
+// followHandOver makes the instances that depend on a job (--after) depend on the receiver's new job. Nothing changes if
+// the old job has succeeded. A dependent that is waiting now also keeps the old job, if the end of that job meets its
+// condition.
 func (t dependencyRules) followHandOver(job *model.Instance, newID string) {
 	id := dependencyID(job)
 	if judgeDependency(t, model.Dependency{ID: id, Condition: model.AfterOK}).State == model.DependencyMet {
@@ -123,9 +125,10 @@ func (c *GiveInstance) newInstance(t *entryTx, old *model.Instance, id string) *
 	if old.Budget != nil { // the account of the new array begins at 0
 		n.Budget = new(max(1, *old.Budget-t.books().ArrayAccount(old.ID).Spent))
 	}
-	if old.Code != nil { // the archive may have files that the giver has deleted from the volume
+	if old.Code != nil { // drop the uploaded archive: it may have files that the giver has deleted from the volume
 		n.Code, n.Spec.Upload = &model.Upload{}, nil
 	}
+	// A priority above 0 isn't handed over, because only a cluster admin may grant it.
 	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
 	n.Spec.Env, n.Spec.Secrets, n.Spec.Page = c.Env, nil, model.PageOwner
 	if old.Group != "" {
@@ -138,7 +141,7 @@ func (c *GiveInstance) newInstance(t *entryTx, old *model.Instance, id string) *
 		n.Spec.Ports[i].Publish = false
 	}
 	for _, name := range slices.Sorted(maps.Keys(old.Template.Variables)) {
-		if key := old.Template.Variables[name]; model.IsPublicKey(key) && c.Variables[name] == "" { // a template may have the key in its command
+		if key := old.Template.Variables[name]; model.IsPublicKey(key) && c.Variables[name] == "" { // the command may contain the giver's SSH key
 			for _, words := range [][]string{n.Spec.Command, n.Spec.Entrypoint} {
 				for i := range words {
 					words[i] = strings.ReplaceAll(words[i], key, "")

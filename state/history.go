@@ -9,14 +9,14 @@ import (
 )
 
 // FoldHistory deletes ended runs with their ledger entries, and old audit records. The leader
-// exports both before it proposes the command. The daily sums of usage stay. Counts of denials
-// are added up over the days.
+// exports both before it proposes the command. The daily sums of usage stay. The daily counts of denials (starts that a
+// limit has prevented) are merged into totals.
 // To "fold" means to delete the details and to keep their sums.
 type FoldHistory struct {
 	Before int64    `cbor:"1,keyasint"` // µs since 1970: runs that ended later stay
 	Runs   []string `cbor:"2,keyasint"`
 	Audits uint64   `cbor:"3,keyasint,omitempty"` // number of the last audit record to delete
-	Excess []string `cbor:"4,keyasint,omitempty"` // runs that ended later than Before, see View.ExcessRuns
+	Excess []string `cbor:"4,keyasint,omitempty"` // newer runs, deleted early because their owner's history is too large
 }
 
 // minHistory is for how long an ended run is stored at least.
@@ -33,7 +33,7 @@ func (c *FoldHistory) apply(t *entryTx) error {
 }
 
 // isFoldable reports whether FoldHistory may delete a run: the run has ended, its node has released the devices and
-// deleted the log, and no Sweep will delete the run.
+// deleted the log, and the run has no time of expiry, at which the command Sweep would delete it.
 func isFoldable(r *model.Run) bool {
 	return r.Phase.IsTerminal() && !r.Unreleased && r.ExpiresAt.IsZero() &&
 		(r.Log == "" || r.Log == model.LogDeleted)

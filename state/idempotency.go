@@ -35,7 +35,8 @@ type outcome struct {
 	Result Result `cbor:"4,keyasint"`
 	User   string `cbor:"5,keyasint,omitempty"` // whose state quota the outcome uses; empty: no quota
 	// Workspace is set if the caller's API key is limited to a workspace, whose quota the outcome then uses. Otherwise
-	// an admin of the workspace would get a further quota with each service key.
+	// an admin of the workspace would get a further quota with each API key for a program, because each such key has its
+	// own user.
 	Workspace string `cbor:"6,keyasint,omitempty"`
 }
 
@@ -86,8 +87,8 @@ func (t *entryTx) storeOutcome(r Result) {
 	if id := t.env.RequestID; id != "" {
 		outcomes.Put(t, &outcome{ID: id, Until: t.at.Add(requestRetention).UnixMicro(), Result: r})
 	}
-	// With an idempotency key only final results are stored. A retry after a denial is decided
-	// again.
+	// With an idempotency key only final results are stored: a success, or an invalid request. After any other error,
+	// such as a reached limit, a retry is decided again.
 	if idem := t.env.IdempotencyKey; idem != nil && !t.skipOutcome && (r.Err == nil || r.Err.Code == model.CodeInvalid) {
 		o := &outcome{ID: "key:" + idem.Scope, Body: idem.Body, Until: t.at.Add(idempotencyRetention).UnixMicro(), Result: r}
 		if r.Err == nil {

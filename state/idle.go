@@ -9,8 +9,8 @@ import (
 	"berth/model/message"
 )
 
-// applyIdle warns the owner of a run that has become idle, or removes the warning when the run is in use
-// again. Sweep stops the run at the end of the warning.
+// applyIdle warns the owner of a run that has become idle, or removes the warning when the run is in use again. At the
+// time that the warning announces, Sweep (the command for all timed work) stops the run.
 func (t runRules) applyIdle(node string, r *model.RunIdle) {
 	run := runs.Get(t, "id", r.Run)
 	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Phase != model.PhaseRunning || run.Spec.IdleTimeout == 0 {
@@ -55,7 +55,9 @@ func (t runRules) stopIdle(run *model.Run) {
 		t.withdrawWarning(run, model.ReasonIdle, "its node is unreachable, so the use of its GPUs is unknown")
 		return
 	}
-	if run.IdleWarningTerm != t.term { // without a leader, the node couldn't report a new use, and the owner couldn't keep the run
+	// A new Raft term means that the cluster had no leader for some time after the warning. In that time the node
+	// couldn't report a new use, and the owner couldn't call KeepInstance. So the warning begins again.
+	if run.IdleWarningTerm != t.term {
 		t.warnIdle(run)
 		return
 	}

@@ -22,9 +22,10 @@ func (v View) CanCopyImage(owner oci.Scope, spec *model.RunSpec) bool {
 	return memdb.First(v.ImageSources(owner, spec)) != nil
 }
 
-// NodesGettingImage returns the reachable nodes that need the image of a run for runs of their own that haven't
-// started yet. The order is that in which the first of these runs was placed, so all servers return the same
-// order. An image that was imported for a member or a workspace counts only if the import is for the run too.
+// NodesGettingImage returns the reachable nodes that need the image of a run for runs of their own that haven't started
+// yet. The order is that in which the first of these runs was placed, so all servers return the same order. An imported
+// image can be private to one user or one workspace (its scope). A run with such an image counts only if the image of the
+// given run has the same scope.
 func (v View) NodesGettingImage(run *model.Run) []*model.Node {
 	var others []*model.Run
 	for other := range runs.Scan(v.txn, "node") {

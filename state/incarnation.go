@@ -23,11 +23,10 @@ func nextIncarnation(current, saved *model.Cluster) uint64 {
 	return max(current.Incarnation, saved.Incarnation) + 1
 }
 
-// beginIncarnation makes the state wait for new reports of all nodes, since entries that the
-// nodes know may be missing here. Nothing is placed on a node before its report. All leases are
-// granted again, as after a reboot: a later entry, now lost, may have extended a lease, and the
-// old end would stop the run too early. A lease counts as expired only after the node has
-// confirmed the new end.
+// beginIncarnation makes the state wait for new reports of all nodes, since entries that the nodes know may be missing
+// here. Nothing is placed on a node before its report. All leases (the times until which runs may go on) are granted
+// again, as after a reboot: a later entry, now lost, may have extended a lease, and the old end would stop the run too
+// early. A lease counts as expired only after the node has confirmed the new end.
 func (t restorer) beginIncarnation(number uint64) {
 	c := *t.cluster()
 	c.Incarnation, c.IncarnationSince, c.ModifyIndex = number, t.at, t.index
@@ -39,7 +38,9 @@ func (t restorer) beginIncarnation(number uint64) {
 	}
 	t.books().ResetDeadlines()
 	t.retention.repeatWarnings()
-	for old := range runs.Scan(t, "connected") { // the gang may have started; otherwise the next report sets a new deadline
+	// Remove the deadline by which the members of a placed gang must be ready: the gang may have started in a lost
+	// entry. If it hasn't, the next report sets a new deadline.
+	for old := range runs.Scan(t, "connected") {
 		n := *old
 		n.GangDeadline, n.ModifyIndex = time.Time{}, t.index
 		runs.Put(t, &n)
@@ -59,6 +60,7 @@ type RaiseIncarnation struct {
 }
 
 func (c *RaiseIncarnation) apply(t *entryTx) error {
+	// Delete the uploaded snapshot parts of an unfinished restore.
 	parts.DeleteAll(t, "id")
 	t.restorer.beginIncarnation(t.cluster().Incarnation + incarnationGap)
 	n := *t.cluster()

@@ -9,8 +9,8 @@ import (
 	"berth/model"
 )
 
-// CreateInstance creates an instance. With Start the same entry also admits the first run, which waits for the
-// scheduler. If the start is refused, or no node could ever run it, the instance isn't created.
+// CreateInstance creates an instance. With Start the same log entry also checks limits and budgets and creates the first
+// run, which waits for the scheduler. If the start is refused, or no node could ever run it, the instance isn't created.
 type CreateInstance struct {
 	ID             string                        `cbor:"1,keyasint"`
 	Workspace      string                        `cbor:"2,keyasint"`
@@ -91,7 +91,7 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	return t.runs.start(inst, c.Run)
 }
 
-// nameTakenError says who has the name of a new instance, and since when. Every member may know that.
+// nameTakenError says who has the name of a new instance, and since when. Every member of the workspace may know that.
 func (t instanceRules) nameTakenError(w *model.Workspace, old *model.Instance) error {
 	remedy := "choose another name"
 	if checkOwner(t, t.env.Caller, old) == nil {

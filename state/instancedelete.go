@@ -20,6 +20,7 @@ func (c *DeleteInstance) apply(t *entryTx) error {
 		return err
 	}
 	t.result.Object = c.ID
+	// The id of a gang stands for all its members.
 	for named := range namedInstances(t, c.ID) {
 		t.instances.delete(named, "deleted by "+t.env.Principal)
 	}
@@ -55,8 +56,8 @@ func (t instanceRules) checkLifetime(inst *model.Instance) error {
 	return nil
 }
 
-// instanceDueAt returns when a Sweep has to warn of the deletion of an instance, or to delete
-// it.
+// instanceDueAt returns when a Sweep, the command for work that is due at a certain time, has to warn of the deletion of
+// an instance, or to delete it.
 func instanceDueAt(i *model.Instance) time.Time {
 	switch {
 	case i.ToBeDeletedAt.IsZero() || i.Desired == model.DesiredDeleted:

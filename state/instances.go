@@ -44,6 +44,7 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 		}
 		return memdb.Key(i.SSHKeyBounds.IssuedWith[0], i.ID)
 	}},
+	// keptplace: instances whose node and GPUs are kept free for a restart
 	{Name: "keptplace", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.KeptPlace != "", i.ID) }},
 	// awaiting: instances that wait for dependencies, by owner
 	{Name: "awaiting", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.AwaitsDependencies(), i.Workspace, i.Owner, i.ID) }},
@@ -76,6 +77,7 @@ func (c *StartInstance) apply(t *entryTx) error {
 }
 
 func (c *StartInstance) start(t *entryTx) error {
+	// Not every member of an array has a row. changeUnstored handles the members without one.
 	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); isHandled {
 		return err
 	}
@@ -124,6 +126,7 @@ func withDigest(inst *model.Instance, digest string) *model.Instance {
 // are checked when the run is placed: the end of the present run may change them.
 func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) error {
 	denial := checkBlocked(t, t.workspace(inst.Workspace), t.env.Principal)
+	// A blocked job isn't refused, because it can wait in the queue. Only an archived workspace refuses jobs too.
 	if denial != nil && (inst.Kind != model.KindJob || denial.Code == model.CodeWorkspaceArchived) {
 		t.deniedWorkspace = inst.Workspace
 		return denial
@@ -139,8 +142,8 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	n.Desired, n.NextRun, n.NextUser = model.DesiredRunning, run, t.env.Principal
 	t.result.Run = run
 	t.put(n)
-	// Check the state quota (checkSpace) for the next run now: the entry that ends the current run creates the next
-	// run, and must not be refused.
+	// Count the next run against the limit on the state's size now (checkSpace): the entry that ends the current run
+	// creates the next run, and must not be refused.
 	t.grown = append(t.grown, spaceUseOf(t.runs.next(n, run)))
 	return nil
 }
@@ -218,7 +221,7 @@ func (t instanceRules) require(id string) (*model.Instance, error) {
 
 // requireOrDeleting returns an instance that the caller may change; it may be deleted, with its
 // container still there. Callers outside of the workspace get the same error as for an unknown id. For the id
-// of a whole gang, the result is the FirstMember.
+// of a whole gang, the result is its first member that isn't deleted.
 func (t instanceRules) requireOrDeleting(id string) (*model.Instance, error) {
 	inst := FirstMember(t, instanceOrGang(t, id))
 	if inst == nil || !t.isMemberOf(inst.Workspace) {
@@ -269,7 +272,7 @@ func (t instanceRules) afterRunEnded(id string) {
 	t.startPromisedRuns(gangMembers(t, inst))
 }
 
-// addPastCost adds the cost of a run that has ended, in micro-USD. The sum stays when FoldHistory deletes the run.
+// addPastCost adds the cost of a run that has ended, in micro-USD. The sum stays when old runs are deleted.
 func (t instanceRules) addPastCost(id string, cost int64) {
 	if inst := instances.Get(t, "id", id); inst != nil && cost > 0 {
 		n := *inst

@@ -17,6 +17,7 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 		return model.StatusStopped, "never_started", "it was created without a start"
 	}
 	reason, message = run.Reason, run.Message
+	// NextRun is set while a restart that a user has asked for waits for the end of the old runs.
 	switch isStopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
 	case isStopping && inst.NextRun != "":
 		return model.StatusPending, "restarting", "it starts again when its container has ended"

@@ -106,6 +106,7 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 		n.PageChangedBy = t.keys.peopleBehindCaller()
 	}
 	n.IsChangedByOwner = n.IsChangedByOwner || t.env.Principal == n.Owner
+	// The user who has asked for the next runs pays for them. After a change by the owner, the owner pays.
 	switch { // another user may have asked for the next runs, with the old settings
 	case t.env.Principal != n.Owner:
 	case n.NextRun != "":
@@ -124,8 +125,9 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	return nil
 }
 
-// checkNextGPUs checks more GPUs for an instance with an active run, because a restart ends this run before the limits
-// are checked. GPUs that a limit never allows are refused. GPUs that a limit doesn't allow now cause a notice.
+// checkNextGPUs checks the limits when an instance with an active run asks for more GPUs. A check at the restart would be
+// too late, because the restart first ends the working run. GPUs that a limit never allows are refused. GPUs that a limit
+// doesn't allow now cause a notice.
 func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
 	run := t.latestRun(old)
 	if run == nil || !run.Phase.IsActive() || n.Resources.GPUMilli() <= old.Resources.GPUMilli() {
@@ -305,7 +307,7 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 		}
 		n := old.WithSettingsOf(inst)
 		n.InheritOnFault(t.workspace(inst.Workspace))
-		if blocker != "" || c.Spec.MaxDuration == nil { // a refused time doesn't arrive with the next change of another setting
+		if blocker != "" || c.Spec.MaxDuration == nil { // other changes must not apply a max duration refused earlier
 			n.Spec.MaxDuration = old.Spec.MaxDuration
 		}
 		if n.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil { // only the next run has no GPUs
@@ -326,7 +328,7 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 
 // changePending writes a pending run with new settings. The run keeps its id, and so its age in the queue.
 func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
-	if t.env.Principal == inst.Owner { // another user has asked for the run with the old settings
+	if t.env.Principal == inst.Owner { // the owner pays: another user may have asked only for the old settings
 		n.User = inst.Owner
 	}
 	if !n.Resources.IsWithin(&old.Resources) || n.Priority < old.Priority { // the place was reserved for the old settings
@@ -344,8 +346,8 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	return nil
 }
 
-// changeActive writes an active run with new settings, and removes the warnings that followed from the old settings.
-// The sweep, the next renewal of the lease and the node warn again if the run still ends soon.
+// changeActive writes an active run with new settings, and removes the warnings that followed from the old settings. The
+// warnings come back later if the run still ends soon.
 func (t runRules) changeActive(old, n *model.Run) {
 	t.books().RaiseGrace(n.ID, n.Spec.StopGrace)
 	if n.Spec.MaxDuration != old.Spec.MaxDuration {
@@ -363,6 +365,7 @@ func (t runRules) changeActive(old, n *model.Run) {
 
 // ChangesAtNextStart returns the settings of an instance that its active run doesn't have.
 func (v View) ChangesAtNextStart(inst *model.Instance) []model.Change {
+	// A meter counts the cost of an active run. Without a meter, there is no such run.
 	m := billing.Meters.Get(v, inst.Run)
 	if m == nil {
 		return nil

@@ -24,8 +24,10 @@ func (t keyRules) peopleBehindCaller() (people []string) {
 	return append(slices.DeleteFunc(people, func(name string) bool { return name == t.env.Principal }), t.env.Principal)
 }
 
-// hasIssued reports whether a removal ends an access to a workspace that some people have issued. The removal from one
-// workspace spares what colleagues have issued: only a cluster admin knows their keys, and stays a cluster admin.
+// hasIssued reports whether the removal of u ends a credential for a workspace. people is the IssuedBy list of the
+// credential. After a removal from the cluster, any position in the list counts. After a removal from one workspace, only
+// the last position counts: the direct issuer. A user at an earlier position has issued a colleague's key. Only a cluster
+// admin can do that, and a cluster admin keeps all rights after leaving one workspace.
 func (u *removedUser) hasIssued(workspace string, people []string) bool {
 	if u.Scope == scopeCluster {
 		return slices.Contains(people, u.User)
@@ -70,7 +72,8 @@ func (r *removal) closeInstances(u *removedUser) {
 	}
 }
 
-// closePage closes a page that a removed user may have made public. The members of an array have the array's setting.
+// closePage makes the web application of an instance private again if a removed user may have made it public. The members
+// of an array have the array's setting.
 func (r *removal) closePage(inst *model.Instance, u *removedUser) {
 	if inst.Spec.Page != model.PagePublic || !u.hasIssued(inst.Workspace, cmp.Or(instances.Get(r, "id", inst.Array), inst).PageChangedBy) {
 		return

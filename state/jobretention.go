@@ -14,7 +14,8 @@ import (
 
 // An ended job is deleted with its disks, logs and results after the retention time of its workspace. The job's "clock"
 // (model.Expiry) has the times of the end, of the warning and of the deletion. No command sets the clock: after each
-// command, updateAll derives it from the status of the whole job, gang or array. A Sweep then warns and deletes.
+// command, updateAll derives it from the status of the whole job, gang or array. The leader's command Sweep then warns
+// and deletes.
 
 // noteInstance notes a written or deleted job for updateAll, if the write can change a clock.
 func (t retentionRules) noteInstance(inst *model.Instance) {
@@ -49,8 +50,8 @@ func (t retentionRules) updateAll() {
 	}
 }
 
-// isExemptFromExpiry reports whether an ended job doesn't expire. The job of a removed user waits for a hand-over, since a warning
-// would reach nobody.
+// isExemptFromExpiry reports whether an ended job doesn't expire. The job of a removed user stays until it is given to
+// another user, since a warning would reach nobody.
 func isExemptFromExpiry(job *model.Instance) bool {
 	return job.Keep || !job.ToBeDeletedAt.IsZero() || strings.HasPrefix(job.Owner, model.FormerUserPrefix)
 }
@@ -66,7 +67,8 @@ func endOfAll(jobs []*model.Instance) (end time.Time) {
 	return end
 }
 
-// expiryAfter returns the clock of a job that has ended at a time. There is always time for a whole warning.
+// expiryAfter returns the clock of a job that has ended at a time. The deletion is at least the warning time from now, so
+// that the owner can react.
 func (t retentionRules) expiryAfter(job *model.Instance, end, notBefore time.Time) model.Expiry {
 	r := t.workspace(job.Workspace).Retention
 	due := end.Add(r.Duration())
@@ -101,8 +103,8 @@ func (t retentionRules) followWorkspace(id string) (notice string) {
 	return fmt.Sprintf("%s will be deleted earlier, from %s on", words.Count(earlier, "ended job"), words.Time(first))
 }
 
-// repeatWarnings forgets all warnings of deletions, after a restore or a recovery. A user may have answered a warning
-// with an entry that is lost.
+// repeatWarnings forgets all warnings of deletions, after a restore or a recovery. So the warnings are sent again: a user
+// may have reacted, such as with berth job keep, and the log entry of that command may be lost.
 func (t retentionRules) repeatWarnings() {
 	for inst := range instances.Scan(t, "id") {
 		if inst.ExpiresSoon() {
@@ -179,7 +181,8 @@ func (t retentionRules) filesExpireAt(job *model.Instance) time.Time {
 	return cmp.Or(job.ExpiresAt, t.at.Add(t.workspace(job.Workspace).Retention.Duration()))
 }
 
-// releaseFiles gives the logs of a deleted job, and the volumes that it has left on other nodes, clocks of their own.
+// releaseFiles sets separate deletion times for the logs of a deleted job, and for the volumes that it has left on other
+// nodes.
 func (t retentionRules) releaseFiles(job *model.Instance) {
 	for run := range runs.Scan(t, "held", job.ID) {
 		t.runs.releaseLog(run, t.filesExpireAt(job))
@@ -195,7 +198,7 @@ func (t retentionRules) releaseFiles(job *model.Instance) {
 type PruneJobs struct {
 	Workspace string    `cbor:"1,keyasint"`
 	Jobs      []string  `cbor:"2,keyasint"`          // ids of jobs, whole gangs or arrays
-	EndedBy   time.Time `cbor:"3,keyasint,omitzero"` // see model.PruneRequest
+	EndedBy   time.Time `cbor:"3,keyasint,omitzero"` // refuse jobs that have ended after this time; zero: no limit
 }
 
 func (c *PruneJobs) apply(t *entryTx) error {

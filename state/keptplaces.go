@@ -25,7 +25,8 @@ const (
 	minFreeHold = 5 * time.Second
 )
 
-// freeHoldAfter returns Run.FreeHoldMS for the restart of an ended run.
+// freeHoldAfter returns Run.FreeHoldMS for the restart of an ended run: the unpaid time of the series so far, minus its
+// charged time.
 func freeHoldAfter(old *model.Run) int64 {
 	free := old.Times.Ended.Sub(old.Times.Assigned) - time.Duration(old.ChargedMS)*time.Millisecond
 	return max(0, old.FreeHoldMS+min(max(free, minFreeHold), model.FreeStartupTime).Milliseconds()-old.ChargedMS)
@@ -129,6 +130,8 @@ func (t instanceRules) startPromisedRuns(members []*model.Instance) {
 		run.User = cmp.Or(m.NextUser, run.User)
 		old := t.latestRun(m)
 		if m.KeptPlace != "" {
+			// A restart begins the max duration again, and the owner can repeat that. So the scheduler can't rely on the
+			// end.
 			run.IsEndPostponed = old.IsEndPostponed || old.Spec.MaxDuration > 0
 			run.FreeHoldMS = freeHoldAfter(old)
 		}
@@ -140,8 +143,8 @@ func (t instanceRules) startPromisedRuns(members []*model.Instance) {
 	}
 }
 
-// KeptPlaces returns the ended runs whose places are kept for the next runs of their instances. The other members of a gang
-// may need their whole grace time to end.
+// KeptPlaces returns the ended runs whose places are kept for the next runs of their instances. A place is kept for
+// keptPlaceSlack plus the grace time of a stop, because the other members of a gang may need that long to end.
 func (v View) KeptPlaces(now time.Time) (ended []*model.Run) {
 	for inst := range instances.Scan(v, "keptplace") {
 		run := runs.Get(v, "id", inst.KeptPlace)

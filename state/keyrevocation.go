@@ -134,7 +134,8 @@ func (t keyRules) revoke(old *model.Key) {
 	t.removeServiceUser(&n)
 }
 
-// removeServiceUser ends the membership of the user of a service key. Its runs go on, as after the end of any key.
+// removeServiceUser ends the membership of the user of a service key, which is a key for a program with a user of its
+// own. The user's runs go on, as after the end of any key.
 func (t keyRules) removeServiceUser(k *model.Key) {
 	if m := members.Get(t, "id", k.Workspace, k.User); k.Service && m != nil && m.Role != "" {
 		newRemoval(t.entryTx).endMembership(t.workspace(k.Workspace), k.User)

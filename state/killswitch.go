@@ -5,6 +5,8 @@ import (
 	"berth/state/memdb"
 )
 
+// checkKillSwitch refuses a start while a kill switch is on. A kill switch is the emergency stop for all runs of the
+// cluster or of one workspace.
 func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
 	switch {
 	case clusters.Get(in, "id", "cluster").KillSwitch:
@@ -17,7 +19,8 @@ func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
 	return nil
 }
 
-// checkKillSwitchChange checks a change of the kill switch. Only some plans may switch it on; every plan may switch it off.
+// checkKillSwitchChange checks a change of the kill switch. The plan of a workspace decides which features it has. Only
+// workspaces with PlanScale or higher may turn the switch on; every workspace may turn it off.
 func checkKillSwitchChange(old, w *model.Workspace) error {
 	if w.KillSwitch && !old.KillSwitch && !w.Plan.Includes(model.PlanScale) {
 		return model.Errorf(model.CodeDenied, "kill switch: plan %s doesn't have it, it needs plan scale or higher", w.Plan)

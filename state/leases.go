@@ -58,6 +58,8 @@ func (c *ExpireLeases) apply(t *entryTx) error {
 	}
 	for _, e := range c.Runs {
 		m := billing.Meters.Get(t, e.Run)
+		// DeadlineConfirmed says that the node has promised to end the run with its lease. Without that, the run may be
+		// alive.
 		if m == nil || m.Node == "" || m.Lease.GrantNumber != e.Grant || !m.DeadlineConfirmed || nodes.Get(t, "id", m.Node).Reachable {
 			continue
 		}
@@ -95,7 +97,7 @@ func (m Money) LeaseGauges() (g LeaseGauges) {
 		}
 		left := meter.Lease.PaidUntil.Sub(m.at)
 		switch {
-		case meter.Node == "": // an external run, whose lease isn't in the meter
+		case meter.Node == "": // a program outside of berth (external run), whose lease isn't in the meter
 		case !meter.Lease.IsDeadline:
 			g.Soft++
 		case 2*left.Milliseconds() >= meter.Lease.GrantedMS:

@@ -41,11 +41,13 @@ const maxGapNames = 5
 // limitGap returns why a price or a budget has no effect on an active run, though it was set;
 // empty: there is no such reason.
 func (m Money) limitGap(run *model.Run) string {
+	// An external run works outside of the cluster, so the prices of nodes don't apply to it.
 	if !run.Phase.IsActive() || run.Kind == model.KindExternal {
 		return ""
 	}
 	hasBudget := m.HasBudget(run.Workspace, run.User)
 	meter, node := m.Meter(run.ID), m.Node(run.Node)
+	// run.Rate is the hourly price from the placement. now.Rate is what the same run would cost if it were placed now.
 	now := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node, Devices: run.Devices})
 	withoutGPUs := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node})
 	switch {

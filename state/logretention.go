@@ -17,13 +17,13 @@ const maxHeldLogs = 100
 // maxLogOrders limits the logs in one message to a node, since thousands of logs can expire with an array.
 const maxLogOrders = 500
 
-// heldKey is the key of a run in the index held.
+// heldKey is the key of a run in the index "held", which has the runs whose logs stay as long as their job.
 func heldKey(r *model.Run) []byte {
 	isHeld := r.Log == model.LogKept && r.LogExpiresAt.IsZero()
 	return memdb.KeyIf(isHeld, cmp.Or(r.Array, r.Instance), r.Instance, uint64(max(0, r.Attempt)), r.ID) // #nosec G115 -- not negative
 }
 
-// keepLog decides how long the log of a run is kept that ends now. The caller writes n.
+// keepLog decides how long to keep the log of run n, which ends now. The caller writes n.
 func (t runRules) keepLog(n *model.Run) {
 	if n.Node == "" {
 		return
@@ -45,8 +45,8 @@ func (t runRules) releaseLog(run *model.Run, at time.Time) {
 	t.put(&n)
 }
 
-// limitLogTime shortens the time of a log that no job holds, if the history of its user is nearly full. The user has no
-// command that deletes such a log, and would have to wait for the whole retention.
+// limitLogTime shortens the time of a log that no job holds, if its user has nearly used up the quota for ended jobs and
+// runs in the state. The user has no command that deletes such a log, and would have to wait for the whole retention.
 func (t runRules) limitLogTime(run *model.Run, at time.Time) time.Time {
 	if sum, limit := historySpaceOf(t, spaceUse{workspace: run.Workspace, user: run.User}); isNearlyFull(sum, limit) {
 		return earliest(at, t.at.Add(minHistory))

@@ -79,8 +79,8 @@ func (v View) ExtensionCommand(run *model.Run, by Caller, now time.Time) string 
 	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.Array, run.Instance)).Name, words.FlagSeconds(seconds))
 }
 
-// hasOvertaken reports whether a matching run has waited since before an active run got its place, for hardware or for
-// GPUs under a limit that it shares with other users.
+// hasOvertaken reports whether a pending run that "matches" accepts was already waiting when the active run was placed.
+// The pending run must wait for hardware, or for a GPU limit against which the active run counts too.
 func (v View) hasOvertaken(active *model.Run, matches func(waiting *model.Run) bool) bool {
 	return memdb.First(memdb.Filter(v.PendingRuns(), func(waiting *model.Run) bool {
 		return !waiting.Times.Created.After(active.Times.Assigned) && matches(waiting) &&
@@ -88,7 +88,8 @@ func (v View) hasOvertaken(active *model.Run, matches func(waiting *model.Run) b
 	})) != nil
 }
 
-// waitsForGPUsOf reports whether a run waits under a GPU limit of a workspace or of the cluster for which an active run counts.
+// waitsForGPUsOf reports whether a GPU limit of a workspace or of the cluster holds back the waiting run, and the active
+// run counts against this limit.
 func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 	needs := waiting.Resources.GPUMilli() * int64(max(1, waiting.Size))
 	return active.Resources.GPUCount > 0 && slices.ContainsFunc(activeLimitsOf(v, v.Workspace(waiting.Workspace), waiting.User), func(l activeLimit) bool {
@@ -97,11 +98,12 @@ func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 	})
 }
 
+// isLarger reports whether a belongs to a gang, or needs more of some resource than b.
 func isLarger(a, b *model.Run) bool { return a.Size > 0 || !a.Resources.IsWithin(&b.Resources) }
 
-// runWarningDueAt returns when a Sweep warns that a run will reach its max duration: endWarning
-// before, or when a tenth of a shorter duration is left, so that runs which end in time aren't
-// listed as ending soon. A run that a budget ends earlier gets no such warning.
+// runWarningDueAt returns when a run is warned that it will reach its max duration. The warning comes the time
+// endWarning before the stop, but at most a tenth of the duration before it. Otherwise short runs that end in time would
+// be listed as ending soon. A run that a budget ends earlier gets no such warning.
 func runWarningDueAt(r *model.Run) time.Time {
 	end := r.LatestEnd()
 	if end.IsZero() || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped ||

@@ -16,8 +16,8 @@ var members = &memdb.Table[model.Member]{Name: "members", Indexes: []memdb.Index
 	{Name: "user", Key: func(m *model.Member) []byte { return memdb.Key(m.User, m.Workspace) }},
 }}
 
-// SetMember adds a user to a workspace, or changes the role of a member. If the caller is a cluster admin, the member
-// is confirmed (model.Member.IsConfirmed), also if the role stays.
+// SetMember adds a user to a workspace, or changes the role of a member. A call by a cluster admin also marks the
+// membership as approved (model.Member.IsConfirmed), even if the role stays.
 type SetMember struct {
 	Workspace string     `cbor:"1,keyasint"`
 	User      string     `cbor:"2,keyasint"`
@@ -25,7 +25,7 @@ type SetMember struct {
 	// New says that the user isn't a member yet. Without it the user must be a member, so that
 	// a typing error in a name adds nobody.
 	New bool `cbor:"4,keyasint,omitempty"`
-	// NewLogin is as in model.AddMemberRequest.
+	// NewLogin says that the caller will create an API key for the user next.
 	NewLogin bool `cbor:"5,keyasint,omitempty"`
 }
 
@@ -145,8 +145,8 @@ func (t workspaceRules) isLastOwner(w *model.Workspace, role model.Role) bool {
 	return role == model.RoleOwner && memdb.Count(members.Scan(t, "id", w.ID), func(m *model.Member) bool { return m.Role == role }) == 1
 }
 
-// Members returns the members of a workspace by name. Users without a role aren't members, but
-// are blocked.
+// Members returns the members of a workspace in the order of their names. The result also has rows without a role:
+// they store that a user who is no member is blocked.
 func (v View) Members(workspaceID string) iter.Seq[*model.Member] {
 	return members.Scan(v.txn, "id", workspaceID)
 }
@@ -213,7 +213,8 @@ func (t *entryTx) workspacesOf(user string) (slugs []string) {
 }
 
 // checkNewMember lets only cluster admins bring a new name into the cluster. A cluster admin gets a notice if somebody
-// can already log in with the name. A new login is refused then: who needs one is probably another person.
+// can already log in with the name. If the admin also asks for a new login, the command is refused: a person who needs a
+// login is probably not the person who has this name already.
 func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLogin bool) error {
 	switch validKeys, name := t.keys.countValid(user), model.ShellWord(user); {
 	case isServiceUser(t, user):

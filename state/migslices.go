@@ -13,7 +13,7 @@ import (
 type NewSlice struct {
 	GPU     string `cbor:"1,keyasint"` // UUID
 	Profile string `cbor:"2,keyasint"`
-	Start   int    `cbor:"3,keyasint"` // first memory slice
+	Start   int    `cbor:"3,keyasint"` // position in the GPU's memory, in NVML's placement units
 }
 
 // device returns the device that the slice will be; nil: the GPU doesn't exist or doesn't offer the profile.
@@ -32,14 +32,15 @@ func (s *NewSlice) device(in memdb.Reader) *gpu.Device {
 
 const reasonSlice = "waiting_for_slice"
 
-// orderSlice orders the slice of a suggestion from the node, or returns why the node can't make it. Unused slices in
-// the way are removed.
+// orderSlice orders the node to make the MIG slice that the scheduler suggests, or returns why the node can't make it.
+// Unused slices in the way are removed.
 func (t deviceRules) orderSlice(run *model.Run, s *Suggestion) (reason, message string) {
 	d, want := devices.Get(t, "id", s.Slice.GPU), s.Slice
 	node := nodes.Get(t, "id", s.Node)
 	if d == nil || node == nil || d.Node != s.Node {
 		return "device_unknown", fmt.Sprintf("node %s has no GPU %s", nodeName(t, s.Node), want.GPU)
 	}
+	// The status of a node or a device has a bit for each problem, so 0 means usable.
 	if fit.NodeStatus(node) != 0 || !mayRunOn(t, run, node) {
 		return reasonSlice, "node " + node.Name + " takes no new runs"
 	}

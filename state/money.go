@@ -7,7 +7,8 @@ import (
 	"berth/state/billing"
 )
 
-// Money answers questions about prices, budgets, costs and leases, for one View and one point in time.
+// Money answers questions about prices, budgets, costs and leases (running time whose price is reserved in the budgets),
+// for one View and one point in time.
 type Money struct {
 	View
 	*billing.Books
@@ -36,7 +37,9 @@ func (t *entryTx) books() *billing.Books {
 	return t.openBooks
 }
 
-// claimBooks is like books, but limits the caller's use of shared budgets for an external run (billing.Claim).
+// claimBooks is like books, for an external run: a program outside of the cluster that reports its own costs. berth
+// can't verify these costs, so a caller may use only half of the rest of a shared budget, unless the caller manages that
+// budget.
 func (t *entryTx) claimBooks(run *model.Run) *billing.Books {
 	b := t.books()
 	b.SetClaim(t.claimOf(run))

@@ -8,8 +8,8 @@ import (
 	"berth/state/memdb"
 )
 
-// month counts the runs of a workspace that were first placed in a UTC month. Rows with a user count
-// the external runs of a member.
+// month counts the runs of a workspace that were first placed in a UTC month. Rows with a user count the external runs of
+// this user: programs outside of berth that count for the workspace's limits.
 type month struct {
 	Workspace string `cbor:"1,keyasint"`
 	Month     int    `cbor:"2,keyasint"` // year × 100 + month
@@ -29,8 +29,8 @@ func monthlyRuns(in memdb.Reader, workspace, user string, m int) int64 {
 	return 0
 }
 
-// countMonthlyRun counts a run for the month of the first placement; the caller writes the run. Runs
-// that a restart policy makes are counted already.
+// countMonthlyRun counts a run for the month of the first placement; the caller writes the run. An automatic restart
+// doesn't count again: its run is created with CountedForMonth set.
 func (t *entryTx) countMonthlyRun(n *model.Run) {
 	if n.CountedForMonth {
 		return

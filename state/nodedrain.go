@@ -7,8 +7,9 @@ import (
 	"berth/model"
 )
 
-// CordonNode stops the placement of new runs on a node, or allows new runs again, also on a
-// fenced node. Runs on the node go on.
+// CordonNode stops the placement of new runs on a node, or allows new runs again. Runs on the node go on. Allowing new
+// runs also removes two other blocks: a fence (an operator's confirmation that no run is left on the host), and the
+// record of other nodes that gangs couldn't reach from this node (FailedPaths).
 type CordonNode struct {
 	Node string `cbor:"1,keyasint"`
 	On   bool   `cbor:"2,keyasint,omitempty"`
@@ -88,7 +89,8 @@ func (c *DrainNode) apply(t *entryTx) error {
 	return nil
 }
 
-// nodeDueAt returns when a Sweep has to stop the runs of a drained node; zero: never.
+// nodeDueAt returns when a Sweep (the leader's command for work that is due) has to stop the runs of a drained node;
+// zero: never.
 func nodeDueAt(n *model.Node) time.Time {
 	if !n.Draining || n.DrainDeadlinePassed {
 		return time.Time{}

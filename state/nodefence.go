@@ -29,8 +29,8 @@ func (c *FenceNode) apply(t *entryTx) error {
 	return nil
 }
 
-// endRuns ends all runs of a host that is or was off, and frees its devices. A device of a quarantined container stays
-// blocked, since the container may be there again when the host is back.
+// endRuns ends all runs of a host that is or was off, and frees its devices. A device that a container without a run
+// uses (n.Orphans) stays blocked, since the container may be there again when the host is back.
 func (t nodeRules) endRuns(n *model.Node, reason, message string) {
 	for run := range runs.Scan(t, "node", n.ID) {
 		if run.Phase.IsActive() {

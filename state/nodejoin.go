@@ -50,12 +50,16 @@ func (c *AdmitNode) apply(t *entryTx) error {
 		Labels: token.Labels, NoRuns: token.NoRuns,
 		Text: message.New("it was admitted and hasn't reported yet").Advise("is berthd running there?")}
 	switch {
-	case old != nil: // a host that joins again as the same node keeps its labels and its accepted hardware, and gets no more
+	// A host that joins again as the same node keeps its labels, and the hardware that cluster admins have accepted for
+	// it. The new token adds neither.
+	case old != nil:
 		n = *old
 	case c.Role == model.NodeWorker:
 		n.Offers = &model.Offers{Unreported: model.AllReportParts}
 	}
-	if n.NextRole == model.NodeServer && n.Key != c.Key { // a join token for a worker must not lead to the keys for all secrets
+	// Cancel an admin's order to make this worker a server. Servers have the keys for all secrets, and a host that has
+	// only shown a worker's join token must not get them.
+	if n.NextRole == model.NodeServer && n.Key != c.Key {
 		n.NextRole, n.RoleProblem = "", "it has joined with a new key after the order: give the order again"
 	}
 	n.Name, n.Role, n.Address, n.Key, n.JoinedFrom = c.Name, c.Role, c.Address, c.Key, c.From

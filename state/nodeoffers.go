@@ -60,8 +60,9 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	if r.Shares != nil {
 		offers.Shares = n.Shares
 	}
-	// A worker must not delay a first report to get later hardware accepted. So each part is accepted automatically only
-	// once, and only until the worker is ready.
+	// The hardware with which a worker joins is accepted automatically. It arrives in parts, such as the GPUs and the
+	// shared directories. A worker could hold a part back to get later hardware accepted. So each part is accepted in
+	// this way only once, within JoiningTime, and only until the worker is ready.
 	var first model.ReportParts
 	if policy != model.AutoAcceptNever && !t.at.After(n.CreatedAt.Add(model.JoiningTime)) {
 		first = offers.Unreported & r.Parts()

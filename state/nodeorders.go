@@ -10,6 +10,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 	orders := model.NodeOrders{ClearedDevices: map[string]gpu.Epoch{}, TestOrders: map[string]gpu.TestOrder{}, SliceOrders: map[string]gpu.SliceOrder{}}
 	orders.RepairOrders = map[string]gpu.RepairOrder{}
 	for d := range v.NodeDevices(node) {
+		// Cleared is the log position of the latest "berth device clear", which ends the past faults of a device.
 		if d.Cleared != (gpu.Epoch{}) {
 			orders.ClearedDevices[d.UUID] = d.Cleared
 		}
@@ -24,6 +25,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		}
 	}
 	for x := range v.NodeVolumes(node) {
+		// A purge deletes a volume. A trim frees space on the volume of an array's ended member, and keeps the results.
 		if x.Purging && runUsingVolume(v, x) == nil {
 			orders.PurgeVolumes = append(orders.PurgeVolumes, x.ID)
 		} else if x.TrimIndex != 0 && runUsingVolume(v, x) == nil {
@@ -31,15 +33,18 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		}
 	}
 	orders.DeleteLogs = logOrders(v, node)
+	// Orphans are containers that belong to no run. An operator orders their end with "berth node reap".
 	for r := range reapOrders.Scan(v, "id", node) {
 		orders.KillOrphans = append(orders.KillOrphans, r.Container)
 	}
 	if n := v.Node(node); n != nil {
+		// The servers keep the archives that users have uploaded for their instances.
 		if n.Role == model.NodeServer {
 			for _, upload := range NeededUploads(v) {
 				orders.Uploads = append(orders.Uploads, upload.ID)
 			}
 		}
+		// New or changed hardware gets no runs until a cluster admin runs this command.
 		if n.HasWaitingHardware() {
 			orders.AcceptCommand = "berth node accept " + n.Name
 		}

@@ -36,6 +36,7 @@ func (t nodeRules) drop(n *model.Node) {
 		t.volumes.drop(v, n)
 	}
 	devices.DeleteAll(t, "node", n.ID)
+	// Delete the node's open orders to end containers that belong to no run.
 	reapOrders.DeleteAll(t, "id", n.ID)
 	for r := range runs.Scan(t, "expiring", n.ID) {
 		updated := *r
@@ -78,8 +79,8 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	return nil
 }
 
-// describeOn returns the volumes with data on a node, also detached ones, by the names of their instances and with
-// their sizes.
+// describeOn returns the volumes with data on a node, also those that no instance uses any more, by the names of their
+// instances and with their sizes.
 func (t volumeRules) describeOn(node string) (all []string) {
 	for v := range volumes.Scan(t, "node", node) {
 		if v.OnDisk {

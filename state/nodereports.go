@@ -71,6 +71,7 @@ func (c *Report) apply(t *entryTx) error {
 func (t nodeRules) applyHostReport(old *model.Node, r *model.Report) {
 	t.applyReport(old, r)
 	if old != nil && r.Facts != nil && r.Facts.DriverVersion != old.Facts.DriverVersion {
+		// GPUs that were suspended because runs failed on them get another chance with the new driver.
 		t.devices.resumeAll(r.Node)
 	}
 	if r.Devices != nil {
@@ -83,8 +84,10 @@ func (t nodeRules) applyHostReport(old *model.Node, r *model.Report) {
 		t.devices.applyRepairResult(r.Node, h.Device, h.RepairResult)
 	}
 	if r.Orphans != nil || r.Devices != nil {
+		// Orphans are containers without a known run. Their devices are blocked for new runs.
 		t.devices.setBlocked(r.Node, nodes.Get(t, "id", r.Node).Orphans)
 	}
+	// A worker's "offers" are the hardware that it reports. Runs use only the offers that the cluster has accepted.
 	t.reviewOffers(nodes.Get(t, "id", r.Node), r)
 }
 
@@ -158,8 +161,8 @@ func (t nodeRules) setFacts(n *model.Node, facts *model.NodeFacts) {
 	}
 }
 
-// setBasicFacts names a node that has no name yet. It also changes the facts in the offers of a worker, from which
-// Node.Facts is derived.
+// setBasicFacts names a node that has no name yet. It also sets the node's versions. For a worker it sets them in
+// Offers.Facts too (the facts as reported), because Node.Facts is derived from there.
 func (t nodeRules) setBasicFacts(n *model.Node, v *model.BasicFacts) {
 	if n.Name == "" {
 		n.Name = t.chooseName(n, v.Name)

@@ -9,7 +9,7 @@ import (
 )
 
 // SetNodeRole orders that a worker becomes a server, or a server a worker. The node keeps its role until PromoteNode
-// or DemoteNode. The present role of the node cancels an order.
+// or DemoteNode. If Role is the role that the node has already, the command cancels an earlier order.
 type SetNodeRole struct {
 	Node string `cbor:"1,keyasint"`
 	Role string `cbor:"2,keyasint"`
@@ -75,8 +75,8 @@ func (t nodeRules) checkDemotion(leaving *model.Node) error {
 	return nil
 }
 
-// PromoteNode makes a worker a server after SetNodeRole, when the host asks for the keys. If the host has a problem,
-// the order ends instead.
+// PromoteNode makes a worker a server after SetNodeRole, when the host asks for the cluster's secret keys. If the host
+// has a problem, the order ends instead.
 type PromoteNode struct {
 	Node    string `cbor:"1,keyasint"`
 	Key     string `cbor:"2,keyasint"` // hash of the host's public key
@@ -106,6 +106,7 @@ func (c *PromoteNode) apply(t *entryTx) error {
 		t.addEventOf("node.role_ordered", &n, "", "node "+n.Name+" stays a worker, because it can't be a server: "+n.RoleProblem)
 		return nil
 	}
+	// New hardware of a worker (its Offers) gets no runs until a cluster admin accepts it. Servers need no acceptance.
 	if old.HasWaitingHardware() {
 		t.nodes.acceptOffers(old, "because the node becomes a server")
 	}
@@ -116,8 +117,8 @@ func (c *PromoteNode) apply(t *entryTx) error {
 	return nil
 }
 
-// DemoteNode makes a server a worker after SetNodeRole, when the server has left Raft's configuration. The present
-// hardware of the node counts as accepted.
+// DemoteNode makes a server a worker after SetNodeRole, when the server has left Raft's configuration. No cluster admin
+// has to accept the hardware that the node has now.
 type DemoteNode struct {
 	Node string `cbor:"1,keyasint"`
 }

@@ -140,6 +140,7 @@ func (t nodeRules) restore(present View) {
 		n := *current
 		t.restorer.markUnreported(&n)
 		t.put(&n)
+		// Fenced: an operator has declared that the host is off, so the snapshot's runs there have ended.
 		if !n.FencedAt.IsZero() {
 			t.endRuns(&n, model.ReasonNodeFenced, "its node "+n.Name+" was fenced after the snapshot that the cluster was restored from")
 		}

@@ -12,9 +12,10 @@ import (
 )
 
 // DescribeNode returns a node as the API shows it, with the runs on the node, and with what
-// will happen to them if the node is drained, unreachable or fenced.
+// will happen to them if the node is drained, unreachable or fenced (an operator has declared that the host is off).
 func (v View) DescribeNode(n *model.Node) *model.Node {
 	shown := *n
+	// New or changed hardware waits until a cluster admin accepts it.
 	shown.Waiting = n.WaitingHardware()
 	for r := range v.NodeRuns(n.ID) {
 		shown.Runs = append(shown.Runs, v.describeNodeRun(n, r))
@@ -25,6 +26,7 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 	if n.NoRuns {
 		shown.Free = model.FreeCapacity{}
 	}
+	// Orphans are containers without a run. Reaping means that their end has been ordered.
 	shown.Orphans = slices.Clone(n.Orphans)
 	for i := range shown.Orphans {
 		shown.Orphans[i].Reaping = reapOrders.Get(v, "id", n.ID, shown.Orphans[i].Container) != nil
@@ -48,6 +50,8 @@ func (v View) describeNodeRun(n *model.Node, r *model.Run) model.NodeRun {
 		x.EndsAt, _ = inst.EarliestEnd(r)
 		x.AfterStop = v.afterDrain(inst, r)
 	}
+	// A lease is the time for which a run is paid. If the node has confirmed the lease as a deadline, the node ends the
+	// run then, even without contact to the cluster.
 	if m := v.Meter(r.ID); !n.Reachable && m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
 		x.EndsAt = m.Lease.PaidUntil
 	}

@@ -38,7 +38,7 @@ var notificationQueue = memdb.NewTable("notification_queue", func(q *QueuedNotif
 
 // queueNotifications finds the notifications among the events of the entry, and queues them for the targets that want them.
 func (t *entryTx) queueNotifications() {
-	if len(t.events) == 0 || t.replacement != nil { // a restore repeats the ends of runs
+	if len(t.events) == 0 || t.replacement != nil { // replacement: a restore, whose events repeat earlier ends of runs
 		return
 	}
 	announce.Annotate(announceState{t.view(), t.deletedRows}, t.events)

@@ -22,7 +22,8 @@ var targets = &memdb.Table[model.NotificationTarget]{Name: TopicTargets, Indexes
 	{Name: "admin", Key: func(n *model.NotificationTarget) []byte { return memdb.KeyIf(n.IsAdmin, n.ID) }},
 }}
 
-// targetSpace is the number of bytes with which a target counts for the state quota: 1 KiB for each item of a full queue.
+// targetSpace is the number of bytes with which a target counts against the quota for the size of the state: 1 KiB for
+// each item of a full queue.
 const targetSpace = model.MaxQueuedNotifications << 10
 
 // AddTarget stores a notification target of the caller. The target gets only what the caller's credential may read, and
@@ -55,6 +56,8 @@ func (c *AddTarget) apply(t *entryTx) (err error) {
 	if n.On, err = model.ChooseNotificationKinds(c.On, n.IsAdmin); err != nil {
 		return err
 	}
+	// confine gives the target the expiry of the caller's credential. The caller's AllowedIPs are set only for this call,
+	// so that confine reports no change of them.
 	n.Bounds = model.Bounds{AllowedIPs: t.keys.callerBounds().AllowedIPs}
 	if err := cmp.Or(n.Validate(), t.keys.confine("the notification target", &n.Bounds)); err != nil {
 		return err

@@ -9,9 +9,10 @@ import (
 	"berth/state/memdb"
 )
 
-// AdoptOrphan makes a quarantined container the latest run of its instance again, as before the restore of the cluster.
-// (A container without a known run is quarantined: it keeps running until an operator decides.) The container keeps its
-// process, its devices and its data. The run is admitted and charged from this entry on.
+// AdoptOrphan makes an orphan the latest run of its instance again. An orphan is a container whose run the cluster
+// doesn't know, for example after a restore from a backup. It is quarantined: it keeps running until an operator decides.
+// The container keeps its process, its devices and its data. The run counts for limits and budgets from this log entry
+// on.
 type AdoptOrphan struct {
 	Node      string `cbor:"1,keyasint"`
 	Container string `cbor:"2,keyasint"`

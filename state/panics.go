@@ -2,8 +2,8 @@ package state
 
 import "berth/model"
 
-// PanicHandler tells the operator about a panic in a rule. what names the work that has failed. The handler is called
-// before the stack is unwound, so the handler can read the stack.
+// PanicHandler tells the operator about a panic in a rule (the code that applies a command to the state). what names the
+// work that has failed. The handler is called before the stack is unwound, so the handler can read the stack.
 type PanicHandler func(what string, value any)
 
 // Guard calls do, and turns a panic into an error with model.CodeRuleFailed. The error doesn't contain the value of the
@@ -49,7 +49,7 @@ func (b *batch) applyOrRefuse(cmd Command, begin func() *entryTx) (tx *entryTx, 
 	tx = begin()
 	res = Result{Index: tx.index, Err: model.ErrorOf(err)}
 	if b.onPanic.Guard(what, func() error { tx.finish(cmd, res); return nil }) != nil {
-		tx = begin() // the refusal leaves neither an outcome nor an audit record
+		tx = begin() // recording the refusal has panicked too, so neither the result nor an audit record is stored
 	}
 	return tx, res
 }

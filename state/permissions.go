@@ -31,9 +31,9 @@ func (t *entryTx) requireAdmin() error {
 	return nil
 }
 
-// roleOf returns the role of a caller in a workspace; empty: the caller isn't a member. Cluster
-// admins and the cluster's own servers are RoleClusterAdmin in all workspaces. What counts is the
-// membership, not the role in the envelope.
+// roleOf returns the role of a caller in a workspace; empty: the caller isn't a member. Cluster admins and the cluster's
+// own servers are RoleClusterAdmin in all workspaces. For all other callers, the role comes from the stored membership,
+// not from the log entry.
 func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 	switch {
 	case by.isClusterAdmin():
@@ -45,7 +45,7 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 	if m == nil {
 		return ""
 	}
-	return m.Role // empty for a user who is only blocked
+	return m.Role // empty if the row only records that a non-member is blocked
 }
 
 // checkOwner refuses callers who may not change an object or read its contents. Members have access to their own
@@ -63,7 +63,7 @@ func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 }
 
 // isOfFormerUser reports whether an object is a run of a user who was removed since. A run keeps the name of its user
-// for the ledger, and another person may have this name now.
+// for the record of costs, and another person may have this name now.
 func isOfFormerUser(in memdb.Reader, x model.Owned) bool {
 	run, isRun := x.(*model.Run)
 	return isRun && (run.IsUserRemoved ||

@@ -14,7 +14,7 @@ import (
 	"berth/state/memdb"
 )
 
-// PlaceRuns places a batch of pending runs. The admission rules are checked again for each.
+// PlaceRuns places a batch of pending runs. The admission rules, such as limits and budgets, are checked again for each.
 type PlaceRuns struct {
 	Placements []Placement `cbor:"1,keyasint"`
 }
@@ -34,10 +34,11 @@ type Suggestion struct {
 	Reason     string                   `cbor:"3,keyasint,omitempty"` // only without a node
 	Message    string                   `cbor:"4,keyasint,omitempty"`
 	Impossible bool                     `cbor:"5,keyasint,omitempty"` // no node could ever run it: the run fails, unless it is a restart
-	// Stamp is the time of the node's latest heartbeat on the node's boot clock. The first lease counts from this time.
-	// Without a stamp the lease begins with its next renewal, and the run starts only then.
+	// Stamp is the time of the node's latest heartbeat on the node's boot clock. The first lease (the time that the run
+	// may live without contact to the cluster) counts from this time. Without a stamp the lease begins with its next
+	// renewal, and the run starts only then.
 	Stamp         *model.BootTimestamp `cbor:"6,keyasint,omitempty"`
-	PlaceReserved bool                 `cbor:"7,keyasint,omitempty"` // the run waits, and a place is reserved for it
+	PlaceReserved bool                 `cbor:"7,keyasint,omitempty"` // the run waits, and resources are kept free for it
 	// Preempt has the runs to stop, so that the node and the devices become free. The run waits
 	// until they have ended.
 	Preempt []string `cbor:"8,keyasint,omitempty"`
@@ -47,8 +48,8 @@ type Suggestion struct {
 	IsBackfill bool `cbor:"210,keyasint,omitempty"`
 	// Blockers has the ids of the active runs in the way of a run that waits. Their owners are told.
 	Blockers []string `cbor:"150,keyasint,omitempty"`
-	// Reclaims says that the run is within the guarantee of its workspace, and waits for lent GPUs. Preempt then has
-	// runs on lent GPUs; the list is empty if the runs in the way are being stopped already.
+	// Reclaims says that the run waits for GPUs that are guaranteed to its workspace, but lent to other workspaces.
+	// Preempt then has runs on lent GPUs; the list is empty if the runs in the way are being stopped already.
 	Reclaims bool `cbor:"160,keyasint,omitempty"`
 }
 
@@ -88,8 +89,8 @@ func (t placer) admitAndApply(run *model.Run, s *Suggestion) {
 	t.setBlockers(run.ID, s.Blockers)
 }
 
-// withoutOutdated drops the placements of runs whose settings have changed since the scheduler's
-// decision. Otherwise a run could get a place for a short time, and keep the place for a long time.
+// withoutOutdated drops the placements of runs whose settings have changed since the scheduler's decision. Otherwise a
+// run could get a place because of its short max duration, and then start with a longer one.
 func (t placer) withoutOutdated(placements []Placement) []Placement {
 	return slices.DeleteFunc(slices.Clone(placements), func(p Placement) bool {
 		run := runs.Get(t, "id", p.Run)
@@ -153,6 +154,7 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 	if reason, message = t.calendar.check(run, node, s.Devices); reason != "" {
 		return reason, message
 	}
+	// The epoch is the position of the placement in the Raft log. An adopted run takes over an existing container.
 	epoch := cmp.Or(run.Epoch, t.epoch()) // an adopted run keeps the epoch of its container
 	if reason, message = t.devices.reserve(run, node, s.Devices, epoch); reason != "" {
 		return reason, message

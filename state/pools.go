@@ -13,8 +13,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A pool is the nodes with the same value of the label pool. A pool that a workspace names is closed: only the
-// workspaces that name it start runs there.
+// A pool is the nodes with the same value of the label pool. A pool that any workspace lists in Workspace.Pools is
+// closed: only the workspaces that list it start runs there. In this list, label.Open stands for all nodes outside of
+// closed pools.
 
 // NodeRuleOf returns which nodes a run of a workspace may use. An unknown workspace has no pools.
 func NodeRuleOf(in memdb.Reader, workspace string, r *model.Resources) fit.NodeRule {
@@ -107,8 +108,9 @@ func (t workspaceRules) releasePools(old *model.Workspace) error {
 	return nil
 }
 
-// checkGuaranteeInPools refuses the guarantee of a workspace if the nodes that the workspace may use have too few GPUs. The
-// guarantees of the workspaces that can use no other nodes count too. w may differ from the row of the workspace.
+// checkGuaranteeInPools refuses the number of GPUs that is guaranteed to a workspace if the nodes that the workspace may
+// use have too few GPUs. The guarantees of the workspaces that can use no other nodes count too. w may differ from the
+// row of the workspace.
 func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 	closed, others := closedPools(in), int64(0)
 	own := fit.NewNodeRule("", w.Pools, closed)

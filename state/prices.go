@@ -50,7 +50,8 @@ func (v View) Prices() []model.Price { return valuesOf(billing.Prices.Scan(v, "i
 // ModelPrices returns the prices of language models, ordered by name.
 func (v View) ModelPrices() []model.ModelPrice { return valuesOf(billing.ModelPrices.Scan(v, "id")) }
 
-// SetModelPrice sets the price of a language model for steps that end later.
+// SetModelPrice sets the price of a language model for the calls of the model (steps) that end from now on. Programs
+// outside of the cluster report such calls, so that the budgets of their workspace limit them.
 type SetModelPrice struct {
 	Model  string `cbor:"1,keyasint"`
 	Input  int64  `cbor:"2,keyasint,omitempty"` // micro-USD per million tokens

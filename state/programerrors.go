@@ -10,11 +10,15 @@ import (
 // may arrive after the end of the run.
 func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
 	run := runs.Get(t, "id", r.Run)
+	// Ignore a report about another placement of the run (Epoch). An external run is outside of the cluster and has no
+	// GPU.
 	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Kind == model.KindExternal {
 		return
 	}
 	hasEnded := run.Phase.IsTerminal()
 	hasJustFailed := run.Phase == model.PhaseFailed && t.at.Sub(run.Times.Ended) <= model.ProgramErrorFailureGap
+	// For an ended run, the error matters only as the probable cause of its failure. So the run must have failed a moment
+	// ago, and must have no such cause yet.
 	if hasEnded && (!hasJustFailed || hasRecentProgramError(run, run.Times.Ended)) {
 		return
 	}

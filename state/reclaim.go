@@ -12,13 +12,15 @@ import (
 	"berth/state/memdb"
 )
 
-// A guarantee is a number of GPUs that a workspace owns. GPUs that its runs hold beyond this number are "lent".
-// A pending run within the guarantee of its workspace reclaims lent GPUs in two steps. The scheduler's first suggestion warns the
-// runs in the way, the victims. A suggestion after the end of the warning stops the victims. Both steps check the whole
-// rule. If no run needs the GPUs any more, the second suggestion doesn't come, and a Sweep removes the warning.
+// A guarantee is a number of GPUs that a workspace owns. GPUs that its runs hold beyond this number are "lent". A
+// pending run within the guarantee of its workspace reclaims lent GPUs in two steps. Each step is a suggestion, which
+// the scheduler sends in a log entry. The first suggestion warns the runs that hold the needed resources, the victims. A
+// suggestion after the end of the warning stops the victims. Both steps check all conditions (checkReclaim). If no run
+// needs the GPUs any more, the second suggestion doesn't come, and a Sweep (the command that does all work that is due)
+// removes the warning.
 
-// reclaim warns or stops the victims of a run, or of all members of a gang. If the rule doesn't allow the stop of all
-// victims, the entry touches no victim.
+// reclaim warns or stops the victims of a run, or of all members of a gang. If one of the victims may not be stopped, no
+// victim is warned or stopped.
 func (t placer) reclaim(members []Placement) {
 	t.runs.applyGuarantees() // earlier placements of the entry count
 	victims, reason, message := t.checkReclaim(members)
@@ -89,7 +91,7 @@ func (t placer) checkReclaim(members []Placement) (victims []*model.Run, reason,
 		}
 		request := newAdmissionRequest(t, &run, s, t.at)
 		request.needs.Add(&run.Resources, int64(i))
-		request.gangSize = 0 // needs has the members so far
+		request.gangSize = 0 // request.needs already includes the earlier members of the gang
 		if denial := t.admit(request); denial != nil {
 			return nil, string(denial.Code), denial.Message
 		}

@@ -9,10 +9,10 @@ import (
 )
 
 // When an import takes the name of an imported image, the old image stays under its oci.ReplacedName, on its node and in
-// imageNames, for as long as an instance needs it. So an array ends with the image with which it has begun.
+// imageNames, for as long as an instance needs it. So all jobs of an array use the same image.
 
-// neededDigest returns the digest of the image that an instance needs for its runs, or to show its files; empty: none. An
-// ended job gets the present image of the name at its next start. inst may be nil.
+// neededDigest returns the digest of the image that an instance needs for its runs, or to show its files; empty: none.
+// An ended job needs none: it gets the present image of the name at its next start. inst may be nil.
 func neededDigest(inst *model.Instance) string {
 	if inst == nil || inst.Desired == model.DesiredDeleted || !inst.EndedAt.IsZero() {
 		return ""
@@ -20,15 +20,16 @@ func neededDigest(inst *model.Instance) string {
 	return inst.Spec.ImageDigest
 }
 
-// ImageUsers returns the instances that need the image of a name, among the instances for which the name is valid.
+// ImageUsers returns the instances that need the image to which a name points. A name belongs to the cluster, a
+// workspace or one user, and only their instances count.
 func ImageUsers(in memdb.Reader, name *model.ImageName) iter.Seq[*model.Instance] {
 	return memdb.Filter(instances.Scan(in, "image", name.Digest), func(i *model.Instance) bool {
 		return name.Workspace == "" || name.Workspace == i.Workspace && (name.Owner == "" || name.Owner == i.Owner)
 	})
 }
 
-// NeededImages returns the digests of the images of a workspace or a member on a node that would stay after their
-// replacement.
+// NeededImages returns the digests of a workspace's images on a node that instances in the scope still need. These
+// images stay even if an import takes their names.
 func NeededImages(in memdb.Reader, node *model.Node, scope oci.Scope) (digests []string) {
 	for _, image := range node.Images {
 		name := &model.ImageName{Digest: image.Digest, Workspace: scope.Workspace, Owner: scope.Owner}
@@ -55,7 +56,7 @@ func (t *entryTx) noteImageUse(old, now *model.Instance) {
 	}
 }
 
-// dropReplacedImages deletes the names of the replaced images whose last user has gone in this entry.
+// dropReplacedImages deletes the names of the replaced images that no instance needs after this log entry.
 func (t *entryTx) dropReplacedImages() {
 	for len(t.staleImages.ids) > 0 {
 		for name := range imageNames.Scan(t, "digest", t.staleImages.next()) {

@@ -9,8 +9,8 @@ import (
 // With Cluster.RequiresLogin, an operator closes the two ways into an instance that need no login to berth: public pages
 // (web applications in the container), and ports that are published on the host.
 
-// checkLogin refuses a new public page or a new port without a login, if the cluster requires a login. Older settings
-// stay, and have no effect (HasPublicPages, model.Run.RequiresLogin).
+// checkLogin refuses a new public page or a new port without a login, if the cluster requires a login. An instance that
+// had such a setting before may keep it, but the setting is ignored (HasPublicPages, model.Run.RequiresLogin).
 func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
 	isPublished := func(p model.Port) bool { return p.Publish }
 	switch {

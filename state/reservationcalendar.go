@@ -72,9 +72,9 @@ func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant 
 	return o
 }
 
-// check returns why a run can't be placed on a node and GPUs because of a reservation; empty: it can. The container of
-// an adopted run exists already, so such a run is placed, and then warned like other runs in the way. The runs in leaving
-// end before the run starts.
+// check returns why a run can't be placed on a node and GPUs because of a reservation; empty: it can. Only an adopted
+// run, which takes over an existing container, has an Epoch before its placement. Its container uses the node already, so
+// such a run is placed, and then warned like other runs in the way. The runs in leaving end before the run starts.
 func (t calendarRules) check(run *model.Run, node *model.Node, want []model.DeviceAllocation, leaving ...*model.Run) (reason, message string) {
 	c := CalendarOf(t, node)
 	if c == nil || run.Epoch != (gpu.Epoch{}) {

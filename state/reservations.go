@@ -41,7 +41,7 @@ type CreateReservation struct {
 	From      time.Time `cbor:"8,keyasint,omitzero"`  // zero: now
 	Until     time.Time `cbor:"9,keyasint,omitzero"`
 	Seconds   int64     `cbor:"10,keyasint,omitempty"` // length of the period, if Until is zero
-	Preferred []string  `cbor:"11,keyasint,omitempty"` // UUIDs of GPUs, for fit.PreferGPUs
+	Preferred []string  `cbor:"11,keyasint,omitempty"` // UUIDs of the GPUs to choose from, if enough of them are free
 }
 
 func (c *CreateReservation) apply(t *entryTx) error {
@@ -152,7 +152,7 @@ func (t calendarRules) explainShortage(r *model.Reservation, free int) error {
 	return model.Errorf(model.CodeConflict, "%s", text).Advise("`berth device ls` shows the GPUs")
 }
 
-// DeleteReservation ends a reservation, or cancels it before its start. The runs of the holder go on.
+// DeleteReservation ends a reservation, or cancels it before its start. The runs on its GPUs go on.
 type DeleteReservation struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -214,7 +214,7 @@ func countedGPUs(n int, gpuType string) string {
 }
 
 // WithReservation returns a copy of a device with its present or next reservation. A free GPU of an active reservation
-// gets the state gpu.Reserved, and a free GPU of a node without runs gets the state gpu.Unavailable.
+// gets the state gpu.Reserved, and a free GPU of a node that is set to take no runs gets the state gpu.Unavailable.
 func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
 	shown := *d
 	if n := nodes.Get(in, "id", d.Node); n != nil && n.NoRuns && d.State == gpu.Free {
@@ -271,10 +271,12 @@ func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 
 // calendarDueAt returns when a Sweep has something to do for reservations; zero: never.
 func (v View) calendarDueAt() time.Time {
+	// A run is displaced if it will be stopped for a reservation.
 	_, due := firstDue(runs, "displaced", displacedAt)(v)
 	if due.IsZero() && memdb.First(Reservations(v)) == nil {
 		return due
 	}
+	// A trial sweep on a copy of the state shows whether something is due already.
 	if v.forkAt(v.At()).calendar.sweep() {
 		return v.At()
 	}

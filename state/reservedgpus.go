@@ -33,6 +33,7 @@ func (t calendarRules) works(d *gpu.Device) bool {
 	if d == nil {
 		return false
 	}
+	// Short waits aren't problems: the cleanup after a run (DeviceReleasing), a test, and the setup of the NVSwitches.
 	problems := fit.DeviceStatus(d) &^ (fit.DeviceReleasing | fit.DeviceDrained)
 	if d.IsBeingTested() || d.Reason == gpu.ReasonFabricStarting {
 		problems &^= fit.DeviceUnhealthy | fit.DeviceFaulty
@@ -41,9 +42,10 @@ func (t calendarRules) works(d *gpu.Device) bool {
 	return problems == 0 && n.FencedAt.IsZero() && (absenceEnd(n).IsZero() || absenceEnd(n).After(t.at))
 }
 
-// isReservable reports whether a reservation can have a device. A run could take a GPU through one of its MIG slices,
-// or a slice through its GPU. So a GPU that has or can get slices isn't reservable. A slice is reservable only if runs
-// can't use its GPU, and the node doesn't slice this GPU on demand. A drain counts unless it ends before the reservation.
+// isReservable reports whether a reservation can have a device. A run could take a GPU through one of its MIG slices, or
+// a slice through its GPU. So a GPU that has or can get slices isn't reservable. A slice is reservable only if runs can't
+// use its GPU, and the node doesn't slice this GPU on demand. A drained GPU is reservable only if its drain ends before
+// the reservation begins.
 func (t calendarRules) isReservable(r *model.Reservation, d *gpu.Device) bool {
 	if !t.works(d) || !gpu.Matches(r.GPUType, &d.Info) || len(d.MIGProfiles) > 0 || memdb.First(devices.Scan(t, "parent", d.UUID)) != nil {
 		return false
@@ -111,7 +113,8 @@ func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except [
 }
 
 // setGPUs fills Hosts and Problem of a reservation, and returns the number of usable GPUs. It leaves out GPUs that don't
-// exist any more, and GPUs outside the pools of the workspace, which other workspaces need. The caller writes r.
+// exist any more, and GPUs on nodes that the workspace may not use, because other workspaces need these GPUs. The caller
+// writes r.
 func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int) {
 	r.Hosts, r.Problem = []model.ReservedHost{}, ""
 	for _, uuid := range slices.Sorted(slices.Values(uuids)) {
@@ -140,8 +143,9 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 }
 
 // withBetterGPUs returns a reservation with a replacement for GPUs that can't be used; nil: no other choice has more
-// usable GPUs. Until endWarning before the start, the old GPUs may come back unless they are gone. So until then, a
-// replacement must be complete, must not need more hosts, and must be on the requested node.
+// usable GPUs. The move is urgent in the last hour (endWarning) before the start and later, or if the reservation has too
+// few GPUs left. Otherwise the old GPUs may still recover in time, so a replacement must be complete, must not need more
+// hosts, and must be on the requested node.
 func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model.Reservation {
 	node := old.Node
 	isUrgent := !t.at.Before(old.From.Add(-endWarning)) || len(reservedGPUs(old)) < old.GPUCount

@@ -9,7 +9,7 @@ import (
 // automatic restart has no request that the quota could refuse. So earlier runs are shrunk, and a loop of quick restarts
 // ends before it fills the quota.
 
-// maxReplacedSpecBytes is the size of the texts up to which a run keeps all its options after the next run was created.
+// maxReplacedSpecBytes limits the texts, such as command and environment, that an old run keeps after a restart.
 const maxReplacedSpecBytes = 4 << 10
 
 // shrinkReplaced removes large options from a run that a new run replaces. The instance has these options.
@@ -26,7 +26,8 @@ func (t runRules) shrinkReplaced(id string) {
 // restartsWithoutSpace is how many restarts an instance gets although lacksSpaceForRestarts is true.
 const restartsWithoutSpace = 3
 
-// lacksSpaceForRestarts reports whether the user of a run has used three quarters of the space for history.
+// lacksSpaceForRestarts reports whether the user of a run has used three quarters of the quota for history, such as ended
+// runs.
 func lacksSpaceForRestarts(in memdb.Reader, run *model.Run) bool {
 	used, limit := historySpaceOf(in, spaceUse{workspace: run.Workspace, user: run.User})
 	return used.Bytes > limit.bytes/4*3

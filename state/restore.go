@@ -84,7 +84,8 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 	db := newDatabase()
 	txn := db.Begin()
 	if err := schema.ReadSnapshot(io.MultiReader(content...), txn); err != nil {
-		// The server that proposed the entry has read the same bytes, so this binary is older.
+		// The server that proposed the entry has read the same bytes without an error. So this server must have an older
+		// version of berthd.
 		t.fatal = fmt.Errorf("the cluster was restored from a snapshot that this server can't read: %w", err)
 		return t.fatal
 	}
@@ -142,10 +143,11 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	n := *t.cluster()
 	next := nextIncarnation(replaced, &n)
 	n.Version, n.RaftGroup = max(n.Version, replaced.Version), replaced.RaftGroup // the servers stay the same
-	n.HoldsVersion = replaced.HoldsVersion                                        // a restore must not end the possibility of a rollback
+	n.HoldsVersion = replaced.HoldsVersion                                        // a downgrade of berthd must stay possible
+	// Gangs that were placed after the snapshot may still use their VXLAN ids, so the counter must not go back.
 	n.VNICounter = max(n.VNICounter, replaced.VNICounter)
 	if n.ID == replaced.ID || len(replaced.ServerAddresses) > 0 {
-		n.ServerAddresses = replaced.ServerAddresses // each host would replace its copy by the addresses of the past
+		n.ServerAddresses = replaced.ServerAddresses // otherwise all hosts would switch to the snapshot's old addresses
 	}
 	clusters.Put(t, &n)
 	t.beginIncarnation(next)

@@ -12,8 +12,9 @@ import (
 // During a restore, t has the rows of the snapshot, and present is the state that is being replaced. Below, old is a row
 // of the snapshot, and current is the same object in the present state.
 
-// keepSafeSettings chooses the later end and the narrower access, where the snapshot and the present state differ.
-// Nobody could undo a stop, a deletion or a leak that an old setting causes.
+// keepSafeSettings chooses the safer value where the snapshot and the present state differ: the later time for a stop or
+// a deletion, and the access for fewer people. Nobody could undo a stop, a deletion or a leak that an old setting
+// causes.
 func (t restorer) keepSafeSettings(present View) {
 	c := *t.cluster()
 	if c.ID != present.Cluster().ID {
@@ -53,14 +54,14 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 	}
 	for now := range present.Members(w.ID) {
 		m := t.workspaces.copyMember(&w, now.User)
-		// The role with fewer rights wins.
-		role := firstAmong(m.Role, cmp.Or(now.Role, m.Role), "", model.RoleMember, model.RoleAdmin) // see also repeatRemovals
+		// The role with fewer rights wins. repeatRemovals handles removed users.
+		role := firstAmong(m.Role, cmp.Or(now.Role, m.Role), "", model.RoleMember, model.RoleAdmin)
 		if role != m.Role || now.Blocked && !m.Blocked {
 			m.Role, m.Blocked = role, m.Blocked || now.Blocked
 			t.workspaces.putMember(&m)
 		}
 	}
-	// The workspace may have got another owner since the snapshot.
+	// If the ownership has moved since the snapshot, the rule above may leave no owner. Then the present owners stay.
 	isOwner := func(m *model.Member) bool { return m.Role == model.RoleOwner }
 	if memdb.Count(t.view().Members(w.ID), isOwner) == 0 {
 		for owner := range memdb.Filter(present.Members(w.ID), isOwner) {
@@ -86,13 +87,14 @@ func (t restorer) keepNewerSecrets(present View) {
 
 func (t restorer) mergeInstance(present View, old *model.Instance) {
 	n, current := *old, present.Instance(cmp.Or(old.Array, old.ID))
-	if current == nil { // the page may have been closed before the deletion
+	if current == nil { // deleted since the snapshot: its last settings are unknown, so only the owner gets its web page
 		current = new(*old)
 		current.Spec.Page, current.Visitors = model.PageOwner, nil
 	}
 	n.Spec.Page = firstAmong(n.Spec.Page, current.Spec.Page, model.PageOwner, model.PageMembers)
 	n.Visitors = slices.DeleteFunc(slices.Clone(n.Visitors), func(user string) bool { return !slices.Contains(current.Visitors, user) })
-	n.Priority = min(n.Priority, max(0, current.Priority)) // a priority above 0 was granted for the old time limits
+	// A priority above 0 was granted for the old time limits, which may grow below. So it is capped at the present one.
+	n.Priority = min(n.Priority, max(0, current.Priority))
 	n.Spec.MaxDuration = longerLimit(n.Spec.MaxDuration, current.Spec.MaxDuration)
 	n.Spec.StopGrace = max(n.Spec.StopGrace, current.Spec.StopGrace)
 	n.Spec.IdleTimeout = longerLimit(n.Spec.IdleTimeout, current.Spec.IdleTimeout)

@@ -16,8 +16,8 @@ type FailedPlaces struct {
 	Latest  *model.Run // the latest of these runs
 	Nodes   []string   // ids
 	Devices []string   // UUIDs; for MIG slices also those of their GPUs
-	// WaitUntil has, by id of the node or the device, the time until which the next run waits for another place; nil:
-	// the next run doesn't wait.
+	// WaitUntil has, by id of the node or the device, the time until which the next run stays in the queue rather than
+	// use this place again; nil: the next run doesn't wait.
 	WaitUntil map[string]time.Time
 }
 
@@ -29,6 +29,7 @@ const maxEarlierRuns = 8
 // there.
 func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 	inst := v.Instance(run.Instance)
+	// The first run of an instance has no earlier runs.
 	if inst == nil || inst.Attempts == 0 || inst.Attempts == 1 && inst.Run == run.ID {
 		return nil
 	}

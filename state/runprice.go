@@ -10,7 +10,8 @@ import (
 )
 
 // PriceOf returns what an active run costs, and for how long the budgets pay; nil: the run isn't active, or it is free
-// and there is no warning about that (limitGap).
+// and needs no note. limitGap returns a note if a price or a budget has no effect on the run, for example because the run
+// started before the price was set.
 func (m Money) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 	gap := m.limitGap(run)
 	if !run.Phase.IsActive() || run.Rate == 0 && gap == "" {
@@ -88,7 +89,8 @@ func (v View) UnchargedGPU(run *model.Run) *gpu.Device {
 	return brokenGPUOf(v, run)
 }
 
-// paysForBrokenGPU reports whether a run has a broken GPU, and is charged because the run accepts the fault.
+// paysForBrokenGPU reports whether a run has a broken GPU, and is charged because it accepts the fault: its fault policy
+// is "observe", which lets runs use faulty GPUs.
 func paysForBrokenGPU(in memdb.Reader, run *model.Run) bool {
 	d, node := brokenGPUOf(in, run), nodes.Get(in, "id", run.Node)
 	return d != nil && !d.IsLost() && node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault)

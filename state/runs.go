@@ -35,17 +35,17 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 	{Name: "member", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(r.Array != "", r.Instance, uint64(max(0, r.Attempt))) // #nosec G115 -- not negative
 	}},
-	// due: by the time at which a Sweep has something to do
+	// due: by the time at which a Sweep (the leader's command for timed work) has something to do
 	{Name: "due", Key: func(r *model.Run) []byte { return dueKey(runDueAt(r), r.ID) }},
 	// ending: by the time at which a Sweep warns of the max duration
 	{Name: "ending", Key: func(r *model.Run) []byte { return dueKey(runWarningDueAt(r), r.ID) }},
 	// displaced: by the time at which a Sweep stops the run for a reservation
 	{Name: "displaced", Key: func(r *model.Run) []byte { return dueKey(displacedAt(r), r.ID) }},
-	// guaranteed: by workspace, the runs that use the guarantee
+	// guaranteed: by workspace, the runs that use the GPUs that are guaranteed to the workspace
 	{Name: "guaranteed", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(r.Guaranteed && !r.Phase.IsTerminal(), r.Workspace, r.ID)
 	}},
-	// reclaimed: by the time at which a Sweep removes the warning about lent GPUs
+	// reclaimed: by the time at which a Sweep removes the warning that another workspace needs the run's GPUs back
 	{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(reclaimExpiresAt(r), r.ID) }},
 	// held: by job, the ended runs whose logs are deleted with the job
 	{Name: "held", Key: heldKey},
@@ -72,7 +72,8 @@ const (
 	RunsWaiting = "waiting"
 )
 
-// start admits and creates the next run of an instance. The run waits for the scheduler.
+// start checks the limits and budgets (admission), and creates the next run of an instance. The run waits for the
+// scheduler.
 func (t runRules) start(inst *model.Instance, id string) error {
 	if inst.JobArray != nil {
 		return t.arrays.start(inst)
@@ -99,7 +100,9 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	return nil
 }
 
-// waitsAfterDenial reports whether a new run that admission denies goes into the queue. Otherwise its start is refused.
+// waitsAfterDenial reports whether a new run that admission denies goes into the queue. Otherwise its start is refused. A
+// job nearly always waits. Another run waits only if the obstacle will pass: jobs of other users fill a limit, or the
+// budgets keep money for active jobs.
 func (t runRules) waitsAfterDenial(run *model.Run, request admissionRequest, code model.Code) bool {
 	return run.Kind == model.KindJob && code != model.CodeWorkspaceArchived ||
 		code == model.CodeConcurrency && t.waitsForColleagues(run) ||
@@ -225,7 +228,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	if m := billing.Meters.Get(t, run.ID); m != nil && m.DenialCode != "" && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
 		reason, message = string(m.DenialCode), "the paid time is over: "+m.DenialMessage
 	}
-	if run.StopReason == model.ReasonLauncherEnded { // the work of the gang is done, however the container ends
+	if run.StopReason == model.ReasonLauncherEnded { // member 0 has finished the gang's work, so this exit doesn't matter
 		phase, reason, message = model.PhaseSucceeded, run.StopReason, run.StopMessage
 	}
 	n.Blockers = nil
@@ -287,7 +290,8 @@ func (t runRules) notePostponedEnd(old, next *model.Instance, run *model.Run) {
 	if old == nil || old.ToBeDeletedAt.Equal(next.ToBeDeletedAt) || !run.Phase.IsActive() {
 		return
 	}
-	n := *run // also for an earlier end, so that the scheduler wakes up
+	// The run is written for an earlier time of deletion too, so that the scheduler wakes up.
+	n := *run
 	n.IsEndPostponed = n.IsEndPostponed || isLaterEnd(next.ToBeDeletedAt, old.ToBeDeletedAt)
 	n.ModifyIndex = t.index
 	runs.Put(t, &n)

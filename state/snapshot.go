@@ -48,7 +48,8 @@ func (s *Store) Restore(r io.Reader) error {
 	return nil
 }
 
-// ReadRaftGroup returns the Raft group in a snapshot file. It reads only the beginning of the file.
+// ReadRaftGroup returns the identity of the set of servers that the latest `berthd recover` has begun, from a snapshot
+// file; zero: there was no recovery. It reads only the beginning of the file.
 func ReadRaftGroup(r io.Reader) (model.RaftGroup, error) {
 	txn := newDatabase().Begin()
 	if err := schema.ReadSnapshotUntil(clusters, r, txn); err != nil {

@@ -7,8 +7,8 @@ import (
 	"berth/state/billing"
 )
 
-// WithSpending returns a workspace as the API shows it: with the money that counts for the
-// spending limit, and with the GPUs that count for guarantees.
+// WithSpending returns a workspace as the API shows it: with the money that counts for the spending limit, and with the
+// use of the GPUs that are guaranteed to the workspace.
 func (m Money) WithSpending(w *model.Workspace) *model.Workspace {
 	n := *w
 	n.GuaranteeUsage = GuaranteeUsageOf(m, w)

@@ -15,8 +15,9 @@ var authorizedKeys = memdb.NewTable("authorized_keys", func(a *model.AuthorizedK
 })
 
 // AddAuthorizedKey stores an SSH key of the caller. The key permits SSH logins to the caller's instances in the
-// workspace, also to running instances, within the bounds of the caller. If the same public key is stored with an
-// earlier expiry, the new key replaces it. The caller's expired keys are deleted.
+// workspace, also to running instances, within the bounds of the caller: the expiry and the allowed client addresses of
+// the caller's API key or token. If the same public key is stored with an earlier expiry, the new key replaces it. The
+// caller's expired keys are deleted.
 type AddAuthorizedKey struct {
 	ID        string `cbor:"1,keyasint"`
 	Workspace string `cbor:"2,keyasint"`
@@ -115,8 +116,8 @@ func (t instanceRules) confineSSHKeys(inst *model.Instance) error {
 	return t.keys.confine("the SSH key of the instance", &inst.SSHKeyBounds)
 }
 
-// expireSSHKeys makes the public keys of instances expire now if one of the issuers has created the instance. The result
-// is the number of changed instances.
+// expireSSHKeys makes the public keys of instances expire now if the instance was created with one of these API keys
+// (issuers). The result is the number of changed instances.
 func (t instanceRules) expireSSHKeys(issuers []*model.Key) (count int) {
 	for _, k := range issuers {
 		for inst := range instances.Scan(t, "issuer", k.ID) {

@@ -82,8 +82,8 @@ type spaceUse struct {
 	bytes     int
 }
 
-// checkSpace refuses the entry of a user if a row that the entry has added exceeds a limit. Rows that
-// the cluster itself adds, such as restarted runs, are never refused.
+// checkSpace refuses the log entry of a user if a row that the entry has added exceeds a limit. Rows that the cluster
+// itself adds, such as restarted runs, are never refused.
 func (t *entryTx) checkSpace() error {
 	if !t.env.Role.IsMember() {
 		return nil
@@ -173,10 +173,10 @@ func spaceUseOf(row any) spaceUse {
 	case *billing.Usage:
 		return spaceUse{r.Workspace, r.User, spaceHistory, outcomeSpace}
 	case *model.LedgerEntry:
-		if r.Model != "" { // the callers choose the names of models
+		if r.Model != "" { // each language model has its own entries, and callers can invent any number of model names
 			return spaceUse{r.Workspace, r.User, spaceHistory, outcomeSpace}
 		}
-	case *outcome:
+	case *outcome: // the stored result of a request, for retries
 		if r.User != "" {
 			return spaceUse{r.Workspace, r.User, spaceRequests, outcomeSpace + r.Result.textSize()}
 		}
@@ -195,8 +195,9 @@ func spaceOwnerOf(in memdb.Reader, s spaceUse) string {
 	return s.workspace
 }
 
-// LimitOwner returns the name, for messages too, of the owner for whose limits a workspace counts: the workspace itself, or
-// all workspaces of its creator, because the creator can create more workspaces.
+// LimitOwner returns whose limits a workspace uses, such as "workspace vision" or "all workspaces of user anna". The
+// workspaces that an ordinary user has created share their limits, because the user could otherwise get more space by
+// creating more workspaces.
 func (v View) LimitOwner(workspaceID string) string {
 	return ownerName(v.txn, spaceOwnerOf(v.txn, spaceUse{workspace: workspaceID}))
 }
@@ -281,9 +282,9 @@ func limitedMember(in memdb.Reader, s spaceUse) string {
 	return ""
 }
 
-// historySpaceOf returns the space that the history of a row's user takes, and the limit. Each user has a limit of their own, so
-// nobody is refused for the history of others. Only while all histories of the workspace together exceed its space, the
-// limit is an equal part of this space: otherwise many users could fill the memory of the servers.
+// historySpaceOf returns the space that the history of a row's user takes, and the limit. Each user has a limit of their
+// own, so nobody is refused for the history of others. If the histories of all users together exceed the space of the
+// workspace, that space is divided equally among the users: otherwise many users could fill the memory of the servers.
 func historySpaceOf(in memdb.Reader, s spaceUse) (sum usedSpace, limit spaceLimit) {
 	s.kind = spaceHistory
 	sum, limit = spaceOf(in, s, s.user)
@@ -325,8 +326,8 @@ func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 	}
 }
 
-// ExcessRuns returns runs that FoldHistory may delete early, the oldest first: as many as are needed until the history
-// of each owner, and of each user, takes only half of its space.
+// ExcessRuns returns ended runs that may be deleted before their retention is over, the oldest first: as many as are
+// needed until the history of each owner, and of each user, takes only half of its space.
 func (v View) ExcessRuns() iter.Seq[*model.Run] {
 	return func(yield func(*model.Run) bool) {
 		isLarge := func(sum *usedSpace) bool {

@@ -25,8 +25,9 @@ type Store struct {
 
 // hooks are the functions that a Store calls. Each may be nil.
 type hooks struct {
-	onEvents   func([]EventRecord)
-	onPanic    PanicHandler
+	onEvents func([]EventRecord)
+	onPanic  PanicHandler
+	// plantedBug lets tests cause a panic after a command.
 	plantedBug func(View, Command)
 }
 
@@ -53,7 +54,7 @@ func New() *Store {
 type position struct {
 	Index         uint64 `cbor:"1,keyasint"`
 	At            int64  `cbor:"2,keyasint"`           // µs since 1970; only ResetClock sets it back
-	OutcomeCursor string `cbor:"3,keyasint,omitempty"` // id of the outcome at which pruneOutcomes continues
+	OutcomeCursor string `cbor:"3,keyasint,omitempty"` // id of the stored request result at which pruneOutcomes continues
 	// LogOffset is the difference between Index and the index of the Raft log. It rises when a
 	// snapshot of a longer log is restored, since indexes in the state never fall.
 	LogOffset   uint64 `cbor:"4,keyasint,omitempty"`
@@ -93,7 +94,8 @@ var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, dependencyLinks}
 
 var schema = memdb.NewSchema(savedTables, derivedTables)
 
-// exportEvents passes a row, which may be nil, to onEvents. After a panic, only the export lacks the events.
+// exportEvents passes the events of a row, which may be nil, to onEvents. A panic in onEvents is caught: the state keeps
+// the events, and only their export is lost.
 func (h *hooks) exportEvents(row *eventRow, s announceState) {
 	if row != nil && h.onEvents != nil {
 		_ = h.onPanic.Guard("the export of events", func() error { h.onEvents(row.records(s)); return nil })

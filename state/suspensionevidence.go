@@ -25,7 +25,7 @@ type runPlace struct {
 // noteEndOnPlaces stores what the end of a run says about its node and its devices. lived is the age of the process.
 func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 	places := placesOf(t, run)
-	if len(places) == 0 { // an external run, or a run without a place
+	if len(places) == 0 { // the run was on no node
 		return
 	}
 	switch {
@@ -156,9 +156,10 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 	return added
 }
 
-// personBehind returns who is responsible for a run. The creator of a workspace can add service users there, so all runs of
-// the workspace count as runs of its creator. The user of a service key (a program) isn't a person, so its runs count
-// as runs of the workspace.
+// personBehind returns who is responsible for a run. A suspension needs failures of several people, so one person must
+// not appear as several. A user who has created a workspace can add service users (accounts for programs) there, so all
+// its runs count for this creator. In a workspace that a cluster admin has created, CreatedBy is empty, and all service
+// users together count as one person.
 func personBehind(in memdb.Reader, run *model.Run) string {
 	if w := workspaces.Get(in, "id", run.Workspace); w != nil && w.CreatedBy != "" {
 		return w.CreatedBy
@@ -169,7 +170,7 @@ func personBehind(in memdb.Reader, run *model.Run) string {
 	return run.User
 }
 
-// noteWorkingRun marks the failures of a place that another run shows to be faults of the place.
+// noteWorkingRun stores the result of markFailures.
 func (t runRules) noteWorkingRun(p runPlace, works *model.Run) runPlace {
 	marked := markFailures(t, p, works)
 	if slices.Equal(marked, p.failures()) {
@@ -178,7 +179,8 @@ func (t runRules) noteWorkingRun(p runPlace, works *model.Run) runPlace {
 	return t.setFailures(p, marked)
 }
 
-// markFailures returns the failures of a place, with marks where another run that works shows a fault of the place.
+// markFailures returns the failures of a place, with a mark on each failure for which showsFaultOf is true. "works" is a
+// run that works elsewhere.
 func markFailures(in memdb.Reader, p runPlace, works *model.Run) gpu.RunFailures {
 	failures := slices.Clone(p.failures())
 	for i := range failures {
@@ -248,10 +250,10 @@ func hasWorked(run *model.Run, at time.Time) bool {
 	return run.Phase == model.PhaseSucceeded || !run.Times.Running.IsZero() && at.Sub(run.Times.Running) >= gpu.QuickFailureTime
 }
 
-// showsFaultOf reports whether a run that works shows that a place was the cause of the failure of another run: the
-// same user ran the same image elsewhere, and created that run before the failure, so the working run can't contain a
-// fix for the failure. The working run must not have started before the first failed run there was placed: otherwise
-// the cause could be a later outage of a disk or a server that all new runs need.
+// showsFaultOf reports whether the working run "works" proves that p has caused the failure of the run "failed". It does
+// if the same user ran the same image elsewhere, and created that run before the failure, so the working run can't
+// contain a fix for the failure. The working run must not have started before the first failed run there was placed:
+// otherwise the cause could be a later outage of a disk or a server that all new runs need.
 func showsFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
 	if p.includes(works) || works.Workspace != failed.Workspace || works.User != failed.User || works.Spec.Image != failed.Spec.Image {
 		return false
@@ -261,8 +263,8 @@ func showsFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
 	return !works.Times.Created.After(failed.Times.Ended) && (first == nil || !started.Before(first.Times.Assigned))
 }
 
-// nextProof returns the next time at which a run elsewhere becomes old enough to show a fault of a suspicious place, and
-// this place. A zero time means never, unless the state changes.
+// nextProof returns the next time at which a run elsewhere will have run for gpu.QuickFailureTime, and so shows a fault
+// of a suspicious place, and this place. A zero time means never, unless the state changes.
 func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 	for _, p := range suspiciousPlaces(in) {
 		for _, run := range comparisonRuns(in, p) {

@@ -12,14 +12,14 @@ import (
 // suspensionevidence.go collects the failures. A suspension ends when a GPU passes the test that its node runs after
 // suspensionTime, when the host reboots, or by the command of an operator.
 
-// A device or a node is suspended if runs fail there that work elsewhere. A suspended place gets no new runs. The
-// failures of one person aren't enough (neededPeople), and most places stay in use (suspensionDivisor).
+// A device or a node is suspended if runs fail there that work elsewhere. A suspended place (a device or a node) gets no
+// new runs. The failed runs must come from several people (neededPeople), and only a part of all places may be suspended
+// at a time (suspensionDivisor).
 const (
-	// provenRetries is the number of failures in a row that prove a fault of the place if the next run of each of these
-	// instances has worked elsewhere.
+	// provenRetries failures in a row prove a fault of the place, if the retry of each failed run has worked elsewhere.
 	provenRetries = 3
-	// manyFailures is the number of failures in a row that prove a fault of the place if other runs of the users work
-	// elsewhere. Some runs of a hyperparameter sweep may fail because of their parameters, so the number is higher.
+	// manyFailures failures in a row prove a fault of the place, if other runs of the same users work elsewhere. Some
+	// runs of a hyperparameter sweep may fail because of their parameters, so the number is higher.
 	manyFailures = 10
 	// neededPeople is the number of different people whose runs must have failed. In a cluster with fewer people, fewer
 	// are enough.
@@ -130,6 +130,7 @@ func countPeople(in memdb.Reader) int {
 			return neededPeople
 		}
 	}
+	// usedSpaces has the users who own objects in the state.
 	for s := range usedSpaces.Scan(in, "id") { // cluster admins needn't be members
 		if !add(s.User) {
 			return neededPeople
@@ -142,6 +143,7 @@ func countPeople(in memdb.Reader) int {
 func maySuspend(in memdb.Reader, p runPlace) bool {
 	if p.device != nil {
 		all := devices.Scan(in, "id")
+		// A new or changed device gets no runs until a cluster admin accepts it, so it doesn't count.
 		accepted := memdb.Count(all, func(d *gpu.Device) bool { return !d.Unaccepted })
 		return memdb.Count(all, func(d *gpu.Device) bool { return !d.RunsFailSince.IsZero() }) < max(1, accepted/suspensionDivisor)
 	}

@@ -55,7 +55,8 @@ type timer struct {
 	step  func() bool          // does one piece of the work; false: nothing is due
 }
 
-// timers is the only list of the work of a Sweep. Only the steps use the transaction.
+// timers is the only list of the work of a Sweep. Only the step functions use t, so other callers may pass an empty
+// entryTx.
 func (t *entryTx) timers() []timer {
 	return []timer{
 		newTimer(t, firstDue(volumes, "due", volumeDueAt), t.volumes.sweep),
@@ -63,6 +64,8 @@ func (t *entryTx) timers() []timer {
 		newTimer(t, firstDue(runs, "ending", runWarningDueAt), t.runs.sweepWarning),
 		newTimer(t, firstDue(instances, "due", instanceDueAt), t.instances.sweep),
 		newTimer(t, firstDue(nodes, "due", nodeDueAt), t.nodes.enforceDrainDeadline),
+		// A run that has failed on one node or GPU has now worked long enough elsewhere to show that the hardware is at
+		// fault.
 		newTimer(t, nextProof, t.runs.sweepFailures),
 		{View.calendarDueAt, t.calendar.sweep},
 		newTimer(t, firstDue(runs, "reclaimed", reclaimExpiresAt), t.runs.sweepReclaim),
@@ -112,6 +115,7 @@ func dueKey(at time.Time, id string) []byte {
 // runDueAt returns when a Sweep has something to do for a run: a start timeout, the end of an external run without
 // renewal, the release of the money reserved for a step (see StartStep), the removal of a denied external run, the
 // deletion of a log, the stop of an idle run, or the end of the wait for the members of a gang.
+// An external run runs outside of berth. Its client renews it, and reports steps such as calls of a language model.
 func runDueAt(r *model.Run) time.Time {
 	if r.Log == model.LogKept && r.Phase.IsTerminal() {
 		return r.LogExpiresAt

@@ -40,7 +40,7 @@ type entryTx struct {
 	gangEndingRuns  []string       // runs whose end also ends their gangs, for stopGangs
 	staleArrays     []string       // arrays that the entry has touched, for arrayRules.updateAll
 	staleJobs       idQueue        // jobs and whole gangs that may have ended or started again, for retentionRules.updateAll
-	staleImages     idQueue        // digests of images that have lost a user, for dropReplacedImages
+	staleImages     idQueue        // digests of images that an instance has stopped using, for dropReplacedImages
 	staleCards      []cardKey      // GPUs whose devices the entry has written, for cardRules.updateAll
 	cardNotes       []cardNote     // for cardRules.updateAll
 	staleGuarantees []string       // ids of the workspaces whose guaranteed runs may change, for applyGuarantees
@@ -49,7 +49,7 @@ type entryTx struct {
 	// Set by the command, and read after the command has returned:
 	deniedWorkspace string       // in which admission has refused the command
 	refusalEvent    *model.Event // is added if the command is refused and the refusal has an audit record
-	skipOutcome     bool         // a retry must be decided again, though the command succeeded
+	skipOutcome     bool         // don't store the result for retries: a retry is applied like a new command
 	replacement     *database    // restored database that replaces the present one; nil: none
 	minEventSeq     uint64       // after a restore: number of all events of the replaced database
 	fatal           error        // why this server can't follow the log
@@ -62,6 +62,7 @@ func (t *entryTx) view() View { return View{txn: t.Txn} }
 
 // PutRow writes a row and updates what is derived from the rows of its table.
 func (t *entryTx) PutRow(to memdb.AnyTable, row any) (was any) {
+	// During an upgrade, fitRow removes the fields that older servers don't know; nil: they don't know the whole table.
 	if row = t.fitRow(row); row == nil {
 		return nil
 	}
@@ -85,7 +86,8 @@ func (t *entryTx) DeleteRow(in memdb.AnyTable, row any) (was any) {
 // noteWrite follows each write. It updates the derived tables, and notes what must be brought up to date after the
 // command. was is nil for a new row, and row is nil for a deleted one.
 func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
-	// Usage and ledger entries are written when a run or a step ends, which no limit may prevent.
+	// checkSpace refuses a command whose rows in t.grown exceed a space limit. Usage and ledger entries are exempt: they
+	// record the costs at the end of a run or of a paid call, and no limit may prevent such an end.
 	if s := updateSpace(t.Txn, was, row); s.kind != "" && to != billing.UsageSums && to != billing.Ledger && !slices.Contains(t.grown, s) {
 		t.grown = append(t.grown, s)
 	}

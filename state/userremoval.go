@@ -13,13 +13,13 @@ import (
 )
 
 // This file has the removal of users (docs/domain.md, users). Each kind of row through which a user has access, or
-// receives something, must end in a method of removal.
+// receives something, needs a method of the type removal that ends it.
 
 // TopicRemovals changes when a user is removed from a workspace or from the cluster.
 const TopicRemovals Topic = "removed_users"
 
-// removedUser is the latest removal of a user from a scope. The row ends the sessions and tokens of the user, which no
-// server stores, and lets a restore repeat the removal.
+// removedUser is the latest removal of a user from a scope. Servers don't store sessions and tokens, so they can't
+// delete them: they refuse those that are older than this row. The row also lets a restore repeat the removal.
 type removedUser struct {
 	User  string    `cbor:"1,keyasint"`
 	Scope string    `cbor:"2,keyasint"` // id of a workspace, scopeMember or scopeCluster
@@ -46,8 +46,8 @@ func WasRemovedSince(in memdb.Reader, by Caller, since time.Time) bool {
 	})
 }
 
-// RemoveMember ends the access and the work of a user in a workspace. The user's last membership takes the user's other
-// credentials with it, except those of a cluster admin. A blocked user stays blocked.
+// RemoveMember ends the access and the work of a user in a workspace. If that was the user's last workspace, the user's
+// other credentials end too, except those of a cluster admin. A blocked user stays blocked.
 type RemoveMember struct {
 	Workspace string `cbor:"1,keyasint"`
 	User      string `cbor:"2,keyasint"`
@@ -153,6 +153,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 		}
 	}
 	r.disownRuns(w, user)
+	// External runs run outside of berth and have no instance, so the loop above hasn't stopped them.
 	for run := range runs.Scan(r, "live", w.ID, RunsActive) {
 		if run.Kind == model.KindExternal && run.User == user {
 			r.runs.end(run, model.PhaseStopped, reasonUserRemoved, why)
@@ -172,7 +173,8 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	}
 }
 
-// reapOrphans ends the quarantined containers on the volumes of a user. A restore may have lost the user's membership.
+// reapOrphans orders the end of quarantined containers (containers without a run in the state) that use a volume of the
+// user. A restore may have lost the user's membership.
 func (r *removal) reapOrphans(w *model.Workspace, user string) {
 	for n := range nodes.Scan(r, "id") {
 		for _, o := range n.Orphans {
@@ -186,9 +188,9 @@ func (r *removal) reapOrphans(w *model.Workspace, user string) {
 
 const reasonUserRemoved = "user_removed"
 
-// disownRuns separates the name of a user from the runs that go on, because the user has started them for colleagues.
-// They don't pass to the owner of the instance, whose limits an admin could use up in this way. An active run keeps the
-// name under which its money is reserved.
+// disownRuns handles the runs that the user has started in instances of colleagues. These runs go on, under the user
+// name "former:NAME". They don't pass to the owner of the instance: otherwise an admin could use up that owner's limits
+// by removing a user. An active run only gets the mark IsUserRemoved, because its money is reserved under the old name.
 func (r *removal) disownRuns(w *model.Workspace, user string) {
 	former := model.FormerUserPrefix + user
 	for old := range instances.Scan(r, "workspace", w.ID) {
@@ -211,8 +213,8 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 	}
 }
 
-// userOfRestart returns the user of the runs that follow an ended run. In a gang, this run may have ended before the
-// removal of its user.
+// userOfRestart returns the user of the runs that follow an ended run. It checks all members of a gang, because a run
+// that has ended before the removal of its user lacks the mark IsUserRemoved.
 func (t restarter) userOfRestart(inst *model.Instance, ended *model.Run) string {
 	for _, member := range gangMembers(t, inst) {
 		if run := t.latestRun(member); run.IsUserRemoved {
@@ -244,7 +246,7 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 	r.arrays.stopAllOf(w.ID, user)
 }
 
-// retireInstance stops an instance, and keeps the instance for a hand-over.
+// retireInstance stops an instance, and keeps it so that an admin can give it to another user.
 func (r *removal) retireInstance(old *model.Instance, why string) {
 	n := *old
 	n.Owner, n.ToBeDeletedAt, n.Warning = model.FormerUserPrefix+old.Owner, time.Time{}, nil
@@ -263,7 +265,8 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 	r.add("running or waiting instance", n.Name)
 }
 
-// keepVolume keeps a volume for a hand-over. A detached volume loses its time of deletion, of which nobody would be warned.
+// keepVolume keeps a volume so that an admin can give it to another user. The planned deletion of a detached volume is
+// cancelled, because no owner is left to get the warning.
 func (r *removal) keepVolume(v model.Volume) {
 	v.Owner = model.FormerUserPrefix + v.Owner
 	if v.Detached && !v.Purging && !v.PurgeAt.IsZero() {
@@ -327,7 +330,7 @@ func (r *removal) finish(user string) {
 			words.Count(r.keptVolumes, "volume"), model.FormerUserPrefix+user))
 	}
 	r.result.Object, r.result.Notice = user, strings.Join(append(sentences, r.notes...), ". ")
-	r.grown = nil // a full workspace must not prevent a removal
+	r.grown = nil // skip the limit on the state's size, which must not prevent a removal
 }
 
 // checkStartable refuses the start of an instance that needs a missing secret, or whose owner was removed: that user may

@@ -11,6 +11,7 @@ import (
 )
 
 // Version is the newest cluster version that this binary supports.
+// The cluster version says which commands and fields the log and the state may contain.
 const Version = gate.Version
 
 // RaiseVersion raises the cluster version, if all nodes support the new version. The version never falls.
@@ -27,7 +28,8 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 	if obstacles := t.view().VersionObstacles(c.To); obstacles != "" {
 		return model.Errorf(model.CodeConflict, "the cluster can't have version %d yet: %s", c.To, obstacles)
 	}
-	// The obstacles come first: a refused entry must not end a server that was rolled back just before the entry.
+	// This check must follow the check for obstacles, because it ends a server that is too old. A server that was just
+	// rolled back is an obstacle, so it refuses the entry like all other servers and keeps running.
 	if err := t.requireSupport(c.To, c.Release); err != nil {
 		return err
 	}
@@ -48,7 +50,8 @@ func (t *entryTx) requireSupport(version uint64, release string) error {
 }
 
 // VersionObstacles returns what an operator must do before the cluster can have a newer version; empty: nothing.
-// An unreachable node is an obstacle even with the version, because the node may have been rolled back since its report.
+// An unreachable node is an obstacle even if it has reported support for the version, because the node may have been
+// rolled back since its report.
 func (v View) VersionObstacles(version uint64) string {
 	var outdated, unreachable, steps []string
 	for n := range v.Nodes() {
@@ -102,9 +105,10 @@ func (v View) nextUpgradeStep(version uint64) string {
 	return cmp.Or(v.VersionObstacles(version), "wait a moment")
 }
 
-// FitToVersion returns a command and its caller as the log of this cluster may have them: without the features of newer
-// cluster versions, at which an older server would stop. Such fields are removed from the commands of nodes and of the
-// system. A user gets an error, unless the field is optional. A command that is too new is an error for every caller.
+// FitToVersion prepares a command and its caller for the log. The log must have no field of a newer cluster version,
+// because an older server would stop at it. Such fields are silently removed from the commands of nodes and of the
+// system. A user gets an error, unless the field is optional. If the whole command is too new, every caller gets an
+// error.
 func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 	cluster := v.Cluster()
 	if cluster == nil {

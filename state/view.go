@@ -88,8 +88,8 @@ func (v View) Templates(from string) iter.Seq[*model.Template] {
 
 func (v View) Instance(id string) *model.Instance { return instances.Get(v.txn, "id", id) }
 
-// InstanceByName returns an instance of a workspace, unless it is deleted; nil when there is
-// none. A member of an array is found also if the member has no row.
+// InstanceByName returns an instance of a workspace, unless it is deleted; nil when there is none. A member of an array,
+// such as train_3, is found even if only its array is stored.
 func (v View) InstanceByName(workspaceID, name string) *model.Instance {
 	if arrayName, number, ok := model.SplitMemberRef(name); ok {
 		if array := v.InstanceByName(workspaceID, arrayName); array != nil {
@@ -141,7 +141,7 @@ func (v View) AllRuns() iter.Seq[*model.Run] { return runs.Scan(v.txn, "id") }
 // PendingRuns returns the runs that wait for a node, the oldest first. Runs that wait for dependencies aren't among them.
 func (v View) PendingRuns() iter.Seq[*model.Run] { return runs.Scan(v.txn, "pending") }
 
-// ActiveRuns returns the runs of a workspace that count for its concurrency.
+// ActiveRuns returns the runs of a workspace that count against its limit on concurrent runs.
 func (v View) ActiveRuns(workspaceID string) iter.Seq[*model.Run] {
 	return runs.Scan(v.txn, "live", workspaceID, RunsActive)
 }

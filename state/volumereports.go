@@ -7,10 +7,10 @@ import (
 	"berth/model"
 )
 
-// applyReport applies what a node has reported about a volume. If a newer report was applied
-// before (late), only the confirmed deletion counts.
+// applyReport applies what a node has reported about a volume. late means that a newer report was applied before. A late
+// report can still confirm an ordered deletion (Purging) or trim, or announce a found volume.
 func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) {
-	if r.Found != nil {
+	if r.Found != nil { // a volume from before a restore of the cluster, which the state may not know
 		t.applyFound(node, r)
 		return
 	}
@@ -25,7 +25,7 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 			volumes.Delete(t, v)
 			t.addEventOf("volume.purged", v, "", fmt.Sprintf("the volume of instance %s is deleted from node %s", v.Name, nodeName(t, node)))
 		}
-	case r.TrimIndex != 0:
+	case r.TrimIndex != 0: // the node has deleted unneeded files from the volume, as ordered
 		t.applyTrim(v, r)
 	case late: // a newer report has described the volume
 	case r.Deleted:

@@ -51,7 +51,8 @@ func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string
 // expireWithJob deletes the volume of a deleted job at the end of the job's retention, and returns that time in words.
 func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string) {
 	v.PurgeAt, v.Purging = end, !end.After(t.at)
-	v.PurgeAnnounced = end.Sub(t.at) < model.PurgeWarning // by the event about the deletion of the job
+	// If the end is near, the event about the deletion of the job counts as the warning.
+	v.PurgeAnnounced = end.Sub(t.at) < model.PurgeWarning
 	t.put(v)
 	if v.Purging {
 		return "is deleted now"
@@ -95,7 +96,8 @@ func (t volumeRules) detachForEmptyVolume(inst *model.Instance) (*model.Instance
 func (t volumeRules) releaseSpace(id string) {
 	if v := volumes.Get(t, "id", id); v != nil && !v.MayHaveData() {
 		n := *v
-		n.IdleMiB = 1 // 0 would mean that a run may use the volume
+		// Only IdleMiB counts as used, but 0 would mean that a run may use the volume, so that its full size counts.
+		n.IdleMiB = 1
 		t.put(&n)
 	}
 }
@@ -112,7 +114,8 @@ func (t volumeRules) discardUncreated(id string) {
 }
 
 // discardUnused deletes the new volume of an ended member whose gang has never started, so that the volume doesn't bind
-// the next run to the node. A run from before a restore, even a pending run, may have started without the state knowing.
+// the next run to the node. The volume stays if the run is older than the latest restore (which begins a new
+// incarnation): such a run, even a pending one, may have started without the state knowing.
 func (t volumeRules) discardUnused(run *model.Run) {
 	if c := t.cluster(); run.Epoch.Incarnation != c.Incarnation || !run.Times.Created.After(c.IncarnationSince) {
 		return
@@ -200,7 +203,7 @@ func (t volumeRules) purge(v *model.Volume, why string) {
 	t.addEventOf("volume.purging", &n, "", fmt.Sprintf("the volume of instance %s on node %s is deleted: %s", n.Name, nodeName(t, n.Node), why))
 }
 
-// volumeDueAt returns when a Sweep has to warn of the deletion of a volume, or to delete it;
+// volumeDueAt returns when the leader's command Sweep has to warn of the deletion of a volume, or to delete it;
 // zero: never.
 func volumeDueAt(v *model.Volume) time.Time {
 	switch {

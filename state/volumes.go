@@ -18,7 +18,7 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", Indexes: []memdb.Index
 	{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
 	{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
 	{Name: "job", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job != "", v.Job, v.Instance, v.ID) }},
-	// due: by the time at which a Sweep has something to do
+	// due: by the time at which the command Sweep announces or orders the deletion
 	{Name: "due", Key: func(v *model.Volume) []byte { return dueKey(volumeDueAt(v), v.ID) }},
 }}
 
@@ -31,7 +31,7 @@ func needsVolume(run *model.Run) bool {
 }
 
 // VolumeOf returns the volume that binds a run to a node. The result is nil if the run has no volume, or
-// if the run leaves the volume behind.
+// if the run is the restart of a job that gives up the volume, for example because its node is gone.
 func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
 	if whyVolumeIsLeft(in, run) != "" {
 		return nil
@@ -82,6 +82,7 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 		return reasonVolume, fmt.Sprintf("its volume is in use by an earlier run, which is %s: it waits until node %s has confirmed the end of that run",
 			user.Phase, node)
 	}
+	// An orphan is a container that belongs to no known run. The node leaves it running ("quarantined").
 	for _, o := range cmp.Or(nodes.Get(in, "id", v.Node), &model.Node{}).Orphans {
 		if o.Volume == v.ID {
 			return reasonVolume, fmt.Sprintf("its volume is in use by a quarantined container: wait for the end of the container, "+

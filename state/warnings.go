@@ -21,7 +21,7 @@ const endWarning = time.Hour
 // warn writes a run with a new or changed warning, and tells the owner.
 func (t runRules) warn(run *model.Run, w model.Warning) {
 	n, stored := *run, w
-	stored.Fix = model.Fix{} // depends on the reader
+	stored.Fix = model.Fix{} // not stored: the advice on how to prevent the stop depends on who reads the warning
 	n.Warnings = n.Warnings.With(stored)
 	t.putWarned(&n, &w)
 }
@@ -52,7 +52,8 @@ func (t runRules) withdrawWarning(run *model.Run, reason, why string) {
 	t.addEventOf("run.renewed", &n, "", why)
 }
 
-// placeWarnings are the warnings that follow from the node and the GPUs of a run. No command writes these warnings.
+// placeWarnings are the warnings that follow from the node and the GPUs of a run. Commands don't write them directly:
+// updatePlaceWarnings derives them.
 var placeWarnings = []struct {
 	reason    string
 	find      func(memdb.Reader, *model.Run) model.Warning // a zero EndsAt: no warning
@@ -82,6 +83,7 @@ func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 	return model.Warning{EndsAt: d.DrainDeadline(), Text: message.Plain(d.NameOn(nodeName(in, d.Node)) + " is " + d.DescribeDrains())}
 }
 
+// findLeaseEnd warns if the node is unreachable and will stop the run at the end of its lease (the time paid in advance).
 func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 	node, m := nodes.Get(in, "id", run.Node), billing.Meters.Get(in, run.ID)
 	if node.Reachable || !m.Lease.IsDeadline {
@@ -122,7 +124,8 @@ func (t runRules) updatePlaceWarnings() {
 	}
 }
 
-// warnOfPlaces updates the placeWarnings of a run, or of the runs of a gang, which all end with the first.
+// warnOfPlaces updates the placeWarnings of a run, or of the runs of a gang. A gang ends with its first stopped member,
+// so all members get the earliest warning.
 func (t runRules) warnOfPlaces(gang []*model.Run) {
 	for _, kind := range placeWarnings {
 		var first model.Warning

@@ -71,9 +71,9 @@ func (f *File) ReserveDevices(a *model.Assignment) error {
 	return nil
 }
 
-// checkDevice returns an error if a device isn't available. A placement of the whole device must not be older than any
-// earlier placement. A placement of a GPU share (a fraction of the device) must not be older than the latest placement
-// of the whole device; the placements of GPU shares may arrive in any order.
+// checkDevice returns an error if a device isn't available. A placement of the whole device is refused if this host has
+// already seen a placement on the device with a higher epoch. A placement of a GPU share (a fraction of the device) must
+// not be older than the latest placement of the whole device; the placements of GPU shares may arrive in any order.
 func (f *File) checkDevice(a *model.Assignment, d model.DeviceAllocation) error {
 	last := f.data.Devices[d.UUID]
 	if a.Epoch.Less(last.WholeDevice) || isWholeDevice(d) && a.Epoch.Less(last.Epoch) {
@@ -129,8 +129,8 @@ func (f *File) ReleaseDevices(run string) {
 	}
 }
 
-// ReleaseAllDevices releases the devices of all runs, before the agent adopts its
-// containers again.
+// ReleaseAllDevices releases the devices of all runs, before a restart of the agent. The agent then calls AdoptDevices
+// for each existing container.
 func (f *File) ReleaseAllDevices() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

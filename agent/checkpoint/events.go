@@ -63,7 +63,7 @@ func (h *DeviceHealth) clearEvent() {
 	h.clearEventFault()
 }
 
-// clearEventFault removes only the fault Event.
+// clearEventFault removes only h.Event, and keeps h.FinalEvent and the notices.
 func (h *DeviceHealth) clearEventFault() {
 	h.Event, h.EventMS, h.Undecided = gpu.Fault{}, 0, ""
 	if h.FinalEvent == (gpu.Fault{}) && len(h.Notices[eventSource]) == 0 {

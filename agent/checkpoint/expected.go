@@ -11,7 +11,8 @@ type Expectation struct {
 	// IsLow reports that the property is below Normal, and has a fault or a notice. Low is the value in the message.
 	IsLow bool    `json:"is_low,omitempty"`
 	Low   float64 `json:"low,omitempty"`
-	// IsRepaired makes IsLow end at once if the next value is normal. With IsAccepted, the next value becomes normal.
+	// IsRepaired makes IsLow end at once if the next value is normal. IsAccepted says that an operator has declared the
+	// low value as intended: the next value becomes the new Normal.
 	IsRepaired bool `json:"repaired,omitempty"`
 	IsAccepted bool `json:"accepted,omitempty"`
 }

@@ -34,7 +34,7 @@ type File struct {
 // data is the content of the file.
 type data struct {
 	Cluster      string    `json:"cluster"`
-	HighestEpoch gpu.Epoch `json:"seen"` // of all placements that the agent has acted on
+	HighestEpoch gpu.Epoch `json:"seen"` // highest Raft log position (epoch) of a placement that the agent has acted on
 	// Devices has the latest placement of each device, by UUID.
 	Devices map[string]placement `json:"devices"`
 	// Ends has the final report of each run whose container is deleted, until the cluster has recorded the report.
@@ -46,7 +46,7 @@ type data struct {
 	LastPort    int                            `json:"last_port,omitempty"`
 	PortStarts  uint64                         `json:"starts,omitempty"` // number of starts of runs with ports
 	Health      map[string]DeviceHealth        `json:"health,omitempty"` // by device UUID
-	// StoppedServices has the services that a repair must start again.
+	// StoppedServices has the services of the host that the repair of a GPU has stopped and must start again.
 	StoppedServices []string `json:"stopped_services,omitempty"`
 }
 
@@ -74,10 +74,11 @@ func newData() data {
 	}
 }
 
-// AcceptView reports whether the assignments at log position at are at least as new as all placements that the agent
-// has acted on. When the node has joined another cluster, AcceptView resets the data first, because epochs of two
-// clusters can't be compared. AcceptView keeps the ports, because the old cluster may be restored into the new one, and
-// the health of the devices except DeviceHealth.Cleared. The reset reaches the disk with the next write of the file.
+// AcceptView reports whether the assignments at log position at are at least as new as all placements that the agent has
+// acted on. When the node has joined another cluster, AcceptView resets the data first, because epochs of two clusters
+// can't be compared. AcceptView keeps the ports, because the old cluster may be restored into the new one, and the health
+// of the devices except DeviceHealth.Cleared, which is an epoch too. The reset reaches the disk with the next write of
+// the file.
 func (f *File) AcceptView(cluster string, at gpu.Epoch) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -38,7 +38,8 @@ type DeviceHealth struct {
 	AwaitedTest gpu.Fault `json:"awaited_test,omitzero"`
 	// Links is the fault of NVLinks that are down.
 	Links gpu.Fault `json:"links,omitzero"`
-	// Expected has the learnt state of the GPU, by property. Copies of a DeviceHealth share the map: see SetExpectation.
+	// Expected has the values that the agent has learnt as normal for this GPU, by property. Copies of a DeviceHealth
+	// share the map: see SetExpectation.
 	Expected map[string]Expectation `json:"expected,omitempty"`
 	// ExpectedType is the type of the GPU for which Expected was learnt.
 	ExpectedType string `json:"expected_type,omitempty"`
@@ -69,8 +70,9 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	if !h.Cleared.Less(order) {
 		return false
 	}
-	// An operator who clears one finding doesn't mean to accept the others: first the faults and the notices of events end,
-	// then a low speed is accepted, and then links that are down and low settings.
+	// An operator who clears one problem doesn't mean to declare the others normal. So each command goes one stage
+	// further: the first ends faults and notices of events, the next accepts a low speed as normal, and the next accepts
+	// NVLinks that are down and low settings.
 	isAccepting := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Reading, h.Foreign, h.Verification) == gpu.Fault{} && len(h.Notices[eventSource]) == 0
 	if isAccepting && h.HasTestNotice(gpu.ReasonSlow) {
 		h.Test.Best, h.Test.IsSpeedAccepted = Speeds{}, true
@@ -85,8 +87,8 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 }
 
 // SetDriver stores the fault of the latest inventory. A reboot and a new load of the driver end everything that events
-// have reported. If the driver finds a lost device again, the device was reset, which ends the fault Event. The end of a
-// hang repairs nothing.
+// have reported. If the driver finds a lost device again, the device was reset, which ends the fault Event. If the driver
+// has only hung and answers again, Event stays.
 func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoad string) {
 	if h.DriverLoad != driverLoad {
 		h.clearEvent()
@@ -104,7 +106,8 @@ func (h DeviceHealth) WorstFault() (worst gpu.Fault) {
 			worst = f
 		}
 	}
-	if h.Reading.IsDefect() && h.Reading.Severity == worst.Severity && !worst.IsAbsence() { // a reset would be in vain
+	// At equal severity a permanent defect wins: the other fault might ask for a reset, which can't repair the GPU.
+	if h.Reading.IsDefect() && h.Reading.Severity == worst.Severity && !worst.IsAbsence() {
 		return h.Reading
 	}
 	return worst

@@ -20,9 +20,9 @@ func IsSameMemory(aMiB, bMiB int64) bool {
 	return max(aMiB, bMiB)-min(aMiB, bMiB) <= idleMemoryTolerance
 }
 
-// Measure records the memory in use on a device without programs. Measure returns false if usedMiB is more than is
-// normal for the idle device. Only a value that an earlier measurement confirms (isSteady) lowers the normal amount:
-// otherwise one wrong value would make all later values too high.
+// Measure records the memory in use on a device without programs. Measure returns false if usedMiB is more than is normal
+// for the idle device. Only a value that an earlier measurement confirms (isSteady) lowers the normal amount: otherwise
+// one value that is wrongly low would make all later values look like a leak.
 func (m *IdleMemory) Measure(usedMiB int64, driverLoad string, isSteady bool) bool {
 	highest := m.MiB + idleMemoryTolerance
 	if m.DriverLoad != driverLoad {

@@ -6,11 +6,13 @@ import (
 	"berth/gpu"
 )
 
-// NoteReset ends the faults that are known only from events before a reset of the device.
+// NoteReset records a reset of the device. The reset ends the faults that are known only from earlier events of the
+// driver.
 func (h *DeviceHealth) NoteReset() {
 	h.clearEvent()
+	// Low values are measurements below what is normal for this GPU. If one stays low, it doesn't become the new normal.
 	h.markLowValuesRepaired(false /* isAccepted */)
-	h.Memory.DriverLoad = "" // as after a load of the driver, the idle memory may differ a little
+	h.Memory.DriverLoad = "" // a reset, like a reload of the driver, may change how much memory the idle GPU uses
 }
 
 // StoppedServices returns the services that a repair has stopped, or was going to stop, and hasn't started again.

@@ -14,8 +14,8 @@ type Deadline struct {
 	Kill int64 `json:"kill_ms"`
 }
 
-// Lifecycle has start and deadlines of a run's process. Times are ms on the clock
-// of one boot.
+// Lifecycle has start and deadlines of a run's process. Times are ms on the clock of one boot. The guard is a separate
+// process that ends runs at their deadlines. The lease is the time that a run may live without contact to the cluster.
 type Lifecycle struct {
 	BootID    string `json:"boot_id"`
 	StartedMS int64  `json:"started_ms,omitempty"` // 0: not started
@@ -26,8 +26,7 @@ type Lifecycle struct {
 	Max    Deadline         `json:"max,omitzero"`   // end of max_duration, as stored with the guard
 }
 
-// Deadline returns the earlier of Lease and Max, with the reason to report. The lease is the time that a run may live
-// without contact to the cluster. The guard process enforces the deadline.
+// Deadline returns the earlier of Lease and Max, with the reason to report.
 func (l *Lifecycle) Deadline() (Deadline, string) {
 	switch {
 	case l.Lease.Kill == 0 && l.Max.Kill == 0:

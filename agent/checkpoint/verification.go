@@ -9,7 +9,8 @@ import (
 
 // TestHistory has the results of a device's earlier tests that later tests need.
 type TestHistory struct {
-	// DriverLoad identifies the boot of the host and the load of the driver during the latest test; empty: a test is requested.
+	// DriverLoad identifies the boot of the host and the loading of the driver before the latest test; empty: a test is
+	// requested.
 	DriverLoad string    `json:"load,omitempty"`
 	Order      gpu.Epoch `json:"order,omitzero"` // of the latest gpu.TestOrder that has taken effect
 	// FailedPeers has the GPUs to which copies have failed.
@@ -22,18 +23,18 @@ type TestHistory struct {
 	IsSpeedAccepted bool `json:"speed_accepted,omitempty"`
 }
 
-// Speeds has the speeds of the kernel, of copies to a GPU, and of copies from a GPU; 0: not measured.
+// Speeds has the speeds of the test's CUDA kernel, of copies to a GPU, and of copies from a GPU; 0: not measured.
 type Speeds [3]int64
 
-// SetDriverVersion forgets the best speed of the kernel if the driver has changed, because each driver compiles the kernel
-// in its own way. An empty version is unknown.
+// SetDriverVersion forgets the best speed of the CUDA kernel if the driver has changed, because each driver compiles the
+// kernel in its own way. An empty version is unknown.
 func (t *TestHistory) SetDriverVersion(version string) {
 	if version != "" && version != t.DriverVersion {
 		t.Best[0], t.DriverVersion = 0, version
 	}
 }
 
-// TestNotices is the source of the notices of tests.
+// TestNotices is the key in DeviceHealth.Notices for the messages that tests leave for operators.
 const TestNotices = "test"
 
 // RequestTest asks for a test before the next run of the device. A host without automatic tests ignores the request.

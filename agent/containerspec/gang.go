@@ -22,7 +22,8 @@ const (
 // gang has its own network.
 const masterPort = "29500"
 
-// slotsOf returns the number of processes for each member of a gang. mpirun refuses a host without slots.
+// slotsOf returns the number of processes for each member of a gang. It is at least 1, because mpirun refuses a host
+// without slots.
 func slotsOf(a *model.Assignment) int { return max(1, len(a.Devices)) }
 
 // GangFiles returns the contents of the files in NoticeDir that list the members of the run's gang, by name. A run
@@ -42,8 +43,8 @@ func GangFiles(a *model.Assignment) map[string]string {
 // frameworkEnv returns the variables with which training frameworks find the other members of a gang. Variables of the
 // user override these variables.
 //
-// NCCL_HOSTID must not be among the variables: DeepSpeed, Horovod and MPICH would copy the value of the launcher to
-// all members. NCCL tells members on one host apart by their host names.
+// NCCL_HOSTID must not be among the variables: DeepSpeed, Horovod and MPICH would copy its value from the member that
+// starts the processes to all members. NCCL tells members on one host apart by their host names.
 func frameworkEnv(a *model.Assignment) map[string]string {
 	rank, master := strconv.Itoa(a.Gang.Rank), a.Gang.Members[0].Name
 	hostFile, hydraHostFile := path.Join(NoticeDir, hostFileName), path.Join(NoticeDir, hydraHostFileName)
@@ -88,7 +89,8 @@ func gangEnv(a *model.Assignment) map[string]string {
 }
 
 // setGangCommand lets berth-helper set up SSH between the members before the command starts. In a gang with a launcher,
-// the other members run neither the command nor the entrypoint of the image.
+// only member 0 runs the command, such as mpirun. The other members run neither the command nor the entrypoint of the
+// image.
 func setGangCommand(spec *runtime.Spec, a *model.Assignment) {
 	spec.Prelude = []string{"gang", "--port", sshPortOf(a)}
 	switch {

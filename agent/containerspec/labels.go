@@ -11,7 +11,7 @@ import (
 	"berth/runtime"
 )
 
-// Container labels. An agent needs them to adopt a container.
+// Container labels. An agent needs them to take over an existing container, for example after a restart of berthd.
 const (
 	LabelCluster     = "dev.berth/cluster"
 	LabelRun         = "dev.berth/run"
@@ -20,7 +20,7 @@ const (
 	LabelIncarnation = "dev.berth/incarnation"
 	LabelIndex       = "dev.berth/index"
 	LabelVolume      = "dev.berth/volume"  // id; absent without a volume
-	LabelDevices     = "dev.berth/devices" // uuid or uuid=milli, separated by commas
+	LabelDevices     = "dev.berth/devices" // uuid, or uuid=thousandths for a part of a GPU, separated by commas
 	LabelStopGrace   = "dev.berth/grace"   // seconds
 )
 
@@ -29,7 +29,7 @@ type Placement struct {
 	Cluster  string
 	Instance string
 	Volume   string    // id; empty: none
-	Epoch    gpu.Epoch // of the run's placement
+	Epoch    gpu.Epoch // position of the Raft log entry that placed the run
 	Devices  []model.DeviceAllocation
 }
 

@@ -52,7 +52,9 @@ func (t *tester) testNext(ctx context.Context) bool {
 	}
 	defer t.unlock()
 	devices := t.chooseDevices()
-	if len(devices) > 0 { // without a fabric, as after each boot, the test would blame the GPUs
+	// Check for faults, and choose again: after a boot, the switches between the GPUs (the fabric) may not be ready yet,
+	// and the test would blame the GPUs for that.
+	if len(devices) > 0 {
 		t.m.checkFreshReadings(ctx, inventory, func(device string) bool { return slices.Contains(devices, device) })
 		devices = t.chooseDevices()
 	}
@@ -86,8 +88,8 @@ func (t *tester) chooseDevices() (requested []string) {
 }
 
 // planRetest begins the delay of a device whose latest test has found something. After the delay, planRetest returns the
-// devices of the next test: the device alone, so that no other GPU affects the result, or with a failed peer. The caller
-// holds t.mu.
+// devices of the next test: the device alone, so that no other GPU affects the result, or together with a GPU to which
+// its copies have failed. The caller holds t.mu.
 func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string {
 	if h.Verification == (gpu.Fault{}) && len(h.Notices[checkpoint.TestNotices]) == 0 {
 		return nil
@@ -148,7 +150,8 @@ func (b *backoff) begin(now time.Duration) {
 
 func (t *tester) isAutomatic() bool { return t.m.cfg.TestsAutomatically && t.m.cfg.Verifier != nil }
 
-// setDriver stores the boot of the host and the load of the driver, and suspends tests until the call of resume.
+// setDriver stores an id that changes when the host boots or the driver is loaded again, and suspends tests until the
+// call of resume.
 func (t *tester) setDriver(load string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -166,8 +169,8 @@ func (t *tester) resume() {
 // refresh updates whether a device waits for a test.
 func (t *tester) refresh(device string) { t.m.updateHealth(device, func(*checkpoint.DeviceHealth) {}) }
 
-// withTests extends a change of the health of a device: the end of a fault and an order of the cluster request a test,
-// and AwaitedTest is set in the same change. The caller holds t.mu until the change is done.
+// withTests wraps a function that changes the health of a device. The wrapper also requests a test if a fault has ended
+// or the cluster has ordered a test, and updates AwaitedTest. The caller holds t.mu until the change is done.
 func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth)) func(*checkpoint.DeviceHealth) {
 	facts := t.factsOf(device)
 	order, hasOrder := t.orders[device]

@@ -14,15 +14,16 @@ import (
 // notice for operators, or a message to the user whose program has failed. Newer drivers recommend a recovery action
 // some seconds after an event. Until then, the fault is undecided: no run starts on the device, but its runs go on.
 
-// undecidedInterval is the shortest time between two waits for the recovery action because of equal events. During a
-// storm of events that need no action, the health of a device would otherwise change all the time.
+// undecidedInterval is how long equal events are ignored after an event has caused an undecided fault. During a storm of
+// events that need no action, the health of a device would otherwise change all the time.
 const undecidedInterval = time.Minute
 
-// eventState has the data about recent events that isn't stored in the checkpoint.
+// eventState has the data about recent events that isn't stored in the checkpoint, the agent's file on disk.
 type eventState struct {
 	listed    chan struct{} // closed after the first inventory
 	setListed func()
-	// loadsAtStart has the load of the driver for each device that had the fault of an event when the agent started.
+	// loadsAtStart has the devices that had a fault from an event when the agent started. The value is the driverLoad of
+	// that event: an id that changes when the host reboots or the driver is loaded again.
 	loadsAtStart map[string]string
 	undecidedAt  map[deviceReason]time.Duration // on the boot clock; used by watchEvents only
 
@@ -39,7 +40,8 @@ func (s *eventState) init(file *checkpoint.File) {
 }
 
 // watchEvents updates the health of devices from the driver's events until ctx ends. watchEvents waits for the first
-// inventory, because an old event of a GPU concerns the MIG devices of the GPU too.
+// list of devices. The driver also delivers old events, from before the call, and their faults must reach the MIG
+// devices of a GPU too.
 func (m *Manager) watchEvents(ctx context.Context) {
 	select {
 	case <-m.events.listed:
@@ -94,7 +96,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 	for _, device := range m.withSlices(event.UUID) {
 		fault := event.Fault.WithClearCommand(device)
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
-			if event.IsFinal {
+			if event.IsFinal { // the cause is outside of the device, so no recovery action ends the fault
 				h.SetFinalEvent(fault, load)
 			} else { // an old event arrives before the first reading, which may have a recovery action
 				h.SetEvent(fault, load, now.Milliseconds(), hasAction || event.IsOld)

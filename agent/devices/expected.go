@@ -32,7 +32,8 @@ func (s *expectedState) trendOf(device string, p *property) *trend {
 	return s.trends[key]
 }
 
-// setting is a property that comes from readings. A value below the normal value causes only a notice.
+// setting is a property that comes from readings. A value below the normal value causes only a notice: a message for the
+// operator, which keeps no run off the GPU.
 type setting struct {
 	property
 	quantity gpu.Quantity

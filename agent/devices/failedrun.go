@@ -14,7 +14,7 @@ import (
 )
 
 // faultReportTimeout limits how long the final report of a failed run waits for the faults of its GPUs. The timeout is
-// longer than recoveryActionDelay.
+// longer than recoveryActionDelay, the time that the driver may need to say how severe an error is.
 const faultReportTimeout = 10 * time.Second
 
 // ReportFaults reports the faults of the GPUs of a run that has failed. The cluster must know these faults before the
@@ -33,6 +33,7 @@ func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, device
 			m.warn("the GPUs of a failed run can't be checked", err, "run", end.Run)
 			return
 		}
+		// Undecided is set while the severity of an error still depends on a recommendation from the driver.
 		if !slices.ContainsFunc(devices, func(d model.DeviceAllocation) bool { return m.host.Checkpoint.Health(d.UUID).Undecided != "" }) {
 			return
 		}
@@ -89,7 +90,8 @@ func (m *Manager) TestAfterEnd(ctx context.Context, end *model.RunReport, a *mod
 	}
 }
 
-// noteWorkingRun resets the delay of repeated tests for the devices of a run that has worked.
+// noteWorkingRun resets the back-off between repeated tests for the devices of a run that has worked. A back-off whose
+// delay has already begun stays.
 func (t *tester) noteWorkingRun(devices []model.DeviceAllocation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

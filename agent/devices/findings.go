@@ -18,7 +18,7 @@ import (
 // comes and goes (flaps) is held: it stays reported until it has been absent for some time.
 type findings map[string]*finding
 
-// finding is a fault or a notice that readings have shown.
+// finding is a fault (which keeps new runs off the GPU) or a notice (which only informs) that readings have shown.
 type finding struct {
 	isNotice        bool
 	reported        gpu.Fault // the zero value: not confirmed yet, or ended
@@ -36,7 +36,8 @@ const (
 	quickConfirmTime = 2 * time.Second
 )
 
-// findingHold lets a finding end at once twice. After its third begin or change, the finding is held.
+// findingHold is the rule for flapping. The first two times, a finding ends as soon as a reading lacks it. After it has
+// begun or changed for the third time, it is held.
 var findingHold = flap.Rule{FirstHold: 5 * time.Minute, FreeEpisodes: 2}
 
 const flapNote = "this comes and goes, and counts until it has stayed away for "
@@ -44,7 +45,7 @@ const flapNote = "this comes and goes, and counts until it has stayed away for "
 // bootMoment converts a time on the boot clock for package flap, which only compares times.
 func bootMoment(now time.Duration) time.Time { return time.Unix(0, 0).Add(now) }
 
-// fabricStartTime is the time after a boot in which a fabric that isn't set up is no alarm.
+// fabricStartTime is the time after a boot in which it is normal that the fabric (the NVSwitches) isn't set up yet.
 const fabricStartTime = 5 * time.Minute
 
 var fabricStarting = gpu.Fault{Reason: gpu.ReasonFabricStarting,
@@ -137,7 +138,8 @@ func (f *finding) isConfirmed(isQuick bool) bool {
 	return f.readings >= confirmReadings && (lasted >= confirmTime || isQuick && lasted >= quickConfirmTime)
 }
 
-// rule returns no hold for a recovery action, because charges and evictions must follow the driver at once.
+// rule returns how long the finding is held. A recovery action that the driver asks for is never held: this fault
+// decides whether runs are charged or moved, so it must end as soon as the driver withdraws it.
 func (f *finding) rule() flap.Rule {
 	if f.reported.Reason == gpu.ReasonRecoveryAction {
 		return flap.Rule{}

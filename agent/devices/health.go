@@ -36,10 +36,10 @@ func (m *Manager) driverLoad() string { return m.host.BootID + "/" + m.cfg.GPU.S
 // UnansweredFor returns for how long a call to the driver has had no answer. The device may have been broken since then.
 func (m *Manager) UnansweredFor(device string) time.Duration { return m.cfg.GPU.UnansweredFor(device) }
 
-// IsBroken reports whether no work is possible on a device: the device or its GPU is broken, or the driver doesn't list
-// the device any more. Time on a broken device isn't charged. So for a run that may start on faulty GPUs
-// (acceptsFaults), only a lost or unresponsive device counts as broken: otherwise the run could work for free on a GPU
-// with an old fault.
+// IsBroken reports whether no work is possible on a device: the device is broken, or it is a MIG slice of a broken GPU,
+// or the driver doesn't list the device any more. Time on a broken device isn't charged. So for a run that may start on
+// faulty GPUs (acceptsFaults), only a lost or unresponsive device counts as broken: otherwise the run could work for free
+// on a GPU with an old fault.
 func (m *Manager) IsBroken(device string, acceptsFaults bool) bool {
 	health := m.host.Checkpoint.Health(device).Report(device)
 	if health.Severity.IsBroken() && (!acceptsFaults || gpu.Fault{Reason: health.Reason}.IsAbsence()) {

@@ -11,12 +11,12 @@ import (
 // linkErrorHold is how long the notice about errors on links stays after the last error.
 var linkErrorHold = flap.Rule{FirstHold: time.Hour}
 
-// linkErrorRates has the errors per second above which a counter is a finding. The limits are those of DCGM's health
-// check: any replay or recovery, and 100 wrong checksums.
+// linkErrorRates has the errors per second above which a counter causes a notice for operators. The limits are those of
+// DCGM's health check: any replay or recovery, and 100 wrong checksums.
 var linkErrorRates = map[gpu.Quantity]float64{gpu.NVLinkReplays: 0, gpu.NVLinkRecoveries: 0, gpu.NVLinkCRCErrors: 100}
 
-// linkErrors has the recent values of the error counters of one GPU.
-// An increase is measured from the sample earlier to the sample previous; the present sample only confirms it.
+// linkErrors has the recent values of the error counters of one GPU. An increase is measured between the two stored
+// samples, "earlier" and "previous"; the present sample only confirms it.
 type linkErrors struct {
 	earlier, previous counterSample
 	history           flap.History
@@ -28,8 +28,9 @@ type counterSample struct {
 	values map[gpu.Quantity]float64
 }
 
-// errorNotices returns a notice if the links of a GPU have had errors lately. An increase counts only if the next
-// sample confirms the increase. cleared is the latest order to clear the faults of the GPU.
+// errorNotices returns a notice if the links of a GPU have had errors lately. An increase counts only if the next sample
+// confirms the increase. cleared identifies an operator's latest order to clear the faults of the GPU; a new order
+// discards the samples.
 func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gpu.Quantity]float64, inventory *gpu.Inventory, now time.Duration) []gpu.Notice {
 	if s.errors == nil {
 		s.errors = map[string]*linkErrors{}
@@ -48,6 +49,7 @@ func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gp
 		}
 	}
 	e.earlier, e.previous = e.previous, counterSample{now, values}
+	// NVLinks has no entry if the links don't matter: for the only GPU of a host, or a GPU in MIG mode.
 	links, isJudged := inventory.NVLinks[device]
 	if !e.history.Observe(linkErrorHold, bootMoment(now), hasErrors) || !isJudged {
 		return nil

@@ -11,15 +11,16 @@ import (
 )
 
 // linkStartTime is how long after a boot or a load of the driver all links of a host may be down, because a service
-// still has to train them.
+// still has to train (initialize) them.
 const linkStartTime = 5 * time.Minute
 
-// A single sample with a link that is down is a finding, because the next run must not get the GPU.
+// linksProperty needs one sample only: a link that is down causes a fault at once, because the next run must not get the
+// GPU.
 var linksProperty = property{name: "nvlinks", confirmations: 1}
 
 // linkState has what the agent has seen of the NVLinks since its start. expectedState.mu guards all fields.
 type linkState struct {
-	driverLoad string
+	driverLoad string        // id that changes when the host reboots or the driver is loaded again
 	loadedAt   time.Duration // on the boot clock; 0: the driver was loaded before the agent started
 	isStarting bool          // all links were down within linkStartTime, and haven't all come up since
 	haveBeenUp bool          // all links have been up with this load of the driver
@@ -34,6 +35,7 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 	isStarting := m.areLinksStarting(inventory, now)
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
+		// NVLinks has no entry if the links don't matter: for the only GPU of a host, or a GPU in MIG mode.
 		links, isJudged := inventory.NVLinks[d.UUID]
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
 			e := expectedLinks(h, d, inventory)
@@ -61,13 +63,16 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 }
 
 // expectedLinks returns what the agent has learnt about the links of a GPU. For a new GPU, the result comes from the
-// model and from the other GPUs of the model. A card without any link may just have no bridge.
+// model and from the other GPUs of the model. If no link is up and the model requires none, no links are expected: the
+// card may just have no NVLink bridge.
 func expectedLinks(h *checkpoint.DeviceHealth, d *gpu.Info, inventory *gpu.Inventory) checkpoint.Expectation {
 	e, isKnown := h.Expected[linksProperty.name]
 	links := inventory.NVLinks[d.UUID]
 	if isKnown || links.Up == 0 && links.Required == 0 {
 		return e
 	}
+	// The host has only some GPUs of a board, as a virtual machine may. Their numbers of links differ, so they aren't
+	// compared.
 	if links.IsPartOfMesh {
 		return checkpoint.Expectation{Normal: float64(max(links.Up, links.Required)), IsInferred: true}
 	}

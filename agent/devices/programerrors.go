@@ -25,9 +25,10 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 	}
 	for _, run := range holders {
 		assignment := m.host.Runs.TakeProgramError(run)
-		if assignment == nil {
+		if assignment == nil { // for example, the run is stopping, or an error was reported recently
 			continue
 		}
+		// IfRepeated is set for errors that faulty hardware can cause too.
 		if len(holders) == 1 && event.IfRepeated != (gpu.Notice{}) {
 			m.judgeRepetition(event, assignment)
 		}
@@ -40,7 +41,8 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 	}
 }
 
-// A device is suspect after errors of repeatedRuns runs within repetitionWindow, without a successful run between them.
+// A device is tested when repeatedRuns runs have had errors on it within repetitionWindow, without a successful run
+// between them.
 const (
 	repeatedRuns     = 3
 	repetitionWindow = 24 * time.Hour
@@ -49,7 +51,7 @@ const (
 // failedProgram is the latest run of a user with an error that faulty hardware can cause too.
 type failedProgram struct {
 	user, run string
-	runs      int           // of the user with such an error, since the latest test that these errors have caused
+	runs      int           // number of the user's runs with such an error; reset when a test is requested
 	at        time.Duration // on the boot clock
 }
 

@@ -13,9 +13,9 @@ import (
 	"berth/internal/retry"
 )
 
-// A reading has the values of one GPU at one time, and the fault and the notices (the findings) that these values show.
-// This file takes readings, periodically and before each start, and stores the confirmed findings as the health of
-// devices.
+// A reading has the values of one GPU at one time, and the findings that these values show: a fault, which keeps runs
+// away, and notices, which only inform operators. Some findings count only when several readings have confirmed them.
+// This file takes readings, periodically and before each start, and stores the findings as the health of devices.
 
 // noticesOfReadings is the source of the notices that readings show.
 const noticesOfReadings = "reading"
@@ -51,8 +51,8 @@ func (j *judge) forget(uuid string) {
 
 // CheckReadings updates the health of devices from readings that begin after the call. Concurrent calls share a reading.
 func (m *Manager) CheckReadings(ctx context.Context, inventory *gpu.Inventory) error {
-	// The inventory has the links, so they are judged without a reading too. The readings come first, because they show
-	// whether the links wait for the fabric manager.
+	// The state of the NVLinks is in the inventory, so they are checked even if the reading fails. They are checked last,
+	// because the reading shows whether they only wait for NVIDIA's fabric manager.
 	defer m.checkLinks(inventory)
 	j := &m.judge
 	stale := j.begun.Load()
@@ -66,7 +66,9 @@ func (m *Manager) CheckReadings(ctx context.Context, inventory *gpu.Inventory) e
 		return nil
 	}
 	number := j.begun.Add(1)
-	settled := (m.host.Boottime() - recoveryActionDelay).Milliseconds() // the driver has judged the events up to this time
+	// After an error event, the driver needs some seconds to recommend a recovery action. For events before the time
+	// settled, the recommendation in this reading is final.
+	settled := (m.host.Boottime() - recoveryActionDelay).Milliseconds()
 	list, err := m.cfg.GPU.Readings(ctx)
 	if err != nil {
 		return fmt.Errorf("read the GPUs' values: %w", err)

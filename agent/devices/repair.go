@@ -18,7 +18,7 @@ import (
 
 const (
 	// repairRepeatInterval is the time after which the agent reports a result again if the cluster still sends the order,
-	// and tries again to start a service.
+	// and tries again to start a systemd service that it has stopped for the reset of a GPU.
 	repairRepeatInterval = time.Minute
 	// settleTimeout is how long a repair waits until a GPU can be tested. After a boot, the driver and the fabric manager
 	// may need minutes.
@@ -79,6 +79,7 @@ func (r *repairer) run(ctx context.Context) {
 // follow carries out the step of an order unless the step already has a result, and reports the result.
 func (r *repairer) follow(ctx context.Context, device string, order *gpu.RepairOrder) {
 	result := r.results[device]
+	// Epoch identifies one repair.
 	if result.Epoch != order.Epoch || result.Step != order.Step {
 		r.m.host.Log.Info("a step of a repair begins", "device", device, "step", order.Step, "by", order.By)
 		switch order.Step {

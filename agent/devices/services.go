@@ -34,8 +34,8 @@ const (
 	maxStartFailures = 30
 )
 
-// stopOpeners stops the services that have opened the GPUs, if the order allows their stop. The result has a failure if
-// something still prevents a reset. The caller must call startServices also after a failure.
+// stopOpeners stops the services that have opened the GPUs, if the operator's repair order allows their stop. The result
+// has a failure if something still prevents a reset. The caller must call startServices also after a failure.
 func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.RepairOrder) gpu.RepairResult {
 	var services []string
 	var result gpu.RepairResult
@@ -70,9 +70,9 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 	return gpu.RepairResult{}
 }
 
-// findServices returns the services that have opened the GPUs. The result has a failure if another process has opened
-// a GPU. Each user can start processes in a service such as cron or ssh. So a service counts only if its main process has
-// opened a GPU, or if the order names the service.
+// findServices returns the services that have opened the GPUs. The result has a failure if another process has opened a
+// GPU. Any user can start a process in a service such as cron or ssh, and must not cause the stop of that service in
+// this way. So a service is returned only if its main process has opened a GPU, or if the order names the service.
 func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu.RepairOrder) (services []string, result gpu.RepairResult) {
 	pids, err := r.m.cfg.GPU.FindOpeners(gpus)
 	if err != nil {
@@ -84,7 +84,9 @@ func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu
 		case !exists || slices.Contains(services, service):
 		case r.isOfHolder(process, gpus) || service != "" && service == r.ownService():
 			return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d, which berth has started, still has the GPU open", pid), MayNeedReboot: true}
-		case r.m.ownsCgroup(process.Cgroup): // another run can't open the GPU, but can give any file the name of the GPU's device node
+		// A process of another run is ignored. It can't open this GPU, so it has only opened a file with the same name
+		// as the GPU's device node.
+		case r.m.ownsCgroup(process.Cgroup):
 		case !r.isStoppable(service):
 			return nil, gpu.RepairResult{Failure: fmt.Sprintf(
 				"process %d (%s) has the GPU open, and is no service that a repair may stop: stop the process", pid, process.Command)}
@@ -115,8 +117,8 @@ func (r *repairer) isOfHolder(process Process, gpus []gpu.Info) bool {
 	return false
 }
 
-// protectedServices has the services that berthd or the runs on other GPUs need, and the services to which each user can pass
-// an open file.
+// protectedServices matches the services that a repair never stops: those that berthd or the runs on other GPUs need,
+// and the services to which each user can pass an open file.
 var protectedServices = regexp.MustCompile(
 	`^(berthd|berth-guard|berth-containerd|containerd|nvidia-fabricmanager|nvidia-imex|dbus|dbus-broker|systemd-.*)\.service$`)
 
@@ -131,7 +133,7 @@ func (r *repairer) ownService() string {
 	return systemd.ServiceOf(self.Cgroup)
 }
 
-// startServices starts the services that stopOpeners has stopped, also before a restart of the agent.
+// startServices starts the services that stopOpeners has stopped, even if the agent has restarted since then.
 func (r *repairer) startServices(ctx context.Context) {
 	stopped := r.m.host.Checkpoint.StoppedServices()
 	if len(stopped) == 0 {

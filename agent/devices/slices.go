@@ -96,7 +96,8 @@ func (s *slicer) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if errors.Is(err, gpu.ErrResetting) { // the cluster would order no more slices on a GPU whose order has failed
+		// Try again after the reset, and report no failure: the cluster would then order no more slices on this GPU.
+		if errors.Is(err, gpu.ErrResetting) {
 			retry.Sleep(ctx, time.Second, nil)
 			continue
 		}
@@ -109,6 +110,7 @@ func (s *slicer) run(ctx context.Context) {
 }
 
 func (s *slicer) makeSlice(ctx context.Context, device string, order gpu.SliceOrder) error {
+	// If a GPU test uses a slice that must be removed, wait for the end of the test.
 	if slices.ContainsFunc(order.Remove, s.m.tester.isReserved) {
 		if err := s.m.tester.lock(ctx); err != nil {
 			return err

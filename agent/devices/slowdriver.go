@@ -9,7 +9,7 @@ import (
 	"berth/model/message"
 )
 
-// noteSlowDriver gives all GPUs a notice while the driver is slow.
+// noteSlowDriver gives all GPUs a notice (a message for operators that blocks no run) while the driver is slow.
 func (m *Manager) noteSlowDriver(inventory *gpu.Inventory) {
 	var notices []gpu.Notice
 	if m.cfg.GPU.Status().IsSlow {
@@ -26,7 +26,7 @@ func (m *Manager) noteSlowDriver(inventory *gpu.Inventory) {
 }
 
 // processesUnlessSlow returns the processes on the devices. The list is empty if the driver works, but is too slow: then
-// starts and releases must not wait for the driver.
+// the start of a run and the release of its GPUs must not wait for the driver.
 func (m *Manager) processesUnlessSlow(ctx context.Context) ([]gpu.Process, error) {
 	processes, err := m.cfg.GPU.Processes(ctx)
 	if errors.Is(err, gpu.ErrSlow) {

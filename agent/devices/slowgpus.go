@@ -43,8 +43,10 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verificati
 	if d == nil || d.Parent != "" {
 		return message.Text{}
 	}
+	// Speed 0 is for computing; 1 and 2 are for copies to and from the GPU.
 	for i, speed := range speedsOf(results[uuid]) {
 		expected, than := own.Best[i], "its earlier speed"
+		// IsSpeedAccepted: an operator has declared it normal that this GPU is slower than the others.
 		if usual := t.usualSpeed(d, i, results); !own.IsSpeedAccepted && usual > expected {
 			expected, than = usual, "the speed of the other GPUs of its type"
 		}

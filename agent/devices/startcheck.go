@@ -27,6 +27,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		uses = m.readDeviceUse(ctx, &inventory, processes)
 		m.checkFreshReadings(ctx, &inventory, assignment.HasDevice)
 	}
+	// load identifies the present boot of the host and the latest loading of the driver.
 	load := m.driverLoad()
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
@@ -54,7 +55,8 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 }
 
 // findHardwareFault returns a fault of a device that the cluster may not have known when the cluster placed the run
-// there.
+// there. A fault doesn't count if it affects only work with other GPUs and the run has a single GPU, or if the policies
+// of both the host and the run allow faulty GPUs.
 func (m *Manager) findHardwareFault(assignment *model.Assignment, device string) gpu.Fault {
 	fault := m.host.Checkpoint.Health(device).WorstFault()
 	isUnaffected := fault.Severity == gpu.SingleGPUOnly && len(assignment.Devices) == 1 && assignment.Gang == nil

@@ -34,7 +34,7 @@ type tester struct {
 	isManual atomic.Bool   // an operator's test runs or waits
 
 	mu            sync.Mutex // also held during each change of the health of a device
-	driverLoad    string     // see checkpoint.TestHistory.DriverLoad
+	driverLoad    string     // identifies the present boot and load of the driver; a change makes tests due
 	isConfigured  bool       // the runtime knows the devices of the latest inventory
 	orders        map[string]delayedOrder
 	endedRuns     map[string]bool               // runs without a container that hold their devices until the end of a test
@@ -43,8 +43,8 @@ type tester struct {
 	pause         backoff                       // of all automatic tests, after a test that couldn't run
 }
 
-// testInProgress is the value of checkpoint.TestHistory.DriverLoad during a test. A request during the test replaces the value, and
-// so causes another test.
+// testInProgress is the value of checkpoint.TestHistory.DriverLoad during a test. A request for a test empties that
+// field, so a request that arrives during the test is noticed and causes another test.
 const testInProgress = "running"
 
 // unusedTimeout limits the wait until the driver shows nothing of a test any more.
@@ -101,6 +101,7 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 	if err != nil {
 		return nil, err
 	}
+	// If copies between two GPUs have failed, these two steps find out which of them is at fault.
 	t.findFaultyPeer(ctx, reserved, results)
 	t.excusePeers(results)
 	slowness := t.findSlowGPUs(ctx, results)

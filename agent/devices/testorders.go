@@ -7,7 +7,8 @@ import (
 	"berth/internal/retry"
 )
 
-// delayedOrder is an order of the cluster that takes effect at a time on the boot clock.
+// delayedOrder is an order of the cluster that takes effect at a time on the boot clock. The epoch, a position in the
+// Raft log, tells a new order from a repeated one.
 type delayedOrder struct {
 	epoch gpu.Epoch
 	at    time.Duration

@@ -16,17 +16,21 @@ import (
 // berth's test checks each GPU alone, and then copies data between the GPUs. The other GPU of a copy is called the peer.
 // A failed copy shows in the results of both GPUs, so this file also finds out which of them is at fault.
 
-// storeResult stores and reports the result of one device of a test. slowness is a message of findSlowGPUs.
+// storeResult stores and reports the result of one device of a test. slowness says that the GPU is too slow; empty: it
+// isn't.
 func (t *tester) storeResult(device string, results map[string]gpu.Verification, slowness message.Text) {
 	result := results[device]
 	fault := t.faultOf(device, &result)
-	// Only copies to a failed peer can show that such copies work again.
+	// If copies to some peers have failed earlier, only a test with one of these peers can show that they work again.
+	// Without such a peer (lacksPeer), a passed test doesn't end the fault.
 	failedPeers := t.m.listedOf(t.m.host.Checkpoint.Health(device).Test.FailedPeers)
 	lacksPeer := len(failedPeers) > 0 && !slices.ContainsFunc(failedPeers, func(peer string) bool {
 		r, isTested := results[peer]
 		return isTested && (r.Failure == "" || len(r.FailedPeers) > 0)
 	})
 	t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
+		// A request for a new test during this test has replaced testInProgress. Its value stays, and causes another
+		// test.
 		if h.Test.DriverLoad == testInProgress {
 			h.Test.DriverLoad, result.Order = t.driverLoad, h.Test.Order
 		}

@@ -12,8 +12,8 @@ import (
 //
 //	testDone → testDue or testDueAtNextRun → testRunning → testDone
 //
-// A boot, a load of the driver and DeviceHealth.RequestTest end testDone. The state is computed and not stored, so it is
-// right after a crash too.
+// A boot, a load of the driver and DeviceHealth.RequestTest each make a test due. The state is computed and not stored,
+// so it is right after a crash too.
 type testState int
 
 const (
@@ -40,13 +40,15 @@ type testFacts struct {
 	isReserved     bool // by a test
 	isAvailable    bool // automatic tests are on and not paused, the device is real and usable, and no run uses it
 	isMadeOnDemand bool // the device is a MIG slice that the cluster may replace
-	driverLoad     string
+	// driverLoad identifies the present boot and load of the driver. A test counts only while this value stays the same.
+	driverLoad string
 }
 
 func (f testFacts) state(h *checkpoint.DeviceHealth) testState {
 	switch {
 	case f.isReserved:
 		return testRunning
+	// h.Foreign: a process outside of berth uses the device, or an earlier program has left memory in use.
 	case !f.isAvailable || h.HasHardwareFault() || h.Foreign != gpu.Fault{} || h.Test.HasFailedUnderLoad:
 		return testBlocked
 	case h.Test.DriverLoad == f.driverLoad:
@@ -63,7 +65,8 @@ func (t *tester) stateOf(device string) testState {
 	return t.factsOf(device).state(&health)
 }
 
-// factsOf reads the checkpoint, so it can't be called during a change of health. The caller holds t.mu.
+// factsOf reads the checkpoint (the agent's state file), so it must not be called from a function that is updating a
+// device's health there. The caller holds t.mu.
 func (t *tester) factsOf(device string) testFacts {
 	f := testFacts{isReserved: t.isReserved(device), driverLoad: t.driverLoad}
 	d := t.m.findDevice(device)

@@ -7,16 +7,17 @@ import (
 	"berth/gpu/flap"
 )
 
-// A value is steady after steadyTime and steadySamples without a change. Only a steady improvement is learnt.
+// A value is steady after steadyTime and steadySamples without a change. A higher value becomes the normal value only
+// when it is steady.
 const (
 	steadyTime    = 5 * time.Minute
 	steadySamples = 3
 )
 
-// lowValueHold is for how long a value must be normal again until its finding ends.
+// lowValueHold is for how long a value must be normal again until berth stops reporting it as low.
 var lowValueHold = flap.Rule{FirstHold: time.Minute}
 
-// property is something that a GPU is expected to keep.
+// property is a measured value of a GPU that should not fall.
 type property struct {
 	name          string  // key in checkpoint.DeviceHealth.Expected
 	tolerance     float64 // share by which a value may be below the normal value

@@ -17,7 +17,7 @@ import (
 // deviceUse is the use of a device by programs that belong to no run of this agent.
 type deviceUse struct {
 	foreign   string // a process outside of berth, for messages; empty: none
-	memoryMiB int64  // memory in use, without the memory of tolerated processes
+	memoryMiB int64  // memory in use, without that of the processes that the operator allows ([gpu] tolerate)
 	memory    memoryState
 }
 
@@ -85,6 +85,8 @@ func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, p
 		}
 		use := uses[p.UUID]
 		switch {
+		// An allowed process uses memory that isn't subtracted, so the total doesn't show what earlier programs have
+		// left.
 		case m.ownsCgroup(process.Cgroup), m.isTolerated(process.Command) && p.UsedMiB <= 0:
 			if use.memory == memoryMeasured {
 				use.memory = memoryUnknown
@@ -105,8 +107,8 @@ func (m *Manager) ownsCgroup(cgroup string) bool {
 	return strings.Contains(cgroup, verifier.ContainerID) || m.host.Runs.OwnsCgroup(cgroup)
 }
 
-// readUsedMemory returns the memory in use on each listed device. The lower of two measurements counts, so that one
-// wrong value keeps no run from its start.
+// readUsedMemory returns the memory in use on each listed device. The lower of two measurements counts, so that one wrong
+// value doesn't prevent the start of a run.
 func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) map[string]deviceUse {
 	uses := map[string]deviceUse{}
 	list, err := m.cfg.GPU.UsedMemory(ctx)

@@ -15,8 +15,8 @@ import (
 	"berth/runtime"
 )
 
-// start locks and mounts the volume and starts the container. After an error, remove must be called
-// too. Errors are API errors.
+// start locks and mounts the volume and starts the container, through which a user reaches the files of an ended run.
+// After an error, remove must be called too. Errors are API errors.
 func (s *Server) start(c *container) error {
 	if err := s.lock(c); err != nil {
 		return err
@@ -98,6 +98,7 @@ func (s *Server) explain(c *container, err error) error {
 // containers.
 func (s *Server) remove(c *container) {
 	base := context.WithoutCancel(c.ctx)
+	// TryLock returns "" if c has the lock. If somebody else has it, start has failed before it mounted anything.
 	for s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume)) == "" {
 		ctx, cancel := context.WithTimeout(base, removeTimeout)
 		err := s.deleteContainer(ctx, c.id)

@@ -300,8 +300,8 @@ func (s *Server) IsOpen(id string) bool {
 	return c != nil && c.ctx.Err() == nil
 }
 
-// Close begins the end of a file container, whose users get the error why. Close returns false if the id
-// belongs to no open file container.
+// Close begins the end of a file container, whose users get the error why. Close returns false if no file container has
+// this id.
 func (s *Server) Close(id string, why error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -312,7 +312,7 @@ func (s *Server) Close(id string, why error) bool {
 	return c != nil
 }
 
-// CloseAll begins the end of all file containers, including the containers of Unpack.
+// CloseAll begins the end of all file containers, including those that unpack uploaded files (Unpack).
 func (s *Server) CloseAll(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -34,6 +34,7 @@ func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image, disk st
 	if err := s.deleteContainer(ctx, id); err != nil { // an earlier attempt may have left a container
 		return err
 	}
+	// A temporary container does the work. It has the image and the limits of the run, but no GPUs and no secrets.
 	unpacker := *a
 	unpacker.Run, unpacker.Devices, unpacker.Secrets, unpacker.Gang, unpacker.Kind = id, nil, nil, nil, model.KindInteractive
 	unpacker.Spec = model.RunSpec{ImageDigest: a.Spec.ImageDigest, VolumePath: a.Spec.DataDir(), Entrypoint: []string{runtime.HelperPath, "pause"}}

@@ -31,7 +31,7 @@ const (
 	trimTask     = "the deletion of the files of an ended member"
 )
 
-// CrashAfterLogs is the crash point at which logs are deleted, but the cluster doesn't know yet.
+// CrashAfterLogs names a point at which tests crash the agent: logs are deleted, but the cluster doesn't know yet.
 const CrashAfterLogs = "after-logs"
 
 // Runs tells what the runs of this host still need.
@@ -47,12 +47,12 @@ type Runs interface {
 // Orders has what the cluster orders to delete.
 type Orders struct {
 	Volumes []string
-	Trims   []model.TrimOrder
-	Logs    []string // ids of runs
-	Images  []string // names
+	Trims   []model.TrimOrder // files to delete on the volumes of ended members of arrays
+	Logs    []string          // ids of runs
+	Images  []string          // names
 }
 
-// Guard has the deadlines of runs (package guard).
+// Guard is the separate process that kills runs at their deadlines.
 type Guard interface {
 	Clear(ctx context.Context, run string) error
 	List(ctx context.Context) ([]guard.Entry, error)

@@ -75,7 +75,7 @@ func (c *Collector) deleteImages(ctx context.Context, names []string) {
 // imageUse is a local image with its last use.
 type imageUse struct {
 	runtime.Image
-	InUse     bool      // by a container or an assignment
+	InUse     bool      // by a container, or by a run that is assigned to this host
 	LastUsed  time.Time // zero: not since the pull, or unknown
 	IsAwaited bool      // the image was pulled in advance for a run that hasn't come yet
 }
@@ -89,10 +89,10 @@ func (u imageUse) lastNeeded() time.Time {
 }
 
 // imagesToRemove returns the images to remove, in order, when the disk is fuller than high percent: the least recently
-// used first, until the disk would be at low percent. Unused images beyond maxUnusedImages are removed too, the
-// smallest first: many tiny images of one user must not displace the large images of other users. imagesToRemove never
-// returns images in use, imported images, which can't be pulled again, or images that match keep. Names with the same
-// digest are removed together or not at all.
+// used first, until the disk would be at low percent. Unused images beyond maxUnusedImages are removed too, the smallest
+// first: many tiny images of one user must not displace the large images of other users. imagesToRemove never returns
+// images in use, images with IsAwaited, imported images, which can't be pulled again, or images that match keep. Names
+// with the same digest are removed together or not at all.
 //
 // An image frees more than its compressed size, on which the estimate is based, so
 // the caller must check the disk after each removal.
@@ -182,9 +182,8 @@ type imageCollector struct {
 	lastUsed map[string]time.Time // by digest
 }
 
-// RunOnce records which images are in use and removes images if the disk is too
-// full. inUse covers assignments; the runtime itself refuses to remove an image of
-// a container.
+// RunOnce records which images are in use and removes images if the disk is too full. inUse reports whether a run that is
+// assigned to this host needs an image; the runtime itself refuses to remove an image of a container.
 func (c *imageCollector) RunOnce(ctx context.Context, now time.Time, inUse func(runtime.Image) bool) (removed []string, err error) {
 	images, err := c.Store.Images(ctx)
 	if err != nil {

@@ -50,7 +50,7 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 	}
 }
 
-// clearStaleDeadlines removes the guard's entries of unknown runs.
+// clearStaleDeadlines removes the deadlines of unknown runs from the guard, the process that ends runs on time.
 func (c *Collector) clearStaleDeadlines(ctx context.Context) {
 	entries, err := c.Guard.List(ctx)
 	if err != nil {

@@ -49,11 +49,13 @@ type endedLog struct {
 	ended                 time.Time
 }
 
-// deleteOrderedLogs deletes the logs of runs, and reports that. A missing log counts as deleted.
+// deleteOrderedLogs deletes the logs of runs as the cluster has ordered, and reports the deletion once for each run. A
+// missing log counts as deleted.
 func (c *Collector) deleteOrderedLogs(runs []string, isReported map[string]bool) {
 	maps.DeleteFunc(isReported, func(run string, _ bool) bool { return !slices.Contains(runs, run) })
 	due := slices.DeleteFunc(slices.Clone(runs), func(run string) bool { return isReported[run] || c.Runs.HasContainer(run) })
 	if deleted := c.deleteLogs(due); len(deleted) > 0 {
+		// Only tests crash here.
 		c.Crash(CrashAfterLogs)
 		for _, run := range deleted {
 			isReported[run] = true
@@ -77,6 +79,7 @@ func (c *Collector) deleteLogs(runs []string) (deleted []string) {
 		isDeleted[run] = true
 	}
 	for _, entry := range entries {
+		// With the added dot, both RUN.log and RUN.log.1 match.
 		if run, _, isLog := strings.Cut(entry.Name()+".", ".log."); isLog && isDeleted[run] {
 			if err := os.Remove(filepath.Join(c.LogDir, entry.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				c.warn("a log can't be deleted; it will be tried again", err, "run", run)

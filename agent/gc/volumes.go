@@ -44,7 +44,8 @@ func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reporte
 	}
 }
 
-// errVolumeInUse reports that a run or a copy still has a volume. The release of the volume wakes the collector.
+// errVolumeInUse reports that a run or a copy of files (berth cp) still uses a volume. The release of the volume wakes
+// the collector.
 var errVolumeInUse = errors.New("the volume is in use")
 
 // trimVolumes frees space on the volumes of the ended members of job arrays, and reports that. To trim a volume is to
@@ -93,7 +94,7 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (mode
 		return report, err
 	}
 	if volume, err = c.findVolume(ctx, id); volume != nil {
-		report.IdleMiB = max(1, volume.DiskMiB)
+		report.IdleMiB = max(1, volume.DiskMiB) // 0 would mean "unchanged"
 	}
 	return report, err
 }

@@ -52,6 +52,7 @@ func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 	shared := strings.Split(parents, "\n")
 	var found []foundCgroup
 	for line := range strings.SplitSeq(own, "\n") {
+		// A line is ID:CONTROLLERS:PATH, such as 4:cpu,cpuacct:/berth/run1.
 		parts := strings.SplitN(line, ":", 3)
 		if len(parts) != 3 || slices.Contains(shared, line) {
 			continue

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// Client calls a guard over its unix socket. Each call opens a new connection,
-// which also works after a restart of the guard. Client is safe for concurrent use.
+// Client calls a guard over its unix socket. The guard is a separate process that ends runs at their deadlines, even
+// while berthd is down. Each call opens a new connection, which also works after a restart of the guard. Client is safe
+// for concurrent use.
 type Client struct{ socket string }
 
 // NewClient returns a client for a socket. The guard needn't run yet.
@@ -20,9 +21,9 @@ func NewClient(socket string) *Client { return &Client{socket: socket} }
 // at once.
 const callTimeout = 2 * time.Second
 
-// Set stores a deadline, which must not be earlier than the stored deadline of the same run. If d.Term is later than a
-// SIGTERM that was already sent, the run gets SIGTERM again. After a nil error the deadline is on disk. After
-// ErrUnavailable either the old or the new deadline is in force, after any other error the old one.
+// Set stores a deadline, which must not be earlier than the stored deadline of the same run. If d.Term, the time for
+// SIGTERM, is later than a SIGTERM that was already sent, the run gets SIGTERM again. After a nil error the deadline is
+// on disk. After ErrUnavailable either the old or the new deadline is in force, after any other error the old one.
 //
 // Errors: ErrEarlier, ErrEnded, ErrOtherBoot, ErrInvalid, ErrUnavailable, or a disk
 // error of the guard.
@@ -40,8 +41,8 @@ func (c *Client) Clear(ctx context.Context, run string) error {
 	return c.do(ctx, request{Op: opClear, Run: run})
 }
 
-// List returns all entries ordered by run. Ended entries stay until Clear, but at
-// most for a day after the end of the last process.
+// List returns all entries (stored deadlines) ordered by run. Ended entries stay until Clear, but at most for a day after
+// the end of the last process.
 func (c *Client) List(ctx context.Context) ([]Entry, error) {
 	entries, _, err := c.call(ctx, request{Op: opList})
 	return entries, err

@@ -34,8 +34,8 @@ const (
 	cgroupsGone
 )
 
-// deadlineTable stores and enforces deadlines. Each entry has its own goroutine, so
-// that a hanging disk or process delays no other entry.
+// deadlineTable stores and enforces deadlines. An entry is the deadline of one run, with the times of the signals that
+// were sent for it. Each entry has its own goroutine, so that a hanging disk or process delays no other entry.
 type deadlineTable struct {
 	bootID    string
 	now       func() int64
@@ -95,8 +95,8 @@ func (t *deadlineTable) startTimer(e Entry) {
 	t.goroutines.Go(func() { t.enforceDeadline(ctx, r) })
 }
 
-// setDeadline returns nil after the deadline is on disk and in force. stop allows
-// an earlier deadline.
+// setDeadline returns nil after the deadline is on disk and in force. Only with stop may the new deadline be earlier than
+// the present deadline of the run.
 func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 	if d.BootID != t.bootID {
 		return fmt.Errorf("%w: run %s: %q, this is %s", ErrOtherBoot, d.Run, d.BootID, t.bootID)
@@ -220,8 +220,8 @@ func (t *deadlineTable) markUnsaved(run string) {
 	retry.Notify(t.saveNow)
 }
 
-// saveLoop writes changed entries in the background, for the next guard and for
-// List.
+// saveLoop writes changed entries in the background, for List and for the next guard process, which loads them at its
+// start.
 func (t *deadlineTable) saveLoop(ctx context.Context) {
 	for {
 		select {

@@ -200,8 +200,8 @@ func (hostProcesses) sendTerm(d *Deadline) error {
 	return nil
 }
 
-// writeNotice opens the file without following symbolic links and without blocking
-// on a pipe, because the container may have created either.
+// writeNotice writes a message for the programs of a container. It opens the file without following symbolic links and
+// without blocking on a pipe, because the container may have created either.
 func (hostProcesses) writeNotice(path, text string) error {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0o644) // #nosec G302 -- users read it
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lock locks the directory for one guard. The kernel releases the lock when the
-// process ends.
+// lock locks the directory for one guard, the process that ends runs at their deadlines. The kernel releases the lock
+// when the process ends.
 func lock(dir string) (unlock func(), err error) {
 	file, err := os.OpenFile(lockFile(dir), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pidsBelow returns the processes in a cgroup and below it. The error is ErrInvalid for a directory that
-// can't be the cgroup of a run, such as a cgroup with the guard or PID 1.
+// pidsBelow returns the processes in a cgroup and below it. The error is ErrInvalid for a directory that can't be the
+// cgroup of a run, such as a cgroup with this process (the guard) or PID 1.
 func pidsBelow(dir string) (map[int]bool, error) {
 	if err := checkCgroupDir(dir); err != nil {
 		return nil, err

@@ -22,8 +22,9 @@ const oomExempt = "-1000"
 // little.
 const heapPercent = 20
 
-// Protect protects this process as far as the host permits. Only a guard may call
-// Protect, because the settings of the whole process change.
+// Protect protects this process against swapping and the OOM killer, as far as the host permits. Only the guard, the
+// separate process that ends runs at their deadlines, may call Protect, because the settings of the whole process
+// change.
 func Protect() Protection {
 	goruntime.GOMAXPROCS(1)
 	debug.SetGCPercent(heapPercent)

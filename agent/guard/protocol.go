@@ -2,10 +2,10 @@ package guard
 
 import "errors"
 
-// Protocol: the client sends one JSON object per line. The server answers with one
-// reply. For opList the server sends one reply per entry and an empty last reply. A
-// connection can carry any number of requests. Unknown fields are ignored, so that
-// guard and daemon may have different versions.
+// The guard is a separate process that ends runs at their deadlines. It stores one Entry for each run, and berthd is its
+// client. The client sends one JSON object per line. The guard answers with one reply. For opList the guard sends one
+// reply per entry and an empty last reply. A connection can carry any number of requests. Unknown fields are ignored, so
+// that guard and daemon may have different versions.
 
 type operation string
 

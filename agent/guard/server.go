@@ -19,9 +19,10 @@ import (
 	"berth/internal/retry"
 )
 
-// Server is a guard. Dir and Socket are required.
+// Server is the guard: a separate process that kills runs at their deadlines, even while berthd is down. Dir and Socket
+// are required.
 type Server struct {
-	Dir    string // for the entries and the lock; on a tmpfs, so that writes don't wait for a disk
+	Dir    string // for the stored deadlines and the lock; on a tmpfs, so that writes don't wait for a disk
 	Socket string // path of the unix socket, which only root can use
 	Log    *slog.Logger
 

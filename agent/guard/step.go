@@ -2,7 +2,9 @@ package guard
 
 import "fmt"
 
-// action is what to do for an entry.
+// action is what to do for an Entry, the stored deadline of one run. In an Entry, Term and Kill are the planned times of
+// SIGTERM and SIGKILL. Termed and Killed say when the signals were sent, and Emptied when the last process ended. All
+// times are ms on the boot clock.
 type action int
 
 const (

@@ -16,8 +16,8 @@ import (
 	"berth/internal/durablefile"
 )
 
-// store has one file per entry: a line of JSON and a line with the CRC-32 of the
-// JSON. store isn't safe for concurrent use.
+// store has one file per entry (the deadline of a run, and its outcome): a line of JSON and a line with the CRC-32 of
+// the JSON. store isn't safe for concurrent use.
 type store struct {
 	dir     string // for entries
 	damaged string // for unreadable files

@@ -22,8 +22,8 @@ const (
 	pollInterval  = 20 * time.Millisecond
 )
 
-// Supervisor keeps the guard of this host running. The guard is a process of its own
-// that outlives its supervisor.
+// Supervisor keeps the guard of this host running. The guard is a process of its own that ends runs at their deadlines,
+// and outlives its supervisor.
 type Supervisor struct {
 	*Client
 	Start func(context.Context) error // StartUnit or StartProcess

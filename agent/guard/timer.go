@@ -71,7 +71,7 @@ func (t *deadlineTable) terminate(r *runTimer, e *Entry) {
 	t.recordEntryError(r, err)
 }
 
-// writeNotice writes the notice, and waits for at most noticeTimeout.
+// writeNotice writes the file that tells the container why it is stopped, and waits for at most noticeTimeout.
 func (t *deadlineTable) writeNotice(e *Entry) error {
 	if e.Notice == "" {
 		return nil

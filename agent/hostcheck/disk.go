@@ -157,8 +157,9 @@ func (d *Disk) Readiness() model.Readiness {
 	return model.Readiness{Ready: true}
 }
 
-// SpaceWatch warns early that a disk gets full, on all file systems: the cluster can't record a notification on a full
-// disk. The zero value has no warning. SpaceWatch isn't safe for concurrent use.
+// SpaceWatch warns early that a disk gets full, on every kind of file system. The warning must be early, because the
+// cluster can't record a notification on a full disk. The zero value has no warning. SpaceWatch isn't safe for concurrent
+// use.
 type SpaceWatch struct{ isLow bool }
 
 // Problem returns the warning about the disk of a directory; empty: none. The warning begins below 4 GiB, or below a

@@ -12,7 +12,7 @@ import (
 
 // RDMA decides which runs get the InfiniBand or RoCE devices of this host.
 type RDMA struct {
-	Workspaces []string                     // ids or slugs of the trusted workspaces
+	Workspaces []string                     // ids or slugs of the workspaces whose gangs get the devices
 	Find       func() (runtime.RDMA, error) // may be nil without Workspaces
 }
 
@@ -28,8 +28,9 @@ func (r RDMA) Facts() model.RDMAFacts {
 	return model.RDMAFacts{Link: linkOf(devices), Devices: strings.Join(devices.Names, ", ")}
 }
 
-// DevicesFor returns the devices for a member of a gang; gang may be nil. The placement has decided that all members
-// get RDMA, or none, because NCCL fails in a mixed gang. The error says what has changed on this host since the placement.
+// DevicesFor returns the devices for a member of a gang; gang may be nil. When the cluster placed the gang, it decided
+// that all members get RDMA, or none, because NCCL fails in a mixed gang. The error says what has changed on this host
+// since the placement.
 func (r RDMA) DevicesFor(gang *model.AssignedGang) (runtime.RDMA, error) {
 	if gang == nil || gang.RDMA == "" {
 		return runtime.RDMA{}, nil

@@ -153,8 +153,8 @@ func (s *Shares) set(current []model.Share) {
 	s.reports.Add(model.Report{Shares: &current})
 }
 
-// Announce reports the shares before their first check, so that the cluster knows from the first
-// report on which shares the node has.
+// Announce reports the shares before their first check, so that the node's first report already tells the cluster which
+// shares the node has.
 func (s *Shares) Announce() {
 	unchecked := s.copyConfigured()
 	for i := range unchecked {

@@ -38,7 +38,7 @@ type StartTest struct {
 	fault    atomic.Pointer[model.Readiness] // nil: containers can start
 }
 
-// NewStartTest returns a StartTest. The first test is needed.
+// NewStartTest returns a StartTest whose first Run tests the host.
 func NewStartTest(networks runtime.Networks, volumes runtime.Volumes) *StartTest {
 	t := &StartTest{networks: networks, volumes: volumes}
 	t.isNeeded.Store(true)
@@ -99,7 +99,7 @@ func (t *StartTest) testNetwork(ctx context.Context) error {
 func (t *StartTest) testDisk(ctx context.Context) error {
 	id := containerspec.DiskID(startTestID, "")
 	_, err := t.volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: startTestMiB})
-	if err != nil && !errors.Is(err, runtime.ErrNoSpace) { // type Disk reports a full disk
+	if err != nil && !errors.Is(err, runtime.ErrNoSpace) { // a separate check (Disk) reports a full disk
 		return err
 	}
 	return t.volumes.Remove(ctx, id)

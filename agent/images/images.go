@@ -40,7 +40,7 @@ type Peers interface {
 // Store has the images of one host. All methods are safe for concurrent use.
 type Store struct {
 	cfg   Config
-	slots sync.Map // oci.Scope of a member → *semaphore.Weighted with maxMemberPulls slots
+	slots sync.Map // oci.Scope (a user in a workspace) → *semaphore.Weighted with maxMemberPulls slots
 
 	listMu sync.Mutex // held while the images are read and reported; locked before mu
 
@@ -121,6 +121,7 @@ func (s *Store) Refresh(ctx context.Context) ([]runtime.Image, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the images: %w", err)
 	}
+	// Leave out berth's internal images: the image of the GPU test, and the empty image.
 	images := slices.DeleteFunc(append([]runtime.Image{}, listed...), func(i runtime.Image) bool {
 		return i.Reference == verifier.Image || i.Reference == emptyImage
 	})

@@ -59,8 +59,9 @@ func OwnerOf(a *model.Assignment) oci.Scope {
 	return oci.Scope{Workspace: a.Workspace, Owner: a.Owner}
 }
 
-// FindOrPull returns the local image with which the files of a disk are shown. If the disk's image isn't on the host any
-// more, FindOrPull pulls the image again. The disk of a job gets an empty image instead, so results outlive their image.
+// FindOrPull returns the local image for the helper container that shows the files of a disk (a volume that no run uses).
+// If the disk's image isn't on the host any more, FindOrPull pulls the image again. The disk of a job gets an empty image
+// instead, so that its results can be read even if the registry has lost the image.
 func (s *Store) FindOrPull(ctx context.Context, disk *model.StoredDisk) (image runtime.Image, err error) {
 	owner := oci.Scope{Workspace: disk.Workspace, Owner: disk.Owner}
 	image.Digest = disk.Image.Digest

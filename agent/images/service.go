@@ -32,6 +32,7 @@ func (s *Service) PullImage(ctx context.Context, source model.ImageSource, progr
 		}
 	}
 	from := imageSource(source)
+	// A pass is a server's permission to copy the image from other nodes instead of from the registry.
 	if source.Pass != nil {
 		from.Peers = s.store.readBlobsWith(model.BlobRequest{Pass: source.Pass})
 	}

@@ -14,8 +14,8 @@ func Instance(id string) string { return "instance " + id }
 // Network names the network attachment of a run.
 func Network(run string) string { return "network " + run }
 
-// Table has the owners of each resource. Owners are ids of runs, or names of tasks
-// for messages. Table is safe for concurrent use.
+// Table has the owners of each resource. Owners are ids of runs, or, for other work, names that can be shown in messages.
+// Table is safe for concurrent use.
 type Table struct {
 	mu     sync.Mutex
 	owners map[string]map[string]bool // resource → owner
@@ -40,8 +40,8 @@ func (t *Table) TryLock(owner string, resources ...string) (other string) {
 	return ""
 }
 
-// Adopt adds an owner to resources that may have other owners. Adopt is for
-// existing containers.
+// Adopt adds an owner to resources that may have other owners. Adopt is for containers that the agent finds on the host:
+// they use their resources already, so they can't wait for a lock.
 func (t *Table) Adopt(owner string, resources ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

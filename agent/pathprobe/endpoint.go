@@ -63,7 +63,8 @@ type endpoint struct {
 
 	hasReceived atomic.Bool // a probe of the peer has arrived
 	// maySend is set by the echo of a full-size probe. A hostile worker can report the address of a third host as its
-	// gang address, but then doesn't learn the random number of the probe.
+	// own, so that send floods the third host. But then the worker never sees the random number in the probe, so it can't
+	// forge the echo, and no data is sent.
 	maySend atomic.Bool
 }
 

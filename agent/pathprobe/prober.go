@@ -20,9 +20,10 @@ import (
 )
 
 const (
-	// networkID names the attachment. No run has the id, so the garbage collector removes the attachment after a crash.
+	// networkID names the attachment: the network namespace of the test. No run has the id, so the garbage collector
+	// removes the attachment after a crash.
 	networkID = "path-test"
-	// firstVNI is the VNI of rank 0. Rank 1 has the next number.
+	// firstVNI is the VXLAN network identifier of the first host (rank 0). Rank 1 has the next number.
 	firstVNI = model.MaxMemberVNI + 1
 	// testPort is the UDP and TCP port inside of the attachment.
 	testPort = 5201
@@ -97,7 +98,8 @@ func (p *Prober) open(ctx context.Context, r *model.PathTestRequest) (answer mod
 	if p.current != nil {
 		return answer, model.Errorf(model.CodeConflict, "another test of a path is running there, for at most %s: try again later", words.Duration(lifetime))
 	}
-	for p.locks.TryLock(networkID, locks.Network(networkID)) != "" { // the garbage collector removes a leftover
+	// The garbage collector holds this lock while it removes the network of an earlier test.
+	for p.locks.TryLock(networkID, locks.Network(networkID)) != "" {
 		if !retry.Sleep(ctx, lockInterval, nil) {
 			return answer, context.Cause(ctx)
 		}

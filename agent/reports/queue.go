@@ -10,9 +10,9 @@ import (
 	"berth/model"
 )
 
-// Queue sends reports in order and without loss. Waiting reports are merged: only the
-// latest facts, devices, images, readiness, orphans and shares are sent. Queue is safe for
-// concurrent use.
+// Queue sends reports in order and without loss. Waiting reports are merged: lists of changes are joined, and of the
+// parts that describe the present state of the host, such as its devices and images, only the latest version is sent.
+// Queue is safe for concurrent use.
 type Queue struct {
 	wake chan struct{}
 

@@ -9,7 +9,8 @@ import (
 )
 
 // The cluster refuses a whole report if one part is invalid, and marks the node as not ready. The queue then sends the
-// parts one by one, so that only the invalid part is lost, and at last sends the node's readiness again.
+// parts one by one, so that only the invalid part is lost, and finally reports again whether the node is ready. The parts
+// are, for example, the facts (the host's capacity and versions), the list of devices, and each change of a run.
 
 // IsRefusal reports whether the cluster would answer the same report with the same error again.
 func IsRefusal(err error) bool {
@@ -38,8 +39,9 @@ func (r *refusals) note(report *model.Report, isRefused bool) {
 	r.isNodeNotReady = r.isNodeNotReady || isRefused
 }
 
-// takeReadiness returns the readiness that ends the effect of a refusal on the node; nil: there is no such effect, or the
-// cluster lacks the facts or the devices, without which the cluster can't place runs correctly.
+// takeReadiness returns the readiness to send again after a refusal has marked the node as not ready; nil: nothing is to
+// be sent. While the cluster lacks the facts or the devices, the node must stay not ready, because the cluster can't
+// place runs there correctly.
 func (r *refusals) takeReadiness() *model.Readiness {
 	if !r.isNodeNotReady || r.lacksFacts || r.lacksDevices {
 		return nil
@@ -67,11 +69,12 @@ func replaceRefused(report model.Report) []model.Report {
 		if h.Message != "" {
 			short.Text = message.New(refused)
 		}
-		if reflect.DeepEqual(short, h) { // an older server may not know the severity or the repair
+		if reflect.DeepEqual(short, h) { // refused even without details: an older server may not know these two values
 			short.Severity, short.Repair = "", ""
 		}
 		plain.Health = append(plain.Health, short)
 	}
+	// No detail is left to remove, so the report is dropped.
 	if reflect.DeepEqual(plain, report) {
 		return nil
 	}

@@ -1,6 +1,6 @@
-// Package results summarizes the directories $BERTH_RESULTS of the runs of one host. While a run has its disk, the
-// summary comes from the disk. At the end of the run, the summary is saved beside the run's log and is deleted with the
-// log. So no request mounts a disk, and the replicated state has no metrics.
+// Package results summarizes the directories $BERTH_RESULTS of the runs of one host. While the disk of a run is mounted,
+// the summary comes from the disk. At the end of the run, the summary is saved beside the run's log and is deleted with
+// the log. So no request mounts a disk, and the replicated state has no metrics.
 package results
 
 import (
@@ -56,7 +56,7 @@ func New(logPath func(run string) string) *Store {
 	return &Store{logPath: logPath, readers: make(chan struct{}, maxReaders), savers: make(chan struct{}, maxReaders), live: map[string]snapshot{}}
 }
 
-// Get returns the summaries of the runs that have results. dirs has the directories of the runs that have their disks.
+// Get returns the summaries of the runs that have results. dirs has the directories of the runs whose disks are mounted.
 func (s *Store) Get(ctx context.Context, request jobmetrics.Request, dirs map[string]string) (found []jobmetrics.Summary) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
@@ -133,7 +133,7 @@ func (s *Store) IsSaved(run string) bool {
 	return err == nil
 }
 
-// Forget frees the memory for a run that doesn't have its disk any more.
+// Forget frees the memory for a run whose disk isn't mounted any more.
 func (s *Store) Forget(run string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

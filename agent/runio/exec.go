@@ -34,6 +34,8 @@ func (s *Server) Exec(ctx context.Context, run string, spec process.ExecSpec, st
 		return 0, err
 	}
 	kind := execRequests
+	// A kept terminal is a terminal of the web page that outlives its connection. It keeps the run from being idle only
+	// while somebody types, so the time of each input is noted.
 	if spec.IsKeptTerminal() && streams.Stdin != nil {
 		kind, streams.Stdin = keptTerminals, notedInput{streams.Stdin, func() { s.limits.noteInput(run) }}
 	}

@@ -66,8 +66,9 @@ func (l *limiter) open(run string, kind requestKind) (end func(), err error) {
 	}), nil
 }
 
-// isConnected reports whether a user runs a command in the container or is connected to one of its ports. A kept
-// terminal counts only while somebody types, because a forgotten window of a browser connects again and again.
+// isConnected reports whether a user runs a command in the container or is connected to one of its ports. Such a run
+// isn't stopped as idle. A kept terminal counts only while somebody types, because a forgotten window of a browser
+// connects again and again.
 func (l *limiter) isConnected(run string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

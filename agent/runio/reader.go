@@ -149,7 +149,8 @@ func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 }
 
 // findLine returns how many lines begin in a part of a file, or stops at the line with the given index (from 0) and
-// returns its offset. With index -1, findLine only counts.
+// returns its offset. With index -1, findLine only counts. The file has records in the CRI log format: each record ends
+// with \n, and one line of output can span several records.
 func findLine(file *os.File, begin, end int64, index int) (lines int, offset int64, err error) {
 	records := bufio.NewReaderSize(io.NewSectionReader(file, begin, end-begin), tailWindow) // larger than a record
 	isStart := begin == 0

@@ -22,8 +22,9 @@ const (
 	Interval = 2 * time.Second
 	// ShownFor is how long the shortage is reported after the kernel has killed or refused a process.
 	ShownFor = time.Hour
-	// MaxPause limits the time between two reports about a run. The pause doubles with each report, because each report
-	// is an entry in the Raft log, and a program can cause changes without end.
+	// MaxPause limits the pause after a report about a run, during which further changes aren't reported. The pause
+	// doubles with each report, because each report is an entry in the Raft log, and a program can cause changes without
+	// end.
 	MaxPause = time.Minute
 )
 

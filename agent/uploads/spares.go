@@ -14,13 +14,13 @@ import (
 	"berth/model"
 )
 
-// A spare is an archive that no instance needs any more. The store keeps spares so that a job can be submitted again with
-// the same code. Spares have limits of their own, so they never prevent an upload.
+// A spare is an uploaded archive of a user's files that no instance needs any more. The store keeps spares so that a job
+// can be submitted again with the same code. Spares have limits of their own, so they never prevent an upload.
 const (
 	sparePrefix       = ".spare-"
 	maxSpareAge       = 14 * 24 * time.Hour
 	maxSparesOfUser   = model.MaxUploadBytes
-	maxSparesTogether = 16 * maxSparesOfUser // of an UploadGroup
+	maxSparesTogether = 16 * maxSparesOfUser // of all users who share one limit on uploads (model.UploadGroup)
 )
 
 // move renames an archive, and sets its time to now.
@@ -56,6 +56,7 @@ func (s *Store) removeSpares() error {
 	hasSpace := disk.Bavail >= disk.Blocks/minFreeDivisor
 	ofUser, ofGroup := map[string]int64{}, map[string]int64{}
 	for _, spare := range spares {
+		// The id of an archive begins with the id of its uploader, up to the first "-".
 		user, _, _ := strings.Cut(strings.TrimPrefix(spare.Name(), sparePrefix), "-")
 		group, size := model.UploadGroup(user), max(spare.Size(), minSize)
 		if time.Since(spare.ModTime()) < maxSpareAge && ofUser[user]+size <= maxSparesOfUser && ofGroup[group]+size <= maxSparesTogether && hasSpace {

@@ -38,7 +38,8 @@ const (
 	minFreeDivisor = 10
 )
 
-// Store stores archives in one directory. All methods are safe for concurrent use and return API errors.
+// Store stores archives in one directory. An archive that no instance needs becomes a "spare", which is kept for a while
+// so that a job can be submitted again. All methods are safe for concurrent use and return API errors.
 type Store struct {
 	dir    string
 	users  sync.Map   // uploader → *semaphore.Weighted, held during an upload
@@ -96,8 +97,8 @@ func storeError(err error) error {
 	return model.Errorf(model.CodeInternal, "the upload can't be stored: %v", err)
 }
 
-// copyArchive copies an archive, and stops before the disk of the host is full. group is the UploadGroup of the
-// archive. quota is the user's remaining quota in bytes.
+// copyArchive copies an archive, and stops before the disk of the host is full. group is the id prefix of all uploaders
+// that share the limit MaxUploadsTogether. quota is the user's remaining quota in bytes.
 func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota int64) (size int64, err error) {
 	for {
 		var disk unix.Statfs_t

@@ -17,7 +17,7 @@ import (
 	"berth/runtime"
 )
 
-// Image is the name of the image of the test's container. The image exists only during a test.
+// Image is the name of the image of the container that tests GPUs. The image exists only during a test.
 const Image = "berth.invalid/verify-gpus:latest"
 
 // EmptyImage returns an archive, in the format of "docker save", with an image that has only the directory /tmp. The

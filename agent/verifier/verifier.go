@@ -20,7 +20,7 @@ import (
 	"berth/runtime/crilog"
 )
 
-// ContainerID is the id of the only container for tests. The container has no assignment.
+// ContainerID is the id of the only container for tests. The container belongs to no run of the cluster.
 const ContainerID = "verify-gpus"
 
 const (
@@ -52,7 +52,7 @@ func New(cfg Config) *Verifier { return &Verifier{cfg: cfg} }
 
 // Run tests devices that nobody else uses, and returns a result for each UUID. load is the duration of the stress test;
 // 0: none. numaNodes has the NUMA nodes of the devices. After an error the devices weren't tested. The container is gone
-// when Run returns, unless a process hangs in the driver. The results count nevertheless.
+// when Run returns, unless a process hangs in the driver. The results are valid in that case too.
 func (v *Verifier) Run(ctx context.Context, devices []string, numaNodes []int, load time.Duration) (results map[string]gpu.Verification, err error) {
 	if !v.isBusy.CompareAndSwap(false, true) {
 		return nil, errors.New("another test is running")
@@ -121,7 +121,7 @@ func (v *Verifier) awaitResults(ctx context.Context, devices []string) error {
 	}
 }
 
-// assignment returns the assignment from which the spec of the container is made.
+// assignment describes the test as if it were a run, so that the test gets the same kind of container as a run.
 func assignment(devices []string, load time.Duration, program []string) *model.Assignment {
 	count := int64(len(devices))
 	a := &model.Assignment{

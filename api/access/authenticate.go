@@ -125,6 +125,7 @@ var drainerRequest = regexp.MustCompile(`^(GET /berth/v1/devices(/[^/]+)?|POST /
 
 var errDrainOnly = model.Errorf(model.CodeDenied, "this API key can only list, drain and enable GPUs: use an API key of another kind")
 
+// checkDrainer limits an API key of the kind drain, with which a monitoring tool takes GPUs out of use.
 func checkDrainer(r *http.Request, caller Principal) error {
 	if caller.Role == model.RoleDrainer && !drainerRequest.MatchString(r.Method+" "+r.URL.EscapedPath()) {
 		return errDrainOnly

@@ -9,13 +9,13 @@ import (
 const (
 	sessionCookie = "session" // a session at berth itself
 	loginCookie   = "login"   // a sign-in at the identity provider that hasn't ended yet
-	pageCookie    = "page"    // a session at the page of an instance
+	pageCookie    = "page"    // a session at the page (web application) of an instance
 )
 
-// cookieName returns the name of a cookie. For session cookies, the name is also the purpose of the encryption (see
-// sealer). The name differs with TLS: browsers send a cookie to all ports of a host, so a program at another port can
-// read the cookie without TLS, and the TLS port must not accept that cookie. The prefix __Host- keeps other host names
-// from setting the cookie.
+// cookieName returns the name of a cookie. For session cookies, the encryption binds the content to this name (its
+// "purpose"), so the content is invalid under another name. The name differs with TLS: browsers send a cookie to all
+// ports of a host, so a program at another port can read the cookie without TLS, and the TLS port must not accept that
+// cookie. The prefix __Host- keeps other host names from setting the cookie.
 func cookieName(r *http.Request, kind string) string {
 	if r.TLS != nil {
 		return "__Host-berth_" + kind

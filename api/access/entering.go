@@ -12,8 +12,8 @@ import (
 	"berth/state"
 )
 
-// visitDuration is how long one audit record stands for further requests of the same visit. A page or a forwarded port
-// causes many requests.
+// visitDuration is how long one audit record stands for further requests of the same visit. A web application or a
+// forwarded port causes many requests.
 const visitDuration = 10 * time.Minute
 
 // visit is the access of a caller to the inside of an instance or volume. The entrance is the kind of access, such as a

@@ -20,7 +20,7 @@ const apiPath = "/berth/v1/"
 
 // Config says how callers identify themselves, and how browsers reach berth.
 type Config struct {
-	// Page serves the files of the web page below /ui/; nil: there is no page.
+	// Page serves the files of berth's web UI below /ui/; nil: there is no web UI.
 	Page http.Handler
 	// LocalURL is the address of the API for browsers on this host, such as http://127.0.0.1:7180;
 	// nil: none.
@@ -33,7 +33,7 @@ type Config struct {
 	// TokenVerifier accepts tokens of an identity provider. When TokenVerifier is nil, only API
 	// keys are accepted.
 	TokenVerifier TokenVerifier
-	// LoginProvider signs browsers in; nil: the page asks for an API key.
+	// LoginProvider signs browsers in; nil: the web UI asks for an API key.
 	LoginProvider LoginProvider
 	// KeyLifetime limits the credentials that a user of the identity provider creates: they expire at most this long after
 	// the user's token or session.
@@ -42,7 +42,7 @@ type Config struct {
 	ProviderHost string
 	// RequestsPerSecond limits the average rate of each API key; 0: no limit.
 	RequestsPerSecond int
-	// IsDemo makes the page say that all people and hosts are made up.
+	// IsDemo makes the web UI say that all people and hosts are made up.
 	IsDemo bool
 }
 

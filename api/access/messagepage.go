@@ -8,7 +8,7 @@ import (
 // message is a small page for people who open the address of an instance.
 type message struct {
 	Title, Text string
-	Link        string // address of berth's own page; empty: no link
+	Link        string // address of berth's web interface; empty: no link
 	Next        string // path that the browser loads after some seconds, or at once if there is no text; empty: none
 }
 

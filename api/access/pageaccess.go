@@ -23,7 +23,8 @@ const (
 	pageLoginPath = reservedPath + "login"
 )
 
-// pagePurpose returns the purpose (see sealer) that binds an encrypted cookie to one page.
+// pagePurpose returns a text with which the cookie of a page is encrypted, so that the cookie is valid only for this
+// page.
 func pagePurpose(r *http.Request, n pageName) string {
 	return cookieName(r, pageCookie) + " " + n.label
 }
@@ -160,7 +161,8 @@ func (g *Gate) finishPageLogin(w http.ResponseWriter, r *http.Request, n pageNam
 	if inst == nil || !mayVisit(v, caller, inst) {
 		return errNoPage
 	}
-	if mayUsePage(v, caller, inst) { // the redirect has the page's token
+	// The redirect below can contain the page's token. So a visit to another user's instance gets its audit record now.
+	if mayUsePage(v, caller, inst) {
 		if err := g.RecordEntering(r.Context(), caller, inst.ID, state.EnterByPage); err != nil {
 			return err
 		}

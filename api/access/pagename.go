@@ -14,8 +14,9 @@ import (
 	"berth/state"
 )
 
-// localDomain is the domain of the pages of instances for browsers on this host. Browsers resolve all names
-// below localhost to the loopback address.
+// localDomain is the domain of the pages of instances for browsers on this host. A page is a web application in an
+// instance, such as a notebook, which berth serves at a host name of its own. Browsers resolve all names below localhost
+// to the loopback address.
 const localDomain = "localhost"
 
 // pageName is the first label of the host name of an instance's page. The label has one of the forms
@@ -159,7 +160,7 @@ func (g *Gate) PageURL(ctx context.Context, v state.View, inst *model.Instance, 
 		base, domain = g.config.LocalURL, localDomain
 	}
 	at := slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.Name == port && p.HasPage() })
-	if at < 0 || base.Host == "" || inst.Array != "" || inst.JobArray != nil { // the name of a member is no host name
+	if at < 0 || base.Host == "" || inst.Array != "" || inst.JobArray != nil { // array members have no valid host names
 		return ""
 	}
 	host := g.pageLabel(v, inst, &inst.Spec.Ports[at]) + "." + domain

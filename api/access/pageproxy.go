@@ -58,6 +58,7 @@ func (g *Gate) servePage(w http.ResponseWriter, r *http.Request, n pageName) err
 	}
 	run := v.Run(inst.Run)
 	if err := inst.CheckContainer(run); err != nil {
+		// An anonymous visitor of a public page gets no details about the instance.
 		if _, ok := r.Context().Value(principalKey{}).(Principal); !ok {
 			err = model.Errorf(model.CodeConflict, "this page isn't running now")
 		}
@@ -101,7 +102,7 @@ func isRootServiceWorker(r *http.Request) bool {
 	return r.Header.Get("Service-Worker") != "" && strings.LastIndex(r.URL.Path, "/") == 0
 }
 
-// refuseVisitor sends an error as a page to people, and as a problem to programs.
+// refuseVisitor sends an error as HTML to browsers, and as JSON (RFC 9457) to programs.
 func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n pageName, err error) {
 	status := g.api.StatusOf(err)
 	switch {

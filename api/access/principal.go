@@ -19,7 +19,7 @@ type Principal struct {
 	ReadOnly bool
 	// ReadContents permits a ReadOnly caller to read contents, such as logs and files.
 	ReadContents bool
-	GrantsUntil  time.Time // see state.Caller
+	GrantsUntil  time.Time // latest expiry of credentials that a user of the identity provider creates; zero: no limit
 }
 
 // CheckContents refuses callers who may read only metadata.

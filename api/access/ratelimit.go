@@ -29,7 +29,8 @@ func (r *rateLimiter) allow(caller string, now time.Time) bool {
 	return l == nil || l.AllowN(now, 1)
 }
 
-// charge counts further requests of a caller, at most one burst. The caller's next request must wait for them.
+// charge takes extra tokens from the bucket of a caller, at most one burst. The bucket may go below zero; then allow
+// refuses the caller until the bucket has refilled.
 func (r *rateLimiter) charge(caller string, requests int, now time.Time) {
 	if l := r.limiterOf(caller, now); l != nil {
 		l.ReserveN(now, min(requests, l.Burst()))
@@ -102,6 +103,7 @@ func (g *Gate) ratesOf(r *http.Request) []namedRate {
 	if _, hasCredential := r.Context().Value(sessionKey{}).(session); !ok || !hasCredential {
 		return nil
 	}
+	// names is [user], or [workspace, user in this workspace] for a caller who is limited to one workspace.
 	names := g.limitNames(caller)
 	user := names[len(names)-1]
 	rates := []namedRate{{&g.rateLimiter, user}}

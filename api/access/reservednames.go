@@ -18,9 +18,9 @@ var signInAffixes = strings.Fields(`login logon password signin`)
 var serviceNames = strings.Fields(`admin api autoconfig autodiscover console dashboard dns ftp gateway help helpdesk id identity imap
 	isatap ldap localhost mail mta-sts ns pop portal proxy registry root secure security smtp ssh status support ui vpn webmail wpad www`)
 
-// isReservedLabel reports whether the first label of a host name must not lead to the page of an instance, because
-// visitors would trust the page as a service of berth or of the operator. The label from idLabel is never reserved, so
-// each page has an address.
+// isReservedLabel reports whether the first label of a host name must not lead to the page of an instance (a web
+// application that a user runs at NAME.DOMAIN), because visitors would trust the page as a service of berth or of the
+// operator. A label with the id of an instance is never reserved, so each page has an address.
 func (g *Gate) isReservedLabel(v state.View, n pageName) bool {
 	if n.workspace == "" && v.Instance(n.instance) != nil {
 		return false

@@ -9,9 +9,9 @@ import (
 	"berth/model"
 )
 
-// A browser adds cookies also to requests that other pages cause. The pages of instances run the
-// code of their owners, often on a neighbouring host name, so SameSite doesn't separate these pages
-// from the page of berth. The headers Sec-Fetch-Site and Origin separate them: no page can change these headers.
+// A browser adds cookies also to requests that other pages cause. The web pages that instances serve, such as Jupyter,
+// run the code of their owners, often on a neighbouring host name, so SameSite doesn't separate these pages from berth's
+// own web UI. The headers Sec-Fetch-Site and Origin separate them: no page can change these headers.
 
 var errCrossOrigin = model.Errorf(model.CodeDenied,
 	"the request was caused by a page of another origin, so it can't use your session: "+

@@ -45,8 +45,8 @@ func sessionOf(ctx context.Context) (Principal, session, error) {
 	return caller, session{Principal: caller}, nil
 }
 
-// usesSession reports whether a request has a session cookie that counts. The cookie is valid only for the
-// paths that berth's own page uses: the native API and the sign-in.
+// usesSession reports whether a request has a session cookie, and a path for which the cookie is valid. These are the
+// paths that berth's web UI uses: the native API and the sign-in.
 func usesSession(r *http.Request) bool {
 	return hasSession(r) && (strings.HasPrefix(r.URL.Path, apiPath) || r.URL.Path == sessionPath || r.URL.Path == openPath)
 }
@@ -81,7 +81,8 @@ func (g *Gate) callerOfSession(r *http.Request, s session) (Principal, error) {
 	return caller, err
 }
 
-// checkRemoval refuses a session without an API key, or a token, that is older than the removal of its user.
+// checkRemoval refuses a session or a token whose user was removed after it was issued. A session with an API key is
+// skipped, because the key itself is checked at each request.
 func (s session) checkRemoval(v state.View) error {
 	if s.Key == "" && state.WasRemovedSince(v, s.Principal.StateCaller(), s.IssuedAt) {
 		return model.Errorf(model.CodeUnauthorized, "%s was removed after this sign-in: sign in again", s.Principal.User)
@@ -107,8 +108,8 @@ func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, s session) s
 	return s
 }
 
-// SignInAs signs the browser of a request in as a user, and redirects to berth's page. The caller of SignInAs
-// has checked that the client may act as this user.
+// SignInAs signs the browser of a request in as a user, and redirects to berth's web UI. The caller of SignInAs has
+// checked that the client may act as this user.
 func (g *Gate) SignInAs(w http.ResponseWriter, r *http.Request, user Principal) {
 	g.startSession(w, r, session{Principal: user})
 	redirect(w, r, uiPath)

@@ -119,7 +119,7 @@ func (g *Gate) signIn(w http.ResponseWriter, r *http.Request) {
 }
 
 func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err error) {
-	if !isSameOrigin(r) || !isOwnHost(r) { // another page could sign the person in as somebody else
+	if !isSameOrigin(r) || !isOwnHost(r) { // another web site could sign the person in as somebody else
 		return caller, s, errCrossOrigin
 	}
 	var in struct{ Key, Code string }
@@ -153,7 +153,7 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 	return caller, s, nil
 }
 
-// signOut deletes the cookie. Another page can't sign a person out.
+// signOut deletes the cookie. Another web site can't sign a person out.
 func (g *Gate) signOut(w http.ResponseWriter, r *http.Request) {
 	if err := CheckOrigin(r); err != nil {
 		g.api.WriteError(w, r, err)

@@ -24,7 +24,7 @@ type TokenClaims struct {
 	Workspace string     // id or slug of the only workspace that the user may see; empty: all workspaces of the user
 	Role      model.Role // the user's role in Workspace; empty: keep the stored role
 	ExpiresAt time.Time  // of the token
-	IssuedAt  time.Time  // zero: unknown, which counts as earlier than each removal of the user
+	IssuedAt  time.Time  // zero: unknown; then any removal of the user makes the token invalid
 }
 
 // authenticateToken returns the caller behind a token, and the session that a browser can get for
@@ -66,6 +66,7 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 		return Principal{}, err
 	}
 	m := view.Member(w.ID, claims.User)
+	// IsConfirmed: a cluster admin or the identity provider has given the role, and not an admin of the workspace.
 	hasRole := m != nil && m.Role == claims.Role && m.IsConfirmed
 	if claims.Role == "" || hasRole {
 		return p, nil

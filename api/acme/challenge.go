@@ -27,8 +27,8 @@ const (
 // challengePath matches the path of an HTTP challenge. The answer repeats the token, so the token must not have markup.
 var challengePath = regexp.MustCompile(`^/\.well-known/acme-challenge/([A-Za-z0-9_-]{1,256})$`)
 
-// Serve answers the HTTP challenges of all servers of the cluster, and nothing else, until ctx ends. An answer is of
-// use only for the holder of the account's key.
+// Serve answers the HTTP challenges of all servers of the cluster, and nothing else, until ctx ends. It answers for any
+// token. That is safe, because an answer is of use only for the holder of the key of the ACME account.
 func (m *Manager) Serve(ctx context.Context, l net.Listener) error {
 	server := &http.Server{
 		Handler: http.HandlerFunc(m.answerChallenge), ReadTimeout: requestTimeout, WriteTimeout: requestTimeout,

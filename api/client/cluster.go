@@ -60,7 +60,7 @@ func (c *Client) Cluster(ctx context.Context) (*model.Cluster, error) {
 	return requestObject[model.Cluster](ctx, c, request{method: http.MethodGet, path: "/cluster"})
 }
 
-// UpdateCluster changes the cluster; ifIndex is as for Collection.Update.
+// UpdateCluster changes the cluster. Unless ifIndex is 0, the change fails if the cluster has another modify index.
 func (c *Client) UpdateCluster(ctx context.Context, change model.UpdateClusterRequest, ifIndex uint64) (*model.Cluster, error) {
 	return requestObject[model.Cluster](ctx, c, request{method: http.MethodPatch, path: "/cluster", header: ifMatch(ifIndex), body: change})
 }

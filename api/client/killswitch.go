@@ -7,7 +7,8 @@ import (
 	"berth/model"
 )
 
-// KillSwitch returns the kill switch of a workspace, with the runs that the switch would stop now.
+// KillSwitch returns the kill switch of a workspace, with the runs that the switch would stop now. A switch that is on
+// stops all runs of the workspace and prevents starts.
 func (c *Client) KillSwitch(ctx context.Context, ref string) (*model.KillSwitch, error) {
 	return requestObject[model.KillSwitch](ctx, c, request{method: http.MethodGet, path: path("workspaces", ref, "kill-switch")})
 }

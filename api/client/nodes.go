@@ -22,8 +22,8 @@ func (c *Client) SetNodeRole(ctx context.Context, ref, role string) (*model.Node
 	return requestObject[model.Node](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "role"), body: model.SetNodeRoleRequest{Role: role}})
 }
 
-// RemoveNode removes a drained or fenced node from the cluster for good. If instances have volumes
-// there, the request fails unless loseVolumes is set.
+// RemoveNode removes a drained or fenced node from the cluster permanently. Fenced means that an operator has confirmed
+// that no run is left on the host. If instances have volumes there, the request fails unless loseVolumes is set.
 func (c *Client) RemoveNode(ctx context.Context, ref string, loseVolumes bool) error {
 	return c.do(ctx, request{method: http.MethodDelete, path: path("nodes", ref), query: params{"lose_volumes": loseVolumes}})
 }

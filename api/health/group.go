@@ -18,8 +18,8 @@ const (
 	codeLeaseOverdue    = "lease_overdue"
 )
 
-// effects lists the warnings that only repeat another warning, by the code of that cause. An effect is a code, or a
-// code and a reason. A cause on a node has its effects on the same node.
+// effects maps the code of a warning to the warnings that only follow from it, each written as "code" or "code/reason".
+// A cause on a node hides its effects on that node. A cause without a node hides them on all nodes.
 var effects = map[string][]string{
 	codeNoLeader:            {"server_without_leader", "reports_fail", codeLeaseOverdue, codeDeviceReleasing},
 	"node_unreachable":      {codeStartsFail, codeDeviceReleasing},

@@ -69,7 +69,7 @@ func (f *findings) addHostWarnings(n *model.Node, warnings []model.StatusWarning
 		if !slices.Contains(severities, w.Severity) {
 			w.Severity = model.SeverityWarning
 		}
-		w.Command = "" // the page would offer it to administrators
+		w.Command = "" // a compromised node must not choose a command that the web UI offers to admins
 		f.add(aboutNode(n, w.Severity, w.Code, w.Reason), w.Map(limitToLine).Prefix("node %s: ", n.Name))
 	}
 }

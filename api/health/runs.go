@@ -38,7 +38,8 @@ func (s *nodeStarts) add(run *model.Run, now time.Time) {
 	}
 }
 
-// checkRuns finds nodes where starts fail, runs that have outlived their paid time, and long waits.
+// checkRuns finds nodes where starts fail, runs that have run longer than the budgets had paid for, and runs that have
+// waited long in the queue.
 func (f *findings) checkRuns(v *api.View) {
 	now, starts := v.Now(), map[string]*nodeStarts{}
 	var unpaid time.Duration

@@ -11,7 +11,8 @@ import (
 	"berth/model/message"
 )
 
-// The limits of the autopilot for a server that is behind, and for a wrong clock.
+// Beyond these limits, a server is behind the leader, or has a wrong clock. The autopilot, which manages the Raft voters,
+// has the same limits.
 const (
 	maxMissingEntries = 1000
 	maxClockOffset    = time.Second
@@ -56,7 +57,7 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 	}
 	const advice = "Check its disk, its network and its log (journalctl -u berthd -e)"
 	switch offset := time.Duration(s.ClockOffsetMS) * time.Millisecond; {
-	case !s.Healthy && !n.Reachable && s.IsSilent: // node_unreachable says the same
+	case !s.Healthy && !n.Reachable && s.IsSilent: // the warning node_unreachable says the same
 	case !s.Healthy:
 		f.add(about(model.SeverityError, "server_silent"),
 			message.New("server %s is behind the leader: %s", n.Name, s.Message).Then("%s", advice))
@@ -71,9 +72,9 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 	}
 }
 
-// mergeSnapshotWarnings replaces the warnings of single servers about the place of their snapshots. Each server saves
-// the whole state, so the cluster gets a warning only if all servers have answered, and no server has a safe place.
-// servers is the number of all servers.
+// mergeSnapshotWarnings replaces the warnings of single servers about the place of their snapshots. Each server saves the
+// whole state, so the cluster gets a warning only if all servers have answered, and no server keeps snapshots apart from
+// its data. servers is the number of all servers.
 func (f *findings) mergeSnapshotWarnings(servers int) {
 	if servers < 2 {
 		return

@@ -58,6 +58,8 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 	if err != nil {
 		return nil, err
 	}
+	// A scope is the owner of an image: a user in a workspace, a workspace, or the cluster (the zero scope). The first
+	// scope that has an image with this name wins.
 	scopes := []oci.Scope{{}} // callers without a workspace see the images of the cluster
 	switch w, err := v.FindWorkspace(in.Ref()); {
 	case err == nil && in.Owner != "":

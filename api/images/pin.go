@@ -83,8 +83,8 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 	return ""
 }
 
-// hasImage reports whether a node has the image with this digest in one of the scopes. An image outside of
-// the scopes doesn't count, so that nobody can run another member's image by its digest.
+// hasImage reports whether a node has the image with this digest in one of the scopes. An image outside of the scopes
+// doesn't count, so that nobody can run another user's image by its digest.
 func hasImage(v *api.View, scopes []oci.Scope, digest string) bool {
 	for n := range v.Nodes() {
 		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest && isInScope(v, scopes, has) }) {
@@ -119,9 +119,9 @@ func digestsOnServers(v *api.View, reference oci.Reference, pulled bool) (digest
 	return digests
 }
 
-// latestDigest returns the digest of the latest run of an image, if a node still has the image. New
-// instances use this digest while the registry can't be reached. Only runs of the same owner count,
-// because other members may have imported another image under the name.
+// latestDigest returns the digest of the latest run of an image, if a node still has the image. New instances use this
+// digest while the registry can't be reached. Only runs of the same owner count, because other users may have imported
+// another image under the name.
 func latestDigest(v *api.View, scopes []oci.Scope, image string) string {
 	var digests []string           // in the order of their latest runs
 	for run := range v.AllRuns() { // the oldest run first

@@ -20,10 +20,11 @@ import (
 const (
 	// maxPrefetches is how many nodes get the image at the same time in one request.
 	maxPrefetches = 64
-	// maxNodesBefore limits model.ImagePass.Before: the other nodes for whose copy of the image a node may wait. An
-	// image pass is an encrypted permission for one node to copy one image from other nodes.
+	// maxNodesBefore limits model.ImagePass.Before. That list has nodes that began to fetch the image earlier: a node may
+	// wait for them and copy the image from them.
 	maxNodesBefore = 3
-	passLifetime   = 24 * time.Hour
+	// passLifetime is how long a model.ImagePass is valid: the encrypted permission to copy one image from other nodes.
+	passLifetime = 24 * time.Hour
 )
 
 type prefetchInput struct {

@@ -10,8 +10,8 @@ import (
 	"berth/state"
 )
 
-// An image belongs to a scope: the cluster (the zero oci.Scope), a workspace or a member. Its "stored name" on a node
-// is the reference with a prefix for that scope.
+// An image belongs to a scope: the cluster (the zero oci.Scope), a workspace or one user in a workspace. Its "stored
+// name" on a node is the reference with a prefix for that scope.
 
 type removeImageInput struct {
 	api.Scope
@@ -53,8 +53,8 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 	return nil, err
 }
 
-// checkNotAwaited refuses to remove the last copy of an imported image that waiting work needs. name is nil if the image
-// wasn't imported. stored is the name of the copy on the node.
+// checkNotAwaited refuses to remove the last copy of an imported image that a pending instance needs. name is nil if the
+// image wasn't imported. stored is the name of the copy on the node.
 func checkNotAwaited(v *api.View, name *model.ImageName, node *model.Node, stored string) error {
 	if name == nil {
 		return nil

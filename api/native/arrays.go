@@ -21,8 +21,9 @@ func memberKey(name string) string {
 	return fmt.Sprintf("%09s", name[strings.LastIndexAny(name, "_-")+1:])
 }
 
-// addArrayProgress adds a summary of the members to an array: the cost, the earliest warning, whether any GPUs are
-// lent, and why the next member waits. If inst is a member, inst gets its values and the expiry of its array.
+// addArrayProgress adds a summary of the members to an array: the cost, the earliest warning, whether another workspace
+// may take back any of their GPUs (Lent), and why the next member waits. If inst is a member, inst gets its values and
+// the expiry of its array.
 func addArrayProgress(v *api.View, inst *model.Instance) {
 	if array := v.View.Instance(inst.Array); array != nil {
 		inst.Expiry, inst.Keep = array.Expiry, array.Keep

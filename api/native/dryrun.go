@@ -80,7 +80,7 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, e
 		}
 	}
 	out := summarizePlacements(answers, count)
-	if out.Denied == "" && w != nil { // also a run that must wait, and a gang, may exceed a limit
+	if out.Denied == "" && w != nil { // the check above covers only a single run that fits now
 		if denial := v.CheckAdmission(run, nil, v.Now()); denial != nil && denial.Code == model.CodeConcurrency {
 			out.Denied = denial.Message
 		}
@@ -88,7 +88,8 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, e
 	return out
 }
 
-// planInstance answers a request with DryRun.
+// planInstance returns the instance that a create request with dry_run would make, with its Plan. members is the size of
+// the gang, if there is one.
 func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, members int) (*model.Instance, error) {
 	inst := &model.Instance{
 		Workspace: w.ID, Project: c.Project, Name: c.Name, Description: c.Description, Owner: v.Caller.User,

@@ -94,7 +94,8 @@ func InstanceEndpoints(ctx context.Context, v *api.View, inst *model.Instance) (
 	return allEndpoints(inst, secrets), err
 }
 
-// revealSecrets is openSecrets with an audit record, because a notebook's token opens a published port without berth.
+// revealSecrets is openSecrets with an audit record. With a notebook's token, the caller can enter through a published
+// port, where berth records nothing. Read-only callers get no values, so they need no record.
 func revealSecrets(ctx context.Context, v *api.View, inst *model.Instance) (map[string]string, error) {
 	secrets, err := openSecrets(v, inst)
 	if err == nil && len(secrets) > 0 && !v.Caller.ReadOnly {

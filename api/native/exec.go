@@ -17,8 +17,8 @@ import (
 	"berth/state"
 )
 
-// ContainerTarget is the instance whose container a request uses. The handlers read and write
-// the connection directly, since huma would keep whole bodies in memory.
+// ContainerTarget is the instance whose container a request uses. The handlers read and write the connection directly,
+// since huma, the HTTP framework, would keep whole bodies in memory.
 type ContainerTarget struct {
 	InstanceTarget
 	api.RawConnection
@@ -78,8 +78,8 @@ func forward(ctx context.Context, v *api.View, in *forwardInput) (*huma.StreamRe
 	return serveStream(ctx, v, &in.ContainerTarget, stream.Target{Port: in.Port})
 }
 
-// serveStream connects the client to a port or a process in an instance's container. Errors before the
-// upgrade, such as a closed port, are problem documents. The node of the container reads and writes all frames.
+// serveStream connects the client to a port or a process in an instance's container. Errors before the upgrade, such as
+// a closed port, are normal HTTP error responses. The node of the container reads and writes all frames.
 func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to stream.Target) (*huma.StreamResponse, error) {
 	w, r := in.HTTP()
 	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
@@ -97,6 +97,7 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to strea
 	if err != nil {
 		return nil, err
 	}
+	// If the instance belongs to another user, Enter writes an audit record with this kind of access.
 	entrance := state.EnterByExec
 	if to.Port != 0 {
 		entrance = state.EnterByPort

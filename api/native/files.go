@@ -57,9 +57,9 @@ func streamFiles(ctx context.Context, v *api.View, conn *api.RawConnection, file
 	})
 }
 
-// writeArchive writes a file or directory to w as a tar archive; name is as for streamFiles. For results, clients
-// take not_found to mean that the run has left no files, which only findResults knows. So a not_found of the node, such
-// as for a missing image, becomes a conflict.
+// writeArchive writes a file or directory to w as a tar archive; name is as for streamFiles. In a request for
+// $BERTH_RESULTS, clients take the error not_found to mean that the run has left no files. A not_found of the node can
+// mean something else, such as a missing image, so it becomes a conflict.
 func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writer) error {
 	id, err := f.open(ctx)
 	if err == nil {

@@ -97,7 +97,7 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 }
 
 // runToShow returns the run with whose image the files of an instance are shown: the last run on the volume. If that run
-// or its replaced image is gone, the result stands for the next run.
+// is gone, or the node doesn't have its image any more, the result has the present image of the instance.
 func runToShow(v *api.View, inst *model.Instance, volume *model.Volume) *model.Run {
 	last, node := lastRunOn(v, volume), v.Node(volume.Node)
 	if last == nil || node == nil {
@@ -139,7 +139,7 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 	if err != nil {
 		return nil, err
 	}
-	owner := strings.TrimPrefix(volume.Owner, model.FormerUserPrefix) // nodes store private images under the original name
+	owner := strings.TrimPrefix(volume.Owner, model.FormerUserPrefix) // nodes know a removed user's images by the old name
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &model.StoredDisk{
 		Volume: volume.ID, SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, Owner: owner, LimitOwner: v.LimitOwner(volume.Workspace),
 		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: last.ID,

@@ -103,7 +103,8 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 		Then("If the GPUs work, check the driver: `%s`", about.More))
 }
 
-// warnAboutGuarantees adds a warning if the reachable nodes have too few working GPUs for all guarantees.
+// warnAboutGuarantees adds a warning if the reachable nodes have fewer working GPUs than are guaranteed to all
+// workspaces together.
 func warnAboutGuarantees(v *api.View, to *model.Overview) {
 	guaranteed, working := state.GuaranteedGPUs(v.View), int64(0)
 	for d := range v.Devices() {

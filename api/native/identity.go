@@ -42,6 +42,7 @@ func memberColours(v *api.View, workspaces []model.WorkspaceRole) map[string]int
 			if len(colours) == maxIdentityColours {
 				return colours
 			}
+			// An entry without a role is a blocked user, not a member.
 			if m.Role != "" {
 				colours[m.User] = m.Colour
 			}

@@ -36,7 +36,7 @@ func registerInstanceActions(r *api.Router) {
 // A CommandBuilder returns the command that changes an instance. It is called after the check of permissions.
 type CommandBuilder func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error)
 
-// StartCommand builds the command that starts an instance, with the digest that the name of its image has now.
+// StartCommand builds the command that starts an instance, with the image that its image name refers to now.
 func StartCommand(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 	digest, err := images.Repin(ctx, v, inst)
 	return &state.StartInstance{ID: inst.ID, ImageDigest: digest}, err
@@ -79,7 +79,9 @@ func onInstance(command CommandBuilder) func(context.Context, *api.View, *Instan
 // changeInstance finds an instance, checks the caller's permission, and builds and proposes a command. A replay (a
 // repeated request with the same Idempotency-Key) gets the instance of the first request instead.
 func changeInstance(ctx context.Context, v *api.View, in *InstanceTarget, command CommandBuilder) (*model.Instance, error) {
-	inst, findErr := in.Find(v) // before the check for a replay: see View.ProposeDeletion
+	// Find must come first: it updates an outdated view, which may lack the result of the first request. Its error must
+	// come second, because the first request may have deleted the instance.
+	inst, findErr := in.Find(v)
 	if answer, err := replayedInstance(ctx, v, &model.Instance{}); answer != nil || err != nil {
 		return answer, err
 	}

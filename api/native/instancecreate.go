@@ -29,6 +29,7 @@ func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (
 // empty, the caller's key decides.
 func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *model.CreateInstanceRequest) (*model.Instance, error) {
 	requested := &model.Instance{Name: b.Name, Kind: b.Kind, Template: model.TemplateRef{Name: b.Template.Name}}
+	// A repeated request with the same Idempotency-Key gets the instance of the first request.
 	if answer, err := replayedInstance(ctx, v, requested); answer != nil || err != nil {
 		return answer, err
 	}
@@ -65,7 +66,7 @@ func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance
 	}), nil
 }
 
-// createCommand renders the template, seals the secrets and pins the image's digest.
+// createCommand renders the template, encrypts the secrets and resolves the name of the image to a digest.
 func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *model.CreateInstanceRequest) (*state.CreateInstance, error) {
 	t, err := findTemplate(v, "template.name", b.Template.Name)
 	if err != nil {

@@ -68,8 +68,9 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 	return cmd, nil
 }
 
-// checkStatusAndVolume refuses a request that tries to set the status or the volume. The cluster changes both fields by
-// itself, so a body with an old modify_index may have old values, and isn't checked.
+// checkStatusAndVolume refuses a request that tries to set the status or the volume. A client may send back the whole
+// instance as it has read it. The cluster may have changed both fields since then, so a body with an old modify_index
+// isn't checked.
 func checkStatusAndVolume(ctx context.Context, shown *model.Instance) error {
 	var sent struct {
 		ModifyIndex uint64 `json:"modify_index"`

@@ -80,7 +80,7 @@ func addNextStart(v *api.View, inst *model.Instance) {
 		switch c := &inst.NextStart[i]; {
 		case c.Flag == "project":
 			c.Has, c.Wants = title(c.Has), title(c.Wants)
-		case c.Item != "" && v.CheckOwner(inst) != nil: // the names of variables and secrets are contents
+		case c.Item != "" && v.CheckOwner(inst) != nil: // names of variables and secrets are private
 			*c = model.Change{Flag: c.Flag, Item: "(hidden)"}
 		}
 	}
@@ -98,6 +98,7 @@ func addRemedy(v *api.View, inst *model.Instance) {
 		return
 	}
 	remedy := changed.RemedyFor(run, &v.Node(run.Node).Facts)
+	// Only a caller who may follow the advice gets it. A priority above 0 needs a cluster admin.
 	if remedy != nil && v.CheckOwner(inst) == nil && (inst.Priority <= 0 || v.IsClusterAdmin()) {
 		inst.Remedy = remedy
 	}

@@ -140,13 +140,14 @@ func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.Create
 	if old.Group != "" { // each member of the new gang gets its own rank
 		cmd.Spec.Env = slices.DeleteFunc(slices.Clone(cmd.Spec.Env), func(e process.EnvVar) bool { return slices.Contains(old.Gang.Env(), e) })
 	}
-	if v.RoleOf(v.Caller.StateCaller(), old.Workspace) != model.RoleClusterAdmin { // a priority is granted for one job
+	// Only a cluster admin may give a priority above 0, and gives it to one job.
+	if v.RoleOf(v.Caller.StateCaller(), old.Workspace) != model.RoleClusterAdmin {
 		cmd.Priority = min(cmd.Priority, 0)
 	}
 }
 
 // nextJobName returns the first free name of NAME-2, NAME-3, …. For the job NAME-2, the result is NAME-3
-// instead of NAME-2-2 if NAME exists.
+// instead of NAME-2-2 if NAME exists. For a gang, NAME-again is tried first, and for the array member NAME_7, NAME-7.
 func nextJobName(v *api.View, job *model.Instance) string {
 	isTaken := func(name string) bool {
 		return v.InstanceByName(job.Workspace, name) != nil || job.Size > 0 && v.InstanceByName(job.Workspace, name+"-0") != nil

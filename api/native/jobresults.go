@@ -79,7 +79,8 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 	})
 }
 
-// copiesOfMembers returns the results on all disks of the members. The reports have the order of the members.
+// copiesOfMembers returns the results on all disks of the members. A report has the metrics of one member's run. The
+// reports have the order of the members, but some members have none.
 func copiesOfMembers(v *api.View, array *model.Instance, members []model.Instance, reports []*jobmetrics.Report) (copies []resultCopy) {
 	disks := disksByInstance(v, array.Workspace)
 	for i := range members {
@@ -101,7 +102,8 @@ func copiesOfMembers(v *api.View, array *model.Instance, members []model.Instanc
 
 // getSingleJobResults answers with the results of a job without members.
 func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
-	run, disk := job.Volume, job.Volume // a job that was handed over has no run, and its volume has the id of an earlier run
+	// A job that was given to another user has no run, so its results are found through its volume.
+	run, disk := job.Volume, job.Volume // a volume has the id of an earlier run
 	if report := newMetricsReport(v, job); report != nil {
 		run, disk = report.Run, v.Run(report.Run).Volume
 	}

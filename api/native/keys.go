@@ -76,6 +76,7 @@ func newKeySecret() string {
 }
 
 // issueKey returns a key with its secret. A repeated request gets the secret of the first request.
+// "Repeated" means with the same Idempotency-Key header.
 func issueKey(ctx context.Context, v *api.View, cmd state.Command, secret string) (*model.IssuedKey, error) {
 	res, secret, err := v.SecretProposer(ctx)(cmd, secret)
 	if err != nil {
@@ -113,6 +114,7 @@ func canSeeKey(v *api.View, k *model.Key) bool {
 		return false
 	case v.IsClusterAdmin():
 		return true
+	// The caller's credential is valid for only one workspace, and the key isn't of that workspace.
 	case v.Caller.Workspace != "" && v.Caller.Workspace != k.Workspace:
 		return false
 	}

@@ -29,8 +29,8 @@ func listNodes(_ context.Context, v *api.View, in *api.Paging) (*api.PageRespons
 		func(n *model.Node) *model.Node { return presentNode(v, n) })
 }
 
-// presentNode adds the node's runs. Names and ids of runs that the caller may not see are
-// removed, and so are the ids of quarantined containers, about which only cluster admins decide.
+// presentNode adds the node's runs. Names and ids of runs that the caller may not see are removed, and so are the ids of
+// quarantined containers (those without a known run), about which only cluster admins decide.
 func presentNode(v *api.View, n *model.Node) *model.Node {
 	shown := v.DescribeNode(n)
 	for i := range shown.Runs {
@@ -42,7 +42,9 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 	for _, image := range images.Visible(v, n) {
 		shown.Images = append(shown.Images, image.NodeImage)
 	}
-	if shown.Waiting != nil && !v.IsClusterAdmin() { // the items name shares of other workspaces
+	// Waiting lists what the node offers and no cluster admin has accepted yet. The list can name shared directories of
+	// other workspaces.
+	if shown.Waiting != nil && !v.IsClusterAdmin() {
 		shown.Waiting.Items = nil
 	}
 	for i := range shown.Orphans {

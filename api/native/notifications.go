@@ -44,6 +44,7 @@ func registerNotifications(r *api.Router) {
 		"Remove a notification target, with the notifications that wait for it", removeTarget, api.Conditional)
 }
 
+// visibleTargets returns the targets (chats, mailboxes and webhooks that get notifications) that the caller may see.
 func visibleTargets(v *api.View) iter.Seq[*model.NotificationTarget] {
 	return api.Filter(v.Targets(), func(t *model.NotificationTarget) bool { return state.MaySeeTarget(v.Caller.StateCaller(), t) })
 }
@@ -67,7 +68,7 @@ func findTarget(v *api.View, ref string) (*model.NotificationTarget, error) {
 		return named
 	})
 	if err == nil && found == nil {
-		if strings.ContainsAny(ref, ":@") { // a URL is a secret
+		if strings.ContainsAny(ref, ":@") { // ref may be the secret URL of a target, so the error must not repeat it
 			ref = "…"
 		}
 		err = model.Errorf(model.CodeNotFound, "you have no notification target %.40q", ref).
@@ -99,7 +100,8 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 			return nil, err
 		}
 	}
-	// The command is in the Raft log even if the state refuses the command, and a wrong name or kind may be a URL.
+	// The state checks the kinds and the name too, but even a refused command stays in the Raft log. A user may have put
+	// the secret URL into one of these fields by mistake, so they are checked before the command is proposed.
 	if _, err := model.ChooseNotificationKinds(in.Body.On, true); err != nil {
 		return nil, err
 	}

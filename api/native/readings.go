@@ -112,8 +112,7 @@ type runReadingsInput struct {
 	api.ReadOptions
 }
 
-// listRunReadings returns all readings at once, so that a page can show them next to its list of
-// instances.
+// listRunReadings returns all readings at once, so that berth's web page can show them next to its list of instances.
 func listRunReadings(ctx context.Context, v *api.View, in *runReadingsInput) (*model.RunReadings, error) {
 	instances, err := workspaceRows(v, in.Ref(), v.Instances)
 	if err != nil {
@@ -139,6 +138,7 @@ func listRunReadings(ctx context.Context, v *api.View, in *runReadingsInput) (*m
 	return body, nil
 }
 
+// hasContainer reports whether a run has reached the phase "starting", and hasn't ended yet.
 func hasContainer(run *model.Run) bool {
 	return run != nil && !run.Phase.IsTerminal() && !run.Phase.CanBecome(model.PhaseStarting)
 }

@@ -121,6 +121,7 @@ func warnAboutReservations(v *api.View, s *model.Overview) {
 }
 
 func createReservation(ctx context.Context, v *api.View, in *createReservationInput) (*model.Reservation, error) {
+	// res isn't nil if the request repeats an earlier one with the same Idempotency-Key.
 	res, err := v.ReplayedResult(ctx)
 	if err != nil {
 		return nil, err

@@ -27,7 +27,8 @@ func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneIn
 	return nil, err
 }
 
-// warnAboutExpiry adds a warning for each person whose jobs are deleted soon. Callers see only jobs that they may keep.
+// warnAboutExpiry adds a warning for each person whose jobs are deleted soon. Callers see only jobs whose deletion they
+// may prevent.
 func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
 	names, first := map[string][]string{}, map[string]time.Time{} // by owner
 	for job := range v.Instances(w.ID, "") {

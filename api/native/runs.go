@@ -56,8 +56,8 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 	return paginateRuns(v, "runs", &in.Paging, rows)
 }
 
-// isLatest reports whether a run is the latest run of an existing instance. External runs have
-// no instance and are always the latest.
+// isLatest reports whether a run is the latest run of an existing instance. External runs (programs outside of berth)
+// have no instance and are always the latest.
 func isLatest(v *api.View, run *model.Run) bool {
 	if run.Instance == "" {
 		return true
@@ -84,8 +84,8 @@ func listInstanceRuns(_ context.Context, v *api.View, inst *model.Instance, in *
 	return paginateRuns(v, "runs of "+inst.ID, &in.Paging, v.InstanceRuns(inst.ID))
 }
 
-// presentRun adds the cost of a run so far, and its lease (the time that is already paid for). Only the owner of the
-// run or its instance and the managers of the workspace see the command and its environment.
+// presentRun adds the cost of a run so far, and its lease (the time that is already paid for). Only the owner of the run
+// or its instance and the owners and admins of the workspace see the command and its environment.
 func presentRun(v *api.View, run *model.Run) *model.Run {
 	n, inst := *v.WithMeter(run, v.Now()), v.Instance(run.Instance)
 	n.Lent = state.IsLent(v.View, run)

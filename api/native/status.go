@@ -68,6 +68,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 		s.Workspaces++
 		warnAboutWorkspace(v, s, w)
 		for inst := range v.Instances(w.ID, "") {
+			// An array counts as one instance, so its members are left out.
 			if inst.Array == "" {
 				s.Instances[string(inst.Status)]++
 			}

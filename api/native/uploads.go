@@ -67,7 +67,8 @@ func addUpload(ctx context.Context, v *api.View, spec *model.RunSpec, w *model.W
 	return uploadcopy.Check(ctx, v.Service.Cluster, b.Upload)
 }
 
-// checkCodeExists refuses a new volume for a job whose uploaded files are gone: the present volume has the only copy.
+// checkCodeExists is called before a job starts on a new volume. It fails if no server has the job's uploaded files any
+// more: the new volume would lack them, and the present volume has the only copy.
 func checkCodeExists(ctx context.Context, v *api.View, job *model.Instance) error {
 	if job.Code == nil || job.Code.ID == "" {
 		return nil

@@ -80,7 +80,8 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 		if err != nil {
 			return nil, err
 		}
-		// The runs of other workspaces count for the budgets of the cluster. The answer names no run.
+		// The forecast includes runs that the caller may not see, because they count for the budgets of the cluster. That
+		// is safe, because the answer names no run.
 		waiting = v.ForecastQueue(func(run *model.Run) (name, owner string) { return run.ID, run.User })
 		release()
 	}
@@ -88,9 +89,9 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 	return v.LiveMoney().Spending(workspaces, v.Caller.User, waiting), nil
 }
 
-// usageQuery selects ledger entries. Cluster admins who name no workspace get all entries, other callers the
-// entries of their workspace. With the workspace *, a caller gets the entries of all workspaces that the
-// caller sees.
+// usageQuery selects entries of the ledger, the record of all costs. Cluster admins who name no workspace get all
+// entries, other callers the entries of their workspace. With the workspace *, a caller gets the entries of all
+// workspaces that the caller sees.
 func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 	if q.Since, err = parseDay("since", in.Since); err != nil {
 		return q, err
@@ -101,6 +102,7 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 	if q.Since != 0 && q.Until != 0 && q.Until < q.Since {
 		return q, model.InvalidField("until", "%s is before since, %s", q.Until, q.Since)
 	}
+	// v.Chosen is set if the URL limits the request to one workspace.
 	ref, seesAll := in.Ref(), v.IsClusterAdmin() && v.Chosen == ""
 	if seesAll && (ref == "" || ref == "*") {
 		return q, nil

@@ -43,6 +43,8 @@ func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput)
 	create := &state.CreateWorkspace{
 		Name: b.Name, Slug: b.Slug, Description: b.Description, Settings: b.Settings, Plan: b.Plan, Retention: b.Retention,
 	}
+	// These settings are applied as an update within the same command. Ceilings are the highest values to which the
+	// owners of the workspace may set its limits.
 	if b.WorkspaceLimitsChange != (model.WorkspaceLimitsChange{}) || b.KillSwitch != nil || b.IsDefault != nil {
 		create.With = &state.UpdateWorkspace{Limits: b.LimitTable, Ceilings: b.Ceilings.LimitTable, KillSwitch: b.KillSwitch, IsDefault: b.IsDefault}
 	}
@@ -79,6 +81,7 @@ func archiveWorkspace(ctx context.Context, v *api.View, w *model.Workspace, _ *a
 
 // ChangeWorkspace proposes a command that creates or changes a workspace, and returns the workspace with its spending.
 func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*model.Workspace, error) {
+	// v.Chosen is set if the URL begins with /w/WORKSPACE. Such a request sees no other workspace.
 	if _, isNew := cmd.(*state.CreateWorkspace); isNew && v.Chosen != "" {
 		return nil, model.Errorf(model.CodeDenied,
 			"this address is only for workspace %s: to create a workspace, use the address without %sWORKSPACE",

@@ -134,9 +134,9 @@ func resolve(registry huma.Registry, s *huma.Schema) *huma.Schema {
 	return registry.SchemaFromRef(s.Ref)
 }
 
-// AcceptAnswers lets each operation that changes the object at a path accept the answer of GET at this path. The request
-// gets the properties that only the answer has, as read-only properties. The handler never sees these properties, because
-// the Go type of the request has no fields for them.
+// AcceptAnswers lets clients edit the answer of a GET, and send it back to the same path with PUT or PATCH. For that, the
+// schema of the request gets the properties that only the answer has, as read-only properties. The handler never sees
+// these properties, because the Go type of the request has no fields for them.
 func AcceptAnswers(registered *huma.OpenAPI) {
 	registry := registered.Components.Schemas
 	for _, op := range operationsOf(registered) {

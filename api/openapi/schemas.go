@@ -209,11 +209,13 @@ func (s *schemaSet) readOnlyProperty(answer *huma.Schema, name string) *huma.Sch
 func (s *schemaSet) convertField(from *huma.Schema, f reflect.StructField, d direction) *huma.Schema {
 	to := s.convert(from, f.Type, d)
 	if d == inAnswer {
-		// Generators of clients make read-only properties optional.
+		// Generators of clients make read-only properties optional, so the properties of answers aren't marked as
+		// read-only.
 		to.ReadOnly, to.Nullable = false, to.Nullable && !canBeAbsent(f)
 	}
 	if most, err := strconv.ParseFloat(f.Tag.Get("most"), 64); err == nil {
 		least, _ := strconv.ParseFloat(f.Tag.Get("least"), 64) // 0 without the tag
+		// The tags "least" and "most" give the range of an option. 0 is always valid, so the minimum must not exclude it.
 		to.Minimum, to.Maximum = cmp.Or(to.Minimum, new(min(least, 0))), &most
 	}
 	return to
@@ -237,7 +239,8 @@ func isRequired(f reflect.StructField, d direction) bool {
 	return !canBeAbsent(f)
 }
 
-// layers has the values of the tag "in" (see model.Options) for the types that are layers of options.
+// layers names the structs that can set the options of an instance. An option with the tag in:"template" or in:"request"
+// is allowed only in that struct.
 var layers = map[reflect.Type]string{
 	reflect.TypeFor[model.Template]():              "template",
 	reflect.TypeFor[model.CreateInstanceRequest](): "request",

@@ -7,7 +7,9 @@ import (
 	"berth/api"
 )
 
-// deviceNamePath matches a path that names a GPU as NODE/INDEX or NODE/PCI-ADDRESS, with a slash that isn't escaped.
+// deviceNamePath matches a path that names a GPU as NODE/INDEX or NODE/PCI-ADDRESS, with a slash that isn't escaped, such
+// as /berth/v1/devices/gpu-1/0 or /berth/v1/devices/gpu-1/00000000:07:00.0. The two groups are the parts before and after
+// that slash.
 var deviceNamePath = regexp.MustCompile(`^(` + api.BasePath + `/devices/[^/]+)/((?:\d+|[^/]*(?::|%3[aA])[^/]*)(?:/.*)?)$`)
 
 // withDeviceNames escapes the slash in the name of a GPU, so that the name is one segment of the path.

@@ -50,7 +50,9 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 		}
 		if pattern == "" {
 			problem := unknownRouteProblem(mux, recorder, r, unknownPath)
-			if a.Cluster != nil { // a worker lacks most routes in every version
+			// Unknown tells the client that this berthd may be too old. That would be wrong on a worker (no Cluster),
+			// which lacks most routes in every version.
+			if a.Cluster != nil {
 				problem.Unknown = &api.Unknown{}
 			}
 			api.WriteError(recorder, r, problem)
@@ -60,7 +62,8 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 			api.WriteError(recorder, r, err)
 			return
 		}
-		// The handlers of streams decide when bytes are sent. The pages of the sign-in contain codes.
+		// Streams aren't compressed, because their handlers decide when bytes are sent. The pages of the sign-in aren't
+		// compressed, because they contain secret codes, which the compressed size could help to guess.
 		if a.HasStreamedResponse(pattern) || access.IsSignIn(r.URL.Path) {
 			mux.ServeHTTP(recorder, r)
 			return
@@ -74,7 +77,8 @@ func wantsEventStream(r *http.Request) bool {
 	return r.Method == http.MethodGet && r.URL.Path == api.BasePath+"/events" && strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 }
 
-// withPages serves the pages of instances. Their requests never reach the API.
+// withPages serves the web pages of programs in instances, such as Jupyter, which have their own host names. Their
+// requests never reach the API.
 func (a *API) withPages(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !a.Gate.IsPage(r) {

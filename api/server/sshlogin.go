@@ -45,7 +45,7 @@ func (l sshLogin) mayEnter(v state.View, c sshClient, inst *model.Instance) erro
 	if k := l.storedKey(v, c); k == nil || !k.Admits(c.ip, c.now) {
 		return model.Errorf(model.CodeDenied, "the SSH key isn't valid any more")
 	}
-	if inst.Owner == l.user { // cluster admins own instances without being members
+	if inst.Owner == l.user { // cluster admins own instances without being members of the workspace
 		return nil
 	}
 	return v.CheckOwner(state.Caller{Principal: l.user, Role: model.RoleMember, Workspace: l.workspace}, inst)

@@ -13,11 +13,13 @@ import (
 	"berth/model"
 )
 
-// serveWorker registers the routes of a worker, which has no replicated state. Requests with an
-// API key go to a server. All other requests only get information about this host.
+// serveWorker registers the routes of a worker, which has no replicated state. The worker forwards three kinds of
+// requests to a server: requests with a credential, sign-ins of browsers, and requests for the web application of an
+// instance (IsPage). All other requests only get information about this host.
 func (a *API) serveWorker() {
 	mux := http.NewServeMux()
 	a.registerHealth(mux, func(context.Context) error {
+		// The worker isn't ready while it reaches no server, or has new hardware that a cluster admin must accept first.
 		for _, w := range a.WorkerStatus().Warnings {
 			if w.Code == model.WarningNoServer || w.Code == model.WarningHardwareWaiting {
 				return model.Errorf(model.CodeUnavailable, "%s", w.Message)
@@ -72,6 +74,8 @@ func (a *API) proxyToServer() http.Handler {
 				"this worker forwards %d requests to servers already: end some (event streams, logs, port-forwards), or use the address of a server", maxForwarded))
 			return
 		}
+		// Anonymous and authenticated connections have separate limits. A worker can't check keys, so it counts the
+		// connection as authenticated until the server answers.
 		conn := connlimit.FromContext(r.Context())
 		conn.SetClient("callers with an API key") // undone below if the server refuses the key
 		a.Streams.Add(1)

@@ -154,8 +154,9 @@ func (g *Gateway) serverConfig(ctx context.Context) *ssh.ServerConfig {
 	return config
 }
 
-// explainRefusal tells people what to do when none of their keys is stored. Clients try this method after all
-// keys. The partial success removes the method, so that the client doesn't repeat it.
+// explainRefusal tells people what to do when none of their keys is stored. It uses the method keyboard-interactive,
+// which clients try after all keys. It then answers with "partial success", and offers only a method that always fails,
+// so that the client doesn't repeat keyboard-interactive.
 func explainRefusal(_ ssh.ConnMetadata, show ssh.KeyboardInteractiveChallenge) (*ssh.Permissions, error) {
 	const advice = "berth doesn't know your SSH key, or the key has expired or is for other addresses. " +
 		"Store the public key on a host where you are logged in to berth: berth ssh-key add FILE.pub"

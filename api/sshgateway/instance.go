@@ -18,8 +18,8 @@ import (
 	"berth/model/process"
 )
 
-// connectTimeout limits how long the SSH server of an instance may take to begin a connection. The limit is
-// below that of connlimit for clients, so that the client gets an error message.
+// connectTimeout limits how long the SSH server of an instance may take to begin a connection. The limit is shorter than
+// the time after which package connlimit closes the client's connection, so that the client still gets an error message.
 const connectTimeout = 20 * time.Second
 
 // connect starts an SSH server in the container of an instance and returns a connection to it. connect generates a host

@@ -60,17 +60,18 @@ const (
 	HandOver      ChangeKind = "make it the leader"
 )
 
-// NextChange returns the next step towards an odd number of healthy voters, at most MaxVoters.
-// After each step a majority of the voters answers. A server gets a vote after being healthy
-// for stabilizationTime. A dead voter keeps its vote until the cluster tolerates more failures
-// without that voter: until then, each entry has as many copies as before.
+// NextChange returns the next step towards an odd number of healthy voters, at most MaxVoters. After each step a
+// majority of the voters answers. A server gets a vote after being healthy for stabilizationTime. A dead voter loses its
+// vote only if the cluster then tolerates more failures. Otherwise it stays, because fewer voters would mean fewer
+// copies of each new entry.
 func NextChange(all []Server, stabilizationTime time.Duration) Change {
 	if faultTolerance(all, isVoter) < 0 {
 		return Change{} // no change can be committed
 	}
 	all = slices.Clone(all)
 	slices.SortFunc(all, compareRank)
-	for _, s := range all { // old ids first: the new id needs the address, and Raft allows no duplicates
+	// Handle replaced ids first. The server's new id needs the same address, and Raft allows each address only once.
+	for _, s := range all {
 		switch {
 		case s.IsReplaced && !s.IsVoter:
 			return Change{Remove, s.ID, s.RaftAddress}

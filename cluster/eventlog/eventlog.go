@@ -1,5 +1,5 @@
-// Package eventlog writes all events of the cluster as JSON lines to files on a server, for log shippers. DESIGN.md says
-// why no event is lost.
+// Package eventlog writes all events of the cluster as JSON lines to files on a server, for log shippers. A server that
+// has missed events copies them from the other servers.
 package eventlog
 
 import (
@@ -75,7 +75,8 @@ func withoutUserText(e state.EventRecord) state.EventRecord {
 	return e
 }
 
-// Read returns some events from a number on. If the files lack this event, the result begins with a later one.
+// Read returns up to batchSize events, beginning with the event whose Seq is "from". If the files lack this event, the
+// result begins with a later one.
 func (l *Log) Read(from uint64) ([]state.EventRecord, error) { return l.files.read(from, batchSize) }
 
 // Problem returns why events can't be written at present, or which events were given up within a day; empty: no problem.

@@ -51,7 +51,8 @@ func (e *exporter) step(ctx context.Context, now time.Time) time.Duration {
 	}
 	if missing > 0 {
 		copied := e.askServers(ctx, missing)
-		// A server that seems to be alone waits too: while a server reads its log, its state lacks the other servers.
+		// A server that seems to be alone waits too: while it replays its Raft log, its state may not have the other
+		// servers yet.
 		isOver := ctx.Err() == nil && now.Sub(e.missingSince) >= gapTimeout
 		if missing, err = e.lockAndWrite(copied, isOver); err == nil && missing != e.missing {
 			return 0
@@ -63,15 +64,16 @@ func (e *exporter) step(ctx context.Context, now time.Time) time.Duration {
 	return writeInterval
 }
 
-// lockAndWrite writes the events of another server, and then the queue. With acceptGap, the missing events before the
-// earliest known event are given up. missing is the number of the first event that is still missing; 0: none.
+// lockAndWrite writes the events of another server, and then the events that this server has queued. With acceptGap, the
+// missing events before the earliest known event are given up. missing is the number of the first event that is still
+// missing; 0: none.
 func (e *exporter) lockAndWrite(copied []state.EventRecord, acceptGap bool) (missing uint64, err error) {
 	e.writer <- struct{}{} // takes the lock
 	defer func() { e.setProblem(err); <-e.writer }()
 	if missing, err = e.writeQueue(); missing == 0 {
 		return 0, err
 	}
-	// The other server may be ahead of this server.
+	// Only events before the first queued event are needed. The other server may have sent later events too.
 	next := e.batch[0]
 	copied = slices.DeleteFunc(copied, func(r state.EventRecord) bool { return r.Seq >= next.Seq })
 	if len(copied) > 0 {
@@ -88,7 +90,8 @@ func (e *exporter) lockAndWrite(copied []state.EventRecord, acceptGap bool) (mis
 	return e.writeQueue()
 }
 
-// askServers returns the events of the server that has the earliest event from a number on.
+// askServers asks the other servers for the events with the number from or higher, and returns the answer that begins
+// with the lowest number.
 func (e *exporter) askServers(ctx context.Context, from uint64) (best []state.EventRecord) {
 	for n := range e.cluster.View().Nodes() {
 		if n.Role != model.NodeServer || n.ID == e.node {

@@ -52,7 +52,7 @@ func (f *files) list() (numbers []uint64, err error) {
 }
 
 // SetAside moves the files of a directory to a new subdirectory. A host that joins another cluster must do so, because
-// the numbers of both clusters' events would pass for the same events.
+// each cluster numbers its events from 1: old events would be mistaken for new events with the same numbers.
 func SetAside(dir string) error {
 	f := files{dir: dir}
 	numbers, err := f.list()

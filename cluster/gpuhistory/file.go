@@ -90,8 +90,8 @@ func writeRecords(to io.Writer, records []record) (size int, err error) {
 	return size, w.Flush()
 }
 
-// Save appends the changes to the file. Save rewrites the whole file when the file has doubled, after a start, and
-// after an error. So the size of the file is bounded, and no line is appended to a torn line.
+// Save appends the changes to the file. Save rewrites the whole file when the file has doubled, after a start, and after
+// an error. So the size of the file is bounded, and no line is appended to a half-written line.
 func (s *Store) Save() (err error) {
 	f := s.file
 	f.mu.Lock()

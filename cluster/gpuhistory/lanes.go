@@ -15,8 +15,9 @@ import (
 // lanes has the GPUs of a node, without MIG slices, by the index of their lane.
 type lanes map[int]*gpu.Device
 
-// lanesOf gives each GPU the lane with its index. After a boot without a GPU, another GPU has the index of the missing
-// GPU. The missing GPU then gets the first free lane. A worker may report any index, so an index has a limit.
+// lanesOf gives each GPU the lane with its index. If a GPU is missing after a boot, the driver may give its index to
+// another GPU. The missing GPU then gets the first free lane. A worker may report any index, so a GPU with an index out
+// of range gets a free lane too.
 func lanesOf(view state.View, node string) lanes {
 	all, rest := lanes{}, []*gpu.Device{}
 	devices := slices.Collect(view.NodeDevices(node))

@@ -19,6 +19,7 @@ import (
 
 // observeOutages begins the outages that the view shows, and ends all other outages.
 func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) {
+	// The first loop removes the outages that go on, so the ended outages remain.
 	over := maps.Clone(s.current)
 	for n := range view.Nodes() {
 		for _, o := range outagesOf(view, n, lanes.of(n.ID)) {
@@ -73,6 +74,7 @@ func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 			Advice: "check that " + n.Name + " is on, that its network works, and that berthd runs there"}
 	case !n.Ready:
 		return timeline.Outage{Kind: timeline.Down, From: n.Since, Cause: shortCause(n.Text, "the host can't start runs"), Advice: n.Message}
+	// berth itself has closed the node because runs fail there, so this isn't maintenance.
 	case n.CordonReason != "":
 		return timeline.Outage{Kind: timeline.Down, From: view.At(), Cause: gpu.RunsFailCause, Advice: n.CordonReason}
 	case n.NoRuns:
@@ -88,6 +90,7 @@ func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 // outageOfGPU returns an outage without a kind if the GPU, or its MIG slices, take runs.
 func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 	problem := d.Problem()
+	// A test of the GPU is a normal wait. A GPU in MIG mode is "unusable" as a whole, but its slices take runs.
 	if problem.Reason == "" || problem.Reason == gpu.ReasonVerifying || problem.Reason == gpu.ReasonUnusable && isSliced(view, d) {
 		return timeline.Outage{}
 	}

@@ -84,6 +84,7 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 	b := &query{Query: q, Reader: reader, store: s, view: view, lanes: laneCache{view, map[string]lanes{}}, hosts: map[string]*timeline.HostLanes{}}
 	count := 0
 	for n := range view.Nodes() {
+		// A query for one instance gets only the lanes of its runs, which addRuns adds.
 		if q.Instance == "" && (q.Node == "" || q.Node == n.ID) && len(b.lanes.of(n.ID)) > 0 {
 			count += len(b.lanes.of(n.ID))
 			b.addLanes(n.ID, n.Name, "", slices.Collect(maps.Keys(b.lanes.of(n.ID))))
@@ -106,7 +107,8 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 	return answer, nil
 }
 
-// addLanes adds a host and its missing lanes to the answer. name and gpuType are for hardware that has left the state.
+// addLanes adds a host and its missing lanes to the answer. name and gpuType are shown if the state doesn't have the node
+// or the GPU any more.
 func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.HostLanes {
 	h := b.hosts[node]
 	if h == nil {
@@ -164,6 +166,7 @@ func (b *query) addOutages() {
 	slices.SortFunc(all, func(x, y Outage) int { return cmp.Or(x.From.Compare(y.From), slices.Compare(x.GPUs, y.GPUs)) })
 	for _, o := range all {
 		if shown := onLanes(b.hosts[o.Node], o.GPUs); shown != nil && b.overlaps(o.From, o.Until) {
+			// o.Rate is the price of all GPUs of the outage. The cost counts only the GPUs that the answer shows.
 			o.Cost = model.Cost(o.Rate*int64(len(shown))/int64(len(o.GPUs)), cmp.Or(o.Until, b.now).Sub(o.From).Milliseconds())
 			o.GPUs = shown
 			b.hosts[o.Node].Outages = append(b.hosts[o.Node].Outages, o.Outage)

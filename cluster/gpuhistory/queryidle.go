@@ -54,6 +54,7 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 		span.GPUs = append(span.GPUs, idle.GPU)
 		slices.Sort(span.GPUs)
 		span.Rate += rate
+		// As in the ledger, the first minute (ShortestIdleTime) counts as a normal pause, and not as idle cost.
 		span.Cost += model.Cost(rate, (until.Sub(idle.From) - gpu.ShortestIdleTime).Milliseconds())
 	}
 	return spans

@@ -87,7 +87,7 @@ func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 	return joined
 }
 
-// isSameWork reports whether two runs can have one label.
+// isSameWork reports whether two runs are so similar that the timeline can draw them as one bar.
 func isSameWork(a, b *Run) bool {
 	return a.Workspace == b.Workspace && a.Owner == b.Owner && a.ArrayID == b.ArrayID && a.Array == b.Array && (a.Array != "" || a.Name == b.Name) &&
 		a.ShareMilli == b.ShareMilli && slices.Equal(a.GPUs, b.GPUs)

@@ -7,13 +7,15 @@ import (
 	"time"
 )
 
-// limits are the largest numbers of items in a Store. Beyond a limit, the shortest items are deleted: a timeline
-// hardly shows short items, and a flood of short runs can't push out the long runs of other users.
+// limits are the largest numbers of periods (ended runs, idle times, outages) in a Store. Beyond a limit, the shortest
+// periods are deleted: a timeline hardly shows them, and a flood of short runs can't push out the long runs of other
+// users.
 type limits struct{ runs, idle, outages int }
 
 var defaultLimits = limits{runs: 100_000, idle: 100_000, outages: 10_000}
 
-// prune deletes the items that are older than Retention or exceed the limits, and lowers the resolution of old load.
+// prune deletes the items that are older than Retention or exceed the limits, and lowers the resolution of old
+// measurements of GPU load.
 func (s *Store) prune(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

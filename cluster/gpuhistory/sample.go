@@ -37,7 +37,7 @@ func (x *sample) isFresh(now time.Time) bool { return x != nil && now.Sub(x.at) 
 
 // AddReadings records the load and the idle times that a node has measured. Readings of other nodes' GPUs are ignored.
 func (s *Store) AddReadings(view state.View, node string, readings []gpu.Reading, now time.Time) {
-	s.Observe(view, now) // idle time needs its run
+	s.Observe(view, now) // record new runs first: the idle spans below refer to them
 	lanes := lanesOf(view, node)
 	next := &sample{at: now, percent: map[int]byte{}, minute: map[int]*mean{}, isIdle: map[runLane]bool{}}
 	whole, sliced := map[int]float64{}, map[int]float64{}
@@ -83,7 +83,7 @@ func (s *Store) addSample(node string, next *sample) {
 		cell := &cells[int(minute.Sub(day.Start())/time.Minute)*len(cells)/minutesPerDay]
 		if next.minute[index] == nil {
 			next.minute[index] = &mean{}
-			next.minute[index].add(*cell, 1+int64(next.at.Sub(minute)/sampleInterval)) // the part of the minute before a restart
+			next.minute[index].add(*cell, 1+int64(next.at.Sub(minute)/sampleInterval)) // keeps a load from before a restart
 		}
 		next.minute[index].add(percent, 1)
 		*cell = next.minute[index].percent()
@@ -99,7 +99,7 @@ func (s *Store) closeMinute(node string, x *sample) {
 	}
 }
 
-// idleSpansOf returns a span, without the lane, for each run that pays for an idle device. As in the ledger, a reading
+// idleSpansOf returns a span, without the lane, for each run that pays for an idle device. As in billing, a reading
 // counts until the next reading, and a run with a broken GPU isn't idle.
 func idleSpansOf(view state.View, d *gpu.Device, r *gpu.Reading, now time.Time) (spans []Idle) {
 	if !r.IsIdle(r.At) {

@@ -35,7 +35,7 @@ type Idle struct {
 	Until time.Time `json:"until"`
 }
 
-// Outage is an outage on a node.
+// Outage is a period in which a node, or some of its GPUs, took no new runs.
 type Outage struct {
 	timeline.Outage
 	Node string `json:"node"`
@@ -87,7 +87,7 @@ func New() *Store {
 		current: map[outageKey]Outage{}, loads: map[laneKey]map[model.Day][]byte{}, samples: map[string]*sample{}}
 }
 
-// AddRun adds or replaces a run. Runs of the state needn't be added: see Observe.
+// AddRun adds or replaces a run. Observe adds the runs of the state by itself.
 func (s *Store) AddRun(r Run) { s.addAll(record{Run: &r}) }
 
 // AddIdle adds idle time to a run.
@@ -139,7 +139,7 @@ func (s *Store) mergeRun(r *Run) bool {
 		}
 		r.GPUs, r.ShareMilli, r.Slice, r.GPUType = old.GPUs, old.ShareMilli, old.Slice, old.GPUType
 		r.NodeName = cmp.Or(r.NodeName, old.NodeName)
-		if old.Name != "" && (r.Name == "" || !old.Until.IsZero()) { // a later hand-over doesn't change the past
+		if old.Name != "" && (r.Name == "" || !old.Until.IsZero()) { // an ended run keeps its name and owner
 			r.Name, r.Owner, r.Array, r.Project, r.WorkspaceSlug = old.Name, old.Owner, old.Array, old.Project, old.WorkspaceSlug
 		}
 	}

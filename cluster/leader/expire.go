@@ -29,8 +29,8 @@ func expiryWait(lease *model.Lease) time.Duration {
 	return granted + killMargin + granted/driftDivisor
 }
 
-// grant is the latest grant of a run's lease that the leader has seen in this term. See confirmedLease for the leases
-// that count.
+// grant is the latest grant of a run's lease that the leader has seen in this term. Only leases whose end the node has
+// promised to enforce ("confirmed") can expire: any other run may still be alive.
 type grant struct {
 	number    uint64
 	expiresAt time.Duration // by this server's boot clock

@@ -143,6 +143,7 @@ func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expire
 		excess = max(last.Number, maxRecords) - maxRecords
 		break
 	}
+	// A record is added only when the next record is seen, so the latest record is never added.
 	var previous *model.AuditRecord
 	for r := range view.Audits(0) {
 		if previous != nil {

@@ -1,6 +1,6 @@
-// Package leader does the work that only the leader of a cluster does. It completes
-// commands before they enter the log, grants and ends leases, places pending runs,
-// and proposes what has become due. DESIGN.md describes a term and a lease.
+// Package leader does the work that only the leader of a cluster does. It fills in values such as ids before commands
+// enter the log, grants and ends leases, places pending runs, and proposes timed work such as deletions. A lease is the
+// time for which a run may go on, with its price reserved in the budgets.
 package leader
 
 import (
@@ -142,12 +142,14 @@ func (l *Leader) prepareState(ctx context.Context, t *term) error {
 			return fmt.Errorf("create the cluster: %w", err)
 		}
 	}
+	// A panic in the state's code (hasRuleFailed) must not end the term: the next leader would have the same bug.
 	if err := installTemplates(ctx, t, l.Templates); err != nil && !hasRuleFailed(err) {
 		return err
 	}
 	if !t.View().HasSnapshotParts() {
 		return nil
 	}
+	// An empty LoadSnapshot deletes the uploaded parts.
 	if err := t.Propose(ctx, &state.LoadSnapshot{}); err != nil && !hasRuleFailed(err) {
 		return fmt.Errorf("remove the parts of an interrupted restore: %w", err)
 	}

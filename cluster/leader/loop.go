@@ -21,7 +21,8 @@ func repeat(ctx context.Context, step func() error) error {
 // noTimeout means that only a change ends the wait.
 const noTimeout = time.Duration(math.MaxInt64)
 
-// waitForChange waits for a change of a topic since the view, but no longer than the timeout.
+// waitForChange waits for a change of a topic (a table of the state) since the view was taken, but no longer than the
+// timeout.
 func waitForChange(ctx context.Context, view state.View, timeout time.Duration, topics ...state.Topic) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

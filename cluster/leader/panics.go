@@ -10,8 +10,9 @@ import (
 	"berth/state"
 )
 
-// A bug in a rule of the state or of the scheduler must not stop the cluster. Its panic is recovered, and becomes an
-// error with model.CodeRuleFailed. The leader then does as much of the remaining work as possible.
+// A bug in a rule (code that applies a command to the state, or code of the scheduler) must not stop the cluster. Its
+// panic is recovered, and becomes an error with model.CodeRuleFailed. The leader then does as much of the remaining work
+// as possible.
 
 // failedRulePause is the time after which a loop starts again when a rule has panicked.
 const failedRulePause = 5 * time.Second
@@ -31,8 +32,9 @@ func (l *Leader) keepRunning(ctx context.Context, name string, loop func(context
 	})
 }
 
-// retryInParts proposes the parts of a command one by one if err says that a rule has panicked. So a bug that one run
-// causes doesn't keep leases or places from the other runs. The result is err, unless a part has another error.
+// retryInParts proposes the parts of a command one by one if err says that a rule has panicked. So if one run triggers a
+// bug, the other runs are still placed, and their leases (their permitted running time) are still renewed. The result is
+// err, unless a part has another error.
 func (t *term) retryInParts(ctx context.Context, cmd state.Command, err error) error {
 	if !hasRuleFailed(err) {
 		return err

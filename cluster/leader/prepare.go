@@ -57,8 +57,8 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 	}
 }
 
-// checkPossible sets c.Impossible to the reason if the nodes could never run this number of equal instances at the same
-// time. members is 1, or the size of a gang (jobs that start together).
+// checkPossible sets c.Impossible to the reason if the nodes could never run the instance, or all members of its gang at
+// the same time. members is 1, or the size of the gang.
 func (l *Leader) checkPossible(view state.View, c *state.CreateInstance, members int) {
 	if c.Start && c.Resources.Validate() == nil { // the state refuses invalid resources
 		c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForNewInstance(view, c), members)

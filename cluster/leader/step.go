@@ -6,8 +6,8 @@ import (
 	"berth/scheduler"
 )
 
-// Stepper does the work of Leader.Run in single steps, for a caller that moves the clocks of the Leader itself. A Stepper
-// delivers no notifications, and isn't safe for concurrent use.
+// Stepper does the work of Leader.Run in single steps, for a simulation that controls the Leader's clocks, such as the
+// demo. A Stepper delivers no notifications, and isn't safe for concurrent use.
 type Stepper struct {
 	leader *Leader
 	term   *term

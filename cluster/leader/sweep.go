@@ -8,8 +8,8 @@ import (
 	"berth/state"
 )
 
-// sweepRetry is the wait after a Sweep. The time of log entries can be behind the leader's clock; then the Sweep does
-// nothing and must be repeated.
+// sweepRetry is the wait after a Sweep, the command that does all work that is due at the time of its log entry. The
+// time of log entries can be behind the leader's clock; then the Sweep does nothing and must be repeated.
 const sweepRetry = time.Second
 
 // sweeper proposes a Sweep when something in the state has become due: a lifetime's

@@ -8,8 +8,8 @@ import (
 	"berth/state"
 )
 
-// term is the cluster during one term of leadership, as a proposer and for the
-// scheduler's loop.
+// term gives the leader's loops, such as the scheduler, access to the cluster during one Raft term. It implements
+// proposer.
 type term struct {
 	cluster Cluster
 	now     func() time.Time

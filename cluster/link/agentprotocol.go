@@ -32,8 +32,8 @@ const (
 	pathHistory     = "/agent/reading-history"
 )
 
-// Login is a model.RegistryLogin with the password in plain text: the connection is encrypted, and the peer is a
-// member.
+// Login is a model.RegistryLogin with the password in plain text: the connection is encrypted, and the peer is a node of
+// this cluster.
 type Login struct {
 	Host     string `json:"host"`
 	Username string `json:"username"`

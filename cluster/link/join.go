@@ -51,7 +51,7 @@ func Identify(ctx context.Context, address string, own *trust.Identity) (node st
 func joinTLS(authorityHash string, own *trust.Identity) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{protocolJoin}, Certificates: []tls.Certificate{certificateOf(own)},
-		InsecureSkipVerify: true, // as in Config.dial
+		InsecureSkipVerify: true, // VerifyConnection checks the certificate instead
 		VerifyConnection: func(state tls.ConnectionState) error {
 			return checkJoinServer(state.PeerCertificates, authorityHash, time.Now())
 		},
@@ -60,6 +60,7 @@ func joinTLS(authorityHash string, own *trust.Identity) *tls.Config {
 
 func checkJoinServer(certificates []*x509.Certificate, authorityHash string, now time.Time) error {
 	i := slices.IndexFunc(certificates, func(c *x509.Certificate) bool { return trust.AuthorityHash(c) == authorityHash })
+	// The first certificate is the server's own, so the authority's must come later.
 	if i < 1 {
 		return fmt.Errorf("%w: the token belongs to another cluster than the server at this address", trust.ErrUnknownAuthority)
 	}
@@ -76,8 +77,8 @@ func checkJoinServer(certificates []*x509.Certificate, authorityHash string, now
 // joinConn hides the protocol of a connection from http.Server, which only knows protocols of HTTP.
 type joinConn struct{ *tls.Conn }
 
-// joinServer answers one request per connection. The connection counts as anonymous until the
-// complete request has arrived.
+// joinServer answers one request per connection. The connection counts toward the port's limit on anonymous connections
+// until the complete request has arrived.
 func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 	server := &http.Server{
 		BaseContext: func(net.Listener) context.Context { return ctx },

@@ -25,8 +25,8 @@ type nodeConn struct {
 	streamSlots chan struct{}
 }
 
-// Limits for one worker. Each stream can fill 256 KiB of this server's memory, and more if its window grows (see
-// maxGrownWindows).
+// Limits for one worker. Each stream can fill 256 KiB of this server's memory, and more if its flow-control window grows
+// (see maxGrownWindows).
 const (
 	maxWorkerConns   = 4    // a worker needs one, and lost connections stay for some seconds
 	maxWorkerStreams = 1024 // requests at a time; further requests wait

@@ -183,8 +183,8 @@ func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 		BaseContext:    func(net.Listener) context.Context { return requests },
 		MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
-		// There are no other timeouts: the peer is a member, and closing an idle stream could break
-		// a request on its way.
+		// There are no other timeouts: the peer is a node of the cluster, and closing an idle stream could break a
+		// request on its way.
 	}
 	err := server.Serve(&streamListener{s: s, ctx: requests, streamSlots: s.streamSlots})
 	if ctx.Err() != nil {

@@ -16,9 +16,9 @@ import (
 	"berth/state"
 )
 
-// Assignments returns the work of the node. An epoch is a position in the cluster's history: incarnation and log index.
-// If after is the epoch of the last sent view, Assignments waits for a change and returns only the changes. For any
-// other epoch it returns the complete view at once.
+// Assignments returns the work of the node. An epoch is a position in the cluster's history: the incarnation, which rises
+// with each restore from a backup, and the log index. If the argument "after" is the epoch of the last sent view,
+// Assignments waits for a change and returns only the changes. For any other epoch it returns the complete view at once.
 func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.AssignmentView, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,6 +98,7 @@ func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs 
 			return fmt.Errorf("assignment of run %s: %w", a.Run, err)
 		}
 		total += len(text)
+		// A run that has ended can't be failed any more.
 		if !a.Phase.IsTerminal() {
 			sizes[a.Run] = len(text)
 		}

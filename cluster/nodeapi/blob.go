@@ -45,7 +45,7 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 		sources = sources[min(n-1, len(sources)):min(n, len(sources))]
 	}
 	if needsRegistry {
-		if request.Source > 0 {
+		if request.Source > 0 { // a node may choose the source only for an image that needs no registry
 			sources = nil
 		}
 		limited, cancel := context.WithTimeoutCause(ctx, maxBlobWait,
@@ -103,7 +103,7 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 			return oci.BlobPart{}, context.Cause(ctx)
 		case err == nil && (len(part.Data) > 0 || offset > 0 && offset == part.Size): // no blob is empty
 			return part, nil
-		case part.IsSkipped:
+		case part.IsSkipped: // that node has the layer unpacked already, and will never fetch the blob
 		case err == nil, source.isGetting, model.CodeOf(err) == model.CodeUnavailable: // Unavailable: the node is sending other parts
 			mayComeLater = true
 		}

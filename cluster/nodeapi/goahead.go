@@ -54,6 +54,8 @@ func (s *Server) whyNotStart(view state.View, run *model.Run, sent model.BootTim
 	// start before the report.
 	case view.Node(s.node) == nil || view.Node(s.node).Stamp.BootID != sent.BootID:
 		return "this boot of the node isn't recorded yet"
+	// The lease is the time that the run may live without contact to the cluster. Its end is a time on the node's boot
+	// clock, so the node can't enforce an end from another boot.
 	case lease != nil && lease.End.BootID != sent.BootID:
 		return "its time isn't granted in this boot of the node yet"
 	}

@@ -27,9 +27,10 @@ type ServerAddress struct {
 
 // Membership is the answer to a heartbeat of a node.
 type Membership struct {
-	Servers         []ServerAddress `json:"servers"`
-	ServerAddresses []string        `json:"server_addresses,omitempty"` // see model.Cluster
-	Role            string          `json:"role,omitempty"`             // that the node is to have
+	Servers []ServerAddress `json:"servers"`
+	// ServerAddresses are where a node searches for servers whose addresses have changed. They may have DNS names.
+	ServerAddresses []string `json:"server_addresses,omitempty"`
+	Role            string   `json:"role,omitempty"` // that the node is to have
 }
 
 // Handler answers the HTTP requests of a Client.
@@ -85,6 +86,7 @@ func handleWhile[In, Out any](current func(context.Context) (context.Context, co
 	})
 }
 
+// goAheadRequest asks for the permission to start the container of a run.
 type goAheadRequest struct {
 	Run  string              `json:"run"`
 	Sent model.BootTimestamp `json:"sent"`

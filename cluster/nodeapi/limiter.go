@@ -21,7 +21,7 @@ const (
 	maxBlobReads   = 8
 )
 
-// RequestLimiter delays the reports and other requests of nodes that send too many. No request is refused: an agent
+// RequestLimiter delays the reports and other requests of nodes that send too many. The rate refuses none: an agent
 // merges the changes that it observes during a delay. The zero value is ready for use, by any
 // goroutine.
 type RequestLimiter struct {
@@ -54,7 +54,7 @@ func (l *RequestLimiter) quotaOf(node string) *nodeQuota {
 }
 
 // limit handles the reports of a node one at a time, so that the reports of one node never fill
-// the memory. The body is read after the delay. A body that is too large is refused at once.
+// the memory. The body is read after the delay. A body that is too large gets no delay, because next refuses it.
 func (l *RequestLimiter) limit(node string, next http.Handler) http.Handler {
 	q := l.quotaOf(node)
 	return limitOpen(q.reports, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -26,10 +26,11 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 			a.AuthorizedKeys = append(a.AuthorizedKeys, keys.Keys[i].AuthorizedLine(keys.Keys[i].PublicKey))
 		}
 	}
+	// The cluster demands a login for each access, and a port that is published on the host would bypass the login.
 	if run.RequiresLogin {
 		a.Spec.Ports = unpublishPorts(run.Spec.Ports)
 	}
-	if run.ServesLauncher() { // the probe is for the command, which runs only in the launcher
+	if run.ServesLauncher() { // only member 0 of this gang runs the command that the probe checks
 		a.Spec.Probe = nil
 	}
 	a.IsIdle, a.Shortage = run.Warnings.Of(model.ReasonIdle) != nil, run.Shortage()
@@ -57,7 +58,8 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	return a, err
 }
 
-// unpublishPorts returns ports that no node publishes. SSH ports are no exception, because any program can listen there.
+// unpublishPorts returns copies of the ports that the node won't publish. Nodes always publish SSH ports, so these become
+// TCP ports: a program without any login could listen there too.
 func unpublishPorts(ports []model.Port) (closed []model.Port) {
 	for _, p := range ports {
 		p.Publish = false

@@ -95,7 +95,8 @@ func ownMessage(view state.View, t *model.NotificationTarget, now time.Time, wha
 func messageOf(view state.View, e *model.Event) send.Message {
 	cluster := view.Cluster()
 	return send.Message{
-		ID:    "event_" + cluster.ID + "_" + strings.ReplaceAll(e.ID, ".", "_"), // a dot separates the parts of a signed text
+		// The id has no dots, because the text that is signed for a webhook joins the id and other parts with dots.
+		ID:    "event_" + cluster.ID + "_" + strings.ReplaceAll(e.ID, ".", "_"),
 		Title: cluster.Name + ": " + e.Notification.Title,
 		Text:  words.Time(e.At) + ": " + e.Notification.Text,
 		Payload: payload{e.Type, e.At, details{Notification: *e.Notification, Cluster: cluster.Name, Event: e.ID,

@@ -1,5 +1,5 @@
-// Package notify delivers the queued notifications of the state to their targets. Only the leader delivers. DESIGN.md
-// describes the steps from an event to its delivery.
+// Package notify delivers the queued notifications of the state to their targets: chats, mailboxes and webhooks. Only the
+// leader delivers. DESIGN.md describes the steps from an event to its delivery.
 package notify
 
 import (
@@ -59,8 +59,8 @@ func (n *Notifier) countAttempt(service string, err error) {
 }
 
 // The rate limit for each user and service: messageBurst messages at once, then one message in each messageInterval.
-// The notifications of an interval share a message. A message counts before its first attempt, because a failed or
-// interrupted attempt can also reach the server and some of the receivers.
+// Notifications that arrive during an interval are combined into one message. A message counts before its first attempt,
+// because a failed or interrupted attempt can also reach the server and some of the receivers.
 const (
 	messageBurst    = 10
 	messageInterval = 30 * time.Second
@@ -123,8 +123,8 @@ type worker struct {
 
 	failingSince time.Time // zero: the latest attempt has worked
 	failedAt     time.Time
-	// hasReportedDrops says that the latest delivered message was the number of dropped notifications. The next message
-	// is from the queue, so a queue that keeps overflowing still moves.
+	// hasReportedDrops says that the latest delivered message only said how many notifications the full queue had
+	// dropped. The next message is from the queue, so a queue that keeps overflowing still moves.
 	hasReportedDrops bool
 }
 
@@ -159,8 +159,9 @@ func (w *worker) delay(t *model.NotificationTarget) (delay time.Duration) {
 	return delay
 }
 
-// isLimited reports whether the next attempt counts for the rate limit. Tests always count. Webhooks don't count, because
-// each event needs its own request. Retries don't count, so a failing target doesn't use up the limit of other targets.
+// isLimited reports whether the next attempt counts for the rate limit. Test messages always count. Webhooks don't count,
+// because each event needs its own request. Retries don't count, so a failing target doesn't use up the limit of other
+// targets.
 func (w *worker) isLimited(t *model.NotificationTarget) bool {
 	return t.PendingTest != 0 || t.Service != send.Webhook && w.failingSince.IsZero()
 }

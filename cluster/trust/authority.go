@@ -64,9 +64,10 @@ func NewAuthority(now time.Time) (*Authority, error) {
 		KeyUsage:                    x509.KeyUsageCertSign,
 		ExtKeyUsage:                 []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		PermittedDNSDomainsCritical: true, // also makes the limits below critical
-		PermittedURIDomains:         []string{Server, Worker},
-		ExcludedDNSDomains:          []string{""}, // all domains
-		ExcludedIPRanges:            []*net.IPNet{everyIPv4, everyIPv6},
+		// A certificate names its node by a URI such as berth://worker/ID, so the "domain" is the role.
+		PermittedURIDomains: []string{Server, Worker},
+		ExcludedDNSDomains:  []string{""}, // all domains
+		ExcludedIPRanges:    []*net.IPNet{everyIPv4, everyIPv6},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
@@ -195,7 +196,7 @@ var raftGroupExtension = asn1.ObjectIdentifier{2, 25, 1408193307}
 
 // WithRaftGroup returns the same authority for the nodes of a Raft group (the servers that share one log; berthd
 // recover begins a new group). The issued certificates contain the group. So two nodes compare their groups in the TLS
-// handshake, before any message, and a node can't claim a group of which no server has told it.
+// handshake, before any message, and a node can claim only a group that a server has signed for it.
 func (a *Authority) WithRaftGroup(group model.RaftGroup) *Authority {
 	return &Authority{a.certificate, a.key, group}
 }

@@ -49,6 +49,7 @@ func newIdentity(key *ecdsa.PrivateKey, certificates []*x509.Certificate) (*Iden
 	if !key.PublicKey.Equal(leaf.PublicKey) {
 		return nil, errors.New("this node's certificate is for another key")
 	}
+	// Verify at the last valid moment instead of now, so that an expired certificate passes.
 	peer, err := VerifyCertificate(leaf, authority, leaf.NotAfter)
 	if err != nil {
 		return nil, fmt.Errorf("this node's certificate: %w", err)

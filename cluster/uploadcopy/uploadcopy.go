@@ -144,6 +144,7 @@ func (c *Copier) copy(ctx context.Context, agent model.NodeService, upload *mode
 	if _, err := agent.ReadUpload(ctx, upload.ID, model.MaxUploadBytes); model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
+	// The id of an upload has the form UPLOADER-CHECKSUM.
 	uploader, _, _ := strings.Cut(upload.ID, "-")
 	stored, err := agent.StoreUpload(ctx, uploader+"-", &reader{ctx: ctx, cluster: c.Cluster, upload: upload})
 	if err == nil && stored.ID != upload.ID { // the id has the checksum

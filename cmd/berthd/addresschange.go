@@ -13,11 +13,12 @@ import (
 // addressCheckInterval is the time between two checks whether the host still has its address.
 const addressCheckInterval = 2 * time.Second
 
-// watchAddress returns cluster.ErrRestart when the host has lost its IP address and has another. At its start, berthd
-// chooses the address for other nodes, and moves the published ports of running containers.
+// watchAddress returns cluster.ErrRestart when the host has lost its IP address and has another. A restart helps, because
+// at its start berthd chooses the address at which other nodes reach it, and moves the published ports of running
+// containers.
 func (p *components) watchAddress(ctx context.Context) error {
 	if host, _, _ := net.SplitHostPort(p.config.TLSListen); host != "" && !net.ParseIP(host).IsUnspecified() {
-		return nil // the next start would fail without the configured address
+		return nil // tls_listen names a fixed address; if the host loses it, a restart would fail
 	}
 	hosts := &sourceAddress{config: p.config}
 	last := findSourceAddress(hosts.destinations(), "")
@@ -36,6 +37,7 @@ func (p *components) watchAddress(ctx context.Context) error {
 		if present == "" || (isServer && advertiseErr != nil) {
 			continue // a server can't start before it has a default route
 		}
+		// A server whose port for other nodes is closed isn't restarted.
 		isAlone := isServer && p.daemon.Server.Address() == ""
 		if present != last && !isAlone {
 			return fmt.Errorf("%w: the address of this host has changed from %s to %s", cluster.ErrRestart, cmp.Or(last, "none"), present)

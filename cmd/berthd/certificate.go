@@ -37,8 +37,9 @@ func metricsCertificate(c config.Metrics) *certificateFiles {
 	return &certificateFiles{cert: c.TLSCert, key: c.TLSKey}
 }
 
-// forAPI returns the value of cluster.Config.WebCertificate. A client that asks for a name without a certificate by
-// ACME gets the certificate of the node, so logins at an IP address never depend on ACME.
+// forAPI returns the value of cluster.Config.WebCertificate. If ACME has no certificate for the name that a client asks
+// for, the function returns nil, and the client gets the certificate of the node. So logins at an IP address never depend
+// on ACME.
 func (c *certificates) forAPI(settings config.TLS) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if !settings.API {
 		return nil

@@ -50,8 +50,8 @@ func lockDir(dir string) (unlock func(), err error) {
 	return nil, fmt.Errorf("lock %s: %w", path, err)
 }
 
-// whileStopped returns a function that calls run with the lock of the data directory, so berthd must not run.
-// The data may be of a newer version, so that any berthd can clear a host.
+// whileStopped returns a function that calls run with the lock of the data directory, so berthd must not run. The data
+// may be of a newer version, so that `berthd clear` of any version works.
 func whileStopped(run runFunc) runFunc {
 	return func(cmd *cobra.Command, cfg config.Config) error {
 		unlock, err := lockDir(cfg.DataDir)

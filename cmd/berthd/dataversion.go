@@ -69,13 +69,14 @@ func recordDataVersion(dir string, clusterVersion uint64) error {
 	return durablefile.Write(filepath.Join(dir, dataVersionFile), append(text, '\n'))
 }
 
-// forgetDataVersion removes dataVersionFile after a join. The host's own cluster had the newest cluster version, and the
-// joined cluster may have an older one, in which the host must be able to roll back.
+// forgetDataVersion removes dataVersionFile after a join. Before the join, the host was a cluster of its own, with the
+// newest cluster version. The joined cluster may have an older version, and then the file would needlessly forbid a
+// rollback to an older berthd.
 func forgetDataVersion(dir string) error {
 	return os.RemoveAll(filepath.Join(dir, dataVersionFile))
 }
 
-// onClusterVersion is agent.Config.OnClusterVersion.
+// onClusterVersion saves the cluster version that the agent has learned from the servers.
 func (p *components) onClusterVersion(clusterVersion uint64) {
 	if err := recordDataVersion(p.config.DataDir, clusterVersion); err != nil { // for example a full disk
 		p.log.Warn("the cluster version wasn't saved: an older berthd would start here, and end later", "error", err)

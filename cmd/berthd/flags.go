@@ -12,8 +12,8 @@ import (
 // runFunc is the work of a command that has a configuration.
 type runFunc func(*cobra.Command, config.Config) error
 
-// withConfig makes a command load the configuration and call run. The command accepts the flags of all keys, but its
-// help leaves them out, because they would bury the command's own flags.
+// withConfig makes a command load the configuration and call run. The command accepts a flag for each key of the
+// configuration file. Its help shows only the flag for data_dir, so that the command's own flags are easy to find.
 func withConfig(cmd *cobra.Command, run runFunc) *cobra.Command {
 	addConfigFlags(cmd)
 	for _, k := range config.Keys(new(config.Config)) {

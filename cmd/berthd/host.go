@@ -57,9 +57,9 @@ func hostSizes(dataDir string) (config.Sizes, error) {
 	}, nil
 }
 
-// offeredSizes returns the resources that the node offers to runs: those in [node] where set,
-// else the host's resources minus [reserve]. A node may offer more than the host has only with simulated
-// GPUs; then note describes the excess.
+// offeredSizes returns the resources that the node offers to runs: those in the section [node] of the configuration where
+// set, else the host's resources minus those in the section [reserve]. A node may offer more than the host has only with
+// simulated GPUs; then note describes the excess.
 func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, note string, err error) {
 	var excess []string
 	for _, s := range []struct {

@@ -11,7 +11,7 @@ import (
 )
 
 // lateListener opens its address as soon as no other program uses it. Every user of the host can take
-// a port above 1023 while berthd is stopped, and must not keep berthd from starting. Accept is for one goroutine.
+// a port above 1023 while berthd is stopped. That must not keep berthd from starting. Accept is for one goroutine.
 type lateListener struct {
 	address net.Addr
 	retry   <-chan time.Time

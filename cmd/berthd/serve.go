@@ -14,9 +14,10 @@ import (
 	"berth/internal/connlimit"
 )
 
-// serveWithRestarts runs the daemon, and restarts it after a change of the host's role or address. Under systemd the
-// process exits and systemd restarts it, because the watchdog would limit the time of a restart within the process. If
-// a new process would refuse the configuration file, the restart is within the process under systemd too.
+// serveWithRestarts runs the daemon, and restarts it after a change of the host's role or address. Without systemd, the
+// loop does the restart. Under systemd the process exits and systemd starts a new one, because systemd's watchdog could
+// kill the process during a slow restart. But if the configuration file has become invalid, a new process would fail, so
+// the loop does the restart with the configuration in memory.
 func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) error {
 	defer context.AfterFunc(ctx, func() { sdNotify(log, systemd.SdNotifyStopping) })()
 	for {
@@ -84,7 +85,7 @@ func (p *components) listenerServices(l *listeners) []daemon.Service {
 	control.ConnContext = identifyCaller(p.log)
 	all := []daemon.Service{d.NewHTTPService(l.control, control)}
 	connections := 0
-	if d.Server != nil { // a worker passes requests on to servers, which know the callers
+	if d.Server != nil { // no limit on a worker: it only passes requests on, and the servers identify the callers
 		connections = int(p.config.Limits.Connections)
 	}
 	for _, public := range l.public {

@@ -19,7 +19,8 @@ import (
 // power on this host.
 const controlGroup = "berth"
 
-// inheritedSockets returns the sockets from systemd. The files stay open, for a restart within this process.
+// inheritedSockets returns the sockets from systemd. The files stay open, because berthd can restart without a new
+// process.
 var inheritedSockets = sync.OnceValue(func() []*os.File { return activation.Files(true /* unsetEnv */) })
 
 // listenControl returns the control socket of systemd, or a new one: 0660 root:berth, or 0600

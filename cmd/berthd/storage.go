@@ -26,6 +26,7 @@ type storage struct {
 
 func newStorage(c config.Config, offered int64) (storage, error) {
 	s := storage{volumes: volumesDir(c), offered: offered}
+	// The reserve applies only if the operator hasn't configured the size of the storage.
 	if c.Node.StorageMiB == 0 {
 		s.reserve = c.Reserve.StorageMiB
 	}

@@ -6,5 +6,5 @@ import "time"
 
 func wallClock() time.Time { return time.Now() }
 
-// crashPoint returns nil: only test builds have crash points.
+// crashPoint returns nil: only test builds can make berthd crash at a named point of its work.
 func crashPoint() func(string) { return nil }

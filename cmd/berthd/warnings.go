@@ -26,7 +26,7 @@ func (p *components) hostWarnings() []model.StatusWarning {
 	return all
 }
 
-// checkSubnets warns of other networks in the way of the containers or of the gangs.
+// checkSubnets warns of other networks whose addresses overlap with those of the containers or of the gangs.
 func (p *components) checkSubnets() []model.StatusWarning {
 	return slices.Concat(
 		daemon.NewWarnings("subnet", model.SeverityWarning, p.network.SubnetProblem()),
@@ -52,7 +52,8 @@ func (p *components) newHostChecks() []*hostCheck {
 		{interval: 5 * time.Second, run: func(ctx context.Context) []model.StatusWarning {
 			return slices.Concat(doctor.Warnings(ctx, host, options, doctor.Cheap), p.daemon.CheckSnapshotPlace(), p.checkSubnets())
 		}},
-		// The delay keeps the programs away from the start of berthd, which adopts containers and replays its log.
+		// These checks run programs. The delay avoids that load while a starting berthd adopts containers and replays its
+		// log.
 		{delay: 10 * time.Second, interval: time.Minute, run: func(ctx context.Context) []model.StatusWarning {
 			return doctor.Warnings(ctx, host, options, doctor.Expensive)
 		}},

@@ -74,7 +74,8 @@ func check(code C.int, doing string) error {
 // open opens and initialises the library, and returns the number of GPUs.
 func open() (gpus int, err error) {
 	if problem := C.openLibrary(); problem != nil {
-		// The image of a run may have a dependency that the container of the test lacks.
+		// This says nothing about the GPU: the library may need a file that the images of runs have, and that the
+		// container of the test lacks.
 		return 0, inconclusiveError{fmt.Errorf("the library of the driver can't be loaded: %s: "+
 			"install the driver's CUDA library on the host (Debian: libcuda1)", C.GoString(problem))}
 	}

@@ -30,8 +30,8 @@ type gpuTest struct {
 	begin  func(step string) // tells the parent process what the test does next
 }
 
-// run measures copies to and from the GPU and the kernel, and then computes on the GPU for the duration load, but at
-// least once. A wrong value is an error.
+// run measures the speed of copies to and from the GPU, and the speed of the CUDA kernel. Then it computes on the GPU for
+// the time in the argument "load", but at least once. A wrong value is an error.
 func (t *gpuTest) run(load time.Duration) (r result, err error) {
 	if err := t.prepare(load); err != nil {
 		return r, err
@@ -100,8 +100,8 @@ func (t *gpuTest) prepare(load time.Duration) error {
 	return err
 }
 
-// compute launches the kernel repeatedly for the duration load. After each launch, compute checks the next block of
-// the device memory.
+// compute launches the kernel repeatedly for the time in the argument "load". After each launch, compute checks the next
+// block of the device memory.
 func (t *gpuTest) compute(load time.Duration) error {
 	expected, rounds, offset := linearFunction{factor: 1}, uint32(testRounds), 0
 	for began := time.Now(); ; {

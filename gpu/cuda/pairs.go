@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	pairTimeout   = 30 * time.Second // of the test of two GPUs that have just worked alone
+	pairTimeout   = 30 * time.Second // for the test of a pair; each of its GPUs has already passed the single-GPU test
 	searchTimeout = 2 * time.Minute  // after this time, testPairs begins no further test
 )
 

@@ -5,8 +5,8 @@ import "fmt"
 // smallBlockSize is the size in bytes of a copy between GPUs whose speed isn't measured.
 const smallBlockSize = 1 << 20
 
-// testPeers copies from each GPU to each other GPU, and returns the speeds of the copies to the next GPU, in the order
-// of the GPUs.
+// testPeers copies from each GPU to each other GPU, and returns speeds: element i is for the copy from GPU i to GPU i+1,
+// or from the last GPU to GPU 0.
 func testPeers(begin func(step string)) ([]int64, error) {
 	begin("starting CUDA")
 	count, err := open()
@@ -30,7 +30,7 @@ func testPeers(begin func(step string)) ([]int64, error) {
 	speeds := make([]int64, count)
 	for i, from := range devices {
 		begin("copying")
-		for distance := count - 1; distance > 0; distance-- { // the next GPU comes last
+		for distance := count - 1; distance > 0; distance-- { // the next GPU comes last, so its speed stays in speeds[i]
 			part := block[:smallBlockSize/wordSize]
 			if distance == 1 {
 				part = block

@@ -4,13 +4,14 @@ package flap
 
 import "time"
 
-// MaxHold is the longest hold. A problem that hasn't come or gone for MaxHold after its hold counts as new again.
+// MaxHold is the longest hold. If a problem neither appears nor disappears for its hold plus MaxHold, its earlier
+// episodes are forgotten.
 const MaxHold = time.Hour
 
 // Rule has the settings for one kind of problem. With the zero value, a problem always ends at once.
 type Rule struct {
 	FirstHold    time.Duration
-	FreeEpisodes int // so many episodes end at once, before the first hold
+	FreeEpisodes int // number of episodes at the beginning that have no hold
 }
 
 // History has the recent episodes of one problem. An episode lasts from the first sample with the problem to the end of

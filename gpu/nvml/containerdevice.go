@@ -40,6 +40,8 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	cuda, _, _ := strings.Cut(latest.Inventory.CUDAVersion, ".")
 	d.mu.Unlock()
 	c := containerDevice{gpu.ContainerDevice{Name: info.UUID, Files: files}, d.cfg.Root}
+	// The variable has the driver's major CUDA version, such as "12". An image for a newer version then uses its own
+	// forward-compatibility libraries. Consumer GPUs don't support these libraries.
 	if isConsumer := strings.HasPrefix(info.Type, "GEFORCE") || strings.HasPrefix(info.Type, "TITAN"); !isConsumer && cuda != "" {
 		c.Env = map[string]string{gpu.OwnCUDAVariable: cuda}
 	}

@@ -46,7 +46,7 @@ func readEachDevice[T any](s *server, p *progress, read func(*device) []T) ([]T,
 	return all, err
 }
 
-// deviceList has the devices that the child may call.
+// deviceList has the devices that this process (the child of berthd that loads NVML) may call.
 type deviceList struct {
 	devices []*device
 	count   int             // of all GPUs

@@ -26,10 +26,11 @@ type deviceState struct {
 	failed      map[int]*failedGPU // by index
 	seen        map[string]bool    // UUIDs of GPUs that have answered since the last load of the driver
 	events      []gpu.Event        // for the next call of Events
-	filter      plausible.Filter   // of all answers of the child
+	filter      plausible.Filter   // finds impossible values in the answers of the child
 }
 
-// failedGPU is a GPU that doesn't answer. The child doesn't call the GPU.
+// failedGPU is a GPU that doesn't answer. The child doesn't call the GPU. A probe is a separate process that tests
+// whether the GPU answers again.
 type failedGPU struct {
 	fault     gpu.Fault // empty: the GPU works again
 	hangBegan time.Time // zero: the fault is no hang
@@ -131,7 +132,8 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 		s.seen[info.UUID] = true
 	}
 	sliceable := slices.Clone(reply.Inventory.Sliceable)
-	// A GPU that doesn't answer at the moment stays sliceable, so that runs keep waiting for its slices.
+	// A GPU that doesn't answer at the moment stays in the list of GPUs on which MIG slices can be made, so that runs
+	// keep waiting for its slices.
 	for _, g := range s.Sliceable {
 		if !containsDevice(reply.Inventory.Devices, g.UUID) && containsDevice(known, g.UUID) {
 			sliceable = append(sliceable, g)

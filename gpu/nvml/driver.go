@@ -44,8 +44,8 @@ type Config struct {
 	// Graphics gives containers the files and device nodes for OpenGL and Vulkan.
 	Graphics bool
 
-	CallTimeout   time.Duration // after which a call is late; default 5 s
-	HangTimeout   time.Duration // after which a call hangs; default 30 s
+	CallTimeout   time.Duration // after which the driver counts as slow; default 5 s
+	HangTimeout   time.Duration // after which a call counts as hanging; default 30 s
 	WakeTimeout   time.Duration // for the initialisation of one GPU by the driver; default 1 min
 	WatchInterval time.Duration // between checks for lost devices; default 1 s
 	MinBackoff    time.Duration // before the first restart of a child; default 1 s
@@ -136,7 +136,8 @@ func (d *Driver) Processes(ctx context.Context) ([]gpu.Process, error) {
 	return d.devices.filter.Processes(processes), err
 }
 
-// UsedMemory returns the memory in use on all GPUs and MIG devices whose memory the host's kernel doesn't use.
+// UsedMemory returns the memory in use on all GPUs and MIG devices. It leaves out GPUs whose memory the host's kernel
+// uses too, such as GH200.
 func (d *Driver) UsedMemory(ctx context.Context) ([]gpu.MemoryUse, error) {
 	uses, err := callDriver[gpu.MemoryUse](ctx, d, methodMemory)
 	d.mu.Lock()

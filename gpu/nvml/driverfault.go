@@ -12,11 +12,12 @@ import (
 // when failures of children mean that the whole driver has a fault, which all GPUs then show, and when that fault ends.
 
 var (
-	// errNoAnswer is in the reason of a child that hangs.
+	// errNoAnswer is wrapped in the error of a child that hangs.
 	errNoAnswer = errors.New("no answer")
-	// errCrashed is in the reason of a child that has ended by itself.
+	// errCrashed is wrapped in the error of a child that has ended by itself.
 	errCrashed = errors.New("the process that calls the GPU driver ended")
-	// errKilled is in the reason of a child that an operator or the kernel has ended. A kill says nothing about the driver.
+	// errKilled is wrapped in the error of a child that an operator or the kernel has ended. A kill says nothing about
+	// the driver.
 	errKilled = errors.New("the process that calls the GPU driver was killed")
 )
 
@@ -26,7 +27,7 @@ type driverFailures struct {
 	last        time.Time
 	lastKill    time.Time // of a child, by an operator or the kernel
 	recovered   time.Time // end of the latest fault
-	isCrashLoop bool      // the hangs or crashes have begun within failureWindow after recovered
+	isCrashLoop bool      // the hangs or crashes began within failureWindow after the end of the latest fault
 	hungGPUs    int       // number of GPUs that have hung one after another since the latest list
 }
 
@@ -97,8 +98,8 @@ func (d *Driver) judgeListError(c *child, err error) {
 }
 
 // endDriverFault ends the fault of the driver after a child has listed the devices. In a crash loop, that child must
-// first live for MaxBackoff, which also resets the back-off of restarts. A time without failures, as in package flap, would
-// prove nothing, because no child runs during the back-off. The caller holds mu.
+// first live for MaxBackoff, which also resets the back-off of restarts. A period without failures alone would prove
+// nothing, because no child runs during the back-off. The caller holds mu.
 func (d *Driver) endDriverFault(c *child) {
 	d.failures.hungGPUs, d.devices.hangBegan = 0, time.Time{}
 	isStable := !d.failures.isCrashLoop || time.Since(c.started) >= d.cfg.MaxBackoff

@@ -10,8 +10,8 @@ import (
 	"berth/gpu/plausible"
 )
 
-// maxRounds limits how often in a WatchInterval the events of NVML are handled. During a storm the other events wait in
-// the driver, and are combined.
+// maxRounds limits how often in a WatchInterval the events of NVML are handled. During a flood of errors, further events
+// wait in the driver, and are combined.
 const maxRounds = 10
 
 // Events calls handle for the events of NVML and of the kernel's log, and once for a device that is lost or recovered.

@@ -51,7 +51,8 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 	if !hasSwitches && slices.ContainsFunc(gpus, func(d *device) bool { return d.migEnabled }) {
 		return nil // MIG mode turns the links of a GPU off, and so the links that lead to the GPU
 	}
-	// On a whole board, at least one GPU has all its links up.
+	// In a mesh, the GPUs are linked directly, without switches. On a whole board, at least one GPU has all its links up.
+	// If no GPU has, the host has only a part of the board.
 	isPartOfMesh := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return len(c.direct) > 1 }) &&
 		!slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 && c.down == 0 })
 	states, isOneCutOff := map[string]gpu.NVLinks{}, len(gpus) < total

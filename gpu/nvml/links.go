@@ -39,7 +39,7 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 type nvlinkCounts struct {
 	direct    map[string]int // to another device, by PCI address
 	viaSwitch int            // to NVSwitches, which connect all devices
-	up, down  int            // to any other end
+	up, down  int            // all links by their state, wherever they lead
 	hasError  bool           // the state of a link is unknown
 }
 
@@ -60,7 +60,7 @@ func (s *server) nvlinksOf(d *device) nvlinkCounts {
 		case ret == nvml.ERROR_NOT_SUPPORTED: // later links may exist
 			continue
 		case ret != nvml.SUCCESS:
-			counts.hasError = ret != nvml.ERROR_INVALID_ARGUMENT // no more links
+			counts.hasError = ret != nvml.ERROR_INVALID_ARGUMENT // INVALID_ARGUMENT only means that there are no more links
 			return counts
 		case state != nvml.FEATURE_ENABLED && !s.isAsleep(d, link):
 			counts.down++

@@ -46,7 +46,8 @@ func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.judgeHungGPUs()
-	// With a slow driver only the GPUs wait for the first list, and not the whole node.
+	// errStarting makes the whole node wait for the first list. A slow driver can need many minutes for this list, so in
+	// that case there is no error, and only the GPUs are unusable meanwhile.
 	if !d.devices.isListed && d.devices.driverFault == (gpu.Fault{}) && !d.isSlow() {
 		return gpu.Inventory{}, errStarting
 	}
@@ -75,8 +76,8 @@ func (d *Driver) startListing() (<-chan struct{}, error) {
 	return d.listing, nil
 }
 
-// updateDevices requests a list of the devices from the child, stores the list, and starts
-// the probes of failed GPUs that are due.
+// updateDevices requests a list of the devices from the child process that calls NVML, and stores the list. It also
+// starts the probes that are due, which test whether a failed GPU answers again.
 func (d *Driver) updateDevices() {
 	select {
 	case d.callSlot <- struct{}{}:
@@ -115,7 +116,7 @@ func (d *Driver) requestList() (again bool) {
 	return false
 }
 
-// errStarting has no numbers that change with time; see gpu.ErrStarting.
+// errStarting has no numbers that change with time, because the node reports each new text to the cluster.
 var errStarting = fmt.Errorf("%w, which takes some seconds for each GPU without persistence mode: "+
 	"systemctl enable --now nvidia-persistenced makes that faster", gpu.ErrStarting)
 

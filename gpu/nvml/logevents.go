@@ -129,7 +129,8 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 	event := gpu.Event{UUID: info.UUID, Kind: gpu.EventError, Code: report.Code, IsDuplicate: report.Kind == kernellog.OffTheBus}
 	faults.JudgeEvent(&event, info.Index)
 	faults.JudgeDetails(&event, report.Details, info.Index, info.Capability)
-	// A report without a compute instance concerns the programs in its GPU instance, but a fault concerns the whole GPU.
+	// A report may name a MIG GPU instance but no compute instance. It then concerns all MIG devices of that GPU
+	// instance. If it is a fault, no MIG device matches, and the whole GPU gets the event.
 	isOfGPUInstance := report.ComputeInstance == kernellog.None && event.Fault == gpu.Fault{}
 	for _, d := range h.Devices {
 		instance, ok := h.migInstances[d.UUID]

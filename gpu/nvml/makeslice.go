@@ -54,6 +54,7 @@ func (s *server) makeSlice(args makeSliceArgs, p *progress) error {
 		return errors.New("the GPU doesn't answer, or its MIG mode is off")
 	}
 	parent := devices[i]
+	// This tells the parent process, which watches for hangs, which GPU is called next. isWaking allows more time.
 	p.beginGPUCall(parent.gpu, true /* isWaking */)
 	makeErr := s.makeSliceOn(parent, devices, args, p)
 	p.endGPUCalls()

@@ -22,7 +22,8 @@ type gpuError struct {
 	code uint64
 }
 
-// surplus counts the errors that only one source has reported so far: above 0 the log, below 0 NVML.
+// surplus counts the errors that only one source has reported so far. The count is positive if the kernel log is ahead,
+// and negative if NVML is ahead.
 type surplus struct {
 	count int
 	at    time.Time
@@ -45,6 +46,8 @@ func (m *merger) merge(fromLog, fromNVML []gpu.Event, host *gpu.Inventory, now t
 	}
 	for _, e := range fromNVML {
 		e.IsDuplicate = m.match(&e, host, -1, now)
+		// For some Xids, details that only the log has change the meaning. NVML's duplicate lacks them, so it is
+		// dropped.
 		if !e.IsDuplicate || !faults.NeedsDetails(e.Code) {
 			events = append(events, e)
 		}

@@ -14,7 +14,7 @@ import (
 const maxPCIeLanes = 32
 
 // readPCIeWidth reads the current and the normal width of the PCIe link. A GPU that saves power may switch lanes off, so
-// a narrow link counts only if the GPU had the link while the GPU worked.
+// a narrow link is reported only if it was measured while the GPU wasn't saving power.
 func (s *server) readPCIeWidth(d *device, v values) {
 	if !s.lib.hasAll("nvmlDeviceGetCurrPcieLinkWidth", "nvmlDeviceGetMaxPcieLinkWidth") || s.usesC2C(d) {
 		return

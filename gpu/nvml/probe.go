@@ -53,7 +53,8 @@ func (d *Driver) nextProbe(f *failedGPU) time.Time {
 }
 
 // probe sends one request of each kind to a process that calls only the failed GPU. If all
-// requests succeed, the next child calls the GPU again.
+// requests succeed, probe replaces the child process that makes the regular NVML calls, and the new child calls the GPU
+// again.
 func (d *Driver) probe(c *child, index int) {
 	err := d.initChild(c, settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Only: &index})
 	for _, r := range []struct {

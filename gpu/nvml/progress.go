@@ -57,8 +57,8 @@ func (p *progress) send(next step) {
 }
 
 // repeatStep sends the current step again if the step has begun another call to NVML. So the time limit of a step applies to
-// each of its calls, and a slow driver can be told from a driver that hangs. Only a few calls of another request can be
-// counted wrongly, because that request soon waits for server.gpuMu.
+// each of its calls, and the parent can distinguish a slow driver from one that hangs. NumCgoCall also counts calls of
+// another request, but only a few, because that request soon waits for server.gpuMu.
 func (p *progress) repeatStep() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

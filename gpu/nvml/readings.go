@@ -21,10 +21,10 @@ func (s *server) readings(p *progress) ([]gpu.Reading, error) {
 	return readEachDevice(s, p, s.readingOf)
 }
 
-// readingCache has the values that the child can't read with each reading.
+// readingCache has the values that this process keeps, because it can't read them with each reading.
 type readingCache struct {
 	infoROMs      map[string]infoROMResult // by UUID
-	workingWidths map[string]int           // by UUID: PCIe lanes when the GPU last worked
+	workingWidths map[string]int           // by UUID: latest number of PCIe lanes that was not reduced to save power
 	fabricManager fabricManager
 }
 
@@ -48,7 +48,7 @@ func (s *server) readingOf(d *device) []gpu.Reading {
 	}
 	for q, value := range v {
 		if math.IsNaN(value) || math.IsInf(value, 0) {
-			v[q] = -1 // impossible too, and JSON can encode the number
+			v[q] = -1 // JSON can't encode NaN or Inf; -1 is also recognized as an impossible value
 		}
 	}
 	return []gpu.Reading{{UUID: d.info.UUID, At: time.Now(), Values: v}}

@@ -72,7 +72,8 @@ func (d *Driver) isChild(pid int) bool {
 	return false
 }
 
-// Reset implements [gpu.Driver]. A process with NVML has all GPUs open, so no child runs during the reset.
+// Reset implements [gpu.Driver]. It first ends berthd's child processes that call NVML: they have all GPUs open, which
+// would prevent the reset.
 func (d *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	d.suspendChildren(ctx)
 	err := resetGPUs(ctx, gpus, resetTimeout)
@@ -123,8 +124,8 @@ func (d *Driver) suspendChildren(ctx context.Context) {
 }
 
 // resetGPUs resets GPUs with one command. The persistence mode counts as a user of a GPU, also without its daemon, so
-// the mode is off during the reset. No GPU of the host is watched meanwhile, so all calls share one timeout. The end of
-// ctx interrupts no reset that has begun.
+// the mode is off during the reset. No GPU of the host is monitored meanwhile. To keep this time short, all calls up to
+// the reset share one timeout. The end of ctx interrupts no reset that has begun.
 func resetGPUs(ctx context.Context, gpus []gpu.Info, timeout time.Duration) error {
 	if err := ctx.Err(); err != nil {
 		return err

@@ -13,8 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// childGCPercent is low to save memory: every host has a child, and it allocates
-// little.
+// childGCPercent is low to save memory: every host runs this child process, and it allocates little.
 const childGCPercent = 50
 
 // ChildMain is the main function of Driver's child process. ChildMain answers the
@@ -125,7 +124,7 @@ func decodeArgs[A, R any](r request, f func(A) (R, error)) (any, error) {
 }
 
 func (s *server) hello(set settings) (struct{}, error) {
-	nodesErr := makeControlNodes(set.Root) // perhaps NVML works without the nodes
+	nodesErr := makeControlNodes(set.Root) // perhaps NVML works without these device nodes
 	lib, err := openLibrary(set.LibraryPath)
 	if err != nil && nodesErr != nil {
 		err = fmt.Errorf("%w (%w)", err, nodesErr)

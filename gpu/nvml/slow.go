@@ -43,7 +43,8 @@ func (d *Driver) isSlow() bool {
 	return (isStartLate || time.Since(d.slow.last) < slowPeriod) && d.devices.driverFault == gpu.Fault{}
 }
 
-// noteDuration stores that a call has ended late. Loading NVML or initialising a GPU may take longer than other calls.
+// noteDuration marks the driver as slow if a call took too long. Loading NVML (noGPU) or initialising a GPU (IsWaking)
+// may take longer than other calls. The wait for another request (IsWaiting) doesn't count.
 func (d *Driver) noteDuration(s step, took time.Duration) {
 	normal := d.cfg.CallTimeout
 	if s.GPU == noGPU || s.IsWaking {
@@ -61,8 +62,9 @@ func (d *Driver) noteDuration(s step, took time.Duration) {
 	d.slow.last, d.slow.longest = time.Now(), max(d.slow.longest, took.Round(time.Second))
 }
 
-// hangTimeout returns after which time a call hangs. A driver that has answered late gets more time, so that a
+// hangTimeout returns after which time a call counts as a hang. A driver that has answered late gets more time, so that a
 // late answer doesn't count as a hang. A driver with a fault gets more time too, because its GPUs are out of use anyway.
+// That doesn't apply if the driver has failed again right after a recovery.
 func (d *Driver) hangTimeout() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// stderrExcerpt keeps the first and the last bytes that the child writes to stderr. They are read only after
-// exec.Cmd.Wait, which waits for the last write.
+// stderrExcerpt keeps the first and the last bytes that the child process, which calls NVML, writes to stderr. They are
+// read only after exec.Cmd.Wait, which waits for the last write.
 type stderrExcerpt struct{ first, last []byte }
 
 const maxStderr = 1024

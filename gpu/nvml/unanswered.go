@@ -35,9 +35,10 @@ func (d *Driver) unansweredSince() time.Time {
 	defer d.child.mu.Unlock()
 	for _, p := range d.child.pending {
 		due := p.current.began
-		if p.current.GPU == noGPU { // the call may be the wait for events
+		if p.current.GPU == noGPU { // the call may be the wait for events, which normally takes WatchInterval
 			due = due.Add(d.cfg.WatchInterval)
 		}
+		// A request with IsWaiting waits for another request, not for NVML.
 		if !p.current.IsWaiting && due.Before(since) {
 			since = due
 		}

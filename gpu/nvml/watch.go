@@ -15,8 +15,8 @@ type watchedDevices struct {
 	registered map[string]bool
 }
 
-// watch waits for events, and then checks which GPUs are lost. In a new process, watch lists the devices first:
-// the driver reports only the events of registered devices.
+// watch waits for events, and then checks which GPUs the driver can't reach any more. In a new process, watch lists the
+// devices first: the driver reports only the events of registered devices.
 func (s *server) watch(args watchArgs, p *progress) watchReply {
 	began := time.Now()
 	wait := time.Duration(args.WaitMillis) * time.Millisecond
@@ -26,6 +26,7 @@ func (s *server) watch(args watchArgs, p *progress) watchReply {
 		time.Sleep(left) // without event support the wait returns at once
 	}
 	for _, d := range devices {
+		// A device with a parent is a MIG slice. The check of its GPU covers it.
 		if d.info.Parent != "" {
 			continue
 		}
@@ -58,7 +59,7 @@ func (s *server) collectEvents(devices []*device, wait time.Duration, p *progres
 	return events
 }
 
-// maxEvents limits the events of one answer, so that a driver with endless events is answered too.
+// maxEvents limits the events of one answer, so that watch returns even if the driver reports events without end.
 const maxEvents = 256
 
 const watchedEvents = nvml.EventTypeXidCriticalError | nvml.EventTypeSingleBitEccError | nvml.EventTypeDoubleBitEccError
@@ -84,6 +85,7 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 		}
 		p.beginGPUCall(d.gpu, false /* isWaking */)
 		supported, ret := d.GetSupportedEventTypes()
+		// A GPU without these events counts as registered too. Only a failed registration is tried again.
 		if ret != nvml.SUCCESS || supported&watchedEvents == 0 || d.RegisterEvents(supported&watchedEvents, w.events) == nvml.SUCCESS {
 			w.registered[d.info.UUID] = true
 		}
@@ -112,7 +114,7 @@ func (s *server) toEvent(devices []*device, data nvml.EventData) (gpu.Event, boo
 			faults.JudgeEvent(&event, d.gpu)
 		}
 	}
-	// Old drivers don't set the instance ids.
+	// If the error names a MIG device, the event is about that device. Old drivers don't set the ids of MIG devices.
 	if event.Kind == gpu.EventError && data.GpuInstanceId != noGPUInstance && s.lib.has("nvmlEventSetWait_v2") {
 		for _, d := range devices {
 			if d.info.Parent == event.UUID && d.mig.matches(data) {

@@ -14,8 +14,8 @@ import (
 	"berth/model/message"
 )
 
-// Filter remembers the believed values of the devices of a host. The zero value is ready for use, and is right after a
-// new load of the driver. Filter isn't safe for concurrent use.
+// Filter remembers, for the devices of a host, the latest values that have passed its checks: the "believed" values. The
+// zero value is ready for use. Start again with it when the driver is reloaded. Filter isn't safe for concurrent use.
 type Filter struct {
 	listed     gpu.Inventory    // the latest result of Inventory
 	identities map[int]identity // of the first possible description of each GPU, by index
@@ -30,7 +30,7 @@ var validUUID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9/-]{0,95}$`)
 // holdTime is for how long the last believed value replaces values that aren't believed.
 const holdTime = 30 * time.Second
 
-// noticeHold is for how long a quantity must have possible values until its notice ends.
+// noticeHold is for how long a quantity must have possible values until its notice (a warning for operators) ends.
 var noticeHold = flap.Rule{FirstHold: 10 * time.Minute}
 
 // series has the recent samples of one quantity of one device.

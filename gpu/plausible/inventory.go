@@ -22,7 +22,7 @@ const (
 	MaxMIGDevices = 8  // of a GPU
 	maxProfiles   = 24 // of a GPU
 	maxNVLinks    = 256
-	maxMinor      = 253 // the nodes with higher numbers control the whole driver
+	maxMinor      = 253 // device files with higher minor numbers control the whole driver
 )
 
 var (
@@ -32,10 +32,10 @@ var (
 	validVersion = regexp.MustCompile(`^[0-9]{1,4}(\.[0-9]{1,4}){1,3}$`)
 )
 
-// changeTime is for how long a device must have another size or address until the change is believed.
+// changeTime is how long the driver must report a new memory size or PCI address before the change is believed.
 const changeTime = 5 * time.Minute
 
-// faultHold is for how long a GPU must have a possible description until its fault ends.
+// faultHold says how long the description of a GPU must be valid again before its fault ends.
 var faultHold = flap.Rule{FirstHold: time.Minute}
 
 // identity has the values of a GPU that never change while the driver is loaded and the number of GPUs stays.
@@ -91,8 +91,8 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 	inventory.Devices, inventory.Sliceable, inventory.Links = slices.Clone(believed.Devices), slices.Clone(believed.Sliceable), slices.Clone(believed.Links)
 }
 
-// Causes says what was impossible in the descriptions of GPUs, by index. The text of a cause never changes, and has no
-// value of the driver, because each new text is reported to the cluster.
+// Causes says what was impossible in the descriptions of GPUs, by index. The text of a cause never changes, and quotes
+// no value from the driver, because each new text is reported to the cluster.
 func (f *Filter) Causes() map[int]string {
 	causes := map[int]string{}
 	for index, g := range f.impossible {
@@ -103,7 +103,7 @@ func (f *Filter) Causes() map[int]string {
 	return causes
 }
 
-// Retry lets the next possible description of a GPU end its cause at once.
+// Retry lets the next valid description of a GPU end its fault at once, without the wait of faultHold.
 func (f *Filter) Retry() {
 	for _, g := range f.impossible {
 		g.history = flap.History{}
@@ -249,7 +249,8 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 	return group{devices: []gpu.Info{d}}
 }
 
-// withPlainTexts empties each text of a description that is long or isn't printable. Unusable doesn't come from the driver.
+// withPlainTexts empties each text of a description that is long or isn't printable. The fields Unusable and
+// UnusableAdvice stay, because they don't come from the driver.
 func withPlainTexts(d gpu.Info) gpu.Info {
 	unusable, advice := d.Unusable, d.UnusableAdvice
 	for v, i := reflect.ValueOf(&d).Elem(), 0; i < v.NumField(); i++ {

@@ -7,11 +7,12 @@ import (
 	"berth/gpu"
 )
 
-// These functions filter the links for Filter.Inventory. A GPU is believed if it is in the filtered inventory, and
-// replaced if it is there with a substitute for the driver's impossible description. f.listed is the previous result.
+// A faulty driver can report impossible values. These functions remove such values from the links between GPUs. A GPU is
+// believed if it is in the filtered inventory, and replaced if it is there with a substitute for the driver's impossible
+// description. f.listed is the previous result.
 
-// filterLinks returns one link for each pair of believed GPUs. isReplaced has all these GPUs, and is true for the GPUs that
-// keep their earlier links.
+// filterLinks returns one link for each pair of believed GPUs. The keys of isReplaced are the UUIDs of all believed GPUs.
+// A replaced GPU keeps its earlier links.
 func (f *Filter) filterLinks(links []gpu.Link, isReplaced map[string]bool) (believed []gpu.Link) {
 	type pair struct{ a, b string }
 	byPair := map[pair]gpu.Link{}

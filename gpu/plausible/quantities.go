@@ -105,7 +105,8 @@ func (l limits) isJump(from, to float64) bool {
 	return l.isCounter && to < from || l.leap > 0 && math.Abs(to-from) > l.leap
 }
 
-// confirms reports whether the next value makes a jump believable. A counter may really grow fast.
+// confirms reports whether the next value makes a jump believable. The value must stay near the new level. A counter may
+// also go on rising, because it can really grow fast.
 func (l limits) confirms(believed, jumped, next float64) bool {
 	return !l.isJump(jumped, next) || l.isCounter && believed < jumped && jumped <= next
 }

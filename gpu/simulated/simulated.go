@@ -48,7 +48,7 @@ type Driver struct {
 	inventory gpu.Inventory
 	model     Model
 	now       func() time.Time
-	mishaps   *mishaps // nil: held devices always work
+	mishaps   *mishaps // simulated problems of devices; nil: none
 }
 
 // New returns the simulated devices of a node. UUIDs and PCI addresses are

@@ -14,7 +14,7 @@ type Key struct {
 	help  string
 	Value reflect.Value
 
-	IsHidden, IsReloaded bool // see Config
+	IsHidden, IsReloaded bool // the help doesn't list the key; SIGHUP reloads the key
 }
 
 func (k Key) Flag() string {

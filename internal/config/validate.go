@@ -77,5 +77,6 @@ func isBelowRoot(path string) bool {
 	return filepath.IsAbs(path) && filepath.Clean(path) == path && path != "/"
 }
 
-// maxSize is the largest size in MiB or GiB. Much larger numbers overflow as bytes, and would allow nothing.
+// maxSize is the largest size in MiB or GiB. Much larger numbers overflow when they are converted to bytes, so a huge
+// limit would refuse everything.
 const maxSize = 1_000_000_000

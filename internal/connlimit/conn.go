@@ -21,7 +21,7 @@ type Conn struct {
 	pool    *pool         // counts the connection; nil: no limit counts the connection
 	clients []string      // names for which the pool counts the connection
 	element *list.Element // of pool.conns
-	isBusy  bool          // an authenticated client waits for an answer: the connection isn't replaced
+	isBusy  bool          // an authenticated client waits for an answer: a full pool doesn't close the connection
 	// requests is the number of requests that are being handled: more than one only with HTTP/2.
 	requests int
 }

@@ -132,7 +132,7 @@ func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn,
 type pool struct {
 	max     int            // 0: no limit
 	conns   list.List      // of *Conn, the longest unused first
-	size    int            // sum of the weights of conns
+	size    int            // sum of the weights of conns; a connection weighs its open requests, at least 1
 	clients map[string]int // sum of the weights of the connections of each client, by name
 }
 
@@ -151,7 +151,9 @@ func (p *pool) count(clients []string, number int) {
 // makeRoom makes room for a number of new connections of a client. replaced is the idle connection that must be closed
 // for the new connections; nil: there was room. ok is false if all connections of the pool, or all of the client, are busy.
 func (p *pool) makeRoom(clients []string, needed int) (replaced *Conn, ok bool) {
-	full, most := "", p.max/clientDivisor // full is a name at its limit; the limit halves with each further name
+	// clients has the names of one client, such as its workspace and then its user. Each name may have half as many
+	// connections as the name before it.
+	full, most := "", p.max/clientDivisor // full is a name at its limit
 	for _, client := range clients {
 		if p.clients[client]+needed > max(1, most) {
 			full = client

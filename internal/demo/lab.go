@@ -25,7 +25,8 @@ const (
 	day = 24 * time.Hour
 	// past is the length of the history at the start of the demo.
 	past = 14 * day
-	// longestStep is shorter than a lease, so that no lease ends between two steps.
+	// longestStep is shorter than a lease (the time that a run may live until the leader renews it), so that no lease
+	// ends between two steps.
 	longestStep = model.DefaultLeaseDuration / 2
 	// liveStep is the time between two steps in the present.
 	liveStep = time.Second
@@ -54,7 +55,7 @@ type lab struct {
 	agenda   []plannedAction  // sorted by time
 	works    map[string]*work // by instance
 	random   *mathrand.Rand
-	numbers  map[string]int // latest number after each name of the routine
+	numbers  map[string]int // the latest number that was appended to each name of a random run
 	failures error          // of actions before the opening
 }
 

@@ -59,7 +59,7 @@ func (l *lab) inventWork() *work {
 	switch chance := l.random.Float64(); {
 	case w.isNotebook():
 		w.name, w.limit = who.topic+"-notes", notebookLimit
-		if chance < 0.55 { // forgotten
+		if chance < 0.55 { // the owner forgets the notebook, so it becomes idle
 			w.program.Idle = []simhost.Span{{From: l.randomHours(0.2*length.Hours(), 0.6*length.Hours()), To: simhost.Forever}}
 		}
 	case chance < 0.06:
@@ -69,7 +69,7 @@ func (l *lab) inventWork() *work {
 }
 
 // isWorthSubmitting keeps the queue short. Jobs may wait for an H100. Other work must fit at once, and leaves an A100 for
-// the visitor.
+// the person who tries the demo.
 func (l *lab) isWorthSubmitting(w *work) bool {
 	view, free := l.cluster.View(), 0
 	if w.gpuType == h100 && !w.isNotebook() {

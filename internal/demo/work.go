@@ -76,7 +76,8 @@ func (l *lab) programOf(run *model.Run) simhost.Program {
 		return l.withParameters(run, simhost.GuessProgram(run))
 	}
 	p := l.withParameters(run, w.program)
-	if w.place == nil && l.now.Before(l.opening.Add(scriptStart)) { // random work must end before script.go needs its GPUs
+	// The demo has random work, and a fixed story (script.go). Random work must end before the story needs its GPUs.
+	if w.place == nil && l.now.Before(l.opening.Add(scriptStart)) {
 		p.Length = min(p.Length, l.firstScriptedUse(run).Sub(l.now)-5*time.Minute)
 	}
 	if !w.isNotebook() {

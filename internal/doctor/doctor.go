@@ -38,8 +38,8 @@ type Daemon struct {
 	// IsWorker is true on a node without the Raft log, which doesn't know the cluster's state. Message then says why
 	// the worker can't reach a server; empty: it can.
 	IsWorker bool
-	// AcceptCommand is the command that accepts the new or changed hardware of a worker; empty: all hardware is
-	// accepted.
+	// AcceptCommand is the command with which a cluster admin allows runs on the new or changed hardware of a worker;
+	// empty: there is no such hardware.
 	AcceptCommand string
 	// DNSProblem says why containers can't resolve names; empty: they can.
 	DNSProblem message.Text
@@ -65,7 +65,7 @@ type Cost int
 const (
 	Cheap     Cost = iota // reads a few small files
 	Expensive             // runs programs, reads large files, or writes to the disk
-	// notInDaemon marks checks of the command itself, and checks whose answers come from berthd.
+	// notInDaemon marks checks that berthd never runs: those about the process berth doctor, and those that ask berthd.
 	notInDaemon
 )
 

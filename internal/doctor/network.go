@@ -67,7 +67,8 @@ func (e *checker) checkForwarding(context.Context) {
 	e.ok("forwarding", "net.ipv4.ip_forward is off: berthd turns it on with the first network; make sure that no file in sysctl.d turns it off again")
 }
 
-// checkRoutes checks the subnet of the option. berthd itself warns about the subnet that it uses.
+// checkRoutes checks that the subnet from --subnet overlaps with no route of this host. berthd itself warns about the
+// subnet that it uses.
 func (e *checker) checkRoutes(context.Context) {
 	if !e.Subnet.IsValid() {
 		e.ok("subnet", "berthd chooses a subnet that this host doesn't use; if you set network.subnet, check it with --subnet")
@@ -78,6 +79,7 @@ func (e *checker) checkRoutes(context.Context) {
 		if len(fields) < 8 || fields[0] == e.Bridge {
 			continue
 		}
+		// Routes wider than /8 don't count: they are the default route, or the halves by which some VPNs replace it.
 		if route := routePrefix(fields[1], fields[7]); route.Bits() >= 8 && route.Overlaps(e.Subnet) {
 			e.fail("subnet", "set [network] subnet in /etc/berth/berthd.toml to an unused subnet, and repeat this check with --subnet",
 				"the containers' subnet %s overlaps with this host's route to %s on %s", e.Subnet, route, fields[0])

@@ -38,8 +38,8 @@ func (e *checker) checkGPUs(ctx context.Context) {
 	}
 }
 
-// checkGPUHealth adds the faults and notices that the driver shows now. Only the program berthd can load NVML; the
-// daemon doesn't have to run.
+// checkGPUHealth adds the faults and notices that the driver shows now. Only the program berthd can load NVML, so the
+// check runs "berthd check-gpus". This works without a running daemon.
 func (e *checker) checkGPUHealth(ctx context.Context) {
 	const name = "nvidia-health"
 	program := cmp.Or(e.Berthd, e.findProgram("berthd"))

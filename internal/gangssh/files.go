@@ -28,8 +28,9 @@ Host %s
 Host *
 `
 
-// configureSSHClient lets OpenSSH's client below root log in to the members of a gang without a question. The files are
-// written inside of the container, because ssh refuses a key or an included file with another owner.
+// configureSSHClient lets OpenSSH's client log in to the members of a gang without a prompt. root is the root directory
+// of the container. The files are written inside of the container, because ssh refuses a key or an included file with
+// another owner.
 func configureSSHClient(root string, members []gangMember, port, secret string) error {
 	dir := filepath.Join(root, "etc/ssh/berth")
 	keyPath, knownHostsPath := filepath.Join(dir, "key"), filepath.Join(dir, "known_hosts")

@@ -39,7 +39,7 @@ const (
 // Args has the arguments of `berth-helper gang`.
 type Args struct {
 	port       string // of the SSH servers of all members
-	isLauncher bool   // the command needs the SSH servers of all members
+	isLauncher bool   // this member runs a command, such as mpirun, that logs in to all members
 	command    []string
 }
 

@@ -12,7 +12,7 @@ import (
 // During a rolling upgrade, old and new binaries must read the same log entries. The cluster version names the formats
 // that all nodes know. Remove walks a value by reflection, and takes out all that later versions have added.
 
-// Versioned is a command, a row or a constant that not all cluster versions have.
+// Versioned is a command of the Raft log, a row of the state or a constant that not all cluster versions have.
 type Versioned interface {
 	// SinceVersion returns the first cluster version that has the value.
 	SinceVersion() uint64

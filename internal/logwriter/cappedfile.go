@@ -56,7 +56,8 @@ func (c *CappedFile) writeDropNote() bool {
 	return true
 }
 
-// writeRateNote writes rateNote once to each file.
+// writeRateNote notes in the log that the program is slowed down because it writes too much. Each file gets the note
+// once.
 func (c *CappedFile) writeRateNote() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,7 +91,8 @@ func (c *CappedFile) store(stream string, output []byte) (stored int) {
 	return stored + c.write(records)
 }
 
-// write writes as many of the records as possible, and returns the size of their output.
+// write writes as many of the records as possible, and returns how many bytes of the program's output the written
+// records contain.
 func (c *CappedFile) write(records []byte) (output int) {
 	if c.file == nil {
 		c.open()

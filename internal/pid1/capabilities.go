@@ -7,9 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DropCapabilities makes the current thread find programs with the rights of the user, and keeps these programs from
-// inheriting capabilities, unless the user is root. Only init needs its capabilities, to signal all processes of the
-// container and to link the libraries of the GPU driver.
+// DropCapabilities prepares the current thread to start a program of the user. The thread loses CAP_DAC_OVERRIDE, so it
+// searches for the program with the user's file permissions, and the program inherits no capabilities. For root, nothing
+// changes. Only init needs its capabilities, to signal all processes of the container and to link the libraries of the
+// GPU driver.
 func DropCapabilities() error {
 	if os.Getuid() == 0 {
 		return nil

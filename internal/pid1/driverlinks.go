@@ -21,7 +21,8 @@ func linkDriver(root, architecture string) {
 	if err != nil {
 		return // the container has no GPU
 	}
-	// glibc and compilers search these directories without any setting. Debian has the directory of Red Hat too.
+	// glibc and compilers search these directories without any setting. usr/lib64 is for Red Hat, and comes last because
+	// it also exists on Debian.
 	loaderDirs := []string{debianDirs[architecture], "usr/lib64"}
 	dir := slices.IndexFunc(loaderDirs, func(dir string) bool {
 		_, err := os.Stat(filepath.Join(root, dir))

@@ -21,7 +21,7 @@ type process struct {
 	guard.ProcessStat
 	pid             int
 	isShell         bool
-	isSessionServer bool // an SSH server, or a process of a kept terminal
+	isSessionServer bool // an SSH server, or a process of a terminal that goes on after its client disconnects
 	// handled is the signal for which the program has a handler: the container's stop signal, or else SIGTERM; 0:
 	// neither.
 	handled      unix.Signal

@@ -135,8 +135,8 @@ func (r *stopRound) signalFirst(p *process) (isRunning bool) {
 	return isRunning
 }
 
-// hostsSessions reports whether the end of the process would end programs that users have started
-// there: the process is an interactive shell, an SSH server or part of a kept terminal.
+// hostsSessions reports whether the end of the process would end programs that users have started there: the process is
+// an interactive shell, an SSH server or part of a terminal that berth keeps open after its client disconnects.
 func (p *process) hostsSessions() bool { return p.isShell && p.HasTerminal || p.isSessionServer }
 
 // signalTerminals sends the signal to the programs in the terminals below p, such as the terminals of

@@ -91,8 +91,8 @@ func (c *Console) readLine() (string, error) {
 	return c.wait(func() (string, error) { return bufio.NewReader(c.Stdin).ReadString('\n') })
 }
 
-// wait returns the result of read, or context.Canceled after an interrupt. A read from a terminal continues
-// after an interrupt, because the program handles the signal.
+// wait returns the result of read, or context.Canceled after an interrupt. The program handles SIGINT, so Ctrl-C doesn't
+// end a blocked read from a terminal. Therefore read runs in its own goroutine.
 func (c *Console) wait(read func() (string, error)) (string, error) {
 	var text string
 	ended := make(chan error, 1)

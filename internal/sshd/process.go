@@ -144,7 +144,7 @@ func sendExitCode(channel ssh.Channel, code int) {
 	_, _ = channel.SendRequest("exit-status", false, ssh.Marshal(struct{ Status uint32 }{uint32(code)}))
 }
 
-// disconnect closes the terminal or the pipes of the process, and sends no signals, as OpenSSH's server. When a
+// disconnect closes the terminal or the pipes of the process, and, like OpenSSH's server, sends no signals. When a
 // terminal closes, the kernel sends SIGHUP to the shell and to the foreground job. Without a terminal, a process
 // continues until it reads the end of its input or writes to the closed pipes.
 func (p *sessionProcess) disconnect() {

@@ -59,7 +59,8 @@ func Serve(port, dir string) error {
 	return nil
 }
 
-// ServeKey serves SSH to the clients that have one key, until ctx ends. logins limits the clients that log in at once.
+// ServeKey serves SSH to the clients that authenticate with the key "client", until ctx ends. logins limits the clients
+// that log in at once.
 func ServeKey(ctx context.Context, listener net.Listener, host ssh.Signer, client ssh.PublicKey, logins int) error {
 	s := &sshServer{explicit: []authorizedKey{{PublicKey: client}}}
 	if err := s.prepare(host, &ssh.ServerConfig{PublicKeyCallback: s.checkKey}); err != nil {

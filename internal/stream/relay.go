@@ -21,8 +21,8 @@ const endTimeout = 2 * time.Second
 
 // Relay passes all bytes on between a client and a node that have agreed on a websocket, until one of them closes its
 // connection, or ctx ends. Then Relay closes both connections. If the node hasn't closed the websocket properly, the
-// client gets an End with the reason. fromClient has the bytes that the client sends. The node may be hostile: the
-// client gets only frames that a Session accepts.
+// client gets a final message (End) with the reason. fromClient has the bytes that the client sends. The node may be
+// hostile: the client gets only frames of the types and sizes that this package's protocol allows.
 func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.ReadWriteCloser) {
 	var receiving sync.WaitGroup
 	defer receiving.Wait()
@@ -40,7 +40,8 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 	})
 	frames := &frameScanner{}
 	err := frames.copy(client, node)
-	if frames.isClosed || frames.isMidFrame() { // after a broken or forbidden frame, no End can follow safely
+	// No End is sent after a close frame, or after a frame that is incomplete or invalid.
+	if frames.isClosed || frames.isMidFrame() {
 		return
 	}
 	if err == nil {

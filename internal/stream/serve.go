@@ -26,7 +26,7 @@ type Node interface {
 type Target struct {
 	Run  string
 	Port int // 0: a process, which the client describes in its first message
-	// Terminal is the name of a kept terminal for the process (process.ExecSpec.InKeptTerminal); empty: none.
+	// Terminal names a terminal in which the process goes on after the client disconnects; empty: none.
 	Terminal string
 }
 

@@ -17,8 +17,8 @@ const (
 	maxUnsentBytes = 256 << 10
 )
 
-// PrepareSocket makes a TCP connection fast on lines with a long delay, if the process has CAP_NET_ADMIN,
-// and limits the unsent bytes of the connection. Connections of other kinds don't change.
+// PrepareSocket makes a TCP connection fast on networks with a long round trip, if the process has CAP_NET_ADMIN, and
+// limits the unsent bytes of the connection. Connections of other kinds don't change.
 func PrepareSocket(conn net.Conn) {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {

@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// maxScrollback limits the stored output of a kept terminal, in bytes. When the limit is reached, the older half is
-// dropped.
+// maxScrollback limits the stored output of a terminal, in bytes. A client that reconnects gets this output again. When
+// the limit is reached, the older half is dropped.
 const maxScrollback = 1 << 20
 
 // scrollback has the latest output of a terminal.

@@ -1,5 +1,5 @@
-// Package terminal keeps the terminals of the web page in a container. A process, the holder, owns the shell and its
-// recent output, so that a terminal outlives its connection.
+// Package terminal runs in a container, and keeps the terminals that users open there through berth's web UI. A process,
+// the holder, owns the shell and its recent output, so that a terminal outlives its connection.
 package terminal
 
 import (
@@ -23,7 +23,8 @@ func Run(name string, command []string) error {
 	if _, err := term.MakeRaw(0); err != nil {
 		return fmt.Errorf("a kept terminal needs a terminal: %w", err)
 	}
-	// notifyTerminals then writes only to the terminal of the holder, so that the notice isn't shown twice.
+	// When the container stops, PID 1 writes the reason to all terminals. TIOCEXCL keeps it from opening this terminal,
+	// so that the user sees the reason only once, through the holder's terminal.
 	_ = unix.IoctlSetInt(0, unix.TIOCEXCL, 0)
 	resized := make(chan os.Signal, 1)
 	signal.Notify(resized, unix.SIGWINCH)
@@ -48,7 +49,7 @@ func Run(name string, command []string) error {
 			}
 		}
 	}()
-	_, _ = io.Copy(os.Stdout, conn) // the marks in the output say why the connection has ended
+	_, _ = io.Copy(os.Stdout, conn) // escape sequences in the output (Mark) say why the connection has ended
 	return nil
 }
 

@@ -1,5 +1,5 @@
 // Package words writes numbers, times, codes and names of fields as people say them. Each unit has one function here, and
-// all messages and tables use these functions. web/src/format.ts does the same for the page; testdata/units.json has the
+// all messages and tables use these functions. web/src/format.ts does the same for the web UI; testdata/units.json has the
 // texts on which both must agree. The package reads no clock and imports no other package of berth.
 package words
 
@@ -95,12 +95,12 @@ func thousandths(milli int64, noun string) string {
 // Milli returns thousandths as a number without a unit, such as "1.5".
 func Milli(milli int64) string { return rounded(float64(milli)/1000, 3) }
 
-// Percent returns thousandths, such as "25 %".
+// Percent returns thousandths as a percentage: 250 is "25 %".
 func Percent(milli int64) string {
 	return strconv.FormatFloat(float64(milli)/10, 'f', -1, 64) + " %"
 }
 
-// Seconds returns a setting without rounding, such as "45 s", "2 h 18 min" or "30 days".
+// Seconds returns a configured duration without rounding, such as "45 s", "2 h 18 min" or "30 days".
 func Seconds(seconds int64) string {
 	if seconds < 60 {
 		return fmt.Sprintf("%d s", seconds)

@@ -15,7 +15,8 @@ const (
 	Node = "node"
 	// Pool is the key of the label that puts a node into a pool.
 	Pool = "pool"
-	// Open stands in the pools of a workspace for all nodes outside of the pools that workspaces name. No pool has this name.
+	// Open is a special entry in a workspace's list of pools. A pool in such a list is closed to the workspaces that
+	// don't list it, and Open means all nodes that are in no closed pool. No pool has this name.
 	Open = "open"
 )
 
@@ -130,7 +131,7 @@ func Parse(text string) (s Selector, err error) {
 	return s, nil
 }
 
-// isInvalidCharacter reports whether no label and no name of a node has a character.
+// isInvalidCharacter reports whether r is allowed neither in labels nor in the names of nodes.
 func isInvalidCharacter(r rune) bool {
 	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._-/", r)
 }
@@ -159,6 +160,7 @@ func Join(first, second string) string {
 	if first == "" {
 		return second
 	}
+	// If second begins with the name of a node, Parse would read that name as another value of the last term of first.
 	if word, _, _ := strings.Cut(second, ","); !strings.Contains(word, "=") {
 		second = Node + "=" + second
 	}

@@ -47,11 +47,12 @@ func (t Text) Also(format string, args ...any) Text { return t.addFormat("; ", f
 // Then appends advice as a new sentence.
 func (t Text) Then(format string, args ...any) Text { return t.addFormat(". ", format, args...) }
 
-// AdviseFromTable is Advise for a text of berth that is no format.
+// AdviseFromTable is Advise for a fixed text in berth's code. Backquotes still mark commands, but % has no special
+// meaning.
 func (t Text) AdviseFromTable(advice string) Text { return t.add(": ", strings.Split(advice, "`")) }
 
-// addFormat divides the formatted advice at the backquotes of the format. Backquotes in the arguments are data, so the
-// marks are the bytes that change together with the format.
+// addFormat divides the formatted advice at the backquotes of the format. Backquotes in the arguments must not count. So
+// addFormat formats twice, once with blanks instead of the format's backquotes, and divides where the results differ.
 func (t Text) addFormat(separator, format string, args ...any) Text {
 	marked, unmarked := fmt.Sprintf(format, args...), fmt.Sprintf(strings.ReplaceAll(format, "`", " "), args...)
 	var pieces []string

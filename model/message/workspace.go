@@ -13,8 +13,9 @@ const WorkspaceCommands = "audit cp down events exec explain image instance job 
 
 var workspaceCommand = regexp.MustCompile(`(^|[ (])berth (` + strings.ReplaceAll(WorkspaceCommands, " ", "|") + `)\b`)
 
-// InWorkspace adds -w to the commands in a text that is read outside of the client and the web page, such as a mail.
-// slug must be a valid slug of a workspace.
+// InWorkspace adds the workspace to the commands in a text: "berth logs x" becomes "berth -w vision logs x". It is for
+// texts that are read outside of berth's command line and web interface, such as mails. slug must be a valid slug of a
+// workspace.
 func InWorkspace(text, slug string) string {
 	return workspaceCommand.ReplaceAllString(text, "${1}berth -w "+slug+" ${2}")
 }

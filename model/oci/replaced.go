@@ -5,8 +5,8 @@ import "strings"
 const replacedTag = ":berth-replaced-"
 
 // ReplacedName returns the name that an imported image gets when another import takes its name, such as
-// docker.io/library/train:berth-replaced-0123456789ab. stored is the old name, and its scope stays. The result is empty
-// if stored is no valid name.
+// docker.io/library/train:berth-replaced-0123456789ab. stored is the old name. Its scope (a prefix that names the
+// workspace or the user of the image) is kept. The result is empty if stored is no valid name.
 func ReplacedName(stored, digest string) string {
 	_, name := CutScope(stored)
 	reference, err := ParseReference(name)

@@ -16,7 +16,8 @@ import (
 )
 
 // PID 1 of a container is usually "berth-helper init", which starts the command, unless the image has its own init. A
-// prelude is another command of berth-helper that runs first, for example to set up SSH, and then replaces itself by PID 1.
+// prelude is another command of berth-helper that runs first, for example to set up SSH, and then replaces itself (exec)
+// by the init.
 
 // inits are programs that work only as PID 1: s6-overlay, the images of linuxserver.io, and the inits
 // of distributions.

@@ -78,7 +78,7 @@ type Runtime struct {
 	disks       sync.Map // container id → runtime.Spec.Disk, for all known containers
 	chowns      sync.Map // data directory → *tenantfiles.Chown that was interrupted
 
-	squashedShares sync.Map // path of a share → squashedShare
+	squashedShares sync.Map // path → squashedShare: shared directories whose file server maps all users to one owner
 
 	cpuMu sync.Mutex // held while a container gets its cores
 

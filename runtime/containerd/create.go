@@ -50,9 +50,9 @@ type creation struct {
 	record  containers.Container
 }
 
-// Create implements runtime.Runtime. The container record is created first: the record reserves the
-// id, protects the snapshot from containerd's garbage collector, and makes the leftovers of a crash
-// visible to List and Delete. Therefore Create needs no lease.
+// Create implements runtime.Runtime. The container record is created first: the record reserves the id, protects the
+// snapshot from containerd's garbage collector, and makes the leftovers of a crash visible to List and Delete. Therefore
+// Create needs no containerd lease.
 func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Created, error) {
 	if err := validateSpec(spec); err != nil {
 		return runtime.Created{}, err

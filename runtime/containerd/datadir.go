@@ -57,8 +57,8 @@ func recordedUser(dir string) string {
 // root.
 //
 // An image whose user is root may start its program as another user, as the images of databases do. Such an image has
-// prepared the directory for that user. So for root, a new copy keeps its owners, and the files of an earlier user get
-// the owner of the image's directory.
+// prepared the directory for that user. So if the image's user is root, a new directory keeps the owners from the image,
+// and an existing directory is given to the owner of the image's directory.
 func (r *Runtime) prepareDataDir(ctx context.Context, root string, m runtime.Mount, user specs.User) error {
 	from, stat, isInImage := findDir(root, m.Target)
 	if _, err := os.Lstat(m.Source); errors.Is(err, fs.ErrNotExist) {

@@ -54,6 +54,7 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 	if err := errors.Join(r.unmapDisk(record.ID), r.cgroups.Remove(path), os.RemoveAll(r.coresPath(record.ID))); err != nil {
 		return err
 	}
+	// startTask has stored a sandbox record, so that the exit code survives a restart of containerd.
 	if err := r.client.SandboxStore().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {
 		return r.client.WrapError(err, "delete the sandbox record of container %s", record.ID)
 	}

@@ -46,9 +46,9 @@ func (r *Runtime) mapDisk(disk, target string, ids idMapping) error {
 // unmapDisk removes the mount of mapDisk. A missing mount is not an error.
 func (r *Runtime) unmapDisk(id string) error { return removeMount(filepath.Join(r.cfg.disksDir(), id)) }
 
-// unmapUnusedDisks removes the mounts of containers that another program has deleted. mapped has the entries of disksDir.
-// The caller must read mapped before records: in the opposite order, a container that is created in between would look
-// deleted.
+// unmapUnusedDisks removes the mounts of containers that another program has deleted. mapped has the entries of
+// disksDir. The caller must list that directory before it lists the containers (records): in the opposite order, a
+// container that is created in between would look deleted.
 func (r *Runtime) unmapUnusedDisks(mapped []os.DirEntry, records []containers.Container) {
 	for _, entry := range mapped {
 		id := entry.Name()

@@ -20,8 +20,8 @@ const (
 )
 
 // environment returns the environment of a container: the variables of the image, overridden by the variables of the
-// spec, without the variables for the container toolkits of GPU vendors. If no variable sets HOME and the image's user
-// has no writable home directory, HOME is spec.HomeDir.
+// spec, without the variables for the container toolkits of GPU vendors, such as NVIDIA_VISIBLE_DEVICES. If no variable
+// sets HOME and the image's user has no writable home directory, HOME is spec.HomeDir.
 func environment(image *imageDetails, spec runtime.Spec) []string {
 	home := cmp.Or(image.home, "/")
 	if home == "/" {
@@ -41,7 +41,7 @@ func environment(image *imageDetails, spec runtime.Spec) []string {
 }
 
 // mergeEnv merges lists of KEY=value and sorts the result. Later values override earlier values, except
-// an empty HOME: without HOME, runc reads /etc/passwd of the container, where a pipe blocks runc.
+// an empty HOME: without HOME, runc reads /etc/passwd of the container, and would hang if that file were a named pipe.
 func mergeEnv(lists ...[]string) []string {
 	values := map[string]string{}
 	for _, variable := range slices.Concat(lists...) {

@@ -26,9 +26,9 @@ const (
 	maxHelperOutput = 16 << 10 // bytes
 )
 
-// askHelper runs berth-helper with the user, the directory and the environment of p, and returns the output. berthd
-// doesn't read the files of a running container itself, because the container can replace the files at any moment. The
-// output is untrusted, because programs of the container can change the output.
+// askHelper runs berth-helper inside the container with the user, the directory and the environment of p, and returns
+// the output. berthd doesn't read the files of a running container itself, because the container can replace the files
+// at any moment. The output is untrusted, because programs of the container can change the output.
 func (r *Runtime) askHelper(ctx context.Context, record containers.Container, p specs.Process, args ...string) (output string, code int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, helperTimeout)
 	defer cancel()

@@ -55,9 +55,9 @@ func (e *execution) endTerminalInput(newline bool) {
 	_, _ = e.pipes.stdin.WriteString(end)
 }
 
-// closeStdin closes the two writing ends of the input, in the shim and in this process. The shim may open its reading
-// end only after both are closed. Then the shim blocks until a writer opens the pipe. Therefore closeStdin opens the
-// pipe for writing and closes it again, several times.
+// closeStdin closes the two writing ends of the input pipe, in containerd's shim and in this process. If the shim is
+// late and opens its reading end after that, its open blocks until a writer appears. Therefore closeStdin opens the pipe
+// for writing and closes it again, several times.
 func (e *execution) closeStdin(ctx context.Context) {
 	_, _ = e.r.client.TaskService().CloseIO(ctx, &tasks.CloseIORequest{ContainerID: e.dir.container, ExecID: e.dir.exec, Stdin: true})
 	e.pipes.stdin.Close()

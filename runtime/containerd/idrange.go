@@ -80,9 +80,9 @@ func (m idMapping) snapshotLabels() map[string]string {
 }
 
 // idClaimDir has a symbolic link for each block of ids that a container of this host uses. The name of the link is the
-// first id, and its target is the owner: the containerd that has the container. The link is called a claim. So two
-// berthd processes on one host never give the same ids to their containers. The directory is empty after a reboot, when
-// no container runs.
+// first id, and its target is the owner: the containerd that has the container. The link is called a claim. Only one
+// process can create a link, so two berthd processes on one host never give the same ids to their containers. The
+// directory is empty after a reboot, when no container runs.
 const idClaimDir = "/run/berth-ids"
 
 // idTable gives each container its own block of user and group ids of the host. The ids are stored in the labels of the

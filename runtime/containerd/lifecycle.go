@@ -34,8 +34,9 @@ func (r *Runtime) Start(ctx context.Context, id string) (runtime.Process, error)
 }
 
 // startTask starts the process of a container. When containerd starts, it deletes the tasks that ended while containerd
-// was down, with their exit codes, except for the tasks of sandboxes. So a sandbox record with the id of the container
-// is stored first: then containerd asks the shim, at whatever moment of the start containerd was killed.
+// was down, with their exit codes, except for the tasks of sandboxes. So a sandbox record with the id of the container is
+// stored first: then a restarted containerd keeps the task and gets the exit code from the shim, even if containerd was
+// killed during this call.
 func (r *Runtime) startTask(ctx context.Context, id string) (pid uint32, err error) {
 	record, err := r.client.ContainerService().Get(ctx, id)
 	if err == nil {

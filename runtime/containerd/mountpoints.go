@@ -71,5 +71,5 @@ func isBelow(name, dir string) bool {
 	return name != dir && strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
 }
 
-// isWithin reports whether a clean path is a directory or is below the directory.
+// isWithin reports whether the clean path name equals dir or is below dir.
 func isWithin(name, dir string) bool { return name == dir || isBelow(name, dir) }

@@ -101,8 +101,8 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 }
 
 // checkWriters checks that containers act in a writable share as its owner, and reach no socket of the host there.
-// If the share isn't mapped, the file server must treat all users as the owner. With mayUseCache, an earlier test of the
-// server is enough.
+// If the share isn't mapped, the file server must treat all users as the owner. checkSquash tests that. With
+// mayUseCache, an earlier test of the file server is enough.
 func (r *Runtime) checkWriters(dir *os.File, isMapped, mayUseCache bool) error {
 	if err := r.checkNoSockets(dir, isMapped); err != nil || isMapped {
 		return err

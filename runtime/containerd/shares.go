@@ -40,7 +40,8 @@ func openShare(dir string) (*os.File, error) {
 // cloneShare returns a mount of a share that isn't attached to a path yet. The mount is idmapped: the files of the
 // directory's owner appear to belong to user, the container's user as the host sees it. No other ids are mapped: so all
 // files that a container writes belong to the owner, and none belong to root of the host. If the file system can't map
-// ids or the owner is root, isMapped is false, and a writable mount needs checkSquash.
+// ids or the owner is root, isMapped is false, and a writable mount is allowed only if the file server treats all users
+// as the owner (checkSquash).
 //
 // A read-only mount includes the file systems that are mounted below the directory. A writable mount
 // doesn't, because checkWritableShare checks only the file system of the directory.
@@ -172,7 +173,7 @@ func (r *Runtime) mountShare(m runtime.Mount, target string, user runtime.User) 
 	}
 	defer unix.Close(tree)
 	if !m.ReadOnly {
-		if err := r.checkWriters(dir, isMapped, false); err != nil { // the options of an export can change at any time
+		if err := r.checkWriters(dir, isMapped, false); err != nil { // the options of an NFS export can change at any time
 			return err
 		}
 	}

@@ -236,7 +236,8 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	// Under nohup, berthd ignores SIGHUP. containerd and the programs in containers would inherit that, and would
-	// survive a closed terminal. A handled signal isn't inherited, so berthd handles SIGHUP while it starts containerd.
+	// survive a closed terminal. A child process gets the default action for a signal that its parent handles, so berthd
+	// handles SIGHUP while it starts containerd.
 	hangUps := make(chan os.Signal, 1)
 	signal.Notify(hangUps, unix.SIGHUP)
 	defer signal.Stop(hangUps)

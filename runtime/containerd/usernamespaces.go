@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxUserNamespaces is the size of the cache userNamespaces. Containers use the lowest free ids, so most
-// hosts need far fewer namespaces.
+// maxUserNamespaces is the size of the cache userNamespaces. Each container gets the lowest free range of user ids, so
+// the same mappings come again, and most hosts need far fewer namespaces.
 const maxUserNamespaces = 1024
 
 // userNamespaces is a cache of the user namespaces for idmapped mounts. A new user namespace needs a new process, which

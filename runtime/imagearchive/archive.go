@@ -45,8 +45,9 @@ type Image struct {
 }
 
 // Read reads the whole archive and returns its images. If name isn't empty, the archive must have exactly one image,
-// which gets this name. name may begin with a scope, as in Scope.StoredName; then all images get this scope. If nothing
-// follows the scope, the images keep their names from the archive.
+// which gets this name. name may begin with a scope, a prefix that restricts an image to a workspace or a user
+// (oci.Scope); then all images get this scope. If nothing follows the scope, the images keep their names from the
+// archive.
 func (a *Archive) Read(stream io.Reader, name string) ([]Image, error) {
 	scope, name := oci.CutScope(name)
 	plain, closePlain, err := decompress(stream)
@@ -130,7 +131,7 @@ func (a *Archive) readEntry(header *tar.Header) error {
 	switch {
 	case name == ocispec.ImageLayoutFile, name == ocispec.ImageIndexFile, name == dockerManifest:
 		return a.readDocument(name, header.Size)
-	case oldDockerFile.MatchString(name):
+	case oldDockerFile.MatchString(name): // only Docker before 1.10 needs these files, so they are skipped
 		return CheckSize(name, header.Size)
 	case dockerFile.MatchString(name):
 		return a.storeFile(name, "", header.Size)

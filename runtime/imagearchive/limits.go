@@ -6,8 +6,8 @@ import (
 )
 
 // Limits for images, far above the sizes of real images. A document is a JSON file of an image: an
-// index, a manifest or a configuration. The number of JSON elements is limited too, because the
-// decoded form of "{}," needs a hundred times as much memory as the text.
+// index, a manifest or a configuration. The number of JSON elements is limited too, because a list of empty objects needs
+// a hundred times as much memory after decoding as its text.
 const (
 	MaxDocument = 1 << 20 // bytes
 

@@ -136,8 +136,8 @@ func (p *parser) parseValue(depth int, r *record, key []byte) bool {
 	return ok
 }
 
-// parseList parses a list. If isWanted is set, the objects of the list are records, and its numbers replace the curve of
-// its key, as in the history of Keras. Lists in lists are ignored.
+// parseList parses a list. If isWanted is set, the objects of the list are records, and its numbers replace all earlier
+// values of its key. Keras writes its history in this way: {"loss": [0.9, 0.5]}. Lists in lists are ignored.
 func (p *parser) parseList(depth int, isWanted bool) bool {
 	p.at++
 	if p.accept(']') {

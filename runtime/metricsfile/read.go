@@ -74,6 +74,7 @@ func (p *parser) readSamples(file io.ReaderAt, size int64) error {
 		}
 		if i > 0 {
 			gapStart, gapEnd := (i-1)*distance+sampleSize, i*distance // the unread bytes before this part
+			// skip estimates the number of unread values: it multiplies the counts so far by this factor.
 			p.table.skip(float64(gapEnd) / float64(gapStart))
 			_, text, _ = bytes.Cut(text, []byte("\n{")) // the part begins somewhere in a line
 			text = append([]byte("{"), text...)

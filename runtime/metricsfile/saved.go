@@ -12,8 +12,9 @@ import (
 // Suffix is appended to the path of a run's log to get the path of the run's saved summary.
 const Suffix = ".metrics"
 
-// Save writes a summary to a file. The first line has the last values, the second line the files, and each further line
-// one curve, so that Load decodes only the lines that a request needs.
+// Save writes the summary of a run's metrics to a file. The first line has the last value of each metric, the second
+// line the result files, and each further line one curve (the values of one metric over time), so that Load decodes only
+// the lines that a request needs.
 func Save(path string, s jobmetrics.Summary) error {
 	var text bytes.Buffer
 	lines := json.NewEncoder(&text)
@@ -30,8 +31,8 @@ func Save(path string, s jobmetrics.Summary) error {
 	return os.Rename(path+".new", path)
 }
 
-// Load returns the summary that Save has written, with the last values and the curve of the metric with the name curve.
-// For jobmetrics.Everything, the summary has all curves and the list of result files.
+// Load returns the summary that Save has written, with the last values and one curve. The parameter curve names its
+// metric. For jobmetrics.Everything, the summary has all curves and the list of result files.
 func Load(path, curve string) (s jobmetrics.Summary, err error) {
 	text, err := os.ReadFile(path) // #nosec G304 -- a file of the agent
 	if err != nil {

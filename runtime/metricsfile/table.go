@@ -80,7 +80,7 @@ func (t *table) add(r *record) {
 	}
 }
 
-// addToList adds a number of a list, and returns the series of the list. s is nil for the first number.
+// addToList adds one element of a list such as "loss": [0.9, 0.5], and returns its series. s is nil for the first element.
 func (t *table) addToList(s *series, name []byte, v value) *series {
 	if s == nil {
 		if s = t.find(name); s == nil {
@@ -92,8 +92,8 @@ func (t *table) addToList(s *series, name []byte, v value) *series {
 	return s
 }
 
-// skip estimates the number of values in a part of the file that isn't read. factor is the offset at the end of the part,
-// divided by the offset at its beginning.
+// skip estimates the number of values in an unread part: of a large file, only samples are read. factor is the offset at
+// the end of the part, divided by the offset at its beginning.
 func (t *table) skip(factor float64) {
 	for _, s := range t.all {
 		s.count = math.Round(s.count * factor)

@@ -67,7 +67,7 @@ func isSameNetwork(a, b runtime.NetworkSpec) bool {
 
 // isComplete reports whether all parts of an attachment exist. Firewall rules are not
 // checked: Repair and every change set all rules together. The port of the bridge is connected last, so a connected
-// port also stands for the interfaces of a gang.
+// port proves that the interfaces of a gang exist too.
 func (n *Networks) isComplete(r record) bool {
 	bridge, err := findLink(n.bridge)
 	if err != nil || bridge == nil {
@@ -140,6 +140,7 @@ func (n *Networks) remove(ctx context.Context, id string, records map[string]rec
 		return err
 	}
 	r, known := records[id]
+	// Without a record, it is unknown whether the container was in a gang.
 	if !known || r.Spec.Gang != nil {
 		if err := removeGangLinks(n.nsPath(id)); err != nil {
 			return err

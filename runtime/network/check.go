@@ -33,6 +33,8 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 			return nil, err
 		}
 	}
+	// A route of the host may overlap the containers' subnet. That is an error only if the operator has set the subnet:
+	// otherwise berthd can choose another one.
 	if err := n.checkMainRoutes(); err != nil && !n.choosesSubnet {
 		return nil, err
 	}

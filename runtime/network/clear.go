@@ -11,8 +11,8 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Clear removes everything that this package has created on the host: attachments, rules,
-// bridges and directories. Call Clear when berth is removed from the host.
+// Clear removes everything that this package has created on the host: the networks of containers, rules, bridges and
+// directories. Call Clear when berth is removed from the host.
 func (n *Networks) Clear(ctx context.Context) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -45,6 +45,8 @@ func (n *Networks) removeBridges(ctx context.Context) error {
 	}
 	for _, bridge := range links {
 		name := bridge.Attrs().Name
+		// berth writes the owner of a bridge into the bridge's alias. A crash can leave a bridge without an alias; such a
+		// bridge is removed only if it has the configured name.
 		if n.checkOwner(bridge) != nil || name != n.bridge && bridge.Attrs().Alias == "" {
 			continue
 		}

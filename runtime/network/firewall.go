@@ -85,7 +85,7 @@ func (f *firewall) repair(ctx context.Context, text string) (missing []string, e
 	case isCurrent && before != after:
 		return []string{"rules of nftables table inet " + f.tableName()}, nil
 	}
-	return nil, nil // the uplinks or DNS servers of the host have changed
+	return nil, nil // nothing was missing: the rules may only be new, as after a change of the host's DNS servers
 }
 
 // countedElements matches the elements of a set that the kernel fills.

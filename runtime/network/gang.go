@@ -194,7 +194,8 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 }
 
 // isGangConnected reports whether a member has its interfaces to the gang, and whether the bridge knows the hardware
-// address of the member. The member can't answer ARP for an address that none of its interfaces has.
+// address of the member. The bridge needs a permanent entry, because no interface of the member has r.Address, so the
+// member can't answer ARP for it.
 func (n *Networks) isGangConnected(bridge netlink.Link, r record, records map[string]record) bool {
 	path := n.nsPath(r.Spec.ID)
 	entries, _ := netlink.NeighList(bridge.Attrs().Index, netlink.FAMILY_V4) // after an error, the result is false
@@ -206,8 +207,8 @@ func (n *Networks) isGangConnected(bridge netlink.Link, r record, records map[st
 	return isKnown && hasLinks(path, names...) && hasAddress(path, r.visibleAddress())
 }
 
-// removeGangLinks deletes the interfaces between a namespace and its gang. The namespace can outlive its name, and the
-// kernel refuses a second interface with the same VNI.
+// removeGangLinks deletes the interfaces between a namespace and its gang. The namespace and its interfaces can still
+// exist after its file was removed, and the kernel would then refuse a second interface with the same VNI.
 func removeGangLinks(nsPath string) error {
 	if !isNetNS(nsPath) {
 		return nil
@@ -218,7 +219,8 @@ func removeGangLinks(nsPath string) error {
 		if err != nil || len(links) == 0 {
 			return err
 		}
-		// A deletion takes tens of milliseconds, for one interface as for a group, and a member can have 64 interfaces.
+		// Delete all interfaces as one group: each request takes tens of milliseconds, and a member can have 64
+		// interfaces.
 		const group = 1
 		for _, link := range links {
 			if err := netlink.LinkSetGroup(link, group); err != nil && !errors.Is(err, unix.ENODEV) { // ENODEV: removed with its peer

@@ -13,7 +13,7 @@ import (
 // host have a veth pair between their network namespaces. A record describes the network of one container.
 
 // localMembers returns the other members of a gang that have a namespace on this host. Members of an earlier attempt of
-// the gang have other VNIs, so they don't count.
+// the gang have other VXLAN ids in their list Members, so they don't match.
 func (n *Networks) localMembers(r record, records map[string]record) (members []record) {
 	gang := r.Spec.Gang
 	for id, other := range records {

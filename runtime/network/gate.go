@@ -12,13 +12,14 @@ import (
 )
 
 // The gate is a traffic control (tc) filter that drops each packet to a container unless berth's nftables table has
-// marked the packet as checked. A reload of the host's firewall deletes the table, but not the filter. The containers
-// are then unreachable until the next Repair, instead of open to everybody. The gate is on the host's end of each veth
-// pair, not on the bridge, because every user of the host can bind a socket to the veth interface, and so send
+// marked the packet as checked. A reload of the host's firewall deletes the table, but not the filter. The containers are
+// then unreachable until Repair restores the table, instead of open to everybody. The gate is on the host's end of each
+// veth pair, not on the bridge, because every user of the host can bind a socket to the veth interface, and so send
 // broadcasts that bypass the bridge.
 //
 // The VXLAN interface of a member of a gang has a gate too, a rule in member.nft.tmpl. The kernel clears the mark of a
-// packet that enters another namespace, so the table sets the priority of accepted VXLAN packets to checkedMark.
+// packet that enters another namespace, so that rule checks the packet's priority field instead: the table sets it to
+// checkedMark in accepted VXLAN packets.
 const (
 	checkedMark = 0x62657274 // packet mark that the table sets; processes without capabilities can't set marks
 	gateID      = 1          // priority and handle of the filter

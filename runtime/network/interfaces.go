@@ -23,8 +23,9 @@ type Interface struct {
 	MTU       int
 }
 
-// FindInterfaces returns the interface that has an address, and the fastest interface with an address that could be
-// used instead, if that interface is faster. An interface that isn't found is the zero value.
+// FindInterfaces returns the interface that has the given address (used). If other interfaces with a global address of
+// the same IP version are faster, it also returns the fastest of them (faster). An interface that isn't found is the
+// zero value.
 func FindInterfaces(address netip.Addr) (used, faster Interface, err error) {
 	links, err := listLinks()
 	if err != nil {
@@ -66,7 +67,8 @@ func (h hostLinks) compare(addresses []netlink.Addr, usedAddress netip.Addr) (us
 			faster = i
 		}
 	}
-	// An interface without a speed may be a VPN that the operator wants, or the fast card of a virtual machine.
+	// An interface without a speed may be a VPN that the operator wants, or the fast card of a virtual machine. So no
+	// other interface is suggested for it.
 	if used.SpeedMbit == 0 || faster.SpeedMbit <= used.SpeedMbit {
 		return used, Interface{}
 	}

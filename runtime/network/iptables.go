@@ -34,7 +34,8 @@ func (f *firewall) inputChain(port int, hosts []netip.Addr) acceptChain {
 	return chain
 }
 
-// ensureChains sets the chains of iptables for the attachments, and returns descriptions of what was missing.
+// ensureChains sets the chains of iptables for the networks of all containers (records), and returns descriptions of what
+// was missing.
 func (n *Networks) ensureChains(ctx context.Context, records map[string]record) (missing []string, err error) {
 	var hosts []netip.Addr
 	for _, member := range gangSenders(records) {

@@ -25,7 +25,7 @@ type Config struct {
 	Bridge string       // name of the bridge, which is created if necessary
 	Subnet string       // IPv4 addresses of the containers; the host has the first one. Empty: a free subnet is chosen
 	DNS    []string     // DNS servers for containers if they can't reach those of the host
-	Deny   []string     // networks that containers can't reach, in addition to those in DESIGN.md
+	Deny   []string     // networks that containers can't reach, in addition to those that are blocked by default
 	Allow  []string     // networks that containers can reach nevertheless, except for runtime.ReservedNetworks
 	Log    *slog.Logger // nil means slog.Default
 

@@ -13,8 +13,9 @@ import (
 // these parts: nftables rules, iptables chains, the bridge with its kernel parameters, and the interfaces of containers.
 // If nothing is missing, Repair only runs two programs that list rules and reads a few files.
 //
-// Without containers, Repair restores only the nftables table, and only if this process has set it: the table keeps the
-// users of this host from sending into the private networks of gangs (groups of cooperating containers).
+// Without containers, Repair restores only the nftables table, and only if this process has set it. The table is needed
+// even then: it keeps the users of this host from sending into the private networks of gangs (groups of cooperating
+// containers).
 //
 // A missing network namespace can't be restored, because only its container still has access to it.
 func (n *Networks) Repair(ctx context.Context) ([]string, error) {

@@ -21,7 +21,8 @@ import (
 const rocePrefix = "rdma"
 
 // roceRules close the RoCE interfaces for all IP packets except for the discovery of neighbours, because the packets
-// would pass by the firewall of the host. The card sends and receives the packets of RDMA without the kernel.
+// would bypass the firewall of the host. RDMA still works, because the card sends and receives its packets without the
+// kernel.
 const roceRules = `table inet berth-roce {
 	chain check {
 		icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert, mld-listener-query, mld-listener-report, mld2-listener-report } accept
@@ -47,7 +48,8 @@ var roceSysctls = [][2]string{
 }
 
 // roceRange returns the network that has the addresses of a container's RoCE interfaces and no other address; zero: the
-// container has no such interface. 80 bits come from the id, so that nobody has to allocate addresses.
+// container has no such interface. 80 bits come from a hash of the container's id, so that nobody has to allocate
+// addresses.
 func roceRange(spec runtime.NetworkSpec) netip.Prefix {
 	if len(spec.RoCEInterfaces) == 0 {
 		return netip.Prefix{}

@@ -76,7 +76,7 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 }
 
 // DNSPorts returns the source ports for the DNS queries of containers: the longest range within 1024 to 32767 that
-// doesn't contain the port of gangs.
+// doesn't contain GangPort. A DNS server on another node couldn't answer to that port.
 func (r rules) DNSPorts() string {
 	const first, last = 1024, 32767
 	if r.GangPort-first > last-r.GangPort {

@@ -100,7 +100,8 @@ func (n *Networks) forgetNeighbour(address netip.Addr) error {
 
 // configureInside sets the address of the container's interface with a prefix length of 32. So
 // packets to other containers go to the host too, which refuses them at once.
-// The interface of a member of a gang gets no address, see member.nft.tmpl.
+// The interface of a member of a gang gets no address: its programs must see only their address in the gang, which NAT
+// rules translate (member.nft.tmpl).
 func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 	name, source := r.bridgeInterface(), r.visibleAddress().AsSlice()
 	link, err := netlink.LinkByName(name)
@@ -112,7 +113,7 @@ func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 	}
 	if r.Spec.Gang == nil {
 		err = netlink.AddrReplace(link, &netlink.Addr{IPNet: singleAddressNetwork(r.Address)})
-	} else { // a host with rp_filter doesn't answer ARP requests from the address in the gang
+	} else { // a static ARP entry, because a host with rp_filter ignores ARP requests from the address in the gang
 		gateway := neighbour(link, n.gateway)
 		gateway.HardwareAddr = bridge.Attrs().HardwareAddr
 		err = netlink.NeighSet(gateway)

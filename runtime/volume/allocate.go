@@ -17,6 +17,7 @@ import (
 // the image, reserveSpace reserves size bytes, so that the image can grow. If the host's file system can't reserve
 // space, the image stays sparse and reserveSpace logs a warning.
 func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
+	// With thin provisioning, the host offers more storage than it has, so nothing is reserved.
 	if v.thin {
 		return nil
 	}

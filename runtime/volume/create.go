@@ -35,6 +35,7 @@ func (v *Volumes) buildImage(ctx context.Context, work, image string, spec runti
 	if err := v.images.MkdirAll(content, 0o755); err != nil {
 		return err
 	}
+	// The marker file later proves that a mounted file system is this volume.
 	marker := filepath.Join(content, markerName)
 	if err := v.images.WriteFile(marker, []byte(spec.ID+"\n"), 0o444); err != nil {
 		return err

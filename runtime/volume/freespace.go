@@ -24,6 +24,7 @@ func (v *Volumes) ReservesSpace() (bool, error) {
 	if err := unix.Statfs(v.dir, &disk); err != nil {
 		return false, fmt.Errorf("file system of %s: %w", v.dir, err)
 	}
+	// Thin volumes are sparse files, for which no space is reserved.
 	if v.thin || slices.Contains(copyOnWriteTypes, int64(disk.Type)) { //nolint:unconvert // the type depends on the architecture
 		return false, nil
 	}
@@ -74,8 +75,8 @@ func markNoSpace(err error) error {
 	return err
 }
 
-// AvailableMiB returns the space for all volumes of a directory together: the free space of the host's
-// disk, and the space that the existing volumes occupy. New need not have created the directory.
+// AvailableMiB returns the space for all volumes of a directory together: the free space of the host's disk, and the
+// space that the existing volumes occupy. AvailableMiB may be called before the function New.
 func AvailableMiB(dir string) (int64, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return 0, err

@@ -11,11 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// findDeviceInUse returns the loop device of an image whose file system is active, or nil. A file
-// system can be active although it isn't mounted in this mount namespace: because of a mount in
-// another namespace, or because a process still has files open after a lazy unmount. A second
-// loop device for the same image would destroy the data, because two file systems would write to
-// the image.
+// findDeviceInUse returns the loop device of a volume's image file if the file system in the image is active, or else
+// nil. A file system can be active although it isn't mounted in this mount namespace: because of a mount in another
+// namespace, or because a process still has files open after a lazy unmount. A second loop device for the same image
+// would destroy the data, because two file systems would write to the image.
 func findDeviceInUse(image *os.File) (*loopDevice, error) {
 	attached, err := filepath.Glob("/sys/block/loop*/loop")
 	if err != nil {

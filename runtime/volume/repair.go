@@ -12,10 +12,9 @@ import (
 	"berth/runtime"
 )
 
-// mountWithRepair mounts an image that isn't mounted at the path of the volume. A damaged file
-// system is repaired once: before the mount if the superblock shows an error, or else after a
-// failed mount. An unfinished journal after a power failure is no damage, because the kernel
-// replays the journal.
+// mountWithRepair mounts the image file of a volume at the volume's path, where nothing is mounted yet. A damaged file
+// system is repaired once: before the mount if the superblock shows an error, or else after a failed mount. An unfinished
+// journal after a power failure is no damage, because the kernel replays the journal.
 func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error) {
 	if err := v.makeMountPoint(id); err != nil {
 		return nil, err

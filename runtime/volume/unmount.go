@@ -33,8 +33,9 @@ func (v *Volumes) Remove(ctx context.Context, id string) error {
 	return v.withVolume(ctx, id, func() error { return v.remove(ctx, id) })
 }
 
-// UnmountAll unmounts all volumes, also a volume whose image was deleted. Unlike Unmount, UnmountAll returns ErrInUse for
-// each file system that is still active after timeout; the message names a process that uses the volume.
+// UnmountAll unmounts all volumes, also a volume whose image (the file with its file system) was deleted. Unlike Unmount,
+// UnmountAll returns ErrInUse for each file system that is still active after timeout; the message names a process that
+// uses the volume.
 func (v *Volumes) UnmountAll(ctx context.Context, timeout time.Duration) error {
 	mountPoints, err := fs.ReadDir(v.mounts.FS(), ".")
 	volumes, listErr := v.List(ctx)

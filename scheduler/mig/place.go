@@ -50,7 +50,7 @@ func PossiblePlacements(g *gpu.MIGLayout, profile string) iter.Seq[gpu.MIGSlice]
 }
 
 // expectedPlaces returns the weighted number of placements for a profile. A free placement counts as 1, and a placement
-// that overlaps n existing slices counts as 1/4ⁿ.
+// that overlaps n existing slices counts as 1/4ⁿ, because it becomes free when all n slices are gone.
 func expectedPlaces(g *gpu.MIGLayout, p *gpu.MIGProfile) (places float64) {
 	for _, start := range p.Starts {
 		places += math.Ldexp(1, -2*len(g.Conflicts(gpu.MIGSlice{Profile: p, Start: start})))
@@ -80,7 +80,7 @@ func requestedProfiles(gpus []gpu.MIGLayout, mix *score.Mix) map[string]float64 
 	wanted := map[string]float64{}
 	for request, frequency := range mix.GPUTypeFrequencies() {
 		for name := range gpu.Alternatives(request) {
-			for word := range strings.SplitSeq(name, "-") {
+			for word := range strings.SplitSeq(name, "-") { // a name is in upper case, such as A100-1G.5GB
 				wanted[word] += frequency
 			}
 		}

@@ -9,17 +9,18 @@ import (
 	"berth/state"
 )
 
-// fairShare gives turns to users. In each group of users, the user with the lowest score is next. The groups compete
-// with the accounts of their next users: the lowest score wins. Each turn raises the scores by the resources of the
-// run, so the runs of different users alternate.
+// fairShare gives turns to users: a turn is the next position in the queue. A score measures recent GPU time and held
+// resources. In each group of users, the user with the lowest score is next. Among the groups, the group whose next user
+// has the account with the lowest score is next. Each turn raises the scores by the resources of the run, so the runs of
+// different users alternate.
 //
 // A member is confirmed if a cluster admin or the identity provider has added the member to the workspace.
-// Confirmed members have an account of their own, so only their own score counts. All other users share an account:
-// nobody gets more turns by inventing users or by creating workspaces.
+// Confirmed members have an account of their own, so only their own score counts. The other users of a group share one
+// account, so that nobody gets more turns by inventing users or by creating workspaces.
 type fairShare struct {
 	view         state.View
 	capacity     state.ResourceTotals // of the cluster
-	attainable   map[string]int64     // by node: the thousandths of GPUs that no lasting run holds
+	attainable   map[string]int64     // by node: thousandths of GPUs that no interactive run or old job holds
 	largestMilli int64                // the largest value of attainable, at least one GPU
 	hasBrokenGPU map[string]bool      // by run
 	fractions    map[string]float64   // cache of gpuFraction

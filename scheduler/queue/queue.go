@@ -21,8 +21,9 @@ type admissionKey struct {
 // Eligible returns the runs that may be placed now, oldest first. It omits restarts that aren't due, and runs that a
 // limit or a volume blocks. report is called for each blocked run with the reason; report may be nil.
 //
-// If a GPU limit has too little room (state.GPUShortage) for several equal runs of a user, the first run is reported
-// and also returned, so that the scheduler can keep room for this run.
+// There is one exception. A GPU limit may have some room, but too little for a run (state.GPUShortage). Such a run is
+// reported and also returned, so that the scheduler can keep smaller runs from taking the room. Of several equal runs of
+// a user, only the first is returned.
 func Eligible(view state.View, now time.Time, report func(*model.Run, state.Suggestion)) (runs []*model.Run) {
 	denials := map[admissionKey]*model.Error{}
 	var lastKey admissionKey // in a long queue, most runs have the key of the run before

@@ -15,8 +15,9 @@ import (
 var rule = fmt.Sprintf("The lowest score goes first. The score is the recent GPU time, which counts half after %.0f days, "+
 	"plus %.0f hours for each GPU in use now, or for an equal part of the cluster's cores or memory.", halfLife.Hours()/24, heldWeight.Hours())
 
-// Report returns the scores and the turns of the users, from the computation that sorts the queue. The report names
-// only the users of the workspaces for which includes returns true.
+// Report returns the scores and the turns of the users, from the computation that sorts the queue. The report names only
+// the users of the workspaces for which includes returns true. Users take turns: in each turn, one run of the user gets
+// the next position in the queue.
 func Report(view state.View, now time.Time, includes func(workspace string) bool) *model.FairShare {
 	f := newFairShare(view)
 	f.read(now)
@@ -26,7 +27,7 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 	}
 	rows := map[*user]*model.FairShareUser{}
 	for _, u := range f.users {
-		rows[u] = f.newRow(u, waiting[u]) // before the queue raises the scores
+		rows[u] = f.newRow(u, waiting[u]) // before f.sort, which raises a user's score with each turn
 	}
 	var inTurn []*user
 	for i, r := range f.sort(Eligible(view, now, nil)) {
@@ -57,6 +58,7 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
 	row := &model.FairShareUser{Workspace: u.scope.Workspace, User: u.scope.User, Waiting: waiting,
 		RecentGPUMS: int64(u.use.recentGPUMS), HeldGPUMilli: u.use.held.GPUMilli, ScoreMS: int64(u.use.score(&f.capacity))}
+	// A user who holds a larger part of the cluster's cores or memory than of its GPUs counts as holding more GPUs.
 	if milli := int64(u.use.dominantMilli(&f.capacity)); milli > row.HeldGPUMilli {
 		row.CountsAsMilli = milli
 	}
@@ -94,6 +96,8 @@ func (f *fairShare) explainTurn(inTurn []*user, i int) string {
 // explainOrder says why the first run of user a is before the first run of user b, once for each of the two users.
 func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 	x, y := a.first, b.first
+	// A group is a workspace, or all workspaces that one user has created. Between groups, the score of the user's
+	// account decides. Several users can share an account, so that nobody gets more turns by inventing users.
 	if a.group != b.group {
 		x.score, y.score = x.accountScore, y.accountScore
 	}

@@ -8,10 +8,10 @@ import (
 	"berth/state"
 )
 
-// Sort puts runs, given oldest first, into the order in which they are placed: by
-// priority, then by guarantee, then by fair share. Of the runs of one user, interactive runs
-// come first, and then older runs. The members of a gang follow their first member. Sort
-// reuses the slice. The time is O(n log n): there may be 100 000 runs.
+// Sort puts runs, given oldest first, into the order in which they are placed: by priority, then runs within their
+// workspace's guaranteed GPUs first, then by fair share (the user with the lowest score, that is the least GPU use,
+// goes first). Of the runs of one user, interactive runs come first, and then older runs. The members of a gang follow
+// their first member. Sort reuses the slice. The time is O(n log n): there may be 100 000 runs.
 func Sort(view state.View, runs []*model.Run) []*model.Run {
 	f := newFairShare(view)
 	if slices.ContainsFunc(runs, func(r *model.Run) bool { return r.User != runs[0].User || r.Workspace != runs[0].Workspace }) {
@@ -60,8 +60,9 @@ func groupGangs(runs []*model.Run) []*model.Run {
 	return grouped
 }
 
-// comparePriority orders runs by priority. Of equal runs, a run with a reserved place comes first: otherwise users with
-// a lower score would take everything that gets free for this place, and the run would wait forever.
+// comparePriority orders runs by priority. Of equal runs, a run for which the scheduler keeps resources free
+// (PlaceReserved) comes first: otherwise users with a lower score would take these resources, and the run would wait
+// forever.
 func comparePriority(a, b *model.Run) int {
 	if c := cmp.Compare(b.Priority, a.Priority); c != 0 || a.PlaceReserved == b.PlaceReserved {
 		return c

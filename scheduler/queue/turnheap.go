@@ -12,7 +12,7 @@ type turnHeap[T interface{ key() *turnKey }] []T
 // turnKey is the place of an item in a turnHeap.
 type turnKey struct {
 	score    float64
-	age      int // of the next run
+	age      int // position of the item's oldest run among all waiting runs; lower is older
 	index    int
 	isInHeap bool
 }

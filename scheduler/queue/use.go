@@ -14,7 +14,8 @@ import (
 )
 
 // Fair share orders the queue by a score for each user, and the lowest score goes first. The score is the user's recent
-// GPU time from the ledger, plus a fixed GPU time for each GPU that the user holds now.
+// GPU time from the ledger (the daily record of use and costs), plus a fixed GPU time for each GPU that the user holds
+// now.
 
 // use is the recent GPU time and the held resources of one user, or of several users together.
 type use struct {
@@ -27,8 +28,9 @@ const (
 	halfLife = 7 * 24 * time.Hour
 	// historyDays is how far fair share looks back. Older GPU time would count with less than 0.4 %.
 	historyDays = 56
-	// heldWeight is the GPU time that a held GPU counts as. A GPU that was in use for ever has about this decayed time.
-	// So a newcomer is ahead of a colleague by only as many GPUs as the colleague has used on average.
+	// heldWeight is the GPU time that a held GPU counts as. It is about the value that recentGPUMS reaches if one GPU is
+	// used without a pause (halfLife / ln 2). So a newcomer is ahead of a colleague by only as many GPUs as the
+	// colleague has used on average.
 	heldWeight = 10 * 24 * time.Hour
 	// lastingJobAge is the age from which a job is a lasting run, like each interactive run. A lasting run may hold its
 	// GPUs for days.
@@ -87,8 +89,8 @@ func (f *fairShare) readUse(now time.Time) {
 }
 
 // activeUse returns the resources of an active run, and the GPU time that the sums of the ledger don't have yet. Runs
-// are charged only once a minute, so the time since the last charge comes from the clock. A run with
-// a broken GPU holds nothing, and its time stands still.
+// are charged only once a minute, so the time since the last charge comes from the clock. While a run has a broken GPU,
+// neither its resources nor its time count.
 func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Time) use {
 	gpuMilli := float64(meter.GPUMilli) * f.gpuFraction(meter.GPUType)
 	ms := float64(meter.OpenEntry.MS) * decay(meter.OpenEntry.Day, now)
@@ -105,8 +107,8 @@ func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Tim
 }
 
 // requestedUse returns what a pending run will hold. If no host has enough GPUs beside its lasting runs (see
-// lastingJobAge), the run counts only with a reserved place. Otherwise the run would cost its user turns for days, and
-// give the user nothing.
+// lastingJobAge), the run may wait for days. It then counts only if the scheduler keeps resources free for it
+// (PlaceReserved). Otherwise it would push the user's other runs back in the queue for all that time.
 func (f *fairShare) requestedUse(run *model.Run) use {
 	held := state.ResourceTotalsOf(&run.Resources)
 	held.GPUMilli = int64(math.Round(float64(held.GPUMilli) * f.gpuFraction(run.Resources.GPUType)))
@@ -146,8 +148,8 @@ var migProfile = regexp.MustCompile(`MIG-?(?:\d+C\.)?(\d+)G`)
 // slicesPerGPU is the largest number of compute slices of a GPU.
 const slicesPerGPU = 7
 
-// gpuFraction returns the part of a GPU that one device counts as: 1, or less for a MIG slice. types has the types of
-// a ledger entry, or the alternatives of a request; the largest type counts.
+// gpuFraction returns the part of a GPU that one device counts as: 1, or less for a MIG slice. types has the GPU types
+// of a ledger entry ("A100+H100"), or the alternatives of a request ("A100,H100"); the largest type counts.
 func (f *fairShare) gpuFraction(types string) float64 {
 	if types == "" {
 		return 1

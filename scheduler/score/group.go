@@ -128,6 +128,7 @@ func (s *Scorer) classOf(hosts Hosts, host int) *hostClass {
 			class.uniqueHost = host + 1
 		}
 	}
+	// A summary describes at most maxPartlyFree partly used GPUs, and can't tell more than maxKinds kinds of GPUs apart.
 	if held > maxPartlyFree || class.kind == maxKinds-1 {
 		class.uniqueHost = host + 1
 	}

@@ -39,7 +39,7 @@ func (m *Mix) Add(r model.Resources) {
 		m.counts = map[model.Resources]int{}
 	}
 	r.StorageMiB = 0    // a lack of storage rarely leaves GPUs unused
-	r.NodeSelector = "" // scores don't know labels
+	r.NodeSelector = "" // the scoring of hosts ignores node labels
 	m.counts[r]++
 	m.total++
 	if m.total == maxRequests {

@@ -23,6 +23,7 @@ func (s *Scorer) setPrices() {
 		for _, g := range s.groups.all {
 			places += int64(len(g.hosts)) * g.countPlaces(p)
 		}
+		// places is a fixed-point number, in which onePlace stands for 1.
 		price := scarcity * p.frequency * p.gpuMilli() / onePlace / math.Pow(float64(places)/onePlace+priceOffset, steepness)
 		s.multiGPU = append(s.multiGPU, pricedShape{*p, price})
 	}

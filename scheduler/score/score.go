@@ -34,18 +34,18 @@ type Host struct {
 type Device struct {
 	Info      *gpu.Device
 	IsUsable  bool // false: broken, or not released yet
-	HasRoom   bool // false: not usable, or excluded by the parent or a slice
+	HasRoom   bool // false: not usable, or a run holds its parent GPU or one of its MIG slices
 	HeldMilli int  // thousandths that runs hold
 }
 
 // Scorer chooses hosts. A Scorer belongs to one cluster, since it caches costs. It isn't
 // safe for concurrent use.
 type Scorer struct {
-	Mix *Mix // predicts later requests; nil: unknown
+	Mix *Mix // statistics of earlier requests, which predict later ones; nil: unknown
 
-	groups hostGroups
+	groups hostGroups // similar hosts form a group, whose cost is computed once
 
-	// These fields follow from the mix; loadMix sets them.
+	// These fields follow from the mix; loadMix sets them. A shape is a request, reduced to its cores, memory and GPUs.
 	entries    []mixEntry                            // of Mix, when shapes and arrivals were made
 	shapes     []shape                               // one for each of entries
 	smallest   shape                                 // the minimum of each amount, over all shapes with GPUs
@@ -78,7 +78,7 @@ const (
 	// waste fills a host with sequenceCount sequences of sequenceLength simulated requests.
 	sequenceCount  = 16
 	sequenceLength = 64
-	// The prices stay valid for one choice per hostsPerChoice hosts.
+	// The prices are computed again after (number of hosts / hostsPerChoice) choices.
 	hostsPerChoice = 16
 	// maxSummaries is the largest number of host summaries in the cache of wastes.
 	maxSummaries = 1 << 16
@@ -130,6 +130,7 @@ func (s *Scorer) Cheapest(hosts Hosts, r *model.Resources) int {
 	id := s.shapeID(wanted)
 	best, lowest := -1, math.Inf(1)
 	for _, g := range s.groups.all {
+		// A unique host, such as one with mixed GPUs, is alone in its group. Its summary doesn't show whether a run fits.
 		if !g.mayFit(&wanted) || g.uniqueHost > 0 && g.firstFitting(hosts) < 0 {
 			continue
 		}

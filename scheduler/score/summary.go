@@ -29,7 +29,7 @@ type shape struct {
 	cpu, memory  int64
 	count, milli int16   // of GPUs; thousandths of each
 	kinds        uint64  // bit mask of the accepted kinds of device
-	frequency    float64 // among all requests of the mix, 0 to 1
+	frequency    float64 // among all recent requests, 0 to 1
 }
 
 func (p *shape) gpuMilli() float64 { return float64(p.count) * float64(p.milli) }
@@ -93,7 +93,7 @@ func (h *summary) allocateGPUShare(milli int16) {
 		i++
 	}
 	if i == 0 {
-		if h.idleDevices > 0 { // otherwise the GPU share comes from an ignored device
+		if h.idleDevices > 0 { // otherwise the GPU share comes from a device beyond maxPartlyFree
 			h.idleDevices--
 			h.addPartlyFree(gpu.MilliPerDevice - milli)
 		}

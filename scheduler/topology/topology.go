@@ -27,6 +27,7 @@ const maxExhaustiveDevices = 16
 // ChooseWhole returns the n free devices that a run for whole GPUs gets, in ascending
 // order. n must be less than len(h.Free).
 func (h *Host) ChooseWhole(n int) []int {
+	// A device with a Parent is a MIG slice.
 	if len(h.Devices) <= maxSmallHost && !slices.ContainsFunc(h.Devices, func(d gpu.Device) bool { return d.Parent != "" }) {
 		return newSmallHost(h).choose(n)
 	}
@@ -39,7 +40,7 @@ func (h *Host) ChooseWhole(n int) []int {
 	return l.devicesAt(s.best)
 }
 
-// ChooseForGPUShare returns the n free devices that a run with a GPU share gets, in
+// ChooseForGPUShare returns the n free devices that a run for a fraction of a GPU gets, in
 // ascending order: the devices with the least free capacity, then the devices with the worst
 // links.
 func (h *Host) ChooseForGPUShare(n int) []int {
@@ -99,6 +100,7 @@ func newLinks(h *Host, devices []int) *links {
 // indexes are in the same pair, group of four or group of eight. Sets with high scores
 // leave whole groups to later runs.
 func alignmentScore(a, b *gpu.Device) int {
+	// With GPU 0, GPU 1 scores 3, GPUs 2 and 3 score 2, and GPUs 4 to 7 score 1.
 	score := max(0, 4-bits.Len(uint(a.Index^b.Index)))
 	if a.NUMANode == b.NUMANode {
 		score += 4

@@ -1,5 +1,5 @@
-// Package announce decides which events are notifications, for whom, and with which words. The state calls the package
-// at the end of each log entry, so the package is deterministic too.
+// Package announce decides which events are notifications, for whom, and with which words. The state calls the package at
+// the end of each log entry, on every server, so the package must be deterministic.
 package announce
 
 import (
@@ -149,7 +149,7 @@ func isRepetitive(s State, e *model.Event) bool {
 type dedupKey struct{ user, workspace, title, text string }
 
 func dedupKeyOf(e *model.Event, n *model.Notification) dedupKey {
-	if n.User == "" { // each GPU of a host has its own text
+	if n.User == "" { // for cluster admins: the title names only the host, so the text must distinguish its GPUs
 		return dedupKey{title: n.Title, text: n.Text}
 	}
 	return dedupKey{user: n.User, workspace: e.Workspace, title: n.Title}
@@ -204,7 +204,8 @@ func subjectOf(inst *model.Instance) string {
 	return "instance " + inst.Name
 }
 
-// withMessage makes a rule for events whose messages contain only texts of berth.
+// withMessage makes a rule that uses the message of the event as the text. Notifications leave the cluster, so the
+// message must not contain commands, variables or output of a run.
 func withMessage(title string, kinds ...model.NotificationKind) instanceRule {
 	return func(_ entry, e *model.Event, _ *model.Instance) *model.Notification {
 		return &model.Notification{Kinds: kinds, Title: title, Text: e.Message}

@@ -10,13 +10,14 @@ import (
 	"berth/model"
 )
 
-// minWait is the time in the queue from which the start of a run is a notification. A run with a free place waits some
-// milliseconds.
+// minWait is how long a run must have waited in the queue for its start to be announced to the owner. Even on a free
+// node, a run waits some milliseconds.
 const minWait = 3 * time.Second
 
 func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification {
 	run := in.Run(e.Run)
 	waited := run.Times.Assigned.Sub(run.Times.Created)
+	// A gang is announced once, for its member of rank 0.
 	if waited < minWait || run.Rank > 0 || run.Restarts > 0 {
 		return nil
 	}
@@ -24,7 +25,7 @@ func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification
 		Text: fmt.Sprintf("It has waited for %s.", words.Duration(waited))}
 }
 
-// causeKinds returns the kinds that belong to the reason of a warning or of an end.
+// causeKinds returns the kinds of notification that belong to the reason of a warning or of an end.
 func causeKinds(reason string) []model.NotificationKind {
 	switch {
 	case reason == model.ReasonIdle:
@@ -37,8 +38,9 @@ func causeKinds(reason string) []model.NotificationKind {
 
 func isOfBudget(reason string) bool { return model.Code(reason).IsOfBudget() }
 
-// runWaitsForBudget has the same title for all runs, so a user with many waiting runs gets one notification. An array
-// whose own budget is used up ends, and its end is announced.
+// runWaitsForBudget tells the owner that a run waits for a budget. The title is the same for all runs, so a user with
+// many waiting runs gets one notification. An array's own budget is left out: when it is used up, the array ends, and
+// that end is announced.
 func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 	inst := in.Instance(e.Instance)
 	if !isOfBudget(e.Reason) || model.Code(e.Reason) == model.CodeArrayBudget || inst == nil || inst.Owner == "" {
@@ -79,7 +81,8 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 	return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon), Title: "ends soon", Text: e.Message}
 }
 
-// runIsStopped tells the owner, at the beginning of the grace time, of a stop that no warning has announced for this time.
+// runIsStopped tells the owner that a run is being stopped. There is no notification if a warning has already announced
+// an end at this time or earlier.
 func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	run := in.Run(e.Run)
 	w, killAt := run.Warnings.Of(e.Reason), e.At.Add(time.Duration(run.Spec.StopGrace)*time.Second)

@@ -20,7 +20,8 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 		l := &budgets[i]
 		first := span{rate: rate, to: l.firstGrantMS(b, minGrantMS), startedAtMS: b.at.UnixMilli()}
 		left := l.left(b, model.DayOf(b.at))
-		if q.IgnoresCommitments || q.Rate == 0 { // a run without a price takes nothing from the jobs
+		// Here committed money counts as available. That is right for a free run too, which takes nothing from the jobs.
+		if q.IgnoresCommitments || q.Rate == 0 {
 			left, first.committedMS = l.leftBeside(b, model.DayOf(b.at), 0), first.to
 		}
 		if left <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < first.to {
@@ -48,7 +49,8 @@ func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *m
 	return l.denialOf(b, w, "run", needs, l.committedNow(b) > 0)
 }
 
-// stepDenial says why a budget doesn't pay for a step with an estimated cost, and what to do.
+// stepDenial says why a budget doesn't pay for a step with an estimated cost, and what to do. A step is a paid call, such
+// as to a language model, by a program outside of berth.
 func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model.Error {
 	needs := ""
 	if estimate > 0 {

@@ -45,8 +45,8 @@ func (b *Books) flushArrayAccounts() {
 	}
 }
 
-// budgetsOf returns the budgets of a run of a user. array is empty unless the run is of a member. The budget of the array
-// is the last, so that this budget denies a run only if the other budgets would pay.
+// budgetsOf returns the budgets of a run of a user. array is the id of the run's array; empty: none. The budget of the
+// array is the last, so that this budget denies a run only if the other budgets would pay.
 func (b *Books) budgetsOf(workspace, user, array string) []budget {
 	budgets := b.budgetScope(workspace, user).budgets
 	if array == "" {
@@ -59,13 +59,13 @@ func (b *Books) budgetsOf(workspace, user, array string) []budget {
 	return append(slices.Clip(budgets), budget{budgetKind: arrayKind, limit: *inst.Budget, workspace: workspace, array: inst})
 }
 
-// minShareMS is the shortest time to which limitToShare cuts a grant. A member ends if no leader renews its lease, so
-// the lease must outlast a restart of the servers.
+// minShareMS is the shortest time to which limitToShare cuts a grant. A member ends if no leader renews its grant, so the
+// grant must outlast a restart of the servers.
 const minShareMS = int64(10 * time.Minute / time.Millisecond)
 
 // limitToShare returns the end of a grant, shortened to the member's share of the array's unspent money. Otherwise the
 // first members would reserve the whole budget, and GPUs would stay idle. lifetime is the present age of the run, and end
-// is the age at which the grant would end, both in ms. The grants of other runs don't change.
+// is the age at which the grant would end, both in ms. For a run outside of an array with a budget, the result is end.
 func (b *Books) limitToShare(m *Meter, lifetime, end int64) int64 {
 	if m.Array == "" || m.Rate == 0 {
 		return end
@@ -82,7 +82,7 @@ func (b *Books) limitToShare(m *Meter, lifetime, end int64) int64 {
 }
 
 // firstGrantMS returns the time that a budget must pay for a start. While members of an array have reserved money, the
-// next member needs minShareMS or its max duration: with less, its lease could end
+// next member needs minShareMS or its max duration: with less, its grant could end
 // although most of the budget is unspent.
 func (l *budget) firstGrantMS(b *Books, minGrantMS int64) int64 {
 	if l.array == nil || b.openArrayAccount(l.array.ID).Reserved == 0 {

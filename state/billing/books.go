@@ -1,5 +1,6 @@
-// Package billing charges runs for their running time, and lets them run only as long as the budgets pay. DESIGN.md
-// explains meters, reservations, leases and budgets.
+// Package billing charges runs for their running time, and lets them run only as long as the budgets pay. A run gets its
+// time in advance, as a lease, whose price is reserved in the budgets. A meter counts the time and the money of one run.
+// DESIGN.md has the details.
 package billing
 
 import (
@@ -23,7 +24,7 @@ type State interface {
 	ActiveRuns(workspace string) iter.Seq[*model.Run]
 	// Gang returns the latest run of every member of a gang.
 	Gang(group string) []*model.Run
-	// KeptPlaces returns the ended runs whose places are kept for a restart.
+	// KeptPlaces returns the ended runs whose node and GPUs are kept for a restart.
 	KeptPlaces(now time.Time) []*model.Run
 	HasSeveralNodes() bool
 }
@@ -36,7 +37,7 @@ type Books struct {
 	out    memdb.ReadWriter // nil: the books are read only
 	at     time.Time
 	index  uint64
-	claim  Claim                      // see SetClaim
+	claim  Claim                      // limits how much of a shared budget a program outside of the cluster may use
 	scopes map[[2]string]*budgetScope // by workspace and user
 	latest *budgetScope               // used last; saves the search in scopes and totals
 	// forecasts is the cache of ShortfallsOf, which is only for books that don't change.

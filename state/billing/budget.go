@@ -2,9 +2,9 @@ package billing
 
 import "berth/model"
 
-// Money counts for a budget in three forms: spent, reserved for the leases of active runs, and committed, which means kept
-// for jobs to finish. Days and months are in UTC. A spending limit has no period: it counts the money since it was set,
-// which is called its generation.
+// Money counts for a budget in three forms: spent, reserved for the next part of each active run's time (its lease), and
+// committed, which means kept so that started jobs can finish. Days and months are in UTC. A spending limit has no
+// period: it counts the money since it was set. Each such new count is called a generation.
 
 // budget is a limit on money that applies to a run.
 type budget struct {
@@ -15,7 +15,7 @@ type budget struct {
 	array     *model.Instance
 }
 
-// covers reports whether the budget pays for the runs of a user. array is empty unless the runs are of members.
+// covers reports whether the budget pays for the runs of a user. array is the id of the runs' array; empty: none.
 func (l *budget) covers(workspace, user, array string) bool {
 	return (l.workspace == "" || l.workspace == workspace) && (l.user == "" || l.user == user) && (l.array == nil || l.array.ID == array)
 }
@@ -176,14 +176,16 @@ func (l *budget) left(b *Books, day model.Day) int64 {
 func (l *budget) leftBeside(b *Books, day model.Day, committed int64) int64 {
 	spent, reserved := l.used(b, day)
 	left := l.limit - spent - reserved - committed
+	// A program outside of the cluster reports its own costs, which berth can't verify. So such programs get only half of
+	// the rest of a shared budget. claimed is what they have taken already.
 	if l.isHalved(b) {
 		return (left - l.claimed(b, day)) / 2
 	}
 	return left
 }
 
-// affordableUntil returns the end of the part of a span that the budget pays, in ms of the
-// run's lifetime.
+// affordableUntil returns up to which point the budget pays for a span. A span is a part of a run's lifetime (its
+// chargeable time), and the result is in ms of that lifetime.
 func (l *budget) affordableUntil(b *Books, s span) int64 {
 	periodFrom := s.from     // where the part of the span begins that the same period pays
 	firstDay := model.Day(0) // of that period
@@ -193,10 +195,13 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 			periodFrom, firstDay = from, first
 		}
 		left := l.left(b, day)
-		if from < s.committedMS { // all commitments have fitted together, so the run needn't find its own part
+		// Money is already committed for this time. All commitments fitted into the budget together, so none of them is
+		// subtracted here.
+		if from < s.committedMS {
 			left, end = l.leftBeside(b, day, 0), min(end, s.committedMS)
 		}
 		left -= model.Cost(s.rate, from) - model.Cost(s.rate, periodFrom)
+		// A new commitment must leave money for active runs without a known end, such as notebooks.
 		if s.sparesOpenEndedRuns {
 			left -= l.costOfOpenEndedRuns(b, day, s)
 		}

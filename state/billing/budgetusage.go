@@ -37,7 +37,7 @@ func (l *budget) gauge(b *Books) Gauge {
 }
 
 // BudgetUsages returns what is used of each budget that applies in a workspace, with a daily budget for each user who
-// has money on this day. Daily budgets and the spending limit are also listed where no limit is set.
+// has spent or reserved money today. Daily budgets and the spending limit are also listed where no limit is set.
 func (b *Books) BudgetUsages(w *model.Workspace) (all []model.BudgetUsage) {
 	for _, k := range budgetKinds {
 		for _, user := range b.usersOf(k, w.ID) {
@@ -49,7 +49,8 @@ func (b *Books) BudgetUsages(w *model.Workspace) (all []model.BudgetUsage) {
 	return all
 }
 
-// usersOf returns the users with money on this day if each user has a budget of a kind. Otherwise the result has one empty name.
+// usersOf returns the users who have spent or reserved money today, if k is a budget per user. For any other budget, the
+// result is one empty name, so that the caller's loop runs once.
 func (b *Books) usersOf(k *budgetKind, workspace string) (users []string) {
 	if k.level != UserLevel {
 		return []string{""}
@@ -67,12 +68,14 @@ func (l *budget) usage(b *Books, isSet bool) model.BudgetUsage {
 	case l.period != forever:
 		u.Day, u.ResetsAt = first, next.Start()
 	case isSet:
+		// The spending limit. Each limit that is set where none was is a new generation, and counts from 0.
 		u.Generation = b.state.Workspace(l.workspace).Generation
 	default:
 		a := b.openAccount(l.workspace)
 		u.Spent, u.Reserved = a.Spent, a.Reserved
 	}
 	if isSet {
+		// Committed money is kept for running jobs, so that they can finish.
 		u.Reserved += l.committedSum(b, day).Amount
 		u.Limit, u.Left = new(l.limit), new(max(0, l.limit-u.Spent-u.Reserved))
 	}

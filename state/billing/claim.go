@@ -7,7 +7,7 @@ import (
 
 // Claim describes who asks for money for an external run, a program outside of the cluster. The program reports its own
 // costs, and berth can't verify them. Therefore a claim leaves at least half of what is left of a shared budget to
-// others, unless the caller is an owner or admin who controls this budget. See DESIGN.md.
+// others, unless the caller is an owner or admin who controls this budget.
 type Claim struct {
 	Workspace, User string // of the run
 	HalfOfWorkspace bool   // the caller is neither owner nor admin of the workspace
@@ -30,7 +30,8 @@ func (l *budget) isHalved(b *Books) bool {
 }
 
 // claimed returns the money that external runs have already spent or reserved of a budget. For the cluster's budget and
-// for a spending limit, all external runs under the budget count; otherwise only the runs of the claim's user.
+// for a spending limit (the budget that is never reset), the external runs of all users count. For other budgets, only
+// the runs of the claim's user count.
 func (l *budget) claimed(b *Books, day model.Day) int64 {
 	switch {
 	case l.period == forever:
@@ -41,9 +42,9 @@ func (l *budget) claimed(b *Books, day model.Day) int64 {
 	return b.sumTotals(totalsKey{UserLevel, b.claim.Workspace, b.claim.User, day}, l.period).External
 }
 
-// leftForStep returns the highest estimated cost of a new Step. The real cost may be above the estimate, and must still
-// fit into the half that the claim may use. So a halved claim starts no step when less than a twentieth of the budget
-// is left for it.
+// leftForStep returns the highest estimated cost of a new Step (a paid call of an external run). The real cost may be
+// above the estimate, and must still fit into the half that the claim may use. As a margin for that, a claim that is
+// limited to half starts no step when less than 5 % of the budget is left for it.
 func (l *budget) leftForStep(b *Books, day model.Day) int64 {
 	left := l.left(b, day)
 	if l.isHalved(b) && left < l.limit/20 {

@@ -17,12 +17,14 @@ import (
 // reserve the money for this time. funding.go decides about commitments.
 type Commitment struct {
 	EndMS int64 `cbor:"1,keyasint,omitempty"` // lifetime until which money is kept; 0: the run is open-ended
-	// CommittedSums have the time from FromMS on, for a lifetime that began at StartedAtMS; 0: the sums lack the run.
+	// CommittedSums contains the cost of the lifetime from FromMS to EndMS. StartedAtMS, the Unix time of the run's
+	// start, decides on which days this cost falls; 0: the run isn't in the sums.
 	FromMS      int64 `cbor:"3,keyasint,omitempty"`
 	StartedAtMS int64 `cbor:"4,keyasint,omitempty"`
 }
 
-// CommittedSum is the sum of the commitments in one period of one budget. The row of day 0 also describes the active runs.
+// CommittedSum is the sum of the commitments in one period of one budget. The rates of the active runs belong to no
+// period, so only the budget's row for day 0 has them.
 type CommittedSum struct {
 	Of          SumKey `cbor:"1,keyasint"`
 	Amount      int64  `cbor:"2,keyasint,omitempty"` // micro-USD
@@ -110,8 +112,8 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	}
 }
 
-// updateCommitment limits the commitment of a run to the time between its grant and its max duration. A job that
-// has outlived its commitment is open-ended.
+// updateCommitment limits the commitment of a run to the time between the end of its lease and its max duration. A job
+// that has outlived its commitment is open-ended.
 func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	c := &m.Commitment
 	if c.EndMS == 0 && (c.StartedAtMS != 0 || !b.isLimited(m)) {
@@ -140,8 +142,9 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 	}
 }
 
-// costOfOpenEndedRuns returns what the open-ended runs need in the period around a day, from the end of their leases in about an
-// hour. They count until the end of a job's span, for up to a day; jobs count at least for the assumed length.
+// costOfOpenEndedRuns returns what the open-ended runs will cost beside a job, in the budget's period that contains a
+// day. Their leases have paid for about the next hour, so the cost begins after that. It ends with the job, but at most a
+// day from now. Open-ended jobs count for at least assumedLengthMS.
 func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, job span) int64 {
 	now := b.at.UnixMilli()
 	from, to := now+msPerHour, now+msPerDay

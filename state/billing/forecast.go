@@ -11,9 +11,9 @@ import (
 	"berth/state/memdb"
 )
 
-// Forecast has the expected money of all days until the end of the month. For the rest of today, only the
-// expenses count. A later day costs a workspace the sum of its expenses, but at least as much as a usual day. No budget
-// is exceeded.
+// Forecast has the expected costs of all days until the end of the month. For the rest of today, only the "expenses"
+// count: the costs of the runs that are active or waiting. A later day costs a workspace the sum of its expenses, but at
+// least as much as a usual day. The expected costs are cut at the limit of each budget.
 type Forecast struct {
 	now      *Books // the real money
 	then     *Books // a private copy, to which the forecast adds the expected costs
@@ -198,6 +198,7 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 	}
 	add := func(k *budgetKind, w *model.Workspace, of string) {
 		l, isSet := k.budgetOf(f.now.state, w, of)
+		// The budget of another user is shown only if it will be used up.
 		if !isSet || l.user != "" && l.user != user && f.usedUpAt[l].IsZero() {
 			return
 		}

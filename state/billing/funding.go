@@ -10,8 +10,9 @@ import (
 	"berth/model"
 )
 
-// A lease pays for an hour at most, so leases alone would start many jobs and finish none. Therefore the budgets "commit"
-// money at the placement: they keep it for the whole length of the job. plan has three results:
+// A lease is run time whose price is reserved in advance, an hour at most. With leases alone, many jobs could start, use
+// up a budget together, and all be stopped before their end. Therefore the budgets "commit" money at the placement: they
+// keep it for the whole length of the job. plan has three results:
 //   - All budgets can pay for the length: the job starts with a commitment.
 //   - Waiting helps, because other jobs use the budget or a daily budget begins again at midnight: the job waits.
 //   - Otherwise the job starts without a commitment, and runs as long as the money lasts.
@@ -37,7 +38,8 @@ type funding struct {
 // planCommitment returns for how many ms the budgets commit money to a pending run, or why the run waits. rate is that of
 // the whole gang. run may be nil.
 func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error) {
-	if run == nil || rate == 0 || run.Epoch != (gpu.Epoch{}) { // a run with an epoch adopts a container
+	// A pending run has an epoch only if it takes over a container that runs already, after a restore of the cluster.
+	if run == nil || rate == 0 || run.Epoch != (gpu.Epoch{}) {
 		return 0, nil
 	}
 	f := funding{Books: b, run: run, rate: rate, budgets: b.budgetsOf(run.Workspace, run.User, run.Array)}
@@ -51,13 +53,15 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 		return f.planRestart(), nil
 	}
 	f.restarts = slices.DeleteFunc(b.state.KeptPlaces(b.at), func(r *model.Run) bool { return r.Kind != model.KindJob })
-	if run.Kind != model.KindJob { // only the first lease must leave the money of restarts alone
+	// Only jobs get commitments. Another run waits only if its first lease would take money that restarting jobs need.
+	if run.Kind != model.KindJob {
 		return 0, f.findDenial(model.DefaultLeaseDuration.Milliseconds(), func(l *budget) bool { return len(f.restartsUnder(l)) > 0 })
 	}
 	return f.plan()
 }
 
-// planRestart returns the commitment of a restart in its place, which goes on with the money that is left.
+// planRestart returns the commitment of a restarted job that keeps its node and its GPUs. Such a job doesn't wait for a
+// full commitment: it goes on with the money that is left.
 func (f *funding) planRestart() int64 {
 	length := min(f.run.Spec.MaxDuration*1000, maxCommitmentMS)
 	if f.run.Kind != model.KindJob || slices.ContainsFunc(f.budgets, func(l budget) bool { return l.costInPeriod(f.rate, length) > l.limit }) {
@@ -72,6 +76,8 @@ func (f *funding) planRestart() int64 {
 func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	least, expected := f.measuredLengths()
 	length := cmp.Or(min(f.run.Spec.MaxDuration*1000, maxCommitmentMS), expected)
+	// If even waiting wouldn't bring the money for the max duration, a member of an array asks only for its expected
+	// length.
 	isWaitUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.mayPayLater(l, length) }
 	if expected > 0 && f.findShortBudget(length, isWaitUseless) != nil {
 		length = expected
@@ -90,8 +96,9 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 		f.findDenial(least, func(l *budget) bool { return l.period != daily }))
 }
 
-// checkOtherJobs denies a job without a commitment, if the job would share too little money with other jobs. Of its length
-// in ms, only the time counts that the budgets without other jobs pay, and only a day of a length that can never be paid.
+// checkOtherJobs makes a job wait if a budget that other jobs use too can't pay for the job's length in ms. The length is
+// first shortened in two cases. If a budget could never pay for it, it is at most a day. If a budget that no other job
+// uses would stop the job earlier anyway, the length ends there.
 func (f *funding) checkOtherJobs(length int64) *model.Error {
 	for _, l := range f.budgets {
 		if !f.mayPayLater(&l, length) {
@@ -120,10 +127,12 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	if array == nil || array.JobArray.LongestMS == 0 {
 		return 0, 0
 	}
-	// SIGTERM comes before the end of the paid time, and a renewal needs the shortest grant.
+	// The grace time is added, because SIGTERM comes that long before the end of the paid time. The shortest lease is
+	// added, because a lease is renewed only if there is money for that much.
 	a, grace := array.JobArray, f.run.Spec.StopGrace*1000
 	least, expected = a.ShortestMS+grace, a.LongestMS+grace+model.MinLeaseDuration.Milliseconds()
-	// The shortest members end first. So each success only halves the assumed length, and each active member doubles it.
+	// The shortest members end first, so the first measurements may be too low. Therefore the estimate begins at
+	// assumedLengthMS. Each success halves it, and each member that is still active takes one halving back.
 	ofArray := budget{budgetKind: arrayKind, workspace: array.Workspace, array: array}
 	active := ofArray.activeRates(f.Books).JobRate / f.rate
 	expected = max(expected, assumedLengthMS>>max(0, int64(a.Counts.Succeeded)-active))
@@ -131,7 +140,8 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	return min(least, limit), min(expected, limit)
 }
 
-// findPlacedMember returns the meter of a member of a gang that has a place and a price; nil: there is none.
+// findPlacedMember returns the meter (billing record) of a member of a gang that has a place and a price; nil: there is
+// none.
 func (b *Books) findPlacedMember(gang string) *Meter {
 	if gang == "" {
 		return nil

@@ -13,7 +13,7 @@ import (
 // lease is a "deadline": the node's guard process stops the run at the end, even without contact to the cluster.
 
 // Start grants the first lease, in the entry that places the run. CheckBudgets must have found before that the budgets
-// pay for the shortest grant (a grant is run time whose price is reserved in advance). The lease ends by the boot clock
+// pay for the shortest grant. The lease ends by the boot clock
 // of the node if the node's latest heartbeat (nil: none) is of the node's present boot. Otherwise the next renewal sets
 // the end.
 func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
@@ -72,8 +72,8 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	return r
 }
 
-// otherMembersRate returns the price of an hour of all other members of a gang that aren't renewed yet. Such a member
-// has a GrantedMS before the middle between m.GrantedMS and end.
+// otherMembersRate returns the price of an hour of all other members of a gang that aren't renewed yet. A member counts
+// as not renewed if its GrantedMS is nearer to m.GrantedMS (the old end of the grant) than to end (the new one).
 func (b *Books) otherMembersRate(m *Meter, end int64) (rate int64) {
 	for _, run := range b.state.Gang(m.Gang) {
 		if other := Meters.Get(b.state, run.ID); other != nil && other.Run != m.Run && 2*other.GrantedMS < m.GrantedMS+end {
@@ -126,10 +126,10 @@ func (m *Meter) confirmsDeadline(heartbeat model.BootTimestamp, r *model.RunLife
 }
 
 // RenewLeases charges runs on a node for their lifetime, and renews the leases that are due.
-// Runs that aren't on the node are ignored. renewed is called for each run with the meter
-// before and after.
+// Runs that aren't on the node are ignored. renewed is called for each run with its meter (the record of its charged and
+// reserved time) before and after.
 func (b *Books) RenewLeases(node string, heartbeat model.BootTimestamp, runs []model.RunLifetime, renewed func(before, after *Meter)) {
-	// Every page of meters is written once, at the end.
+	// The state stores meters in groups, called pages. Every page is written once, at the end.
 	var oldPages, newPages [numMeterPages]*meterPage
 	for i := range runs {
 		run := &runs[i]
@@ -182,9 +182,9 @@ func (m *Meter) leaseEndMS(heartbeat model.BootTimestamp, lifetime int64) int64 
 	return heartbeat.BoottimeMS + m.GrantedMS + m.leaseSlackMS() - lifetime
 }
 
-// grant renews a lease, or notes which budget denies the renewal. After a denial the run keeps its present end, unless
-// time on a broken GPU, which is free, has postponed the end of the paid time. But a run in its free start-up
-// gets all its reserved time again from the heartbeat on, since that time isn't part of the lifetime.
+// grant renews a lease, or notes which budget denies the renewal. After a denial the lease keeps its end, unless the run
+// has spent time that isn't charged: on a broken GPU, or in the free part of its start-up. Then the rest of the reserved
+// time counts from this heartbeat on.
 func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lifetime int64) {
 	l := &m.Lease
 	if plan.deniedBy != nil {

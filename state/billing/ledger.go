@@ -8,10 +8,14 @@ import (
 	"berth/state/memdb"
 )
 
-// Ledger has the costs of each run, by day and by generation of the spending limit (see Account). A time entry has the
-// cost of running on a node. A step entry has the cost of the steps (paid calls) that an external run made to one
-// model. The time entry of an active run's current day, the "open entry", is in the run's meter, so that a charge
-// changes no row of this table. Entries of steps are final after the end of the run.
+// Ledger has the costs of each run, by day and by generation. A new generation begins when a workspace without a spending
+// limit gets one; the limit counts only the costs of its generation.
+//
+// A time entry has the cost of running on a node. For the current day of an active run, this entry is "open": it is in
+// the run's Meter, so that a charge changes no row of this table.
+//
+// A step entry has the cost of the calls (steps) that a program outside of berth has made to one language model. Step
+// entries are final after the end of the run.
 var Ledger = &memdb.Table[model.LedgerEntry]{Name: "ledger", Indexes: []memdb.Index[model.LedgerEntry]{
 	{Name: "id", Key: ledgerKey},
 	{Name: "day", Key: func(e *model.LedgerEntry) []byte {
@@ -88,7 +92,7 @@ func (m *Meter) openEntryUsage() *Usage {
 		IdleGPUMS: GPUTime(o.Unused.IdleMS, m.GPUMilli), IdleSpent: model.Cost(m.Rate, o.Unused.IdleMS), BrokenGPUMS: GPUTime(o.Unused.BrokenMS, m.GPUMilli)}
 }
 
-// GPUTime returns the GPU time of a run that uses thousandths of a GPU for some ms.
+// GPUTime returns the GPU time of a run in ms: half a GPU (gpuMilli 500) for 1000 ms gives 500.
 func GPUTime(ms, gpuMilli int64) int64 { return ms * gpuMilli / 1000 }
 
 // switchEntry closes the open entry of a run and opens the entry of another day or generation.

@@ -7,11 +7,14 @@ import (
 	"berth/model"
 )
 
-// Meter counts the time and the money of an active run, from the log entry that places the run to the entry that ends
-// the run. All times are milliseconds of the run's lifetime, which begins after the free start-up and doesn't contain
-// the time in which a GPU of the run was broken: the time up to ChargedMS is paid, the time from there to GrantedMS is
-// reserved in the budgets. A grant extends GrantedMS. Only reserved time is ever charged, so only a grant raises the
-// sum of spent and reserved money.
+// Meter counts the time and the money of an active run, from the log entry that places the run to the entry that ends the
+// run. All times are milliseconds of the run's lifetime, which begins after the free start-up and doesn't contain the
+// time in which a GPU of the run was broken.
+//
+// The time up to ChargedMS is paid, the time from there to GrantedMS is reserved in the budgets. A grant extends
+// GrantedMS. Only reserved time is ever charged, so only a grant raises the sum of spent and reserved money. The node
+// gets the granted time as a lease. If the lease is a deadline, the guard (a process on the node) stops the run at its
+// end.
 type Meter struct {
 	Run                  string           `cbor:"1,keyasint"`
 	Instance             string           `cbor:"2,keyasint,omitempty"`
@@ -23,7 +26,7 @@ type Meter struct {
 	GPUMilli             int64            `cbor:"8,keyasint,omitempty"` // sum of all GPUs
 	Node                 string           `cbor:"9,keyasint,omitempty"`
 	Rate                 int64            `cbor:"10,keyasint,omitempty"`  // micro-USD an hour
-	FailoverMS           int64            `cbor:"11,keyasint,omitempty"`  // failover_after; with GraceMS, the longest grant
+	FailoverMS           int64            `cbor:"11,keyasint,omitempty"`  // no grant exceeds FailoverMS + GraceMS; 0: off
 	GraceMS              int64            `cbor:"620,keyasint,omitempty"` // longest stop grace that the run has had
 	MaxDurationMS        int64            `cbor:"12,keyasint,omitempty"`  // with the charged start-up; 0: unlimited
 	Lease                model.Lease      `cbor:"13,keyasint"`
@@ -46,19 +49,19 @@ type Meter struct {
 	ChargedIdleMS int64            `cbor:"28,keyasint,omitempty"`
 	BrokenReason  string           `cbor:"29,keyasint,omitempty"` // which GPU was broken last
 	Array         string           `cbor:"180,keyasint,omitempty"`
-	Commitment    Commitment       `cbor:"630,keyasint,omitzero"`
+	Commitment    Commitment       `cbor:"630,keyasint,omitzero"` // money set aside so that a job can finish
 	// ReportedAtMS is the time of the log entry with the latest news about the lifetime, in ms since 1970; 0: there was none.
 	ReportedAtMS int64 `cbor:"270,keyasint,omitempty"`
 	// AssignedAt is when the run was placed. Snapshots have the time in the run only: see
 	// SetAssignedTimes.
 	AssignedAt time.Time `cbor:"-"`
-	// otherMembersRate is set only while the first lease of a gang's member is granted.
+	// otherMembersRate is the price per hour of the gang members that aren't placed yet. It is set only while the first
+	// lease of a gang's member is granted.
 	otherMembersRate int64
 }
 
-// ReservedPeriod is a reserved part of a run's lifetime that belongs to one UTC day and one
-// generation of the workspace's spending limit. A period begins at the end of the period
-// before.
+// ReservedPeriod is a reserved part of a run's lifetime that belongs to one UTC day and one generation. (A new generation
+// begins when a workspace without a spending limit gets one.) A period begins at the end of the period before.
 type ReservedPeriod struct {
 	Day        model.Day `cbor:"1,keyasint"`
 	Generation uint64    `cbor:"2,keyasint,omitempty"`
@@ -141,7 +144,8 @@ type span struct {
 	from, to    int64 // ms of the lifetime
 	startedAtMS int64 // when the lifetime began, in ms since 1970
 	committedMS int64 // Commitment.EndMS of the run
-	// sparesOpenEndedRuns is set for the span of a new commitment, which must not end a notebook or another job at once.
+	// sparesOpenEndedRuns is set for the span of a new commitment. That span must leave some money for active runs
+	// without a commitment, such as notebooks, which would otherwise be stopped at once.
 	sparesOpenEndedRuns bool
 }
 

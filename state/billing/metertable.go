@@ -10,8 +10,9 @@ import (
 	"berth/state/memdb"
 )
 
-// numMeterPages is the number of rows that all meters share. With a row for each meter, a log
-// entry that renews 10 000 leases would spend half its time on inserting rows.
+// numMeterPages is the number of rows that all meters share. A meter has the charges and the lease (prepaid time) of an
+// active run. With a row for each meter, a log entry that renews 10 000 leases would spend half its time on inserting
+// rows.
 const numMeterPages = 256
 
 // meterPage is a row of meters, sorted by run.

@@ -72,7 +72,7 @@ type Quote struct {
 	UnpricedType       string     // a GPU type without a price; empty: all types have one
 	Array              string     // id of the array whose budget pays too; empty: none
 	Run                *model.Run // the pending run; nil: its length doesn't matter
-	IgnoresCommitments bool       // asks whether the run could start with the money that is kept for jobs
+	IgnoresCommitments bool       // treats the money that budgets set aside for active jobs as available
 	gpuTypes           string     // joined by +
 	gpuMilli           int64
 }

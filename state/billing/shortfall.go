@@ -18,7 +18,8 @@ type Shortfall struct {
 	Array  *model.Instance // the array that has the budget; nil for other kinds
 	EndsAt time.Time
 	Limit  int64
-	// Needed is the limit at which a daily or monthly budget pays for all runs, or a spending limit for one more day.
+	// Needed is the limit with which a daily or monthly budget would pay for all runs. For a budget that never begins
+	// again, it is the limit that would pay for one more day.
 	Needed int64
 }
 
@@ -46,7 +47,9 @@ func (m *Meter) demandAt(at time.Time) Demand {
 // ShortfallsOf returns the budgets that will end an active run, the earliest first.
 func (b *Books) ShortfallsOf(run string) []Shortfall {
 	m := Meters.Get(b.state, run)
-	if m == nil || m.Rate == 0 || m.leaseSlackMS() > 0 { // with a slack, the whole max duration is reserved
+	// A lease (prepaid time) has some seconds of slack only if it covers the whole max duration. No budget ends such a
+	// run.
+	if m == nil || m.Rate == 0 || m.leaseSlackMS() > 0 {
 		return nil
 	}
 	all := b.shortfalls(m.Workspace, m.User, m.Array, m.demandAt(b.at).LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
@@ -68,7 +71,8 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 	return all
 }
 
-// keepsCommitments is false if a budget was lowered below its commitments of today or tomorrow.
+// keepsCommitments is false if a budget was lowered below its commitments of today or tomorrow. A commitment is money
+// that is kept for a job, so that the job can finish.
 func (l *budget) keepsCommitments(b *Books) bool {
 	today := model.DayOf(b.at)
 	return l.left(b, today) >= 0 && l.left(b, today+1) >= 0

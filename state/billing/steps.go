@@ -7,15 +7,16 @@ import (
 	"berth/model"
 )
 
-// Step is a paid action of an external run, such as a call of a language model. A step is open until its cost is
-// reported. The real cost of a step is known only after the call. Until the program reports the real cost, the
-// estimated cost is reserved, but not after ExpiresAt, since a program that has crashed reports nothing.
+// Step is a paid action of an external run (a program outside of the cluster that reports its own costs), such as a call
+// of a language model. A step is open until its cost is reported. The real cost of a step is known only after the call.
+// Until the program reports the real cost, the estimated cost is reserved, but not after ExpiresAt, since a program that
+// has crashed reports nothing.
 type Step struct {
 	ID         string    `cbor:"1,keyasint"`
 	Model      string    `cbor:"2,keyasint"`
 	Reserved   int64     `cbor:"3,keyasint,omitempty"` // micro-USD
 	Day        model.Day `cbor:"4,keyasint"`           // day on which the step began; the budgets of this day pay for the step
-	Generation uint64    `cbor:"5,keyasint,omitempty"` // of the spending limit
+	Generation uint64    `cbor:"5,keyasint,omitempty"` // which of the workspace's spending limits counts the step
 	ExpiresAt  time.Time `cbor:"6,keyasint,omitzero"`  // end of the reservation; zero: nothing is reserved
 	Released   int64     `cbor:"7,keyasint,omitempty"` // the estimated cost, after the end of the reservation
 }
@@ -54,8 +55,8 @@ func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Erro
 	return nil
 }
 
-// EndStep charges the real cost of an open step and releases the reservation. The cost may be
-// above the estimate, and then above a budget: the money is already spent. See MaxCost.
+// EndStep charges the real cost of an open step and releases the reservation. The cost may be above the estimate, and
+// then above a budget: the money is already spent. MaxCost limits what a program may report.
 func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 	m := *Meters.Get(b.state, run)
 	b.addMoney(&m, s.Day, s.Generation, -s.Reserved, used.Cost)
@@ -86,7 +87,7 @@ func (b *Books) ExpireSteps(run string) (next time.Time) {
 		s := &m.Steps[i]
 		switch {
 		case s.ExpiresAt.IsZero():
-		case !s.ExpiresAt.After(b.at), s.ExpiresAt.After(b.at.Add(model.StepReservation)): // the clock was set back
+		case !s.ExpiresAt.After(b.at), s.ExpiresAt.After(b.at.Add(model.StepReservation)): // expired, or the clock was set back
 			b.addMoney(&m, s.Day, s.Generation, -s.Reserved, 0)
 			s.Released, s.Reserved, s.ExpiresAt = s.Reserved, 0, time.Time{}
 		case next.IsZero() || s.ExpiresAt.Before(next):

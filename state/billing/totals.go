@@ -7,8 +7,9 @@ import (
 	"berth/state/memdb"
 )
 
-// DailyTotals are the money that the cluster, a workspace or a user has spent and reserved
-// on one UTC day. Totals exist without a budget as well, for budgets that are set later.
+// DailyTotals are the money that the cluster, a workspace or a user has spent and reserved on one UTC day. Totals exist
+// without a budget as well, for budgets that are set later. Money is reserved for a run in advance, and becomes spent
+// when the run is charged. External runs are programs outside of the cluster that report their own costs.
 type DailyTotals struct {
 	Level     Level     `cbor:"1,keyasint"`
 	Workspace string    `cbor:"2,keyasint,omitempty"`
@@ -51,7 +52,7 @@ type Account struct {
 	Generation         uint64 `cbor:"5,keyasint,omitempty"`
 	GenerationSpent    int64  `cbor:"6,keyasint,omitempty"`
 	GenerationReserved int64  `cbor:"7,keyasint,omitempty"`
-	// For the idle GPUs of runs. IdleSpent is a part of Spent.
+	// The time for which runs have held GPUs without using them, and its cost. IdleSpent is a part of Spent.
 	IdleGPUMS int64 `cbor:"8,keyasint,omitempty"`
 	IdleSpent int64 `cbor:"9,keyasint,omitempty"`
 	// GenerationExternal is the part of GenerationSpent and GenerationReserved that external runs have.
@@ -158,8 +159,8 @@ func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, s
 	}
 }
 
-// postCharge turns the price of the next ms of a reserved period from reserved into spent
-// money, and adds it to the ledger.
+// postCharge charges a run for the next ms milliseconds of a period for which money is reserved. The cost moves from the
+// reserved to the spent money, and is added to the ledger.
 func (b *Books) postCharge(m *Meter, p ReservedPeriod, ms int64) {
 	amount := m.Cost(m.ChargedMS, m.ChargedMS+ms)
 	b.addMoney(m, p.Day, p.Generation, -amount, amount)

@@ -20,6 +20,7 @@ const maxClockError = 24 * time.Hour
 // the time since the placement plus maxClockError: without this limit, one wrong number would reserve money for years.
 func (m *Meter) ClampTimes(ageMS int64, unused model.UnusedTime, at time.Time) (lifetime int64, clamped model.UnusedTime) {
 	longest := at.Sub(m.AssignedAt) + maxClockError
+	// If the run has taken over (adopted) a running container, the time before that doesn't count.
 	age := min(max(ageMS, m.AgeAtAdoptionMS)-m.AgeAtAdoptionMS, longest.Milliseconds())
 	clamped.BrokenMS = min(max(unused.BrokenMS, 0), max(age, 0))
 	lifetime = age - clamped.BrokenMS
@@ -112,8 +113,9 @@ func (b *Books) reserveAgain(m *Meter) {
 	b.reserve(m, s)
 }
 
-// isPostponed reports whether broken time has moved the end of the paid time by at least the shortest grant
-// since the lease was granted. Such a lease gets a later end even if the budgets pay for no more time.
+// isPostponed reports whether broken time has moved the end of the paid time by at least MinGrantMS beyond the end of the
+// lease (the time until which the node may keep the run going). Such a lease gets a later end even if the budgets pay for
+// no more time.
 func (m *Meter) isPostponed(heartbeat model.BootTimestamp, lifetime int64) bool {
 	return m.Unused.BrokenMS > 0 && m.leaseEndMS(heartbeat, lifetime) >= m.Lease.End.BoottimeMS+m.MinGrantMS()
 }

@@ -88,8 +88,9 @@ func newUsageRow(u *Usage, by []string) (row model.UsageRow, k string) {
 }
 
 // hourlyUsage divides a ledger entry of a run into the hours in which the run used the charged time. All
-// hours are on the day of the entry, and the sum of their costs is the cost of the entry. Entries for the
-// steps of external runs have no times, so their cost belongs to the first hour of the day.
+// hours are on the day of the entry, and the sum of their costs is the cost of the entry. An entry with a Model is for
+// calls to an AI model or a tool by a program outside of the cluster. Such an entry has no times, so its cost belongs to
+// the first hour of the day.
 func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 	if e.Model != "" {
 		return func(yield func(*Usage) bool) {
@@ -102,7 +103,7 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 		gpuMilli += int64(d.Milli)
 	}
 	return func(yield func(*Usage) bool) {
-		charged := e.ChargedThrough - e.MS // ms of the lifetime before this entry
+		charged := e.ChargedThrough - e.MS // ms of the run's lifetime (its chargeable time) before this entry
 		// offset is the time at which the lifetime begins, in ms since 1970. The recorded start of a run is the
 		// time of a report of the node, a little later than the real start. So the computed time of the entry
 		// can be outside of its day, and is moved into that day.

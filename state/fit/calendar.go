@@ -10,8 +10,8 @@ import (
 )
 
 // A reservation keeps GPUs, with their part of the cores and memory, for its holder (a user or a workspace) during a
-// period. Runs of others may use these resources only if they end before. CheckGPU and CheckCapacity decide about a new
-// run, and Displacements finds the active runs that must be stopped.
+// period. Runs of others may use these resources only if they end before the period begins. CheckGPU and CheckCapacity
+// decide about a new run, and Displacements finds the active runs that must be stopped.
 
 // Calendar has the reservations and the runs of one node.
 type Calendar struct {
@@ -63,9 +63,9 @@ func (b Booking) Reaches(end, now time.Time) bool {
 }
 
 // conflicts returns the reservations of other holders that a new run would overlap. While a reservation of the run's
-// user is active on the node, the run counts as ending with this reservation. Otherwise a holder whose GPUs are reserved
-// for somebody else afterwards could start no run without an end. The exception ends one grace time earlier, when such
-// runs are stopped: a stopped job would start and be stopped again and again.
+// user is active on the node, the run counts as ending with this reservation. Otherwise, if Anna has the GPUs today and
+// Bob tomorrow, Anna could start no run without a time limit. This exception doesn't apply in the last StopGrace of the
+// reservation. Such runs are stopped at that time, so a job would start and be stopped again and again.
 func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
 	end := o.End
 	for _, b := range c.Bookings {

@@ -17,7 +17,7 @@ type Problems uint32
 const (
 	NodeUnreachable Problems = 1 << iota
 	NodeNotReady
-	NodeFenced
+	NodeFenced // an operator has confirmed that no run is left on the host
 	NodeCordoned
 	NodeDraining
 	SharingOff // the run wants a share of a GPU, and runs can't share GPUs there
@@ -43,8 +43,8 @@ const (
 	DeviceUnusable Problems = 1 << (iota + 17) // [gpu.Info.Unusable] says why
 	DeviceMissing                              // the driver doesn't list the device any more
 	DeviceUnhealthy
-	DeviceBlocked    // a quarantined container has the device
-	DeviceReleasing  // the release of an ended run isn't confirmed yet
+	DeviceBlocked    // a container that belongs to no run has the device
+	DeviceReleasing  // a run has ended, but the node hasn't confirmed yet that the device is free
 	DeviceStuck      // the node can't confirm the release of an ended run
 	DeviceMismatch   // wrong type, or too little memory
 	DeviceVendor     // wrong vendor
@@ -53,7 +53,7 @@ const (
 	DeviceFaulty     // the device has a fault with which a run may start ([model.FaultPolicy.AcceptsFaults])
 	DeviceRemoved    // the node is going to remove the MIG slice
 	DeviceUnaccepted // no cluster admin has accepted the new or changed device of a worker
-	DeviceDrained    // the device has a [gpu.Drain]
+	DeviceDrained    // an operator, a program or a repair keeps runs off the device ([gpu.Drain])
 )
 
 // Capacity is an amount of what runs need besides GPUs.
@@ -111,7 +111,7 @@ type Device struct {
 	Status      Problems // from DeviceStatus and SliceStatus
 	HeldMilli   int      // thousandths that runs hold
 	RelatedHeld bool     // a run holds the parent of this MIG slice, or a slice of this device
-	IsExclusive bool     // see gpu.Device.IsExclusive
+	IsExclusive bool     // only one process at a time can use the device
 }
 
 // DeviceStatus returns the problems that keep all new runs off a device.
@@ -128,7 +128,8 @@ func DeviceStatus(d *gpu.Device) Problems {
 		when(state == gpu.Stuck, DeviceStuck)
 }
 
-// IsMultiGPU reports whether a run uses its GPUs together with other GPUs. The members of a gang can be on one host.
+// IsMultiGPU reports whether a run uses its GPUs together with other GPUs. A member of a gang counts even with one GPU,
+// because other members can be on the same host.
 func IsMultiGPU(r *model.Resources, isGangMember bool) bool { return r.GPUCount > 1 || isGangMember }
 
 // IsKeptOff reports whether a fault with the severity [gpu.SingleGPUOnly] keeps a run off a device.

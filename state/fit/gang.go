@@ -25,7 +25,8 @@ func (h *GangHost) HasAddress() bool {
 	return ok
 }
 
-// failedUntil returns the end of the host's entry about the path to a peer; zero: there is no valid entry.
+// failedUntil returns until when gangs avoid the network path to a peer because the path has failed. The result is zero
+// if no failure is stored for the present address of the peer.
 func (h *GangHost) failedUntil(peer *GangHost) time.Time {
 	for _, p := range h.FailedPaths {
 		if p.Node == peer.ID && p.Address == peer.Address {

@@ -21,7 +21,7 @@ type MIGLayout struct {
 // NewMIGLayout returns the layout of a GPU on which a slice can be made. ok is false if the node makes no slices on
 // the GPU now, or reports an impossible number of slices. status has the problems of the GPU from DeviceStatus.
 func NewMIGLayout(d *gpu.Device, status Problems, existing []Slice) (l MIGLayout, ok bool) {
-	// a GPU in MIG mode is unusable itself
+	// DeviceUnusable is ignored: each GPU in MIG mode has this problem, because runs can use only its slices.
 	if len(existing) > gpu.MaxMIGSlices || len(d.MIGProfiles) == 0 || len(d.Holders) > 0 || d.SliceOrder.IsPending() || status&^DeviceUnusable != 0 {
 		return l, false
 	}

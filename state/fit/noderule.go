@@ -11,8 +11,9 @@ import (
 	"berth/model/label"
 )
 
-// A pool is the nodes with the same value of the label pool. A pool that a workspace names is closed: only the workspaces
-// that name it may use it. All other nodes are open, and label.Open stands for them in a list of pools.
+// A pool is a set of nodes with the same value of the label "pool". Each workspace has a list of pools. A pool that is
+// in any such list is closed: only the workspaces that list it may use it. All other nodes are open, and label.Open
+// stands for them in a list of pools.
 
 // NodeRule says which nodes a run may use: the nodes that the run selects, in the pools that its workspace may use. The
 // zero value allows all nodes that take runs. Runs with equal values may use the same nodes.

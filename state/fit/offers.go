@@ -8,8 +8,9 @@ import (
 )
 
 // An offer is hardware or a setting that a worker reports and that lets more runs fit there. A node gets the secrets of
-// its runs, so false reports could attract secrets. The cluster therefore stores which offers are accepted, and cuts each
-// report down to these offers (Accepted).
+// its runs, so false reports could attract secrets. The cluster therefore stores the accepted offers of each worker, and
+// cuts each report down to these offers (Accepted). A cluster admin must accept new or larger offers. A share is a
+// directory of the host that runs can mount.
 
 // driftPercent is by how much memory and storage may exceed the accepted amount. Updates of the kernel and of the GPU
 // driver change these amounts a little.
@@ -37,7 +38,8 @@ func OffersOf(facts *model.NodeFacts, shares []model.Share, devices []*gpu.Devic
 // sliceCounter counts the existing MIG slices, by their offer without amounts.
 type sliceCounter map[model.Offer]int
 
-// offersOf returns the offers of a device. The offer of an existing slice counts the equal slices of earlier calls too.
+// offersOf returns the offers of a device. Equal MIG slices of a GPU are counted across calls: the offer for the third
+// such slice has Count 3.
 func (c sliceCounter) offersOf(d *gpu.Device) (offers []model.Offer) {
 	switch {
 	case d.Missing:
@@ -72,9 +74,11 @@ func offersOfFacts(f *model.NodeFacts) []model.Offer {
 	if f.Sharing != "" {
 		offers = append(offers, model.Offer{Kind: model.OfferSharing, Name: f.Sharing})
 	}
+	// With this policy, new runs start on faulty GPUs too.
 	if f.OnFault == model.FaultObserve {
 		offers = append(offers, model.Offer{Kind: model.OfferFaultyGPUs})
 	}
+	// The node stores images that members of workspaces have imported.
 	if !f.RefusesMemberImages {
 		offers = append(offers, model.Offer{Kind: model.OfferMemberImages})
 	}
@@ -150,7 +154,7 @@ func (a Accepted) Covers(o model.Offer) bool {
 	return ok && o.Amount <= accepted.Amount && o.Count <= accepted.Count
 }
 
-// Uncovered returns the offers that need an acceptance.
+// Uncovered returns the offers that a cluster admin has yet to accept.
 func (a Accepted) Uncovered(offers []model.Offer) []model.Offer {
 	return slices.DeleteFunc(slices.Clone(offers), a.Covers)
 }
@@ -196,8 +200,8 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 	return limited
 }
 
-// UncoveredDevices returns the devices with offers that need an acceptance, by UUID. If a GPU has more slices of a type than
-// accepted, the slices that were accepted before stay accepted.
+// UncoveredDevices returns the devices with offers that a cluster admin has yet to accept, by UUID. If a GPU has more
+// slices of a type than accepted, the slices that were accepted before stay accepted.
 func (a Accepted) UncoveredDevices(devices []*gpu.Device) map[string]bool {
 	uncovered, existing := map[string]bool{}, sliceCounter{}
 	for _, wasUnaccepted := range []bool{false, true} {

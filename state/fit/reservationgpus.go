@@ -8,8 +8,9 @@ import (
 	"berth/model"
 )
 
-// A reservation keeps GPUs for its holder during a period, and the runs of others on these GPUs are stopped at its start.
-// The choice of the GPUs is greedy: host by host, and on each host GPU by GPU, so that few runs are stopped.
+// A reservation keeps GPUs for its holder (a user or a workspace) during a period, and the runs of others on these GPUs
+// are stopped at its start. The choice of the GPUs is greedy: host by host, and on each host GPU by GPU, so that few
+// runs are stopped.
 
 // ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all GPUs if the hosts have fewer. ChooseGPUs
 // takes as few hosts as possible, and then the GPUs with the lowest cost (choiceCost).
@@ -65,7 +66,7 @@ type choiceCost struct {
 	displaced int           // runs of other users that would be stopped
 	taken     int           // GPUs that runs of the holder would still use at the start
 	added     int           // GPUs that the reservation doesn't have yet
-	idle      time.Duration // sum of the times in which the GPUs would take only runs with an end
+	idle      time.Duration // total time before the start in which the GPUs are free, but only for runs that end in time
 }
 
 func (c choiceCost) compare(o choiceCost) int {

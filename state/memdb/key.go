@@ -8,9 +8,9 @@ import (
 // keySize is the usual length of a key: a UUID, or two numbers and a few words.
 const keySize = 48
 
-// Key joins the parts of a key. Keys sort like their parts, and no key is the prefix of
-// another with as many parts: a zero byte ends a text, numbers are big-endian, and bytes
-// are a joined key already. Different parts of the same types never give the same key.
+// Key joins the parts of a key. Keys sort like their parts, and no key is the prefix of another with as many parts: a
+// zero byte ends a text, numbers are big-endian, and a []byte part must itself be a result of Key. Different parts of the
+// same types never give the same key.
 func Key(parts ...any) []byte {
 	b := make([]byte, 0, keySize)
 	for _, p := range parts {
@@ -29,8 +29,8 @@ func Key(parts ...any) []byte {
 	return b
 }
 
-// appendText appends a text without its zero bytes, which would end it. The bytes 0 and 1 become
-// 1 1 and 1 2, so that the order stays.
+// appendText appends a text without its zero bytes, which would end it. 0x00 becomes 0x01 0x01, and 0x01 becomes 0x01
+// 0x02, so that texts keep their order.
 func appendText(b []byte, text string) []byte {
 	if strings.IndexByte(text, 0) < 0 && strings.IndexByte(text, 1) < 0 {
 		return append(b, text...)

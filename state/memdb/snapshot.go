@@ -16,7 +16,8 @@ import (
 	"berth/internal/gate"
 )
 
-// snapshotMagic is the beginning of a snapshot file. The cluster version follows as a varint.
+// snapshotMagic is the beginning of a snapshot file. The cluster version (the version of the data format) follows as a
+// varint.
 const snapshotMagic = "berth-snapshot"
 
 // section is the header of the rows of one table.
@@ -27,9 +28,9 @@ type section struct {
 
 var errDamaged = errors.New("its checksum doesn't hold: the snapshot is damaged, use another")
 
-// WriteSnapshot writes a version of all tables to a file: the magic text, the cluster version, for each table a
-// section and its rows, an empty section, and the SHA-256 of all these bytes. Empty tables are left out, so that an
-// older binary can read the snapshot of a binary with more tables.
+// WriteSnapshot writes all tables, as txn sees them, to a file: the magic text, the cluster version, for each table a
+// section and its rows, an empty section, and the SHA-256 of all these bytes. Empty tables are left out, so that an older
+// binary can read the snapshot of a binary with more tables.
 func (s *Schema) WriteSnapshot(w io.Writer, txn *Txn, version uint64) error {
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 1<<16)
@@ -169,7 +170,8 @@ func (c *checksumReader) Read(p []byte) (int, error) {
 	return c.r.Discard(n)
 }
 
-// explain reads the rest of a snapshot that couldn't be decoded. Only the checksum tells damage from a newer format.
+// explain reads the rest of a snapshot that couldn't be decoded. If the checksum is wrong, the snapshot is damaged. If it
+// is right, a newer berthd has written the snapshot.
 func (c *checksumReader) explain(cause error) error {
 	if c.readErr != nil {
 		return c.readErr

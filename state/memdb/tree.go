@@ -136,9 +136,9 @@ func (n *treeNode) set(key []byte, row any) (previous any) {
 	return previous
 }
 
-// split divides a child that has become too large by the insertion of a key. If the key is
-// the last in the child, the left half keeps all other items: ids come in rising order, and
-// nodes would stay half empty else.
+// split divides a child that has become too large by the insertion of a key. If the key is the last in the child, the
+// left half keeps all other items: ids come in rising order, so a split in the middle would leave the left node half
+// empty for ever.
 func (n *treeNode) split(at int, key []byte) {
 	left := n.items[at].row.(*treeNode)
 	cut := len(left.items) / 2

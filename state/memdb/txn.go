@@ -64,7 +64,7 @@ func (t *Txn) DiscardUndo() {
 	t.undo = t.undo[:0]
 }
 
-// updateIndexes changes the indexes of a table, except the first, after a row was replaced.
+// updateIndexes changes the indexes of a table, except the first (the index by id), after a row was replaced.
 func (t *Txn) updateIndexes(of AnyTable, previous, row any) {
 	first, trees := of.treeRange()
 	for i := 1; i < trees; i++ {
@@ -109,8 +109,8 @@ func (t *Txn) scanReverse(at int) iter.Seq[any] {
 	}
 }
 
-// pinTree makes writes copy the nodes of a tree until release, so that a scan sees one
-// version.
+// pinTree makes writes copy the nodes of a tree until release, so that a scan sees one version. A write changes a node in
+// place only if the node has the same owner as the tree, so pinTree clears the owner of the tree.
 func (t *Txn) pinTree(at int) (root *treeNode, release func()) {
 	pinned := &t.trees[at]
 	owner := pinned.owner

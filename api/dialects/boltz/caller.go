@@ -8,8 +8,9 @@ import (
 	"berth/model"
 )
 
-// Caller describes the credentials of a request. The only organization in Boltz's sense is the cluster.
-// An API key has the first group of optional fields, a user has the second group.
+// Caller describes the credentials of a request. This package imitates the API of the product Boltz, in which callers
+// belong to organizations. Here the cluster is the only organization. An API key has the first group of optional fields,
+// a user has the second group.
 type Caller struct {
 	Type     string `json:"principal_type" enum:"api_key,user"`
 	Selected string `json:"selected_organization_id" doc:"id of the cluster"`
@@ -33,8 +34,8 @@ type Membership struct {
 	Role             string `json:"compute_role" enum:"admin,member"`
 }
 
-// getCaller returns a Caller of type api_key for the keys that isBoltzKey selects. All other callers have the
-// type user, also users with a key for all their workspaces.
+// getCaller returns a Caller of type api_key for the key of one workspace or of a cluster admin. All other callers have
+// the type user, also users with a key for all their workspaces.
 func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Caller], error) {
 	cluster, caller := v.Cluster(), v.Caller
 	if k := v.Key(caller.Key); k != nil && isBoltzKey(k) {

@@ -12,8 +12,9 @@ import (
 	"berth/state"
 )
 
-// Boltz allows higher limits than berth can count (model.MaxMoney). Such an amount becomes the workspace's nominal
-// limit: berth stores and returns it, but doesn't enforce it.
+// The product Boltz, whose API this package imitates, allows higher spending limits than berth can count
+// (model.MaxMoney). Such an amount becomes the workspace's nominal limit: berth stores and returns it, but doesn't
+// enforce it.
 
 // Money is an amount in thousandths of a USD. The state counts in millionths; amounts
 // are rounded up.

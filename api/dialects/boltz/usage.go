@@ -148,6 +148,7 @@ func (u *Usage) add(row *model.UsageRow) {
 // workspaces, also deleted ones.
 func (in *usageInput) workspaceIDs(v *api.View) (ids []string, err error) {
 	if len(in.Workspaces) == 0 {
+		// v.Chosen is set if the URL limits the request to one workspace.
 		if v.IsClusterAdmin() && v.Chosen == "" {
 			return []string{""}, nil
 		}

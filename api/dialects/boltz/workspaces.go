@@ -43,7 +43,8 @@ type updateBoltzInput struct {
 	}
 }
 
-// The published rule for retentions. Answers have the true retention, which the native API may have made longer.
+// maxRetentionDays is the limit in the API of the product Boltz, which this package imitates. It applies only to
+// requests. Answers have the true retention, which berth's own API may have made longer.
 const maxRetentionDays = 14
 
 var defaultRetention = model.Retention{Unit: model.RetentionDays, Value: 7}

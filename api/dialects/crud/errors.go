@@ -27,7 +27,8 @@ type Invalid struct {
 	Detail []Issue `json:"detail"`
 }
 
-// Issue is one error in a request, in the form of FastAPI.
+// Issue is one error in a request, in the form of FastAPI. This package imitates the API of PraisonAI, whose client
+// expects that form.
 type Issue struct {
 	Type  string   `json:"type" doc:"which rule is broken, such as missing"`
 	Loc   []string `json:"loc" doc:"where: body or query, then the field"`
@@ -96,9 +97,9 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 	return &api.ErrorResponse{Status: http.StatusUnprocessableEntity, Body: body}
 }
 
-// rules translates messages of huma to FastAPI's types and messages. huma 2.37 tells which
-// rule is broken only by the text of its messages; testdata/transcripts/crud.txt has each of them. Where
-// msg ends in a space, the rest of huma's message follows.
+// rules translates messages of huma, berth's HTTP framework, to FastAPI's types and messages. huma 2.37 tells which rule
+// is broken only by the text of its messages; testdata/transcripts/crud.txt has each of them. Where msg ends in a space,
+// the rest of huma's message follows.
 var rules = []struct{ humaPrefix, kind, msg string }{
 	{validation.MsgExpectedString, "string_type", "Input should be a valid string"},
 	{validation.MsgExpectedObject, "dict_type", "Input should be a valid dictionary"},

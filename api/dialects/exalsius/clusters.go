@@ -136,7 +136,8 @@ func getClusterNodes(_ context.Context, v *api.View, c *model.Cluster, _ *cluste
 func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *clusterInput) (*clusterResources, error) {
 	out := &clusterResources{}
 	out.Body.Resources = []NodeResources{}
-	workspace := cmp.Or(v.VisibleWorkspace(""), &model.Workspace{}) // without a known workspace, the open nodes count
+	// If the caller has no default workspace, only the nodes that all workspaces may use have available hardware.
+	workspace := cmp.Or(v.VisibleWorkspace(""), &model.Workspace{})
 	rule := state.NodeRuleOf(v.View, workspace.ID, &model.Resources{})
 	for n := range v.Nodes() {
 		available, occupied := nodeHardware(v, n)

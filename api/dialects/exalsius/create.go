@@ -9,8 +9,8 @@ import (
 	"berth/model"
 )
 
-// New is the body of a request that creates a workspace. In this file, "ours" in a doc tag marks a field that berth
-// adds to the published API.
+// New is the body of a request that creates a "workspace" of the product exalsius, which is an instance in berth. In this
+// file, "ours" in a doc tag marks a field that berth adds to the published API.
 type New struct {
 	Name          string   `json:"name" required:"true" doc:"a DNS label of at most 60 characters"`
 	ClusterID     string   `json:"cluster_id" required:"true" format:"uuid"`

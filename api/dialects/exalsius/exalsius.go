@@ -79,7 +79,7 @@ var problemKinds = map[int]string{
 	http.StatusForbidden: "forbidden", http.StatusServiceUnavailable: "unavailable",
 }
 
-// errorResponse returns a Problem with a status that the published document has for the operation: for
+// errorResponse returns a Problem with a status that the API specification of exalsius lists for the operation: for
 // invalid values 422 in lists of nodes and requests for SSH keys, and 400 in all other operations.
 func errorResponse(p *api.Problem) *api.ErrorResponse {
 	status, kind, text := p.Status, "bad-request", p.Detail
@@ -90,7 +90,7 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 		status = http.StatusConflict
 	}
 	switch {
-	case p.Code.IsAdmission():
+	case p.Code.IsAdmission(): // a limit, a budget or a similar rule prevents the start
 		kind, text = string(p.Code), string(p.Code)+": "+text
 	case problemKinds[status] != "":
 		kind = problemKinds[status]

@@ -91,8 +91,8 @@ func usableGPUs(v *api.View, n *model.Node) (free, used []*gpu.Device) {
 	return free, used
 }
 
-// gpuHardware describes GPUs. GPUType has all their types, separated by "|", because clients copy this text
-// into the request for a workspace. GPUMemory is the memory of the smallest GPU.
+// gpuHardware describes GPUs. GPUType has all their types, separated by "|", because clients copy this text into the
+// request for a new instance (which exalsius calls a workspace). GPUMemory is the memory of the smallest GPU.
 func gpuHardware(devices []*gpu.Device) Hardware {
 	h := Hardware{GPUCount: int32p(int64(len(devices)))}
 	if len(devices) == 0 {

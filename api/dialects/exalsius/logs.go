@@ -15,7 +15,8 @@ import (
 	"berth/model"
 )
 
-// logsInput is a request for logs. "ours" in a doc tag marks a parameter that berth adds to the published API.
+// logsInput is a request for logs. "ours" in a doc tag marks a parameter that berth adds to the published API of the
+// product exalsius, which calls an instance a workspace.
 type logsInput struct {
 	Target
 	api.RawConnection
@@ -50,11 +51,10 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 		model.LogSpec{Follow: in.Follow, Tail: in.Tail, Timestamps: true}, api.NDJSON, toLines)
 }
 
-// maxLine is the number of bytes after which a line without an end is sent in parts.
+// maxLine is the number of bytes after which a line without a newline is sent in parts.
 const maxLine = 64 << 10
 
-// lineWriter encodes each line, which begins with its time, as a JSON object. Close sends a last line
-// without an end.
+// lineWriter encodes each line, which begins with its time, as a JSON object. Close sends a last line without a newline.
 type lineWriter struct {
 	to      *json.Encoder
 	line    Line         // the last line that was sent

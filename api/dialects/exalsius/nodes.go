@@ -14,8 +14,8 @@ import (
 	"berth/model"
 )
 
-// Node is a node of berth. The published document requires Username and SSHKey, because exalsius logs in to
-// its nodes. berth logs in to no node, so Username is empty and SSHKey is a UUID of zeros.
+// Node is a node of berth in the API of the product exalsius. The specification of that API requires Username and SSHKey,
+// because exalsius logs in to its nodes. berth logs in to no node, so Username is empty and SSHKey is a UUID of zeros.
 type Node struct {
 	ID         string    `json:"id" format:"uuid"`
 	Type       string    `json:"node_type" doc:"SELF_MANAGED"`

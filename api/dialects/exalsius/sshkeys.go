@@ -110,7 +110,8 @@ func deleteSSHKey(ctx context.Context, v *api.View, in *deleteSSHKeyInput) (*str
 	if err != nil {
 		return nil, err
 	}
-	// An unknown id goes to the state too, because the request may repeat a successful deletion.
+	// If no organization has the key, the deletion is still sent, to the first organization: the request may repeat a
+	// successful deletion, and must then get the same answer.
 	at := max(0, slices.IndexFunc(organizations, func(w *model.Workspace) bool {
 		return slices.ContainsFunc(native.SSHKeys(v, w.ID), func(k *model.SSHKey) bool { return k.ID == model.CanonicalID(in.ID) })
 	}))

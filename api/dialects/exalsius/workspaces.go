@@ -13,8 +13,8 @@ import (
 	"berth/model"
 )
 
-// The words of exalsius differ from those of berth: its "workspace" is a model.Instance, and its "organization" is a
-// model.Workspace.
+// exalsius is another product, whose API this package offers. Its words differ from those of berth: its "workspace" is a
+// model.Instance, and its "organization" is a model.Workspace.
 
 type listInput struct {
 	Caller
@@ -89,7 +89,7 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 	for _, w := range organizations {
 		for inst := range api.Filter(v.Instances(w.ID, ""), func(i *model.Instance) bool { return i.Array == "" }) {
 			shown := native.PresentInstance(v, inst)
-			// Lists contain no secrets, so no endpoints.
+			// The endpoints (nil here) contain secrets, which a list must not show.
 			out.Body.Workspaces = append(out.Body.Workspaces, workspaceOf(w, shown, accessOf(shown, in.knowsSSH(), nil)))
 		}
 	}

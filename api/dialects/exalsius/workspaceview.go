@@ -10,8 +10,9 @@ import (
 	"berth/model"
 )
 
-// Workspace is an instance of berth in responses. The published schema allows null in no field. In the doc tags, "ours"
-// marks a field that berth adds, and "since 1.46" names a version of the published API.
+// Workspace describes an instance of berth: the API of the product exalsius calls an instance a workspace. Its published
+// schema doesn't allow null in any field. In the doc tags, "ours" marks a field that berth adds, and "since 1.46" names
+// a version of the published API.
 type Workspace struct {
 	ID            string       `json:"id" format:"uuid"`
 	Name          string       `json:"name"`

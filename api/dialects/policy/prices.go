@@ -11,6 +11,7 @@ import (
 	"berth/state"
 )
 
+// modelPrice is the price of the tokens of a language model.
 type modelPrice struct {
 	ID     string      `json:"id"`
 	Model  string      `json:"model"`

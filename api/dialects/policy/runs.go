@@ -13,8 +13,9 @@ import (
 	"berth/state"
 )
 
-// The runs of this API are external runs: programs outside of berth, without a container. Such a program asks for
-// permission to start and reports its end, so that the budgets and the kill switch of a workspace apply to it.
+// This package serves the API of the product Pikarc. Its runs are external runs: programs outside of berth, without a
+// container. Such a program asks for permission to start and reports its end, so that the budgets and the kill switch
+// (an emergency stop for all runs) of a workspace apply to it.
 
 // renewAfter is the minimum age of a lease before a request about the run renews it. (An external run ends when its
 // lease expires.) Some callers send a request every second, and each renewal is an entry in the Raft log.
@@ -220,6 +221,7 @@ func denialOf(v *api.View, run *model.Run) model.Code {
 		return model.CodeWorkspaceArchived
 	case !run.Phase.IsTerminal() && (w.KillSwitch || v.Cluster().KillSwitch):
 		return model.CodeKillSwitch
+	// A denied start is stored as a failed run that has never run.
 	case run.Phase == model.PhaseFailed && run.Times.Running.IsZero():
 		return model.Code(run.Reason)
 	}

@@ -58,8 +58,9 @@ type endStepAnswer struct {
 	}
 }
 
-// startStep asks for permission for a step: a part of an external run, such as one call of a language model. The
-// estimated cost is reserved in the budgets until endStep reports the real cost.
+// startStep asks for permission for a step: a part of an external run (work outside of the cluster that counts against
+// its budgets), such as one call of a language model. The estimated cost is reserved in the budgets until endStep reports
+// the real cost.
 func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepInput) (*stepAnswer, error) {
 	b := &in.Body
 	estimate, err := microUSD("estimated_cost_usd", b.Estimate)

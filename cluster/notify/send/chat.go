@@ -37,7 +37,8 @@ type chat struct {
 }
 
 // chats has the permitted services by scheme. A service must send each request through the given client, because only
-// that client checks addresses. TestEveryChatUsesTheGuard requires a sample for each service.
+// that client refuses forbidden addresses, such as those of private networks. TestEveryChatUsesTheGuard requires a
+// sample for each service.
 var chats = map[string]chat{
 	"discord":    {func() chatService { return &discord.Service{} }, "discord://TOKEN@WEBHOOK_ID"},
 	"googlechat": {func() chatService { return &googlechat.Service{} }, "googlechat://chat.googleapis.com/v1/spaces/SPACE/messages?key=KEY&token=TOKEN"},
@@ -79,11 +80,11 @@ func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
 	if !isKnown {
 		return nil, fmt.Errorf("must begin with mailto:, smtp://, https:// for a signed webhook, or %s://", strings.Join(slices.Sorted(maps.Keys(chats)), "://, "))
 	}
-	_ = sendChat(u, Message{Title: "test", Text: "test"}, func(r *http.Request) (*http.Response, error) { // first has the result
+	_ = sendChat(u, Message{Title: "test", Text: "test"}, func(r *http.Request) (*http.Response, error) { // always fails
 		first = cmp.Or(first, r.URL)
 		return nil, errRequestFailed
 	})
-	// With a user and a password, each message would be a new login at the Matrix server.
+	// A Matrix URL with a user and a password is refused: each message would be a new login at the Matrix server.
 	if first == nil || u.Scheme == "matrix" && u.User.Username() != "" {
 		return nil, fmt.Errorf("doesn't have the form %s", service.form)
 	}

@@ -20,7 +20,8 @@ import (
 	"berth/model"
 )
 
-// Mail doesn't use shoutrrr, whose SMTP client opens its connections without a check of the address.
+// Users can name their own mail server, so berth must check that the server's address is permitted before it connects.
+// The SMTP client of the notification library shoutrrr has no such check, so this file doesn't use it.
 
 // MailServer is an SMTP server with the address of the sender.
 type MailServer struct {
@@ -108,7 +109,8 @@ func (c limitedConn) Read(p []byte) (int, error) { return c.rest.Read(p) }
 
 func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error) {
 	var tcp net.Conn
-	if address := net.JoinHostPort(t.server.host, t.server.port); t.Service == mailto { // the operator has chosen the server
+	// Only the address of a user's own server is checked, by s.dial.
+	if address := net.JoinHostPort(t.server.host, t.server.port); t.Service == mailto { // the operator's server
 		tcp, err = connect(ctx, address, nil)
 	} else {
 		tcp, err = s.dial(ctx, address, nil)

@@ -65,8 +65,9 @@ func cardPlace(c *gpu.Card) string {
 
 func slotName(p *gpu.CardPlace) string { return p.Host + "/" + strconv.Itoa(p.Index) }
 
-// findCards returns the one GPU with a name or UUID, or else the GPUs of the board with a serial number. Names come first,
-// because a worker can report the name of another host's GPU as a serial number.
+// findCards returns the one GPU with a name or UUID, or else the GPUs of the board with a serial number. Names come
+// first, because a worker can report the name of another host's GPU as a serial number, and its card must not be shown
+// in place of that GPU.
 func findCards(ctx context.Context, cl *client.Client, ref string) ([]gpu.Card, error) {
 	if ref == "" {
 		return nil, cli.Usagef("the GPU is empty: name it as NODE/INDEX, or by its UUID or serial number")

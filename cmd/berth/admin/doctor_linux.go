@@ -58,6 +58,7 @@ first). The exit code is 1 if a check failed.`,
 		o.Socket = cmp.Or(a.Socket, os.Getenv("BERTH_SOCKET"), client.DefaultSocket)
 		o.Programs, o.Berthd = runtime.ProgramDir(), berthdBesideSelf()
 		o.Daemon = askDaemon(o.Socket)
+		// The guard is a separate process that ends runs at their deadlines, even while berthd is down.
 		o.Guard = doctor.AskGuard(runDir)
 		checks := doctor.Check(c.Context(), doctor.ThisHost(), o)
 		if err := c.Context().Err(); err != nil {
@@ -98,7 +99,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 			switch w.Code {
 			case model.WarningNoServer:
 				d.Message = w.Message
-			case model.WarningHardwareWaiting:
+			case model.WarningHardwareWaiting: // new or changed hardware gets no runs until a cluster admin accepts it
 				d.AcceptCommand = w.Command
 			case model.WarningGangNetwork:
 				d.GangNetworkProblem = w.Text

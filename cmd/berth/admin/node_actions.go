@@ -66,7 +66,8 @@ this command, run berth cluster set --auto-accept always.`,
 		if waiting == nil {
 			return n, nil
 		}
-		if len(waiting.Items) > 0 { // the server refuses callers who don't see the items
+		// A caller who may not see the items needs no question: the server refuses the request below.
+		if len(waiting.Items) > 0 {
 			a.PrintNote("node %s reports:", n.Name)
 			for _, item := range waiting.Items {
 				a.PrintNote("  %s", item)
@@ -103,7 +104,7 @@ Only fence a host that is really off. Otherwise the same run can execute twice.`
 			return nil, err
 		}
 		lost = len(n.Runs)
-		if !n.Reachable { // the server refuses a reachable node
+		if !n.Reachable { // a reachable node needs no question: the server refuses the request below
 			if err := a.ConfirmOnTerminal("Is the host of node %s really switched off? Its runs (%d) end as lost and may start elsewhere.", n.Name, lost); err != nil {
 				return nil, err
 			}

@@ -57,6 +57,7 @@ func nodeStatus(w *model.Node) string {
 		status = "not ready"
 	}
 	switch {
+	// Fenced means that an operator has confirmed that no run is left on the host.
 	case !w.FencedAt.IsZero():
 		status += ", fenced"
 	case w.Draining && len(w.Runs) == 0:
@@ -79,7 +80,7 @@ func nodeStatus(w *model.Node) string {
 	return status
 }
 
-// waitingHardwareSection lists the hardware of a node that waits for acceptance.
+// waitingHardwareSection lists the new or changed hardware of a node that a cluster admin has yet to accept.
 func waitingHardwareSection(w *model.Node) output.Section {
 	s := output.Section{Label: "Not accepted"}
 	if w.Waiting != nil {

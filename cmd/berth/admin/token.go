@@ -68,7 +68,8 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		Example: `  berth cluster token revoke 01980000-0000-7000-8000-00000000000b`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			for i, text := range args {
-				// The argument may be a whole token. Send only its id, or the audit log would record the secret.
+				// The argument may be a whole token: berth-ROLE-ID-SECRET-…. Send only its id, or the audit log would
+				// record the secret.
 				if parts := strings.Split(text, "-"); len(parts) > 3 && parts[0] == "berth" {
 					args[i] = parts[2]
 				}

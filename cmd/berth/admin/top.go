@@ -112,7 +112,7 @@ func findingsText(d *gpu.Device) (text string) {
 	return text
 }
 
-// shortagesText returns the resources that the holders of a GPU lack, such as " [storage full]".
+// shortagesText returns the resources that the runs on a GPU lack, such as " [storage full]".
 func shortagesText(n *cli.NameResolver, holders []gpu.Holder) (text string) {
 	for _, h := range holders {
 		if shortage := words.Reason(n.Shortage(h.Run)); shortage != "" {

@@ -50,9 +50,10 @@ func (a *App) CompleteOne(names NameLister) cobra.CompletionFunc {
 	}
 }
 
-// completeArguments derives the completion of arguments from the usage line of c. An argument such as on|off gets these
-// words. The first argument, the argument after such a choice, and a single repeated argument get names. A command that
-// has a completion already, or whose first argument is a file or directory, stays unchanged.
+// completeArguments derives the completion of arguments from the usage line of c. For a choice such as on|off, the shell
+// offers "on" and "off". It offers the result of names for the first argument, for the argument after a choice, and for
+// each argument of a usage such as "rm NAME...". A command that has a completion already, or whose first argument is a
+// file or directory, stays unchanged.
 func (a *App) completeArguments(c *cobra.Command, names NameLister) {
 	arguments := argumentsOf(c)
 	if c.ValidArgsFunction != nil || len(arguments) > 0 && slices.Contains([]string{"FILE", "[FILE]", "DIR"}, arguments[0]) {

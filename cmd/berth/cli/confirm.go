@@ -12,7 +12,7 @@ func (a *App) WithYesFlag(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-// Confirm asks a question that is formatted like a note. See prompt.Console.Confirm.
+// Confirm asks a yes-or-no question, and returns an error unless the user agrees.
 func (a *App) Confirm(format string, args ...any) error {
 	return a.Console.Confirm("%s", a.Sprintf(format, args...))
 }

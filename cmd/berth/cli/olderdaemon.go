@@ -42,7 +42,7 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 		unknown.Version, what, own)
 }
 
-// flagOfField returns the given flag whose name is most similar to the last part of a field's path, such as
+// flagOfField returns the flag on the command line whose name is most similar to the last part of a field's path, such as
 // --idle-timeout for spec.idle_timeout_seconds; empty: none.
 func flagOfField(c *cobra.Command, path string) (best string) {
 	field, _, _ := strings.Cut(path[strings.LastIndex(path, ".")+1:], "[")

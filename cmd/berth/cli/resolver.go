@@ -74,7 +74,8 @@ func (n *NameResolver) Shortage(run string) string {
 func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 	if n.queue == nil {
 		n.queue = []model.QueueEntry{}
-		// One page has all runs with an expected start, and each further page would cost the daemon a simulation.
+		// The first page has all runs with an expected start. For each further page, the daemon would simulate the
+		// scheduler again.
 		if page, err := n.cl.Queue.List(n.ctx, client.ListOptions{Limit: PageSize}); err == nil {
 			n.queue = append(n.queue, page.Items...)
 		}

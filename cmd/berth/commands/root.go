@@ -68,6 +68,8 @@ Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 	addToGroup(root, groupCluster, admin.ReserveCommand(a), admin.ReservationCommand(a))
 	addToGroup(root, groupOther, cli.LoginCommand(a), cli.ContextCommand(a),
 		tenancy.WhoamiCommand(a), versionCommand(a, version), completionCommand(), manCommand())
+	// When a message suggests a command, berth adds the flags that select the daemon and the workspace. Commands with
+	// ScopeHost get neither, and commands with ScopeCluster get only the flags for the daemon.
 	cli.SetScope(root, cli.ScopeHost, "login", "context", "doctor", "completion")
 	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "node", "device", "cluster",
 		"price", "registry", "reserve", "reservation", "template", "user", "whoami", "version",

@@ -86,7 +86,7 @@ func (e Entry) differsFrom(old fileVersion) bool {
 // Upload is what berth up has uploaded to an instance of the folder.
 type Upload struct {
 	Dir      string   `json:"dir"`      // absolute path
-	Followed []string `json:"followed"` // as for Select
+	Followed []string `json:"followed"` // links into these directories were replaced by copies of their targets
 	Files    Manifest `json:"files"`
 }
 

@@ -36,8 +36,8 @@ const (
 	maxEnvFile    = 1 << 20 // bytes of the file, and bytes that all references to variables insert together
 	maxValueLines = 1000
 	// maxUnsetNames limits how many names of a statement lookUp reports as unset; further names count as set and empty.
-	// The parser itself replaces an unset name by an earlier variable of the same statement, which lookUp can't count.
-	// Without this limit, one line could grow exponentially.
+	// The parser itself replaces an unset name by an earlier variable of the same statement, and lookUp can't count
+	// these bytes against maxEnvFile. Without this limit, the values of one line could grow exponentially.
 	maxUnsetNames = 12
 )
 

@@ -6,7 +6,8 @@ import (
 )
 
 // LineSplitter is a writer that divides output with timestamps into lines. A carriage return ends a line too: a progress
-// bar would otherwise stay invisible until its end, and then overwrite the rank.
+// bar would otherwise stay invisible until its end, and then overwrite the rank (the number of the gang's member), which
+// is printed before each line.
 type LineSplitter struct {
 	emit    func(Line) error
 	line    Line // the rank, and the time of the current line

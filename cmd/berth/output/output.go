@@ -53,7 +53,8 @@ type Printer struct {
 	CompleteCommands func(text string) string
 }
 
-// Sprintf formats a text for people, with its commands completed and its times in the zone of the user.
+// Sprintf formats a text for people, adds global flags to the commands that the text suggests, and converts times to the
+// zone of the user.
 func (p *Printer) Sprintf(format string, args ...any) string {
 	text := InLocalTime(fmt.Sprintf(format, args...))
 	if p == nil || p.CompleteCommands == nil {

@@ -56,7 +56,7 @@ be started in a workspace with a budget or spending limit.`,
 	}
 }
 
-// readPriceBook returns the price book, and warns of GPU types without a price.
+// readPriceBook returns all prices of the cluster, and warns of GPU types without a price.
 func readPriceBook(ctx context.Context, a *cli.App, cl *client.Client) (*model.PriceBook, error) {
 	book, err := cl.Prices(ctx)
 	if err != nil {

@@ -13,8 +13,9 @@ import (
 )
 
 // showFairShare is berth usage --fair: it prints whose turn is next in the queue, and why. The score of a user is the
-// recent GPU time, plus a GPU time for what the user holds now. The lowest score goes first. Users who count together
-// against other workspaces also have a group score.
+// recent GPU time, plus a GPU time for what the user holds now. The lowest score goes first. Some users, such as those
+// whom a workspace admin has added, compete with other workspaces by their joint use, the group score. So invented users
+// give a workspace no extra turns.
 func showFairShare(ctx context.Context, a *cli.App, cl *client.Client) error {
 	report, err := cl.FairShare(ctx)
 	if err != nil {

@@ -33,6 +33,7 @@ func identityDetail(me *model.Identity) []output.Section {
 	if me.ReadOnly {
 		rights += ", read only"
 	}
+	// Contents are data such as logs and files. Without this right, the caller reads only metadata.
 	if !me.ReadContents {
 		rights += ", no contents"
 	}

@@ -25,8 +25,8 @@ func WorkspaceCommand(a *cli.App) *cobra.Command {
 		workspaceBlockCommand(a), workspaceUnblockCommand(a), workspaceArchiveCommand(a), workspaceRemoveCommand(a))
 }
 
-// parsePools refuses the words with which other flags return to their defaults. As names of pools, these words would
-// leave the workspace without nodes.
+// parsePools splits a list of node pools. It refuses "none" and "any", with which other flags return to their defaults.
+// As names of pools, these words would leave the workspace without nodes.
 func parsePools(text string) ([]string, error) {
 	pools := strings.Fields(strings.ReplaceAll(text, ",", " "))
 	if len(pools) == 0 || text == "none" || text == "any" {

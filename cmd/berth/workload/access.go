@@ -97,7 +97,7 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	if len(pages) > 0 {
 		lines = append(lines, "berth ui "+inst.Name)
 	}
-	if len(pages) == 0 || len(directEndpoints(access)) > 0 { // other members get only pages, and no shell
+	if len(pages) == 0 || len(directEndpoints(access)) > 0 { // a caller who sees only pages may open no shell
 		lines = append(lines, "berth exec "+inst.Name)
 	}
 	if advice := portForwardAdvice(ctx, cl, access); advice != "" {

@@ -121,7 +121,8 @@ func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error
 	return nil
 }
 
-// arrayReasonText returns the counts of an array, after the reason if the counts don't explain the status.
+// arrayReasonText says how many members of an array are in each status. If these counts don't explain the status of the
+// array, the text begins with the array's reason.
 func arrayReasonText(i *model.Instance) string {
 	if slices.Contains([]string{"running", model.ReasonWaitingForPlacement, model.ReasonExited, model.ReasonStopRequested, model.ReasonMembersFailed}, i.Reason) {
 		return i.JobArray.Counts.String()

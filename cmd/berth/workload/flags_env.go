@@ -21,7 +21,7 @@ import (
 type envFlags struct {
 	variables  []string
 	files      []string
-	confinedTo *folder.Folder // directory of berth.yaml, which must contain the files; nil: typed flags, any path
+	confinedTo *folder.Folder // directory of berth.yaml, which must contain the files; nil: flags of the command line
 
 	// Names of variables, set by read:
 	ofFiles []string // all variables of the files
@@ -90,7 +90,7 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	for _, warning := range file.Warnings {
 		a.PrintNote("%s", warning)
 	}
-	if len(file.OfHost) > 0 && e.confinedTo == nil { // for berth.yaml, the question of berth up has the names
+	if len(file.OfHost) > 0 && e.confinedTo == nil { // berth up shows the names when it asks for confirmation
 		a.PrintNote("%s uses variables of this machine: %s", name, strings.Join(file.OfHost, ", "))
 	}
 	return file, nil

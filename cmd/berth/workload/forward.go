@@ -116,7 +116,8 @@ func parsePortMapping(text string, named []model.Port) (local, remote int, err e
 	return local, remote, nil
 }
 
-// localPageURL returns the URL of a page at the forwarded port, with its secret, or "".
+// localPageURL returns the local URL of the web application, such as a notebook, at the forwarded port. The URL includes
+// the application's secret. The result is "" if no such application is known.
 func localPageURL(ctx context.Context, cl *client.Client, inst *model.Instance, run *model.Run, f *portForward) string {
 	i := slices.IndexFunc(run.Spec.Ports, func(p model.Port) bool { return p.Number == strconv.Itoa(f.remote) })
 	if i < 0 {

@@ -67,7 +67,7 @@ func extendInstance(ctx context.Context, cl *client.Client, ref string, by *time
 		change.ToBeDeletedAt.Value = &at
 	} else if inst, err := cl.Instances.Get(ctx, ref); err != nil {
 		return nil, err
-	} else if inst.Kind == model.KindJob { // otherwise the retention would delete the job
+	} else if inst.Kind == model.KindJob { // --never: without Keep, the workspace deletes ended jobs after a while
 		change.Keep = new(true)
 	}
 	return cl.Instances.Update(ctx, ref, change, 0)

@@ -74,7 +74,7 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 }
 
 // followProgress returns a function that shows each new state of an instance for which a command waits. When the run
-// begins to wait in the queue, the function also prints the queueLines.
+// begins to wait in the queue, the function also prints its position, its expected start and advice.
 func followProgress(ctx context.Context, a *cli.App, cl *client.Client, p *output.Progress) func(*model.Instance) {
 	described := "" // id of the run whose queueLines were printed
 	return func(i *model.Instance) {

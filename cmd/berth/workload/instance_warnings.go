@@ -20,8 +20,8 @@ func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID 
 	return sections
 }
 
-// warningNotes returns a line for each warning of an instance that has a fix, and a line
-// that says who waits for the instance.
+// warningNotes returns a line for each warning of an instance that has a fix, and a line that says who waits for the
+// resources that the instance holds.
 func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 	for _, w := range i.Warnings {
 		text := i.Name + " " + output.Ending(w.EndsAt, w.Message)

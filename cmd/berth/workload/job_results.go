@@ -83,7 +83,7 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 	runs = slices.DeleteFunc(runs, func(r model.Run) bool {
 		return r.Times.Starting.IsZero() && r.Times.Running.IsZero() && r.ExitCode == nil
 	})
-	if len(runs) == 0 && disk != "" { // the job was handed over, or its runs are deleted
+	if len(runs) == 0 && disk != "" { // the job was given to another user, or its runs are deleted
 		runs = []model.Run{{ID: disk, Volume: disk}}
 	}
 	disks, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Instance: instance})

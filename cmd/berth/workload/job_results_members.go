@@ -25,7 +25,7 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 	if err != nil {
 		return err
 	}
-	if array.JobArray != nil && members[0].Values == nil { // the server hides the values from other users
+	if array.JobArray != nil && members[0].Values == nil { // the members' parameters, which the server hides from other users
 		return model.Errorf(model.CodeDenied,
 			"array %s belongs to %s: only this user, and owners and admins of the workspace, may read its results", array.Name, array.Owner)
 	}
@@ -59,7 +59,7 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 // fetchMemberResults copies the results of one member into its folder below to. A member without results is no error.
 func fetchMemberResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string) (hasResults bool, err error) {
 	run := m.LatestRun
-	// Only a lost run may have started without a report.
+	// A lost run counts as started: its node may have started it and failed before it could report that.
 	isUnstarted := run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost
 	hasNeverStarted := m.Attempts == 0 || m.Attempts == 1 && run != nil && isUnstarted
 	// A member that was given to another user has files without a run.

@@ -68,6 +68,7 @@ func moneySections(r *model.Run) []output.Section {
 		sections = append(sections, output.Section{Label: "Paid until", Text: output.Time(r.Lease.PaidUntil) + leaseNote(r.Lease)})
 	}
 	end := "Pending until"
+	// An external run runs outside of berth, and ends at ExpiresAt unless its client renews it.
 	if r.Kind == model.KindExternal {
 		end = "Lease ends"
 	}

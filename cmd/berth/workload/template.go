@@ -150,8 +150,8 @@ variable: don't put it into the arguments of a program, which all users of a hos
 	return c
 }
 
-// secretArgument returns the environment variable with a secret that the command of a template puts after an option of
-// a program; "" if there is none.
+// secretArgument returns NAME if the command of a template has an argument such as --token $NAME, and the environment
+// variable NAME contains a secret. Otherwise it returns "".
 func secretArgument(t *model.Template) string {
 	for _, variable := range t.Variables {
 		for _, env := range t.Env {

@@ -13,8 +13,8 @@ import (
 
 // Messages of berth up suggest a next command, such as the same call with --recreate.
 
-// upLine returns the command line of this call with additional flags. The typed flags are repeated, because without
-// them the suggested command would request an instance with other settings.
+// upLine returns the command line of this call with additional flags. The flags that the user has entered (typedFlags)
+// are repeated, because without them the suggested command would request an instance with other settings.
 func (u *upFlags) upLine(name string, flags ...string) string {
 	words := append([]string{"up"}, flags...)
 	for _, typed := range u.typedFlags {

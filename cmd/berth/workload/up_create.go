@@ -12,8 +12,8 @@ import (
 )
 
 // berth up creates the instance of a local folder from berth.yaml. With --recreate, it deletes the old instance and gives
-// its volume to the new one. Checks, the question and the upload come before the deletion, so that their failure leaves
-// the old instance as it is.
+// its volume to the new one. Checks, the user's confirmation and the upload come before the deletion, so that their
+// failure leaves the old instance as it is.
 
 // create shows the price and the placement, asks on a terminal, creates the instance and waits until it runs. If old
 // isn't nil, the new instance replaces old and gets its volume.
@@ -49,7 +49,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 		return err
 	}
 	if old != nil {
-		// Somebody may have deleted the instance since the question. Its files are still in the volume.
+		// Somebody may have deleted the instance since the user has confirmed. Its files are still in the volume.
 		if _, err := cl.DeleteInstance(ctx, old.ID); err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return err
 		}

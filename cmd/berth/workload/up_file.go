@@ -34,6 +34,7 @@ func (u *upFlags) readUpFile() error {
 	if u.folder, err = folder.Find(filepath.Dir(u.settingsFile)); err != nil {
 		return err
 	}
+	// The upload and the environment files that berth.yaml names must be inside its own folder.
 	u.fromFile.upload.confinedTo, u.fromFile.env.confinedTo = u.folder, u.folder
 	flags := upFileSettings(&u.fromFile)
 	for _, s := range settings {

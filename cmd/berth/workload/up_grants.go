@@ -126,6 +126,7 @@ func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	add(grantOfEnvFile, without(env.ofFiles, env.ofHost)...)
 	const ofHost = "variables of this machine"
 	add(ofHost, env.ofHost...)
+	// A template variable without "=value" takes its value from the environment of this machine.
 	add(ofHost, slices.DeleteFunc(slices.Clone(u.fromFile.variables), func(text string) bool { return strings.Contains(text, "=") })...)
 	secretName, shareName := func(r model.SecretRef) string { return r.Name }, func(m model.ShareMount) string { return m.Name }
 	add("secrets", without(output.Map(file.Secrets, secretName), output.Map(typed.Secrets, secretName))...)
@@ -166,7 +167,7 @@ func publicKeys(t *model.Template, values map[string]string) (keys []string) {
 }
 
 // openPorts returns the ports that berth.yaml, or the template in the file, opens without a login at berth. The SSH
-// port of a template isn't among these ports, because the template has an SSH server there.
+// port of a template isn't among these ports, because the SSH server there asks for a key.
 func (u *upFlags) openPorts(t *model.Template) (ports []string) {
 	for _, p := range u.fromFile.request.Ports {
 		if p.IsPublished() {

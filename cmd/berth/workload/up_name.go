@@ -15,7 +15,7 @@ import (
 // berth up names an instance after its local folder. Names are unique in a workspace, so the wanted name may be taken, for
 // example by a colleague with the same repository. u.typed has the settings from the command line.
 
-// setWantedName sets u.name, the wanted name of the instance: from --name, or else the file, or else the directory.
+// setWantedName sets u.name, the wanted name of the instance: from --name, or else berth.yaml, or else the directory.
 func (u *upFlags) setWantedName() error {
 	u.name = cmp.Or(u.typed.Name, u.fromFile.request.Name, model.Slugify(filepath.Base(u.folder.Path)))
 	if u.name == "" {

@@ -13,9 +13,9 @@ import (
 	"berth/runtime/archive"
 )
 
-// sendFiles uploads the directory for berth up. If the new instance gets the volume of old, the volume may have the
-// directory already, with changes that people have made there. An upload would overwrite these changes, so in this
-// case sendFiles uploads only if --upload is on the command line.
+// sendFiles uploads the directory for berth up. If the new instance gets the volume of the instance that it replaces
+// (old), the volume may have the directory already, with changes that people have made there. An upload would overwrite
+// these changes, so in this case sendFiles uploads only if --upload is on the command line.
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
 	if old == nil || !u.upload.isFromUpFile() {
 		return u.upload.send(ctx, a, cl, &u.request)

@@ -34,7 +34,7 @@ type uploadFlags struct {
 	followed       []string // from the command line
 	followedByFile []string // of berth.yaml; checkFollowed has checked these paths
 
-	isRecorded bool           // send fills the field sent, with which berth up finds changed files later
+	isRecorded bool           // if true, the method send lists the files in sent, so that berth up can find changes later
 	sent       *folder.Upload // nil: nothing was uploaded
 }
 

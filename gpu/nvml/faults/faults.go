@@ -23,7 +23,7 @@ func Unresponsive(index int, cause string) gpu.Fault {
 }
 
 // Impossible returns the fault of a GPU that the driver describes with a value that no GPU can have. Programs may work
-// there, so the fault has no severity: the runs go on, and no new run starts with any policy.
+// there, so the fault has no severity: the runs go on, and no new run starts, whatever the fault policy says.
 func Impossible(index int, cause string) gpu.Fault {
 	return newFault("impossible_value", "", index, "the driver describes GPU INDEX with "+cause, adviceResetOrReboot)
 }

@@ -6,9 +6,9 @@ import (
 	"berth/gpu"
 )
 
-// Details has the facts about an Xid error that only the kernel's log has.
+// Details has the facts about an Xid error (a numbered error of NVIDIA's driver) that appear only in the kernel's log.
 type Details struct {
-	IsFatal       bool      // the driver calls an error of NVLink 5 fatal
+	IsFatal       bool      // the driver has marked this NVLink 5 error as fatal
 	LinkRegisters [7]uint32 // of Xid 74; the bits of all links together
 }
 

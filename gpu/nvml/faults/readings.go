@@ -10,8 +10,9 @@ import (
 // values are the values of a reading.
 type values = map[gpu.Quantity]float64
 
-// JudgeReading sets the fault and the notices of a reading. index is the GPU's index in nvidia-smi. gpu/nvml/DESIGN.md
-// has the source of each rule.
+// JudgeReading sets the fault and the notices of a reading. A fault keeps new runs off the GPU (with the severity
+// gpu.Worn, present runs go on); a notice only informs. index is the GPU's index in nvidia-smi, and replaces the word
+// INDEX in all texts below. gpu/nvml/DESIGN.md has the source of each rule.
 func JudgeReading(r *gpu.Reading, index int) {
 	r.Fault, r.Notices = OfReading(r.Values, index), append(r.Notices, noticesOf(r.Values, index)...)
 }
@@ -107,12 +108,13 @@ var fabricProblems = []struct {
 	text  string
 }{{4, "has an unhealthy route"}, {0, "has less than its full bandwidth"}, {2, "is recovering a route"}, {6, "is recovering from a timeout"}}
 
-// fabricFault returns the fault of a GPU whose registration with the fabric manager has ended, but not well.
+// fabricFault returns the fault of a GPU whose registration with the fabric manager has failed, or whose fabric is
+// unhealthy.
 func fabricFault(v values, index int) gpu.Fault {
 	problem, mask := "", uint32(v[gpu.FabricHealth])
 	if v[gpu.FabricError] != 0 {
 		problem = "has refused the registration of the GPU"
-	} else if mask>>8&0xf > 1 { // 0: not supported, 1: correct
+	} else if mask>>8&0xf > 1 { // bits 8 to 11 rate the configuration; 0: not supported, 1: correct
 		problem = "is configured wrongly"
 	}
 	for _, p := range fabricProblems {
@@ -161,7 +163,7 @@ func noticesOf(v values, index int) (notices []gpu.Notice) {
 	add(v[gpu.ECCUncorrected] > 0, gpu.ReasonMemoryErrors, "the memory has had uncorrected errors since the driver was loaded", adviceResetLater.text)
 	add(v[gpu.RetiredPagesUncorrected] > maxUncorrectedPages || v[gpu.RemappedRowsUncorrected] >= maxUncorrectedRows, gpu.ReasonMemoryWear,
 		"much memory was taken out of use after uncorrected errors", "ask the vendor for a field diagnostic")
-	// a repair reboots only for a fault
+	// The advice doesn't name berth device repair: that command reboots only for a fault, and this is a notice.
 	add(v[gpu.RepairPending] == 1, "spare_pending", "a faulty memory channel or compute unit waits for its spare",
 		"at a convenient time, drain and reboot the host")
 	return notices

@@ -18,7 +18,8 @@ type xidFault struct {
 
 // xidFaults has the Xid errors of hardware and driver after which a GPU needs an operator. The immediate action in
 // NVIDIA's catalogue (docs.nvidia.com/deploy/xid-errors) is a reset, a reboot or a check of the hardware. The catalogue
-// has no action for 167 and higher numbers. The drivers with these errors have a recovery action, which decides.
+// has no action for 167 and higher numbers. Drivers that report these numbers recommend an action themselves (the
+// recovery action), and berth follows it.
 var xidFaults = map[uint64]xidFault{
 	46:  {gpu.Broken, "GPU INDEX has stopped processing", adviceReset},
 	48:  {gpu.Broken, "a double-bit memory error", adviceReset},
@@ -49,7 +50,7 @@ var xidFaults = map[uint64]xidFault{
 	182: {gpu.Broken, "a reset of GPU INDEX has failed", adviceReboot},
 }
 
-// xidNotice is the notice after an Xid error that keeps no run away.
+// xidNotice is the notice after an Xid error that doesn't prevent runs on the GPU.
 type xidNotice struct{ what, do string }
 
 const (
@@ -75,7 +76,8 @@ var xidNotices = map[uint64]xidNotice{
 	176: {"many errors on the PCIe link were corrected", "check the seat of GPU INDEX and its riser"},
 }
 
-// harmlessXids has the Xid errors that NVIDIA's catalogue recommends to ignore, or that need details to be a fault.
+// harmlessXids has the Xid errors that NVIDIA's catalogue recommends to ignore, or whose number alone doesn't show a
+// fault.
 var harmlessXids = []uint64{14, 37, 38, 44, 66, 67, 106, 107, 108, 137, 141, 144, 145, 146, 147, 148, 149, 150, 152, 153,
 	newActionXid, 162, 163, 164, 165}
 
@@ -131,7 +133,7 @@ func JudgeEvent(e *gpu.Event, index int) {
 	}
 }
 
-// repetitionNotice returns Event.IfRepeated for an Xid.
+// repetitionNotice returns the notice that a GPU gets if programs of several people in a row have this Xid.
 func repetitionNotice(code uint64, index int) gpu.Notice {
 	switch code {
 	case 13, 31:

@@ -14,7 +14,8 @@ const (
 	maxFirstRecords = 1 << 20
 )
 
-// Log returns each report of the kernel's log once in a boot of the host, also across restarts of the program.
+// Log reads the reports of GPU errors, such as Xids, from the kernel's log. It returns each report only once, even if
+// this program is restarted.
 type Log struct {
 	reader   *reader
 	parser   parser

@@ -34,11 +34,13 @@ type Report struct {
 	Details                            faults.Details
 }
 
-// Users choose the names of their processes and files, and the kernel logs such names: in the middle of a record, or, with
-// at most 15 bytes, at the beginning. So each pattern for a record matches from the first byte, and needs more bytes.
+// Users choose the names of their processes and files, and the kernel logs such names: in the middle of a record, or,
+// with at most 15 bytes, at the beginning. Such a name must not be able to fake an error. So each pattern for a record
+// matches from the first byte, and needs more than 15 bytes.
 const pciAddress = `([[:xdigit:]]{4,8}):([[:xdigit:]]{2}):([[:xdigit:]]{2})(?:\.[0-7])?`
 
 var (
+	// xidPattern matches, for example, "NVRM: Xid (PCI:0018:3b:00 GPU-I:05 GPU-CI:01): 94,".
 	xidPattern  = regexp.MustCompile(`^NVRM: Xid \((?:PCI:)?` + pciAddress + `(?: GPU-I:(\d{1,3}))?(?: GPU-CI:(\d{1,3}))?\): (\d{1,4}),`)
 	sxidPattern = regexp.MustCompile(`^nvidia-nvswitch\d+: SXid \(PCI:` + pciAddress + `\): (\d{1,6}), Fatal,(?: Link (\d{1,3})\b)?`)
 	// offTheBusPattern matches the message of a running driver, and the three lines of a driver that is being loaded.
@@ -46,7 +48,7 @@ var (
 		`(?:[: ]|\\x0a|NVRM:|GPU|has|\(PCI ID: [[:xdigit:]:]+\)|installed in this system)+fallen off the bus`)
 	loadPattern = regexp.MustCompile(`^NVRM: loading NVIDIA UNIX `)
 
-	// The name of the process comes before the details, so the last match counts.
+	// The name of the process comes before the details and could imitate them, so the last match counts.
 	nvlink5Pattern   = regexp.MustCompile(`^.* (Fatal|Non-?fatal) +XC\d+ +i\d+ +Link +-?\d+ +\(0x`)
 	registersPattern = regexp.MustCompile(`(?i)link \d+ ?\(((?:0x[[:xdigit:]]{1,8}[,; ]*){7})\)`)
 )

@@ -56,7 +56,8 @@ func unwrapShell(command []string) (args []string, isInteractive bool) {
 	return nil, true
 }
 
-// runKeptTerminal answers the web page as package terminal does. Each connection gets a new shell, though.
+// runKeptTerminal simulates a terminal of the web page, with the marks that package terminal writes into the output. A
+// real terminal keeps its shell between connections; here each connection gets a new shell.
 func (h *Host) runKeptTerminal(ctx context.Context, c *container, spec process.ExecSpec, streams process.ExecStreams) error {
 	defer fmt.Fprintf(streams.Stdout, "%s", terminal.Mark("ended;0"))
 	if isOrderToEnd := len(spec.Command) == 3; isOrderToEnd { // "berth-helper terminal NAME" without a command

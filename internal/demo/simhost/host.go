@@ -135,7 +135,7 @@ func (h *Host) RepairGPU(ctx context.Context, index int) error {
 func (h *Host) Step(ctx context.Context) error {
 	view := h.Cluster.View()
 	if view.Node(h.ID) == nil {
-		return nil // the visitor has removed the host
+		return nil // the user of the demo has removed the host
 	}
 	r, beat := h.followOrders(view), model.Heartbeat{Node: h.ID, Stamp: h.stamp()}
 	var idle []model.RunIdle

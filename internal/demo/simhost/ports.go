@@ -29,7 +29,7 @@ func (h *Host) Dial(_ context.Context, run string, port int) (model.Stream, erro
 	return pipe{client}, nil
 }
 
-// pipe is a [model.Stream] whose other end needs no end of its input.
+// pipe is a [model.Stream]. CloseWrite can do nothing, because the server in Dial never waits for EOF.
 type pipe struct{ net.Conn }
 
 func (pipe) CloseWrite() error { return nil }

@@ -49,7 +49,7 @@ type disk struct {
 	keepInodes    uint64 // inodes that must stay free
 }
 
-// newDiskSpace returns the limits of an import or a pull that starts now. ctx has the lease for its layers.
+// newDiskSpace returns the limits of an import or a pull that starts now. ctx has containerd's lease for its layers.
 func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 	roots, err := s.imageRoots(ctx)
 	if err != nil {
@@ -75,7 +75,7 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 // keepFree returns how many bytes must stay free on a disk of this size when images are stored. The result lies between
 // two thresholds of the node agent:
 //   - It is above 2 GiB, or a tenth of a small disk. With less free space, the agent may refuse and freeze containers.
-//   - It is below 15 percent. Only with less free space, the agent usually removes unused images.
+//   - It is below 15 percent. The agent usually removes unused images only when less than 15 percent are free.
 func keepFree(size int64) int64 { return min(maxKeepFree, size/8) }
 
 // unpackedBy returns the total size and number of files of the layers that were unpacked with the lease of ctx. If

@@ -58,8 +58,8 @@ func (s *Store) Import(ctx context.Context, stream io.Reader, name string, neede
 	return result, nil
 }
 
-// limitOrError returns the cause of watched if an exceeded limit has canceled watched, and otherwise err. watched is
-// derived from ctx.
+// limitOrError returns the error of an exceeded limit if there is one, and otherwise err. The context "watched" is a
+// child of ctx that is canceled when a limit is exceeded.
 func limitOrError(ctx, watched context.Context, err error) error {
 	if watched.Err() != nil && ctx.Err() == nil {
 		return context.Cause(watched)

@@ -15,9 +15,9 @@ import (
 // An image gets its name last, when all its content is stored. The image is either imported from an archive, or pulled
 // (labelPulled). An import replaces any image of the same name. A pull never replaces an imported image.
 
-// nameImages stores the names of imported images, which replace earlier images of the same names. Labels on the
-// documents protect the parts from containerd's garbage collector. The labels are set together with the name, so that
-// DiscardLayers removes none of them.
+// nameImages stores the names of imported images, which replace earlier images of the same names. Labels on each index
+// and manifest protect the blobs that it lists from containerd's garbage collector. Labels and name are set under one
+// lock, so that DiscardLayers can't remove the labels in between.
 func (s *Store) nameImages(ctx context.Context, found []images.Image) error {
 	s.namesMu.Lock()
 	defer s.namesMu.Unlock()

@@ -26,8 +26,8 @@ type blobProgress struct {
 }
 
 // reportProgress calls report regularly with the meter of the running pull of an image. While the caller waits for
-// another pull of the same image, report gets the meter of that pull. stop calls report a last time, with the meter
-// own.
+// another pull of the same image, report gets the meter of that pull. stop calls report a last time, with the caller's
+// meter (the parameter own).
 func (s *Store) reportProgress(fullName string, own *progressMeter, report func(*progressMeter)) (stop func()) {
 	stopping, ticks := make(chan struct{}), time.Tick(progressInterval)
 	var reporting sync.WaitGroup

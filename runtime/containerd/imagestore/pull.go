@@ -19,7 +19,7 @@ import (
 // labelPulled is the label of images from a registry. Its value is the time of the pull.
 const labelPulled = "berth.dev/pulled"
 
-// labelStays is the label of images with Image.StaysUntilUsed.
+// labelStays is the label of images that were pulled in advance, and are kept for their first run.
 const labelStays = "berth.dev/stays-until-used"
 
 // Resolve implements runtime.Puller.
@@ -104,6 +104,7 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 	if err := p.labelChildren(ctx, image, found); err != nil {
 		return runtime.Image{}, err
 	}
+	// Other nodes can read the parts of the image from this node while the pull still runs.
 	done, err := p.addUnfinished(ctx, image, found)
 	if err != nil {
 		return runtime.Image{}, err

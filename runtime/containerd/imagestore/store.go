@@ -37,7 +37,8 @@ type Policy struct {
 	// MaxWorkspaceBytes limits the bytes of all images of one workspace, stored and unpacked; 0: such images can't be
 	// imported.
 	MaxWorkspaceBytes int64
-	// MaxMemberBytes is the same for the images that one member has imported; 0: only MaxWorkspaceBytes applies.
+	// MaxMemberBytes is the same for the images that one member of a workspace has imported; 0: only MaxWorkspaceBytes
+	// applies.
 	MaxMemberBytes int64
 }
 

@@ -146,7 +146,7 @@ func (s *Store) unpackError(ctx, watched context.Context, image images.Image, er
 // archive can decompress to terabytes that take no disk space.
 const unpackTimeout = 30 * time.Minute
 
-// watchUnpacking is space.watch with a time limit.
+// watchUnpacking returns a context that ends when the unpacking takes too much disk space or too much time.
 func (s *Store) watchUnpacking(ctx context.Context, space *diskSpace) (watched context.Context, stop func()) {
 	ctx, cancel := context.WithTimeoutCause(ctx, s.UnpackTimeout, newUnpackTimeoutError(s.UnpackTimeout))
 	watched, stopWatch := space.watch(ctx)

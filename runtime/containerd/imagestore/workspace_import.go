@@ -28,7 +28,8 @@ const maxWorkspaceImports = 8
 const workspaceFreeDivisor = 10
 
 // importForWorkspace imports images with the scope of a workspace. A member of the workspace may send the archive
-// slowly, so the import takes importSlot only for the unpacking. needed has the digests of the images that are still in use.
+// slowly, so the import takes importSlot, which blocks other imports, only for the unpacking. needed has the digests of
+// the images that are still in use.
 func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, workspace string,
 	needed []string) ([]runtime.Image, error) {
 	scope, _ := oci.CutScope(name)

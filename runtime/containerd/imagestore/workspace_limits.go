@@ -36,7 +36,7 @@ const (
 // number of inodes: ext4 has one for 16 KiB.
 const bytesPerFile = 16 << 10
 
-// spaceOf returns the space that an image needs, stored and unpacked. An index can have several images for this
+// spaceOf returns the space that an image needs, stored and unpacked. An OCI index can have several images for this
 // host: all are stored, and one is unpacked.
 func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) {
 	var stored int64
@@ -56,7 +56,8 @@ func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) 
 	return stored + max(usage.Size, usage.Inodes*bytesPerFile), err
 }
 
-// importSpaceLeft returns how many more bytes the imported images of a scope (oci.Scope as a text) may take on this host.
+// importSpaceLeft returns how many more bytes the imported images of a scope (a workspace, or one of its members) may
+// take on this host.
 // errFull is the error for an import that needs more. added has the new images; stored images that they replace don't count.
 func (s *Store) importSpaceLeft(ctx context.Context, scope string, added []images.Image) (left int64, errFull, err error) {
 	workspace, owner := oci.SplitScope(scope)

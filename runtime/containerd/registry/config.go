@@ -23,7 +23,7 @@ type Config struct {
 // Client opens images in registries. Its configuration never changes.
 type Client struct {
 	allowed    []string                  // registries as in oci.Reference; empty: all
-	denied     runtime.DenyList          // for registries that only a user has named
+	denied     runtime.DenyList          // addresses that a registry must not have if only a user has named it
 	mirrors    map[string][]address      // by registry
 	configured map[string]bool           // host:port of registries, mirrors and proxies; may have any IP address
 	plainHTTP  map[string]bool           // host:port that may be used without TLS

@@ -17,7 +17,9 @@ type endpoint struct {
 	registry string // as in references, such as docker.io
 	address  address
 	isMirror bool
-	isKnown  bool   // the registry is Docker Hub, is in the configuration, or the pull has a login for it
+	// isKnown is true for Docker Hub, and for a registry with a configuration or a login. Only then may an error say
+	// that the host name doesn't exist: users must not explore the network of the host.
+	isKnown  bool
 	password string // removed from all errors
 	resolver remotes.Resolver
 	fetcher  remotes.Fetcher

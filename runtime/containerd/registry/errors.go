@@ -113,8 +113,9 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: fmt.Sprintf("answers %.50s%s", status.Status, message), Advice: "try again later"}
 }
 
-// explainConnection describes a failed connection. Unless e.isKnown is set, the text doesn't say whether the name
-// exists, because users must not explore the network of the host.
+// explainConnection describes a failed connection. Users must not explore the private network of the host, so a missing
+// DNS name and a name with a forbidden address get the same text. The exception is e.isKnown: Docker Hub, a configured
+// registry, or a registry with a saved login.
 func (e *endpoint) explainConnection(err error) *runtime.PullError {
 	var invalid x509.CertificateInvalidError
 	var timeout net.Error

@@ -41,7 +41,8 @@ func (b *builder) programs() map[string]asm.Instructions {
 			argument(asm.R2, 0), field(asm.R2, asm.R2, "socket.sk", asm.DWord),
 			argument(asm.R3, 1), field(asm.R3, asm.R3, "socket.sk", asm.DWord),
 		}, sameNetwork, verdict),
-		// Any file may be opened, except a named pipe on a read-only mount.
+		// Any file may be opened, except a named pipe on a read-only mount. Linux allows writes to such a pipe, so a
+		// container could talk to a process outside through a shared directory.
 		"file_open": slices.Concat(asm.Instructions{
 			argument(asm.R2, 0),
 			field(asm.R3, asm.R2, "file.f_inode", asm.DWord), field(asm.R3, asm.R3, "inode.i_mode", asm.Half),
