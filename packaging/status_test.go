@@ -50,7 +50,7 @@ func readAlerts(t *testing.T) map[string]rule {
 
 // Each alert names a warning of berth status, and one of the tests of the status provokes that warning.
 func TestEachAlertIsInStatus(t *testing.T) {
-	tests := readAll(t, true, "api/server/status_test.go", "*/warnings_test.go", "*/*/warnings_test.go")
+	tests := readAll(t, true, "api/server/status_test.go", "metrics/trends_test.go", "*/warnings_test.go", "*/*/warnings_test.go")
 	for name, r := range readAlerts(t) {
 		code := r.Annotations["status"]
 		if code == "" || !regexp.MustCompile(`"((error|warning|info) )?`+code+`( \d+)?"`).MatchString(tests) {

@@ -21,7 +21,7 @@ var (
 	// mayReadMessages matches tests and the exceptions.
 	mayReadMessages = regexp.MustCompile(`test(\.go|\.ts)?$|node_modules$|^(\.git|build)$|^model/message` +
 		`|^web/src/format\.ts` + // converts times to the zone of the browser, and decides nothing
-		`|^api/problem\.go|/exalsius/logs\.go`) // texts of huma and of containers
+		`|^api/validation\.go|/exalsius/logs\.go`) // texts of huma and of containers
 )
 
 func TestNoProgramReadsMessages(t *testing.T) {

@@ -150,7 +150,7 @@ variable: don't put it into the arguments of a program, which all users of a hos
 	return c
 }
 
-// secretArgument returns NAME if the command of a template has an argument such as --token $NAME, and the environment
+// secretArgument returns NAME if the command of a template has an argument such as --option $NAME, and the environment
 // variable NAME contains a secret. Otherwise it returns "".
 func secretArgument(t *model.Template) string {
 	for _, variable := range t.Variables {
@@ -158,7 +158,6 @@ func secretArgument(t *model.Template) string {
 			if variable.Type != model.VarSecret || !strings.Contains(env.Value, "${"+variable.Name+"}") {
 				continue
 			}
-			// Matches, for example, --token $NAME and --token="${NAME}".
 			option := regexp.MustCompile(`(^|\s)-[-\w]+[= ]?"?\$+\{?` + regexp.QuoteMeta(env.Name) + `\b`)
 			if slices.ContainsFunc(t.Command, option.MatchString) {
 				return env.Name
