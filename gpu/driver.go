@@ -91,5 +91,5 @@ type DriverStatus struct {
 	IsSlow       bool      `json:"slow,omitempty"`         // the driver has answered late recently; see ErrSlow
 	Message      string    `json:"message,omitempty"`      // last error, for people
 	Restarts     uint64    `json:"restarts,omitempty"`     // of the process that calls the driver
-	DriverLoad   string    `json:"driver_load,omitempty"`  // changes when the driver is loaded again; empty: no driver
+	DriverLoadID string    `json:"driver_load,omitempty"`  // changes when the driver is loaded again; empty: no driver
 }

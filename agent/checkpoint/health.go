@@ -21,9 +21,9 @@ type DeviceHealth struct {
 	Memory  IdleMemory `json:"memory,omitzero"`
 	// FinalEvent is the fault of an event that the driver's recovery action doesn't end.
 	FinalEvent gpu.Fault `json:"final_event,omitzero"`
-	// DriverLoad identifies the boot of the host and the load of the driver during which Event, FinalEvent and the notices of
+	// DriverLoadID identifies the boot of the host and the load of the driver during which Event, FinalEvent and the notices of
 	// events were reported. A reboot or a reload of the driver ends all three.
-	DriverLoad string `json:"load,omitempty"`
+	DriverLoadID string `json:"load,omitempty"`
 	// Cleared is the log position of the latest order of an operator to end the fault of an event.
 	Cleared gpu.Epoch `json:"cleared,omitzero"`
 	// EventMS is the time of Event, in ms on the boot clock.
@@ -89,8 +89,8 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 // SetDriver stores the fault of the latest inventory. A reboot and a new load of the driver end everything that events
 // have reported. If the driver finds a lost device again, the device was reset, which ends the fault Event. If the driver
 // has only hung and answers again, Event stays.
-func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoad string) {
-	if h.DriverLoad != driverLoad {
+func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoadID string) {
+	if h.DriverLoadID != driverLoadID {
 		h.clearEvent()
 	}
 	if h.Driver.Reason == gpu.ReasonLost && !fault.IsAbsence() {

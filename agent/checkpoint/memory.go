@@ -9,8 +9,8 @@ const (
 // IdleMemory is the memory of a device that is in use while no program uses the device. The zero value means that the
 // device wasn't measured yet.
 type IdleMemory struct {
-	MiB        int64  `json:"mib,omitempty"`  // lowest measurement since the driver was loaded
-	DriverLoad string `json:"load,omitempty"` // identifies the boot and the driver load in which MiB was measured
+	MiB          int64  `json:"mib,omitempty"`  // lowest measurement since the driver was loaded
+	DriverLoadID string `json:"load,omitempty"` // identifies the boot and the driver load in which MiB was measured
 	// LeftMiB is the latest measurement if too much memory was in use; otherwise 0.
 	LeftMiB int64 `json:"left_mib,omitempty"`
 }
@@ -23,9 +23,9 @@ func IsSameMemory(aMiB, bMiB int64) bool {
 // Measure records the memory in use on a device without programs. Measure returns false if usedMiB is more than is normal
 // for the idle device. Only a value that an earlier measurement confirms (isSteady) lowers the normal amount: otherwise
 // one value that is wrongly low would make all later values look like a leak.
-func (m *IdleMemory) Measure(usedMiB int64, driverLoad string, isSteady bool) bool {
+func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, isSteady bool) bool {
 	highest := m.MiB + idleMemoryTolerance
-	if m.DriverLoad != driverLoad {
+	if m.DriverLoadID != driverLoadID {
 		highest = max(highest, maxNewIdleMemory)
 	}
 	if usedMiB > highest {
@@ -33,8 +33,8 @@ func (m *IdleMemory) Measure(usedMiB int64, driverLoad string, isSteady bool) bo
 		return false
 	}
 	m.LeftMiB = 0
-	if m.DriverLoad != driverLoad || isSteady && usedMiB < m.MiB {
-		m.MiB, m.DriverLoad = usedMiB, driverLoad
+	if m.DriverLoadID != driverLoadID || isSteady && usedMiB < m.MiB {
+		m.MiB, m.DriverLoadID = usedMiB, driverLoadID
 	}
 	return true
 }

@@ -12,7 +12,7 @@ func (h *DeviceHealth) NoteReset() {
 	h.clearEvent()
 	// Low values are measurements below what is normal for this GPU. If one stays low, it doesn't become the new normal.
 	h.markLowValuesRepaired(false /* isAccepted */)
-	h.Memory.DriverLoad = "" // a reset, like a reload of the driver, may change how much memory the idle GPU uses
+	h.Memory.DriverLoadID = "" // a reset, like a reload of the driver, may change how much memory the idle GPU uses
 }
 
 // StoppedServices returns the services that a repair has stopped, or was going to stop, and hasn't started again.

@@ -9,10 +9,10 @@ import (
 
 // TestHistory has the results of a device's earlier tests that later tests need.
 type TestHistory struct {
-	// DriverLoad identifies the boot of the host and the loading of the driver before the latest test; empty: a test is
+	// DriverLoadID identifies the boot of the host and the loading of the driver before the latest test; empty: a test is
 	// requested.
-	DriverLoad string    `json:"load,omitempty"`
-	Order      gpu.Epoch `json:"order,omitzero"` // of the latest gpu.TestOrder that has taken effect
+	DriverLoadID string    `json:"load,omitempty"`
+	Order        gpu.Epoch `json:"order,omitzero"` // of the latest gpu.TestOrder that has taken effect
 	// FailedPeers has the GPUs to which copies have failed.
 	FailedPeers []string `json:"failed_peers,omitempty"`
 	// HasFailedUnderLoad reports that a stress test has found the fault, which a short test may miss.
@@ -38,7 +38,7 @@ func (t *TestHistory) SetDriverVersion(version string) {
 const TestNotices = "test"
 
 // RequestTest asks for a test before the next run of the device. A host without automatic tests ignores the request.
-func (h *DeviceHealth) RequestTest() { h.Test.DriverLoad = "" }
+func (h *DeviceHealth) RequestTest() { h.Test.DriverLoadID = "" }
 
 // HasTestNotice reports whether a test has left a notice with this reason.
 func (h *DeviceHealth) HasTestNotice(reason string) bool {

@@ -155,7 +155,7 @@ func (t *tester) isAutomatic() bool { return t.m.cfg.TestsAutomatically && t.m.c
 func (t *tester) setDriver(load string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.driverLoad, t.isConfigured = load, false
+	t.driverLoadID, t.isConfigured = load, false
 }
 
 // resume lets tests start, after the runtime has learnt the devices.

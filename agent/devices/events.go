@@ -22,7 +22,7 @@ const undecidedInterval = time.Minute
 type eventState struct {
 	listed    chan struct{} // closed after the first inventory
 	setListed func()
-	// loadsAtStart has the devices that had a fault from an event when the agent started. The value is the driverLoad of
+	// loadsAtStart has the devices that had a fault from an event when the agent started. The value is the driverLoadID of
 	// that event: an id that changes when the host reboots or the driver is loaded again.
 	loadsAtStart map[string]string
 	undecidedAt  map[deviceReason]time.Duration // on the boot clock; used by watchEvents only
@@ -77,7 +77,7 @@ func (m *Manager) handleEvent(event gpu.Event) {
 // isRepairedSinceStart reports whether a device had the fault of an event when the agent started, and the fault has
 // ended since. Events from before the start belong to the fault that has ended.
 func (m *Manager) isRepairedSinceStart(device string) bool {
-	return m.events.loadsAtStart[device] == m.driverLoad() && m.host.Checkpoint.Health(device).DriverLoad == ""
+	return m.events.loadsAtStart[device] == m.driverLoadID() && m.host.Checkpoint.Health(device).DriverLoadID == ""
 }
 
 // storeEventFault stores the fault of an event for the device and, if the device is a GPU, for the MIG devices of
@@ -86,7 +86,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 	if event.Fault == (gpu.Fault{}) {
 		return
 	}
-	load, now, hasAction := m.driverLoad(), m.host.Boottime(), m.hasRecoveryAction(event.UUID)
+	load, now, hasAction := m.driverLoadID(), m.host.Boottime(), m.hasRecoveryAction(event.UUID)
 	if key := (deviceReason{event.UUID, event.Fault.Reason}); hasAction && !event.IsFinal {
 		if at, ok := m.events.undecidedAt[key]; ok && now-at < undecidedInterval {
 			return
@@ -110,7 +110,7 @@ func (m *Manager) storeEventNotice(device string, notice gpu.Notice) {
 	if notice == (gpu.Notice{}) {
 		return
 	}
-	device, load := m.inventory.Load().GPUOf(device), m.driverLoad()
+	device, load := m.inventory.Load().GPUOf(device), m.driverLoadID()
 	notice.Text = notice.Also("to remove this notice: `berth device clear %s`", device)
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.AddEventNotice(notice, load) })
 }

@@ -21,7 +21,7 @@ type loadedDriver struct {
 	load *string
 }
 
-func (d loadedDriver) Status() gpu.DriverStatus { return gpu.DriverStatus{DriverLoad: *d.load} }
+func (d loadedDriver) Status() gpu.DriverStatus { return gpu.DriverStatus{DriverLoadID: *d.load} }
 
 // learningHost is a host with GPUs of one model, whose links and values a test sets.
 type learningHost struct {

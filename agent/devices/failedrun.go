@@ -47,7 +47,7 @@ func (m *Manager) readFaults(ctx context.Context, devices []model.DeviceAllocati
 	if err != nil {
 		return fmt.Errorf("list the GPUs: %w", err)
 	}
-	load, isMissing := m.driverLoad(), false
+	load, isMissing := m.driverLoadID(), false
 	for _, d := range devices {
 		if !slices.ContainsFunc(inventory.Devices, func(info gpu.Info) bool { return info.UUID == d.UUID }) {
 			isMissing = true

@@ -30,8 +30,8 @@ func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHeal
 	}
 }
 
-// driverLoad returns an id that changes when the host reboots or the GPU driver is loaded again.
-func (m *Manager) driverLoad() string { return m.host.BootID + "/" + m.cfg.GPU.Status().DriverLoad }
+// driverLoadID returns an id that changes when the host reboots or the GPU driver is loaded again.
+func (m *Manager) driverLoadID() string { return m.host.BootID + "/" + m.cfg.GPU.Status().DriverLoadID }
 
 // UnansweredFor returns for how long a call to the driver has had no answer. The device may have been broken since then.
 func (m *Manager) UnansweredFor(device string) time.Duration { return m.cfg.GPU.UnansweredFor(device) }

@@ -23,7 +23,7 @@ func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 		return nil, nil
 	}
 	m.slicer.addResults(&inventory)
-	load := m.driverLoad() // an id that changes at each reboot, and each time the driver is loaded
+	load := m.driverLoadID() // an id that changes at each reboot, and each time the driver is loaded
 	m.tester.setDriver(load + "/" + inventory.DriverVersion)
 	m.inventory.Store(&inventory)
 	for _, d := range inventory.Devices {

@@ -20,11 +20,11 @@ var linksProperty = property{name: "nvlinks", confirmations: 1}
 
 // linkState has what the agent has seen of the NVLinks since its start. expectedState.mu guards all fields.
 type linkState struct {
-	driverLoad string        // id that changes when the host reboots or the driver is loaded again
-	loadedAt   time.Duration // on the boot clock; 0: the driver was loaded before the agent started
-	isStarting bool          // all links were down within linkStartTime, and haven't all come up since
-	haveBeenUp bool          // all links have been up with this load of the driver
-	errors     map[string]*linkErrors
+	driverLoadID string        // id that changes when the host reboots or the driver is loaded again
+	loadedAt     time.Duration // on the boot clock; 0: the driver was loaded before the agent started
+	isStarting   bool          // all links were down within linkStartTime, and haven't all come up since
+	haveBeenUp   bool          // all links have been up with this load of the driver
+	errors       map[string]*linkErrors
 }
 
 // checkLinks learns the number of NVLinks of each GPU, and stores a fault for each GPU that has fewer links up.
@@ -95,11 +95,11 @@ func linkFault(device string, e checkpoint.Expectation, advice string) gpu.Fault
 // areLinksStarting reports whether the links that are down may still wait for their training.
 func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) bool {
 	s := &m.expected.links
-	if load := m.driverLoad(); load != s.driverLoad {
-		if s.driverLoad != "" {
+	if load := m.driverLoadID(); load != s.driverLoadID {
+		if s.driverLoadID != "" {
 			s.loadedAt = now
 		}
-		s.driverLoad, s.haveBeenUp = load, false
+		s.driverLoadID, s.haveBeenUp = load, false
 	}
 	isAnyUp, isAnyMissing, isHostBlocked := false, false, true
 	for i := range inventory.Devices {

@@ -100,7 +100,7 @@ func (m *Manager) CheckReadings(ctx context.Context, inventory *gpu.Inventory) e
 
 // judgeReading returns the steady fault and notices of a GPU after its next reading.
 func (m *Manager) judgeReading(r *gpu.Reading) (gpu.Fault, []gpu.Notice) {
-	j, stored, load := &m.judge, m.host.Checkpoint.Health(r.UUID), m.driverLoad()
+	j, stored, load := &m.judge, m.host.Checkpoint.Health(r.UUID), m.driverLoadID()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	g, isKnown := j.gpus[r.UUID]

@@ -65,7 +65,7 @@ func (m *Manager) findLeftMemory(inventory *gpu.Inventory, device string, use de
 	if use.memory == memoryUnknown || use.foreign != "" || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
 		return gpu.Fault{}
 	}
-	load := m.driverLoad() // an id that changes at each reboot, and each time the driver is loaded
+	load := m.driverLoadID() // an id that changes at each reboot, and each time the driver is loaded
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 		if use.memory == memoryMeasured {
 			h.Memory.Measure(use.memoryMiB, load, false /* isSteady */)

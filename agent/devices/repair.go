@@ -170,7 +170,7 @@ func (r *repairer) readHealth(ctx context.Context) (*gpu.Inventory, gpu.RepairRe
 	inventory, err := m.cfg.GPU.Inventory(ctx)
 	if err == nil {
 		for _, d := range inventory.Devices {
-			m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetDriver(inventory.Faults[d.UUID], m.driverLoad()) })
+			m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetDriver(inventory.Faults[d.UUID], m.driverLoadID()) })
 		}
 		err = cmp.Or(m.CheckReadings(ctx, &inventory), m.FindForeignUse(ctx))
 	}

@@ -28,7 +28,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		m.checkFreshReadings(ctx, &inventory, assignment.HasDevice)
 	}
 	// load identifies the present boot of the host and the latest loading of the driver.
-	load := m.driverLoad()
+	load := m.driverLoadID()
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
 		if !assignment.HasDevice(d.UUID) {

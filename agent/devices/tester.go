@@ -34,7 +34,7 @@ type tester struct {
 	isManual atomic.Bool   // an operator's test runs or waits
 
 	mu            sync.Mutex // also held during each change of the health of a device
-	driverLoad    string     // identifies the present boot and load of the driver; a change makes tests due
+	driverLoadID  string     // identifies the present boot and load of the driver; a change makes tests due
 	isConfigured  bool       // the runtime knows the devices of the latest inventory
 	orders        map[string]delayedOrder
 	endedRuns     map[string]bool               // runs without a container that hold their devices until the end of a test
@@ -43,7 +43,7 @@ type tester struct {
 	pause         backoff                       // of all automatic tests, after a test that couldn't run
 }
 
-// testInProgress is the value of checkpoint.TestHistory.DriverLoad during a test. A request for a test empties that
+// testInProgress is the value of checkpoint.TestHistory.DriverLoadID during a test. A request for a test empties that
 // field, so a request that arrives during the test is noticed and causes another test.
 const testInProgress = "running"
 
@@ -136,7 +136,7 @@ func (t *tester) reserve(device string) bool {
 	isReserved := d != nil && t.isFree(d) && t.m.host.Checkpoint.ReserveForTest(verifier.ContainerID, device, func(run string) bool { return t.endedRuns[run] })
 	t.mu.Unlock()
 	if isReserved {
-		t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.Test.DriverLoad = testInProgress })
+		t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.Test.DriverLoadID = testInProgress })
 	}
 	return isReserved
 }

@@ -31,8 +31,8 @@ func (t *tester) storeResult(device string, results map[string]gpu.Verification,
 	t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 		// A request for a new test during this test has replaced testInProgress. Its value stays, and causes another
 		// test.
-		if h.Test.DriverLoad == testInProgress {
-			h.Test.DriverLoad, result.Order = t.driverLoad, h.Test.Order
+		if h.Test.DriverLoadID == testInProgress {
+			h.Test.DriverLoadID, result.Order = t.driverLoadID, h.Test.Order
 		}
 		t.retests[device] = backoff{count: t.retests[device].count}
 		if result.IsInconclusive {

@@ -40,8 +40,8 @@ type testFacts struct {
 	isReserved     bool // by a test
 	isAvailable    bool // automatic tests are on and not paused, the device is real and usable, and no run uses it
 	isMadeOnDemand bool // the device is a MIG slice that the cluster may replace
-	// driverLoad identifies the present boot and load of the driver. A test counts only while this value stays the same.
-	driverLoad string
+	// driverLoadID identifies the present boot and load of the driver. A test counts only while this value stays the same.
+	driverLoadID string
 }
 
 func (f testFacts) state(h *checkpoint.DeviceHealth) testState {
@@ -51,7 +51,7 @@ func (f testFacts) state(h *checkpoint.DeviceHealth) testState {
 	// h.Foreign: a process outside of berth uses the device, or an earlier program has left memory in use.
 	case !f.isAvailable || h.HasHardwareFault() || h.Foreign != gpu.Fault{} || h.Test.HasFailedUnderLoad:
 		return testBlocked
-	case h.Test.DriverLoad == f.driverLoad:
+	case h.Test.DriverLoadID == f.driverLoadID:
 		return testDone
 	case f.isMadeOnDemand:
 		return testDueAtNextRun
@@ -68,7 +68,7 @@ func (t *tester) stateOf(device string) testState {
 // factsOf reads the checkpoint (the agent's state file), so it must not be called from a function that is updating a
 // device's health there. The caller holds t.mu.
 func (t *tester) factsOf(device string) testFacts {
-	f := testFacts{isReserved: t.isReserved(device), driverLoad: t.driverLoad}
+	f := testFacts{isReserved: t.isReserved(device), driverLoadID: t.driverLoadID}
 	d := t.m.findDevice(device)
 	if d == nil || !t.isAutomatic() {
 		return f

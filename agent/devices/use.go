@@ -155,14 +155,14 @@ func (m *Manager) isTolerated(command string) bool {
 // judgeUse stores and returns the fault of a device that is in use, but not by a run: a process outside of berth uses the
 // device, or an earlier program has left memory in use. The zero value means that neither is the case.
 func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fault) {
-	load := m.driverLoad()
+	load := m.driverLoadID()
 	m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
 		switch {
 		case use.foreign != "":
 			fault = gpu.Fault{Reason: gpu.ReasonHeldByOther,
 				Text: message.New("%s uses %s, but belongs to no run", use.foreign, nameWithUUID(index, d.UUID)).
 					Advise("stop the process, or add its name to [gpu] tolerate in the configuration of the host")}
-		case !use.hasLeftMemory(h, load):
+		case !use.recordLeftMemory(h, load):
 		case h.Foreign.Reason == reasonMemoryInUse: // the first message stays, because the node reports each new text
 			fault = h.Foreign
 		default:
@@ -173,11 +173,11 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 	return fault
 }
 
-// hasLeftMemory stores a measurement in h, and reports whether an earlier program has left memory in use.
-func (u deviceUse) hasLeftMemory(h *checkpoint.DeviceHealth, driverLoad string) bool {
+// recordLeftMemory stores a measurement in h, and reports whether an earlier program has left memory in use.
+func (u deviceUse) recordLeftMemory(h *checkpoint.DeviceHealth, driverLoadID string) bool {
 	switch u.memory {
 	case memoryMeasured, memorySteady:
-		return !h.Memory.Measure(u.memoryMiB, driverLoad, u.memory == memorySteady)
+		return !h.Memory.Measure(u.memoryMiB, driverLoadID, u.memory == memorySteady)
 	case memoryDoubtful:
 		return h.Foreign.Reason == reasonMemoryInUse && h.Memory.LeftMiB != 0
 	}

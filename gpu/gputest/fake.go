@@ -65,7 +65,7 @@ func (f *Fake) Set(inventory gpu.Inventory) {
 func (f *Fake) ReloadDriver(load string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.status.DriverLoad = load
+	f.status.DriverLoadID = load
 }
 
 // SetReadings replaces the readings of all devices.

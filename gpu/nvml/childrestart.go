@@ -11,7 +11,7 @@ import (
 // currentChild returns the child (the process that calls NVML), and starts a child if there is none. After a failure
 // of the whole driver, no new child starts until the failed child has exited and the back-off has passed.
 func (d *Driver) currentChild() (*child, error) {
-	load := driverLoad(d.cfg.Root) // an id that changes when the driver is loaded again
+	load := driverLoadID(d.cfg.Root) // an id that changes when the driver is loaded again
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.isClosed() {

@@ -45,9 +45,9 @@ func Detect(root string) KernelDriver {
 	return driver
 }
 
-// driverLoad identifies the loaded driver. The value changes when the driver is
+// driverLoadID identifies the loaded driver. The value changes when the driver is
 // loaded again, also with the same version.
-func driverLoad(root string) string {
+func driverLoadID(root string) string {
 	load := Detect(root).Version
 	if info, err := os.Stat(filepath.Join(root, sysModule)); err == nil {
 		if stat, ok := info.Sys().(*syscall.Stat_t); ok {

@@ -164,7 +164,7 @@ func (d *Driver) Status() gpu.DriverStatus {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	status := d.status
-	status.DriverLoad, status.IsSlow = driverLoad(d.cfg.Root), d.isSlow()
+	status.DriverLoadID, status.IsSlow = driverLoadID(d.cfg.Root), d.isSlow()
 	return status
 }
 

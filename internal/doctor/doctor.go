@@ -138,9 +138,9 @@ func (e *checker) add(name string, status model.CheckStatus, fix, format string,
 	e.checks = append(e.checks, model.Check{Name: name, Status: status, Message: fmt.Sprintf(format, args...), Fix: fix})
 }
 
-// needsRoot reports whether a check must be skipped because it needs root, and adds a warning in
+// skipUnlessRoot reports whether a check must be skipped because it needs root, and adds a warning in
 // this case.
-func (e *checker) needsRoot(name string) bool {
+func (e *checker) skipUnlessRoot(name string) bool {
 	if e.UID == 0 {
 		return false
 	}

@@ -38,7 +38,7 @@ func AskGuard(runDir string) func(context.Context) (Guard, error) {
 const guardLog = "journalctl -u berth-guard -e; without systemd see guard.log in /run/berth/guard"
 
 func (e *checker) checkGuard(ctx context.Context) {
-	if e.needsRoot("guard") {
+	if e.skipUnlessRoot("guard") {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)

@@ -39,7 +39,7 @@ func (e *checker) checkFirewall(ctx context.Context) {
 		e.fail("firewall", "apt install nftables iptables", "firewall rules can't be set: %s isn't installed", missing)
 		return
 	}
-	if e.needsRoot("firewall") {
+	if e.skipUnlessRoot("firewall") {
 		return
 	}
 	if _, err := e.Run(ctx, e.findProgram("nft"), "-c", nftProbe); err != nil {

@@ -43,7 +43,7 @@ func (e *checker) checkGPUs(ctx context.Context) {
 func (e *checker) checkGPUHealth(ctx context.Context) {
 	const name = "nvidia-health"
 	program := cmp.Or(e.Berthd, e.findProgram("berthd"))
-	if e.needsRoot(name) {
+	if e.skipUnlessRoot(name) {
 		return
 	}
 	if program == "" {

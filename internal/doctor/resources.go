@@ -122,7 +122,7 @@ func (e *checker) containerdRoot() string {
 }
 
 func (e *checker) checkFsync(context.Context) {
-	if e.needsRoot("fsync") {
+	if e.skipUnlessRoot("fsync") {
 		return
 	}
 	dir := e.nearestExisting(e.DataDir)
