@@ -20,7 +20,7 @@ import (
 type ResetClock struct{}
 
 func (c *ResetClock) apply(t *entryTx) error {
-	now := time.UnixMicro(t.env.At).UTC()
+	now := time.UnixMicro(t.env.At).UTC() // the leader's clock; t.at is the state's time, which t.position stores
 	ahead := t.at.Sub(now)
 	if ahead <= 0 {
 		return nil // the state's time isn't ahead

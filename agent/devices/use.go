@@ -85,8 +85,8 @@ func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, p
 		}
 		use := uses[p.UUID]
 		switch {
-		// An allowed process uses memory that isn't subtracted, so the total doesn't show what earlier programs have
-		// left.
+		// A process of a run, or a tolerated process of unknown size, is part of the total. So the total doesn't show what
+		// earlier programs have left.
 		case m.ownsCgroup(process.Cgroup), m.isTolerated(process.Command) && p.UsedMiB <= 0:
 			if use.memory == memoryMeasured {
 				use.memory = memoryUnknown
@@ -162,7 +162,7 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 			fault = gpu.Fault{Reason: gpu.ReasonHeldByOther,
 				Text: message.New("%s uses %s, but belongs to no run", use.foreign, nameWithUUID(index, d.UUID)).
 					Advise("stop the process, or add its name to [gpu] tolerate in the configuration of the host")}
-		case !use.recordLeftMemory(h, load):
+		case !use.recordLeftMemory(h, load): // the device is free
 		case h.Foreign.Reason == reasonMemoryInUse: // the first message stays, because the node reports each new text
 			fault = h.Foreign
 		default:
@@ -177,7 +177,8 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 func (u deviceUse) recordLeftMemory(h *checkpoint.DeviceHealth, driverLoadID string) bool {
 	switch u.memory {
 	case memoryMeasured, memorySteady:
-		return !h.Memory.Measure(u.memoryMiB, driverLoadID, u.memory == memorySteady)
+		isNormal := h.Memory.Measure(u.memoryMiB, driverLoadID, u.memory == memorySteady)
+		return !isNormal
 	case memoryDoubtful:
 		return h.Foreign.Reason == reasonMemoryInUse && h.Memory.LeftMiB != 0
 	}

@@ -26,7 +26,7 @@ type Server struct {
 	Socket string // path of the unix socket, which only root can use
 	Log    *slog.Logger
 
-	Protection Protection // reported by Status
+	Protection Protection // of this process against swapping and the OOM killer; reported by Status
 	Ready      func()     // called when the guard enforces deadlines and answers; may be nil
 
 	// BootID identifies the boot, and Now returns the time since the boot in ms. The defaults are the values
@@ -216,7 +216,7 @@ func (s *Server) handleRequest(line []byte) (replies []reply, quit bool) {
 		last.Status = Status{Pid: os.Getpid(), BootID: s.BootID, Since: s.since, Protection: s.Protection}
 		s.deadlines.fillStatus(&last.Status)
 	case r.Op == opQuit:
-		err = s.deadlines.refuseDeadlines()
+		err = s.deadlines.refuseDeadlines() // takes no new ones; fails if any exist
 		quit = err == nil
 	default:
 		err = fmt.Errorf("%w: unknown operation %.50q", ErrInvalid, string(r.Op))

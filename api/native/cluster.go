@@ -32,7 +32,7 @@ func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*m
 	b := &in.Body
 	change := &state.UpdateCluster{Name: b.Name, KillSwitch: b.KillSwitch,
 		Limits: b.LimitTable, Defaults: b.Defaults, Creation: b.Creation, AutoAccept: b.AutoAccept}
-	change.HoldsVersion = b.HoldsVersion
+	change.HoldsVersion = b.HoldsVersion // keeps the present data format after an upgrade, so that a rollback is possible
 	change.RequiresLogin = b.RequiresLogin
 	change.ServerAddresses = b.ServerAddresses
 	if _, err := v.Propose(ctx, change); err != nil {
@@ -68,7 +68,7 @@ func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, 
 }
 
 func resetClock(ctx context.Context, v *api.View, _ *struct{}) (*model.ClockReset, error) {
-	before := v.View
+	before := v.View // Propose moves v to the state after the command
 	_, err := v.Propose(ctx, &state.ResetClock{})
 	return &model.ClockReset{Reset: v.ClockResets() != before.ClockResets(), Before: before.At(), Now: v.At()}, err
 }

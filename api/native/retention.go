@@ -22,6 +22,7 @@ func registerRetention(r *api.Router) {
 	api.AddRoute(r, "POST /workspaces/{id}/prune", "prune-jobs", "Delete ended jobs with their disks, logs and results", api.WithTarget(pruneJobs))
 }
 
+// pruneJobs deletes jobs that have ended no later than the time EndedBy.
 func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneInput) (*struct{}, error) {
 	_, err := v.Propose(ctx, &state.PruneJobs{Workspace: w.ID, Jobs: in.Body.Jobs, EndedBy: in.Body.EndedBy})
 	return nil, err
@@ -48,7 +49,7 @@ func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
 
 // warnAboutSpace adds a warning for each limit on the size of the state that a workspace or a member has nearly reached.
 func warnAboutSpace(v *api.View, s *model.Overview, w *model.Workspace) {
-	for user, problem := range v.NearlyFullSpaces(w.ID) {
+	for user, problem := range v.NearlyFullSpaces(w.ID) { // user is empty for the limit of the whole workspace
 		if user == "" || user == v.Caller.User || v.CanManage(w.ID) {
 			about := model.StatusWarning{Severity: model.SeverityWarning, Code: "state_nearly_full", Reason: user, Kind: "workspace", ID: w.ID, Name: w.Slug}
 			warn(s, about, message.New("workspace %s: %s", w.Slug, problem))

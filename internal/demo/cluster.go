@@ -37,7 +37,7 @@ type memoryCluster struct {
 	hosts      []*simhost.Host // the first host leads
 	version    string
 	sessionKey [32]byte
-	prepare    func(state.View, state.Command)
+	prepare    func(state.View, state.Command) // fills in values such as new ids
 
 	mu sync.Mutex // one command at a time
 }
@@ -101,6 +101,7 @@ func (c *memoryCluster) Open(s model.SealedSecret) (model.Secret, error) {
 	return model.NewSecret(string(s.Ciphertext)), nil
 }
 
+// Missing reports that the demo lacks no encryption key.
 func (c *memoryCluster) Missing([]string) (missing []string, file string) { return nil, "" }
 
 func (c *memoryCluster) Node(id string) (model.NodeService, error) {

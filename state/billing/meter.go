@@ -8,8 +8,8 @@ import (
 )
 
 // Meter counts the time and the money of an active run, from the log entry that places the run to the entry that ends the
-// run. All times are milliseconds of the run's lifetime, which begins after the free start-up and doesn't contain the
-// time in which a GPU of the run was broken.
+// run. All times are milliseconds of the run's lifetime, which begins after the free first part of the start-up and
+// doesn't contain the time in which a GPU of the run was broken.
 //
 // The time up to ChargedMS is paid, the time from there to GrantedMS is reserved in the budgets. A grant extends
 // GrantedMS. Only reserved time is ever charged, so only a grant raises the sum of spent and reserved money. The node
@@ -41,7 +41,7 @@ type Meter struct {
 	MayHaveLaterDeadline bool             `cbor:"22,keyasint,omitempty"` // the guard may enforce a later end, granted by a log entry that a restore has removed
 	AgeAtAdoptionMS      int64            `cbor:"23,keyasint,omitempty"` // age of the process when the run adopted the container; not part of the lifetime
 	Gang                 string           `cbor:"24,keyasint,omitempty"`
-	Steps                []Step           `cbor:"25,keyasint,omitempty"` // open steps of an external run, in the order of their start
+	Steps                []Step           `cbor:"25,keyasint,omitempty"` // unfinished paid calls of a program outside of berth, oldest first
 	StepCost             int64            `cbor:"26,keyasint,omitempty"` // sum of the reported costs of steps, in micro-USD
 	// Unused has the times with idle or broken GPUs that the node has reported. ChargedIdleMS is the part of the idle
 	// time that the ledger has.
@@ -177,7 +177,7 @@ func (b *Books) reserve(m *Meter, s span) {
 	generation := b.budgetScope(m.Workspace, m.User).generation()
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
-		b.addMoney(m, day, generation, m.Cost(from, end), 0)
+		b.addMoney(m, day, generation, m.Cost(from, end), 0 /* spent */)
 		if n := len(all); n > 0 && all[n-1].Day == day && all[n-1].Generation == generation {
 			all[n-1].EndMS = end
 		} else {
@@ -271,6 +271,7 @@ func (b *Books) SetMaxDuration(run string, seconds int64) {
 // renewal reserves the rest, as far as the budgets allow.
 func (b *Books) Redate(old *Meter) {
 	m, today := *old, model.DayOf(b.at)
+	// Lease.GrantedMS is the length of the latest grant.
 	if latest := b.at.Add(millis(m.Lease.GrantedMS)); m.Lease.PaidUntil.After(latest) {
 		m.Lease.PaidUntil = latest
 	}
