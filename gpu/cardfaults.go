@@ -17,7 +17,7 @@ const (
 	ReasonSimulatedFault    = "simulated_fault"
 )
 
-// The driver numbers the errors of GPUs (Xid) and of switches between GPUs (SXid). The reason of the resulting fault is a
+// The driver numbers the errors of GPUs and of switches between GPUs. The reason of the resulting fault is a
 // prefix and this number, such as xid_79.
 const (
 	ReasonPrefixGPUError    = "xid_"

@@ -13,7 +13,7 @@ import (
 type NewSlice struct {
 	GPU     string `cbor:"1,keyasint"` // UUID
 	Profile string `cbor:"2,keyasint"`
-	Start   int    `cbor:"3,keyasint"` // position in the GPU's memory, in NVML's placement units
+	Start   int    `cbor:"3,keyasint"` // position in the GPU's memory, in the driver's placement units
 }
 
 // device returns the device that the slice will be; nil: the GPU doesn't exist or doesn't offer the profile.

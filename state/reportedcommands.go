@@ -3,7 +3,6 @@ package state
 import (
 	"regexp"
 	"slices"
-	"strings"
 
 	"berth/gpu"
 	"berth/model"
@@ -14,12 +13,15 @@ import (
 // A node's message about a problem can suggest a command, which the web UI offers to admins for copying. A compromised node
 // must not use this to get other commands run, so only tests and repairs of its own hardware are stored as commands.
 
-// nodeCommand matches those of these commands that name a node. The group is the name.
-var nodeCommand = regexp.MustCompile(`^berth (?:node verify|device repair) ([^ /]+)(?:/\d+)?(?: --reboot)?$`)
+// The allowed commands. The group is the UUID of a GPU, or the name of a node.
+var (
+	gpuCommand  = regexp.MustCompile(`^berth device clear (.+)$`)
+	nodeCommand = regexp.MustCompile(`^berth (?:node verify|device repair) ([^ /]+)(?:/\d+)?(?: --reboot)?$`)
+)
 
 func isAboutOwnHardware(in memdb.Reader, node, command string) bool {
-	if uuid, ok := strings.CutPrefix(command, "berth device clear "); ok {
-		d := devices.Get(in, "id", uuid)
+	if match := gpuCommand.FindStringSubmatch(command); match != nil {
+		d := devices.Get(in, "id", match[1])
 		return d != nil && d.Node == node
 	}
 	match := nodeCommand.FindStringSubmatch(command)

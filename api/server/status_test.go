@@ -301,7 +301,7 @@ func TestStatus(t *testing.T) {
 		Warnings: []model.StatusWarning{
 			{Severity: model.SeverityError, Code: "device_unusable", Reason: "xid_79", Nodes: []string{"host1"},
 				Kind: "device", ID: gpuUUID, Name: "GPU 0 of host1 (A100-SXM4-80GB)", More: "berth device get " + gpuUUID,
-				Text: message.Plain("GPU 0 of host1 (A100-SXM4-80GB) can't be used since " + since + " (Xid 79): fell off the bus")},
+				Text: message.Plain("GPU 0 of host1 (A100-SXM4-80GB) can't be used since " + since + " (xid 79): fell off the bus")},
 			{Severity: model.SeverityInfo, Code: "gpus_simulated", Nodes: []string{"host1"}, Kind: "node", ID: nodeID, Name: "host1", More: "berth node get host1",
 				Text: message.New("node host1: its GPUs are SIMULATED, there is no hardware behind them")},
 		},

@@ -57,7 +57,7 @@ func Reason(code string) string { return spell(strings.ToLower(code)) }
 var spellings = map[string]string{
 	"gpu": "GPU", "gpus": "GPUs", "cpu": "CPU", "ssh": "SSH", "ips": "addresses", "url": "URL", "http": "HTTP", "ecc": "ECC",
 	"mig": "MIG", "oom": "out of memory", "pids": "process", "shm": "shared memory", "ttl": "lifetime", "dir": "directory",
-	"xid": "Xid", "sxid": "SXid", "nvlink": "NVLink", "pcie": "PCIe", "sm": "SM", "sram": "SRAM", "inforom": "InfoROM",
+	"nvlink": "NVLink", "pcie": "PCIe", "sm": "SM", "sram": "SRAM", "inforom": "InfoROM",
 }
 
 func spell(name string) string {
