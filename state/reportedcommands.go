@@ -3,6 +3,7 @@ package state
 import (
 	"regexp"
 	"slices"
+	"strings"
 
 	"berth/gpu"
 	"berth/model"
@@ -13,15 +14,13 @@ import (
 // A node's message about a problem can suggest a command, which the web UI offers to admins for copying. A compromised node
 // must not use this to get other commands run, so only tests and repairs of its own hardware are stored as commands.
 
-// The allowed commands. The group is the UUID of a GPU, or the name of a node.
-var (
-	gpuCommand  = regexp.MustCompile(`^berth device clear (.+)$`)
-	nodeCommand = regexp.MustCompile(`^berth (?:node verify|device repair) ([^ /]+)(?:/\d+)?(?: --reboot)?$`)
-)
+// nodeCommand matches the allowed commands that name a node. The group is the name.
+var nodeCommand = regexp.MustCompile(`^berth (?:node verify|device repair) ([^ /]+)(?:/\d+)?(?: --reboot)?$`)
 
 func isAboutOwnHardware(in memdb.Reader, node, command string) bool {
-	if match := gpuCommand.FindStringSubmatch(command); match != nil {
-		d := devices.Get(in, "id", match[1])
+	lastWord := command[strings.LastIndex(command, " ")+1:]
+	if command == "berth device clear "+lastWord {
+		d := devices.Get(in, "id", lastWord)
 		return d != nil && d.Node == node
 	}
 	match := nodeCommand.FindStringSubmatch(command)
