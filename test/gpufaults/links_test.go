@@ -45,7 +45,7 @@ func TestLinksAndExpectedState(t *testing.T) {
 	// A link goes down under a run. The second of two readings confirms the lower power limit.
 	changed := append(firstPairDown, "nvlinks_up@2=3", "power_limit@3=300")
 	c.control(changed...)
-	shows("doesn't work well together with other GPUs (nvlink down)", "explain", "first")
+	shows("doesn't work well together with other GPUs (NVLink down)", "explain", "first")
 	shows("NVLinks are down, 3 of 4 work", "events", "--last", "0")
 	c.control(changed...)
 	shows("the power limit is 300 W, but was 400 W", "status")

@@ -19,7 +19,7 @@ func TestHostOnWhichNoProgramCanStart(t *testing.T) {
 	for card := range 2 {
 		c.eventually("unhealthy  compute_prohibited", func() string { return c.health(card) })
 	}
-	if status := c.berth("status"); strings.Count(status, "compute_prohibited") != 1 ||
+	if status := c.berth("status"); strings.Count(status, "compute prohibited") != 1 ||
 		!strings.Contains(strings.Join(strings.Fields(status), " "), "nvidia-smi -c DEFAULT") {
 		t.Errorf("status:\n%s", status)
 	}
