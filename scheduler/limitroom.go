@@ -115,7 +115,7 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 	if r.checkVolumes(members) != nil {
 		return false
 	}
-	slots := r.round.connectedSlots(members, r.onlySoon(r.startWithoutPreemption))
+	slots := r.connectedSlots(members, r.onlySoon(r.startWithoutPreemption))
 	if slots == nil {
 		return false
 	}

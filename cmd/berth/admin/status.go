@@ -138,7 +138,7 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		}
 	}
 	for _, e := range s.EndingSoon {
-		a.PrintLine("ENDS SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, output.Ending(e.Warning.EndsAt, e.Warning.Message)))
+		a.PrintLine("ENDS SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, output.Ending(e.EndsAt, e.Message)))
 	}
 	return nil
 }
