@@ -104,8 +104,8 @@ func (a *answers) clone() answers {
 func (a *answers) redate(was time.Time, now View) {
 	for _, all := range []map[string]*answer{a.requests, a.keys} {
 		maps.DeleteFunc(all, func(_ string, x *answer) bool { return x.until.Before(was) && x.res.Index != now.Index() })
-		for _, x := range all {
-			x.until = earliest(x.until, now.At().Add(idempotencyRetention))
+		for key, x := range all { // the answers of a saved snapshot share x, and keep their times
+			all[key] = &answer{res: x.res, body: x.body, until: earliest(x.until, now.At().Add(idempotencyRetention))}
 		}
 	}
 }
