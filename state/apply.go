@@ -158,7 +158,10 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 		return old
 	}
 	t.result = Result{Index: t.index}
+	txn, at, position := t.Txn, t.at, *t.position
 	if err := t.applyCommand(cmd); err != nil {
+		// finish rolls back the rows. A restore and a reset of the clock have changed more.
+		t.Txn, t.replacement, t.index, t.at, *t.position = txn, nil, position.Index, at, position
 		return Result{Index: t.index, Err: model.ErrorOf(err)}
 	}
 	return t.result
