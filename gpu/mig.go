@@ -1,6 +1,7 @@
 package gpu
 
 import (
+	"regexp"
 	"slices"
 	"time"
 )
@@ -19,6 +20,28 @@ type MIGProfile struct {
 // memory slices. The time to find a position for a slice grows with the fourth power of this limit. Without the
 // limit, the report of one node could delay the scheduling for all nodes.
 const MaxMIGSlices = 16
+
+// SeventhsPerCard is the number of compute slices of the largest cards with MIG.
+const SeventhsPerCard = 7
+
+// computeSlices finds the 3 in a canonical type name such as A100-MIG-3G.40GB.
+var computeSlices = regexp.MustCompile(`MIG-?(?:\d+C\.)?([1-7])G`)
+
+// Sevenths returns the smallest and the largest part of a card, in sevenths, that a device of the requested types can be.
+func Sevenths(request string) (smallest, largest int64) {
+	smallest = SeventhsPerCard
+	for name := range Alternatives(request) {
+		low, high := int64(SeventhsPerCard), int64(SeventhsPerCard)
+		if found := computeSlices.FindStringSubmatch(name); found != nil {
+			low = int64(found[1][0] - '0')
+			high = low
+		} else if NamesMIG(name) {
+			low = 1
+		}
+		smallest, largest = min(smallest, low), max(largest, high)
+	}
+	return smallest, max(smallest, largest)
+}
 
 // SliceableGPU is a GPU in MIG mode on which the node makes slices when runs ask for them.
 type SliceableGPU struct {

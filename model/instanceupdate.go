@@ -140,7 +140,7 @@ func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
 	if run.InheritsOnFault {
 		started.Spec.OnFault = ""
 	}
-	started.Resources, started.Project = run.Resources, run.Project
+	started.Resources, started.Project = *run.RequestedResources(), run.Project
 	started.Priority, started.Preemptible, started.FailoverAfter = run.Priority, run.Preemptible, failoverAfter
 	return started.ChangesTo(i)
 }
@@ -151,5 +151,5 @@ func (i *Instance) ResourcesInUse() *Resources {
 	if i.LatestRun != nil && i.LatestRun.Phase.IsActive() {
 		return &i.LatestRun.Resources
 	}
-	return &i.Resources
+	return i.Resources.Known()
 }

@@ -46,16 +46,18 @@ type Node struct {
 	// Runs are the live runs of the node. RunsMessage says what will happen to the runs of a
 	// node that is drained, unreachable or fenced. Free is the CPU, memory and storage that new runs can get.
 	// The API fills these fields in answers.
-	Runs        []NodeRun     `json:"runs,omitempty" cbor:"-" doc:"runs whose containers or GPUs the node hasn't released yet"`
-	RunsMessage string        `json:"runs_message,omitempty" cbor:"-" doc:"what happens to the runs of a node that is drained, unreachable or fenced"`
-	Free        FreeCapacity  `json:"free" cbor:"-" doc:"what new runs can get"`
-	Orphans     []Orphan      `json:"orphans,omitempty" cbor:"19,keyasint,omitempty" doc:"quarantined containers"`
-	Stamp       BootTimestamp `json:"stamp" cbor:"20,keyasint" doc:"of the latest applied report"`
-	PastBoots   []string      `json:"-" cbor:"21,keyasint,omitempty"` // latest boot ids before the current one
-	CreatedAt   time.Time     `json:"created_at" cbor:"22,keyasint"`
-	UpdatedAt   time.Time     `json:"updated_at" cbor:"23,keyasint"`
-	ModifyIndex uint64        `json:"modify_index" cbor:"24,keyasint"`
-	Shares      []Share       `json:"-" cbor:"30,keyasint,omitempty"` // shared directories; not in answers, because some are restricted to certain workspaces
+	Runs            []NodeRun     `json:"runs,omitempty" cbor:"-" doc:"runs whose containers or GPUs the node hasn't released yet"`
+	RunsMessage     string        `json:"runs_message,omitempty" cbor:"-" doc:"what happens to the runs of a node that is drained, unreachable or fenced"`
+	Free            FreeCapacity  `json:"free" cbor:"-" doc:"what new runs can get"`
+	FreeWithoutGPUs FreeCapacity  `json:"free_without_gpus" cbor:"-" doc:"what new runs without GPUs can get"`
+	OneGPU          *Resources    `json:"one_gpu,omitempty" cbor:"-" doc:"what a run with one GPU gets by default; absent: nothing belongs to the GPUs"`
+	Orphans         []Orphan      `json:"orphans,omitempty" cbor:"19,keyasint,omitempty" doc:"quarantined containers"`
+	Stamp           BootTimestamp `json:"stamp" cbor:"20,keyasint" doc:"of the latest applied report"`
+	PastBoots       []string      `json:"-" cbor:"21,keyasint,omitempty"` // latest boot ids before the current one
+	CreatedAt       time.Time     `json:"created_at" cbor:"22,keyasint"`
+	UpdatedAt       time.Time     `json:"updated_at" cbor:"23,keyasint"`
+	ModifyIndex     uint64        `json:"modify_index" cbor:"24,keyasint"`
+	Shares          []Share       `json:"-" cbor:"30,keyasint,omitempty"` // shared directories; not in answers, because some are restricted to certain workspaces
 	// RDMAWorkspaces is [rdma] workspaces of the node. Answers omit the list, because the list names other tenants.
 	RDMAWorkspaces []string `json:"-" cbor:"380,keyasint,omitempty"`
 	// JoinedFrom is the source address of the join request, as the server saw it. Address comes from the host itself.

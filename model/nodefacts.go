@@ -32,6 +32,8 @@ type NodeFacts struct {
 	DNSProblem     message.Text `json:"dns_problem,omitzero" cbor:"30,keyasint,omitzero" doc:"why the containers of the node can't resolve names; absent: they can"`
 	LogProblem     string       `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"the space for the logs of ended runs is nearly used up" max:"message"`
 	DiskProblem    string       `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"the disk of the data directory is nearly full; absent: it has space" max:"message"`
+	// GPUHostPercent is [gpu] host_percent.
+	GPUHostPercent int64 `json:"gpu_host_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"part of the cores and the memory that belongs to the GPUs"`
 	// OnFault is the fault policy for runs without their own policy.
 	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"what a fault of a GPU means for runs without an own on_fault; absent: only jobs with retries leave a lost GPU"`
 	// RefusesMemberImages is set if images.workspace_gib is 0.

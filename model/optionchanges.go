@@ -75,10 +75,10 @@ func (i *Instance) lifetime() string {
 	return i.ToBeDeletedAt.Sub(i.CreatedAt).Round(time.Minute).String()
 }
 
-// show returns the value of the option for people: an empty text becomes "any" if the field has the tag zero:"any".
+// show returns the value of the option for people: an empty text or 0 becomes the word of the tag zero, such as "any".
 func (o *Option) show(v reflect.Value) any {
-	if v.Kind() == reflect.String && v.IsZero() && o.zero != "" {
-		return o.zero
+	if v.IsZero() && o.Zero != "" {
+		return o.Zero
 	}
 	return v.Interface()
 }

@@ -20,10 +20,10 @@ type Option struct {
 	Unit  string
 	Help  string
 	Words []string // allowed texts; empty: any
+	Zero  string   // the word that stands for an empty text or for 0, such as any
 	Value any      // pointer to the field of the layer, such as **int64
 
 	// The tags with these names:
-	zero        string
 	see, in     string
 	change      string
 	least, most int64
@@ -42,7 +42,7 @@ func readTags(layers ...any) map[reflect.Type][]Option {
 			tag := t.Field(i).Tag
 			name, _, _ := strings.Cut(tag.Get("json"), ",")
 			o := Option{Name: name, Flag: tag.Get("flag"), Unit: tag.Get("unit"), Help: tag.Get("doc"),
-				zero: tag.Get("zero"), see: tag.Get("see"), in: tag.Get("in"), change: tag.Get("change")}
+				Zero: tag.Get("zero"), see: tag.Get("see"), in: tag.Get("in"), change: tag.Get("change")}
 			if words := tag.Get("enum"); words != "" {
 				o.Words = strings.Split(words, ",")
 			}

@@ -34,8 +34,8 @@ func TestOptionTags(t *testing.T) {
 			if _, hasLeast := field.Tag.Lookup("least"); hasLeast && o.most == 0 {
 				t.Errorf("%s has a tag least, but no tag most", name)
 			}
-			if o.Words != nil && o.zero != "" && !slices.Contains(o.Words, o.zero) {
-				t.Errorf("%s: the tag enum doesn't allow the word %s", name, o.zero)
+			if o.Words != nil && o.Zero != "" && !slices.Contains(o.Words, o.Zero) {
+				t.Errorf("%s: the tag enum doesn't allow the word %s", name, o.Zero)
 			}
 			if o.Flag == "" {
 				continue

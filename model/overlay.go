@@ -33,9 +33,9 @@ func overlay(below, layer reflect.Value) {
 			overlay(merged.Elem(), from.Elem())
 			to.Set(merged)
 		case from.Kind() == reflect.Pointer && to.Kind() != from.Kind(): // such as *int64 into int64
-			setFinalOption(to, from.Elem(), o.zero)
+			setFinalOption(to, from.Elem(), o.Zero)
 		case from.Kind() == reflect.String && below.Type() != layer.Type(): // a text into the final options
-			setFinalOption(to, from, o.zero)
+			setFinalOption(to, from, o.Zero)
 		case from.Kind() == reflect.Slice && hasKeys(from.Type()):
 			to.Set(mergeLists(to, from))
 		case from.Kind() == reflect.Map:

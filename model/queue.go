@@ -14,6 +14,7 @@ type QueueEntry struct {
 	Resources Resources  `json:"resources"`
 	Since     time.Time  `json:"since" doc:"start of the wait"`
 	Reason    string     `json:"reason" doc:"such as waiting_for_gpu"`
+	MaxRate   int64      `json:"max_rate_micro_usd_per_hour,omitempty" doc:"price at the most expensive place that the run or its gang could get; absent in lists"`
 	OnWait    WaitPolicy `json:"on_wait,omitempty" doc:"of the instance"`
 
 	StartsAt       time.Time `json:"starts_at,omitzero" doc:"expected start, if all runs use their whole time and no new run goes first; absent: unknown"`

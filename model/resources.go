@@ -8,15 +8,16 @@ import (
 )
 
 // Resources are the resources that an instance requests. GPUType lists accepted types,
-// separated by "|" or commas.
+// separated by "|" or commas. CPUMilli and MemoryMiB may be 0, which people see as "auto": a run then gets the amount at
+// its placement, because the amount depends on the host (fit.GPUPart).
 type Resources struct {
 	GPUCount     int    `json:"gpu_count" cbor:"1,keyasint" required:"false"`
 	GPUVendor    string `json:"gpu_vendor,omitempty" cbor:"2,keyasint,omitempty"`
 	GPUType      string `json:"gpu_type,omitempty" cbor:"3,keyasint,omitempty" doc:"accepted GPU types, separated by commas"`
 	GPUMemoryMiB int64  `json:"gpu_memory_mib,omitempty" cbor:"4,keyasint,omitempty" doc:"minimum memory of each device"`
 	GPUShare     int    `json:"gpu_share,omitempty" cbor:"5,keyasint,omitempty" doc:"thousandths of one device; 0 and 1000 mean whole devices"`
-	CPUMilli     int64  `json:"cpu_milli" cbor:"6,keyasint" required:"false" doc:"thousandths of a core"`
-	MemoryMiB    int64  `json:"memory_mib" cbor:"7,keyasint" required:"false"`
+	CPUMilli     int64  `json:"cpu_milli" cbor:"6,keyasint" required:"false" doc:"thousandths of a core; 0: the cores that the GPUs bring on the node, at least 1 core"`
+	MemoryMiB    int64  `json:"memory_mib" cbor:"7,keyasint" required:"false" doc:"0: the memory that the GPUs bring on the node, at least 2 GiB"`
 	StorageMiB   int64  `json:"storage_mib" cbor:"8,keyasint" required:"false" doc:"size of the volume"`
 	NodeSelector string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" doc:"labels or names of the accepted nodes, such as pool=teaching; absent: all nodes that the workspace may use"`
 }
@@ -30,8 +31,8 @@ type ResourceRequest struct {
 	GPUType      *string `json:"gpu_type,omitempty" cbor:"3,keyasint,omitempty" flag:"gpu-type" zero:"any" doc:"accepted GPU types, such as A100 or A100,H100, or any"`
 	GPUMemoryMiB *int64  `json:"gpu_memory_mib,omitempty" cbor:"4,keyasint,omitempty" flag:"gpu-memory" unit:"MiB" doc:"minimum memory of each GPU"`
 	GPUShare     *int    `json:"gpu_share,omitempty" cbor:"5,keyasint,omitempty" flag:"gpu-share" unit:"percent" doc:"share of one GPU, such as 25%, on nodes that allow sharing"`
-	CPUMilli     *int64  `json:"cpu_milli,omitempty" cbor:"6,keyasint,omitempty" flag:"cpus" unit:"cores" doc:"number of CPU cores, such as 1.5"`
-	MemoryMiB    *int64  `json:"memory_mib,omitempty" cbor:"7,keyasint,omitempty" flag:"memory" unit:"MiB" doc:"memory, such as 512MiB"`
+	CPUMilli     *int64  `json:"cpu_milli,omitempty" cbor:"6,keyasint,omitempty" flag:"cpus" unit:"cores" zero:"auto" doc:"number of CPU cores, such as 1.5; auto (0): the GPUs' part of the host, at least 1"`
+	MemoryMiB    *int64  `json:"memory_mib,omitempty" cbor:"7,keyasint,omitempty" flag:"memory" unit:"MiB" zero:"auto" doc:"memory, such as 512MiB; auto (0): the GPUs' part of the host, at least 2GiB"`
 	StorageMiB   *int64  `json:"storage_mib,omitempty" cbor:"8,keyasint,omitempty" flag:"storage" unit:"MiB" doc:"size of the volume, such as 10GiB"`
 	NodeSelector *string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" flag:"on" zero:"any" doc:"accepted nodes, by labels or names, such as pool=teaching or rack=a,b or gpu-3 or node!=gpu-1, or any"`
 }
@@ -45,19 +46,38 @@ const (
 	MaxStorageMiB = 1 << 30  // 1 PiB
 )
 
-// Resources of an instance for which neither request nor template has a value.
+// Resources of an instance for which neither request nor template has a value. GPUs can bring more cores and memory.
 const (
 	DefaultCPUMilli   = 1000
 	DefaultMemoryMiB  = 2 * 1024
 	DefaultStorageMiB = 10 * 1024
 )
 
+// AtLeast returns the resources with the smallest amounts that a run can get for cores and memory that are left open.
+func (r *Resources) AtLeast() *Resources {
+	least := *r
+	least.CPUMilli, least.MemoryMiB = cmp.Or(r.CPUMilli, DefaultCPUMilli), cmp.Or(r.MemoryMiB, DefaultMemoryMiB)
+	return &least
+}
+
+// Known returns the resources with all amounts that don't depend on the host. Only a request with GPUs keeps its zeros.
+func (r *Resources) Known() *Resources {
+	if r.GPUCount == 0 {
+		return r.AtLeast()
+	}
+	return r
+}
+
 // IsWithin reports whether a run with the resources r fits wherever a run with the other resources fits.
 func (r *Resources) IsWithin(other *Resources) bool {
+	isWithin := func(amount, limit, smallestLimit int64) bool {
+		return amount == limit || amount != 0 && amount <= smallestLimit
+	}
+	r, least := r.Known(), other.AtLeast()
 	return r.GPUCount <= other.GPUCount && r.MilliPerGPU() <= other.MilliPerGPU() && r.GPUMemoryMiB <= other.GPUMemoryMiB &&
 		(r.GPUType == "" || r.GPUType == other.GPUType) && (r.GPUVendor == "" || r.GPUVendor == other.GPUVendor) &&
 		(r.NodeSelector == "" || r.NodeSelector == other.NodeSelector) &&
-		r.CPUMilli <= other.CPUMilli && r.MemoryMiB <= other.MemoryMiB && r.StorageMiB <= other.StorageMiB
+		isWithin(r.CPUMilli, other.CPUMilli, least.CPUMilli) && isWithin(r.MemoryMiB, other.MemoryMiB, least.MemoryMiB) && r.StorageMiB <= other.StorageMiB
 }
 
 // Validate checks the bounds of all resources.
@@ -69,10 +89,10 @@ func (r *Resources) Validate() error {
 		return InvalidField("resources.gpu_share", "a share is of one GPU: ask for 1 GPU, not for %d", r.GPUCount)
 	}
 	return cmp.Or(
-		ValidateRange("resources.cpu_milli", r.CPUMilli, 10, MaxCPUMilli),
+		ValidateRange("resources.cpu_milli", r.AtLeast().CPUMilli, 10, MaxCPUMilli),
 		ValidateRange("resources.gpu_count", r.GPUCount, 0, MaxGPUCount),
 		ValidateRange("resources.gpu_memory_mib", r.GPUMemoryMiB, 0, MaxMemoryMiB),
-		ValidateRange("resources.memory_mib", r.MemoryMiB, 16, MaxMemoryMiB),
+		ValidateRange("resources.memory_mib", r.AtLeast().MemoryMiB, 16, MaxMemoryMiB),
 		ValidateRange("resources.storage_mib", r.StorageMiB, 0, MaxStorageMiB),
 		validateName("resources.gpu_vendor", r.GPUVendor, MaxName),
 		validateName("resources.gpu_type", r.GPUType, MaxName),
@@ -101,8 +121,20 @@ func (r *Resources) MilliPerGPU() int {
 // WithDefaults returns the final resources. The request overrides the template, and the template overrides the
 // defaults.
 func (q *ResourceRequest) WithDefaults(template Resources) Resources {
-	r := Resources{CPUMilli: DefaultCPUMilli, MemoryMiB: DefaultMemoryMiB, StorageMiB: DefaultStorageMiB}
+	r := Resources{StorageMiB: DefaultStorageMiB}
 	Overlay(&r, &template)
 	Overlay(&r, q)
 	return r
+}
+
+// RequestedResources returns the resources of a run as they were before its placement.
+func (r *Run) RequestedResources() *Resources {
+	requested := r.Resources
+	if r.IsCPUAuto {
+		requested.CPUMilli = 0
+	}
+	if r.IsMemoryAuto {
+		requested.MemoryMiB = 0
+	}
+	return &requested
 }

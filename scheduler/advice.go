@@ -89,7 +89,7 @@ func possibleChanges(run *model.Run, hosts []host) (kinds [][]change) {
 			durations = append(durations, change{"--max-duration " + text, func(r *model.Run) { r.Spec.MaxDuration = seconds }})
 		}
 	}
-	needs := &run.Resources
+	needs := largestGrant(run.Resources, hosts)
 	for n := min(needs.GPUCount-1, maxAdvisedGPUs); n > 0; n-- {
 		counts = append(counts, change{fmt.Sprint("--gpus ", n), func(r *model.Run) { r.Resources.GPUCount = n }})
 	}
@@ -127,4 +127,14 @@ func otherTypes(needs *model.Resources, hosts []host) (types []string) {
 	}
 	slices.Sort(types)
 	return types[:min(len(types), maxAdvisedTypes)]
+}
+
+// largestGrant returns the resources of a run with the most cores and memory that the run would get on any host.
+func largestGrant(r model.Resources, hosts []host) *model.Resources {
+	largest := r
+	for i := range hosts {
+		granted := hosts[i].node.GPUPart.Grant(r)
+		largest.CPUMilli, largest.MemoryMiB = max(largest.CPUMilli, granted.CPUMilli), max(largest.MemoryMiB, granted.MemoryMiB)
+	}
+	return &largest
 }

@@ -12,10 +12,11 @@ import (
 
 // allocation has the resources that a run holds on a host, and the latest time at which the run ends.
 type allocation struct {
-	run     *model.Run
-	usage   fit.Capacity // released at the end of the run
-	endsBy  time.Time    // latest end; zero: unknown
-	devices []heldDevice
+	run       *model.Run
+	usage     fit.Capacity // released at the end of the run
+	ofGPUPart fit.Capacity // what the run uses of NodeInfo.GPUPart
+	endsBy    time.Time    // latest end; zero: unknown
+	devices   []heldDevice
 }
 
 func (a *allocation) hasEnd() bool { return !a.endsBy.IsZero() }
@@ -91,6 +92,7 @@ func allocationsOn(view state.View, h *host, now time.Time) []allocation {
 		}
 		if r.Phase.IsActive() {
 			x.usage = fit.Capacity{CPUMilli: r.Resources.CPUMilli, MemoryMiB: r.Resources.MemoryMiB}
+			x.ofGPUPart = h.node.GPUPart.UsedBy(&r.Resources)
 			if r.Volume == "" { // a volume stays after the run
 				x.usage.StorageMiB = r.Resources.StorageMiB
 			}
@@ -109,9 +111,11 @@ func allocationsOn(view state.View, h *host, now time.Time) []allocation {
 
 // newAllocation returns the allocation of a pending run that starts on a host at a time.
 func newAllocation(view state.View, h *host, pending *model.Run, devices []model.DeviceAllocation, at time.Time) allocation {
-	run, needs := *pending, &pending.Resources
+	run, needs := *pending, h.node.GPUPart.Grant(pending.Resources)
+	run.Resources = needs
 	run.Phase, run.Node, run.Times.Assigned, run.Times.Running = model.PhaseRunning, h.node.ID, at, at
 	a := allocation{run: &run, usage: fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB}, endsBy: latestEnd(view, &run)}
+	a.ofGPUPart = h.node.GPUPart.UsedBy(&needs)
 	if run.Spec.VolumePath == "" { // a volume stays after the run
 		a.usage.StorageMiB = needs.StorageMiB
 	}
@@ -123,7 +127,7 @@ func newAllocation(view state.View, h *host, pending *model.Run, devices []model
 
 // release frees the resources of a run.
 func (h *host) release(a *allocation) {
-	h.free = h.free.Plus(a.usage)
+	h.free, h.freeRest = h.free.Plus(a.usage), h.freeRest.Plus(a.usage).Minus(a.ofGPUPart)
 	h.runs -= boolToInt(a.run.Phase.IsActive())
 	h.calendar.remove(func(o fit.Occupant) bool { return o.Run == a.run.ID })
 	for _, held := range a.devices {
@@ -139,7 +143,7 @@ func (h *host) release(a *allocation) {
 // occupy undoes release for an active run.
 func (h *host) occupy(a *allocation) {
 	h.calendar.restore(h.node.calendar.Calendar, a.run.ID)
-	h.free = h.free.Minus(a.usage)
+	h.take(a.usage, a.ofGPUPart)
 	h.runs += boolToInt(a.run.Phase.IsActive())
 	for _, held := range a.devices {
 		h.devices[held.index].heldMilli += held.milli

@@ -40,13 +40,14 @@ func calendarInputOf(view state.View, run *model.Run) (a calendarInput) {
 // copies of the host share.
 type hostCalendar struct {
 	*fit.Calendar // nil: the host has no reservation
+	gpuPart       fit.GPUPart
 	now           time.Time
 	start         time.Time // of a new run in a forecast; zero: now
 }
 
 // occupant returns the entry that a new run would have in the calendar.
 func (c *hostCalendar) occupant(d *demand) *fit.Occupant {
-	a, r, start := &d.request.calendarInput, &d.request.Resources, c.now
+	a, r, start := &d.request.calendarInput, d.grant(c.gpuPart), c.now
 	if c.start.After(start) {
 		start = c.start
 	}

@@ -144,7 +144,7 @@ func (c candidate) describeShortage(f *filter) string {
 	if f == gpuFilter {
 		return c.describeGPUs()
 	}
-	text := c.host.node.Name + " " + describeLack(f, c.demand, max(0, f.available(c)), false)
+	text := c.host.node.Name + " " + describeLack(f, c, max(0, f.available(c)), false)
 	if f == storageFilter {
 		text += detachedText([]host{*c.host})
 	}

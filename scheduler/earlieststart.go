@@ -15,12 +15,14 @@ import (
 
 // earliestStart describes the earliest start of a run on a host.
 type earliestStart struct {
-	start     time.Time     // by this time the run fits at the latest; zero: unknown
-	reserved  []int         // indexes of the devices to hold back
-	expected  []int         // indexes of the devices that the run will probably get; the same as reserved if start is known
-	free      freeResources // what the run needs and the host has free now
-	remaining fit.Capacity  // free capacity of the host beside the run, once the run has started
-	blockers  []*allocation // runs that must end by themselves first
+	start        time.Time     // by this time the run fits at the latest; zero: unknown
+	reserved     []int         // indexes of the devices to hold back
+	expected     []int         // indexes of the devices that the run will probably get; the same as reserved if start is known
+	needs        fit.Capacity  // of the run on this host
+	free         freeResources // what the run needs and the host has free now
+	remaining    fit.Capacity  // free capacity of the host beside the run, once the run has started
+	usesRestOnly bool          // the run has no GPUs, so remaining is only what is left of host.freeRest
+	blockers     []*allocation // runs that must end by themselves first
 	// victims are the ids of the runs that must still be preempted. byPreemption is true if runs are or were preempted
 	// for this start. maxVictimPriority is the highest priority among the victims.
 	victims           []string
@@ -183,7 +185,7 @@ func (h *host) startAtUnknownTime(d *demand, expected []int) *earliestStart {
 // newEarliestStart chooses the devices of a run on later, a copy of h in a future state, and allocates the run on this
 // copy. The caller sets the start time.
 func (h *host) newEarliestStart(later *host, d *demand) *earliestStart {
-	e := &earliestStart{free: d.freeResourcesOn(h)}
+	e := &earliestStart{needs: d.needsOn(h), free: d.freeResourcesOn(h)}
 	c := d.candidateOn(later)
 	e.reserved = slices.Clone(c.freeDevices)
 	if len(c.freeDevices) > d.count {
@@ -191,11 +193,11 @@ func (h *host) newEarliestStart(later *host, d *demand) *earliestStart {
 	}
 	e.expected = e.reserved
 	later.allocate(d, e.reserved)
-	e.remaining = later.free
+	e.remaining, e.usesRestOnly = later.freeFor(d), h.withholdsFrom(d)
 	return e
 }
 
 func (d *demand) freeResourcesOn(h *host) freeResources {
-	r := &d.request.Resources
-	return freeResources{int64(min(d.count, len(d.candidateOn(h).freeDevices))), min(r.CPUMilli, h.free.CPUMilli), min(r.MemoryMiB, h.free.MemoryMiB)}
+	r, free := d.needsOn(h), h.freeFor(d)
+	return freeResources{int64(min(d.count, len(d.candidateOn(h).freeDevices))), min(r.CPUMilli, free.CPUMilli), min(r.MemoryMiB, free.MemoryMiB)}
 }

@@ -49,8 +49,8 @@ func explainVolume(hosts []host, d *demand) *Reason {
 			if f.describe != nil {
 				why = f.describe(c)
 			} else if f != gpuFilter {
-				has, needs := formatPair(f, f.capacity(c), f.requested(d))
-				why = "has " + has + ", and the run needs " + needs
+				has, needs := formatPair(f, f.capacity(c), f.requested(c))
+				why = "has " + has + c.restText() + ", and the run needs " + needs
 			}
 			return &Reason{Code: CodeWaitingForVolume, Message: fmt.Sprintf(
 				"its volume is on node %s, which can never run it, because the node %s; ask for less, move the volume, or start with a fresh one",
@@ -73,6 +73,7 @@ func explainBusy(hosts []host, d *demand) *Reason {
 	filters := append(slices.Clone(filters), reservedFilter)
 	failing := make([]map[string][]string, len(filters)) // for each filter: description → names of the hosts
 	largest := make([]int64, len(filters))
+	roomiest := make([]candidate, len(filters)) // the host with the largest amount
 	for i := range hosts {
 		c := d.candidateOn(&hosts[i])
 		// If a host passes all filters, its free resources must be reserved for other waiting runs.
@@ -83,8 +84,8 @@ func explainBusy(hosts []host, d *demand) *Reason {
 		}
 		if f.describe != nil {
 			label = f.describe(c)
-		} else {
-			largest[at] = max(largest[at], f.available(c))
+		} else if free := max(0, f.available(c)); free >= largest[at] {
+			largest[at], roomiest[at] = free, c
 		}
 		failing[at][label] = append(failing[at][label], c.host.node.Name)
 		if at > reached && canEverFit(c) {
@@ -96,7 +97,7 @@ func explainBusy(hosts []host, d *demand) *Reason {
 		for _, label := range slices.Sorted(maps.Keys(failing[at])) {
 			names := failing[at][label]
 			if label == "" {
-				label = describeLack(f, d, largest[at], len(names) > 1)
+				label = describeLack(f, roomiest[at], largest[at], len(names) > 1)
 			}
 			parts = append(parts, sentenceAbout(names, label))
 		}
@@ -123,7 +124,11 @@ func summaryOf(f *filter, d *demand) string {
 		}
 		return fmt.Sprintf("it waits for %d free %s on one node", d.count, kindText(d, d.count))
 	case CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage:
-		return "it waits for " + f.format(f.requested(d)) + " on one node"
+		r := d.request.Resources.Known()
+		if amount := map[*filter]int64{cpuFilter: r.CPUMilli, memoryFilter: r.MemoryMiB, storageFilter: r.StorageMiB}[f]; amount > 0 {
+			return "it waits for " + f.format(amount) + " on one node"
+		}
+		return "it waits for the " + f.noun + " that its GPUs bring, because other runs have asked for more than their part"
 	case CodeWaitingForImage:
 		return "no free node has its image " + d.request.Image.name + ", which was imported: import it on other nodes too (berth image import FILE --node NODE)"
 	case CodeWaitingForTurn:
@@ -158,17 +163,17 @@ func sentenceAbout(names []string, description string) string {
 
 // describeLack says that hosts have too little of a resource. It is for filters that have no text of their own
 // (f.describe is nil). free is the largest amount that one of the hosts has.
-func describeLack(f *filter, d *demand, free int64, areSeveral bool) string {
-	only := "only"
+func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
+	d, only := c.demand, "only"
 	if areSeveral {
 		only = "at most"
 	}
 	if f != gpuFilter {
-		has, needs := formatPair(f, free, f.requested(d))
+		has, needs := formatPair(f, free, f.requested(c))
 		if free <= 0 {
 			has, only = f.noun, "no"
 		}
-		return fmt.Sprintf("has %s %s free, and the run needs %s", only, has, needs)
+		return fmt.Sprintf("has %s %s free%s, and the run needs %s", only, has, c.restText(), needs)
 	}
 	kind := "free " + kindText(d, max(1, int(free)))
 	if !d.wantsWholeDevices() {
@@ -181,6 +186,14 @@ func describeLack(f *filter, d *demand, free int64, areSeveral bool) string {
 		return fmt.Sprintf("has no %s, and the run needs %d", kind, d.count)
 	}
 	return "has no " + kind
+}
+
+// restText returns the words that follow an amount of the host if the amount is without the part of the GPUs.
+func (c candidate) restText() string {
+	if c.host.withholdsFrom(c.demand) {
+		return " for runs without GPUs"
+	}
+	return ""
 }
 
 // formatPair returns two amounts of cores, memory or storage that a message compares, such as "1 GiB of memory" and "2 GiB".

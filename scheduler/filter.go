@@ -21,7 +21,7 @@ type filter struct {
 	isPossible func(c candidate) bool
 
 	// These fields are nil if the condition isn't an amount.
-	requested func(d *demand) int64   // amount that the run needs
+	requested func(c candidate) int64 // amount that the run needs on the host
 	available func(c candidate) int64 // amount that the host has free now
 	capacity  func(c candidate) int64 // amount that the host has when it is idle and takes new runs
 	format    func(int64) string      // writes an amount with its unit; nil for GPUs
@@ -34,7 +34,7 @@ func (f *filter) passes(c candidate) bool {
 	case f.problems != 0:
 		return c.problems&f.problems == 0
 	case f.available != nil:
-		return f.available(c) >= f.requested(c.demand)
+		return f.available(c) >= f.requested(c)
 	}
 	return f.isPossible(c)
 }
@@ -42,7 +42,7 @@ func (f *filter) passes(c candidate) bool {
 // canEverPass reports whether an idle host would meet the condition.
 func (f *filter) canEverPass(c candidate) bool {
 	if f.capacity != nil {
-		return f.capacityOf(c) >= f.requested(c.demand)
+		return f.capacityOf(c) >= f.requested(c)
 	}
 	return f.isPossible == nil || f.isPossible(c)
 }
@@ -82,7 +82,7 @@ var schedulableFilter = &filter{
 // kindFilter fails for hosts with too few devices of the requested kind, busy devices included.
 var kindFilter = &filter{
 	code:      CodeWaitingForGPU,
-	requested: func(d *demand) int64 { return int64(d.count) },
+	requested: func(c candidate) int64 { return int64(c.demand.count) },
 	available: func(c candidate) int64 { return int64(c.matching) },
 	// Missing GPUs count: the driver may list them again, or `berth device forget` removes them.
 	capacity: func(c candidate) int64 { return int64(c.matching + c.missing) },
@@ -133,9 +133,9 @@ var gpuFilter = &filter{
 var cpuFilter = &filter{
 	code:      CodeWaitingForCPU,
 	problems:  fit.CPU,
-	requested: func(d *demand) int64 { return d.request.Resources.CPUMilli },
-	available: func(c candidate) int64 { return c.host.free.CPUMilli },
-	capacity:  func(c candidate) int64 { return c.host.node.Total.CPUMilli },
+	requested: func(c candidate) int64 { return c.demand.needsOn(c.host).CPUMilli },
+	available: func(c candidate) int64 { return c.host.freeFor(c.demand).CPUMilli },
+	capacity:  func(c candidate) int64 { return c.host.totalFor(c.demand).CPUMilli },
 	format:    words.Cores,
 	noun:      "cores",
 }
@@ -143,9 +143,9 @@ var cpuFilter = &filter{
 var memoryFilter = &filter{
 	code:      CodeWaitingForMemory,
 	problems:  fit.Memory,
-	requested: func(d *demand) int64 { return d.request.Resources.MemoryMiB },
-	available: func(c candidate) int64 { return c.host.free.MemoryMiB },
-	capacity:  func(c candidate) int64 { return c.host.node.Total.MemoryMiB },
+	requested: func(c candidate) int64 { return c.demand.needsOn(c.host).MemoryMiB },
+	available: func(c candidate) int64 { return c.host.freeFor(c.demand).MemoryMiB },
+	capacity:  func(c candidate) int64 { return c.host.totalFor(c.demand).MemoryMiB },
 	format:    memory,
 	noun:      "memory",
 }
@@ -153,11 +153,15 @@ var memoryFilter = &filter{
 var storageFilter = &filter{
 	code:      CodeWaitingForStorage,
 	problems:  fit.Storage,
-	requested: func(d *demand) int64 { return d.request.Resources.StorageMiB },
-	available: func(c candidate) int64 { return max(0, c.host.free.StorageMiB) + c.demand.existingStorage(c.host) },
-	capacity:  func(c candidate) int64 { return max(c.host.node.Total.StorageMiB, c.demand.existingStorage(c.host)) },
-	format:    storage,
-	noun:      "storage",
+	requested: func(c candidate) int64 { return c.demand.needsOn(c.host).StorageMiB },
+	available: func(c candidate) int64 {
+		return max(0, c.host.freeFor(c.demand).StorageMiB) + c.demand.existingStorage(c.host)
+	},
+	capacity: func(c candidate) int64 {
+		return max(c.host.totalFor(c.demand).StorageMiB, c.demand.existingStorage(c.host))
+	},
+	format: storage,
+	noun:   "storage",
 }
 
 var fullFilter = &filter{

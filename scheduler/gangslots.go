@@ -21,7 +21,7 @@ type gangSlot struct {
 
 // missing returns what the members on the host need and the host doesn't have free yet.
 func (s *gangSlot) missing() freeResources {
-	needs, free := &s.demand.request.Resources, s.earliest.free
+	needs, free := s.earliest.needs, s.earliest.free
 	return freeResources{int64(s.demand.count) - free.devices, needs.CPUMilli - free.cpu, needs.MemoryMiB - free.memory}
 }
 
@@ -99,6 +99,7 @@ func sumRequests(a, b *Request) Request {
 	sum, x, y := *a, &a.Resources, &b.Resources
 	sum.Resources.GPUCount, sum.Resources.CPUMilli = x.GPUCount+y.GPUCount, x.CPUMilli+y.CPUMilli
 	sum.Resources.MemoryMiB, sum.Resources.StorageMiB = x.MemoryMiB+y.MemoryMiB, x.StorageMiB+y.StorageMiB
+	sum.addedMembers++
 	sum.ExistingVolumeMiB += b.ExistingVolumeMiB
 	return sum
 }

@@ -15,7 +15,8 @@ type host struct {
 	node        *NodeInfo
 	index       int // in the slice of hosts
 	free        fit.Capacity
-	runs        int // number of active runs
+	freeRest    fit.Capacity // what is free of the rest of the host beside NodeInfo.GPUPart
+	runs        int          // number of active runs
 	devices     []device
 	isExcluded  bool // the current search for the hosts of a gang skips the host
 	hasSlices   bool // some devices are MIG slices
@@ -58,6 +59,7 @@ func findHost(hosts []host, node string) (at int, found bool) {
 func newHost(n *NodeInfo) host {
 	h := host{node: n, devices: make([]device, len(n.Devices)), free: n.Total.Minus(n.Used), sliceKinds: sliceKindsOf(n.Devices)}
 	h.calendar, h.runs = n.calendar, n.Runs
+	h.freeRest = h.free.Minus(n.GPUPart.Total).Plus(n.UsedOfGPUPart)
 	for i := range h.devices {
 		d, info := &h.devices[i], &n.Devices[i]
 		*d = device{status: fit.DeviceStatus(info), heldMilli: info.HeldMilli(), parent: -1, isExclusive: info.IsExclusive()}
@@ -109,9 +111,33 @@ func (h *host) hasRoom(i, milli int) bool {
 	return state.Check(milli) == 0
 }
 
+// withholdsFrom reports whether the run may not use a part of the host, because the part belongs to the GPUs.
+func (h *host) withholdsFrom(d *demand) bool { return d.count == 0 && h.node.GPUPart.GPUs > 0 }
+
+// freeFor returns the free capacity that the run may use.
+func (h *host) freeFor(d *demand) fit.Capacity {
+	if h.withholdsFrom(d) {
+		return h.free.Min(h.freeRest)
+	}
+	return h.free
+}
+
+// totalFor returns the capacity that the run could use on the idle host.
+func (h *host) totalFor(d *demand) fit.Capacity {
+	if h.withholdsFrom(d) {
+		return h.node.Total.Minus(h.node.GPUPart.Total)
+	}
+	return h.node.Total
+}
+
+// take subtracts an amount from the free capacity. ofGPUPart is how much of the amount the GPUs of the run bring.
+func (h *host) take(amount, ofGPUPart fit.Capacity) {
+	h.free, h.freeRest = h.free.Minus(amount), h.freeRest.Minus(amount).Plus(ofGPUPart)
+}
+
 // check returns the problems that prevent the run from starting on the host. It doesn't check the devices.
 func (h *host) check(d *demand) fit.Problems {
-	n := fit.Node{Status: h.node.Status, SharesGPUs: h.node.AllowsSharing, Free: h.free, Runs: h.runs}
+	n := fit.Node{Status: h.node.Status, SharesGPUs: h.node.AllowsSharing, Free: h.freeFor(d), Runs: h.runs}
 	if h.isExcluded {
 		n.Status |= fit.NodeCordoned
 	}
@@ -126,7 +152,7 @@ func (h *host) check(d *demand) fit.Problems {
 
 // allocate gives devices, CPU, memory and storage to a run.
 func (h *host) allocate(d *demand, chosen []int) {
-	h.free = h.free.Minus(d.addsTo(h))
+	h.take(d.addsTo(h), d.ofGPUPart(h))
 	h.runs++
 	h.calendar.add(d)
 	for _, i := range chosen {
@@ -191,7 +217,7 @@ func (h *host) updateTotals() {
 // withoutRuns returns the host as if no run were there, and with only the GPUs that would then be usable for the demand.
 func (h *host) withoutRuns(demand *demand) host {
 	node := *h.node
-	node.Used, node.Runs = fit.Capacity{}, 0
+	node.Used, node.UsedOfGPUPart, node.Runs = fit.Capacity{}, fit.Capacity{}, 0
 	node.Devices = nil
 	for i, d := range h.node.Devices {
 		if d.IsBeingTested() { // a test ends soon, like a run

@@ -436,7 +436,7 @@ func TestMissingText(t *testing.T) {
 		{freeResources{2, 2000, 1024}, CodeWaitingForStorage, "512 MiB of storage is free there"},
 	} {
 		d := demand{request: &Request{Resources: model.Resources{GPUCount: 2, CPUMilli: 2000, MemoryMiB: 1024, StorageMiB: 512}}, count: 2}
-		if code, needed, now := d.missing(&c.free); code != c.code || needed+now != c.want {
+		if code, needed, now := d.missing(fit.CapacityOf(&d.request.Resources), &c.free); code != c.code || needed+now != c.want {
 			t.Errorf("%+v: %s %q, want %s %q", c.free, code, needed+now, c.code, c.want)
 		}
 	}

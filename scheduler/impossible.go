@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -72,10 +73,8 @@ func explainImpossible(hosts []host, d *demand, name string) *Reason {
 
 // explainCapacity returns the reason for a run that needs more of a filter's resource than any candidate has.
 func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates []candidate) *Reason {
-	largest := int64(0)
-	for _, c := range candidates {
-		largest = max(largest, f.capacityOf(c))
-	}
+	c := slices.MaxFunc(candidates, func(a, b candidate) int { return cmp.Compare(f.capacityOf(a), f.capacityOf(b)) })
+	largest := f.capacityOf(c)
 	switch {
 	case f == kindFilter && largest == 0:
 		return &Reason{Code: CodeKindAbsent, Message: fmt.Sprintf("no node has %s%s; %s", kindText(d, 0), missingSliceText(hosts, d), inventory(hosts, name))}
@@ -87,8 +86,12 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 	if d.count > 0 {
 		among = fmt.Sprintf(" with %d %s", d.count, kindText(d, d.count))
 	}
-	needs, most := formatPair(f, f.requested(d), largest)
-	return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("no node%s offers %s; the most is %s", among, needs, most)}
+	needs, most := formatPair(f, f.requested(c), largest)
+	text := fmt.Sprintf("no node%s offers %s%s; the most is %s", among, needs, c.restText(), most)
+	if c.host.withholdsFrom(d) {
+		text += ", because the rest belongs to the GPUs: ask for less or for a GPU, or let an operator lower [gpu] host_percent"
+	}
+	return &Reason{Code: CodeResourcesImpossible, Message: text}
 }
 
 // missingSliceText says that the requested MIG profile is missing, though the cluster may have
@@ -154,8 +157,8 @@ func gangTooLarge(hosts []host, d *demand, size int) *Reason {
 			return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %d %s each: %d members would fit on idle nodes; %s",
 				name, size, d.count, kindText(d, d.count), possible, inventory(hosts, name))}
 		}
-		return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %s and %s each: %d members would fit on idle nodes",
-			name, size, words.Cores(d.request.Resources.CPUMilli), memory(d.request.Resources.MemoryMiB), possible)}
+		return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %s each: %d members would fit on idle nodes",
+			name, size, describeNeeds(&d.request.Resources), possible)}
 	})
 }
 
@@ -173,7 +176,7 @@ func (d *demand) maxRunsOn(h *host) int {
 		if f == kindFilter {
 			capacity *= int64(gpu.MilliPerDevice / d.milli)
 		}
-		if requested := f.requested(d); requested > 0 {
+		if requested := f.requested(c); requested > 0 {
 			runs = min(runs, capacity/requested)
 		}
 	}

@@ -86,10 +86,10 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	if res := r.reservedPlaceOn(h); res != nil {
 		trial = res.unreserved.clone()
 		if !slices.ContainsFunc(res.earliest.blockers, isKept) {
-			trial.free = h.free
+			trial.free, trial.freeRest = h.free, h.freeRest
 		}
 	}
-	trial.free = positivePart(trial.free)
+	trial.free, trial.freeRest = trial.free.AtLeastZero(), trial.freeRest.AtLeastZero()
 	trial.release(&k.allocation)
 	free, chosen := d.candidateOn(&trial).freeDevices, []int(nil)
 	for _, held := range k.devices {
@@ -103,11 +103,7 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	if len(chosen) < d.count || !d.fitsOn(&trial) {
 		return Decision{Reason: &Reason{Code: CodeWaitingForTurn, Message: "it doesn't fit into its old place, so it needs another place"}}
 	}
-	added := positivePart(d.addsTo(h).Minus(k.usage))
-	r.changeHost(k.hostIndex, func(h *host) { h.free = h.free.Minus(added) })
+	added := d.addsTo(h).Minus(k.usage).AtLeastZero()
+	r.changeHost(k.hostIndex, func(h *host) { h.take(added, fit.Capacity{}) })
 	return newDecision(d, h, chosen)
-}
-
-func positivePart(c fit.Capacity) fit.Capacity {
-	return fit.Capacity{CPUMilli: max(0, c.CPUMilli), MemoryMiB: max(0, c.MemoryMiB), StorageMiB: max(0, c.StorageMiB)}
 }

@@ -28,6 +28,8 @@ type NodeInfo struct {
 	DetachedVolumesMiB int64
 	Total              fit.Capacity
 	Used               fit.Capacity // by active runs and by volumes
+	GPUPart            fit.GPUPart
+	UsedOfGPUPart      fit.Capacity // the part of Used that the GPUs of runs have brought
 	Runs               int          // number of active runs
 	Devices            []gpu.Device
 	Links              []gpu.Link
@@ -47,8 +49,8 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 		devices = append(devices, *d)
 	}
 	node := newNodeInfo(n, devices, state.UsedCapacity(view, n.ID))
-	node.Runs = state.CountNodeRuns(view, n.ID)
-	node.calendar = hostCalendar{Calendar: state.CalendarOf(view, n), now: view.At()}
+	node.Runs, node.UsedOfGPUPart = state.CountNodeRuns(view, n.ID), state.UsedOfGPUPart(view, n.ID, node.GPUPart)
+	node.calendar = hostCalendar{Calendar: state.CalendarOf(view, n), gpuPart: node.GPUPart, now: view.At()}
 	for v := range view.NodeVolumes(n.ID) {
 		if v.Detached && !v.IsLost() {
 			node.DetachedVolumesMiB += v.PromisedMiB()
@@ -59,6 +61,10 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 
 // newNodeInfo returns the state of a node. used is what its runs and volumes use.
 func newNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInfo {
+	pointers := make([]*gpu.Device, len(devices))
+	for i := range devices {
+		pointers[i] = &devices[i]
+	}
 	return NodeInfo{
 		ID:                  n.ID,
 		Name:                n.Name,
@@ -69,7 +75,8 @@ func newNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInf
 		AllowsSharing:       n.Facts.Sharing != "",
 		RunsFail:            n.RunFailures.AreSuspicious(),
 		OnFault:             n.Facts.OnFault,
-		Total:               fit.Capacity{CPUMilli: n.Facts.CPUMilli, MemoryMiB: n.Facts.MemoryMiB, StorageMiB: n.Facts.StorageMiB},
+		Total:               fit.NodeCapacity(&n.Facts),
+		GPUPart:             fit.GPUPartOf(&n.Facts, pointers),
 		Used:                used,
 		Devices:             devices,
 		Links:               n.Links,

@@ -80,11 +80,15 @@ func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) (entrie
 func (p *Planner) QueueEntry(view state.View, now time.Time, run *model.Run, nameOf RunNamer) *model.QueueEntry {
 	o := p.newOutlook(view, now, nameOf)
 	at := slices.IndexFunc(o.queue, func(r *model.Run) bool { return r.ID == run.ID })
-	if at < 0 || at >= maxSimulatedRuns {
-		return o.entryOf(run, at+1)
+	isSimulated := at >= 0 && at < maxSimulatedRuns
+	if isSimulated {
+		o.isComplete = o.future.run(func(time.Time) bool { return !o.future.starts[run.ID].IsZero() })
 	}
-	o.isComplete = o.future.run(func(time.Time) bool { return !o.future.starts[run.ID].IsZero() })
 	entry := o.entryOf(run, at+1)
+	entry.MaxRate = state.MaxRate(view, run.Workspace, &run.Resources) * int64(max(1, run.Size))
+	if !isSimulated {
+		return entry
+	}
 	entry.InTheWay = o.listBlockers(at)
 	if run.Group == "" && (entry.StartsAt.IsZero() || entry.StartsAt.After(now)) {
 		entry.Advice = o.advise(at, entry.StartsAt)
@@ -225,5 +229,5 @@ func describeNeeds(r *model.Resources) string {
 	case r.GPUCount > 0:
 		return words.Count(r.GPUCount, "GPU")
 	}
-	return words.Cores(r.CPUMilli) + " and " + memory(r.MemoryMiB)
+	return words.Cores(r.AtLeast().CPUMilli) + " and " + memory(r.AtLeast().MemoryMiB)
 }

@@ -91,7 +91,7 @@ func countRequests(view state.View) *score.Mix {
 	for n := range view.Nodes() {
 		for r := range view.NodeRuns(n.ID) {
 			if r.Phase.IsActive() {
-				m.Add(r.Resources)
+				m.Add(*r.RequestedResources())
 			}
 		}
 	}

@@ -34,6 +34,7 @@ type Request struct {
 	// have failed: its restart elsewhere shows whether that host or GPU is the cause.
 	HasRetry      bool
 	calendarInput calendarInput
+	addedMembers  int // number of further gang members whose resources sumRequests has added
 }
 
 // RequestForRun returns the request of a run. The run may be missing in the state, but its

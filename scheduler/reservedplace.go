@@ -123,10 +123,10 @@ func (r *round) applyReservedPlace(res *reservedPlace) {
 	for _, i := range res.earliest.reserved {
 		h.devices[i].heldMilli += res.milli
 	}
-	h.free = fit.Capacity{
-		CPUMilli:   min(h.free.CPUMilli, res.spare.CPUMilli),
-		MemoryMiB:  min(h.free.MemoryMiB, res.spare.MemoryMiB),
-		StorageMiB: min(h.free.StorageMiB, res.spare.StorageMiB),
+	if res.earliest.usesRestOnly { // a run that waits keeps nothing from the GPUs either
+		h.take(h.free.Min(h.freeRest).Minus(res.spare.AtLeastZero()).AtLeastZero(), fit.Capacity{})
+	} else {
+		h.free = h.free.Min(res.spare)
 	}
 	h.updateTotals()
 	r.hosts[res.hostIndex] = h
@@ -165,7 +165,7 @@ func (res *reservedPlace) reasonForOthers(now time.Time) *Reason {
 // reason returns the message for the owner of the run: the reserved host, the missing resource, and the
 // latest start.
 func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
-	code, needed, free := d.missing(&res.earliest.free)
+	code, needed, free := d.missing(res.earliest.needs, &res.earliest.free)
 	is, are := "is", "are being"
 	if d.request.Run == "" { // a dry run
 		is, are = "would be", "would be"
@@ -185,8 +185,7 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 
 // missing returns the first resource of which a host has too little free: the code, the condition for a
 // start, such as "2 GPUs are free there", and the free amount, such as " (now 1)".
-func (d *demand) missing(free *freeResources) (code Code, needed, now string) {
-	wanted := &d.request.Resources
+func (d *demand) missing(wanted fit.Capacity, free *freeResources) (code Code, needed, now string) {
 	switch {
 	case free.devices < int64(d.count):
 		return CodeWaitingForGPU, fmt.Sprintf("%d %s %s free there", d.count, kindText(d, d.count), isOrAre(d.count == 1)), fmt.Sprintf(" (now %d)", free.devices)

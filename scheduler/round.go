@@ -274,6 +274,9 @@ func (r *round) allocate(h *host, d *demand, chosen []int) {
 	if res := r.reservedPlaceOn(h); res != nil {
 		res.unreserved.allocate(d, chosen)
 		res.spare = res.spare.Minus(d.addsTo(h))
+		if res.earliest.usesRestOnly {
+			res.spare = res.spare.Plus(d.ofGPUPart(h))
+		}
 		r.applyReservedPlace(res)
 	}
 }

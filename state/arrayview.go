@@ -5,10 +5,7 @@ import (
 	"iter"
 	"time"
 
-	"berth/gpu"
 	"berth/model"
-	"berth/state/billing"
-	"berth/state/fit"
 	"berth/state/memdb"
 )
 
@@ -81,20 +78,7 @@ func (v View) StoredMembers(array string) iter.Seq[*model.Instance] {
 // ArrayPrice returns the price of the members of an array at the most expensive place that they could get; nil: the
 // members are free.
 func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
-	r, rate := &array.Resources, int64(0)
-	for node := range memdb.Filter(nodes.Scan(in, "id"), NodeRuleOf(in, array.Workspace, r).Allows) {
-		host := billing.Quote{}
-		host.AddHost(in, node.ID, r)
-		if r.GPUCount == 0 {
-			rate = max(rate, host.Rate)
-			continue
-		}
-		for d := range memdb.Filter(devices.Scan(in, "node", node.ID), func(d *gpu.Device) bool { return !d.Missing && fit.CheckHardware(&d.Info, r) == 0 }) {
-			one := billing.Quote{}
-			one.AddGPU(in, d, int64(r.MilliPerGPU()))
-			rate = max(rate, host.Rate+int64(r.GPUCount)*one.Rate)
-		}
-	}
+	rate := MaxRate(in, array.Workspace, &array.Resources)
 	if rate == 0 {
 		return nil
 	}

@@ -115,7 +115,7 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	if waiting == nil {
 		return ""
 	}
-	who, name, needs := "a run of another workspace", instanceName(in, blocker), &waiting.Resources
+	who, name, needs := "a run of another workspace", instanceName(in, blocker), GrantOn(in, blocker.Node, waiting.Resources)
 	if canSee(waiting.Workspace) {
 		who = fmt.Sprintf("%s (%s)", instanceName(in, waiting), waiting.User)
 	}

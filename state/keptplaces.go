@@ -9,6 +9,7 @@ import (
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/fit"
+	"berth/state/memdb"
 )
 
 // A restart by a user keeps the place of the run: its node, GPUs, cores and memory, and its share of the limits. The
@@ -70,11 +71,10 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	if !isActiveAndNotStopping(run) {
 		return "not all of it is running"
 	}
-	node, used := nodes.Get(t, "id", run.Node), UsedCapacity(t, run.Node)
-	switch old, next := &run.Resources, &inst.Resources; {
+	switch node := nodes.Get(t, "id", run.Node); {
 	case needsMoreGPUs(inst, run):
 		return "it needs more GPUs than it has"
-	case used.CPUMilli+next.CPUMilli-old.CPUMilli > node.Facts.CPUMilli, used.MemoryMiB+next.MemoryMiB-old.MemoryMiB > node.Facts.MemoryMiB:
+	case !hasRoomToGrow(t, node, &run.Resources, GrantOn(t, node.ID, inst.Resources)):
 		return "node " + node.Name + " lacks free cores or memory for its new settings"
 	case fit.NodeStatus(node) != 0 || drainedGPUOf(t, run) != nil || len(faultyDevicesOf(t, run)) > 0:
 		return "its node or its GPU takes no new runs"
@@ -89,6 +89,15 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	}
 	total := int64(t.at.Sub(run.Times.Assigned)/time.Second) + inst.Spec.MaxDuration
 	return t.view().MaxDurationBlocker(run, max(total, run.Spec.MaxDuration+1), t.env.Caller, t.at)
+}
+
+// hasRoomToGrow reports whether a node has the cores and the memory for the next resources of an active run.
+func hasRoomToGrow(in memdb.Reader, node *model.Node, old *model.Resources, next model.Resources) bool {
+	free := fit.NodeCapacity(&node.Facts).Minus(UsedCapacity(in, node.ID)).Plus(fit.CapacityOf(old))
+	if next.GPUCount == 0 && (old.GPUCount > 0 || !next.IsWithin(old)) {
+		free = free.Minus(keptForGPUs(in, node)).Minus(gpuPartOf(in, node).UsedBy(old))
+	}
+	return next.CPUMilli <= free.CPUMilli && next.MemoryMiB <= free.MemoryMiB
 }
 
 func needsMoreGPUs(inst *model.Instance, run *model.Run) bool {

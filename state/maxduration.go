@@ -99,7 +99,9 @@ func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 }
 
 // isLarger reports whether a belongs to a gang, or needs more of some resource than b.
-func isLarger(a, b *model.Run) bool { return a.Size > 0 || !a.Resources.IsWithin(&b.Resources) }
+func isLarger(a, b *model.Run) bool {
+	return a.Size > 0 || !a.Resources.IsWithin(&b.Resources) && !a.RequestedResources().IsWithin(b.RequestedResources())
+}
 
 // runWarningDueAt returns when a run is warned that it will reach its max duration. The warning comes the time
 // endWarning before the stop, but at most a tenth of the duration before it. Otherwise short runs that end in time would

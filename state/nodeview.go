@@ -8,6 +8,7 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
+	"berth/state/fit"
 	"berth/state/memdb"
 )
 
@@ -20,11 +21,12 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 	for r := range v.NodeRuns(n.ID) {
 		shown.Runs = append(shown.Runs, v.describeNodeRun(n, r))
 	}
-	used, f := UsedCapacity(v, n.ID), &n.Facts // more than the node has, if its capacity was lowered
-	shown.Free = model.FreeCapacity{CPUMilli: max(0, f.CPUMilli-used.CPUMilli),
-		MemoryMiB: max(0, f.MemoryMiB-used.MemoryMiB), StorageMiB: max(0, f.StorageMiB-used.StorageMiB)}
-	if n.NoRuns {
-		shown.Free = model.FreeCapacity{}
+	if !n.NoRuns {
+		free := fit.NodeCapacity(&n.Facts).Minus(UsedCapacity(v, n.ID)) // negative if the capacity was lowered
+		shown.Free, shown.FreeWithoutGPUs = model.FreeCapacity(free.AtLeastZero()), model.FreeCapacity(free.Minus(keptForGPUs(v, n)).AtLeastZero())
+	}
+	if part := gpuPartOf(v, n); part.GPUs > 0 {
+		shown.OneGPU = new(part.Grant(model.Resources{GPUCount: 1, StorageMiB: model.DefaultStorageMiB}))
 	}
 	// Orphans are containers without a run. Reaping means that their end has been ordered.
 	shown.Orphans = slices.Clone(n.Orphans)

@@ -144,6 +144,7 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 	if node == nil {
 		return "node_unknown", "the node chosen for it is not in the cluster"
 	}
+	run = withGrantOn(t, node.ID, run)
 	volume, reason, message := t.volumes.plan(node, run)
 	if reason != "" {
 		return reason, message
@@ -190,10 +191,13 @@ const reasonShare = "waiting_for_share"
 func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume) (reason, message string) {
 	f, used, r := &node.Facts, UsedCapacity(t, node.ID), &run.Resources
 	adds := fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, StorageMiB: addedStorage(t, run, volume)}
-	n := fit.Node{
-		Status: fit.NodeStatus(node), SharesGPUs: f.Sharing != "", Runs: CountNodeRuns(t, node.ID),
-		Free: fit.Capacity{CPUMilli: f.CPUMilli, MemoryMiB: f.MemoryMiB, StorageMiB: f.StorageMiB}.Minus(used),
+	users := "runs"
+	if !mayUseGPUPart(t, run, node.ID) {
+		if kept := keptForGPUs(t, node); kept != (fit.Capacity{}) {
+			used, users = used.Plus(kept), "runs with the part of its GPUs"
+		}
 	}
+	n := fit.Node{Status: fit.NodeStatus(node), SharesGPUs: f.Sharing != "", Runs: CountNodeRuns(t, node.ID), Free: fit.NodeCapacity(f).Minus(used)}
 	problems := n.Check(&fit.Run{Adds: adds, GPUMilli: r.MilliPerGPU()})
 	shareProblem, share := fit.SharesOf(workspaces.Get(t, "id", run.Workspace), run.Spec.Shares).Check(node.Shares)
 	problems |= shareProblem
@@ -217,13 +221,14 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	case problems&fit.NodeFull != 0:
 		return "waiting_for_node", fmt.Sprintf("node %s has %d runs, and takes no more", node.Name, fit.MaxRuns)
 	case problems&fit.CPU != 0:
-		return "waiting_for_cpu", fmt.Sprintf("%s has %s, and its runs would use %s", node.Name, words.Cores(f.CPUMilli), words.Cores(used.CPUMilli+adds.CPUMilli))
+		return "waiting_for_cpu", fmt.Sprintf("%s has %s, and its %s would use %s",
+			node.Name, words.Cores(f.CPUMilli), users, words.Cores(used.CPUMilli+adds.CPUMilli))
 	case problems&fit.Memory != 0:
 		has, sum := words.Sizes(f.MemoryMiB, used.MemoryMiB+adds.MemoryMiB)
-		return "waiting_for_memory", fmt.Sprintf("%s has %s of memory, and its runs would use %s", node.Name, has, sum)
+		return "waiting_for_memory", fmt.Sprintf("%s has %s of memory, and its %s would use %s", node.Name, has, users, sum)
 	case problems&fit.Storage != 0:
 		has, sum := words.Sizes(f.StorageMiB, used.StorageMiB+adds.StorageMiB)
-		return "waiting_for_storage", fmt.Sprintf("%s has %s of storage, and its volumes and runs would use %s", node.Name, has, sum)
+		return "waiting_for_storage", fmt.Sprintf("%s has %s of storage, and its volumes and %s would use %s", node.Name, has, users, sum)
 	}
 	return "", ""
 }

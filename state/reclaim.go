@@ -100,7 +100,7 @@ func (t placer) checkReclaim(members []Placement) (victims []*model.Run, reason,
 			return nil, refused, "the runs in its way may not be stopped"
 		}
 		victims = WithGangs(t, append(victims, named...))
-		run.Node, run.Devices = s.Node, s.Devices
+		run.Node, run.Devices, run.Resources = s.Node, s.Devices, GrantOn(t, s.Node, run.Resources)
 		if !t.fitsWithout(&run, victims, planned) {
 			return nil, refused, "the run wouldn't fit after the stop of the runs on lent GPUs"
 		}

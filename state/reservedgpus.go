@@ -74,18 +74,21 @@ func (t calendarRules) isInUse(r *model.Reservation, d *gpu.Device) bool {
 	})
 }
 
-// shareOf returns the cores and the memory that go with a device: each GPU of a host has an equal part, and each slice
-// an equal part of its GPU.
+// shareOf returns the cores and the memory that go with a device: what the device brings to a run. On a host whose GPUs
+// bring nothing, each GPU has an equal part of the whole host, and each slice an equal part of its GPU.
 func (t calendarRules) shareOf(d *gpu.Device) fit.Capacity {
 	if d.LeftHost {
 		return fit.Capacity{}
+	}
+	node := nodes.Get(t, "id", d.Node)
+	if part := gpuPartOf(t, node); part.GPUs > 0 {
+		return part.Of(&model.Resources{GPUCount: 1, GPUType: d.Type})
 	}
 	parts := max(1, int64(memdb.Count(devices.Scan(t, "node", d.Node), func(o *gpu.Device) bool { return o.Parent == "" && !o.LeftHost && !o.Unaccepted })))
 	if d.Parent != "" {
 		parts *= int64(countRows(devices.Scan(t, "parent", d.Parent)))
 	}
-	facts := &nodes.Get(t, "id", d.Node).Facts
-	return fit.Capacity{CPUMilli: facts.CPUMilli / parts, MemoryMiB: facts.MemoryMiB / parts}
+	return fit.Capacity{CPUMilli: node.Facts.CPUMilli / parts, MemoryMiB: node.Facts.MemoryMiB / parts}
 }
 
 // findFreeHosts returns the GPUs that a reservation could get on a node, or on all nodes if node is empty.

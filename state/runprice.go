@@ -6,6 +6,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state/billing"
+	"berth/state/fit"
 	"berth/state/memdb"
 )
 
@@ -58,8 +59,26 @@ func quoteFor(in memdb.Reader, r *model.Resources, s *Suggestion) (q billing.Quo
 			q.AddGPU(in, d, int64(r.MilliPerGPU()))
 		}
 	}
-	q.AddHost(in, s.Node, r)
+	q.AddHost(in, s.Node, new(GrantOn(in, s.Node, *r)))
 	return q
+}
+
+// MaxRate returns the price of a run at the most expensive place that the run could get, in micro-USD an hour.
+func MaxRate(in memdb.Reader, workspace string, r *model.Resources) (rate int64) {
+	for node := range memdb.Filter(nodes.Scan(in, "id"), NodeRuleOf(in, workspace, r).Allows) {
+		host := billing.Quote{}
+		host.AddHost(in, node.ID, new(GrantOn(in, node.ID, *r)))
+		if r.GPUCount == 0 {
+			rate = max(rate, host.Rate)
+			continue
+		}
+		for d := range memdb.Filter(devices.Scan(in, "node", node.ID), func(d *gpu.Device) bool { return !d.Missing && fit.CheckHardware(&d.Info, r) == 0 }) {
+			one := billing.Quote{}
+			one.AddGPU(in, d, int64(r.MilliPerGPU()))
+			rate = max(rate, host.Rate+int64(r.GPUCount)*one.Rate)
+		}
+	}
+	return rate
 }
 
 // NodePrice returns the sum of the hourly prices of some devices of a node, of all cores and of the whole

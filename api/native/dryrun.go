@@ -119,12 +119,15 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 	return inst, nil
 }
 
-// addPrice adds to p the price of the run on the node and GPUs that the run would get. A run that must wait gets only
-// the hourly rate, without a forecast of how long the budgets will last.
+// addPrice adds to p the resources and the price of the run at the place that the run would get. A run that must wait gets
+// only the hourly rate, without a forecast of how long the budgets will last.
 func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 	place := model.Place{Node: p.Node, Devices: p.Devices}
 	if p.Expected != nil {
 		place = p.Expected.Place
+	}
+	if place.Node != "" {
+		p.Resources = new(state.GrantOn(v.View, place.Node, run.Resources))
 	}
 	p.Price = v.Money(v.Now()).PriceAt(run, &state.Suggestion{Node: place.Node, Devices: place.Devices}, v.Caller.StateCaller())
 	if p.Price != nil && !p.Fits {

@@ -34,7 +34,7 @@ func hostFacts(c config.Config) (model.NodeFacts, error) {
 		Name: nodeName(c), BootID: boot, Version: version, Kernel: kernelRelease(), Arch: goruntime.GOARCH,
 		CPUMilli: sizes.CPUMilli, MemoryMiB: sizes.MemoryMiB, StorageMiB: sizes.StorageMiB, MaxStorageMiB: sizes.StorageMiB, CapacityNote: note,
 		Sharing: c.GPU.Sharing, OnFault: model.FaultPolicy(c.GPU.OnFault), RefusesMemberImages: agentSettings(c).RefusesMemberImages,
-		ClusterVersion: gate.Version,
+		GPUHostPercent: c.GPU.HostPercent, ClusterVersion: gate.Version,
 	}, nil
 }
 

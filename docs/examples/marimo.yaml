@@ -21,6 +21,4 @@ probe: {port: "8080", http_path: /health, timeout_seconds: 300} # running means:
 volume_path: /workspace # kept for 45 days after berth rm
 resources:
   gpu_count: 1
-  cpu_milli: 4000 # 4 cores
-  memory_mib: 16384
   storage_mib: 51200

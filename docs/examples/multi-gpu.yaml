@@ -16,6 +16,4 @@ volume_path: /workspace # kept between attempts: save checkpoints here
 stop_grace_seconds: 120 # time to save a checkpoint after SIGTERM
 resources:
   gpu_count: 2
-  cpu_milli: 8000 # 8 cores
-  memory_mib: 16384 # half of it is for /dev/shm, which data loaders use
   storage_mib: 51200

@@ -16,6 +16,4 @@ probe: {port: "8888", http_path: /api, timeout_seconds: 300} # running means: th
 volume_path: /home/jovyan # kept for 45 days after berth rm
 resources:
   gpu_count: 1
-  cpu_milli: 4000 # 4 cores
-  memory_mib: 16384
   storage_mib: 51200

@@ -23,6 +23,4 @@ ports:
 volume_path: /workspace
 resources:
   gpu_count: 1
-  cpu_milli: 4000 # 4 cores
-  memory_mib: 16384
   storage_mib: 51200

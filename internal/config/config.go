@@ -86,7 +86,7 @@ func Default() Config {
 		Reserve:    Sizes{MemoryMiB: 1024, StorageMiB: 10240},
 		Containerd: Containerd{CgroupParent: containerd.DefaultCgroupParent, Namespace: containerd.DefaultNamespace},
 		Isolation:  Isolation{UserNamespace: string(containerd.UserNamespacesAuto), IDRange: containerd.DefaultIDRange.String()},
-		GPU:        GPU{Verify: true},
+		GPU:        GPU{Verify: true, HostPercent: 75},
 		Network: Network{
 			Bridge: "berth0", PortRange: "30000-32767", GangPort: network.DefaultGangPort,
 		},

@@ -19,6 +19,7 @@ type GPU struct {
 	Tolerate []string `toml:"tolerate" reload:"true" help:"names of processes of the host that may use GPUs beside runs, such as Xorg; a GPU that any other process uses gets no runs"`
 	// The policies are those of model.FaultPolicy.
 	OnFault     string `toml:"on_fault" help:"what a fault of a GPU means: observe (runs go on, new runs start), exclude (runs go on) or evict (runs start again on other GPUs); a run's own on_fault goes first; empty: exclude, but jobs with retries leave a lost GPU"`
+	HostPercent int64  `toml:"host_percent" help:"percentage of the cores and the memory that belongs to the GPUs: each GPU brings an equal part to its run, and runs without GPUs share the rest; 0: none"`
 	MIGOnDemand bool   `toml:"mig_on_demand" help:"make MIG slices when runs ask for them, and remove unused slices that are in the way; only on GPUs in MIG mode"`
 	Graphics    bool   `toml:"graphics" help:"containers with a GPU can draw with OpenGL (EGL) and Vulkan, without a screen"`
 	Verify      bool   `toml:"verify" help:"test free GPUs for some seconds, as berth node verify does: after a boot or a load of the driver, after a fault, and after a run has failed there soon after its start"`
@@ -36,6 +37,9 @@ func (g *GPU) validate() error {
 		if name == "" || strings.Contains(name, "/") {
 			return fmt.Errorf("config: gpu.tolerate holds names of processes, such as Xorg; %q isn't one: ps -e -o comm lists them", name)
 		}
+	}
+	if g.HostPercent < 0 || g.HostPercent > 100 {
+		return fmt.Errorf("config: gpu.host_percent %d is outside 0 to 100", g.HostPercent)
 	}
 	if err := model.FaultPolicy(g.OnFault).Validate("gpu.on_fault"); err != nil {
 		return fmt.Errorf("config: %w", err)

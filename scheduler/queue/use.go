@@ -2,8 +2,6 @@ package queue
 
 import (
 	"math"
-	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
@@ -96,7 +94,7 @@ func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Tim
 	ms := float64(meter.OpenEntry.MS) * decay(meter.OpenEntry.Day, now)
 	var u use
 	if !f.hasBrokenGPU[run.ID] {
-		u.held = state.ResourceTotalsOf(&run.Resources)
+		u.held = state.ResourceTotalsOf(run.Resources.AtLeast())
 		u.held.GPUMilli = int64(math.Round(gpuMilli))
 		if start := run.Times.Running; !start.IsZero() {
 			ms += float64(max(0, now.Sub(start).Milliseconds()-meter.ChargedMS-meter.Unused.BrokenMS))
@@ -110,7 +108,7 @@ func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Tim
 // lastingJobAge), the run may wait for days. It then counts only if the scheduler keeps resources free for it
 // (PlaceReserved). Otherwise it would push the user's other runs back in the queue for all that time.
 func (f *fairShare) requestedUse(run *model.Run) use {
-	held := state.ResourceTotalsOf(&run.Resources)
+	held := state.ResourceTotalsOf(run.Resources.AtLeast())
 	held.GPUMilli = int64(math.Round(float64(held.GPUMilli) * f.gpuFraction(run.Resources.GPUType)))
 	if held.GPUMilli > f.largestMilli && !run.PlaceReserved {
 		return use{}
@@ -142,12 +140,6 @@ func (f *fairShare) readHardware() {
 	}
 }
 
-// migProfile finds the number of compute slices in a canonical type name such as A100-MIG-3G.40GB.
-var migProfile = regexp.MustCompile(`MIG-?(?:\d+C\.)?(\d+)G`)
-
-// slicesPerGPU is the largest number of compute slices of a GPU.
-const slicesPerGPU = 7
-
 // gpuFraction returns the part of a GPU that one device counts as: 1, or less for a MIG slice. types has the GPU types
 // of a ledger entry ("A100+H100"), or the alternatives of a request ("A100,H100"); the largest type counts.
 func (f *fairShare) gpuFraction(types string) float64 {
@@ -158,14 +150,7 @@ func (f *fairShare) gpuFraction(types string) float64 {
 	if isKnown {
 		return fraction
 	}
-	largest := 1
-	for name := range gpu.Alternatives(strings.ReplaceAll(types, "+", ",")) {
-		computeSlices := slicesPerGPU
-		if match := migProfile.FindStringSubmatch(name); match != nil {
-			computeSlices, _ = strconv.Atoi(match[1]) // the largest int for too many digits
-		}
-		largest = max(largest, min(computeSlices, slicesPerGPU))
-	}
-	f.fractions[types] = float64(largest) / slicesPerGPU
+	_, largest := gpu.Sevenths(strings.ReplaceAll(types, "+", ","))
+	f.fractions[types] = float64(largest) / gpu.SeventhsPerCard
 	return f.fractions[types]
 }

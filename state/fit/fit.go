@@ -59,6 +59,22 @@ const (
 // Capacity is an amount of what runs need besides GPUs.
 type Capacity struct{ CPUMilli, MemoryMiB, StorageMiB int64 }
 
+// CapacityOf returns the cores, the memory and the storage of a run.
+func CapacityOf(r *model.Resources) Capacity { return Capacity{r.CPUMilli, r.MemoryMiB, r.StorageMiB} }
+
+// NodeCapacity returns the cores, the memory and the storage that a node offers.
+func NodeCapacity(f *model.NodeFacts) Capacity {
+	return Capacity{f.CPUMilli, f.MemoryMiB, f.StorageMiB}
+}
+
+// Min returns the smaller amount of each resource.
+func (c Capacity) Min(o Capacity) Capacity {
+	return Capacity{min(c.CPUMilli, o.CPUMilli), min(c.MemoryMiB, o.MemoryMiB), min(c.StorageMiB, o.StorageMiB)}
+}
+
+// AtLeastZero returns the amount with 0 for each negative number.
+func (c Capacity) AtLeastZero() Capacity { return c.Minus(c.Min(Capacity{})) }
+
 // Plus returns the sum of two amounts.
 func (c Capacity) Plus(o Capacity) Capacity {
 	return Capacity{c.CPUMilli + o.CPUMilli, c.MemoryMiB + o.MemoryMiB, c.StorageMiB + o.StorageMiB}
@@ -73,7 +89,7 @@ func (c Capacity) Minus(o Capacity) Capacity {
 type Node struct {
 	Status     Problems // from NodeStatus
 	SharesGPUs bool     // several runs may share one GPU
-	Free       Capacity // negative where the node has less than its runs use
+	Free       Capacity // that the run may use (see GPUPart); negative where the node has less than its runs use
 	Runs       int      // number of active runs
 }
 

@@ -66,6 +66,10 @@ export const percent = (share: number | null | undefined) => (isKnown(share) ? `
 /** Formats thousandths of a core, such as "1.5". */
 export const cores = (milli: number | null | undefined) => (isKnown(milli) ? short(milli / 1000) : unknown);
 
+/** The cores and the memory of a run. 0 means that the run gets the amount at its start: its GPUs' part of the host. */
+export const runCores = (milli: number | undefined) => `${milli ? cores(milli) : "auto"} ${milli === 1000 ? "core" : "cores"}`;
+export const runMemory = (mib: number | undefined) => (mib ? size(mib) : "auto memory");
+
 /** Formats a measured value with its unit, such as "250 W". */
 export const withUnit = (value: number | null | undefined, unit: string) => (isKnown(value) ? `${short(value)} ${unit}` : unknown);
 
@@ -132,8 +136,7 @@ export function relative(time: string | undefined, now: number): string {
 export const absolute = (at: Moment) => formatTime(at, (date) => `${day(date)} ${clock(date)}:${two(date.getSeconds())}`);
 
 /** Converts the times in a message of the server to the time zone of the browser. */
-export const inLocalTime = (message = "") =>
-  message.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?) UTC/g, (_, day, time) => absolute(`${day}T${time}Z`));
+export const inLocalTime = (message = "") => message.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?) UTC/g, (_, day, time) => absolute(`${day}T${time}Z`));
 
 /** Reports whether a line is one call of berth without syntax of a shell. A host can report any line as its advice. */
 export const isPlainCommand = (line = "") => /^berth [\w ./:=-]+$/.test(line);

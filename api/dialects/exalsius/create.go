@@ -72,6 +72,13 @@ func (b *New) request() (*model.CreateInstanceRequest, error) {
 		Name: b.Name, Description: b.Description, PolicyRequest: model.PolicyRequest{StoragePolicy: b.StoragePolicy}, Resources: b.Resources.request(),
 		Template: model.TemplateChoice{Name: b.Template.Name, Variables: map[string]string{}},
 	}
+	// The native API takes 0 for the part of the host that the GPUs bring, which this client wouldn't expect to pay for.
+	if cores := b.Resources.CPUCores; cores != nil && *cores == 0 {
+		return nil, model.InvalidField("resources.cpu_cores", "must be at least 1, or absent")
+	}
+	if memory := b.Resources.MemoryGB; memory != nil && *memory == 0 {
+		return nil, model.InvalidField("resources.memory_gb", "must be at least 1, or absent")
+	}
 	for name, value := range b.Template.Variables {
 		if value == nil {
 			continue

@@ -67,7 +67,7 @@ func workspaceOf(w *model.Workspace, inst *model.Instance, access []Access) Work
 		ID: inst.ID, Name: inst.Name, ClusterID: inst.ClusterID, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
 		Template: Template{Name: inst.Template.Name, Description: inst.Template.Description, Variables: map[string]any{}},
 		Owner:    inst.Owner, OwnerName: inst.Owner, OwnerOrg: w.ID, OwnerOrgName: w.Slug, OwnerTeams: []string{}, Description: inst.Description, Access: access,
-		Resources: requestedHardware(*inst.ResourcesInUse()), StoragePolicy: cmp.Or(inst.StoragePolicy, model.DefaultStoragePolicy),
+		Resources: requestedHardware(*inst.ResourcesInUse().AtLeast()), StoragePolicy: cmp.Or(inst.StoragePolicy, model.DefaultStoragePolicy),
 		CreatedAt: inst.CreatedAt, ToBeDeletedAt: inst.ToBeDeletedAt,
 	}
 	for name, value := range inst.Template.Variables {

@@ -130,7 +130,8 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		{Label: "Address", Text: w.Address},
 		{Label: "Joined from", Text: w.JoinedFrom},
 		{Label: "Capacity", Text: fmt.Sprintf("%s, %s memory, %s storage", words.Cores(f.CPUMilli), words.Size(f.MemoryMiB), words.Size(f.StorageMiB))},
-		{Label: "Free", Text: fmt.Sprintf("%s, %s memory, %s storage", words.Cores(w.Free.CPUMilli), words.Size(w.Free.MemoryMiB), words.Size(w.Free.StorageMiB))},
+		{Label: "Free", Text: freeText(w)},
+		{Label: "Each GPU brings", Text: oneGPUText(w.OneGPU)},
 		{Label: "Capacity note", Text: f.CapacityNote},
 		{Label: "Runtime", Text: f.Runtime},
 		{Label: "Weak isolation", Text: f.Weakness},
@@ -206,4 +207,21 @@ func rdmaText(f model.RDMAFacts) string {
 		return f.Problem
 	}
 	return fmt.Sprintf("%s (%s), for the gangs of trusted workspaces", f.Link, f.Devices)
+}
+
+func freeText(n *model.Node) string {
+	text := func(c model.FreeCapacity) string {
+		return fmt.Sprintf("%s, %s memory, %s storage", words.Cores(c.CPUMilli), words.Size(c.MemoryMiB), words.Size(c.StorageMiB))
+	}
+	if n.OneGPU == nil {
+		return text(n.Free)
+	}
+	return text(n.Free) + "; for runs without GPUs: " + text(n.FreeWithoutGPUs)
+}
+
+func oneGPUText(r *model.Resources) string {
+	if r == nil {
+		return ""
+	}
+	return words.Cores(r.CPUMilli) + ", " + words.Size(r.MemoryMiB) + " memory"
 }

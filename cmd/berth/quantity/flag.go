@@ -108,10 +108,13 @@ var units = map[string]unit{
 	"":        {"int", func(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }, words.Number},
 }
 
-// NumberFlag returns a flag value for a number with a unit of model.Option.
-func NumberFlag[T int | int64](number **T, unit string) pflag.Value {
+// NumberFlag returns a flag value for a number with a unit of model.Option. Each of zeroWords stands for 0.
+func NumberFlag[T int | int64](number **T, unit string, zeroWords ...string) pflag.Value {
 	u := units[unit]
 	return pointerFlag(number, u.kind, func(text string) (T, error) {
+		if text != "" && slices.Contains(zeroWords, text) {
+			return 0, nil
+		}
 		n, err := u.parse(text)
 		return T(n), err
 	})

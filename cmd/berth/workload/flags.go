@@ -52,9 +52,9 @@ func optionFlag(o model.Option) pflag.Value {
 	case **bool:
 		return quantity.BoolFlag(field)
 	case **int:
-		return quantity.NumberFlag(field, o.Unit)
+		return quantity.NumberFlag(field, o.Unit, o.Zero)
 	case **int64:
-		return quantity.NumberFlag(field, o.Unit)
+		return quantity.NumberFlag(field, o.Unit, o.Zero)
 	case *[]string:
 		return quantity.ListFlag(field, func(text string) ([]string, error) { return []string{text}, nil })
 	case *[]model.SecretRef:

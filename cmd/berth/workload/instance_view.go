@@ -20,8 +20,8 @@ import (
 func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance] {
 	return l.viewWith(n, []output.Column[model.Instance]{
 		{Title: "GPUS", Cell: gpusCell},
-		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return words.Milli(i.ResourcesInUse().CPUMilli) }},
-		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return words.Size(i.ResourcesInUse().MemoryMiB) }},
+		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return orAuto(i.ResourcesInUse().CPUMilli, words.Milli) }},
+		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return orAuto(i.ResourcesInUse().MemoryMiB, words.Size) }},
 		{Title: "TEMPLATE", Wide: true, Cell: func(i *model.Instance) string { return i.Template.Name }},
 		{Title: "ACCESS", Cell: accessText},
 		{Title: "AGE", Wide: true, Cell: func(i *model.Instance) string { return output.Age(i.CreatedAt) }},
@@ -197,13 +197,33 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	return slices.Concat(sections, unusedSections(run), failureSections(n, run, i.Name))
 }
 
+// orAuto formats cores or memory. The amount is 0 until the placement, if it depends on the host.
+func orAuto(amount int64, format func(int64) string) string {
+	if amount == 0 {
+		return "auto"
+	}
+	return format(amount)
+}
+
+func sizeText(r *model.Resources) string {
+	cores, memory := words.Cores(r.CPUMilli), words.Size(r.MemoryMiB)+" memory"
+	switch {
+	case r.CPUMilli == 0 && r.MemoryMiB == 0:
+		return "the cores and memory that come with each GPU"
+	case r.CPUMilli == 0:
+		cores = "the cores that come with each GPU"
+	case r.MemoryMiB == 0:
+		memory = "the memory that comes with each GPU"
+	}
+	return cores + ", " + memory
+}
+
 func resourcesText(r *model.Resources) string {
 	gpus := "GPUs"
 	if r.GPUCount == 1 {
 		gpus = "GPU"
 	}
-	text := fmt.Sprintf("%s %s, %s, %s memory, %s storage",
-		gpusText(r), gpus, words.Cores(r.CPUMilli), words.Size(r.MemoryMiB), words.Size(r.StorageMiB))
+	text := fmt.Sprintf("%s %s, %s, %s storage", gpusText(r), gpus, sizeText(r.Known()), words.Size(r.StorageMiB))
 	if r.GPUMemoryMiB > 0 {
 		text += ", " + gpus + " of at least " + words.Size(r.GPUMemoryMiB)
 	}

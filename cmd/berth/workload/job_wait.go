@@ -68,13 +68,13 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	out := newJobOutput(a, cl, job, w.skipsEarlierRuns)
 	defer out.close()
 	p := output.NewProgress(a.Stderr)
-	hasNotedEnd := false // the time at which a budget ends the job is printed once
+	hasNotedPrice, hasNotedEnd := false, false // the price, and the time at which a budget ends the job, are printed once
 	show := followProgress(waiting, a, cl, p)
 	_, err := cl.Wait(waiting, job.ID, "stopped", maxJobWait, func(i *model.Instance) {
-		if !hasNotedEnd && hasBudgetEnd(i) {
+		if !hasNotedPrice && i.Price != nil || !hasNotedEnd && hasBudgetEnd(i) {
 			p.Clear()
-			noteBudgetEnd(a, i)
-			hasNotedEnd = true
+			notePrice(a, i)
+			hasNotedPrice, hasNotedEnd = true, hasBudgetEnd(i)
 		}
 		show(i)
 		if w.logs && hasOutput(i) {

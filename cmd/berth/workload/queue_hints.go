@@ -8,6 +8,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -77,7 +78,11 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 		return nil // error ignored: the lines are only an addition
 	}
 	e := why.Queue
-	return append([]string{positionAndStartText(e)}, adviceLines(cli.NewNameResolver(ctx, cl), e)...)
+	start := positionAndStartText(e)
+	if e.MaxRate > 0 && e.Array == "" { // an array has its own line with the price
+		start += "; it will cost at most " + words.Money(e.MaxRate) + "/h"
+	}
+	return append([]string{start}, adviceLines(cli.NewNameResolver(ctx, cl), e)...)
 }
 
 // maxWaitNotes is the number of waiting instances whose expected start a list of instances shows. A list shows only

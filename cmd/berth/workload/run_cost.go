@@ -36,9 +36,9 @@ func hasBudgetEnd(inst *model.Instance) bool {
 	return inst.Price != nil && !inst.Price.PaidUntil.IsZero()
 }
 
-// noteBudgetEnd prints the time at which a budget will end the run of an instance, if there is such a time.
-func noteBudgetEnd(a *cli.App, inst *model.Instance) {
-	if hasBudgetEnd(inst) {
+// notePrice prints the price of the run of an instance, unless the run is free.
+func notePrice(a *cli.App, inst *model.Instance) {
+	if inst.Price != nil {
 		a.PrintNote("%s: %s", inst.Name, priceText(inst.Price))
 	}
 }

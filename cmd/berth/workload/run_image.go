@@ -101,7 +101,7 @@ func runImage(c *cobra.Command, a *cli.App, cl *client.Client, r *runFlags, args
 		return err
 	case r.detach:
 		a.PrintLine("%s", inst.Name)
-		noteBudgetEnd(a, awaitScheduler(c.Context(), cl, inst))
+		notePrice(a, awaitScheduler(c.Context(), cl, inst))
 	case r.isInteractive():
 		err = runAttached(c.Context(), a, cl, r, inst, command)
 	default:
@@ -134,7 +134,7 @@ func runAttached(ctx context.Context, a *cli.App, cl *client.Client, r *runFlags
 		_, stopErr := cl.StopInstance(context.WithoutCancel(ctx), inst.ID)
 		return errors.Join(err, stopErr)
 	}
-	noteBudgetEnd(a, running)
+	notePrice(a, running)
 	if len(command) == 0 {
 		command = loginShell
 	}

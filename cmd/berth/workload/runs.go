@@ -176,7 +176,7 @@ func logSections(r *model.Run) []output.Section {
 
 // containerLimitsText returns the limits of a run's container.
 func containerLimitsText(r *model.Run) string {
-	if r.Kind == model.KindExternal {
+	if r.Kind == model.KindExternal || r.Resources.CPUMilli == 0 || r.Resources.MemoryMiB == 0 { // 0: known after the placement
 		return ""
 	}
 	return fmt.Sprintf("/dev/shm %s, %d processes and threads",

@@ -85,7 +85,8 @@ func Boot(ctx context.Context, c Config) (*Host, error) {
 	return h, h.report(ctx, &model.Report{
 		Facts: &model.NodeFacts{Name: c.Name, BootID: bootID, Version: c.Version,
 			ClusterVersion: state.Version, Kernel: "simulated", Arch: goruntime.GOARCH, Runtime: "simulated",
-			CPUMilli: 128_000, MemoryMiB: 1 << 20, StorageMiB: storageMiB, MaxStorageMiB: storageMiB, GangAddress: c.Address, GangInterface: h.gangInterface(),
+			GPUHostPercent: 75,
+			CPUMilli:       128_000, MemoryMiB: 1 << 20, StorageMiB: storageMiB, MaxStorageMiB: storageMiB, GangAddress: c.Address, GangInterface: h.gangInterface(),
 			GPUSource: h.inventory.Source, DriverVersion: h.inventory.DriverVersion, CUDAVersion: h.inventory.CUDAVersion},
 		Devices: &h.inventory, Images: &images, Ready: &model.Readiness{Ready: true},
 		Shares: &[]model.Share{{Name: "datasets", Path: "/srv/datasets", ReadOnly: true, SizeMiB: 100 << 20, FreeMiB: 37 << 20}},

@@ -24,8 +24,8 @@ export async function update({ id, workspace, modify_index }: Instance, body: co
 /** The inputs for resources. A typed number times scale is the value of the field; unit follows the number on the command line. */
 const amounts = [
   { flag: "gpus", label: "GPUs", field: "gpu_count", scale: 1, unit: "" },
-  { flag: "cpus", label: "CPU cores", field: "cpu_milli", scale: 1000, unit: "" },
-  { flag: "memory", label: "Memory in GiB", field: "memory_mib", scale: 1024, unit: "GiB" },
+  { flag: "cpus", label: "CPU cores (0: auto)", field: "cpu_milli", scale: 1000, unit: "" },
+  { flag: "memory", label: "Memory in GiB (0: auto)", field: "memory_mib", scale: 1024, unit: "GiB" },
   { flag: "storage", label: "Disk in GiB", field: "storage_mib", scale: 1024, unit: "GiB" },
 ] as const;
 

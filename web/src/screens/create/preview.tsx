@@ -5,7 +5,7 @@ import { api, bodyOf } from "../../api";
 import { State } from "../../components/badges";
 import { Fix } from "../../components/status";
 import { useNodes } from "../../data";
-import { hourly, inLocalTime, money, when } from "../../format";
+import { hourly, inLocalTime, money, runCores, size, when } from "../../format";
 import { useResource } from "../../live";
 import type { CreateInstanceRequest, Placement, Template } from "../../model";
 import { type Draft, isComplete, requestOf } from "./draft";
@@ -48,7 +48,7 @@ export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Placeme
 
 export function Answer({ answer }: { answer: Placement }) {
   const nodes = useNodes().value.value;
-  const { fits, impossible, message, node, price, denied } = answer;
+  const { fits, impossible, message, node, price, denied, resources } = answer;
   const name = nodes?.find(({ id }) => id === node)?.name;
   const rate = price?.rate_micro_usd_per_hour;
   return (
@@ -64,6 +64,11 @@ export function Answer({ answer }: { answer: Placement }) {
       {fits && !denied && <State kind="running">Would start now{name && ` on ${name}`}</State>}
       {!fits && <State kind={impossible ? "failed" : "waiting"}>{impossible ? "Can't start" : "Would wait"}</State>}
       {!fits && <p class="reason">{inLocalTime(message)}</p>}
+      {resources && (
+        <p class="soft">
+          It gets {runCores(resources.cpu_milli)} and {size(resources.memory_mib)} of memory.
+        </p>
+      )}
       {price?.paid_until && (
         <p class="soft">
           Ends at about {when(price.paid_until)}, when {price.budget} is used up. <Fix fix={price.fix} />

@@ -7,7 +7,7 @@ import { defaultStoragePolicy } from "../../components/retention";
 import { Section } from "../../components/sections";
 import { Curve } from "../../components/small-charts";
 import { resourcesInUse } from "../../components/status";
-import { cores, count, gpuName, listOf, partOf, percent, short, size, span, when } from "../../format";
+import { count, gpuName, listOf, partOf, percent, runCores, runMemory, short, size, span, when } from "../../format";
 import { findWorkspace, mayChange, openWorkspaces } from "../../me";
 import type { Instance, ReadingHistory } from "../../model";
 import { href, instanceHref } from "../../router";
@@ -49,10 +49,7 @@ function Connect({ instance, details: { endpoints, run } }: AsideProps) {
             Open a terminal
           </a>
         </div>
-        {endpoints.map(
-          (endpoint) =>
-            endpoint !== inHead && <EndpointLink key={`${endpoint.name} ${endpoint.port}`} instance={instance} endpoint={endpoint} />,
-        )}
+        {endpoints.map((endpoint) => endpoint !== inHead && <EndpointLink key={`${endpoint.name} ${endpoint.port}`} instance={instance} endpoint={endpoint} />)}
         <small>
           ssh and VS Code need <code>berth ssh-config</code> once.
         </small>
@@ -138,12 +135,10 @@ function About({ instance, details }: AsideProps) {
         <Fact title={gpu_count ? (gpu_count > 1 ? "GPUs" : "GPU") : "Host"}>
           {!!(gpu_count || run?.node) && <Place instance={instance} details={details} />}
         </Fact>
-        <Fact title="Size">{`${cores(cpu_milli)} ${cpu_milli === 1000 ? "core" : "cores"}, ${size(memory_mib)}, ${size(storage_mib)} disk`}</Fact>
+        <Fact title="Size">{`${runCores(cpu_milli)}, ${runMemory(memory_mib)}, ${size(storage_mib)} disk`}</Fact>
         <Fact title="Started">{run?.started_at && when(run.started_at)}</Fact>
         <Fact title="After">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
-        <Fact title="Image">
-          {instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}
-        </Fact>
+        <Fact title="Image">{instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>
         <Fact title="Files">{instance.volume && [spec?.volume_path, describeStorage(instance)].filter(Boolean).join(", ")}</Fact>
         <Fact title="Id">
           <Copy text={instance.id} label={`…${instance.id.slice(-6)}`} />
@@ -156,11 +151,7 @@ function About({ instance, details }: AsideProps) {
 function describeStorage({ kind, array, storage_policy }: Instance): string {
   if (array || (kind === "job" && !storage_policy)) return "kept as long as the job";
   const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
-  return policy === "delete"
-    ? "deleted with the instance"
-    : days
-      ? `kept for ${count(Number(days), "day")} after a deletion`
-      : "kept also after a deletion";
+  return policy === "delete" ? "deleted with the instance" : days ? `kept for ${count(Number(days), "day")} after a deletion` : "kept also after a deletion";
 }
 
 /** The GPUs and the host of the latest run, or the GPUs that the instance needs. */
@@ -179,9 +170,7 @@ function Place({ instance, details: { lanes } }: AsideProps) {
   return (
     <>
       {gpu_count > 0 && `${amount}${!node && gpu_memory_mib ? ` with ${size(gpu_memory_mib)} or more` : ""}${node ? ", " : ""}`}
-      {node && (
-        <a href={href(`hosts/${node}`)}>{lanes ? `GPU ${lanes.gpus.join(", ")} of ${node_name}` : (node_name ?? "a removed host")}</a>
-      )}
+      {node && <a href={href(`hosts/${node}`)}>{lanes ? `GPU ${lanes.gpus.join(", ")} of ${node_name}` : (node_name ?? "a removed host")}</a>}
     </>
   );
 }

@@ -3,7 +3,6 @@ import { api, bodyOf } from "../../api";
 import { Empty, Problem } from "../../components/placeholders";
 import { Plot, type Series } from "../../components/plot";
 import { Section } from "../../components/sections";
-import { resourcesInUse } from "../../components/status";
 import { bytes, cores, percent } from "../../format";
 import { useResource } from "../../live";
 import type { Instance, ReadingHistory } from "../../model";
@@ -11,11 +10,9 @@ import type { TabProps } from "./tab";
 
 /** Keeps the measurements of the last hour up to date. They have no times while the instance has no container. */
 export const useMeasurements = ({ id, run, status }: Instance) =>
-  useResource(
-    async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/readings", { params: { path: { id } } }))) as ReadingHistory,
-    [id, run, status],
-    { polls: status === "RUNNING" },
-  );
+  useResource(async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/readings", { params: { path: { id } } }))) as ReadingHistory, [id, run, status], {
+    polls: status === "RUNNING",
+  });
 
 export function Metrics({ instance }: TabProps) {
   const readings = useMeasurements(instance);
@@ -31,37 +28,22 @@ export function Metrics({ instance }: TabProps) {
     );
   const { times, values } = hour;
   const gpus = hour.gpus ?? [];
-  const named = (label: string, values: (number | null)[] | null | undefined): Series[] =>
-    values ? [{ label, values, user: instance.owner }] : [];
+  const named = (label: string, values: (number | null)[] | null | undefined): Series[] => (values ? [{ label, values, user: instance.owner }] : []);
   const ofGpus = (name: string): Series[] => gpus.flatMap((gpu, at) => named(gpus.length > 1 ? `cuda:${at}` : "GPU", gpu.values?.[name]));
   return (
     <>
       <Problem of={readings} />
       <div class="measurements">
         <Quantity title="GPU load" times={times} series={ofGpus("utilization")} format={percent} max={1} />
-        <Quantity
-          title="GPU memory"
-          times={times}
-          series={ofGpus("memory_used")}
-          format={bytes}
-          max={largest(gpus[0]?.values?.memory_total)}
-          isBinary
-        />
+        <Quantity title="GPU memory" times={times} series={ofGpus("memory_used")} format={bytes} max={largest(gpus[0]?.values?.memory_total)} isBinary />
         <Quantity
           title="CPU cores in use"
           times={times}
           series={named("CPU", values.cpu)}
           format={(count) => cores(count && count * 1000)}
-          max={(resourcesInUse(instance).cpu_milli ?? 0) / 1000}
+          max={(instance.latest_run?.resources.cpu_milli ?? 0) / 1000}
         />
-        <Quantity
-          title="Memory"
-          times={times}
-          series={named("Used", values.memory_used)}
-          format={bytes}
-          max={largest(values.memory_limit)}
-          isBinary
-        />
+        <Quantity title="Memory" times={times} series={named("Used", values.memory_used)} format={bytes} max={largest(values.memory_limit)} isBinary />
       </div>
     </>
   );

@@ -5,7 +5,7 @@ import { State, Avatar } from "../../components/badges";
 import { Meter } from "../../components/small-charts";
 import { endReason, lentText, lookOf, resourcesInUse, Status } from "../../components/status";
 import { Elapsed } from "../../components/time";
-import { cores, count, gpuName, hourly, inLocalTime, money, partOf, percent, size, span, when } from "../../format";
+import { cores, count, gpuName, hourly, inLocalTime, money, partOf, percent, runCores, runMemory, span, when } from "../../format";
 import { now } from "../../live";
 import { findWorkspace, me } from "../../me";
 import type { Instance } from "../../model";
@@ -43,8 +43,7 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
   const { warnings, status, since, lent, job_array, latest_run: run } = instance;
   const readable = (text: string | undefined) => inLocalTime(withWorkspace(instance.workspace, text));
   const warning = readable(warnings?.[0]?.message ?? instance.in_the_way);
-  const pulled =
-    run?.phase === "pulling" && run.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of the image is loaded` : "";
+  const pulled = run?.phase === "pulling" && run.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of the image is loaded` : "";
   const start = status === "PENDING" && activity?.starts.value?.get(instance.id);
   const idleSince = status === "RUNNING" && activity?.gpus.value.get(instance.run)?.idleSince;
   const isPlain = !job_array && ["running", "exited", "stop_requested"].includes(instance.reason) && lookOf(instance)[0] !== "failed";
@@ -114,18 +113,14 @@ export function GpuCell({ instance, activity }: ActivityProps) {
 export function CpuCell({ instance, activity }: ActivityProps) {
   const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
   const isRunning = instance.status === "RUNNING";
-  const {
-    cpu,
-    memory_used: used,
-    memory_limit: limit = memory_mib * 1024 * 1024,
-  } = (isRunning && activity.readings.value?.get(instance.id)) || {};
+  const { cpu, memory_used: used, memory_limit: limit = memory_mib * 1024 * 1024 } = (isRunning && activity.readings.value?.get(instance.id)) || {};
   return (
     <span class={isRunning ? "two-lines" : "two-lines soft"}>
       <span>
         {cpu !== undefined && `${cores(cpu * 1000)} of `}
-        {cores(cpu_milli)} {cpu_milli === 1000 ? "core" : "cores"}
+        {runCores(cpu_milli)}
       </span>
-      <small>{used === undefined ? size(memory_mib) : partOf(used, limit)}</small>
+      <small>{used === undefined ? runMemory(memory_mib) : partOf(used, limit)}</small>
     </span>
   );
 }

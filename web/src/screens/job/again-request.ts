@@ -9,9 +9,9 @@ export type AgainRequest = components["schemas"]["AgainRequest"];
 
 /** The resources that the form can change, with the factor from the unit of the form to the unit of the API. */
 export const amounts = [
-  { field: "cpu_milli", label: "Cores", factor: 1000, flag: (value: number) => `--cpus ${value / 1000}` },
-  { field: "memory_mib", label: "Memory in GiB", factor: 1024, flag: (value: number) => `--memory ${flagSize(value)}` },
-  { field: "storage_mib", label: "Disk in GiB", factor: 1024, flag: (value: number) => `--storage ${flagSize(value)}` },
+  { field: "cpu_milli", label: "Cores", factor: 1000, zero: "auto", flag: (value: number) => `--cpus ${value / 1000 || "auto"}` },
+  { field: "memory_mib", label: "Memory in GiB", factor: 1024, zero: "auto", flag: (value: number) => `--memory ${value ? flagSize(value) : "auto"}` },
+  { field: "storage_mib", label: "Disk in GiB", factor: 1024, zero: "0", flag: (value: number) => `--storage ${flagSize(value)}` },
 ] as const;
 
 /** Returns the texts of the form, by the names of its inputs. */
@@ -22,7 +22,7 @@ export function textsOf(job: Instance, command: string[]): Record<string, string
     indexes: job.job_array?.indexes ?? "",
     gpus: String(job.resources.gpu_count ?? 0),
     budget: job.budget_micro_usd ? String(job.budget_micro_usd / 1e6) : "",
-    ...Object.fromEntries(amounts.map(({ field, factor }) => [field, String(Number(((job.resources[field] ?? 0) / factor).toFixed(3)))])),
+    ...Object.fromEntries(amounts.map(({ field, factor, zero }) => [field, String(Number(((job.resources[field] ?? 0) / factor).toFixed(3)) || zero)])),
     ...Object.fromEntries((job.job_array?.sweep ?? []).map(({ name, values }) => [`sweep.${name}`, joinValues(values)])),
   };
 }
@@ -54,9 +54,9 @@ export function requestOf(job: Instance, command: string[], changed: Record<stri
     request.resources!.gpu_count = Number(changed.gpus);
     flags.push(`--gpus ${request.resources!.gpu_count}`);
   }
-  for (const { field, label, factor, flag } of amounts) {
+  for (const { field, label, factor, zero, flag } of amounts) {
     if (changed[field] === undefined) continue;
-    const value = numberOf(label, changed[field], factor);
+    const value = zero === "auto" && changed[field].trim() === zero ? 0 : numberOf(label, changed[field], factor);
     request.resources![field] = value;
     flags.push(flag(value));
   }

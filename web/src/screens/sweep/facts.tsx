@@ -2,7 +2,7 @@
 import { LiveAmount } from "../../components/amount";
 import { Person } from "../../components/badges";
 import { rateOf } from "../../data";
-import { count, gpuName, money, percent, roughMoney, size, when } from "../../format";
+import { count, gpuName, money, percent, roughMoney, runCores, runMemory, when } from "../../format";
 import type { Instance } from "../../model";
 import { titleOf } from "../job/metrics";
 import { WhatRuns } from "../job/source";
@@ -31,7 +31,7 @@ export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
       <dt>Each run</dt>
       <dd>
         {gpus}
-        {count(cpu_milli / 1000, "core")}, {size(memory_mib)}
+        {runCores(cpu_milli)}, {runMemory(memory_mib)}
       </dd>
     </>
   );
@@ -44,8 +44,7 @@ export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
         <b>
           <LiveAmount micro={array.cost_micro_usd} perHour={rate} />
         </b>
-        {!!forecast?.cost &&
-          `, about ${roughMoney(Math.min(array.budget_micro_usd ?? Infinity, array.cost_micro_usd + forecast.cost))} at the end`}
+        {!!forecast?.cost && `, about ${roughMoney(Math.min(array.budget_micro_usd ?? Infinity, array.cost_micro_usd + forecast.cost))} at the end`}
       </dd>
       {!!array.budget_micro_usd && <dt>Budget</dt>}
       {!!array.budget_micro_usd && <dd>{money(array.budget_micro_usd)}</dd>}

@@ -1,0 +1,79 @@
+package fit
+
+import (
+	"cmp"
+	"slices"
+
+	"berth/gpu"
+	"berth/model"
+)
+
+// GPUPart is the part of a host that belongs to its GPUs, in equal amounts. A run with GPUs gets their cores and memory
+// unless the run asks for other amounts. Runs without GPUs can use only the rest of the host, so they never keep a run
+// off a GPU. In the zero value, nothing belongs to the GPUs.
+type GPUPart struct {
+	GPUs  int64    // number of cards
+	Total Capacity // of all cards
+}
+
+// GPUPartOf returns the part of a node that belongs to its GPUs. The rest of the node is always enough for one run with
+// the default resources. Of the disk, each GPU has only the default storage of a run.
+func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
+	cards := countOfferedCards(devices)
+	if cards == 0 || f.GPUHostPercent == 0 {
+		return GPUPart{}
+	}
+	part := func(total, rest int64) int64 { return max(0, min(total*f.GPUHostPercent/100, total-rest)) }
+	return GPUPart{cards, Capacity{
+		CPUMilli:   part(f.CPUMilli, model.DefaultCPUMilli),
+		MemoryMiB:  part(f.MemoryMiB, model.DefaultMemoryMiB),
+		StorageMiB: min(part(f.StorageMiB, model.DefaultStorageMiB), cards*model.DefaultStorageMiB),
+	}}
+}
+
+// countOfferedCards counts the cards that runs can get, whole or in MIG slices. A broken card counts, because it needs its
+// part again after the repair.
+func countOfferedCards(devices []*gpu.Device) (n int64) {
+	for _, d := range devices {
+		isOfferedSlice := func(s *gpu.Device) bool { return s.Parent == d.UUID && s.Unusable == "" }
+		if d.Parent == "" && !d.LeftHost && !d.Unaccepted && (d.Unusable == "" || len(d.MIGProfiles) > 0 || slices.ContainsFunc(devices, isOfferedSlice)) {
+			n++
+		}
+	}
+	return n
+}
+
+// Of returns the part of the GPUs that a run asks for. A GPU share and a MIG slice have a fraction of their card's part.
+func (p GPUPart) Of(r *model.Resources) Capacity {
+	if p.GPUs == 0 {
+		return Capacity{}
+	}
+	sevenths, _ := gpu.Sevenths(r.GPUType)
+	requested, all := r.GPUMilli()*sevenths, p.GPUs*gpu.MilliPerDevice*gpu.SeventhsPerCard
+	requested = min(requested, all)
+	return Capacity{p.Total.CPUMilli * requested / all, p.Total.MemoryMiB * requested / all, p.Total.StorageMiB * requested / all}
+}
+
+// defaults returns the part of a run's GPUs in half cores and whole GiB of memory, but at least the default resources.
+func (p GPUPart) defaults(r *model.Resources) Capacity {
+	part := p.Of(r)
+	return Capacity{max(part.CPUMilli/500*500, model.DefaultCPUMilli), max(part.MemoryMiB/1024*1024, model.DefaultMemoryMiB), part.StorageMiB}
+}
+
+// Grant returns the resources that a run gets on the host: r with amounts for the cores and the memory that r leaves open.
+func (p GPUPart) Grant(r model.Resources) model.Resources {
+	if r.CPUMilli == 0 || r.MemoryMiB == 0 {
+		defaults := p.defaults(&r)
+		r.CPUMilli, r.MemoryMiB = cmp.Or(r.CPUMilli, defaults.CPUMilli), cmp.Or(r.MemoryMiB, defaults.MemoryMiB)
+	}
+	return r
+}
+
+// UsedBy returns how much of a run's granted resources comes from the part of its GPUs. What the run has beyond that
+// comes from the rest of the host.
+func (p GPUPart) UsedBy(granted *model.Resources) Capacity {
+	if p.GPUs == 0 || granted.GPUCount == 0 {
+		return Capacity{}
+	}
+	return p.defaults(granted).Min(CapacityOf(granted))
+}

@@ -1,0 +1,96 @@
+package simrack
+
+import (
+	"strings"
+	"testing"
+)
+
+// Each host has 64 cores and 256 GiB of memory, of which 48 cores and 192 GiB belong to its GPUs.
+
+func wantSize(t *testing.T, u *User, instance string, attempt int, cores, gib int64) {
+	t.Helper()
+	if run, _ := u.AwaitRunning(instance, attempt); run.Resources.CPUMilli != 1000*cores || run.Resources.MemoryMiB != 1024*gib {
+		t.Errorf("run %d of %s has %+v, want %d cores and %d GiB", attempt, instance, run.Resources, cores, gib)
+	}
+}
+
+func TestGPUsBringTheirPartOfTheHost(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
+		r.Hosts[0].Berth("price", "set", "gpu", "a100", "2")
+		r.Hosts[0].Berth("price", "set", "cpu", "0.10")
+		anna := r.Hosts[0].AddMember("anna")
+		anna.Await(`Each GPU brings:? 12 cores, 48 GiB memory`, "node", "get", r.Hosts[0].Name)
+		anna.Await(`it gets 24 cores, 96 GiB memory.*\$6.40/h`, "job", "submit", "plan", "--dry-run", "--image", Image, "--gpus", "2", "--", "true")
+
+		anna.Berth("instance", "create", "box", "-t", "shell", "--image", Image)
+		wantSize(t, anna, "box", 1, 1, 2)
+		for i, step := range []struct {
+			flags      string
+			cores, gib int64
+		}{{"--gpus 1", 12, 48}, {"--gpus 3 --cpus 5", 5, 144}, {"--gpus 2 --cpus auto", 24, 96}} {
+			anna.Berth(strings.Fields("set box " + step.flags)...)
+			anna.Berth("restart", "box")
+			wantSize(t, anna, "box", i+2, step.cores, step.gib)
+		}
+		if text := anna.Berth("instance", "get", "box"); !strings.Contains(text, "$6.40/h") || strings.Contains(text, "→") {
+			t.Errorf("want the announced price, and no change for the next start:\n%s", text)
+		}
+
+		anna.Await(`it will cost at most \$12.80/h`, "job", "submit", "ddp", "--image", Image, "--members", "2", "--gpus", "2", "--", "train")
+		anna.Berth("stop", "box")
+		wantSize(t, anna, "ddp-1", 1, 24, 96)
+	})
+}
+
+func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
+		guest, owner := r.Hosts[0].AddMember("guest"), r.Hosts[0].AddMember("owner")
+		owner.Await("fits", "placement", "dry-run", "--gpus", "4", "-o", "json")
+		for _, flag := range []string{"--cpus=16.001", "--memory=65GiB", "--storage=4057GiB"} {
+			if text, err := guest.TryBerth(t.Context(), "job", "submit", "huge", "--image", Image, flag, "--", "true"); err == nil ||
+				!strings.Contains(text, "the rest belongs to the GPUs") {
+				t.Errorf("%s: %v, %s", flag, err, text)
+			}
+		}
+		submit(guest, "first", "--cpus", "12", "--max-duration", "10m", "--", "work")
+		guest.AwaitRunning("first", 1)
+		submit(guest, "second", "--cpus", "16", "--", "work")
+		guest.Await("has only 4 cores free for runs without GPUs", "explain", "second")
+		submit(guest, "small", "--", "work")
+		guest.Await("reserved", "explain", "small")
+
+		submit(owner, "train", "--gpus", "4", "--", "train")
+		wantSize(t, owner, "train", 1, 48, 192)
+		guest.Berth("stop", "first")
+		guest.AwaitRunning("second", 1)
+	})
+}
+
+// A run with GPUs may ask for more than their part. That takes no place from a restart.
+func TestRestartBesideLargeRun(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
+		anna := r.Hosts[0].AddMember("anna")
+		anna.Berth("instance", "create", "box", "-t", "shell", "--image", Image, "--cpus", "8")
+		anna.AwaitRunning("box", 1)
+		submit(anna, "large", "--gpus", "1", "--cpus", "50", "--", "train")
+		anna.AwaitRunning("large", 1)
+		anna.Berth("restart", "box")
+		anna.AwaitRunning("box", 2)
+
+		submit(anna, "next", "--gpus", "1", "--", "train")
+		anna.Await("only 6 cores free, and the run needs 12 cores.* berth set next --cpus 6", "explain", "next")
+	})
+}
+
+func TestReservationHoldsThePartOfItsGPUs(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
+		root, guest := r.Hosts[0].User, r.Hosts[0].AddMember("guest")
+		root.Await("", "reserve", "2", "--for", "4h")
+		submit(guest, "prepare", "--cpus", "16", "--", "work")
+		submit(guest, "train", "--gpus", "2", "--", "train")
+		wantSize(t, guest, "prepare", 1, 16, 2)
+		wantSize(t, guest, "train", 1, 24, 96)
+		submit(root, "course", "--gpus", "2", "--", "train")
+		wantSize(t, root, "course", 1, 24, 96)
+	})
+}
