@@ -117,12 +117,3 @@ func spelledLength(text, word string) int {
 
 // NamesMIG reports whether a request names a MIG device.
 func NamesMIG(request string) bool { return strings.Contains(strings.ToUpper(request), "MIG") }
-
-// HasMemory reports whether a device has the requested memory. HasMemory accepts a
-// little less, because the driver reserves some: an "80 GB" H100 reports 81 559
-// MiB.
-func (i *Info) HasMemory(mib int64) bool { return i.MemoryMiB*100 >= mib*minMemoryPercent }
-
-// minMemoryPercent is the percentage of the requested memory that a device must have
-// (docs/domain.md, defaults).
-const minMemoryPercent = 97
