@@ -188,6 +188,7 @@ func (a *Agent) addParts() {
 	})
 	a.meter = readings.NewMeter(a.readings, readings.Config{
 		GPU: cfg.Devices.GPU, Usage: cfg.Runtime.Usage, Holders: a.checkpoint.DeviceHolders, Running: a.running, Log: cfg.Log,
+		IsUsedByDesktopOnly: a.devices.IsUsedByDesktopOnly,
 	})
 	a.Server = runio.New(runio.Config{
 		Node: cfg.Facts.Name, Runs: hostRuns{a}, Runtime: cfg.Runtime, Networks: cfg.Networks, LogPath: a.LogPath,

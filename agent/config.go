@@ -93,7 +93,7 @@ func (c *Config) setDefaults() {
 // Settings are the parts of Config that can change while the agent runs.
 type Settings struct {
 	Shares      []model.Share
-	Tolerate    []string // names of processes that may use GPUs beside runs, such as Xorg
+	Tolerate    []string // names of processes that may use GPUs beside runs, in addition to desktops
 	Images      gc.ImagePolicy
 	MaxLogBytes int64
 

@@ -65,7 +65,7 @@ func TestGPUsAreCheckedBeforeAStart(t *testing.T) {
 				advance(2*deviceCheckTimeout + time.Second)
 				r := c.runState("run-1")
 				_, health := c.volumeAndHealthReports()
-				health = slices.DeleteFunc(health, func(h model.DeviceHealth) bool { return h.Device != uuid(0) })
+				health = slices.DeleteFunc(health, func(h model.DeviceHealth) bool { return h.Device != uuid(0) || h.Reason == "" && len(h.Tolerated) > 0 })
 				switch {
 				case test.say == "" && (r.Phase != model.PhaseRunning || len(health) > 0):
 					t.Errorf("%s (%s), health %+v", r.Phase, r.message, health)

@@ -36,6 +36,7 @@ type Device struct {
 	Repair      Repair    `json:"repair,omitempty" cbor:"26,keyasint,omitempty" doc:"the least action that ends the fault; absent: none is known"`
 	CanClear    bool      `json:"can_clear,omitempty" cbor:"480,keyasint,omitempty" doc:"berth device clear ends the fault"`
 	Notices     []Notice  `json:"notices,omitempty" cbor:"27,keyasint,omitempty" doc:"findings that keep no run away"`
+	Tolerated   []string  `json:"tolerated,omitempty" cbor:"490,keyasint,omitempty" doc:"names of up to 8 processes of the host that use the GPU beside runs"`
 	// ReviewAt is the time at which the notice that the card should be replaced changes or ends; zero: never.
 	ReviewAt time.Time `json:"-" cbor:"470,keyasint,omitzero"`
 	// RepairOrder is the latest repair of the GPU. WithRepairDrains derives from it the drains that the repair needs.
@@ -66,6 +67,9 @@ type Device struct {
 	Reservation  string    `json:"reservation,omitempty" cbor:"-" doc:"name of the present or next reservation of the GPU"`
 	ReservedFrom time.Time `json:"reserved_from,omitzero" cbor:"-" doc:"start of this reservation"`
 }
+
+// MaxTolerated limits Device.Tolerated.
+const MaxTolerated = 8
 
 // Holder is a run (one execution of a container) that has a device, or a GPU share of the device. The run holds the
 // device until the node reports the release, the host reboots, or an operator confirms that the host is off (fencing).

@@ -99,10 +99,15 @@ type Process struct {
 	UUID    string `json:"uuid"` // of the GPU or MIG device
 	PID     int    `json:"pid"`
 	UsedMiB int64  `json:"used_mib"` // device memory; 0: unknown
+	// A process can draw and compute at once, as browsers and remote desktops do.
+	IsGraphics bool `json:"graphics,omitempty"`
+	IsCompute  bool `json:"compute,omitempty"`
 }
 
 // MemoryUse is the memory in use on a device. The memory of a GPU includes that of its MIG devices.
 type MemoryUse struct {
 	UUID    string `json:"uuid"`
 	UsedMiB int64  `json:"used_mib"`
+	// HasDisplay reports that the device drives a screen, which needs memory that belongs to no process.
+	HasDisplay bool `json:"display,omitempty"`
 }

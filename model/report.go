@@ -120,4 +120,6 @@ type DeviceHealth struct {
 	CanClear bool `json:"can_clear,omitempty" cbor:"9,keyasint,omitempty"`
 	// Notices is the complete list.
 	Notices []gpu.Notice `json:"notices,omitempty" cbor:"8,keyasint,omitempty" max:"notices"`
+	// Tolerated has the names of the processes of the host that use the device and keep no run away.
+	Tolerated []string `json:"tolerated,omitempty" cbor:"490,keyasint,omitempty" max:"tolerated"`
 }

@@ -41,7 +41,7 @@ var reportLimits = map[string]int{
 	"devices": MaxNodeDevices, "links": MaxNodeLinks, "sliceable": MaxSliceableGPUs, "profiles": MaxMIGProfiles, "gpus": MaxGPUCount,
 	"images": MaxNodeImages, "orphans": MaxNodeOrphans, "idle": MaxReportChanges, "ports": MaxPorts, "shares": MaxShares, "workspaces": MaxShareWorkspaces,
 	"capacity": maxNodeCapacity, "slices": gpu.MaxMIGSlices, "members": MaxGangSize, "notices": gpu.MaxNotices, "board": maxBoardText,
-	"part": MaxReportText / 2, "percent": 100,
+	"part": MaxReportText / 2, "percent": 100, "tolerated": gpu.MaxTolerated,
 }
 
 // eachReportPart calls visit for each text, list and number with a limit. For a list without the tag max,

@@ -37,6 +37,7 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	}
 	d = t.setNotices(d, joinNotices(d.Notices, h.Notices))
 	n := *d
+	n.Tolerated = h.Tolerated
 	if h.Verification != nil {
 		result := *h.Verification
 		result.At = t.at
@@ -50,7 +51,7 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 		n.Health = gpu.Healthy
 	}
 	if d.Health == n.Health && d.Reason == h.Reason && d.Severity == h.Severity {
-		if d.Message != h.Message || d.Repair != h.Repair || h.Verification != nil { // more is known about the same fault
+		if d.Message != h.Message || d.Repair != h.Repair || h.Verification != nil || !slices.Equal(d.Tolerated, h.Tolerated) { // only details have changed
 			t.put(&n)
 		}
 		return

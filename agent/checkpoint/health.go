@@ -19,6 +19,10 @@ type DeviceHealth struct {
 	Reading gpu.Fault  `json:"reading,omitzero"`
 	Foreign gpu.Fault  `json:"other,omitzero"` // a process outside of berth uses the device, or an earlier program has left memory in use
 	Memory  IdleMemory `json:"memory,omitzero"`
+	// Tolerated has the names of the processes of the host that use the device and keep no run away. HasDesktop reports
+	// that one of these processes draws.
+	Tolerated  []string `json:"tolerated,omitempty"`
+	HasDesktop bool     `json:"desktop,omitempty"`
 	// FinalEvent is the fault of an event that the driver's recovery action doesn't end.
 	FinalEvent gpu.Fault `json:"final_event,omitzero"`
 	// DriverLoadID identifies the boot of the host and the load of the driver during which Event, FinalEvent and the notices of
@@ -117,7 +121,7 @@ func (h DeviceHealth) WorstFault() (worst gpu.Fault) {
 func (h DeviceHealth) Report(device string) model.DeviceHealth {
 	worst := h.WorstFault()
 	report := model.DeviceHealth{Device: device, Health: gpu.Healthy, Reason: worst.Reason, Text: worst.Text,
-		Severity: worst.Severity, Repair: worst.Repair, CanClear: worst.CanClear}
+		Severity: worst.Severity, Repair: worst.Repair, CanClear: worst.CanClear, Tolerated: h.Tolerated}
 	if worst != (gpu.Fault{}) {
 		report.Health = gpu.Unhealthy
 	}

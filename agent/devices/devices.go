@@ -25,8 +25,10 @@ type Config struct {
 	// TestsAutomatically requires a test of a device before its next run: after a boot or a load of the driver, after a
 	// fault, and after a run has failed there soon after its start.
 	TestsAutomatically bool
-	// Tolerate has the names of processes that may use GPUs beside runs, such as Xorg.
+	// Tolerate has the names of processes that may use GPUs beside runs, in addition to desktops.
 	Tolerate []string
+	// CgroupParent is the cgroup of all containers. Their processes are never tolerated, even if their run is forgotten.
+	CgroupParent string
 	// Systemd stops services and reboots the host for repairs. The default calls systemctl.
 	Systemd Systemd
 	// ProcessOf returns a process of this host, and false if there is none. The default reads /proc.

@@ -22,6 +22,8 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 	message := event.ProgramError.Message
 	if len(holders) > 1 {
 		message += "; other runs share the GPU, so that the cause may be a program of another run"
+	} else if m.hasDesktop(event.UUID) {
+		message += "; the desktop of the host uses the GPU too, so that the cause may be a program of the desktop"
 	}
 	for _, run := range holders {
 		assignment := m.host.Runs.TakeProgramError(run)
@@ -57,14 +59,14 @@ type failedProgram struct {
 
 // judgeRepetition handles an error of a run that has a device for itself. After errors of several runs the device is
 // tested, and only the test can keep runs away, because anybody can write a faulty program. After errors of several
-// people, operators get a notice too.
+// people, operators get a notice too, unless a desktop may have caused the errors.
 func (m *Manager) judgeRepetition(event gpu.Event, assignment *model.Assignment) {
 	failed := failedProgram{user: assignment.Owner, run: assignment.Run, at: m.host.Boottime()}
 	needsTest, people := m.events.addProgramError(deviceReason{event.UUID, event.IfRepeated.Reason}, failed)
 	if needsTest {
 		m.updateHealth(event.UUID, (*checkpoint.DeviceHealth).RequestTest)
 	}
-	if people >= repeatedRuns {
+	if people >= repeatedRuns && !m.hasDesktop(event.UUID) {
 		m.storeEventNotice(event.UUID, event.IfRepeated)
 	}
 }

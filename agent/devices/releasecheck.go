@@ -67,9 +67,7 @@ func (m *Manager) findLeftMemory(inventory *gpu.Inventory, device string, use de
 	}
 	load := m.driverLoadID() // an id that changes at each reboot, and each time the driver is loaded
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
-		if use.memory == memoryMeasured {
-			h.Memory.Measure(use.memoryMiB, load, false /* isSteady */)
-		}
+		use.recordLeftMemory(h, load)
 		if h.Memory.LeftMiB > 0 {
 			fault = newMemoryFault(inventory.GPUIndex(device), device, h.Memory.LeftMiB, h.Memory.MiB)
 		}

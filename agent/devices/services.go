@@ -87,6 +87,9 @@ func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu
 		// A process of another run is ignored. It can't open this GPU, so it has only opened a file with the same name
 		// as the GPU's device node.
 		case r.m.ownsCgroup(process.Cgroup):
+		case !r.isStoppable(service) && slices.ContainsFunc(gpus, func(g gpu.Info) bool { return r.m.hasDesktop(g.UUID) }):
+			return nil, gpu.RepairResult{MayNeedReboot: true, Failure: fmt.Sprintf("process %d (%s) has the GPU open, and a GPU with a desktop "+
+				"can't be reset: log out, and end the desktop with systemctl stop display-manager", pid, process.Command)}
 		case !r.isStoppable(service):
 			return nil, gpu.RepairResult{Failure: fmt.Sprintf(
 				"process %d (%s) has the GPU open, and is no service that a repair may stop: stop the process", pid, process.Command)}

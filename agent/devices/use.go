@@ -17,8 +17,12 @@ import (
 // deviceUse is the use of a device by programs that belong to no run of this agent.
 type deviceUse struct {
 	foreign   string // a process outside of berth, for messages; empty: none
-	memoryMiB int64  // memory in use, without that of the processes that the operator allows ([gpu] tolerate)
+	memoryMiB int64  // memory in use, without that of tolerated processes
 	memory    memoryState
+
+	tolerated              []string // names of processes
+	toleratedMiB           int64
+	hasDesktop, hasDisplay bool
 }
 
 // memoryState says how far deviceUse.memoryMiB can be trusted.
@@ -27,6 +31,7 @@ type memoryState int
 const (
 	memoryUnknown    memoryState = iota // not measured, or the amount may include the memory of a run
 	memoryUnanswered                    // the call to the driver has failed or was too slow
+	memoryOfDesktop                     // the amount changes by itself, and shows no leak
 	memoryMeasured
 
 	// The periodic check gives each idle device one of these states.
@@ -61,6 +66,7 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 			m.idleMemory[d.UUID] = before
 		}
 		switch {
+		case use.memory == memoryOfDesktop:
 		case m.host.Checkpoint.IsDeviceHeld(d.UUID) || !hasMemoryOfItsOwn(inventory, d):
 			use.memory = memoryUnknown
 		case use.memory != memoryMeasured:
@@ -70,6 +76,7 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 		default:
 			use.memory, m.idleMemory[d.UUID] = memorySteady, use.memoryMiB
 		}
+		m.storeTolerated(d.UUID, use)
 		m.judgeUse(d, inventory.GPUIndex(d.UUID), use)
 	}
 	return nil
@@ -79,27 +86,40 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 func (m *Manager) readDeviceUse(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process) map[string]deviceUse {
 	uses := m.readUsedMemory(ctx, inventory)
 	for _, p := range processes {
-		process, exists := m.cfg.ProcessOf(p.PID)
-		if !exists {
-			continue
+		if process, exists := m.cfg.ProcessOf(p.PID); exists {
+			uses[p.UUID] = m.withProcess(uses[p.UUID], p, process)
 		}
-		use := uses[p.UUID]
-		switch {
-		// A process of a run, or a tolerated process of unknown size, is part of the total. So the total doesn't show what
-		// earlier programs have left.
-		case m.ownsCgroup(process.Cgroup), m.isTolerated(process.Command) && p.UsedMiB <= 0:
-			if use.memory == memoryMeasured {
-				use.memory = memoryUnknown
-			}
-		case m.isTolerated(process.Command):
-			use.memoryMiB -= p.UsedMiB
-		case use.foreign == "":
-			// The text has no number that changes with time, because the node reports each new text to the cluster.
-			use.foreign = fmt.Sprintf("process %d (%s)", p.PID, process.Command)
+	}
+	for device, use := range uses {
+		if m.isMemoryOfDesktop(device, use) {
+			use.memory = memoryOfDesktop
+			uses[device] = use
 		}
-		uses[p.UUID] = use
 	}
 	return uses
+}
+
+// withProcess adds a process to the use of its device.
+func (m *Manager) withProcess(use deviceUse, p gpu.Process, process Process) deviceUse {
+	isTolerated := m.isTolerated(p, process)
+	if isTolerated {
+		use.tolerated, use.hasDesktop = append(use.tolerated, process.Command), use.hasDesktop || p.IsGraphics
+	}
+	switch {
+	// A process of a run, or a tolerated process of unknown size, is part of the total. So the total doesn't show what
+	// earlier programs have left.
+	case m.ownsCgroup(process.Cgroup), isTolerated && p.UsedMiB <= 0:
+		if use.memory == memoryMeasured {
+			use.memory = memoryUnknown
+		}
+	case isTolerated:
+		use.toleratedMiB += p.UsedMiB
+		use.memoryMiB = max(0, use.memoryMiB-p.UsedMiB) // processes can share memory
+	case use.foreign == "":
+		// The text has no number that changes with time, because the node reports each new text to the cluster.
+		use.foreign = fmt.Sprintf("process %d (%s)", p.PID, process.Command)
+	}
+	return use
 }
 
 // ownsCgroup reports whether a cgroup belongs to a container of berth.
@@ -128,7 +148,7 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 		}
 		i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == use.UUID })
 		if i >= 0 && hasMemoryOfItsOwn(inventory, &inventory.Devices[i]) {
-			uses[use.UUID] = deviceUse{memoryMiB: use.UsedMiB, memory: memoryMeasured}
+			uses[use.UUID] = deviceUse{memoryMiB: use.UsedMiB, memory: memoryMeasured, hasDisplay: use.HasDisplay}
 		}
 	}
 	return uses
@@ -139,17 +159,6 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 func hasMemoryOfItsOwn(inventory *gpu.Inventory, d *gpu.Info) bool {
 	hasSlices := slices.ContainsFunc(inventory.Devices, func(other gpu.Info) bool { return other.Parent == d.UUID })
 	return !hasSlices && d.Unusable == "" && !d.Simulated
-}
-
-// maxCommandName is the length to which the kernel cuts the name of a process.
-const maxCommandName = 15
-
-// SetTolerated replaces Config.Tolerate.
-func (m *Manager) SetTolerated(commands []string) { m.tolerated.Store(&commands) }
-
-// isTolerated reports whether processes with this name may use GPUs beside runs.
-func (m *Manager) isTolerated(command string) bool {
-	return slices.ContainsFunc(*m.tolerated.Load(), func(name string) bool { return name[:min(len(name), maxCommandName)] == command })
 }
 
 // judgeUse stores and returns the fault of a device that is in use, but not by a run: a process outside of berth uses the
@@ -179,6 +188,8 @@ func (u deviceUse) recordLeftMemory(h *checkpoint.DeviceHealth, driverLoadID str
 	case memoryMeasured, memorySteady:
 		isNormal := h.Memory.Measure(u.memoryMiB, driverLoadID, u.memory == memorySteady)
 		return !isNormal
+	case memoryOfDesktop:
+		h.Memory = checkpoint.IdleMemory{} // the normal amount is learnt again when the desktop has ended
 	case memoryDoubtful:
 		return h.Foreign.Reason == reasonMemoryInUse && h.Memory.LeftMiB != 0
 	}

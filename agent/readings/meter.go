@@ -33,6 +33,8 @@ type Config struct {
 	Holders func(device string) []string                                 // returns the runs that hold a device
 	Running func() []Running                                             // returns the runs with a running container
 	Log     *slog.Logger
+	// IsUsedByDesktopOnly reports whether the load of a device comes from the desktop of the host.
+	IsUsedByDesktopOnly func(ctx context.Context, device string) bool
 }
 
 // Running is a run with a running container.
@@ -79,7 +81,7 @@ func (m *Meter) measureDevices(ctx context.Context, measured func([]gpu.Reading)
 	idle := map[string]idlePeriod{}
 	for ctx.Err() == nil {
 		list, err := m.readDevices(ctx)
-		idle = m.findIdleDevices(list, idle)
+		idle = m.findIdleDevices(ctx, list, idle)
 		for i, r := range list {
 			list[i].IdleSince = idle[r.UUID].since
 			m.store.Add(r.UUID, r.Values)
@@ -99,12 +101,12 @@ func (m *Meter) readDevices(ctx context.Context) ([]gpu.Reading, error) {
 
 // findIdleDevices returns the GPUs that runs hold without using them, by UUID. A GPU whose utilization is
 // unknown counts as used. earlier is the previous result.
-func (m *Meter) findIdleDevices(list []gpu.Reading, earlier map[string]idlePeriod) map[string]idlePeriod {
+func (m *Meter) findIdleDevices(ctx context.Context, list []gpu.Reading, earlier map[string]idlePeriod) map[string]idlePeriod {
 	idle := map[string]idlePeriod{}
 	for _, r := range list {
 		holders := strings.Join(m.cfg.Holders(r.UUID), " ")
 		utilization, known := r.Values[gpu.Utilization]
-		if holders == "" || !known || utilization > idleUtilization {
+		if holders == "" || !known || utilization > idleUtilization && !m.cfg.IsUsedByDesktopOnly(ctx, r.UUID) {
 			continue
 		}
 		idle[r.UUID] = earlier[r.UUID]

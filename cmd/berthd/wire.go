@@ -127,7 +127,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 	return agent.Config{
 		Runtime: p.runtime, Volumes: p.volumes, Networks: p.network, Guard: p.guard.Client,
 		Devices: devices.Config{
-			GPU: p.gpus, Tolerate: settings.Tolerate,
+			GPU: p.gpus, Tolerate: settings.Tolerate, CgroupParent: c.Containerd.CgroupParent,
 			Verifier: verifier, TestsAutomatically: c.GPU.Verify,
 		},
 		Facts: facts, Storage: p.storage.offer, DiskSpace: diskSpace,

@@ -139,14 +139,14 @@ func TestUsedMemory(t *testing.T) {
 
 func TestProcesses(t *testing.T) {
 	s := newStub(t, "new")
-	s.control("mig@0=1", "process=4242,310", "process=4343")
+	s.control("mig@0=1", "process=4242,310", "compute_process@0=4343", "graphics_process@1=4343")
 	got, err := s.open().Processes(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := []gpu.Process{
-		{UUID: migUUID(100), PID: 4242, UsedMiB: 310}, {UUID: migUUID(100), PID: 4343},
-		{UUID: gpuUUID(1), PID: 4242, UsedMiB: 310}, {UUID: gpuUUID(1), PID: 4343},
+		{UUID: migUUID(100), PID: 4242, UsedMiB: 310, IsGraphics: true, IsCompute: true}, {UUID: migUUID(100), PID: 4343, IsCompute: true},
+		{UUID: gpuUUID(1), PID: 4242, UsedMiB: 310, IsGraphics: true, IsCompute: true}, {UUID: gpuUUID(1), PID: 4343, IsGraphics: true},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

@@ -23,25 +23,39 @@ func (s *server) processesOf(d *device) (processes []gpu.Process) {
 			processes = append(processes, gpu.Process{UUID: d.info.UUID, PID: int(p.Pid)})
 		}
 		processes[i].UsedMiB = max(processes[i].UsedMiB, usedMiB(p.UsedGpuMemory))
+		if p.isGraphics {
+			processes[i].IsGraphics = true
+		} else {
+			processes[i].IsCompute = true
+		}
 	}
 	return processes
 }
 
+// listedProcess is an entry in one of the driver's lists of processes.
+type listedProcess struct {
+	nvml.ProcessInfo
+	isGraphics bool
+}
+
 // readProcesses returns the lists of all kinds of processes. A process may be in several lists.
-func (s *server) readProcesses(d *device) (found []nvml.ProcessInfo) {
+func (s *server) readProcesses(d *device) (found []listedProcess) {
 	for _, kind := range []struct {
-		symbol string
-		read   func() ([]nvml.ProcessInfo, nvml.Return)
+		symbol     string
+		read       func() ([]nvml.ProcessInfo, nvml.Return)
+		isGraphics bool
 	}{
-		{"nvmlDeviceGetComputeRunningProcesses", d.GetComputeRunningProcesses},
-		{"nvmlDeviceGetGraphicsRunningProcesses", d.GetGraphicsRunningProcesses},
-		{"nvmlDeviceGetMPSComputeRunningProcesses", d.GetMPSComputeRunningProcesses},
+		{"nvmlDeviceGetComputeRunningProcesses", d.GetComputeRunningProcesses, false},
+		{"nvmlDeviceGetGraphicsRunningProcesses", d.GetGraphicsRunningProcesses, true},
+		{"nvmlDeviceGetMPSComputeRunningProcesses", d.GetMPSComputeRunningProcesses, false},
 	} {
 		if !s.lib.hasAny(kind.symbol+"_v3", kind.symbol+"_v2", kind.symbol) {
 			continue
 		}
 		if list, ret := kind.read(); ret == nvml.SUCCESS {
-			found = append(found, list...)
+			for _, p := range list {
+				found = append(found, listedProcess{p, kind.isGraphics})
+			}
 		}
 	}
 	return found

@@ -178,7 +178,15 @@ func (s *server) usedMemoryOf(d *device) []gpu.MemoryUse {
 	if d.memory != dedicatedMemory || s.readMemory(d, v) != nvml.SUCCESS {
 		return nil
 	}
-	return []gpu.MemoryUse{{UUID: d.info.UUID, UsedMiB: int64(v[gpu.MemoryUsed] / mib)}}
+	return []gpu.MemoryUse{{UUID: d.info.UUID, UsedMiB: int64(v[gpu.MemoryUsed] / mib), HasDisplay: s.hasDisplay(d)}}
+}
+
+func (s *server) hasDisplay(d *device) bool {
+	if !s.lib.has("nvmlDeviceGetDisplayActive") {
+		return false
+	}
+	state, ret := d.GetDisplayActive()
+	return ret == nvml.SUCCESS && state == nvml.FEATURE_ENABLED
 }
 
 // readMemory prefers GetMemoryInfo_v2, which doesn't count the driver's reserved

@@ -16,7 +16,7 @@ type GPU struct {
 	Exclude []string `toml:"exclude" help:"UUIDs of GPUs that are never offered"`
 	Sharing string   `toml:"sharing" help:"timeslice: runs may use a share of a GPU, without isolation from each other; empty: whole GPUs only"`
 	// The names are those of ps -o comm.
-	Tolerate []string `toml:"tolerate" reload:"true" help:"names of processes of the host that may use GPUs beside runs, such as Xorg; a GPU that any other process uses gets no runs"`
+	Tolerate []string `toml:"tolerate" reload:"true" help:"names of processes of the host that may compute on GPUs beside runs, such as ollama; a desktop needs no entry"`
 	// The policies are those of model.FaultPolicy.
 	OnFault     string `toml:"on_fault" help:"what a fault of a GPU means: observe (runs go on, new runs start), exclude (runs go on) or evict (runs start again on other GPUs); a run's own on_fault goes first; empty: exclude, but jobs with retries leave a lost GPU"`
 	HostPercent int64  `toml:"host_percent" help:"percentage of the cores and the memory that belongs to the GPUs: each GPU brings an equal part to its run, and runs without GPUs share the rest; 0: none"`

@@ -113,7 +113,7 @@ func testMIG(c *testCluster) {
 
 // testStranger checks a GPU that a process outside of berth uses, and a card without the functions of a data centre.
 func testStranger(c *testCluster) {
-	c.control("gpus=2", fmt.Sprintf("process@0=%d,300", os.Getpid()), "consumer@1=1", "model@1=NVIDIA GeForce RTX 4090", "memory@1=24564")
+	c.control("gpus=2", fmt.Sprintf("compute_process@0=%d,300", os.Getpid()), "consumer@1=1", "model@1=NVIDIA GeForce RTX 4090", "memory@1=24564")
 	c.eventually("unhealthy  held_by_other", func() string { return c.health(0) })
 	c.eventually("GEFORCE-RTX-4090", func() string { return c.devices(c.first())[uuid(1)].Type })
 	c.start("gamer", "rtx4090")

@@ -84,7 +84,7 @@ func testStrangerAtStart(c *testCluster, healthy []string) {
 	process := exec.CommandContext(c.Context(), "sleep", "300")
 	c.must(process.Start())
 	defer func() { _ = process.Process.Kill(); _ = process.Wait() }()
-	c.must(c.first().Driver().Control(append(healthy, fmt.Sprintf("process=%d,500", process.Process.Pid))...))
+	c.must(c.first().Driver().Control(append(healthy, fmt.Sprintf("compute_process=%d,500", process.Process.Pid))...))
 	c.create("waits")
 	c.eventually("PENDING unhealthy  held_by_other", func() string { return fmt.Sprint(c.instance("waits").Status, " ", c.health(0)) })
 	if text := c.berth("device", "get", uuid(0)); !strings.Contains(text, "(sleep) uses GPU 0") {
@@ -92,7 +92,7 @@ func testStrangerAtStart(c *testCluster, healthy []string) {
 	}
 	c.control(healthy...)
 	c.waitStatus("waits", model.StatusRunning)
-	c.must(c.first().Driver().Control(append(healthy, fmt.Sprintf("process=%d,500", process.Process.Pid))...))
+	c.must(c.first().Driver().Control(append(healthy, fmt.Sprintf("compute_process=%d,500", process.Process.Pid))...))
 	c.eventually("true", func() string {
 		return fmt.Sprint(strings.Contains(c.berth("explain", "waits"), "a process that no run has started also uses its GPU"))
 	})

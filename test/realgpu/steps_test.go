@@ -224,7 +224,7 @@ func (h *host) checkStranger() (string, error) {
 	defer func() { _ = stranger.Wait() }() // killed
 	defer cancel()
 	if !*real {
-		if err := h.Driver().Control(fmt.Sprintf("process@0=%d,500", stranger.Process.Pid)); err != nil {
+		if err := h.Driver().Control(fmt.Sprintf("compute_process@0=%d,500", stranger.Process.Pid)); err != nil {
 			return "", err
 		}
 	}

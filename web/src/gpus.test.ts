@@ -1,7 +1,7 @@
 // Checks what the lists say about GPUs with problems.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { brokenGpus, gpuCause, gpuProblem, gpuRemarks, gpuState } from "./gpus";
+import { brokenGpus, gpuCause, gpuProblem, gpuRemarks, gpuState, gpuTolerated } from "./gpus";
 import type { Device } from "./model";
 
 const gpu = (uuid: string, more: Partial<Device>) => ({ uuid, index: 0, health: "healthy", state: "free", ...more }) as Device;
@@ -47,4 +47,10 @@ test("a GPU is in repair only until the repair ends", () => {
   assert.equal(gpuState(gpu("a", order("resetting"))).text, "being repaired");
   assert.deepEqual(gpuRemarks(gpu("a", order("resetting"))), ["repair by root: the reset is in progress"]);
   assert.deepEqual(gpuRemarks(gpu("a", order("succeeded"))), []);
+});
+
+test("a desktop is shown, but not as a warning", () => {
+  const device = gpu("desktop", { tolerated: ["Xorg", "firefox"] });
+  assert.equal(gpuTolerated(device), "also used by the host: Xorg, firefox");
+  assert.deepEqual(gpuRemarks(device), []);
 });

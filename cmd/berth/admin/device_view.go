@@ -26,7 +26,7 @@ func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 			{Title: "MEMORY", Wide: true, Cell: func(d *gpu.Device) string { return words.Size(d.MemoryMiB) }},
 			{Title: "STATE", Cell: func(d *gpu.Device) string { return string(d.State) }},
 			{Title: "HEALTH", Cell: deviceHealth},
-			{Title: "HELD BY", Cell: func(d *gpu.Device) string { return cmp.Or(holderText(n, d), reservationText(d)) }},
+			{Title: "HELD BY", Cell: func(d *gpu.Device) string { return withTolerated(cmp.Or(holderText(n, d), reservationText(d)), d) }},
 			{Title: "SOURCE", Cell: deviceSource},
 			{Title: "PCI", Wide: true, Cell: func(d *gpu.Device) string { return d.PCIBusID }},
 			{Title: "REASON", Wide: true, Cell: func(d *gpu.Device) string { return words.Reason(d.ShownProblem().Reason) }},
@@ -61,6 +61,7 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "Held by", Rows: output.Map(d.Holders, func(h gpu.Holder) []string {
 			return []string{n.HolderName(h.Run), words.Percent(int64(h.Milli)), holderState(h), h.Run}
 		})},
+		{Label: "Tolerated", Text: strings.Join(d.Tolerated, ", ")},
 		{Label: "Readings", Rows: readingRows(n, d)},
 		{Label: "Index", Text: n.DeviceIndex(d)},
 		{Label: "Minor", Text: strconv.FormatInt(d.Minor, 10)},
@@ -141,6 +142,18 @@ func holderText(n *cli.NameResolver, d *gpu.Device) string {
 		}
 		return n.HolderName(h.Run)
 	}), ", ")
+}
+
+// withTolerated adds the processes of the host that use a device to the text about its holders.
+func withTolerated(holders string, d *gpu.Device) string {
+	if len(d.Tolerated) == 0 {
+		return holders
+	}
+	names := d.Tolerated[0]
+	if len(d.Tolerated) > 1 {
+		names += ", …"
+	}
+	return strings.TrimSpace(holders + " (host: " + names + ")")
 }
 
 // reservationText names the present or next reservation of a device; empty: no reservation.

@@ -31,7 +31,9 @@
 //   utilization, memory_utilization, temperature, power  %, %, °C, W: 0, 0, 34, 61
 //   ecc_corrected, ecc_uncorrected, remapped, remap_pending, remap_failed  0
 //   recovery_action  without this key, the driver has no such value
-//   process          PID,MIB of a process on the GPU; several lines are allowed
+//   process          PID,MIB of a process that computes and draws on the GPU; several lines are allowed
+//   compute_process, graphics_process  the same for a process that only computes, or only draws
+//   display          1: the GPU drives a screen: 0
 //   nvswitch         1: link L of GPU I leads to port 32+I of the switch on PCI bus 200+L
 //   nvlinks, nvlinks_up  number of NVLinks, and of the first ones among them that are active: 6, 4
 //   nvlinks_asleep   number of further links that save power: 0
@@ -350,8 +352,10 @@ EXPORT nvmlReturn_t nvmlDeviceGetFieldValues(nvmlDevice_t d, int count, nvmlFiel
 
 // processes lists the processes on a GPU or on each of its MIG devices. A process without MIB uses an
 // unknown amount of memory.
-static nvmlReturn_t processes(nvmlDevice_t d, unsigned int *count, nvmlProcessInfo_t *p) {
-	struct values v = values("process", d.handle->gpu);
+static nvmlReturn_t processes(nvmlDevice_t d, const char *kind, unsigned int *count, nvmlProcessInfo_t *p) {
+	struct values v = values("process", d.handle->gpu), only = values(kind, d.handle->gpu);
+	for (int i = 0; i < only.n && v.n < MAX_VALUES; i++)
+		strcpy(v.text[v.n++], only.text[i]);
 	unsigned int room = *count;
 	*count = v.n;
 	if (room < v.n)
@@ -364,9 +368,9 @@ static nvmlReturn_t processes(nvmlDevice_t d, unsigned int *count, nvmlProcessIn
 	}
 	return NVML_SUCCESS;
 }
-EXPORT nvmlReturn_t nvmlDeviceGetComputeRunningProcesses_v3(nvmlDevice_t d, unsigned int *count, nvmlProcessInfo_t *p) { ALIVE(d); return processes(d, count, p); }
-// A process that uses CUDA and graphics is in both lists.
-EXPORT nvmlReturn_t nvmlDeviceGetGraphicsRunningProcesses_v3(nvmlDevice_t d, unsigned int *count, nvmlProcessInfo_t *p) { ALIVE(d); return processes(d, count, p); }
+EXPORT nvmlReturn_t nvmlDeviceGetComputeRunningProcesses_v3(nvmlDevice_t d, unsigned int *count, nvmlProcessInfo_t *p) { ALIVE(d); return processes(d, "compute_process", count, p); }
+EXPORT nvmlReturn_t nvmlDeviceGetGraphicsRunningProcesses_v3(nvmlDevice_t d, unsigned int *count, nvmlProcessInfo_t *p) { ALIVE(d); return processes(d, "graphics_process", count, p); }
+EXPORT nvmlReturn_t nvmlDeviceGetDisplayActive(nvmlDevice_t d, nvmlEnableState_t *on) { WHOLE(d); *on = value(d, "display", 0); return NVML_SUCCESS; }
 
 static int set;
 EXPORT nvmlReturn_t nvmlEventSetCreate(nvmlEventSet_t *s) { ENTER(); s->handle = (struct nvmlEventSet_st *)&set; return NVML_SUCCESS; }

@@ -8,7 +8,7 @@ import { Empty, Problem } from "../../components/placeholders";
 import { Plot } from "../../components/plot";
 import { Section } from "../../components/sections";
 import { bytes, percent, size, withUnit } from "../../format";
-import { gpuProblem, gpuRemarks, gpuState } from "../../gpus";
+import { gpuProblem, gpuRemarks, gpuState, gpuTolerated } from "../../gpus";
 import { useResource } from "../../live";
 import { mayManageCluster } from "../../me";
 import type { Device } from "../../model";
@@ -23,6 +23,7 @@ export function GpuDetails({ device, index, refresh }: { device: Device; index: 
   return (
     <Section class="gpu-details" title={`GPU ${index}`} note={<Badge tone={state.tone}>{state.text}</Badge>}>
       {gpuProblem(device) && <p class={state.tone === "bad" ? "bad reason" : "reason"}>{gpuProblem(device)}</p>}
+      {gpuTolerated(device) && <p class="reason">{gpuTolerated(device)}</p>}
       {gpuRemarks(device).map((text) => (
         <p key={text} class="warn reason">
           {text}

@@ -3,7 +3,7 @@ import { Badge, Avatar } from "../../components/badges";
 import { Meter } from "../../components/small-charts";
 import { Elapsed } from "../../components/time";
 import { gpuName, partOf, percent, withUnit } from "../../format";
-import { gpuCause, gpuIndex, gpuRemarks, gpuState, sortGpus } from "../../gpus";
+import { gpuCause, gpuIndex, gpuRemarks, gpuState, gpuTolerated, sortGpus } from "../../gpus";
 import type { Device, Node, Reading } from "../../model";
 import { colour } from "../../people";
 import { href, query } from "../../router";
@@ -57,6 +57,7 @@ function Row({ device, index, reading, node }: { device: Device; index: string; 
         {state.tone !== "busy" && <Badge tone={state.tone}>{state.text}</Badge>}
         <Holders device={device} node={node} />
         {gpuCause(device) && <p class="reason">{gpuCause(device)}</p>}
+        {gpuTolerated(device) && <p class="reason">{gpuTolerated(device)}</p>}
         {gpuRemarks(device, true).map((text) => (
           <p key={text} class="warn reason">
             {text}
