@@ -14,6 +14,8 @@ type Event struct {
 	Fault Fault `json:"fault,omitzero"`
 	// IsFinal reports that Fault stays whatever the RecoveryAction is, because the cause is outside of the device.
 	IsFinal bool `json:"final,omitempty"`
+	// MayBeOfGraphics reports that programs that draw cause this Fault on healthy devices too.
+	MayBeOfGraphics bool `json:"of_graphics,omitempty"`
 	// Notice tells operators of an error after which the device goes on working.
 	Notice Notice `json:"notice,omitzero"`
 	// ProgramError tells the user why the user's program has failed on the device. The device stays healthy.

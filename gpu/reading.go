@@ -35,6 +35,7 @@ const (
 // Quantities of the settings, the connections and the wear of a GPU.
 const (
 	ComputeMode             Quantity = "compute_mode"              // one of the Compute constants
+	RequestedPowerLimit     Quantity = "requested_power_limit"     // W, as set by an operator; the hardware may enforce a lower PowerLimit
 	ECCMode                 Quantity = "ecc_mode"                  // 1: memory errors are corrected
 	NextECCMode             Quantity = "next_ecc_mode"             // ECCMode after the next reboot
 	PCIeWidth               Quantity = "pcie_width"                // lanes; for a GPU that saves power: when the GPU last worked

@@ -86,6 +86,12 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 	if event.Fault == (gpu.Fault{}) {
 		return
 	}
+	// An old event arrives before the search for a desktop, so the kind of the card stands in.
+	if d := m.findDevice(event.UUID); event.MayBeOfGraphics && m.tester.isAutomatic() &&
+		(m.hasDesktop(event.UUID) || event.IsOld && d != nil && d.IsWorkstationCard()) {
+		m.updateHealth(event.UUID, (*checkpoint.DeviceHealth).RequestTest) // the test decides
+		return
+	}
 	load, now, hasAction := m.driverLoadID(), m.host.Boottime(), m.hasRecoveryAction(event.UUID)
 	if key := (deviceReason{event.UUID, event.Fault.Reason}); hasAction && !event.IsFinal {
 		if at, ok := m.events.undecidedAt[key]; ok && now-at < undecidedInterval {

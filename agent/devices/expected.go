@@ -41,13 +41,24 @@ type setting struct {
 	subject  string
 	format   func(float64) string
 	advice   string
+	// isIndividual says that healthy GPUs of one model differ even in a server, so that a GPU is compared only with its past.
+	isIndividual bool
+	// isIntended reports whether the present value is normal, however low; nil: only an operator can say that.
+	isIntended func(*gpu.Info, gpu.Reading) bool
 }
 
+// Names of the properties on which the speed of a GPU depends.
+const (
+	powerLimitName = "power_limit"
+	pcieWidthName  = "pcie_width"
+)
+
 var settings = []setting{{
-	property: property{name: "power_limit", tolerance: 0.02, confirmations: 2},
+	property: property{name: powerLimitName, tolerance: 0.02, confirmations: 2},
 	quantity: gpu.PowerLimit, reason: "power_limit_lowered", subject: "the power limit",
-	format: func(watts float64) string { return fmt.Sprintf("%.0f W", watts) },
-	advice: "the GPU is slower, so check the setting and the power supplies",
+	format:     func(watts float64) string { return fmt.Sprintf("%.0f W", watts) },
+	advice:     "the GPU is slower, so check the setting and the power supplies",
+	isIntended: isPowerLimitIntended,
 }, {
 	property: property{name: "ecc_mode", confirmations: 2},
 	quantity: gpu.ECCMode, reason: "ecc_turned_off", subject: "ECC",
@@ -55,11 +66,19 @@ var settings = []setting{{
 	advice: "memory errors go unnoticed, so turn ECC on and reboot the host",
 }, {
 	// A link that is narrower than its slot has the notice gpu.ReasonPCIeNarrow instead.
-	property: property{name: "pcie_width", confirmations: 2},
-	quantity: gpu.PCIeMaxWidth, reason: "pcie_width_lowered", subject: "the width of the PCIe slot",
-	format: func(lanes float64) string { return fmt.Sprintf("x%.0f", lanes) },
-	advice: "copies are slower, so check the slot, the riser and the settings of the firmware",
+	property: property{name: pcieWidthName, confirmations: 2},
+	quantity: gpu.PCIeMaxWidth, reason: "pcie_width_lowered", subject: "the width of the PCIe link",
+	format:       func(lanes float64) string { return fmt.Sprintf("x%.0f", lanes) },
+	advice:       "copies are slower, so check the slot, the riser and the settings of the firmware",
+	isIndividual: true,
 }}
+
+// isPowerLimitIntended reports whether an operator has set the power limit, or a laptop moves power between its processor and
+// its GPU.
+func isPowerLimitIntended(d *gpu.Info, r gpu.Reading) bool {
+	requested, isKnown := r.Values[gpu.RequestedPowerLimit]
+	return d.IsWorkstationCard() || isKnown && r.Values[gpu.PowerLimit] >= requested
+}
 
 func (s *setting) notice(device string, e checkpoint.Expectation) gpu.Notice {
 	comparison := "but was"
@@ -111,6 +130,13 @@ func (m *Manager) judgeSetting(
 	if !isRead {
 		return false
 	}
+	if s.isIntended != nil && s.isIntended(d, readings[d.UUID]) {
+		if value < h.Expected[s.name].Normal {
+			h.Test.Best = checkpoint.Speeds{} // the GPU is slower on purpose
+		}
+		h.SetExpectation(s.name, checkpoint.Expectation{Normal: value})
+		return false
+	}
 	t, now := m.expected.trendOf(d.UUID, &s.property), m.host.Boottime()
 	isFirst := t.samples == 0
 	t.add(value, now)
@@ -122,7 +148,7 @@ func (m *Manager) judgeSetting(
 		// The median ignores a single GPU with a wrong or a raised value.
 		values := valuesOfModel(inventory, d.Model, func(uuid string) (float64, bool) {
 			v, ok := readings[uuid].Values[s.quantity]
-			return v, ok
+			return v, ok && (uuid == d.UUID || !s.isIndividual && !d.IsWorkstationCard())
 		})
 		e = checkpoint.Expectation{Normal: values[len(values)/2], IsInferred: true}
 	}

@@ -268,7 +268,7 @@ func TestSettingsAreLearnt(t *testing.T) {
 	h.set(gpu.PCIeWidth, 16)
 	h.expect(1, "0: ECC is off, but was on")
 	h.set(gpu.PCIeMaxWidth, 8)
-	h.expect(2, "0: ECC is off, but was on; 0: the width of the PCIe slot is x8, but was x16")
+	h.expect(2, "0: ECC is off, but was on; 0: the width of the PCIe link is x8, but was x16")
 
 	h = newLearningHost(t, 0, 0, 0, 0)
 	h.set(gpu.PowerLimit, 250)
@@ -276,6 +276,25 @@ func TestSettingsAreLearnt(t *testing.T) {
 	h = newLearningHost(t, 0, 0, 0, 0)
 	h.set(gpu.PowerLimit, 700)
 	h.expect(2, "")
+}
+
+func TestSettingsOfHealthyHosts(t *testing.T) {
+	server := newLearningHost(t, 0, 0, 0)
+	server.set(gpu.PCIeMaxWidth, 8)
+	for _, watts := range []float64{300, 250} {
+		server.set(gpu.PowerLimit, watts)
+		server.set(gpu.RequestedPowerLimit, watts)
+		server.expect(3, "")
+	}
+	server.set(gpu.PowerLimit, 200)
+	server.expect(2, "0: the power limit is 200 W, but was 250 W")
+
+	workstation := newLearningHost(t, 0, 0, 0)
+	workstation.inventory.Devices[0].Type = "RTX-A6000"
+	workstation.set(gpu.ECCMode, 0)
+	workstation.expect(3, "")
+	workstation.set(gpu.PowerLimit, 80)
+	workstation.expect(3, "")
 }
 
 func TestJumpingValues(t *testing.T) {

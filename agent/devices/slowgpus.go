@@ -38,9 +38,10 @@ func speedsOf(r gpu.Verification) checkpoint.Speeds {
 
 // describeSlowness compares the result of a GPU with the other GPUs of its type, and with the GPU's best result. The text
 // is empty unless the GPU is slow. MIG slices aren't judged, because slices share the link and the power of their GPU.
+// Neither is a GPU with a desktop, which may have been busy during the test.
 func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verification) message.Text {
 	d, own := t.m.findDevice(uuid), t.m.host.Checkpoint.Health(uuid).Test
-	if d == nil || d.Parent != "" {
+	if d == nil || d.Parent != "" || t.m.hasDesktop(uuid) {
 		return message.Text{}
 	}
 	// Speed 0 is for computing; 1 and 2 are for copies to and from the GPU.
@@ -68,7 +69,7 @@ func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Verifi
 	var speeds []int64
 	for _, other := range t.m.inventory.Load().Devices {
 		best := max(t.m.host.Checkpoint.Health(other.UUID).Test.Best[kind], speedsOf(results[other.UUID])[kind])
-		if other.Type == d.Type && other.UUID != d.UUID && best > 0 {
+		if t.areComparable(d, &other, kind) && other.UUID != d.UUID && best > 0 {
 			speeds = append(speeds, best)
 		}
 	}
@@ -77,4 +78,16 @@ func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Verifi
 	}
 	slices.Sort(speeds)
 	return speeds[len(speeds)/2]
+}
+
+// areComparable reports whether two healthy GPUs have the same speed of a kind. The speed of computing depends on the power
+// limit, and the speed of copies on the slot. The slots of a workstation differ in more than their lanes.
+func (t *tester) areComparable(a, b *gpu.Info, kind int) bool {
+	haveSame := func(property string) bool {
+		return t.m.host.Checkpoint.Health(a.UUID).Expected[property].Normal == t.m.host.Checkpoint.Health(b.UUID).Expected[property].Normal
+	}
+	if kind == 0 {
+		return a.Type == b.Type && haveSame(powerLimitName)
+	}
+	return a.Type == b.Type && haveSame(pcieWidthName) && !a.IsWorkstationCard()
 }

@@ -62,6 +62,7 @@ var enums = map[string][]string{
 		"throttle_reasons",
 		"recovery_action",
 		"compute_mode",
+		"requested_power_limit",
 		"ecc_mode",
 		"next_ecc_mode",
 		"pcie_width",

@@ -103,7 +103,7 @@ func TestOldDriver(t *testing.T) {
 func TestReadings(t *testing.T) {
 	s := newStub(t, "new")
 	s.control("memory_used=400", "utilization=75", "memory_utilization=20", "temperature=54", "power=251", "ecc_corrected=3", "ecc_uncorrected=1",
-		"remapped=3", "remap_pending=1", "recovery_action@0=3")
+		"remapped=3", "remap_pending=1", "recovery_action@0=3", "requested_power_limit=450")
 	before := time.Now()
 	readings, err := s.open().Readings(t.Context())
 	if err != nil || len(readings) != 2 {
@@ -120,7 +120,7 @@ func TestReadings(t *testing.T) {
 		gpu.RemappedRows: 3, gpu.RemapPending: 1, gpu.RemapFailed: 0,
 		gpu.PCIeReplays: 9, gpu.PCIeTX: 10000, gpu.PCIeRX: 20000, gpu.ThrottleReasons: 4, gpu.RecoveryAction: 3,
 		gpu.ComputeMode: 0, gpu.ECCMode: 1, gpu.NextECCMode: 1, gpu.PCIeWidth: 16, gpu.PCIeMaxWidth: 16,
-		gpu.RemappedRowsUncorrected: 3, gpu.SRAMLimitExceeded: 0, gpu.InfoROMCorrupt: 0,
+		gpu.RemappedRowsUncorrected: 3, gpu.SRAMLimitExceeded: 0, gpu.InfoROMCorrupt: 0, gpu.RequestedPowerLimit: 450,
 	}
 	near := cmp.Comparer(func(a, b float64) bool { return math.Abs(a-b) < 1e-6 })
 	if diff := cmp.Diff(want, readings[0].Values, near); diff != "" {

@@ -65,6 +65,11 @@ func TestFindingsOfTheDriver(t *testing.T) {
 		{"throttle=32", "+too_hot", "fans"},
 		{"pcie_width=8", "+pcie_narrow", "8 of 16 lanes"},
 		{"pcie_width=8 pcie_max_width=8", "", ""},
+		{"model=T4 pcie_width=8", "", ""},
+		{"model=RTX-3090 throttle=36 temperature=90", "", ""},
+		{"model=RTX-3090 throttle=36 temperature=91", "+too_hot", ""},
+		{"model=RTX-3090 throttle=9 pstate=8 inforom_corrupt=1 unsupported=nvmlDeviceGetEccMode", "", ""},
+		{"model=RTX-3090 throttle=8", "worn hardware_slowdown", ""},
 		{"pcie_width=1 c2c=1", "", ""},
 	} {
 		s := newStub(t, "new")

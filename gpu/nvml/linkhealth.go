@@ -25,6 +25,15 @@ var boardModels = []struct {
 	{regexp.MustCompile(`SXM|\b(H800|H20|H20-3e)$`), 0},
 }
 
+func isBoardModule(model string) bool {
+	for _, m := range boardModels {
+		if m.name.MatchString(model) {
+			return true
+		}
+	}
+	return false
+}
+
 // smallestBoard is the least number of GPUs on a board. A virtual machine with fewer GPUs doesn't have all links.
 const smallestBoard = 4
 

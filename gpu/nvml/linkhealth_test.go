@@ -28,9 +28,11 @@ func describeLinks(states map[string]gpu.NVLinks, devices []gpu.Info) string {
 func TestStateOfLinks(t *testing.T) {
 	const h100 = "model=NVIDIA H100 80GB HBM3;nvlinks=18;"
 	for control, want := range map[string]string{
-		"nvlinks_up@1=0":      "4/1 0/1",
-		"gpus=1;nvlinks_up=0": "-",
-		"consumer=1":          "0/0 0/0",
+		"nvlinks_up@1=0":                                 "4/1 0/1",
+		"gpus=1;nvlinks_up=0":                            "-",
+		"virtual=1;nvlinks_up=0":                         "0/0 0/0",
+		"virtual=1;nvlinks_up@1=0":                       "4/1 0/1",
+		"consumer=1":                                     "0/0 0/0",
 		"model=NVIDIA H100 NVL;nvlinks=18;nvlinks_up=0":  "0/0 0/0",
 		"model=NVIDIA H200 NVL;nvlinks=18;nvlinks_up=0":  "0/0 0/0",
 		h100 + "nvswitch=1;nvlinks_up=17":                "17/18 17/18",

@@ -1,6 +1,8 @@
 package nvml
 
 import (
+	"slices"
+
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 
 	"berth/gpu"
@@ -21,6 +23,12 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 	for i, d := range gpus {
 		p.beginGPUCall(d.gpu, false /* isWaking */)
 		counts[i] = s.nvlinksOf(d)
+	}
+	// A virtual machine may have got its GPUs without their switches or their peers. Then no link is missing.
+	if !slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 }) && s.isInVirtualMachine(gpus[len(gpus)-1]) {
+		for i := range counts {
+			counts[i].down = 0
+		}
 	}
 	for i, a := range gpus {
 		p.beginGPUCall(a.gpu, false /* isWaking */)

@@ -19,21 +19,43 @@ func (s *server) readPCIeWidth(d *device, v values) {
 	if !s.lib.hasAll("nvmlDeviceGetCurrPcieLinkWidth", "nvmlDeviceGetMaxPcieLinkWidth") || s.usesC2C(d) {
 		return
 	}
+	savedPower := s.savesPower(d) // the GPU may wake up between two calls
 	width, widthRet := d.GetCurrPcieLinkWidth()
 	normal, normalRet := d.GetMaxPcieLinkWidth()
 	if widthRet != nvml.SUCCESS || normalRet != nvml.SUCCESS || min(width, normal) < 1 || max(width, normal) > maxPCIeLanes {
 		return
 	}
-	if slot := slotWidth(s.settings.Root, d.info.PCIBusID); slot >= width { // a virtual machine may invent a narrower slot
-		normal = min(normal, slot)
-	}
-	v[gpu.PCIeMaxWidth] = float64(normal)
-	if width >= normal || !s.savesPower(d) {
+	if width >= normal || !savedPower && !s.savesPower(d) {
 		s.cache.workingWidths = withEntry(s.cache.workingWidths, d.info.UUID, width)
 	}
 	if width, isKnown := s.cache.workingWidths[d.info.UUID]; isKnown {
-		v[gpu.PCIeWidth] = float64(width)
+		v[gpu.PCIeWidth], v[gpu.PCIeMaxWidth] = float64(width), float64(min(normal, s.wiredLanes(d, width)))
 	}
+}
+
+// minSharedLanes is what a card gets at least if a mainboard divides the lanes of a port among slots and disks.
+const minSharedLanes = 4
+
+// wiredLanes returns how many lanes lead to a GPU that works with width lanes. Without a proof of more lanes, the result
+// is width: then the agent notices only a link that becomes narrower.
+func (s *server) wiredLanes(d *device, width int) int {
+	switch slot := slotWidth(s.settings.Root, d.info.PCIBusID); {
+	case d.info.IsWorkstationCard() && width >= minSharedLanes:
+		return width
+	case slot >= width && !s.isInVirtualMachine(d): // a virtual machine invents its slots
+		return slot
+	case isBoardModule(d.info.Model):
+		return maxPCIeLanes
+	}
+	return width
+}
+
+func (s *server) isInVirtualMachine(d *device) bool {
+	if !s.lib.has("nvmlDeviceGetVirtualizationMode") {
+		return false
+	}
+	mode, ret := d.GetVirtualizationMode()
+	return ret == nvml.SUCCESS && (mode == nvml.GPU_VIRTUALIZATION_MODE_PASSTHROUGH || mode == nvml.GPU_VIRTUALIZATION_MODE_VGPU)
 }
 
 // slotWidth returns the number of lanes of the port to which a PCI device is connected; 0: unknown.

@@ -32,4 +32,9 @@ func TestWidthOfThePCIeLink(t *testing.T) {
 	}
 	check("pcie_width=8", "")
 	check("pcie_width=4", "+pcie_narrow")
+	check("pcie_width=4 virtual=1", "+pcie_narrow")
+	check("model=T4 pcie_width=4", "+pcie_narrow")
+	check("model=T4 pcie_width=4 virtual=1", "")
+	check("model=RTX-3090 pcie_width=4", "")
+	check("model=RTX-3090 pcie_width=2", "+pcie_narrow")
 }

@@ -41,6 +41,7 @@ func (s *server) readingOf(d *device) []gpu.Reading {
 			}
 		}
 		s.readThrottling(d, v)
+		s.dropUsualThrottling(d, v)
 		s.readHealth(d, v)
 	}
 	if len(v) == 0 {
@@ -61,7 +62,8 @@ func (s *server) readHealth(d *device, v values) {
 			_ = r.read(d.Device, v) // a value that can't be read is left out
 		}
 	}
-	if result := s.cache.infoROMs[d.info.UUID]; result.isKnown {
+	_, hasECC := v[gpu.ECCMode] // without ECC, the InfoROM has no records of faulty memory
+	if result := s.cache.infoROMs[d.info.UUID]; result.isKnown && hasECC {
 		v[gpu.InfoROMCorrupt] = boolValue(result.isCorrupt)
 	}
 	s.readPCIeWidth(d, v)
@@ -101,6 +103,7 @@ var metricReaders = []metricReader{
 	readValue("nvmlDeviceGetTemperature", withArgument(nvml.Device.GetTemperature, nvml.TEMPERATURE_GPU), gpu.Temperature, 1),
 	readValue("nvmlDeviceGetPowerUsage", nvml.Device.GetPowerUsage, gpu.Power, milli),
 	readValue("nvmlDeviceGetEnforcedPowerLimit", nvml.Device.GetEnforcedPowerLimit, gpu.PowerLimit, milli),
+	readValue("nvmlDeviceGetPowerManagementLimit", nvml.Device.GetPowerManagementLimit, gpu.RequestedPowerLimit, milli),
 	readValue("nvmlDeviceGetTotalEnergyConsumption", nvml.Device.GetTotalEnergyConsumption, gpu.Energy, milli),
 	readValue("nvmlDeviceGetClockInfo", withArgument(nvml.Device.GetClockInfo, nvml.CLOCK_SM), gpu.SMClock, megahertz),
 	readValue("nvmlDeviceGetClockInfo", withArgument(nvml.Device.GetClockInfo, nvml.CLOCK_MEM), gpu.MemoryClock, megahertz),
@@ -219,6 +222,22 @@ func (s *server) readThrottling(d *device, v values) {
 		mask, ret := d.GetCurrentClocksThrottleReasons()
 		v.set(gpu.ThrottleReasons, float64(mask), ret)
 	}
+}
+
+// maxTargetTemperature is the highest temperature in °C at which workstation cards hold themselves under load.
+const maxTargetTemperature = 90
+
+// dropUsualThrottling removes the reasons for lower clocks that are the normal regulation of a workstation card, so that
+// they cause no notice and no alert: the card holds its target temperature, or has no work.
+func (s *server) dropUsualThrottling(d *device, v values) {
+	mask := uint64(v[gpu.ThrottleReasons])
+	if mask&(gpu.ThrottledByHeat|gpu.ThrottledByHardware) == 0 || !d.info.IsWorkstationCard() || v[gpu.Temperature] > maxTargetTemperature {
+		return
+	}
+	if s.savesPower(d) {
+		mask &^= gpu.ThrottledByHardware
+	}
+	v[gpu.ThrottleReasons] = float64(mask &^ gpu.ThrottledByHeat)
 }
 
 // readFields reads values that have no function of their own in NVML.

@@ -102,7 +102,7 @@ func (f *Filter) filterReading(r *gpu.Reading) {
 		if believed, ok := all[q].add(sample{value, r.At}, limitsOf(q), isPossible(q, r.Values, memoryMiB)); ok {
 			values[q] = believed
 		}
-		hasNotice = all[q].updateNotice(r.At) || hasNotice
+		hasNotice = all[q].updateNotice(r.At) && !limitsOf(q).isOftenWrong || hasNotice
 	}
 	r.Values = values
 	if hasNotice {

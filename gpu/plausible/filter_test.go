@@ -155,3 +155,12 @@ func TestImpossibleUseAndEvents(t *testing.T) {
 		t.Errorf("events: %v", events)
 	}
 }
+
+func TestPowerOfALaptopCausesNoNotice(t *testing.T) {
+	var f Filter
+	for step := range 10 {
+		if r := read(&f, step, map[gpu.Quantity]float64{gpu.Power: 752, gpu.PowerLimit: 40}); len(r.Notices) > 0 {
+			t.Fatalf("%+v", r)
+		}
+	}
+}

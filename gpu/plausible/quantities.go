@@ -13,6 +13,8 @@ type limits struct {
 	leap float64
 	// isCounter says that the value falls only if the counter is reset, so that no fall is believed at once.
 	isCounter bool
+	// isOftenWrong says that healthy GPUs give impossible values too, so that such values cause no notice.
+	isOftenWrong bool
 }
 
 // maxMemoryMiB is far more than any GPU has. Integrated GPUs have all memory of their host.
@@ -30,7 +32,7 @@ var quantities = map[gpu.Quantity]limits{
 	gpu.MemoryTotal:       {least: mib, most: maxMemoryMiB * mib},
 	gpu.Temperature:       {most: 150, leap: 60},
 	gpu.MemoryTemperature: {most: 150, leap: 60},
-	gpu.Power:             {most: 10e3},
+	gpu.Power:             {most: 10e3, isOftenWrong: true}, // many laptops report 752 W
 	gpu.PowerLimit:        {most: 10e3},
 	gpu.Energy:            {most: 1e13, leap: 1e7, isCounter: true},
 	gpu.SMClock:           {most: 100e9},
@@ -50,6 +52,7 @@ var quantities = map[gpu.Quantity]limits{
 	gpu.ThrottleReasons:   {most: 1<<24 - 1},
 	gpu.RecoveryAction:    {most: 63},
 
+	gpu.RequestedPowerLimit:     {most: 10e3},
 	gpu.ECCMode:                 {most: 1},
 	gpu.NextECCMode:             {most: 1},
 	gpu.PCIeWidth:               {most: 64},

@@ -20,7 +20,7 @@ func measurementText(q gpu.Quantity, value float64) string {
 		return words.Bytes(int64(value)) + "/s"
 	case gpu.Temperature, gpu.MemoryTemperature:
 		return fmt.Sprintf("%.0f °C", value)
-	case gpu.Power, gpu.PowerLimit:
+	case gpu.Power, gpu.PowerLimit, gpu.RequestedPowerLimit:
 		return fmt.Sprintf("%.0f W", value)
 	case gpu.Energy:
 		return fmt.Sprintf("%.1f kWh", value/3.6e6)

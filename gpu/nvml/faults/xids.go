@@ -77,8 +77,8 @@ var xidNotices = map[uint64]xidNotice{
 }
 
 // harmlessXids has the Xid errors that NVIDIA's catalogue recommends to ignore, or whose number alone doesn't show a
-// fault.
-var harmlessXids = []uint64{14, 37, 38, 44, 66, 67, 106, 107, 108, 137, 141, 144, 145, 146, 147, 148, 149, 150, 152, 153,
+// fault. 16 and 56 concern only the output to a screen.
+var harmlessXids = []uint64{14, 16, 37, 38, 44, 56, 66, 67, 106, 107, 108, 137, 141, 144, 145, 146, 147, 148, 149, 150, 152, 153,
 	newActionXid, 162, 163, 164, 165}
 
 // programErrors has the Xid errors that end a program on the GPU. The GPU stays healthy.
@@ -102,6 +102,8 @@ const (
 	CleanupXid = 45
 	// nvlinkXid is an error of an NVLink before Blackwell.
 	nvlinkXid = 74
+	// contextSwitchXid is a timeout that games and browsers cause too.
+	contextSwitchXid = 109
 	// newActionXid reports that the recommended recovery action of a GPU has changed.
 	newActionXid = 154
 )
@@ -124,7 +126,7 @@ func JudgeEvent(e *gpu.Event, index int) {
 	}
 	fault, isFault := xidFaults[e.Code]
 	if isFault {
-		e.Fault = fault.of(e.Code, index)
+		e.Fault, e.MayBeOfGraphics = fault.of(e.Code, index), e.Code == contextSwitchXid
 	}
 	if notice, ok := xidNotices[e.Code]; ok {
 		e.Notice = notice.of(e.Code, index)

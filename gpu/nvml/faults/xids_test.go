@@ -15,7 +15,7 @@ func verdict(e *gpu.Event) string {
 
 func TestVerdictsOfXids(t *testing.T) {
 	for want, codes := range map[string][]uint64{
-		"":              {13, 14, 31, 44, 45, 106, 137, 145, 154, 162, 163},
+		"":              {13, 14, 16, 31, 44, 45, 56, 106, 137, 145, 154, 162, 163},
 		"notice":        {63, 92, 94, 157, 160, 161, 176, 78, 186, 999},
 		"worn reset":    {74},
 		"broken reset":  {46, 48, 62, 64, 95, 109, 110, 119, 120, 136, 140, 143, 155, 156, 158, 159, 167, 169},

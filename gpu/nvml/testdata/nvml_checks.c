@@ -7,6 +7,8 @@
 //   ecc_mode         1
 //   next_ecc_mode    after the next reboot: the value of ecc_mode
 //   pcie_width, pcie_max_width  16, 16
+//   virtual          1: passed through to a virtual machine, 2: a vGPU: 0
+//   requested_power_limit  W
 //   pstate           performance state, 8 for an idle card that saves power: 0
 //   c2c              1: the GPU is connected to the processor by NVLink-C2C
 //   fabric_state     1: not started, 2: in progress, 3: completed: 0, as on a GPU without a fabric
@@ -30,6 +32,8 @@ EXPORT nvmlReturn_t nvmlDeviceGetEccMode(nvmlDevice_t d, nvmlEnableState_t *curr
 EXPORT nvmlReturn_t nvmlDeviceGetCurrPcieLinkWidth(nvmlDevice_t d, unsigned int *lanes) { WHOLE(d); *lanes = value(d, "pcie_width", 16); return NVML_SUCCESS; }
 EXPORT nvmlReturn_t nvmlDeviceGetMaxPcieLinkWidth(nvmlDevice_t d, unsigned int *lanes) { WHOLE(d); *lanes = value(d, "pcie_max_width", 16); return NVML_SUCCESS; }
 EXPORT nvmlReturn_t nvmlDeviceGetPerformanceState(nvmlDevice_t d, nvmlPstates_t *state) { WHOLE(d); *state = value(d, "pstate", 0); return NVML_SUCCESS; }
+EXPORT nvmlReturn_t nvmlDeviceGetVirtualizationMode(nvmlDevice_t d, nvmlGpuVirtualizationMode_t *mode) { WHOLE(d); *mode = value(d, "virtual", 0); return NVML_SUCCESS; }
+EXPORT nvmlReturn_t nvmlDeviceGetPowerManagementLimit(nvmlDevice_t d, unsigned int *mw) { OPTIONAL(d, "requested_power_limit"); *mw = 1000 * value(d, "requested_power_limit", 0); return NVML_SUCCESS; }
 EXPORT nvmlReturn_t nvmlDeviceGetC2cModeInfoV(nvmlDevice_t d, nvmlC2cModeInfo_v1_t *info) { OPTIONAL(d, "c2c"); info->isC2cEnabled = value(d, "c2c", 0); return NVML_SUCCESS; }
 
 EXPORT nvmlReturn_t nvmlDeviceGetGpuFabricInfo(nvmlDevice_t d, nvmlGpuFabricInfo_t *info) {
