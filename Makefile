@@ -34,6 +34,8 @@ export PATH := $(CURDIR)/bin/runtime:$(CURDIR)/build/tools:$(shell bash packagin
 export BERTH_BUSYBOX = $(shell if [[ -x build/tools/busybox ]]; then echo $(CURDIR)/build/tools/busybox; else echo /bin/busybox; fi)
 # BERTH_SPECS is the directory with the published API documents of other products, if there is a copy.
 export BERTH_SPECS ?= $(realpath ../shared/specs)
+# BERTH_GPU_DUMPS is the directory with outputs of "nvidia-smi -q -x" of healthy hosts, if there is one.
+export BERTH_GPU_DUMPS ?= $(realpath ../shared/gpu/dumps)
 # WHY_NO_CONTAINERS is empty where containers can run.
 WHY_NO_CONTAINERS := $(shell sh test/need/root.sh)
 RUNNER := build/tools/test-runner
