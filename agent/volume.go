@@ -111,7 +111,11 @@ func (a *Agent) reportNewVolume(run *model.Assignment) {
 // the image's user. Containers can't replace the directory, because they don't see its parent.
 func makeResultsDir(volume string, user runtime.User) (string, error) {
 	dir := resultsDir(volume)
-	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) { // #nosec G301 -- for all users of the container
+	err := os.Mkdir(dir, 0o700)
+	if err == nil {
+		err = os.Chmod(dir, 0o755) // #nosec G302 -- for all users of the container, whatever the umask is
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return "", err
 	}
 	if info, err := os.Lstat(dir); err != nil || !info.IsDir() {

@@ -23,6 +23,10 @@ if ! printf '%s\n' "$glibc" "${MAX_GLIBC:-$glibc}" | sort --check=quiet --versio
 	exit 1
 fi
 
+# The packages copy the modes of the files, which must not depend on the umask of the builder.
+umask 022
+chmod -R go+rX "$programs"
+
 rm -rf build/package
 mkdir -p build/package/man1 build/package/man8 "$target"
 GOARCH=$arch CGO_ENABLED=1 bash packaging/package/licenses.sh build/package/licenses

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -74,6 +75,7 @@ func (h *testHost) start() (err error) {
 	if err := programs.Build(h.dir, []string{"berth-helper"}); err != nil {
 		return err
 	}
+	defer syscall.Umask(syscall.Umask(0o077)) // as on a hardened host
 	h.address, err = Spawn(context.Background(), h.spawnConfig())
 	return err
 }

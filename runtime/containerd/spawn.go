@@ -230,7 +230,9 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 		return nil, err
 	}
 	defer log.Close()
-	cmd := exec.Command(binary, "--config", filepath.Join(dir, configName))
+	// containerd and runc need the usual umask, as under systemd: the users of containers must be able to enter the
+	// directories that these programs create. Commands of Exec inherit the umask too.
+	cmd := exec.Command("/bin/sh", "-c", `umask 022 && exec "$0" "$@"`, binary, "--config", filepath.Join(dir, configName))
 	cmd.Dir = "/"
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), isFromServiceManager), pathVariable(binary), maxProcsVariable())
 	cmd.Stdout, cmd.Stderr = log, log
