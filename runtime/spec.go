@@ -58,6 +58,9 @@ type Mount struct {
 	// Share marks Source as a directory of the host that several containers use. The user of the
 	// container's image acts on the files there as the owner of Source.
 	Share bool
+	// IsProgram marks Source as a program or a library of the host, which all users of the container can run whatever
+	// its mode is.
+	IsProgram bool
 }
 
 // RootPolicy says what happens to the changes that earlier containers have made to the root file system on the same

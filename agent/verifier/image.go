@@ -80,7 +80,7 @@ func programMounts(program string) ([]runtime.Mount, error) {
 	}
 	mounts := make([]runtime.Mount, len(paths))
 	for i, path := range paths {
-		mounts[i] = runtime.Mount{Source: path, Target: path, ReadOnly: true}
+		mounts[i] = runtime.Mount{Source: path, Target: path, ReadOnly: true, IsProgram: true}
 	}
 	return mounts, nil
 }

@@ -2,6 +2,7 @@
 // inside containers:
 //
 //   - init: PID 1 of a container
+//   - driver: tells the dynamic loader of a container about the GPU driver, then becomes its PID 1
 //   - gang: prepares a member of a gang for SSH, then becomes its PID 1
 //   - log: writes the container's output; containerd's shim starts it
 //   - guard: ends runs at their deadline (package guard)
@@ -15,6 +16,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 
 	"berth/internal/gangssh"
@@ -31,6 +33,9 @@ var version = "dev"
 const usage = `usage:
   berth-helper init [--stop-signal NUMBER] -- COMMAND [ARGUMENT...]
                                                run a command as PID 1
+  berth-helper driver DIR[:DIR] -- COMMAND [ARGUMENT...]
+                                               add the GPU driver's libraries to the files of the
+                                               dynamic loader, then become the command
   berth-helper gang --port N [--launcher] -- COMMAND [ARGUMENT...]
                                                set up SSH between the members of a gang, then
                                                become the command; a launcher waits for all members
@@ -62,6 +67,8 @@ func run(args []string) int {
 		if stop, command, ok := pid1.ParseArgs(args[1:]); ok {
 			return pid1.Run(stop, command)
 		}
+	case len(args) > 3 && args[0] == "driver" && args[2] == "--":
+		return pid1.RunWithDriver(filepath.SplitList(args[1]), args[3:])
 	case len(args) > 1 && args[0] == "gang":
 		if g, ok := gangssh.ParseArgs(args[1:]); ok {
 			return gangssh.Run(g)

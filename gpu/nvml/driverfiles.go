@@ -3,6 +3,7 @@ package nvml
 import (
 	"cmp"
 	"debug/elf"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,9 @@ import (
 	"berth/model/message"
 )
 
+// openCLFile names the driver's library for programs that use OpenCL.
+const openCLFile = "/etc/OpenCL/vendors/nvidia.icd"
+
 // discoverFiles returns the driver's libraries, programs and firmware below root,
 // as found by NVIDIA's container toolkit. Hooks and sockets are excluded. problem
 // says why CUDA can't work in containers, and what to do; empty: CUDA works.
@@ -27,6 +31,11 @@ func discoverFiles(root, version string) (files []gpu.DriverFile, problem messag
 				taken[m.Target] = true
 				files = append(files, m)
 			}
+		}
+	}
+	if source := filepath.Join(root, openCLFile); taken[gpu.DriverLibDir+"/libnvidia-opencl.so.1"] && !taken[openCLFile] {
+		if _, err := os.Stat(source); err == nil {
+			files = append(files, gpu.DriverFile{Source: source, Target: openCLFile})
 		}
 	}
 	slices.SortFunc(files, func(a, b gpu.DriverFile) int { return cmp.Compare(a.Target, b.Target) })
@@ -103,7 +112,7 @@ func (fixedVersion) Shutdown() nvml.Return { return nvml.SUCCESS }
 func (k fixedVersion) SystemGetDriverVersion() (string, nvml.Return) { return k.version, nvml.SUCCESS }
 
 // containerMounts returns the mounts of a file. A library is mounted under its
-// soname, because the container has neither a symlink nor an entry in ld.so.cache for the library.
+// soname, because the container has no symlink for the library.
 func containerMounts(f gpu.DriverFile) []gpu.DriverFile {
 	if !strings.Contains(path.Base(f.Target), ".so.") {
 		return []gpu.DriverFile{f}

@@ -196,9 +196,9 @@ func TestGraphics(t *testing.T) {
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("offered: %t (-want +got):\n%s", isOffered, diff)
 		}
-		for name, isOpen := range map[string]bool{"renderD128": false, "renderD129": isOffered} {
-			if info, err := os.Stat(s.root + "/dev/dri/" + name); err != nil || info.Mode().Perm() == 0o666 != isOpen {
-				t.Errorf("offered: %t: all users can open %s: %t (%v)", isOffered, name, !isOpen, err)
+		for _, name := range []string{"renderD128", "renderD129"} {
+			if info, err := os.Stat(s.root + "/dev/dri/" + name); err != nil || info.Mode().Perm() != 0o600 {
+				t.Errorf("offered: %t: the mode of %s on the host has changed (%v)", isOffered, name, err)
 			}
 		}
 	}

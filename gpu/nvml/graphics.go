@@ -37,14 +37,10 @@ func (c *containerDevice) addGraphics(info gpu.Info) {
 	}
 }
 
-// addRenderNodes adds the device nodes in /dev/dri with which programs draw on a single GPU. Debian lets only a group of
-// the host open these nodes. Containers with a user namespace get the nodes of the host and aren't in this group, so
-// addRenderNodes lets everybody open the nodes, like /dev/nvidia0. The cgroup of a container allows only its own GPU.
+// addRenderNodes adds the device nodes in /dev/dri with which programs draw on a single GPU.
 func (c *containerDevice) addRenderNodes(pciAddress string) {
 	nodes, _ := filepath.Glob(filepath.Join(pciDir(c.root, pciAddress), "drm/renderD*")) // the pattern is valid
 	for _, node := range nodes {
-		if name := "/dev/dri/" + filepath.Base(node); c.addNode(name) {
-			_ = os.Chmod(filepath.Join(c.root, name), 0o666) // #nosec G302 -- see above; error ignored: CUDA works without these nodes
-		}
+		c.addNode("/dev/dri/" + filepath.Base(node))
 	}
 }

@@ -4,20 +4,15 @@ package gangssh
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
-	goruntime "runtime"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"berth/internal/pid1"
-	"berth/runtime/diagnose"
 )
 
 // Environment variables of a member of a gang.
@@ -82,25 +77,5 @@ func Run(g Args) int {
 	if ctx.Err() != nil {
 		return 128 + int(unix.SIGTERM)
 	}
-	return execCommand(g.command)
-}
-
-// execCommand replaces this process by a command, and returns only after an error. Only `berth-helper init`
-// inherits the capabilities of this process: other subcommands, such as sh, would pass the capabilities on to the
-// programs of the user.
-func execCommand(command []string) int {
-	goruntime.LockOSThread() // capabilities are per thread
-	var err error
-	if isInit := len(command) > 1 && command[0] == os.Args[0] && command[1] == "init"; !isInit {
-		err = pid1.DropCapabilities()
-	}
-	path, lookErr := exec.LookPath(command[0])
-	if err = errors.Join(err, lookErr); err == nil {
-		err = syscall.Exec(path, command, os.Environ()) // #nosec G204 -- the user's command in the user's container
-	}
-	fmt.Fprintf(os.Stderr, "berth: cannot run %q: %v\n", command[0], err)
-	if lookErr != nil {
-		return diagnose.ExitNotFound
-	}
-	return diagnose.ExitCannotRun
+	return pid1.Exec(g.command)
 }

@@ -9,8 +9,7 @@ import (
 
 // DropCapabilities prepares the current thread to start a program of the user. The thread loses CAP_DAC_OVERRIDE, so it
 // searches for the program with the user's file permissions, and the program inherits no capabilities. For root, nothing
-// changes. Only init needs its capabilities, to signal all processes of the container and to link the libraries of the
-// GPU driver.
+// changes. Only PID 1 needs its capabilities, to signal all processes of the container and to write files of root.
 func DropCapabilities() error {
 	if os.Getuid() == 0 {
 		return nil

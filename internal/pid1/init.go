@@ -51,7 +51,6 @@ func ParseArgs(args []string) (stop unix.Signal, command []string, ok bool) {
 func Run(stop unix.Signal, args []string) int {
 	signals := make(chan os.Signal, 64)
 	signal.Notify(signals)
-	linkDriver("/", goruntime.GOARCH)
 	child, code := spawn(args)
 	if code == 0 {
 		c := &containerInit{command: child, stop: stop, seesAll: seesOwnProcesses()}

@@ -87,7 +87,7 @@ func throughClient(b *testing.B, r *Runtime, spec runtime.Spec) (create, start t
 	if err != nil {
 		b.Fatal(err)
 	}
-	same, err := r.ociSpec(ctx, spec, details, idMapping{})
+	same, err := r.ociSpec(ctx, &creation{spec: spec, details: details, hostFiles: r.newHostFiles(spec.ID)})
 	if err != nil {
 		b.Fatal(err)
 	}

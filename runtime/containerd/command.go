@@ -110,13 +110,19 @@ func addPrelude(p *specs.Process, prelude []string) {
 }
 
 // addInitCapabilities lets berth-helper signal the processes of all users in the container, such as processes that sudo has
-// started, and write to directories of root: links to the libraries of the GPU driver, and the files of a prelude. For
-// that, addInitCapabilities adds ambient capabilities if the container's user isn't root. berth-helper doesn't pass them on to the
-// container's command.
-func addInitCapabilities(p *specs.Process, hasPrelude bool) {
+// started, and write the files of a prelude to directories of root. For that, addInitCapabilities adds ambient
+// capabilities if the container's user isn't root. berth-helper doesn't pass them on to the container's command.
+func addInitCapabilities(p *specs.Process, hasPrelude bool, more ...string) {
 	isInit := len(p.Args) > 1 && p.Args[0] == runtime.HelperPath && p.Args[1] == "init"
 	if p.User.UID != 0 && (isInit || hasPrelude) {
-		needed := []string{"CAP_KILL", "CAP_DAC_OVERRIDE"}
+		needed := append([]string{"CAP_KILL", "CAP_DAC_OVERRIDE"}, more...)
 		p.Capabilities.Inheritable, p.Capabilities.Ambient = needed, needed
 	}
+}
+
+// addDriverPrelude makes berth-helper tell the dynamic loader about the GPU driver before anything else runs. The
+// loader's files must belong to root afterwards.
+func addDriverPrelude(p *specs.Process) {
+	addPrelude(p, []string{"driver", strings.Join(driverDirs(p.Env), ":")})
+	addInitCapabilities(p, true, "CAP_CHOWN")
 }

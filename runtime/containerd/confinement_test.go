@@ -130,7 +130,11 @@ func TestDevices(t *testing.T) {
 	// container's device may be opened.
 	join := "for f in /sys/fs/cgroup" + f.newCgroupPath("devices") + "/cgroup.procs /sys/fs/cgroup/devices" +
 		f.newCgroupPath("devices") + "/cgroup.procs; do [ -e $f ] && echo $$ >$f; done; exec cat "
-	for device, want := range map[string]string{"/dev/nvidia0": "Operation not permitted", "/dev/nvidia1": "No such device or address"} {
+	for minor, want := range []string{"Operation not permitted", "No such device or address"} {
+		device := filepath.Join(t.TempDir(), "gpu")
+		if err := unix.Mknod(device, unix.S_IFCHR|0o666, int(unix.Mkdev(195, uint32(minor)))); err != nil {
+			t.Fatal(err)
+		}
 		if output, _ := exec.CommandContext(t.Context(), "sh", "-c", join+device).CombinedOutput(); !strings.Contains(string(output), want) {
 			t.Errorf("opening %s in the cgroup gives %q, want %q", device, output, want)
 		}

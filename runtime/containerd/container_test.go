@@ -169,6 +169,9 @@ func TestDriverLibraries(t *testing.T) {
 	spec := shellSpec("driver", "sleep 600")
 	spec.Devices = []string{"GPU-d"}
 	started := f.start(spec)
+	runtimetest.Eventually(t, "PID 1 is the init", func() bool {
+		return strings.HasPrefix(readProcFile(t, started.Pid, "cmdline"), runtime.HelperPath+"\x00init")
+	})
 	var out bytes.Buffer
 	code, err := f.Exec(t.Context(), "driver", execSpec("sh", "-c",
 		"tr '\\0' '\\n' </proc/1/environ | grep ^LD_; env | grep ^LD_; cat "+inside), process.ExecStreams{Stdout: &out})

@@ -48,6 +48,8 @@ type creation struct {
 	details *imageDetails
 	ids     idMapping // zero: the container has no user namespace
 	record  containers.Container
+
+	hostFiles *hostFiles
 }
 
 // Create implements runtime.Runtime. The container record is created first: the record reserves the id, protects the
@@ -60,7 +62,7 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 	if _, err := r.Info(ctx); err != nil {
 		return runtime.Created{}, err
 	}
-	c := &creation{spec: spec}
+	c := &creation{spec: spec, hostFiles: r.newHostFiles(spec.ID)}
 	if err := r.createRecord(ctx, c); err != nil {
 		return runtime.Created{}, err
 	}
@@ -100,7 +102,7 @@ func (r *Runtime) createRecord(ctx context.Context, c *creation) (err error) {
 
 // storeRecord makes the OCI spec and the record of a container, and stores the record in containerd.
 func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
-	oci, err := r.ociSpec(ctx, c.spec, c.details, c.ids)
+	oci, err := r.ociSpec(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -172,6 +174,10 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, setA
 		if err := r.writeCores(c.spec.ID, offeredCores()); err != nil {
 			return 0, false, err
 		}
+	}
+	defer c.hostFiles.unmount()
+	if err := c.hostFiles.mount(); err != nil {
+		return 0, false, err
 	}
 	unmountShares, err := r.mountShares(ctx, c.spec, oci.Process.User, c.ids)
 	if err != nil {

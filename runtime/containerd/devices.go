@@ -2,14 +2,12 @@ package containerd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"slices"
 
 	"github.com/opencontainers/runtime-spec/specs-go"
-	"golang.org/x/sys/unix"
 	"tags.cncf.io/container-device-interface/pkg/cdi"
 	cdispecs "tags.cncf.io/container-device-interface/specs-go"
 
@@ -38,34 +36,11 @@ func openCDICache(dir string) (*cdi.Cache, error) {
 
 // SetDevices implements runtime.Runtime. The call atomically replaces the only CDI spec in cdiDir.
 func (r *Runtime) SetDevices(_ context.Context, devices []gpu.ContainerDevice) error {
-	if err := createDeviceNodes(devices); err != nil {
-		return err
-	}
 	if err := r.writeDevices(devices); err != nil {
 		return fmt.Errorf("write the device spec in %s: %w", r.cfg.cdiDir(), err)
 	}
 	if err := r.devices.Refresh(); err != nil {
 		return fmt.Errorf("read the device specs in %s; the directory must contain only berth's specs: %w", r.cfg.cdiDir(), err)
-	}
-	return nil
-}
-
-// createDeviceNodes creates the missing device nodes on the host. In a user namespace, runc can't
-// create device nodes and mounts the nodes of the host instead.
-func createDeviceNodes(devices []gpu.ContainerDevice) error {
-	for _, device := range devices {
-		for _, node := range device.Nodes {
-			err := unix.Mknod(node.Path, unix.S_IFCHR|0o666, int(unix.Mkdev(uint32(node.Major), uint32(node.Minor)))) // #nosec G115 -- device numbers
-			if errors.Is(err, unix.EEXIST) {
-				continue
-			}
-			if err == nil {
-				err = os.Chmod(node.Path, 0o666) // #nosec G302 -- the cgroup decides which container may open the device
-			}
-			if err != nil {
-				return fmt.Errorf("create the device node %s: %w", node.Path, err)
-			}
-		}
 	}
 	return nil
 }
@@ -108,7 +83,7 @@ func containerEdits(device gpu.ContainerDevice) cdispecs.ContainerEdits {
 	return e
 }
 
-func (r *Runtime) injectDevices(spec *specs.Spec, names []string) error {
+func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFiles) error {
 	if len(names) == 0 {
 		return nil
 	}
@@ -116,11 +91,17 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string) error {
 	for i, name := range names {
 		qualified[i] = deviceKind + "=" + name
 	}
+	others := slices.Clone(spec.Mounts) // CDI sorts the files of the driver in between
 	if unknown, err := r.devices.InjectDevices(spec, qualified...); err != nil {
 		if len(unknown) > 0 {
 			return fmt.Errorf("%w: this host has no device %q", runtime.ErrInvalid, unknown)
 		}
 		return fmt.Errorf("inject devices: %w", err)
+	}
+	for i, mount := range spec.Mounts {
+		if !slices.ContainsFunc(others, func(other specs.Mount) bool { return other.Source == mount.Source }) {
+			spec.Mounts[i].Source = files.pathForAllUsers(mount.Source)
+		}
 	}
 	return nil
 }
@@ -128,9 +109,7 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string) error {
 // addDeviceNodes creates device nodes in a container, and lets the cgroup of the container open the devices.
 func addDeviceNodes(linux *specs.Linux, nodes []gpu.DeviceNode) {
 	for _, node := range nodes {
-		linux.Devices = append(linux.Devices, specs.LinuxDevice{
-			Path: node.Path, Type: "c", Major: node.Major, Minor: node.Minor, FileMode: new(os.FileMode(0o666)),
-		})
+		linux.Devices = append(linux.Devices, specs.LinuxDevice{Path: node.Path, Type: "c", Major: node.Major, Minor: node.Minor})
 		linux.Resources.Devices = append(linux.Resources.Devices, specs.LinuxDeviceCgroup{
 			Allow: true, Type: "c", Major: &node.Major, Minor: &node.Minor, Access: "rw",
 		})

@@ -61,10 +61,15 @@ func hasDriver(mounts []specs.Mount) bool {
 	return slices.ContainsFunc(mounts, func(m specs.Mount) bool { return isWithin(path.Clean(m.Destination), gpu.DriverLibDir) })
 }
 
+// driverDirs returns the directories of the driver's libraries for a process with this environment.
+func driverDirs(env []string) []string {
+	return gpu.LibraryDirs(func(name string) string { return envValue(env, name) })
+}
+
 // addDriverPath puts the directories of the driver's libraries first in LD_LIBRARY_PATH. The result has no
 // empty element, because an empty element means the working directory.
 func addDriverPath(env []string) []string {
-	dirs := gpu.LibraryDirs(func(name string) string { return envValue(env, name) })
+	dirs := driverDirs(env)
 	for dir := range strings.SplitSeq(envValue(env, loaderVariable), ":") {
 		if dir != "" && !slices.Contains(dirs, dir) {
 			dirs = append(dirs, dir)

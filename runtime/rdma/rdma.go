@@ -93,16 +93,15 @@ func (h Host) activeDevices() (devices []device) {
 	return devices
 }
 
-// node returns a device node. A container in a user namespace gets the host's device node with an unchanged mode, and is
-// neither the owner nor in the group. So all users must be able to read and write the node.
+// node returns a device node. Its mode doesn't matter, because each container gets a node of its own.
 func (h Host) node(name string) (gpu.DeviceNode, error) {
 	path := filepath.Join(nodeDir, name)
 	var stat unix.Stat_t
 	if err := unix.Stat(filepath.Join(h.Root, path), &stat); err != nil {
 		return gpu.DeviceNode{}, fmt.Errorf("device node %s: %w", path, err)
 	}
-	if stat.Mode&unix.S_IFMT != unix.S_IFCHR || stat.Mode&0o006 != 0o006 {
-		return gpu.DeviceNode{}, fmt.Errorf("containers can't open %s: it must be a character device with the mode 0666; check the rules of udev", path)
+	if stat.Mode&unix.S_IFMT != unix.S_IFCHR {
+		return gpu.DeviceNode{}, fmt.Errorf("%s isn't a character device: check the rules of udev", path)
 	}
 	return gpu.DeviceNode{Path: path, Major: int64(unix.Major(stat.Rdev)), Minor: int64(unix.Minor(stat.Rdev))}, nil
 }

@@ -76,7 +76,11 @@ func TestFind(t *testing.T) {
 		{name: "no active port", include: []string{"mlx5_1"}, want: "no RDMA device has an active port"},
 		{name: "no driver", change: func(r tree) { os.RemoveAll(r.root + "/sys") }, want: "no RDMA device has an active port"},
 		{name: "exclusive mode", change: func(r tree) { r.write("sys/module/ib_core/parameters/netns_mode", "N") }, want: "netns_mode=0"},
-		{name: "node for a group", change: func(r tree) { r.mknod("uverbs0", 0o660, 231, 192) }, want: "can't open /dev/infiniband/uverbs0"},
+		{name: "node for a group", change: func(r tree) { r.mknod("uverbs0", 0o660, 231, 192) }, want: "{/dev/infiniband/uverbs0 231 192}"},
+		{name: "a file in place of the node", want: "uverbs0 isn't a character device", change: func(r tree) {
+			os.Remove(r.root + "/dev/infiniband/uverbs0")
+			r.write("dev/infiniband/uverbs0", "")
+		}},
 		{name: "missing node", change: func(r tree) { os.Remove(r.root + "/dev/infiniband/uverbs0") }, want: "uverbs0: no such file"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

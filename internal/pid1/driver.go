@@ -1,0 +1,63 @@
+package pid1
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	goruntime "runtime"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// ldconfigTimeout is enough for thousands of libraries on a slow disk.
+const ldconfigTimeout = 30 * time.Second
+
+// RunWithDriver is the first process of a container with a GPU. It tells the dynamic loader about the driver's libraries
+// in dirs, and replaces this process by the command. RunWithDriver returns only after an error or SIGTERM.
+func RunWithDriver(dirs, command []string) int {
+	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
+	defer stop()
+	linkDriver("/", goruntime.GOARCH)
+	err := updateLoaderCache(ctx, dirs)
+	if ctx.Err() != nil {
+		return 128 + int(unix.SIGTERM)
+	}
+	if err != nil { // most programs find the driver without the cache
+		fmt.Fprintln(os.Stderr, "berth: the image's ldconfig has failed, so ldconfig -p may not list the GPU driver:", err)
+	}
+	return Exec(command)
+}
+
+// updateLoaderCache adds the libraries in dirs to /etc/ld.so.cache, where Triton and Python's ctypes look for the
+// driver. ldconfig is a program of the image, and reads files of the image. Therefore it runs here, with the complete
+// isolation and the limits of the container, and never in berthd or in a hook of runc.
+func updateLoaderCache(ctx context.Context, dirs []string) error {
+	program := findLdconfig()
+	if program == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, ldconfigTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, program, append([]string{"-X"}, dirs...)...) // #nosec G204 -- see above; -X changes no links
+	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}                     // no LD_PRELOAD, because the program inherits capabilities
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }
+	err := cmd.Run()
+	// The owner of the cache chooses the libraries of setuid programs. Error ignored: musl has no cache.
+	_ = os.Lchown("/etc/ld.so.cache", 0, 0)
+	return err
+}
+
+// findLdconfig ignores PATH, which may have directories of the container's user. Empty: the image has no ldconfig.
+func findLdconfig() string {
+	for _, path := range []string{"/sbin/ldconfig", "/usr/sbin/ldconfig", "/usr/bin/ldconfig"} {
+		if _, err := os.Stat(path); err == nil {
+			return path
+		}
+	}
+	return ""
+}
