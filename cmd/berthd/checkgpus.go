@@ -9,11 +9,13 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"berth/gpu"
 	"berth/gpu/nvml"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/model/message"
 )
@@ -37,6 +39,9 @@ func checkGPUsCommand() *cobra.Command {
 // such GPU. A fault that a single reading can't prove is only a warning.
 func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 	inventory, err := driver.Inventory(ctx)
+	for errors.Is(err, gpu.ErrStarting) && retry.Sleep(ctx, time.Second, nil) { // berth doctor limits the time
+		inventory, err = driver.Inventory(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"berth/cluster"
 	"berth/daemon"
 	"berth/internal/connlimit"
+	"berth/internal/doctor"
 )
 
 // serveWithRestarts runs the daemon, and restarts it after a change of the host's role or address. Without systemd, the
@@ -20,6 +21,9 @@ import (
 // the loop does the restart with the configuration in memory.
 func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) error {
 	defer context.AfterFunc(ctx, func() { sdNotify(log, systemd.SdNotifyStopping) })()
+	if doctor.ThisHost().IsWSL() { // simulated GPUs may still work
+		log.Error(doctor.WSLProblem)
+	}
 	for {
 		err := serve(ctx, live, log)
 		if !errors.Is(err, cluster.ErrRestart) {

@@ -45,7 +45,7 @@ type hostCheck struct {
 const maxCheckTime = 3 * time.Minute
 
 func (p *components) newHostChecks() []*hostCheck {
-	c, host := p.config, doctor.ThisHost().ForDaemon()
+	c, host := p.config, doctor.ThisHost()
 	options := doctor.Options{DataDir: c.DataDir, Socket: c.Socket, Bridge: c.Network.Bridge,
 		Programs: runtime.ProgramDir(), Guard: doctor.AskGuard(c.RunDir)}
 	return []*hostCheck{

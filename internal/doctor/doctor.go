@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"strings"
 
 	"berth/model"
 	"berth/model/message"
@@ -100,18 +101,26 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 		if c.Status == model.CheckOK || c.Fix == runAsRoot {
 			continue
 		}
-		w := model.StatusWarning{Severity: model.SeverityWarning, Code: model.WarningHostCheck, Reason: c.Name, Text: message.Plain(c.Message)}
-		if c.Status == model.CheckFail {
-			w.Severity = model.SeverityError
-		}
-		if c.Fix == "" { // the check couldn't find out
-			w.Severity = model.SeverityInfo
-		} else {
+		w := model.StatusWarning{Severity: severityOf(c), Code: model.WarningHostCheck, Reason: c.Name, Text: message.Plain(c.Message)}
+		if c.Fix != "" {
 			w.Text = w.Then("To do there: %s", c.Fix)
 		}
 		warnings = append(warnings, w)
 	}
 	return warnings
+}
+
+// severityOf returns the severity of a finding in berth status. What is common on working hosts is only information.
+func severityOf(c model.Check) model.Severity {
+	switch {
+	case c.Fix == "", strings.HasPrefix(c.Name, "nvidia-toolkit"): // the check couldn't find out; berth doesn't use the program
+		return model.SeverityInfo
+	case c.Status == model.CheckFail:
+		return model.SeverityError
+	case c.Name == "unit", c.Name == "security-module": // berthd was started by hand; the default of Red Hat
+		return model.SeverityInfo
+	}
+	return model.SeverityWarning
 }
 
 // checker collects the results of the checks of one host.

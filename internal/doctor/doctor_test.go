@@ -211,12 +211,14 @@ func TestJudgements(t *testing.T) {
 		"no program berthd": {without("/usr/bin/berthd"), map[string]want{"nvidia-health": {warn, "requires the program berthd"}}},
 		"no nvidia-uvm":     {without("/dev/nvidia-uvm"), map[string]want{"nvidia-devices": {warn, "nvidia-modprobe -c 0 -u"}}},
 		"no node of a GPU":  {without("/dev/nvidia1"), map[string]want{"nvidia-devices": {fail, "missing: /dev/nvidia1"}}},
+		"a file as a node":  {file("/dev/nvidiactl", "text"), map[string]want{"nvidia-devices": {fail, "missing: /dev/nvidiactl"}}},
+		"an outdated node":  {file("/proc/devices", "235 nvidia-uvm"), map[string]want{"nvidia-devices": {fail, "507, but the loaded module has 235"}}},
 		"no persistence mode": {func(m *machine) {
 			m.remove("/run/nvidia-persistenced")
 			m.files["/usr/bin/nvidia-smi"] = ""
 			m.answers["nvidia-smi"] = "Enabled\nDisabled\n"
 		},
-			map[string]want{"nvidia-persistence": {warn, "enable --now nvidia-persistenced"}}},
+			map[string]want{"nvidia-persistence": {ok, "enable --now nvidia-persistenced"}}},
 		"set by nvidia-smi": {func(m *machine) {
 			m.remove("/run/nvidia-persistenced")
 			m.files["/usr/bin/nvidia-smi"] = ""
@@ -238,18 +240,19 @@ func TestJudgements(t *testing.T) {
 		"Raft on overlay": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "overlay" }),
 			map[string]want{"disk-data-type": {warn, "lost with the container"}}},
 		"Raft on tmpfs": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "tmpfs" }), map[string]want{"disk-data-type": {warn, "lost at a reboot"}}},
-		"Raft on Btrfs": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "btrfs" }), map[string]want{"disk-data-type": {warn, "can't reserve space"}}},
+		"Raft on Btrfs": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "btrfs" }), map[string]want{"disk-data-type": {ok, "can't reserve space"}}},
 		"images on overlay": {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.Type = "overlay" }),
 			map[string]want{"disk-images-type": {fail, "doesn't support the layers"}}},
 		"slow disk":         {func(m *machine) { m.fsync = 21 * time.Millisecond }, map[string]want{"fsync": {warn, "21 ms"}}},
 		"little memory":     {file("/proc/meminfo", "MemTotal: 1000000 kB\nMemAvailable: 900000 kB"), map[string]want{"memory": {warn, "976.6 MiB of memory"}}},
 		"memory is used up": {file("/proc/meminfo", "MemTotal: 131072000 kB\nMemAvailable: 1000000 kB"), map[string]want{"memory": {warn, "976.6 MiB of 125 GiB"}}},
 		"no meminfo":        {without("/proc/meminfo"), map[string]want{"memory": {warn, "unknown"}}},
-		"clock runs free":   {func(m *machine) { m.clock.Synchronised = false }, map[string]want{"clock": {warn, "isn't synchronised"}}},
+		"clock runs free":   {func(m *machine) { m.clock = Clock{MaxError: maxClockError + 1} }, map[string]want{"clock": {warn, "isn't synchronised"}}},
 
 		"no systemd":         {without("/run/systemd"), map[string]want{"unit": {ok, "doesn't run systemd"}, "unit-mounts": {}}},
 		"no unit":            {answer("systemctl show", "LoadState=not-found"), map[string]want{"unit": {warn, "no berthd.service"}, "unit-mounts": {}}},
 		"unit failed":        {unit("ActiveState=failed\nResult=exit-code"), map[string]want{"unit": {fail, "has failed (exit-code)"}}},
+		"unit starts":        {unit("ActiveState=activating\nSubState=start"), nil},
 		"unit is stopped":    {unit("ActiveState=inactive"), map[string]want{"unit": {warn, "inactive"}}},
 		"unit isn't enabled": {unit("UnitFileState=disabled"), map[string]want{"unit": {warn, "systemctl enable berthd"}}},
 		"systemctl hangs":    {answer("systemctl show", "!systemctl doesn't end"), map[string]want{"unit": {warn, "doesn't end"}, "unit-mounts": {}}},

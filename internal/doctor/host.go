@@ -39,6 +39,7 @@ type Host struct {
 // Filesystem is a mounted file system. Sizes are in bytes. Free is the space that a user without
 // privileges may use; Inodes is 0 if there is no limit.
 type Filesystem struct {
+	Device             uint64 // number that tells file systems apart
 	Type               string
 	Size, Free         uint64
 	Inodes, FreeInodes uint64
@@ -126,12 +127,15 @@ func (h Host) nearestExisting(path string) string {
 	return path
 }
 
-// probeTimeout limits each program and each request.
+// probeTimeout limits each request, and each program whose context has no deadline.
 const probeTimeout = 10 * time.Second
 
 func runProgram(ctx context.Context, path string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
+	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+	}
 	cmd := exec.CommandContext(ctx, path, args...) // #nosec G204 -- programs of this host
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	cmd.WaitDelay = time.Second
@@ -160,13 +164,14 @@ var fsNames = map[int64]string{
 
 func statfs(path string) (Filesystem, error) {
 	var s unix.Statfs_t
-	if err := unix.Statfs(path, &s); err != nil {
+	var file unix.Stat_t
+	if err := cmp.Or(unix.Statfs(path, &s), unix.Stat(path, &file)); err != nil {
 		return Filesystem{}, fmt.Errorf("statfs %s: %w", path, err)
 	}
 	magic := int64(s.Type) & 0xffffffff
 	name := cmp.Or(fsNames[magic], fmt.Sprintf("type %#x", magic))
 	block := uint64(s.Frsize) // #nosec G115 -- a size
-	return Filesystem{Type: name, Size: s.Blocks * block, Free: s.Bavail * block, Inodes: s.Files, FreeInodes: s.Ffree}, nil
+	return Filesystem{Device: file.Dev, Type: name, Size: s.Blocks * block, Free: s.Bavail * block, Inodes: s.Files, FreeInodes: s.Ffree}, nil
 }
 
 // syncSamples is the number of measurements, of which the median is reported.

@@ -18,12 +18,22 @@ const (
 	testedKernel = "v5.10.0"
 )
 
-func (e *checker) kernelRelease() string { return e.read("/proc/sys/kernel/osrelease") }
+func (h Host) kernelRelease() string { return h.read("/proc/sys/kernel/osrelease") }
+
+// WSLProblem says why berthd doesn't work if IsWSL is true.
+const WSLProblem = "WSL2 isn't supported: the GPUs belong to the driver of Windows, so berth can't give them to containers"
+
+// IsWSL reports whether the host is the Windows Subsystem for Linux, also with a kernel that the user has built.
+func (h Host) IsWSL() bool {
+	return strings.Contains(strings.ToLower(h.kernelRelease()), "microsoft") || h.exists("/run/WSL") || h.exists("/dev/dxg")
+}
 
 func (e *checker) checkKernel(context.Context) {
 	release := e.kernelRelease()
 	version := advisory.ParseVersion(release)
 	switch {
+	case e.IsWSL():
+		e.fail("kernel", "run berthd on a host that boots Linux itself; the client works in WSL", WSLProblem)
 	case version == "":
 		e.warn("kernel", "", "the kernel version is unknown: /proc/sys/kernel/osrelease contains %q", release)
 	case semver.Compare(version, minKernel) < 0:

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"berth/test/need"
 )
 
@@ -77,6 +79,7 @@ func healthy() *machine {
 			"/proc/driver/nvidia/gpus/0000:07:00.0/information": "Model: \t\t NVIDIA A100\nDevice Minor: \t 0\n",
 			"/proc/driver/nvidia/gpus/0000:0b:00.0/information": "Model: \t\t NVIDIA A100\nDevice Minor: \t 1\n",
 			"/dev/nvidiactl": "", "/dev/nvidia0": "", "/dev/nvidia1": "", "/dev/nvidia-uvm": "",
+			"/proc/devices":                   "Character devices:\n195 nvidia\n507 nvidia-uvm\n",
 			"/run/nvidia-persistenced/socket": "",
 			"/dev/kmsg":                       "", "/proc/sys/kernel/dmesg_restrict": "1\n", "/proc/7/status": "Name:\tberthd\nCapEff:\t0000000400200000\n",
 			"/proc/meminfo":             "MemTotal:       131072000 kB\nMemFree: 1 kB\nMemAvailable:   120000000 kB\n",
@@ -152,6 +155,11 @@ func (m *machine) host(t *testing.T) Host {
 			mode = 0o755
 		}
 		must(t, os.MkdirAll(filepath.Dir(root+name), 0o755))
+		if strings.HasPrefix(name, "/dev/nvidia") && text == "" {
+			need.Root(t)
+			must(t, unix.Mknod(root+name, unix.S_IFCHR|0o660, int(unix.Mkdev(507, 0))))
+			continue
+		}
 		must(t, os.WriteFile(root+name, []byte(text), mode))
 	}
 	for name, target := range m.links {

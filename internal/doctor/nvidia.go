@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -21,6 +21,9 @@ import (
 var driverVersion = regexp.MustCompile(`\b\d{3,}\.\d+(?:\.\d+)?\b`)
 
 func (e *checker) checkGPUs(ctx context.Context) {
+	if e.IsWSL() {
+		return // checkKernel says why
+	}
 	loaded := e.read("/proc/driver/nvidia/version")
 	if loaded == "" {
 		e.checkMissingDriver()
@@ -30,13 +33,17 @@ func (e *checker) checkGPUs(ctx context.Context) {
 	version := driverVersion.FindString(first)
 	e.ok("nvidia-driver", "the NVIDIA driver %s is loaded", version)
 	e.checkDriverLibraries(version)
-	e.checkDeviceNodes()
-	e.checkPersistence(ctx)
-	e.checkKernelLog()
+	// These checks open all GPUs. In berthd, they would make the reset of a GPU fail, and pile up while the driver hangs.
 	if !e.isInDaemon {
-		e.checkGPUHealth(ctx)
+		e.checkGPUHealth(ctx) // creates the device nodes, which many hosts lack after a boot
+		e.checkPersistence(ctx)
 	}
+	e.checkDeviceNodes()
+	e.checkKernelLog()
 }
+
+// gpuHealthTimeout lets the driver initialise eight GPUs without persistence mode.
+const gpuHealthTimeout = 2 * time.Minute
 
 // checkGPUHealth adds the faults and notices that the driver shows now. Only the program berthd can load NVML, so the
 // check runs "berthd check-gpus". This works without a running daemon.
@@ -50,6 +57,8 @@ func (e *checker) checkGPUHealth(ctx context.Context) {
 		e.warn(name, "install the berth package", "skipped: this check requires the program berthd")
 		return
 	}
+	ctx, cancel := context.WithTimeout(ctx, gpuHealthTimeout)
+	defer cancel()
 	var checks []model.Check
 	out, err := e.Run(ctx, program, "check-gpus")
 	if err == nil {
@@ -88,29 +97,12 @@ func (e *checker) checkPersistence(ctx context.Context) {
 	if !e.exists("/run/nvidia-persistenced/socket") {
 		modes, err := e.Run(ctx, e.findProgram("nvidia-smi"), "--query-gpu=persistence_mode", "--format=csv,noheader")
 		if err != nil || strings.Contains(modes, "Disabled") {
-			e.warn("nvidia-persistence", "systemctl enable --now nvidia-persistenced (Debian: in the package nvidia-persistenced)",
-				"the GPUs have no persistence mode: the driver initialises each GPU again at a start of berthd, which takes some seconds for each")
+			e.ok("nvidia-persistence", "the GPUs have no persistence mode, so a start of berthd takes some seconds for each; "+
+				"to shorten that: systemctl enable --now nvidia-persistenced")
 			return
 		}
 	}
 	e.ok("nvidia-persistence", "the GPUs have persistence mode")
-}
-
-// ForDaemon returns a Host that runs nvidia-smi once, and then repeats the answer. The program opens all GPUs, so
-// repeated calls would make the reset of a GPU fail, and pile up while the driver hangs.
-func (h Host) ForDaemon() Host {
-	var once sync.Once
-	var output string
-	var err error
-	run := h.Run
-	h.Run = func(ctx context.Context, path string, args ...string) (string, error) {
-		if filepath.Base(path) != "nvidia-smi" {
-			return run(ctx, path, args...)
-		}
-		once.Do(func() { output, err = run(ctx, path, args...) })
-		return output, err
-	}
-	return h
 }
 
 // checkMissingDriver looks for NVIDIA GPUs without a driver on the PCI bus: vendor 0x10de, class
@@ -118,7 +110,8 @@ func (h Host) ForDaemon() Host {
 func (e *checker) checkMissingDriver() {
 	found := 0
 	for _, dir := range e.glob("/sys/bus/pci/devices/*") {
-		if e.read(dir+"/vendor") == "0x10de" && strings.HasPrefix(e.read(dir+"/class"), "0x03") {
+		isForVMs := e.exists("/sys/bus/pci/drivers/vfio-pci/" + filepath.Base(dir))
+		if !isForVMs && e.read(dir+"/vendor") == "0x10de" && strings.HasPrefix(e.read(dir+"/class"), "0x03") {
 			found++
 		}
 	}
@@ -170,8 +163,21 @@ func (e *checker) checkDriverLibraries(version string) {
 	}
 }
 
-var deviceMinorPattern = regexp.MustCompile(`(?m)^Device Minor:\s+(\d+)`)
+var (
+	deviceMinorPattern = regexp.MustCompile(`(?m)^Device Minor:\s+(\d+)`)
+	uvmMajorPattern    = regexp.MustCompile(`(?m)^\s*(\d+) nvidia-uvm$`)
+)
 
+// deviceMajor returns the major number of a character device; empty: the path has no such device.
+func (e *checker) deviceMajor(path string) string {
+	var stat unix.Stat_t
+	if unix.Stat(e.path(path), &stat) != nil || stat.Mode&unix.S_IFMT != unix.S_IFCHR {
+		return ""
+	}
+	return fmt.Sprint(unix.Major(stat.Rdev))
+}
+
+// checkDeviceNodes ignores owners and modes: each container gets nodes of its own, with the numbers of the host's nodes.
 func (e *checker) checkDeviceNodes() {
 	want := []string{"/dev/nvidiactl"}
 	gpus := e.glob("/proc/driver/nvidia/gpus/*/information")
@@ -180,12 +186,17 @@ func (e *checker) checkDeviceNodes() {
 			want = append(want, "/dev/nvidia"+m[1])
 		}
 	}
-	missing := slices.DeleteFunc(want, e.exists)
+	missing := slices.DeleteFunc(want, func(path string) bool { return e.deviceMajor(path) != "" })
+	uvm, loaded := e.deviceMajor("/dev/nvidia-uvm"), uvmMajorPattern.FindStringSubmatch(e.read("/proc/devices"))
 	switch {
+	case (len(missing) > 0 || uvm == "") && e.skipUnlessRoot("nvidia-devices"): // root would have created the nodes
 	case len(missing) > 0:
 		e.fail("nvidia-devices", "run nvidia-smi, which creates the device nodes; if that fails, check dmesg",
 			"device nodes are missing: %s", strings.Join(missing, ", "))
-	case !e.exists("/dev/nvidia-uvm"):
+	case uvm != "" && loaded != nil && uvm != loaded[1]:
+		e.fail("nvidia-devices", "rm /dev/nvidia-uvm*, then restart berthd",
+			"/dev/nvidia-uvm has the major number %s, but the loaded module has %s: CUDA doesn't work in containers", uvm, loaded[1])
+	case uvm == "":
 		e.warn("nvidia-devices", "start berthd, which creates it, or run nvidia-modprobe -c 0 -u", "/dev/nvidia-uvm is missing: CUDA doesn't work in containers")
 	default:
 		e.ok("nvidia-devices", "the device nodes of %d GPUs, nvidiactl and nvidia-uvm exist", len(gpus))

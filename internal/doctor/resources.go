@@ -25,11 +25,15 @@ const (
 const (
 	diskReserve      = 10 * gib
 	minDiskFree      = 1 * gib
-	imageGCThreshold = 85 // percent
-	maxInodeUse      = 95 // percent
+	ampleDiskFree    = 100 * gib // no warning, however large the disk is
+	imageGCThreshold = 85        // percent
+	maxInodeUse      = 95        // percent
 	minMemory        = 2 * gib
+	memoryReserve    = 1 * gib // runs may use all other memory
 	maxFsync         = 20 * time.Millisecond
 	minOpenFiles     = 65536
+	maxClockError    = 500 * time.Millisecond
+	clockSyncTime    = 10 * time.Minute // after a boot
 )
 
 // Types of file systems that don't suit the data directory.
@@ -49,7 +53,7 @@ func (e *checker) checkDisks(context.Context) {
 	}
 	root := e.containerdRoot()
 	if images := e.checkDiskSpace("disk-images", root); images != nil {
-		if e.isInDaemon && hasDataProblem && data != nil && images.Type == data.Type && images.Size == data.Size {
+		if e.isInDaemon && hasDataProblem && data != nil && images.Device == data.Device {
 			e.checks = e.checks[:len(e.checks)-1] // one disk gets one warning
 		}
 		if slices.Contains(append(networkTypes, "overlay"), images.Type) {
@@ -81,7 +85,7 @@ func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
 		e.warn(name, fixSpace, "%s, less than the %s that berthd reserves: no storage can be allocated", free, words.Bytes(diskReserve))
 	case fs.Inodes > 0 && (fs.Inodes-fs.FreeInodes)*100/fs.Inodes >= maxInodeUse:
 		e.warn(name, "delete files, or recreate the file system with more inodes", "%s has used %d of %d inodes", dir, fs.Inodes-fs.FreeInodes, fs.Inodes)
-	case fs.Size > 0 && (fs.Size-min(fs.Free, fs.Size))*100/fs.Size >= imageGCThreshold:
+	case fs.Free < ampleDiskFree && fs.Size > 0 && (fs.Size-min(fs.Free, fs.Size))*100/fs.Size >= imageGCThreshold:
 		e.warn(name, fixSpace, "%s: above %d %% usage, berthd removes unused pulled images", free, imageGCThreshold)
 	default:
 		e.ok(name, "%s", free)
@@ -101,7 +105,7 @@ func (e *checker) checkDataFilesystem(kind string) {
 	case slices.Contains(memoryTypes, kind):
 		e.warn("disk-data-type", local, "%s is on %s: the cluster's state is lost at a reboot", e.DataDir, kind)
 	case slices.Contains(unreservedTypes, kind):
-		e.warn("disk-data-type", local, "%s is on %s, which can't reserve space for the disks of instances: "+
+		e.ok("disk-data-type", "%s is on %s, which can't reserve space for the disks of instances: "+
 			"berthd freezes the containers when other files fill the disk", e.DataDir, kind)
 	default:
 		e.ok("disk-data-type", "%s is on %s", e.DataDir, kind)
@@ -157,7 +161,7 @@ func (e *checker) checkMemory(context.Context) {
 	case total < minMemory:
 		e.warn("memory", "lower [reserve] memory_mib in /etc/berth/berthd.toml, or add memory",
 			"%s of memory: berthd reserves 1 GiB of it for the host", words.Bytes(total))
-	case available < total/20:
+	case available < min(total/20, memoryReserve):
 		e.warn("memory", "find the largest processes: ps aux --sort -rss", "only %s of %s of memory are available", words.Bytes(available), words.Bytes(total))
 	default:
 		e.ok("memory", "%s of %s are available", words.Bytes(available), words.Bytes(total))
@@ -169,12 +173,19 @@ func (e *checker) checkClock(context.Context) {
 	switch {
 	case err != nil:
 		e.warn("clock", "", "unknown whether the clock is synchronised: %v", err)
-	case !c.Synchronised:
+	case c.Synchronised || c.MaxError <= maxClockError: // chrony without rtcsync tells the kernel only the error
+		e.ok("clock", "synchronised, with an estimated error of at most %v", words.Duration(c.MaxError))
+	case e.isInDaemon && e.hasBootedWithin(clockSyncTime):
+	default:
 		e.warn("clock", "apt install chrony (or systemd-timesyncd), then check chronyc tracking or timedatectl",
 			"the clock isn't synchronised: the times in logs may be wrong, and a server whose clock is off by a second can't stay the leader")
-	default:
-		e.ok("clock", "synchronised, with an estimated error of at most %v", words.Duration(c.MaxError))
 	}
+}
+
+func (e *checker) hasBootedWithin(limit time.Duration) bool {
+	seconds, _, _ := strings.Cut(e.read("/proc/uptime"), " ")
+	uptime, err := time.ParseDuration(seconds + "s")
+	return err == nil && uptime < limit
 }
 
 // checkOpenFiles checks the limit of open files of berthd. If berthd isn't running, it checks the limit

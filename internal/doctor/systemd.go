@@ -58,6 +58,8 @@ func (e *checker) checkUnitState(p map[string]string) {
 		e.warn("unit", "install the berth package, or write a unit", "there is no berthd.service (%s): berthd won't start after a reboot", p["LoadState"])
 	case p["ActiveState"] == "failed":
 		e.fail("unit", "journalctl -u berthd -e", "berthd.service has failed (%s)", p["Result"])
+	case p["ActiveState"] == "reloading" || p["SubState"] == "start": // a start can take minutes
+		e.ok("unit", "berthd.service is %s", p["ActiveState"])
 	case p["ActiveState"] != "active":
 		e.warn("unit", "systemctl enable --now berthd", "berthd.service is %s", p["ActiveState"])
 	case p["UnitFileState"] == "disabled":

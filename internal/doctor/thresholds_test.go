@@ -32,6 +32,8 @@ func TestBoundaries(t *testing.T) {
 		{name: "the reserve", fs: Filesystem{Size: 20 * gib, Free: diskReserve}, want: ok},
 		{name: "85 % in use", fs: Filesystem{Size: 100 * gib, Free: 15 * gib}, want: warn},
 		{name: "84 % in use", fs: Filesystem{Size: 100 * gib, Free: 16 * gib}, want: ok},
+		{name: "ample space", fs: Filesystem{Size: 4000 * gib, Free: ampleDiskFree}, want: ok},
+		{name: "less than ample space", fs: Filesystem{Size: 4000 * gib, Free: ampleDiskFree - 1}, want: warn},
 		{name: "no inode left", fs: Filesystem{Size: 100 * gib, Free: 50 * gib, Inodes: 100}, want: fail},
 		{name: "one inode left", fs: Filesystem{Size: 100 * gib, Free: 50 * gib, Inodes: 100, FreeInodes: 1}, want: warn},
 		{name: "95 % of the inodes in use", fs: Filesystem{Size: 100 * gib, Free: 50 * gib, Inodes: 100, FreeInodes: 5}, want: warn},

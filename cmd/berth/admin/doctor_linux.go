@@ -117,7 +117,9 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 	d.Node = node.Name
 	d.Ready, d.Reason, d.Message = node.Ready, node.Reason, node.Message
 	d.DNSProblem = node.Facts.DNSProblem
-	d.GangNetworkProblem = node.Facts.GangNetworkProblem()
+	if s.Nodes.Total > 1 { // the gangs of a single host use no interface
+		d.GangNetworkProblem = node.Facts.GangNetworkProblem()
+	}
 	shares, err := cli.ListAll(ctx, cl.Shares, client.ListOptions{Node: node.ID})
 	d.Shares = output.Map(shares, func(s model.ShareOnNode) model.Share { return s.Share })
 	return d, err
