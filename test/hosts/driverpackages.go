@@ -1,0 +1,28 @@
+package hosts
+
+import (
+	"context"
+	_ "embed"
+	"fmt"
+	"path/filepath"
+	"strings"
+)
+
+//go:embed driverpackages.sh
+var mountDriverPackages string
+
+// UseDriverPackages gives a host with a Driver the real files of NVIDIA, before berthd starts. dir has Debian's unpacked
+// packages. Only berthd still loads the stub of NVML.
+func (h *Host) UseDriverPackages(ctx context.Context, dir string) error {
+	prefix := filepath.Join(dir, "usr/lib/x86_64-linux-gnu/nvidia/current/libcuda.so.")
+	found, _ := filepath.Glob(prefix + "*.*") // the pattern is valid
+	if len(found) != 1 {
+		return fmt.Errorf("%s has %d versions of libcuda", dir, len(found))
+	}
+	version := strings.TrimPrefix(found[0], prefix)
+	if _, err := h.run(h.NetworkCommand(ctx, "sh", "-euc", mountDriverPackages, "sh", dir, version)); err != nil {
+		return err
+	}
+	h.Env = append(h.Env, "LD_LIBRARY_PATH="+filepath.Join(h.driver.dir, "lib"))
+	return h.driver.Load(version)
+}
