@@ -2,14 +2,17 @@
 package durablefile
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+
+	"berth/internal/platform"
 )
 
-// Write creates or replaces a file with mode 0600. After a power failure the file has
+// Write creates or replaces a file that only this user can read. After a power failure the file has
 // either its old content or all of the new content.
 func Write(path string, data []byte) error {
 	return WriteFrom(path, func(w io.Writer) error {
@@ -22,7 +25,7 @@ func Write(path string, data []byte) error {
 
 // WriteFrom is Write for content that a function writes. After an error of the function, the old file is unchanged.
 func WriteFrom(path string, write func(io.Writer) error) error {
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".new-")
+	f, err := platform.CreatePrivate(path + ".new-" + rand.Text()[:10])
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
@@ -45,6 +48,9 @@ func WriteFrom(path string, write func(io.Writer) error) error {
 
 // SyncFolder makes sure that created, renamed and deleted files of a folder survive a power failure.
 func SyncFolder(path string) error {
+	if platform.IsWindows { // refuses to sync a folder that is open for reading
+		return nil
+	}
 	dir, err := os.Open(path)
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 
+	"berth/internal/platform"
 	"berth/internal/words"
 )
 
@@ -63,8 +64,8 @@ func (c *Console) askSecret(prompt string) (string, error) {
 	defer show()
 	fmt.Fprint(c.Stderr, words.Sanitize(prompt))
 	typed, err := c.readLine()
-	if errors.Is(err, context.Canceled) {
-		return "", err
+	if errors.Is(err, context.Canceled) || platform.IsWindows && errors.Is(err, io.EOF) { // there, Ctrl-C ends the read before the signal comes
+		return "", context.Canceled
 	}
 	fmt.Fprintln(c.Stderr)
 	if err != nil && !errors.Is(err, io.EOF) {

@@ -1,7 +1,9 @@
 package prompt
 
 import (
-	"golang.org/x/sys/unix"
+	"fmt"
+	"io"
+
 	"golang.org/x/term"
 )
 
@@ -14,15 +16,17 @@ func IsTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// hideInput makes a terminal hide what is typed, until the returned function is called.
-func hideInput(terminal FileDescriptor) (show func(), err error) {
-	fd := int(terminal.Fd())
-	before, err := unix.IoctlGetTermios(fd, getTermios)
+// MakeRaw puts a terminal in raw mode until restore is called. keys then has all that is typed, ^C and ^Z included.
+// input must be a terminal, and screen is the stream on which the terminal shows text.
+func MakeRaw(input io.Reader, screen any) (keys io.Reader, restore func(), err error) {
+	fd := int(input.(FileDescriptor).Fd())
+	before, err := term.MakeRaw(fd)
 	if err != nil {
-		return nil, err
+		return nil, nil, fmt.Errorf("set the terminal to raw mode: %w", err)
 	}
-	hidden := *before
-	hidden.Lflag = hidden.Lflag&^unix.ECHO | unix.ICANON | unix.ISIG
-	hidden.Iflag |= unix.ICRNL
-	return func() { _ = unix.IoctlSetTermios(fd, setTermios, before) }, unix.IoctlSetTermios(fd, setTermios, &hidden)
+	restoreScreen := makeScreenRaw(screen)
+	return rawKeys(input), func() {
+		restoreScreen()
+		_ = term.Restore(fd, before) // the command's result matters more than this error
+	}, nil
 }

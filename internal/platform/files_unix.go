@@ -1,0 +1,48 @@
+//go:build unix
+
+package platform
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"syscall"
+)
+
+// ReadFlags open a file that another program may have replaced: they follow no link and don't block on a pipe.
+const ReadFlags = os.O_RDONLY | syscall.O_NOFOLLOW | syscall.O_NONBLOCK
+
+// ResolveLinks returns the path of an existing file without links.
+func ResolveLinks(path string) (string, error) { return filepath.EvalSymlinks(path) }
+
+// CreatePrivate creates a new file that only this user can read.
+func CreatePrivate(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+}
+
+// FindExposure returns nil if other users have no access to a file.
+func FindExposure(path string, info fs.FileInfo) *Exposure {
+	if mode := info.Mode().Perm(); mode&0o077 != 0 {
+		return &Exposure{fmt.Sprintf("mode %04o", mode), "run chmod 600 " + path}
+	}
+	return nil
+}
+
+// OtherOwner names the owner of a file, or returns "" for this user, for root, and for the user before sudo.
+func OtherOwner(_ string, info fs.FileInfo) string {
+	if uid := info.Sys().(*syscall.Stat_t).Uid; !slices.Contains(ownUIDs(), uid) {
+		return fmt.Sprintf("uid %d", uid)
+	}
+	return ""
+}
+
+func ownUIDs() []uint32 {
+	own := []uint32{0, uint32(os.Geteuid())}
+	if uid, err := strconv.ParseUint(os.Getenv("SUDO_UID"), 10, 32); err == nil && os.Geteuid() == 0 {
+		own = append(own, uint32(uid))
+	}
+	return own
+}

@@ -1,0 +1,18 @@
+package platform
+
+import (
+	"os"
+	"slices"
+	"testing"
+
+	"berth/test/tier"
+)
+
+// TestUserBeforeSudo checks that only root trusts the files of the user in SUDO_UID.
+func TestUserBeforeSudo(t *testing.T) {
+	tier.Gate(t)
+	t.Setenv("SUDO_UID", "54321")
+	if own := ownUIDs(); slices.Contains(own, 54321) != (os.Geteuid() == 0) {
+		t.Errorf("uid %d trusts %v", os.Geteuid(), own)
+	}
+}

@@ -1,0 +1,38 @@
+//go:build unix
+
+package prompt
+
+import (
+	"io"
+	"os"
+	"os/signal"
+
+	"golang.org/x/sys/unix"
+)
+
+// hideInput makes a terminal hide what is typed, until the returned function is called.
+func hideInput(terminal FileDescriptor) (show func(), err error) {
+	fd := int(terminal.Fd())
+	before, err := unix.IoctlGetTermios(fd, getTermios)
+	if err != nil {
+		return nil, err
+	}
+	hidden := *before
+	hidden.Lflag = hidden.Lflag&^unix.ECHO | unix.ICANON | unix.ISIG
+	hidden.Iflag |= unix.ICRNL
+	return func() { _ = unix.IoctlSetTermios(fd, setTermios, before) }, unix.IoctlSetTermios(fd, setTermios, &hidden)
+}
+
+// EnableANSI does nothing, because a terminal of Unix always interprets escape sequences.
+func EnableANSI(any) (restore func()) { return func() {} }
+
+func rawKeys(terminal io.Reader) io.Reader { return terminal }
+
+func makeScreenRaw(any) (restore func()) { return func() {} }
+
+// WatchSize returns a channel that gets a value when the size of the terminal may have changed.
+func WatchSize() (changed <-chan os.Signal, stop func()) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, unix.SIGWINCH)
+	return signals, func() { signal.Stop(signals) }
+}
