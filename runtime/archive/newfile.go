@@ -5,19 +5,28 @@ import (
 	"errors"
 	"io"
 	"os"
+
+	"berth/internal/platform"
 )
 
 // addNamedFile creates a file with the content of the current entry of the archive. addFile calls it with a temporary name
 // if the system can't create a file without a name (O_TMPFILE).
 func (u *unpacker) addNamedFile(name string, entry *tar.Header) error {
-	f, err := u.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, entry.FileInfo().Mode().Perm())
+	mode := entry.FileInfo().Mode().Perm()
+	if platform.IsWindows {
+		mode |= 0o200 // the next copy couldn't replace a read-only file
+	}
+	f, err := u.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
-	return errors.Join(u.fill(f, entry), f.Close())
+	if err := errors.Join(u.fill(f, entry), f.Close()); err != nil {
+		return err
+	}
+	return u.root.Chtimes(name, entry.ModTime, entry.ModTime)
 }
 
-// fill writes the content of an entry to an empty file, and sets the modification time.
+// fill writes the content of an entry to an empty file.
 func (u *unpacker) fill(f *os.File, entry *tar.Header) error {
 	w := &sparseWriter{file: f}
 	if _, err := io.CopyBuffer(w, u.entries, u.buffer); err != nil {
@@ -31,5 +40,5 @@ func (u *unpacker) fill(f *os.File, entry *tar.Header) error {
 	}
 	u.stats.Files++
 	u.stats.Bytes += size
-	return setTime(f, entry.ModTime)
+	return nil
 }

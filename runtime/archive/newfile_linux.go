@@ -29,6 +29,9 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 	if err := u.fill(f, entry); err != nil {
 		return err
 	}
+	if err := setTime(f, entry.ModTime); err != nil {
+		return err
+	}
 	link := func(name string) error {
 		return unix.Linkat(unix.AT_FDCWD, pathOf(f), int(dir.Fd()), path.Base(name), unix.AT_SYMLINK_FOLLOW)
 	}

@@ -16,7 +16,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"golang.org/x/sys/unix"
+	"berth/internal/platform"
 )
 
 // bufferSize is the size of reads and writes. Without a buffer, each small file would cause several writes, which
@@ -62,7 +62,7 @@ func Pack(w io.Writer, report func(error), sources ...Source) (Stats, error) {
 }
 
 func (p *packer) addSource(source Source) error {
-	top, err := filepath.EvalSymlinks(source.Path)
+	top, err := platform.ResolveLinks(source.Path)
 	if err != nil {
 		return err
 	}
@@ -71,8 +71,11 @@ func (p *packer) addSource(source Source) error {
 		return err
 	}
 	if info.Mode().IsRegular() {
-		f, err := os.OpenFile(top, openFlags, 0)
+		f, err := os.OpenFile(top, platform.ReadFlags, 0)
 		return p.addFile(f, err, top, source.Name)
+	}
+	if info.Mode().Type() == fs.ModeIrregular {
+		return p.leaveOutIrregular(top)
 	}
 	if !info.IsDir() {
 		return nil
@@ -158,6 +161,11 @@ func (p *packer) leaveOut(why error) error {
 	return nil
 }
 
+// leaveOutIrregular reports a reparse point of Windows, which may lead anywhere.
+func (p *packer) leaveOutIrregular(file string) error {
+	return p.leaveOut(fmt.Errorf("%s is a junction, or a placeholder for a file in another place", file))
+}
+
 // add adds an entry of a directory. Another program may replace a directory of the path by a link at any time, so add
 // uses only the open directory. base is the name in dir, file is the path for messages, and name is the path in the
 // archive. add returns only errors of writing the archive.
@@ -169,24 +177,23 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 		}
 		switch info.Mode().Type() {
 		case 0: // another program has replaced the entry by a regular file
-		case fs.ModeDir:
-			return p.writeHeader(tar.TypeDir, info, name+"/", "")
+		case fs.ModeDir, fs.ModeDir | fs.ModeIrregular: // the second is a folder of a service such as OneDrive
+			return p.writeHeader(tar.TypeDir, info, nil, name+"/", "")
 		case fs.ModeSymlink:
 			target, err := dir.Readlink(base)
 			if err != nil {
 				return p.leaveOut(withPath(err, file))
 			}
-			return p.writeHeader(tar.TypeSymlink, info, name, cmp.Or(p.linkTargets[name], target))
+			return p.writeHeader(tar.TypeSymlink, info, nil, name, filepath.ToSlash(cmp.Or(p.linkTargets[name], target)))
+		case fs.ModeIrregular:
+			return p.leaveOutIrregular(file)
 		default:
 			return nil
 		}
 	}
-	f, err := dir.OpenFile(base, openFlags, 0)
+	f, err := dir.OpenFile(base, platform.ReadFlags, 0)
 	return p.addFile(f, err, file, name)
 }
-
-// openFlags open a file that another program may have replaced: they follow no link and don't block on a pipe.
-const openFlags = os.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK
 
 // withPath gives an error of os.Root the complete path.
 func withPath(err error, file string) error {
@@ -207,7 +214,7 @@ func (p *packer) addFile(f *os.File, err error, file, name string) error {
 	if err != nil || !info.Mode().IsRegular() {
 		return p.leaveOut(fmt.Errorf("%s isn't a regular file any more", file))
 	}
-	if err := p.writeHeader(tar.TypeReg, info, name, ""); err != nil {
+	if err := p.writeHeader(tar.TypeReg, info, f, name, ""); err != nil {
 		return err
 	}
 	n, err := io.CopyBuffer(p.tar, io.LimitReader(f, info.Size()), p.buffer)
@@ -240,12 +247,29 @@ func sizeHeader(size int64) *tar.Header {
 }
 
 // writeHeader writes a header without the owner of the file. tar.FileInfoHeader would look up the name of the owner.
-func (p *packer) writeHeader(kind byte, info fs.FileInfo, name, target string) error {
+// content is nil unless the file is regular.
+func (p *packer) writeHeader(kind byte, info fs.FileInfo, content io.ReaderAt, name, target string) error {
 	header := &tar.Header{Typeflag: kind, Name: name, Linkname: target, ModTime: info.ModTime(), Mode: int64(info.Mode().Perm())}
 	if kind == tar.TypeReg {
 		header.Size = info.Size()
 	}
+	if platform.IsWindows {
+		header.Mode = guessMode(content)
+	}
 	return p.tar.WriteHeader(header)
+}
+
+// guessMode returns the mode for a file of Windows, which has no bits for execution. Scripts and programs for Linux get them.
+func guessMode(content io.ReaderAt) int64 {
+	if content == nil {
+		return 0o755
+	}
+	var start [4]byte
+	_, _ = content.ReadAt(start[:], 0) // the copy of the content reports an error
+	if string(start[:2]) == "#!" || string(start[:]) == "\x7fELF" {
+		return 0o755
+	}
+	return 0o644
 }
 
 // zeros is an endless source of zero bytes.

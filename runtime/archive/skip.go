@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"fmt"
 	"path"
-	"path/filepath"
 	"strings"
 	"unicode"
 )
@@ -53,5 +52,9 @@ func isInside(link, target string) bool {
 	for strings.HasPrefix(rest, "../") {
 		rest = rest[len("../"):]
 	}
-	return !path.IsAbs(target) && !strings.Contains("/"+rest, "/../") && filepath.IsLocal(path.Join(path.Dir(link), target))
+	return !path.IsAbs(target) && !strings.Contains("/"+rest, "/../") && isLocal(path.Join(path.Dir(link), target))
 }
+
+// isLocal reports whether a clean path of an archive stays in its directory. Unlike filepath.IsLocal, isLocal is the same on
+// all systems.
+func isLocal(name string) bool { return !path.IsAbs(name) && !strings.HasPrefix(name+"/", "../") }

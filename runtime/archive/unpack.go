@@ -10,9 +10,10 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"path/filepath"
 	"strconv"
 	"strings"
+
+	"berth/internal/platform"
 )
 
 // Options are the options of Unpack.
@@ -37,7 +38,7 @@ type Options struct {
 //     their other files.
 //   - Blocks of zeros become holes, so a sparse file stays sparse.
 //   - From an archive that isn't trusted, only files, directories and links within the copy are
-//     unpacked (skipReason).
+//     unpacked (skipReason), and no name replaces a file with another spelling (nameChecker).
 func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -45,6 +46,7 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 	}
 	defer func() { _ = root.Close() }() // only a handle: no data is lost
 	u := &unpacker{Options: o, root: root, entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize)), buffer: make([]byte, bufferSize)}
+	u.names = newNameChecker(root)
 	defer u.closeDir()
 	if o.Name == "" {
 		err = u.forEachEntry(u.add)
@@ -58,6 +60,7 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 type unpacker struct {
 	Options
 	root    *os.Root
+	names   *nameChecker // of root
 	entries *tar.Reader
 	buffer  []byte      // for the content of files
 	ahead   *tar.Header // the next entry, if finalSize has read it
@@ -88,7 +91,7 @@ func (u *unpacker) addCopy() error {
 		return err
 	}
 	defer func() { _ = u.root.Close() }()
-	u.checked = ""
+	u.checked, u.names = "", newNameChecker(u.root)
 	return u.forEachEntry(u.add)
 }
 
@@ -149,7 +152,7 @@ func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) 
 			return err
 		}
 		name := path.Clean(entry.Name)
-		if !filepath.IsLocal(name) {
+		if !isLocal(name) {
 			return fmt.Errorf("the archive has an entry %q outside of the directory: the copy was stopped", entry.Name)
 		}
 		if u.Name != "" {
@@ -162,17 +165,32 @@ func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) 
 	}
 }
 
-// add unpacks one entry under a name below root. A file or link gets its name when it is complete.
+// add unpacks or skips one entry.
 func (u *unpacker) add(name string, entry *tar.Header) error {
-	if reason := u.skipReason(name, entry); reason != "" {
-		u.Skip(entry, reason)
+	err := u.create(name, entry)
+	if reason, ok := errors.AsType[refusal](err); ok {
+		u.Skip(entry, string(reason))
 		return nil
+	}
+	return err
+}
+
+// create unpacks one entry under a name below root. A file or link gets its name when it is complete.
+func (u *unpacker) create(name string, entry *tar.Header) error {
+	if reason := u.skipReason(name, entry); reason != "" {
+		return refusal(reason)
+	}
+	if entry.Typeflag == tar.TypeSymlink && platform.IsWindows { // links need a privilege there, and isInside knows only the paths of Unix
+		return refusal(fmt.Sprintf("it is a link to %.200q, and copies to Windows have no links", entry.Linkname))
 	}
 	if entry.Typeflag == tar.TypeDir {
 		return u.makeDir(name, entry.FileInfo().Mode())
 	}
 	dir := path.Dir(name)
 	if err := u.makeDir(dir, fs.ModePerm); err != nil {
+		return err
+	}
+	if err := u.checkName(name); err != nil {
 		return err
 	}
 	switch entry.Typeflag {
@@ -182,6 +200,13 @@ func (u *unpacker) add(name string, entry *tar.Header) error {
 		return u.replace(name, func(temporary string) error { return u.root.Link(path.Clean(entry.Linkname), temporary) })
 	}
 	return u.addFile(name, entry)
+}
+
+func (u *unpacker) checkName(name string) error {
+	if u.Trusted {
+		return nil
+	}
+	return u.names.check(name)
 }
 
 // replace calls create with a temporary name in the directory of name, and then gives the new file the name, also if
@@ -214,8 +239,11 @@ func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 	if err := u.makeDir(path.Dir(dir), fs.ModePerm); err != nil {
 		return err
 	}
+	if err := u.checkName(dir); err != nil {
+		return err
+	}
 	info, err := u.root.Lstat(dir)
-	if err == nil && info.Mode().Type() == fs.ModeSymlink {
+	if err == nil && (info.Mode().Type() == fs.ModeSymlink || info.Mode().Type() == fs.ModeIrregular) { // a junction of Windows is irregular
 		return fmt.Errorf("%q is a link there, and copies follow no links: delete the link, or copy into the directory behind it", dir)
 	}
 	if err != nil || !info.IsDir() {
