@@ -62,6 +62,8 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 				"authority: `berth login %s --ca-file FILE`", c.options.displayAddress())
 	case c.options.Addr != "":
 		hint = "check the address, and that berthd runs there"
+	case !CanRunDaemon && (c.options.Socket == DefaultSocket || c.options.Socket == DefaultAPISocket):
+		return model.Errorf(model.CodeUnavailable, "you aren't logged in to a cluster").Advise("run `berth login ADDRESS`")
 	case errors.Is(err, os.ErrPermission):
 		return model.Errorf(model.CodeDenied,
 			"you may not use berthd's control socket %s, which gives the rights of root: %s", c.options.displayAddress(),

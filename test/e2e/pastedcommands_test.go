@@ -58,7 +58,7 @@ func (p *person) typeLine(line string, wantsError bool) string {
 }
 
 // printedCommand matches a command in a message, up to the punctuation or the word with which the sentence continues.
-var printedCommand = regexp.MustCompile(`(?m)(?:^|[ (])((?:BERTH_TOKEN=\S+ )?berth [-a-z].*?)(?:$|[,;)]|: | (?:for|shows|starts|changes) )`)
+var printedCommand = regexp.MustCompile(`(?m)(?:^|[ (])((?:BERTH_TOKEN=\S+ |echo \S+ \| )?berth [-a-z].*?)(?:$|[,;)]|: | (?:for|shows|starts|changes) )`)
 
 // pasteAll runs all commands in a message. The message must have the given number of commands.
 func (p *person) pasteAll(message string, count int) (output string) {
@@ -89,7 +89,7 @@ func TestPastedCommands(t *testing.T) {
 		d.Run("member", "add", name, "-w", "vision")
 		_, remote, _ := strings.Cut(d.Run("member", "add", name, "--key", "-w", "speech"), "On other hosts")
 		wantText(t, remote, "berth login gpu.lab:")
-		p.pasteAll(strings.Replace(remote, "gpu.lab:", "localhost:", 1), 1) // the test has no DNS server
+		p.pasteAll(strings.ReplaceAll(remote, "gpu.lab:", "localhost:"), 2) // the test has no DNS server
 		p.typeLine("berth ps", false)
 	}
 

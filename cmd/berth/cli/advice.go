@@ -108,7 +108,7 @@ func (a *App) completeCommands(text string) string {
 		}
 		add := func(flag, value string) {
 			if value != "" {
-				words = append(words, flag, ShellQuote(value))
+				words = append(words, flag, LocalQuote(value))
 			}
 		}
 		add("--socket", a.Socket)
@@ -147,7 +147,7 @@ func (n *NameResolver) InWorkspace(workspaceID, text string) string {
 		if scope != ScopeWorkspace || hasWorkspace {
 			return "berth"
 		}
-		return "berth -w " + ShellQuote(slug)
+		return "berth -w " + LocalQuote(slug)
 	})
 }
 
@@ -166,15 +166,4 @@ func (a *App) VisitTypedFlags(c *cobra.Command, visit func(flag *pflag.Flag, val
 		}
 		return nil
 	})
-}
-
-// plainArgument matches the arguments that need no quotes in a shell.
-var plainArgument = regexp.MustCompile(`^[\w./:=,+@%-]+$`)
-
-// ShellQuote quotes an argument for a shell. Unlike model.ShellWord, ShellQuote leaves options and paths as they are.
-func ShellQuote(argument string) string {
-	if plainArgument.MatchString(argument) {
-		return argument
-	}
-	return "'" + strings.ReplaceAll(argument, "'", `'\''`) + "'"
 }

@@ -23,6 +23,9 @@ type App struct {
 	*output.Printer
 	prompt.Console
 
+	// StdoutFile is Stdout for other programs. With Stdout, a program would get a pipe in place of the terminal.
+	StdoutFile *os.File
+
 	// FixedOptions names the daemon and the caller in place of flags, environment and logins. Only tests set the field.
 	FixedOptions *client.Options
 

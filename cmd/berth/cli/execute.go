@@ -19,6 +19,8 @@ import (
 func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	ctx, stop := signal.NotifyContext(context.Background(), endSignals()...)
 	defer stop()
+	defer prompt.EnableANSI(stdout)()
+	defer prompt.EnableANSI(stderr)()
 	return ExecuteContext(ctx, newRoot, args, stdin, stdout, stderr)
 }
 
@@ -26,7 +28,7 @@ func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, st
 func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	out := &checkedFile{File: stdout}
 	a := &App{Printer: &output.Printer{Stdout: out}, Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
-	a.args = args
+	a.args, a.StdoutFile = args, stdout
 	root := newRoot(a)
 	a.root = root
 	a.CompleteCommands = a.completeCommands

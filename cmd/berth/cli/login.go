@@ -49,10 +49,13 @@ Logins are saved in ~/.config/berth/config.toml, which only you can read.`,
   berth login 10.0.0.1:7181 --ca-hash 3f1c… --name lab <key.txt`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) (err error) {
-			if len(args) == 0 {
-				login.Socket, err = filepath.Abs(cmp.Or(a.Socket, os.Getenv("BERTH_SOCKET"), client.DefaultAPISocket))
-			} else {
+			switch socket := cmp.Or(a.Socket, os.Getenv("BERTH_SOCKET")); {
+			case len(args) > 0:
 				login.Address, err = parseClusterAddress(args[0])
+			case socket == "" && !client.CanRunDaemon:
+				err = Usagef("berthd runs only on Linux, so name the cluster: berth login ADDRESS")
+			default:
+				login.Socket, err = filepath.Abs(cmp.Or(socket, client.DefaultAPISocket))
 			}
 			if err != nil {
 				return err
@@ -139,7 +142,7 @@ func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	a.PrintLine("logged in to cluster %s at %s (context %s)", status.Cluster.Name, login.endpoint(), name)
 	for _, variable := range []string{"BERTH_SOCKET", "BERTH_ADDR"} {
 		if os.Getenv(variable) != "" {
-			a.PrintNote("%s is set, so other commands don't use this login: unset %s", variable, variable)
+			a.PrintNote("%s is set, so other commands don't use this login: %s", variable, unsetCommand(variable))
 		}
 	}
 	return nil
@@ -191,6 +194,7 @@ func readAPIKey(a *App, address string) (string, error) {
 		return token, nil
 	}
 	key, err := a.ReadSecret("API key for "+address+": ", "")
+	key = strings.Trim(key, " \uFEFF") // in a pipe, cmd.exe adds a blank, and PowerShell may add a byte order mark
 	if err == nil && key == "" {
 		err = Usagef("an API key is required: an administrator creates it with berth member add YOU --key; pass it in BERTH_TOKEN or on standard input")
 	}

@@ -12,6 +12,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/output"
+	"berth/internal/platform"
 )
 
 // localContext is the name of the context for this host's control socket. Every other context is a named savedLogin.
@@ -38,7 +39,7 @@ type savedLogin struct {
 }
 
 // ConfigDir returns the directory with the logins and the SSH files of the user. Unlike os.UserConfigDir, it is the same
-// on macOS and on Linux.
+// on all systems.
 func ConfigDir() (string, error) {
 	if dir := os.Getenv("XDG_CONFIG_HOME"); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "berth"), nil
@@ -61,9 +62,9 @@ func loadLogins() (*savedLogins, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the saved logins: %w", err)
 	}
-	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return nil, Usagef("other users can read your API keys in %s (mode %04o): run chmod 600 %s; "+
-			"if other people use this host, replace the keys with berth key rotate ID", c.path, mode, c.path)
+	if open := platform.FindExposure(c.path, info); open != nil {
+		return nil, Usagef("other users can read your API keys in %s (%s): %s; "+
+			"if other people use this host, replace the keys with berth key rotate ID", c.path, open.Cause, open.Remedy)
 	}
 	text, err := os.ReadFile(c.path)
 	if err == nil {

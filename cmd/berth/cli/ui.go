@@ -90,7 +90,7 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 }
 
 func hasDesktop() bool {
-	hasDisplay := goruntime.GOOS == "darwin" || os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != ""
+	hasDisplay := goruntime.GOOS != "linux" || os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != ""
 	return hasDisplay && os.Getenv("SSH_CONNECTION") == ""
 }
 
@@ -108,8 +108,11 @@ func openBrowser(ctx context.Context, address string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	if goruntime.GOOS == "darwin" {
+	switch goruntime.GOOS {
+	case "darwin":
 		return exec.CommandContext(ctx, "open", file).Run()
+	case "windows":
+		return exec.CommandContext(ctx, "rundll32", "url.dll,FileProtocolHandler", file).Run()
 	}
 	return exec.CommandContext(ctx, "xdg-open", file).Run()
 }

@@ -11,10 +11,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"berth/cmd/berth/output"
+	"berth/internal/platform"
 )
 
 // Manifest describes the files and links of an upload, by their names.
@@ -46,7 +46,7 @@ func (e Entry) content() string {
 	if !e.Info.Mode().IsRegular() {
 		return ""
 	}
-	file, err := os.OpenFile(e.File, os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0)
+	file, err := os.OpenFile(e.File, platform.ReadFlags, 0)
 	if err != nil {
 		return ""
 	}

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"berth/cmd/berth/output"
+	"berth/internal/platform"
 )
 
 // Folder is a folder of this machine, as its user sees it.
@@ -33,7 +34,7 @@ type Folder struct {
 func Find(dir string) (*Folder, error) {
 	path, err := filepath.Abs(dir)
 	if err == nil {
-		path, err = filepath.EvalSymlinks(path)
+		path, err = platform.ResolveLinks(path)
 	}
 	if err != nil {
 		return nil, err
@@ -54,6 +55,9 @@ func Find(dir string) (*Folder, error) {
 	if below, isInHome := belowHome(path); isInHome {
 		identity = filepath.Join("~", below)
 		name = machine + ":" + identity
+	}
+	if ignoresCase(filepath.Dir(path)) { // a shell keeps the capitals that were typed after cd
+		identity = FoldName(identity)
 	}
 	sum := hmac.New(sha256.New, []byte(seed))
 	sum.Write([]byte(identity))
@@ -77,7 +81,7 @@ func stateDir() (string, error) {
 func belowHome(path string) (below string, isInHome bool) {
 	home, err := os.UserHomeDir()
 	if err == nil {
-		home, err = filepath.EvalSymlinks(home)
+		home, err = platform.ResolveLinks(home)
 	}
 	if err != nil {
 		return "", false

@@ -1,6 +1,7 @@
 package folder
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,11 +22,13 @@ import (
 //  3. A file in git's index is uploaded.
 //  4. A file that git ignores is left out.
 //
-// All paths are absolute and without symbolic links. Matchers take relative paths, so path[1:] drops the first slash.
+// All paths are absolute and without symbolic links. If the file system ignores case, the rules do so too, as in git.
 type ignoreRules struct {
 	berthIgnore  *gitignore.Matcher     // rules of all .berthignore files
 	repositories map[string]*repository // by directory; filled by enter
+	ignoresCase  bool
 	warnings     []string
+	err          error // of the first ignore file that can't be read
 }
 
 // repository has the rules of a git repository, or of a directory outside of all repositories. A submodule is a repository
@@ -48,14 +51,14 @@ func newIgnoreRules(dir string) *ignoreRules {
 		dirs = slices.Insert(dirs, 0, parent)
 	}
 	r := readRules(dirs...)
-	if len(dirs) > 1 && (r.berthIgnore.MatchPath(dir[1:], true) || r.repositories[dir].matches(dir, true)) {
+	if len(dirs) > 1 && (r.berthIgnore.MatchPath(r.key(dir), true) || r.isIgnoredByGit(r.repositories[dir], dir, true)) {
 		return readRules(dir) // the outer rules ignore dir itself, but the user has asked for dir
 	}
 	return r
 }
 
 func readRules(dirs ...string) *ignoreRules {
-	r := &ignoreRules{berthIgnore: gitignore.New(""), repositories: map[string]*repository{}}
+	r := &ignoreRules{berthIgnore: gitignore.New(""), repositories: map[string]*repository{}, ignoresCase: ignoresCase(dirs[0])}
 	for _, dir := range dirs {
 		r.enter(dir)
 	}
@@ -71,34 +74,52 @@ func isRepository(dir string) bool {
 func (r *ignoreRules) enter(dir string) {
 	repo := r.repositories[filepath.Dir(dir)]
 	if repo == nil || isRepository(dir) {
-		repo = openRepository(dir)
+		repo = r.openRepository(dir)
 	}
 	r.repositories[dir] = repo
-	addRules(repo.matcher, filepath.Join(dir, ".gitignore"), strings.TrimPrefix(dir[len(repo.root):], "/"))
-	addRules(r.berthIgnore, filepath.Join(dir, ".berthignore"), dir[1:])
+	r.addRules(repo.matcher, filepath.Join(dir, ".gitignore"), dir[len(repo.root):])
+	r.addRules(r.berthIgnore, filepath.Join(dir, ".berthignore"), dir)
+}
+
+// key returns a path as the matchers and repository.tracked have it: with slashes, but none at its ends.
+func (r *ignoreRules) key(file string) string {
+	return r.fold(strings.Trim(filepath.ToSlash(file), "/"))
+}
+
+func (r *ignoreRules) fold(text string) string {
+	if r.ignoresCase {
+		return FoldName(text)
+	}
+	return text
 }
 
 // addRules reads an ignore file whose rules apply below the directory scope.
-func addRules(m *gitignore.Matcher, file, scope string) {
+func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 	// Reading a pipe, /dev/zero or /proc/self/pagemap has no end. Files in /proc have the size 0.
-	if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
-		m.AddFromFile(file, scope)
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
+		return
 	}
+	text, err := os.ReadFile(file)
+	if slices.Contains(text, 0) { // > and >> of Windows PowerShell write UTF-16
+		err = fmt.Errorf("%s isn't in UTF-8: save the file in this encoding", file)
+	}
+	r.err = cmp.Or(r.err, err)
+	m.AddPatterns([]byte(r.fold(string(text))), r.key(scope))
 }
 
 // isIgnored reports whether a file is left out. isIgnored must be called for a directory before its files.
 func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
-	name := file[1:]
+	name := r.key(file)
 	if isDir {
 		name += "/"
 	}
 	own := r.berthIgnore.MatchDetail(name)
 	repo := r.repositories[filepath.Dir(file)]
-	if filepath.Base(file) == ".git" || own.Ignored {
+	if isGitName(filepath.Base(file)) || own.Ignored {
 		return true
 	}
-	isIncluded := own.Matched || repo.tracked[file] // by a line with ! in a .berthignore, or by git's index
-	if !isIncluded && repo.matches(file, isDir) && !r.isInIncludedDir(file, repo) {
+	isIncluded := own.Matched || repo.tracked[r.key(file)] // by a line with ! in a .berthignore, or by git's index
+	if !isIncluded && r.isIgnoredByGit(repo, file, isDir) && !r.isInIncludedDir(file, repo) {
 		if repo.indexErr != nil {
 			r.warnings = append(r.warnings,
 				fmt.Sprintf("files that .gitignore names are left out even if they are committed, because git can't list the files of %s: %v",
@@ -116,22 +137,30 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 // isInIncludedDir reports whether a file is below a directory that git ignores and a .berthignore includes.
 func (r *ignoreRules) isInIncludedDir(file string, repo *repository) bool {
 	for dir := filepath.Dir(file); len(dir) > len(repo.root); dir = filepath.Dir(dir) {
-		if r.berthIgnore.MatchDetail(dir[1:]+"/").Negate && repo.matches(dir, true) {
+		if r.berthIgnore.MatchDetail(r.key(dir)+"/").Negate && r.isIgnoredByGit(repo, dir, true) {
 			return true
 		}
 	}
 	return false
 }
 
-func (repo *repository) matches(file string, isDir bool) bool {
-	return repo.matcher.MatchPath(strings.TrimPrefix(file[len(repo.root):], "/"), isDir)
+func (r *ignoreRules) isIgnoredByGit(repo *repository, file string, isDir bool) bool {
+	return repo.matcher.MatchPath(r.key(file[len(repo.root):]), isDir)
+}
+
+// globalIgnoreFile returns the path of the user's rules for all repositories.
+func globalIgnoreFile() string {
+	if file, err := runGit("", "config", "--global", "--includes", "--path", "core.excludesFile"); err == nil {
+		return strings.TrimSuffix(file, "\n")
+	}
+	home, _ := os.UserHomeDir() // without a home directory, there is no such file
+	return filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), home+"/.config"), "git", "ignore")
 }
 
 // openRepository reads the index of a repository, the user's global ignore rules, and info/exclude.
-func openRepository(root string) *repository {
-	// With os.DevNull, gitignore.New reads only the user's global rules. With root, gitignore.New would also read
-	// .gitignore, even if that file is a link to a device.
-	repo := &repository{root: root, matcher: gitignore.New(os.DevNull), tracked: map[string]bool{}}
+func (r *ignoreRules) openRepository(root string) *repository {
+	repo := &repository{root: root, matcher: gitignore.New(""), tracked: map[string]bool{}}
+	r.addRules(repo.matcher, globalIgnoreFile(), "")
 	if !isRepository(root) {
 		return repo
 	}
@@ -142,12 +171,12 @@ func openRepository(root string) *repository {
 	if !filepath.IsAbs(exclude) {
 		exclude = filepath.Join(root, exclude)
 	}
-	addRules(repo.matcher, exclude, "")
+	r.addRules(repo.matcher, exclude, "")
 	var names string
 	names, repo.indexErr = runGit(root, "ls-files", "-z", "--cached")
 	for name := range strings.SplitSeq(names, "\x00") {
-		for file := filepath.Join(root, name); len(file) > len(root) && !repo.tracked[file]; file = filepath.Dir(file) {
-			repo.tracked[file] = true
+		for file := filepath.Join(root, name); len(file) > len(root) && !repo.tracked[r.key(file)]; file = filepath.Dir(file) {
+			repo.tracked[r.key(file)] = true
 		}
 	}
 	return repo

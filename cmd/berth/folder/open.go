@@ -8,9 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
+	"strings"
 	"syscall"
+
+	"berth/internal/platform"
 )
 
 // berth.yaml may come from a stranger. So the files that it names must be inside of its folder, and a berth.yaml in a
@@ -54,7 +55,7 @@ func openInside[T any](f *Folder, path string, open func(*os.Root, string) (T, e
 	if err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return opened, err
 	}
-	if target, linkErr := filepath.EvalSymlinks(path); linkErr == nil && !f.Contains(target) {
+	if target, linkErr := platform.ResolveLinks(path); linkErr == nil && !f.Contains(target) {
 		return opened, fmt.Errorf("%s is %w %s", target, ErrOutside, f.Path)
 	}
 	return opened, err
@@ -62,6 +63,12 @@ func openInside[T any](f *Folder, path string, open func(*os.Root, string) (T, e
 
 // Contains reports whether a path without links is in the folder.
 func (f *Folder) Contains(path string) bool { return isInside(f.Path, path) }
+
+// IsOnOtherDrive reports whether an absolute path of Windows is on another drive or server than the folder. Such a path must
+// not even be looked up: for \\server\share, Windows logs in to the server as the user.
+func (f *Folder) IsOnOtherDrive(path string) bool {
+	return !strings.EqualFold(filepath.VolumeName(path), filepath.VolumeName(f.Path))
+}
 
 // ErrOtherOwner is the error for a file that another user could have written.
 var ErrOtherOwner = errors.New("belongs to another user")
@@ -92,16 +99,8 @@ func checkOwner(path string, stat func() (os.FileInfo, error)) error {
 	if err != nil {
 		return err
 	}
-	if owner, ok := info.Sys().(*syscall.Stat_t); ok && !slices.Contains(ownUIDs(), owner.Uid) {
-		return fmt.Errorf("%s %w (uid %d)", path, ErrOtherOwner, owner.Uid)
+	if owner := platform.OtherOwner(path, info); owner != "" {
+		return fmt.Errorf("%s %w (%s)", path, ErrOtherOwner, owner)
 	}
 	return nil
-}
-
-func ownUIDs() []uint32 {
-	own := []uint32{0, uint32(os.Geteuid())}
-	if uid, err := strconv.ParseUint(os.Getenv("SUDO_UID"), 10, 32); err == nil && os.Geteuid() == 0 {
-		own = append(own, uint32(uid))
-	}
-	return own
 }

@@ -5,10 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
-
-	"berth/test/tier"
 )
 
 // TestOpenInside checks that neither links nor dots lead out of a folder.
@@ -40,14 +37,5 @@ func TestOpenInside(t *testing.T) {
 	}
 	if _, err := f.OpenFile(filepath.Join(project, "none")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a missing file: %v", err)
-	}
-}
-
-// TestUserBeforeSudo checks that only root trusts the files of the user in SUDO_UID.
-func TestUserBeforeSudo(t *testing.T) {
-	tier.Gate(t)
-	t.Setenv("SUDO_UID", "54321")
-	if own := ownUIDs(); slices.Contains(own, 54321) != (os.Geteuid() == 0) {
-		t.Errorf("uid %d trusts %v", os.Geteuid(), own)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"berth/internal/platform"
 	"berth/runtime/archive"
 )
 
@@ -18,6 +19,7 @@ type Selection struct {
 	Entries  []Entry          // all files, directories and links below the directory
 	Dead     []DeadLinks
 	Warnings []string
+	Err      error // an ignore file can't be read, so the selection may have private files
 
 	archivePaths map[string]string // paths in the archive, by the path on this machine
 	targets      map[string]string // new targets of links, by the path of the link in the archive
@@ -44,7 +46,7 @@ func Select(dir archive.Source, followed []string) *Selection {
 	s := &Selection{archivePaths: map[string]string{}, targets: map[string]string{}}
 	rules := newIgnoreRules(dir.Path)
 	s.addSource(dir, rules.isIgnored)
-	s.Warnings = rules.warnings
+	s.Warnings, s.Err = rules.warnings, rules.err
 	for i := 0; i < len(s.Entries); i++ { // a followed link adds entries
 		if link := s.Entries[i]; link.Info.Mode().Type() == fs.ModeSymlink {
 			s.addLink(link, followed)
@@ -83,8 +85,9 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 // its target, or is listed in s.Dead.
 func (s *Selection) addLink(link Entry, followed []string) {
 	name := s.archivePaths[link.File]
-	written, _ := os.Readlink(link.File) // after an error, EvalSymlinks fails too
-	target, err := filepath.EvalSymlinks(link.File)
+	written, _ := os.Readlink(link.File) // after an error, ResolveLinks fails too
+	written = filepath.ToSlash(written)
+	target, err := platform.ResolveLinks(link.File)
 	worksInCopy := !path.IsAbs(written) && s.archivePaths[filepath.Join(filepath.Dir(link.File), written)] == path.Join(path.Dir(name), written)
 	switch {
 	case err != nil: // the link is dead here, but may be meant for the container, such as a link to /shares/imagenet
@@ -93,7 +96,7 @@ func (s *Selection) addLink(link Entry, followed []string) {
 		s.targets[name], _ = filepath.Rel(path.Dir(name), s.archivePaths[target]) // never fails for two relative paths
 	case slices.ContainsFunc(followed, func(dir string) bool { return canFollow(dir, target) }):
 		delete(s.archivePaths, link.File)
-		s.addSource(archive.Source{Path: target, Name: name}, func(file string, _ bool) bool { return filepath.Base(file) == ".git" })
+		s.addSource(archive.Source{Path: target, Name: name}, func(file string, _ bool) bool { return isGitName(filepath.Base(file)) })
 	default:
 		place := s.placeOf(target)
 		at := slices.IndexFunc(s.Dead, func(d DeadLinks) bool { return d.Place == place })
@@ -107,7 +110,8 @@ func (s *Selection) addLink(link Entry, followed []string) {
 
 // canFollow reports whether target is in dir, and not in a .git below dir: .git/config often has a token.
 func canFollow(dir, target string) bool {
-	return isInside(dir, target) && !strings.Contains(target[len(dir)-1:]+"/", "/.git/")
+	below, err := filepath.Rel(dir, target)
+	return err == nil && filepath.IsLocal(below) && !slices.ContainsFunc(strings.Split(filepath.ToSlash(below), "/"), isGitName)
 }
 
 // linkCache matches the caches into which DVC and git-annex make links.
@@ -117,8 +121,8 @@ var linkCache = regexp.MustCompile(`^(.+)/files/md5/|^(.+/annex)/objects/`)
 // contains the target. Otherwise the place is the target itself, because a parent such as the home directory contains more
 // than the user wants to upload.
 func (s *Selection) placeOf(target string) string {
-	if cache := linkCache.FindStringSubmatch(target); cache != nil {
-		return cache[1] + cache[2]
+	if cache := linkCache.FindStringSubmatch(filepath.ToSlash(target)); cache != nil {
+		return filepath.FromSlash(cache[1] + cache[2])
 	}
 	for isInside(s.Sources[0].Path, filepath.Dir(target)) && s.archivePaths[filepath.Dir(target)] == "" {
 		target = filepath.Dir(target)

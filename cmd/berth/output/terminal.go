@@ -10,10 +10,12 @@ import (
 	"berth/internal/prompt"
 )
 
-// TerminalSize returns the size of a terminal in characters, or 80 by 24 if the size is unknown.
-func TerminalSize(stream any) (width, height int) {
-	if f, ok := stream.(prompt.FileDescriptor); ok {
-		width, height, _ = term.GetSize(int(f.Fd()))
+// TerminalSize returns the size in characters of the first stream that has a size, or else 80 by 24.
+func TerminalSize(streams ...any) (width, height int) {
+	for _, stream := range streams {
+		if f, ok := stream.(prompt.FileDescriptor); ok && width == 0 {
+			width, height, _ = term.GetSize(int(f.Fd()))
+		}
 	}
 	return cmp.Or(width, 80), cmp.Or(height, 24)
 }

@@ -148,6 +148,8 @@ func printLogin(ctx context.Context, a *cli.App, cl *client.Client, made *model.
 	if remote != "" {
 		a.PrintLine("On other hosts, %s logs in with:", made.User)
 		a.PrintLine("  BERTH_TOKEN=%s %s%s", made.Secret, remote, name)
+		a.PrintLine("On Windows:")
+		a.PrintLine("  echo %s | %s%s", made.Secret, remote, name)
 	}
 	return nil
 }

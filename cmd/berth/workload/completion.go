@@ -45,7 +45,7 @@ func completeVariables(a *cli.App) cobra.CompletionFunc {
 // names from a program doesn't add files. For a word with a slash or a colon, the shell completes files.
 func completeCopyPath(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if strings.ContainsAny(start, "/:") {
+		if strings.ContainsAny(start, `/\:`) {
 			return nil, cobra.ShellCompDirectiveDefault
 		}
 		names, _ := a.Complete(cli.InstanceNames)(c, nil, start)

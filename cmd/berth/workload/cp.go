@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/platform"
 	"berth/model"
 	"berth/runtime/archive"
 )
@@ -29,7 +31,8 @@ instances. INSTANCE:PATH is a path in an instance or a job, all other paths are 
 A path that doesn't begin with / is below the start directory: the uploaded directory,
 or else the data directory (/home/jovyan in notebooks, otherwise usually /workspace).
 Write ./ before a local path with a colon. If the destination is a directory, the copy
-is placed inside; otherwise the destination is the new name.
+is placed inside; otherwise the destination is the new name. On Windows, one letter
+before the colon is a drive: for an instance with such a name, write its id.
 
 The instance may be stopped, and the job may have ended, if it has a disk: berth then
 opens the disk on its node, which needs no GPU and costs nothing. A start of the
@@ -119,15 +122,39 @@ func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) 
 			return nil, to, cli.Usagef("only one of %s and %s is on this machine: copy them in two commands", sources[0], from)
 		}
 	}
+	if sources[0].instance == "" {
+		sources = expandWildcards(sources)
+	}
 	return sources, to, nil
 }
 
 func parseCopyPath(text string) copyPath {
 	instance, inside, ok := strings.Cut(text, ":")
-	if !ok || instance == "" || strings.ContainsAny(instance, `/.\`) {
+	isDrive := platform.IsWindows && len(instance) == 1
+	if !ok || instance == "" || isDrive || strings.ContainsAny(instance, `/.\`) {
 		return copyPath{path: text}
 	}
-	return copyPath{instance, inside}
+	return copyPath{instance, filepath.ToSlash(inside)}
+}
+
+// expandWildcards replaces local sources such as *.py by their files. The shells of Windows leave that to each program.
+func expandWildcards(sources []copyPath) (expanded []copyPath) {
+	for _, from := range sources {
+		var files []string
+		if platform.IsWindows && strings.ContainsAny(from.path, "*?") {
+			files, _ = filepath.Glob(strings.ReplaceAll(from.path, "[", "[[]")) // the pattern is valid
+		}
+		if !strings.HasPrefix(filepath.Base(from.path), ".") { // as on Unix, * doesn't send .env and .git
+			files = slices.DeleteFunc(files, func(file string) bool { return strings.HasPrefix(filepath.Base(file), ".") })
+		}
+		if len(files) == 0 {
+			files = []string{from.path}
+		}
+		for _, file := range files {
+			expanded = append(expanded, copyPath{path: file})
+		}
+	}
+	return expanded
 }
 
 // completePath returns a path in an instance as an absolute path. A relative path is below the start directory.
@@ -191,10 +218,10 @@ func localDestination(to, base string) (dir, name string, err error) {
 		return to, strings.TrimPrefix(base, "/"), nil
 	case err == nil && !info.Mode().IsRegular():
 		return "", "", fmt.Errorf("%s is neither a file nor a directory: for standard output, use -", to)
-	case strings.HasSuffix(to, "/"), base == "/":
+	case strings.HasSuffix(filepath.ToSlash(to), "/"), base == "/":
 		return "", "", fmt.Errorf("%s isn't a directory", to)
 	case err == nil:
-		if to, err = filepath.EvalSymlinks(to); err != nil {
+		if to, err = platform.ResolveLinks(to); err != nil {
 			return "", "", fmt.Errorf("copy to %s: %w", to, err)
 		}
 	}
@@ -220,7 +247,7 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 		if err != nil {
 			return fmt.Errorf("copy: %w", err)
 		}
-		packed = append(packed, archive.Source{Path: full, Name: filepath.Base(full)})
+		packed = append(packed, archive.Source{Path: full, Name: filepath.ToSlash(filepath.Base(full))})
 	}
 	dir, name, err := remoteDestination(ctx, cl, to, packed[0].Name)
 	if err != nil {

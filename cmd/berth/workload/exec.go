@@ -3,15 +3,10 @@ package workload
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"io"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
@@ -141,42 +136,46 @@ func execOnTerminal(ctx context.Context, a *cli.App, cl *client.Client, instance
 	if !a.IsInteractive() {
 		return 0, cli.Usagef("-t requires a terminal on standard input: use only -i")
 	}
-	fd := int(a.Stdin.(prompt.FileDescriptor).Fd())
-	before, err := term.MakeRaw(fd)
+	keys, restore, err := prompt.MakeRaw(a.Stdin, a.Stdout)
 	if err != nil {
-		return 0, fmt.Errorf("set the terminal to raw mode: %w", err)
+		return 0, err
 	}
-	defer func() { _ = term.Restore(fd, before) }() // the command's result matters more than this error
-	sizes, stop := watchTerminalSize(a.Stdin)
+	defer restore()
+	if streams.Stdin != nil {
+		streams.Stdin = keys
+	}
+	spec.Size = terminalSize(a)
+	sizes, stop := watchTerminalSize(a, spec.Size)
 	defer stop()
-	spec.Size, streams.Resize = terminalSize(a.Stdin), sizes
+	streams.Resize = sizes
 	spec.Env = append([]process.EnvVar{{Name: "TERM", Value: cmp.Or(os.Getenv("TERM"), "xterm")}}, spec.Env...)
 	return cl.Exec(ctx, instance, spec, streams)
 }
 
-func terminalSize(terminal io.Reader) process.TerminalSize {
-	columns, rows := output.TerminalSize(terminal)
+func terminalSize(a *cli.App) process.TerminalSize {
+	columns, rows := output.TerminalSize(a.Stdin, a.Stdout, a.Stderr) // on Windows, the input has no size
 	return process.TerminalSize{Columns: uint16(columns), Rows: uint16(rows)}
 }
 
-// watchTerminalSize returns a channel with each new size of the terminal, and a function that stops
-// the watch.
-func watchTerminalSize(terminal io.Reader) (sizes <-chan process.TerminalSize, stop func()) {
-	changed, out, done := make(chan os.Signal, 1), make(chan process.TerminalSize), make(chan struct{})
-	signal.Notify(changed, syscall.SIGWINCH)
+// watchTerminalSize returns a channel with each size of the terminal that differs from the last one, and a function that
+// stops the watch.
+func watchTerminalSize(a *cli.App, last process.TerminalSize) (sizes <-chan process.TerminalSize, stop func()) {
+	out, done := make(chan process.TerminalSize), make(chan struct{})
+	changed, stopWatch := prompt.WatchSize()
 	go func() {
 		for {
-			select {
-			case <-done:
-				return
-			case <-changed:
+			size, ifNew := terminalSize(a), out
+			if size == last {
+				ifNew = nil
 			}
 			select {
-			case out <- terminalSize(terminal):
+			case ifNew <- size:
+				last = size
+			case <-changed:
 			case <-done:
 				return
 			}
 		}
 	}()
-	return out, func() { signal.Stop(changed); close(done) }
+	return out, func() { stopWatch(); close(done) }
 }

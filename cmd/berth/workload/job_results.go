@@ -144,12 +144,8 @@ func fetchResultsOfDisk(ctx context.Context, a *cli.App, cl *client.Client, run,
 		return download(a.Stdout)
 	}
 	dir, name := filepath.Split(filepath.Clean(to))
-	if name == "." || name == ".." { // unpackHere needs the real name of the directory
-		full, err := filepath.Abs(to)
-		if err != nil {
-			return err
-		}
-		dir, name = filepath.Split(full)
+	if info, err := os.Lstat(filepath.Clean(to)); err == nil && info.IsDir() { // also .., a drive, and a name in other capitals
+		dir, name = to, "."
 	}
 	return unpackHere(a, cmp.Or(dir, "."), name, download)
 }

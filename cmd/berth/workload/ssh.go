@@ -58,7 +58,7 @@ name: ssh nb.berth.`,
 		}
 		run.Args = append(append(run.Args, sshArgs()...), args[0]+sshDomain)
 		run.Args = append(run.Args, args[1:]...)
-		run.Stdin, run.Stdout, run.Stderr = a.Stdin, a.Stdout, a.Stderr
+		run.Stdin, run.Stdout, run.Stderr = a.Stdin, a.StdoutFile, a.Stderr
 		err = run.Run()
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() > 0 {
 			return &cli.ProcessExitError{Code: exit.ExitCode()}
@@ -101,7 +101,8 @@ func sshProxyCommand(a *cli.App) *cobra.Command {
 		Short:  "Connect standard input and output with SSH in an instance (for ssh's option ProxyCommand)",
 		Hidden: true,
 		RunE: func(c *cobra.Command, args []string) error {
-			name, workspace, _ := strings.Cut(strings.TrimSuffix(args[0], sshDomain), ".")
+			host := strings.Trim(args[0], "'") // the ssh of Windows uses no shell, which would remove the quotes
+			name, workspace, _ := strings.Cut(strings.TrimSuffix(host, sshDomain), ".")
 			if workspace != "" {
 				a.UseWorkspace(workspace)
 			}

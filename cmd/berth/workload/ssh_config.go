@@ -14,6 +14,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/platform"
 )
 
 // The lines around the part of ~/.ssh/config that belongs to berth.
@@ -82,22 +83,31 @@ func sshOptions(a *cli.App, start bool) ([]sshOption, error) {
 	if err != nil {
 		return nil, err
 	}
-	proxy := append([]string{program}, a.ConnectionArgs()...)
+	proxy := append([]string{filepath.ToSlash(program)}, a.ConnectionArgs()...)
 	proxy = append(proxy, "ssh-proxy")
 	if start {
 		proxy = append(proxy, "--start")
 	}
-	for i, argument := range proxy {
-		proxy[i] = strings.ReplaceAll(cli.ShellQuote(argument), "%", "%%")
-	}
 	return []sshOption{
-		{"ProxyCommand", strings.Join(proxy, " ") + " -- '%h'"}, // quoted: a git repository can supply any host name
+		{"ProxyCommand", proxyCommand(proxy)},
 		{"HostKeyAlias", sshHostAlias},
-		{"UserKnownHostsFile", `"` + known + `"`},
+		{"UserKnownHostsFile", `"` + escapeSSHTokens(filepath.ToSlash(known)) + `"`},
 		{"StrictHostKeyChecking", "yes"},
 		{"ServerAliveInterval", "30"},
 	}, nil
 }
+
+// proxyCommand returns a command line that ends with the name of the host. On Windows, the ssh of the system starts the
+// line without a shell, and the ssh of Git uses sh: both understand double quotes.
+func proxyCommand(args []string) string {
+	quote := cli.ShellQuote
+	if platform.IsWindows {
+		quote = func(argument string) string { return `"` + strings.ReplaceAll(argument, `"`, `\"`) + `"` }
+	}
+	return escapeSSHTokens(strings.Join(output.Map(args, quote), " ")) + " -- '%h'" // quoted: a git repository can supply any host name
+}
+
+func escapeSSHTokens(text string) string { return strings.ReplaceAll(text, "%", "%%") }
 
 func sshConfigPart(hosts []string, options []sshOption) string {
 	var part strings.Builder
@@ -118,14 +128,14 @@ func writeSSHConfig(part string) (file string, err error) {
 		return "", err
 	}
 	file = filepath.Join(home, ".ssh", "config")
-	if target, err := filepath.EvalSymlinks(file); err == nil {
+	if target, err := platform.ResolveLinks(file); err == nil {
 		file = target // replace the target and keep the symbolic link
 	}
 	old, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	rest := string(old)
+	rest := strings.ReplaceAll(strings.TrimPrefix(string(old), "\uFEFF"), "\r\n", "\n") // as editors on Windows may save the file
 	before, owned, found := strings.Cut(rest, sshConfigBegin+"\n")
 	if found {
 		_, after, hasEnd := strings.Cut(owned, sshConfigEnd+"\n")

@@ -33,7 +33,7 @@ func (u *upFlags) commandLine(name string, words ...string) string {
 	if name != "" {
 		words = append(words, "--name", name)
 	}
-	return "berth " + strings.Join(output.Map(words, cli.ShellQuote), " ")
+	return "berth " + strings.Join(output.Map(words, cli.LocalQuote), " ")
 }
 
 // typedFlags returns the flags of this call for upLine, each flag as a list of words. The value of an --env that

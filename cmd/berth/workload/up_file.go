@@ -46,6 +46,9 @@ func (u *upFlags) readUpFile() error {
 		}
 		if s.Name == "upload" || s.Name == "env-file" || s.Name == "follow-links" {
 			s.Values = output.Map(s.Values, func(path string) string { return absolutePath(u.folder.Path, path) })
+			if slices.ContainsFunc(s.Values, u.folder.IsOnOtherDrive) {
+				return cli.Usagef("%s: %s names another drive or a server: name a path inside of %s", s.Place, s.Name, u.folder.Path)
+			}
 		}
 		if !isList(flag) {
 			s.Values = []string{strings.Join(s.Values, ",")} // such as gpu-type: [A100, H100]
@@ -130,7 +133,7 @@ func readFound(file string, isAbove bool) ([]byte, error) {
 	}
 	text, err := folder.ReadOwnFile(file)
 	if errors.Is(err, folder.ErrOtherOwner) {
-		return nil, cli.Usagef("%v, so the settings in %s aren't used. If you trust this user, name the file: -f %s", err, file, cli.ShellQuote(file))
+		return nil, cli.Usagef("%v, so the settings in %s aren't used. If you trust this user, name the file: -f %s", err, file, cli.LocalQuote(file))
 	}
 	return text, err
 }

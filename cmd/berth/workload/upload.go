@@ -17,6 +17,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
 	"berth/cmd/berth/output"
+	"berth/internal/platform"
 	"berth/internal/words"
 	"berth/model"
 	"berth/runtime/archive"
@@ -103,7 +104,11 @@ func (u *uploadFlags) selectFiles() (files *folder.Selection, followed []string,
 	if err != nil {
 		return nil, nil, err
 	}
-	return folder.Select(*source, followed), followed, nil
+	if files = folder.Select(*source, followed); files.Err != nil {
+		source.Root.Close()
+		return nil, nil, fmt.Errorf("nothing was uploaded, because it isn't known which files to leave out: %w", files.Err)
+	}
+	return files, followed, nil
 }
 
 // checkFollowed resolves the directories in follow-links of berth.yaml, which must be inside of root. Directories that
@@ -131,7 +136,7 @@ func resolvePath(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return filepath.EvalSymlinks(path)
+	return platform.ResolveLinks(path)
 }
 
 // open opens the directory to upload, with symbolic links in its path resolved. The caller closes the Root of the result.
@@ -143,7 +148,7 @@ func (u *uploadFlags) open() (*archive.Source, error) {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil, cli.Usagef("--upload %s isn't a directory", u.dir)
 	}
-	if dir == "/" {
+	if dir == filepath.Dir(dir) {
 		return nil, cli.Usagef("--upload %s is the whole file system of this machine", u.dir)
 	}
 	open := os.OpenRoot

@@ -11,6 +11,7 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
+	"berth/internal/platform"
 	"berth/internal/words"
 	"berth/runtime/archive"
 )
@@ -37,7 +38,7 @@ func (u *uploadFlags) summarize() (string, error) {
 		switch name := path.Base(e.Name); {
 		case secretFileName.MatchString(name):
 			private = append(private, e.Name)
-		case secretFileName.MatchString(filepath.Base(e.File)): // the target of a link with a harmless name
+		case secretFileName.MatchString(folder.FoldName(filepath.Base(e.File))): // the target of a link with a harmless name
 			private = append(private, e.Name+" -> "+filepath.Base(e.File))
 		case strings.HasPrefix(name, "."):
 			hidden = append(hidden, e.Name)
@@ -79,21 +80,25 @@ func deadLinksText(d folder.DeadLinks) string {
 	if mayHaveSecrets(d.Place) {
 		return text + " and may have secrets"
 	}
-	return text + ": to copy the files, add --follow-links " + cli.ShellQuote(d.Place)
+	return text + ": to copy the files, add --follow-links " + cli.LocalQuote(d.Place)
 }
 
 // mayHaveSecrets reports whether a path without links contains the home directory, is among the hidden files of the home
 // directory, such as ~/.pgpass, or has a usual name of secrets.
 func mayHaveSecrets(place string) bool {
 	home, _ := os.UserHomeDir()
-	if resolved, err := filepath.EvalSymlinks(home); err == nil {
+	if resolved, err := platform.ResolveLinks(home); err == nil {
 		home = resolved
 	}
-	containsHome := strings.HasPrefix(home+"/", strings.TrimSuffix(place, "/")+"/")
-	isHiddenInHome := strings.HasPrefix(place, home+"/.")
-	isInLibrary := strings.HasPrefix(place+"/", home+"/Library/") // the keychains and cookies of macOS
-	hasSecretName := filepath.Base(place) == ".git" || slices.ContainsFunc(strings.Split(place, "/"), secretFileName.MatchString)
-	return containsHome || isHiddenInHome || isInLibrary || hasSecretName
+	home, place = folder.FoldName(filepath.ToSlash(home)), folder.FoldName(filepath.ToSlash(place))
+	dir := strings.TrimSuffix(place, "/") + "/"
+	private := []string{
+		home + "/.", home + "/library/", home + "/appdata/", // macOS and Windows have keys and cookies in the last two
+		"/system/", "//", // below these, macOS and Windows have second paths of the home directory
+	}
+	isPrivate := slices.ContainsFunc(private, func(prefix string) bool { return strings.HasPrefix(dir, prefix) })
+	hasSecretName := path.Base(place) == ".git" || slices.ContainsFunc(strings.Split(place, "/"), secretFileName.MatchString)
+	return strings.HasPrefix(home+"/", dir) || isPrivate || hasSecretName
 }
 
 // secretFileName matches the usual names of files with secrets, such as .env, id_ed25519 or credentials.json.

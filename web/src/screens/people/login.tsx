@@ -25,6 +25,7 @@ export function LoginLines({ issued, workspace }: { issued: IssuedKey; workspace
     <>
       <Line title={`On this host, ${issued.user} logs in with:`} text={`BERTH_TOKEN=${issued.key} berth login${name}`} />
       {remote && <Line title={`On other hosts, ${issued.user} logs in with:`} text={`BERTH_TOKEN=${issued.key} ${remote}${name}`} />}
+      {remote && <Line title="On Windows:" text={`echo ${issued.key} | ${remote}${name}`} />}
       <Line title={`In a browser, ${issued.user} opens ${location.origin}/ui/ and signs in with the key:`} text={issued.key} />
       {issued.expires_at && (
         <p>
