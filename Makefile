@@ -135,10 +135,10 @@ deb: build $(NFPM) ## build the Debian package for this machine, build/berth_VER
 
 # A release is built on amd64. MAX_GLIBC is the version of the C library in RHEL 9; Ubuntu 22.04 has 2.35.
 release: export MAX_GLIBC := 2.34
-release: prepare-release build build-arm64 build-darwin-amd64 build-darwin-arm64 $(NFPM) ## build all files of a release, for amd64 and arm64, in build/release
+release: prepare-release build build-arm64 build-darwin-amd64 build-darwin-arm64 build-windows-amd64 $(NFPM) ## build all files of a release, for amd64 and arm64, in build/release
 	rm -rf build/release && mkdir build/release
 	bash packaging/package/notes.sh $(VERSION) >build/release/RELEASE-NOTES.md
-	$(PACK) amd64 bin build/release deb rpm tar darwin
+	$(PACK) amd64 bin build/release deb rpm tar darwin windows
 	$(PACK) arm64 build/arm64 build/release deb rpm tar darwin
 	cp packaging/install.sh build/release/
 	cd build/release && sha256sum berth* install.sh RELEASE-NOTES.md >SHA256SUMS
@@ -147,9 +147,12 @@ build-arm64: GO := GOARCH=arm64 CGO_ENABLED=1 CC=aarch64-linux-gnu-gcc $(GO)
 build-arm64: prepare-release web/dist/index.html
 	$(call build_programs,build/arm64, -extldflags=-L$(CURDIR)/build/tools/arm64)
 
-# Only the client runs on macOS. It uses the resolver of macOS (no tag netgo), which knows the names behind a VPN.
+# Only the client runs on macOS and Windows. It uses the resolver of the system (no tag netgo), which knows the names behind a VPN.
 build-darwin-%:
 	GOOS=darwin GOARCH=$* CGO_ENABLED=0 $(GO_BUILD) -tags= -o build/darwin-$*/ ./cmd/berth
+
+build-windows-%:
+	GOOS=windows GOARCH=$* CGO_ENABLED=0 $(GO_BUILD) -tags= -o build/windows-$*/ ./cmd/berth
 
 keep-release: prepare-run ## keep this commit and its data for the tests of later versions: RELEASE=v1.2.3
 	@command -v containerd-shim-runc-v2 >/dev/null || $(MAKE) --no-print-directory build

@@ -2,9 +2,11 @@
 # Installs a release of berth on this host, or changes the host to this release. The script asks no questions, and
 # changes nothing if the release is installed already.
 #
-#   sh install.sh [DIRECTORY|URL]
+#   sh install.sh [--client] [DIRECTORY|URL]
 #
 # The argument is the place of SHA256SUMS and the packages; the default is the directory of this script.
+# With --client, and always on macOS and in Git Bash on Windows, the script installs only the client: in ~/.local/bin, or for
+# root in /usr/local/bin.
 set -eu
 
 fail() {
@@ -12,14 +14,23 @@ fail() {
 	exit 1
 }
 
-# choose_package sets format, and the texts before and after the version in the name of the package.
-choose_package() {
+# find_machine sets system, machine and arch.
+find_machine() {
+	case $(uname -s) in
+	Darwin) system=darwin ;;
+	MINGW* | MSYS* | CYGWIN*) system=windows ;;
+	*) system=linux ;;
+	esac
 	machine=$(uname -m)
 	case $machine in
 	x86_64) arch=amd64 ;;
-	aarch64) arch=arm64 ;;
+	aarch64 | arm64) arch=arm64 ;;
 	*) fail "berth has packages for x86_64 and aarch64, but this host is $machine" ;;
 	esac
+}
+
+# choose_package sets format, and the texts before and after the version in the name of the package.
+choose_package() {
 	if [ -e /etc/debian_version ]; then
 		format=deb prefix=berth_ suffix=_$arch.deb
 	elif command -v rpm >/dev/null; then
@@ -67,26 +78,49 @@ install_package() {
 	fi
 }
 
-main() {
-	source=${1:-$(dirname "$0")}
-	[ "$(id -u)" = 0 ] || fail "the installation needs root: run the script with sudo"
-	choose_package
-	work=$(mktemp -d)
-	trap 'rm -rf "$work"' EXIT
+# find_file sets file, its version, and its line in SHA256SUMS.
+find_file() {
 	fetch SHA256SUMS
 	line=$(grep -E "^[0-9a-f]{64}  ${prefix}[0-9A-Za-z.+~]+$suffix\$" "$work/SHA256SUMS") ||
 		fail "$source/SHA256SUMS names no package $prefix*$suffix"
-	[ "$(echo "$line" | wc -l)" = 1 ] || fail "$source/SHA256SUMS names several packages $prefix*$suffix: use the file of one release"
+	[ "$(echo "$line" | grep -c .)" = 1 ] || fail "$source/SHA256SUMS names several packages $prefix*$suffix: use the file of one release"
 	file=${line#*  }
 	version=${file#"$prefix"}
 	version=${version%"$suffix"}
+}
+
+fetch_checked() {
+	fetch "$file"
+	sum=$(if command -v sha256sum >/dev/null; then sha256sum; else shasum -a 256; fi <"$work/$file")
+	[ "${sum%% *}" = "${line%% *}" ] ||
+		fail "$source/$file doesn't have the checksum from SHA256SUMS, and wasn't installed: copy the release again"
+}
+
+install_client() {
+	prefix=berth_ suffix=_${system}_$arch.tar.gz program=berth extract="tar -xzOf"
+	[ $system != windows ] || suffix=_windows_amd64.zip program=berth.exe extract="unzip -p" # Windows emulates amd64 on arm64
+	find_file
+	fetch_checked
+	$extract "$work/$file" "$prefix$version${suffix%%.*}/$program" >"$work/$program"
+	if [ "$(id -u)" = 0 ]; then bin=/usr/local/bin; else bin=$HOME/.local/bin; fi
+	(umask 022 && mkdir -p "$bin")
+	install -m 755 "$work/$program" "$bin/$program"
+	echo "installed the client of berth $version as $bin/$program"
+	case :$PATH: in
+	*:"$bin":*) ;;
+	*) echo "add $bin to your PATH" ;;
+	esac
+}
+
+install_host() {
+	[ "$(id -u)" = 0 ] || fail "the installation needs root: run the script with sudo, or install only the client with --client"
+	choose_package
+	find_file
 	if [ "$(installed_version)" = "$version" ]; then
 		echo "berth $version is installed already"
 		return
 	fi
-	fetch "$file"
-	[ "$(cd "$work" && sha256sum "$file")" = "$line" ] ||
-		fail "$source/$file doesn't have the checksum from SHA256SUMS, and wasn't installed: copy the release again"
+	fetch_checked
 	if ! install_package "$work/$file" </dev/null >"$work/log" 2>&1; then
 		cat "$work/log" >&2
 		fail "$file couldn't be installed: the messages of the package manager are above"
@@ -94,6 +128,20 @@ main() {
 	# The scripts of the package report a configuration that this version can't use, but don't fail.
 	sed -n '/^berth: /,/^berth: /p' "$work/log" >&2
 	echo "installed berth $version"
+}
+
+main() {
+	find_machine
+	action=install_host
+	[ $system = linux ] || action=install_client
+	if [ "${1:-}" = --client ]; then
+		action=install_client
+		shift
+	fi
+	source=${1:-$(dirname "$0")}
+	work=$(mktemp -d)
+	trap 'rm -rf "$work"' EXIT
+	$action
 }
 
 main "$@"

@@ -10,11 +10,11 @@
 #   run        + root, git, iptables, nftables, iproute2, e2fsprogs, a static busybox
 #   test       + ssh, xz
 #   gate       + rsync, bindfs, promtool, nginx, aiosmtpd, systemd, a Chromium (on Ubuntu, install one yourself)
-#   full       + mmdebstrap, a font for pictures, Ansible, cloud-init
+#   full       + mmdebstrap, a font for pictures, Ansible, cloud-init, Wine
 #   image      the same as run, and mmdebstrap
 #   vm         the same as image, and qemu
 #   emulation  the same as image, and qemu for arm64
-#   release    the same as runtime, and a C compiler and libseccomp for arm64
+#   release    the same as runtime, zip, and a C compiler and libseccomp for arm64
 #
 # Most Debian servers have a busybox with shared libraries, which their initramfs needs.
 # There a static busybox is unpacked to build/tools.
@@ -69,6 +69,9 @@ missing_compiler() {
 	[[ $purpose != build ]] || return 0
 	[[ -e /usr/include/seccomp.h ]] || echo libseccomp-dev
 	command -v pkg-config >/dev/null || echo pkg-config
+	[[ $purpose == release ]] || return 0
+	command -v zip >/dev/null || echo zip
+	command -v unzip >/dev/null || echo unzip # for test/packages/clients.sh
 }
 
 missing_packages() {
@@ -101,6 +104,7 @@ missing_packages() {
 	[[ $purpose == full ]] || return 0
 	[[ -d /usr/share/fonts/opentype/inter ]] || echo fonts-inter # test/demo/pictures/fonts.conf
 	command -v ansible-playbook >/dev/null || echo ansible-core
+	command -v wine >/dev/null || echo wine
 	local module # for cloud-init
 	for module in configobj jinja2 jsonpatch jsonschema netifaces oauthlib requests serial yaml; do
 		[[ -n $(compgen -G "/usr/lib/python3/dist-packages/$module*") ]] || echo "python3-$module"

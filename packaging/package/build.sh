@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Packs the programs of one architecture. A FORMAT is deb, rpm, tar, or darwin for the client in build/darwin-ARCH.
+# Packs the programs of one architecture. A FORMAT is deb, rpm, tar, or darwin or windows for the client in build/FORMAT-ARCH.
 # The manual pages come from the programs in bin/.
 #
 #   build.sh VERSION NFPM ARCH PROGRAMS_DIRECTORY TARGET_DIRECTORY FORMAT...
@@ -51,6 +51,13 @@ for format; do
 		name=berth_${version}_darwin_$arch
 		tar --create --gzip --file "$target/$name.tar.gz" --owner=0 --group=0 --transform "s|^|$name/|" \
 			--directory "$PWD/build/darwin-$arch" berth --directory "$PWD/build/package" licenses
+		;;
+	windows)
+		name=berth_${version}_windows_$arch
+		mkdir "build/package/$name"
+		cp -r "build/windows-$arch/berth.exe" build/package/licenses "build/package/$name/"
+		(cd build/package && zip --quiet --recurse-paths "$name.zip" "$name")
+		mv "build/package/$name.zip" "$target/"
 		;;
 	esac
 done

@@ -11,7 +11,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 # module.
 format='{{with .Module}}{{if not .Main}}{{.Dir}}{{"\t"}}{{$.Dir}}{{end}}{{end}}'
 tags=$(sed -n 's/^RUNTIME_TAGS := //p' Makefile)
-packages=$(go list -tags "$tags" -deps -f "$format" ./cmd/berth ./cmd/berthd ./cmd/berth-helper tool)
+packages=$(go list -tags "$tags" -deps -f "$format" ./cmd/berth ./cmd/berthd ./cmd/berth-helper tool && GOOS=windows go list -deps -f "$format" ./cmd/berth)
 mapfile -t modules < <(cut --fields=1 <<<"$packages" | sort --unique)
 # A module may include packages from other projects. The licence of such a package is in the
 # folder of the package or in a parent folder.

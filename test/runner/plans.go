@@ -99,6 +99,7 @@ var areas = []area{
 	{name: "package", after: []step{script("make vm-test")}},
 	{name: "release", after: []step{
 		script("make prepare-emulation release"),
+		script("bash test/packages/clients.sh"),
 		script("bash test/packages/chroot.sh bookworm"),
 		script("bash test/packages/chroot.sh trixie"),
 		script("bash test/packages/arm64.sh"),

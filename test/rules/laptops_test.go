@@ -14,6 +14,16 @@ import (
 	"berth/test/tier"
 )
 
+// TestClientForWindows builds the client as a release does.
+func TestClientForWindows(t *testing.T) {
+	tier.Gate(t)
+	build := exec.Command("make", "build-windows-amd64")
+	build.Dir = root
+	if output, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v: a call of Unix needs a sibling for Windows, as in internal/platform\n%s", err, output)
+	}
+}
+
 // TestClientForMacOS checks the types of the client with the source files for macOS. A build takes 30 times as long.
 func TestClientForMacOS(t *testing.T) {
 	tier.Gate(t)
@@ -40,7 +50,7 @@ func TestClientForMacOS(t *testing.T) {
 		}
 		config := types.Config{Importer: checked, IgnoreFuncBodies: !strings.HasPrefix(pkg, module)}
 		if checked[pkg], err = config.Check(pkg, fset, files, nil); err != nil {
-			t.Fatalf("%v: a call of Linux needs a file _linux.go and a sibling _darwin.go", err)
+			t.Fatalf("%v: a call of Linux needs a file _linux.go and a sibling _other.go", err)
 		}
 	}
 }
