@@ -10,7 +10,7 @@
 #   run        + root, git, iptables, nftables, iproute2, e2fsprogs, a static busybox
 #   test       + ssh, xz
 #   gate       + rsync, bindfs, promtool, nginx, aiosmtpd, systemd, a Chromium (on Ubuntu, install one yourself)
-#   full       + mmdebstrap, a font for pictures, Ansible, cloud-init, Wine
+#   full       + mmdebstrap, a font for pictures, Ansible, cloud-init, Wine, g++, micromamba (install it yourself)
 #   image      the same as run, and mmdebstrap
 #   vm         the same as image, and qemu
 #   emulation  the same as image, and qemu for arm64
@@ -103,6 +103,7 @@ missing_packages() {
 	missing_browser
 	[[ $purpose == full ]] || return 0
 	[[ -d /usr/share/fonts/opentype/inter ]] || echo fonts-inter # test/demo/pictures/fonts.conf
+	command -v g++ >/dev/null || echo g++
 	command -v ansible-playbook >/dev/null || echo ansible-core
 	command -v wine >/dev/null || echo wine
 	local module # for cloud-init
@@ -235,6 +236,8 @@ main() {
 			unpack nginx /usr/sbin/nginx nginx # the installed package would start a web server
 		[[ $purpose != full || -d build/tools/cloud-init ]] ||
 			unpack cloud-init "" cloud-init # the installed package would configure this host at its next boot
+		[[ $purpose != full ]] || command -v micromamba >/dev/null || # Debian 12 has no such package
+			echo "berth: tests with packages of conda-forge need micromamba in PATH: install it as mamba.readthedocs.io says"
 		;;
 	*) fail "usage: prepare.sh build|runtime|run|test|gate|full|image|vm|emulation|release [TARGET…]" ;;
 	esac
