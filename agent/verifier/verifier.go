@@ -105,17 +105,20 @@ func (v *Verifier) runContainer(ctx context.Context, devices []string, numaNodes
 }
 
 // awaitResults waits for the end of the container or for the results. A container never ends while one of its processes
-// hangs in the driver.
+// hangs in the driver. The test goes on during a restart of the runtime.
 func (v *Verifier) awaitResults(ctx context.Context, devices []string) error {
 	for {
 		waitCtx, cancel := context.WithTimeout(ctx, resultInterval)
 		_, err := v.cfg.Runtime.Wait(waitCtx, ContainerID)
-		isRunning := waitCtx.Err() != nil && ctx.Err() == nil
+		mayBeRunning := runtime.IsUnavailable(err)
+		if mayBeRunning {
+			<-waitCtx.Done()
+		}
 		cancel()
 		if _, missing := v.readResults(devices); err == nil || missing == nil {
 			return nil
 		}
-		if !isRunning {
+		if !mayBeRunning || ctx.Err() != nil {
 			return fmt.Errorf("wait for the end of the test: %w", err)
 		}
 	}

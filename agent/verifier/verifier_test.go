@@ -114,6 +114,31 @@ func TestContainerThatNeverEnds(t *testing.T) {
 	})
 }
 
+// failingWait is a runtime whose Wait fails before the end of its context.
+type failingWait struct {
+	*runtimetest.Fake
+	err error
+}
+
+func (r failingWait) Wait(context.Context, string) (runtime.Exit, error) {
+	return runtime.Exit{}, r.err
+}
+
+func TestLongTestSurvivesFailedWaits(t *testing.T) {
+	for failure, survives := range map[error]bool{context.DeadlineExceeded: true, runtime.ErrUnavailable: true, runtime.ErrNotFound: false} {
+		synctest.Test(t, func(t *testing.T) {
+			v, fake := newVerifier(t)
+			v.cfg.Runtime = failingWait{fake, failure}
+			defer time.AfterFunc(2*time.Minute, func() {
+				os.WriteFile(v.cfg.LogPath, crilog.Append(nil, time.Now(), crilog.Stdout, []byte(`{"GPU-1":{"failure":"it hangs"}}`+"\n")), 0o600)
+			}).Stop()
+			if results, err := v.Run(t.Context(), []string{"GPU-1"}, nil, time.Minute); (results["GPU-1"].Failure == "it hangs") != survives {
+				t.Errorf("after %q: %+v, %v", failure, results, err)
+			}
+		})
+	}
+}
+
 // A daemon that ends during a test leaves the container, which the next daemon removes.
 func TestRemoveLeftover(t *testing.T) {
 	v, fake := newVerifier(t)

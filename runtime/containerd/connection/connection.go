@@ -40,6 +40,8 @@ func Open(address string, options ...client.Opt) (*Client, error) {
 	}
 	c, err := client.New(address, append(options, client.WithExtraDialOpts([]grpc.DialOption{
 		grpc.WithContextDialer(dial),
+		grpc.WithChainUnaryInterceptor(interceptCall),
+		grpc.WithChainStreamInterceptor(interceptStream),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: connectTimeout}),
 	}))...)
 	if err != nil {
