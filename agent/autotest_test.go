@@ -26,7 +26,7 @@ type testedHost struct {
 	mu        sync.Mutex
 	bootID    string
 	tests     []string       // since the last call of expectTests; the indexes of the GPUs of each test
-	faults    map[int]string // by index: "broken", "load", "slow", "contended", "peers" or "inconclusive"
+	faults    map[int]string // by index: "broken", "load", "slow", "contended", "slot", "peers" or "inconclusive"
 	testError error
 	runs      int
 }
@@ -67,7 +67,7 @@ func (h *testedHost) test(devices []string) (map[string]gpu.Verification, error)
 			r = gpu.Verification{Failure: "a wrong value", LoadSeconds: 60}
 		case fault == "slow":
 			r.Compute = 520
-		case fault == "contended" && len(others) > 0:
+		case fault == "slot", fault == "contended" && len(others) > 0:
 			r.ToDevice = 400
 		case fault == "peers" && len(others) > 0, len(others) == 1 && h.faults[gpuIndex(others[0])] == "peers":
 			r.Failure, r.FailedPeers = "error 719", others
@@ -277,6 +277,37 @@ func TestSlowGPU(t *testing.T) {
 		advance(time.Hour)
 		h.expectTests("after the repair", "3", "")
 	})
+}
+
+func TestSlowGPUOfAHealthyHost(t *testing.T) {
+	onTestedHost(t, map[int]string{1: "slot", 3: "slot"}, func(t *testing.T, h *testedHost) {
+		h.expectTests("with two kinds of slots", "0123", "")
+	})
+	for name, test := range map[string]struct {
+		fault   string
+		explain func(*testedHost)
+	}{
+		"a narrow slot": {"slot", func(h *testedHost) {
+			h.gpus.SetReadings(gpu.Reading{UUID: uuid(1), Values: map[gpu.Quantity]float64{gpu.PCIeWidth: 4, gpu.PCIeMaxWidth: 4}})
+		}},
+		"a tolerated program": {"slow", func(h *testedHost) {
+			h.daemon.devices.SetTolerated([]string{"python"})
+			h.cgroups(7, "/user.slice")
+			h.gpus.SetProcesses(processOn(uuid(1), 7))
+		}},
+		"a virtual GPU": {"slow", func(h *testedHost) {
+			inventory, _ := h.gpus.Inventory(h.t.Context())
+			inventory.Devices[1].Model = "NVIDIA A10-4Q"
+			h.gpus.Set(inventory)
+		}},
+	} {
+		onTestedHost(t, map[int]string{1: test.fault}, func(t *testing.T, h *testedHost) {
+			h.expectTests("without "+name, "0123 1", "1:slow")
+			test.explain(h)
+			advance(10 * time.Minute)
+			h.expectTests("with "+name, "1", "")
+		})
+	}
 }
 
 // A new driver may compile a slower kernel for all GPUs.

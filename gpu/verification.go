@@ -28,6 +28,9 @@ type Verification struct {
 	Order Epoch `json:"order,omitzero" cbor:"400,keyasint,omitzero" doc:"position in the Raft log of the order that the test answers"`
 }
 
+// HasFailed reports whether the test has found a fault.
+func (v *Verification) HasFailed() bool { return v.Failure != "" && !v.IsInconclusive }
+
 // TestOrder asks a node to test a device before the next run of the device. A node without automatic tests ignores the
 // order.
 type TestOrder struct {

@@ -151,7 +151,7 @@ func (t cardRules) faultsOf(d *gpu.Device, endedAt time.Time) (faults []gpu.Faul
 			faults = append(faults, fault)
 		}
 		// A failed test is added only beside a fault of the card itself. Otherwise the host or a link may be the cause.
-		if v := part.Verification; v != nil && v.Failure != "" && v.At.Equal(t.at) && part.Reason != gpu.ReasonVerificationFailed && fault.CountsAgainstCard() {
+		if v := part.Verification; v != nil && v.HasFailed() && v.At.Equal(t.at) && part.Reason != gpu.ReasonVerificationFailed && fault.CountsAgainstCard() {
 			faults = append(faults, gpu.Fault{Reason: gpu.ReasonVerificationFailed,
 				Text: message.Plain("berth's test has failed, " + v.Failure), Severity: part.Severity})
 		}

@@ -234,6 +234,18 @@ func TestFailedTestOnAFaultyHostDoesNotCount(t *testing.T) {
 	}
 }
 
+func TestInconclusiveTestIsNotInTheHistory(t *testing.T) {
+	w := newWorld(t)
+	w.play("init\nreport n1 facts ready gpus=GPU-0")
+	result := &gpu.Verification{Failure: "too little memory", IsInconclusive: true}
+	w.apply(&Report{model.Report{Node: "n1", Stamp: w.boots["n1"], Health: []model.DeviceHealth{
+		{Device: "GPU-0", Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken, Verification: result},
+	}}}, Caller{Role: model.RoleNode, Principal: "n1"})
+	if findings := CardOf(w.store.View(), "GPU-0", w.clock).Entries[1].Findings; len(findings) != 1 {
+		t.Errorf("findings: %+v", findings)
+	}
+}
+
 func TestDrainsDisplaceOnlyDrainsInAHistory(t *testing.T) {
 	w := newWorld(t)
 	w.play("init\nreport n1 facts ready gpus=GPU-0\nClearDevice UUID=GPU-0")

@@ -47,14 +47,8 @@ type setting struct {
 	isIntended func(*gpu.Info, gpu.Reading) bool
 }
 
-// Names of the properties on which the speed of a GPU depends.
-const (
-	powerLimitName = "power_limit"
-	pcieWidthName  = "pcie_width"
-)
-
 var settings = []setting{{
-	property: property{name: powerLimitName, tolerance: 0.02, confirmations: 2},
+	property: property{name: "power_limit", tolerance: 0.02, confirmations: 2},
 	quantity: gpu.PowerLimit, reason: "power_limit_lowered", subject: "the power limit",
 	format:     func(watts float64) string { return fmt.Sprintf("%.0f W", watts) },
 	advice:     "the GPU is slower, so check the setting and the power supplies",
@@ -66,7 +60,7 @@ var settings = []setting{{
 	advice: "memory errors go unnoticed, so turn ECC on and reboot the host",
 }, {
 	// A link that is narrower than its slot has the notice gpu.ReasonPCIeNarrow instead.
-	property: property{name: pcieWidthName, confirmations: 2},
+	property: property{name: "pcie_width", confirmations: 2},
 	quantity: gpu.PCIeMaxWidth, reason: "pcie_width_lowered", subject: "the width of the PCIe link",
 	format:       func(lanes float64) string { return fmt.Sprintf("x%.0f", lanes) },
 	advice:       "copies are slower, so check the slot, the riser and the settings of the firmware",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"math"
+	"regexp"
 	"slices"
 
 	"berth/agent/checkpoint"
@@ -19,7 +20,7 @@ const slowRatio = 0.65
 func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.Verification) map[string]message.Text {
 	messages := map[string]message.Text{}
 	for _, uuid := range slices.Sorted(maps.Keys(results)) {
-		if t.describeSlowness(uuid, results).Message == "" {
+		if t.describeSlowness(uuid, results).Message == "" || t.isSharedOutsideOfBerth(ctx, uuid) {
 			continue
 		}
 		if alone, err := t.runTest(ctx, []string{uuid}, 0); err == nil {
@@ -32,16 +33,30 @@ func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.Verifi
 	return messages
 }
 
+// virtualModel matches the names of virtual GPUs, which end with their memory and series, such as NVIDIA A10-4Q.
+var virtualModel = regexp.MustCompile(`-\d+[ABCQ]$`)
+
+// isSharedOutsideOfBerth reports whether a desktop or another virtual machine may have taken a part of the GPU's time.
+func (t *tester) isSharedOutsideOfBerth(ctx context.Context, uuid string) bool {
+	if d := t.m.findDevice(uuid); d != nil && virtualModel.MatchString(d.Model) {
+		return true
+	}
+	processes, _ := t.m.cfg.GPU.Processes(ctx) // without an answer, the speed counts
+	return slices.ContainsFunc(processes, func(p gpu.Process) bool {
+		process, exists := t.m.cfg.ProcessOf(p.PID)
+		return p.UUID == uuid && exists && !t.m.ownsCgroup(process.Cgroup)
+	})
+}
+
 func speedsOf(r gpu.Verification) checkpoint.Speeds {
 	return checkpoint.Speeds{r.Compute, r.ToDevice, r.FromDevice}
 }
 
 // describeSlowness compares the result of a GPU with the other GPUs of its type, and with the GPU's best result. The text
 // is empty unless the GPU is slow. MIG slices aren't judged, because slices share the link and the power of their GPU.
-// Neither is a GPU with a desktop, which may have been busy during the test.
 func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verification) message.Text {
 	d, own := t.m.findDevice(uuid), t.m.host.Checkpoint.Health(uuid).Test
-	if d == nil || d.Parent != "" || t.m.hasDesktop(uuid) {
+	if d == nil || d.Parent != "" {
 		return message.Text{}
 	}
 	// Speed 0 is for computing; 1 and 2 are for copies to and from the GPU.
@@ -63,8 +78,9 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verificati
 	return message.Text{}
 }
 
-// usualSpeed returns the median of the best results of the other GPUs of the same type; 0: there are none. kind is an
-// index of checkpoint.Speeds.
+// usualSpeed returns what the best results of the other GPUs of the same type let expect; 0: nothing. kind is an index
+// of checkpoint.Speeds. The slots of a healthy host differ in lanes and generation, so copies are compared only with the
+// slowest of several GPUs that have the same lanes.
 func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Verification) int64 {
 	var speeds []int64
 	for _, other := range t.m.inventory.Load().Devices {
@@ -73,21 +89,23 @@ func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Verifi
 			speeds = append(speeds, best)
 		}
 	}
-	if len(speeds) == 0 {
-		return 0
-	}
 	slices.Sort(speeds)
-	return speeds[len(speeds)/2]
+	switch {
+	case kind == 0 && len(speeds) > 0:
+		return speeds[len(speeds)/2]
+	case len(speeds) > 1:
+		return speeds[0]
+	}
+	return 0
 }
 
 // areComparable reports whether two healthy GPUs have the same speed of a kind. The speed of computing depends on the power
 // limit, and the speed of copies on the slot. The slots of a workstation differ in more than their lanes.
 func (t *tester) areComparable(a, b *gpu.Info, kind int) bool {
-	haveSame := func(property string) bool {
-		return t.m.host.Checkpoint.Health(a.UUID).Expected[property].Normal == t.m.host.Checkpoint.Health(b.UUID).Expected[property].Normal
-	}
+	x, _ := t.m.host.Readings.Latest(a.UUID)
+	y, _ := t.m.host.Readings.Latest(b.UUID)
 	if kind == 0 {
-		return a.Type == b.Type && haveSame(powerLimitName)
+		return a.Type == b.Type && x[gpu.PowerLimit] == y[gpu.PowerLimit]
 	}
-	return a.Type == b.Type && haveSame(pcieWidthName) && !a.IsWorkstationCard()
+	return a.Type == b.Type && x[gpu.PCIeWidth] == y[gpu.PCIeWidth] && x[gpu.PCIeMaxWidth] == y[gpu.PCIeMaxWidth] && !a.IsWorkstationCard()
 }

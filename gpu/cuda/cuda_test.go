@@ -49,6 +49,8 @@ func TestGPUs(t *testing.T) {
 		{"sound", "", []string{a, b, slice}, nil},
 		{"wrong results", "cuLaunchKernel@GPU-b=wrong", []string{a, b}, map[string][]string{b: {"computed a wrong value", "replace the GPU"}}},
 		{"crash", "cuModuleLoadData@GPU-b=crash", []string{a, b}, map[string][]string{b: {"ended the test while compiling a kernel", "SIGABRT"}}},
+		{"unavailable in the default mode", "cuDevicePrimaryCtxRetain=46", []string{a}, map[string][]string{a: {"create a context"}}},
+		{"a short kernel hangs beside a display", "cuCtxSynchronize=702", []string{a}, map[string][]string{a: {"run a kernel"}}},
 		{"no uvm", "cuInit=999", []string{a}, map[string][]string{a: {"initialise CUDA", "CUDA_ERROR_UNKNOWN", "nvidia-modprobe"}}},
 		{"no fabric manager", "cuInit=802", []string{a}, map[string][]string{a: {"nvidia-fabricmanager"}}},
 		{"foreign GPU visible", "cuDeviceGetCount=wrong", []string{a}, map[string][]string{a: {"shows 2 GPUs"}}},
@@ -79,9 +81,16 @@ func TestInconclusiveFailures(t *testing.T) {
 		"cuModuleLoadData=218":  "compile a kernel",
 		"cuModuleLoadData=221":  "libnvidia-ptxjitcompiler",
 		"cuModuleLoadData=223":  "compile a kernel",
-		"cuMemGetInfo_v2=wrong": "less than 128 MiB",
+		"cuMemAlloc_v2=2":       "too little memory",
+		"cuInit=2":              "too little memory",
+		"cuModuleLoadData=2":    "too little memory",
+		"cuLaunchKernel=2":      "too little memory",
+		"cuMemAllocHost_v2=801": "lock memory of the host",
 		"cuMemAllocHost_v2=304": "lock memory of the host",
 		"cuInit=kill":           "killed while starting CUDA",
+
+		"cuDevicePrimaryCtxRetain=2":                               "too little memory",
+		"cuDevicePrimaryCtxRetain=46 cuDeviceGetAttribute=limited": "exclusively",
 	} {
 		t.Setenv("STUB_CUDA", stub)
 		if r := Run(t.Context(), Config{GPUs: []string{"GPU-a"}, Command: []string{os.Args[0]}})["GPU-a"]; !r.IsInconclusive || !strings.Contains(r.Failure, want) {
@@ -173,6 +182,20 @@ func TestLoad(t *testing.T) {
 	r := Run(t.Context(), Config{GPUs: []string{"GPU-a"}, Load: time.Second, Command: []string{os.Args[0]}})["GPU-a"]
 	if r.Failure != "" || r.LoadSeconds != 1 {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestLoadOnAWorkstation(t *testing.T) {
+	useStub(t)
+	for name, stub := range map[string]string{
+		"the page cache fills unified memory": "cuMemGetInfo_v2=wrong",
+		"the desktop has just taken memory":   "cuMemAlloc_v2=limited",
+		"the display has a watchdog":          "cuLaunchKernel=limited",
+	} {
+		t.Setenv("STUB_CUDA", stub)
+		if r := Run(t.Context(), Config{GPUs: []string{"GPU-a"}, Load: time.Nanosecond, Command: []string{os.Args[0]}})["GPU-a"]; r.Failure != "" {
+			t.Errorf("%s: %s", name, r.Failure)
+		}
 	}
 }
 

@@ -16,6 +16,7 @@ int cuInit(unsigned flags);
 int cuGetErrorName(int error, const char **name);
 int cuDeviceGetCount(int *count);
 int cuDeviceGet(int *device, int ordinal);
+int cuDeviceGetAttribute(int *value, int attribute, int device);
 int cuDevicePrimaryCtxRetain(void **context, int device);
 int cuCtxSetCurrent(void *context);
 int cuCtxSynchronize(void);
@@ -50,12 +51,11 @@ import (
 	"fmt"
 	"slices"
 	"unsafe"
-
-	"berth/internal/words"
 )
 
-// check returns the error for the result of a function of the library, with advice if there is any.
-func check(code C.int, doing string) error {
+// check returns the error for the result of a function of the library, with advice if there is any. The errors in
+// harmless and in harmlessErrors are inconclusive.
+func check(code C.int, doing string, harmless ...int) error {
 	if code == 0 {
 		return nil
 	}
@@ -66,7 +66,10 @@ func check(code C.int, doing string) error {
 	}
 	err := fmt.Errorf("can't %s (%s, CUDA error %d)", doing, name, int(code))
 	if remedy := remedies[int(code)]; remedy != "" {
-		return fmt.Errorf("%w: %s", err, remedy)
+		err = fmt.Errorf("%w: %s", err, remedy)
+	}
+	if slices.Contains(harmless, int(code)) || slices.Contains(harmlessErrors, int(code)) {
+		return inconclusiveError{err}
 	}
 	return err
 }
@@ -101,34 +104,30 @@ func openDevice(ordinal int) (*device, error) {
 	if err := check(C.cuDeviceGet(&id, C.int(ordinal)), "open the GPU"); err != nil {
 		return nil, err
 	}
-	if err := check(C.cuDevicePrimaryCtxRetain(&d.context, id), "create a context"); err != nil {
+	code := C.cuDevicePrimaryCtxRetain(&d.context, id)
+	err := check(code, "create a context")
+	if (code == cudaErrorDeviceUnavailable || code == cudaErrorInvalidDevice) && limitsContexts(id) {
+		return nil, inconclusiveError{err}
+	} else if err != nil {
 		return nil, err
 	}
 	return d, d.use()
 }
 
+// limitsContexts reports whether the compute mode of a GPU is exclusive or prohibited. In the default mode, only a broken
+// GPU is unavailable.
+func limitsContexts(id C.int) bool {
+	var mode C.int
+	return C.cuDeviceGetAttribute(&mode, cuDeviceAttributeComputeMode, id) == 0 && mode != cuComputeModeDefault
+}
+
 // use makes the device the current device of this thread.
 func (d *device) use() error { return check(C.cuCtxSetCurrent(d.context), "use the context") }
-
-// compilerErrors are the errors of CUDA with which the driver's compiler refuses the kernel, or is unavailable. Programs
-// with compiled kernels work nevertheless.
-var compilerErrors = []C.int{200, 209, 218, 221, 222, 223, 300, 301, 302, 303}
-
-// hostMemoryErrors are the errors of CUDA with which the host refuses to lock memory.
-var hostMemoryErrors = []C.int{2, 304}
 
 // inconclusiveError is a failure of the test that says nothing about the GPU.
 type inconclusiveError struct{ error }
 
 func isInconclusive(err error) bool { return errors.As(err, new(inconclusiveError)) }
-
-// checkExcept is like check, but the errors in harmless are inconclusive.
-func checkExcept(code C.int, doing string, harmless []C.int) error {
-	if slices.Contains(harmless, code) {
-		return inconclusiveError{check(code, doing)}
-	}
-	return check(code, doing)
-}
 
 // compile lets the driver compile the kernel.
 func (d *device) compile() error {
@@ -138,11 +137,11 @@ func (d *device) compile() error {
 		text := C.CString(target + kernel)
 		code = C.cuModuleLoadData(&module, unsafe.Pointer(text))
 		C.free(unsafe.Pointer(text))
-		if !slices.Contains(compilerErrors, code) {
+		if !slices.Contains(compilerErrors, int(code)) {
 			break
 		}
 	}
-	if err := checkExcept(code, "compile a kernel", compilerErrors); err != nil {
+	if err := check(code, "compile a kernel", compilerErrors...); err != nil {
 		return err
 	}
 	name := C.CString("advance")
@@ -150,23 +149,25 @@ func (d *device) compile() error {
 	return check(C.cuModuleGetFunction(&d.kernel, module, name), "find the compiled kernel")
 }
 
-// allocate reserves size bytes on the device, but at most half of the free memory.
+// allocate reserves up to size bytes on the device, and leaves half of the free memory to other programs.
 func (d *device) allocate(size int) error {
 	var free, total C.size_t
 	if err := check(C.cuMemGetInfo_v2(&free, &total), "read the size of the memory"); err != nil {
 		return err
 	}
-	d.size = min(size, int(free/2)&^(blockSize-1)) // #nosec G115 -- less than 2^63 bytes
-	if d.size < blockSize {                        // on a GPU that shares the memory of the host, the page cache counts as used
-		return inconclusiveError{fmt.Errorf("less than %s of its memory are free: nvidia-smi shows which processes use the GPU", words.Size(2*blockSize>>20))}
+	// On a GPU that shares the memory of the host, the page cache counts as used. So one block is always tried.
+	for blocks := max(1, min(size, int(free/2))/blockSize); ; blocks /= 2 { // #nosec G115 -- less than 2^63 bytes
+		d.size = blocks * blockSize
+		if code := C.cuMemAlloc_v2(&d.memory, C.size_t(d.size)); code != cudaErrorOutOfMemory || blocks == 1 {
+			return check(code, "reserve memory on the GPU")
+		}
 	}
-	return check(C.cuMemAlloc_v2(&d.memory, C.size_t(d.size)), "reserve memory on the GPU")
 }
 
 // hostMemory returns one block of pinned (page-locked) host memory, which the device can access by DMA.
 func hostMemory() ([]uint32, error) {
 	var memory unsafe.Pointer
-	if err := checkExcept(C.cuMemAllocHost_v2(&memory, blockSize), "lock memory of the host", hostMemoryErrors); err != nil {
+	if err := check(C.cuMemAllocHost_v2(&memory, blockSize), "lock memory of the host", cudaErrorOperatingSystem); err != nil {
 		return nil, err
 	}
 	if memory == nil {

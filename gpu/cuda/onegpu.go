@@ -10,7 +10,7 @@ const (
 	wordSize      = 4
 	blockSize     = 64 << 20               // bytes of a copy whose speed is measured
 	maxLoadMemory = 8 << 30                // bytes that a long test uses on the device
-	testRounds    = 1000                   // iterations of the kernel's loop in the first launch
+	testRounds    = 1000                   // iterations of the kernel's loop on one block
 	launchTime    = 500 * time.Millisecond // a long test doubles the iterations until a launch takes half of this
 	repetitions   = 4                      // of a measurement, at least; the fastest repetition is the result
 	warmUpTime    = 300 * time.Millisecond // of the measurement of the kernel, because an idle GPU has low clocks
@@ -103,7 +103,9 @@ func (t *gpuTest) prepare(load time.Duration) error {
 // compute launches the kernel repeatedly for the time in the argument "load". After each launch, compute checks the next
 // block of the device memory.
 func (t *gpuTest) compute(load time.Duration) error {
-	expected, rounds, offset := linearFunction{factor: 1}, uint32(testRounds), 0
+	// The first launch has only the work of one block, because the driver ends long kernels on a GPU with a display.
+	rounds := uint32(testRounds / (t.device.size / blockSize)) // #nosec G115 -- at most testRounds
+	expected, offset := linearFunction{factor: 1}, 0
 	for began := time.Now(); ; {
 		launched := time.Now()
 		if err := t.device.advance(t.device.size, rounds); err != nil {

@@ -83,23 +83,24 @@ func verifyNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []str
 	tests.Wait()
 	progress.Clear()
 	var gpus []model.DeviceVerification
-	failed := 0
+	counts := map[string]int{} // by result
 	for _, r := range results {
 		if r == nil {
 			continue
 		}
 		gpus = append(gpus, r.GPUs...)
 		for _, g := range r.GPUs {
-			if g.Result != nil && g.Result.Failure != "" {
-				failed++
-			}
+			counts[verificationResult(g.Result)]++
 		}
 	}
 	if err := output.PrintList(a.Printer, verificationView(), gpus); err != nil {
 		return err
 	}
-	if failed > 0 {
+	if failed := counts["failed"]; failed > 0 {
 		errs = append(errs, fmt.Errorf("%d of %s failed the test: no run starts there until a test succeeds", failed, words.Count(len(gpus), "GPU")))
+	}
+	if untested := counts["untested"]; untested > 0 {
+		errs = append(errs, fmt.Errorf("%d of %s couldn't be tested, which keeps no run away", untested, words.Count(len(gpus), "GPU")))
 	}
 	return errors.Join(errs...)
 }
@@ -118,7 +119,7 @@ func verificationView() output.View[model.DeviceVerification] {
 		Columns: []output.Column[model.DeviceVerification]{
 			{Title: "GPU", Cell: func(d *model.DeviceVerification) string { return d.Name }},
 			{Title: "UUID", Wide: true, Cell: func(d *model.DeviceVerification) string { return d.UUID }},
-			{Title: "RESULT", Cell: verificationResult},
+			{Title: "RESULT", Cell: func(d *model.DeviceVerification) string { return verificationResult(d.Result) }},
 			speed("TO GPU", func(v *gpu.Verification) int64 { return v.ToDevice }),
 			speed("FROM GPU", func(v *gpu.Verification) int64 { return v.FromDevice }),
 			speed("TO NEXT GPU", func(v *gpu.Verification) int64 { return v.ToPeer }),
@@ -127,11 +128,13 @@ func verificationView() output.View[model.DeviceVerification] {
 	}
 }
 
-func verificationResult(d *model.DeviceVerification) string {
+func verificationResult(v *gpu.Verification) string {
 	switch {
-	case d.Result == nil:
+	case v == nil:
 		return "skipped"
-	case d.Result.Failure != "":
+	case v.IsInconclusive:
+		return "untested"
+	case v.HasFailed():
 		return "failed"
 	}
 	return "ok"
@@ -161,12 +164,8 @@ func verificationMessage(d *model.DeviceVerification) string {
 
 // verifiedText returns the result and the time of the latest test of a GPU; empty: there was none.
 func verifiedText(d *gpu.Device) string {
-	v := d.Verification
-	switch {
-	case v == nil:
+	if d.Verification == nil {
 		return ""
-	case v.Failure != "":
-		return "failed " + output.Time(v.At)
 	}
-	return "ok " + output.Time(v.At)
+	return verificationResult(d.Verification) + " " + output.Time(d.Verification.At)
 }

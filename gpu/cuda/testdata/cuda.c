@@ -2,6 +2,8 @@
 // CPU. The variable STUB_CUDA, or else the macro STUB_CUDA, says what goes wrong: faults FUNCTION=WHAT or
 // FUNCTION@UUID=WHAT, separated by spaces. A fault with a UUID concerns each process that sees this GPU. WHAT is "hang",
 // "crash", "kill", "wrong" (the function damages its result), "slow" (a copy or a kernel takes twice as long) or a CUDA error.
+// "limited" means an exclusive compute mode for cuDeviceGetAttribute, at most 64 MiB for cuMemAlloc_v2, and the watchdog of a
+// display for cuLaunchKernel.
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,9 +22,11 @@ typedef unsigned long long address;
 static const char visible[] = "CUDA_VISIBLE_DEVICES";
 static int contexts[64];
 
-enum { WRONG = -1, SLOW = -2 };
+enum { WRONG = -1, SLOW = -2, LIMITED = -3 };
+enum { CUDA_ERROR_OUT_OF_MEMORY = 2, CUDA_ERROR_INVALID_PTX = 218, CUDA_ERROR_NOT_FOUND = 500, CUDA_ERROR_ILLEGAL_ADDRESS = 700 };
+enum { CUDA_ERROR_LAUNCH_TIMEOUT = 702, CUDA_ERROR_UNKNOWN = 999, CU_COMPUTEMODE_EXCLUSIVE_PROCESS = 3 };
 
-// fault_of returns an error, WRONG, SLOW, or 0 for no fault.
+// fault_of returns an error, WRONG, SLOW, LIMITED, or 0 for no fault.
 static int fault_of(const char *function) {
 	const char *plan = getenv("STUB_CUDA") ? getenv("STUB_CUDA") : STUB_CUDA, *devices = getenv(visible);
 	char target[200], what[20];
@@ -33,6 +37,7 @@ static int fault_of(const char *function) {
 		if (!strcmp(what, "hang")) for (;;) pause();
 		if (!strcmp(what, "crash")) abort();
 		if (!strcmp(what, "kill")) raise(SIGKILL);
+		if (!strcmp(what, "limited")) return LIMITED;
 		return !strcmp(what, "wrong") ? WRONG : !strcmp(what, "slow") ? SLOW : atoi(what);
 	}
 	return 0;
@@ -51,7 +56,7 @@ static int pace(double began, size_t size, int fault) {
 	return 0;
 }
 
-int cuGetErrorName(int error, const char **name) { *name = error == 999 ? "CUDA_ERROR_UNKNOWN" : "CUDA_ERROR_OF_STUB"; return 0; }
+int cuGetErrorName(int error, const char **name) { *name = error == CUDA_ERROR_UNKNOWN ? "CUDA_ERROR_UNKNOWN" : "CUDA_ERROR_OF_STUB"; return 0; }
 int cuInit(unsigned flags) { CALL("cuInit"); return 0; }
 int cuDeviceGetCount(int *count) { // without the variable, all GPUs with a device node
 	CALL("cuDeviceGetCount");
@@ -67,12 +72,13 @@ int cuDeviceGetCount(int *count) { // without the variable, all GPUs with a devi
 	return 0;
 }
 int cuDeviceGet(int *device, int ordinal) { CALL("cuDeviceGet"); *device = ordinal; return 0; }
+int cuDeviceGetAttribute(int *value, int attribute, int device) { CALL("cuDeviceGetAttribute"); *value = fault == LIMITED ? CU_COMPUTEMODE_EXCLUSIVE_PROCESS : 0; return 0; }
 int cuDevicePrimaryCtxRetain(void **context, int device) { CALL("cuDevicePrimaryCtxRetain"); *context = &contexts[device]; return 0; }
 int cuCtxSetCurrent(void *context) { CALL("cuCtxSetCurrent"); return 0; }
 int cuCtxSynchronize(void) { CALL("cuCtxSynchronize"); return 0; }
 int cuMemGetInfo_v2(size_t *free, size_t *total) { CALL("cuMemGetInfo_v2"); *free = fault == WRONG ? 1 << 20 : 256 << 20; *total = 512 << 20; return 0; }
-int cuMemAlloc_v2(address *memory, size_t size) { CALL("cuMemAlloc_v2"); *memory = (address)calloc(1, size); return *memory ? 0 : 2; }
-int cuMemAllocHost_v2(void **memory, size_t size) { CALL("cuMemAllocHost_v2"); *memory = calloc(1, size); return *memory ? 0 : 2; }
+int cuMemAlloc_v2(address *memory, size_t size) { CALL("cuMemAlloc_v2"); *memory = fault == LIMITED && size > 64 << 20 ? 0 : (address)calloc(1, size); return *memory ? 0 : CUDA_ERROR_OUT_OF_MEMORY; }
+int cuMemAllocHost_v2(void **memory, size_t size) { CALL("cuMemAllocHost_v2"); *memory = calloc(1, size); return *memory ? 0 : CUDA_ERROR_OUT_OF_MEMORY; }
 int cuMemcpyHtoD_v2(address to, const void *from, size_t size) { CALL("cuMemcpyHtoD_v2"); double began = now(); memcpy((void *)to, from, size); return pace(began, size, fault); }
 int cuMemcpyDtoH_v2(void *to, address from, size_t size) { CALL("cuMemcpyDtoH_v2"); double began = now(); memcpy(to, (void *)from, size); return pace(began, size, fault); }
 int cuCtxEnablePeerAccess(void *context, unsigned flags) { return 217; } // not supported, as between many real GPUs
@@ -82,14 +88,15 @@ int cuMemcpyPeer(address to, void *to_context, address from, void *from_context,
 	if (fault == WRONG) ((char *)to)[size - 1] ^= 1;
 	return 0;
 }
-int cuModuleLoadData(void **module, const void *image) { CALL("cuModuleLoadData"); *module = contexts; return strstr(image, ".entry advance(") ? 0 : 218; }
-int cuModuleGetFunction(void **function, void *module, const char *name) { CALL("cuModuleGetFunction"); *function = contexts; return strcmp(name, "advance") ? 500 : 0; }
+int cuModuleLoadData(void **module, const void *image) { CALL("cuModuleLoadData"); *module = contexts; return strstr(image, ".entry advance(") ? 0 : CUDA_ERROR_INVALID_PTX; }
+int cuModuleGetFunction(void **function, void *module, const char *name) { CALL("cuModuleGetFunction"); *function = contexts; return strcmp(name, "advance") ? CUDA_ERROR_NOT_FOUND : 0; }
 int cuLaunchKernel(void *function, unsigned grid_x, unsigned grid_y, unsigned grid_z, unsigned block_x, unsigned block_y, unsigned block_z,
                    unsigned shared, void *stream, void **arguments, void **extra) {
 	CALL("cuLaunchKernel");
-	if (*(address *)arguments[0] < 4096) return 700; // an illegal address
+	if (*(address *)arguments[0] < 4096) return CUDA_ERROR_ILLEGAL_ADDRESS;
 	double began = now();
 	unsigned *memory = *(unsigned **)arguments[0], count = *(unsigned *)arguments[1], rounds = *(unsigned *)arguments[2], factor = 1, increment = 0;
+	if (fault == LIMITED && (double)count * rounds > 2e10) return CUDA_ERROR_LAUNCH_TIMEOUT;
 	for (unsigned i = 0; i < rounds; i++) { factor *= 1664525; increment = increment * 1664525 + 1013904223; }
 	for (unsigned i = 0; i < count; i++) memory[i] = memory[i] * factor + increment;
 	if (fault == WRONG) memory[12345] ^= 4;

@@ -1,0 +1,42 @@
+package cuda
+
+// Constants of cuda.h. TestAgainstToolkit finds each of them there by its name.
+const (
+	cudaErrorOutOfMemory                = 2
+	cudaErrorDeviceUnavailable          = 46
+	cudaErrorNoDevice                   = 100
+	cudaErrorInvalidDevice              = 101
+	cudaErrorDeviceNotLicensed          = 102
+	cudaErrorInvalidImage               = 200
+	cudaErrorNoBinaryForGPU             = 209
+	cudaErrorECCUncorrectable           = 214
+	cudaErrorPeerAccessUnsupported      = 217
+	cudaErrorInvalidPTX                 = 218
+	cudaErrorJITCompilerNotFound        = 221
+	cudaErrorUnsupportedPTXVersion      = 222
+	cudaErrorJITCompilationDisabled     = 223
+	cudaErrorInvalidSource              = 300
+	cudaErrorFileNotFound               = 301
+	cudaErrorSharedObjectSymbolNotFound = 302
+	cudaErrorSharedObjectInitFailed     = 303
+	cudaErrorOperatingSystem            = 304
+	cudaErrorLaunchFailed               = 719
+	cudaErrorNotPermitted               = 800
+	cudaErrorNotSupported               = 801
+	cudaErrorSystemNotReady             = 802
+	cudaErrorSystemDriverMismatch       = 803
+	cudaErrorUnknown                    = 999
+
+	cuDeviceAttributeComputeMode = 20
+	cuComputeModeDefault         = 0
+)
+
+// harmlessErrors say nothing about a GPU, whichever function returns them: a desktop or the page cache holds the memory,
+// or a virtual GPU lacks a feature.
+var harmlessErrors = []int{cudaErrorOutOfMemory, cudaErrorNotPermitted, cudaErrorNotSupported}
+
+// compilerErrors are the errors with which the driver's compiler refuses the kernel, or is unavailable. Programs with
+// compiled kernels work nevertheless.
+var compilerErrors = []int{cudaErrorInvalidImage, cudaErrorNoBinaryForGPU, cudaErrorInvalidPTX, cudaErrorJITCompilerNotFound,
+	cudaErrorUnsupportedPTXVersion, cudaErrorJITCompilationDisabled, cudaErrorInvalidSource, cudaErrorFileNotFound,
+	cudaErrorSharedObjectSymbolNotFound, cudaErrorSharedObjectInitFailed}
