@@ -27,6 +27,7 @@ type testedHost struct {
 	bootID    string
 	tests     []string       // since the last call of expectTests; the indexes of the GPUs of each test
 	faults    map[int]string // by index: "broken", "load", "slow", "contended", "slot", "peers" or "inconclusive"
+	wiring    wiring
 	testError error
 	runs      int
 }
@@ -72,6 +73,7 @@ func (h *testedHost) test(devices []string) (map[string]gpu.Verification, error)
 		case fault == "peers" && len(others) > 0, len(others) == 1 && h.faults[gpuIndex(others[0])] == "peers":
 			r.Failure, r.FailedPeers = "error 719", others
 		}
+		h.addCopies(&r, device, others)
 		results[device] = r
 	}
 	h.tests = append(h.tests, name)

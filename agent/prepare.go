@@ -83,7 +83,7 @@ func (w *worker) finishPreparing(in input, resources *containerspec.Resources, m
 			name, port, w.agent.cfg.Facts.Name)
 		w.runLog().Warn("another program uses the host port of a run; the run gets a new one", "port", name, "host_port", port)
 		w.reportDelay(in, reasonPortMoved, message)
-		w.progress.movedPorts += "; " + message // repeated when the run is running, where its user sees it
+		w.progress.runningNotes += "; " + message // repeated when the run is running, where its user sees it
 	}
 	failures = slices.DeleteFunc(failures, func(f *failure) bool { return f == nil })
 	if len(failures) > 0 {

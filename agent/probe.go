@@ -58,7 +58,7 @@ func (w *worker) startProbe(ctx context.Context, in input) {
 		if last == nil {
 			a.cfg.Crash(crashAfterProbe)
 			return func(in input) {
-				w.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageReady+w.progress.movedPorts)
+				w.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageReady+w.progress.runningNotes)
 			}
 		}
 		return func(in input) {

@@ -19,7 +19,7 @@ type progress struct {
 	devicesReserved  bool                     // the reservation is in the checkpoint
 	devicesCheckedAt time.Duration            // latest check of the GPUs before the start
 	resources        *containerspec.Resources // nil: not prepared
-	movedPorts       string                   // message about ports that have new host ports
+	runningNotes     string                   // for the message of the running run, such as new host ports
 	networkAttached  bool                     // also true if an earlier agent may have attached the network
 	mountedDisk      string                   // disk that may be mounted for the run
 	createdMessage   string                   // to report with the phase starting

@@ -10,6 +10,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
+	"berth/gpu"
 	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
@@ -93,6 +94,7 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 		return
 	}
 	w.progress.resources.NoticeDir = filepath.Dir(a.noticePath(w.run))
+	w.progress.resources.AvoidsDirectCopies = a.devices.MustAvoidDirectCopies(containerspec.UUIDs(in.assignment.Devices))
 	spec := containerspec.New(in.clusterID, w.progress.image, a.LogPath(w.run), in.assignment, w.progress.resources)
 	spec.OwnCores, spec.NUMANodes = true, a.devices.NUMANodes(spec.Devices)
 	created, err := a.cfg.Runtime.Create(ctx, spec)
@@ -108,6 +110,10 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 		Pid: created.Pid, CgroupPath: created.CgroupPath, StopSignal: created.StopSignal, CreatedAt: time.Now(),
 	})
 	a.cfg.Crash(crashAfterCreate)
+	if w.progress.resources.AvoidsDirectCopies {
+		w.progress.runningNotes += "; direct copies between its GPUs fail on this host: NCCL works with " + gpu.NoDirectCopiesVariable +
+			"=1, the default here, but other copies must go through the CPU"
+	}
 	message := messageCreated
 	if created.RootSetAside {
 		message += "; it starts with the files of the image, and earlier changes outside of the data directory were set aside on its volume"
@@ -189,7 +195,7 @@ func (w *worker) reportRunning(in input) {
 		w.agent.reportNewVolume(in.assignment)
 	}
 	if !in.needsProbe() {
-		w.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageRunning+w.progress.movedPorts)
+		w.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageRunning+w.progress.runningNotes)
 	}
 }
 

@@ -24,6 +24,9 @@ func IsRuntimeVariable(name string) bool {
 // any other value, an NVIDIA runtime on the host would add devices that berth hasn't assigned.
 const NoRuntimeDevices = "NVIDIA_VISIBLE_DEVICES=void"
 
+// NoDirectCopiesVariable with the value 1 lets NCCL copy between GPUs through the memory of the host.
+const NoDirectCopiesVariable = "NCCL_P2P_DISABLE"
+
 // OwnCUDAVariable is the environment variable with the newest major version of CUDA that the driver of the
 // host supports, such as "12". An image for a newer version must use its own forward-compatibility libraries
 // (cudaCompat). berth doesn't set the variable for consumer GPUs, which don't support these libraries.

@@ -23,7 +23,10 @@ type Verification struct {
 	// IsInconclusive reports that Failure concerns only the test: programs may work on the device.
 	IsInconclusive bool `json:"inconclusive,omitempty" cbor:"402,keyasint,omitempty" doc:"the failure concerns only the test, and keeps no run away"`
 	// FailedPeers has the UUIDs of the GPUs to which copies fail, although the device works alone. Failure has the error.
-	FailedPeers []string `json:"failed_peers,omitempty" cbor:"403,keyasint,omitempty" max:"gpus" doc:"the GPU works alone, but copies between the GPU and these GPUs fail"`
+	FailedPeers  []string `json:"failed_peers,omitempty" cbor:"403,keyasint,omitempty" max:"gpus" doc:"the GPU works alone, but copies between the GPU and these GPUs fail"`
+	WorkingPeers []string `json:"working_peers,omitempty" cbor:"404,keyasint,omitempty" max:"gpus" doc:"copies between the GPU and these GPUs work"`
+	// StagedPeers has the UUIDs of the tested GPUs for which the driver offers no direct copies, as on most consumer cards.
+	StagedPeers []string `json:"staged_peers,omitempty" cbor:"405,keyasint,omitempty" max:"gpus" doc:"copies to these GPUs go through the memory of the host"`
 	// Order is the log position of the latest TestOrder that the node had accepted before the test began.
 	Order Epoch `json:"order,omitzero" cbor:"400,keyasint,omitzero" doc:"position in the Raft log of the order that the test answers"`
 }
@@ -47,6 +50,7 @@ const (
 
 // Values of Notice.Reason.
 const (
-	ReasonSlow     = "slow"
-	ReasonUntested = "untested"
+	ReasonSlow                = "slow"
+	ReasonUntested            = "untested"
+	ReasonDirectCopiesBlocked = "direct_copies_blocked" // concerns the whole host
 )

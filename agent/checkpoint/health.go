@@ -75,9 +75,10 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 		return false
 	}
 	// An operator who clears one problem doesn't mean to declare the others normal. So each command goes one stage
-	// further: the first ends faults and notices of events, the next accepts a low speed as normal, and the next accepts
-	// NVLinks that are down and low settings.
+	// further: the first ends faults and notices of events, the next ones accept blocked copies (see package devices), a low
+	// speed, and at last NVLinks that are down and low settings.
 	isAccepting := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Reading, h.Foreign, h.Verification) == gpu.Fault{} && len(h.Notices[eventSource]) == 0
+	isAccepting = isAccepting && len(h.Notices[PeerNotices]) == 0
 	if isAccepting && h.HasTestNotice(gpu.ReasonSlow) {
 		h.Test.Best, h.Test.IsSpeedAccepted = Speeds{}, true
 		isAccepting = false

@@ -14,7 +14,8 @@ type TestHistory struct {
 	DriverLoadID string    `json:"load,omitempty"`
 	Order        gpu.Epoch `json:"order,omitzero"` // of the latest gpu.TestOrder that has taken effect
 	// FailedPeers has the GPUs to which copies have failed.
-	FailedPeers []string `json:"failed_peers,omitempty"`
+	FailedPeers []string        `json:"failed_peers,omitempty"`
+	Peers       map[string]Peer `json:"peers,omitempty"` // by UUID; see SetPeer
 	// HasFailedUnderLoad reports that a stress test has found the fault, which a short test may miss.
 	HasFailedUnderLoad bool   `json:"failed_under_load,omitempty"`
 	Best               Speeds `json:"best,omitzero"`

@@ -136,7 +136,12 @@ func (m *Manager) Reset() {
 func (m *Manager) SetOrders(cleared map[string]gpu.Epoch, orders map[string]gpu.SliceOrder) {
 	hasNewOrder := false
 	for device, at := range cleared {
-		m.updateHealth(device, func(h *checkpoint.DeviceHealth) { hasNewOrder = h.Clear(at) || hasNewOrder })
+		before, isNew := m.host.Checkpoint.Health(device), false
+		m.updateHealth(device, func(h *checkpoint.DeviceHealth) { isNew = h.Clear(at) })
+		if isNew {
+			hasNewOrder = true
+			m.acceptFailedCopies(device, before)
+		}
 	}
 	if hasNewOrder { // the operator may have repaired a GPU, so query the failed GPUs again
 		m.cfg.GPU.RetryFailed()

@@ -101,8 +101,9 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 	if err != nil {
 		return nil, err
 	}
-	// If copies between two GPUs have failed, these two steps find out which of them is at fault.
+	// If copies between two GPUs have failed, these steps find out whether the host or one of the GPUs is at fault.
 	t.findFaultyPeer(ctx, reserved, results)
+	t.m.excuseBlockedCopies(results)
 	t.excusePeers(results)
 	slowness := t.findSlowGPUs(ctx, results)
 	t.awaitUnusedDevices(ctx, results)

@@ -20,7 +20,7 @@ import (
 // isn't.
 func (t *tester) storeResult(device string, results map[string]gpu.Verification, slowness message.Text) {
 	result := results[device]
-	fault := t.faultOf(device, &result)
+	fault := t.faultOf(device, results)
 	// If copies to some peers have failed earlier, only a test with one of these peers can show that they work again.
 	// Without such a peer (lacksPeer), a passed test doesn't end the fault.
 	failedPeers := t.m.listedOf(t.m.host.Checkpoint.Health(device).Test.FailedPeers)
@@ -58,8 +58,9 @@ func (t *tester) storeResult(device string, results map[string]gpu.Verification,
 	t.m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{report}})
 }
 
-// faultOf returns the fault that a result shows; the zero value: the device has passed.
-func (t *tester) faultOf(device string, r *gpu.Verification) gpu.Fault {
+// faultOf returns the fault that the result of a device shows; the zero value: the device has passed.
+func (t *tester) faultOf(device string, results map[string]gpu.Verification) gpu.Fault {
+	r := results[device]
 	if r.Failure == "" {
 		return gpu.Fault{}
 	}
@@ -79,7 +80,9 @@ func (t *tester) faultOf(device string, r *gpu.Verification) gpu.Fault {
 	} else {
 		f.Text = f.Also("to test the GPU again: `berth node verify %s`", t.m.host.Name)
 	}
-	if f.CanClear {
+	if slices.ContainsFunc(r.FailedPeers, func(peer string) bool { return slices.Contains(results[peer].FailedPeers, device) }) {
+		f.Text = f.Also("to use the GPUs together with %s=1: `berth device clear %s`", gpu.NoDirectCopiesVariable, device)
+	} else if f.CanClear {
 		f.Text = f.Also("if the test is wrong and programs work, set verify = false in [gpu], restart berthd, "+
 			"and run `berth device clear %s`", device)
 	}
@@ -90,7 +93,7 @@ func (t *tester) faultOf(device string, r *gpu.Verification) gpu.Fault {
 // show which GPU is at fault.
 func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results map[string]gpu.Verification) {
 	pair := slices.DeleteFunc(slices.Clone(devices), func(uuid string) bool { return len(results[uuid].FailedPeers) == 0 })
-	if len(devices) != 2 || len(pair) != 2 {
+	if len(devices) != 2 || len(pair) != 2 || t.m.historyOf(gpuPair{pair[0], pair[1]}).IsBlocked {
 		return
 	}
 	for _, d := range t.m.inventory.Load().Devices {

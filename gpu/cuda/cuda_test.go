@@ -2,6 +2,7 @@ package cuda
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -160,9 +161,9 @@ func TestBlameForFailedPairs(t *testing.T) {
 		gpus, results, got := strings.Split(test.gpus, ""), pairResults{}, ""
 		for round := results.nextRound(gpus); len(round) > 0; round = results.nextRound(gpus) {
 			for _, p := range round {
-				results[p] = nil
+				results[p] = pairResult{}
 				if slices.ContainsFunc(strings.Fields(test.broken), func(part string) bool { return strings.Contains(p[0]+p[1], part) }) {
-					results[p] = errors.New("failed")
+					results[p] = pairResult{err: errors.New("failed")}
 				}
 			}
 		}
@@ -174,6 +175,31 @@ func TestBlameForFailedPairs(t *testing.T) {
 		if got != test.want {
 			t.Errorf("GPUs %s, broken %q: blamed %q, want %q", test.gpus, test.broken, got, test.want)
 		}
+	}
+}
+
+func TestResultsOfPairs(t *testing.T) {
+	useStub(t)
+	for _, test := range []struct{ gpus, stub, peers, failure string }{ // peers of a: working, failed, staged
+		{"ab", "cuCtxEnablePeerAccess=217", "[b] [] [b]", ""},
+		{"abc", "cuMemcpyPeer@a+b=wrong cuCtxEnablePeerAccess@a+c=217", "[c] [b] [c]", "changed the data"},
+		{"abcd", "cuMemcpyPeer@a=719 cuMemcpyPeer@b=719", "[] [b c d] []", "719"},
+		{"ab", "cuMemcpyPeer=hang cuCtxEnablePeerAccess=217", "[] [b] [b]", "while copying (5"},
+	} {
+		t.Setenv("STUB_CUDA", test.stub)
+		c, results := Config{GPUs: strings.Split(test.gpus, ""), Command: []string{os.Args[0]}}, map[string]gpu.Verification{}
+		c.addPeers(t.Context(), results)
+		if r := results["a"]; fmt.Sprint(r.WorkingPeers, r.FailedPeers, r.StagedPeers) != test.peers || !strings.Contains(r.Failure, test.failure) {
+			t.Errorf("%s: %+v", test.stub, r)
+		}
+	}
+}
+
+// A process that exits closes its output first, and may then hang in the driver.
+func TestHangAfterTheResult(t *testing.T) {
+	c := Config{Command: []string{"sh", "-c", "echo {}; exec sleep 600 >&-"}, timeout: time.Second}
+	if _, err := c.runChild(t.Context(), "GPU-a", "one", 0); err == nil || !strings.Contains(err.Error(), "doesn't answer") {
+		t.Errorf("error %v", err)
 	}
 }
 

@@ -190,7 +190,9 @@ func (d *device) read(offset int, block []uint32) error {
 
 // connect lets the driver copy directly to another device. Between some devices that is impossible, and the driver
 // copies through the memory of the host.
-func (d *device) connect(peer *device) { C.cuCtxEnablePeerAccess(peer.context, 0) }
+func (d *device) connect(peer *device) (isStaged bool) {
+	return C.cuCtxEnablePeerAccess(peer.context, 0) == cudaErrorPeerAccessUnsupported
+}
 
 // copyTo copies size bytes to another device.
 func (d *device) copyTo(peer *device, size int) error {

@@ -3,6 +3,7 @@ package cuda
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -24,14 +25,15 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.Verificati
 	if len(gpus) < 2 {
 		return
 	}
-	speeds, err := c.copyBetween(ctx, gpus...)
-	var pairs pairResults
+	speeds, pairs, err := c.copyBetween(ctx, gpus...)
 	if err != nil && !isInconclusive(err) {
 		pairs = c.testPairs(ctx, gpus)
 	}
 	hasFailedPair := slices.ContainsFunc(gpus, func(uuid string) bool { return len(pairs.failedPeers(uuid, gpus)) > 0 })
 	for i, uuid := range gpus {
 		result, failedPeers := results[uuid], pairs.failedPeers(uuid, gpus)
+		result.WorkingPeers = pairs.peersWith(uuid, gpus, pairResult.works)
+		result.StagedPeers = pairs.peersWith(uuid, gpus, func(r pairResult) bool { return r.isStaged })
 		switch {
 		case err == nil:
 			result.ToPeer = speeds[i]
@@ -39,7 +41,7 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.Verificati
 			result.Note = strings.TrimPrefix(result.Note+"; copies to other GPUs weren't tested: "+err.Error(), "; ")
 		case len(failedPeers) > 0:
 			result.FailedPeers = failedPeers
-			result.Failure = strings.ReplaceAll(pairs[newPair(uuid, result.FailedPeers[0])].Error(), "\n", " ")
+			result.Failure = strings.ReplaceAll(pairs[newPair(uuid, result.FailedPeers[0])].err.Error(), "\n", " ")
 		case !hasFailedPair:
 			result.Note = strings.TrimPrefix(result.Note+"; works in pairs, but not with all other GPUs at once: "+err.Error(), "; ")
 		}
@@ -47,13 +49,19 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.Verificati
 	}
 }
 
-// copyBetween tests copies between GPUs, and returns the speed from each GPU to the next GPU.
-func (c *Config) copyBetween(ctx context.Context, gpus ...string) ([]int64, error) {
+// copyBetween tests copies between GPUs, and returns the speed from each GPU to the next GPU. All pairs get the same error.
+func (c *Config) copyBetween(ctx context.Context, gpus ...string) ([]int64, pairResults, error) {
 	answer, err := c.runChild(ctx, strings.Join(gpus, ","), "peers", 0)
 	if err == nil && len(answer.Peers) != len(gpus) {
 		err = fmt.Errorf("CUDA shows %d GPUs instead of %d: restart berthd on the host", len(answer.Peers), len(gpus))
 	}
-	return answer.Peers, err
+	pairs := pairResults{}
+	for j := range gpus {
+		for i := range j {
+			pairs[newPair(gpus[i], gpus[j])] = pairResult{err, slices.Contains(answer.Staged, [2]int{i, j})}
+		}
+	}
+	return answer.Peers, pairs, err
 }
 
 // pair has the UUIDs of two GPUs, the smaller UUID first.
@@ -61,8 +69,17 @@ type pair [2]string
 
 func newPair(a, b string) pair { return pair{min(a, b), max(a, b)} }
 
-// pairResults has the result of each tested pair; nil: the copies work.
-type pairResults map[pair]error
+type pairResult struct {
+	err      error
+	isStaged bool // the driver copies through the memory of the host
+}
+
+func (r pairResult) works() bool { return r.err == nil }
+
+func (r pairResult) hasFailed() bool { return r.err != nil && !isInconclusive(r.err) }
+
+// pairResults has the result of each tested pair.
+type pairResults map[pair]pairResult
 
 // testPairs tests pairs of GPUs, to find the cause of a failure of all GPUs together.
 func (c *Config) testPairs(ctx context.Context, gpus []string) pairResults {
@@ -72,25 +89,22 @@ func (c *Config) testPairs(ctx context.Context, gpus []string) pairResults {
 		if len(round) == 0 {
 			break
 		}
-		errs := make([]error, len(round))
+		parts := make([]pairResults, len(round))
 		var tests sync.WaitGroup
 		for i, p := range round {
-			tests.Go(func() { _, errs[i] = config.copyBetween(ctx, p[0], p[1]) })
+			tests.Go(func() { _, parts[i], _ = config.copyBetween(ctx, p[0], p[1]) })
 		}
 		tests.Wait()
-		for i, p := range round {
-			results[p] = errs[i]
+		for _, part := range parts {
+			maps.Copy(results, part)
 		}
 	}
 	return results
 }
 
-// nextRound returns untested pairs that have no GPU in common. A GPU that is known to be at fault is in no pair.
+// nextRound returns untested pairs that have no GPU in common.
 func (r pairResults) nextRound(gpus []string) (round []pair) {
 	isTaken := map[string]bool{}
-	for _, uuid := range gpus {
-		isTaken[uuid] = r.isAtFault(uuid, gpus)
-	}
 	for i, a := range gpus {
 		for _, b := range gpus[i+1:] {
 			if _, isTested := r[newPair(a, b)]; !isTested && !isTaken[a] && !isTaken[b] {
@@ -101,35 +115,25 @@ func (r pairResults) nextRound(gpus []string) (round []pair) {
 	return round
 }
 
-// hasFailed reports whether copies between two GPUs have failed.
-func (r pairResults) hasFailed(a, b string) bool {
-	err := r[newPair(a, b)]
-	return err != nil && !isInconclusive(err)
-}
-
-// hasWorked reports whether a GPU has worked together with any other GPU.
-func (r pairResults) hasWorked(uuid string) bool {
-	for p, err := range r {
-		if err == nil && slices.Contains(p[:], uuid) {
-			return true
+// peersWith returns the GPUs whose test together with a GPU has a certain result.
+func (r pairResults) peersWith(uuid string, gpus []string, matches func(pairResult) bool) (peers []string) {
+	for _, peer := range gpus {
+		if result, isTested := r[newPair(uuid, peer)]; isTested && matches(result) {
+			peers = append(peers, peer)
 		}
 	}
-	return false
+	return peers
 }
 
 // isAtFault reports whether a GPU has worked with no peer, and has failed with two peers that work with other GPUs. A
 // single failure could be a fault of the link.
 func (r pairResults) isAtFault(uuid string, gpus []string) bool {
-	witnesses := slices.DeleteFunc(slices.Clone(gpus), func(peer string) bool { return !r.hasFailed(uuid, peer) || !r.hasWorked(peer) })
-	return len(witnesses) >= 2 && !r.hasWorked(uuid)
+	hasNeverWorked := func(uuid string) bool { return len(r.peersWith(uuid, gpus, pairResult.works)) == 0 }
+	witnesses := slices.DeleteFunc(r.peersWith(uuid, gpus, pairResult.hasFailed), hasNeverWorked)
+	return len(witnesses) >= 2 && hasNeverWorked(uuid)
 }
 
-// failedPeers returns the GPUs with which a GPU has failed, except for failures that the peer has caused.
-func (r pairResults) failedPeers(uuid string, gpus []string) (peers []string) {
-	for _, peer := range gpus {
-		if r.hasFailed(uuid, peer) && !r.isAtFault(peer, gpus) {
-			peers = append(peers, peer)
-		}
-	}
-	return peers
+// failedPeers returns the GPUs with which a GPU has failed, except for failures that the peer alone has caused.
+func (r pairResults) failedPeers(uuid string, gpus []string) []string {
+	return slices.DeleteFunc(r.peersWith(uuid, gpus, pairResult.hasFailed), func(peer string) bool { return r.isAtFault(peer, gpus) && !r.isAtFault(uuid, gpus) })
 }

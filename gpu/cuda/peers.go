@@ -1,21 +1,68 @@
 package cuda
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+	"time"
+)
 
-// smallBlockSize is the size in bytes of a copy between GPUs whose speed isn't measured.
-const smallBlockSize = 1 << 20
+const (
+	smallBlockSize = 1 << 20 // bytes of a copy between GPUs whose speed isn't measured
+	// smallCopyTimeout is short, because on many hosts each copy hangs, and runs wait for the test. A small copy takes
+	// milliseconds, and a failure counts only if the test of the pair repeats it.
+	smallCopyTimeout = 5 * time.Second
+	largeCopyTimeout = 20 * time.Second
+)
 
 // testPeers copies from each GPU to each other GPU, and returns speeds: element i is for the copy from GPU i to GPU i+1,
 // or from the last GPU to GPU 0.
-func testPeers(begin func(step string)) ([]int64, error) {
-	begin("starting CUDA")
+func testPeers(send func(message)) ([]int64, error) {
+	devices, err := openPeers(send)
+	if err != nil {
+		return nil, err
+	}
+	block, err := hostMemory()
+	if err != nil {
+		return nil, err
+	}
+	count := len(devices)
+	speeds, seed := make([]int64, count), uint32(0)
+	for i, from := range devices {
+		for distance := 1; distance < count; distance++ {
+			j := (i + distance) % count
+			send(message{Step: "connecting to another GPU"})
+			if err := from.use(); err != nil {
+				return nil, err
+			}
+			step := message{Step: "copying", Timeout: smallCopyTimeout}
+			if from.connect(devices[j]) {
+				step.Staged = [][2]int{{i, j}}
+			}
+			send(step)
+			seed++
+			if _, err := from.copyAndCompare(devices[j], block[:smallBlockSize/wordSize], seed); err != nil {
+				return nil, err
+			}
+		}
+		send(message{Step: "copying", Timeout: largeCopyTimeout})
+		seed++
+		if speeds[i], err = from.copyAndCompare(devices[(i+1)%count], block, seed); err != nil {
+			return nil, err
+		}
+	}
+	return speeds, nil
+}
+
+// openPeers opens all GPUs, each with one block of memory.
+func openPeers(send func(message)) ([]*device, error) {
+	send(message{Step: "starting CUDA"})
 	count, err := open()
 	if err != nil {
 		return nil, err
 	}
 	devices := make([]*device, count)
 	for i := range devices {
-		begin(fmt.Sprintf("creating context %d", i))
+		send(message{Step: fmt.Sprintf("creating context %d", i)})
 		if devices[i], err = openDevice(i); err != nil {
 			return nil, err
 		}
@@ -23,24 +70,7 @@ func testPeers(begin func(step string)) ([]int64, error) {
 			return nil, err
 		}
 	}
-	block, err := hostMemory()
-	if err != nil {
-		return nil, err
-	}
-	speeds := make([]int64, count)
-	for i, from := range devices {
-		begin("copying")
-		for distance := count - 1; distance > 0; distance-- { // the next GPU comes last, so its speed stays in speeds[i]
-			part := block[:smallBlockSize/wordSize]
-			if distance == 1 {
-				part = block
-			}
-			if speeds[i], err = from.copyAndCompare(devices[(i+distance)%count], part, uint32(i*count+distance)); err != nil { // #nosec G115 -- few GPUs
-				return nil, err
-			}
-		}
-	}
-	return speeds, nil
+	return devices, nil
 }
 
 // copyAndCompare writes new content to the device, copies the content to a peer, and checks the memory of the peer.
@@ -54,7 +84,6 @@ func (d *device) copyAndCompare(peer *device, block []uint32, seed uint32) (spee
 	if err := d.write(0, block); err != nil {
 		return 0, err
 	}
-	d.connect(peer)
 	size := len(block) * wordSize
 	if speed, err = measureSpeed(float64(size), 0, func() error { return d.copyTo(peer, size) }); err != nil {
 		return 0, err
@@ -68,7 +97,7 @@ func (d *device) copyAndCompare(peer *device, block []uint32, seed uint32) (spee
 	}
 	for i, word := range block {
 		if want := uint32(i) * seed; word != want { // #nosec G115 -- less than 2^32 words
-			return 0, fmt.Errorf("a copy between GPUs has changed the data: if the host has an IOMMU, disable PCIe ACS or the IOMMU in its firmware")
+			return 0, errors.New("a copy between GPUs has changed the data: if the host has an IOMMU, disable PCIe ACS or the IOMMU in its firmware")
 		}
 	}
 	return speed, nil

@@ -1,19 +1,15 @@
 package cuda
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"os/exec"
 	goruntime "runtime"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -88,84 +84,6 @@ func checkLockedMemory() (note string) {
 	return ""
 }
 
-// message is a line that a child writes to its standard output. Before each step of its test, such as "copying", the
-// child sends the name in Step, so that the parent can say where the child hung or crashed. The final message has the
-// result and no Step.
-type message struct {
-	Step    string `json:"step,omitempty"`
-	Failure string `json:"failure,omitempty"`
-	// IsInconclusive reports that Failure says nothing about the GPU.
-	IsInconclusive bool    `json:"inconclusive,omitempty"`
-	One            result  `json:"one,omitzero"`    // result of the single-GPU test "one"
-	Peers          []int64 `json:"peers,omitempty"` // result of the test "peers": bytes per second from each GPU to the next
-}
-
-// runChild runs a test ("one" or "peers") in a child process. CUDA shows the child only the GPUs in devices, a
-// comma-separated list of UUIDs.
-func (c *Config) runChild(ctx context.Context, devices, test string, load time.Duration) (answer message, err error) {
-	timeout := cmp.Or(c.timeout, childTimeout) + load
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	args := append(append([]string{}, c.Command[1:]...), test, load.String())
-	cmd := exec.CommandContext(ctx, c.Command[0], args...) // #nosec G204 -- this program
-	cmd.Env = append(os.Environ(), visibleDevices+"="+devices, "GOTRACEBACK=none")
-	var stderr strings.Builder
-	cmd.Stderr, cmd.WaitDelay = &stderr, exitTimeout
-	output, err := cmd.StdoutPipe()
-	if err != nil {
-		return answer, err
-	}
-	if err := cmd.Start(); err != nil {
-		return answer, inconclusiveError{fmt.Errorf("start the test: %w", err)}
-	}
-	last := make(chan message, 1)
-	go func() { last <- readMessages(output) }()
-	select {
-	case answer = <-last:
-	case <-ctx.Done():
-		select {
-		case answer = <-last:
-		case <-time.After(exitTimeout):
-			return answer, errors.New("the GPU doesn't answer, and the process of its test can't be ended: reboot the host with berth device repair GPU --reboot")
-		}
-		_ = cmd.Wait() // error ignored: the end of ctx has killed the child
-		return answer, fmt.Errorf(
-			"the GPU doesn't answer while %s (%s): look for \"NVRM\" in the kernel log, and reset the GPU with berth device repair GPU",
-			answer.Step, words.Duration(timeout))
-	}
-	err = cmd.Wait()
-	switch {
-	case answer.IsInconclusive:
-		return answer, inconclusiveError{errors.New(answer.Failure)}
-	case answer.Failure != "":
-		return answer, errors.New(answer.Failure)
-	case cmd.ProcessState.ExitCode() == missingSymbolExitCode:
-		return answer, inconclusiveError{fmt.Errorf("the driver's library lacks a function that the test needs: %.300s", strings.TrimSpace(stderr.String()))}
-	case ctx.Err() == nil && wasKilled(cmd.ProcessState):
-		return answer, inconclusiveError{fmt.Errorf("the test was killed while %s: look for \"out of memory\" in the kernel log", answer.Step)}
-	case answer.Step != "" || err != nil:
-		return answer, fmt.Errorf("the driver's library has ended the test while %s (%s): %.300s", answer.Step, cmd.ProcessState, strings.TrimSpace(stderr.String()))
-	}
-	return answer, nil
-}
-
-func wasKilled(process *os.ProcessState) bool {
-	status, ok := process.Sys().(syscall.WaitStatus)
-	return ok && status.Signal() == syscall.SIGKILL
-}
-
-// readMessages returns the last message of a child.
-func readMessages(output io.Reader) message {
-	last := message{Step: "starting"}
-	for lines := bufio.NewScanner(output); lines.Scan(); {
-		var next message
-		if json.Unmarshal(lines.Bytes(), &next) == nil {
-			last = next
-		}
-	}
-	return last
-}
-
 // ChildMain runs one test for Run, and writes messages to out. args has the test's name and the load duration.
 func ChildMain(args []string, out io.Writer) error {
 	if len(args) != 2 {
@@ -179,13 +97,14 @@ func ChildMain(args []string, out io.Writer) error {
 	defer goruntime.UnlockOSThread()
 	write := json.NewEncoder(out)
 	// The error is ignored: if the pipe is closed, the final Encode fails too.
-	begin := func(step string) { _ = write.Encode(message{Step: step}) }
+	send := func(m message) { _ = write.Encode(m) }
+	begin := func(step string) { send(message{Step: step}) }
 	var answer message
 	switch test := (&gpuTest{begin: begin}); args[0] {
 	case "one":
 		answer.One, err = test.run(load)
 	case "peers":
-		answer.Peers, err = testPeers(begin)
+		answer.Peers, err = testPeers(send)
 	case "fault": // causes a GPU error on purpose; only "make gpu-test" uses this case
 		err = test.readBadAddress()
 	default:

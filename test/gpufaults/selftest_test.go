@@ -2,6 +2,7 @@ package gpufaults
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -115,4 +116,47 @@ func checkTestAfterDrain(c *testCluster) {
 	c.eventually("true", func() string {
 		return fmt.Sprint(strings.Contains(c.berth("events", "--object", uuid(3)), "berth's test has failed"))
 	})
+}
+
+// TestPCIeCardsBehindACS has four cards without NVLink, between which each direct copy hangs.
+func TestPCIeCardsBehindACS(t *testing.T) {
+	c := newHosts(t, 1, "--gpu-verify=true")
+	c.must(c.first().Driver().Control("gpus=4", "consumer=1"))
+	c.must(c.first().Driver().BreakCUDA(t.Context(), "cuMemcpyPeer=hang"))
+	c.form()
+	runJob := func(name, value string, flags ...string) {
+		c.berth(slices.Concat([]string{"job", "submit", name, "--image", "demo:latest", "--gpus", "4", "--cpus", "0.1", "--memory", "64MiB", "--storage", "0"},
+			flags, []string{"--", "sh", "-c", `[ "$NCCL_P2P_DISABLE" = ` + value + ` ]`})...)
+		c.berth("job", "wait", name)
+	}
+	findings := func() string {
+		return fmt.Sprint(strings.Count(strings.Join(strings.Fields(c.berth("status")), " "), "copies between"))
+	}
+	runJob("first", "1")
+	c.eventually("1", findings)
+	c.berth("device", "clear", uuid(0))
+	c.eventually("0", findings)
+
+	c.must(c.first().Driver().BreakCUDA(t.Context(), "cuMemcpyPeer=wrong"))
+	c.first().Kill()
+	c.must(c.first().Reboot(t.Context()))
+	c.eventually("<nil>", func() string {
+		_, err := c.client().Instances.Get(t.Context(), "first")
+		return fmt.Sprint(err)
+	})
+	runJob("own-value", "0", "--env", "NCCL_P2P_DISABLE=0")
+	c.berth("node", "verify", "--load", "20s")
+	if events := c.berth("events", "--last", "0"); findings() != "0" || strings.Contains(events, "unhealthy") {
+		t.Errorf("after a reboot and another test:\n%s\n%s", c.berth("status"), events)
+	}
+	c.within("lack of memory", checkLackOfMemory)
+}
+
+func checkLackOfMemory(c *testCluster) {
+	c.must(c.first().Driver().BreakCUDA(c.Context(), "cuDevicePrimaryCtxRetain=2"))
+	out, err := c.first().Berth(c.Context(), "node", "verify")
+	if text := fmt.Sprint(out, err); !strings.Contains(text, "4 of 4 GPUs couldn't be tested") || strings.Contains(text, "failed the test") {
+		c.Errorf("berth node verify: %s", text)
+	}
+	c.eventually("healthy", func() string { return c.health(0) })
 }

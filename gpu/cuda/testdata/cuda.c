@@ -2,6 +2,7 @@
 // CPU. The variable STUB_CUDA, or else the macro STUB_CUDA, says what goes wrong: faults FUNCTION=WHAT or
 // FUNCTION@UUID=WHAT, separated by spaces. A fault with a UUID concerns each process that sees this GPU. WHAT is "hang",
 // "crash", "kill", "wrong" (the function damages its result), "slow" (a copy or a kernel takes twice as long) or a CUDA error.
+// FUNCTION@UUID+UUID=WHAT concerns only the calls of cuCtxEnablePeerAccess and cuMemcpyPeer between these two GPUs.
 // "limited" means an exclusive compute mode for cuDeviceGetAttribute, at most 64 MiB for cuMemAlloc_v2, and the watchdog of a
 // display for cuLaunchKernel.
 #include <signal.h>
@@ -20,11 +21,19 @@
 
 typedef unsigned long long address;
 static const char visible[] = "CUDA_VISIBLE_DEVICES";
-static int contexts[64];
+static int contexts[64], *current = contexts, *peer = contexts;
 
 enum { WRONG = -1, SLOW = -2, LIMITED = -3 };
 enum { CUDA_ERROR_OUT_OF_MEMORY = 2, CUDA_ERROR_INVALID_PTX = 218, CUDA_ERROR_NOT_FOUND = 500, CUDA_ERROR_ILLEGAL_ADDRESS = 700 };
 enum { CUDA_ERROR_LAUNCH_TIMEOUT = 702, CUDA_ERROR_UNKNOWN = 999, CU_COMPUTEMODE_EXCLUSIVE_PROCESS = 3 };
+
+// names reports whether a text has the UUID of the GPU of a context.
+static int names(const char *text, const int *context) {
+	const char *devices = getenv(visible);
+	char uuid[100];
+	for (; context > contexts; context--) devices = strchr(devices, ',') + 1;
+	return sscanf(devices, "%99[^,]", uuid) == 1 && strstr(text, uuid);
+}
 
 // fault_of returns an error, WRONG, SLOW, LIMITED, or 0 for no fault.
 static int fault_of(const char *function) {
@@ -33,7 +42,8 @@ static int fault_of(const char *function) {
 	for (int length; sscanf(plan, " %199[^=]=%19s%n", target, what, &length) == 2; plan += length) {
 		char *uuid = strchr(target, '@');
 		if (uuid) *uuid++ = 0;
-		if (strcmp(target, function) || (uuid && !(devices && strstr(devices, uuid)))) continue;
+		if (strcmp(target, function) || (uuid && !devices)) continue;
+		if (uuid && !(strchr(uuid, '+') ? names(uuid, current) && names(uuid, peer) : !!strstr(devices, uuid))) continue;
 		if (!strcmp(what, "hang")) for (;;) pause();
 		if (!strcmp(what, "crash")) abort();
 		if (!strcmp(what, "kill")) raise(SIGKILL);
@@ -74,15 +84,16 @@ int cuDeviceGetCount(int *count) { // without the variable, all GPUs with a devi
 int cuDeviceGet(int *device, int ordinal) { CALL("cuDeviceGet"); *device = ordinal; return 0; }
 int cuDeviceGetAttribute(int *value, int attribute, int device) { CALL("cuDeviceGetAttribute"); *value = fault == LIMITED ? CU_COMPUTEMODE_EXCLUSIVE_PROCESS : 0; return 0; }
 int cuDevicePrimaryCtxRetain(void **context, int device) { CALL("cuDevicePrimaryCtxRetain"); *context = &contexts[device]; return 0; }
-int cuCtxSetCurrent(void *context) { CALL("cuCtxSetCurrent"); return 0; }
+int cuCtxSetCurrent(void *context) { CALL("cuCtxSetCurrent"); current = context; return 0; }
 int cuCtxSynchronize(void) { CALL("cuCtxSynchronize"); return 0; }
 int cuMemGetInfo_v2(size_t *free, size_t *total) { CALL("cuMemGetInfo_v2"); *free = fault == WRONG ? 1 << 20 : 256 << 20; *total = 512 << 20; return 0; }
 int cuMemAlloc_v2(address *memory, size_t size) { CALL("cuMemAlloc_v2"); *memory = fault == LIMITED && size > 64 << 20 ? 0 : (address)calloc(1, size); return *memory ? 0 : CUDA_ERROR_OUT_OF_MEMORY; }
 int cuMemAllocHost_v2(void **memory, size_t size) { CALL("cuMemAllocHost_v2"); *memory = calloc(1, size); return *memory ? 0 : CUDA_ERROR_OUT_OF_MEMORY; }
 int cuMemcpyHtoD_v2(address to, const void *from, size_t size) { CALL("cuMemcpyHtoD_v2"); double began = now(); memcpy((void *)to, from, size); return pace(began, size, fault); }
 int cuMemcpyDtoH_v2(void *to, address from, size_t size) { CALL("cuMemcpyDtoH_v2"); double began = now(); memcpy(to, (void *)from, size); return pace(began, size, fault); }
-int cuCtxEnablePeerAccess(void *context, unsigned flags) { return 217; } // not supported, as between many real GPUs
+int cuCtxEnablePeerAccess(void *context, unsigned flags) { peer = context; CALL("cuCtxEnablePeerAccess"); return 0; }
 int cuMemcpyPeer(address to, void *to_context, address from, void *from_context, size_t size) {
+	peer = to_context;
 	CALL("cuMemcpyPeer");
 	memcpy((void *)to, (void *)from, size);
 	if (fault == WRONG) ((char *)to)[size - 1] ^= 1;

@@ -1,0 +1,182 @@
+package devices
+
+import (
+	"slices"
+
+	"berth/agent/checkpoint"
+	"berth/gpu"
+	"berth/model/message"
+)
+
+// On many hosts with sound cards, PCIe ACS or an IOMMU breaks the direct copies between GPUs that the driver offers. Such
+// pairs of GPUs are called blocked. They have no fault: their runs are told to copy through the memory of the host, which
+// the test of each single GPU has checked. A pair stays blocked until it passes a test.
+
+// gpuPair has the UUIDs of two GPUs.
+type gpuPair struct{ a, b string }
+
+func pairsOf(devices []string) (pairs []gpuPair) {
+	for i, a := range devices {
+		for _, b := range devices[i+1:] {
+			pairs = append(pairs, gpuPair{a, b})
+		}
+	}
+	return pairs
+}
+
+// wholeGPUs returns the UUIDs of the listed devices that are no MIG slices.
+func (m *Manager) wholeGPUs() (gpus []string) {
+	if inventory := m.inventory.Load(); inventory != nil {
+		for _, d := range inventory.Devices {
+			if d.Parent == "" {
+				gpus = append(gpus, d.UUID)
+			}
+		}
+	}
+	return gpus
+}
+
+func (m *Manager) historyOf(p gpuPair) checkpoint.Peer {
+	return m.host.Checkpoint.Health(p.a).Test.Peers[p.b]
+}
+
+func (m *Manager) hasFailedWith(device, peer string) bool {
+	return slices.Contains(m.host.Checkpoint.Health(device).Test.FailedPeers, peer)
+}
+
+func (m *Manager) hasBlockedPair() bool {
+	return slices.ContainsFunc(pairsOf(m.wholeGPUs()), func(p gpuPair) bool { return m.historyOf(p).IsBlocked })
+}
+
+// MustAvoidDirectCopies reports whether the host may block direct copies between the devices of a run.
+func (m *Manager) MustAvoidDirectCopies(devices []string) bool {
+	return slices.ContainsFunc(pairsOf(devices), func(p gpuPair) bool { return !m.historyOf(p).Works }) && m.hasBlockedPair()
+}
+
+// excuseBlockedCopies finds the pairs that the host blocks, and removes their failures from the results of a test.
+func (m *Manager) excuseBlockedCopies(results map[string]gpu.Verification) {
+	m.storePairs(results)
+	if failed := m.findFailedPairs(results); m.isHostAtFault(failed) {
+		for _, p := range failed {
+			m.blockPair(p)
+		}
+		m.setBlockedNotice(failed[0].a)
+	} else if !m.hasBlockedPair() {
+		m.setBlockedNotice("")
+	}
+	for uuid, r := range results {
+		others := slices.DeleteFunc(slices.Clone(r.FailedPeers), func(peer string) bool { return m.historyOf(gpuPair{uuid, peer}).IsBlocked })
+		if len(others) == 0 && len(r.FailedPeers) > 0 {
+			r.Failure, r.Note = "", joinNotes(r.Note, "direct copies to other GPUs fail on this host, so runs get "+gpu.NoDirectCopiesVariable+"=1")
+		}
+		r.FailedPeers = others
+		results[uuid] = r
+	}
+}
+
+func (p gpuPair) hasFailedIn(results map[string]gpu.Verification) bool {
+	return slices.Contains(results[p.a].FailedPeers, p.b) || slices.Contains(results[p.b].FailedPeers, p.a)
+}
+
+// storePairs stores the result of each tested pair with both of its GPUs.
+func (m *Manager) storePairs(results map[string]gpu.Verification) {
+	for uuid, r := range results {
+		m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) {
+			for peer := range results {
+				works, hasFailed := slices.Contains(r.WorkingPeers, peer), gpuPair{uuid, peer}.hasFailedIn(results)
+				if works || hasFailed && !h.Test.Peers[peer].IsBlocked {
+					h.Test.SetPeer(peer, checkpoint.Peer{Works: works, IsStaged: slices.Contains(r.StagedPeers, peer)})
+				}
+			}
+		})
+	}
+}
+
+// findFailedPairs returns the pairs that have failed in a test and aren't blocked. If there are any, the pairs that still
+// fail since earlier tests are added, because a part of a broken card's pairs may look like a fault of the host.
+func (m *Manager) findFailedPairs(results map[string]gpu.Verification) []gpuPair {
+	var failed, earlier []gpuPair
+	for _, p := range pairsOf(m.wholeGPUs()) {
+		switch history := m.historyOf(p); {
+		case history.Works || history.IsBlocked:
+		case p.hasFailedIn(results):
+			failed = append(failed, p)
+		case m.hasFailedWith(p.a, p.b) || m.hasFailedWith(p.b, p.a):
+			earlier = append(earlier, p)
+		}
+	}
+	if len(failed) == 0 {
+		return nil
+	}
+	return append(failed, earlier...)
+}
+
+// pathKind is the way of a copy between two GPUs.
+type pathKind struct {
+	isStaged, isNVLink bool
+	pcie               gpu.PCIeLink // of a direct copy without NVLink
+}
+
+func (m *Manager) pathOf(p gpuPair) pathKind {
+	links := m.inventory.Load().Links
+	switch i := slices.IndexFunc(links, func(l gpu.Link) bool { return l.A == min(p.a, p.b) && l.B == max(p.a, p.b) }); {
+	case m.historyOf(p).IsStaged:
+		return pathKind{isStaged: true}
+	case i < 0:
+		return pathKind{}
+	case links[i].NVLink > 0:
+		return pathKind{isNVLink: true}
+	default:
+		return pathKind{pcie: links[i].PCIe}
+	}
+}
+
+// isHostAtFault reports whether failures follow the topology of the host: they include PCIe, and no other pair works on
+// the same kind of path. Otherwise a card or a link is broken.
+func (m *Manager) isHostAtFault(failed []gpuPair) bool {
+	works := map[pathKind]bool{}
+	for _, p := range pairsOf(m.wholeGPUs()) {
+		if m.historyOf(p).Works {
+			works[m.pathOf(p)] = true
+		}
+	}
+	return slices.ContainsFunc(failed, func(p gpuPair) bool { return !m.pathOf(p).isNVLink }) &&
+		!slices.ContainsFunc(failed, func(p gpuPair) bool { return works[m.pathOf(p)] })
+}
+
+func (m *Manager) blockPair(p gpuPair) {
+	m.updateHealth(p.a, func(h *checkpoint.DeviceHealth) { h.BlockPeer(p.b) })
+	m.updateHealth(p.b, func(h *checkpoint.DeviceHealth) { h.BlockPeer(p.a) })
+}
+
+// setBlockedNotice lets one GPU show the notice for the whole host; empty: no GPU.
+func (m *Manager) setBlockedNotice(device string) {
+	for _, uuid := range m.wholeGPUs() {
+		var notices []gpu.Notice
+		if uuid == device {
+			notices = append(notices, gpu.Notice{Reason: gpu.ReasonDirectCopiesBlocked,
+				Text: message.New("direct copies between GPUs fail on this host").
+					Advise("runs get %s=1, but programs that copy without NCCL may hang or get wrong data", gpu.NoDirectCopiesVariable).
+					Also("turn off PCIe ACS or the IOMMU in the firmware, or accept this for good: `berth device clear %s`", uuid)})
+		}
+		m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) { h.SetNotices(checkpoint.PeerNotices, notices...) })
+	}
+}
+
+// acceptFailedCopies is the part of `berth device clear` that concerns other GPUs. before is the health of the device
+// before the command. If the test has found one card of a pair at fault, the pair can't be accepted.
+func (m *Manager) acceptFailedCopies(device string, before checkpoint.DeviceHealth) {
+	switch before.WorstFault().Reason {
+	case "", gpu.ReasonVerifying:
+		m.setBlockedNotice("")
+	case gpu.ReasonPeerCopiesFail:
+		for _, p := range pairsOf(append([]string{device}, before.Test.FailedPeers...)) {
+			if (p.a == device || m.hasFailedWith(p.a, p.b)) && m.hasFailedWith(p.b, p.a) {
+				m.blockPair(p)
+			}
+		}
+		for _, peer := range before.Test.FailedPeers { // only a test with the peers shows whether the operator has repaired something
+			m.updateHealth(peer, (*checkpoint.DeviceHealth).RequestTest)
+		}
+	}
+}
