@@ -44,6 +44,16 @@ func TestGangVariables(t *testing.T) {
 	wantEnv(t, &model.Assignment{Name: "sweep_1"}, map[string]string{"PET_NNODES": "", "MASTER_ADDR": "", "LOCAL_RANK": "", "BERTH_HOSTS": ""})
 }
 
+func TestRanksShareTheCoresOfTheirMember(t *testing.T) {
+	for milli, yields := range map[int64]string{1000: "1", 2000: "", 64000: ""} {
+		a := member(0, 2)
+		a.Resources.CPUMilli = milli
+		wantEnv(t, a, map[string]string{
+			"OMPI_MCA_hwloc_base_binding_policy": "none", "PRTE_MCA_hwloc_default_binding_policy": "none", "OMPI_MCA_mpi_yield_when_idle": yields,
+		})
+	}
+}
+
 func TestUserOverridesGangVariables(t *testing.T) {
 	a, secret := member(1, 0), model.SecretRef{Name: "ADDRESS", Env: "MASTER_ADDR"}
 	a.Spec.Env = []process.EnvVar{{Name: "PET_NPROC_PER_NODE", Value: "4"}, {Name: "BERTH_HOSTS", Value: "other"}}
