@@ -13,7 +13,7 @@ const shareOwner = 4242
 // AddShare gives all hosts the same writable share, as a file server would, and returns its directory on this machine.
 // The share is in the configuration file of the hosts, so AddShare works once, and only before a berthd starts.
 func (r *Rack) AddShare(ctx context.Context, name string) (string, error) {
-	dir, image, config := filepath.Join(r.dir, "share"), filepath.Join(r.dir, "share.img"), filepath.Join(r.dir, "berthd.toml")
+	dir, image := filepath.Join(r.dir, "share"), filepath.Join(r.dir, "share.img")
 	for _, command := range [][]string{{"mkdir", dir}, {"/usr/sbin/mkfs.ext4", "-q", image, "64M"}, {"mount", "-o", "loop,nosuid", image, dir}} {
 		if _, err := runCommand(ctx, "", command...); err != nil {
 			return "", err
@@ -22,8 +22,19 @@ func (r *Rack) AddShare(ctx context.Context, name string) (string, error) {
 	if err := os.Chown(dir, shareOwner, shareOwner); err != nil {
 		return "", err
 	}
-	for _, h := range r.Hosts {
-		h.Options = append(h.Options, "--config", config)
+	return dir, r.configureShare(name, dir, false)
+}
+
+// AddReadOnlyShare gives all hosts a directory of this machine as a share. It works only before a berthd starts.
+func (r *Rack) AddReadOnlyShare(name, dir string) error { return r.configureShare(name, dir, true) }
+
+func (r *Rack) configureShare(name, dir string, isReadOnly bool) error {
+	config := filepath.Join(r.dir, "berthd.toml")
+	shares, err := os.ReadFile(config)
+	if err != nil { // the first share
+		for _, h := range r.Hosts {
+			h.Options = append(h.Options, "--config", config)
+		}
 	}
-	return dir, os.WriteFile(config, fmt.Appendf(nil, "[[share]]\nname = %q\npath = %q\nread_only = false\n", name, dir), 0o600)
+	return os.WriteFile(config, fmt.Appendf(shares, "[[share]]\nname = %q\npath = %q\nread_only = %t\n", name, dir, isReadOnly), 0o600)
 }

@@ -1,4 +1,4 @@
-// Package training runs the examples of the user guide with the real PyTorch and Open MPI on several hosts.
+// Package training runs the examples of the user guide with the real frameworks on several hosts.
 package training
 
 import (
@@ -10,11 +10,15 @@ import (
 
 	"berth/api/client"
 	"berth/model"
+	"berth/test/conda"
 	"berth/test/hosts"
 	"berth/test/image/torch"
 	"berth/test/need"
 	"berth/test/tier"
 )
+
+// buildDir keeps the image and the packages between runs.
+const buildDir = "../../build"
 
 // programs is the folder with the programs of berth.
 var programs string
@@ -22,6 +26,7 @@ var programs string
 func TestMain(m *testing.M) {
 	tier.Full(m, "training")
 	need.Containers(m)
+	need.Programs(m, conda.Program)
 	os.Exit(hosts.RunTests(m, &programs))
 }
 
@@ -31,12 +36,14 @@ type lab struct {
 	*testing.T
 	rack    *hosts.Rack
 	scratch string // directory of the share on this machine
+
+	torchFlags, rayFlags []string // give a job the programs of torchPackages and rayPackages
 }
 
 func newLab(t *testing.T) *lab {
 	t.Helper()
 	ctx := t.Context()
-	archive, err := torch.Archive(ctx, "../../build")
+	archive, err := torch.Archive(ctx, buildDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,6 +65,7 @@ func newLab(t *testing.T) *lab {
 	l.must(err)
 	l.scratch, err = rack.AddShare(ctx, "scratch")
 	l.must(err)
+	l.torchFlags, l.rayFlags = l.sharePackages("torch", torchPackages), l.sharePackages("ray", rayPackages)
 	l.must(rack.FormCluster(ctx, 1))
 	l.must(rack.WaitNodes(ctx, len(rack.Hosts)))
 	l.berth("image", "import", archive, "--nodes", "all")
@@ -65,7 +73,17 @@ func newLab(t *testing.T) *lab {
 	return l
 }
 
-// acceptShares fails until all hosts offer the share. A worker may report its share after the acceptance of its GPUs.
+// sharePackages offers packages of conda-forge as a share, which is much faster than the import of an image on each host.
+// It returns the flags with which a job finds the programs.
+func (l *lab) sharePackages(share string, packages []string) []string {
+	l.Helper()
+	prefix, err := conda.Prefix(l.Context(), buildDir, packages...)
+	l.must(err)
+	l.must(l.rack.AddReadOnlyShare(share, prefix))
+	return []string{"--share", share + ":" + prefix, "--env", "PATH=" + prefix + "/bin:/usr/bin:/bin"}
+}
+
+// acceptShares fails until all hosts offer the three shares. A worker may report its shares after the acceptance of its GPUs.
 func (l *lab) acceptShares(ctx context.Context) error {
 	shares, err := l.server().Client().Shares.List(ctx, client.ListOptions{})
 	if err != nil {
@@ -76,7 +94,7 @@ func (l *lab) acceptShares(ctx context.Context) error {
 			return err
 		}
 	}
-	if len(shares.Items) < len(l.rack.Hosts) || slices.ContainsFunc(shares.Items, hasProblem) {
+	if len(shares.Items) < 3*len(l.rack.Hosts) || slices.ContainsFunc(shares.Items, hasProblem) {
 		return fmt.Errorf("the shares are %+v", shares.Items)
 	}
 	return nil
@@ -97,7 +115,11 @@ func (l *lab) must(err error) {
 // within runs a part of a test on the same cluster.
 func (l *lab) within(name string, test func(*lab)) {
 	l.Helper()
-	l.Run(name, func(t *testing.T) { test(&lab{T: t, rack: l.rack, scratch: l.scratch}) })
+	l.Run(name, func(t *testing.T) {
+		part := *l
+		part.T = t
+		test(&part)
+	})
 }
 
 // berth returns the output of the command-line client on the server.

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -18,36 +17,29 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/test/hosts"
-	"berth/test/image/torch"
 )
-
-// examples is the directory that the jobs upload.
-const examples = "../../docs/examples/training"
 
 // TestTraining has one cluster for its parts, because the import of the image takes long. The last part loses a host.
 func TestTraining(t *testing.T) {
 	l := newLab(t)
-	l.within("mpirun", testLauncher)
+	l.within("Open MPI 4", func(l *lab) { testMPI(l, "mpi4") })
+	l.within("Open MPI 5", func(l *lab) { testMPI(l, "mpi5", l.torchFlags...) })
+	l.within("Ray", testRay)
+	l.within("plain PyTorch", testPlainPyTorch)
+	l.within("Lightning", testLightning)
+	l.within("accelerate", testAccelerate)
 	l.within("torchrun", testLostHost)
-}
-
-// testLauncher checks that mpirun in member 0 starts a process for each GPU of both members, and that member 1 ends with it.
-func testLauncher(l *lab) {
-	l.submit("ranks", "--members 2 --gpus 2 --launcher -- mpirun python3 ranks.py")
-	l.wantText(l.waitForSuccess("ranks-0"), "the ranks run on ranks-0 ranks-0 ranks-1 ranks-1")
-	if out := l.waitForSuccess("ranks-1"); strings.Contains(out, "the ranks run on") {
-		l.Errorf("member 1 has run the command too:\n%s", out)
-	}
 }
 
 // testLostHost trains on two hosts, one of which fails while rank 0 saves the third of six epochs. The training must go on
 // with the third epoch, and must end with the same loss as on one host.
 func testLostHost(l *lab) {
-	l.submit("alone", "--gpus 2 -- torchrun --standalone --nproc_per_node 4 train.py --checkpoints /workspace/checkpoints")
+	l.submit("alone", examples,
+		"berth job submit alone --gpus 2 --upload . -- torchrun --standalone --nproc_per_node 4 train.py --checkpoints /workspace/checkpoints")
 	want := l.lastLoss(l.waitForSuccess("alone"))
 
 	pipe := l.blockCheckpoint("train/epoch-3.partial")
-	l.submit("train", "--members 2 --gpus 2 --failover-after 30s --stop-grace 5s --share scratch -- torchrun train.py")
+	l.submit("train", examples, l.guideCode("--share scratch"), "--failover-after", "30s", "--stop-grace", "5s")
 	l.waitForOutput("train-0", "epoch 2 saved")
 	l.wantText(l.waitForOutput("train-1", "rank 3 of 4"), "rank 3 of 4 on train-1 begins with epoch 1")
 	l.waitForWriter(pipe)
@@ -104,12 +96,6 @@ func (l *lab) waitForWriter(pipe *os.File) {
 		_, err := pipe.Read(make([]byte, 1))
 		return err
 	}))
-}
-
-// submit submits a job with the image and the examples. line has more options, and the command.
-func (l *lab) submit(name, line string) {
-	l.Helper()
-	l.berth(slices.Concat([]string{"job", "submit", name, "--upload", examples, "--image", torch.Name, "--storage", "1GiB"}, strings.Fields(line))...)
 }
 
 func (l *lab) hostOf(job string) *hosts.Host {
