@@ -39,7 +39,7 @@ type Placement struct {
 	Fits       bool               `json:"fits"`
 	Node       string             `json:"node,omitempty" doc:"id of the node"`
 	Devices    []DeviceAllocation `json:"devices,omitempty"`
-	Resources  *Resources         `json:"resources,omitempty" doc:"what the run gets at this place or at the expected place; absent: no place is known"`
+	Resources  *Resources         `json:"resources,omitempty" doc:"what the run gets at this place or at the expected place; absent: no place is known, or the request has all amounts"`
 	Reason     string             `json:"reason,omitempty" doc:"such as waiting_for_gpu; empty if the run fits"`
 	Message    string             `json:"message"`
 	Impossible bool               `json:"impossible,omitempty" doc:"no node of the cluster could ever run it"`

@@ -150,7 +150,7 @@ func TestResources(t *testing.T) {
 	if diff := cmp.Diff(template, (&ResourceRequest{}).WithDefaults(template)); diff != "" {
 		t.Error(diff)
 	}
-	cluster := Resources{CPUMilli: DefaultCPUMilli, MemoryMiB: DefaultMemoryMiB, StorageMiB: DefaultStorageMiB}
+	cluster := Resources{StorageMiB: DefaultStorageMiB} // cores and memory stay open until the placement
 	if diff := cmp.Diff(cluster, (&ResourceRequest{}).WithDefaults(Resources{})); diff != "" {
 		t.Error(diff)
 	}

@@ -23,6 +23,7 @@ type demand struct {
 	// acceptsNewSlice is true if the run can wait for a MIG slice that a node makes for it. Gangs and runs with several
 	// slices get existing slices only.
 	acceptsNewSlice bool
+	isSizeFixed     bool      // the cores and the memory are the same on all hosts
 	isMultiGPU      bool      // the run has several GPUs, or is a member of a gang
 	avoids          avoidance // hosts or GPUs that the current search skips, because runs have failed there
 	ignoresRule     bool      // only for explanations: the run may use all hosts, whatever Request.Nodes says
@@ -34,6 +35,7 @@ func newDemand(request *Request) *demand {
 	if r.IsShared() {
 		d.count = max(1, d.count)
 	}
+	d.isSizeFixed = r.CPUMilli != 0 && r.MemoryMiB != 0
 	d.isMultiGPU = fit.IsMultiGPU(r, request.IsGangMember)
 	d.acceptsNewSlice = d.count == 1 && request.Gang == "" && gpu.NamesMIG(r.GPUType)
 	return d
@@ -158,7 +160,7 @@ func (c *candidate) idleDevicesNeeded() int {
 // grant returns the resources that the run gets on a host whose GPUs have the given part.
 func (d *demand) grant(part fit.GPUPart) *model.Resources {
 	r := &d.request.Resources
-	if r.CPUMilli != 0 && r.MemoryMiB != 0 {
+	if d.isSizeFixed {
 		return r
 	}
 	if d.lastGrant == nil || part != d.lastPart { // most hosts are equal

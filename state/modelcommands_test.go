@@ -178,6 +178,9 @@ func (m *modelRun) create(t *rapid.T) {
 			FailoverAfter: one(t, []int{0, 0, 0, 0, 30, 300, 86400}, "failover"),
 			Priority:      one(t, []int{0, 0, 0, -5, 5, 101}, "priority"), Preemptible: rapid.Bool().Draw(t, "preemptible")},
 	}
+	if c.Preemptible { // half of the instances leave their cores to the placement
+		c.Resources.CPUMilli = 0
+	}
 	c.Spec.OnFault = one(t, []model.FaultPolicy{"", "", model.FaultObserve, model.FaultEvict}, "on fault")
 	c.Spec.MaxDuration = one(t, []int64{0, 0, 0, 0, 45, 5400}, "max duration")
 	c.Spec.StopGrace = one(t, []int64{0, 0, 30, 600}, "stop grace")

@@ -3,35 +3,33 @@ package devices
 import (
 	"testing"
 
-	"berth/agent/checkpoint"
+	"berth/agent/readings"
 	"berth/gpu"
 )
 
 func TestGPUsThatAreSlowerForAReason(t *testing.T) {
 	computes, copies := gpu.Verification{Compute: 50, ToDevice: 100}, gpu.Verification{Compute: 100, ToDevice: 50}
 	for i, c := range []struct {
-		gpuType            string
-		values             values
-		result             gpu.Verification
-		hasDesktop, isSlow bool
+		gpuType string
+		values  values
+		result  gpu.Verification
+		isSlow  bool
 	}{
-		{"T4", nil, copies, false, true},
-		{"T4", values{gpu.PCIeMaxWidth: 8}, copies, false, false},
-		{"T4", values{gpu.PCIeMaxWidth: 8}, computes, false, true},
-		{"T4", values{gpu.PowerLimit: 200, gpu.RequestedPowerLimit: 200}, computes, false, false},
-		{"GEFORCE-RTX-3090", nil, copies, false, false},
-		{"GEFORCE-RTX-3090", nil, computes, false, true},
-		{"GEFORCE-RTX-3090", nil, computes, true, false},
+		{"T4", nil, copies, true},
+		{"T4", values{gpu.PCIeMaxWidth: 8}, copies, false},
+		{"T4", values{gpu.PCIeMaxWidth: 8}, computes, true},
+		{"T4", values{gpu.PowerLimit: 200, gpu.RequestedPowerLimit: 200}, computes, false},
+		{"GEFORCE-RTX-3090", nil, copies, false},
+		{"GEFORCE-RTX-3090", nil, computes, true},
 	} {
-		h := newLearningHost(t, 0, 0, 0)
-		h.inventory.Devices[0].Type, h.inventory.Devices[1].Type = c.gpuType, c.gpuType
-		for q, value := range c.values {
-			h.set(q, value)
+		h, usual := newLearningHost(t, 0, 0, 0, 0), gpu.Verification{Compute: 100, ToDevice: 100}
+		for i := range h.inventory.Devices {
+			h.inventory.Devices[i].Type = c.gpuType
 		}
-		h.sample(2)
 		h.m.inventory.Store(&h.inventory)
-		h.m.updateHealth("0", func(d *checkpoint.DeviceHealth) { d.HasDesktop = c.hasDesktop })
-		text := h.m.tester.describeSlowness("0", map[string]gpu.Verification{"0": c.result, "1": {Compute: 100, ToDevice: 100}})
+		h.m.host.Readings = readings.New()
+		h.m.host.Readings.Add("0", c.values)
+		text := h.m.tester.describeSlowness("0", map[string]gpu.Verification{"0": c.result, "1": usual, "2": usual})
 		if (text.Message != "") != c.isSlow {
 			t.Errorf("case %d: %q", i, text.Message)
 		}

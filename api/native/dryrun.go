@@ -126,8 +126,8 @@ func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 	if p.Expected != nil {
 		place = p.Expected.Place
 	}
-	if place.Node != "" {
-		p.Resources = new(state.GrantOn(v.View, place.Node, run.Resources))
+	if granted := state.GrantOn(v.View, place.Node, run.Resources); granted != run.Resources {
+		p.Resources = &granted
 	}
 	p.Price = v.Money(v.Now()).PriceAt(run, &state.Suggestion{Node: place.Node, Devices: place.Devices}, v.Caller.StateCaller())
 	if p.Price != nil && !p.Fits {

@@ -75,7 +75,7 @@ func TestOneForecast(t *testing.T) {
 		t.Errorf("the run before ends at %s: %+v", end, entry)
 	}
 	explained := decode[model.Explanation](t, r.request("GET", "instances/next/explain", ""), 200).Queue
-	explained.InTheWay, explained.Advice = nil, nil
+	explained.InTheWay, explained.Advice, explained.MaxRate = nil, nil, 0
 	if diff := cmp.Diff(entry, *explained); diff != "" {
 		t.Errorf("-queue +explain:\n%s", diff)
 	}

@@ -78,11 +78,11 @@ func TestSweepStartsWhatCanFinish(t *testing.T) {
 		submit(anna, "sweep", "--array", "0-7", "--gpus", "1", "--max-duration", "2h", "--", "sleep", "30")
 		submit(anna, "short", "--gpus", "1", "--max-duration", "1h", "--wait", "--", "sleep", "5")
 		anna.Await("3 running, 5 waiting", "job", "get", "sweep")
-		anna.Await(`can't pay for this job to its end: .* may need \$5.02 for 2 h`, "job", "get", "sweep_3")
+		anna.Await(`can't pay for this job to its end: .* may need \$5.12 for 2 h`, "job", "get", "sweep_3")
 		anna.Berth("job", "wait", "sweep") // members that end early give their money back
 
 		submit(anna, "unknown", "--array", "0-7", "--gpus", "1", "--", "sleep", "5")
-		anna.Await(`may need \$10.04 for 4 h.* say so with --max-duration`, "job", "get", "unknown_1")
+		anna.Await(`may need \$10.24 for 4 h.* say so with --max-duration`, "job", "get", "unknown_1")
 		anna.Berth("job", "wait", "unknown")
 	})
 }
