@@ -42,7 +42,6 @@ func (r *Run) IsReclaimableBy(workspace string) bool {
 // MayStopAll reports whether a run with these resources may stop all these runs (victims) on its node. It may stop at
 // most one victim for each GPU that it needs. A victim with a part of a GPU counts as that part: a run that needs one GPU
 // may stop four victims with 25 % each.
-// Otherwise a request for one GPU and all cores would empty a node.
 func (r *Resources) MayStopAll(victims []*Run) bool {
 	var sum, largest int64
 	for _, v := range victims {

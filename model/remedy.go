@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 
 	"berth/internal/words"
@@ -30,7 +31,7 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
 	switch reason := run.Reason; {
 	case run.Phase != PhaseFailed && run.Shortage() == "":
 	case reason == ReasonShmFull && run.Spec.ShmMiB != 0 && run.Spec.ShmMiB < had.MemoryMiB:
-		double("shm_mib", "shm-size", "in /dev/shm", run.Spec.ShmMiB, i.Spec.ShmMiB, has.MemoryMiB, words.FlagSize)
+		double("shm_mib", "shm-size", "in /dev/shm", run.Spec.ShmMiB, i.Spec.ShmMiB, cmp.Or(has.MemoryMiB, had.MemoryMiB), words.FlagSize)
 	case reason == ReasonOOM, reason == ReasonChildOOM, reason == ReasonShmFull && run.Spec.ShmMiB == 0:
 		double("resources.memory_mib", "memory", "of memory", had.MemoryMiB, has.MemoryMiB, node.MemoryMiB, words.FlagSize)
 	case reason == ReasonStorageFull:

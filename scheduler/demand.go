@@ -1,8 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
-
 	"berth/gpu"
 	"berth/model"
 	"berth/state/fit"
@@ -155,29 +153,6 @@ func (c *candidate) idleDevicesNeeded() int {
 		}
 	}
 	return max(0, c.demand.count-partlyHeld)
-}
-
-// grant returns the resources that the run gets on a host whose GPUs have the given part.
-func (d *demand) grant(part fit.GPUPart) *model.Resources {
-	r := &d.request.Resources
-	if d.isSizeFixed {
-		return r
-	}
-	if d.lastGrant == nil || part != d.lastPart { // most hosts are equal
-		members, sum := 1+d.request.addedMembers, *r
-		each := part.Grant(model.Resources{GPUCount: r.GPUCount / members, GPUShare: r.GPUShare, GPUType: r.GPUType})
-		sum.CPUMilli, sum.MemoryMiB = cmp.Or(r.CPUMilli, int64(members)*each.CPUMilli), cmp.Or(r.MemoryMiB, int64(members)*each.MemoryMiB)
-		d.lastPart, d.lastGrant = part, &sum
-	}
-	return d.lastGrant
-}
-
-// needsOn returns the cores, the memory and the storage that the run gets on a host.
-func (d *demand) needsOn(h *host) fit.Capacity { return fit.CapacityOf(d.grant(h.node.GPUPart)) }
-
-// ofGPUPart returns how much of the run's needs its GPUs bring on a host.
-func (d *demand) ofGPUPart(h *host) fit.Capacity {
-	return h.node.GPUPart.UsedBy(d.grant(h.node.GPUPart))
 }
 
 // addsTo returns the CPU, memory and storage that the run would newly use on a host. Storage that the run's volume

@@ -19,6 +19,7 @@ type earliestStart struct {
 	reserved     []int         // indexes of the devices to hold back
 	expected     []int         // indexes of the devices that the run will probably get; the same as reserved if start is known
 	needs        fit.Capacity  // of the run on this host
+	needsOfRest  fit.Capacity  // the part of needs that the GPUs of the run don't bring
 	free         freeResources // what the run needs and the host has free now
 	remaining    fit.Capacity  // free capacity of the host beside the run, once the run has started
 	usesRestOnly bool          // the run has no GPUs, so remaining is only what is left of host.freeRest
@@ -185,7 +186,7 @@ func (h *host) startAtUnknownTime(d *demand, expected []int) *earliestStart {
 // newEarliestStart chooses the devices of a run on later, a copy of h in a future state, and allocates the run on this
 // copy. The caller sets the start time.
 func (h *host) newEarliestStart(later *host, d *demand) *earliestStart {
-	e := &earliestStart{needs: d.needsOn(h), free: d.freeResourcesOn(h)}
+	e := &earliestStart{needs: d.needsOn(h), needsOfRest: d.needsOn(h).Minus(d.ofGPUPart(h)), free: d.freeResourcesOn(h)}
 	c := d.candidateOn(later)
 	e.reserved = slices.Clone(c.freeDevices)
 	if len(c.freeDevices) > d.count {

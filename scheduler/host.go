@@ -24,6 +24,9 @@ type host struct {
 	idleDevices int  // number of usable devices that no run holds
 	sliceKinds  []sliceKind
 	calendar    hostCalendar
+	// These fields describe a reserved place (holdBack).
+	heldBack       fit.Capacity // taken from free for a run with GPUs
+	isRestReserved bool         // a run without GPUs waits for the rest
 	// forecast is nil until a round needs the ends of the runs, and after each change of the host.
 	forecast *releaseForecast
 }
@@ -109,30 +112,6 @@ func (h *host) hasRoom(i, milli int) bool {
 	state := fit.Device{Status: d.status, HeldMilli: d.heldMilli, IsExclusive: d.isExclusive,
 		RelatedHeld: d.heldSlices > 0 || d.parent >= 0 && h.devices[d.parent].heldMilli > 0}
 	return state.Check(milli) == 0
-}
-
-// withholdsFrom reports whether the run may not use a part of the host, because the part belongs to the GPUs.
-func (h *host) withholdsFrom(d *demand) bool { return d.count == 0 && h.node.GPUPart.GPUs > 0 }
-
-// freeFor returns the free capacity that the run may use.
-func (h *host) freeFor(d *demand) fit.Capacity {
-	if h.withholdsFrom(d) {
-		return h.free.Min(h.freeRest)
-	}
-	return h.free
-}
-
-// totalFor returns the capacity that the run could use on the idle host.
-func (h *host) totalFor(d *demand) fit.Capacity {
-	if h.withholdsFrom(d) {
-		return h.node.Total.Minus(h.node.GPUPart.Total)
-	}
-	return h.node.Total
-}
-
-// take subtracts an amount from the free capacity. ofGPUPart is how much of the amount the GPUs of the run bring.
-func (h *host) take(amount, ofGPUPart fit.Capacity) {
-	h.free, h.freeRest = h.free.Minus(amount), h.freeRest.Minus(amount).Plus(ofGPUPart)
 }
 
 // check returns the problems that prevent the run from starting on the host. It doesn't check the devices.

@@ -115,9 +115,7 @@ func (r *round) planOnHost(h *host, d *demand, leaving, candidates map[string]bo
 		return nil
 	}
 	victims := chooseVictims(lent, fits)
-	// The number of victims is limited by the requested GPUs. Otherwise a request for one GPU and all cores would empty a
-	// node.
-	if !d.request.Resources.MayStopAll(runsOf(victims)) {
+	if !h.node.GPUPart.MayReclaimFrom(&d.request.Resources, runsOf(victims)) {
 		return nil
 	}
 	return &reclaimPlan{demand: d, host: h.index, devices: chooseDevices(d.candidateOn(without(victims))), victims: victims,

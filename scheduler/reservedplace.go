@@ -123,11 +123,7 @@ func (r *round) applyReservedPlace(res *reservedPlace) {
 	for _, i := range res.earliest.reserved {
 		h.devices[i].heldMilli += res.milli
 	}
-	if res.earliest.usesRestOnly { // a run that waits keeps nothing from the GPUs either
-		h.take(h.free.Min(h.freeRest).Minus(res.spare.AtLeastZero()).AtLeastZero(), fit.Capacity{})
-	} else {
-		h.free = h.free.Min(res.spare)
-	}
+	h.holdBack(res.earliest, res.spare)
 	h.updateTotals()
 	r.hosts[res.hostIndex] = h
 	r.markChanged(&r.hosts[res.hostIndex])

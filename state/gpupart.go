@@ -3,7 +3,6 @@ package state
 import (
 	"slices"
 
-	"berth/gpu"
 	"berth/model"
 	"berth/state/fit"
 	"berth/state/memdb"
@@ -50,12 +49,28 @@ func keptForGPUs(in memdb.Reader, node *model.Node) fit.Capacity {
 	return part.Total.Minus(UsedOfGPUPart(in, node.ID, part)).AtLeastZero()
 }
 
-// mayUseGPUPart reports whether a pending run may use capacity that is kept for GPUs. A run without GPUs may only if it takes
-// nothing new: it adopts a container, which gives it an Epoch, or it restarts in its place.
-func mayUseGPUPart(in memdb.Reader, run *model.Run, node string) bool {
-	if run.Resources.GPUCount > 0 || run.Epoch != (gpu.Epoch{}) {
-		return true
+// keptFrom returns the free capacity of a node that a run may not use, because it belongs to the GPUs. previous is the run
+// whose place a restart keeps, or nil. A restart may have again what the previous run had without GPUs.
+func keptFrom(in memdb.Reader, node *model.Node, granted *model.Resources, previous *model.Run) fit.Capacity {
+	if granted.GPUCount > 0 {
+		return fit.Capacity{}
 	}
-	previous := runs.Get(in, "id", instances.Get(in, "id", run.Instance).KeptPlace)
-	return previous != nil && previous.Node == node && previous.Resources.GPUCount == 0 && run.Resources.IsWithin(&previous.Resources)
+	kept := keptForGPUs(in, node)
+	if previous == nil || previous.Node != node.ID || previous.Resources.GPUCount > 0 {
+		return kept
+	}
+	ifGrown := func(kept, growth int64) int64 { return kept * min(1, growth) }
+	growth := fit.CapacityOf(granted).Minus(fit.CapacityOf(&previous.Resources)).AtLeastZero()
+	return fit.Capacity{CPUMilli: ifGrown(kept.CPUMilli, growth.CPUMilli), MemoryMiB: ifGrown(kept.MemoryMiB, growth.MemoryMiB),
+		StorageMiB: ifGrown(kept.StorageMiB, growth.StorageMiB)}
+}
+
+// FactsFor returns the facts of a node with the most memory and storage that a run could get there.
+func FactsFor(in memdb.Reader, node *model.Node, r *model.Resources) *model.NodeFacts {
+	f := node.Facts
+	if r.GPUCount == 0 {
+		part := gpuPartOf(in, node).Total
+		f.MemoryMiB, f.StorageMiB = f.MemoryMiB-part.MemoryMiB, f.StorageMiB-part.StorageMiB
+	}
+	return &f
 }

@@ -74,7 +74,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	switch node := nodes.Get(t, "id", run.Node); {
 	case needsMoreGPUs(inst, run):
 		return "it needs more GPUs than it has"
-	case !hasRoomToGrow(t, node, &run.Resources, GrantOn(t, node.ID, inst.Resources)):
+	case !hasRoomToGrow(t, node, run, GrantOn(t, node.ID, inst.Resources)):
 		return "node " + node.Name + " lacks free cores or memory for its new settings"
 	case fit.NodeStatus(node) != 0 || drainedGPUOf(t, run) != nil || len(faultyDevicesOf(t, run)) > 0:
 		return "its node or its GPU takes no new runs"
@@ -92,10 +92,10 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 }
 
 // hasRoomToGrow reports whether a node has the cores and the memory for the next resources of an active run.
-func hasRoomToGrow(in memdb.Reader, node *model.Node, old *model.Resources, next model.Resources) bool {
-	free := fit.NodeCapacity(&node.Facts).Minus(UsedCapacity(in, node.ID)).Plus(fit.CapacityOf(old))
-	if next.GPUCount == 0 && (old.GPUCount > 0 || !next.IsWithin(old)) {
-		free = free.Minus(keptForGPUs(in, node)).Minus(gpuPartOf(in, node).UsedBy(old))
+func hasRoomToGrow(in memdb.Reader, node *model.Node, run *model.Run, next model.Resources) bool {
+	free := fit.NodeCapacity(&node.Facts).Minus(UsedCapacity(in, node.ID)).Plus(fit.CapacityOf(&run.Resources))
+	if next.GPUCount == 0 { // GPUs that the run gives up take their part along
+		free = free.Minus(keptFrom(in, node, &next, run)).Minus(gpuPartOf(in, node).UsedBy(&run.Resources))
 	}
 	return next.CPUMilli <= free.CPUMilli && next.MemoryMiB <= free.MemoryMiB
 }

@@ -191,11 +191,10 @@ const reasonShare = "waiting_for_share"
 func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume) (reason, message string) {
 	f, used, r := &node.Facts, UsedCapacity(t, node.ID), &run.Resources
 	adds := fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, StorageMiB: addedStorage(t, run, volume)}
-	users := "runs"
-	if !mayUseGPUPart(t, run, node.ID) {
-		if kept := keptForGPUs(t, node); kept != (fit.Capacity{}) {
-			used, users = used.Plus(kept), "runs with the part of its GPUs"
-		}
+	users, previous := "runs", runs.Get(t, "id", instances.Get(t, "id", run.Instance).KeptPlace)
+	isAdopted := run.Epoch != (gpu.Epoch{}) // its container uses the node already
+	if kept := keptFrom(t, node, r, previous); kept != (fit.Capacity{}) && !isAdopted {
+		used, users = used.Plus(kept), "runs with the part of its GPUs"
 	}
 	n := fit.Node{Status: fit.NodeStatus(node), SharesGPUs: f.Sharing != "", Runs: CountNodeRuns(t, node.ID), Free: fit.NodeCapacity(f).Minus(used)}
 	problems := n.Check(&fit.Run{Adds: adds, GPUMilli: r.MilliPerGPU()})

@@ -125,7 +125,7 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 			victims = append(victims, v)
 		}
 	}
-	return victims, run.Resources.MayStopAll(victims)
+	return victims, len(victims) == 0 || gpuPartOf(t, nodes.Get(t, "id", s.Node)).MayReclaimFrom(&run.Resources, victims)
 }
 
 // fitsWithout reports whether a run will fit on its node and devices beside the planned runs, when the victims, the

@@ -145,6 +145,9 @@ func summarizePlacements(answers []model.Placement, count int) *model.Placements
 		}
 	}
 	out.Fitted = len(out.Places)
+	if out.Price != nil && !out.Fits { // the price of one run at its expected place
+		out.Price = &model.RunPrice{Rate: out.Price.Rate * int64(count)}
+	}
 	switch {
 	case count == 1:
 	case out.Fits:

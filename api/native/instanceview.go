@@ -97,7 +97,7 @@ func addRemedy(v *api.View, inst *model.Instance) {
 	if canRestart := inst.Group == "" && inst.Array == "" && inst.Spec.Stoppable; !run.Phase.IsTerminal() && !canRestart {
 		return
 	}
-	remedy := changed.RemedyFor(run, &v.Node(run.Node).Facts)
+	remedy := changed.RemedyFor(run, state.FactsFor(v.View, v.Node(run.Node), &changed.Resources))
 	// Only a caller who may follow the advice gets it. A priority above 0 needs a cluster admin.
 	if remedy != nil && v.CheckOwner(inst) == nil && (inst.Priority <= 0 || v.IsClusterAdmin()) {
 		inst.Remedy = remedy

@@ -16,18 +16,22 @@ type GPUPart struct {
 	Total Capacity // of all cards
 }
 
-// GPUPartOf returns the part of a node that belongs to its GPUs. The rest of the node is always enough for one run with
-// the default resources. Of the disk, each GPU has only the default storage of a run.
+// GPUPartOf returns the part of a node that belongs to its GPUs. The rest of the node is enough for two runs with the
+// default resources, or for one run on the smallest hosts. Volumes of all kinds fill the disk over time, so the GPUs have
+// only a tenth of it, or the default storage of a run for each GPU if that is more.
 func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
 	cards := countOfferedCards(devices)
 	if cards == 0 || f.GPUHostPercent == 0 {
 		return GPUPart{}
 	}
-	part := func(total, rest int64) int64 { return max(0, min(total*f.GPUHostPercent/100, total-rest)) }
+	part := func(total, ofOneRun int64) int64 {
+		rest := max(ofOneRun, min(2*ofOneRun, total/2))
+		return max(0, min(total*f.GPUHostPercent/100, total-rest))
+	}
 	return GPUPart{cards, Capacity{
 		CPUMilli:   part(f.CPUMilli, model.DefaultCPUMilli),
 		MemoryMiB:  part(f.MemoryMiB, model.DefaultMemoryMiB),
-		StorageMiB: min(part(f.StorageMiB, model.DefaultStorageMiB), cards*model.DefaultStorageMiB),
+		StorageMiB: min(part(f.StorageMiB, model.DefaultStorageMiB), max(f.StorageMiB/10, cards*model.DefaultStorageMiB)),
 	}}
 }
 
@@ -76,4 +80,12 @@ func (p GPUPart) UsedBy(granted *model.Resources) Capacity {
 		return Capacity{}
 	}
 	return p.defaults(granted).Min(CapacityOf(granted))
+}
+
+// MayReclaimFrom reports whether a run may stop all victims to get its guaranteed GPUs. A run that needs only the part of
+// its GPUs may stop all runs that have taken this part. For a larger run, the GPUs limit the number of victims: otherwise a
+// request for one GPU and all cores would empty a host.
+func (p GPUPart) MayReclaimFrom(r *model.Resources, victims []*model.Run) bool {
+	granted := p.Grant(*r)
+	return p.GPUs > 0 && p.UsedBy(&granted) == CapacityOf(&granted) || r.MayStopAll(victims)
 }

@@ -23,17 +23,17 @@ func TestGrant(t *testing.T) {
 		request             model.Resources
 		wantMilli, wantGiB  int64
 	}{
-		"server":                {128, 1024, 75, cards(8), model.Resources{GPUCount: 2}, 24000, 192},
-		"rounded down":          {20, 62, 75, cards(4), one, 3500, 11},
-		"own cores":             {128, 1024, 75, cards(8), model.Resources{GPUCount: 1, CPUMilli: 100}, 100, 96},
-		"no GPU":                {128, 1024, 75, cards(8), model.Resources{}, 1000, 2},
-		"small host":            {2, 8, 75, cards(8), one, 1000, 2},
-		"switched off":          {128, 1024, 0, cards(8), one, 1000, 2},
-		"room for one more run": {16, 64, 100, cards(1), one, 15000, 62},
-		"GPU share":             {128, 1024, 75, cards(8), model.Resources{GPUCount: 1, GPUShare: 250}, 3000, 24},
-		"slice":                 {56, 280, 75, cards(1, unusable, slice), model.Resources{GPUCount: 1, GPUType: "a100 mig 3g.40gb"}, 9000, 45},
-		"slice or card":         {56, 280, 75, cards(1, unusable, slice), model.Resources{GPUCount: 1, GPUType: "a100,mig"}, 3000, 15},
-		"cards without runs":    {16, 64, 75, cards(1, unusable, &gpu.Device{LeftHost: true}, &gpu.Device{Unaccepted: true}), one, 12000, 48},
+		"server":                 {128, 1024, 75, cards(8), model.Resources{GPUCount: 2}, 24000, 192},
+		"rounded down":           {20, 62, 75, cards(4), one, 3500, 11},
+		"own cores":              {128, 1024, 75, cards(8), model.Resources{GPUCount: 1, CPUMilli: 100}, 100, 96},
+		"no GPU":                 {128, 1024, 75, cards(8), model.Resources{}, 1000, 2},
+		"small host":             {2, 8, 75, cards(8), one, 1000, 2},
+		"switched off":           {128, 1024, 0, cards(8), one, 1000, 2},
+		"room for two more runs": {16, 64, 100, cards(1), one, 14000, 60},
+		"GPU share":              {128, 1024, 75, cards(8), model.Resources{GPUCount: 1, GPUShare: 250}, 3000, 24},
+		"slice":                  {56, 280, 75, cards(1, unusable, slice), model.Resources{GPUCount: 1, GPUType: "a100 mig 3g.40gb"}, 9000, 45},
+		"slice or card":          {56, 280, 75, cards(1, unusable, slice), model.Resources{GPUCount: 1, GPUType: "a100,mig"}, 3000, 15},
+		"cards without runs":     {16, 64, 75, cards(1, unusable, &gpu.Device{LeftHost: true}, &gpu.Device{Unaccepted: true}), one, 12000, 48},
 	} {
 		part := GPUPartOf(&model.NodeFacts{CPUMilli: 1000 * c.cores, MemoryMiB: 1024 * c.gib, GPUHostPercent: c.percent}, c.devices)
 		if got := part.Grant(c.request); got.CPUMilli != c.wantMilli || got.MemoryMiB != 1024*c.wantGiB {

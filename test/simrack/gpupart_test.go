@@ -36,6 +36,10 @@ func TestGPUsBringTheirPartOfTheHost(t *testing.T) {
 			t.Errorf("want the announced price, and no change for the next start:\n%s", text)
 		}
 
+		text, _ := anna.TryBerth(t.Context(), "job", "submit", "ddp", "--dry-run", "--image", Image, "--members", "2", "--gpus", "2", "--", "train")
+		if !strings.Contains(text, "$12.80/h") {
+			t.Errorf("want the price of both members of a gang that would wait: %s", text)
+		}
 		anna.Await(`it will cost at most \$12.80/h`, "job", "submit", "ddp", "--image", Image, "--members", "2", "--gpus", "2", "--", "train")
 		anna.Berth("stop", "box")
 		wantSize(t, anna, "ddp-1", 1, 24, 96)
@@ -46,7 +50,7 @@ func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
 		guest, owner := r.Hosts[0].AddMember("guest"), r.Hosts[0].AddMember("owner")
 		owner.Await("fits", "placement", "dry-run", "--gpus", "4", "-o", "json")
-		for _, flag := range []string{"--cpus=16.001", "--memory=65GiB", "--storage=4057GiB"} {
+		for _, flag := range []string{"--cpus=16.001", "--memory=65GiB", "--storage=3687GiB"} {
 			if text, err := guest.TryBerth(t.Context(), "job", "submit", "huge", "--image", Image, flag, "--", "true"); err == nil ||
 				!strings.Contains(text, "the rest belongs to the GPUs") {
 				t.Errorf("%s: %v, %s", flag, err, text)
@@ -58,6 +62,10 @@ func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 		guest.Await("has only 4 cores free for runs without GPUs", "explain", "second")
 		submit(guest, "small", "--", "work")
 		guest.Await("reserved", "explain", "small")
+
+		submit(guest, "overtaker", "--gpus", "1", "--cpus", "16", "--", "work")
+		guest.Await("reserved", "explain", "overtaker")
+		guest.Berth("stop", "overtaker")
 
 		submit(owner, "train", "--gpus", "4", "--", "train")
 		wantSize(t, owner, "train", 1, 48, 192)
@@ -74,6 +82,7 @@ func TestRestartBesideLargeRun(t *testing.T) {
 		anna.AwaitRunning("box", 1)
 		submit(anna, "large", "--gpus", "1", "--cpus", "50", "--", "train")
 		anna.AwaitRunning("large", 1)
+		anna.Berth("set", "box", "--storage", "20GiB")
 		anna.Berth("restart", "box")
 		anna.AwaitRunning("box", 2)
 
@@ -92,5 +101,42 @@ func TestReservationHoldsThePartOfItsGPUs(t *testing.T) {
 		wantSize(t, guest, "train", 1, 24, 96)
 		submit(root, "course", "--gpus", "2", "--", "train")
 		wantSize(t, root, "course", 1, 24, 96)
+	})
+}
+
+func TestWaitingForGPUsLeavesTheRestFree(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
+		anna, bob, carl := r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob"), r.Hosts[0].AddMember("carl")
+		submit(anna, "three", "--gpus", "3", "--", "train")
+		anna.AwaitRunning("three", 1)
+		submit(bob, "four", "--gpus", "4", "--cpus", "52", "--", "train")
+		bob.Await("reserved for it", "explain", "four")
+		submit(carl, "prepare", "--cpus", "12", "--", "work")
+		carl.AwaitRunning("prepare", 1)
+		submit(carl, "more", "--", "work")
+		carl.Await("reserved", "explain", "more")
+	})
+}
+
+// One run of the guest has the cores, and another run has the memory.
+func TestGuaranteedGPUGetsItsPartBack(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
+		root, guest := r.Hosts[0].User, r.Hosts[0].AddMember("guest")
+		submit(guest, "cores", "--gpus", "1", "--cpus", "60", "--memory", "1GiB", "--", "train")
+		submit(guest, "memory", "--gpus", "1", "--cpus", "1", "--memory", "250GiB", "--", "train")
+		guest.AwaitRunning("memory", 1)
+		root.Berth("workspace", "create", "owner")
+		root.Berth("workspace", "set", "owner", "--guaranteed-gpus", "4")
+		submit(root, "train", "-w", "owner", "--gpus", "1", "--wait", "--", "sleep", "1")
+	})
+}
+
+func TestRemedyStaysWithinTheRest(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		anna := r.Hosts[0].AddMember("anna")
+		submit(anna, "prepare", "--memory", "48GiB", "--", "work")
+		run, host := anna.AwaitRunning("prepare", 1)
+		host.Containers.OOMKill(run.ID)
+		anna.Await("--again --memory 64GiB", "job", "get", "prepare")
 	})
 }

@@ -101,7 +101,11 @@ func runImage(c *cobra.Command, a *cli.App, cl *client.Client, r *runFlags, args
 		return err
 	case r.detach:
 		a.PrintLine("%s", inst.Name)
-		notePrice(a, awaitScheduler(c.Context(), cl, inst))
+		inst = awaitScheduler(c.Context(), cl, inst)
+		notePrice(a, inst)
+		for _, line := range queueLines(c.Context(), cl, inst) {
+			a.PrintNote("%s: %s", inst.Name, line)
+		}
 	case r.isInteractive():
 		err = runAttached(c.Context(), a, cl, r, inst, command)
 	default:
