@@ -17,17 +17,14 @@ type GPUPart struct {
 }
 
 // GPUPartOf returns the part of a node that belongs to its GPUs. The rest of the node is enough for two runs with the
-// default resources, or for one run on the smallest hosts. Volumes of all kinds fill the disk over time, so the GPUs have
-// only a tenth of it, or the default storage of a run for each GPU if that is more.
+// default resources. Volumes of all kinds fill the disk over time, so the GPUs have only a tenth of it, or the default
+// storage of a run for each GPU if that is more.
 func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
 	cards := countOfferedCards(devices)
 	if cards == 0 || f.GPUHostPercent == 0 {
 		return GPUPart{}
 	}
-	part := func(total, ofOneRun int64) int64 {
-		rest := max(ofOneRun, min(2*ofOneRun, total/2))
-		return max(0, min(total*f.GPUHostPercent/100, total-rest))
-	}
+	part := func(total, ofOneRun int64) int64 { return max(0, min(total*f.GPUHostPercent/100, total-2*ofOneRun)) }
 	return GPUPart{cards, Capacity{
 		CPUMilli:   part(f.CPUMilli, model.DefaultCPUMilli),
 		MemoryMiB:  part(f.MemoryMiB, model.DefaultMemoryMiB),
