@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 )
 
@@ -24,7 +25,9 @@ func testMPI(l *lab, name string, flags ...string) {
 		}
 	}
 	l.submit(name+"-nproc", examples, "berth job submit nproc --members 2 --gpus 1 --cpus 2 --launcher --upload . -- mpirun nproc", flags...)
-	l.wantText(l.waitForSuccess(name+"-nproc-0"), "2\n2\n")
+	if out := l.waitForSuccess(name + "-nproc-0"); len(regexp.MustCompile(`(?m)^\x00?2$`).FindAllString(out, -1)) != 2 { // between warnings of PMIx
+		l.Errorf("want 2 cores for each of both ranks:\n%s", out)
+	}
 }
 
 // testRay gives the members the least cores and memory that a job gets by default.
