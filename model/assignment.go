@@ -76,9 +76,11 @@ type NodeOrders struct {
 	// ClusterVersion is Cluster.Version. A node whose berthd lacks the version must end.
 	ClusterVersion uint64 `json:"cluster_version,omitempty"`
 
-	PurgeVolumes []string    `json:"purge_volumes,omitempty"` // ids of the volumes to delete
-	TrimVolumes  []TrimOrder `json:"trim_volumes,omitempty"`
-	DeleteLogs   []string    `json:"delete_logs,omitempty"` // ids of ended runs
+	PurgeVolumes   []string       `json:"purge_volumes,omitempty"` // ids of the volumes to delete
+	TrimVolumes    []TrimOrder    `json:"trim_volumes,omitempty"`
+	SendVolumes    []SendOrder    `json:"send_volumes,omitempty"`
+	ReceiveVolumes []ReceiveOrder `json:"receive_volumes,omitempty"`
+	DeleteLogs     []string       `json:"delete_logs,omitempty"` // ids of ended runs
 	// Uploads are the ids of the uploads that an instance needs. The node deletes all others.
 	Uploads      []string `json:"uploads,omitempty"`
 	DeleteImages []string `json:"delete_images,omitempty"` // names of images of deleted workspaces, and of replaced images
@@ -104,7 +106,7 @@ type TrimOrder struct {
 	DeletesData bool   `json:"deletes_data,omitempty"` // also delete the data directory, so that only the results stay
 }
 
-// AssignedVolume is the volume of an assigned run.
+// AssignedVolume is the volume of an assigned run. In all orders and reports, the id of a volume is its FileID.
 type AssignedVolume struct {
 	ID      string `json:"id"`
 	SizeMiB int64  `json:"size_mib"`
@@ -112,6 +114,8 @@ type AssignedVolume struct {
 	// is missing, the node reports it as lost and creates no empty volume in its place, which
 	// would look like deleted data.
 	OnDisk bool `json:"on_disk"`
+	// IsArriving reports that the volume doesn't belong to this node yet, even if its file is complete. The run must wait.
+	IsArriving bool `json:"is_arriving,omitempty"`
 }
 
 // GoAheadWindow is how long a go-ahead (the leader's permission to start a container) is valid. The time begins when

@@ -31,6 +31,8 @@ type Cluster struct {
 	HoldsVersion bool `json:"hold_version,omitempty" cbor:"480,keyasint,omitempty" doc:"cluster_version doesn't rise after an upgrade of all nodes, so a rollback stays possible"`
 
 	RequiresLogin bool `json:"require_login,omitempty" cbor:"640,keyasint,omitempty" doc:"no port of an instance is published, not even for SSH, and no page is public"`
+
+	CopySettings `cbor:"650,keyasint,omitzero"`
 }
 
 // CreationPolicy says which users may create workspaces.
@@ -52,6 +54,10 @@ type ClockReset struct {
 type UpdateClusterRequest struct {
 	HoldsVersion  *bool `json:"hold_version,omitempty" doc:"keep cluster_version after an upgrade of all nodes, so that a rollback stays possible"`
 	RequiresLogin *bool `json:"require_login,omitempty" doc:"no port of an instance is published, not even for SSH, and no page is public"`
+
+	CopyIntervalSeconds *int64         `json:"copy_interval_seconds,omitempty" doc:"time between two copies of a volume in use; 0: no automatic copies"`
+	Bucket              *BucketRequest `json:"bucket,omitempty"`
+	TrustsWorkerDisks   *bool          `json:"trust_worker_disks,omitempty" doc:"servers mount volumes that come from workers"`
 
 	Name                        *string         `json:"name,omitempty"`
 	KillSwitch                  *bool           `json:"kill_switch,omitempty"`

@@ -39,6 +39,7 @@ type Node struct {
 	// DrainDeadlinePassed reports that those runs were stopped.
 	DrainDeadline       time.Time `json:"drain_deadline,omitzero" cbor:"16,keyasint,omitzero"`
 	DrainDeadlinePassed bool      `json:"drain_deadline_passed,omitempty" cbor:"17,keyasint,omitempty"`
+	DrainsVolumes       bool      `json:"drains_volumes,omitempty" cbor:"650,keyasint,omitempty" doc:"the drain also moves all volumes to other nodes"`
 	IsDrainedForRepair  bool      `json:"drained_for_repair,omitempty" cbor:"460,keyasint,omitempty" doc:"the repair of a GPU has drained the node for a reboot, and ends the drain; drain_deadline may be absent"`
 	// FencedAt is the time at which an operator confirmed that no run is left on the host. A
 	// reboot or an uncordon resets the field.

@@ -60,6 +60,11 @@ type NodeService interface {
 	// RunMetrics returns the summaries of the results of runs, which may have ended. Runs without results are left out.
 	RunMetrics(ctx context.Context, request jobmetrics.Request) ([]jobmetrics.Summary, error)
 
+	// Disks returns the calls that move and copy the volumes of the node.
+	Disks() DiskService
+	// KeptCopies returns the directory in which the node keeps copies of the volumes of other nodes.
+	KeptCopies() ObjectStore
+
 	// VerifyGPUs tests the free GPUs of the node.
 	VerifyGPUs(ctx context.Context, request VerifyNodeRequest) ([]DeviceVerification, error)
 	// TestPath runs one step of a test of the network path between the node and another node.

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 	"time"
@@ -39,7 +40,24 @@ type Volume struct {
 	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"` // of the node's open order to free space (TrimOrder); 0: none
 	// AwaitsMember is set if an array's member has ended, and gets this volume back if it is started again.
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
+
+	File        string           `json:"file,omitempty" cbor:"20,keyasint,omitempty" doc:"name of the volume's file on its node after a move; absent: the id"`
+	Arrival     *Arrival         `json:"arrival,omitempty" cbor:"21,keyasint,omitempty" doc:"unfinished move or restore"`
+	MoveFailure *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
+	CopyFailure *TransferFailure `json:"copy_failure,omitempty" cbor:"23,keyasint,omitempty"`
+	IdleSince   time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB
+	ShowsCopy   string           `json:"shows_copy,omitempty" cbor:"25,keyasint,omitempty" doc:"id of the copy whose files this temporary volume has"`
+	AwaitsNode  bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"the instance went on elsewhere while the node was unreachable; the storage policy applies from the node's return"`
+	IsRestored  bool             `json:"-" cbor:"27,keyasint,omitempty"` // the volume has got the files of a copy
+	// LastCopyAt is filled in by the API.
+	LastCopyAt time.Time `json:"last_copy_at,omitzero" cbor:"-" doc:"time of the newest usable copy; absent: there is none"`
 }
+
+// FileID returns the id under which the node knows the volume. It changes with each move.
+func (v *Volume) FileID() string { return cmp.Or(v.File, v.ID) }
+
+// IsMoving reports whether the volume is on its way from its node to another node.
+func (v *Volume) IsMoving() bool { return v.Arrival != nil && v.Arrival.Copy == "" }
 
 // PromisedMiB returns how much of the node's storage counts as used by the volume: the full size while a run may use
 // the volume, otherwise only the space that it occupies on the disk.

@@ -186,6 +186,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	if err := cmp.Or(cmd.apply(t), mismatch, t.checkAuditLimit()); err != nil {
 		return err
 	}
+	t.volumes.cancelUselessArrivals()
 	t.devices.advanceRepairs()
 	t.instances.stopGangs()
 	for len(t.staleArrays) > 0 || len(t.staleDependents.ids) > 0 { // arrays can be dependencies and dependents

@@ -53,7 +53,7 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 		return auditOwnWork
 	case *StopInstance, *DeleteInstance, *RemoveVolume:
 		ofOthers = auditCleanup
-	case *StartInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *KeepVolume:
+	case *StartInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *KeepVolume, *MoveVolume, *CopyVolume, *RestoreVolume:
 	default:
 		return auditOther
 	}

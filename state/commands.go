@@ -157,6 +157,16 @@ var commandKinds = map[Type]commandKind{
 
 	640: forAdmins(&RemoveUser{}),
 	641: forAll(&EnterInstance{}),
+
+	650: forAll(&MoveVolume{}),
+	651: forSystem(&EndArrival{}),
+	652: forAll(&CopyVolume{}),
+	653: forSystem(&EndCopy{}),
+	654: forSystem(&MarkCopyDamaged{}),
+	655: forAll(&RemoveCopy{}),
+	656: forSystem(&ForgetCopy{}),
+	657: forAll(&RestoreVolume{}),
+	658: forAll(&ShowCopy{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.

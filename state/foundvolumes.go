@@ -16,7 +16,7 @@ import (
 
 func (t restorer) restoreNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
-		found := model.Volume{ID: v.ID, Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, Node: v.Node,
+		found := model.Volume{ID: v.ID, Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, Node: v.Node, File: v.File,
 			SizeMiB: v.SizeMiB, IdleMiB: v.IdleMiB, OnDisk: v.MayHaveData(), Purging: v.Purging, CreatedAt: v.CreatedAt}
 		if instances.Get(t, "id", v.Job) == nil {
 			// A user's space in the state is limited. A volume with Job set uses the separate space for history, so the
@@ -37,7 +37,7 @@ func (t restorer) attachNewVolumes(present View) {
 		lacksVolume := inst != nil && inst.Volume == "" && inst.Desired != model.DesiredDeleted
 		if isUsable && lacksVolume && inst.Owner == v.Owner && volumes.Get(t, "id", v.ID) == nil {
 			n := *v
-			n.AwaitsMember, n.TrimIndex = false, 0
+			n.AwaitsMember, n.TrimIndex, n.Arrival = false, 0, nil
 			t.volumes.put(&n)
 			t.volumes.returnFound(inst, v.Node, v.ID)
 		}
@@ -53,7 +53,9 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 	c, l := t.cluster(), r.Found
 	isNewNode := nodes.Get(t, "id", node).CreatedAt.After(c.IncarnationSince)
 	isRetained := func(v *model.Volume) bool { return v.Detached && v.Policy == "retain" }
-	if r.ID == "" || isNewNode || memdb.Count(volumes.Scan(t, "node", node), isRetained) >= maxFoundVolumes {
+	isKnown := volumeOfFile(t, r.ID) != nil || obsoleteFiles.Get(t, "id", node, r.ID) != nil ||
+		memdb.Count(volumes.Scan(t, "arrival"), func(v *model.Volume) bool { return v.Arrival.File == r.ID }) > 0
+	if r.ID == "" || isKnown || isNewNode || memdb.Count(volumes.Scan(t, "node", node), isRetained) >= maxFoundVolumes {
 		return
 	}
 	t.addFound(model.Volume{ID: r.ID, Workspace: l.Workspace, Instance: l.Instance, Name: l.Name, Owner: l.Owner, Node: node,
@@ -112,12 +114,13 @@ func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.I
 	}
 	attached, n := *v, *inst
 	attached.Detached, attached.PurgeAnnounced, attached.PurgeAt, attached.OnDisk = false, false, time.Time{}, true
+	attached.AwaitsNode, attached.ShowsCopy = false, ""
 	attached.Name, attached.Owner, attached.Array, attached.Policy = inst.Name, inst.Owner, inst.Array, storagePolicy(inst)
 	if inst.Kind == model.KindJob {
 		attached.Job = cmp.Or(inst.Array, inst.ID)
 	}
 	t.put(&attached)
-	n.Volume = id
+	n.Volume, n.FromCopy = id, ""
 	t.instances.put(&n)
 	return instances.Get(t, "id", inst.ID)
 }

@@ -74,6 +74,7 @@ func (c *GiveInstance) replace(t *entryTx, old, n *model.Instance) error {
 		given := *v
 		given.Instance, given.Owner, given.Job = n.ID, c.To, ""
 		t.volumes.put(&given)
+		t.volumes.deleteGiversCopies(&given)
 	}
 	t.instances.put(n)
 	return nil
@@ -107,6 +108,7 @@ func (t volumeRules) giveLeftBehind(old, n *model.Instance) {
 				given.Instance, given.Array = model.MemberRef(n.ID, number), n.ID
 			}
 			t.put(&given)
+			t.deleteGiversCopies(&given)
 		}
 	}
 }
@@ -116,7 +118,7 @@ func (c *GiveInstance) newInstance(t *entryTx, old *model.Instance, id string) *
 	n := &model.Instance{
 		ID: id, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
 		ClusterID: old.ClusterID, Template: old.Template, Secrets: c.Secrets, Resources: old.Resources, Kind: old.Kind, Spec: old.Spec,
-		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, Keep: old.Keep, After: old.After, CreatedAt: t.at,
+		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, FromCopy: old.FromCopy, Keep: old.Keep, After: old.After, CreatedAt: t.at,
 	}
 	if a := old.JobArray; a != nil {
 		n.JobArray = a.Clone()
@@ -231,6 +233,7 @@ func (c *GiveVolume) apply(t *entryTx) error {
 		n.Policy = model.DefaultStoragePolicy
 	}
 	fate := t.volumes.setPurgeTime(&n)
+	t.volumes.deleteGiversCopies(&n)
 	t.result.Object = n.ID
 	t.addEventOf("volume.given", &n, "",
 		fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth instance create NAME --volume %s uses it",

@@ -38,6 +38,7 @@ func (t restorer) beginIncarnation(number uint64) {
 	}
 	t.books().ResetDeadlines()
 	t.retention.repeatWarnings()
+	t.forgetTransfers()
 	// Remove the deadline by which the members of a placed gang must be ready: the gang may have started in a lost
 	// entry. If it hasn't, the next report sets a new deadline.
 	for old := range runs.Scan(t, "connected") {
@@ -47,9 +48,12 @@ func (t restorer) beginIncarnation(number uint64) {
 	}
 }
 
+// reasonRestored is the reason of a node that hasn't reported in the present incarnation.
+const reasonRestored = "restored"
+
 // markUnreported keeps new runs off a node until its agent reports again. The caller writes the node.
 func (t restorer) markUnreported(n *model.Node) {
-	n.Ready, n.Reason, n.Since, n.ModifyIndex = false, "restored", t.at, t.index
+	n.Ready, n.Reason, n.Since, n.ModifyIndex = false, reasonRestored, t.at, t.index
 	n.Text = message.New("its agent hasn't reported since the cluster was restored")
 }
 

@@ -27,6 +27,9 @@ func (c *DeleteInstance) apply(t *entryTx) error {
 	return nil
 }
 
+// reasonDeleted is the stop reason of a run whose instance is deleted.
+const reasonDeleted = "deleted"
+
 // delete marks an instance as deleted, detaches its volume and stops its run.
 func (t instanceRules) delete(inst *model.Instance, why string) { t.deleteFor(inst, "", why) }
 
@@ -42,7 +45,7 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	t.put(&n)
 	t.addEventOf("instance.deleted", &n, reason, message)
 	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
-		t.runs.stop(run, "deleted", "its instance was deleted")
+		t.runs.stop(run, reasonDeleted, "its instance was deleted")
 		return
 	}
 	t.afterRunEnded(n.ID)

@@ -44,6 +44,8 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 		}
 		return memdb.Key(i.SSHKeyBounds.IssuedWith[0], i.ID)
 	}},
+	// copy: instances whose next volume comes from a copy
+	{Name: "copy", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.FromCopy != "", i.FromCopy, i.ID) }},
 	// keptplace: instances whose node and GPUs are kept free for a restart
 	{Name: "keptplace", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.KeptPlace != "", i.ID) }},
 	// awaiting: instances that wait for dependencies, by owner
@@ -87,7 +89,7 @@ func (c *StartInstance) start(t *entryTx) error {
 	}
 	if c.FreshVolume && (inst.Array == "" || t.latestRun(inst).Phase.IsActive()) {
 		for named := range namedInstances(t, c.ID) {
-			if _, err = t.volumes.detachForEmptyVolume(named); err != nil {
+			if err = t.volumes.detachForEmptyVolume(instances.Get(t, "id", named.ID)); err != nil {
 				return err
 			}
 		}

@@ -231,7 +231,7 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 		return t.nameTakenError(w, other)
 	}
 	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
-		return shrinkError(v, n.Resources.StorageMiB)
+		return shrinkError(v.SizeMiB, n.Resources.StorageMiB)
 	}
 	problems := []error{t.arrays.checkBudgetChange(n), t.checkVisitors(w, old, n), t.checkLogin(&old.Spec, &n.Spec)}
 	if n.Project != old.Project {

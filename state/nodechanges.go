@@ -90,6 +90,13 @@ func (t *entryTx) noteNodeChange(row any) {
 		node = row.Node
 	case *model.Volume:
 		node = row.Node
+		if row.Arrival != nil {
+			t.noteNodeChange(&model.Node{ID: row.Arrival.Node})
+		}
+	case *model.Copy:
+		node = row.Keeper
+	case *obsoleteFile:
+		node = row.Node
 	case *model.Reservation:
 		for _, h := range row.Hosts {
 			t.noteNodeChange(&model.Node{ID: h.Node})

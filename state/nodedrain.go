@@ -51,6 +51,7 @@ type DrainNode struct {
 	Node    string `cbor:"1,keyasint"`
 	Off     bool   `cbor:"2,keyasint,omitempty"`
 	Seconds int64  `cbor:"3,keyasint,omitempty"` // until the runs are stopped; 0: stop them now
+	Volumes bool   `cbor:"4,keyasint,omitempty"` // also move all volumes to other nodes
 }
 
 func (c *DrainNode) apply(t *entryTx) error {
@@ -65,6 +66,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	}
 	n := *old
 	n.IsDrainedForRepair = false // the drain of an operator stays after the repair
+	n.DrainsVolumes = !c.Off && (c.Volumes || old.DrainsVolumes)
 	if c.Off {
 		if old.Draining {
 			n.Draining, n.DrainDeadline, n.DrainDeadlinePassed = false, time.Time{}, false

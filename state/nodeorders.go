@@ -24,14 +24,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 			orders.SliceOrders[d.UUID] = *d.SliceOrder
 		}
 	}
-	for x := range v.NodeVolumes(node) {
-		// A purge deletes a volume. A trim frees space on the volume of an array's ended member, and keeps the results.
-		if x.Purging && runUsingVolume(v, x) == nil {
-			orders.PurgeVolumes = append(orders.PurgeVolumes, x.ID)
-		} else if x.TrimIndex != 0 && runUsingVolume(v, x) == nil {
-			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimOrder{Volume: x.ID, Index: x.TrimIndex, DeletesData: x.Policy == "delete"})
-		}
-	}
+	v.addVolumeOrders(&orders, node)
 	orders.DeleteLogs = logOrders(v, node)
 	// Orphans are containers that belong to no run. An operator orders their end with "berth node reap".
 	for r := range reapOrders.Scan(v, "id", node) {

@@ -32,9 +32,16 @@ func (c *RemoveNode) apply(t *entryTx) error {
 // drop deletes a node without active runs, its devices and its volumes, and refuses its id from
 // now on.
 func (t nodeRules) drop(n *model.Node) {
+	copies.DeleteAll(t, "keeper", n.ID)
+	for v := range volumes.Scan(t, "arrival") {
+		if v.Node == n.ID {
+			t.volumes.cancelArrival(v, "the node was removed from the cluster")
+		}
+	}
 	for v := range volumes.Scan(t, "node", n.ID) {
 		t.volumes.drop(v, n)
 	}
+	obsoleteFiles.DeleteAll(t, "id", n.ID)
 	devices.DeleteAll(t, "node", n.ID)
 	// Delete the node's open orders to end containers that belong to no run.
 	reapOrders.DeleteAll(t, "id", n.ID)
@@ -68,13 +75,12 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 			"node %s hasn't released the GPUs of %s", n.Name, words.Count(releasing, "ended run")).
 			Advise("wait for that (`berth device ls`), or switch the host off and fence the node")
 	}
-	if lost := t.volumes.describeOn(n.ID); len(lost) > 0 && !loseVolumes {
+	if lost := append(t.volumes.describeOn(n.ID), describeOnlyCopies(t, n.ID)...); len(lost) > 0 && !loseVolumes {
 		return model.Errorf(model.CodeConflict, "node %s has %s with data, which would be lost: %s",
 			n.Name, words.Count(len(lost), "volume"), shortList(lost)).
-			Then("If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host "+
-				"repairs it, and the volumes stay. Only if the host is gone for good, "+
-				"or you have copied the data (`berth cp INSTANCE:PATH DIRECTORY`), run `berth node remove %s --lose-volumes`",
-				n.Name)
+			Then("If the host works, `berth node drain %s --volumes --wait` moves them. "+
+				"If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host repairs it, and the volumes stay. "+
+				"Only if the host is gone for good, run `berth node remove %[1]s --lose-volumes`; copies of the volumes stay", n.Name)
 	}
 	return nil
 }
@@ -91,11 +97,16 @@ func (t volumeRules) describeOn(node string) (all []string) {
 }
 
 // drop deals with a volume whose node is removed. If an instance has its data on the volume,
-// the volume is marked as lost and the instance waits for a decision of its owner. Otherwise
-// the volume is deleted.
+// the volume is marked as lost and the instance waits for a decision of its owner. A volume with copies
+// stays as lost too, because its owner and its storage policy apply to the copies. Other volumes are deleted.
 func (t volumeRules) drop(v *model.Volume, node *model.Node) {
-	if v.MayHaveData() && !v.Detached {
+	t.cancelOpenCopy(v.ID)
+	if v.MayHaveData() && (!v.Detached || !v.Purging && newestCopy(t, v.ID, isComplete) != nil) {
 		n := *v
+		if n.AwaitsNode {
+			n.AwaitsNode = false
+			n.PurgeAt, _ = model.PurgeTime(n.Policy, t.at)
+		}
 		n.OnDisk, n.Reason, n.Message = false, model.ReasonVolumeLost, "node "+node.Name+" was removed from the cluster"
 		t.put(&n)
 		t.addEventOf("volume.lost", &n, n.Reason, "the volume of instance "+n.Name+" was lost with node "+node.Name+", which was removed from the cluster")

@@ -118,6 +118,9 @@ func (c *SetReachable) apply(t *entryTx) error {
 		e.Message = "node " + n.Name + " is unreachable: its runs go on, runs with a lease until the lease ends"
 	}
 	t.addEvent(e)
+	if c.Reachable {
+		t.volumes.offerReturned(&n)
+	}
 	t.runs.advanceGangs(n.ID)
 	return nil
 }

@@ -65,7 +65,7 @@ func (v View) afterDrain(inst *model.Instance, run *model.Run) model.AfterStop {
 	switch {
 	case inst.Desired != model.DesiredRunning || !inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost):
 		return model.AfterStopNone
-	case run.Volume != "" && !FailsOver(v, run):
+	case run.Volume != "" && !FailsOver(v, run) && !hasMoveTarget(v, v.Volume(run.Volume)):
 		return model.AfterStopWaits
 	}
 	return model.AfterStopMoves

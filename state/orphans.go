@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -40,9 +41,10 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 	if c.Stamp == nil || c.Stamp.BootID != o.Started.BootID {
 		return model.Errorf(model.CodeUnavailable, "node %s has sent no heartbeat lately: try again when it is reachable", n.Name)
 	}
-	inst = t.volumes.returnFound(inst, n.ID, o.Volume)
+	volume := cmp.Or(volumeOfFile(t, o.Volume), &model.Volume{ID: o.Volume}).ID
+	inst = t.volumes.returnFound(inst, n.ID, volume)
 	run := t.runs.next(inst, o.Container)
-	run.User, run.Volume, run.Epoch = inst.Owner, o.Volume, o.Epoch
+	run.User, run.Volume, run.Epoch = inst.Owner, volume, o.Epoch
 	s := &Suggestion{Node: n.ID, Stamp: c.Stamp}
 	for _, uuid := range o.Devices {
 		s.Devices = append(s.Devices, model.DeviceAllocation{UUID: uuid, Milli: o.Milli})
@@ -79,7 +81,7 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 		return nil, model.Errorf(code, "container %s can't be adopted: %s", o.Container, fmt.Sprintf(format, args...))
 	}
 	inst, advice := instances.Get(t, "id", o.Instance), fmt.Sprintf("let it finish, or run berth node reap %s %s", n.Name, o.Container)
-	if v := volumes.Get(t, "id", o.Volume); v != nil && v.Detached {
+	if v := volumeOfFile(t, o.Volume); v != nil && v.Detached {
 		advice += ". Its files stay on a detached volume, which berth instance create NAME --volume " + v.ID + " opens afterwards"
 	}
 	switch {

@@ -235,6 +235,9 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 // addedStorage returns by how many MiB a run raises the storage promised on its node.
 // An existing volume already counts with the space that it occupies.
 func addedStorage(in memdb.Reader, run *model.Run, volume *model.Volume) (mib int64) {
+	if volume != nil && volume.Arrival != nil {
+		return volume.SizeMiB
+	}
 	if old := instanceVolume(in, run); volume != nil && old != nil && old.ID == volume.ID {
 		return volume.SizeMiB - old.PromisedMiB()
 	}
@@ -247,8 +250,16 @@ func CountNodeRuns(in memdb.Reader, node string) int {
 }
 
 // UsedCapacity returns what the active runs and the volumes of a node use. A run without
-// a volume uses the storage that it asked for. Detached volumes count, lost volumes don't.
+// a volume uses the storage that it asked for. Detached volumes count, lost volumes don't. A moving
+// volume counts on both nodes, and copies count on their keeper.
 func UsedCapacity(in memdb.Reader, node string) (used fit.Capacity) {
+	used.StorageMiB = keptMiB(in, node)
+	for f := range obsoleteFiles.Scan(in, "id", node) {
+		used.StorageMiB += f.MiB
+	}
+	for v := range memdb.Filter(volumes.Scan(in, "arrival", node), (*model.Volume).IsMoving) {
+		used.StorageMiB += arrivingMiB(v)
+	}
 	for v := range volumes.Scan(in, "node", node) {
 		if !v.IsLost() {
 			used.StorageMiB += v.PromisedMiB()

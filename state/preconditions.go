@@ -72,7 +72,7 @@ func (t *entryTx) rowOf(cmd Command) any {
 		return projects.Get(t, "id", id)
 	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *AskOwner, *GiveInstance, *DeleteInstance:
 		return instanceOrGang(t, id)
-	case *KeepVolume, *GiveVolume, *RemoveVolume:
+	case *KeepVolume, *GiveVolume, *RemoveVolume, *MoveVolume:
 		return volumes.Get(t, "id", id)
 	case *UpdateNode, *AcceptNode, *CordonNode, *DrainNode, *FenceNode, *ResetNodeKey, *SetNodeRole, *RemoveNode, *ReapOrphan, *AdoptOrphan:
 		return nodes.Get(t, "id", id)

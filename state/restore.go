@@ -158,6 +158,7 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 // existing containers and images, and ended boots. The snapshot is older than these facts.
 func (t restorer) reconcile(present View) {
 	t.keepSafeSettings(present)
+	t.restorePlaces(present)
 	t.attachNewVolumes(present)
 	t.endRunsEndedIn(present)
 	t.nodes.restore(present)
@@ -201,7 +202,7 @@ func (t restorer) restoreVolumeOwners(present View) {
 		}
 		t.volumes.removeFromInstance(old)
 		n := *current
-		n.Detached, n.Purging, n.PurgeAt, n.Policy = true, false, time.Time{}, "retain"
+		n.Detached, n.Purging, n.PurgeAt, n.Policy, n.Arrival = true, false, time.Time{}, "retain", nil
 		t.volumes.put(&n)
 		t.addEventOf("volume.detached", &n, "restored", "the volume of instance "+n.Name+
 			" belongs to "+n.Owner+" since the time of the restored snapshot: it is kept until a user removes it")
@@ -254,7 +255,7 @@ func OrphansAfterRestore(present, saved View, node string) (all []model.Orphan) 
 			continue
 		}
 		o := model.Orphan{Container: r.ID, Cluster: present.Cluster().ID, Epoch: r.Epoch, Reason: "earlier_incarnation",
-			Instance: r.Instance, Volume: r.Volume, Milli: r.Resources.MilliPerGPU()}
+			Instance: r.Instance, Volume: cmp.Or(present.AssignedVolume(r), &model.AssignedVolume{}).ID, Milli: r.Resources.MilliPerGPU()}
 		for _, d := range r.Devices {
 			o.Devices = append(o.Devices, d.UUID)
 		}

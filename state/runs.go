@@ -24,6 +24,8 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 	}},
 	// restarting: the pending restarts of jobs
 	{Name: "restarting", Key: func(r *model.Run) []byte { return memdb.KeyIf(isPendingJobRestart(r), r.ID) }},
+	// stopping: the active runs whose end a user waits for
+	{Name: "stopping", Key: func(r *model.Run) []byte { return memdb.KeyIf(isStoppingOnRequest(r), r.ID) }},
 	// live: by workspace, the active runs, which count for concurrency, and the pending runs
 	{Name: "live", Key: func(r *model.Run) []byte {
 		if r.Phase == model.PhasePending && !r.AwaitsDependencies {

@@ -87,6 +87,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	cards,
 	billing.CommittedSums,
 	removedUsers,
+	obsoleteFiles, copies,
 })
 
 // derivedTables are computed from savedTables after a restore.

@@ -178,7 +178,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 func (r *removal) reapOrphans(w *model.Workspace, user string) {
 	for n := range nodes.Scan(r, "id") {
 		for _, o := range n.Orphans {
-			if v := volumes.Get(r, "id", o.Volume); v != nil && v.Workspace == w.ID && strings.TrimPrefix(v.Owner, model.FormerUserPrefix) == user {
+			if v := volumeOfFile(r, o.Volume); v != nil && v.Workspace == w.ID && strings.TrimPrefix(v.Owner, model.FormerUserPrefix) == user {
 				reapOrders.Put(r, &ReapOrphan{Node: n.ID, Container: o.Container})
 				r.add("quarantined container", o.Container)
 			}

@@ -14,8 +14,11 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 		t.applyFound(node, r)
 		return
 	}
-	v := volumes.Get(t, "id", r.ID)
-	if v == nil || v.Node != node {
+	if r.Deleted {
+		obsoleteFiles.Delete(t, &obsoleteFile{Node: node, File: r.ID})
+	}
+	v := volumeOfFile(t, r.ID)
+	if v == nil || v.Node != node || v.Arrival != nil && !v.IsMoving() {
 		return
 	}
 	n := *v
@@ -31,14 +34,14 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 	case r.Deleted:
 		t.markLost(&n, r.Message)
 	case r.OnDisk && v.OnDisk && !v.IsLost() && r.IdleMiB != 0: // the node has measured an unused volume
-		if user := runUsingVolume(t, v); user == nil || !user.Phase.IsActive() {
-			n.IdleMiB = r.IdleMiB
+		if user := runUsingVolume(t, v); user == nil || !user.Phase.IsActive() || v.IsMoving() {
+			n.IdleMiB, n.IdleSince = r.IdleMiB, t.at
 			t.put(&n)
 		}
 	case r.OnDisk && (!v.OnDisk || v.IsLost()): // created, or found again
 		n.OnDisk, n.Reason, n.Message = true, "", ""
 		if user := runUsingVolume(t, v); r.IdleMiB != 0 && (user == nil || !user.Phase.IsActive()) {
-			n.IdleMiB = r.IdleMiB // the report of the creation was lost in a crash of the node
+			n.IdleMiB, n.IdleSince = r.IdleMiB, t.at // the report of the creation was lost in a crash of the node
 		}
 		t.put(&n)
 		message := "the volume of instance " + n.Name + " was created on node " + nodeName(t, node)

@@ -20,7 +20,7 @@ func (t volumeRules) detach(inst *model.Instance) (fate string) {
 	if v == nil {
 		return ""
 	}
-	if removedNodes.Get(t, "id", v.Node) != nil { // no node can delete it
+	if isGone(t, v) {
 		volumes.Delete(t, v)
 		return "was lost before, with node " + nodeName(t, v.Node)
 	}
@@ -80,15 +80,17 @@ func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 	return fmt.Sprintf("is kept until %s (storage policy %s)", words.Time(v.PurgeAt), v.Policy)
 }
 
-// detachForEmptyVolume detaches the volume of an instance, so that the next run gets a new volume.
-func (t volumeRules) detachForEmptyVolume(inst *model.Instance) (*model.Instance, error) {
-	if run := t.latestRun(inst); run != nil && run.Phase.IsActive() {
-		return nil, model.Errorf(model.CodeConflict, "instance %s has a run that uses its volume: stop the instance first", inst.Name)
-	}
+// detachForEmptyVolume detaches the volume of an instance, so that the next run gets a new volume. A run on an
+// unreachable node is given up.
+func (t volumeRules) detachForEmptyVolume(inst *model.Instance) error {
 	n := *inst
+	n.FromCopy = ""
+	if v := volumes.Get(t, "id", n.Volume); v != nil && v.OnDisk && v.Array == "" && isOutOfReach(t, v) {
+		t.setAside(&n)
+	}
 	t.detach(&n)
 	t.instances.put(&n)
-	return instances.Get(t, "id", inst.ID), nil
+	return t.runs.abandonActive(&n)
 }
 
 // releaseSpace frees the storage that is reserved for a volume, unless the volume may have data. If the node has created
@@ -122,7 +124,7 @@ func (t volumeRules) discardUnused(run *model.Run) {
 	}
 	hasNeverStarted := run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil
 	isNew := run.Volume == run.ID // a volume has the id of its first run
-	if v := volumes.Get(t, "id", run.Volume); v != nil && hasNeverStarted && isNew && !v.Detached {
+	if v := volumes.Get(t, "id", run.Volume); v != nil && hasNeverStarted && isNew && !v.Detached && !v.IsRestored {
 		t.discard(v, "its gang has ended before the start, and is placed again")
 	}
 }

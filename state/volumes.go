@@ -18,6 +18,14 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", Indexes: []memdb.Index
 	{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
 	{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
 	{Name: "job", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job != "", v.Job, v.Instance, v.ID) }},
+	{Name: "file", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.File != "", v.File) }},
+	// arrival: by the node that receives the volume
+	{Name: "arrival", Key: func(v *model.Volume) []byte {
+		if v.Arrival == nil {
+			return nil
+		}
+		return memdb.Key(v.Arrival.Node, v.ID)
+	}},
 	// due: by the time at which the command Sweep announces or orders the deletion
 	{Name: "due", Key: func(v *model.Volume) []byte { return dueKey(volumeDueAt(v), v.ID) }},
 }}
@@ -49,9 +57,31 @@ func instanceVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	return volumes.Get(in, "id", inst.Volume)
 }
 
+// volumeOfFile returns the volume with a FileID, or nil.
+func volumeOfFile(in memdb.Reader, file string) *model.Volume {
+	if v := volumes.Get(in, "id", file); v != nil && v.File == "" {
+		return v
+	}
+	return volumes.Get(in, "file", file)
+}
+
+// orphanUsingVolume returns the container that uses a volume and belongs to no known run, or nil. The node leaves such a
+// container running ("quarantined").
+func orphanUsingVolume(in memdb.Reader, v *model.Volume) *model.Orphan {
+	for _, o := range cmp.Or(nodes.Get(in, "id", v.Node), &model.Node{}).Orphans {
+		if o.Volume == v.FileID() {
+			return &o
+		}
+	}
+	return nil
+}
+
 // runUsingVolume returns the run that may have a volume mounted: an active run, or an ended run
 // whose node hasn't released its devices. It returns nil if there is none.
 func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
+	if v.Arrival != nil {
+		return runs.Get(in, "id", v.Arrival.Run)
+	}
 	return memdb.First(memdb.Filter(runs.Scan(in, "node", v.Node), func(run *model.Run) bool { return run.Volume == v.ID }))
 }
 
@@ -60,63 +90,86 @@ func VolumeBlocker(in memdb.Reader, run *model.Run) (reason, message string) {
 	return whyVolumeIsUnusable(in, VolumeOf(in, run), run)
 }
 
-// whyVolumeIsUnusable returns why a run can't use a volume now; empty: the volume is usable or nil.
+// whyVolumeIsUnusable returns why a run can't use a volume now; empty: it can. v is nil if the run gets a new volume.
 func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reason, message string) {
 	if v == nil {
-		return "", ""
+		return whyCopyIsUnusable(in, instances.Get(in, "id", run.Instance))
 	}
-	node := nodeName(in, v.Node)
-	if v.IsLost() && removedNodes.Get(in, "id", v.Node) != nil {
-		return model.ReasonVolumeLost, fmt.Sprintf(
-			"its volume was lost with node %s, which was removed from the cluster: "+
-				"start the instance with an empty one (berth instance start %s --fresh-volume)",
-			node, instanceName(in, run))
-	}
-	if v.IsLost() {
-		return model.ReasonVolumeLost, fmt.Sprintf(
-			"its volume isn't on node %s any more: "+
-				"attach the disk again, or start the instance with an empty one (berth instance start %s --fresh-volume)",
-			node, instanceName(in, run))
-	}
-	if user := runUsingVolume(in, v); user != nil {
+	switch node, user, orphan := nodeName(in, v.Node), runUsingVolume(in, v), orphanUsingVolume(in, v); {
+	case v.IsLost() && removedNodes.Get(in, "id", v.Node) != nil:
+		return model.ReasonVolumeLost, fmt.Sprintf("its volume was lost with node %s, which was removed from the cluster: %s", node, AdviseRestore(in, v))
+	case v.IsLost():
+		return model.ReasonVolumeLost, fmt.Sprintf("its volume isn't on node %s any more: attach the disk again, or %s", node, AdviseRestore(in, v))
+	case v.Arrival != nil:
+		return reasonVolume, "its volume is on its way to node " + nodeName(in, v.Arrival.Node)
+	case user != nil && isOutOfReach(in, v):
+		return reasonVolume, fmt.Sprintf("its volume is on node %s, which is unreachable: wait for that node, or %s", node, AdviseRestore(in, v))
+	case user != nil:
 		return reasonVolume, fmt.Sprintf("its volume is in use by an earlier run, which is %s: it waits until node %s has confirmed the end of that run",
 			user.Phase, node)
-	}
-	// An orphan is a container that belongs to no known run. The node leaves it running ("quarantined").
-	for _, o := range cmp.Or(nodes.Get(in, "id", v.Node), &model.Node{}).Orphans {
-		if o.Volume == v.ID {
-			return reasonVolume, fmt.Sprintf("its volume is in use by a quarantined container: wait for the end of the container, "+
-				"or ask a cluster admin to run berth node reap %s %s", node, o.Container)
-		}
+	case orphan != nil:
+		return reasonVolume, fmt.Sprintf("its volume is in use by a quarantined container: wait for the end of the container, "+
+			"or ask a cluster admin to run berth node reap %s %s", node, orphan.Container)
 	}
 	return "", ""
 }
 
-// plan returns the volume that a run would have on a node: the instance's volume, grown if
-// necessary, or a new one. Nothing is written. The volume is nil if the run doesn't use one.
+// plan returns the volume that a run would have on a node: the instance's volume, moved and grown if necessary, or a new
+// one. Nothing is written. The volume is nil if the run doesn't use one.
 func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, reason, message string) {
-	inst := instances.Get(t, "id", run.Instance)
+	inst, old := instances.Get(t, "id", run.Instance), instanceVolume(t, run)
 	if inst == nil || !needsVolume(run) {
 		return nil, "", ""
 	}
-	n := model.Volume{ID: cmp.Or(run.Volume, run.ID), Workspace: run.Workspace, Instance: inst.ID, Name: inst.Name, Node: node.ID,
-		Owner: inst.Owner, Policy: storagePolicy(inst), CreatedAt: t.at, OnDisk: run.Volume != "", Array: inst.Array}
-	if inst.Kind == model.KindJob {
-		n.Job = cmp.Or(inst.Array, inst.ID)
+	// An adopted run has a container, and so a volume, already.
+	mayArrive := run.Volume == "" && (node.Role == model.NodeWorker || MayGoToServers(t, inst))
+	if old == nil {
+		return t.planNew(inst, node, run, mayArrive)
 	}
-	switch old := instanceVolume(t, run); {
-	case old == nil: // the first volume of the instance
+	n := *old
+	n.SizeMiB = max(n.SizeMiB, run.Resources.StorageMiB)
+	switch {
+	case old.Arrival != nil: // the run waits for the outcome
+	case old.Node != node.ID && mayArrive && MayMove(t, old, t.at) && !isHeldByStuckRun(t, old):
+		n.Arrival = &model.Arrival{Node: node.ID, Run: run.ID, DataMiB: old.PromisedMiB()}
 	case (old.Node != node.ID || old.IsLost()) && (whyVolumeIsLeft(t, run) != "" || MayFollowGang(t, run)): // failover to a new volume
+		return t.planNew(inst, node, run, mayArrive)
 	case old.Node != node.ID && removedNodes.Get(t, "id", old.Node) == nil:
 		return nil, reasonVolume, fmt.Sprintf("its volume is on node %s: it waits for that node", nodeName(t, old.Node))
 	default:
-		if reason, message = whyVolumeIsUnusable(t, old, run); reason != "" {
-			return nil, reason, message
-		}
-		n = *old
+		n.IdleMiB = 0
 	}
-	n.SizeMiB, n.IdleMiB = max(n.SizeMiB, run.Resources.StorageMiB), 0
+	if reason, message = whyVolumeIsUnusable(t, old, run); reason != "" {
+		return nil, reason, message
+	}
 	return &n, "", ""
+}
+
+// isHeldByStuckRun reports whether a volume belongs to an ended run whose GPUs its node can't release.
+func isHeldByStuckRun(in memdb.Reader, v *model.Volume) bool {
+	user := runUsingVolume(in, v)
+	return user != nil && user.Phase.IsTerminal() && !isReleasing(in, user)
+}
+
+// planNew returns a new volume for a run, which is empty or comes from the copy that the instance starts from.
+func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.Run, mayArrive bool) (v *model.Volume, reason, message string) {
+	v = &model.Volume{ID: cmp.Or(run.Volume, run.ID), Workspace: run.Workspace, Instance: inst.ID, Name: inst.Name, Node: node.ID,
+		SizeMiB: run.Resources.StorageMiB, Owner: inst.Owner, Policy: storagePolicy(inst), CreatedAt: t.at, OnDisk: run.Volume != "", Array: inst.Array}
+	if inst.Kind == model.KindJob {
+		v.Job = cmp.Or(inst.Array, inst.ID)
+	}
+	if inst.FromCopy == "" || v.OnDisk {
+		return v, "", ""
+	}
+	if reason, message = whyCopyIsUnusable(t, inst); reason != "" {
+		return nil, reason, message
+	}
+	if !mayArrive {
+		return nil, reasonVolume, "node " + node.Name + " " + ServerRefusesDisk
+	}
+	c := copies.Get(t, "id", inst.FromCopy)
+	v.SizeMiB, v.Arrival = max(v.SizeMiB, c.SizeMiB), &model.Arrival{Node: node.ID, Copy: c.ID, Run: run.ID, DataMiB: c.DataMiB}
+	return v, "", ""
 }
 
 // storagePolicy returns what happens to the volume after the deletion of the instance. The
@@ -131,13 +184,18 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 		t.replace(old, run)
 	}
 	run.Volume = v.ID
-	if old := volumes.Get(t, "id", v.ID); old == nil || old.PromisedMiB() != v.PromisedMiB() {
+	if old := volumes.Get(t, "id", v.ID); v.Arrival != nil {
+		t.beginArrival(v)
+	} else if old == nil || *old != *v {
 		t.put(v)
 	}
 	if inst := instances.Get(t, "id", run.Instance); inst.Volume != v.ID {
 		n := *inst
 		n.Volume = v.ID
-		if code := jobUploadOf(inst); code != nil && !v.OnDisk {
+		if v.OnDisk { // of an adopted container
+			n.FromCopy = ""
+		}
+		if code := jobUploadOf(inst); code != nil && !v.OnDisk && v.Arrival == nil {
 			n.Spec.Upload, run.Spec.Upload = code, code
 		}
 		t.instances.put(&n)
@@ -169,7 +227,7 @@ func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 
 // keepWithJob detaches a volume that a job leaves behind. The volume stays until the job is deleted.
 func (t volumeRules) keepWithJob(v *model.Volume) {
-	if removedNodes.Get(t, "id", v.Node) != nil { // no node can delete the volume
+	if isGone(t, v) {
 		volumes.Delete(t, v)
 		return
 	}
@@ -179,10 +237,13 @@ func (t volumeRules) keepWithJob(v *model.Volume) {
 	t.addDetachedEvent(&n, "is kept as long as the job")
 }
 
-// attachDetached gives a new instance a detached volume of its workspace. The instance's owner
+// attachDetached gives a new instance a detached volume of its workspace, or lets it start from a copy. The instance's owner
 // becomes the owner of the volume.
 func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	v := volumes.Get(t, "id", id)
+	if v == nil && copies.Get(t, "id", id) != nil {
+		return t.startFromCopy(inst, id)
+	}
 	if v == nil || v.Workspace != inst.Workspace {
 		return model.InvalidField("volume", "there is no volume %.40q in this workspace: berth volume ls lists them", id)
 	}
@@ -196,16 +257,19 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 		return model.Errorf(model.CodeConflict, "volume %s belongs to instance %s: only a detached volume can be attached", v.ID, v.Name)
 	case v.Purging:
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
+	case v.Arrival != nil && !v.IsMoving():
+		return model.Errorf(model.CodeConflict, "volume %s is being restored: try again when it is complete", v.ID)
 	case v.IsLost():
 		return model.Errorf(model.CodeConflict, "volume %s isn't on node %s any more: %s", v.ID, nodeName(t, v.Node), v.Message)
 	case inst.Spec.VolumePath == "":
-		return model.InvalidField("volume", "template %s has no data directory, so it can't have a volume", inst.Template.Name)
+		return noDataDirError(inst)
 	case inst.Resources.StorageMiB < v.SizeMiB:
-		return shrinkError(v, inst.Resources.StorageMiB)
+		return shrinkError(v.SizeMiB, inst.Resources.StorageMiB)
 	}
 	n := *v
 	n.Instance, n.Name, n.Owner, n.Policy = inst.ID, inst.Name, inst.Owner, storagePolicy(inst)
 	n.Detached, n.PurgeAnnounced, n.PurgeAt, n.Job = false, false, time.Time{}, ""
+	n.AwaitsNode, n.ShowsCopy = false, ""
 	t.put(&n)
 	t.addEventOf("volume.attached", &n, "", fmt.Sprintf("the volume of instance %s was attached to instance %s", v.Name, inst.Name))
 	inst.Volume = v.ID
@@ -223,7 +287,16 @@ func (t volumeRules) followInstance(inst *model.Instance) {
 
 func (t volumeRules) put(v *model.Volume) {
 	v.UpdatedAt, v.ModifyIndex = t.at, t.index
+	if v.Purging && removedNodes.Get(t, "id", v.Node) != nil { // no node can confirm the deletion
+		volumes.Delete(t, v)
+		return
+	}
 	volumes.Put(t, v)
+}
+
+// isGone reports whether nothing is left of a volume: its node was removed, and it has no copy.
+func isGone(in memdb.Reader, v *model.Volume) bool {
+	return removedNodes.Get(in, "id", v.Node) != nil && newestCopy(in, v.ID, isComplete) == nil
 }
 
 func (v View) Volume(id string) *model.Volume { return volumes.Get(v.txn, "id", id) }
@@ -263,7 +336,11 @@ func (t volumeRules) requireDetached(id string) (*model.Volume, error) {
 }
 
 // shrinkError refuses a size below that of an existing volume.
-func shrinkError(v *model.Volume, mib int64) error {
-	asked, has := words.Sizes(mib, v.SizeMiB)
+func shrinkError(sizeMiB, askedMiB int64) error {
+	asked, has := words.Sizes(askedMiB, sizeMiB)
 	return model.InvalidField("resources.storage_mib", "%s is less than the %s of the volume: a volume can't shrink", asked, has)
+}
+
+func noDataDirError(inst *model.Instance) error {
+	return model.InvalidField("volume", "template %s has no data directory, so it can't have a volume", inst.Template.Name)
 }

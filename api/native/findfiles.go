@@ -141,7 +141,7 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 	}
 	owner := strings.TrimPrefix(volume.Owner, model.FormerUserPrefix) // nodes know a removed user's images by the old name
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &model.StoredDisk{
-		Volume: volume.ID, SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, Owner: owner, LimitOwner: v.LimitOwner(volume.Workspace),
+		Volume: volume.FileID(), SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, Owner: owner, LimitOwner: v.LimitOwner(volume.Workspace),
 		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: last.ID,
 		IsOfJob: last.Kind == model.KindJob,
 	}}, nil

@@ -38,9 +38,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	if w := view.Workspace(run.Workspace); w != nil {
 		a.WorkspaceName = w.Slug
 	}
-	if v := view.Volume(run.Volume); v != nil {
-		a.Volume = &model.AssignedVolume{ID: v.ID, SizeMiB: v.SizeMiB, OnDisk: v.MayHaveData()}
-	}
+	a.Volume = view.AssignedVolume(run)
 	inst := view.Instance(run.Instance)
 	if inst == nil {
 		return a, nil

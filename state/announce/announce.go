@@ -94,6 +94,7 @@ var rules = map[string]rule{
 	"instance.never_starts": ofInstance(withMessage("can't start", model.NotifyFailed, model.NotifyEnded)),
 	"array.ended":           ofInstance(arrayEnded),
 	"volume.purge_soon":     ofVolume("will be deleted", model.NotifyEndsSoon),
+	"volume.returned":       ofVolume("is back", model.NotifyProblem),
 	"volume.lost":           ofVolume("is lost", model.NotifyProblem),
 
 	"instance.given": ofInstance(withMessage("is yours now", model.NotifyHandedOver)),

@@ -1,0 +1,142 @@
+// Package chunks describes the image file of a volume as a list of the SHA-256 sums of its chunks, and has the stream
+// that changes one list into another. Moves, copies and restores all use this stream.
+package chunks
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"maps"
+	"slices"
+)
+
+// Size is the size of a chunk in bytes. So a size in MiB is a number of chunks.
+const Size = 1 << 20
+
+// ErrInvalid reports a list or a stream that is damaged, or larger than allowed.
+var ErrInvalid = errors.New("the data is damaged")
+
+// Sum is the SHA-256 sum of a chunk. The zero value stands for a chunk of zeros.
+type Sum [sha256.Size]byte
+
+var zeros [Size]byte
+
+// SumOf returns the sum of a chunk. Empty data stands for a chunk of zeros.
+func SumOf(data []byte) Sum {
+	if len(data) == 0 || bytes.Equal(data, zeros[:]) {
+		return Sum{}
+	}
+	return sha256.Sum256(data)
+}
+
+const pageLength = 256
+
+// List has a Sum for each chunk of an image. It needs 32 MiB of memory for each TiB of data, and none for empty regions.
+// The zero value is the list of an image of zeros. A List isn't safe for concurrent use.
+type List struct {
+	pages map[int64]*[pageLength]Sum
+}
+
+// Get returns the sum of a chunk.
+func (l *List) Get(index int64) Sum {
+	if page := l.pages[index/pageLength]; page != nil {
+		return page[index%pageLength]
+	}
+	return Sum{}
+}
+
+// Set changes the sum of a chunk.
+func (l *List) Set(index int64, sum Sum) {
+	if l.Get(index) == sum {
+		return
+	}
+	if l.pages == nil {
+		l.pages = map[int64]*[pageLength]Sum{}
+	}
+	if l.pages[index/pageLength] == nil {
+		l.pages[index/pageLength] = new([pageLength]Sum)
+	}
+	l.pages[index/pageLength][index%pageLength] = sum
+}
+
+// All yields the chunks with data, by index.
+func (l *List) All() iter.Seq2[int64, Sum] {
+	return func(yield func(int64, Sum) bool) {
+		for _, number := range slices.Sorted(maps.Keys(l.pages)) {
+			for i, sum := range l.pages[number] {
+				if sum != (Sum{}) && !yield(number*pageLength+int64(i), sum) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// entry is an element of an encoded list, and the head of a record in a stream. The index is in big-endian order.
+type entry struct {
+	Index int64
+	Sum   Sum
+}
+
+// endIndex is the index of the last entry of a list or a stream.
+const endIndex = -1
+
+func (e entry) write(w io.Writer) error { return binary.Write(w, binary.BigEndian, e) }
+
+func readEntry(r io.Reader, chunks int64) (e entry, err error) {
+	if err := binary.Read(r, binary.BigEndian, &e); err != nil {
+		return e, unexpectedEnd(err)
+	}
+	if e.Index < endIndex || e.Index >= chunks {
+		return e, fmt.Errorf("chunk %d is outside of a disk with %d chunks: %w", e.Index, chunks, ErrInvalid)
+	}
+	return e, nil
+}
+
+func unexpectedEnd(err error) error {
+	if errors.Is(err, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}
+
+// Encode writes an entry for each chunk with data, and a last entry.
+func (l *List) Encode(w io.Writer) error {
+	out := bufio.NewWriterSize(w, 64<<10)
+	for index, sum := range l.All() {
+		if err := (entry{index, sum}).write(out); err != nil {
+			return err
+		}
+	}
+	return errors.Join(entry{Index: endIndex}.write(out), out.Flush())
+}
+
+// Sum returns the SHA-256 sum of the encoded list, which identifies the content of the image.
+func (l *List) Sum() Sum {
+	h := sha256.New()
+	_ = l.Encode(h) // a hash never fails
+	return Sum(h.Sum(nil))
+}
+
+// Decode reads the encoded list of an image with at most maxChunks chunks. It may read beyond the end of the list.
+func Decode(r io.Reader, maxChunks int64) (*List, error) {
+	l, in := &List{}, bufio.NewReaderSize(r, 64<<10)
+	for next := int64(0); ; {
+		e, err := readEntry(in, maxChunks)
+		switch {
+		case err != nil:
+			return nil, err
+		case e.Index == endIndex:
+			return l, nil
+		case e.Index < next:
+			return nil, fmt.Errorf("chunk %d is out of order: %w", e.Index, ErrInvalid)
+		}
+		l.Set(e.Index, e.Sum)
+		next = e.Index + 1
+	}
+}

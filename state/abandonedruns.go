@@ -1,0 +1,85 @@
+package state
+
+import (
+	"fmt"
+	"time"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// The cluster can't know whether a run on an unreachable node is alive, and never guesses. But the owner may give the run
+// up ("abandon" it). The run then counts for no limit and costs nothing more. Its GPUs and its volume stay blocked until
+// the node is back and has ended the container.
+
+// abandonAfter is how long a stop by a user waits for an unreachable node.
+const abandonAfter = 10 * time.Minute
+
+// abandonActive gives up the active run of an instance that leaves its volume. It fails if the run's node is reachable.
+func (t runRules) abandonActive(inst *model.Instance) error {
+	run := t.latestRun(inst)
+	if run == nil || !run.Phase.IsActive() {
+		return nil
+	}
+	if nodes.Get(t, "id", run.Node).Reachable {
+		return model.Errorf(model.CodeConflict, "instance %s has a run that uses its volume: stop the instance first", inst.Name)
+	}
+	t.abandon(run)
+	return nil
+}
+
+func (t runRules) abandon(run *model.Run) {
+	t.end(run, model.PhaseLost, model.ReasonAbandoned,
+		"it was given up, because node "+nodeName(t, run.Node)+" is unreachable; if the container still runs, the node ends it on its return")
+}
+
+// isStoppingOnRequest reports whether a user has stopped, restarted or deleted the instance of an active run.
+func isStoppingOnRequest(run *model.Run) bool {
+	return run.Phase.IsActive() && run.Node != "" && (run.StoppedBy != "" || run.StopReason == reasonDeleted)
+}
+
+// nextAbandonment returns the next stopping run that a Sweep gives up, and when; nil: none.
+func nextAbandonment(in memdb.Reader) (next *model.Run, at time.Time) {
+	for run := range runs.Scan(in, "stopping") {
+		if node := nodes.Get(in, "id", run.Node); node != nil && !node.Reachable {
+			if due := node.Since.Add(abandonAfter); next == nil || due.Before(at) {
+				next, at = run, due
+			}
+		}
+	}
+	return next, at
+}
+
+// setAside detaches the volume of an instance and keeps it, whatever the storage policy says: the volume may have files
+// that the instance lacks from now on. It returns in words what will happen to the volume. The caller writes inst.
+func (t volumeRules) setAside(inst *model.Instance) (fate string) {
+	n := *volumes.Get(t, "id", inst.Volume)
+	node := nodes.Get(t, "id", n.Node)
+	inst.Volume = ""
+	n.Detached, n.Job = true, ""
+	if n.Policy != "retain" {
+		n.Policy = model.DefaultStoragePolicy
+	}
+	if n.AwaitsNode = node != nil && !node.Reachable; n.AwaitsNode {
+		t.put(&n)
+		fate = "is kept, and its owner is told when node " + node.Name + " is back"
+	} else {
+		fate = t.setPurgeTime(&n)
+	}
+	t.addDetachedEvent(&n, fate)
+	return fate
+}
+
+// offerReturned tells the owners of the volumes that were set aside while their node was unreachable. The time until the
+// deletion of these volumes begins now.
+func (t volumeRules) offerReturned(node *model.Node) {
+	for v := range volumes.Scan(t, "node", node.ID) {
+		if v.AwaitsNode && !v.Purging {
+			n := *v
+			n.AwaitsNode = false
+			fate := t.setPurgeTime(&n)
+			t.addEventOf("volume.returned", &n, "", fmt.Sprintf("node %s is back with the old volume of instance %s, which may have newer files and %s: "+
+				"berth instance create NAME --volume %s opens it", node.Name, n.Name, fate, n.ID))
+		}
+	}
+}

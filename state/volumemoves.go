@@ -1,0 +1,195 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/fit"
+	"berth/state/memdb"
+)
+
+// MoveVolume moves a volume that no run uses to another node. A move to the volume's own node cancels an unfinished move.
+type MoveVolume struct {
+	ID   string `cbor:"1,keyasint"`
+	Node string `cbor:"2,keyasint,omitempty"` // id; empty: the suitable node with the most free storage
+}
+
+func (c *MoveVolume) apply(t *entryTx) error {
+	v, err := t.volumes.require(c.ID)
+	if err != nil {
+		return err
+	}
+	t.result.Object = v.ID
+	switch a := v.Arrival; {
+	case a == nil && c.Node == v.Node, a != nil && c.Node == a.Node:
+		return nil
+	case v.IsMoving() && a.Run == "" && c.Node == v.Node:
+		t.volumes.cancelArrival(v, "it was canceled by "+t.env.Principal)
+		return nil
+	}
+	target, why := planMove(t, v, c.Node)
+	if why != "" {
+		return model.Errorf(model.CodeConflict, "the volume of instance %s can't move: %s", v.Name, why)
+	}
+	n := *v
+	n.Arrival = &model.Arrival{Node: target.ID, DataMiB: v.PromisedMiB()}
+	t.volumes.beginArrival(&n)
+	return nil
+}
+
+// planMove returns the target of a MoveVolume, or why the volume can't move.
+func planMove(in memdb.Reader, v *model.Volume, node string) (target *model.Node, why string) {
+	if why = cmp.Or(whySourceIsUnusable(in, v), whyVolumeIsBusy(in, v)); why != "" {
+		return nil, why
+	}
+	return chooseTarget(in, v, isWorker(in, v.Node), node)
+}
+
+// whySourceIsUnusable says why the node of a volume can't send the volume; empty: it can.
+func whySourceIsUnusable(in memdb.Reader, v *model.Volume) string {
+	switch node := nodes.Get(in, "id", v.Node); {
+	case v.Purging:
+		return "it is being deleted"
+	case node == nil || v.IsLost():
+		return "it isn't on node " + nodeName(in, v.Node) + " any more"
+	case v.Arrival != nil:
+		return "it is on its way to node " + nodeName(in, v.Arrival.Node)
+	case !v.OnDisk:
+		return "it has no files yet"
+	case !node.Reachable:
+		return "node " + node.Name + " is unreachable"
+	case node.Reason == reasonRestored: // an unknown container may use the volume
+		return "node " + node.Name + " hasn't reported since the cluster was restored"
+	}
+	return ""
+}
+
+func whyVolumeIsBusy(in memdb.Reader, v *model.Volume) string {
+	switch {
+	case runUsingVolume(in, v) != nil:
+		return "a run uses it: berth stop " + v.Name + " --wait"
+	case orphanUsingVolume(in, v) != nil:
+		return "a quarantined container uses it"
+	}
+	return ""
+}
+
+// MayMove reports whether the placement of a run on another node may move a volume, once no other run uses the volume.
+// After a failed move the result is false until v.MoveFailure.RetryAt.
+func MayMove(in memdb.Reader, v *model.Volume, now time.Time) bool {
+	return whySourceIsUnusable(in, v) == "" && !now.Before(v.MoveFailure.RetryAt())
+}
+
+// MayGoToServers reports whether a server may receive the volume of an instance, or the copy that the instance starts from.
+func MayGoToServers(in memdb.Reader, inst *model.Instance) bool {
+	v, c := volumes.Get(in, "id", inst.Volume), copies.Get(in, "id", inst.FromCopy)
+	isFromWorker := v != nil && isWorker(in, v.Node) || c != nil && c.IsFromWorker
+	return !isFromWorker || copySettings(in).TrustsWorkerDisks
+}
+
+func isWorker(in memdb.Reader, node string) bool {
+	n := nodes.Get(in, "id", node)
+	return n != nil && n.Role == model.NodeWorker
+}
+
+// ServerRefusesDisk is the end of a sentence about a server. A worker under attack could send a file system that attacks
+// the kernel of the receiver, and a server has the keys of the cluster.
+const ServerRefusesDisk = "is a server, which takes disks from workers only after berth cluster set --trust-worker-disks"
+
+// chooseTarget returns the best node to receive a volume without a run, or why no node can. If "only" isn't empty, it
+// is the id of the only candidate.
+func chooseTarget(in memdb.Reader, v *model.Volume, isFromWorker bool, only string) (best *model.Node, why string) {
+	var refusals []string
+	for node := range nodes.Scan(in, "id") {
+		if node.ID == v.Node || only != "" && node.ID != only {
+			continue
+		}
+		if why := whyNodeRefuses(in, node, v, isFromWorker); why != "" {
+			refusals = append(refusals, "node "+node.Name+" "+why)
+		} else if best == nil || slices.Compare(rankTarget(in, node, v), rankTarget(in, best, v)) > 0 {
+			best = node
+		}
+	}
+	if best == nil {
+		return nil, cmp.Or(shortList(refusals), "there is no such other node: berth node ls lists the nodes")
+	}
+	return best, ""
+}
+
+// hasMoveTarget reports whether another node could receive a volume, which may be nil.
+func hasMoveTarget(in memdb.Reader, v *model.Volume) bool {
+	if v == nil {
+		return false
+	}
+	target, _ := chooseTarget(in, v, isWorker(in, v.Node), "")
+	return target != nil
+}
+
+// rankTarget prefers nodes with the GPUs that the instance of a volume needs, and then nodes with more free storage.
+func rankTarget(in memdb.Reader, node *model.Node, v *model.Volume) []int64 {
+	r, gpus := resourcesOfVolume(in, v), 0
+	for d := range devices.Scan(in, "node", node.ID) {
+		if gpus < r.GPUCount && fit.CheckHardware(&d.Info, r) == 0 {
+			gpus++
+		}
+	}
+	return []int64{int64(gpus), freeStorage(in, node)}
+}
+
+// resourcesOfVolume returns what the instance of a volume asks for; nothing if the volume is detached.
+func resourcesOfVolume(in memdb.Reader, v *model.Volume) *model.Resources {
+	if inst := instances.Get(in, "id", v.Instance); inst != nil && !v.Detached {
+		return &inst.Resources
+	}
+	return &model.Resources{}
+}
+
+// whyNodeRefuses says why a node can't receive a volume, as the end of a sentence about the node; empty: it can.
+func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, isFromWorker bool) string {
+	switch rule, free := NodeRuleOf(in, v.Workspace, resourcesOfVolume(in, v)), freeStorage(in, node); {
+	case !rule.Allows(node):
+		return rule.Describe(fit.SettingsOf(node))
+	case fit.NodeStatus(node) != 0:
+		return "takes no new work"
+	case isFromWorker && node.Role != model.NodeWorker && !copySettings(in).TrustsWorkerDisks:
+		return ServerRefusesDisk
+	case free < v.PromisedMiB():
+		has, needs := words.Sizes(max(0, free), v.PromisedMiB())
+		return fmt.Sprintf("has %s of free storage, but the volume needs %s", has, needs)
+	}
+	return ""
+}
+
+// freeStorage returns the MiB of a node's storage that aren't promised.
+func freeStorage(in memdb.Reader, node *model.Node) int64 {
+	return node.Facts.StorageMiB - UsedCapacity(in, node.ID).StorageMiB
+}
+
+// maxDrainMoves limits the volumes that leave a drained node at a time.
+const maxDrainMoves = 2
+
+// dueMoves returns the next moves that empty a node with DrainsVolumes.
+func dueMoves(in memdb.Reader, node *model.Node, now time.Time) (moves []Command) {
+	places := maxDrainMoves - memdb.Count(volumes.Scan(in, "node", node.ID), (*model.Volume).IsMoving)
+	for v := range volumes.Scan(in, "node", node.ID) {
+		if len(moves) < places && MayMove(in, v, now) {
+			if target, _ := planMove(in, v, ""); target != nil {
+				moves = append(moves, &MoveVolume{ID: v.ID})
+			}
+		}
+	}
+	return moves
+}
+
+// WhyVolumeStays says why a drain can't move a volume now; empty: it can.
+func (v View) WhyVolumeStays(volume *model.Volume) string {
+	_, why := planMove(v, volume, "")
+	if f := volume.MoveFailure; why == "" && f != nil {
+		return "its move has failed, and is tried again at " + words.Time(f.RetryAt()) + ": " + f.Message
+	}
+	return why
+}
