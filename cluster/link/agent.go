@@ -35,6 +35,11 @@ func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 // upload sends bytes as the reader returns them. After upload has returned, no further Read
 // begins; upload doesn't wait for a Read that has begun.
 func (a *agent) upload(ctx context.Context, path string, query url.Values, from io.Reader, out any) error {
+	return a.postBytes(ctx, path, query, from, func(res *http.Response) error { return readAnswer(ctx, res, path, maxAgentBytes, out) })
+}
+
+// postBytes is upload with a function that reads the answer.
+func (a *agent) postBytes(ctx context.Context, path string, query url.Values, from io.Reader, read func(*http.Response) error) error {
 	body := &errorRecorder{from: from}
 	defer body.closed.Store(true)
 	res, err := post(ctx, a.http, path+"?"+query.Encode(), bytesType, body)
@@ -45,7 +50,7 @@ func (a *agent) upload(ctx context.Context, path string, query url.Values, from 
 		return err
 	}
 	defer res.Body.Close()
-	return readAnswer(ctx, res, path, maxAgentBytes, out)
+	return read(res)
 }
 
 // ask is CallNode with the answer as its result.

@@ -30,6 +30,16 @@ const (
 	pathRunReadings = "/agent/run-readings"
 	pathRunMetrics  = "/agent/run-metrics"
 	pathHistory     = "/agent/reading-history"
+
+	pathSendDisk      = "/agent/disks/send"
+	pathListReceived  = "/agent/disks/list-received"
+	pathReceiveDisk   = "/agent/disks/receive"
+	pathReceiveStatus = "/agent/disks/receive-status"
+	pathPutObject     = "/agent/copies/put"
+	pathGetObject     = "/agent/copies/get"
+	pathListObjects   = "/agent/copies/list"
+	pathDeleteObjects = "/agent/copies/delete"
+	pathSyncObjects   = "/agent/copies/sync"
 )
 
 // Login is a model.RegistryLogin with the password in plain text: the connection is encrypted, and the peer is a node of

@@ -74,6 +74,8 @@ func ServeAgent(agent model.NodeService) http.Handler {
 	mux.Handle(pathCopyTo, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (empty, error) {
 		return empty{}, agent.CopyTo(ctx, q.Get("run"), q.Get("dir"), archive)
 	}))
+	serveDisks(mux, agent)
+	serveKeptCopies(mux, agent)
 	return mux
 }
 
@@ -96,12 +98,17 @@ func handleDownload[In any](f func(context.Context, In, io.Writer) error) http.H
 			writeError(w, err)
 			return
 		}
-		answer := &stream.Response{Writer: w, ContentType: bytesType}
-		// A write may be blocked when the reader is gone. SetWriteDeadline fails if the connection is closed.
-		defer context.AfterFunc(r.Context(), func() { _ = http.NewResponseController(w).SetWriteDeadline(time.Now()) })()
-		if err := f(r.Context(), in, answer); !answer.End(model.ErrorOf(err)) {
-			writeError(w, err)
-		}
+		writeStream(w, r, func(answer io.Writer) error { return f(r.Context(), in, answer) })
+	}
+}
+
+// writeStream answers with the bytes that write writes, and with its error.
+func writeStream(w http.ResponseWriter, r *http.Request, write func(io.Writer) error) {
+	answer := &stream.Response{Writer: w, ContentType: bytesType}
+	// A write may be blocked when the reader is gone. SetWriteDeadline fails if the connection is closed.
+	defer context.AfterFunc(r.Context(), func() { _ = http.NewResponseController(w).SetWriteDeadline(time.Now()) })()
+	if err := write(answer); !answer.End(model.ErrorOf(err)) {
+		writeError(w, err)
 	}
 }
 
