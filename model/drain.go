@@ -10,6 +10,17 @@ import (
 // DrainNodeRequest drains a node.
 type DrainNodeRequest struct {
 	DeadlineSeconds *int64 `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until the remaining runs are stopped; default: one hour; 0: stop now"`
+	Volumes         bool   `json:"volumes,omitempty" doc:"also move all volumes to other nodes"`
+}
+
+// NodeVolume is a volume that is still on a drained node.
+type NodeVolume struct {
+	ID      string `json:"id"`
+	Name    string `json:"instance_name"`
+	Owner   string `json:"owner"`
+	DataMiB int64  `json:"data_mib"`
+	Message string `json:"message,omitempty" doc:"the progress of its move, or why it doesn't move"`
+	IsStuck bool   `json:"is_stuck,omitempty" doc:"the drain should move the volume, but can't"`
 }
 
 // Time that runs get before a draining node stops them.

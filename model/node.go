@@ -49,6 +49,7 @@ type Node struct {
 	// The API fills these fields in answers.
 	Runs            []NodeRun     `json:"runs,omitempty" cbor:"-" doc:"runs whose containers or GPUs the node hasn't released yet"`
 	RunsMessage     string        `json:"runs_message,omitempty" cbor:"-" doc:"what happens to the runs of a node that is drained, unreachable or fenced"`
+	Volumes         []NodeVolume  `json:"volumes,omitempty" cbor:"-" doc:"volumes with files on a drained node; only for cluster admins"`
 	Free            FreeCapacity  `json:"free" cbor:"-" doc:"what new runs can get"`
 	FreeWithoutGPUs FreeCapacity  `json:"free_without_gpus" cbor:"-" doc:"what new runs without GPUs can get"`
 	OneGPU          *Resources    `json:"one_gpu,omitempty" cbor:"-" doc:"what a run with one GPU gets by default; absent: nothing belongs to the GPUs"`

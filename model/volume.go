@@ -49,8 +49,11 @@ type Volume struct {
 	ShowsCopy   string           `json:"shows_copy,omitempty" cbor:"25,keyasint,omitempty" doc:"id of the copy whose files this temporary volume has"`
 	AwaitsNode  bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"the instance went on elsewhere while the node was unreachable; the storage policy applies from the node's return"`
 	IsRestored  bool             `json:"-" cbor:"27,keyasint,omitempty"` // the volume has got the files of a copy
-	// LastCopyAt is filled in by the API.
-	LastCopyAt time.Time `json:"last_copy_at,omitzero" cbor:"-" doc:"time of the newest usable copy; absent: there is none"`
+	// The API fills these fields in answers:
+	LastCopyAt    time.Time `json:"last_copy_at,omitzero" cbor:"-" doc:"time of the newest usable copy; absent: there is none"`
+	IsCopyCurrent bool      `json:"is_copy_current,omitempty" cbor:"-" doc:"nothing was written since last_copy_at"`
+	CopyProblem   string    `json:"copy_problem,omitempty" cbor:"-" doc:"why the next copy is late"`
+	StartDir      string    `json:"start_dir,omitempty" cbor:"-" doc:"of a detached volume: the directory in which relative paths begin; absent in lists"`
 }
 
 // FileID returns the id under which the node knows the volume. It changes with each move.

@@ -27,6 +27,9 @@ type Copy struct {
 	// IsFromWorker says that the volume was on a worker: see CopySettings.TrustsWorkerDisks.
 	IsFromWorker bool       `json:"-" cbor:"12,keyasint,omitempty"`
 	Origin       CopyOrigin `json:"-" cbor:"13,keyasint,omitzero"`
+	// The API fills these fields in answers:
+	IsUnreachable bool `json:"is_unreachable,omitempty" cbor:"-" doc:"the keeper is unreachable"`
+	IsOfDetached  bool `json:"is_of_detached,omitempty" cbor:"-" doc:"the instance was deleted or got another volume"`
 }
 
 // CopyOrigin has the settings of the instance that are needed to show the files of a copy.
@@ -55,6 +58,22 @@ const (
 	// CopyRetention is how long a copy is kept after the next copy. The newest copy of a volume stays as long as the volume.
 	CopyRetention = 7 * 24 * time.Hour
 )
+
+// LatestCopy names the newest usable copy in requests.
+const LatestCopy = "latest"
+
+// RestoreVolumeRequest lets an instance go on from a copy.
+type RestoreVolumeRequest struct {
+	Copy string `json:"copy,omitempty" doc:"id; default: the newest usable copy, if possible one in a reachable store"`
+}
+
+// CopyCounts counts the volumes that have a copy or should get one.
+type CopyCounts struct {
+	Current  int       `json:"current" doc:"volumes whose last copy has all their files"`
+	Changed  int       `json:"changed" doc:"volumes that were used since their last copy"`
+	Missing  int       `json:"missing" doc:"volumes without a usable copy"`
+	OldestAt time.Time `json:"oldest_at,omitzero" doc:"time of the oldest of the last copies of the changed volumes"`
+}
 
 // CopySettings are the settings of the cluster for copies and moves of volumes.
 type CopySettings struct {

@@ -19,6 +19,16 @@ type Arrival struct {
 	ReceivedMiB int64 `json:"received_mib" cbor:"-" doc:"data that has arrived"`
 }
 
+// Percent returns the part of the data that has arrived.
+func (a *Arrival) Percent() int {
+	return int(100 * min(max(a.ReceivedMiB, 0), a.DataMiB) / max(a.DataMiB, 1))
+}
+
+// MoveVolumeRequest moves a volume that no run uses.
+type MoveVolumeRequest struct {
+	Node string `json:"node,omitempty" doc:"id or name; the volume's own node cancels a move; default: the suitable node with the most free storage"`
+}
+
 // TransferFailure describes the latest failure of a move, a restore or a copy. A success removes it.
 type TransferFailure struct {
 	Message string    `json:"message" cbor:"1,keyasint"`
