@@ -9,6 +9,8 @@ import (
 	"github.com/cilium/ebpf/asm"
 	"github.com/cilium/ebpf/btf"
 	"golang.org/x/sys/unix"
+
+	"berth/internal/btftypes"
 )
 
 // builder builds BPF programs for the running kernel. The offsets of fields differ between kernel versions.
@@ -65,34 +67,10 @@ func (b *builder) offset(path string) int16 {
 	current := btf.Member{Type: root}
 	for _, name := range names[1:] {
 		var ok bool
-		if current, ok = findMember(current, name); !ok {
+		if current, ok = btftypes.FindMember(current, name); !ok {
 			b.err = errors.Join(b.err, fmt.Errorf("the kernel has no field %s", path))
 			return 0
 		}
 	}
 	return int16(current.Offset.Bytes()) // #nosec G115 -- the structures have less than 2 KiB
-}
-
-// findMember returns a member of parent, also from a structure or union without a name. The offset of the result
-// includes the offset of parent.
-func findMember(parent btf.Member, name string) (btf.Member, bool) {
-	var members []btf.Member
-	switch t := btf.UnderlyingType(parent.Type).(type) {
-	case *btf.Struct:
-		members = t.Members
-	case *btf.Union:
-		members = t.Members
-	}
-	for _, member := range members {
-		member.Offset += parent.Offset
-		if member.Name == name {
-			return member, true
-		}
-		if member.Name == "" {
-			if nested, ok := findMember(member, name); ok {
-				return nested, true
-			}
-		}
-	}
-	return btf.Member{}, false
 }

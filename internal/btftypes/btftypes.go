@@ -1,0 +1,28 @@
+// Package btftypes finds fields in the types of the kernel (BTF), for BPF programs.
+package btftypes
+
+import "github.com/cilium/ebpf/btf"
+
+// FindMember returns a member of parent, also from a structure or union without a name. The offset of the result
+// includes the offset of parent.
+func FindMember(parent btf.Member, name string) (btf.Member, bool) {
+	var members []btf.Member
+	switch t := btf.UnderlyingType(parent.Type).(type) {
+	case *btf.Struct:
+		members = t.Members
+	case *btf.Union:
+		members = t.Members
+	}
+	for _, member := range members {
+		member.Offset += parent.Offset
+		if member.Name == name {
+			return member, true
+		}
+		if member.Name == "" {
+			if nested, ok := FindMember(member, name); ok {
+				return nested, true
+			}
+		}
+	}
+	return btf.Member{}, false
+}

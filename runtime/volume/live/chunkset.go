@@ -1,0 +1,23 @@
+package live
+
+import "bytes"
+
+// chunkSet has a byte for each chunk of a disk: 1 for a member, else 0.
+type chunkSet []byte
+
+func (s chunkSet) count() int { return bytes.Count(s, []byte{1}) }
+
+func (s chunkSet) addAll() {
+	for i := range s {
+		s[i] = 1
+	}
+}
+
+// all yields the members in ascending order.
+func (s chunkSet) all(yield func(int64) bool) {
+	for i, member := range s {
+		if member == 1 && !yield(int64(i)) {
+			return
+		}
+	}
+}

@@ -1,0 +1,92 @@
+package live
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"berth/internal/chunks"
+)
+
+const (
+	loopMajor       = 7
+	sectorSize      = 512
+	sectorsPerChunk = chunks.Size / sectorSize
+)
+
+// device identifies a loop device with one image of one size.
+type device struct {
+	minor    uint32
+	chunks   int64
+	sequence int64 // changes when the device gets another image; 0 before Linux 5.15
+}
+
+// openMount opens the top directory of a mounted disk.
+func openMount(path string) (*os.File, device, error) {
+	dir, err := os.Open(path)
+	if err != nil {
+		return nil, device{}, err
+	}
+	var stat unix.Stat_t
+	if unix.Fstat(int(dir.Fd()), &stat) != nil || unix.Major(stat.Dev) != loopMajor {
+		return nil, device{}, errors.Join(errInterrupted, dir.Close())
+	}
+	d := device{minor: unix.Minor(stat.Dev)}
+	sectors, err := d.readSum("size", 0)
+	if err != nil {
+		return nil, d, errors.Join(err, dir.Close())
+	}
+	d.chunks = sectors / sectorsPerChunk
+	d.sequence, _ = d.readSum("diskseq", 0)
+	return dir, d, nil
+}
+
+// readSum returns the sum of some columns of a file in sysfs.
+func (d device) readSum(name string, columns ...int) (sum int64, err error) {
+	path := fmt.Sprintf("/sys/dev/block/%d:%d/%s", loopMajor, d.minor, name)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return 0, err
+	}
+	fields := strings.Fields(string(text))
+	for _, column := range columns {
+		if column >= len(fields) {
+			return 0, fmt.Errorf("%s has only %d columns", path, len(fields))
+		}
+		number, err := strconv.ParseInt(fields[column], 10, 64)
+		if err != nil {
+			return 0, fmt.Errorf("%s: %w", path, err)
+		}
+		sum += number
+	}
+	return sum, nil
+}
+
+// withMount calls f with the top directory of a mount, if the mount still has this device. The directory is open only
+// during the call, so that the copy doesn't keep the mount busy.
+func (d device) withMount(path string, f func(dir int) error) error {
+	dir, present, err := openMount(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if present != d {
+		return errInterrupted
+	}
+	return f(int(dir.Fd()))
+}
+
+// trimChunks discards the free space in a range of chunks. Small gaps stay: their chunks would have to be sent again.
+func trimChunks(dir int, first, count int64) error {
+	const fitrim = 0xc0185879 // the ioctl FITRIM, whose argument is a struct fstrim_range of linux/fs.h
+	bytes := struct{ start, length, smallest int64 }{first * chunks.Size, count * chunks.Size, chunks.Size}
+	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(dir), fitrim, uintptr(unsafe.Pointer(&bytes))); errno != 0 {
+		return errno
+	}
+	return nil
+}

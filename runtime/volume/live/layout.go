@@ -1,0 +1,79 @@
+package live
+
+import (
+	"fmt"
+	"runtime/debug"
+	"sync"
+
+	"github.com/cilium/ebpf/btf"
+
+	"berth/internal/btftypes"
+)
+
+// path leads from a struct request of the kernel to a field. It has the offsets of the pointers on the way, and then of the field.
+type path []int32
+
+// layout has the fields that the BPF program reads. Their places differ between kernels.
+type layout struct{ flags, sector, bytes, major, minor path }
+
+var kernel struct {
+	sync.Mutex
+	layout *layout
+}
+
+// kernelLayout returns the layout of the running kernel. Only a success is remembered.
+func kernelLayout() (*layout, error) {
+	kernel.Lock()
+	defer kernel.Unlock()
+	if kernel.layout != nil {
+		return kernel.layout, nil
+	}
+	defer debug.FreeOSMemory() // the types need as much memory as a copy
+	types, err := btf.LoadSpec("/sys/kernel/btf/vmlinux")
+	if err != nil {
+		return nil, fmt.Errorf("the types of the kernel (BTF) can't be read: %w", err)
+	}
+	var handler *btf.Typedef
+	if err := types.TypeByName("btf_trace_"+tracepoint, &handler); err != nil {
+		return nil, err
+	}
+	kernel.layout, err = layoutOf(handler)
+	return kernel.layout, err
+}
+
+// layoutOf finds the fields, given the type of the tracepoint's handlers.
+func layoutOf(handler btf.Type) (l *layout, err error) {
+	function, ok := targetOf(handler).(*btf.FuncProto)
+	if !ok || len(function.Params) != 2 { // private data, and the request
+		return nil, fmt.Errorf("the tracepoint %s has other arguments than since Linux 5.11", tracepoint)
+	}
+	request := function.Params[1].Type
+	find := func(names ...string) (p path) {
+		field := btf.Member{Type: request}
+		for _, name := range names {
+			if field, ok = btftypes.FindMember(btf.Member{Type: targetOf(field.Type)}, name); !ok {
+				err = fmt.Errorf("the kernel has no field %s", name)
+				return nil
+			}
+			p = append(p, int32(field.Offset.Bytes()))
+		}
+		return p
+	}
+	disk := []string{"q", "disk"}
+	if _, isOld := btftypes.FindMember(btf.Member{Type: targetOf(request)}, "rq_disk"); isOld { // before Linux 5.17
+		disk = []string{"rq_disk"}
+	}
+	l = &layout{find("cmd_flags"), find("__sector"), find("__data_len"), find(append(disk, "major")...), find(append(disk, "first_minor")...)}
+	if err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
+// targetOf returns the type that a pointer points to, or nil for other types.
+func targetOf(t btf.Type) btf.Type {
+	if pointer, ok := btf.As[*btf.Pointer](t); ok {
+		return pointer.Target
+	}
+	return nil
+}

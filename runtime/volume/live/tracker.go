@@ -1,0 +1,119 @@
+package live
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/link"
+	"golang.org/x/sys/unix"
+)
+
+// restTime is how long the counters must stand still before a new difference between them is believed. For an instant,
+// a request can be issued without being in flight or complete.
+const restTime = 100 * time.Millisecond
+
+// tracker marks the chunks of a device for which writes or discards are issued.
+type tracker struct {
+	device
+	link   io.Closer
+	memory []byte
+	words  []atomic.Uint64 // the same memory; see layout.program
+	// unseen is the number of sectors that the device has counted and the program hasn't; nil: not known yet.
+	unseen *int64
+}
+
+func newTracker(d device) (*tracker, error) {
+	t := &tracker{device: d}
+	if err := t.attach(); err != nil {
+		return nil, fmt.Errorf("%w: %w", errUnsupported, err)
+	}
+	return t, nil
+}
+
+func (t *tracker) attach() error {
+	l, err := kernelLayout()
+	if err != nil {
+		return err
+	}
+	words := 1 + int(t.chunks+wordSize-1)/wordSize
+	array, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.Array, KeySize: 4, ValueSize: wordSize, MaxEntries: uint32(words), Flags: unix.BPF_F_MMAPABLE})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = array.Close() }() // the link keeps the program, and the program keeps the array
+	program, err := ebpf.NewProgram(&ebpf.ProgramSpec{
+		Name: "berth_writes", Type: ebpf.RawTracepoint, License: "Dual MIT/GPL", Instructions: l.program(t.device, array.FD()),
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = program.Close() }()
+	if t.link, err = link.AttachRawTracepoint(link.RawTracepointOptions{Name: tracepoint, Program: program}); err != nil {
+		return err
+	}
+	if t.memory, err = unix.Mmap(array.FD(), 0, words*wordSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err != nil {
+		return errors.Join(err, t.link.Close())
+	}
+	t.words = unsafe.Slice((*atomic.Uint64)(unsafe.Pointer(&t.memory[0])), words)
+	return nil
+}
+
+func (t *tracker) close() {
+	t.link.Close()
+	_ = unix.Munmap(t.memory) // fails only for a wrong address
+}
+
+// takeMarks moves the marks into a set. The chunks may be read only after waitForWrites.
+func (t *tracker) takeMarks(into chunkSet) {
+	marks := t.words[1:]
+	for i := range marks {
+		if marks[i].Load() == 0 {
+			continue
+		}
+		for j, mark := range binary.NativeEndian.AppendUint64(nil, marks[i].Swap(0)) {
+			if index := i*wordSize + j; mark != 0 && index < len(into) {
+				into[index] = 1
+			}
+		}
+	}
+}
+
+// waitForWrites waits for a moment at which all issued writes are in the image. isMissed reports that the device has
+// counted other writes than the program since the last such moment, so that the marks are worthless.
+func (t *tracker) waitForWrites(ctx context.Context) (isMissed bool, err error) {
+	var before counters
+	for since := time.Now(); ctx.Err() == nil; time.Sleep(time.Millisecond) {
+		now, err := t.readCounters()
+		switch unseen := now.completed - now.issued; {
+		case err != nil:
+			return false, err
+		case now.inFlight == 0 && t.unseen != nil && unseen == *t.unseen:
+			return false, nil
+		case now.inFlight > 0 || now != before:
+			before, since = now, time.Now()
+		case time.Since(since) >= restTime:
+			isMissed, t.unseen = t.unseen != nil, &unseen
+			return isMissed, nil
+		}
+	}
+	return false, context.Cause(ctx)
+}
+
+type counters struct {
+	inFlight          int64 // requests that write
+	completed, issued int64 // sectors, by the device and by the program
+}
+
+// readCounters reads the issued sectors last, so that a later write can't stand in for one that is under way.
+func (t *tracker) readCounters() (counters, error) {
+	inFlight, err := t.readSum("inflight", 1)
+	completed, statErr := t.readSum("stat", 6, 13) // written and discarded
+	return counters{inFlight, completed, int64(t.words[0].Load())}, errors.Join(err, statErr)
+}
