@@ -28,6 +28,7 @@ type Keyring struct {
 	authority *trust.Authority
 	sealingID string // id of the key for new secrets
 	sealing   []byte // the key for new secrets
+	oldest    []byte // the first key of the file
 	keys      map[string]cipher.AEAD
 }
 
@@ -63,7 +64,7 @@ func Open(path string) (*Keyring, error) {
 	if json.Unmarshal(content, &file) != nil || len(file.Keys) == 0 {
 		return nil, fmt.Errorf("%s contains no keys: restore a copy of the file", path)
 	}
-	k := &Keyring{path: path, content: content, keys: map[string]cipher.AEAD{}}
+	k := &Keyring{path: path, content: content, oldest: file.Keys[0].Key, keys: map[string]cipher.AEAD{}}
 	for _, key := range file.Keys {
 		block, err := aes.NewCipher(key.Key)
 		if err != nil || len(key.Key) != sealingKeyLen {
@@ -128,8 +129,15 @@ func (k *Keyring) Open(s model.SealedSecret) (model.Secret, error) {
 
 // DeriveKey returns a secret key of 32 bytes for a purpose, which is the same on all servers. A new key for
 // secrets also changes the derived keys. A derived key reveals nothing about the keys of the file.
-func (k *Keyring) DeriveKey(purpose string) []byte {
-	key, err := hkdf.Key(sha256.New, k.sealing, nil, "berth "+purpose, sealingKeyLen)
+func (k *Keyring) DeriveKey(purpose string) []byte { return deriveKey(k.sealing, purpose) }
+
+// DeriveStorageKey is DeriveKey for stored data, which must stay readable: a new key for secrets doesn't change the result.
+func (k *Keyring) DeriveStorageKey(purpose string) []byte {
+	return deriveKey(k.oldest, "storage: "+purpose)
+}
+
+func deriveKey(secret []byte, purpose string) []byte {
+	key, err := hkdf.Key(sha256.New, secret, nil, "berth "+purpose, sealingKeyLen)
 	if err != nil {
 		panic(err) // only for a key that is longer than HKDF allows
 	}

@@ -90,6 +90,9 @@ func TestNewKeySealsOldKeysOpen(t *testing.T) {
 	if s, _ := c.Seal(model.NewSecret("x")); s.KeyID != "second" {
 		t.Errorf("sealed with %s", s.KeyID)
 	}
+	if !bytes.Equal(c.DeriveStorageKey("a"), first.DeriveStorageKey("a")) {
+		t.Error("a new key makes the stored copies unreadable")
+	}
 	if bytes.Equal(c.DeriveKey("a"), first.DeriveKey("a")) {
 		t.Error("a derived key is the same with a new key for secrets")
 	}
