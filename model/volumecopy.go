@@ -24,6 +24,8 @@ type Copy struct {
 	Base string `json:"-" cbor:"10,keyasint,omitempty"`
 	// Sum is the SHA-256 sum, in hex, that identifies the content of a complete copy.
 	Sum string `json:"-" cbor:"11,keyasint,omitempty"`
+	// IsWithdrawn hides the copy from a new owner of the volume. The copy is deleted as soon as no restore needs it.
+	IsWithdrawn bool `json:"-" cbor:"15,keyasint,omitempty"`
 	// IsFromWorker says that the volume was on a worker: see CopySettings.TrustsWorkerDisks.
 	IsFromWorker bool       `json:"-" cbor:"12,keyasint,omitempty"`
 	Origin       CopyOrigin `json:"-" cbor:"13,keyasint,omitzero"`
@@ -49,8 +51,8 @@ const (
 	CopyDeleting CopyPhase = "deleting"
 )
 
-// IsUsable reports whether the copy is complete, and no damage is known.
-func (c *Copy) IsUsable() bool { return c.Phase == CopyComplete && c.Problem == "" }
+// IsUsable reports whether the copy is complete, not withdrawn, and without known damage.
+func (c *Copy) IsUsable() bool { return c.Phase == CopyComplete && c.Problem == "" && !c.IsWithdrawn }
 
 const (
 	DefaultCopyInterval = 24 * time.Hour

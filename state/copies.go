@@ -30,8 +30,10 @@ const maxCopies = 32
 // Copy returns a copy, or nil.
 func (v View) Copy(id string) *model.Copy { return copies.Get(v, "id", id) }
 
-// Copies returns the copies of a volume in all phases, oldest first.
-func (v View) Copies(volume string) iter.Seq[*model.Copy] { return copies.Scan(v, "volume", volume) }
+// Copies returns the copies of a volume that its owner may see, in all phases, oldest first.
+func (v View) Copies(volume string) iter.Seq[*model.Copy] {
+	return memdb.Filter(copies.Scan(v, "volume", volume), func(c *model.Copy) bool { return !c.IsWithdrawn })
+}
 
 // AllCopies returns the copies of all volumes.
 func (v View) AllCopies() iter.Seq[*model.Copy] { return copies.Scan(v, "id") }
@@ -197,7 +199,7 @@ func (c *RemoveCopy) apply(t *entryTx) error {
 
 // requireCopy returns a copy of a volume that the caller may change, and this volume.
 func (t volumeRules) requireCopy(id string) (*model.Copy, *model.Volume, error) {
-	if c := copies.Get(t, "id", id); c != nil {
+	if c := copies.Get(t, "id", id); c != nil && !c.IsWithdrawn {
 		if v, err := t.require(c.Volume); v != nil {
 			return c, v, err
 		}
@@ -224,15 +226,16 @@ func (t volumeRules) cancelOpenCopy(volume string) {
 	}
 }
 
-// deleteGiversCopies deletes the copies of a volume that is handed over, because they may have files that the giver has
+// withdrawCopies withdraws the copies of a volume that is handed over, because they may have files that the giver has
 // deleted, such as tokens. The last copy stays if it equals the volume, or if the volume is out of reach.
-func (t volumeRules) deleteGiversCopies(v *model.Volume) {
+func (t volumeRules) withdrawCopies(v *model.Volume) {
 	t.cancelOpenCopy(v.ID)
 	last := LastCopy(t, v.ID)
 	for c := range copies.Scan(t, "volume", v.ID) {
-		stays := c == last && (!HasChangedSince(v, c) || isOutOfReach(t, v))
-		if !stays && !isCopyNeeded(t, c) {
-			t.deleteCopy(c)
+		if c != last || HasChangedSince(v, c) && !isOutOfReach(t, v) {
+			n := *c
+			n.IsWithdrawn = true
+			copies.Put(t, &n)
 		}
 	}
 }

@@ -22,7 +22,8 @@ func (v View) DueTransfers(now time.Time) (due []Command) {
 	for node := range v.Nodes() {
 		if node.DrainsVolumes {
 			due = append(due, dueMoves(v, node, now)...)
-		} else if next := nextVolumeToCopy(v, node.ID, now); next != nil {
+		}
+		if next := nextVolumeToCopy(v, node.ID, now); next != nil {
 			due = append(due, &CopyVolume{ID: next.ID})
 		}
 	}
@@ -103,7 +104,7 @@ func (v View) WhyCopyIsLate(volume *model.Volume, now time.Time) string {
 // isCopyExpired reports whether the cluster deletes a copy by itself. While a volume is out of reach, all its copies stay.
 func isCopyExpired(in memdb.Reader, c *model.Copy, now time.Time) bool {
 	v := volumes.Get(in, "id", c.Volume)
-	if v == nil || v.Purging {
+	if v == nil || v.Purging || c.IsWithdrawn {
 		return c.Phase != model.CopyDeleting
 	}
 	newer := slices.Collect(memdb.Filter(copies.Scan(in, "volume", v.ID), func(x *model.Copy) bool { return x.Number > c.Number && x.IsUsable() }))

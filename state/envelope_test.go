@@ -269,6 +269,17 @@ func sampleCommands() []Command {
 		&PruneJobs{Workspace: "w1", Jobs: []string{"j1", "j2"}, EndedBy: time.Unix(1700000000, 0).UTC()},
 		&UpdateInstance{ID: "j1", Keep: new(true)},
 		&Report{model.Report{Node: "n1", Facts: &model.NodeFacts{LogProblem: "m"}}},
+		&MoveVolume{ID: "v1", Node: "n2"},
+		&EndArrival{Volume: "v1", File: "f1", Error: "m"},
+		&CopyVolume{ID: "v1"},
+		&EndCopy{ID: "c1", Error: "m", Sum: "s", DataMiB: 2, StoredMiB: 1},
+		&MarkCopyDamaged{ID: "c1", Problem: "m"},
+		&RemoveCopy{ID: "c1"},
+		&ForgetCopy{ID: "c1", FreedMiB: 1},
+		&RestoreVolume{Instance: "i1", Copy: "c1"},
+		&ShowCopy{ID: "c1"},
+		&DrainNode{Node: "n1", Volumes: true},
+		&UpdateCluster{CopyIntervalSeconds: new(int64(600)), Bucket: &model.Bucket{URL: "https://s3.example/b", AccessKey: "a"}, TrustsWorkerDisks: new(true)},
 	}
 }
 

@@ -74,7 +74,7 @@ func (c *GiveInstance) replace(t *entryTx, old, n *model.Instance) error {
 		given := *v
 		given.Instance, given.Owner, given.Job = n.ID, c.To, ""
 		t.volumes.put(&given)
-		t.volumes.deleteGiversCopies(&given)
+		t.volumes.withdrawCopies(&given)
 	}
 	t.instances.put(n)
 	return nil
@@ -108,7 +108,7 @@ func (t volumeRules) giveLeftBehind(old, n *model.Instance) {
 				given.Instance, given.Array = model.MemberRef(n.ID, number), n.ID
 			}
 			t.put(&given)
-			t.deleteGiversCopies(&given)
+			t.withdrawCopies(&given)
 		}
 	}
 }
@@ -233,7 +233,7 @@ func (c *GiveVolume) apply(t *entryTx) error {
 		n.Policy = model.DefaultStoragePolicy
 	}
 	fate := t.volumes.setPurgeTime(&n)
-	t.volumes.deleteGiversCopies(&n)
+	t.volumes.withdrawCopies(&n)
 	t.result.Object = n.ID
 	t.addEventOf("volume.given", &n, "",
 		fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth instance create NAME --volume %s uses it",

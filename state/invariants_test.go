@@ -24,6 +24,7 @@ var invariantsAll = func() []invariant {
 		{devicesHold, []string{d, r}}, {devicesKept, []string{d}}, {singleGPUOnlyHolds, []string{d}}, {devicesBlocked, []string{d, n}}, {runsForward, []string{r, d}},
 		{runsOfInstances, []string{i, r}}, {concurrencyHolds, []string{r}}, {namesUnique, []string{w, i}}, {timeForward, nil},
 		{volumesAttached, []string{v, i, r}}, {volumesFit, []string{v, r}}, {volumesKept, []string{v}},
+		{transfersHold, []string{v, copies.Name, obsoleteFiles.Name}},
 		{restartsWait, []string{r}}, {gangsWhole, []string{i, r}}, {gangNamesKept, []string{i}},
 		{repairsHold, []string{d, n, r}}, {launchersEndGangs, []string{i, r}},
 		{dependenciesHold, []string{i, r}}, {gangNetworksApart, []string{r}}, {gangsStartTogether, []string{r, n}},

@@ -25,9 +25,10 @@ func (m *modelRun) keepOrPrune(t *rapid.T) {
 }
 
 // savedFilesReturn checks I41: a new run waits for the volume of its instance or member, unless a user has asked for a
-// fresh volume. volumesReplacedOpenly checks the placement.
+// fresh volume or a copy. volumesReplacedOpenly checks the placement.
 func savedFilesReturn(before, after View, cmd Command) error {
-	if start, ok := cmd.(*StartInstance); cmd == nil || ok && start.FreshVolume {
+	_, isRestore := cmd.(*RestoreVolume)
+	if start, ok := cmd.(*StartInstance); cmd == nil || isRestore || ok && start.FreshVolume {
 		return nil
 	}
 	for old, run := range changes(before, after, runs) {

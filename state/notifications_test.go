@@ -22,13 +22,13 @@ func showQueue(v View, id string) (out string) {
 var unannounced = map[string]string{
 	"cluster": "clock_reset recovered restored updated", "image": "named unnamed", "price": "removed set", "registry": "removed set",
 	"device":   "cleared forgotten moved released repair_canceled repair_started replaced slice_failed slicing",
-	"instance": "created entered extended gone updated", "key": "created revoked rotated", "token": "created revoked", "user": "removed",
+	"instance": "created entered extended gone restored updated", "key": "created revoked rotated", "token": "created revoked", "user": "removed",
 	"kill_switch": "off on", // the ends of the runs are announced
 	"member":      "added blocked changed removed unblocked", "project": "created deleted updated", "secret": "removed set",
 	"node": "adopted drained draining fenced hardware_accepted identified reaped reaping removed role_ordered uncordoned undrained updated",
 	"run": "assigned cost_refused pending program_error pulling renewed restarts_exhausted shortage_ended " +
 		"starting stopping",
-	"template": "deleted installed kept updated", "volume": "attached created detached purge_waits purged purging retained",
+	"template": "deleted installed kept updated", "volume": "arrival_failed arrived arriving attached copy_failed created detached purge_waits purged purging retained",
 	"workspace": "archived created deleted updated", "reservation": "ended",
 }
 

@@ -26,6 +26,8 @@ var rolesActions = []rolesAction{
 	{"ask the owner of an instance whether it is still needed", []string{"AskOwner ID=i-WHOSE"}},
 	{"attach, keep and delete a detached volume",
 		[]string{"create new in=w1 home=/home volume=v-WHOSE", "keep-volume v-WHOSE policy=retain", "remove-volume v-WHOSE"}},
+	{"move and copy a volume; restore, open and delete its copies", []string{"MoveVolume ID=v-WHOSE", "CopyVolume ID=v-WHOSE",
+		"RestoreVolume Instance=i-WHOSE Copy=copy-of-WHOSE", "ShowCopy ID=copy-of-WHOSE", "RemoveCopy ID=copy-of-WHOSE"}},
 	{"hand an instance or a detached volume over to another member", []string{"GiveInstance ID=i-WHOSE To=tom NewID=new", "GiveVolume ID=v-WHOSE To=tom"}},
 	{"renew and end an external run; start and end its steps",
 		[]string{"renew-external x-WHOSE", "end-external x-WHOSE succeeded", "step new of=x-WHOSE", "end-step s-WHOSE of=x-WHOSE"}},
@@ -72,6 +74,7 @@ func rolesWorld(t *testing.T) *world {
 	w := newWorld(t)
 	setup := `init
 report n1 facts ready storage=10000 gpus=GPU-0 orphans=c1:none
+report n2 facts ready storage=10000
 workspace w1 name=team plan=scale
 member w1 olga role=owner
 member w1 olly role=owner
@@ -95,6 +98,7 @@ create old-WHOSE in=w1 home=/home run=v-WHOSE on=n1 by=WHOSE
 report n1 run=v-WHOSE:running volume=v-WHOSE:made
 delete old-WHOSE by=WHOSE
 report n1 run=v-WHOSE:stopped
+CopyVolume ID=v-WHOSE
 external x-WHOSE in=w1 by=WHOSE
 step s-WHOSE of=x-WHOSE by=WHOSE
 issue k-WHOSE workspace workspace=w1 by=WHOSE`, "WHOSE", user)
@@ -118,6 +122,9 @@ func (w *world) permits(user, text string) bool {
 	saved := *w
 	defer func() { *w = saved }()
 	w.store = restored(w.t, w.store)
+	for c := range w.store.View().AllCopies() {
+		text = strings.ReplaceAll(text, "copy-of-"+w.store.View().Volume(c.Volume).Owner, c.ID)
+	}
 	l := parseLine(w.t, text+" by="+user)
 	by := l.caller()
 	if l.words[0] == "read" {

@@ -328,6 +328,12 @@ func (w *world) poke(l *line) {
 		c := *v.Cluster()
 		c.VNICounter = uint64(number(w.t, id))
 		clusters.Put(txn, &c)
+	case "unmovable": // as after many failed moves
+		for old := range v.NodeVolumes(id) {
+			n := *old
+			n.MoveFailure = &model.TransferFailure{At: w.clock, Count: 9}
+			volumes.Put(txn, &n)
+		}
 	case "kill-switch":
 		ws := *v.Workspace(id)
 		ws.KillSwitch = !ws.KillSwitch

@@ -47,11 +47,11 @@ func volumesAttached(_, v View, _ Command) error {
 		}
 		x := v.Volume(r.Volume)
 		switch {
-		case x == nil || x.Node != r.Node:
+		case x == nil || x.Node != r.Node && (x.Arrival == nil || x.Arrival.Node != r.Node || x.Arrival.Run != r.ID):
 			return fmt.Errorf("run %s on %s is %s on volume %s, which is %+v", r.ID, r.Node, r.Phase, r.Volume, x)
 		case users[x.ID] != "":
 			return fmt.Errorf("runs %s and %s both have volume %s", users[x.ID], r.ID, x.ID)
-		case slices.Contains(v.NodeOrders(x.Node).PurgeVolumes, x.ID):
+		case slices.Contains(v.NodeOrders(x.Node).PurgeVolumes, x.FileID()):
 			return fmt.Errorf("volume %s is to be deleted, run %s is %s on it", x.ID, r.ID, r.Phase)
 		}
 		users[x.ID] = r.ID
@@ -75,19 +75,22 @@ func volumesFit(before, after View, _ Command) error {
 	return nil
 }
 
-// volumesKept: a volume never moves or shrinks. It is deleted only after the node has confirmed
-// an ordered deletion.
+// volumesKept: a volume never shrinks, and moves only when its arrival has succeeded. It is deleted only after the node
+// has confirmed an ordered deletion.
 func volumesKept(before, after View, cmd Command) error {
 	for _, x := range allVolumes(before) {
 		now := after.Volume(x.ID)
 		report, _ := cmd.(*Report)
+		end, _ := cmd.(*EndArrival)
+		hasArrived := end != nil && end.Error == "" && x.Arrival != nil && x.Arrival.File == end.File
 		switch {
 		case now == nil && wentWithNode(before, x, cmd):
+		case now == nil && x.Arrival != nil && !x.MayHaveData(): // an unfinished restore
 		case now == nil && (report == nil || report.Node != x.Node ||
-			!slices.Contains(before.NodeOrders(x.Node).PurgeVolumes, x.ID) && !justEnded(before, report, x)):
+			!slices.Contains(before.NodeOrders(x.Node).PurgeVolumes, x.FileID()) && !justEnded(before, report, x)):
 			return fmt.Errorf("volume %s is gone by %T: it was %+v", x.ID, cmd, x)
 		case now == nil:
-		case now.Node != x.Node || now.SizeMiB < x.SizeMiB || now.Workspace != x.Workspace:
+		case (now.Node != x.Node || now.File != x.File) && !hasArrived || now.SizeMiB < x.SizeMiB || now.Workspace != x.Workspace:
 			return fmt.Errorf("volume %s was moved or cut: %+v, %+v", x.ID, x, now)
 		case x.Purging && !now.Purging:
 			return fmt.Errorf("volume %s is ordered to be deleted and isn't any more", x.ID)

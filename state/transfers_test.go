@@ -1,0 +1,299 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// transferWorld has three servers, and ann's running instance nb with the volume v on n1.
+type transferWorld struct{ arrayWorld }
+
+func newTransferWorld(t *testing.T, options string) transferWorld {
+	w := transferWorld{arrayWorld{newWorld(t)}}
+	w.play(`init
+report n1 facts ready storage=10000 gpus=GPU-n1
+report n2 facts ready storage=10000 gpus=GPU-n2
+report n3 facts ready storage=9000 gpus=GPU-n3
+member w0 ann
+member w0 bob`)
+	w.want("create nb home=/home storage=1000 run=v on=n1 by=ann "+options, "run.assigned")
+	w.want("report n1 run=v:running volume=v:made")
+	return w
+}
+
+func (w transferWorld) volume() *model.Volume {
+	return w.store.View().Volume(w.store.View().Instance("nb").Volume)
+}
+
+func (w transferWorld) run() *model.Run { return w.store.View().Run(w.store.View().Instance("nb").Run) }
+
+func (w transferWorld) stop() {
+	w.want("stop nb")
+	w.want(fmt.Sprintf("report %s run=%s:stopped volume=%s:idle/100", w.run().Node, w.run().ID, w.volume().FileID()))
+}
+
+// endArrival ends the first arrival.
+func (w transferWorld) endArrival(options string, texts ...string) {
+	w.t.Helper()
+	v := memdb.First(w.store.View().Arrivals())
+	w.want(fmt.Sprintf("EndArrival Volume=%s File=%s by=system %s", v.ID, v.Arrival.File, options), texts...)
+}
+
+// copy makes a copy of nb, and returns its id.
+func (w transferWorld) copy(options string) string {
+	w.t.Helper()
+	w.want("CopyVolume by=ann ID="+w.volume().ID, "] ok")
+	id := openCopyOf(w.store.View(), w.volume().ID).ID
+	w.want(fmt.Sprintf("EndCopy ID=%s Sum=s DataMiB=100 by=system %s", id, cmp.Or(options, "StoredMiB=50")))
+	return id
+}
+
+// wantDue lets time pass, and checks the kinds of the leader's next commands.
+func (w transferWorld) wantDue(after, kinds string) []Command {
+	w.t.Helper()
+	w.want("clock " + after)
+	due, names := w.store.View().DueTransfers(w.clock), []string{}
+	for _, cmd := range due {
+		names = append(names, reflect.TypeOf(cmd).Elem().Name())
+	}
+	if strings.Join(names, " ") != kinds {
+		w.t.Fatalf("after %s, %v is due, want %q", after, names, kinds)
+	}
+	return due
+}
+
+func (w transferWorld) wantStorage(n1, n2 int64) {
+	w.t.Helper()
+	if a, b := UsedCapacity(w.store.View(), "n1").StorageMiB, UsedCapacity(w.store.View(), "n2").StorageMiB; a != n1 || b != n2 {
+		w.t.Fatalf("the nodes use %d and %d MiB, want %d and %d", a, b, n1, n2)
+	}
+}
+
+func TestVolumeFollowsItsRun(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.stop()
+	w.want("start nb run=r2 on=n2", "volume.arriving", "run.assigned")
+	waiting := *w.store.View().AssignedVolume(w.run())
+	expectEqual(t, "the run waits", waiting.IsArriving, true)
+	w.wantStorage(100, 1000)
+	w.endArrival("", "volume.arrived")
+	expectEqual(t, "assigned", *w.store.View().AssignedVolume(w.run()), model.AssignedVolume{ID: waiting.ID, SizeMiB: 1000, OnDisk: true})
+	expectEqual(t, "the assignment is sent again", w.run().ModifyIndex, w.store.View().Index())
+	expectEqual(t, "orders", fmt.Sprint(w.store.View().NodeOrders("n1").PurgeVolumes), "[v]")
+	w.wantStorage(100, 1000)
+	w.want("report n1 volume=v:gone")
+	w.wantStorage(0, 1000)
+
+	w.stop()
+	w.want("MoveVolume ID=v Node=n1 by=ann", "volume.arriving")
+	w.endArrival("")
+	w.want("report n1 volume=v:gone") // a repeated report about the first file
+	expectEqual(t, "lost", w.volume().IsLost(), false)
+}
+
+func TestFailedMoveLeavesTheSource(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.stop()
+	w.want("start nb run=r2 on=n2")
+	file := w.volume().Arrival.File
+	w.endArrival(`Error="the disk is full"`, "the disk is full", "run.pending")
+	expectEqual(t, "restarts", w.run().Restarts, 0)
+	expectEqual(t, "orders", fmt.Sprint(w.store.View().NodeOrders("n2").PurgeVolumes), "["+file+"]")
+	w.want("place "+w.run().ID+"@n2", "it waits for that node")
+	w.want("clock 10m")
+	w.want("place "+w.run().ID+"@n2", "volume.arriving")
+	w.want("EndArrival Volume=v by=system File=" + file) // too late
+	w.want("stop nb")
+	w.want("report n2 run="+w.run().ID+":stopped", "volume.arrival_failed")
+	expectEqual(t, "place", w.volume().Node+" "+w.volume().FileID(), "n1 v")
+}
+
+func TestMoveIsRefused(t *testing.T) {
+	for _, c := range []struct{ cause, message string }{
+		{"start nb run=r2 on=n1", "a run uses it"},
+		{"unreachable n1", "is unreachable"},
+		{"report n1 volume=v:gone", "isn't on node"},
+		{"cordon n2", "takes no new work"},
+		{"set-node n2 runs=off", "node host-n2"},
+		{"create big storage=9950 run=b on=n2", "has 50 MiB of free storage"},
+		{"MoveVolume ID=v Node=n3", "on its way"},
+		{"recover", "hasn't reported"},
+	} {
+		w := newTransferWorld(t, "")
+		w.stop()
+		w.want(c.cause)
+		w.want("MoveVolume ID=v Node=n2 by=ann", "conflict", c.message)
+	}
+}
+
+func TestServersRefuseDisksOfWorkers(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.stop()
+	w.play("SetNodeRole Node=n1 Role=worker\nDemoteNode Node=n1 by=system")
+	id := w.copy("")
+	w.want("MoveVolume ID=v", "--trust-worker-disks")
+	w.want("start nb run=r2 on=n2", "run.waiting")
+	w.want("create clone home=/home storage=1000 run=c on=n2 by=ann volume="+id, "--trust-worker-disks")
+	w.want("cordon n1")
+	w.want("ShowCopy ID="+id, "--trust-worker-disks")
+	w.apply(&UpdateCluster{TrustsWorkerDisks: new(true)}, boundaryAdmin)
+	w.want("place r2@n2 c@n2", "the move of", "the restore of")
+}
+
+func TestDrainMovesTwoVolumesAtATime(t *testing.T) {
+	w := newTransferWorld(t, "")
+	for _, name := range []string{"a", "b", "c"} {
+		w.endJob(name, "")
+	}
+	w.want("drain n1 for=3600")
+	w.wantDue("0s", "")
+	w.apply(&DrainNode{Node: "n1", Seconds: 3600, Volumes: true}, boundaryAdmin)
+	for _, cmd := range w.wantDue("0s", "MoveVolume MoveVolume") {
+		w.apply(cmd, Caller{Role: model.RoleSystem})
+	}
+	w.wantDue("0s", "")
+	w.endArrival("")
+	w.wantDue("0s", "MoveVolume")
+	w.want("undrain n1")
+	w.wantDue("0s", "")
+}
+
+func TestScheduleOfCopies(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.wantDue("50m", "")
+	w.wantDue("10m", "CopyVolume")
+	first := w.copy("")
+	w.wantDue("23h", "")
+	w.wantDue("1h", "CopyVolume")
+	w.copy("StoredMiB=5")
+	w.stop()
+	w.wantDue("4m", "")
+	w.wantDue("1m", "CopyVolume")
+	w.copy("Error=refused")
+	w.wantDue("9m", "")
+	w.wantDue("25h", "CopyVolume")
+	expectEqual(t, "late", w.store.View().WhyCopyIsLate(w.volume(), w.clock), "refused")
+	last := w.copy("StoredMiB=5")
+	w.want("RemoveCopy by=system ID=" + last) // not expired
+	w.apply(w.wantDue("144h", "RemoveCopy")[0], Caller{Role: model.RoleSystem})
+	w.want("ForgetCopy FreedMiB=2 by=system ID=" + first)
+	w.wantStorage(100, 58)
+	w.want("unreachable n1")
+	w.wantDue("1000h", "")
+	w.want("reachable n1")
+	w.apply(w.wantDue("0s", "RemoveCopy")[0], Caller{Role: model.RoleSystem})
+	expectEqual(t, "last copy", LastCopy(w.store.View(), "v").ID, last)
+
+	w.want("MoveVolume ID=v Node=n2") // to its keeper
+	w.endArrival("")
+	w.wantDue("0s", "CopyVolume")
+	id := w.copy("")
+	expectEqual(t, "keeper", w.store.View().Copy(id).Keeper, "n1")
+	w.play("delete nb\nremove-volume v")
+	w.wantDue("0s", "RemoveCopy RemoveCopy")
+}
+
+func TestCopyNeedsRoomAndAnIntactBase(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.copy("StoredMiB=2001")
+	expectEqual(t, "failure", w.volume().CopyFailure.Message, "node host-n2 has room for only 2 GiB of further copies")
+	id := w.copy("")
+	w.want("CopyVolume ID=v")
+	w.want("RemoveCopy ID="+id, "is needed")
+	w.want("MarkCopyDamaged Problem=changed by=system ID="+id, "is damaged: changed")
+	w.apply(w.wantDue("10m", "CopyVolume")[0], Caller{Role: model.RoleSystem})
+	expectEqual(t, "base", openCopyOf(w.store.View(), "v").Base, "")
+	for range maxCopies - 3 {
+		w.copy("StoredMiB=1")
+	}
+	w.want("CopyVolume ID=v", "it has 32 copies")
+}
+
+func TestOwnerLeavesADeadHost(t *testing.T) {
+	for _, kind := range []string{"", "kind=job restart=never"} {
+		w := newTransferWorld(t, kind)
+		id := w.copy("")
+		restore := "RestoreVolume Instance=nb by=ann Copy=" + id
+		w.want(restore, "stop the instance first")
+		w.want("unreachable n1")
+		w.want(restore, "lacks what was written since", "run.lost", "run.pending")
+		w.want("RemoveCopy ID="+id, "is needed")
+		w.want("place "+w.run().ID+"@n3", "the restore of")
+		w.endArrival("Error=refused", "run.failed")
+		w.want("start nb run=r3")
+		w.want("place "+w.run().ID+"@n3", "the restore of")
+		w.endArrival("", "is complete")
+		expectEqual(t, "copy to start from", w.store.View().Instance("nb").FromCopy, "")
+		w.sweepAfter(60, 0)
+		w.want("reachable n1", "volume.returned", "--volume v")
+		w.want("create old home=/home storage=1000 volume=v run=o on=n1 by=ann", "run.assigned")
+	}
+}
+
+func TestStopOnADeadHostTakesEffect(t *testing.T) {
+	for _, command := range []string{"stop nb", "restart nb run=r2", "delete nb", "start nb fresh run=r2", "drain n1"} {
+		w := newTransferWorld(t, "")
+		w.play("unreachable n1\n" + command + "\nclock 9m\nsweep")
+		expectEqual(t, command+": ended early", w.store.View().Run("v").Phase.IsTerminal(), strings.Contains(command, "fresh"))
+		w.play("clock 1m\nsweep")
+		expectEqual(t, command+": ended", w.store.View().Run("v").Phase.IsTerminal(), command != "drain n1")
+	}
+}
+
+func TestCopiesOutliveTheirHost(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.stop()
+	id := w.copy("")
+	w.want("remove n1 lose-volumes")
+	w.want("start nb run=r2 on=n2", "berth volume restore nb --start")
+	w.want("remove n2", "nb (its last copy)")
+	w.want("delete nb")
+	w.wantDue("240h", "")
+	clone := "create clone home=/home run=c on=n3 volume=" + id
+	w.want(clone+" storage=1000 by=bob", "denied")
+	w.want(clone+" storage=1000", "only instances of ann")
+	w.want(clone+" storage=999 by=ann", "can't shrink")
+	w.want(clone+" storage=1000 by=ann", "the restore of")
+	w.want("remove-volume v")
+	w.wantDue("0s", "")
+	w.endArrival("")
+	w.wantDue("0s", "RemoveCopy")
+}
+
+func TestReceiverGetsNoDeletedFilesOfTheGiver(t *testing.T) {
+	w := newTransferWorld(t, "")
+	withToken := w.copy("")
+	w.stop()
+	clean := w.copy("")
+	w.want("create clone home=/home storage=1000 by=ann volume=" + withToken) // keeps the copy from being deleted
+	w.want("GiveInstance ID=nb To=bob NewID=given by=ann", "] ok")
+	w.want("ShowCopy by=bob ID="+withToken, "there is no copy")
+	w.want("ShowCopy by=ann ID="+clean, "denied")
+	w.want("ShowCopy by=bob ID="+clean, "the restore of")
+	w.want("ShowCopy by=bob ID="+clean, "] ok")
+	expectEqual(t, "arrivals", countRows(w.store.View().Arrivals()), 1)
+	w.wantDue("0s", "")
+	w.want("delete clone")
+	w.wantDue("0s", "RemoveCopy")
+}
+
+func TestRestoredClusterDeletesNoMovedFile(t *testing.T) {
+	for _, loss := range []string{"clock 0s", "new-cluster\ninit id=c2"} {
+		w := newTransferWorld(t, "")
+		w.stop()
+		w.play("MoveVolume ID=v Node=n2\nsave")
+		w.endArrival("")
+		file := w.volume().FileID()
+		w.play(loss)
+		w.want("restore-saved", "] ok")
+		expectEqual(t, "deleted", slices.Contains(w.store.View().NodeOrders("n2").PurgeVolumes, file), false)
+		expectEqual(t, "the new place is known", w.volume().FileID() == file, loss == "clock 0s")
+	}
+}
