@@ -1,0 +1,91 @@
+package transfer
+
+import (
+	"context"
+	"io"
+	"sync"
+
+	"berth/internal/chunks"
+	"berth/model"
+)
+
+// source writes the stream that changes base into the content of a volume.
+type source func(ctx context.Context, base *chunks.List, stream io.Writer) error
+
+// fillTarget completes the file of a move or a restore.
+func (a *attempt) fillTarget(ctx context.Context) error {
+	node, err := a.cluster.Node(a.to)
+	if err != nil {
+		return a.blame(a.to, err)
+	}
+	target := node.Disks()
+	if status, err := target.ReceiveStatus(ctx, a.id); err != nil || status.IsComplete {
+		return a.blame(a.to, err)
+	}
+	send, err := a.openSource()
+	if err != nil {
+		return a.blame(a.from, err)
+	}
+	base, err := a.listReceived(ctx, target)
+	if err != nil {
+		return a.blame(a.to, err)
+	}
+	a.watchdog.Reset(a.maxSilence())
+	return a.blame(a.to, pipe(ctx,
+		func(ctx context.Context, w io.Writer) error {
+			return a.watchStream(w, func(w io.Writer) error { return send(ctx, base, w) })
+		},
+		func(ctx context.Context, r io.Reader) error { return target.ReceiveDisk(ctx, a.id, r) }))
+}
+
+func (a *attempt) listReceived(ctx context.Context, target model.DiskService) (list *chunks.List, err error) {
+	volume := a.view.Volume(a.volume)
+	if volume == nil {
+		return nil, errOutdated
+	}
+	err = pipe(ctx,
+		func(ctx context.Context, w io.Writer) error { return target.ListReceived(ctx, a.id, w) },
+		func(_ context.Context, r io.Reader) (err error) {
+			list, err = chunks.Decode(r, volume.SizeMiB)
+			return err
+		})
+	return list, err
+}
+
+func (a *attempt) openSource() (source, error) {
+	if a.kind == kindRestore {
+		store, err := a.openStore()
+		return func(ctx context.Context, base *chunks.List, stream io.Writer) error {
+			return store.Load(ctx, refOf(a.copy), base, stream)
+		}, err
+	}
+	node, err := a.cluster.Node(a.from)
+	return func(ctx context.Context, base *chunks.List, stream io.Writer) error {
+		return pipe(ctx,
+			func(_ context.Context, w io.Writer) error { return base.Encode(w) },
+			func(ctx context.Context, r io.Reader) error { return node.Disks().SendDisk(ctx, a.id, r, stream) })
+	}, err
+}
+
+// pipe connects a writer to a reader, and waits for both. It returns nil if the reader has succeeded, and otherwise the
+// first error, of which a second error is only the consequence.
+func pipe(ctx context.Context, write func(context.Context, io.Writer) error, read func(context.Context, io.Reader) error) error {
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	r, w := io.Pipe()
+	context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })
+	writer.Go(func() {
+		err := write(ctx, w)
+		if err != nil {
+			cancel(err)
+		}
+		w.CloseWithError(err)
+	})
+	if err := read(ctx, r); err != nil {
+		cancel(err)
+		return context.Cause(ctx)
+	}
+	return nil
+}

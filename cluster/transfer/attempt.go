@@ -1,0 +1,124 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"berth/cluster/link"
+	"berth/model"
+	"berth/state"
+)
+
+const (
+	// stallTimeout is how long a stream may stand still, and how long attempts may fail without progress.
+	stallTimeout = 2 * time.Minute
+	// Before and after the stream, a node may read, sync or check the whole volume without sending anything.
+	silenceTime, silenceTimePerMiB = 5 * time.Minute, 50 * time.Millisecond
+)
+
+// errOutdated ends an attempt whose task the dispatcher is about to cancel.
+var errOutdated = model.Errorf(model.CodeUnavailable, "the volume or the bucket was removed")
+
+// attempt is one try of a task. It continues with what earlier attempts have left on the target.
+type attempt struct {
+	task
+	cluster   Cluster
+	view      state.View
+	watchdog  *time.Timer // ends the attempt
+	sentBytes int64
+}
+
+// run returns the command that records the success; nil after a check.
+func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	a.watchdog = time.AfterFunc(a.maxSilence(), func() { cancel(fmt.Errorf("%s has stood still for minutes", describeTask(a.view, a.task))) })
+	defer a.watchdog.Stop()
+	switch a.kind {
+	case kindCopy:
+		success, err = a.saveCopy(ctx)
+	case kindDeletion:
+		success, err = a.deleteCopy(ctx)
+	case kindCheck:
+		err = a.checkCopy(ctx)
+	default:
+		success, err = &state.EndArrival{Volume: a.volume, File: a.id}, a.fillTarget(ctx)
+	}
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return success, err
+}
+
+func (a *attempt) maxSilence() time.Duration {
+	return silenceTime + time.Duration(a.dataMiB)*silenceTimePerMiB
+}
+
+// watchStream runs the sender of a stream. From the first byte to the last, the watchdog allows only stallTimeout.
+func (a *attempt) watchStream(stream io.Writer, send func(io.Writer) error) error {
+	defer a.watchdog.Reset(a.maxSilence())
+	return a.blame(a.from, send(watchedWriter{stream, a}))
+}
+
+type watchedWriter struct {
+	to      io.Writer
+	attempt *attempt
+}
+
+func (w watchedWriter) Write(p []byte) (int, error) {
+	n, err := w.to.Write(p)
+	w.attempt.sentBytes += int64(n)
+	w.attempt.watchdog.Reset(stallTimeout)
+	return n, err
+}
+
+// endError is an error of one end of a task, with a text for people.
+type endError struct {
+	end   string // see describeEnd
+	cause error
+}
+
+func (e *endError) Unwrap() error { return e.cause }
+
+func (e *endError) Error() string {
+	switch text := model.ErrorOf(e.cause).Message; {
+	case errors.Is(e.cause, link.ErrBroken), errors.Is(e.cause, link.ErrNotSent):
+		return "the connection to " + e.end + " is broken"
+	case strings.Contains(text, e.end):
+		return text
+	default:
+		return e.end + ": " + text
+	}
+}
+
+// blame attributes an error to an end of the task, unless the error is nil or attributed already.
+func (a *attempt) blame(end string, err error) error {
+	if known, ok := errors.AsType[*endError](err); ok {
+		return known
+	}
+	if err == nil {
+		return nil
+	}
+	return &endError{describeEnd(a.view, end), err}
+}
+
+func describeEnd(view state.View, end string) string {
+	if node := view.Node(end); node != nil {
+		return "node " + node.Name
+	}
+	if bucket := view.Cluster().Bucket; end == "" && bucket != nil {
+		return "bucket " + bucket.URL
+	}
+	return "a removed node or bucket"
+}
+
+func describeTask(view state.View, t task) string {
+	if t.from == t.to {
+		return "the work of " + describeEnd(view, t.to)
+	}
+	return "the transfer from " + describeEnd(view, t.from) + " to " + describeEnd(view, t.to)
+}

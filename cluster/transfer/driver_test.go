@@ -1,0 +1,173 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"berth/internal/chunks"
+	"berth/internal/retry"
+	"berth/model"
+	"berth/state"
+)
+
+const forever = 1000 * time.Hour
+
+var errBusy = model.Errorf(model.CodeUnavailable, "it is busy")
+
+// failing lets a step fail for some time after its first call.
+func failing(step string, err error, duration time.Duration) fault {
+	var first time.Time
+	return func(_ context.Context, _, at string, _ *chunks.Writer) error {
+		if at == step && first.IsZero() {
+			first = time.Now()
+		}
+		if at == step && time.Since(first) < duration {
+			return err
+		}
+		return nil
+	}
+}
+
+func hanging(node, step string, duration time.Duration) fault {
+	return func(ctx context.Context, on, at string, _ *chunks.Writer) error {
+		if on == node && at == step {
+			retry.Sleep(ctx, duration, nil)
+		}
+		return ctx.Err()
+	}
+}
+
+func pretendProgress(ctx context.Context, _, _ string, w *chunks.Writer) error {
+	for w != nil && retry.Sleep(ctx, time.Minute, nil) {
+		w.KeepAlive()
+	}
+	return ctx.Err()
+}
+
+func noFault(context.Context, string, string, *chunks.Writer) error { return nil }
+
+func TestMove(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault   fault
+		within  time.Duration
+		failure string
+	}{
+		"plain":            {noFault, time.Second, ""},
+		"resumed":          {failing("send", errBusy, 110*time.Second), 2 * time.Minute, ""},
+		"answer is lost":   {failing("answer", errBusy, forever), time.Second, ""},
+		"slow listing":     {hanging("b", "list", 4*time.Minute), 5 * time.Minute, ""},
+		"slow check":       {hanging("b", "answer", 4*time.Minute), 5 * time.Minute, ""},
+		"target is busy":   {failing("list", errBusy, forever), 130 * time.Second, "node b: it is busy"},
+		"target is full":   {failing("receive", errors.New("no space"), forever), time.Second, "node b: no space"},
+		"source fails":     {failing("send", errors.New("bad \x1bsector"), forever), time.Second, "node a: bad ?sector"},
+		"source hangs":     {hanging("a", "send", forever), 121 * time.Second, "the transfer from node a to node b has stood still"},
+		"target hangs":     {hanging("b", "receive", forever), 121 * time.Second, "has stood still"},
+		"check never ends": {hanging("b", "answer", forever), 6 * time.Minute, "has stood still"},
+		"endless stream":   {pretendProgress, 61 * time.Minute, "hasn't ended within"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLab(t, c.fault, func(l *lab) {
+				l.move("nb", "b")
+				time.Sleep(c.within)
+				l.stopDrivers()
+				v := l.volume("nb")
+				if c.failure == "" && (v.Node != "b" || l.received != volumeChunks) ||
+					c.failure != "" && (v.Node != "a" || v.MoveFailure == nil || !strings.Contains(v.MoveFailure.Message, c.failure)) {
+					l.Errorf("the volume is on %s after %d chunks: %+v", v.Node, l.received, v.MoveFailure)
+				}
+			})
+		})
+	}
+}
+
+func TestHangingNodeBlocksNoOthers(t *testing.T) {
+	runLab(t, hanging("b", "list", forever), func(l *lab) {
+		for i := range maxTasks[kindMove] {
+			l.addVolume(fmt.Sprint("other", i), "a")
+			l.move(fmt.Sprint("other", i), "b")
+		}
+		time.Sleep(time.Second)
+		l.move("nb", "c")
+		if time.Sleep(time.Second); l.volume("nb").Node != "c" {
+			l.Error("the move waits")
+		}
+	})
+}
+
+func TestWorkEndsWithItsRow(t *testing.T) {
+	var calls chan context.Context
+	runLab(t, func(ctx context.Context, _, _ string, _ *chunks.Writer) error {
+		calls <- ctx
+		<-ctx.Done()
+		return ctx.Err()
+	}, func(l *lab) {
+		calls = make(chan context.Context)
+		l.move("nb", "b")
+		call := <-calls
+		l.move("nb", "a")
+		if time.Sleep(time.Second); call.Err() == nil || l.volume("nb").MoveFailure != nil {
+			l.Error("the canceled move goes on, or has failed")
+		}
+	})
+}
+
+func (l *lab) storedChunks() []string {
+	files, _ := filepath.Glob(l.keptDir + "/volumes/*/chunks/*/*")
+	return files
+}
+
+// damageFirstCopy waits for the automatic copy, and deletes one of its chunks.
+func (l *lab) damageFirstCopy() *model.Copy {
+	time.Sleep(6 * time.Minute)
+	first := state.LastCopy(l.View(), l.volume("nb").ID)
+	if first == nil || len(l.storedChunks()) != volumeChunks {
+		l.Fatalf("there is no copy: %+v", l.volume("nb").CopyFailure)
+	}
+	os.Remove(l.storedChunks()[0])
+	return first
+}
+
+func TestDamagedCopyIsReplacedDespiteRestarts(t *testing.T) {
+	runLab(t, noFault, func(l *lab) {
+		first := l.damageFirstCopy()
+		for range 12 {
+			l.stopDrivers()
+			time.Sleep(100 * time.Minute)
+			l.startDrivers()
+			time.Sleep(20 * time.Minute)
+		}
+		if problem := l.View().Copy(first.ID).Problem; !strings.Contains(problem, "node b") || state.LastCopy(l.View(), first.Volume) == nil {
+			l.Fatalf("the problem is %q, or there is no new copy", problem)
+		}
+		l.apply(&state.RemoveCopy{ID: first.ID})
+		if time.Sleep(time.Second); l.View().Copy(first.ID) != nil || len(l.storedChunks()) != volumeChunks {
+			l.Errorf("after the deletion the store has %q", l.storedChunks())
+		}
+	})
+}
+
+func TestRestoreFindsDamage(t *testing.T) {
+	runLab(t, noFault, func(l *lab) {
+		first := l.damageFirstCopy()
+		l.apply(&state.ShowCopy{ID: first.ID})
+		if time.Sleep(time.Second); l.View().Copy(first.ID).IsUsable() || len(slices.Collect(l.View().Arrivals())) > 0 {
+			l.Error("the copy counts as usable, or the restore goes on")
+		}
+	})
+}
+
+func TestFailedCopyLeavesNothing(t *testing.T) {
+	runLab(t, failing("send", errors.New("bad sector"), forever), func(l *lab) {
+		time.Sleep(6 * time.Minute)
+		if f := l.volume("nb").CopyFailure; f == nil || f.Message != "node a: bad sector" || len(l.storedChunks()) > 0 {
+			l.Errorf("the failure is %+v, and the store has %q", f, l.storedChunks())
+		}
+	})
+}

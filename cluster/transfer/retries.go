@@ -1,0 +1,96 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"berth/internal/chunks"
+	"berth/internal/copystore"
+	"berth/internal/retry"
+	"berth/internal/words"
+	"berth/model"
+	"berth/state"
+)
+
+const (
+	// maxInterruptions limits the attempts of a task that transfer data and then fail.
+	maxInterruptions = 20
+	// A task has a time limit, because a hostile node can pretend progress. The limit allows a line of 2 Mbit/s.
+	taskTime, taskTimePerMiB = time.Hour, 4 * time.Second
+	repeatPause              = 10 * time.Minute // after a failed deletion or check
+)
+
+// runTask does a task and records the outcome. It returns the time until the task may be repeated.
+func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
+	success, err := d.repeatAttempts(ctx, t)
+	switch {
+	case ctx.Err() != nil:
+		return 0
+	case err != nil:
+		d.Log.Warn("work on a volume has failed", "work", t.kind, "volume", t.volume, "error", err)
+		err = d.recordFailure(ctx, t, err)
+	case t.kind == kindCheck:
+		return checkWindow
+	default:
+		err = d.recordSuccess(ctx, success)
+	}
+	if model.CodeOf(err) == model.CodeUnavailable {
+		return 0
+	}
+	return repeatPause
+}
+
+// repeatAttempts returns the command that records the success, or the last error.
+func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, error) {
+	limit := taskTime + time.Duration(t.dataMiB)*taskTimePerMiB
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s hasn't ended within %s", describeTask(d.Cluster.View(), t), words.Duration(limit)))
+	defer cancel()
+	var failingSince time.Time
+	for failures, interruptions := 0, 0; ctx.Err() == nil; retry.Sleep(ctx, retry.Backoff(failures), nil) {
+		// A server that is cut off from the leader must not take the nodes away from its successor.
+		view, err := d.Cluster.Consistent(ctx)
+		if err != nil {
+			failures = 0
+			continue
+		}
+		a := &attempt{task: t, cluster: d.Cluster, view: view}
+		success, err := a.run(ctx)
+		if a.sentBytes >= chunks.Size {
+			failures, interruptions = 0, interruptions+1
+		}
+		if failures++; failures == 1 {
+			failingSince = time.Now()
+		}
+		if err == nil || model.ErrorOf(err).Code != model.CodeUnavailable || time.Since(failingSince) >= stallTimeout || interruptions > maxInterruptions {
+			return success, err
+		}
+	}
+	return nil, context.Cause(ctx)
+}
+
+func (d *Driver) recordSuccess(ctx context.Context, success state.Command) error {
+	for {
+		if err := d.propose(ctx, success); model.CodeOf(err) != model.CodeUnavailable || !retry.Sleep(ctx, time.Second, nil) {
+			return err
+		}
+	}
+}
+
+// recordFailure doesn't wait for a leader: this server may be cut off, and thus the cause of the failure.
+func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
+	text := fmt.Sprintf("%.*s", model.MaxReportText/2, words.Sanitize(cause.Error()))
+	if errors.Is(cause, copystore.ErrDamaged) {
+		if err := d.propose(ctx, &state.MarkCopyDamaged{ID: t.copy.ID, Problem: text}); err != nil {
+			return err
+		}
+	}
+	switch t.kind {
+	case kindDeletion, kindCheck:
+		return nil
+	case kindCopy:
+		return d.propose(ctx, &state.EndCopy{ID: t.id, Error: text})
+	}
+	return d.propose(ctx, &state.EndArrival{Volume: t.volume, File: t.id, Error: text})
+}

@@ -1,0 +1,118 @@
+package transfer
+
+import (
+	"cmp"
+	"hash/crc32"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// kind is a class of tasks. Each kind has its own limits, so no task waits for a task of another kind.
+type kind string
+
+const (
+	kindAwaitedMove kind = "move for a run"
+	kindMove        kind = "move"
+	kindRestore     kind = "restore"
+	kindCopy        kind = "copy"
+	kindDeletion    kind = "deletion"
+	kindCheck       kind = "check"
+)
+
+type taskKey struct {
+	kind kind
+	id   string // Arrival.File or Copy.ID
+}
+
+// task is work that the state asks for.
+type task struct {
+	taskKey
+	volume   string
+	copy     *model.Copy // nil for a move
+	from, to string      // ids of nodes; empty: the bucket. A deletion or a check has its store in both.
+	dataMiB  int64       // determines the time limits
+	since    time.Time
+}
+
+// A copy is checked once in each window that follows a multiple of the interval since its creation. So a restart forgets
+// nothing. The interval is no whole day, so that a host that is off at night doesn't miss all windows.
+const (
+	checkInterval = 23 * time.Hour
+	checkWindow   = 4 * time.Hour
+)
+
+// findTasks returns the tasks that a server drives, oldest first.
+func findTasks(view state.View, server string, now time.Time) []task {
+	tasks := slices.Concat(findArrivals(view), findOpenCopies(view), findStoreTasks(view, now))
+	if len(tasks) == 0 {
+		return nil
+	}
+	var servers []string
+	for node := range view.Nodes() {
+		if node.Role == model.NodeServer && node.Reachable {
+			servers = append(servers, node.ID)
+		}
+	}
+	tasks = slices.DeleteFunc(tasks, func(t task) bool { return chooseDriver(t, servers) != server })
+	slices.SortStableFunc(tasks, func(a, b task) int { return a.since.Compare(b.since) })
+	return tasks
+}
+
+// chooseDriver prefers an end of the task, because the data then crosses the network only once. Otherwise the highest hash
+// wins, so a server that comes or goes interrupts few tasks.
+func chooseDriver(t task, servers []string) string {
+	switch {
+	case len(servers) == 0:
+		return ""
+	case slices.Contains(servers, t.from):
+		return t.from
+	case slices.Contains(servers, t.to):
+		return t.to
+	}
+	hash := func(server string) uint32 { return crc32.ChecksumIEEE([]byte(server + t.volume)) }
+	return slices.MaxFunc(servers, func(a, b string) int { return cmp.Compare(hash(a), hash(b)) })
+}
+
+func findArrivals(view state.View) (tasks []task) {
+	for v := range view.Arrivals() {
+		a := v.Arrival
+		t := task{taskKey{kindMove, a.File}, v.ID, view.Copy(a.Copy), v.Node, a.Node, a.DataMiB, a.Since}
+		if t.copy != nil {
+			t.kind, t.from = kindRestore, t.copy.Keeper
+		} else if a.Run != "" {
+			t.kind = kindAwaitedMove
+		}
+		tasks = append(tasks, t)
+	}
+	return tasks
+}
+
+func findOpenCopies(view state.View) (tasks []task) {
+	for c := range view.OpenCopies() {
+		if v := view.Volume(c.Volume); v != nil && !v.Purging {
+			tasks = append(tasks, task{taskKey{kindCopy, c.ID}, v.ID, c, v.Node, c.Keeper, v.PromisedMiB(), c.CreatedAt})
+		}
+	}
+	return tasks
+}
+
+// findStoreTasks returns the deletions and checks. They wait while their keeper is unreachable.
+func findStoreTasks(view state.View, now time.Time) (tasks []task) {
+	add := func(k kind, c *model.Copy) {
+		if keeper := view.Node(c.Keeper); keeper == nil || keeper.Reachable {
+			tasks = append(tasks, task{taskKey{k, c.ID}, c.Volume, c, c.Keeper, c.Keeper, c.SizeMiB, c.CreatedAt})
+		}
+	}
+	for _, c := range view.CopiesToDelete() {
+		add(kindDeletion, c)
+	}
+	for c := range view.AllCopies() {
+		if age := now.Sub(c.CreatedAt); c.IsUsable() && age >= checkInterval && age%checkInterval < checkWindow {
+			add(kindCheck, c)
+		}
+	}
+	return tasks
+}
