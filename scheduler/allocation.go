@@ -40,7 +40,7 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 	}
 	end := r.LatestEnd()
 	if limit := timeLimit(&r.Spec); end.IsZero() && limit > 0 {
-		end = r.Times.Assigned.Add(limit)
+		end = r.Times.Assigned.Add(timeToArrive(view, r) + limit)
 	}
 	if w := r.Warnings.Of(model.ReasonAnyBudget); w != nil {
 		end = earlierTime(end, w.EndsAt)
@@ -109,11 +109,11 @@ func allocationsOn(view state.View, h *host, now time.Time) []allocation {
 	return allocations
 }
 
-// newAllocation returns the allocation of a pending run that starts on a host at a time.
-func newAllocation(view state.View, h *host, pending *model.Run, devices []model.DeviceAllocation, at time.Time) allocation {
+// newAllocation returns the allocation of a pending run that is placed on a host at a time, and starts after a delay.
+func newAllocation(view state.View, h *host, pending *model.Run, devices []model.DeviceAllocation, at time.Time, delay time.Duration) allocation {
 	run, needs := *pending, h.node.GPUPart.Grant(pending.Resources)
 	run.Resources = needs
-	run.Phase, run.Node, run.Times.Assigned, run.Times.Running = model.PhaseRunning, h.node.ID, at, at
+	run.Phase, run.Node, run.Times.Assigned, run.Times.Running = model.PhaseRunning, h.node.ID, at, at.Add(delay)
 	a := allocation{run: &run, usage: fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB}, endsBy: latestEnd(view, &run)}
 	a.ofGPUPart = h.node.GPUPart.UsedBy(&needs)
 	if run.Spec.VolumePath == "" { // a volume stays after the run

@@ -1,9 +1,6 @@
 package scheduler
 
-import (
-	"slices"
-	"time"
-)
+import "slices"
 
 // A reserved place keeps resources of a host free for a waiting run. Backfill lets another run use these resources
 // meanwhile, if that run has a time limit. The round (one pass over the queue) lifts the reserved place (the resources
@@ -47,19 +44,14 @@ func (r *round) impose(all ...*reservedPlace) {
 
 // liftForBackfill lifts the reserved places that a run with a time limit may use: places whose waiting run starts after
 // the end of the limit, or at an unknown time.
-func (r *round) liftForBackfill(limit time.Duration) (lifted []*reservedPlace) {
-	if limit == 0 {
-		return nil
-	}
-	return r.lift(func(res *reservedPlace) bool {
-		return res.earliest.start.IsZero() || !r.now.Add(limit).After(res.earliest.start)
-	})
+func (r *round) liftForBackfill(request *Request) (lifted []*reservedPlace) {
+	return r.lift(func(res *reservedPlace) bool { return request.endsBefore(res.earliest.start, r.now) })
 }
 
 // backfillOrMakeSlice places a run on the reserved places that the run may use, or else tries to order a new MIG slice
 // for the run (makeSlice).
 func (r *round) backfillOrMakeSlice(d *demand) (decision Decision, options []sliceOption, ok bool) {
-	if lifted := r.liftForBackfill(d.request.TimeLimit); lifted != nil {
+	if lifted := r.liftForBackfill(d.request); lifted != nil {
 		defer r.impose(lifted...)
 		decision, ok = r.placeOnFree(d)
 		if ok {

@@ -20,7 +20,7 @@ func (r *round) findBlockers(request *Request) []*allocation {
 	if request.Gang != "" {
 		return r.findGangBlockers(r.view.Gang(request.Gang))
 	}
-	d := newDemand(request)
+	d := newDemand(r.decideMove(request))
 	var best *earliestStart
 	for i := range r.hosts {
 		if h := &r.hosts[i]; h.isBlockedByRunsOnly(d) {

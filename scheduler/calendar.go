@@ -51,7 +51,7 @@ func (c *hostCalendar) occupant(d *demand) *fit.Occupant {
 	if c.start.After(start) {
 		start = c.start
 	}
-	return &fit.Occupant{Run: d.request.Run, Workspace: a.workspace, User: a.user, End: a.term.End(start), StopGrace: a.term.StopGrace,
+	return &fit.Occupant{Run: d.request.Run, Workspace: a.workspace, User: a.user, End: a.term.End(start.Add(d.request.delay)), StopGrace: a.term.StopGrace,
 		Uses: fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB}}
 }
 

@@ -19,13 +19,13 @@ import (
 // the run would start now without reservations, or reservations would keep it off all hosts even if these were idle.
 func (r *round) explainReservation(d *demand) *Reason {
 	if h, res := r.findObstacle(d, (*host).clone); res != nil {
-		return describeObstacle(h, res, r.now, d.request.Gang == "")
+		return describeObstacle(h, res, r.now.Add(d.request.delay), d.request.Gang == "")
 	}
 	h, res := r.findObstacle(d, func(h *host) host { return h.withoutRuns(d) })
 	if res == nil || slices.ContainsFunc(r.hosts, func(h host) bool { return h.node.Status == 0 && d.fitsOn(new(h.withoutRuns(d))) }) {
 		return nil
 	}
-	return describeObstacle(h, res, r.now, false)
+	return describeObstacle(h, res, r.now.Add(d.request.delay), false)
 }
 
 // explainOwnReservation says that a run waits for a future reservation of its own user or workspace; nil: the run would

@@ -89,7 +89,7 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 			if _, isGangDecided := r.gangDecisions[run.ID]; !isGangDecided && !r.fitsOnOwnGPUs(run) {
 				break
 			}
-			request := RequestForRun(r.view, run)
+			request := requestAt(r.view, run, r.now)
 			r.calendar.holders[run.ID] = r.placeNext(&request)
 		}
 	}
@@ -104,8 +104,8 @@ func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
 	for _, i := range r.calendar.hosts {
 		hosts = append(hosts, r.hosts[i].clone())
 	}
-	for _, m := range members {
-		d := newDemand(new(RequestForRun(r.view, m)))
+	for _, request := range r.memberRequests(members) {
+		d := newDemand(&request)
 		h, chosen, sum := findPreferred(hosts, d)
 		if sum != preferOwnActive*preference(d.count) {
 			return false

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"cmp"
+	"time"
 
 	"berth/model"
 	"berth/state"
@@ -18,6 +19,7 @@ type Decision struct {
 	Expected         *model.ExpectedPlace // place that a waiting run will probably get; nil: unknown
 	// Preparation is what a node must do before the run fits there: stop other runs, or make a MIG slice. Zero: nothing.
 	Preparation state.Suggestion
+	Delay       time.Duration // expected time until the volumes of the run and its gang are at their places
 }
 
 // newSuggestion converts a decision into the form for the log entry.
@@ -34,6 +36,9 @@ func newSuggestion(d Decision) state.Suggestion {
 
 func newDecision(d *demand, on *host, chosen []int) Decision {
 	out := Decision{Run: d.request.Run, Node: on.node.ID}
+	if on.node.ID != d.request.Node || d.request.IsGangMember {
+		out.Delay = d.request.delay
+	}
 	for _, i := range chosen {
 		out.Devices = append(out.Devices, model.DeviceAllocation{UUID: on.node.Devices[i].UUID, Milli: d.milli})
 	}

@@ -112,11 +112,6 @@ func (d *demand) candidateOn(h *host) candidate {
 // fitsOn reports whether the run fits on a host now.
 func (d *demand) fitsOn(h *host) bool { return firstFailedFilter(d.candidateOn(h)) == nil }
 
-// acceptsNode reports whether the run has no volume yet, or has its volume on the host.
-func (d *demand) acceptsNode(h *host) bool {
-	return d.request.Node == "" || d.request.Node == h.node.ID
-}
-
 // hasRoomOn reports whether the run can have device i of a host now.
 func (d *demand) hasRoomOn(h *host, i int) bool {
 	return h.hasRoom(i, d.milli) && (d.avoids == avoidNothing || !d.haveRunsFailedOnGPU(h, i)) &&

@@ -51,7 +51,7 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 	if text := describeUnaccepted(p.cache.hosts, d); text != "" {
 		parts = append(parts, text)
 	}
-	return strings.Join(parts, "; ")
+	return addOnce(strings.Join(parts, "; "), describeMoveObstacle(p.cache.hosts, &request))
 }
 
 // resourceWaits has the codes of runs that wait for resources.

@@ -36,7 +36,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int, without []
 	run := &model.Run{ID: request.Run, Workspace: request.Workspace, User: request.User, Priority: request.Priority, Resources: request.Resources}
 	r.placeRunsAhead(queue.Eligible(view, view.At(), nil), run)
 	for range count {
-		d := r.place(&request)
+		d := r.withMoveObstacle(&request, r.place(&request))
 		decisions = append(decisions, d)
 		if d.Reason != nil {
 			break
@@ -53,7 +53,7 @@ func (r *round) placeRunsAhead(eligible []*model.Run, run *model.Run) {
 		r.placeReservationHolders(queue.Sort(r.view, slices.Clone(eligible)))
 	}
 	for _, earlier := range queue.Ahead(r.view, eligible, run) {
-		request := RequestForRun(r.view, earlier)
+		request := requestAt(r.view, earlier, r.now)
 		r.placeNext(&request)
 	}
 }
@@ -79,7 +79,7 @@ func Explain(view state.View, run *model.Run) Decision {
 	r.holdKeptPlaces()
 	r.placeRunsAhead(eligible, run)
 	request := RequestForRun(view, run)
-	d := r.place(&request)
+	d := r.withMoveObstacle(&request, r.place(&request))
 	if d.Reason != nil || view.Workspace(run.Workspace) == nil {
 		return d
 	}

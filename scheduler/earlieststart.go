@@ -93,7 +93,7 @@ func (r *round) forecastOf(h *host) *releaseForecast {
 	// large run would get no reserved place, and later runs would overtake it.
 	for _, d := range r.started[h.node.ID] {
 		if run := r.view.Run(d.Run); run != nil {
-			a := newAllocation(r.view, h, run, d.Devices, r.now)
+			a := newAllocation(r.view, h, run, d.Devices, r.now, d.Delay)
 			a.run.Preemptible = false // the state can stop only active runs
 			allocations = append(allocations, a)
 		}

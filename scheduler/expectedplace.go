@@ -15,9 +15,10 @@ import (
 // expectedPlace says where a simulation has started a run, and why not earlier.
 type expectedPlace struct {
 	model.Place
-	endsBy time.Time // zero: unknown
-	isLent bool      // the run waits for guaranteed GPUs of its workspace, which other workspaces use now
-	after  *endedRun // the run whose end has allowed the start; nil: no run ended at that time
+	endsBy time.Time     // zero: unknown
+	delay  time.Duration // Request.delay
+	isLent bool          // the run waits for guaranteed GPUs of its workspace, which other workspaces use now
+	after  *endedRun     // the run whose end has allowed the start; nil: no run ended at that time
 }
 
 // endedRun is a run that has ended in a simulation.
@@ -64,7 +65,9 @@ func (o *outlook) explainStart(run *model.Run) string {
 			return "when the drain of " + d.NameOn(view.Node(d.Node).Name) + " ends"
 		}
 	}
-	switch {
+	switch v := state.VolumeOf(view, run); {
+	case v != nil && v.MoveFailure.RetryAt().Equal(at):
+		return "when its move is tried again"
 	case place.after != nil:
 		return o.describeEnd(place.after)
 	case at.After(o.present.now):

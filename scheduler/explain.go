@@ -26,45 +26,6 @@ func explain(hosts []host, d *demand) *Reason {
 	return withUnaccepted(reason, hosts, d)
 }
 
-// explainVolume returns why a run can't start on the node with its volume, if that node is
-// gone, takes no new runs, or is too small; otherwise nil.
-func explainVolume(hosts []host, d *demand) *Reason {
-	if d.request.Node == "" {
-		return nil
-	}
-	i, found := findHost(hosts, d.request.Node)
-	if !found {
-		return &Reason{Code: CodeWaitingForVolume, Message: fmt.Sprintf(
-			"its volume is on node %s, which is not in the cluster; bring the node back, or start with a fresh volume", d.request.Node)}
-	}
-	c := d.candidateOn(&hosts[i])
-	if !ruleFilter.passes(c) {
-		return &Reason{Code: CodeWaitingForVolume, Message: fmt.Sprintf(
-			"its volume is on node %s, which %s: it waits until it may use that node, or starts elsewhere with an empty volume",
-			c.host.node.Name, ruleFilter.describe(c)), AdviceFormat: freshVolumeAdvice}
-	}
-	for _, f := range filters {
-		if !f.canEverPass(c) {
-			why := "is too small"
-			if f.describe != nil {
-				why = f.describe(c)
-			} else if f != gpuFilter {
-				has, needs := formatPair(f, f.capacity(c), f.requested(c))
-				why = "has " + has + c.restText() + ", and the run needs " + needs
-			}
-			return &Reason{Code: CodeWaitingForVolume, Message: fmt.Sprintf(
-				"its volume is on node %s, which can never run it, because the node %s; ask for less, move the volume, or start with a fresh one",
-				c.host.node.Name, why)}
-		}
-	}
-	if closed := statusText(c.host.node.Status); closed != "" {
-		return &Reason{Code: CodeWaitingForVolume, Message: fmt.Sprintf(
-			"its volume is on node %s, which is %s: it waits for that node, or starts elsewhere with an empty one",
-			c.host.node.Name, closed), AdviceFormat: freshVolumeAdvice}
-	}
-	return nil
-}
-
 // explainBusy groups the hosts by the first filter that they fail. A filter is one condition, such as enough free memory.
 // The code of the result comes from the host that is closest to fitting: the host that gets furthest in the list of
 // filters.

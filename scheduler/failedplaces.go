@@ -25,8 +25,15 @@ const (
 )
 
 // findBest returns the best host and the devices that a run gets there; nil: the run fits on no host. Hosts and GPUs on
-// which runs have failed are the last choice.
+// which runs have failed are the last choice, except for hosts on which a job would lose its volume.
 func findBest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen []int) {
+	if d.request.volume.prefersWorker {
+		onWorker := *d.request
+		onWorker.volume = volumeInput{needsWorker: true}
+		if best, chosen = findBest(hosts, scores, newDemand(&onWorker)); best != nil {
+			return best, chosen
+		}
+	}
 	best, chosen = findCheapest(hosts, scores, d)
 	if best == nil || !d.haveRunsFailed(best, chosen) {
 		return best, chosen

@@ -64,7 +64,12 @@ var filters = []*filter{volumeFilter, ruleFilter, schedulableFilter, sharedDirFi
 var volumeFilter = &filter{
 	code:       CodeWaitingForVolume,
 	isPossible: func(c candidate) bool { return c.demand.acceptsNode(c.host) },
-	describe:   func(candidate) string { return "is not the node of the volume" },
+	describe: func(c candidate) string {
+		if c.demand.request.isBound() {
+			return "is not the node of the volume"
+		}
+		return "is closed to its volume"
+	},
 }
 
 var schedulableFilter = &filter{

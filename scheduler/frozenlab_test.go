@@ -247,8 +247,10 @@ func TestSiblingsOfTheFrozenLab(t *testing.T) {
 			l.start("anna/nb", 1, 1, notebook, slice("1g.10gb"))
 			l.start("bob/big", 1, 1, slice("7g.80gb"))
 		}, small: slice("1g.10gb"), told: "1 GPU"},
-		"a volume ties the run to the host": {freeze: func(l *lab) {
-			l.start("bob/big", 1, 8, notebook, func(c *state.CreateInstance) { c.Spec.VolumePath, c.Resources.StorageMiB = "/home", 100 })
+		"a run with a volume is pinned to the host": {freeze: func(l *lab) {
+			l.start("bob/big", 1, 8, notebook, func(c *state.CreateInstance) {
+				c.Spec.VolumePath, c.Resources.StorageMiB, c.Resources.NodeSelector = "/home", 100, "n1"
+			})
 			l.end(l.runOf("bob/big"), model.PhaseSucceeded)
 			l.start("anna/nb", 1, 1, notebook)
 			l.node("n2", 8)

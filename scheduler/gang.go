@@ -23,6 +23,9 @@ func (r *round) placeMember(request *Request) Decision {
 		for _, d := range r.placeOrReserveGang(request) {
 			r.gangDecisions[d.Run] = d
 			r.useGuarantee(request, &d)
+			if d.HasReservedPlace {
+				r.addRunAhead(request, &d)
+			}
 		}
 	}
 	return r.gangDecisions[request.Run]
@@ -102,9 +105,9 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 		}
 	}
 	failure := r.placeConnected(members, decisions)
-	if failure.fitting < len(members) {
+	if failure.fitting < len(members) && shape.member.TimeLimit > 0 {
 		// A gang with a time limit may use places that are reserved for other runs. Try again with these places.
-		if lifted := r.liftForBackfill(shape.member.TimeLimit); lifted != nil {
+		if lifted := r.liftForBackfill(&r.memberRequests(members)[0]); lifted != nil {
 			failure = r.placeConnected(members, decisions)
 			r.impose(lifted...)
 			for i := range decisions {
@@ -116,7 +119,7 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 	case failure.reason == nil:
 	case failure.fitting == len(members):
 		r.gangFailures[withOwner] = failure
-	case !slices.ContainsFunc(members, func(m *model.Run) bool { return state.VolumeOf(r.view, m) != nil }): // no member is bound to a node
+	case !slices.ContainsFunc(members, r.hasFiles): // the members are equal
 		r.gangFailures[shape] = failure
 	}
 	return failure
@@ -125,7 +128,7 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 // gangShapes returns two keys for round.gangFailures. withOwner includes workspace and user, and is the key for
 // exceeded limits. shape includes neither, and is the key for gangs that don't fit.
 func (r *round) gangShapes(members []*model.Run) (withOwner, shape gangShape) {
-	first := RequestForRun(r.view, members[0])
+	first := requestAt(r.view, members[0], r.now)
 	shape = gangShape{r.refusalKey(&first), len(members)}
 	withOwner = shape
 	withOwner.member.Workspace, withOwner.member.User = first.Workspace, first.User
@@ -133,11 +136,11 @@ func (r *round) gangShapes(members []*model.Run) (withOwner, shape gangShape) {
 }
 
 // placeMembers writes the places of all members to decisions. If a member doesn't fit, or the
-// gang exceeds a limit, placeMembers undoes all changes of hosts and returns the reason. Members with
-// volumes come first, so that the other members don't take their hosts.
+// gang exceeds a limit, placeMembers undoes all changes of hosts and returns the reason.
 func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failure gangFailure) {
 	var saved []savedHost
-	requests, order := r.memberRequests(members, false)
+	requests := r.memberRequests(members)
+	order := placementOrder(requests)
 	for len(order) > 0 {
 		i := order[0]
 		order = order[1:]
@@ -145,8 +148,8 @@ func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failur
 		h, chosen := findBest(r.hosts, r.scores, d)
 		// The node with the member's volume has no room. In a restart, a member may leave its volume if another member
 		// does.
-		if h == nil && requests[i].Node != "" && state.MayFollowGang(r.view, members[i]) {
-			requests[i] = requests[i].withoutVolume()
+		if h == nil && requests[i].Node != "" && !requests[i].volume.hasFreeHost && state.MayFollowGang(r.view, members[i]) {
+			requests[i] = requests[i].withFailover()
 			order = append(order, i) // try the member again, on all hosts
 			continue
 		}
@@ -173,20 +176,6 @@ func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failur
 		r.scores.MarkChanged(s.host.index)
 	}
 	return failure
-}
-
-// memberRequests returns the requests of a gang's members, and the members' indexes, grouped by the node of the volume.
-// Members that are bound to no node come last. With followsGang, members that may leave their volumes are bound to no node.
-func (r *round) memberRequests(members []*model.Run, followsGang bool) (requests []Request, order []int) {
-	requests, order = make([]Request, len(members)), make([]int, len(members))
-	for i, m := range members {
-		requests[i], order[i] = RequestForRun(r.view, m), i
-		if followsGang && state.MayFollowGang(r.view, m) {
-			requests[i] = requests[i].withoutVolume()
-		}
-	}
-	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(requests[b].Node, requests[a].Node) })
-	return requests, order
 }
 
 // savedHost is the state of a host and its reserved place before a gang member was placed there, for a rollback.
@@ -238,7 +227,7 @@ func (r *round) explainGang(d *demand, fitting, size int) *Reason {
 	switch {
 	case reason.Final():
 		return reason
-	case possible == size || d.request.Node != "":
+	case possible == size || d.request.Node != "" || d.request.volume.needsWorker:
 		reason = cmp.Or(r.explainReservation(d), reason)
 		return &Reason{Code: reason.Code,
 			Message: fmt.Sprintf("only %d of the %d members of its gang fit now, and a gang starts as a whole; the next member: %s", fitting, size, reason.Message),

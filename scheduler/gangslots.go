@@ -61,13 +61,12 @@ func (r *round) areFreeNow(slots []gangSlot) bool {
 	return slots != nil && !slices.ContainsFunc(slots, func(s gangSlot) bool { return s.earliest.start.IsZero() || s.earliest.start.After(r.now) })
 }
 
-// slotsForMembers returns the earliest slots for all members. Members with volumes are bound to
-// their nodes, unless the gang moves.
-func (r *round) slotsForMembers(members []*model.Run, startOn func(*host, *demand) *earliestStart) (all []gangSlot) {
-	requests, order := r.memberRequests(members, true)
+// slotsForRequests returns the earliest slots for the requests of all members; nil: there aren't enough.
+func (r *round) slotsForRequests(requests []Request, startOn func(*host, *demand) *earliestStart) (all []gangSlot) {
+	order := placementOrder(requests)
 	for len(order) > 0 {
 		sameNode := 1
-		for sameNode < len(order) && requests[order[sameNode]].Node == requests[order[0]].Node {
+		for sameNode < len(order) && compareChoices(&requests[order[sameNode]], &requests[order[0]]) == 0 {
 			sameNode++
 		}
 		var sums []*demand // of the first member, the first two members, …
@@ -100,6 +99,7 @@ func sumRequests(a, b *Request) Request {
 	sum.Resources.GPUCount, sum.Resources.CPUMilli = x.GPUCount+y.GPUCount, x.CPUMilli+y.CPUMilli
 	sum.Resources.MemoryMiB, sum.Resources.StorageMiB = x.MemoryMiB+y.MemoryMiB, x.StorageMiB+y.StorageMiB
 	sum.addedMembers++
+	sum.volume.hasFreeHost = a.volume.hasFreeHost || b.volume.hasFreeHost
 	sum.ExistingVolumeMiB += b.ExistingVolumeMiB
 	return sum
 }

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"berth/gpu"
 	"berth/model"
@@ -173,6 +174,19 @@ func (h *host) afterTests() host {
 	}
 	later.updateTotals()
 	return later
+}
+
+// endDrains ends the drains of GPUs that are over at a time.
+func (h *host) endDrains(at time.Time) {
+	for i := range h.devices {
+		if h.devices[i].status&fit.DeviceDrained == 0 {
+			continue
+		}
+		if end := h.node.Devices[i].DrainEnd(); !end.IsZero() && !end.After(at) {
+			h.devices[i].status &^= fit.DeviceDrained
+			h.updateTotals()
+		}
+	}
 }
 
 // updateTotals computes the sums over all devices.

@@ -21,7 +21,7 @@ func findCheapest(hosts []host, scores *score.Scorer, d *demand) (best *host, ch
 		return best, chosen
 	}
 	scored := scoredHosts{hosts, d}
-	if !scores.Prepare(scored) || d.request.Node != "" {
+	if !scores.Prepare(scored) || d.request.isBound() {
 		best = bestFit(hosts, d)
 	} else if i := scores.Cheapest(scored, &d.request.Resources); i >= 0 {
 		best = &hosts[scored.preferImage(i, scores)]

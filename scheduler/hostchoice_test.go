@@ -202,15 +202,14 @@ func TestReasons(t *testing.T) {
 		{"volume on a busy node", []NodeInfo{full("a", h100), newTestNode("b", h100, 8)}, Request{Resources: gpus(2, "h100"), Node: "a"},
 			CodeWaitingForGPU, "b is not the node of the volume; a has only 1 free H100, and the run needs 2"},
 		{"volume on a node that is gone", []NodeInfo{newTestNode("b", h100, 8)}, Request{Node: "a"},
-			CodeWaitingForVolume, "its volume is on node a, which is not in the cluster; bring the node back, or start with a fresh volume"},
+			CodeWaitingForVolume, "its volume is on node a, which is not in the cluster: no other node can take it now"},
 		{"volume on a node that takes no runs",
 			[]NodeInfo{withChange(newTestNode("a", h100, 8), func(n *NodeInfo) { n.Status = fit.NodeDraining }), newTestNode("b", h100, 8)},
 			Request{Resources: gpus(2, "h100"), Node: "a"}, CodeWaitingForVolume,
-			"its volume is on node a, which is draining: it waits for that node, or starts elsewhere with an empty one (berth instance start %s --fresh-volume)"},
+			"its volume is on node a, which is draining: no other node can take it now"},
 		{"volume where it can never run", []NodeInfo{newTestNode("a", t4, 8), newTestNode("b", h100, 8)}, Request{Resources: gpus(2, "h100"), Node: "a"},
 			CodeWaitingForVolume,
-			"its volume is on node a, which can never run it, because the node has no H100; " +
-				"ask for less, move the volume, or start with a fresh one"},
+			"its volume is on node a, which has no H100: no other node can take it now"},
 	} {
 		got := placeAll(clusterInfo{Nodes: test.nodes}, []Request{test.request})[0]
 		if got.Reason == nil {

@@ -20,6 +20,7 @@ func (p *Planner) CheckPossible(view state.View, request Request, runs int) *mod
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cache.update(view, &p.scores)
+	request.volume.needsWorker = false // the run waits, and says what an admin can do
 	if reason := explainImpossibleRuns(p.cache.hosts, newDemand(&request), runs); reason != nil {
 		return model.Errorf(model.Code(reason.Code), "%s", reason.Message)
 	}

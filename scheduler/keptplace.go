@@ -23,7 +23,7 @@ func (r *round) holdKeptPlaces() {
 		if !isKnown {
 			continue
 		}
-		a := newAllocation(r.view, &r.hosts[i], ended, ended.Devices, r.now)
+		a := newAllocation(r.view, &r.hosts[i], ended, ended.Devices, r.now, 0)
 		if slices.ContainsFunc(a.devices, func(d heldDevice) bool { return d.index < 0 }) {
 			continue
 		}
@@ -65,7 +65,7 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 		return decision, false
 	}
 	for _, m := range members {
-		d := r.fillKeptPlace(r.keptPlaceOf(m), newDemand(new(RequestForRun(r.view, m))))
+		d := r.fillKeptPlace(r.keptPlaceOf(m), newDemand(new(requestAt(r.view, m, r.now).boundToNode())))
 		r.restartDecisions[m.ID] = d
 		if d.Reason != nil {
 			for _, m := range members {

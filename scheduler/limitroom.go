@@ -129,8 +129,7 @@ func (r *limitRooms) checkKept(request *Request) *Reason {
 	for _, k := range r.kept {
 		isUnderLimit := request.Resources.GPUCount != 0 && (k.workspace == "" || k.workspace == request.Workspace)
 		isOwnGang := k.gang != "" && k.gang == request.Gang
-		endsInTime := request.TimeLimit > 0 && (k.start.IsZero() || !r.now.Add(request.TimeLimit).After(k.start))
-		if isUnderLimit && !isOwnGang && !endsInTime {
+		if isUnderLimit && !isOwnGang && !request.endsBefore(k.start, r.now) {
 			return &Reason{Code: CodeWaitingForTurn,
 				Message: "the GPUs that the limit of the workspace or of the cluster still allows are kept for a larger run before it in the queue; " +
 					"a run with a short --max-duration may start earlier"}

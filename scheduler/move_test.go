@@ -21,7 +21,10 @@ func TestCanMove(t *testing.T) {
 		"a busy GPU":                   {gpus: []int{1, 1}, isBusy: true, canMove: true},
 		"a node without GPUs":          {gpus: []int{1, 0}},
 		"another broken GPU":           {gpus: []int{2}, broken: 2},
-		"its volume is there":          {gpus: []int{1, 1}, volume: "/home"},
+		"its volume can't move":        {gpus: []int{1, 1}, volume: "/home"},
+		"its volume follows":           {gpus: []int{1, 1}, volume: "/home", hasFiles: true, canMove: true},
+		"a gang whose volumes follow":  {gpus: []int{1, 2}, members: 2, volume: "/home", hasFiles: true, canMove: true},
+		"volumes, but too few GPUs":    {gpus: []int{1, 1}, members: 2, volume: "/home", hasFiles: true},
 		"it fails over":                {gpus: []int{1, 1}, volume: "/home", failover: 30, canMove: true},
 		"a GPU beside its volume":      {gpus: []int{2, 0}, volume: "/home", canMove: true},
 		"a gang on the GPUs that work": {gpus: []int{2, 1}, members: 2, canMove: true},
@@ -48,6 +51,7 @@ type moveCase struct {
 	broken   int    // number of broken GPUs of the first node; 0: one
 	isBusy   bool   // another run uses the first GPU of the second node
 	volume   string // path
+	hasFiles bool   // the node has created the volume
 	members  int    // size of the gang, whose members are on different nodes; 0: no gang
 	failover int    // seconds
 	canMove  bool
@@ -87,6 +91,9 @@ func (c *moveCase) start(t *testing.T) *statetest.Store {
 		s.MustPropose(t, gang, statetest.Admin("root"), at)
 	}
 	s.MustPropose(t, place, state.Caller{Role: model.RoleSystem}, at)
+	for i, p := range place.Placements {
+		report(i, model.Report{Volumes: []model.VolumeReport{{ID: p.Run, OnDisk: c.hasFiles}}})
+	}
 	if c.isBusy {
 		job.ID, job.Run, job.Name = "i9", "r9", "b"
 		s.MustPropose(t, &job, statetest.Admin("root"), at)

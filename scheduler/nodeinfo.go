@@ -9,9 +9,10 @@ import (
 
 // NodeInfo is the state of a node, as placement needs it.
 type NodeInfo struct {
-	ID     string
-	Name   string
-	Labels map[string]string
+	ID       string
+	Name     string
+	IsWorker bool
+	Labels   map[string]string
 	// Status has the problems that keep all new runs off the node ([fit.NodeStatus]).
 	Status fit.Problems
 	Reason string // why the node isn't ready; valid only with fit.NodeNotReady in Status
@@ -68,6 +69,7 @@ func newNodeInfo(n *model.Node, devices []gpu.Device, used fit.Capacity) NodeInf
 	return NodeInfo{
 		ID:                  n.ID,
 		Name:                n.Name,
+		IsWorker:            n.Role == model.NodeWorker,
 		Labels:              n.Labels,
 		Status:              fit.NodeStatus(n),
 		Reason:              n.Reason,

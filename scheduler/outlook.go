@@ -110,6 +110,9 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	switch {
 	case !e.StartsAt.IsZero():
 		e.Why = o.explainStart(run)
+		if delay := o.future.places[run.ID].delay; delay > 0 {
+			e.Why += "; its files then need about " + describeTransfer(delay) + " to get there"
+		}
 	case position == 0:
 		e.UnknownBecause = "it isn't in the queue yet: " + run.Message
 	case position > maxSimulatedRuns || !o.isComplete:
@@ -203,7 +206,7 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 		name, owner := o.nameOf(run)
 		list = append(list, model.Blocker{Name: name, Owner: owner, Node: node, Holds: holds, EndsBy: end.UTC()})
 	}
-	request := RequestForRun(view, o.queue[at])
+	request := requestAt(view, o.queue[at], r.now)
 	for _, a := range r.findBlockers(&request) {
 		add(a.run, view.Node(a.run.Node).Name, describeNeeds(&a.run.Resources), a.endsBy)
 	}
@@ -211,7 +214,7 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 		return list[:min(len(list), state.MaxBlockers)]
 	}
 	for _, earlier := range o.queue[:at] {
-		r.placeNext(new(RequestForRun(view, earlier)))
+		r.placeNext(new(requestAt(view, earlier, r.now)))
 	}
 	// "Own places" are reserved resources that block only the other runs of the same user.
 	liftOwnPlaces := r.imposeOwnPlaces(request.User)

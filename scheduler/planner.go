@@ -49,7 +49,7 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 			if placed >= maxRoundPlacements && (run.Group == "" || run.Group != waiting[i-1].Group) {
 				return
 			}
-			request := RequestForRun(view, run)
+			request := requestAt(view, run, now)
 			d := r.placeNext(&request)
 			if d.Node != "" {
 				placed++
@@ -102,20 +102,28 @@ func countRequests(view state.View) *score.Mix {
 }
 
 // CanMove reports whether the cluster could hold a run, or all runs of its gang, once other runs have ended. Faulty GPUs
-// and nodes that take no new runs don't count. A run with a volume must fit on the node of the volume, unless the run may
-// restart elsewhere without its volume (failover).
+// and nodes that take no new runs don't count. Nor do nodes that can't get the volume of a run, unless the run may restart
+// without its volume (failover).
 func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 	members := []*model.Run{run}
 	if run.Group != "" {
 		members = view.Gang(run.Group)
 	}
-	byRequest := map[Request]int{} // members of a gang differ only in the node of their volume
+	byRequest := map[Request]int{} // members of a gang differ only in their volumes
 	for _, m := range members {
 		request := RequestForRun(view, m)
-		if state.FailsOver(view, m) {
-			request = request.withoutVolume()
+		anywhere := request.withoutNode()
+		anywhere.volume = volumeInput{}
+		byRequest[anywhere.fitKey()]++
+		switch limited := anywhere.fitKey(); {
+		case state.FailsOver(view, m):
+		case request.isBound():
+			limited.Node = request.Node
+			byRequest[limited]++
+		case request.volume.needsWorker:
+			limited.volume.needsWorker = true
+			byRequest[limited]++
 		}
-		byRequest[request.fitKey()]++
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -29,7 +29,7 @@ func (h *host) startWithPreemption(d *demand, now time.Time) *earliestStart {
 			ending = append(ending, a)
 		}
 	}
-	if len(victims) == 0 || !d.fitsOn(h.without(ending, victims)) {
+	if len(victims) == 0 || d.request.volume.hasFreeHost || !d.fitsOn(h.without(ending, victims)) {
 		return nil
 	}
 	slices.SortStableFunc(victims, compareVictims)

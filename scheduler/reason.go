@@ -49,7 +49,5 @@ const (
 	CodeWaitingForAcceptance = Code(model.ReasonWaitingForAcceptance)
 )
 
-const freshVolumeAdvice = " (berth instance start %s --fresh-volume)"
-
 // Final reports whether the run fails, because no registered node can ever run it.
 func (r *Reason) Final() bool { return model.Code(r.Code).IsImpossible() }

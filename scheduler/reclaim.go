@@ -62,16 +62,12 @@ func (r *round) reclaim(members []Request) []Decision {
 
 // reclaimForGang is reclaim for a gang that placeGang couldn't place.
 func (r *round) reclaimForGang(members []*model.Run, failure gangFailure) []Decision {
-	first := RequestForRun(r.view, members[0])
+	first := requestAt(r.view, members[0], r.now)
 	// If all members fit, the obstacle isn't a lack of GPUs but, for example, a limit.
 	if failure.fitting == len(members) || failure.reason.Final() || !r.mayReclaim(&first, len(members)) {
 		return nil
 	}
-	requests := make([]Request, len(members))
-	for i, m := range members {
-		requests[i] = RequestForRun(r.view, m)
-	}
-	return r.reclaim(requests)
+	return r.reclaim(r.memberRequests(members))
 }
 
 // maxReclaims is how many runs or gangs reclaim GPUs at a time. Each run or gang needs a search on all hosts in each
@@ -131,7 +127,7 @@ func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, victims []
 	for i, p := range plans {
 		reason, run := p.reason(r.hosts[p.host].node.Name), r.view.Run(places[i].Run)
 		changesState = changesState || run == nil || !run.Guaranteed || run.Message != reason.Message
-		decisions[i] = Decision{Run: places[i].Run, Reason: reason, HasReservedPlace: true,
+		decisions[i] = Decision{Run: places[i].Run, Reason: reason, HasReservedPlace: true, Delay: places[i].Delay,
 			Expected: &model.ExpectedPlace{Place: model.Place{Node: places[i].Node, Devices: places[i].Devices}, StartsBy: startsBy}}
 	}
 	if !changesState {

@@ -100,7 +100,7 @@ func (r *round) planOnHost(h *host, d *demand, leaving, candidates map[string]bo
 		switch {
 		case isEnding(a.run) && a.hasEnd() || leaving[a.run.ID]: // a stopping run with no expected end is stuck
 			ending = append(ending, &a)
-		case a.run.IsReclaimableBy(d.request.Workspace) && (candidates == nil || candidates[a.run.ID]):
+		case a.run.IsReclaimableBy(d.request.Workspace) && !d.request.volume.hasFreeHost && (candidates == nil || candidates[a.run.ID]):
 			lent = append(lent, &a)
 		}
 	}
@@ -118,8 +118,10 @@ func (r *round) planOnHost(h *host, d *demand, leaving, candidates map[string]bo
 	if !h.node.GPUPart.MayReclaimFrom(&d.request.Resources, runsOf(victims)) {
 		return nil
 	}
+	cost := costOf(victims...)
+	cost.moves = boolToInt(d.request.Node != h.node.ID)
 	return &reclaimPlan{demand: d, host: h.index, devices: chooseDevices(d.candidateOn(without(victims))), victims: victims,
-		stopped: state.WithGangs(r.view, runsOf(victims)), cost: costOf(victims...)}
+		stopped: state.WithGangs(r.view, runsOf(victims)), cost: cost}
 }
 
 // chooseVictims returns few and cheap runs whose end is enough. chooseVictims spares as many runs as possible, unwarned
@@ -160,6 +162,7 @@ type victimCost struct {
 	notPreemptible int       // runs that aren't preemptible
 	interactive    int
 	priority       int
+	moves          int       // 0 on the host with the volume of the waiting run
 	assigned       time.Time // of the oldest run: a younger run loses less work
 }
 
@@ -184,5 +187,5 @@ func costOf(victims ...*allocation) (c victimCost) {
 func (c victimCost) compare(o victimCost) int {
 	return cmp.Or(cmp.Compare(c.unwarned, o.unwarned), cmp.Compare(c.runs, o.runs), cmp.Compare(c.gpuMilli, o.gpuMilli), c.warnedUntil.Compare(o.warnedUntil),
 		cmp.Compare(c.notPreemptible, o.notPreemptible), cmp.Compare(c.interactive, o.interactive), cmp.Compare(c.priority, o.priority),
-		o.assigned.Compare(c.assigned))
+		cmp.Compare(c.moves, o.moves), o.assigned.Compare(c.assigned))
 }

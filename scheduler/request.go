@@ -15,7 +15,7 @@ type Request struct {
 	User              string // empty: unknown
 	Priority          int
 	Resources         model.Resources
-	Node              string // id of the node with the run's volume; empty: any node will do
+	Node              string // id of the node with the run's volume; empty: it has none
 	ExistingVolumeMiB int64  // space that the volume takes from the storage of Node already
 	// TimeLimit is the longest time from the placement to the end of the run; 0: unlimited.
 	TimeLimit        time.Duration
@@ -34,22 +34,34 @@ type Request struct {
 	// have failed: its restart elsewhere shows whether that host or GPU is the cause.
 	HasRetry      bool
 	calendarInput calendarInput
-	addedMembers  int // number of further gang members whose resources sumRequests has added
+	volume        volumeInput
+	delay         time.Duration // from the placement until the volumes of the run and its gang have arrived; set by decideMove
+	addedMembers  int           // number of further gang members whose resources sumRequests has added
 }
 
 // RequestForRun returns the request of a run. The run may be missing in the state, but its
 // instance must be there.
-func RequestForRun(view state.View, run *model.Run) Request {
-	owner, hasRetry := run.User, false
-	if inst := view.Instance(run.Instance); inst != nil {
+func RequestForRun(view state.View, run *model.Run) Request { return requestAt(view, run, view.At()) }
+
+func requestAt(view state.View, run *model.Run, now time.Time) Request {
+	inst, owner, hasRetry := view.Instance(run.Instance), run.User, false
+	if inst != nil {
 		owner, hasRetry = inst.Owner, inst.RestartPolicy.AllowsRestart(inst.Kind, run.Restarts)
 	}
-	return Request{
+	r := Request{
 		Run: run.ID, Workspace: run.Workspace, User: run.User, Priority: run.Priority, Resources: run.Resources,
 		HasReservedPlace: run.PlaceReserved, IsGuaranteed: run.Guaranteed, WaitsSince: run.Since,
 		Failed: view.FailedPlaces(run), HasRetry: hasRetry,
 		Gang: run.Group, IsGangMember: run.Group != "", calendarInput: calendarInputOf(view, run),
-	}.withSpec(view, &run.Spec, owner).withVolume(state.VolumeOf(view, run))
+	}.withSpec(view, &run.Spec, owner)
+	if inst == nil || inst.Volume == "" && inst.FromCopy == "" || run.Spec.VolumePath == "" || run.Resources.StorageMiB == 0 {
+		return r
+	}
+	r = r.withVolume(view, inst, now)
+	if r.Node != "" && state.VolumeOf(view, run) == nil {
+		return r.withFailover()
+	}
+	return r
 }
 
 // withSpec adds what the spec and the workspace of a run say about its place. owner is the owner of the instance; empty: not known yet.
@@ -73,6 +85,12 @@ func (r *Request) fitKey() Request {
 	return key
 }
 
+// endsBefore reports whether a run that is placed now has a time limit, and ends by the start of another run. Each
+// limit is short enough for an unknown (zero) start.
+func (r *Request) endsBefore(start, now time.Time) bool {
+	return r.TimeLimit > 0 && (start.IsZero() || !now.Add(r.delay+r.TimeLimit).After(start))
+}
+
 // waited returns how long the run has waited.
 func (r *Request) waited(now time.Time) time.Duration {
 	if r.WaitsSince.IsZero() {
@@ -81,24 +99,10 @@ func (r *Request) waited(now time.Time) time.Duration {
 	return max(0, now.Sub(r.WaitsSince))
 }
 
-// withVolume binds a request to the node of a volume; nil: the run has no volume yet.
-func (r Request) withVolume(v *model.Volume) Request {
-	if v != nil {
-		r.Node, r.ExistingVolumeMiB = v.Node, v.PromisedMiB()
-	}
-	return r
-}
-
-// withoutVolume returns the request for a run that leaves its volume behind.
-func (r Request) withoutVolume() Request {
-	r.Node, r.ExistingVolumeMiB = "", 0
-	return r
-}
-
 // RequestForNewInstance returns the request of the first run of a new instance. If the command
-// names a volume that doesn't exist, the state refuses the command later.
+// names a volume or a copy that doesn't exist, the state refuses the command later.
 func RequestForNewInstance(view state.View, c *state.CreateInstance) Request {
 	return Request{
 		Run: c.Run, Workspace: c.Workspace, Priority: c.Priority, Resources: c.Resources, HasRetry: c.RestartPolicy.AllowsRestart(c.Kind, 0),
-	}.withSpec(view, &c.Spec, "").withVolume(view.Volume(c.Volume))
+	}.withSpec(view, &c.Spec, "").withVolume(view, &model.Instance{Volume: c.Volume, FromCopy: c.Volume}, view.At())
 }

@@ -56,6 +56,9 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	}
 	goesFirst := r.markOwnPlace(d.request.User, res)
 	waiting := Decision{Run: decision.Run, HasReservedPlace: goesFirst, Reason: res.reason(d, r.now), Expected: expected}
+	if d.request.volume.hasFreeHost {
+		waiting.Reason = reason
+	}
 	if victims := res.earliest.victims; len(victims) > 0 {
 		waiting.Preparation = state.Suggestion{Preempt: victims, Node: decision.Node, Devices: decision.Devices}
 	}
@@ -83,7 +86,8 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 	if isFull && !d.request.HasReservedPlace && !r.hasPreemptibleRuns() {
 		return nil
 	}
-	bestHost, best := -1, (*earliestStart)(nil)
+	var bestHost, homeHost int
+	var best, home *earliestStart
 	for i := range r.hosts {
 		h := &r.hosts[i]
 		if r.reservedPlaceOn(h) != nil {
@@ -96,6 +100,12 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 		if best == nil || r.isLikelySooner(e, best, d.request) {
 			bestHost, best = i, e
 		}
+		if h.node.ID == d.request.Node {
+			homeHost, home = i, e
+		}
+	}
+	if home != nil && r.isWorthStaying(home, best, d.request) {
+		bestHost, best = homeHost, home
 	}
 	if best == nil {
 		return nil
@@ -147,12 +157,12 @@ func (res *reservedPlace) holdsNoGPU(d *demand) bool {
 }
 
 // reasonForOthers returns the reason of another run that the reserved place keeps waiting. The reason doesn't name the
-// run with the reserved place, which may be in another workspace.
-func (res *reservedPlace) reasonForOthers(now time.Time) *Reason {
+// run with the reserved place, which may be in another workspace. delay is Request.delay of the other run.
+func (res *reservedPlace) reasonForOthers(now time.Time, delay time.Duration) *Reason {
 	text := fmt.Sprintf("it would fit on %s, but the place is reserved for a run before it in the queue", res.unreserved.node.Name)
 	if start := res.earliest.start; start.IsZero() {
 		text += "; it could start there now with a max duration"
-	} else if start.After(now) {
+	} else if start = start.Add(-delay); start.After(now) {
 		text += "; it could start there now with a max duration that ends before " + words.Time(start)
 	}
 	return &Reason{Code: CodeWaitingForTurn, Message: text}

@@ -35,6 +35,7 @@ type round struct {
 	ownPlaces      map[string][]*reservedPlace        // by user: places that block only this user's other runs
 	placed         map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
 	started        map[string][]Decision              // by node: the runs with a place
+	runsAhead      []Request                          // the first runs that wait for resources
 	changedNodes   []string                           // ids of the nodes of changed hosts
 	gangDecisions  map[string]Decision                // by run; for gangs that the round has already handled
 	gangsChecked   int                                // number of gangs for which the round tried to reserve places
@@ -97,7 +98,7 @@ func (r *round) placeNext(request *Request) Decision {
 		decision.IsBackfill = decision.IsBackfill || r.limitRooms.isBackfill(*request)
 		r.started[decision.Node] = append(r.started[decision.Node], decision)
 	}
-	return decision
+	return r.withMoveObstacle(request, decision)
 }
 
 func (r *round) placeWithinLimits(request *Request) Decision {
@@ -137,8 +138,13 @@ func (r *round) place(request *Request) Decision {
 	if decision, ok := r.placeRestart(request); ok {
 		return decision
 	}
+	if request.Gang != "" {
+		return r.placeMember(request)
+	}
+	request = r.decideOwnMove(request)
 	decision := r.findPlace(request)
-	if len(r.calendar.hosts) == 0 || request.Gang != "" || decision.Reason == nil || decision.Preparation.Node != "" {
+	r.addRunAhead(request, &decision)
+	if len(r.calendar.hosts) == 0 || decision.Reason == nil || decision.Preparation.Node != "" {
 		return decision
 	}
 	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(resourceWaits, code) {
@@ -157,9 +163,6 @@ func (r *round) place(request *Request) Decision {
 // findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, lent GPUs, and a new
 // reserved place. Lent GPUs are those that other workspaces hold beyond their guaranteed number.
 func (r *round) findPlace(request *Request) Decision {
-	if request.Gang != "" {
-		return r.placeMember(request)
-	}
 	if reason := r.limitRooms.checkKept(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
@@ -191,7 +194,7 @@ func (r *round) findPlace(request *Request) Decision {
 			return decision
 		}
 		if blocking := r.findBlockingPlace(d); blocking != nil {
-			reason = blocking.reasonForOthers(r.now)
+			reason = blocking.reasonForOthers(r.now, request.delay)
 		}
 	}
 	r.unplaceable[r.refusalKey(request)] = refusal{reason, waited}

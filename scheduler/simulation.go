@@ -68,7 +68,7 @@ func (s *simulation) withQueue(queue []*model.Run) *simulation {
 	c := &simulation{view: s.view, now: s.now, hosts: cloneHosts(s.hosts), runs: slices.Clone(s.runs),
 		totals: map[state.RunScope]state.RunTotals{}, starts: map[string]time.Time{}, places: map[string]expectedPlace{}}
 	for _, run := range queue {
-		c.waiting = append(c.waiting, waitingRun{run: run, request: RequestForRun(s.view, run)})
+		c.waiting = append(c.waiting, waitingRun{run: run, request: requestAt(s.view, run, s.now)})
 	}
 	return c
 }
@@ -100,7 +100,9 @@ func (s *simulation) run(isDone func(next time.Time) bool) (isComplete bool) {
 			s.now, s.ended = next, nil
 		}
 		s.end(func(a *allocation) bool { return a.hasEnd() && !a.endsBy.After(next) || s.isOnReservedGPU(a.run) })
-		s.endDrains()
+		for i := range s.hosts {
+			s.hosts[i].endDrains(s.now)
+		}
 	}
 }
 
@@ -112,15 +114,6 @@ func (s *simulation) drainEnds(yield func(h *host, device int) bool) {
 			if h.devices[j].status&fit.DeviceDrained != 0 && !h.node.Devices[j].DrainEnd().IsZero() && !yield(h, j) {
 				return
 			}
-		}
-	}
-}
-
-func (s *simulation) endDrains() {
-	for h, i := range s.drainEnds {
-		if !h.node.Devices[i].DrainEnd().After(s.now) {
-			h.devices[i].status &^= fit.DeviceDrained
-			h.updateTotals()
 		}
 	}
 }
@@ -150,7 +143,13 @@ func (s *simulation) step() (next time.Time) {
 		r.placeReservationHolders(s.waitingRuns())
 	}
 	for i := range s.waiting {
-		decisions[i] = r.placeNext(&s.waiting[i].request)
+		w := &s.waiting[i]
+		if at := w.request.volume.retryAt; at.After(s.now) {
+			next = earlierTime(next, at)
+		} else if !at.IsZero() {
+			w.request.volume = requestAt(s.view, w.run, s.now).volume
+		}
+		decisions[i] = r.placeNext(&w.request)
 	}
 	s.last = r
 	s.work += len(s.waiting) + hostWork*len(s.hosts)*(1+len(r.unplaceable)+len(r.gangFailures))
@@ -163,9 +162,9 @@ func (s *simulation) step() (next time.Time) {
 	for i, w := range s.waiting {
 		switch d := &decisions[i]; {
 		case d.Node != "":
-			s.start(&w, model.Place{Node: d.Node, Devices: d.Devices}, s.now)
+			s.start(&w, model.Place{Node: d.Node, Devices: d.Devices}, s.now, d.Delay)
 		case d.Reason.Code == CodeWaitingForLentGPUs && d.Expected != nil:
-			s.start(&w, d.Expected.Place, slices.MaxFunc([]time.Time{s.now, d.Expected.StartsBy}, time.Time.Compare))
+			s.start(&w, d.Expected.Place, slices.MaxFunc([]time.Time{s.now, d.Expected.StartsBy}, time.Time.Compare), d.Delay)
 		case d.Reason.Code == CodeWaitingForSlice && d.HasReservedPlace:
 			s.startOnNewSlice(&w, d.Preparation.Node)
 		default:
@@ -215,20 +214,20 @@ func (s *simulation) nextChange() (next time.Time) {
 }
 
 // start makes a waiting run active at a place. The run holds the place from now on, also if it starts later.
-func (s *simulation) start(w *waitingRun, place model.Place, at time.Time) {
+func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, delay time.Duration) {
 	index, _ := findHost(s.hosts, place.Node)
 	h := &s.hosts[index]
-	a := newAllocation(s.view, h, w.run, place.Devices, at)
+	a := newAllocation(s.view, h, w.run, place.Devices, at, delay)
 	var chosen []int
 	for _, held := range a.devices {
 		chosen = append(chosen, held.index)
 	}
-	h.calendar.now = s.now
+	h.calendar.now, w.request.delay = s.now, delay
 	h.allocate(newDemand(&w.request), chosen)
 	s.runs[index] = append(slices.Clip(s.runs[index]), a)
 	s.count(w.run, 1)
 	s.starts[w.run.ID] = at
-	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, isLent: at.After(s.now), after: s.findPredecessor(place.Node, a.devices)}
+	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, delay: delay, isLent: at.After(s.now), after: s.findPredecessor(place.Node, a.devices)}
 }
 
 // startOnNewSlice starts a run for which the latest round makes a MIG slice. The simulation has no device for the

@@ -161,6 +161,9 @@ func (s *scene) command(line string) string {
 			c.FailoverAfter, c.RestartPolicy.Mode = int(span(v).Seconds()), model.RestartOnLoss
 			c.Spec.VolumePath, c.Resources.StorageMiB = "/workspace", 100
 		}
+		if gib := number("disk", 0); gib > 0 {
+			c.Spec.VolumePath, c.Resources.StorageMiB = "/home", 1024*int64(gib)
+		}
 		_, c.Preemptible = args["preemptible"]
 		c.Spec.MaxDuration = int64(span(cmp.Or(args["max"], "0s")).Seconds())
 		if v := args["grace"]; v != "" {
@@ -204,6 +207,8 @@ func (s *scene) command(line string) string {
 		s.settle()
 	case "reserve", "unreserve", "keep", "sweep", "break", "drain", "devices":
 		return s.calendarCommand(words, args)
+	case "arrive", "copy", "resize", "restart", "expect", "empty", "ready", "trust":
+		return s.volumeCommand(words, args)
 	case "block": // the first node can't reach the others
 		s.block(words[1], words[2:])
 	case "nodes":
@@ -363,13 +368,17 @@ func (s *scene) settle() {
 		runOnce(s.t, s.loop, s.replica)
 		for n := range s.View().Nodes() {
 			var started []model.RunReport
+			var created []model.VolumeReport
 			for r := range s.View().NodeRuns(n.ID) {
-				if r.Phase == model.PhaseAssigned {
+				if r.Phase == model.PhaseAssigned && !s.awaitsVolume(r) {
+					if r.Volume == r.ID {
+						created = append(created, model.VolumeReport{ID: r.ID, OnDisk: true})
+					}
 					started = append(started, model.RunReport{Run: r.ID, Epoch: r.Epoch, Phase: model.PhaseRunning})
 				}
 			}
 			if len(started) > 0 {
-				s.report(n.ID, model.Report{Runs: started})
+				s.report(n.ID, model.Report{Runs: started, Volumes: created})
 			}
 		}
 	}
@@ -389,6 +398,8 @@ func (s *scene) describeChanges() string {
 			text = fmt.Sprintf("waits: %s (%s)", r.Message, r.Reason)
 		case r.Phase.IsActive() && r.Desired == model.RunDesiredStopped:
 			text = fmt.Sprintf("stops: %s (%s)", r.Message, r.Reason)
+		case s.awaitsVolume(r):
+			text = "gets its volume on " + r.Node
 		case r.Phase.IsActive():
 			text = "runs on " + r.Node
 			if state.IsLent(s.View(), r) {

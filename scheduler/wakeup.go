@@ -40,7 +40,7 @@ const recheckInterval = 20 * time.Second
 
 // timeUntilDue returns when a waiting run may get a place without any change: when a reserved place may have ended, at
 // the next delayed restart, when a run must give back GPUs that are guaranteed to another workspace ("lent" GPUs), after
-// a late or failed order for a MIG slice, or at the end of the UTC day, when budgets start again.
+// a late or failed order for a MIG slice, after a failed move, or at the end of the UTC day, when budgets start again.
 func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	consider := func(left time.Duration) {
 		if left <= 0 {
@@ -66,10 +66,14 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 		case r.Reason == string(CodeWaitingForSlice):
 			consider(sliceTimeout)
 		case slices.Contains(resourceWaits, Code(r.Reason)), r.Reason == string(CodeGangUnreachable),
-			r.Reason == model.ReasonWaitingForKeptPlace:
+			r.Reason == model.ReasonWaitingForKeptPlace, r.Reason == string(CodeWaitingForVolume):
 			consider(recheckInterval)
 		case model.Code(r.Reason).IsAdmission(): // a limit or a budget keeps the run waiting
 			consider((model.DayOf(now) + 1).Start().Sub(now))
+		case r.Spec.VolumePath != "":
+			if v := state.VolumeOf(view, r); v != nil && v.MoveFailure.RetryAt().After(now) {
+				consider(v.MoveFailure.RetryAt().Sub(now))
+			}
 		}
 	}
 	return d, ok

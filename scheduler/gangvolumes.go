@@ -1,0 +1,80 @@
+package scheduler
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// memberRequests returns the requests of a gang's members after decideMove. All members wait for the longest transfer.
+func (r *round) memberRequests(members []*model.Run) []Request {
+	requests, delay := make([]Request, len(members)), time.Duration(0)
+	for i, m := range members {
+		requests[i] = *r.decideMove(new(requestAt(r.view, m, r.now)), requests[:i]...)
+		delay = max(delay, requests[i].delay)
+	}
+	for i := range requests {
+		requests[i].delay = delay
+	}
+	return requests
+}
+
+// placementOrder returns the indexes of a gang's members, sorted by compareChoices.
+func placementOrder(requests []Request) []int {
+	order := make([]int, len(requests))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return compareChoices(&requests[a], &requests[b]) })
+	return order
+}
+
+// compareChoices puts the members first whose volumes allow fewer hosts, so that other members don't take these hosts.
+func compareChoices(a, b *Request) int {
+	return cmp.Or(cmp.Compare(boolToInt(b.isBound()), boolToInt(a.isBound())),
+		cmp.Compare(boolToInt(b.volume.needsWorker), boolToInt(a.volume.needsWorker)), cmp.Compare(b.Node, a.Node))
+}
+
+// hasFiles reports whether the instance of a run has a volume, or starts from a copy.
+func (r *round) hasFiles(run *model.Run) bool {
+	inst := r.view.Instance(run.Instance)
+	return inst != nil && (inst.Volume != "" || inst.FromCopy != "")
+}
+
+// slotsForMembers returns the earliest slots for all members, with or without moves of their volumes.
+func (r *round) slotsForMembers(members []*model.Run, startOn func(*host, *demand) *earliestStart) []gangSlot {
+	moving := r.memberRequests(members)
+	staying, slowest := slices.Clone(moving), Request{}
+	for i, request := range moving {
+		staying[i] = request.boundToNode()
+		if request.volume.mayMove && request.maxHomeWait() > slowest.maxHomeWait() {
+			slowest = request
+		}
+		if !request.volume.hasFreeHost && state.MayFollowGang(r.view, members[i]) {
+			moving[i] = request.withFailover()
+		} else if request.volume.mayMove {
+			moving[i] = request.withoutNode()
+		}
+	}
+	slots := r.slotsForRequests(moving, startOn)
+	if !slowest.volume.mayMove {
+		return slots
+	}
+	if home := r.slotsForRequests(staying, startOn); slots == nil || home != nil && r.isWorthStaying(r.startOfAll(home), r.startOfAll(slots), &slowest) {
+		return home
+	}
+	return slots
+}
+
+// startOfAll returns when all members start in their slots, with the sums of the victims and of the free GPUs.
+func (r *round) startOfAll(slots []gangSlot) *earliestStart {
+	all := &earliestStart{}
+	for _, res := range r.placesForSlots(slices.Clone(slots)) {
+		all.start, all.victims = res.earliest.start, append(all.victims, res.earliest.victims...)
+		all.free.devices += res.earliest.free.devices
+	}
+	return all
+}

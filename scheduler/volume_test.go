@@ -1,0 +1,82 @@
+package scheduler_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// volumeCommand runs a line of a transcript about volumes:
+//
+//	arrive INSTANCE error=TEXT   ends the transfer of the volume
+//	copy INSTANCE restore        makes a copy, and lets the instance go on from it
+//	resize INSTANCE              to 2 GPUs
+//	restart INSTANCE
+//	expect INSTANCE              shows the expected start
+//	empty NODE                   drains the node
+//	ready NODE no
+//	trust                        lets servers take the disks of workers
+func (s *scene) volumeCommand(words []string, args map[string]string) string {
+	name := append(words, "")[1]
+	inst := s.View().Instance(s.ids[name])
+	switch words[0] {
+	case "arrive":
+		arrival := cmp.Or(s.View().Volume(inst.Volume).Arrival, &model.Arrival{})
+		s.must(model.RoleSystem, "system", &state.EndArrival{Volume: inst.Volume, File: arrival.File, Error: args["error"]})
+		if run := s.View().Run(inst.Run); run.Phase.IsTerminal() {
+			s.end(run, run.Phase) // releases the GPUs
+		}
+	case "copy":
+		id := s.apply(model.RoleClusterAdmin, "root", &state.CopyVolume{ID: inst.Volume}).Object
+		s.must(model.RoleSystem, "system", &state.EndCopy{ID: id, Sum: "sum", DataMiB: 10, StoredMiB: 10})
+		if len(words) > 2 {
+			s.admin(&state.RestoreVolume{Instance: inst.ID, Copy: id})
+		}
+	case "resize":
+		s.admin(&state.UpdateInstance{ID: inst.ID, Resources: model.ResourceRequest{GPUCount: new(2)}})
+	case "restart":
+		s.admin(&state.RestartInstance{ID: inst.ID, Run: fmt.Sprint("s", s.View().Index())})
+	case "expect":
+		e := s.loop.Planner.QueueEntry(s.View(), s.now, s.runOf(name), func(r *model.Run) (string, string) { return s.nameOf(r), r.User })
+		return fmt.Sprintf("%s on %s: %s", e.StartsAt.Format(time.TimeOnly), e.NodeName, e.Why)
+	case "empty":
+		s.admin(&state.DrainNode{Node: name})
+	case "ready":
+		s.report(name, model.Report{Ready: &model.Readiness{Ready: len(words) == 2}})
+	case "trust":
+		s.admin(&state.UpdateCluster{TrustsWorkerDisks: new(true)})
+	}
+	s.settle()
+	return cmp.Or(s.describeChanges(), "nothing new")
+}
+
+func (s *scene) awaitsVolume(r *model.Run) bool {
+	v := s.View().AssignedVolume(r)
+	return v != nil && v.IsArriving
+}
+
+// No log entry marks the end of the pause after a failed move.
+func TestLoopRetriesMove(t *testing.T) {
+	for _, obstacle := range []string{"submit ws/other gpus=1 on=a", "empty a", "reserve class for=course gpus=1 node=a"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newScene(t)
+			for _, line := range []string{"workspace course", "node a gpus=1", "submit ws/nb notebook gpus=1", "node b gpus=1", "end ws/nb",
+				obstacle, "start ws/nb", "arrive ws/nb error=full"} {
+				s.command(line)
+			}
+			time.Sleep(time.Until(s.now))
+			s.clock = time.Now
+			ctx, cancel := context.WithTimeout(t.Context(), 11*time.Minute)
+			defer cancel()
+			if err := newLoop(s.replica).Run(ctx); err != nil || s.runOf("ws/nb").Node != "b" {
+				t.Errorf("%s: error %v; %s", obstacle, err, s.runOf("ws/nb").Message)
+			}
+		})
+	}
+}

@@ -1,0 +1,85 @@
+package scheduler
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"berth/state"
+	"berth/state/fit"
+)
+
+// explainVolume returns why a run waits for the node with its volume; nil: the run only waits for resources, or may
+// use other nodes.
+func explainVolume(hosts []host, d *demand) *Reason {
+	request := d.request
+	isOtherChoice := func(h host) bool { return h.node.ID != request.Node && canEverFit(d.candidateOn(&h)) }
+	if request.Node == "" || request.volume.mayMove && slices.ContainsFunc(hosts, isOtherChoice) {
+		return nil
+	}
+	name, problem := request.Node, "is not in the cluster"
+	if i, found := findHost(hosts, request.Node); found {
+		name, problem = hosts[i].node.Name, d.candidateOn(&hosts[i]).describeHome()
+	}
+	if problem == "" {
+		return nil
+	}
+	return &Reason{Code: CodeWaitingForVolume,
+		Message: fmt.Sprintf("its volume is on node %s, which %s: %s", name, problem, cmp.Or(request.volume.whyBound, "no other node can take it now"))}
+}
+
+// describeHome says why a run doesn't start on the host with its volume; empty: the host is only busy.
+func (c candidate) describeHome() string {
+	for _, f := range filters {
+		switch {
+		case f.canEverPass(c):
+		case f.describe != nil:
+			return f.describe(c)
+		default:
+			has, needs := formatPair(f, f.capacity(c), f.requested(c))
+			return "has " + has + c.restText() + ", and the run needs " + needs
+		}
+	}
+	if closed := statusText(cmp.Or(c.host.node.Status&fit.NodeUnreachable, c.host.node.Status)); closed != "" {
+		return "is " + closed
+	}
+	if c.demand.request.volume.hasFreeHost {
+		return "will have room soon"
+	}
+	return ""
+}
+
+// describeMoveObstacle says what keeps the volume of a run off hosts that the run could use otherwise; empty: nothing.
+func describeMoveObstacle(hosts []host, request *Request) string {
+	if !request.volume.retryAt.IsZero() {
+		return request.volume.whyBound
+	}
+	for i := 0; request.volume.needsWorker && i < len(hosts); i++ {
+		if h := &hosts[i]; !h.node.IsWorker && h.isBlockedByRunsOnly(newDemand(new(request.withFailover()))) {
+			return "node " + h.node.Name + " " + state.ServerRefusesDisk
+		}
+	}
+	return ""
+}
+
+// hostWaits has the codes of runs that another host could help.
+var hostWaits = append([]Code{CodeWaitingForNode, CodeWaitingForVolume, CodeWaitingForReservation, CodeWaitingForShare, CodeWaitingForImage}, resourceWaits...)
+
+// withMoveObstacle adds describeMoveObstacle to the reason of a decision.
+func (r *round) withMoveObstacle(request *Request, d Decision) Decision {
+	if d.Reason == nil {
+		return d
+	}
+	if text := describeMoveObstacle(r.hosts, request); text != "" && slices.Contains(hostWaits, d.Reason.Code) {
+		d.Reason = &Reason{Code: d.Reason.Code, Message: addOnce(d.Reason.Message, text), Summary: addOnce(cmp.Or(d.Reason.Summary, d.Reason.Message), text)}
+	}
+	return d
+}
+
+func addOnce(message, part string) string {
+	if strings.Contains(message, part) {
+		return message
+	}
+	return message + "; " + part
+}

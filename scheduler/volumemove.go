@@ -1,0 +1,134 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/state/fit"
+)
+
+// The home of a run is the host with its volume. A run stays at home if it is expected to start there within twice the
+// time of a move. Otherwise it competes for all hosts like a new run, and its placement moves the volume. Each round
+// (one pass over the queue) decides again.
+const (
+	waitPerMove = 2
+	// restartTime is how long a reachable node that isn't ready is expected to get ready, as after a restart of berthd.
+	restartTime = 3 * time.Minute
+	// maxRunsAhead is the number of waiting runs that count for the expected wait at home.
+	maxRunsAhead = 256
+)
+
+// maxHomeWait returns how much later than elsewhere a run may start at home.
+func (r *Request) maxHomeWait() time.Duration { return waitPerMove * r.volume.transferTime }
+
+// decideOwnMove is decideMove for a single run, with the places that are reserved only against its user.
+func (r *round) decideOwnMove(request *Request) *Request {
+	if request.volume.mayMove {
+		liftOwnPlaces := r.imposeOwnPlaces(request.User)
+		defer liftOwnPlaces()
+	}
+	return r.decideMove(request)
+}
+
+// decideMove returns a request that is bound to its home, or else has the delay of the transfer. members has the results
+// for the earlier members of the run's gang.
+func (r *round) decideMove(request *Request, members ...Request) *Request {
+	if request.volume.transferTime == 0 {
+		return request
+	}
+	moving := *request
+	moving.delay = request.volume.transferTime
+	at, hasHome := findHost(r.hosts, request.Node)
+	if !hasHome {
+		return &moving
+	}
+	home, d := &r.hosts[at], newDemand(new(request.boundToNode()))
+	members = slices.DeleteFunc(slices.Clone(members), func(m Request) bool { return !m.isBound() || m.Node != request.Node })
+	switch {
+	case r.fitsAtHome(home, d, members):
+	case !r.isRestarting(home) && !r.fitsAtHomeBy(r.now.Add(request.maxHomeWait()), home, d, members):
+		return &moving
+	default:
+		if free := bestFit(r.hosts, newDemand(&moving)); free != nil && free != home {
+			d.request.volume = volumeInput{hasFreeHost: true, whyBound: r.adviseMove(request, free)}
+		}
+	}
+	return d.request
+}
+
+func (r *round) adviseMove(request *Request, to *host) string {
+	text := fmt.Sprintf("a move of %s would take about %s", words.Size(request.ExistingVolumeMiB), describeTransfer(request.volume.transferTime))
+	if run := r.view.Run(request.Run); run != nil {
+		text += fmt.Sprintf(" (berth volume move %s %s)", r.view.Instance(run.Instance).Name, to.node.Name)
+	}
+	return text
+}
+
+func describeTransfer(d time.Duration) string { return words.Duration(d.Round(time.Minute)) }
+
+func (r *round) isRestarting(h *host) bool {
+	return h.node.Status == fit.NodeNotReady && r.now.Sub(r.view.Node(h.node.ID).Since) < restartTime
+}
+
+// fitsAtHome reports whether a bound run fits now, also by backfill or on a new MIG slice.
+func (r *round) fitsAtHome(home *host, d *demand, members []Request) bool {
+	if res := r.reservedPlaceOn(home); res != nil && d.request.endsBefore(res.earliest.start, r.now) {
+		home = &res.unreserved
+	}
+	if d.fitsBehind(members, home) {
+		return true
+	}
+	options, ordered, _ := r.findSliceOptions(d)
+	slice, _ := chooseSlice(options, r.scores.Mix)
+	return ordered != nil || slice != nil
+}
+
+// fitsAtHomeBy reports whether a bound run is known to fit at a time, although the runs before it in the queue go first.
+func (r *round) fitsAtHomeBy(end time.Time, home *host, d *demand, members []Request) bool {
+	allocations := r.forecastOf(home).allocations
+	if res := r.reservedPlaceOn(home); res != nil && !res.earliest.start.IsZero() && !res.earliest.start.After(end) {
+		home = &res.unreserved // the run with the reserved place is in runsAhead, and must not count twice
+	}
+	later := home.afterTests()
+	later.calendar.now = end
+	later.endDrains(end)
+	for i := range allocations {
+		if a := &allocations[i]; a.hasEnd() && !a.endsBy.After(end) {
+			later.release(a)
+		}
+	}
+	return d.fitsOn(&later) && d.fitsBehind(slices.Concat(r.runsAhead, members), &later)
+}
+
+// fitsBehind reports whether a run fits on a host after other runs have taken what they can get there.
+func (d *demand) fitsBehind(others []Request, h *host) bool {
+	if len(others) > 0 {
+		h = new(h.clone())
+	}
+	for i := 0; i < len(others) && d.fitsOn(h); i++ {
+		if c := newDemand(&others[i]).candidateOn(h); firstFailedFilter(c) == nil {
+			h.allocate(c.demand, c.freeDevices[:c.demand.count])
+		}
+	}
+	return d.fitsOn(h)
+}
+
+// addRunAhead notes a run that waits for resources, and will take them before the later runs of the queue.
+func (r *round) addRunAhead(request *Request, d *Decision) {
+	if len(r.runsAhead) < maxRunsAhead && d.Reason != nil && (d.Reason.Code == CodeWaitingForVolume || slices.Contains(resourceWaits, d.Reason.Code)) {
+		r.runsAhead = append(r.runsAhead, *request)
+	}
+}
+
+// isWorthStaying reports whether a future start at home is better than a start after a move.
+func (r *round) isWorthStaying(home, other *earliestStart, request *Request) bool {
+	switch {
+	case len(home.victims) > len(other.victims), len(home.victims) > 0 && home.maxVictimPriority > other.maxVictimPriority:
+		return false
+	case home.start.IsZero() || other.start.IsZero() || !allEndSoon(home.blockers, request, r.now):
+		return !r.isLikelySooner(other, home, request)
+	}
+	return min(home.start.Sub(other.start), home.start.Sub(r.now)) <= request.maxHomeWait()
+}
