@@ -21,6 +21,7 @@ import (
 	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
 	"berth/agent/devices"
+	"berth/agent/disktransfer"
 	"berth/agent/filecontainer"
 	"berth/agent/gc"
 	"berth/agent/hostcheck"
@@ -33,6 +34,7 @@ import (
 	"berth/agent/runio"
 	"berth/agent/uploads"
 	"berth/gpu"
+	"berth/internal/copystore"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/model/oci"
@@ -100,6 +102,8 @@ type Agent struct {
 	devices    *devices.Manager
 	images     *images.Store
 	files      *filecontainer.Server
+	transfers  *disktransfer.Service
+	copies     *copystore.Dir
 	uploads    *uploads.Store
 	results    *results.Store
 	readings   *readings.Store // of runs and GPUs
@@ -146,6 +150,7 @@ func New(cfg Config) (*Agent, error) {
 	}
 	a := &Agent{
 		uploads:      store,
+		copies:       copystore.NewDir(CopiesDir(cfg.Dir)),
 		cfg:          cfg,
 		checkpoint:   file,
 		locks:        locks.New(),
@@ -169,6 +174,8 @@ func New(cfg Config) (*Agent, error) {
 // addParts creates the parts that need callbacks into the agent, and so need a to exist first.
 func (a *Agent) addParts() {
 	cfg := &a.cfg
+	a.transfers = a.newTransfers()
+	cfg.Volumes = a.transfers.GuardedVolumes()
 	a.images = images.New(images.Config{
 		Node: cfg.Facts.Name, Runtime: cfg.Runtime, Peers: cfg.Cluster, Reports: a.reports, Unavailable: a.runtimeUnavailable,
 		Pulled: func() { a.collector.DiscardLayers() },
@@ -222,7 +229,7 @@ func (a *Agent) run(ctx context.Context) error {
 	a.shares.Announce()
 	group.Go(func() error { return a.watchAssignments(ctx) })
 	for _, loop := range []func(context.Context){
-		a.monitorHost, a.sendHeartbeats, a.sendReports, a.measure, a.collector.Run, a.files.Run, a.devices.Run, a.shares.Run, a.disk.Run,
+		a.monitorHost, a.sendHeartbeats, a.sendReports, a.measure, a.collector.Run, a.files.Run, a.devices.Run, a.shares.Run, a.disk.Run, a.transfers.Run,
 	} {
 		group.Go(func() error {
 			loop(ctx)

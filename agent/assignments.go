@@ -95,6 +95,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	}
 	a.view.assignments, a.view.clusterID, a.view.at, a.view.isReceived = next, view.Cluster, view.At, true
 	a.view.orphansToKill, a.view.neededUploads, a.view.acceptCommand = view.KillOrphans, view.Uploads, view.AcceptCommand
+	a.setTransferOrders(&view.NodeOrders)
 	if !slices.Equal(a.view.volumesToDelete, view.PurgeVolumes) || view.Snapshot {
 		a.view.volumesToDelete = view.PurgeVolumes
 		for _, volume := range view.PurgeVolumes {

@@ -10,6 +10,8 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 	switch next.do {
 	case doPull:
 		w.ensureImage(ctx, actionCtx, in)
+	case doAwaitVolume:
+		w.reportVolumeArriving(in)
 	case doReserveDevices:
 		return w.reserveDevices(in)
 	case doPrepare:

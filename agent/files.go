@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"slices"
 
 	"berth/agent/filecontainer"
 	"berth/model"
@@ -16,6 +17,7 @@ import (
 var (
 	errCopyDisplaced = model.Errorf(model.CodeConflict, "the copy was ended, because its instance starts: repeat the copy when the instance is running")
 	errDiskDeleted   = model.Errorf(model.CodeConflict, "the copy was ended, because its disk is being deleted")
+	errDiskGone      = model.Errorf(model.CodeConflict, "the disk has just moved to another node, or is being deleted: repeat the copy")
 	errHostDiskFull  = model.Errorf(model.CodeUnavailable, "the disk of the node is full: repeat the copy when it has space again")
 )
 
@@ -43,6 +45,13 @@ func (a *Agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (id string,
 	}
 	if a.disk.IsFull() {
 		return "", errHostDiskFull
+	}
+	if err := a.transfers.CheckNotMoving(disk.Volume); err != nil {
+		return "", err
+	}
+	// The sender of the request may not know yet that the volume has moved. Changes to the old file would be lost.
+	if orders, _ := a.deletionOrders(); slices.Contains(orders.Volumes, disk.Volume) {
+		return "", errDiskGone
 	}
 	return a.files.Open(ctx, disk)
 }

@@ -15,7 +15,7 @@ func (a *Agent) newCollector() *gc.Collector {
 		Runtime: a.cfg.Runtime, Volumes: a.cfg.Volumes, Networks: a.cfg.Networks, Locks: a.locks,
 		Runs: hostRuns{a}, Boottime: a.cfg.Boottime, Log: a.cfg.Log,
 		Images: a.cfg.Images, MaxLogBytes: a.cfg.MaxLogBytes,
-		Orders: a.deletionOrders, Unlocked: a.retryWaitingRuns, Crash: a.cfg.Crash,
+		Orders: a.deletionOrders, Unlocked: a.retryWaitingRuns, Unmounted: a.reportIdleVolume, Crash: a.cfg.Crash,
 		RemoveUploads: a.removeUploads, IsOnlyHost: a.cfg.IsOnlyHost,
 		ImagesChanged: func(ctx context.Context) {
 			if _, err := a.images.Refresh(ctx); err != nil {

@@ -28,6 +28,8 @@ type Guard interface {
 	Stop(ctx context.Context, d guard.Deadline) error
 	// Clear removes the deadline of a run, if there is one.
 	Clear(ctx context.Context, run string) error
+	// ThawLater thaws the cgroups of a run after guard.ThawDelay.
+	ThawLater(ctx context.Context, run string, cgroups []string) error
 	// List returns the stored deadlines with their outcome.
 	List(ctx context.Context) ([]guard.Entry, error)
 }

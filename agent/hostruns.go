@@ -91,7 +91,7 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 		return model.Errorf(model.CodeUnavailable,
 			"the container is frozen, because the disk of node %s is full; it continues when the disk has space again", a.cfg.Facts.Name)
 	case known == runtime.StateRunning:
-		return nil
+		return a.disk.WaitUntilResumed(ctx, run) // no command can start in a paused container
 	case known == runtime.StateExited || assignment == nil || assignment.Phase.IsTerminal():
 		return model.Errorf(model.CodeConflict, "the run has ended; start its instance again")
 	}

@@ -31,6 +31,7 @@ type verb string
 const (
 	doNothing          verb = "nothing" // until something changes or action.until is reached
 	doPull             verb = "pull"
+	doAwaitVolume      verb = "await-volume"
 	doReserveDevices   verb = "reserve-devices"
 	doPrepare          verb = "prepare"
 	doCheckDevices     verb = "check-devices"
@@ -101,6 +102,10 @@ func stepStart(in input) action {
 	switch p := &in.progress; {
 	case p.image == "":
 		return action{do: doPull}
+	case in.awaitsVolume() && p.reason != model.ReasonVolumeArriving:
+		return action{do: doAwaitVolume}
+	case in.awaitsVolume():
+		return action{do: doNothing}
 	case !p.devicesReserved:
 		return action{do: doReserveDevices}
 	case p.resources == nil:
@@ -285,6 +290,11 @@ func (in *input) mustStop() bool {
 func (in *input) getsNoNewContainer() bool {
 	phase := in.phase()
 	return in.mustStop() || phase == model.PhaseRunning || phase == model.PhaseStopping || in.progress.lifecycle.StartedMS != 0
+}
+
+// awaitsVolume reports whether the volume of the run is still on its way to this node.
+func (in *input) awaitsVolume() bool {
+	return in.assignment.Volume != nil && in.assignment.Volume.IsArriving
 }
 
 // needsProbe reports whether the run is starting and has a probe.

@@ -35,16 +35,13 @@ func (a *Agent) removeUploads() {
 	}
 }
 
-// uploadMarkFile is the file on a disk that names the upload that was unpacked last, and its instance. Containers don't see it.
-const uploadMarkFile = "unpacked"
-
 // unpackUpload unpacks the uploaded files on the mounted disk of the run, unless an earlier run of the instance has done so.
 // That run may have changed the files, although the report of its start has never reached the cluster.
 func (p *preparer) unpackUpload(ctx context.Context, image string, resources *containerspec.Resources) *failure {
 	if p.assignment.Spec.Upload == nil {
 		return nil
 	}
-	markPath, mark := filepath.Join(resources.Disk, uploadMarkFile), p.assignment.Instance+" "+p.assignment.Spec.Upload.ID
+	markPath, mark := filepath.Join(resources.Disk, runtime.DiskUploadMark), p.assignment.Instance+" "+p.assignment.Spec.Upload.ID
 	if _, _, isMember := model.SplitMemberRef(p.assignment.Instance); isMember {
 		// The id of an array's member changes when the array gets another owner. The mark doesn't need this id, because
 		// the disk never moves to another instance.

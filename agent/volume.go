@@ -22,6 +22,10 @@ var errNoImageUser = errors.New("the image's user can't be read")
 // host.
 var errVolumeLost = errors.New("its file is missing")
 
+func (w *worker) reportVolumeArriving(in input) {
+	w.reportDelay(in, model.ReasonVolumeArriving, "its volume is on its way to node "+w.agent.cfg.Facts.Name)
+}
+
 // mountDisk mounts the volume of the run, and creates the volume if it is new. A run without a volume gets a temporary
 // disk, so that no run writes to the disk of the host.
 func (p *preparer) mountDisk(ctx context.Context, image string, resources *containerspec.Resources) *failure {

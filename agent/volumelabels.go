@@ -19,9 +19,13 @@ func volumeLabelPath(dir, volume string) string { return filepath.Join(dir, "vol
 
 // saveVolumeLabel stores whose volume a run has mounted.
 func saveVolumeLabel(dir string, a *model.Assignment) error {
-	text, err := json.Marshal(model.VolumeLabel{Workspace: a.Workspace, Instance: a.Instance, Name: a.Name, Owner: a.Owner,
+	return writeVolumeLabel(dir, a.Volume.ID, model.VolumeLabel{Workspace: a.Workspace, Instance: a.Instance, Name: a.Name, Owner: a.Owner,
 		SizeMiB: a.Volume.SizeMiB, Incarnation: a.Epoch.Incarnation})
-	return errors.Join(err, os.MkdirAll(volumeLabelPath(dir, ""), 0o700), os.WriteFile(volumeLabelPath(dir, a.Volume.ID), text, 0o600))
+}
+
+func writeVolumeLabel(dir, volume string, label model.VolumeLabel) error {
+	text, err := json.Marshal(label)
+	return errors.Join(err, os.MkdirAll(volumeLabelPath(dir, ""), 0o700), os.WriteFile(volumeLabelPath(dir, volume), text, 0o600))
 }
 
 // removeVolumeLabels removes the labels of the volumes that a report calls deleted.

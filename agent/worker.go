@@ -117,6 +117,9 @@ func (w *worker) observe(ctx context.Context) input {
 	w.isStopping = in.assignment != nil && in.mustStop()
 	w.startup.isCounting = in.isStartingUp()
 	a.mu.Unlock()
+	if in.isRunning() && (in.assignment == nil || in.mustStop()) {
+		a.transfers.EndCopy(w.progress.mountedDisk) // a paused container couldn't handle its SIGTERM
+	}
 	return in
 }
 
@@ -201,6 +204,7 @@ func (w *worker) setContainer(c *runtime.Container) {
 	w.containerState = state
 	w.hasRun = w.hasRun || state == runtime.StateRunning || state == runtime.StateExited
 	w.agent.mu.Unlock()
+	w.agent.disk.Wake()
 }
 
 // wait returns when something has changed, when the container must be inspected, or

@@ -83,6 +83,16 @@ const (
 	DiskResults      = "results"  // mounted at ResultsPath in each container with this disk
 )
 
+// DiskUploadMark is the file on a disk that names the upload that was unpacked last, and its instance.
+const DiskUploadMark = "unpacked"
+
+// Files of the root layer, below DiskRoot.
+const (
+	LayerUpper = "upper" // everything that differs from the image
+	LayerWork  = "work"  // used by overlayfs
+	LayerImage = "image" // chain id of the image's layers
+)
+
 // Limits are the resource limits of a container. Zero means the default named in the comment.
 type Limits struct {
 	CPUMilli  int64 // thousandths of a core, enforced as CFS quota; 0: unlimited

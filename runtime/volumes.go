@@ -1,6 +1,11 @@
 package runtime
 
-import "context"
+import (
+	"context"
+	"io"
+
+	"berth/internal/chunks"
+)
 
 // Volumes manages persistent directories of a fixed size on this host. Each volume is a file
 // system of its own and can't exceed its size. All methods are safe for concurrent use; calls
@@ -14,7 +19,8 @@ type Volumes interface {
 	// if the file system of the host can reserve space.
 	//
 	// Errors: ErrNoSpace if the disk is too small, ErrInvalid for an invalid id or size,
-	// ErrCorrupt if the volume can't be mounted or is another volume.
+	// ErrCorrupt if the volume can't be mounted, is another volume, or has a link or the like
+	// in place of DiskData or of another file that berth uses.
 	Mount(ctx context.Context, spec VolumeSpec) (path string, err error)
 	// Unmount returns unused blocks to the disk and unmounts the volume. Unmount is idempotent.
 	// Processes that still use files of the volume may continue; the next Mount gives the same file
@@ -25,7 +31,25 @@ type Volumes interface {
 	Remove(ctx context.Context, id string) error
 	// List returns all volumes of this host, ordered by id.
 	List(ctx context.Context) ([]Volume, error)
+
+	// Send writes the stream that changes base into the volume at one moment. Send delays no other call: Mount, Unmount,
+	// Remove and a newer Send end it with ErrInUse. If pause is nil, a mounted volume is ErrInUse too. A missing volume is
+	// ErrNotFound.
+	Send(ctx context.Context, id string, base *chunks.List, stream io.Writer, pause Pause) error
+	// ListReceived writes the encoded list of what Receive has stored of an incomplete volume.
+	ListReceived(ctx context.Context, id string, list io.Writer) error
+	// Receive applies a stream of at most spec.SizeMiB chunks to an incomplete volume, which List omits and Remove deletes.
+	// It trusts no part of the stream. After a success the volume is durable and unmounted. If the volume exists already,
+	// Receive reads nothing. progress gets the amount of stored data.
+	//
+	// Errors: ErrNoSpace, chunks.ErrInvalid, and ErrCorrupt if the file system is damaged or isn't one of berth.
+	Receive(ctx context.Context, spec VolumeSpec, stream io.Reader, progress func(mib int64)) error
+	// RemoveIncomplete deletes the incomplete volumes that aren't wanted.
+	RemoveIncomplete(ctx context.Context, isWanted func(id string) bool) error
 }
+
+// Pause freezes the processes that write to a volume, until resume is called.
+type Pause func(ctx context.Context) (resume func(), err error)
 
 // VolumeSpec describes a volume to mount.
 type VolumeSpec struct {

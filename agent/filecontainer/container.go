@@ -81,8 +81,8 @@ func resultsDir(disk string) string {
 // explain turns an error of the runtime or of the volumes into an API error.
 func (s *Server) explain(c *container, err error) error {
 	switch {
-	case err == nil:
-		return nil
+	case err == nil, model.CodeOf(err) == model.CodeConflict:
+		return err
 	case errors.Is(err, runtime.ErrNoSpace):
 		return model.Errorf(model.CodeConflict, "the disk of node %s has no space to mount the disk of instance %s: %v", s.cfg.Node, c.disk.Name, err)
 	case errors.Is(err, runtime.ErrCorrupt):

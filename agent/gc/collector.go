@@ -79,12 +79,13 @@ type Config struct {
 	// Orders returns the latest orders. Orders returns false until all runs and
 	// containers are known: before that, everything would look like a leftover.
 	Orders        func() (Orders, bool)
-	Report        func(model.Report)        // queues a report to the cluster
-	Unlocked      func()                    // is called after locks were released
-	ImagesChanged func(ctx context.Context) // is called after images were removed
-	RemoveUploads func()                    // deletes the uploads that no instance needs
-	IsOnlyHost    func() bool               // reports whether no other host needs the layers of images
-	Crash         func(point string)        // see CrashAfterLogs
+	Report        func(model.Report)                       // queues a report to the cluster
+	Unlocked      func()                                   // is called after locks were released
+	Unmounted     func(ctx context.Context, volume string) // is called after a leftover mount was removed
+	ImagesChanged func(ctx context.Context)                // is called after images were removed
+	RemoveUploads func()                                   // deletes the uploads that no instance needs
+	IsOnlyHost    func() bool                              // reports whether no other host needs the layers of images
+	Crash         func(point string)                       // see CrashAfterLogs
 }
 
 // Collector is the garbage collector of one host.

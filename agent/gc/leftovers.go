@@ -45,6 +45,8 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 		}
 		if err := release(ctx, volume.ID); err != nil {
 			c.warn("an unused disk can't be unmounted; it will be tried again", err, "volume", volume.ID)
+		} else {
+			c.Unmounted(ctx, volume.ID)
 		}
 		c.Locks.Unlock(leftoverTask)
 	}

@@ -41,6 +41,11 @@ func (c *Client) Clear(ctx context.Context, run string) error {
 	return c.do(ctx, request{Op: opClear, Run: run})
 }
 
+// ThawLater thaws the cgroups of a run after ThawDelay. A later call for the same run replaces this call.
+func (c *Client) ThawLater(ctx context.Context, run string, cgroups []string) error {
+	return c.do(ctx, request{Op: opThaw, Run: run, Cgroups: cgroups})
+}
+
 // List returns all entries (stored deadlines) ordered by run. Ended entries stay until Clear, but at most for a day after
 // the end of the last process.
 func (c *Client) List(ctx context.Context) ([]Entry, error) {

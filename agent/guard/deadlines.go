@@ -23,6 +23,7 @@ type processKiller interface {
 	// killCgroups sends SIGKILL to all processes in the cgroups. killCgroups
 	// returns the state before the signals, which take effect a little later.
 	killCgroups(dirs []string) (cgroupState, error)
+	thawCgroup(dir string) error
 }
 
 // cgroupState says what is left of the cgroups of a run.

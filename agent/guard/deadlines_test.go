@@ -67,6 +67,11 @@ func (f *fakeProcesses) sendTerm(d *Deadline) error {
 	return nil
 }
 
+func (f *fakeProcesses) thawCgroup(dir string) error {
+	f.record("thaw %s", dir)
+	return nil
+}
+
 func (f *fakeProcesses) killCgroups(dirs []string) (cgroupState, error) {
 	if slices.Contains(dirs, "/cg/hung") {
 		<-f.hangs

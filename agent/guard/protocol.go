@@ -13,6 +13,7 @@ const (
 	opSet    operation = "set"
 	opStop   operation = "stop"
 	opClear  operation = "clear"
+	opThaw   operation = "thaw"
 	opList   operation = "list"
 	opStatus operation = "status"
 	opQuit   operation = "quit"
@@ -21,7 +22,8 @@ const (
 type request struct {
 	Op       operation `json:"op"`
 	Deadline Deadline  `json:"deadline,omitzero"` // of opSet and opStop
-	Run      string    `json:"run,omitempty"`     // of opClear
+	Run      string    `json:"run,omitempty"`     // of opClear and opThaw
+	Cgroups  []string  `json:"cgroups,omitempty"` // of opThaw
 }
 
 type reply struct {

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -37,6 +38,7 @@ type Server struct {
 	processes processKiller // nil: hostProcesses
 	since     int64         // start of the guard, ms on the boot clock
 	deadlines *deadlineTable
+	thaws     sync.Map // run → its latest call of thawLater
 }
 
 const (
@@ -208,6 +210,8 @@ func (s *Server) handleRequest(line []byte) (replies []reply, quit bool) {
 		}
 	case r.Op == opClear:
 		err = s.deadlines.remove(r.Run)
+	case r.Op == opThaw:
+		s.thawLater(r.Run, r.Cgroups)
 	case r.Op == opList:
 		for _, e := range s.deadlines.list() {
 			replies = append(replies, reply{Entry: &e})

@@ -22,6 +22,7 @@ type DiskSpace struct {
 
 const (
 	diskInterval = 250 * time.Millisecond // between checks; containers may write some GB/s
+	thawInterval = 5 * time.Second        // between attempts to thaw, if no space is checked
 	maxDiskMark  = 1 << 30                // diskMark of a disk of 20 GiB or more
 )
 
@@ -67,22 +68,35 @@ type DiskConfig struct {
 
 // Disk protects the data of containers on a disk that can't reserve space for volumes: before
 // their writes would fail, the node accepts no more runs, and then the containers are frozen. They
-// continue when the disk has space again. All methods are safe for concurrent use.
+// continue when the disk has space again. Only Disk freezes containers, also for copies (Pause), so that no reason
+// to freeze ends the other. All methods are safe for concurrent use.
 type Disk struct {
-	cfg DiskConfig
+	cfg  DiskConfig
+	wake chan struct{}
 
-	mu    sync.Mutex
-	level diskLevel
-	mark  int64 // bytes, see diskMark
+	mu     sync.Mutex
+	level  diskLevel
+	mark   int64                    // bytes, see diskMark
+	paused map[string]chan struct{} // by container; closed at the end of its pause
+
+	freezeMu sync.Mutex      // is held while containers are frozen or thawed; lock it before mu
+	thawed   map[string]bool // containers that are known to run; an earlier agent may have frozen the others
 }
 
 // NewDisk returns a Disk.
-func NewDisk(cfg DiskConfig) *Disk { return &Disk{cfg: cfg} }
+func NewDisk(cfg DiskConfig) *Disk {
+	return &Disk{cfg: cfg, wake: make(chan struct{}, 1), paused: map[string]chan struct{}{}, thawed: map[string]bool{}}
+}
+
+// Wake must be called when the running containers change.
+func (d *Disk) Wake() { retry.Notify(d.wake) }
 
 // Run checks the disk until ctx ends.
 func (d *Disk) Run(ctx context.Context) {
-	frozen := map[string]bool{} // by container; missing: unknown, perhaps frozen by an earlier agent
-	for d.cfg.Space != nil && ctx.Err() == nil {
+	for d.cfg.Space == nil && retry.Sleep(ctx, thawInterval, d.wake) {
+		d.freezeContainers(ctx)
+	}
+	for ctx.Err() == nil {
 		space, err := d.cfg.Space()
 		if err != nil {
 			retry.Warn(d.cfg.Log, "the free space for volumes is unknown", err)
@@ -90,7 +104,7 @@ func (d *Disk) Run(ctx context.Context) {
 			d.cfg.Log.Warn("the free space for volumes changed", "free_mib", space.Free>>20, "accepts_runs", now == diskOK, "containers_frozen", now >= diskFull)
 			d.cfg.Changed()
 		}
-		d.freezeContainers(ctx, frozen)
+		d.freezeContainers(ctx)
 		if d.IsFull() {
 			d.cfg.Full()
 		}
@@ -110,22 +124,24 @@ func (d *Disk) update(space DiskSpace) (before, now diskLevel) {
 // the disk has space again. A run that must stop isn't frozen on a full disk, so that it can save its
 // work. On an exhausted disk all containers are frozen, because one container could make the writes of all
 // others fail.
-func (d *Disk) freezeContainers(ctx context.Context, frozen map[string]bool) {
+func (d *Disk) freezeContainers(ctx context.Context) {
+	d.freezeMu.Lock()
+	defer d.freezeMu.Unlock()
 	running, level := d.cfg.Running(), d.current()
-	maps.DeleteFunc(frozen, func(id string, _ bool) bool {
+	maps.DeleteFunc(d.thawed, func(id string, _ bool) bool {
 		_, isRunning := running[id]
 		return !isRunning
 	})
 	for id, mustStop := range running {
 		freeze := level == diskExhausted || level == diskFull && !mustStop
-		if current, known := frozen[id]; known && current == freeze {
+		if !freeze && (d.thawed[id] || d.pauseOf(id) != nil) { // a freeze is repeated, because the guard thaws after a pause
 			continue
 		}
 		if err := d.cfg.Freeze(ctx, id, freeze); err != nil {
 			retry.Warn(d.cfg.Log, "a container can't be frozen or continued; it will be tried again", err, "container", id)
 			continue
 		}
-		frozen[id] = freeze
+		d.thawed[id] = !freeze
 	}
 }
 

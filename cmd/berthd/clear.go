@@ -36,7 +36,8 @@ still uses, the command says so and ends with 1.
 
 With --move-files, berthd also moves all files in the data directory to a folder there.
 Then the host is like a new one, and can join a cluster as a new node. The volumes are in
-volumes/images of that folder, as files with a file system (mount -o loop FILE DIRECTORY).`,
+volumes/images of that folder, as files with a file system (mount -o loop FILE DIRECTORY).
+The copies that this host has kept of the volumes of other hosts are in volumes/copies.`,
 		Example: "  berthd clear\n  berthd clear --move-files",
 	}
 	move := cmd.Flags().Bool("move-files", false, "also move all files, so that the host can become a new node")
@@ -52,7 +53,7 @@ volumes/images of that folder, as files with a file system (mount -o loop FILE D
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "All files are in %s now. Delete them when nobody needs the volumes there.\n", to)
+		fmt.Fprintf(cmd.OutOrStdout(), "All files are in %s now. Delete them when nobody needs the volumes and copies there.\n", to)
 		return nil
 	}))
 }

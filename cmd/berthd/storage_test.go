@@ -8,7 +8,7 @@ import (
 
 func TestStorage(t *testing.T) {
 	dir := t.TempDir()
-	available, err := storage{volumes: dir}.available()
+	available, err := storage{volumes: dir, copies: &folderSize{}}.available()
 	if err != nil || available <= 0 {
 		t.Fatalf("%d MiB are available, %v", available, err)
 	}

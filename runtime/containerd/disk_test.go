@@ -120,7 +120,7 @@ func TestRootPolicies(t *testing.T) {
 		if want := fmt.Sprintf("%s%d\n", step.sees, i+1); string(output) != want {
 			t.Errorf("step %d: the container wrote %q, want %q", i, output, want)
 		}
-		if _, err := os.Stat(filepath.Join(disk, runtime.DiskPreviousRoot, upperDir, "change")); (err == nil) != step.previous {
+		if _, err := os.Stat(filepath.Join(disk, runtime.DiskPreviousRoot, runtime.LayerUpper, "change")); (err == nil) != step.previous {
 			t.Errorf("step %d: changes that were set aside: %v", i, err)
 		}
 	}

@@ -53,7 +53,9 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, s
 // read-only snapshot and a writable layer above them.
 func overlay(layers []mount.Mount, root string, ids idMapping) mount.Mount {
 	m := mount.Mount{Type: "overlay", Source: "overlay", Options: []string{
-		"upperdir=" + filepath.Join(root, upperDir), "workdir=" + filepath.Join(root, workDir),
+		"upperdir=" + filepath.Join(root, runtime.LayerUpper), "workdir=" + filepath.Join(root, runtime.LayerWork),
+		// The writable layer may come from another host, so it must not refer to other files, whatever the kernel's defaults are.
+		"index=off", "metacopy=off", "redirect_dir=nofollow",
 	}}
 	if ids.isUsed() {
 		m.Options = append(m.Options, "uidmap="+ids.text(), "gidmap="+ids.text())

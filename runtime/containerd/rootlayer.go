@@ -10,13 +10,8 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// Files of a container's root layer, below runtime.DiskRoot. The root layer is the writable overlayfs layer above the
-// image. It is stored on the container's disk, a mounted volume (runtime.Spec.Disk).
-const (
-	upperDir  = "upper" // everything that differs from the image
-	workDir   = "work"  // used by overlayfs
-	imageFile = "image" // chain id of the image's layers
-)
+// The root layer of a container is the writable overlayfs layer above the image. It is stored on the container's disk,
+// a mounted volume (runtime.Spec.Disk). The mount of the volume has checked that the paths in this file are no links.
 
 // prepareRootLayer creates the root layer on a disk, unless the layer of an earlier container can
 // be used. chain identifies the layers of the image. The new layer is renamed last, so that a crash
@@ -25,7 +20,7 @@ func prepareRootLayer(ctx context.Context, disk, chain string, policy runtime.Ro
 	current := filepath.Join(disk, runtime.DiskRoot)
 	previous := filepath.Join(disk, runtime.DiskPreviousRoot)
 	fresh := filepath.Join(disk, ".new-root")
-	currentChain, err := os.ReadFile(filepath.Join(current, imageFile)) // #nosec G304 -- containers can't change this file
+	currentChain, err := os.ReadFile(filepath.Join(current, runtime.LayerImage)) // #nosec G304 -- containers can't change this file
 	exists := err == nil
 	if ignoreNotExist(err) != nil {
 		return false, err
@@ -67,12 +62,12 @@ func removeTree(ctx context.Context, path string) error {
 }
 
 func makeRootLayer(dir, chain string) error {
-	for _, name := range []string{"", upperDir, workDir} {
+	for _, name := range []string{"", runtime.LayerUpper, runtime.LayerWork} {
 		if err := makeRootDir(filepath.Join(dir, name)); err != nil { // upper becomes the root directory of the container
 			return err
 		}
 	}
-	return os.WriteFile(filepath.Join(dir, imageFile), []byte(chain), 0o600)
+	return os.WriteFile(filepath.Join(dir, runtime.LayerImage), []byte(chain), 0o600)
 }
 
 // makeRootDir creates a directory that belongs to root. All users can read the directory.

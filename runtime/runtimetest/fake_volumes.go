@@ -24,6 +24,7 @@ type FakeVolumes struct {
 
 	mu      sync.Mutex
 	volumes map[string]*fakeVolume
+	parts   map[string]map[int64][]byte // chunks of incomplete volumes
 	faults
 }
 
@@ -33,6 +34,7 @@ type fakeVolume struct {
 	sizeMiB int64
 	mounted bool
 	holders int
+	uses    int // rises with each call that ends a Send
 }
 
 // NewFakeVolumes returns a FakeVolumes without volumes. The directory dir must not be used
@@ -41,6 +43,7 @@ func NewFakeVolumes(dir string) *FakeVolumes {
 	return &FakeVolumes{
 		dir:     dir,
 		volumes: map[string]*fakeVolume{},
+		parts:   map[string]map[int64][]byte{},
 	}
 }
 
@@ -96,6 +99,7 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 		}
 		f.volumes[spec.ID] = v
 	}
+	v.uses++
 	v.sizeMiB = max(v.sizeMiB, spec.SizeMiB)
 	if v.mounted {
 		return f.path(spec.ID), nil
@@ -141,6 +145,7 @@ func (f *FakeVolumes) Remove(ctx context.Context, id string) error {
 	if !volumeID.MatchString(id) {
 		return fmt.Errorf("volume %q: %w", id, runtime.ErrInvalid)
 	}
+	delete(f.parts, id)
 	v := f.volumes[id]
 	if v == nil {
 		return nil
@@ -156,6 +161,7 @@ func (f *FakeVolumes) Remove(ctx context.Context, id string) error {
 }
 
 func (f *FakeVolumes) detach(id string, v *fakeVolume) error {
+	v.uses++
 	if !v.mounted {
 		return nil
 	}

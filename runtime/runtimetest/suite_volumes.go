@@ -52,6 +52,9 @@ func VolumesSuite(t *testing.T, host VolumesHost) {
 		{"reboot", (*volumesSuite).reboot},
 		{"one from many sides", (*volumesSuite).oneAtOnce},
 		{"many at once", (*volumesSuite).manyAtOnce},
+		{"transfer", (*volumesSuite).transfer},
+		{"incomplete volumes", (*volumesSuite).incomplete},
+		{"send and use", (*volumesSuite).sendAndUse},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			leavesNothing(t, host.Leftovers)

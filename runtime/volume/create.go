@@ -61,12 +61,13 @@ func (v *Volumes) buildImage(ctx context.Context, work, image string, spec runti
 // directory content. The options have these reasons:
 //   - -b 4096: a disk with sectors of 4 KiB can't mount a file system with smaller blocks, which
 //     mkfs would choose for small volumes.
+//   - -I, -O: other hosts accept only these values, whatever the defaults of this host are.
 //   - -m 0: no blocks are reserved for root.
 //   - discard: mkfs knows that the image is empty. Then neither mkfs nor the kernel writes zeros
 //     to the inode tables, and the image stays sparse.
 func (v *Volumes) mkfs(ctx context.Context, content, image string) error {
 	dir := v.images.Name()
-	return runTool(ctx, 0, "mkfs.ext4", "-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro",
+	return runTool(ctx, 0, "mkfs.ext4", "-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro", "-I", "256", "-O", mkfsFeatures,
 		"-E", "root_owner=0:0,discard,lazy_itable_init=1,lazy_journal_init=1",
 		"-d", filepath.Join(dir, content), filepath.Join(dir, image))
 }

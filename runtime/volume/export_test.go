@@ -15,3 +15,10 @@ func WithoutTools(t *testing.T) {
 	toolDirs = nil
 	t.Cleanup(func() { toolDirs = previous })
 }
+
+// WithUUIDLinks replaces udev's directory until the end of the test.
+func WithUUIDLinks(t *testing.T, dir string) {
+	previous := uuidLinks
+	uuidLinks = dir
+	t.Cleanup(func() { uuidLinks = previous })
+}

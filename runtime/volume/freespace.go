@@ -85,7 +85,7 @@ func AvailableMiB(dir string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	images, err := filepath.Glob(filepath.Join(dir, imagesDir, "*"+imageSuffix))
+	images, err := filepath.Glob(filepath.Join(dir, imagesDir, "*.*")) // also incomplete images
 	if err != nil {
 		return 0, err
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -35,7 +34,7 @@ func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
 			continue
 		}
 		var stat unix.Stat_t
-		err := unix.Stat(filepath.Join(v.images.Name(), entry.Name()), &stat)
+		err := unix.Stat(v.imagePath(entry.Name()), &stat)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // the volume was removed in the meantime
 		}

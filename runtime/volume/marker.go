@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -40,4 +41,15 @@ func checkMarker(path, id string) error {
 		return fmt.Errorf("the file system at %s is volume %q, not volume %s: %w", path, found, id, runtime.ErrCorrupt)
 	}
 	return nil
+}
+
+// rewriteMarker gives a new id to a file system that has passed checkLayout. The file keeps its block, because the file
+// system may be full.
+func rewriteMarker(path, id string) error {
+	marker, err := os.OpenFile(filepath.Join(path, markerName), os.O_WRONLY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return fmt.Errorf("the file system isn't a volume of berth: %w: %w", err, runtime.ErrCorrupt)
+	}
+	n, err := marker.WriteString(id + "\n")
+	return errors.Join(err, marker.Truncate(int64(n)), marker.Sync(), marker.Close())
 }

@@ -27,6 +27,7 @@ func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 	if spec.SizeMiB < minSizeMiB {
 		return fmt.Errorf("the size is %s, but must be at least %s: %w", words.Size(spec.SizeMiB), words.Size(minSizeMiB), runtime.ErrInvalid)
 	}
+	v.endSend(spec.ID)
 	image, isNew, err := v.openImage(ctx, spec)
 	if err != nil {
 		return err
@@ -69,7 +70,7 @@ func (v *Volumes) mountImage(ctx context.Context, spec runtime.VolumeSpec, image
 		}
 	}
 	defer device.Close()
-	if err = checkMarker(v.mountPath(spec.ID), spec.ID); err == nil {
+	if err = checkContent(v.mountPath(spec.ID), spec.ID); err == nil {
 		err = v.grow(ctx, spec, image, device)
 	}
 	if err != nil && isNewMount {

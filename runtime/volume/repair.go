@@ -59,8 +59,7 @@ func isDamageError(err error) bool {
 // operator. The error is ErrCorrupt if other damage remains. runE2fsck takes no context, because an
 // interrupted repair could damage the file system further.
 func runE2fsck(image *os.File) error {
-	const corrected = 2 // exit codes 1 and 2 mean that all errors were corrected
-	err := runTool(context.Background(), corrected, "e2fsck", "-p", "-f", image.Name())
+	err := runConfinedE2fsck(context.Background(), image, "-p", "-f")
 	if err != nil && !errors.Is(err, errNoTool) {
 		return corruptError(image, err)
 	}

@@ -10,6 +10,7 @@ import (
 // superblock has the needed fields of an ext4 superblock. The file filesystems/ext4/super.rst of
 // the kernel's documentation describes the format.
 type superblock struct {
+	raw       []byte
 	bytes     int64 // size of the file system
 	hasErrors bool  // the kernel has found an error in the file system
 }
@@ -48,6 +49,7 @@ func readSuperblock(image io.ReaderAt) (superblock, error) {
 		blocks |= int64(order.Uint32(raw[blocksHigh:])) << 32
 	}
 	return superblock{
+		raw:       raw,
 		bytes:     blocks << (10 + shift),
 		hasErrors: order.Uint16(raw[state:])&stateErrors != 0,
 	}, nil

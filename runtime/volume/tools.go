@@ -29,13 +29,19 @@ func findTool(name string) (string, error) {
 // runTool runs a program of e2fsprogs. If the exit code is larger than maxSuccessCode, the error
 // has the output of the program.
 func runTool(ctx context.Context, maxSuccessCode int, name string, args ...string) error {
+	return runToolWith(ctx, (*exec.Cmd).Run, maxSuccessCode, name, args...)
+}
+
+func runToolWith(ctx context.Context, run func(*exec.Cmd) error, maxSuccessCode int, name string, args ...string) error {
 	path, err := findTool(name)
 	if err != nil {
 		return err
 	}
 	command := exec.CommandContext(ctx, path, args...)
 	command.Env = append(os.Environ(), "LC_ALL=C") // toolFailedWith needs English messages
-	output, err := command.CombinedOutput()
+	var output toolOutput
+	command.Stdout, command.Stderr = &output, &output
+	err = run(command)
 	if code := command.ProcessState.ExitCode(); err == nil || code > 0 && code <= maxSuccessCode {
 		return nil
 	}
@@ -43,6 +49,15 @@ func runTool(ctx context.Context, maxSuccessCode int, name string, args ...strin
 		return fmt.Errorf("%s: %w: %s", name, err, strings.Join(words, " "))
 	}
 	return fmt.Errorf("%s: %w", name, err)
+}
+
+// toolOutput keeps the beginning of an output, because e2fsck may print gigabytes about a hostile image.
+type toolOutput []byte
+
+func (o *toolOutput) Write(p []byte) (int, error) {
+	const maxBytes = 2048
+	*o = append(*o, p[:min(len(p), maxBytes-len(*o))]...)
+	return len(p), nil
 }
 
 // toolFailedWith reports whether a program of e2fsprogs has failed with this message. The exit

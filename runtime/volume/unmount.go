@@ -30,6 +30,9 @@ func (v *Volumes) Unmount(ctx context.Context, id string) error {
 
 // Remove implements runtime.Volumes.
 func (v *Volumes) Remove(ctx context.Context, id string) error {
+	if err := v.withPart(ctx, id, func() error { return v.removePart(id) }); err != nil {
+		return err
+	}
 	return v.withVolume(ctx, id, func() error { return v.remove(ctx, id) })
 }
 
@@ -99,6 +102,7 @@ func ignoreInUse(err error) error {
 // file system stays active until no process uses the volume any more; a Mount before that finds the
 // active file system.
 func (v *Volumes) detach(ctx context.Context, id string) error {
+	v.endSend(id)
 	v.trimFreeBlocks(id)
 	for ctx.Err() == nil { // there may be several mounts on top of each other
 		err := unix.Unmount(v.mountPath(id), unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)

@@ -16,6 +16,9 @@
 // loop device after its last use, so a killed process leaves no loop devices behind. Mounted
 // volumes stay mounted without the process; the next process finds the mounts in the mount table.
 //
+// Other hosts: Send and Receive carry an image to another host. A received image is hostile: foreign.go checks its file
+// system before the kernel sees it, and each mount checks the files that root uses there (layout.go).
+//
 // Mount namespaces: volumes are mounted in the mount namespace of this process. containerd must
 // use the same mount namespace, so neither systemd unit may have options such as PrivateTmp or
 // ProtectSystem. Otherwise containerd sees only the empty mount points, and containers can't
@@ -33,10 +36,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
+	"berth/internal/durablefile"
 	"berth/internal/keylock"
 	"berth/runtime"
+	"berth/runtime/volume/live"
 )
 
 const (
@@ -44,6 +50,7 @@ const (
 	maxIDLength       = 64
 	defaultReserveMiB = 64
 	imageSuffix       = ".img"
+	partSuffix        = ".part" // of an image that Receive hasn't completed
 	unfinishedPrefix  = ".new-" // directory name of an incomplete volume, followed by the id
 	mebibyte          = 1 << 20
 	sectorSize        = 512 // unit of unix.Stat_t.Blocks
@@ -71,13 +78,16 @@ type Config struct {
 // Volumes implements runtime.Volumes with ext4 images on loop devices. Volumes requires root.
 type Volumes struct {
 	dir          string   // absolute and without symbolic links, as in the mount table
-	images       *os.Root // contains <id>.img, and .new-<id>/ during the creation of a volume
+	images       *os.Root // contains <id>.img, <id>.part, and .new-<id>/ during the creation of a volume
 	mounts       *os.Root // contains the mount points <id>/
 	reserveMiB   int64
 	thin         bool
 	inUseTimeout time.Duration // see defaultInUseTimeout
 	log          *slog.Logger
-	locks        keylock.Locks // by id
+	locks        keylock.Locks // by id, and for an incomplete image by the name of its file
+	live         *live.Copier
+	sends        sync.Map // id → *context.CancelCauseFunc of the call of Send
+	listed       sync.Map // id → *chunks.List of an incomplete image, from ListReceived for the next Receive
 }
 
 var _ runtime.Volumes = (*Volumes)(nil)
@@ -94,10 +104,12 @@ func New(cfg Config) (*Volumes, error) {
 		reserveMiB: cmp.Or(cfg.ReserveMiB, defaultReserveMiB), thin: cfg.Thin, inUseTimeout: defaultInUseTimeout,
 		log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
+	v.live = live.New(v.log)
 	if err := v.openDirs(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("volumes in %s: %w", cfg.Dir, err)
 	}
-	if err := v.removeLeftovers(); err != nil {
+	// The last process may have been killed between the rename of an image and the sync.
+	if err := errors.Join(v.removeLeftovers(), durablefile.SyncFolder(v.images.Name())); err != nil {
 		return nil, errors.Join(fmt.Errorf("volumes in %s: %w", cfg.Dir, err), v.Close())
 	}
 	return v, nil
@@ -130,7 +142,7 @@ func (v *Volumes) openDirs(dir string) error {
 	return nil
 }
 
-// removeLeftovers deletes incomplete images, and mount points of volumes without an image.
+// removeLeftovers deletes images whose creation was interrupted, and mount points of volumes without an image.
 func (v *Volumes) removeLeftovers() error {
 	images, err := fs.ReadDir(v.images.FS(), ".")
 	if err != nil {
@@ -165,13 +177,24 @@ func (v *Volumes) removeLeftovers() error {
 // mountPath returns the directory at which a volume is mounted.
 func (v *Volumes) mountPath(id string) string { return filepath.Join(v.dir, mountsDir, id) }
 
+func (v *Volumes) imagePath(name string) string { return filepath.Join(v.images.Name(), name) }
+
 // withVolume checks an id, waits until no other call works on the same volume, and calls work.
 func (v *Volumes) withVolume(ctx context.Context, id string, work func() error) error {
+	return v.withLock(ctx, id, id, work)
+}
+
+// withPart is withVolume for an incomplete image. It has its own lock, so that no Unmount waits for a transfer.
+func (v *Volumes) withPart(ctx context.Context, id string, work func() error) error {
+	return v.withLock(ctx, id, id+partSuffix, work)
+}
+
+func (v *Volumes) withLock(ctx context.Context, id, key string, work func() error) error {
 	if !validID.MatchString(id) {
 		return fmt.Errorf("volume id %q: only letters, digits and '-' are allowed, and at most %d characters: %w",
 			id, maxIDLength, runtime.ErrInvalid)
 	}
-	unlock, err := v.locks.Lock(ctx, id)
+	unlock, err := v.locks.Lock(ctx, key)
 	if err != nil {
 		return err
 	}

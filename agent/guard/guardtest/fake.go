@@ -142,6 +142,17 @@ func cgroupOf(container string) string { return "/sys/fs/cgroup/berth/" + contai
 
 func startOf(pid int) uint64 { return uint64(pid) }
 
+// ThawLater implements agent.Guard.
+func (g *Fake) ThawLater(_ context.Context, run string, cgroups []string) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.state == Up && slices.Contains(cgroups, cgroupOf(run)) {
+		g.forget("thaw " + run)
+		g.timers["thaw "+run] = time.AfterFunc(guard.ThawDelay, func() { _ = g.containers.Freeze(context.Background(), run, false) })
+	}
+	return g.checkUp()
+}
+
 // Clear implements agent.Guard.
 func (g *Fake) Clear(_ context.Context, run string) error {
 	g.mu.Lock()

@@ -1,0 +1,74 @@
+package disktransfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"berth/internal/chunks"
+	"berth/model"
+	"berth/runtime"
+)
+
+// errStream marks the errors of the connection to the server, after which another call may succeed.
+var errStream = errors.New("the connection has ended")
+
+func (s *Service) unavailable(why any) error {
+	return model.Errorf(model.CodeUnavailable, "node %s can't transfer the volume now: %v", s.cfg.Node, why)
+}
+
+// explain returns the API error of a call, whose code tells the server whether to try again.
+func (s *Service) explain(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	err = cmp.Or(context.Cause(ctx), err)
+	code := model.CodeInternal
+	switch known, isKnown := errors.AsType[*model.Error](err); {
+	case isKnown:
+		return known
+	case ctx.Err() != nil, runtime.IsUnavailable(err), errors.Is(err, runtime.ErrInUse), errors.Is(err, errStream), errors.Is(err, io.ErrUnexpectedEOF):
+		return s.unavailable(err)
+	case errors.Is(err, runtime.ErrNoSpace):
+		return model.Errorf(model.CodeConflict, "node %s has no space for the volume: %v", s.cfg.Node, err)
+	case errors.Is(err, runtime.ErrNotFound):
+		code = model.CodeNotFound
+	case errors.Is(err, runtime.ErrCorrupt), errors.Is(err, chunks.ErrInvalid):
+		code = model.CodeInvalid
+	}
+	return model.Errorf(code, "node %s: %v", s.cfg.Node, err)
+}
+
+// readUntilDone returns a reader that ends with ctx, even if the server is silent. The caller must end ctx.
+func readUntilDone(ctx context.Context, from io.Reader) io.Reader {
+	out, in := io.Pipe()
+	context.AfterFunc(ctx, func() { in.CloseWithError(context.Cause(ctx)) })
+	go func() {
+		_, err := io.CopyBuffer(in, from, make([]byte, 256<<10))
+		in.CloseWithError(markStreamError(err))
+	}()
+	return out
+}
+
+// streamWriter writes nothing after the end of ctx, so that no stream is completed after an interrupted pause.
+type streamWriter struct {
+	ctx context.Context
+	to  io.Writer
+}
+
+func (w streamWriter) Write(p []byte) (int, error) {
+	if err := w.ctx.Err(); err != nil {
+		return 0, err
+	}
+	n, err := w.to.Write(p)
+	return n, markStreamError(err)
+}
+
+func markStreamError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", errStream, err)
+}

@@ -1,0 +1,62 @@
+package disktransfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"berth/model"
+	"berth/runtime"
+)
+
+// ListReceived implements model.DiskService.
+func (s *Service) ListReceived(ctx context.Context, file string, list io.Writer) error {
+	return s.call(ctx, orderKey{id: file}, func(ctx context.Context, _ *order) error {
+		return s.cfg.Volumes.ListReceived(ctx, file, streamWriter{ctx, list})
+	})
+}
+
+// ReceiveDisk implements model.DiskService.
+func (s *Service) ReceiveDisk(ctx context.Context, file string, stream io.Reader) error {
+	return s.call(ctx, orderKey{id: file}, func(ctx context.Context, o *order) error {
+		o.receivers.Add(1)
+		defer o.receivers.Add(-1)
+		if err := s.cfg.SaveLabel(o.receive); err != nil {
+			return fmt.Errorf("store the owner of the volume: %w", err)
+		}
+		s.cfg.Crash(CrashBeforeReceive)
+		spec := runtime.VolumeSpec{ID: file, SizeMiB: o.receive.Label.SizeMiB}
+		if err := s.cfg.Volumes.Receive(ctx, spec, readUntilDone(ctx, stream), o.receivedMiB.Store); err != nil {
+			return err
+		}
+		s.cfg.Crash(CrashAfterReceive)
+		return nil
+	})
+}
+
+// ReceiveStatus implements model.DiskService.
+func (s *Service) ReceiveStatus(ctx context.Context, file string) (model.ReceiveStatus, error) {
+	s.mu.Lock()
+	o, err := s.findOrder(orderKey{id: file})
+	s.mu.Unlock()
+	if err != nil {
+		return model.ReceiveStatus{}, err
+	}
+	volume, err := s.findVolume(ctx, file)
+	if errors.Is(err, runtime.ErrNotFound) || o.receivers.Load() > 0 { // a volume is listed before it is durable
+		return model.ReceiveStatus{MiB: o.receivedMiB.Load()}, nil
+	}
+	return model.ReceiveStatus{MiB: volume.DiskMiB, IsComplete: err == nil}, s.explain(ctx, err)
+}
+
+func (s *Service) findVolume(ctx context.Context, id string) (runtime.Volume, error) {
+	list, err := s.cfg.Volumes.List(ctx)
+	for _, volume := range list {
+		if volume.ID == id {
+			return volume, nil
+		}
+	}
+	return runtime.Volume{}, cmp.Or(err, fmt.Errorf("the file of volume %s is missing: %w", id, runtime.ErrNotFound))
+}

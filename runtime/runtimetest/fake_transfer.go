@@ -1,0 +1,198 @@
+package runtimetest
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+
+	"berth/internal/chunks"
+	"berth/runtime"
+)
+
+// The image of a fake volume is a tar archive of its files, followed by zeros.
+
+// Send implements runtime.Volumes. With Block("Pause"), the pause for a mounted volume lasts.
+func (f *FakeVolumes) Send(ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause) error {
+	if err := f.enter(ctx, "Send"); err != nil {
+		return err
+	}
+	image, before, err := f.pack(id, pause != nil)
+	if err == nil && before.mounted {
+		err = f.pauseBriefly(ctx, pause)
+	}
+	if err != nil {
+		return err
+	}
+	w, err := chunks.NewWriter(stream, base, before.sizeMiB)
+	end := int64(len(image) / chunks.Size)
+	for index := range base.All() {
+		end = max(end, index+1)
+	}
+	for index := int64(0); index < end && err == nil; index++ {
+		data := image[:min(len(image), chunks.Size)]
+		image, err = image[len(data):], cmp.Or(w.Put(index, chunks.SumOf(data), data), context.Cause(ctx))
+	}
+	if err = cmp.Or(err, f.checkUnused(id, before.uses)); err != nil {
+		return err
+	}
+	return w.Finish()
+}
+
+func (f *FakeVolumes) pauseBriefly(ctx context.Context, pause runtime.Pause) error {
+	resume, err := pause(ctx)
+	if err != nil {
+		return err
+	}
+	defer resume()
+	return f.enter(ctx, "Pause")
+}
+
+func (f *FakeVolumes) checkUnused(id string, uses int) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if v := f.volumes[id]; v == nil || v.uses != uses {
+		return fmt.Errorf("volume %s: %w", id, runtime.ErrInUse)
+	}
+	return nil
+}
+
+// pack returns the chunks with the archive of a volume, and the state of the volume.
+func (f *FakeVolumes) pack(id string, canPause bool) ([]byte, fakeVolume, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	v, dir := f.volumes[id], f.hidden(id)
+	switch {
+	case v == nil:
+		return nil, fakeVolume{}, fmt.Errorf("volume %s: %w", id, runtime.ErrNotFound)
+	case v.mounted && canPause:
+		dir = f.path(id)
+	case v.mounted || v.holders > 0:
+		return nil, *v, fmt.Errorf("volume %s: %w", id, runtime.ErrInUse)
+	}
+	v.uses++
+	var image bytes.Buffer
+	err := tar.NewWriter(&image).AddFS(os.DirFS(dir))
+	return append(image.Bytes(), make([]byte, chunks.Size-image.Len()%chunks.Size)...), *v, err
+}
+
+// ListReceived implements runtime.Volumes.
+func (f *FakeVolumes) ListReceived(ctx context.Context, id string, to io.Writer) error {
+	if err := f.enter(ctx, "ListReceived"); err != nil {
+		return err
+	}
+	list, _ := f.listPart(id)
+	return list.Encode(to)
+}
+
+func (f *FakeVolumes) listPart(id string) (list *chunks.List, isComplete bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	list = &chunks.List{}
+	for index, data := range f.parts[id] {
+		list.Set(index, chunks.SumOf(data))
+	}
+	return list, f.volumes[id] != nil
+}
+
+// Receive implements runtime.Volumes. The name "Finish" lets FailNext and Block act after the last chunk.
+func (f *FakeVolumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64)) error {
+	if err := f.enter(ctx, "Receive"); err != nil {
+		return err
+	}
+	base, isComplete := f.listPart(spec.ID)
+	if isComplete {
+		return nil
+	}
+	reader, err := chunks.NewReader(stream, base, spec.SizeMiB)
+	for buffer := make([]byte, chunks.Size); err == nil; clear(buffer) {
+		var index int64
+		if index, _, err = reader.Next(buffer); err == nil {
+			progress(f.putChunk(spec.ID, index, slices.Clone(buffer)))
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		return err
+	}
+	if err := f.enter(ctx, "Finish"); err != nil {
+		return err
+	}
+	return f.finishPart(runtime.VolumeSpec{ID: spec.ID, SizeMiB: reader.Chunks})
+}
+
+func (f *FakeVolumes) putChunk(id string, index int64, data []byte) (mib int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.parts[id] == nil {
+		f.parts[id] = map[int64][]byte{}
+	}
+	f.parts[id][index] = data
+	return int64(len(f.parts[id]))
+}
+
+func (f *FakeVolumes) finishPart(spec runtime.VolumeSpec) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	image := tar.NewReader(&partReader{part: f.parts[spec.ID]})
+	if err := cmp.Or(f.create(spec), unpackImage(image, f.hidden(spec.ID))); err != nil {
+		return errors.Join(fmt.Errorf("volume %s: %w: %w", spec.ID, err, runtime.ErrCorrupt), os.RemoveAll(f.hidden(spec.ID)))
+	}
+	delete(f.parts, spec.ID)
+	f.volumes[spec.ID] = &fakeVolume{sizeMiB: spec.SizeMiB}
+	return nil
+}
+
+// partReader reads the chunks of an incomplete volume, with zeros for missing chunks.
+type partReader struct {
+	part   map[int64][]byte
+	offset int64
+}
+
+func (r *partReader) Read(p []byte) (int, error) {
+	start := int(r.offset % chunks.Size)
+	p = p[:min(len(p), chunks.Size-start)]
+	clear(p)
+	if data := r.part[r.offset/chunks.Size]; data != nil {
+		copy(p, data[start:])
+	}
+	r.offset += int64(len(p))
+	return len(p), nil
+}
+
+func unpackImage(image *tar.Reader, dir string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for err == nil {
+		var file *tar.Header
+		switch file, err = image.Next(); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+		case file.Typeflag == tar.TypeDir:
+			err = root.Mkdir(file.Name, 0o755)
+		case file.Typeflag == tar.TypeSymlink:
+			err = root.Symlink(file.Linkname, file.Name)
+		default:
+			data, readErr := io.ReadAll(image)
+			err = cmp.Or(readErr, root.WriteFile(file.Name, data, file.FileInfo().Mode().Perm()))
+		}
+	}
+	return err
+}
+
+// RemoveIncomplete implements runtime.Volumes.
+func (f *FakeVolumes) RemoveIncomplete(_ context.Context, isWanted func(id string) bool) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.parts, func(id string, _ map[int64][]byte) bool { return !isWanted(id) })
+	return nil
+}

@@ -1,0 +1,125 @@
+package volume_test
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"berth/runtime"
+	"berth/runtime/volume"
+)
+
+// debugfs changes an image as an attacker would, with correct checksums.
+func debugfs(t *testing.T, image, commands string) {
+	t.Helper()
+	command := exec.Command("/usr/sbin/debugfs", "-w", "-f", "-", image)
+	command.Stdin = strings.NewReader(strings.ReplaceAll(commands, "; ", "\n"))
+	if output, err := command.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+}
+
+// newAttacker returns a function that makes the volume "vol" from an empty volume and commands of debugfs.
+func newAttacker(t *testing.T) (*fixture, func(commands string)) {
+	f := newFixture(t)
+	f.mustMount("vol", 8)
+	f.mustUnmount("vol")
+	clean := filepath.Join(t.TempDir(), "clean")
+	must(t, os.Rename(f.image("vol"), clean))
+	return f, func(commands string) {
+		f.mustRemove("received")
+		f.mustRemove("vol")
+		must(t, exec.Command("cp", "--sparse=always", clean, f.image("vol")).Run())
+		debugfs(t, f.image("vol"), commands)
+	}
+}
+
+func wantRefusal(t *testing.T, attack string, err error, says string) {
+	t.Helper()
+	if !errors.Is(err, runtime.ErrCorrupt) || !strings.Contains(err.Error(), says) {
+		t.Errorf("%s: %v, want ErrCorrupt with %q", attack, err, says)
+	}
+}
+
+func TestHostileFileSystemIsRefused(t *testing.T) {
+	f, forge := newAttacker(t)
+	const uuid = "11111111-2222-3333-4444-555555555555"
+	dir := t.TempDir()
+	volume.WithUUIDLinks(t, dir)
+	forge("ssv mount_opts journal_path=/dev/sda")
+	must(t, os.Symlink("../../sda1", dir+"/"+uuid), os.Rename(f.image("vol"), dir+"/blocks"))
+	for attack, says := range map[string]string{
+		"feature inline_data":                  "features",
+		"feature fast_commit":                  "features",
+		"feature verity":                       "features",
+		"ssv journal_dev 0x801":                "journal",
+		"ssv journal_uuid " + uuid:             "journal",
+		"ssv errors 3":                         "reaction to errors",
+		"ssv mount_opts errors=panic":          "mount options",
+		"ssv default_mount_opts 1":             "mount options",
+		"ssv volume_name rootfs":               "label",
+		"ssv uuid " + uuid:                     "UUID",
+		"ssv blocks_count 2049":                "larger than its file",
+		"jo; jw -b 0 " + dir + "/blocks; jc":   "mount options", // the journal replaces the superblock
+		"mkdir data; mkdir root; ln root data": "e2fsck",
+		"rm .berth-volume":                     "isn't a volume",
+		"mkdir data; ln .berth-volume data/x":  "is a link", // with a link count of 1
+	} {
+		forge(attack)
+		wantRefusal(t, attack, f.sendTo(f, "vol"), says)
+		if list := f.mustList(); len(list) != 1 {
+			t.Errorf("%s: the volumes are %+v", attack, list)
+		}
+	}
+}
+
+func TestHostileLayoutIsNeverMounted(t *testing.T) {
+	f, forge := newAttacker(t)
+	victim := filepath.Join(t.TempDir(), "victim")
+	writeFile(t, victim, "of the host")
+	for attack, says := range map[string]string{
+		"symlink data /etc":                   `"data"`,
+		"symlink results /etc":                `"results"`,
+		"symlink root /etc":                   `"root"`,
+		"write /dev/null previous":            `"previous"`,
+		"symlink data.new /etc":               `"data.new"`,
+		"symlink unpacked " + victim:          `"unpacked"`,
+		"mknod unpacked b 8 0":                `"unpacked"`,
+		"mkdir root; symlink root/upper /etc": `"root/upper"`,
+		"mkdir root; symlink root/work /etc":  `"root/work"`,
+		"mkdir root; cd root; mknod image p":  `"root/image"`,
+		"mkdir root; cd root; write /dev/null image; sif image size 4097": `"root/image"`,
+		"mkdir root; sif root flags 0x80010":                              "protected",
+		"rm .berth-volume; symlink .berth-volume " + victim:               `".berth-volume"`,
+	} {
+		forge(attack)
+		wantRefusal(t, attack, f.sendTo(f, "vol"), says)
+		wantRefusal(t, attack, f.tryMount("vol"), says)
+		if len(f.mounts()) > 0 {
+			t.Errorf("%s: the disk is mounted", attack)
+		}
+	}
+	wantFile(t, victim, "of the host")
+}
+
+// TestE2fsckIsConfined replaces e2fsck, as an image could that exploits one of its bugs.
+func TestE2fsckIsConfined(t *testing.T) {
+	f, forge := newAttacker(t)
+	forge("")
+	dir, err := os.MkdirTemp("/tmp", "tools")
+	must(t, err)
+	defer os.RemoveAll(dir)
+	const script = "#!/bin/sh\necho ids $(id -u) $(id -G), secret $SECRET, $(grep CapEff /proc/self/status)\n" +
+		"readlink /proc/self/ns/net; seq 100000; exit 4"
+	must(t, os.WriteFile(dir+"/e2fsck", []byte(script), 0), os.Chmod(dir+"/e2fsck", 0o755), os.Chmod(dir, 0o755))
+	t.Setenv("PATH", dir)
+	t.Setenv("SECRET", "of berthd")
+	err = f.sendTo(f, "vol")
+	wantRefusal(t, "e2fsck", err, "ids 65533 65533, secret , CapEff: 0000000000000000 net:")
+	if network, _ := os.Readlink("/proc/self/ns/net"); len(err.Error()) > 4096 || strings.Contains(err.Error(), network) {
+		t.Errorf("e2fsck has the network of the host, or an unlimited output: %.200v", err)
+	}
+}

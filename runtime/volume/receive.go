@@ -1,0 +1,119 @@
+package volume
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"time"
+
+	"berth/internal/chunks"
+	"berth/internal/durablefile"
+	"berth/runtime"
+)
+
+// A "part" is the incomplete image of a volume that arrives from another host. Nothing but the part records the progress:
+// after an interruption at any point, its list says what is missing.
+
+// ListReceived implements runtime.Volumes.
+func (v *Volumes) ListReceived(ctx context.Context, id string, to io.Writer) error {
+	// The encoding has its own copy of the list, so that no lock is held during a write to the network.
+	var encoded bytes.Buffer
+	err := v.withPart(ctx, id, func() error {
+		list, err := v.listPart(ctx, id)
+		if err != nil {
+			return err
+		}
+		v.listed.Store(id, list)
+		return list.Encode(&encoded)
+	})
+	if err == nil {
+		_, err = encoded.WriteTo(to)
+	}
+	return err
+}
+
+func (v *Volumes) listPart(ctx context.Context, id string) (*chunks.List, error) {
+	part, err := v.images.Open(id + partSuffix)
+	if err != nil {
+		return &chunks.List{}, ignoreMissing(err)
+	}
+	defer part.Close()
+	if err := waitUnused(ctx, part, time.Now().Add(v.inUseTimeout)); err != nil { // after an interruption of setID
+		return nil, err
+	}
+	image, err := chunks.OpenImage(part.Name())
+	if err != nil {
+		return nil, err
+	}
+	list, err := image.List(ctx)
+	return list, errors.Join(err, image.Close())
+}
+
+// Receive implements runtime.Volumes.
+func (v *Volumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64)) error {
+	return v.withPart(ctx, spec.ID, func() (err error) {
+		base, isListed := v.listed.LoadAndDelete(spec.ID)
+		if _, err := v.images.Lstat(spec.ID + imageSuffix); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if !isListed {
+			if base, err = v.listPart(ctx, spec.ID); err != nil {
+				return err
+			}
+		}
+		if err := v.fillPart(ctx, spec, base.(*chunks.List), stream, progress); err != nil {
+			return markNoSpace(err)
+		}
+		return v.finishPart(ctx, spec.ID)
+	})
+}
+
+// finishPart checks a complete part, and makes it a volume.
+func (v *Volumes) finishPart(ctx context.Context, id string) error {
+	part, err := v.images.OpenFile(id+partSuffix, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer part.Close()
+	if err := checkForeignImage(ctx, part); err != nil {
+		return err
+	}
+	if err := setID(part, id); err != nil {
+		return err
+	}
+	if err := errors.Join(waitUnused(ctx, part, time.Now().Add(v.inUseTimeout)), part.Sync(), ctx.Err()); err != nil {
+		return err
+	}
+	if err := v.images.Rename(id+partSuffix, id+imageSuffix); err != nil {
+		return err
+	}
+	v.log.Info("received a volume", "volume", id)
+	return durablefile.SyncFolder(v.images.Name())
+}
+
+// RemoveIncomplete implements runtime.Volumes.
+func (v *Volumes) RemoveIncomplete(ctx context.Context, isWanted func(id string) bool) error {
+	names, err := fs.Glob(v.images.FS(), "*"+partSuffix)
+	for _, name := range names {
+		if id := strings.TrimSuffix(name, partSuffix); validID.MatchString(id) && !isWanted(id) {
+			err = errors.Join(err, v.withPart(ctx, id, func() error { return v.removePart(id) }))
+		}
+	}
+	return err
+}
+
+func (v *Volumes) removePart(id string) error {
+	v.listed.Delete(id)
+	return ignoreMissing(v.images.Remove(id + partSuffix))
+}
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}

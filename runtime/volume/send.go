@@ -1,0 +1,109 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"time"
+
+	"berth/internal/chunks"
+	"berth/internal/retry"
+	"berth/runtime"
+	"berth/runtime/volume/live"
+)
+
+const sendPollInterval = 250 * time.Millisecond
+
+var errSendEnded = fmt.Errorf("the volume was needed while it was read: %w", runtime.ErrInUse)
+
+// Send implements runtime.Volumes. It holds the lock of the volume neither while it waits nor while it reads.
+func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause) (err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer v.sends.CompareAndDelete(id, &cancel)
+	var isMounted bool
+	retry.Poll(ctx, sendPollInterval, v.inUseTimeout, func() bool {
+		err = v.withVolume(ctx, id, func() (err error) {
+			if isMounted, err = v.checkSendable(ctx, id, pause != nil); err == nil {
+				v.cancelSend(id)
+				v.sends.Store(id, &cancel)
+			}
+			return err
+		})
+		return !errors.Is(err, runtime.ErrInUse)
+	})
+	if err != nil {
+		return err
+	}
+	if stream = (contextWriter{ctx, stream}); isMounted {
+		err = v.sendMounted(ctx, id, base, stream, pause)
+	} else {
+		err = v.sendUnmounted(ctx, id, base, stream)
+	}
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// checkSendable returns ErrInUse if the image can change unnoticed, such as after a lazy unmount.
+func (v *Volumes) checkSendable(ctx context.Context, id string, canPause bool) (isMounted bool, err error) {
+	image, err := v.images.Open(id + imageSuffix)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, fmt.Errorf("its file is missing: %w", runtime.ErrNotFound)
+	}
+	if err != nil {
+		return false, err
+	}
+	defer image.Close()
+	if mounted, err := v.findMount(id); err != nil || mounted != nil && canPause {
+		return true, err
+	}
+	return false, waitUnused(ctx, image, time.Time{})
+}
+
+func (v *Volumes) sendUnmounted(ctx context.Context, id string, base *chunks.List, stream io.Writer) error {
+	image, err := chunks.OpenImage(v.imagePath(id + imageSuffix))
+	if err != nil {
+		return err
+	}
+	return errors.Join(image.Send(ctx, base, stream), image.Close())
+}
+
+func (v *Volumes) sendMounted(ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause) error {
+	image, err := v.images.OpenFile(id+imageSuffix, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer image.Close()
+	reserve := func() error { return v.reserveSpace(id, image, 0) }
+	return v.live.Send(ctx, live.Disk{ID: id, Image: image.Name(), Mount: v.mountPath(id), Pause: pause, Reserve: reserve}, base, stream)
+}
+
+// endSend must precede each mount, growth and unmount. It doesn't wait for the network.
+func (v *Volumes) endSend(id string) {
+	v.cancelSend(id)
+	v.live.Forget(id)
+}
+
+func (v *Volumes) cancelSend(id string) {
+	if cancel, ok := v.sends.LoadAndDelete(id); ok {
+		(*cancel.(*context.CancelCauseFunc))(errSendEnded)
+	}
+}
+
+// contextWriter writes nothing after the end of ctx. So a stream never gets its last entry if the image may have changed.
+type contextWriter struct {
+	ctx context.Context
+	to  io.Writer
+}
+
+func (w contextWriter) Write(p []byte) (int, error) {
+	if err := context.Cause(w.ctx); err != nil {
+		return 0, err
+	}
+	return w.to.Write(p)
+}
