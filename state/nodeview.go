@@ -159,6 +159,15 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 	return fmt.Sprintf("its node %s is unreachable since %s: %s", n.Name, words.Time(n.Since), fate)
 }
 
+// AdviseWithoutNode tells the owner of an instance with an UnreachableMessage how to go on.
+func (v View) AdviseWithoutNode(inst *model.Instance) string {
+	advice := "a stop or a restart takes effect once the node has been unreachable for " + words.Duration(abandonAfter)
+	if volume := v.Volume(inst.Volume); volume != nil && volume.OnDisk && inst.Array == "" && inst.Desired != model.DesiredDeleted {
+		advice += "; its volume is there, so wait for the node, or " + AdviseRestore(v, volume)
+	}
+	return advice
+}
+
 // countedForm returns a number with the singular or the plural of some words: "1 run ends", "2 runs end".
 func countedForm(n int, one, many string) string {
 	if n == 1 {

@@ -10,11 +10,11 @@ import (
 )
 
 // DrainNode drains a node: no new runs are placed there, and the current runs are stopped after
-// timeout.
-func (c *Client) DrainNode(ctx context.Context, ref string, timeout time.Duration) (*model.Node, error) {
+// timeout. With movesVolumes, all volumes move to other nodes.
+func (c *Client) DrainNode(ctx context.Context, ref string, timeout time.Duration, movesVolumes bool) (*model.Node, error) {
 	seconds := int64(timeout.Seconds())
 	return requestObject[model.Node](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "drain"),
-		body: model.DrainNodeRequest{DeadlineSeconds: &seconds}})
+		body: model.DrainNodeRequest{DeadlineSeconds: &seconds, Volumes: movesVolumes}})
 }
 
 // SetNodeRole orders that a node becomes a server or a worker. The node has NextRole until the change is complete.

@@ -13,12 +13,12 @@ import (
 // maxPoll is the longest time that the daemon holds one request of Wait.
 const maxPoll = 60 * time.Second
 
-// pullPollInterval replaces maxPoll while an image is pulled, because the pull's progress doesn't
+// pullPollInterval replaces maxPoll while an image is pulled or a volume arrives, because the progress doesn't
 // change the instance.
 const pullPollInterval = 500 * time.Millisecond
 
 func pollTime(inst *model.Instance) time.Duration {
-	if inst.Reason == model.ReasonPulling {
+	if inst.Reason == model.ReasonPulling || inst.Reason == model.ReasonVolumeArriving {
 		return pullPollInterval
 	}
 	return maxPoll

@@ -35,6 +35,13 @@ func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*m
 	change.HoldsVersion = b.HoldsVersion // keeps the present data format after an upgrade, so that a rollback is possible
 	change.RequiresLogin = b.RequiresLogin
 	change.ServerAddresses = b.ServerAddresses
+	change.CopyIntervalSeconds, change.TrustsWorkerDisks = b.CopyIntervalSeconds, b.TrustsWorkerDisks
+	if b.Bucket != nil {
+		var err error
+		if change.Bucket, err = prepareBucket(ctx, v, b.Bucket); err != nil {
+			return nil, err
+		}
+	}
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err
 	}

@@ -24,19 +24,22 @@ type filesInput struct {
 	Path string `query:"path" required:"true" doc:"absolute path in the container"`
 }
 
-const filesPath = "/instances/{id}/files"
+const (
+	filesPath = "/instances/{id}/files"
+	filesOf   = "The instance may be stopped, and the id may be that of a detached volume"
+)
 
 func registerFiles(r *api.Router) {
 	api.AddRoute(r, "GET "+filesPath, "copy-from-instance",
-		"Get a file or directory of an instance as a tar archive. The instance may be stopped",
+		"Get a file or directory of an instance as a tar archive. "+filesOf,
 		copyFrom, api.ReturnStream(api.TarType, api.Binary()))
-	api.AddRoute(r, "PUT "+filesPath, "copy-to-instance", "Unpack a tar archive into a directory of an instance. The instance may be stopped", copyTo,
+	api.AddRoute(r, "PUT "+filesPath, "copy-to-instance", "Unpack a tar archive into a directory of an instance. "+filesOf, copyTo,
 		api.TakeStream("a tar archive, streamed", api.TarType, api.BinaryType),
 		func(op *huma.Operation) { op.DefaultStatus = http.StatusNoContent })
 	api.AddRoute(r, "GET "+filesPath+"/list", "list-files",
-		"Describe a file or directory of an instance, and the files in the directory. The instance may be stopped", listFiles)
+		"Describe a file or directory of an instance, and the files in the directory. "+filesOf, listFiles)
 	api.AddRoute(r, "GET "+filesPath+"/content", "get-file",
-		"Get the content of a single file of an instance. The instance may be stopped",
+		"Get the content of a single file of an instance. "+filesOf,
 		getFile, api.ReturnStream(api.BinaryType, api.Binary()))
 }
 
@@ -78,6 +81,9 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	files, err := findFiles(ctx, v, in)
 	if err != nil {
 		return nil, err
+	}
+	if volume := v.Volume(files.objectID); volume != nil && volume.ShowsCopy != "" {
+		return nil, model.Errorf(model.CodeConflict, "volume %s shows a copy of instance %s, which can only be read", volume.ID, volume.Name)
 	}
 	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToWrite)
 	if err != nil {

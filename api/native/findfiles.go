@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"path"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"berth/api"
 	"berth/api/images"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -31,19 +33,25 @@ func (f *instanceFiles) open(ctx context.Context) (id string, err error) {
 	return f.agent.OpenDisk(ctx, *f.disk)
 }
 
-// findFiles finds the files of an instance that the caller may read and write.
+// findFiles finds the files of an instance, or of a volume with this id, that the caller may read.
 func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles, error) {
 	if !path.IsAbs(in.Path) || strings.ContainsRune(in.Path, 0) {
 		return nil, model.InvalidField("path", "%q must be an absolute path", in.Path)
 	}
-	inst, err := v.FindOwnInstance(in.ID, in.Ref())
+	ref := in.ID
+	if volume := visibleVolume(v, ref); volume != nil && volume.Detached {
+		return findDetachedFiles(v, volume)
+	} else if volume != nil {
+		ref = volume.Instance
+	}
+	inst, err := v.FindOwnInstance(ref, in.Ref())
 	if err != nil {
 		return nil, err
 	}
 	if inst, err = waitForStop(ctx, v, inst); err != nil {
 		return nil, err
 	}
-	if run := v.Run(inst.Run); run == nil || !run.Phase.IsActive() {
+	if run, volume := v.Run(inst.Run), v.Volume(inst.Volume); run == nil || !run.Phase.IsActive() || volume != nil && volume.Arrival != nil {
 		return findFilesOnDisk(v, inst)
 	}
 	run, agent, err := FindContainer(v, inst)
@@ -79,8 +87,11 @@ func isStopping(v *api.View, inst *model.Instance) bool {
 // findFilesOnDisk finds the files of an instance without an active run. The instance may wait for its next run.
 func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) {
 	switch volume := v.Volume(inst.Volume); {
-	case volume != nil && volume.MayHaveData():
+	case volume != nil && (volume.MayHaveData() || volume.Arrival != nil):
 		return findStoredFiles(v, volume, runToShow(v, inst, volume))
+	case inst.FromCopy != "":
+		return nil, model.Errorf(model.CodeConflict, "instance %s gets its files from a copy when it starts", inst.Name).
+			Advise("`berth instance start %s --wait`", inst.Name)
 	case inst.JobArray != nil:
 		return nil, inst.NoContainerError("berth ls %s:")
 	case inst.Status == model.StatusPending:
@@ -94,6 +105,38 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 		"instance %s has no files, it is %s", inst.Name, strings.ToLower(string(inst.Status))).
 		Advise("only the disk of a template with a data directory is kept when a run ends. "+
 			"`berth instance start %s` starts it", inst.Name)
+}
+
+// findDetachedFiles finds the files of a volume without an instance, such as a volume that shows a copy.
+func findDetachedFiles(v *api.View, volume *model.Volume) (*instanceFiles, error) {
+	if err := v.CheckOwner(volume); err != nil {
+		return nil, err
+	}
+	last := runOfDetached(v, volume)
+	if last.Spec.VolumePath == "" {
+		return nil, model.Errorf(model.CodeConflict, "the image that belongs to volume %s isn't known any more", volume.ID).
+			Advise("`berth instance create NAME --image IMAGE --volume %s` opens the volume", volume.ID)
+	}
+	return findStoredFiles(v, volume, last)
+}
+
+// runOfDetached is runToShow for a detached volume. The result is empty if nothing is known about the volume's runs.
+func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
+	c, run := v.Copy(volume.ShowsCopy), model.Run{}
+	if c != nil {
+		volume = cmp.Or(v.Volume(c.Volume), volume)
+	}
+	if last := lastRunOn(v, volume); last != nil {
+		run = *last
+	} else if inst := v.Instance(volume.Instance); inst != nil {
+		run.Kind, run.Spec = inst.Kind, inst.Spec
+	} else if c == nil {
+		c = state.LastCopy(v.View, volume.ID)
+	}
+	if c != nil && c.Origin.VolumePath != "" {
+		run.Kind, run.Spec.Image, run.Spec.ImageDigest, run.Spec.VolumePath = c.Origin.Kind, c.Origin.Image, c.Origin.ImageDigest, c.Origin.VolumePath
+	}
+	return &run
 }
 
 // runToShow returns the run with whose image the files of an instance are shown: the last run on the volume. If that run
@@ -126,7 +169,10 @@ func lastRunOn(v *api.View, volume *model.Volume) (last *model.Run) {
 func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
 	switch {
 	case volume.IsLost():
-		return nil, model.Errorf(model.CodeConflict, "the disk of instance %s is lost: %s", volume.Name, volume.Message)
+		return nil, model.Errorf(model.CodeConflict, "the disk of instance %s is lost: %s%s", volume.Name, volume.Message, offerCopy(v, volume))
+	case volume.Arrival != nil:
+		return nil, model.Errorf(model.CodeConflict, "the files of instance %s can't be opened while %s: try again when the volume has arrived",
+			volume.Name, presentVolume(v, volume).Message)
 	case volume.Purging:
 		return nil, model.Errorf(model.CodeConflict, "the disk of instance %s is being deleted", volume.Name)
 	}
@@ -136,7 +182,9 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 	}
 	image.Digest = last.Spec.ImageDigest
 	agent, err := v.Service.Cluster.Node(volume.Node)
-	if err != nil {
+	if offer := offerCopy(v, volume); err != nil && offer != "" {
+		return nil, model.Errorf(model.CodeOf(err), "%s%s", model.ErrorOf(err).Message, offer)
+	} else if err != nil {
 		return nil, err
 	}
 	owner := strings.TrimPrefix(volume.Owner, model.FormerUserPrefix) // nodes know a removed user's images by the old name
@@ -145,4 +193,12 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: last.ID,
 		IsOfJob: last.Kind == model.KindJob,
 	}}, nil
+}
+
+// offerCopy returns the end of an error about a volume that is out of reach; empty: the volume has no copy.
+func offerCopy(v *api.View, volume *model.Volume) string {
+	if c := state.LastCopy(v.View, volume.ID); c != nil {
+		return "; its copy of " + words.Time(c.CreatedAt) + " can be read (berth ls " + volume.ID + "@latest)"
+	}
+	return ""
 }

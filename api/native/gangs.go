@@ -20,8 +20,8 @@ func presentGang(v *api.View, gang *model.Instance, present func(*api.View, *mod
 		members = append(members, present(v, m))
 	}
 	deciding := slices.IndexFunc(members, func(m *model.Instance) bool {
-		return m.Status == gang.Status &&
-			slices.Contains([]string{model.ReasonNodeUnreachable, model.ReasonGPUFaulty, model.ReasonGPUDrained, model.ReasonDiskFull}, m.Reason)
+		return m.Status == gang.Status && slices.Contains(
+			[]string{model.ReasonNodeUnreachable, model.ReasonGPUFaulty, model.ReasonGPUDrained, model.ReasonDiskFull, model.ReasonVolumeArriving}, m.Reason)
 	})
 	if deciding < 0 {
 		deciding = max(0, slices.IndexFunc(members, func(m *model.Instance) bool { return m.Run == gang.Run }))

@@ -54,5 +54,5 @@ func giveVolume(ctx context.Context, v *api.View, volume *model.Volume, in *give
 	if _, err := v.Propose(ctx, &state.GiveVolume{ID: volume.ID, To: in.Body.To}); err != nil {
 		return nil, err
 	}
-	return findVolume(v, volume.ID, "", false)
+	return describeVolume(v, volume.ID, "")
 }

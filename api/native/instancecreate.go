@@ -109,11 +109,20 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	return &state.CreateInstance{
 		Workspace: w.ID, Project: project, Name: b.Name, Description: b.Description,
 		Template: model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
-		Secrets:  sealed, Resources: b.Resources.WithDefaults(t.Resources), Kind: t.Kind, Spec: spec,
+		Secrets:  sealed, Resources: chooseResources(v, t, b), Kind: t.Kind, Spec: spec,
 		Policies: t.PoliciesOfNew(b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
 		JobArray: b.JobArray, Budget: b.Budget,
 		Start: b.Start == nil || *b.Start, After: b.After,
 	}, nil
+}
+
+// chooseResources completes the requested resources. An instance that starts from a copy gets the size of the copy by default.
+func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequest) model.Resources {
+	r := b.Resources
+	if c := visibleCopy(v, b.Volume); c != nil && r.StorageMiB == nil {
+		r.StorageMiB = new(c.SizeMiB)
+	}
+	return r.WithDefaults(t.Resources)
 }
 
 // chooseIdleTimeout gives an interactive instance with GPUs the workspace's idle timeout, if neither the request nor

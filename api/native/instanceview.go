@@ -11,7 +11,7 @@ import (
 )
 
 // PresentInstance returns an instance as the caller may see it, with information that isn't stored:
-// the latest run, the cost, the progress of the image pull, the runs that use the missing resources, the
+// the latest run, the cost, the progress of a pull or a move, the runs that use the missing resources, the
 // consequences of an unreachable node or a full disk, and warnings.
 func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	if inst.IsGang() && inst.Status != model.StatusDeleted {
@@ -26,6 +26,7 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	addPullProgress(v, &out)
 	addMissingMembers(v, &out)
 	addWaitMessage(v, &out)
+	addArrivalProgress(v, &out)
 	addGPUFault(v, &out)
 	addNodeProblem(v, &out)
 	addArrayProgress(v, &out)
@@ -119,6 +120,9 @@ func addGPUFault(v *api.View, inst *model.Instance) {
 func addNodeProblem(v *api.View, inst *model.Instance) {
 	if where := v.UnreachableMessage(inst); where != "" {
 		inst.Reason, inst.Message = model.ReasonNodeUnreachable, where
+		if v.CheckOwner(inst) == nil {
+			inst.Message += "; " + v.AdviseWithoutNode(inst)
+		}
 		return
 	}
 	run := v.Run(inst.Run)

@@ -136,7 +136,7 @@ func newResultCopy(v *api.View, title, folder, run string) resultCopy {
 func disksByInstance(v *api.View, workspace string) map[string][]*model.Volume {
 	disks := map[string][]*model.Volume{}
 	for volume := range v.Volumes(workspace, "") {
-		if volume.MayHaveData() && !volume.Purging {
+		if volume.MayHaveData() && !volume.Purging && volume.ShowsCopy == "" {
 			disks[volume.Instance] = append(disks[volume.Instance], volume)
 		}
 	}

@@ -98,7 +98,9 @@ func acceptNode(ctx context.Context, v *api.View, in *acceptInput) (*model.Node,
 
 func drainNode(ctx context.Context, v *api.View, in *drainInput) (*model.Node, error) {
 	seconds := *cmp.Or(in.Body.DeadlineSeconds, new(int64(model.DefaultDrainTimeout.Seconds())))
-	return changeNode(ctx, v, in.ID, func(node string) state.Command { return &state.DrainNode{Node: node, Seconds: seconds} })
+	return changeNode(ctx, v, in.ID, func(node string) state.Command {
+		return &state.DrainNode{Node: node, Seconds: seconds, Volumes: in.Body.Volumes}
+	})
 }
 
 // reapOrphan stops an orphan: a container that belongs to no run and waits for an operator's decision.

@@ -38,6 +38,9 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 			*run = model.NodeRun{Phase: run.Phase, EndsAt: run.EndsAt}
 		}
 	}
+	if n.Draining && v.IsClusterAdmin() {
+		shown.Volumes = describeNodeVolumes(v, n)
+	}
 	shown.Images = []model.NodeImage{}
 	for _, image := range images.Visible(v, n) {
 		shown.Images = append(shown.Images, image.NodeImage)

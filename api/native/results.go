@@ -51,7 +51,7 @@ func findResults(v *api.View, id string) (*instanceFiles, error) {
 	}
 	last := cmp.Or(lastRunOn(v, volume), run)
 	switch {
-	case !last.Phase.IsActive():
+	case !last.Phase.IsActive(), volume.Arrival != nil:
 		return findStoredFiles(v, volume, last)
 	case last.Phase.CanBecome(model.PhaseRunning):
 		return nil, model.Errorf(model.CodeConflict, "attempt %d is %s, and has the disk with the results: try again when it runs", last.Attempt, last.Phase)

@@ -15,7 +15,7 @@ import (
 // This file says what a starting instance waits for: the pull of its image, or the other members of its gang (a job
 // whose containers start together). A member is "missing" until it is ready, and then until its pings reach the others.
 
-// maxPullTime limits the total time that a request waits for nodes to report the progress of image pulls. Without this
+// maxPullTime limits the total time that a request waits for nodes to report the progress of pulls and moves. Without this
 // limit, a node that hangs would delay a list once for each of its instances.
 const maxPullTime = 2 * time.Second
 
@@ -84,13 +84,15 @@ func isPinging(v *api.View, member *model.Run) bool {
 
 // describeMissingMember says what a member of a gang does instead of being ready.
 func describeMissingMember(v *api.View, run *model.Run) string {
-	switch node := v.Node(run.Node); {
+	switch node, volume := v.Node(run.Node), v.Volume(run.Volume); {
 	case !node.Reachable:
 		return "is on node " + node.Name + ", which is unreachable"
 	case !node.Ready:
 		return "is on node " + node.Name + ", which isn't ready"
 	case isPinging(v, run):
 		return "pings the other members"
+	case volume != nil && volume.Arrival != nil:
+		return fmt.Sprintf("waits for its volume (%d %%)", presentVolume(v, volume).Arrival.Percent())
 	case run.Phase == model.PhaseAssigned:
 		return "waits for node " + node.Name
 	}

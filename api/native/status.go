@@ -67,6 +67,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	for w := range v.VisibleWorkspaces() {
 		s.Workspaces++
 		warnAboutWorkspace(v, s, w)
+		countCopies(v, s, w)
 		for inst := range v.Instances(w.ID, "") {
 			// An array counts as one instance, so its members are left out.
 			if inst.Array == "" {

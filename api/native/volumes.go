@@ -37,11 +37,18 @@ type keepVolumeInput struct {
 	Body model.UpdateVolumeRequest
 }
 
+type moveVolumeInput struct {
+	VolumeTarget
+	Body model.MoveVolumeRequest
+}
+
 func registerVolumes(r *api.Router) {
 	api.AddRoute(r, "GET /volumes", "list-volumes", "List the volumes of a workspace (* for all workspaces), oldest first", listVolumes)
 	api.AddObject(r, "GET /volumes/{id}", "get-volume", "Get a volume", getVolume)
 	api.AddObject(r, "POST /volumes/{id}/keep", "keep-volume",
 		"Keep a detached volume longer than its storage policy says", api.WithTarget(keepVolume), api.Conditional)
+	api.AddObject(r, "POST /volumes/{id}/move", "move-volume",
+		"Begin to move a volume that no run uses. The volume has an arrival until the move has ended", moveVolume, api.Conditional)
 	api.AddRoute(r, "DELETE /volumes/{id}", "delete-volume",
 		"Delete a detached volume. Its id stays valid until the node has deleted the data", removeVolume, api.Conditional)
 }
@@ -52,20 +59,55 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 		return nil, err
 	}
 	rows = api.Filter(rows, func(volume *model.Volume) bool {
-		return in.Instance == "" && volume.Array == "" || in.Instance == volume.Instance
+		return in.Instance == "" && volume.Array == "" || in.Instance == volume.Instance && volume.ShowsCopy == ""
 	})
-	return api.Paginate(v, "volumes", &in.Paging, rows, func(volume *model.Volume) string { return volume.Workspace + volume.ID })
+	return api.Paginate(v, "volumes", &in.Paging, rows, func(volume *model.Volume) string { return volume.Workspace + volume.ID },
+		func(volume *model.Volume) *model.Volume { return presentVolume(v, volume) })
 }
 
 func getVolume(_ context.Context, v *api.View, in *volumeInput) (*model.Volume, error) {
-	return findVolume(v, in.ID, in.Ref(), false)
+	return describeVolume(v, in.ID, in.Ref())
+}
+
+// describeVolume returns the answer about one volume.
+func describeVolume(v *api.View, ref, workspaceRef string) (*model.Volume, error) {
+	volume, err := findVolume(v, ref, workspaceRef, false)
+	if err != nil {
+		return nil, err
+	}
+	shown := presentVolume(v, volume)
+	if volume.Detached && v.CheckOwner(volume) == nil {
+		shown.StartDir = runOfDetached(v, volume).Spec.StartDir()
+	}
+	return shown, nil
+}
+
+func moveVolume(ctx context.Context, v *api.View, in *moveVolumeInput) (*model.Volume, error) {
+	volume, err := findVolume(v, in.ID, in.Ref(), false)
+	if err != nil {
+		return nil, err
+	}
+	target := &model.Node{}
+	if in.Body.Node != "" {
+		if target, err = v.FindNode(in.Body.Node); err != nil {
+			return nil, asInvalidField("node", err)
+		}
+	}
+	if _, err := v.Propose(ctx, &state.MoveVolume{ID: volume.ID, Node: target.ID}); err != nil {
+		return nil, err
+	}
+	// Without an arrival in the answer, clients take the move for complete.
+	if now := v.Volume(volume.ID); now != nil && now.Arrival == nil && now.MoveFailure != nil && now.MoveFailure != volume.MoveFailure {
+		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s can't move: %s", now.Name, now.MoveFailure.Message)
+	}
+	return describeVolume(v, volume.ID, "")
 }
 
 func keepVolume(ctx context.Context, v *api.View, volume *model.Volume, in *keepVolumeInput) (*model.Volume, error) {
 	if _, err := v.Propose(ctx, &state.KeepVolume{ID: volume.ID, Policy: cmp.Or(in.Body.Policy, "retain")}); err != nil {
 		return nil, err
 	}
-	return findVolume(v, volume.ID, "", false)
+	return describeVolume(v, volume.ID, "")
 }
 
 func removeVolume(ctx context.Context, v *api.View, in *VolumeTarget) (*struct{}, error) {
@@ -73,16 +115,18 @@ func removeVolume(ctx context.Context, v *api.View, in *VolumeTarget) (*struct{}
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveVolume{ID: volume.ID} })
 }
 
-// findVolume finds a volume by its id, or by the name of its instance in a workspace. If an existing
+func visibleVolume(v *api.View, id string) *model.Volume {
+	if volume := v.Volume(id); volume != nil && v.CanSee(volume.Workspace) {
+		return volume
+	}
+	return nil
+}
+
+// findVolume finds a volume by its id, or by the name or id of its instance in a workspace. If an existing
 // instance and a deleted instance have the same name, prefersDetached selects the volume of the deleted
 // instance.
 func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*model.Volume, error) {
-	found, err := api.Find(v, func() *model.Volume {
-		if volume := v.Volume(ref); volume != nil && v.CanSee(volume.Workspace) {
-			return volume
-		}
-		return nil
-	})
+	found, err := api.Find(v, func() *model.Volume { return visibleVolume(v, ref) })
 	if found != nil || err != nil {
 		return found, err
 	}
@@ -94,7 +138,7 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 	var detached []*model.Volume
 	for volume := range v.Volumes(w.ID, "") {
 		switch {
-		case volume.Name != ref:
+		case volume.Name != ref && volume.Instance != model.CanonicalID(ref), volume.ShowsCopy != "":
 		case volume.Detached:
 			detached = append(detached, volume)
 		default:
@@ -115,12 +159,15 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 		Advise("`berth volume ls` shows them")
 }
 
-// findVolumeToAttach returns the id of the volume that a new instance should use; empty: none.
+// findVolumeToAttach returns the id of the volume or the copy that a new instance should use; empty: none.
 func findVolumeToAttach(v *api.View, w *model.Workspace, ref string) (id string, err error) {
 	if ref == "" {
 		return "", nil
 	}
 	volume, err := findVolume(v, ref, w.ID, true)
+	if c := visibleCopy(v, ref); c != nil { // findVolume has updated an outdated view
+		return c.ID, nil
+	}
 	if err != nil {
 		return "", asInvalidField("volume", err)
 	}

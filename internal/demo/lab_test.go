@@ -216,7 +216,7 @@ func (v *visit) checkVisitorsChanges() {
 	if _, err = v.client.SetNodeRole(ctx, "a100-a", model.NodeWorker); model.CodeOf(err) != model.CodeConflict {
 		v.t.Errorf("a change of the role, which would never end: %v", err)
 	}
-	_, err = v.client.DrainNode(ctx, "h100-a", 0)
+	_, err = v.client.DrainNode(ctx, "h100-a", 0, false)
 	v.check(err)
 	v.pass(time.Second)
 	v.check(v.client.RemoveNode(ctx, "h100-a", true))

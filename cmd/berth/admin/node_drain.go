@@ -38,6 +38,7 @@ is left.`,
 type drainFlags struct {
 	deadline, timeout time.Duration
 	now, wait         bool
+	volumes           bool // only for nodes
 }
 
 // addTo adds the flags to a command that drains an object, such as "node".
@@ -67,15 +68,19 @@ func nodeDrainCommand(a *cli.App) *cobra.Command {
 		Short: "Empty nodes for maintenance or removal",
 		Long: `Excludes a node from placement and stops its runs after the deadline. Until then, runs
 can end by themselves. Stopped runs start again on another node if their restart
-policy is on-loss, on-failure or always. An instance whose volume is on the node waits
-for the node. berth node get shows beforehand what a drain does to each run, and
-berth node undrain cancels the drain.`,
+policy is on-loss, on-failure or always. berth node get shows beforehand what a drain
+does to each run, and berth node undrain cancels the drain.
+
+Volumes stay, unless their instances start on other nodes. --volumes moves all of them,
+also detached ones. --wait then also waits for the moves, by default without a timeout,
+and fails if a volume can't move.`,
 		Example: `  berth node drain gpu-1
   berth node drain gpu-1 --deadline 8h
-  berth node drain gpu-1 --now --wait`,
+  berth node drain gpu-1 --now --volumes --wait`,
 	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		return drainNode(ctx, a, cl, ref, f)
-	}, func(n *model.Node) string { return nodeMessage(n, "is drained") })
+	}, func(n *model.Node) string { return nodeMessage(n, "is drained") + leftVolumesText(n) })
+	c.Flags().BoolVar(&f.volumes, "volumes", false, "also move all volumes to other nodes")
 	f.addTo(c, "node")
 	c.PreRunE = func(c *cobra.Command, _ []string) error { return cli.RejectBoth(c, "now", "deadline") }
 	return c
@@ -85,13 +90,18 @@ berth node undrain cancels the drain.`,
 const drainWaitMargin = 10 * time.Minute
 
 func drainNode(ctx context.Context, a *cli.App, cl *client.Client, ref string, f *drainFlags) (*model.Node, error) {
-	n, err := cl.DrainNode(ctx, ref, f.timeForRuns())
+	n, err := cl.DrainNode(ctx, ref, f.timeForRuns(), f.volumes)
 	if err != nil || !f.wait {
 		return n, err
 	}
 	p := output.NewProgress(a.Stderr)
 	defer p.Clear()
+	limited, cancel := cli.WithTimeout(ctx, f.timeout)
+	defer cancel()
 	n, err = cl.WaitDrained(ctx, n.ID, f.waitTimeout(), func(n *model.Node) { p.Show(n.Name + ": " + n.RunsMessage) })
+	if err == nil && n.DrainsVolumes {
+		n, err = waitForVolumes(limited, cl, n, p)
+	}
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("interrupted: the drain of %s continues in the background", ref)
 	}

@@ -127,6 +127,7 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		waitingHardwareSection(w),
 		{Label: "Since", Text: output.Time(w.Since)},
 		{Label: "Outlook", Text: w.RunsMessage},
+		{Label: "Volumes left", Rows: output.Map(w.Volumes, nodeVolumeCells)},
 		{Label: "Address", Text: w.Address},
 		{Label: "Joined from", Text: w.JoinedFrom},
 		{Label: "Capacity", Text: fmt.Sprintf("%s, %s memory, %s storage", words.Cores(f.CPUMilli), words.Size(f.MemoryMiB), words.Size(f.StorageMiB))},

@@ -130,6 +130,7 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		{Label: "Instances", Text: countsText(s.Instances, statusOrder)},
 		{Label: "Runs", Text: countsText(s.Runs, phaseOrder)},
 		{Label: "Workspaces", Text: fmt.Sprint(s.Workspaces)},
+		{Label: "Copies", Text: copiesText(s)},
 	})
 	a.PrintLine("")
 	if listsNodes {
@@ -141,6 +142,26 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		a.PrintLine("ENDS SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, output.Ending(e.EndsAt, e.Message)))
 	}
 	return nil
+}
+
+// copiesText says how recent the copies of the volumes are; empty: no volume needs a copy.
+func copiesText(s *model.Overview) string {
+	c := s.Copies
+	total := c.Current + c.Changed + c.Missing
+	switch {
+	case total == 0:
+		return ""
+	case s.Nodes.Total == 1 && s.Cluster.Bucket == nil:
+		return "none, because copies of volumes need a second host or a bucket (berth cluster set --bucket URL)"
+	}
+	text := fmt.Sprintf("of %d of %s", total-c.Missing, words.Count(total, "volume"))
+	if c.Changed > 0 {
+		text += "; the oldest that may lack files is from " + output.Ago(c.OldestAt)
+	}
+	if s.Cluster.Interval() == 0 {
+		text += "; automatic copies are off"
+	}
+	return text
 }
 
 // versionsText counts the nodes by their version of berthd; empty: all nodes have the same version.

@@ -160,6 +160,9 @@ func (n *NameResolver) NodeDevices(node string) []gpu.Device {
 // Run returns a run by id.
 func (n *NameResolver) Run(id string) (*model.Run, error) { return n.cl.Runs.Get(n.ctx, id) }
 
+// Volume returns a volume by id.
+func (n *NameResolver) Volume(id string) (*model.Volume, error) { return n.cl.Volumes.Get(n.ctx, id) }
+
 // DeviceType returns the type of a device, or "" if the request fails.
 func (n *NameResolver) DeviceType(uuid string) string {
 	device, err := n.cl.Devices.Get(n.ctx, uuid)

@@ -46,6 +46,7 @@ func clusterDetail(c *model.Cluster) []output.Section {
 	if c.RequiresLogin {
 		sections = append(sections, output.Section{Label: "Login", Text: "required for all pages and ports"})
 	}
+	sections = append(sections, copySections(&c.CopySettings)...)
 	for _, l := range model.Limits {
 		if l.IsForCluster {
 			sections = append(sections, output.Section{Label: l.Title, Text: l.Format(*model.LimitIn(&c.Limits, l))})
@@ -72,6 +73,7 @@ is higher, or a cluster admin changes the workspace.`,
 		Example: `  berth cluster set --daily-budget 500 --max-concurrent-runs 40
   berth cluster set --default-plan pro --default-daily-budget 50
   berth cluster set --server-addresses berth.lab.example
+  berth cluster set --bucket https://s3.lab.example/berth --copy-interval 6h
   berth cluster set --hold-version`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if c.Flags().Changed("hold-version") {
@@ -80,12 +82,15 @@ is higher, or a cluster admin changes the workspace.`,
 			if c.Flags().Changed("require-login") {
 				change.RequiresLogin = &requiresLogin
 			}
-			if err := cli.RequireChange(c, change); err != nil {
+			if err := cmp.Or(cli.RequireChange(c, change), completeBucket(change.Bucket)); err != nil {
 				return err
 			}
 			cluster, err := cl.UpdateCluster(c.Context(), change, 0)
 			if err != nil {
 				return err
+			}
+			if change.Bucket != nil && cluster.Bucket != nil {
+				a.PrintNote("%s", keepKeyNote)
 			}
 			return a.PrintResult(cluster, cluster.Name, "cluster %s updated", cluster.Name)
 		}),
@@ -96,6 +101,7 @@ is higher, or a cluster admin changes the workspace.`,
 	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation", "who may create workspaces: admin (cluster admins) or anyone")
 	f.Var(quantity.TextFlag(&change.AutoAccept, "joining", "always", "never"), "auto-accept",
 		"which hardware of workers gets runs without berth node accept: never (as in a new cluster), joining (what a worker has at its join) or always")
+	addCopyFlags(f, &change)
 	f.BoolVar(&requiresLogin, "require-login", false,
 		"forbid public pages and published ports, also for SSH; --require-login=false allows them again")
 	f.BoolVar(&holdsVersion, "hold-version", false,

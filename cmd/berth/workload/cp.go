@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -36,7 +37,11 @@ before the colon is a drive: for an instance with such a name, write its id.
 
 The instance may be stopped, and the job may have ended, if it has a disk: berth then
 opens the disk on its node, which needs no GPU and costs nothing. A start of the
-instance ends such a copy.
+instance ends such a copy. The id of a detached volume can stand for INSTANCE.
+
+NAME@WHEN:PATH reads from an earlier copy of the disk, which berth first restores as a
+whole, and keeps open for a day.
+` + whenHelp + `
 
 Existing files are replaced, each when its copy is complete. A copy follows no link that
 it finds at its destination. From an instance, only files, directories and links within
@@ -51,6 +56,7 @@ user. An archive from a container is passed on as it is: don't unpack it as root
   berth cp train.py model.py nb:/workspace
   berth cp nb:/home/jovyan/results results-today
   berth cp nb:/workspace/data other:/workspace
+  berth cp nb@yesterday:train.py nb:
   berth cp nb:/var/log - | tar tv`,
 		ValidArgsFunction: completeCopyPath(a),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -58,11 +64,11 @@ user. An archive from a container is passed on as it is: don't unpack it as root
 			if err != nil {
 				return err
 			}
-			if to, err = completePath(c.Context(), cl, to); err != nil {
+			if to, err = completePath(c.Context(), a, cl, to); err != nil {
 				return err
 			}
 			for i := range sources {
-				if sources[i], err = completePath(c.Context(), cl, sources[i]); err != nil {
+				if sources[i], err = completePath(c.Context(), a, cl, sources[i]); err != nil {
 					return err
 				}
 			}
@@ -114,6 +120,9 @@ func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) 
 		}
 	}
 	sources, to = paths[:len(paths)-1], paths[len(paths)-1]
+	if namesCopy(to.instance) {
+		return nil, to, cli.Usagef("%s is a copy of a volume, which can only be read", to.instance)
+	}
 	for _, from := range sources {
 		switch {
 		case from.instance == "" && to.instance == "":
@@ -128,7 +137,13 @@ func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) 
 	return sources, to, nil
 }
 
+// pathInCopy matches NAME@WHEN:PATH if WHEN has colons or a dot: a time of day, or an age such as 1.5h.
+var pathInCopy = regexp.MustCompile(`(?is)^([\w-]+@(?:(?:[\w -]*[t ])?\d\d?(?::\d\d){1,2}(?:[+-]\d\d:\d\d| ?[a-z]+)?|\d+\.\d+[hm]))(?::(.*))?$`)
+
 func parseCopyPath(text string) copyPath {
+	if m := pathInCopy.FindStringSubmatch(text); m != nil && strings.Contains(text, ":") {
+		return copyPath{m[1], filepath.ToSlash(m[2])}
+	}
 	instance, inside, ok := strings.Cut(text, ":")
 	isDrive := platform.IsWindows && len(instance) == 1
 	if !ok || instance == "" || isDrive || strings.ContainsAny(instance, `/.\`) {
@@ -157,8 +172,14 @@ func expandWildcards(sources []copyPath) (expanded []copyPath) {
 	return expanded
 }
 
-// completePath returns a path in an instance as an absolute path. A relative path is below the start directory.
-func completePath(ctx context.Context, cl *client.Client, p copyPath) (copyPath, error) {
+// completePath returns a path in an instance as an absolute path. A relative path is below the start directory. For a
+// path in a copy, the result has the id of a volume with the files of the copy.
+func completePath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath) (_ copyPath, err error) {
+	if namesCopy(p.instance) {
+		if p.instance, err = openCopy(ctx, a, cl, p.instance); err != nil {
+			return p, err
+		}
+	}
 	if p.instance == "" || path.IsAbs(p.path) {
 		return p, nil
 	}
@@ -176,6 +197,11 @@ func completePath(ctx context.Context, cl *client.Client, p copyPath) (copyPath,
 // findStartDir returns the directory in which the relative paths of an instance begin: / if the instance has no data
 // directory.
 func findStartDir(ctx context.Context, cl *client.Client, instance string) (string, error) {
+	if v := volumeWithID(ctx, cl, instance); v != nil && v.Detached {
+		return cmp.Or(v.StartDir, "/"), nil
+	} else if v != nil {
+		instance = v.Instance
+	}
 	inst, err := cl.Instances.Get(ctx, instance)
 	if err != nil || inst.Run == "" {
 		return "/", err
@@ -295,7 +321,7 @@ func remoteDestination(ctx context.Context, cl *client.Client, to copyPath, base
 	case strings.HasSuffix(to.path, "/"), code == model.CodeDenied, code == model.CodeConflict, code == model.CodeUnavailable:
 		return "", "", err
 	}
-	if _, missing := cl.Instances.Get(ctx, to.instance); missing != nil {
+	if _, missing := cl.Instances.Get(ctx, to.instance); missing != nil && volumeWithID(ctx, cl, to.instance) == nil {
 		return "", "", missing
 	}
 	return path.Dir(clean), path.Base(clean), nil

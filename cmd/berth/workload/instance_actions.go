@@ -73,12 +73,12 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 		Use:   "start NAME...",
 		Short: "Start stopped or failed instances",
 		Long: `Starts stopped or failed instances. Running instances are unchanged. If no GPU is
-free, the instance waits in the queue; berth instance explain shows why.
+free, the instance waits in the queue; berth instance explain shows why. If another node
+lets it start much sooner, its volume moves there; --wait shows the progress.
 
---fresh-volume starts with an empty volume, for example if the old volume is lost or
-its node is unreachable. A job gets its uploaded files again.
-The old volume is detached; berth volume ls shows it until
-its storage policy deletes it.
+--fresh-volume starts with an empty volume. A job gets its uploaded files again. The old
+volume is detached; berth volume ls shows it until its storage policy deletes it. If the
+volume is lost or its node is unreachable, see berth volume restore first.
 
 --fresh-root starts with the files of the image, for example after a broken upgrade of
 packages. Everything below the data directory stays. Jobs and gangs always start with the

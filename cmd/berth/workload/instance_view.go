@@ -56,7 +56,7 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 	}
 }
 
-// reasonText returns an instance's reason, with the progress of a pull or with the jobs that the instance waits for.
+// reasonText returns an instance's reason, with the progress of a pull or a move, or with the jobs that the instance waits for.
 func reasonText(i *model.Instance) string {
 	if i.JobArray != nil {
 		return arrayReasonText(i)
@@ -148,7 +148,8 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Restart policy", Text: restartText(i.RestartPolicy)},
 		{Label: "Priority", Text: priorityText(i)},
 		{Label: "On wait", Text: string(i.OnWait)},
-		{Label: "Volume", Text: i.Volume},
+	}
+	lifetime := []output.Section{
 		{Label: "To be deleted", Text: output.Time(i.ToBeDeletedAt)},
 		{Label: "Kept", Text: jobRetentionText(i)},
 		{Label: "Created", Text: output.Time(i.CreatedAt)},
@@ -157,7 +158,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 	if i.IsGang() {
 		runs = gangSections
 	}
-	return slices.Concat(state, warningSections(n, i.Warnings, i.Workspace), arraySections(n, i), runs(n, i), request)
+	return slices.Concat(state, warningSections(n, i.Warnings, i.Workspace), arraySections(n, i), runs(n, i), request, volumeSections(n, i), lifetime)
 }
 
 // runSections describe the latest run of an instance.

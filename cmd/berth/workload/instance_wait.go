@@ -54,7 +54,7 @@ const defaultWait = 5 * time.Minute
 
 func (w *waitFlags) addFlags(c *cobra.Command, end string) {
 	c.Flags().BoolVar(&w.enabled, "wait", false, "wait until the instance is "+end+", and show the progress on standard error")
-	c.Flags().DurationVar(&w.timeout, "timeout", defaultWait, "timeout of --wait")
+	c.Flags().DurationVar(&w.timeout, "timeout", defaultWait, "timeout of --wait; the default is extended while the volume moves")
 }
 
 // waitForInstance waits until an instance reaches a phase, and shows the progress on standard
@@ -62,7 +62,7 @@ func (w *waitFlags) addFlags(c *cobra.Command, end string) {
 func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, phase string, timeout time.Duration) (*model.Instance, error) {
 	p := output.NewProgress(a.Stderr)
 	defer p.Clear()
-	inst, err := cl.Wait(ctx, ref, phase, timeout, followProgress(ctx, a, cl, p))
+	inst, err := waitBeyondArrival(ctx, cl, ref, phase, timeout, followProgress(ctx, a, cl, p))
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("interrupted: the operation on %s continues in the background", ref)
 	}
@@ -71,6 +71,21 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 		printLastOutput(ctx, a, cl, ref)
 	}
 	return inst, err
+}
+
+// waitBeyondArrival is Client.Wait. But the default timeout begins again if a volume was on its way, which can take hours.
+func waitBeyondArrival(ctx context.Context, cl *client.Client, ref, phase string, timeout time.Duration, show func(*model.Instance)) (*model.Instance, error) {
+	for {
+		wasArriving := false
+		inst, err := cl.Wait(ctx, ref, phase, timeout, func(i *model.Instance) {
+			wasArriving = wasArriving || i.Reason == model.ReasonVolumeArriving
+			show(i)
+		})
+		if model.CodeOf(err) != model.CodeUnavailable || !wasArriving || timeout != defaultWait {
+			return inst, err
+		}
+		ref = inst.ID
+	}
 }
 
 // followProgress returns a function that shows each new state of an instance for which a command waits. When the run
@@ -89,7 +104,7 @@ func followProgress(ctx context.Context, a *cli.App, cl *client.Client, p *outpu
 	}
 }
 
-// showProgress shows stateText, or a progress bar on a terminal while the image is pulled. The wait for the scheduler
+// showProgress shows stateText, or a progress bar on a terminal during a pull or a move. The wait for the scheduler
 // isn't shown, because each new run has this short wait.
 func showProgress(a *cli.App, p *output.Progress, i *model.Instance) {
 	if i.Reason == model.ReasonWaitingForPlacement {

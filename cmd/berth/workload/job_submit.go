@@ -114,6 +114,9 @@ func submitJob(a *cli.App, c *cobra.Command, cl *client.Client, s *submitFlags, 
 	if err := cmp.Or(s.mergeRetries(c), s.mergeMembers(c), s.array.mergeInto(&s.request, s.wait.logs)); err != nil {
 		return err
 	}
+	if err := s.resolveCopy(c.Context(), a, cl); err != nil {
+		return err
+	}
 	if err := s.variables.refuseSecrets(c.Context(), cl, s.request.Template.Name); err != nil {
 		return err
 	}

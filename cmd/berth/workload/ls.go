@@ -17,8 +17,11 @@ func ListFilesCommand(a *cli.App) *cobra.Command {
 		Long: `Lists a directory of an instance or a job. A path that doesn't begin with / is below
 the start directory, as for berth cp; without a path, the command lists that directory.
 The instance may be stopped if it has a disk. A directory with very many files is listed
-only in part. berth ps lists instances.`,
+only in part. berth ps lists instances.
+
+` + whenHelp,
 		Example: `  berth ls nb:
+  berth ls nb@tuesday:
   berth ls nb:/workspace -o name`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
@@ -32,7 +35,7 @@ only in part. berth ps lists instances.`,
 			if at.instance == "" {
 				at = copyPath{instance: args[0]}
 			}
-			at, err := completePath(c.Context(), cl, at)
+			at, err := completePath(c.Context(), a, cl, at)
 			if err != nil {
 				return err
 			}

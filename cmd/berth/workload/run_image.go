@@ -95,6 +95,9 @@ func runImage(c *cobra.Command, a *cli.App, cl *client.Client, r *runFlags, args
 		return err
 	}
 	noteSbatchLines(a, r.upload.dir, command)
+	if err := r.resolveCopy(c.Context(), a, cl); err != nil {
+		return err
+	}
 	inst, err := r.uploadAndCreate(c.Context(), a, cl)
 	switch {
 	case err != nil:

@@ -122,8 +122,12 @@ func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client
 const maxNameAttempts = 20
 
 // volumeToKeep returns the id of the volume that the replacement of an instance takes over. The result is empty if the
-// instance is starting and its node hasn't created the volume: such a volume is deleted when the run ends.
+// instance is starting and its node hasn't created the volume: such a volume is deleted when the run ends. After a
+// restore, the result is the id of the copy.
 func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) string {
+	if inst.FromCopy != "" {
+		return inst.FromCopy
+	}
 	if inst.Status == model.StatusPending && inst.Volume != "" {
 		if v, err := cl.Volumes.Get(ctx, inst.Volume); err == nil && !v.MayHaveData() {
 			return ""
@@ -138,6 +142,9 @@ func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Cli
 	at := slices.IndexFunc(changes, func(c model.Change) bool { return c.Flag == "storage" })
 	if at < 0 || volume == "" {
 		return changes, nil
+	}
+	if c, err := cl.Copies.Get(ctx, volume); err == nil {
+		volume = c.Volume
 	}
 	v, err := cl.Volumes.Get(ctx, volume)
 	if err != nil {

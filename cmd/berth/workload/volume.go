@@ -1,7 +1,9 @@
 package workload
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,8 +16,9 @@ import (
 )
 
 func VolumeCommand(a *cli.App) *cobra.Command {
-	return a.Group("volume", "Manage volumes, including those of deleted instances", []string{"volumes", "vol"}, allVolumeNames,
-		volumeListCommand(a), volumeGetCommand(a), volumeKeepCommand(a), volumeGiveCommand(a), volumeRemoveCommand(a), volumePruneCommand(a))
+	return a.Group("volume", "Manage volumes and their copies, also of deleted instances", []string{"volumes", "vol"}, allVolumeNames,
+		volumeListCommand(a), volumeGetCommand(a), volumeMoveCommand(a), volumeCopyCommand(a), volumeCopiesCommand(a), volumeRestoreCommand(a),
+		volumeKeepCommand(a), volumeGiveCommand(a), volumeRemoveCommand(a), volumePruneCommand(a))
 }
 
 // volumeView shows volumes in a list with the flags l.
@@ -33,6 +36,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 			{Title: "POLICY", Cell: func(v *model.Volume) string { return v.Policy }},
 			{Title: "DELETION", Cell: volumeEnd},
 			{Title: "AGE", Cell: func(v *model.Volume) string { return output.Age(v.CreatedAt) }},
+			{Title: "LAST COPY", Cell: lastCopyCell},
 			{Title: "ID", Wide: true, Cell: func(v *model.Volume) string { return v.ID }},
 			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(v *model.Volume) string { return n.InWorkspace(v.Workspace, v.Message) }},
 		},
@@ -48,6 +52,8 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 				{Label: "State", Text: volumeState(v)},
 				{Label: "Reason", Text: words.Reason(v.Reason)},
 				{Label: "Message", Text: n.InWorkspace(v.Workspace, v.Message)},
+				{Label: "Last copy", Text: lastCopyText(v)},
+				{Label: "Failed move", Text: failureText(v.MoveFailure)},
 				{Label: "Storage policy", Text: v.Policy},
 				{Label: "To be deleted", Text: output.Time(v.PurgeAt)},
 				{Label: "Created", Text: output.Time(v.CreatedAt)},
@@ -72,12 +78,60 @@ func volumeState(v *model.Volume) string {
 		return "lost"
 	case v.Purging:
 		return "purging"
+	case v.IsMoving():
+		return fmt.Sprintf("moving %d %%", v.Arrival.Percent())
+	case v.Arrival != nil:
+		return fmt.Sprintf("restoring %d %%", v.Arrival.Percent())
+	case v.ShowsCopy != "":
+		return "opened copy"
 	case v.Detached:
 		return "detached"
 	case !v.OnDisk:
 		return "planned"
 	}
 	return "attached"
+}
+
+func lastCopyCell(v *model.Volume) string {
+	if v.CopyProblem != "" {
+		return cmp.Or(output.Ago(v.LastCopyAt), "none") + " (late)"
+	}
+	return output.Ago(v.LastCopyAt)
+}
+
+func lastCopyText(v *model.Volume) string {
+	text := cmp.Or(output.Time(v.LastCopyAt), "none")
+	if v.IsCopyCurrent {
+		text += ", with all files"
+	}
+	switch {
+	case v.CopyProblem != "":
+		text += "; the next copy is late: " + v.CopyProblem
+	case v.CopyFailure != nil:
+		text += "; a copy has failed at " + failureText(v.CopyFailure)
+	}
+	return text
+}
+
+func failureText(f *model.TransferFailure) string {
+	if f == nil {
+		return ""
+	}
+	return words.Time(f.At) + ": " + f.Message
+}
+
+// volumeSections describe the volume of an instance.
+func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
+	sections := []output.Section{{Label: "Volume", Text: i.Volume}, {Label: "From copy", Text: i.FromCopy}}
+	if i.Volume == "" {
+		return sections
+	}
+	v, err := n.Volume(i.Volume)
+	if err != nil || !v.MayHaveData() {
+		return sections
+	}
+	return append(sections, output.Section{Label: "Volume state", Text: volumeState(v) + ", on " + n.Node(v.Node)},
+		output.Section{Label: "Last copy", Text: lastCopyText(v)}, output.Section{Label: "Failed move", Text: failureText(v.MoveFailure)})
 }
 
 // volumeEnd returns when a volume is deleted by its storage policy.
@@ -105,7 +159,8 @@ volume, otherwise only the space for its files.
 
 States: attached (used by an instance); detached (its instance was deleted; the volume
 is deleted at the time shown, unless you keep it with berth volume keep or use it with
-berth instance create --volume); lost (its node no longer has the data).`,
+berth instance create --volume); lost (its node no longer has the data); moving;
+restoring; opened copy (berth cp or berth ls has read a copy; deleted after a day).`,
 		Example: `  berth volume ls
   berth volume ls -A -o wide`,
 	}, cli.Volumes.Where(&l.ListOptions), l.volumeView)
@@ -151,22 +206,36 @@ removes them, or as long as --policy says from now on.`,
 
 func volumeRemoveCommand(a *cli.App) *cobra.Command {
 	return a.WithYesFlag(&cobra.Command{
-		Use:   "rm NAME...",
-		Short: "Delete detached volumes with their data",
-		Long: `Deletes detached volumes with their data for good. On a terminal the command asks for
-confirmation. The volume of an existing instance can't be deleted: delete the instance
-first.`,
-		Example:           `  berth volume rm nb --yes`,
+		Use:   "rm NAME[@WHEN]...",
+		Short: "Delete detached volumes with their data, or single copies",
+		Long: `Deletes detached volumes with their data and their copies for good. On a terminal the
+command asks for confirmation. The volume of an existing instance can't be deleted:
+delete the instance first.
+
+NAME@WHEN deletes one copy. WHEN is its id, or a day or a time with only this copy.`,
+		Example: `  berth volume rm nb --yes
+  berth volume rm nb@2026-12-29T14:30`,
 		ValidArgsFunction: a.Complete(detachedVolumeNames),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			return a.ForEach(c.Context(), args, "volume %s is being deleted", func(id string) error {
-				if err := a.ConfirmOnTerminal("Delete volume %s with all its data?", id); err != nil {
-					return err
+			return cli.ForEach(c.Context(), args, func(ref string) error {
+				if namesCopy(ref) {
+					return removeCopy(c.Context(), a, cl, ref)
 				}
-				return cl.Volumes.Delete(c.Context(), id)
+				return removeVolume(c.Context(), a, cl, ref)
 			})
 		}),
 	})
+}
+
+func removeVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
+	if err := a.ConfirmOnTerminal("Delete volume %s with all its data?", ref); err != nil {
+		return err
+	}
+	if err := cl.Volumes.Delete(ctx, ref); err != nil {
+		return err
+	}
+	a.PrintLine("volume %s is being deleted", ref)
+	return nil
 }
 
 func volumePruneCommand(a *cli.App) *cobra.Command {
@@ -174,8 +243,8 @@ func volumePruneCommand(a *cli.App) *cobra.Command {
 		Use:   "prune",
 		Short: "Delete all detached volumes of a workspace with their data",
 		Long: `Deletes all detached volumes of a workspace with their data for good: the volumes of
-deleted instances and jobs. Volumes of existing instances stay, and so do volumes of
-other users, unless you are an owner or admin of the workspace.`,
+deleted instances and jobs, and those that a restore has set aside. Attached volumes stay,
+and so do volumes of other users, unless you are an owner or admin of the workspace.`,
 		Example: `  berth volume prune`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			volumes, err := listDetached(c.Context(), cl)
@@ -221,7 +290,7 @@ func volumeNames(volumes []model.Volume) []string {
 		}
 	}
 	return output.Map(volumes, func(v model.Volume) string {
-		if v.Detached && detached[v.Name] > 1 {
+		if v.Detached && detached[v.Name] > 1 || v.ShowsCopy != "" {
 			return v.ID
 		}
 		return v.Name

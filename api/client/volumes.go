@@ -1,0 +1,104 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"berth/internal/retry"
+	"berth/model"
+)
+
+// MoveVolume begins to move a volume to a node; empty: the daemon chooses. The volume's own node cancels a move.
+func (c *Client) MoveVolume(ctx context.Context, ref, node string) (*model.Volume, error) {
+	return c.Volumes.DoWith(ctx, ref, "move", model.MoveVolumeRequest{Node: node})
+}
+
+// VolumeCopies returns the copies of a volume, or of all volumes of an instance, oldest first. Get takes an id,
+// model.LatestCopy, or a time in RFC 3339 for the newest copy up to then.
+func (c *Client) VolumeCopies(ref string) Collection[model.Copy] {
+	return collection[model.Copy](c, "volumes", ref, "copies")
+}
+
+// CopyVolume begins a copy of a volume.
+func (c *Client) CopyVolume(ctx context.Context, ref string) (*model.Copy, error) {
+	return c.VolumeCopies(ref).Create(ctx, nil)
+}
+
+// RestoreVolume lets the next run of an instance start from the copy with an id; empty: the latest.
+func (c *Client) RestoreVolume(ctx context.Context, instance, id string) (*model.Instance, error) {
+	return c.Instances.DoWith(ctx, instance, "restore", model.RestoreVolumeRequest{Copy: id})
+}
+
+// ShowCopy begins to restore a copy into a temporary volume. After its arrival, CopyFrom and Files take the volume's id.
+func (c *Client) ShowCopy(ctx context.Context, id string) (*model.Volume, error) {
+	return requestObject[model.Volume](ctx, c, request{method: http.MethodPost, path: path("copies", id, "show")})
+}
+
+// WaitArrived waits for the end of the move or the restore of a volume. progress, if not nil, is called with each earlier
+// state. The error has CodeConflict if the volume hasn't arrived.
+func (c *Client) WaitArrived(ctx context.Context, v *model.Volume, progress func(*model.Volume)) (*model.Volume, error) {
+	if v.Arrival == nil {
+		return v, nil
+	}
+	last, err := c.Volumes.poll(ctx, v.ID, progress, func(x *model.Volume) bool { return x.Arrival == nil || !x.Arrival.Since.Equal(v.Arrival.Since) })
+	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && last.Node != v.Arrival.Node; !hasFailed {
+		return last, err
+	}
+	why := "the volume of instance " + v.Name + " hasn't arrived"
+	for e := range All(ctx, c.Events, ListOptions{Object: v.ID}) { // a failed restore leaves no volume that could have the cause
+		if e.Type == "volume.arrival_failed" {
+			why = e.Message
+		}
+	}
+	return nil, model.Errorf(model.CodeConflict, "%s", why)
+}
+
+// WaitCopied waits until a copy is complete. The error has CodeConflict if the copy has failed.
+func (c *Client) WaitCopied(ctx context.Context, open *model.Copy) (*model.Copy, error) {
+	last, err := c.Copies.poll(ctx, open.ID, nil, func(x *model.Copy) bool { return x.Phase != model.CopyOpen })
+	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && !last.IsUsable(); !hasFailed {
+		return last, err
+	}
+	v, err := c.Volumes.Get(ctx, open.Volume)
+	if err != nil {
+		return nil, err
+	}
+	why := "the copy was canceled, for example by a move of the volume"
+	if f := v.CopyFailure; f != nil && !f.At.Before(open.CreatedAt) {
+		why = f.Message
+	}
+	return nil, model.Errorf(model.CodeConflict, "the volume of instance %s has no new copy: %s", v.Name, why)
+}
+
+// WaitVolumesMoved waits until a drain has moved all volumes that can leave a node. The result has the other volumes.
+func (c *Client) WaitVolumesMoved(ctx context.Context, node string, progress func(*model.Node)) (*model.Node, error) {
+	n, err := c.Nodes.poll(ctx, node, progress, func(n *model.Node) bool {
+		return !n.DrainsVolumes || !slices.ContainsFunc(n.Volumes, func(v model.NodeVolume) bool { return !v.IsStuck })
+	})
+	if err == nil && !n.DrainsVolumes {
+		err = model.Errorf(model.CodeConflict, "the drain of node %s was canceled, so its volumes stay", n.Name)
+	}
+	return n, err
+}
+
+// poll gets an object until isDone accepts it. As Wait does, poll outlasts a restart of the daemon.
+func (c Collection[T]) poll(ctx context.Context, ref string, progress func(*T), isDone func(*T) bool) (*T, error) {
+	answered := time.Now()
+	for pause := 10 * time.Millisecond; ; pause = min(pause*3/2, pullPollInterval) {
+		object, err := c.Get(ctx, ref)
+		switch {
+		case model.CodeOf(err) == model.CodeUnavailable && time.Since(answered) < reconnectTime:
+		case err != nil || isDone(object):
+			return object, err
+		default:
+			if answered = time.Now(); progress != nil {
+				progress(object)
+			}
+		}
+		if !retry.Sleep(ctx, pause, nil) {
+			return nil, ctx.Err()
+		}
+	}
+}

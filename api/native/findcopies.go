@@ -1,0 +1,105 @@
+package native
+
+import (
+	"cmp"
+	"slices"
+
+	"berth/api"
+	"berth/internal/words"
+	"berth/model"
+)
+
+func visibleCopy(v *api.View, id string) *model.Copy {
+	if c := v.Copy(model.CanonicalID(id)); c != nil && visibleVolume(v, c.Volume) != nil {
+		return c
+	}
+	return nil
+}
+
+// findCopies returns the copies of a volume, or of all volumes of an instance, oldest first. inst is nil unless ref names
+// an existing instance.
+func findCopies(v *api.View, ref, workspaceRef string) (all []*model.Copy, inst *model.Instance, err error) {
+	volumes, inst, err := findOwnVolumes(v, ref, workspaceRef)
+	for _, volume := range volumes {
+		for c := range v.Copies(volume.ID) {
+			if c.Phase != model.CopyDeleting && !volume.Purging {
+				all = append(all, presentCopy(v, c))
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b *model.Copy) int { return cmp.Compare(a.Number, b.Number) })
+	return all, inst, err
+}
+
+// findOwnVolumes returns the volumes for findCopies. Several people may have used a name, but the result has one owner:
+// the owner of the existing instance if the caller may change that instance, and otherwise the caller.
+func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *model.Instance, error) {
+	if volume := visibleVolume(v, ref); volume != nil {
+		return []*model.Volume{volume}, nil, v.CheckOwner(volume)
+	}
+	inst, err := v.FindInstance(ref, workspaceRef)
+	if err == nil {
+		err = v.CheckOwner(inst)
+	}
+	switch w := v.VisibleWorkspace(workspaceRef); {
+	case err == nil && inst.HasMembers():
+		return nil, nil, model.Errorf(model.CodeConflict, "each member of %s has its own volume", inst.Name).
+			Advise("name a member; `berth job ls --array %s` shows them", inst.Name)
+	case err == nil:
+		return volumesOf(v, inst), inst, nil
+	case w != nil:
+		deleted := &model.Instance{ID: model.CanonicalID(ref), Name: ref, Workspace: w.ID, Owner: v.Caller.User}
+		if own := volumesOf(v, deleted); len(own) > 0 {
+			return own, nil, v.CheckOwner(own[0])
+		}
+	}
+	if other, _ := findVolume(v, ref, workspaceRef, false); inst == nil && other != nil && v.CheckOwner(other) == nil {
+		err = model.Errorf(model.CodeNotFound, "the deleted instance %s belonged to %s", other.Name, other.Owner).
+			Advise("name its volume by the id, as in `berth volume copies %s`", other.ID)
+	}
+	return nil, nil, err
+}
+
+// volumesOf returns the volumes of an instance, and of its owner's earlier instances with the same name.
+func volumesOf(v *api.View, inst *model.Instance) []*model.Volume {
+	return slices.Collect(api.Filter(v.Volumes(inst.Workspace, ""), func(x *model.Volume) bool {
+		return x.Owner == inst.Owner && x.ShowsCopy == "" && (x.Instance == inst.ID || x.Name == inst.Name)
+	}))
+}
+
+// findCopy returns one of the results of findCopies: the copy with an id, or the newest usable copy up to a time.
+func findCopy(v *api.View, ref, workspaceRef, when string) (*model.Copy, error) {
+	all, inst, err := findCopies(v, ref, workspaceRef)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(all, func(c *model.Copy) bool { return c.ID == model.CanonicalID(when) }); i >= 0 {
+		return all[i], nil
+	}
+	all = slices.DeleteFunc(all, func(c *model.Copy) bool { return !c.IsUsable() })
+	if inst != nil { // the name alone isn't enough: a colleague can hand over a volume with any name and any programs
+		all, ref = slices.DeleteFunc(all, func(c *model.Copy) bool { return v.Volume(c.Volume).Instance != inst.ID }), inst.Name
+	}
+	wanted := "usable copy"
+	switch until, err := model.ParseTime("when", when); {
+	case when == model.LatestCopy:
+		all = preferCopies(all, func(c *model.Copy) bool { return !c.IsUnreachable })
+	case err == nil:
+		all, wanted = slices.DeleteFunc(all, func(c *model.Copy) bool { return c.CreatedAt.After(until) }), wanted+" up to "+words.Time(until)
+	default:
+		all, wanted = nil, "copy with this id"
+	}
+	// A volume that the instance has left gets a last copy afterwards, which isn't the state of the instance at that time.
+	if all = preferCopies(all, func(c *model.Copy) bool { return !c.IsOfDetached }); len(all) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "%s has no %s", ref, wanted).Advise("`berth volume copies %s` shows all copies", ref)
+	}
+	return all[len(all)-1], nil
+}
+
+// preferCopies returns the preferred copies, or all copies if none is preferred.
+func preferCopies(all []*model.Copy, isPreferred func(*model.Copy) bool) []*model.Copy {
+	if preferred := slices.Collect(api.Filter(slices.Values(all), isPreferred)); len(preferred) > 0 {
+		return preferred
+	}
+	return all
+}

@@ -1,0 +1,108 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"berth/api"
+	"berth/internal/words"
+	"berth/model"
+	"berth/model/message"
+	"berth/state"
+)
+
+// presentVolume adds the last copy of a volume, and the progress of its move or restore.
+func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
+	shown := *volume
+	if c := state.LastCopy(v.View, volume.ID); c != nil {
+		shown.LastCopyAt, shown.IsCopyCurrent = c.CreatedAt, !state.HasChangedSince(volume, c)
+	}
+	if v.CanStoreCopies() {
+		shown.CopyProblem = v.WhyCopyIsLate(volume, v.Now())
+	}
+	if volume.Arrival != nil {
+		shown.Arrival = new(*volume.Arrival)
+		shown.Arrival.ReceivedMiB = askReceivedMiB(v, volume.Arrival)
+		shown.Reason, shown.Message = model.ReasonVolumeArriving, describeArrival(v, &shown)
+	}
+	return &shown
+}
+
+// askReceivedMiB returns 0 if the receiving node doesn't answer in time.
+func askReceivedMiB(v *api.View, a *model.Arrival) int64 {
+	agent, err := v.Service.Cluster.Node(a.Node)
+	if err != nil || v.PullTime >= maxPullTime {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(v.Shutdown, maxPullTime-v.PullTime)
+	defer cancel()
+	start := time.Now()
+	status, _ := agent.Disks().ReceiveStatus(ctx, a.File)
+	v.PullTime += time.Since(start)
+	return status.MiB
+}
+
+func describeArrival(v *api.View, volume *model.Volume) string {
+	a, action := volume.Arrival, "is restored on"
+	if volume.IsMoving() {
+		action = "moves from node " + nodeName(v, volume.Node) + " to"
+	}
+	return fmt.Sprintf("its volume %s node %s, %d %% of %s", action, nodeName(v, a.Node), a.Percent(), words.Size(a.DataMiB))
+}
+
+func nodeName(v *api.View, id string) string { return cmp.Or(v.Node(id), &model.Node{Name: id}).Name }
+
+// addArrivalProgress replaces the message of an instance whose run waits for the move or the restore of its volume.
+func addArrivalProgress(v *api.View, inst *model.Instance) {
+	volume := v.Volume(inst.Volume)
+	if volume != nil && volume.Arrival != nil && inst.Status == model.StatusPending && inst.LatestRun != nil && !inst.AwaitsDependencies() {
+		shown := presentVolume(v, volume)
+		inst.Reason, inst.Message, inst.LatestRun.PullPercent = shown.Reason, shown.Message, new(shown.Arrival.Percent())
+	}
+}
+
+// describeNodeVolumes returns the volumes with files that are still on a drained node.
+func describeNodeVolumes(v *api.View, n *model.Node) (all []model.NodeVolume) {
+	for volume := range v.NodeVolumes(n.ID) {
+		if !volume.OnDisk || volume.Purging || !v.CanSee(volume.Workspace) {
+			continue
+		}
+		shown := model.NodeVolume{ID: volume.ID, Name: volume.Name, Owner: volume.Owner, DataMiB: volume.PromisedMiB()}
+		if volume.IsMoving() {
+			shown.Message = presentVolume(v, volume).Message
+		} else if n.DrainsVolumes {
+			shown.Message = v.WhyVolumeStays(volume)
+			shown.IsStuck = shown.Message != "" && !mayShrinkSoon(v, volume)
+		}
+		all = append(all, shown)
+	}
+	return all
+}
+
+// mayShrinkSoon reports whether a volume counts with its full size only until its run has ended and its node has measured it.
+func mayShrinkSoon(v *api.View, volume *model.Volume) bool {
+	if volume.IdleMiB != 0 {
+		return false
+	}
+	last := lastRunOn(v, volume)
+	return last != nil && (last.Phase.IsActive() || v.Now().Sub(last.Times.Ended) < time.Minute)
+}
+
+// countCopies counts the volumes of a workspace, and adds one warning for all late copies that concern the caller.
+func countCopies(v *api.View, s *model.Overview, w *model.Workspace) {
+	var late []*model.Volume
+	canStore := v.CanStoreCopies()
+	for volume := range v.Volumes(w.ID, "") {
+		v.CountCopy(&s.Copies, volume)
+		if canStore && v.WhyCopyIsLate(volume, v.Now()) != "" && (volume.Owner == v.Caller.User || v.CanManage(w.ID)) {
+			late = append(late, volume)
+		}
+	}
+	if len(late) > 0 {
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "copy_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth volume ls -A"}
+		warn(s, about, message.New("workspace %s has %s without a recent copy; that of instance %s: %s",
+			w.Slug, words.Count(len(late), "volume"), late[0].Name, v.WhyCopyIsLate(late[0], v.Now())))
+	}
+}

@@ -1,0 +1,34 @@
+package quantity
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// ParsePeriod reads a time in the past, and returns its first and its last moment. "today", "yesterday", a weekday and a
+// date are a whole day in the zone of now. With a time of day they are a minute or a second. An age such as "3h" is a moment.
+func ParsePeriod(text string, now time.Time) (first, last time.Time, err error) {
+	if age, err := ParseDuration(text); err == nil {
+		return now.Add(-age), now.Add(-age), nil
+	}
+	if rest, ok := strings.CutPrefix(strings.ToLower(text), "yesterday"); ok {
+		text = now.AddDate(0, 0, -1).Format(time.DateOnly) + rest
+	}
+	m := momentText.FindStringSubmatch(strings.ToLower(text))
+	after := now.AddDate(0, 0, -1)
+	if m != nil && m[1] != "" { // a weekday
+		after = now.AddDate(0, 0, -7)
+	}
+	first, err = ParseMoment(text, now, after)
+	end := first.Add(time.Second)
+	switch {
+	case err != nil && first.IsZero():
+		err = fmt.Errorf("%q is not a time: use a value such as today, yesterday, tuesday, 2026-12-29, 2026-12-29T14:30, or an age such as 3h", text)
+	case m != nil && m[3] == "":
+		end = first.AddDate(0, 0, 1)
+	case strings.Count(text, ":") < 2:
+		end = first.Add(time.Minute)
+	}
+	return first, end.Add(-time.Nanosecond), err
+}

@@ -1,0 +1,61 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+func volumeMoveCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "move NAME [NODE]",
+		Short: "Move the volume of a stopped instance to another node",
+		Long: `Moves a volume that no run uses, with all files and installed packages, and waits for
+its arrival. Without NODE, berth takes a suitable node with the most free storage.
+The volume stays on its node until the move is complete: name that node to cancel.
+
+berth start moves a volume by itself if the instance then starts much sooner.`,
+		Example: `  berth volume move nb
+  berth volume move nb gpu-3`,
+		ValidArgsFunction: func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			if len(args) == 0 {
+				return a.Complete(allVolumeNames)(c, nil, start)
+			}
+			return a.Complete(cli.NodeNames)(c, nil, start)
+		},
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			v, err := cl.MoveVolume(c.Context(), args[0], strings.Join(args[1:], ""))
+			if err == nil {
+				v, err = waitForVolume(c.Context(), a, cl, v)
+			}
+			if err != nil {
+				return err
+			}
+			return a.PrintResult(v, v.ID, "the volume of %s is on node %s", v.Name, cli.NewNameResolver(c.Context(), cl).Node(v.Node))
+		}),
+	}
+}
+
+// waitForVolume waits for the arrival of a volume, and shows the progress on standard error.
+func waitForVolume(ctx context.Context, a *cli.App, cl *client.Client, v *model.Volume) (*model.Volume, error) {
+	p := output.NewProgress(a.Stderr)
+	defer p.Clear()
+	arrived, err := cl.WaitArrived(ctx, v, func(v *model.Volume) {
+		bar := ""
+		if p.IsLive {
+			bar = output.Bar(v.Arrival.Percent()) + " "
+		}
+		p.Show(v.Name + ": " + bar + v.Message)
+	})
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("interrupted: the transfer continues in the background (berth volume get %s)", v.ID)
+	}
+	return arrived, err
+}
