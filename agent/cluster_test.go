@@ -35,6 +35,8 @@ type fakeCluster struct {
 	blobs      map[string]string // run by digest of a blob that another node has; must be set before the run is placed
 	uploads    map[string]string // by run; must be set before the run is placed
 	purgeIndex uint64
+	sends      []model.SendOrder
+	receives   []model.ReceiveOrder
 	reaps      []string // orphans to kill
 	testOrders map[string]gpu.TestOrder
 	cleared    map[string]gpu.Epoch // devices whose faults an operator has cleared
@@ -161,7 +163,7 @@ func (c *fakeCluster) assignments(ctx context.Context, after gpu.Epoch) (model.A
 		view := model.AssignmentView{Cluster: "cluster-1", At: c.at, Snapshot: after.Incarnation != c.at.Incarnation, NodeOrders: model.NodeOrders{
 			PurgeVolumes: slices.Clone(c.purges), DeleteLogs: slices.Clone(c.expiries), KillOrphans: slices.Clone(c.reaps),
 			ClearedDevices: maps.Clone(c.cleared), TestOrders: c.testOrders, SliceOrders: maps.Clone(c.sliceOrders)}}
-		view.RepairOrders = c.repairs
+		view.RepairOrders, view.SendVolumes, view.ReceiveVolumes = c.repairs, c.sends, c.receives
 		for run, r := range c.runs {
 			switch {
 			case !view.Snapshot && r.modified <= after.Index:

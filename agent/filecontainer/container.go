@@ -102,6 +102,10 @@ func (s *Server) remove(c *container) {
 	for s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume)) == "" {
 		ctx, cancel := context.WithTimeout(base, removeTimeout)
 		err := s.deleteContainer(ctx, c.id)
+		if s.isStopping() { // a report would be lost now; the next agent finds the mount, and reports the change of the volume
+			cancel()
+			return
+		}
 		if err == nil {
 			err = s.cfg.Volumes.Unmount(ctx, c.disk.Volume)
 		}
@@ -110,7 +114,7 @@ func (s *Server) remove(c *container) {
 			s.cfg.Released(ctx, c.disk.Volume)
 		}
 		cancel()
-		if err == nil || s.isStopping() {
+		if err == nil {
 			return
 		}
 		s.cfg.Log.Warn("a file container can't be removed; it will be tried again", "container", c.id, "error", err)

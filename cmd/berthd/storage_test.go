@@ -1,8 +1,13 @@
 package main
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"testing"
+	"time"
 
+	"berth/agent"
 	"berth/internal/config"
 )
 
@@ -21,5 +26,22 @@ func TestStorage(t *testing.T) {
 	thin, err := newStorage(config.Config{DataDir: dir, SimulateGPUs: "T4:1", Node: config.Sizes{StorageMiB: available * 2}}, available*2)
 	if got, err2 := thin.offer(); err != nil || err2 != nil || got != available*2 || !thin.isThin {
 		t.Errorf("with simulated GPUs the node offers %d MiB, %v, %v", got, err, err2)
+	}
+}
+
+// The cluster subtracts kept copies from the storage of a node, so the node must not subtract them too.
+func TestKeptCopiesCountAsStorage(t *testing.T) {
+	const tebibyte = 1 << 40 // far more than other tests write meanwhile
+	dir := t.TempDir()
+	s, err := newStorage(config.Config{DataDir: dir}, 1)
+	before, _ := s.available()
+	for i, name := range []string{"a", "b"} {
+		folder := filepath.Join(agent.CopiesDir(dir), "volume")
+		object := filepath.Join(folder, name)
+		err = errors.Join(err, os.MkdirAll(folder, 0o700), os.WriteFile(object, nil, 0o600), os.Truncate(object, tebibyte),
+			os.Chtimes(folder, time.Time{}, time.Unix(int64(i), 0)))
+		if now, _ := s.available(); err != nil || ((now-before)<<20+tebibyte/2)/tebibyte != int64(i+1) {
+			t.Errorf("%d sparse objects of 1 TiB add %d MiB: %v", i+1, now-before, err)
+		}
 	}
 }

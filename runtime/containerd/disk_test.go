@@ -231,3 +231,25 @@ func TestDataFollowsTheUser(t *testing.T) {
 		}
 	}
 }
+
+// TestFilesFromAnotherHost plants files that no container could make, but the root user of a disk's earlier host.
+func TestFilesFromAnotherHost(t *testing.T) {
+	f := newFixture(t, ociarchive.Options{})
+	disk := newDisk(t, 16)
+	f.output(onDisk("first", disk, "mkdir /redirected; echo own >/copy"))
+	upper := filepath.Join(disk, runtime.DiskRoot, runtime.LayerUpper)
+	var stat unix.Stat_t
+	err := errors.Join(unix.Stat(disk, &stat),
+		unix.Setxattr(upper+"/redirected", "trusted.overlay.redirect", []byte("/etc"), 0),
+		unix.Setxattr(upper+"/copy", "trusted.overlay.redirect", []byte("/etc/passwd"), 0), unix.Setxattr(upper+"/copy", "trusted.overlay.metacopy", nil, 0))
+	for _, dir := range []string{upper, filepath.Join(disk, runtime.DiskData)} {
+		err = errors.Join(err, unix.Mknod(dir+"/device", unix.S_IFBLK|0o666, int(stat.Dev)))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	const script = "for f in /etc/passwd /device /workspace/device /redirected/passwd /copy; do head -c1 $f >/dev/null 2>&1 && echo $f; done; true"
+	if got := f.output(onDisk("second", disk, script)); got != "/etc/passwd\n" {
+		t.Errorf("the container can read %q, want only /etc/passwd", got)
+	}
+}
