@@ -14,6 +14,7 @@ import (
 	"berth/api"
 	"berth/api/server"
 	"berth/cluster"
+	"berth/cluster/bucketsnapshot"
 	"berth/cluster/eventlog"
 	"berth/cluster/gpuhistory"
 	"berth/cluster/leader"
@@ -77,6 +78,7 @@ type Daemon struct {
 	hostWarnings func() []model.StatusWarning
 	snapshots    *backup.Schedule
 	notifier     notify.Notifier
+	bucketWriter bucketsnapshot.Writer
 
 	// These fields are nil on a worker.
 	settings   atomic.Pointer[ServerSettings]

@@ -3,14 +3,17 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"sync"
 
 	"berth/cluster"
+	"berth/cluster/bucketsnapshot"
 	"berth/cluster/eventlog"
 	"berth/cluster/gpuhistory"
 	"berth/cluster/leader"
 	"berth/cluster/notify/send"
 	"berth/cluster/transfer"
 	"berth/cluster/uploadcopy"
+	"berth/internal/copystore"
 	"berth/model"
 	"berth/packaging"
 	"berth/state"
@@ -41,6 +44,7 @@ func (d *Daemon) openServer() error {
 	}
 	d.settings.Store(&settings)
 	d.notifier.Log, d.notifier.Send = d.logOf("notify"), d.sendNotification
+	d.bucketWriter = bucketsnapshot.Writer{OpenBucket: d.openBucket, Now: d.config.Now, Log: d.logOf("snapshots")}
 	d.leader = NewLeader(newClusterName, leader.Config{
 		Log: d.config.Log, History: settings.History, Now: d.config.Now, Boottime: d.config.Boottime,
 		Notify:  func(ctx context.Context) { d.notifier.Run(ctx, d.Server) },
@@ -64,8 +68,25 @@ func (d *Daemon) clusterConfig() cluster.Config {
 	c.Log = d.logOf("cluster")
 	c.GPUHistory, c.EventLog = d.gpuHistory.Export, d.eventLog
 	c.Prepare, c.OnHeartbeat = d.leader.Prepare, d.leader.RecordHeartbeat
-	c.RunLeader = func(ctx context.Context, term uint64) error { return d.leader.Run(ctx, d.Server, term) }
+	c.RunLeader = d.runLeader
 	return c
+}
+
+func (d *Daemon) runLeader(ctx context.Context, term uint64) error {
+	var snapshots sync.WaitGroup
+	defer snapshots.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	snapshots.Go(func() { d.bucketWriter.Run(ctx, d.Server, term) })
+	return d.leader.Run(ctx, d.Server, term)
+}
+
+func (d *Daemon) openBucket(b *model.Bucket) (model.ObjectStore, error) {
+	secret, err := d.Server.Open(b.SecretKey)
+	if err != nil {
+		return nil, err
+	}
+	return copystore.OpenBucket(b.URL, b.AccessKey, secret.Reveal())
 }
 
 // serverServices returns the services that only a server runs.

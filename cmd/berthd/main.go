@@ -44,7 +44,7 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	root.AddCommand(runCommand(), joinCommand(), configCommand(), containerdCommand(), clearCommand(), recoverCommand(), rejoinCommand(), connectCommand(),
-		versionCommand(), manCommand(), nvmlChildCommand(), checkGPUsCommand(), verifyGPUsCommand(), verifyChildCommand())
+		copiesCommand(), versionCommand(), manCommand(), nvmlChildCommand(), checkGPUsCommand(), verifyGPUsCommand(), verifyChildCommand())
 	return root
 }
 

@@ -74,8 +74,7 @@ func (b *Bucket) Get(ctx context.Context, name string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 	defer cancel()
 	body, info, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
-	// A proxy without its server may answer 404 too, but not in the XML of S3. That must not count as a lost object.
-	if answer := minio.ToErrorResponse(err); answer.Code == minio.NoSuchKey && answer.XMLName.Local != "" {
+	if isMissingObject(err) {
 		return nil, notFoundError(name)
 	}
 	if err != nil {
@@ -84,6 +83,12 @@ func (b *Bucket) Get(ctx context.Context, name string) ([]byte, error) {
 	defer body.Close()
 	data, err := readObject(body, info.Size)
 	return data, b.explainError("read from", err)
+}
+
+// isMissingObject accepts only the XML of S3, because a proxy without its server may answer 404 too.
+func isMissingObject(err error) bool {
+	answer := minio.ToErrorResponse(err)
+	return answer.Code == minio.NoSuchKey && answer.XMLName.Local != ""
 }
 
 // List implements model.ObjectStore.
@@ -120,7 +125,7 @@ func (b *Bucket) Delete(ctx context.Context, names ...string) error {
 		group.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 			defer cancel()
-			if err := b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}); minio.ToErrorResponse(err).Code != minio.NoSuchKey {
+			if err := b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}); !isMissingObject(err) {
 				return err
 			}
 			return nil

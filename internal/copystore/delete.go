@@ -81,23 +81,37 @@ func (d *deletion) findChunks(ctx context.Context, from, to int) error {
 
 // spareUsedChunks takes the chunks that other copies have stored or name out of the garbage.
 func (d *deletion) spareUsedChunks(ctx context.Context) error {
-	isOther, others := map[string]bool{}, []Ref{}
+	others := map[string][]string{} // the names in each folder of lists
 	err := d.list(ctx, listsFolder, maxListObjects, func(copyID, name string, _ int64) error {
-		isOther[copyID] = copyID != d.id
-		if sum, isHead := strings.CutPrefix(name, headPrefix); isHead && copyID != d.id {
-			others = append(others, Ref{copyID, sum})
-		}
+		others[copyID] = append(others[copyID], name)
 		return nil
 	})
-	d.spareFolders(func(storedBy string) bool { return isOther[storedBy] })
-	for _, other := range others {
+	delete(others, d.id)
+	d.spareFolders(func(storedBy string) bool { return others[storedBy] != nil })
+	for other, names := range others {
 		if err != nil || len(d.garbage) == 0 {
 			break
 		}
-		_, err = d.readList(ctx, other, func(e entry) { delete(d.garbage, storedChunk{d.copies.numberOf(e.storedBy), d.idOf(e.sum)}) })
-		if errors.Is(err, ErrDamaged) { // the list may be repaired, so all that it can name stays until the list is deleted
-			d.spareFolders(func(storedBy string) bool { return storedBy < other.ID })
+		// A damaged list may be repaired, so all that it can name stays until the list is deleted.
+		if err = d.spareNamedChunks(ctx, other, names); errors.Is(err, ErrDamaged) {
+			d.spareFolders(func(storedBy string) bool { return storedBy < other })
 			err = nil
+		}
+	}
+	return err
+}
+
+// spareNamedChunks reads the lists of one copy. Parts without a head count as damage.
+func (d *deletion) spareNamedChunks(ctx context.Context, copyID string, names []string) (err error) {
+	if !slices.Equal(names, []string{markerName}) {
+		err = ErrDamaged
+	}
+	spare := func(e entry) { delete(d.garbage, storedChunk{d.copies.numberOf(e.storedBy), d.idOf(e.sum)}) }
+	for _, name := range names {
+		if sum, isHead := strings.CutPrefix(name, headPrefix); isHead {
+			if _, err = d.readList(ctx, Ref{copyID, sum}, spare); err != nil {
+				return err
+			}
 		}
 	}
 	return err
@@ -121,7 +135,7 @@ func (d *deletion) deleteGarbage(ctx context.Context) error {
 	return d.deleteInOrder(ctx, names)
 }
 
-// deleteLists deletes the heads first, because a head without its parts would look damaged.
+// deleteLists deletes the heads first, so that half a list never looks like a copy.
 func (d *deletion) deleteLists(ctx context.Context) error {
 	var heads, rest []string
 	err := d.list(ctx, listsFolder, maxListObjects, func(copyID, name string, bytes int64) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"math/rand/v2"
+	"os"
 	"sync"
 
 	"berth/internal/chunks"
@@ -35,6 +36,21 @@ func (v *Volume) Load(ctx context.Context, ref Ref, base *chunks.List, stream io
 		}
 	}
 	return out.Finish()
+}
+
+// Extract writes a copy into an empty file, and leaves holes for the chunks of zeros.
+func (v *Volume) Extract(ctx context.Context, ref Ref, image *os.File) error {
+	h, err := v.readHead(ctx, ref)
+	if err != nil {
+		return err
+	}
+	if err := image.Truncate(h.SizeMiB * chunks.Size); err != nil {
+		return err
+	}
+	return v.readChunks(ctx, ref.ID, h, func(entry) bool { return true }, func(index int64, _ chunks.Sum, data []byte) error {
+		_, err := image.WriteAt(data, index*chunks.Size)
+		return err
+	})
 }
 
 // download is a chunk on its way from the store.

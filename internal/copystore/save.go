@@ -35,7 +35,7 @@ type Saved struct {
 
 const (
 	maxRecordsPerChunk = 16      // a running disk is sent in rounds
-	maxKeepAliveBytes  = 8 << 20 // between two records
+	maxKeepAliveBytes  = 4 << 20 // between two records
 )
 
 // saver is the state of one Save.
