@@ -17,6 +17,7 @@ import (
 //	arrive INSTANCE error=TEXT   ends the transfer of the volume
 //	copy INSTANCE restore        makes a copy, and lets the instance go on from it
 //	resize INSTANCE              to 2 GPUs
+//	move INSTANCE
 //	restart INSTANCE
 //	expect INSTANCE              shows the expected start
 //	empty NODE                   drains the node
@@ -38,6 +39,8 @@ func (s *scene) volumeCommand(words []string, args map[string]string) string {
 		if len(words) > 2 {
 			s.admin(&state.RestoreVolume{Instance: inst.ID, Copy: id})
 		}
+	case "move":
+		s.admin(&state.MoveVolume{ID: inst.Volume})
 	case "resize":
 		s.admin(&state.UpdateInstance{ID: inst.ID, Resources: model.ResourceRequest{GPUCount: new(2)}})
 	case "restart":
@@ -61,15 +64,37 @@ func (s *scene) awaitsVolume(r *model.Run) bool {
 	return v != nil && v.IsArriving
 }
 
+func (s *scene) commands(lines ...string) {
+	for _, line := range lines {
+		s.command(line)
+	}
+}
+
+func TestGangOutlastsLongMove(t *testing.T) {
+	s := newScene(t)
+	s.commands("node a gpus=1", "node b gpus=1", "gang ws/g gpus=1 disk=500", "end ws/g-0", "end ws/g-1", "empty a", "node c gpus=1")
+	s.admin(&state.StartInstance{ID: s.ids["ws/g-0"], Run: "again"})
+	runOnce(t, s.loop, s.replica)
+	report := func(name, reason string) {
+		r := s.runOf(name)
+		s.report(r.Node, model.Report{Runs: []model.RunReport{{Run: r.ID, Epoch: r.Epoch, Phase: model.PhasePulling, Reason: reason}}})
+	}
+	report("ws/g-0", model.ReasonVolumeArriving)
+	report("ws/g-1", model.ReasonWaitingForGang)
+	s.commands("pass 90m sweep", "arrive ws/g-0")
+	report("ws/g-0", "pulling")
+	if r := s.runOf("ws/g-0"); r.ID != "again" || !r.Phase.IsActive() || !r.GangDeadline.Equal(s.now.Add(model.GangStartTimeout)) {
+		t.Errorf("run %s is %s with the deadline %s: %s", r.ID, r.Phase, r.GangDeadline, r.Message)
+	}
+}
+
 // No log entry marks the end of the pause after a failed move.
 func TestLoopRetriesMove(t *testing.T) {
 	for _, obstacle := range []string{"submit ws/other gpus=1 on=a", "empty a", "reserve class for=course gpus=1 node=a"} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newScene(t)
-			for _, line := range []string{"workspace course", "node a gpus=1", "submit ws/nb notebook gpus=1", "node b gpus=1", "end ws/nb",
-				obstacle, "start ws/nb", "arrive ws/nb error=full"} {
-				s.command(line)
-			}
+			s.commands("workspace course", "node a gpus=1", "submit ws/nb notebook gpus=1", "node b gpus=1", "end ws/nb",
+				obstacle, "start ws/nb", "arrive ws/nb error=full")
 			time.Sleep(time.Until(s.now))
 			s.clock = time.Now
 			ctx, cancel := context.WithTimeout(t.Context(), 11*time.Minute)

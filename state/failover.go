@@ -134,7 +134,8 @@ func MayFollowGang(in memdb.Reader, run *model.Run) bool {
 	}
 	return slices.ContainsFunc(gangMembers(in, instances.Get(in, "id", run.Instance)), func(m *model.Instance) bool {
 		other := runs.Get(in, "id", m.Run)
-		return other.ReplacedVolume != "" || whyVolumeIsLeft(in, other) != "" // the entry may have placed the member already
+		hasLeft := other.ReplacedVolume != "" || awaitsVolume(in, other) && FailsOver(in, other) // the entry may have placed the member already
+		return hasLeft || whyVolumeIsLeft(in, other) != ""
 	})
 }
 

@@ -76,7 +76,7 @@ func (t runRules) advanceGangs(node string) {
 }
 
 func (t runRules) advanceGang(run *model.Run) {
-	least, most := memberStarted, memberUnprepared
+	least, most, lacksVolume := memberStarted, memberUnprepared, false
 	for i := range run.Members {
 		m := runs.Get(t, "id", run.Members[i].Run)
 		if m != nil && endsGang(m) {
@@ -84,9 +84,10 @@ func (t runRules) advanceGang(run *model.Run) {
 		}
 		r := readinessOf(t, m)
 		least, most = min(least, r), max(most, r)
+		lacksVolume = lacksVolume || m != nil && awaitsVolume(t, m)
 	}
 	wait, deadline := run.GangWait, run.GangDeadline
-	if most > memberUnprepared && deadline.IsZero() {
+	if most > memberUnprepared && deadline.IsZero() && !lacksVolume { // a move may take hours
 		deadline = t.at.Add(model.GangStartTimeout)
 	}
 	switch {

@@ -38,7 +38,7 @@ func needsVolume(run *model.Run) bool {
 	return run.Spec.VolumePath != "" && run.Resources.StorageMiB > 0
 }
 
-// VolumeOf returns the volume that binds a run to a node. The result is nil if the run has no volume, or
+// VolumeOf returns the volume that a run needs. The result is nil if the run has no volume, or
 // if the run is the restart of a job that gives up the volume, for example because its node is gone.
 func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
 	if whyVolumeIsLeft(in, run) != "" {
@@ -87,7 +87,12 @@ func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
 
 // VolumeBlocker returns why a run can't use its volume now, on any node; empty: it can.
 func VolumeBlocker(in memdb.Reader, run *model.Run) (reason, message string) {
-	return whyVolumeIsUnusable(in, VolumeOf(in, run), run)
+	v := instanceVolume(in, run)
+	// A job that leaves its node still waits for a volume that it can take along.
+	if v != nil && v.Arrival == nil && whyVolumeIsLeft(in, run) != "" && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
+		v = nil
+	}
+	return whyVolumeIsUnusable(in, v, run)
 }
 
 // whyVolumeIsUnusable returns why a run can't use a volume now; empty: it can. v is nil if the run gets a new volume.
@@ -143,6 +148,12 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 		return nil, reason, message
 	}
 	return &n, "", ""
+}
+
+// awaitsVolume reports whether a placed run waits for the arrival of its volume.
+func awaitsVolume(in memdb.Reader, run *model.Run) bool {
+	v := volumes.Get(in, "id", run.Volume)
+	return v != nil && v.Arrival != nil && v.Arrival.Run == run.ID
 }
 
 // isHeldByStuckRun reports whether a volume belongs to an ended run whose GPUs its node can't release.
