@@ -45,7 +45,7 @@ func TestHealthy(t *testing.T) {
 		}
 	}
 	want := strings.Fields(`berthd cgroups clock containerd containerd-cves containerd-version control-socket
-		disk-data disk-data-type disk-images disk-images-type e2fsprogs firewall forwarding fsync guard kernel kernel-features
+		disk-copies disk-data disk-data-type disk-images disk-images-type e2fsprogs firewall forwarding fsync guard kernel kernel-features
 		loop-devices memory mount-namespace nvidia-devices nvidia-driver nvidia-health nvidia-kernel-log nvidia-libcuda nvidia-libnvidia-ml
 		nvidia-persistence nvidia-toolkit nvidia-toolkit-cves open-files root runc runc-cves security-module subnet unit unit-mounts`)
 	if diff := cmp.Diff(want, slices.Sorted(maps.Keys(checks))); diff != "" {
@@ -114,6 +114,7 @@ func TestJudgements(t *testing.T) {
 			m.files["/boot/config-"+kernelOf] = "x\nCONFIG_CGROUP_BPF=y\n# CONFIG_VETH is not set"
 		}, map[string]want{"kernel-features": {fail, "no veth (the network"}}},
 		"no loop devices": {without("/dev/loop-control"), map[string]want{"loop-devices": {fail, "modprobe loop"}}},
+		"no BTF":          {without("/sys/kernel/btf/vmlinux"), map[string]want{"disk-copies": {warn, "only when their instances are stopped"}}},
 		"v2 no memory":    {file("/sys/fs/cgroup/cgroup.controllers", "cpu pids"), map[string]want{"cgroups": {fail, "v2 without memory:"}}},
 		"v2 no BPF":       {file("/boot/config-"+kernelOf, "x\nCONFIG_NET=y"), map[string]want{"cgroups": {fail, "CONFIG_CGROUP_BPF"}}},
 		"v1":              {v1(v1All, "cpu", "cpuacct", "memory", "pids", "devices", "freezer"), map[string]want{"cgroups": {ok, "v1 with"}}},

@@ -45,6 +45,16 @@ func (e *checker) checkKernel(context.Context) {
 	}
 }
 
+// checkLiveCopies checks what package runtime/volume/live needs.
+func (e *checker) checkLiveCopies(context.Context) {
+	if e.exists("/sys/kernel/btf/vmlinux") && semver.Compare(advisory.ParseVersion(e.kernelRelease()), "v5.11.0") >= 0 {
+		e.ok("disk-copies", "the kernel allows copies of disks that are in use")
+		return
+	}
+	e.warn("disk-copies", "install a kernel of 5.11 or newer with CONFIG_DEBUG_INFO_BTF",
+		"disks are copied only when their instances are stopped: the kernel is too old, or has no BTF")
+}
+
 // kernelFeature is a kernel module or option that berth needs.
 type kernelFeature struct {
 	module, config string

@@ -57,6 +57,7 @@ func healthy() *machine {
 			"/lib/modules/" + kernelOf + "/modules.dep": "kernel/drivers/block/loop.ko.xz:\n" +
 				"kernel/drivers/net/veth.ko: kernel/a.ko\nkernel/net/netfilter/nf_tables.ko:\n",
 			"/boot/config-" + kernelOf:                "# Linux\nCONFIG_CGROUP_BPF=y\nCONFIG_VETH=m\n",
+			"/sys/kernel/btf/vmlinux":                 "",
 			"/dev/loop-control":                       "",
 			"/sys/fs/cgroup/cgroup.controllers":       "cpuset cpu io memory hugetlb pids rdma misc\n",
 			"/sys/module/apparmor/parameters/enabled": "Y\n",

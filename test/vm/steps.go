@@ -35,6 +35,7 @@ var steps = []step[*hostTest]{
 	{"the container can open its own GPU and no other GPU", checkDevices},
 	{"systemctl daemon-reload changes no device and no limit of the container", daemonReload},
 	{"a run that exceeds its memory limit is killed with the reason", outOfMemory},
+	{"disks in use are copied exactly, and a missed write is noticed", copyRunningDisks},
 	{"the watchdog restarts a hanging berthd, and the container continues", watchdog},
 	{"the container continues after a stop of berthd; the next command starts berthd through the socket", activation},
 	{"the guard is active and protected, and enforces deadlines while berthd is stopped", checkGuard},

@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,7 @@ func (t *transfer) sendRest(ctx context.Context) error {
 	defer func() { _ = unix.Munmap(memory) }()
 	held := &heldChunks{map[int64][]byte{}, memory}
 	err = t.withKeepAlive(func() error {
-		if err := t.holdDue(held); err != nil { // leaves little for the pause
+		if err := cmp.Or(t.holdDue(held), t.sync()); err != nil { // leaves little for the pause
 			return err
 		}
 		return t.whilePaused(ctx, func(ctx context.Context) error { return t.holdUntilUnchanged(ctx, held) })

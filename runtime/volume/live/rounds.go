@@ -125,7 +125,9 @@ func (t *transfer) sync() error { return t.tracker.withMount(t.disk.Mount, unix.
 func (t *transfer) trim(ctx context.Context) error {
 	err := t.sync() // frees the blocks of files that were just deleted
 	for first := int64(0); first < t.tracker.chunks && err == nil; first += trimPiece {
-		err = t.tracker.withMount(t.disk.Mount, func(dir int) error { return errors.Join(trimChunks(dir, first, trimPiece), t.disk.Reserve(), ctx.Err()) })
+		err = t.tracker.withMount(t.disk.Mount, func(dir int) error {
+			return errors.Join(trimChunks(dir, first, trimPiece), t.disk.Reserve(), ctx.Err())
+		})
 	}
 	return err
 }

@@ -1,0 +1,215 @@
+package live
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"berth/internal/chunks"
+	"berth/runtime"
+	"berth/test/tier"
+)
+
+func TestCopiesUnderHarshWriter(t *testing.T) {
+	tier.Gate(t)
+	copyUnderHarshWriter(t, 2)
+}
+
+func TestManyCopiesUnderHarshWriter(t *testing.T) {
+	tier.Full(t, "hosts")
+	copyUnderHarshWriter(t, 20)
+}
+
+// Without breaks, one writer replaces files and syncs, and another writes the number of its step into one chunk after
+// the other. So at each moment these numbers descend by at most 1.
+func copyUnderHarshWriter(t *testing.T, copies int) {
+	tier.Invariant(t)
+	const places = 8
+	for _, flag := range []string{"--direct-io=on", "--direct-io=off"} {
+		t.Run(flag, func(t *testing.T) {
+			r := newRig(t, "64M", flag)
+			var step atomic.Int64
+			var writers sync.WaitGroup
+			write := r.scatter(places)
+			t.Cleanup(writers.Wait)
+			writers.Go(func() {
+				for ; t.Context().Err() == nil; step.Add(1) {
+					write(fmt.Sprintf("%09d", step.Load()+1))
+					r.unlessPaused(func() error { return replaceDurably(r.path("latest"), 10) })
+				}
+			})
+			writers.Go(func() {
+				for i := 0; t.Context().Err() == nil; i++ {
+					r.unlessPaused(func() error { return replaceDurably(r.path(fmt.Sprint("checkpoint", i%5)), 200_000) })
+				}
+			})
+			for range copies {
+				before := int(step.Load())
+				r.want(r.send(), nil)
+				content, steps := r.restore("scattered"), make([]int, places)
+				for i := range steps {
+					steps[places-1-i], _ = strconv.Atoi(content[i*chunks.Size:][:9])
+				}
+				if !slices.IsSorted(steps) || steps[0] < before || steps[places-1] > steps[0]+1 {
+					t.Fatalf("the copy that began at step %d has the steps %v", before, steps)
+				}
+			}
+		})
+	}
+}
+
+func replaceDurably(path string, size int) error {
+	file, err := os.Create(path + ".new")
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(strings.Repeat("x", size))
+	return errors.Join(err, file.Sync(), file.Close(), os.Rename(file.Name(), path))
+}
+
+func TestBlindTrackerIsNoticed(t *testing.T) {
+	tier.Gate(t)
+	tier.Invariant(t)
+	r := newRig(t, "64M")
+	r.want(r.send(), nil)
+	r.want(r.copier.disks[r.disk.ID].tracker.link.Close(), nil)
+	r.beforePause(sync.OnceFunc(func() { r.write("file", "unseen") }))
+	if err := r.send(); !errors.Is(err, errMissed) && r.restore("file") != "unseen" {
+		t.Fatalf("the copy lacks a write; error: %v", err)
+	}
+	r.write("file", "unseen again")
+	r.beforePause(func() { r.write("file", "and again") })
+	r.want(r.send(), errMissed)
+}
+
+// A change of the image that bypasses the device shows whether a copy has read everything.
+func TestMarksApplyOnlyToLastFinishedCopy(t *testing.T) {
+	tier.Gate(t)
+	const hidden = 64 // a chunk behind the file system, which no write or trim reaches
+	r := newRig(t, "64M")
+	image, err := os.OpenFile(r.disk.Image, os.O_WRONLY, 0)
+	r.want(err, nil)
+	defer image.Close()
+	for _, c := range []struct {
+		name     string
+		prepare  func()
+		readsAll bool
+	}{
+		{"first", func() {}, true},
+		{"second", func() {}, false},
+		{"receiver has lost a copy", func() { r.want(r.sendTo(io.Discard), nil) }, true},
+		{"after a failure", func() { r.want(r.sendTo(atChunk(func() error { return unix.EPIPE })), unix.EPIPE) }, true},
+		{"after Forget", func() { r.copier.Forget(r.disk.ID) }, true},
+		{"marks again", func() {}, false},
+	} {
+		_, err := image.WriteAt(append(make([]byte, chunks.Size-len(c.name)), c.name...), hidden*chunks.Size)
+		r.want(err, nil)
+		before, content := r.received.Get(hidden), strings.Repeat(c.name, 2*chunks.Size/len(c.name))
+		r.write("file", content)
+		c.prepare()
+		r.wantCopy("file", content)
+		if hasReadAll := r.received.Get(hidden) != before; hasReadAll != c.readsAll {
+			t.Errorf("%s: everything was read: %t", c.name, hasReadAll)
+		}
+	}
+}
+
+// atChunk returns a writer that calls f for each chunk with data.
+func atChunk(f func() error) writerFunc {
+	return func(data []byte) error {
+		if len(data) < chunks.Size {
+			return nil
+		}
+		return f()
+	}
+}
+
+func TestDeletedFilesLeaveCopy(t *testing.T) {
+	tier.Gate(t)
+	r, reservations := newRig(t, "2100M"), 0
+	content := strings.Repeat("x", 4*chunks.Size)
+	r.write("file", content)
+	r.disk.Reserve = func() error { reservations++; return runtime.ErrNoSpace }
+	r.wantCopy("file", content)
+	r.want(os.Remove(r.path("file")), nil)
+	r.disk.Reserve = func() error { reservations++; return nil }
+	r.wantCopy("file", "")
+	deleted := chunks.SumOf([]byte(content[:chunks.Size]))
+	for index, sum := range r.received.All() {
+		if sum == deleted {
+			t.Errorf("chunk %d is still in the copy", index)
+		}
+	}
+	if reservations != 1+3 || strings.Contains(r.log.String(), "missed") {
+		t.Errorf("%d reservations; the log has: %s", reservations, &r.log)
+	}
+}
+
+func TestBlockedNetworkHoldsNeitherContainersNorMount(t *testing.T) {
+	tier.Gate(t)
+	r := newRig(t, "64M")
+	r.want(r.sendTo(atChunk(func() error {
+		r.unlessPaused(func() error { return nil })
+		r.copier.Forget(r.disk.ID)
+		return unix.Unmount(r.disk.Mount, 0)
+	})), runtime.ErrUnavailable)
+	r.want(r.send(), runtime.ErrUnavailable)
+	if r.copier.disks[r.disk.ID].tracker != nil {
+		t.Error("a tracker is left")
+	}
+}
+
+func TestWriterFasterThanCopy(t *testing.T) {
+	tier.Full(t, "hosts")
+	r := newRig(t, "256M")
+	write, step := r.scatter(maxHeld+1), 0
+	r.beforePause(func() { step++; write(strconv.Itoa(step)) })
+	r.want(r.sendTo(io.Discard), errTooBusy)
+	r.beforePause(sync.OnceFunc(func() { write("last") }))
+	r.wantCopy("scattered", strings.Repeat("last"+string(make([]byte, chunks.Size-4)), maxHeld+1))
+}
+
+func TestMemoryOfSeveralCopies(t *testing.T) {
+	tier.Full(t, "hosts")
+	var rigs []*rig
+	for range 2 * maxSends {
+		r := newRig(t, "64G")
+		rigs = append(rigs, r)
+		r.copier = rigs[0].copier
+		r.disk.ID = r.disk.Mount
+		write := r.scatter(maxHeld - 8)
+		write("first")
+		r.beforePause(sync.OnceFunc(func() { write("second") }))
+	}
+	kernel.layout = nil
+	debug.FreeOSMemory()
+	rigs[0].want(os.WriteFile("/proc/self/clear_refs", []byte("5"), 0), nil) // resets the peak
+	before := peakMiB()
+	var sends errgroup.Group
+	for _, r := range rigs {
+		sends.Go(func() error { return r.sendTo(writerFunc(func([]byte) error { return nil })) })
+	}
+	rigs[0].want(sends.Wait(), nil)
+	growth := peakMiB() - before
+	if t.Logf("the memory has grown by %d MiB", growth); growth >= 200 {
+		t.Fail()
+	}
+}
+
+func peakMiB() (kib int) {
+	status, _ := os.ReadFile("/proc/self/status")
+	_, rest, _ := strings.Cut(string(status), "VmHWM:")
+	fmt.Sscan(rest, &kib)
+	return kib >> 10
+}
