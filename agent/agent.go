@@ -119,6 +119,7 @@ type Agent struct {
 	heartbeatNow    chan struct{}   // wakes sendHeartbeats
 
 	reportedFacts       atomic.Pointer[model.NodeFacts] // nil before the first report
+	hubCaches           atomic.Pointer[[]string]        // see Config.HubCaches
 	refusesMemberImages atomic.Bool                     // this host stores no images that members of workspaces have imported
 
 	mu               sync.Mutex               // guards all fields below, and the fields of the workers that say so
@@ -167,6 +168,7 @@ func New(cfg Config) (*Agent, error) {
 		orphans:      map[string]model.Orphan{},
 	}
 	a.refusesMemberImages.Store(cfg.Facts.RefusesMemberImages)
+	a.hubCaches.Store(&cfg.HubCaches)
 	a.addParts()
 	return a, nil
 }

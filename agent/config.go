@@ -38,6 +38,7 @@ type Config struct {
 	// reserved, so that writes of containers succeed even if the disk gets full.
 	DiskSpace func() (hostcheck.DiskSpace, error)
 	Shares    []model.Share        // shared directories from the configuration, without their state
+	HubCaches []string             // names of the Shares that are Hugging Face caches
 	GangPort  int                  // UDP port for the packets of gangs, for messages
 	RDMA      hostcheck.RDMA       // the zero value gives no run RDMA devices
 	Publish   PublishRange         // host ports for the ports of runs
@@ -93,6 +94,7 @@ func (c *Config) setDefaults() {
 // Settings are the parts of Config that can change while the agent runs.
 type Settings struct {
 	Shares      []model.Share
+	HubCaches   []string
 	Tolerate    []string // names of processes that may use GPUs beside runs, in addition to desktops
 	Images      gc.ImagePolicy
 	MaxLogBytes int64
@@ -103,6 +105,7 @@ type Settings struct {
 // Reconfigure applies new settings. Running containers keep their shared directories.
 func (a *Agent) Reconfigure(s Settings) {
 	a.shares.Configure(s.Shares)
+	a.hubCaches.Store(&s.HubCaches)
 	a.devices.SetTolerated(s.Tolerate)
 	a.collector.SetLimits(s.Images, cmp.Or(s.MaxLogBytes, defaultMaxLogBytes))
 	a.collector.Wake()

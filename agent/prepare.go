@@ -69,7 +69,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 			}
 		})
 		networkFailure, moved := p.attachNetwork(ctx, ports, &resources)
-		shareFailure := p.findShares(&resources.Shares)
+		shareFailure := p.findShares(&resources)
 		mounting.Wait()
 		return func(in input) { w.finishPreparing(in, &resources, moved, volumeFailure, networkFailure, shareFailure) }
 	})
@@ -120,16 +120,18 @@ func (w *worker) handlePrepareError(in input, f *failure) {
 	}
 }
 
-// findShares appends the mounts of the run's shared directories to mounts. findShares fails if a directory can't be
-// used.
-func (p *preparer) findShares(mounts *[]runtime.Mount) *failure {
+// findShares adds the run's shared directories to r. findShares fails if a directory can't be used.
+func (p *preparer) findShares(r *containerspec.Resources) *failure {
 	for _, m := range p.assignment.Spec.Shares {
 		share := p.agent.shares.Find(m.Name)
 		if share.Problem != "" {
 			return &failure{reason: reasonNoShare,
 				message: fmt.Sprintf("share %s can't be used on node %s", m.Name, p.agent.cfg.Facts.Name), err: errors.New(share.Problem)}
 		}
-		*mounts = append(*mounts, runtime.Mount{Source: share.Path, Target: m.Target, ReadOnly: share.ReadOnly, Share: true})
+		r.Shares = append(r.Shares, runtime.Mount{Source: share.Path, Target: m.Target, ReadOnly: share.ReadOnly, Share: true})
+		if slices.Contains(*p.agent.hubCaches.Load(), m.Name) {
+			r.HubCaches = append(r.HubCaches, m.Target)
+		}
 	}
 	return nil
 }

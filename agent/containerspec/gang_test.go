@@ -97,6 +97,10 @@ func TestGangCommands(t *testing.T) {
 			wantEnv(t, a, map[string]string{"LOCAL_RANK": ""})
 		}
 	}
+	withModels := New("c", "image", "", member(1, 1), &Resources{HubCaches: []string{"/hub"}})
+	if got := strings.Join(withModels.Prelude, " "); got != "models /hub -- /.berth/helper gang --port 22" {
+		t.Errorf("a member with shared models has the prelude %q", got)
+	}
 	if spec := New("c", "image", "", &model.Assignment{}, &Resources{}); spec.Prelude != nil {
 		t.Errorf("a run without a gang has the prelude %q", spec.Prelude)
 	}

@@ -3,6 +3,7 @@
 //
 //   - init: PID 1 of a container
 //   - driver: tells the dynamic loader of a container about the GPU driver, then becomes its PID 1
+//   - models: links shared models into the Hugging Face cache of a container, then becomes its PID 1
 //   - gang: prepares a member of a gang for SSH, then becomes its PID 1
 //   - log: writes the container's output; containerd's shim starts it
 //   - guard: ends runs at their deadline (package guard)
@@ -17,6 +18,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"berth/internal/gangssh"
@@ -36,6 +38,9 @@ const usage = `usage:
   berth-helper driver DIR[:DIR] -- COMMAND [ARGUMENT...]
                                                add the GPU driver's libraries to the files of the
                                                dynamic loader, then become the command
+  berth-helper models DIR... -- COMMAND [ARGUMENT...]
+                                               link the files of shared Hugging Face caches into
+                                               the user's cache, then become the command
   berth-helper gang --port N [--launcher] -- COMMAND [ARGUMENT...]
                                                set up SSH between the members of a gang, then
                                                become the command; a launcher waits for all members
@@ -69,6 +74,10 @@ func run(args []string) int {
 		}
 	case len(args) > 3 && args[0] == "driver" && args[2] == "--":
 		return pid1.RunWithDriver(filepath.SplitList(args[1]), args[3:])
+	case len(args) > 3 && args[0] == "models":
+		if end := slices.Index(args[:len(args)-1], "--"); end > 0 {
+			return pid1.RunWithModels(args[1:end], args[end+1:])
+		}
 	case len(args) > 1 && args[0] == "gang":
 		if g, ok := gangssh.ParseArgs(args[1:]); ok {
 			return gangssh.Run(g)

@@ -60,7 +60,8 @@ func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err erro
 
 func agentSettings(c config.Config) agent.Settings {
 	return agent.Settings{
-		Shares: c.OfferedShares(), Tolerate: c.GPU.Tolerate, MaxLogBytes: c.Logs.MaxMiB << 20, RefusesMemberImages: c.Images.WorkspaceGiB == 0,
+		Shares: c.OfferedShares(), HubCaches: c.HubCaches(),
+		Tolerate: c.GPU.Tolerate, MaxLogBytes: c.Logs.MaxMiB << 20, RefusesMemberImages: c.Images.WorkspaceGiB == 0,
 		Images: gc.ImagePolicy{High: imagesHighWater, Low: imagesLowWater, Keep: c.Images.Keep},
 	}
 }

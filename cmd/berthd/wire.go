@@ -132,6 +132,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 		},
 		Facts: facts, Storage: p.storage.offer, DiskSpace: diskSpace,
 		Shares:      settings.Shares,
+		HubCaches:   settings.HubCaches,
 		RDMA:        c.RDMA.ForAgent(),
 		GangAddress: (&sourceAddress{config: c}).forGangs, GangPort: int(c.Network.GangPort),
 		Publish:     agent.PublishRange{Address: publish.get, Replace: replace, First: ports[0], Last: ports[1]},

@@ -111,6 +111,7 @@ func TestConfigSaysWhatIsWrong(t *testing.T) {
 		{"share without a name", "[[share]]\npath = \"/srv/a\"\n", nil, []string{"[[share]]", "such as imagenet"}},
 		{"share twice", "[[share]]\nname = \"a\"\npath = \"/srv/a\"\n[[share]]\nname = \"a\"\npath = \"/srv/b\"\n", nil, []string{"that no other [[share]] has"}},
 		{"share of a relative path", "[[share]]\nname = \"a\"\npath = \"srv\"\n", nil, []string{"[[share]] a", "\"srv\"", "/srv/imagenet"}},
+		{"writable models", "[[share]]\nname = 'a'\npath = '/srv/a'\nread_only = false\nhub_cache = true\n", nil, []string{"must be read-only"}},
 		{"share of the whole host", "[[share]]\nname = \"a\"\npath = \"/\"\n", nil, []string{"[[share]] a"}},
 		{"share with berthd's files", "[[share]]\nname = \"a\"\npath = \"/var/lib\"\n", nil, []string{"/var/lib/berth"}},
 		{"share in berthd's files", "[[share]]\nname = \"a\"\npath = \"/run/berth/x\"\n", nil, []string{"/run/berth"}},

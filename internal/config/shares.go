@@ -13,7 +13,10 @@ type Share struct {
 	Path       string   `toml:"path"`       // without symbolic links
 	ReadOnly   *bool    `toml:"read_only"`  // default: true
 	Workspaces []string `toml:"workspaces"` // ids or slugs; empty: all
+	HubCache   bool     `toml:"hub_cache"`  // a Hugging Face cache, whose files are linked into the cache of each container
 }
+
+func (s Share) isReadOnly() bool { return s.ReadOnly == nil || *s.ReadOnly }
 
 // validateShares checks names and paths. The agent checks the directories while berthd runs, because their
 // file systems may be mounted later.
@@ -35,6 +38,10 @@ func (c *Config) validateShares() error {
 				return fmt.Errorf("config: [[share]] %s: path %q: containers must not see %s, which has the files of berthd: choose another directory", s.Name, s.Path, own)
 			}
 		}
+		if s.HubCache && !s.isReadOnly() {
+			return fmt.Errorf("config: [[share]] %s: with hub_cache it must be read-only, or each user could change the models of all: "+
+				"fill it through a second [[share]] with the same path", s.Name)
+		}
 		if len(s.Workspaces) > model.MaxShareWorkspaces {
 			return fmt.Errorf("config: [[share]] %s: %d workspaces; at most %d", s.Name, len(s.Workspaces), model.MaxShareWorkspaces)
 		}
@@ -44,7 +51,17 @@ func (c *Config) validateShares() error {
 
 func (c *Config) OfferedShares() (all []model.Share) {
 	for _, s := range c.Shares {
-		all = append(all, model.Share{Name: s.Name, Path: s.Path, ReadOnly: s.ReadOnly == nil || *s.ReadOnly, Workspaces: s.Workspaces})
+		all = append(all, model.Share{Name: s.Name, Path: s.Path, ReadOnly: s.isReadOnly(), Workspaces: s.Workspaces})
 	}
 	return all
+}
+
+// HubCaches returns the names of the shares that are Hugging Face caches.
+func (c *Config) HubCaches() (names []string) {
+	for _, s := range c.Shares {
+		if s.HubCache {
+			names = append(names, s.Name)
+		}
+	}
+	return names
 }

@@ -6,18 +6,20 @@ import (
 	"os"
 	"os/exec"
 	goruntime "runtime"
+	"slices"
 	"syscall"
 
 	"berth/runtime/diagnose"
 )
 
-// Exec replaces this process by a command, and returns only after an error. Only `berth-helper init` and `berth-helper
-// gang` inherit the capabilities of this process: other subcommands, such as sh, would pass the capabilities on to the
+// Exec replaces this process by a command, and returns only after an error. Only `berth-helper init` and the
+// preludes inherit the capabilities of this process: other subcommands, such as sh, would pass the capabilities on to the
 // programs of the user.
 func Exec(command []string) int {
 	goruntime.LockOSThread() // capabilities are per thread
 	var err error
-	if needsCapabilities := len(command) > 1 && command[0] == os.Args[0] && (command[1] == "init" || command[1] == "gang"); !needsCapabilities {
+	needsCapabilities := len(command) > 1 && command[0] == os.Args[0] && slices.Contains([]string{"init", "gang", "models"}, command[1])
+	if !needsCapabilities {
 		err = DropCapabilities()
 	}
 	path, lookErr := exec.LookPath(command[0])

@@ -102,3 +102,24 @@ func TestShares(t *testing.T) {
 		t.Errorf("an instance with the share of another workspace: %s", out)
 	}
 }
+
+// TestSharedModels checks that a model that a curator writes to a share is in the private cache of a later instance.
+func TestSharedModels(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	dir, unmount := makeShares(d)
+	defer unmount()
+	defer d.CleanUp()
+	d.Args = []string{"--config", filepath.Join(d.Dir, "berthd.toml")}
+	config := "[[share]]\nname = 'models'\npath = 'DIR'\nhub_cache = true\n[[share]]\nname = 'models-fill'\npath = 'DIR'\nread_only = false\n"
+	if err := os.WriteFile(d.Args[1], []byte(strings.ReplaceAll(config, "DIR", dir)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	d.Up()
+	d.Prepare()
+	d.CreateTemplate(model.Template{Name: "lab", Spec: model.Spec{VolumePath: "/data"}})
+	d.Run("instance", "create", "curator", "-t", "lab", "--share", "models-fill:/hub", "--wait")
+	d.Execute("curator", "mkdir -p /hub/models--a/blobs && echo weights >/hub/models--a/blobs/1")
+	d.Run("instance", "create", "nb", "-t", "lab", "--share", "models", "--wait")
+	equal(t, "the cache", d.Execute("nb", "cd ~/.cache/huggingface/hub/models--a/blobs && echo own >2 && ! (echo x >1) 2>/dev/null && cat 1 2"), "weights\nown")
+}

@@ -1,0 +1,94 @@
+// Package hubcache links the files of shared Hugging Face caches into the private cache of a user. One cache for all wouldn't
+// do: anybody could poison a writable cache, and a read-only cache fails for each model that it lacks.
+//
+// Only blobs are linked, whose names are their checksums. The library downloads a blob whose link dangles.
+package hubcache
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+var errTooMany = errors.New("the links would take more than a tenth of the free disk: use a larger --storage")
+
+// Dir returns the cache that huggingface_hub uses in the environment of this process.
+func Dir() string {
+	home := cmp.Or(os.Getenv("HF_HOME"), cmp.Or(os.Getenv("XDG_CACHE_HOME"), "~/.cache")+"/huggingface")
+	dir := cmp.Or(os.Getenv("HF_HUB_CACHE"), os.Getenv("HUGGINGFACE_HUB_CACHE"), home+"/hub")
+	if strings.HasPrefix(dir+"/", "~/") {
+		dir = "${HOME}" + dir[1:]
+	}
+	return filepath.Clean(os.ExpandEnv(dir))
+}
+
+// Link gives a cache a link to each blob of the shares that the cache lacks. Link goes on after an error, and returns the first.
+func Link(cache string, shares []string) error {
+	var disk unix.Statfs_t
+	if err := cmp.Or(os.MkdirAll(cache, 0o777), unix.Statfs(cache, &disk)); err != nil {
+		return err
+	}
+	l := linker{cache: cache, room: int64(disk.Bavail / 10)}
+	if disk.Files > 0 { // some file systems have no limit
+		l.room = min(l.room, int64(disk.Ffree/10))
+	}
+	return l.linkShares(shares)
+}
+
+type linker struct {
+	cache string
+	room  int64 // for links and directories, each of which takes a block and an inode
+}
+
+func (l *linker) linkShares(shares []string) (first error) {
+	for _, kind := range []string{"models--", "datasets--"} { // a dataset can have enough files to use up the room
+		for _, share := range shares {
+			repositories, err := os.ReadDir(share)
+			first = cmp.Or(first, err)
+			for _, repository := range repositories {
+				if strings.HasPrefix(repository.Name(), kind) {
+					first = cmp.Or(first, l.linkRepository(filepath.Join(share, repository.Name()), filepath.Join(l.cache, repository.Name())))
+				}
+			}
+		}
+	}
+	return first
+}
+
+func (l *linker) linkRepository(shared, private string) error {
+	blobs, err := os.ReadDir(shared + "/blobs")
+	if errors.Is(err, fs.ErrNotExist) { // the download has just begun
+		return nil
+	}
+	needed := int64(len(blobs)) + 3
+	if err != nil || needed > l.room {
+		return cmp.Or(err, errTooMany)
+	}
+	l.room -= needed
+	// Without the directory for snapshots, the library calls the cache corrupted.
+	err = cmp.Or(os.MkdirAll(private+"/blobs", 0o777), os.MkdirAll(private+"/snapshots", 0o777))
+	for _, blob := range blobs {
+		if isComplete := !strings.Contains(blob.Name(), "."); isComplete && err == nil {
+			err = linkBlob(shared+"/blobs/"+blob.Name(), private+"/blobs/"+blob.Name())
+		}
+	}
+	return err
+}
+
+// linkBlob replaces only a link that dangles, as it does when the share has a new place in the container.
+func linkBlob(target, link string) error {
+	if old, err := os.Readlink(link); err == nil && old != target {
+		if _, err := os.Stat(link); errors.Is(err, fs.ErrNotExist) {
+			_ = os.Remove(link) // a link that stays is harmless
+		}
+	}
+	if err := os.Symlink(target, link); !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return nil
+}
