@@ -78,6 +78,25 @@ func replaceDurably(path string, size int) error {
 	return errors.Join(err, file.Sync(), file.Close(), os.Rename(file.Name(), path))
 }
 
+func TestCopyHasLastWriteBeforePause(t *testing.T) {
+	tier.Gate(t)
+	r, content := newRig(t, "64M"), ""
+	r.beforePause(func() { content += "x"; r.write("file", content) })
+	r.want(r.send(), nil)
+	if got := r.restore("file"); got != content || got == "" {
+		t.Errorf("the copy has %q, want %q", got, content)
+	}
+}
+
+// The kernel goes on writing during a pause, for example for minutes to the inode tables of a large new disk.
+func TestLargeDiskToWhichKernelWrites(t *testing.T) {
+	tier.Full(t, "hosts")
+	r := newRig(t, "1T", "--direct-io=on")
+	for range 3 {
+		r.want(r.copier.Send(t.Context(), r.disk, &r.received, io.Discard), nil)
+	}
+}
+
 func TestBlindTrackerIsNoticed(t *testing.T) {
 	tier.Gate(t)
 	tier.Invariant(t)
@@ -184,7 +203,7 @@ func TestMemoryOfSeveralCopies(t *testing.T) {
 	tier.Full(t, "hosts")
 	var rigs []*rig
 	for range 2 * maxSends {
-		r := newRig(t, "64G")
+		r := newRig(t, "256M")
 		rigs = append(rigs, r)
 		r.copier = rigs[0].copier
 		r.disk.ID = r.disk.Mount

@@ -15,9 +15,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// restTime is how long the counters must stand still before a new difference between them is believed. For an instant,
-// a request can be issued without being in flight or complete.
-const restTime = 100 * time.Millisecond
+// A new difference between the counters is believed after so much time, and so many equal readings in a row. For an
+// instant, a request can be issued without being in flight or complete.
+const (
+	confirmTime     = 100 * time.Millisecond
+	confirmReadings = 20
+)
 
 // tracker marks the chunks of a device for which writes or discards are issued.
 type tracker struct {
@@ -88,17 +91,19 @@ func (t *tracker) takeMarks(into chunkSet) {
 // waitForWrites waits for a moment at which all issued writes are in the image. isMissed reports that the device has
 // counted other writes than the program since the last such moment, so that the marks are worthless.
 func (t *tracker) waitForWrites(ctx context.Context) (isMissed bool, err error) {
-	var before counters
+	var candidate, readings int64
 	for since := time.Now(); ctx.Err() == nil; time.Sleep(time.Millisecond) {
-		now, err := t.readCounters()
-		switch unseen := now.completed - now.issued; {
+		switch unseen, isWriting, err := t.readCounters(); {
 		case err != nil:
 			return false, err
-		case now.inFlight == 0 && t.unseen != nil && unseen == *t.unseen:
+		case isWriting:
+		case t.unseen != nil && unseen == *t.unseen:
 			return false, nil
-		case now.inFlight > 0 || now != before:
-			before, since = now, time.Now()
-		case time.Since(since) >= restTime:
+		case readings == 0 || unseen != candidate:
+			candidate, readings, since = unseen, 1, time.Now()
+		case readings < confirmReadings || time.Since(since) < confirmTime:
+			readings++
+		default:
 			isMissed, t.unseen = t.unseen != nil, &unseen
 			return isMissed, nil
 		}
@@ -106,14 +111,10 @@ func (t *tracker) waitForWrites(ctx context.Context) (isMissed bool, err error) 
 	return false, context.Cause(ctx)
 }
 
-type counters struct {
-	inFlight          int64 // requests that write
-	completed, issued int64 // sectors, by the device and by the program
-}
-
-// readCounters reads the issued sectors last, so that a later write can't stand in for one that is under way.
-func (t *tracker) readCounters() (counters, error) {
+// readCounters returns the sectors that the device has completed minus those that the program has counted.
+func (t *tracker) readCounters() (unseen int64, isWriting bool, err error) {
+	issued := t.words[0].Load()
 	inFlight, err := t.readSum("inflight", 1)
 	completed, statErr := t.readSum("stat", 6, 13) // written and discarded
-	return counters{inFlight, completed, int64(t.words[0].Load())}, errors.Join(err, statErr)
+	return completed - int64(issued), inFlight > 0 || t.words[0].Load() != issued, errors.Join(err, statErr)
 }
