@@ -51,6 +51,15 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	return nil
 }
 
+// reserveAgain takes back the space that the trim of a mounted volume has given up, however little stays free on the host.
+func (v *Volumes) reserveAgain(image *os.File) error {
+	var stat unix.Stat_t
+	if err := unix.Fstat(int(image.Fd()), &stat); err != nil || v.thin || stat.Blocks*sectorSize >= stat.Size {
+		return err
+	}
+	return ignoreHoleErrors(unix.Fallocate(int(image.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, stat.Size))
+}
+
 // deallocateUnwritten frees the blocks of an image file that are reserved but hold no data. The file system in the
 // image must not be active: a write at the same time could be lost.
 func deallocateUnwritten(image *os.File) error {

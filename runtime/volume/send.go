@@ -79,7 +79,7 @@ func (v *Volumes) sendMounted(ctx context.Context, id string, base *chunks.List,
 		return err
 	}
 	defer image.Close()
-	reserve := func() error { return v.reserveSpace(id, image, 0) }
+	reserve := func() error { return v.reserveAgain(image) }
 	return v.live.Send(ctx, live.Disk{ID: id, Image: image.Name(), Mount: v.mountPath(id), Pause: pause, Reserve: reserve}, base, stream)
 }
 

@@ -33,6 +33,18 @@ func (f *fixture) sendTo(target *fixture, id string) error {
 	return target.Receive(f.t.Context(), runtime.VolumeSpec{ID: "received", SizeMiB: 1 << 20}, &stream, func(int64) {})
 }
 
+func TestCopyKeepsReservationOnCrowdedHost(t *testing.T) {
+	f := newFixture(t)
+	f.mustMount("vol", 16)
+	crowded := f.reopen(volume.Config{ReserveMiB: 1 << 40})
+	defer crowded.Unmount(t.Context(), "vol")
+	must(t, crowded.Send(t.Context(), "vol", &chunks.List{}, io.Discard, func(context.Context) (func(), error) { return func() {}, nil }))
+	var stat unix.Stat_t
+	if must(t, unix.Stat(f.image("vol"), &stat)); stat.Blocks*512 < stat.Size {
+		t.Errorf("only %d of %d bytes are reserved", stat.Blocks*512, stat.Size)
+	}
+}
+
 func TestHonestDisksArrive(t *testing.T) {
 	for name, prepare := range map[string]func(t *testing.T, f *fixture, path string){
 		"full": func(t *testing.T, f *fixture, path string) {
