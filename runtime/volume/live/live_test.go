@@ -207,7 +207,7 @@ func TestMemoryOfSeveralCopies(t *testing.T) {
 		rigs = append(rigs, r)
 		r.copier = rigs[0].copier
 		r.disk.ID = r.disk.Mount
-		write := r.scatter(maxHeld - 8)
+		write := r.scatter(maxDueBeforePause - 8)
 		write("first")
 		r.beforePause(sync.OnceFunc(func() { write("second") }))
 	}
