@@ -11,12 +11,14 @@ import (
 
 // memberRequests returns the requests of a gang's members after decideMove. All members wait for the longest transfer.
 func (r *round) memberRequests(members []*model.Run) []Request {
-	requests, delay := make([]Request, len(members)), time.Duration(0)
+	requests, decided, delay := make([]Request, len(members)), make([]*Request, len(members)), time.Duration(0)
 	for i, m := range members {
-		requests[i] = *r.decideMove(new(requestAt(r.view, m, r.now)), requests[:i]...)
-		delay = max(delay, requests[i].delay)
+		requests[i] = requestAt(r.view, m, r.now)
+		decided[i] = r.decideMove(&requests[i], decided[:i]...)
+		delay = max(delay, decided[i].delay)
 	}
 	for i := range requests {
+		requests[i] = *decided[i]
 		requests[i].delay = delay
 	}
 	return requests

@@ -35,7 +35,7 @@ type round struct {
 	ownPlaces      map[string][]*reservedPlace        // by user: places that block only this user's other runs
 	placed         map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
 	started        map[string][]Decision              // by node: the runs with a place
-	runsAhead      []Request                          // the first runs that wait for resources
+	runsAhead      []*Request                         // the first runs that wait for resources
 	changedNodes   []string                           // ids of the nodes of changed hosts
 	gangDecisions  map[string]Decision                // by run; for gangs that the round has already handled
 	gangsChecked   int                                // number of gangs for which the round tried to reserve places

@@ -34,7 +34,7 @@ func (r *round) decideOwnMove(request *Request) *Request {
 
 // decideMove returns a request that is bound to its home, or else has the delay of the transfer. members has the results
 // for the earlier members of the run's gang.
-func (r *round) decideMove(request *Request, members ...Request) *Request {
+func (r *round) decideMove(request *Request, members ...*Request) *Request {
 	if request.volume.transferTime == 0 {
 		return request
 	}
@@ -45,7 +45,7 @@ func (r *round) decideMove(request *Request, members ...Request) *Request {
 		return &moving
 	}
 	home, d := &r.hosts[at], newDemand(new(request.boundToNode()))
-	members = slices.DeleteFunc(slices.Clone(members), func(m Request) bool { return !m.isBound() || m.Node != request.Node })
+	members = slices.DeleteFunc(slices.Clone(members), func(m *Request) bool { return !m.isBound() || m.Node != request.Node })
 	switch {
 	case r.fitsAtHome(home, d, members):
 	case !r.isRestarting(home) && !r.fitsAtHomeBy(r.now.Add(request.maxHomeWait()), home, d, members):
@@ -73,7 +73,7 @@ func (r *round) isRestarting(h *host) bool {
 }
 
 // fitsAtHome reports whether a bound run fits now, also by backfill or on a new MIG slice.
-func (r *round) fitsAtHome(home *host, d *demand, members []Request) bool {
+func (r *round) fitsAtHome(home *host, d *demand, members []*Request) bool {
 	if res := r.reservedPlaceOn(home); res != nil && d.request.endsBefore(res.earliest.start, r.now) {
 		home = &res.unreserved
 	}
@@ -86,7 +86,7 @@ func (r *round) fitsAtHome(home *host, d *demand, members []Request) bool {
 }
 
 // fitsAtHomeBy reports whether a bound run is known to fit at a time, although the runs before it in the queue go first.
-func (r *round) fitsAtHomeBy(end time.Time, home *host, d *demand, members []Request) bool {
+func (r *round) fitsAtHomeBy(end time.Time, home *host, d *demand, members []*Request) bool {
 	allocations := r.forecastOf(home).allocations
 	if res := r.reservedPlaceOn(home); res != nil && !res.earliest.start.IsZero() && !res.earliest.start.After(end) {
 		home = &res.unreserved // the run with the reserved place is in runsAhead, and must not count twice
@@ -103,12 +103,12 @@ func (r *round) fitsAtHomeBy(end time.Time, home *host, d *demand, members []Req
 }
 
 // fitsBehind reports whether a run fits on a host after other runs have taken what they can get there.
-func (d *demand) fitsBehind(others []Request, h *host) bool {
+func (d *demand) fitsBehind(others []*Request, h *host) bool {
 	if len(others) > 0 {
 		h = new(h.clone())
 	}
 	for i := 0; i < len(others) && d.fitsOn(h); i++ {
-		if c := newDemand(&others[i]).candidateOn(h); firstFailedFilter(c) == nil {
+		if c := newDemand(others[i]).candidateOn(h); firstFailedFilter(c) == nil {
 			h.allocate(c.demand, c.freeDevices[:c.demand.count])
 		}
 	}
@@ -118,7 +118,7 @@ func (d *demand) fitsBehind(others []Request, h *host) bool {
 // addRunAhead notes a run that waits for resources, and will take them before the later runs of the queue.
 func (r *round) addRunAhead(request *Request, d *Decision) {
 	if len(r.runsAhead) < maxRunsAhead && d.Reason != nil && (d.Reason.Code == CodeWaitingForVolume || slices.Contains(resourceWaits, d.Reason.Code)) {
-		r.runsAhead = append(r.runsAhead, *request)
+		r.runsAhead = append(r.runsAhead, request)
 	}
 }
 
