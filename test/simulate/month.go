@@ -26,7 +26,9 @@ type MonthResult struct {
 	// UnfitGPUHours is the time of the other free GPUs while runs waited: these runs needed more GPUs on one host.
 	UnfitGPUHours float64 `json:"unfit_gpu_hours"`
 	People        []Waits `json:"people"`
-	Kinds         []Waits `json:"kinds"` // by kind of work
+	Kinds         []Waits `json:"kinds"`    // by kind of work
+	Restarts      Waits   `json:"restarts"` // of stopped notebooks, including the moves of their disks
+	Moves         int     `json:"moves"`
 }
 
 // Waits has the waits of the runs of one person, or of one kind of work.
@@ -36,12 +38,16 @@ type Waits struct {
 	GPUHours     float64 `json:"gpu_hours"`
 	MeanHours    float64 `json:"mean_wait_hours"`
 	LongestHours float64 `json:"longest_wait_hours"`
+	LongWaits    int     `json:"waits_over_one_hour"`
 	// LongestWithoutGPUHours is the longest time in which a person had waiting runs, and no active run.
 	LongestWithoutGPUHours float64 `json:"longest_without_gpu_hours,omitempty"`
 }
 
 func (w *Waits) addRun(work *labWork, waited time.Duration) {
 	w.Runs++
+	if waited > time.Hour {
+		w.LongWaits++
+	}
 	w.GPUHours += float64(work.gpus) * work.duration.Hours()
 	w.MeanHours += (waited.Hours() - w.MeanHours) / float64(w.Runs)
 	w.LongestHours = max(w.LongestHours, waited.Hours())
@@ -69,6 +75,9 @@ type lab struct {
 	waiting map[string]*labWork // by run
 	active  []labRun            // sorted by end
 
+	stopped   map[string][]*model.Run // by person: the last runs of stopped notebooks
+	pinsDisks bool
+
 	result     MonthResult
 	waits      map[string]*Waits        // by person and by kind of work
 	withoutGPU map[string]time.Duration // by person: how long the present wait without an active run is
@@ -80,9 +89,10 @@ type labRun struct {
 }
 
 // Month simulates some days of a lab with 15 people in one workspace, and goes on until all runs have ended. The same
-// arguments give the same work, whatever the scheduler decides.
-func Month(ctx context.Context, hosts, days int, seed uint64) (*MonthResult, error) {
+// arguments give the same work, whatever the scheduler decides. With pinsDisks, people restart notebooks with --on.
+func Month(ctx context.Context, hosts, days int, seed uint64, pinsDisks bool) (*MonthResult, error) {
 	l := newLab(hosts)
+	l.pinsDisks = pinsDisks
 	work := planWork(hosts, days, seed)
 	giveUp := monthStart.AddDate(0, 0, days).Add(maxOvertime)
 	for submitted := 0; submitted < len(work) || len(l.waiting)+len(l.active) > 0; {
@@ -94,6 +104,7 @@ func Month(ctx context.Context, hosts, days int, seed uint64) (*MonthResult, err
 			return nil, fmt.Errorf("%d runs still wait %s after the month", len(l.waiting), maxOvertime)
 		}
 		l.advance(next)
+		l.endMoves()
 		l.endRuns()
 		for ; submitted < len(work) && !work[submitted].at.After(l.now); submitted++ {
 			l.submit(submitted, &work[submitted])
@@ -113,8 +124,9 @@ func Month(ctx context.Context, hosts, days int, seed uint64) (*MonthResult, err
 }
 
 func newLab(hosts int) *lab {
-	l := &lab{store: state.New(), now: monthStart, result: MonthResult{Hosts: hosts},
-		free: map[string]int{}, waiting: map[string]*labWork{}, waits: map[string]*Waits{}, withoutGPU: map[string]time.Duration{}}
+	l := &lab{store: state.New(), now: monthStart, result: MonthResult{Hosts: hosts, Restarts: Waits{Name: "restart of a notebook"}},
+		stopped: map[string][]*model.Run{},
+		free:    map[string]int{}, waiting: map[string]*labWork{}, waits: map[string]*Waits{}, withoutGPU: map[string]time.Duration{}}
 	l.loop = &scheduler.Loop{Cluster: l, Planner: scheduler.NewPlanner(), Log: slog.New(slog.DiscardHandler)}
 	l.apply(model.RoleSystem, "system", &state.InitCluster{ID: "cluster", Name: "lab", Workspace: labWorkspace})
 	for _, name := range slices.Concat(labPeople, workKinds) {
@@ -123,6 +135,7 @@ func newLab(hosts int) *lab {
 	for _, name := range labPeople {
 		l.apply(model.RoleClusterAdmin, "root", &state.SetMember{Workspace: labWorkspace, User: name, Role: model.RoleMember, New: true})
 	}
+	l.apply(model.RoleClusterAdmin, "root", &state.UpdateCluster{CopyIntervalSeconds: new(int64(0))})
 	// Only GPUs limit the runs, whatever the default of the limit is.
 	l.apply(model.RoleClusterAdmin, "root", &state.UpdateWorkspace{ID: labWorkspace, Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(10_000))}})
 	for h := range hosts {
@@ -171,11 +184,14 @@ func (l *lab) ProposePlacements(_ context.Context, placements []state.Placement)
 	return func() error { return nil }, nil
 }
 
-// nextEvent returns when the next run ends or the next round is due, whichever is first, but no time after latest.
+// nextEvent returns when the next run or move ends or the next round is due, whichever is first, but no time after latest.
 func (l *lab) nextEvent(latest time.Time) time.Time {
 	times := []time.Time{latest}
 	if len(l.active) > 0 {
 		times = append(times, l.active[0].end)
+	}
+	for v := range l.View().Arrivals() {
+		times = append(times, arrivalTime(v))
 	}
 	if len(l.waiting) > 0 && l.freeGPUs() > 0 {
 		times = append(times, l.now.Add(roundInterval))
@@ -237,9 +253,11 @@ func (l *lab) submit(number int, work *labWork) {
 		Resources: model.Resources{GPUCount: work.gpus, CPUMilli: 8000 * int64(work.gpus), MemoryMiB: 65_536 * int64(work.gpus)}}
 	c.Spec.MaxDuration = int64(work.limit.Seconds())
 	if work.kind == kindNotebook {
-		c.Kind = model.KindInteractive
+		c.Kind, c.Spec.VolumePath, c.Resources.StorageMiB = model.KindInteractive, "/data", diskMiB
 	}
-	l.apply(model.RoleMember, work.person, c)
+	if work.kind != kindNotebook || !l.restartNotebook(c.Run, work) {
+		l.apply(model.RoleMember, work.person, c)
+	}
 	l.waiting[c.Run] = work
 }
 
@@ -266,12 +284,22 @@ func (l *lab) schedule(ctx context.Context) error {
 func (l *lab) start(run *model.Run) {
 	work := l.waiting[run.ID]
 	delete(l.waiting, run.ID)
-	l.report(run.Node, &model.Report{Runs: []model.RunReport{{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning}}})
+	start := l.now.Add(l.moveTime(run))
+	if start.Equal(l.now) {
+		l.reportRunning(run)
+	}
 	l.free[run.Node] -= work.gpus
-	l.active = append(l.active, labRun{run, l.now.Add(work.duration)})
+	l.active = append(l.active, labRun{run, start.Add(work.duration)})
 	slices.SortFunc(l.active, func(a, b labRun) int { return cmp.Or(a.end.Compare(b.end), cmp.Compare(a.ID, b.ID)) })
-	l.waits[work.person].addRun(work, l.now.Sub(work.at))
-	l.waits[work.kind].addRun(work, l.now.Sub(work.at))
+	l.waits[work.person].addRun(work, start.Sub(work.at))
+	l.waits[work.kind].addRun(work, start.Sub(work.at))
+	if work.isRestart {
+		l.result.Restarts.addRun(work, start.Sub(work.at))
+	}
+}
+
+func (l *lab) reportRunning(run *model.Run) {
+	l.report(run.Node, &model.Report{Runs: []model.RunReport{{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning}}})
 }
 
 // endRuns reports the ends of the runs whose work is done.
@@ -285,5 +313,6 @@ func (l *lab) endRuns() {
 		}
 		l.report(run.Node, r)
 		l.free[run.Node] += len(run.Devices)
+		l.keepDisk(run.Run)
 	}
 }

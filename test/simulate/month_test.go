@@ -21,7 +21,7 @@ func TestMonth(t *testing.T) {
 		{hosts: 1, days: 30, idlePercent: 3, lightMean: 7, lightLongest: 30, withoutGPU: 72, notebookLongest: 30},
 		{hosts: 3, days: 5, idlePercent: 3, lightMean: 3, lightLongest: 20, withoutGPU: 10, notebookLongest: 10},
 	} {
-		r, err := Month(t.Context(), c.hosts, c.days, 1)
+		r, err := Month(t.Context(), c.hosts, c.days, 1, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -35,6 +35,9 @@ func TestMonth(t *testing.T) {
 		}
 		if w := r.Kinds[slices.IndexFunc(r.Kinds, func(w Waits) bool { return w.Name == "notebook" })]; w.LongestHours > c.notebookLongest {
 			t.Errorf("%d hosts: %+v", c.hosts, w)
+		}
+		if c.hosts > 1 && (r.Moves == 0 || r.Restarts.LongWaits > r.Restarts.Runs/5) {
+			t.Errorf("%d hosts, %d moves: %+v", c.hosts, r.Moves, r.Restarts)
 		}
 		if slices.ContainsFunc(r.Kinds, func(w Waits) bool { return w.Runs == 0 }) {
 			t.Errorf("%d hosts: a kind of work is missing: %+v", c.hosts, r.Kinds)

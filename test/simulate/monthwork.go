@@ -31,6 +31,7 @@ type labWork struct {
 	gpus         int
 	duration     time.Duration // from the start
 	limit        time.Duration // max duration; 0: none
+	isRestart    bool          // of a stopped notebook
 }
 
 // The chances that one person submits work on a working day, for each host of the lab.

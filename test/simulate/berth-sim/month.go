@@ -30,6 +30,7 @@ var waitsView = output.View[simulate.Waits]{Columns: []output.Column[simulate.Wa
 func monthCommand(a *cli.App) *cobra.Command {
 	var hosts, days int
 	var seed uint64
+	var pinsDisks bool
 	c := &cobra.Command{
 		Use:   "month",
 		Short: "Measure the waits of 15 people and the idle GPUs during a month",
@@ -46,20 +47,22 @@ run. The last line counts the GPUs that were free while runs waited.`,
 	c.Flags().IntVar(&hosts, "hosts", 1, "number of hosts")
 	c.Flags().IntVar(&days, "days", 30, "number of days on which people submit work")
 	c.Flags().Uint64Var(&seed, "seed", 1, "seed of the random work")
+	c.Flags().BoolVar(&pinsDisks, "pinned", false, "restart each notebook on the host of its disk")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if hosts < 1 || days < 1 {
 			return cli.Usagef("--hosts %d --days %d: both must be at least 1", hosts, days)
 		}
-		r, err := simulate.Month(c.Context(), hosts, days, seed)
+		r, err := simulate.Month(c.Context(), hosts, days, seed, pinsDisks)
 		if err != nil {
 			return err
 		}
 		if a.IsMachineReadable() {
 			return a.WriteDocument(r)
 		}
-		if err := output.PrintList(a.Printer, waitsView, slices.Concat(r.People, r.Kinds)); err != nil {
+		if err := output.PrintList(a.Printer, waitsView, slices.Concat(r.People, r.Kinds, []simulate.Waits{r.Restarts})); err != nil {
 			return err
 		}
+		a.PrintLine("restarts of notebooks that waited over an hour: %d; moves of disks: %d", r.Restarts.LongWaits, r.Moves)
 		a.PrintLine("hosts: %d; GPU hours used: %.0f, idle although a waiting run would have fitted: %.0f, idle and too few for the waiting runs: %.0f",
 			r.Hosts, r.GPUHours, r.IdleGPUHours, r.UnfitGPUHours)
 		return nil
