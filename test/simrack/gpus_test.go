@@ -21,7 +21,7 @@ func breakGPU(h *Host, uuid string) {
 	h.rack.Hosts[0].Await("berth device repair "+h.Name, "device", "get", uuid)
 }
 
-// The driver loses the only GPU of a job's host. The job may leave its volume behind, and starts again on the other host.
+// The driver loses the only GPU of a job's host. The job starts again on the other host.
 func TestJobLeavesLostGPU(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, GPUs: 1}, func(t *testing.T, r *Rack) {
 		first := r.Hosts[0]

@@ -202,18 +202,36 @@ func wantDownload(t *testing.T, u *User, job string, texts ...string) {
 	}
 }
 
-// A job and a sweep move to another host, and then their owner leaves the team.
-func TestResultsOfEarlierDisks(t *testing.T) {
+// Drained jobs go on from their checkpoints on another host, with and without failover.
+func TestCheckpointsFollowDrainedJobs(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
 		server, worker := r.Hosts[0], r.Hosts[1]
-		anna, bob := server.AddMember("anna"), server.AddMember("bob")
 		cordon(server, worker)
+		submit(server.User, "train", "--failover-after", "1m", "--", "train")
+		submit(server.User, "sweep", "--retries", "1", "--array", "0", "--", "train")
+		server.AwaitRunning("train", 1)
+		server.AwaitRunning("sweep_0", 1)
+		server.Berth("node", "uncordon", worker.Name)
+		server.Berth("node", "drain", server.Name, "--now", "--wait")
+		server.Berth("job", "wait", "train")
+		server.Berth("job", "wait", "sweep")
+		wantResults(t, server.User, "train", "best.pt", "last.pt")
+		wantResults(t, server.User, "sweep", "0/best.pt", "0/last.pt")
+	})
+}
+
+// A job and a sweep go to a server, which refuses their disks, and then their owner leaves the team.
+func TestResultsOfEarlierDisks(t *testing.T) {
+	Run(t, Config{Servers: 3, Workers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
+		server, next, worker := r.Hosts[0], r.Hosts[1], r.Hosts[3]
+		anna, bob := server.AddMember("anna"), server.AddMember("bob")
+		cordon(server, r.Servers()...)
 		submit(bob, "train", "--failover-after", "1m", "--", "train")
 		submit(bob, "sweep", "--failover-after", "1m", "--array", "0", "--", "train")
 		first, _ := bob.AwaitRunning("train", 1)
 		bob.AwaitRunning("sweep_0", 1)
-		server.Berth("node", "uncordon", worker.Name)
-		server.Berth("node", "drain", server.Name, "--now", "--wait")
+		server.Berth("node", "uncordon", next.Name)
+		server.Berth("node", "drain", worker.Name, "--now", "--wait")
 		bob.AwaitRunning("train", 2)
 		bob.AwaitRunning("sweep_0", 2)
 		time.Sleep(5 * time.Second)
@@ -230,7 +248,7 @@ func TestResultsOfEarlierDisks(t *testing.T) {
 		wantResults(t, anna, "train", "best.pt", earlier)
 		wantDownload(t, anna, "train", "train-results/best.pt", earlier)
 
-		r.PowerOff(worker)
+		r.PowerOff(next)
 		time.Sleep(20 * time.Second)
 		wantDownload(t, anna, "train", "problems.txt", earlier)
 		dir := t.TempDir()
