@@ -1,0 +1,104 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"berth/model"
+	testdaemon "berth/test/daemon"
+	"berth/test/seaweed"
+	"berth/test/tier"
+)
+
+// TestBucketAndKeyBringLabBack runs the commands of "All hosts are gone" in the operator guide.
+func TestBucketAndKeyBringLabBack(t *testing.T) {
+	tier.Full(t, "hosts")
+	bucket, stopBucket := seaweed.Start(t, "../../build")
+	t.Setenv("AWS_ACCESS_KEY_ID", seaweed.AccessKey)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", seaweed.SecretKey)
+	old, d := newDaemon(t), newDaemon(t)
+	volume := old.copyThesisTo(bucket)
+	key, berthd := filepath.Join(d.Data(), "secret.key"), testdaemon.Binary("berthd")
+	d.Up() // as after the installation of the package
+	d.Signal(syscall.SIGTERM)
+	d.runOnHost("install", "-m", "0600", filepath.Join(old.Data(), "secret.key"), key)
+	old.Kill()
+
+	listing := d.runOnHost(berthd, "copies", "ls", bucket, "--key", key)
+	copyID := strings.Fields(strings.Split(listing, "\n")[1])[0]
+	d.runOnHost(berthd, "copies", "extract", bucket, copyID, "nb.img", "--key", key)
+	d.runOnHost("sh", "-c", "mkdir files; cd files; e2fsck -p ../nb.img; debugfs -R 'rdump /data .' ../nb.img")
+	thesis, _ := os.ReadFile(filepath.Join(d.Dir, "files/data/thesis"))
+	equal(t, "the extracted file", string(thesis), "precious\n")
+
+	d.Up()
+	d.runOnHost(berthd, "copies", "snapshot", bucket, "lab.snapshot", "--key", key)
+	d.Run("cluster", "snapshot", "restore", filepath.Join(d.Dir, "lab.snapshot"), "--yes")
+	d.awaitBerthOutput("unreachable", "node", "ls")
+	d.Run("node", "fence", volume.Node)
+	d.Run("node", "remove", volume.Node, "--lose-volumes")
+	d.WaitReady()
+	d.Prepare() // imports the image again
+	d.Run("volume", "restore", "nb", "--start")
+	d.WaitFor("nb", "running")
+	equal(t, "the restored file", strings.TrimSpace(d.Execute("nb", "cat /data/thesis")), "precious")
+	d.Run("volume", "copy", "nb")
+
+	stopBucket()
+	d.Kill()
+	d.Up()
+	d.awaitBerthOutput("bucket_snapshot_failed", "status", "-o", "json")
+}
+
+// copyThesisTo starts the daemon, and returns when the bucket has a copy of instance nb, and a snapshot with this copy.
+func (d *daemon) copyThesisTo(bucket string) model.Volume {
+	awaitSnapshots := func(want int) {
+		d.Eventually("the bucket has a new snapshot", func(context.Context) error {
+			if got := strings.Count(d.Log(), "bucket="+bucket+" index="); got < want {
+				return fmt.Errorf("%d of %d are written", got, want)
+			}
+			return nil
+		})
+	}
+	d.Up()
+	d.Prepare()
+	d.Run("cluster", "set", "--bucket", bucket)
+	awaitSnapshots(1)
+	d.CreateTemplate(model.Template{Name: "lab", Spec: model.Spec{VolumePath: "/data"}})
+	d.CreateInstance("nb", "lab", nil)
+	d.WaitFor("nb", "running")
+	d.Execute("nb", "echo precious >/data/thesis")
+	d.Run("volume", "copy", "nb")
+	awaitSnapshots(2)
+	return d.volumes()[0]
+}
+
+// runOnHost runs a program in the daemon's directory, and returns its output.
+func (d *daemon) runOnHost(name string, args ...string) string {
+	d.T.Helper()
+	cmd := exec.CommandContext(d.T.Context(), name, args...)
+	cmd.Dir = d.Dir
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		d.T.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	return string(out)
+}
+
+// awaitBerthOutput repeats a command of berth until its output has a text.
+func (d *daemon) awaitBerthOutput(text string, args ...string) {
+	d.T.Helper()
+	d.Eventually(fmt.Sprintf("berth %v shows %q", args, text), func(context.Context) error {
+		if r := d.RunWithInput("", args...); !strings.Contains(r.Stdout, text) {
+			return errors.New(r.Stdout + r.Stderr)
+		}
+		return nil
+	})
+}
