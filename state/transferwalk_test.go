@@ -10,26 +10,26 @@ import (
 	"berth/model"
 )
 
-// transfersHold checks I50 and I51: no node may delete or change the file that a volume needs, and no needed copy is
+// transfersHold checks I54 and I55: no node may delete or change the file that a volume needs, and no needed copy is
 // deleted.
 func transfersHold(before, v View, _ Command) error {
 	for _, x := range allVolumes(v) {
 		if obsoleteFiles.Get(v, "id", x.Node, x.FileID()) != nil {
-			return fmt.Errorf("I50: the file of a volume is deleted: %+v", x)
+			return fmt.Errorf("I54: the file of a volume is deleted: %+v", x)
 		}
 		if a := x.Arrival; a != nil && (whyArrivalIsUseless(v, x) != "" || x.IsMoving() == (a.Node == x.Node) || openCopyOf(v, x.ID) != nil) {
-			return fmt.Errorf("I50: volume %+v has the arrival %+v", x, a)
+			return fmt.Errorf("I54: volume %+v has the arrival %+v", x, a)
 		}
 		for run := range v.NodeRuns(x.Node) {
 			if run.Volume == x.ID && x.IsMoving() {
-				return fmt.Errorf("I50: volume %s moves while run %s uses it", x.ID, run.ID)
+				return fmt.Errorf("I54: volume %s moves while run %s uses it", x.ID, run.ID)
 			}
 		}
 	}
 	for c := range v.AllCopies() {
 		old := before.Copy(c.ID)
 		if old != nil && isComplete(old) && !isComplete(c) && isCopyNeeded(v, c) || c.Keeper != "" && v.Node(c.Keeper) == nil {
-			return fmt.Errorf("I51: a needed copy is deleted, or its keeper is gone: %+v", c)
+			return fmt.Errorf("I55: a needed copy is deleted, or its keeper is gone: %+v", c)
 		}
 	}
 	return nil
