@@ -146,3 +146,14 @@ func killInNamespace(name string) error {
 		return syscall.Stat(filepath.Join(dir, "ns/net"), &has) == nil && has.Ino == want.Ino && has.Dev == want.Dev
 	})
 }
+
+// LimitSpeed limits what each host receives, as the port of a real switch does.
+func (r *Rack) LimitSpeed(ctx context.Context, mbitPerSecond int) error {
+	for _, h := range r.Hosts {
+		if _, err := runCommand(ctx, "", "tc", "-n", r.name("switch"), "qdisc", "replace", "dev", h.port(), "root", "tbf",
+			"rate", fmt.Sprint(mbitPerSecond, "mbit"), "burst", "512kb", "latency", "20ms"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
