@@ -3,10 +3,12 @@ package native
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"berth/api"
 	"berth/model"
 	"berth/state"
+	"berth/state/memdb"
 )
 
 type listVolumesInput struct {
@@ -93,6 +95,7 @@ func moveVolume(ctx context.Context, v *api.View, in *moveVolumeInput) (*model.V
 			return nil, asInvalidField("node", err)
 		}
 	}
+	awaitUnmount(ctx, v, volume.ID)
 	if _, err := v.Propose(ctx, &state.MoveVolume{ID: volume.ID, Node: target.ID}); err != nil {
 		return nil, err
 	}
@@ -101,6 +104,29 @@ func moveVolume(ctx context.Context, v *api.View, in *moveVolumeInput) (*model.V
 		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s can't move: %s", now.Name, now.MoveFailure.Message)
 	}
 	return describeVolume(v, volume.ID, "")
+}
+
+// unmountTimeout limits awaitUnmount.
+const unmountTimeout = 15 * time.Second
+
+// awaitUnmount waits until a node has released and measured the volume of a run that has just ended. Before, a move would
+// be refused, or would need space for the full size of the volume.
+func awaitUnmount(ctx context.Context, v *api.View, id string) {
+	ctx, cancel := context.WithTimeout(ctx, unmountTimeout)
+	defer cancel()
+	for view := v.View; isUnmounting(view, view.Volume(id)) && view.Wait(ctx, state.TopicRuns, state.TopicVolumes) == nil; {
+		view = v.Service.Cluster.View()
+	}
+}
+
+func isUnmounting(view state.View, volume *model.Volume) bool {
+	if volume == nil || !volume.OnDisk || volume.Arrival != nil {
+		return false
+	}
+	if user := memdb.First(memdb.Filter(view.NodeRuns(volume.Node), func(run *model.Run) bool { return run.Volume == volume.ID })); user != nil {
+		return user.Phase.IsTerminal()
+	}
+	return volume.IdleMiB == 0
 }
 
 func keepVolume(ctx context.Context, v *api.View, volume *model.Volume, in *keepVolumeInput) (*model.Volume, error) {
