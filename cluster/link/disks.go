@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"time"
 
 	"berth/internal/stream"
 	"berth/model"
@@ -35,18 +36,48 @@ func (d disks) ReceiveStatus(ctx context.Context, file string) (model.ReceiveSta
 }
 
 func serveDisks(mux *http.ServeMux, agent model.NodeService) {
-	mux.HandleFunc(pathSendDisk, func(w http.ResponseWriter, r *http.Request) {
+	mux.Handle(pathSendDisk, allowLateReads(func(w http.ResponseWriter, r *http.Request) {
 		writeStream(w, r, func(answer io.Writer) error {
 			return agent.Disks().SendDisk(r.Context(), r.URL.Query().Get("order"), r.Body, answer)
 		})
-	})
+	}))
 	mux.Handle(pathListReceived, handleDownload(func(ctx context.Context, file string, list io.Writer) error {
 		return agent.Disks().ListReceived(ctx, file, list)
 	}))
-	mux.Handle(pathReceiveDisk, handleUpload(func(ctx context.Context, q url.Values, r io.Reader) (empty, error) {
+	mux.Handle(pathReceiveDisk, allowLateReads(handleUpload(func(ctx context.Context, q url.Values, r io.Reader) (empty, error) {
 		return empty{}, agent.Disks().ReceiveDisk(ctx, q.Get("file"), r)
-	}))
+	})))
 	mux.Handle(pathReceiveStatus, Handle(func(ctx context.Context, file string) (model.ReceiveStatus, error) {
 		return agent.Disks().ReceiveStatus(ctx, file)
 	}))
+}
+
+// allowLateReads is for handlers that leave behind a goroutine which reads the body. http.Server forbids such a read.
+func allowLateReads(handle http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		conn, body := http.NewResponseController(w), &guardedBody{r.Body, make(chan struct{}, 1)}
+		_ = conn.EnableFullDuplex()           // HTTP/1 always supports full duplex
+		w.Header().Set("Connection", "close") // the rest of the body must not be taken for the next request
+		r = r.WithContext(r.Context())
+		r.Body = body
+		handle(w, r)
+		_ = conn.SetReadDeadline(time.Now()) // ends a blocked read; fails if the connection is closed
+		body.inUse <- struct{}{}
+	}
+}
+
+// guardedBody is the body of a request that can be taken away from its only reader.
+type guardedBody struct {
+	io.ReadCloser
+	inUse chan struct{} // full during a read, and for good after the handler
+}
+
+func (b *guardedBody) Read(p []byte) (int, error) {
+	select {
+	case b.inUse <- struct{}{}:
+		defer func() { <-b.inUse }()
+		return b.ReadCloser.Read(p)
+	default:
+		return 0, http.ErrBodyReadAfterClose
+	}
 }
