@@ -133,7 +133,7 @@ func TestCopiesAndDrain(t *testing.T) {
 	v.write(3)
 	v.berth("stop nb --wait")
 	v.berth("volume copy nb")
-	v.berth("instance create clone --template lab --wait --volume nb@"+ofRunning, "--on", v.server.Name)
+	v.berth("instance create clone --template lab --wait --volume nb@" + ofRunning)
 	v.wantFiles("clone", first)
 	dir := t.TempDir()
 	v.berth("cp nb@latest:/data/model nb@latest:/etc/tool", dir)

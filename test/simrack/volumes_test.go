@@ -76,6 +76,21 @@ func awaitVolumeCount(r *Rack, want int, hosts ...*Host) {
 	})
 }
 
+// A script that stops a notebook and moves its volume is faster than the host, which has yet to unmount the volume.
+func TestMoveRightAfterAStop(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
+		r.Hosts[0].Berth("cluster", "set", "--trust-worker-disks")
+		n := newNotebook(r.Hosts[0].User, "nb")
+		time.AfterFunc(3*time.Second, n.host.Volumes.Block("Unmount"))
+		for range 2 {
+			n.stop()
+			n.Berth("volume", "move", "nb")
+			awaitVolumeCount(r, 0, n.host)
+			n.start()
+		}
+	})
+}
+
 // crashAt runs a command, and kills hosts while the command's transfer waits at a step of FakeVolumes on some host.
 func crashAt(r *Rack, step string, victims []*Host, args ...string) {
 	r.t.Helper()
