@@ -32,7 +32,7 @@ hardware doesn't count as free.
 its volumes. A server gets the keys for all secrets of the cluster.
 
 Current runs go on after each change; berth node drain ends them. An instance whose
-volume is on a node that it may no longer use waits at its next start.`,
+volume is on a node that it may no longer use moves at its next start.`,
 		Example: `  berth node set gpu-3 gpu-4 --label pool=teaching --label rack=b
   berth node set gpu-3 --remove-label pool
   berth node set server-1 --runs off
