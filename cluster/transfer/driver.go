@@ -63,10 +63,11 @@ func (d *Driver) Run(ctx context.Context) error {
 	p := &dispatcher{Driver: d, begun: map[taskKey]*execution{}}
 	defer p.work.Wait()
 	p.work.Go(func() { d.proposeDueTransfers(ctx) })
-	for retry.Sleep(ctx, minPassPause, nil) {
+	for ctx.Err() == nil {
 		view := d.Cluster.View()
 		waiting, wake := context.WithTimeout(ctx, maxPassPause)
 		p.dispatch(ctx, findTasks(view, d.NodeID, d.Now()), wake)
+		retry.Sleep(ctx, minPassPause, nil)
 		_ = view.Wait(waiting, state.TopicVolumes, state.TopicCopies, state.TopicNodes) // the next pass finds out what has changed
 		wake()
 	}
