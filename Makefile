@@ -106,7 +106,7 @@ gpu-test: prepare-run build ## check berth on this host with its NVIDIA GPUs; wr
 pictures: prepare-full build ## take pictures of all screens of the demo, in docs/images
 	FONTCONFIG_FILE=$(CURDIR)/test/demo/pictures/fonts.conf go run ./test/demo/pictures
 
-bench: prepare-run build ## measure the speed of berth; writes build/bench.json
+bench: prepare-bench build ## measure the speed of berth; writes build/bench.json
 	mkdir -p build
 	go run ./test/bench
 

@@ -11,6 +11,7 @@
 #   test       + ssh, xz
 #   gate       + rsync, bindfs, promtool, nginx, aiosmtpd, systemd, a Chromium (on Ubuntu, install one yourself)
 #   full       + mmdebstrap, a font for pictures, Ansible, cloud-init, Wine, g++, micromamba (install it yourself)
+#   bench      the same as image, rsync and restic
 #   image      the same as run, and mmdebstrap
 #   vm         the same as image, and qemu
 #   emulation  the same as image, and qemu for arm64
@@ -83,6 +84,10 @@ missing_packages() {
 	[[ -e /bin/busybox ]] || echo busybox-static
 	command -v mkfs.ext4 >/dev/null || echo e2fsprogs # also has e2fsck and resize2fs
 	[[ $purpose == @(run|test|gate) ]] || command -v mmdebstrap >/dev/null || echo mmdebstrap
+	if [[ $purpose == bench ]]; then
+		command -v rsync >/dev/null || echo rsync
+		command -v restic >/dev/null || echo restic
+	fi
 	if [[ $purpose == vm ]]; then
 		command -v qemu-system-x86_64 >/dev/null || echo qemu-system-x86
 	fi
@@ -222,7 +227,7 @@ main() {
 		check_node
 		[[ $purpose != release ]] || prepare_arm64
 		;;
-	run | test | gate | full | vm | image | emulation)
+	run | test | gate | full | bench | vm | image | emulation)
 		check_go
 		check_host
 		local packages
@@ -239,7 +244,7 @@ main() {
 		[[ $purpose != full ]] || command -v micromamba >/dev/null || # Debian 12 has no such package
 			echo "berth: tests with packages of conda-forge need micromamba in PATH: install it as mamba.readthedocs.io says"
 		;;
-	*) fail "usage: prepare.sh build|runtime|run|test|gate|full|image|vm|emulation|release [TARGET…]" ;;
+	*) fail "usage: prepare.sh build|runtime|run|test|gate|full|bench|image|vm|emulation|release [TARGET…]" ;;
 	esac
 }
 

@@ -74,6 +74,7 @@ var steps = []step{
 	{"memory after many placements", false, (*host).measurePlacements},
 	{"one line to the registry for many hosts", false, withoutHost(measureUplink)},
 	{"a gang on two hosts", false, withoutHost(measureGang)},
+	{"volumes, beside rsync and restic", false, withoutHost(measureVolumes)},
 	{"container starts, beside containerd alone", true, (*host).measureStarts},
 	{"starts with little processor time", true, (*host).measureSlowStarts},
 	{"idle containers, beside containerd alone", true, (*host).measureIdleContainers},
