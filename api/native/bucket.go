@@ -17,6 +17,9 @@ func prepareBucket(ctx context.Context, v *api.View, b *model.BucketRequest) (*m
 	if err := v.RequireClusterAdmin("choose the bucket of the cluster"); err != nil || b.URL == "" {
 		return &model.Bucket{}, err
 	}
+	if old := v.Cluster().Bucket; old != nil && *b == (model.BucketRequest{URL: old.URL}) { // the client sends back what it has read
+		return old, nil
+	}
 	if v.IsDemo {
 		return nil, model.Errorf(model.CodeConflict, "the simulated hosts of the demo have no disks to copy: start berthd without --demo")
 	}

@@ -55,7 +55,7 @@ func registerCopies(r *api.Router) {
 	api.AddObject(r, "POST /copies/{id}/show", "show-copy",
 		"Restore a copy into a read-only volume for a day. After its arrival, the routes for files take the id of this volume", api.WithTarget(showCopy))
 	api.AddObject(r, "POST /instances/{id}/restore", "restore-volume",
-		"Let the next run of an instance start from a copy. The present volume is detached and kept", restoreVolume, api.Conditional)
+		"Let the next run of an instance start from a copy. The present volume is detached and kept", restoreVolume)
 }
 
 func presentCopy(v *api.View, c *model.Copy) *model.Copy {

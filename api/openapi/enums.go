@@ -160,6 +160,11 @@ var enums = map[string][]string{
 		"share_absent",
 		"no_matching_node",
 	},
+	"berth/model.CopyPhase": {
+		"open",
+		"complete",
+		"deleting",
+	},
 	"berth/model.CreationPolicy": {
 		"admin",
 		"anyone",
@@ -340,6 +345,8 @@ var enums = map[string][]string{
 		"devices",
 		"events",
 		"volumes",
+		"copies",
+		"obsolete_files",
 		"meters",
 		"cluster",
 		"members",

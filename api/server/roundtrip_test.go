@@ -194,7 +194,7 @@ var singleObjects = map[string]string{
 	"audit": "audit/{number}", "cluster/servers": "cluster/servers/{node}", "cluster/tokens": "cluster/tokens/{id}", "devices": "devices/{uuid}",
 	"events": "events/{id}", "images": "images/{reference}?node={node}", "instances?workspace=*": "instances/{id}", "keys": "keys/{id}", "nodes": "nodes/{id}",
 	"prices": "prices/{resource}?gpu_type={gpu_type}", "registries": "registries/{host}", "runs?workspace=*": "runs/{id}", "shares": "shares/{name}?node={node}",
-	"reservations": "reservations/{name}", "cards": "cards/{uuid}",
+	"reservations": "reservations/{name}", "cards": "cards/{uuid}", "volumes/i/copies?workspace=lab": "copies/{id}",
 	"templates": "templates/{name}", "users": "users/{name}", "volumes?workspace=*": "volumes/{id}", "workspaces": "workspaces/{id}",
 	"notification-targets":   "notification-targets/{id}",
 	"workspaces/lab/members": "workspaces/lab/members/{user}", "workspaces/lab/projects": "workspaces/lab/projects/{id}",
@@ -204,6 +204,10 @@ var singleObjects = map[string]string{
 // Each item of a list has a path of its own. A caller gets the item there if and only if the caller's list has the item.
 func TestSingleObjects(t *testing.T) {
 	r := newLab(t)
+	volume := r.View().InstanceByName(r.View().WorkspaceBySlug("lab").ID, "i").Volume
+	r.Report(model.Report{Volumes: []model.VolumeReport{{ID: volume, OnDisk: true}}})
+	r.As(model.RoleClusterAdmin, admin, &state.UpdateCluster{Bucket: &model.Bucket{URL: "https://s3.test/lab"}})
+	r.completeCopy(volume)
 	items := func(by access.Principal, list string) map[string]object {
 		var page struct{ Items []object }
 		if err := json.Unmarshal(r.requestAs(by, "GET", list, "").Body, &page); err != nil {

@@ -329,3 +329,22 @@ func TestStatus(t *testing.T) {
 		t.Errorf("status %+v", s)
 	}
 }
+
+func TestStatusWarnsAboutLateCopies(t *testing.T) {
+	r := newCopyRig(t)
+	r.stoppedNotebook("eve")
+	isWarned := func(user string) bool {
+		s := decode[model.Overview](t, r.requestAs(as(user), "GET", "status", ""), 200)
+		return slices.ContainsFunc(s.Warnings, func(w model.StatusWarning) bool { return w.Code == "copy_late" })
+	}
+	for range 3 {
+		c := decode[model.Copy](t, r.request("POST", "volumes/nb/copies", ""), 201)
+		r.As(model.RoleSystem, "leader", &state.EndCopy{ID: c.ID, Error: "the disk is full"})
+	}
+	if !isWarned("eve") || !isWarned("adam") || isWarned("bob") || isWarned("vera") {
+		t.Error("the warning isn't exactly for the owner and the admin")
+	}
+	if r.completeCopy("nb"); isWarned("eve") {
+		t.Error("the warning stays after a copy")
+	}
+}

@@ -52,6 +52,8 @@ type lab struct {
 	recordedAt time.Time // the history has the load until this whole minute
 	measuredAt time.Time // of the latest readings in the history
 
+	transfersAt time.Time // of the latest search for due moves and copies
+
 	agenda   []plannedAction  // sorted by time
 	works    map[string]*work // by instance
 	random   *mathrand.Rand
@@ -86,6 +88,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 		host, err := simhost.Boot(ctx, simhost.Config{
 			ID: fmt.Sprintf("01900000-0000-7000-8000-%012d", i+1), Name: h.name, GPUs: h.gpus, Version: config.Version, Images: []string{jobImage, notebookImage},
 			Address: fmt.Sprintf("192.0.2.%d", i+1), Cluster: c, Now: c.clock.now, Heartbeat: lead.RecordHeartbeat, ProgramOf: l.programOf,
+			Hosts: func() []*simhost.Host { return c.hosts },
 		})
 		if err != nil {
 			return nil, err
@@ -182,6 +185,7 @@ func (l *lab) nextEvent() time.Time {
 // step lets people, hosts and leader act. The hosts act twice, so that placed runs start at once.
 func (l *lab) step(ctx context.Context) error {
 	l.runDueActions(ctx)
+	l.transferVolumes(ctx)
 	return errors.Join(l.stepHosts(ctx), l.placeScriptedRuns(ctx), l.leader.Step(ctx), l.stepHosts(ctx))
 }
 

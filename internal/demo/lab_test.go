@@ -213,6 +213,7 @@ func (v *visit) checkVisitorsChanges() {
 	if nb := v.instance("nb"); nb.Reason != model.ReasonIdle {
 		v.t.Errorf("the visitor's forgotten notebook is %s: %s", nb.Status, nb.Message)
 	}
+	v.moveAndRestore("nb")
 	if _, err = v.client.SetNodeRole(ctx, "a100-a", model.NodeWorker); model.CodeOf(err) != model.CodeConflict {
 		v.t.Errorf("a change of the role, which would never end: %v", err)
 	}
@@ -226,5 +227,24 @@ func (v *visit) checkVisitorsChanges() {
 	v.pass(3 * time.Hour)
 	if active := slices.Collect(v.cluster.View().ActiveRuns(v.workspace())); len(active) > 0 {
 		v.t.Errorf("%d runs have survived the kill switch", len(active))
+	}
+}
+
+// moveAndRestore moves the volume of a stopped instance, and starts the instance from its automatic copy.
+func (v *visit) moveAndRestore(name string) {
+	ctx := v.t.Context()
+	_, err := v.client.MoveVolume(ctx, name, "")
+	v.check(err)
+	v.pass(15 * time.Minute)
+	_, err = v.client.Files(ctx, name, "/")
+	v.check(err)
+	_, err = v.client.RestoreVolume(ctx, name, "")
+	v.check(err)
+	_, err = v.client.StartInstance(ctx, name)
+	v.check(err)
+	v.pass(time.Second)
+	v.pass(time.Minute)
+	if inst := v.instance(name); inst.Status != model.StatusRunning {
+		v.t.Errorf("the restored instance is %s: %s", inst.Status, inst.Message)
 	}
 }

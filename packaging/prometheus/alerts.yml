@@ -266,6 +266,17 @@ groups:
             The instances of these volumes don't start. Check that the file system of the data
             directory is mounted. `berth volume ls` lists the missing volumes.
 
+      - alert: BerthCopiesLate
+        expr: max by (job) (berth_volumes_copy_late) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          status: copy_late
+          summary: "volumes have no recent copy"
+          description: >-
+            Their newer files would be lost with their host. `berth status` has the cause, and
+            `berth volume ls -A` marks the volumes.
+
       - alert: BerthRunsPendingLong
         expr: berth_runs_oldest_pending_timestamp_seconds > 0 and time() - berth_runs_oldest_pending_timestamp_seconds > 3600
         for: 5m

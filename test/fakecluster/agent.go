@@ -1,6 +1,7 @@
 package fakecluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -10,10 +11,10 @@ import (
 	"berth/state"
 )
 
-// report sends a report of the node, and carries out what is due.
+// report sends a report of r.Node or of the first node, and carries out what is due.
 func (c *cluster) report(r model.Report) error {
-	r.Node, r.Stamp = NodeID, model.BootTimestamp{BootID: "boot-1", BoottimeMS: int64(c.View().Index())}
-	if err := c.propose(state.Caller{Principal: NodeID, Role: model.RoleNode}, &state.Report{Report: r}); err != nil {
+	r.Node, r.Stamp = cmp.Or(r.Node, NodeID), model.BootTimestamp{BootID: "boot-1", BoottimeMS: int64(c.View().Index())}
+	if err := c.propose(state.Caller{Principal: r.Node, Role: model.RoleNode}, &state.Report{Report: r}); err != nil {
 		return err
 	}
 	if due := c.View().NextSweepAt(); due.IsZero() || due.After(c.now()) {
@@ -57,26 +58,30 @@ func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phas
 		code := map[model.Phase]int{model.PhaseFailed: 3}[phase]
 		r.ExitCode = &code
 	}
-	report := model.Report{Runs: []model.RunReport{r}}
-	if phase == model.PhaseRunning && run.Volume != "" {
-		report.Volumes = []model.VolumeReport{{ID: run.Volume, OnDisk: true}}
+	report := model.Report{Node: run.Node, Runs: []model.RunReport{r}}
+	volume := c.View().AssignedVolume(run)
+	if phase == model.PhaseRunning && volume != nil {
+		report.Volumes = []model.VolumeReport{{ID: volume.ID, OnDisk: true}}
 	}
 	if err := c.report(report); err != nil || !phase.IsTerminal() {
 		return err
 	}
-	var released []model.DeviceRelease
+	report = model.Report{Node: run.Node}
 	for _, d := range run.Devices {
-		released = append(released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
+		report.Released = append(report.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
 	}
-	return c.report(model.Report{Released: released})
+	if volume != nil && volume.OnDisk {
+		report.Volumes = []model.VolumeReport{{ID: volume.ID, OnDisk: true, IdleMiB: volumeDataMiB}}
+	}
+	return c.report(report)
 }
 
-// liveRun waits until an instance has a run on the node.
+// liveRun waits until an instance has a run on a node, and its volume is there.
 func (c *cluster) liveRun(ctx context.Context, name string) (*model.Run, error) {
 	for {
 		v := c.View()
 		if inst := c.instance(name); inst != nil {
-			if run := v.Run(inst.Run); run != nil && run.Phase.IsActive() {
+			if run := v.Run(inst.Run); run != nil && run.Phase.IsActive() && !cmp.Or(v.AssignedVolume(run), &model.AssignedVolume{}).IsArriving {
 				return run, nil
 			}
 		}

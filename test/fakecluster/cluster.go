@@ -3,6 +3,7 @@ package fakecluster
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -21,7 +22,7 @@ import (
 	"berth/state/statetest"
 )
 
-// NodeID is the id of the only node. The name of the node is host1.
+// NodeID is the id of the first node. The name of the node is host1.
 const NodeID = "01980000-0000-7000-8000-00000000000a"
 
 // cluster applies commands to a store at once, without a log.
@@ -36,6 +37,7 @@ type cluster struct {
 	address, authority string // of the port for other hosts, and the hash of its authority
 
 	containers containers
+	disks      disks
 
 	loop     *scheduler.Loop                 // runs after each command
 	complete func(state.View, state.Command) // adds ids, as on a real leader
@@ -43,6 +45,7 @@ type cluster struct {
 
 func newCluster() *cluster {
 	c := &cluster{store: statetest.New(), containers: newContainers()}
+	c.disks.cluster, c.disks.quarters = c, map[string]int64{}
 	log := slog.New(slog.DiscardHandler)
 	c.loop = &scheduler.Loop{Cluster: c, Planner: scheduler.NewPlanner(), Log: log}
 	c.complete = leader.New(leader.Config{Log: log, Boottime: func() time.Duration { return 0 }}).Prepare
@@ -80,7 +83,7 @@ func (c *cluster) bootstrap(conf Config) error {
 func (c *cluster) Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error) {
 	res, err := c.apply(cmd, by)
 	if err == nil && by.Role != model.RoleSystem {
-		err = c.placeRuns(ctx)
+		err = errors.Join(c.placeRuns(ctx), c.disks.followCommand())
 	}
 	return res, err
 }
@@ -177,7 +180,7 @@ func (c *cluster) Open(s model.SealedSecret) (model.Secret, error) {
 // SessionKey returns a key that everybody knows.
 func (c *cluster) SessionKey() []byte { return make([]byte, 32) }
 
-// Node returns the fake agent of the only node.
+// Node returns the fake agent, which answers for all nodes.
 func (c *cluster) Node(string) (model.NodeService, error) { return c, nil }
 
 // Status returns the status of a server that always leads.

@@ -32,3 +32,15 @@ func (c *cluster) AddNode(name string) error {
 			Name: name, Role: model.NodeServer, Address: name + ":7181", Key: "key", From: "10.0.0.2"}),
 	)
 }
+
+// BootNode lets a node of AddNode report that it is like the first node, but has no GPUs.
+func (c *cluster) BootNode(name string) (err error) {
+	first := *c.View().Node(NodeID)
+	first.Facts.Name = name
+	for n := range c.View().Nodes() {
+		if n.Name == name {
+			err = c.report(model.Report{Node: n.ID, Facts: &first.Facts, Images: &first.Images, Ready: &model.Readiness{Ready: true}})
+		}
+	}
+	return err
+}

@@ -39,8 +39,8 @@ The instance may be stopped, and the job may have ended, if it has a disk: berth
 opens the disk on its node, which needs no GPU and costs nothing. A start of the
 instance ends such a copy. The id of a detached volume can stand for INSTANCE.
 
-NAME@WHEN:PATH reads from an earlier copy of the disk, which berth first restores as a
-whole, and keeps open for a day.
+NAME@WHEN:PATH reads from an earlier copy of the disk, which is first restored as a
+whole, and stays open for a day.
 ` + whenHelp + `
 
 Existing files are replaced, each when its copy is complete. A copy follows no link that

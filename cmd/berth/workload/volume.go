@@ -243,11 +243,13 @@ func volumePruneCommand(a *cli.App) *cobra.Command {
 		Use:   "prune",
 		Short: "Delete all detached volumes of a workspace with their data",
 		Long: `Deletes all detached volumes of a workspace with their data for good: the volumes of
-deleted instances and jobs, and those that a restore has set aside. Attached volumes stay,
-and so do volumes of other users, unless you are an owner or admin of the workspace.`,
+deleted instances and jobs, and those that a restore has set aside, except while their
+node is away. Attached volumes stay, and so do volumes of other users, unless
+you are an owner or admin of the workspace.`,
 		Example: `  berth volume prune`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			volumes, err := listDetached(c.Context(), cl)
+			// Nobody has seen the newest files of a volume that waits for its node.
+			volumes, err := listDetached.Only(func(v *model.Volume) bool { return !v.AwaitsNode })(c.Context(), cl)
 			if err != nil {
 				return err
 			}

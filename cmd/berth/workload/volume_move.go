@@ -18,7 +18,7 @@ func volumeMoveCommand(a *cli.App) *cobra.Command {
 		Use:   "move NAME [NODE]",
 		Short: "Move the volume of a stopped instance to another node",
 		Long: `Moves a volume that no run uses, with all files and installed packages, and waits for
-its arrival. Without NODE, berth takes a suitable node with the most free storage.
+its arrival. Without NODE, it goes to a suitable node with the most free storage.
 The volume stays on its node until the move is complete: name that node to cancel.
 
 berth start moves a volume by itself if the instance then starts much sooner.`,

@@ -1,7 +1,57 @@
 package simhost
 
-import "berth/model"
+import (
+	"context"
+	"time"
 
-func (h *Host) Disks() model.DiskService { return nil }
+	"berth/model"
+	"berth/state"
+)
 
+// ArrivalTime is the duration of each move and each restore.
+const ArrivalTime = 8 * time.Second
+
+// DataMiB returns the made-up amount of data on a volume of a size.
+func DataMiB(sizeMiB int64) int64 { return max(1, sizeMiB/3) }
+
+// disks only reports the progress of arrivals, because the demo transfers no data.
+type disks struct {
+	model.DiskService
+	host *Host
+}
+
+// Disks implements [model.NodeService].
+func (h *Host) Disks() model.DiskService { return disks{host: h} }
+
+// KeptCopies implements [model.NodeService]. The result is nil, because the copies of the demo have no data.
 func (h *Host) KeptCopies() model.ObjectStore { return nil }
+
+func (d disks) ReceiveStatus(_ context.Context, file string) (status model.ReceiveStatus, err error) {
+	for v := range d.host.Cluster.View().Arrivals() {
+		if a := v.Arrival; a.File == file {
+			status.MiB = a.DataMiB * min(d.host.Now().Sub(a.Since), ArrivalTime).Milliseconds() / ArrivalTime.Milliseconds()
+		}
+	}
+	return status, nil
+}
+
+func awaitsVolume(view state.View, run *model.Run) bool {
+	v := view.AssignedVolume(run)
+	return v != nil && v.IsArriving
+}
+
+// reportIdleVolumes reports the data on the volumes of runs that have ended.
+func (h *Host) reportIdleVolumes(ctx context.Context, changes []model.RunReport) error {
+	view, r := h.Cluster.View(), &model.Report{}
+	for _, change := range changes {
+		if run := view.Run(change.Run); run != nil && change.Phase.IsTerminal() && run.Array == "" {
+			if v := view.AssignedVolume(run); v != nil {
+				r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.ID, OnDisk: true, IdleMiB: DataMiB(v.SizeMiB)})
+			}
+		}
+	}
+	if len(r.Volumes) == 0 {
+		return nil
+	}
+	return h.report(ctx, r)
+}

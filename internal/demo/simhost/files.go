@@ -61,9 +61,11 @@ func (f files) entries(dir string) (names []string) {
 
 // findFiles returns the container of a run and its files, if a file or directory exists there.
 func (h *Host) findFiles(run, name string) (container, files, error) {
-	if c, ok := h.container(run); ok {
-		if all := h.filesOf(&c); len(all.below(name)) > 0 {
-			return c, all, nil
+	for _, host := range h.Hosts() { // the volume may have moved since the run
+		if c, ok := host.container(run); ok {
+			if all := h.filesOf(&c); len(all.below(name)) > 0 {
+				return c, all, nil
+			}
 		}
 	}
 	return container{}, nil, model.Errorf(model.CodeNotFound, "there is no %s in the container", name)

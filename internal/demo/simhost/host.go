@@ -5,6 +5,7 @@ package simhost
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	goruntime "runtime"
@@ -34,6 +35,7 @@ type Config struct {
 	Version   string
 	Images    []string // references of the images that the host has
 	Cluster   Cluster
+	Hosts     func() []*Host // of the whole cluster
 	Now       func() time.Time
 	Heartbeat func(model.Heartbeat)
 	ProgramOf func(*model.Run) Program // called once for each run, at its start
@@ -141,6 +143,9 @@ func (h *Host) Step(ctx context.Context) error {
 	r, beat := h.followOrders(view), model.Heartbeat{Node: h.ID, Stamp: h.stamp()}
 	var idle []model.RunIdle
 	for run := range view.NodeRuns(h.ID) {
+		if awaitsVolume(view, run) {
+			continue
+		}
 		c, hasStarted := h.container(run.ID)
 		if !hasStarted && run.Phase.IsActive() {
 			c = h.start(view, run, r)
@@ -164,7 +169,7 @@ func (h *Host) Step(ctx context.Context) error {
 	if len(r.Runs)+len(r.Released)+len(r.Volumes)+len(r.Expired)+len(r.Health)+len(idle) == 0 {
 		return nil
 	}
-	return h.report(ctx, r)
+	return errors.Join(h.report(ctx, r), h.reportIdleVolumes(ctx, r.Runs))
 }
 
 // followOrders returns a report with the answers to the orders about volumes, logs and faults.
@@ -219,8 +224,8 @@ func (h *Host) start(view state.View, run *model.Run, r *model.Report) container
 	c.seed = seedOf(c.name)
 	r.Runs = append(r.Runs, model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseStarting, Reason: "starting", Message: "its container starts"},
 		model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning, Reason: "running", Message: model.MessageRunning})
-	if run.Volume != "" {
-		r.Volumes = append(r.Volumes, model.VolumeReport{ID: run.Volume, OnDisk: true})
+	if v := view.AssignedVolume(run); v != nil {
+		r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.ID, OnDisk: true})
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -180,7 +180,7 @@ function Volumes(form: FormProps) {
     () => listAll<Volume>((page) => api.GET("/berth/v1/volumes", { params: { query: { workspace, ...page } } })),
     [workspace],
   ).value.value;
-  const detached = (volumes ?? []).filter(({ detached, purging }) => detached && !purging);
+  const detached = (volumes ?? []).filter(({ detached, purging, shows_copy }) => detached && !purging && !shows_copy);
   if (!detached.length && !form.draft.flags.volume) return null;
   const options = detached.map(({ id, instance_name, updated_at }): [string, string] => [
     id,

@@ -1,5 +1,6 @@
 // The column beside the tabs: how to connect, what the instance uses now, and what the instance is.
 import type { ComponentChildren } from "preact";
+import { api, bodyOf } from "../../api";
 import { Person } from "../../components/badges";
 import { addressOf, editorAddress, EndpointLink, sshHost } from "../../components/connect";
 import { Copy, CopyLine } from "../../components/copy";
@@ -7,13 +8,15 @@ import { defaultStoragePolicy } from "../../components/retention";
 import { Section } from "../../components/sections";
 import { Curve } from "../../components/small-charts";
 import { resourcesInUse } from "../../components/status";
-import { count, gpuName, listOf, partOf, percent, runCores, runMemory, short, size, span, when } from "../../format";
+import { count, gpuName, listOf, partOf, percent, relative, runCores, runMemory, short, size, span, when } from "../../format";
+import { now, useResource } from "../../live";
 import { findWorkspace, mayChange, openWorkspaces } from "../../me";
 import type { Instance, ReadingHistory } from "../../model";
 import { href, instanceHref } from "../../router";
 import { GangMembers } from "../job/gang";
 import { WhatRuns } from "../job/source";
 import { type Details, isLive } from "./details";
+import { clause, sentence } from "./events";
 import { tabAddress } from "./tab";
 
 interface AsideProps {
@@ -140,11 +143,30 @@ function About({ instance, details }: AsideProps) {
         <Fact title="After">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
         <Fact title="Image">{instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>
         <Fact title="Files">{instance.volume && [spec?.volume_path, describeStorage(instance)].filter(Boolean).join(", ")}</Fact>
+        {instance.volume && <VolumeFacts id={instance.volume} instance={instance} />}
         <Fact title="Id">
           <Copy text={instance.id} label={`…${instance.id.slice(-6)}`} />
         </Fact>
       </dl>
     </Section>
+  );
+}
+
+/** The move of the volume, and its last copy. */
+function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
+  const read = () => bodyOf(api.GET("/berth/v1/volumes/{id}", { params: { path: { id } } }));
+  const volume = useResource(read, [id], { changedBy: (event) => event.object === id, polls: true }).value.value;
+  if (!volume) return null;
+  const { arrival, message, last_copy_at, is_copy_current, copy_problem } = volume;
+  return (
+    <>
+      <Fact title="Transfer">{arrival && instance.reason !== "volume_arriving" && sentence(message, instance)}</Fact>
+      <Fact title="Last copy">
+        {last_copy_at ? relative(last_copy_at, now.value) : "none"}
+        {is_copy_current && ", with all files"}
+        {copy_problem && <div class="warn">The next copy is late: {clause(copy_problem, instance)}</div>}
+      </Fact>
+    </>
   );
 }
 

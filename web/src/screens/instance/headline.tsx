@@ -107,6 +107,7 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
   if (reason === "restarting") return `${it} starts again as soon as its programs have ended.`;
   if (!isLive(instance) || run.phase === "stopping") return `${it} is stopping. Its files are kept.`;
   if (reason === "dependency_failed") return `${it} can't start: ${why}`;
+  if (reason === "volume_arriving") return `${it} waits for its files: ${why}`;
   if (run.phase === "pending") return queue?.position ? describeWait(it, queue, instance) : `${it} waits: ${why}`;
   if (status === "PENDING")
     return (

@@ -43,7 +43,8 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
   const { warnings, status, since, lent, job_array, latest_run: run } = instance;
   const readable = (text: string | undefined) => inLocalTime(withWorkspace(instance.workspace, text));
   const warning = readable(warnings?.[0]?.message ?? instance.in_the_way);
-  const pulled = run?.phase === "pulling" && run.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of the image is loaded` : "";
+  const loaded = instance.reason === "volume_arriving" ? "the disk has arrived" : "the image is loaded";
+  const pulled = run?.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of ${loaded}` : "";
   const start = status === "PENDING" && activity?.starts.value?.get(instance.id);
   const idleSince = status === "RUNNING" && activity?.gpus.value.get(instance.run)?.idleSince;
   const isPlain = !job_array && ["running", "exited", "stop_requested"].includes(instance.reason) && lookOf(instance)[0] !== "failed";

@@ -1,0 +1,37 @@
+package demo
+
+import (
+	"context"
+	"time"
+
+	"berth/internal/demo/simhost"
+	"berth/model"
+	"berth/state"
+)
+
+// transferVolumes does the work of package cluster/transfer, without data.
+func (l *lab) transferVolumes(ctx context.Context) {
+	propose := func(cmd state.Command) {
+		_, _ = l.cluster.Propose(ctx, cmd, state.Caller{Principal: "leader", Role: model.RoleSystem}) // the next step finds what is still due
+	}
+	// The search reads all volumes, which is too slow for each step of the past.
+	if age := l.cluster.clock.wall().Sub(l.now); age < time.Hour || age < 3*day && l.now.Sub(l.transfersAt) >= time.Hour {
+		l.transfersAt = l.now
+		for _, due := range l.cluster.View().DueTransfers(l.now) {
+			propose(due)
+		}
+	}
+	view := l.cluster.View()
+	for v := range view.Arrivals() {
+		if l.now.Sub(v.Arrival.Since) >= simhost.ArrivalTime {
+			propose(&state.EndArrival{Volume: v.ID, File: v.Arrival.File})
+		}
+	}
+	for c := range view.OpenCopies() {
+		data := simhost.DataMiB(c.SizeMiB)
+		propose(&state.EndCopy{ID: c.ID, Sum: c.ID, DataMiB: data, StoredMiB: data / 2})
+	}
+	for _, c := range view.CopiesToDelete() {
+		propose(&state.ForgetCopy{ID: c.ID, FreedMiB: c.StoredMiB})
+	}
+}

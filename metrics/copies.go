@@ -1,0 +1,36 @@
+package metrics
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"berth/model"
+	"berth/state"
+)
+
+var (
+	volumesByCopy = gauge("volumes_by_copy",
+		"Volumes by their last copy: current (has all files), changed (used since), or missing; sent by the leader.", "copy")
+	volumesCopyLate = gauge("volumes_copy_late",
+		"Volumes whose copy is a whole interval late or has failed three times; 0 on a single host without a bucket; sent by the leader.")
+	volumesOldestCopy = gauge("volumes_oldest_copy_timestamp_seconds", "Time of the oldest last copy of a changed volume; 0: no such copy; sent by the leader.")
+)
+
+func sendCopies(ch chan<- prometheus.Metric, view state.View, now time.Time) {
+	var counts model.CopyCounts
+	late, canStore := 0, view.CanStoreCopies()
+	for n := range view.Nodes() {
+		for v := range view.NodeVolumes(n.ID) {
+			view.CountCopy(&counts, v)
+			if canStore && view.WhyCopyIsLate(v, now) != "" {
+				late++
+			}
+		}
+	}
+	volumesByCopy.send(ch, float64(counts.Current), "current")
+	volumesByCopy.send(ch, float64(counts.Changed), "changed")
+	volumesByCopy.send(ch, float64(counts.Missing), "missing")
+	volumesCopyLate.send(ch, float64(late))
+	volumesOldestCopy.send(ch, unixSeconds(counts.OldestAt))
+}
