@@ -49,7 +49,10 @@ func (fakeStorage) List(_ context.Context, folder string, visit func(string, int
 	return errComplete
 }
 
-func testDisks(t *testing.T, node model.NodeService, _ *fakeAgent) {
+// A refusal in the middle of an upload needs a session: a closed TCP connection with unread bytes may lose the answer.
+func TestErrorsOfDisks(t *testing.T) {
+	remote, _ := remoteAgent(t)
+	node := remote.service
 	var got bytes.Buffer
 	checkIntact(t, node.Disks().SendDisk(t.Context(), "echo", bytes.NewReader(large), &got))
 	if !bytes.Equal(got.Bytes(), large) {

@@ -17,7 +17,10 @@ import (
 	"berth/model/message"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// http.Server sleeps for half a second after it has refused an upload.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
+}
 
 // cluster is an authority with a list of members.
 type cluster struct {
