@@ -87,7 +87,7 @@ func describeExcluded(in memdb.Reader, n *model.Node) string {
 		}
 	}
 	if len(names) > 0 {
-		parts = append(parts, fmt.Sprintf("%s can't start again with the volume there (%s); the data stays", words.Count(len(names), "instance"), shortList(names)))
+		parts = append(parts, fmt.Sprintf("%s with the volume there can start only after a move (%s)", words.Count(len(names), "instance"), shortList(names)))
 	}
 	if len(parts) == 0 {
 		return ""

@@ -73,7 +73,7 @@ func (s *Store) FindOrPull(ctx context.Context, disk *model.StoredDisk) (image r
 	case disk.IsOfJob:
 		image, err = s.importEmptyImage(ctx)
 	default:
-		image, err = s.pullForMember(ctx, owner, imageSource(disk.Image), nil)
+		image, err = s.pullForMember(ctx, owner, s.sourceWithPeers(disk.Image), nil)
 	}
 	if err != nil {
 		return image, s.explainError(disk.Image, err)
@@ -94,6 +94,15 @@ func (s *Store) importEmptyImage(ctx context.Context) (runtime.Image, error) {
 		return runtime.Image{}, err
 	}
 	return stored[0], nil
+}
+
+// sourceWithPeers is imageSource for a source that may have a pass: a server's permission to copy the image from other nodes.
+func (s *Store) sourceWithPeers(source model.ImageSource) runtime.ImageSource {
+	from := imageSource(source)
+	if source.Pass != nil {
+		from.Peers = s.readBlobsWith(model.BlobRequest{Pass: source.Pass})
+	}
+	return from
 }
 
 // readBlobsWith returns a function that reads the blobs of an image from other nodes. request has the permission to

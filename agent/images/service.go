@@ -31,12 +31,7 @@ func (s *Service) PullImage(ctx context.Context, source model.ImageSource, progr
 			return s.store.pullForMember(ctx, oci.Scope{Workspace: source.Workspace, Owner: source.User}, from, progress)
 		}
 	}
-	from := imageSource(source)
-	// A pass is a server's permission to copy the image from other nodes instead of from the registry.
-	if source.Pass != nil {
-		from.Peers = s.store.readBlobsWith(model.BlobRequest{Pass: source.Pass})
-	}
-	image, err := pull(ctx, from, progress)
+	image, err := pull(ctx, s.store.sourceWithPeers(source), progress)
 	if err != nil {
 		return model.NodeImage{}, s.store.explainError(source, err)
 	}

@@ -128,18 +128,22 @@ func prefetchOnNode(ctx context.Context, v *api.View, node *model.Node, before [
 	if err != nil {
 		return model.NodeImage{}, err
 	}
-	pass := model.ImagePass{Node: node.ID, Image: source.Reference, Digest: source.Digest, Owner: owner, ExpiresAt: time.Now().Add(passLifetime)}
+	if source.Pass, err = NewPass(v, node.ID, source, owner, before...); err != nil {
+		return model.NodeImage{}, err
+	}
+	return pullAndAwait(ctx, v, node, agent, source, write)
+}
+
+// NewPass lets a node copy an image from other nodes without a run. The nodes "before" are getting the image already.
+func NewPass(v *api.View, node string, source model.ImageSource, owner oci.Scope, before ...*model.Node) (*model.SealedSecret, error) {
+	pass := model.ImagePass{Node: node, Image: source.Reference, Digest: source.Digest, Owner: owner, ExpiresAt: time.Now().Add(passLifetime)}
 	for _, i := range rand.Perm(len(before))[:min(len(before), maxNodesBefore)] {
 		pass.Before = append(pass.Before, before[i].ID)
 	}
 	text, err := json.Marshal(pass)
 	if err != nil {
-		return model.NodeImage{}, err
+		return nil, err
 	}
 	sealed, err := v.Service.Cluster.Seal(model.NewSecret(string(text)))
-	if err != nil {
-		return model.NodeImage{}, err
-	}
-	source.Pass = &sealed
-	return pullAndAwait(ctx, v, node, agent, source, write)
+	return &sealed, err
 }

@@ -12,6 +12,7 @@ import (
 	"berth/api/images"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/oci"
 	"berth/state"
 )
 
@@ -188,6 +189,12 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 		return nil, err
 	}
 	owner := strings.TrimPrefix(volume.Owner, model.FormerUserPrefix) // nodes know a removed user's images by the old name
+	// After a move or a restore, the node may lack an imported image, which no registry has.
+	scope := oci.Scope{Workspace: volume.Workspace, Owner: owner}
+	image.Scope = v.ImportScope(image.Digest, scope)
+	if image.Pass, err = images.NewPass(v, volume.Node, image, scope); err != nil {
+		return nil, err
+	}
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &model.StoredDisk{
 		Volume: volume.FileID(), SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, Owner: owner, LimitOwner: v.LimitOwner(volume.Workspace),
 		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: last.ID,

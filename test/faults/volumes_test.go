@@ -147,6 +147,16 @@ func TestCopiesAndDrain(t *testing.T) {
 	v.wantFiles("nb", v.sums)
 }
 
+func TestFilesOfAMovedDiskNeedNoStart(t *testing.T) {
+	tr := newHosts(t, 0, 2)
+	v := startNotebook(tr, tr.rack.Hosts[0])
+	v.berth("stop nb --wait")
+	v.berth("volume move nb") // to a host without the image
+	v.berth("cp nb:/etc/tool nb:/data/model", t.TempDir())
+	v.berth("start nb --wait")
+	v.wantFiles("nb", v.sums)
+}
+
 func TestNotebookOutlivesItsHost(t *testing.T) {
 	tr := newHosts(t, 0, 3)
 	lost := tr.rack.Hosts[2]
