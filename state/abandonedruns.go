@@ -57,7 +57,8 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	node := nodes.Get(t, "id", n.Node)
 	inst.Volume = ""
 	n.Detached, n.Job = true, ""
-	if n.Policy != "retain" {
+	byDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, t.at)
+	if byPolicy, _ := model.PurgeTime(n.Policy, t.at); n.Policy != "retain" && byPolicy.Before(byDefault) {
 		n.Policy = model.DefaultStoragePolicy
 	}
 	if n.AwaitsNode = node != nil && !node.Reachable; n.AwaitsNode {

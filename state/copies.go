@@ -89,7 +89,7 @@ func (c *CopyVolume) apply(t *entryTx) error {
 	n := &model.Copy{ID: t.derivedID(), Number: t.index, Volume: v.ID, Phase: model.CopyOpen, CreatedAt: t.at, Keeper: keeper,
 		SizeMiB: v.SizeMiB, IsFromWorker: isWorker(t, v.Node)}
 	// After a damaged copy nothing is shared, because older copies may have the same damaged chunks.
-	if base := newestCopy(t, v.ID, func(c *model.Copy) bool { return isComplete(c) && c.Keeper == keeper }); base != nil && base.IsUsable() {
+	if base := newestCopy(t, v.ID, func(c *model.Copy) bool { return isComplete(c) && c.Keeper == keeper }); base != nil && base.Problem == "" {
 		n.Base = base.ID
 	}
 	if inst := instances.Get(t, "id", v.Instance); inst != nil {
@@ -180,7 +180,7 @@ type RemoveCopy struct {
 }
 
 func (c *RemoveCopy) apply(t *entryTx) error {
-	old, _, err := t.volumes.requireCopy(c.ID)
+	old, v, err := t.volumes.requireCopy(c.ID)
 	if t.env.Role == model.RoleSystem { // the leader has decided on an earlier state, and the volume may be gone
 		if old, err = copies.Get(t, "id", c.ID), nil; old == nil || !isCopyExpired(t, old, t.at) {
 			return nil
@@ -194,6 +194,13 @@ func (c *RemoveCopy) apply(t *entryTx) error {
 	}
 	t.result.Object = old.ID
 	t.volumes.deleteCopy(old)
+	if t.env.Role != model.RoleSystem {
+		for x := range volumes.Scan(t, "workspace", v.Workspace) {
+			if x.ShowsCopy == old.ID && !x.Purging {
+				t.volumes.purge(x, "the copy that it shows was removed by "+t.env.Principal)
+			}
+		}
+	}
 	return nil
 }
 
@@ -226,17 +233,29 @@ func (t volumeRules) cancelOpenCopy(volume string) {
 	}
 }
 
-// withdrawCopies withdraws the copies of a volume that is handed over, because they may have files that the giver has
-// deleted, such as tokens. The last copy stays if it equals the volume, or if the volume is out of reach.
+// withdrawCopies hides the copies of a volume that is handed over, because they may have files that the giver has
+// deleted, such as tokens. A copy that equals the volume stays.
 func (t volumeRules) withdrawCopies(v *model.Volume) {
 	t.cancelOpenCopy(v.ID)
-	last := LastCopy(t, v.ID)
 	for c := range copies.Scan(t, "volume", v.ID) {
-		if c != last || HasChangedSince(v, c) && !isOutOfReach(t, v) {
+		if HasChangedSince(v, c) {
 			n := *c
 			n.IsWithdrawn = true
 			copies.Put(t, &n)
 		}
+	}
+	t.offerWithdrawnCopy(v)
+}
+
+// offerWithdrawnCopy gives the owner the newest withdrawn copy if nothing else is left of a volume. An outage of the
+// volume's node isn't enough: an admin must have fenced the node.
+func (t volumeRules) offerWithdrawnCopy(v *model.Volume) {
+	node := nodes.Get(t, "id", v.Node)
+	isOff := node != nil && !node.Reachable && !node.FencedAt.IsZero()
+	if c := newestCopy(t, v.ID, isComplete); c != nil && c.IsWithdrawn && (v.IsLost() || isOff) {
+		n := *c
+		n.IsWithdrawn = false
+		copies.Put(t, &n)
 	}
 }
 

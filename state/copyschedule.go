@@ -39,10 +39,11 @@ func (v View) DueTransfers(now time.Time) (due []Command) {
 func nextVolumeToCopy(in memdb.Reader, node string, now time.Time) *model.Volume {
 	var due []*model.Volume
 	for v := range volumes.Scan(in, "node", node) {
-		if openCopyOf(in, v.ID) != nil {
+		switch at := copyDueAt(in, v); {
+		case at.IsZero() || now.Before(at) || now.Before(v.CopyFailure.RetryAt()): // so further copies on request delay nobody
+		case openCopyOf(in, v.ID) != nil:
 			return nil
-		}
-		if at := copyDueAt(in, v); !at.IsZero() && !now.Before(at) && !now.Before(v.CopyFailure.RetryAt()) {
+		default:
 			due = append(due, v)
 		}
 	}
@@ -65,7 +66,10 @@ func copyDueAt(in memdb.Reader, v *model.Volume) time.Time {
 	case last != nil && (!last.IsUsable() || !isStoreSafe(in, last, v)):
 		return v.UpdatedAt
 	case last != nil && !HasChangedSince(v, last):
-		return time.Time{}
+		if isStoreReachable(in, last) {
+			return time.Time{}
+		}
+		return nodes.Get(in, "id", last.Keeper).Since.Add(interval)
 	case v.IdleMiB != 0:
 		return cmp.Or(v.IdleSince, v.CreatedAt).Add(copyDelayAfterStop)
 	case last == nil:
@@ -104,17 +108,27 @@ func (v View) WhyCopyIsLate(volume *model.Volume, now time.Time) string {
 // isCopyExpired reports whether the cluster deletes a copy by itself. While a volume is out of reach, all its copies stay.
 func isCopyExpired(in memdb.Reader, c *model.Copy, now time.Time) bool {
 	v := volumes.Get(in, "id", c.Volume)
-	if v == nil || v.Purging || c.IsWithdrawn {
+	switch {
+	case v == nil || v.Purging:
 		return c.Phase != model.CopyDeleting
+	case !isComplete(c) || isOutOfReach(in, v):
+		return false
+	case c.IsWithdrawn:
+		return newestCopy(in, v.ID, isComplete) != c
+	case c.Problem != "" && CopyRoom(in, c.Keeper) < c.DataMiB: // its replacement needs the room
+		return true
 	}
-	newer := slices.Collect(memdb.Filter(copies.Scan(in, "volume", v.ID), func(x *model.Copy) bool { return x.Number > c.Number && x.IsUsable() }))
-	if !isComplete(c) || len(newer) == 0 || isOutOfReach(in, v) {
+	newer := slices.Collect(memdb.Filter(copies.Scan(in, "volume", v.ID), func(x *model.Copy) bool {
+		return x.Number > c.Number && x.IsUsable() && (x.Keeper == c.Keeper || isStoreSafe(in, x, v) && isStoreReachable(in, x))
+	}))
+	if len(newer) == 0 {
 		return false
 	}
 	const day = 24 * time.Hour
 	isLastOfDay := !newer[0].CreatedAt.Truncate(day).Equal(c.CreatedAt.Truncate(day))
+	isOldest := newestCopy(in, v.ID, func(x *model.Copy) bool { return x.Keeper == c.Keeper && x.Number < c.Number }) == nil
 	// The time counts from the next copy: the state before a mistake stays for a week, also after a long holiday.
-	return now.Sub(newer[0].CreatedAt) >= model.CopyRetention || len(newer) >= recentCopies && !isLastOfDay
+	return now.Sub(newer[0].CreatedAt) >= model.CopyRetention || len(newer) >= recentCopies && !isLastOfDay || isOldest && crowdsOutOthers(in, c)
 }
 
 // isOutOfReach reports whether a volume is lost, or on an unreachable node.

@@ -3,8 +3,8 @@ package state
 import (
 	"cmp"
 	"math"
+	"slices"
 
-	"berth/internal/words"
 	"berth/model"
 	"berth/state/fit"
 	"berth/state/memdb"
@@ -36,33 +36,49 @@ func CopyRoom(in memdb.Reader, keeper string) int64 {
 	return max(0, min(node.Facts.StorageMiB*keeperPercent/100-keptMiB(in, keeper), freeStorage(in, node)))
 }
 
-// chooseKeeper returns the Keeper for the next copy of a volume, or why there is none. The keeper of the last copy needs
-// only the changes, so it stays unless it is short of room and another node could take everything.
+// chooseKeeper returns the Keeper for the next copy of a volume, or why there is none. The first choice is the keeper of
+// the last copy, which needs only the changes, and then the node with the most room. After two failures, the next node is tried.
 func chooseKeeper(in memdb.Reader, v *model.Volume) (keeper, why string) {
 	if copySettings(in).Bucket != nil {
 		return "", ""
 	}
-	last := cmp.Or(LastCopy(in, v.ID), &model.Copy{})
-	var most, roomOfLast int64
+	var keepers []string
+	room := map[string]int64{}
 	for node := range nodes.Scan(in, "id") {
-		if node.ID == v.Node || fit.NodeStatus(node) != 0 {
-			continue
-		}
-		room := CopyRoom(in, node.ID)
-		if node.ID == last.Keeper {
-			roomOfLast = room
-		}
-		if room > most {
-			keeper, most = node.ID, room
+		if room[node.ID] = CopyRoom(in, node.ID); room[node.ID] > 0 && node.ID != v.Node && fit.NodeStatus(node) == 0 {
+			keepers = append(keepers, node.ID)
 		}
 	}
-	switch {
-	case roomOfLast > 0 && (v.CopyFailure == nil || roomOfLast >= last.DataMiB || most < last.DataMiB):
-		return last.Keeper, ""
-	case keeper == "":
+	if len(keepers) == 0 {
 		return "", "no other node has room for copies, and the cluster has no bucket (berth cluster set --bucket URL)"
 	}
-	return keeper, ""
+	if last := newestCopy(in, v.ID, isComplete); last != nil {
+		room[last.Keeper] = math.MaxInt64
+	}
+	slices.SortStableFunc(keepers, func(a, b string) int { return cmp.Compare(room[b], room[a]) })
+	return keepers[cmp.Or(v.CopyFailure, &model.TransferFailure{}).Count/2%len(keepers)], ""
+}
+
+// crowdsOutOthers reports whether the keeper of a copy has used nine tenths of its room, and no volume takes more than that of the copy.
+func crowdsOutOthers(in memdb.Reader, c *model.Copy) bool {
+	node := nodes.Get(in, "id", c.Keeper)
+	if node == nil || keptMiB(in, c.Keeper) < node.Facts.StorageMiB*keeperPercent/100*9/10 {
+		return false
+	}
+	most, byVolume := int64(0), map[string]int64{}
+	for x := range copies.Scan(in, "keeper", c.Keeper) {
+		if x.Phase == model.CopyDeleting { // its space may be enough
+			return false
+		}
+		byVolume[x.Volume] += x.StoredMiB
+		most = max(most, byVolume[x.Volume])
+	}
+	return byVolume[c.Volume] == most
+}
+
+func isStoreReachable(in memdb.Reader, c *model.Copy) bool {
+	keeper := nodes.Get(in, "id", c.Keeper)
+	return keeper == nil || keeper.Reachable
 }
 
 // isStoreSafe reports whether a copy would survive the loss of its volume's node, and is in a store that stays.
@@ -73,16 +89,22 @@ func isStoreSafe(in memdb.Reader, c *model.Copy, v *model.Volume) bool {
 
 // describeOnlyCopies returns the names of the instances whose files are only in a copy with this Keeper.
 func describeOnlyCopies(in memdb.Reader, keeper string) (names []string) {
+	isAvailable := func(c *model.Copy) bool {
+		return isComplete(c) && c.Problem == "" && (c.Keeper == keeper || isStoreReachable(in, c))
+	}
 	for c := range copies.Scan(in, "keeper", keeper) {
-		if v := volumes.Get(in, "id", c.Volume); v != nil && isOutOfReach(in, v) && v.Node != keeper && LastCopy(in, v.ID) == c {
+		v, inst := volumes.Get(in, "id", c.Volume), memdb.First(instances.Scan(in, "copy", c.ID))
+		switch {
+		case inst != nil:
+			names = append(names, inst.Name+" (the copy that it starts from)")
+		case v != nil && isOutOfReach(in, v) && newestCopy(in, v.ID, isAvailable) == c:
 			names = append(names, v.Name+" (its last copy)")
 		}
 	}
 	return names
 }
 
-// changeCopySettings applies the fields of the command that are about copies. Copies in a bucket that is given up stay
-// there, but the cluster forgets them.
+// changeCopySettings applies the fields of the command that are about copies.
 func (c *UpdateCluster) changeCopySettings(t *entryTx, s *model.CopySettings) error {
 	s.TrustsWorkerDisks = *cmp.Or(c.TrustsWorkerDisks, &s.TrustsWorkerDisks)
 	if seconds := c.CopyIntervalSeconds; seconds != nil {
@@ -95,13 +117,9 @@ func (c *UpdateCluster) changeCopySettings(t *entryTx, s *model.CopySettings) er
 	if c.Bucket == nil {
 		return nil
 	}
-	if count := memdb.Count(copies.Scan(t, "keeper", ""), isComplete); s.Bucket != nil && s.Bucket.URL != c.Bucket.URL {
-		if names := describeOnlyCopies(t, ""); len(names) > 0 {
-			return model.Errorf(model.CodeConflict, "the present bucket has the only files of %s: restore and remove these volumes first", shortList(names))
-		}
-		copies.DeleteAll(t, "keeper", "")
-		if count > 0 {
-			t.result.Notice = "the cluster neither uses nor deletes the copies in " + s.Bucket.URL + " any more (" + words.Count(count, "version") + " of volumes)"
+	if s.Bucket != nil && s.Bucket.URL != c.Bucket.URL {
+		if err := t.volumes.leaveBucket(s.Bucket.URL, c.Bucket.URL); err != nil {
+			return err
 		}
 	}
 	if s.Bucket = nil; c.Bucket.URL == "" {
@@ -110,4 +128,21 @@ func (c *UpdateCluster) changeCopySettings(t *entryTx, s *model.CopySettings) er
 	s.Bucket = c.Bucket
 	_, _, _, err := model.ParseBucketURL(c.Bucket.URL)
 	return err
+}
+
+// leaveBucket forgets the copies in a bucket, and leaves their data there. If they are the only files of a volume, only the
+// server of the bucket may change, and the copies are expected there.
+func (t volumeRules) leaveBucket(oldURL, newURL string) error {
+	_, oldName, oldPrefix, _ := model.ParseBucketURL(oldURL)
+	_, newName, newPrefix, _ := model.ParseBucketURL(newURL)
+	switch names := describeOnlyCopies(t, ""); {
+	case len(names) == 0:
+		copies.DeleteAll(t, "keeper", "")
+		t.result.Notice = "the cluster neither uses nor deletes the copies in " + oldURL + " any more"
+	case oldName == newName && oldPrefix == newPrefix:
+		t.result.Notice = "the copies of " + oldURL + " must be at the new address too, because they have the only files of " + shortList(names)
+	default:
+		return model.Errorf(model.CodeConflict, "the present bucket has the only files of %s: restore and remove these volumes first", shortList(names))
+	}
+	return nil
 }

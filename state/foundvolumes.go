@@ -17,7 +17,7 @@ import (
 func (t restorer) restoreNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
 		found := model.Volume{ID: v.ID, Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, Node: v.Node, File: v.File,
-			SizeMiB: v.SizeMiB, IdleMiB: v.IdleMiB, OnDisk: v.MayHaveData(), Purging: v.Purging, CreatedAt: v.CreatedAt}
+			SizeMiB: v.SizeMiB, IdleMiB: v.IdleMiB, IdleSince: v.IdleSince, OnDisk: v.MayHaveData(), Purging: v.Purging, CreatedAt: v.CreatedAt}
 		if instances.Get(t, "id", v.Job) == nil {
 			// A user's space in the state is limited. A volume with Job set uses the separate space for history, so the
 			// many volumes of a large array don't prevent new work.
@@ -67,8 +67,14 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 // So the owner becomes "former:NAME", which leaves the volume to the admins of the workspace.
 func (t volumeRules) addFound(v model.Volume) {
 	w, first := t.workspace(v.Workspace), runs.Get(t, "id", v.ID)
-	if volumes.Get(t, "id", v.ID) != nil || first != nil && !first.Phase.IsTerminal() || nodes.Get(t, "id", v.Node) == nil {
+	if volumes.Get(t, "id", v.ID) != nil || first != nil && !first.Phase.IsTerminal() {
 		return
+	}
+	if nodes.Get(t, "id", v.Node) == nil {
+		if newestCopy(t, v.ID, isComplete) == nil {
+			return
+		}
+		v.OnDisk, v.Reason, v.Message = false, model.ReasonVolumeLost, "only its copies are left"
 	}
 	if w == nil {
 		w = t.workspaces.ensureRestored()

@@ -228,7 +228,7 @@ func (c *GiveVolume) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
 	}
 	n := *v
-	n.Owner, n.Job = c.To, ""
+	n.Owner, n.Job, n.ShowsCopy = c.To, "", ""
 	if n.Policy == model.PolicyWithJob {
 		n.Policy = model.DefaultStoragePolicy
 	}

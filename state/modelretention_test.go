@@ -54,7 +54,7 @@ func savedFilesReturn(before, after View, cmd Command) error {
 // deletionsAnnounced checks I42: files are deleted only at the request of a user, or after a warning that has left time.
 func deletionsAnnounced(before, after View, cmd Command) error {
 	switch cmd.(type) {
-	case nil, *DeleteInstance, *PruneJobs, *DeleteWorkspace, *RemoveVolume, *KeepVolume:
+	case nil, *DeleteInstance, *PruneJobs, *DeleteWorkspace, *RemoveVolume, *KeepVolume, *RemoveCopy:
 		return nil
 	}
 	for old, job := range changes(before, after, instances) {

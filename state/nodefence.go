@@ -25,6 +25,9 @@ func (c *FenceNode) apply(t *entryTx) error {
 	n.FencedAt = t.at
 	t.nodes.put(&n)
 	t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" was fenced by "+t.env.Principal+": its runs have ended")
+	for v := range volumes.Scan(t, "node", n.ID) {
+		t.volumes.offerWithdrawnCopy(v)
+	}
 	t.nodes.endRuns(&n, model.ReasonNodeFenced, "its node "+n.Name+" was fenced by "+t.env.Principal)
 	return nil
 }

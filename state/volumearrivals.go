@@ -91,7 +91,9 @@ func (t volumeRules) finishArrival(v *model.Volume) {
 		t.instances.put(&restored)
 	}
 	// A run that is stopping won't mount the volume, so its node won't report the volume as idle.
-	n.IdleMiB = max(1, a.DataMiB)
+	if n.IdleMiB = max(1, a.DataMiB); v.IdleMiB == 0 {
+		n.IdleSince = t.at
+	}
 	if run := runs.Get(t, "id", a.Run); run != nil && isActiveAndNotStopping(run) {
 		n.IdleMiB = 0
 		t.runs.put(new(*run)) // the node gets the assignment again
@@ -177,9 +179,16 @@ func (t restorer) restorePlaces(present View) {
 		return
 	}
 	for old := range volumes.Scan(t, "id") {
-		if current := present.Volume(old.ID); current != nil && current.File != old.File {
-			n := *old
-			n.Node, n.File, n.IdleMiB, n.OnDisk, n.Reason, n.Message = current.Node, current.File, current.IdleMiB, current.OnDisk, current.Reason, current.Message
+		n, current := *old, cmp.Or(present.Volume(old.ID), old)
+		if current.File != old.File {
+			n.Node, n.File, n.IdleMiB = current.Node, current.File, current.IdleMiB
+			n.OnDisk, n.Reason, n.Message = current.OnDisk, current.Reason, current.Message
+		}
+		n.SizeMiB, n.IdleSince = max(n.SizeMiB, current.SizeMiB), current.IdleSince
+		if current.IdleMiB == 0 && n.IdleMiB != 0 {
+			n.IdleSince = t.at // a run has changed the volume until now
+		}
+		if n != *old {
 			t.volumes.put(&n)
 		}
 	}

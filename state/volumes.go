@@ -303,6 +303,9 @@ func (t volumeRules) put(v *model.Volume) {
 		return
 	}
 	volumes.Put(t, v)
+	if v.IsLost() {
+		t.offerWithdrawnCopy(v)
+	}
 }
 
 // isGone reports whether nothing is left of a volume: its node was removed, and it has no copy.

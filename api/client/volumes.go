@@ -47,8 +47,8 @@ func (c *Client) WaitArrived(ctx context.Context, v *model.Volume, progress func
 		return last, err
 	}
 	why := "the volume of instance " + v.Name + " hasn't arrived"
-	for e := range All(ctx, c.Events, ListOptions{Object: v.ID}) { // a failed restore leaves no volume that could have the cause
-		if e.Type == "volume.arrival_failed" {
+	for e, err := range All(ctx, c.Events, ListOptions{Object: v.ID}) { // a failed restore leaves no volume that could have the cause
+		if err == nil && e.Type == "volume.arrival_failed" {
 			why = e.Message
 		}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 func visibleCopy(v *api.View, id string) *model.Copy {
-	if c := v.Copy(model.CanonicalID(id)); c != nil && visibleVolume(v, c.Volume) != nil {
+	if c := v.Copy(model.CanonicalID(id)); c != nil && !c.IsWithdrawn && visibleVolume(v, c.Volume) != nil {
 		return c
 	}
 	return nil
@@ -80,17 +80,18 @@ func findCopy(v *api.View, ref, workspaceRef, when string) (*model.Copy, error) 
 	if inst != nil { // the name alone isn't enough: a colleague can hand over a volume with any name and any programs
 		all, ref = slices.DeleteFunc(all, func(c *model.Copy) bool { return v.Volume(c.Volume).Instance != inst.ID }), inst.Name
 	}
+	// A volume that the instance has left gets a last copy afterwards, which isn't the state of the instance at that time.
+	isOfPresent := func(c *model.Copy) bool { return !c.IsOfDetached }
 	wanted := "usable copy"
 	switch until, err := model.ParseTime("when", when); {
 	case when == model.LatestCopy:
-		all = preferCopies(all, func(c *model.Copy) bool { return !c.IsUnreachable })
+		all = preferCopies(preferCopies(all, isOfPresent), func(c *model.Copy) bool { return !c.IsUnreachable })
 	case err == nil:
 		all, wanted = slices.DeleteFunc(all, func(c *model.Copy) bool { return c.CreatedAt.After(until) }), wanted+" up to "+words.Time(until)
 	default:
 		all, wanted = nil, "copy with this id"
 	}
-	// A volume that the instance has left gets a last copy afterwards, which isn't the state of the instance at that time.
-	if all = preferCopies(all, func(c *model.Copy) bool { return !c.IsOfDetached }); len(all) == 0 {
+	if all = preferCopies(all, isOfPresent); len(all) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "%s has no %s", ref, wanted).Advise("`berth volume copies %s` shows all copies", ref)
 	}
 	return all[len(all)-1], nil

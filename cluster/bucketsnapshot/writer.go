@@ -49,7 +49,7 @@ func contentsOf(view state.View) (c contents) {
 	if cluster == nil || cluster.Bucket == nil {
 		return c
 	}
-	c.target = fmt.Sprint(cluster.Incarnation, cluster.Bucket.URL, cluster.Bucket.SecretKey.Nonce)
+	c.target = fmt.Sprintf("%d %s %x", cluster.Incarnation, cluster.Bucket.URL, cluster.Bucket.SecretKey.Nonce)
 	for stored := range view.AllCopies() {
 		if stored.Keeper == "" && stored.IsUsable() {
 			c.copies = 1_000_003*c.copies + stored.Number
