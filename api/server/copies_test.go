@@ -125,7 +125,7 @@ func TestWhichCopyANameMeans(t *testing.T) {
 	want("eve", ofDetached.ID, ofDetached)
 	want("eve", present.CreatedAt.Add(-time.Second).Format(time.RFC3339), early)
 	r.As(model.RoleSystem, "leader", &state.SetReachable{Node: present.Keeper})
-	want("eve", "latest", early)
+	want("eve", "latest", present) // not the reachable copy of a volume that she has left
 }
 
 func TestFilesOfAMovingVolume(t *testing.T) {
