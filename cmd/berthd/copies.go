@@ -25,7 +25,7 @@ func copiesCommand() *cobra.Command {
 
 STORE is the URL of a bucket, whose login is in the variables AWS_ACCESS_KEY_ID and
 AWS_SECRET_ACCESS_KEY, or the folder volumes/copies in the data directory of a node.`
-	cmd.PersistentFlags().String("key", filepath.Join(config.Default().DataDir, "secret.key"), "the cluster's secret.key")
+	cmd.PersistentFlags().String("key-file", filepath.Join(config.Default().DataDir, "secret.key"), "the cluster's secret.key")
 	snapshot := &cobra.Command{
 		Use: "snapshot STORE FILE", Short: "Write the newest snapshot of the cluster to a new file", Args: cobra.ExactArgs(2),
 		Example: "  berthd copies snapshot https://s3.example.com/lab lab.snapshot", RunE: withStore(storeReader.extractSnapshot),
@@ -33,7 +33,7 @@ AWS_SECRET_ACCESS_KEY, or the folder volumes/copies in the data directory of a n
 	snapshot.Flags().String("id", "", "take this snapshot instead of the newest")
 	cmd.AddCommand(snapshot, &cobra.Command{
 		Use: "ls STORE", Short: "List the copies and the snapshots", Args: cobra.ExactArgs(1),
-		Example: "  berthd copies ls https://s3.example.com/lab --key secret.key", RunE: withStore(storeReader.listContent),
+		Example: "  berthd copies ls https://s3.example.com/lab --key-file secret.key", RunE: withStore(storeReader.listContent),
 	}, &cobra.Command{
 		Use: "extract STORE COPY FILE", Short: "Write a copy to a new file, as a sparse ext4 image", Args: cobra.ExactArgs(3),
 		Example: "  berthd copies extract https://s3.example.com/lab 019b6f1e-52c0-8d41-a3f7-0c9e4b7d2a65 nb.img", RunE: withStore(storeReader.extractCopy),
@@ -53,9 +53,9 @@ type storeReader struct {
 // withStore opens the keys and the store, and calls run with the arguments after STORE.
 func withStore(run func(storeReader, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) (err error) {
-		r := storeReader{cmd: cmd, place: args[0], keyFile: cmd.Flag("key").Value.String()}
+		r := storeReader{cmd: cmd, place: args[0], keyFile: cmd.Flag("key-file").Value.String()}
 		if _, err := os.Stat(r.keyFile); err != nil { // keyring.Open would create a new key
-			return fmt.Errorf("%w: name the cluster's secret.key with --key", err)
+			return fmt.Errorf("%w: name the cluster's secret.key with --key-file", err)
 		}
 		if r.keys, err = keyring.Open(r.keyFile); err != nil {
 			return err

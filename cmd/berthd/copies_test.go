@@ -52,7 +52,7 @@ func storeCopy(t *testing.T) (image []byte) {
 func runCopies(t *testing.T, line string, wantCode int, wantText string) {
 	t.Helper()
 	var out strings.Builder
-	code := run(t.Context(), strings.Fields("copies --key secret.key "+line), &out, &out)
+	code := run(t.Context(), strings.Fields("copies --key-file secret.key "+line), &out, &out)
 	if code != wantCode || !strings.Contains(strings.Join(strings.Fields(out.String()), " "), wantText) {
 		t.Errorf("%s: code %d, want %d and %q:\n%s", line, code, wantCode, wantText, &out)
 	}
@@ -71,8 +71,8 @@ func TestExtractCopy(t *testing.T) {
 
 	valueOf(keyring.Open("other.key"))
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
-	runCopies(t, "extract store c1 bad --key other.key", 1, "the key of another cluster")
-	runCopies(t, "ls store --key bad", 1, "with --key")
+	runCopies(t, "extract store c1 bad --key-file other.key", 1, "the key of another cluster")
+	runCopies(t, "ls store --key-file bad", 1, "with --key-file")
 	runCopies(t, "ls bad", 1, "no such file")
 	runCopies(t, "ls https://s3.example.com/lab", 1, "set AWS_ACCESS_KEY_ID")
 	runCopies(t, "extract store c2 bad", 1, "no readable copy")

@@ -31,15 +31,15 @@ func TestBucketAndKeyBringLabBack(t *testing.T) {
 	d.runOnHost("install", "-m", "0600", filepath.Join(old.Data(), "secret.key"), key)
 	old.Kill()
 
-	listing := d.runOnHost(berthd, "copies", "ls", bucket, "--key", key)
+	listing := d.runOnHost(berthd, "copies", "ls", bucket, "--key-file", key)
 	copyID := strings.Fields(strings.Split(listing, "\n")[1])[0]
-	d.runOnHost(berthd, "copies", "extract", bucket, copyID, "nb.img", "--key", key)
+	d.runOnHost(berthd, "copies", "extract", bucket, copyID, "nb.img", "--key-file", key)
 	d.runOnHost("sh", "-c", "mkdir files; cd files; e2fsck -p ../nb.img; debugfs -R 'rdump /data .' ../nb.img")
 	thesis, _ := os.ReadFile(filepath.Join(d.Dir, "files/data/thesis"))
 	equal(t, "the extracted file", string(thesis), "precious\n")
 
 	d.Up()
-	d.runOnHost(berthd, "copies", "snapshot", bucket, "lab.snapshot", "--key", key)
+	d.runOnHost(berthd, "copies", "snapshot", bucket, "lab.snapshot", "--key-file", key)
 	d.Run("cluster", "snapshot", "restore", filepath.Join(d.Dir, "lab.snapshot"), "--yes")
 	d.awaitBerthOutput("unreachable", "node", "ls")
 	d.Run("node", "fence", volume.Node)
