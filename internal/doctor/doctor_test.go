@@ -103,12 +103,13 @@ func TestJudgements(t *testing.T) {
 		want   map[string]want
 	}{
 		"old kernel": {file("/proc/sys/kernel/osrelease", "4.19.0-27-amd64"),
-			map[string]want{"kernel": {fail, "older than 5.4"}, "kernel-features": {warn, "unknown whether"}}},
+			map[string]want{"kernel": {fail, "older than 5.4"}, "disk-copies": {warn, "stopped"}, "kernel-features": {warn, "unknown whether"}}},
 		"untested kernel": {func(m *machine) {
 			m.remove("/lib/modules", "/boot")
 			m.files["/proc/sys/kernel/osrelease"] = "5.4.0-216-generic"
-		}, map[string]want{"kernel": {warn, "older than 5.10"}, "kernel-features": {warn, "loop, bridge, veth, nf_tables"}}},
-		"unknown kernel": {without("/proc/sys/kernel"), map[string]want{"kernel": {warn, "unknown"}, "kernel-features": {warn, "unknown whether"}}},
+		}, map[string]want{"kernel": {warn, "older than 5.10"}, "disk-copies": {warn, "stopped"}, "kernel-features": {warn, "loop, bridge, veth, nf_tables"}}},
+		"unknown kernel": {without("/proc/sys/kernel"),
+			map[string]want{"kernel": {warn, "unknown"}, "disk-copies": {warn, "stopped"}, "kernel-features": {warn, "unknown whether"}}},
 		"no veth": {func(m *machine) {
 			m.files["/lib/modules/"+kernelOf+"/modules.dep"] = "a/loop.ko:\nb/nf-tables.ko.zst: c.ko\n"
 			m.files["/boot/config-"+kernelOf] = "x\nCONFIG_CGROUP_BPF=y\n# CONFIG_VETH is not set"
