@@ -80,7 +80,7 @@ var jupyterImage = script("make jupyter-image")
 var areas = []area{
 	{name: "hosts", after: []step{
 		tests(batch{name: "tcp", selects: func(t test) bool { return t.pkg == "cluster" && inTiers(unit, gate)(t) }, flags: []string{"-short", "-tcp"}}),
-		script("go test ./test/simrack -run TestChurnOfVolumes -count=1 -timeout 1h -churn 24h"),
+		tests(batch{name: "churn", selects: func(t test) bool { return t.name == "TestChurnOfVolumes" }, flags: []string{"-churn=24h"}}),
 	}},
 	{name: "gpus"},
 	{name: "page", before: []step{jupyterImage}},
