@@ -93,6 +93,12 @@ func (t calendarRules) shareOf(d *gpu.Device) fit.Capacity {
 
 // findFreeHosts returns the GPUs that a reservation could get on a node, or on all nodes if node is empty.
 func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except []string) (hosts []fit.FreeHost) {
+	// A GPU can change its node, and its reservation follows only at the next sweep. So the GPUs count, not their nodes.
+	for other := range Reservations(t) {
+		if other.ID != r.ID && other.Overlaps(r) {
+			except = slices.Concat(except, reservedGPUs(other))
+		}
+	}
 	for n := range nodes.Scan(t, "id") {
 		if node != "" && n.ID != node {
 			continue
@@ -102,8 +108,7 @@ func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except [
 		all := slices.Collect(devices.Scan(t, "node", n.ID))
 		slices.SortStableFunc(all, func(a, b *gpu.Device) int { return cmp.Compare(a.Index, b.Index) })
 		for _, d := range all {
-			isTaken := slices.ContainsFunc(others, func(b fit.Booking) bool { return b.Overlaps(r) && slices.Contains(b.Host.GPUs, d.UUID) })
-			if !isTaken && !slices.Contains(except, d.UUID) && t.isReservable(r, d) {
+			if !slices.Contains(except, d.UUID) && t.isReservable(r, d) {
 				h.GPUs = append(h.GPUs, fit.FreeGPU{UUID: d.UUID, Share: t.shareOf(d)})
 			}
 		}
