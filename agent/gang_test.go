@@ -126,3 +126,18 @@ func TestWaitingMemberGivesUp(t *testing.T) {
 		})
 	}
 }
+
+func TestMemberDoesntPayForTheMoveOfAnother(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		c, d := h.cluster, h.startDaemon("")
+		defer d.stop(t)
+		c.place("run-1", asMember, uuid(0))
+		for _, wait := range []model.GangWait{model.GangAwaitsVolumes, model.GangAwaitsContainers} {
+			c.setGangWait("run-1", wait)
+			advance(3 * time.Minute)
+			if last, _ := c.lastHeartbeat("run-1"); (last.Unused.StartupMS == 0) != (wait == model.GangAwaitsVolumes) {
+				t.Errorf("the wait for %s costs %+v", wait, last.Unused)
+			}
+		}
+	})
+}

@@ -31,6 +31,7 @@ type GangWait string
 
 // The waits in order. The cluster ends a wait when all members have reported its reason.
 const (
+	GangAwaitsVolumes    GangWait = "volumes"    // as GangAwaitsContainers, while a volume is on its way; nobody pays for this time
 	GangAwaitsContainers GangWait = "containers" // each node creates its member's container, and reports ReasonWaitingForGang
 	GangAwaitsPings      GangWait = "pings"      // each member pings the others, and reports ReasonGangConnected
 )

@@ -97,6 +97,10 @@ func (t runRules) advanceGang(run *model.Run) {
 		wait, deadline = "", time.Time{}
 	case least == memberCreated:
 		wait = model.GangAwaitsPings
+	case lacksVolume:
+		wait = model.GangAwaitsVolumes
+	case wait == model.GangAwaitsVolumes:
+		wait = model.GangAwaitsContainers
 	}
 	if wait != run.GangWait || !deadline.Equal(run.GangDeadline) {
 		t.setGangWait(run, wait, deadline)
