@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,14 +13,14 @@ import (
 var (
 	volumesByCopy = gauge("volumes_by_copy",
 		"Volumes by their last copy: current (has all files), changed (used since), or missing; sent by the leader.", "copy")
-	volumesCopyLate = gauge("volumes_copy_late",
-		"Volumes whose copy is a whole interval late or has failed three times; 0 on a single host without a bucket; sent by the leader.")
+	copiesLate = gauge("copies_late",
+		"Volumes, logs and results whose copy is a whole interval late or has failed three times; 0 on a single host without a bucket; sent by the leader.")
 	volumesOldestCopy = gauge("volumes_oldest_copy_timestamp_seconds", "Time of the oldest last copy of a changed volume; 0: no such copy; sent by the leader.")
 )
 
 func sendCopies(ch chan<- prometheus.Metric, view state.View, now time.Time) {
 	var counts model.CopyCounts
-	late, canStore := 0, view.CanStoreCopies()
+	late, canStore := len(slices.Collect(view.LateOutputCopies())), view.CanStoreCopies()
 	for n := range view.Nodes() {
 		for v := range view.NodeVolumes(n.ID) {
 			view.CountCopy(&counts, v)
@@ -31,6 +32,6 @@ func sendCopies(ch chan<- prometheus.Metric, view state.View, now time.Time) {
 	volumesByCopy.send(ch, float64(counts.Current), "current")
 	volumesByCopy.send(ch, float64(counts.Changed), "changed")
 	volumesByCopy.send(ch, float64(counts.Missing), "missing")
-	volumesCopyLate.send(ch, float64(late))
+	copiesLate.send(ch, float64(late))
 	volumesOldestCopy.send(ch, unixSeconds(counts.OldestAt))
 }

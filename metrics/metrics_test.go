@@ -181,7 +181,7 @@ func TestAgeOfCopies(t *testing.T) {
 		}
 	}
 	got := series(t, scrape(t, metrics.New(config(w, "node-1", &reader{Fake: gputest.New("Tesla T4", 1)}))))
-	for name, want := range map[string]int64{`berth_volumes_by_copy{copy="changed"}`: 1, "berth_volumes_copy_late": 1,
+	for name, want := range map[string]int64{`berth_volumes_by_copy{copy="changed"}`: 1, "berth_copies_late": 1,
 		"berth_volumes_oldest_copy_timestamp_seconds": state.LastCopy(w.store.View(), "run-1").CreatedAt.Unix()} {
 		if int64(got[name]) != want {
 			t.Errorf("%s is %v, want %d", name, got[name], want)

@@ -114,6 +114,9 @@ type ImageSource struct {
 	StaysUntilUsed bool `json:"stays_until_used,omitempty"`
 }
 
+// LogTimeLayout is the format of the time before a line of a log, in UTC.
+const LogTimeLayout = "2006-01-02T15:04:05.000Z "
+
 // LogSpec selects a part of a log.
 type LogSpec struct {
 	Follow     bool      `json:"follow,omitempty"`

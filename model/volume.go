@@ -50,10 +50,11 @@ type Volume struct {
 	AwaitsNode  bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"the instance went on elsewhere while the node was unreachable; the storage policy applies from the node's return"`
 	IsRestored  bool             `json:"-" cbor:"27,keyasint,omitempty"` // the volume has got the files of a copy
 	// The API fills these fields in answers:
-	LastCopyAt    time.Time `json:"last_copy_at,omitzero" cbor:"-" doc:"time of the newest usable copy; absent: there is none"`
-	IsCopyCurrent bool      `json:"is_copy_current,omitempty" cbor:"-" doc:"nothing was written since last_copy_at"`
-	CopyProblem   string    `json:"copy_problem,omitempty" cbor:"-" doc:"why the next copy is late"`
-	StartDir      string    `json:"start_dir,omitempty" cbor:"-" doc:"of a detached volume: the directory in which relative paths begin; absent in lists"`
+	LastCopyAt      time.Time `json:"last_copy_at,omitzero" cbor:"-" doc:"time of the newest usable copy; absent: there is none"`
+	IsCopyCurrent   bool      `json:"is_copy_current,omitempty" cbor:"-" doc:"nothing was written since last_copy_at"`
+	ResultsCopiedAt time.Time `json:"results_copied_at,omitzero" cbor:"-" doc:"time of the copy of a job's results; absent: the latest results have no copy"`
+	CopyProblem     string    `json:"copy_problem,omitempty" cbor:"-" doc:"why the next copy is late"`
+	StartDir        string    `json:"start_dir,omitempty" cbor:"-" doc:"of a detached volume: the directory in which relative paths begin; absent in lists"`
 }
 
 // FileID returns the id under which the node knows the volume. It changes with each move.

@@ -49,6 +49,7 @@ const (
 	CopyOpen     CopyPhase = "open" // the copy is being written
 	CopyComplete CopyPhase = "complete"
 	CopyDeleting CopyPhase = "deleting"
+	CopyFailed   CopyPhase = "failed" // only for an OutputCopy, until the next attempt
 )
 
 // IsUsable reports whether the copy is complete, not withdrawn, and without known damage.

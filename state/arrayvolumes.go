@@ -15,8 +15,11 @@ import (
 // the array is delete, a member that has succeeded keeps only its results.
 func (t volumeRules) keepForMember(array, m *model.Instance, hasSucceeded bool) {
 	v := volumes.Get(t, "id", m.Volume)
-	if v == nil || removedNodes.Get(t, "id", v.Node) != nil {
-		t.detach(new(*m))
+	if v == nil {
+		return
+	}
+	if removedNodes.Get(t, "id", v.Node) != nil {
+		t.keepWithJob(v)
 		return
 	}
 	n := *v

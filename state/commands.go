@@ -167,6 +167,8 @@ var commandKinds = map[Type]commandKind{
 	656: forSystem(&ForgetCopy{}),
 	657: forAll(&RestoreVolume{}),
 	658: forAll(&ShowCopy{}),
+	659: forSystem(&UpdateOutputCopies{}),
+	660: forSystem(&EndOutputCopy{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.

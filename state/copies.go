@@ -62,6 +62,11 @@ func newestCopy(in memdb.Reader, volume string, matches func(*model.Copy) bool) 
 	return newest
 }
 
+// hasCopy reports whether a volume, or its results, would outlive the volume's node.
+func hasCopy(in memdb.Reader, v *model.Volume) bool {
+	return newestCopy(in, v.ID, isComplete) != nil || SavedOutput(in, ResultsOf(v.ID)) != nil
+}
+
 func isComplete(c *model.Copy) bool { return c.Phase == model.CopyComplete }
 
 func openCopyOf(in memdb.Reader, volume string) *model.Copy {
@@ -157,13 +162,18 @@ func (t volumeRules) noteCopyFailure(v *model.Volume, why string) {
 	}
 }
 
-// MarkCopyDamaged records that a part of a complete copy is missing or changed. The volume gets a new, full copy.
+// MarkCopyDamaged records that a part of a complete copy is missing or changed. The volume or output gets a new, full copy.
 type MarkCopyDamaged struct {
 	ID      string `cbor:"1,keyasint"`
 	Problem string `cbor:"2,keyasint"`
 }
 
 func (c *MarkCopyDamaged) apply(t *entryTx) error {
+	if old := outputCopies.Get(t, "id", c.ID); old != nil && old.HasData() {
+		n := *old
+		n.IsDamaged = true
+		outputCopies.Put(t, &n)
+	}
 	if old := copies.Get(t, "id", c.ID); old != nil && old.IsUsable() {
 		n := *old
 		n.Problem = cmp.Or(c.Problem, "it is damaged")
@@ -245,6 +255,7 @@ func (t volumeRules) withdrawCopies(v *model.Volume) {
 		}
 	}
 	t.offerWithdrawnCopy(v)
+	t.withdrawResults(v)
 }
 
 // offerWithdrawnCopy gives the owner the newest withdrawn copy if nothing else is left of a volume. An outage of the
@@ -259,13 +270,16 @@ func (t volumeRules) offerWithdrawnCopy(v *model.Volume) {
 	}
 }
 
-// ForgetCopy deletes the row of a copy whose data is deleted.
+// ForgetCopy deletes the row of a Copy or an OutputCopy whose data is deleted.
 type ForgetCopy struct {
 	ID       string `cbor:"1,keyasint"`
 	FreedMiB int64  `cbor:"2,keyasint,omitempty"`
 }
 
 func (c *ForgetCopy) apply(t *entryTx) error {
+	if old := outputCopies.Get(t, "id", c.ID); old != nil && old.Phase == model.CopyDeleting {
+		outputCopies.Delete(t, old)
+	}
 	old := copies.Get(t, "id", c.ID)
 	if old == nil || old.Phase != model.CopyDeleting {
 		return nil

@@ -14,6 +14,8 @@ const (
 	firstCopyAfter     = time.Hour       // of a new volume in use
 	// recentCopies is the number of newest copies that all stay. Of the older ones, the last copy of each day stays.
 	recentCopies = 12
+	// failuresUntilLate is the number of failures in a row after which users are warned.
+	failuresUntilLate = 3
 )
 
 // DueTransfers returns the commands that the leader has to propose: moves from drained nodes, new copies (one at a time
@@ -63,10 +65,10 @@ func copyDueAt(in memdb.Reader, v *model.Volume) time.Time {
 		return time.Time{}
 	}
 	switch last := newestCopy(in, v.ID, isComplete); {
-	case last != nil && (!last.IsUsable() || !isStoreSafe(in, last, v)):
+	case last != nil && (!last.IsUsable() || !isStoreSafe(in, last.Keeper, v.Node)):
 		return v.UpdatedAt
 	case last != nil && !HasChangedSince(v, last):
-		if isStoreReachable(in, last) {
+		if isStoreReachable(in, last.Keeper) {
 			return time.Time{}
 		}
 		return nodes.Get(in, "id", last.Keeper).Since.Add(interval)
@@ -94,7 +96,7 @@ func (v View) WhyCopyIsLate(volume *model.Volume, now time.Time) string {
 	switch {
 	case due.IsZero():
 		return ""
-	case failure != nil && failure.Count >= 3:
+	case failure != nil && failure.Count >= failuresUntilLate:
 		return failure.Message
 	case now.Before(due.Add(copySettings(v).Interval())) || openCopyOf(v, volume.ID) != nil && failure == nil:
 		return ""
@@ -119,7 +121,7 @@ func isCopyExpired(in memdb.Reader, c *model.Copy, now time.Time) bool {
 		return true
 	}
 	newer := slices.Collect(memdb.Filter(copies.Scan(in, "volume", v.ID), func(x *model.Copy) bool {
-		return x.Number > c.Number && x.IsUsable() && (x.Keeper == c.Keeper || isStoreSafe(in, x, v) && isStoreReachable(in, x))
+		return x.Number > c.Number && x.IsUsable() && (x.Keeper == c.Keeper || isStoreSafe(in, x.Keeper, v.Node) && isStoreReachable(in, x.Keeper))
 	}))
 	if len(newer) == 0 {
 		return false

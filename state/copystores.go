@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"time"
 
 	"berth/model"
 	"berth/state/fit"
@@ -24,6 +25,13 @@ func keptMiB(in memdb.Reader, node string) (mib int64) {
 	for c := range copies.Scan(in, "keeper", node) {
 		mib += c.StoredMiB
 	}
+	return mib + keptOutputMiB(in, node)
+}
+
+func keptOutputMiB(in memdb.Reader, node string) (mib int64) {
+	for c := range outputCopies.Scan(in, "large", node) {
+		mib += c.Stored.MiB
+	}
 	return mib
 }
 
@@ -36,27 +44,39 @@ func CopyRoom(in memdb.Reader, keeper string) int64 {
 	return max(0, min(node.Facts.StorageMiB*keeperPercent/100-keptMiB(in, keeper), freeStorage(in, node)))
 }
 
-// chooseKeeper returns the Keeper for the next copy of a volume, or why there is none. The first choice is the keeper of
-// the last copy, which needs only the changes, and then the node with the most room. After two failures, the next node is tried.
-func chooseKeeper(in memdb.Reader, v *model.Volume) (keeper, why string) {
+// keepersByRoom returns the values of Keeper for new copies, the one with the most room first.
+func keepersByRoom(in memdb.Reader) (keepers []string) {
 	if copySettings(in).Bucket != nil {
-		return "", ""
+		return []string{""}
 	}
-	var keepers []string
 	room := map[string]int64{}
 	for node := range nodes.Scan(in, "id") {
-		if room[node.ID] = CopyRoom(in, node.ID); room[node.ID] > 0 && node.ID != v.Node && fit.NodeStatus(node) == 0 {
-			keepers = append(keepers, node.ID)
+		if fit.NodeStatus(node) == 0 {
+			keepers, room[node.ID] = append(keepers, node.ID), CopyRoom(in, node.ID)
 		}
 	}
+	slices.SortStableFunc(keepers, func(a, b string) int { return cmp.Compare(room[b], room[a]) })
+	return keepers
+}
+
+// keeperAfterFailures returns the first keeper, and the next one after every two failures. failure may be nil.
+func keeperAfterFailures(keepers []string, failure *model.TransferFailure) string {
+	return keepers[cmp.Or(failure, &model.TransferFailure{}).Count/2%len(keepers)]
+}
+
+// chooseKeeper returns the Keeper for the next copy of a volume, or why there is none. The first choice is the keeper of
+// the last copy, which needs only the changes.
+func chooseKeeper(in memdb.Reader, v *model.Volume) (keeper, why string) {
+	keepers := slices.DeleteFunc(keepersByRoom(in), func(keeper string) bool { return keeper == v.Node || CopyRoom(in, keeper) == 0 })
 	if len(keepers) == 0 {
 		return "", "no other node has room for copies, and the cluster has no bucket (berth cluster set --bucket URL)"
 	}
 	if last := newestCopy(in, v.ID, isComplete); last != nil {
-		room[last.Keeper] = math.MaxInt64
+		if i := slices.Index(keepers, last.Keeper); i > 0 {
+			keepers = slices.Concat(keepers[i:i+1], keepers[:i], keepers[i+1:])
+		}
 	}
-	slices.SortStableFunc(keepers, func(a, b string) int { return cmp.Compare(room[b], room[a]) })
-	return keepers[cmp.Or(v.CopyFailure, &model.TransferFailure{}).Count/2%len(keepers)], ""
+	return keeperAfterFailures(keepers, v.CopyFailure), ""
 }
 
 // crowdsOutOthers reports whether the keeper of a copy has used nine tenths of its room, and no volume takes more than that of the copy.
@@ -76,21 +96,29 @@ func crowdsOutOthers(in memdb.Reader, c *model.Copy) bool {
 	return byVolume[c.Volume] == most
 }
 
-func isStoreReachable(in memdb.Reader, c *model.Copy) bool {
-	keeper := nodes.Get(in, "id", c.Keeper)
-	return keeper == nil || keeper.Reachable
+func isStoreReachable(in memdb.Reader, keeper string) bool {
+	node := nodes.Get(in, "id", keeper)
+	return node == nil || node.Reachable
 }
 
-// isStoreSafe reports whether a copy would survive the loss of its volume's node, and is in a store that stays.
-func isStoreSafe(in memdb.Reader, c *model.Copy, v *model.Volume) bool {
-	keeper := nodes.Get(in, "id", c.Keeper)
-	return keeper == nil || copySettings(in).Bucket == nil && keeper.ID != v.Node && !keeper.DrainsVolumes && keeper.FencedAt.IsZero()
+// isStoreSafe reports whether a copy with this Keeper would survive the loss of the original's node, and is in a store that stays.
+func isStoreSafe(in memdb.Reader, keeper, nodeOfOriginal string) bool {
+	node := nodes.Get(in, "id", keeper)
+	return node == nil || copySettings(in).Bucket == nil && keeper != nodeOfOriginal && !node.DrainsVolumes && node.FencedAt.IsZero()
+}
+
+// forgetStore deletes the rows of all copies with a Keeper, and none of their data.
+func (t *entryTx) forgetStore(keeper string) {
+	copies.DeleteAll(t, "keeper", keeper)
+	for c := range outputCopiesAt(t, keeper) {
+		outputCopies.Delete(t, c)
+	}
 }
 
 // describeOnlyCopies returns the names of the instances whose files are only in a copy with this Keeper.
 func describeOnlyCopies(in memdb.Reader, keeper string) (names []string) {
 	isAvailable := func(c *model.Copy) bool {
-		return isComplete(c) && c.Problem == "" && (c.Keeper == keeper || isStoreReachable(in, c))
+		return isComplete(c) && c.Problem == "" && (c.Keeper == keeper || isStoreReachable(in, c.Keeper))
 	}
 	for c := range copies.Scan(in, "keeper", keeper) {
 		v, inst := volumes.Get(in, "id", c.Volume), memdb.First(instances.Scan(in, "copy", c.ID))
@@ -99,6 +127,11 @@ func describeOnlyCopies(in memdb.Reader, keeper string) (names []string) {
 			names = append(names, inst.Name+" (the copy that it starts from)")
 		case v != nil && isOutOfReach(in, v) && newestCopy(in, v.ID, isAvailable) == c:
 			names = append(names, v.Name+" (its last copy)")
+		}
+	}
+	for c := range outputCopiesAt(in, keeper) {
+		if s := FindOutputSource(in, c.Output, time.Time{}); s != nil && s.isAway && c.HasData() {
+			names = append(names, s.Job+" (the last copy of its "+string(c.Output.Kind)+")")
 		}
 	}
 	return names
@@ -137,12 +170,12 @@ func (t volumeRules) leaveBucket(oldURL, newURL string) error {
 	_, newName, newPrefix, _ := model.ParseBucketURL(newURL)
 	switch names := describeOnlyCopies(t, ""); {
 	case len(names) == 0:
-		copies.DeleteAll(t, "keeper", "")
+		t.forgetStore("")
 		t.result.Notice = "the cluster neither uses nor deletes the copies in " + oldURL + " any more"
 	case oldName == newName && oldPrefix == newPrefix:
 		t.result.Notice = "the copies of " + oldURL + " must be at the new address too, because they have the only files of " + shortList(names)
 	default:
-		return model.Errorf(model.CodeConflict, "the present bucket has the only files of %s: restore and remove these volumes first", shortList(names))
+		return model.Errorf(model.CodeConflict, "the present bucket has the only files of %s: fetch the files, and remove these volumes and jobs first", shortList(names))
 	}
 	return nil
 }

@@ -25,6 +25,7 @@ var invariantsAll = func() []invariant {
 		{runsOfInstances, []string{i, r}}, {concurrencyHolds, []string{r}}, {namesUnique, []string{w, i}}, {timeForward, nil},
 		{volumesAttached, []string{v, i, r}}, {volumesFit, []string{v, r}}, {volumesKept, []string{v}},
 		{transfersHold, []string{v, copies.Name, obsoleteFiles.Name}},
+		{outputsHold, []string{outputCopies.Name, nodes.Name}},
 		{restartsWait, []string{r}}, {gangsWhole, []string{i, r}}, {gangNamesKept, []string{i}},
 		{repairsHold, []string{d, n, r}}, {launchersEndGangs, []string{i, r}},
 		{dependenciesHold, []string{i, r}}, {gangNetworksApart, []string{r}}, {gangsStartTogether, []string{r, n}},

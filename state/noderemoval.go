@@ -32,7 +32,7 @@ func (c *RemoveNode) apply(t *entryTx) error {
 // drop deletes a node without active runs, its devices and its volumes, and refuses its id from
 // now on.
 func (t nodeRules) drop(n *model.Node) {
-	copies.DeleteAll(t, "keeper", n.ID)
+	t.forgetStore(n.ID)
 	for v := range volumes.Scan(t, "arrival") {
 		if v.Node == n.ID {
 			t.volumes.cancelArrival(v, "the node was removed from the cluster")
@@ -98,11 +98,13 @@ func (t volumeRules) describeOn(node string) (all []string) {
 
 // drop deals with a volume whose node is removed. If an instance has its data on the volume,
 // the volume is marked as lost and the instance waits for a decision of its owner. A volume with copies
-// stays as lost too, because its owner and its storage policy apply to the copies. Other volumes are deleted.
+// stays as lost too, because its owner and its storage policy apply to the copies. So does the volume of an array's
+// member, so that a download of the results names the loss. Other volumes are deleted.
 func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 	t.cancelOpenCopy(v.ID)
-	if v.MayHaveData() && (!v.Detached || !v.Purging && newestCopy(t, v.ID, isComplete) != nil) {
+	if v.MayHaveData() && (!v.Detached || !v.Purging && (hasCopy(t, v) || v.Array != "")) {
 		n := *v
+		n.AwaitsMember, n.TrimIndex = false, 0 // a member that starts again gets a new volume
 		if n.AwaitsNode {
 			n.AwaitsNode = false
 			n.PurgeAt, _ = model.PurgeTime(n.Policy, t.at)

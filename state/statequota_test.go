@@ -26,6 +26,7 @@ var tableBounds = map[string]string{
 	"templates": "only cluster admins", "registries": "only cluster admins",
 	"prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",
 	"copies": "maxCopies for each volume and store", "obsolete_files": "the storage of each node",
+	"output_copies": "a few for each run and volume",
 	"cards":         "maxNodeCards for each node, and maxRemovedNodeCards",
 	"removed_users": "one row for each workspace and user; only cluster admins add users, and the rows of programs go with their keys",
 	"reservations":  "only cluster admins, and MaxReservations",

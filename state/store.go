@@ -87,7 +87,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	cards,
 	billing.CommittedSums,
 	removedUsers,
-	obsoleteFiles, copies,
+	obsoleteFiles, copies, outputCopies,
 })
 
 // derivedTables are computed from savedTables after a restore.

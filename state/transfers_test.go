@@ -297,3 +297,21 @@ func TestRestoredClusterDeletesNoMovedFile(t *testing.T) {
 		expectEqual(t, "the new place is known", w.volume().FileID() == file, loss == "clock 0s")
 	}
 }
+
+func TestGangWaitsForTheMoveOfAMember(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.play(`gang g kind=job members=2 home=/home storage=100 run=g
+place g0@n1 g1@n2
+report n1 run=g0:running volume=g0:made
+report n2 run=g1:running volume=g1:made
+stop g-0_all
+report n1 run=g0:stopped volume=g0:idle/10
+report n2 run=g1:stopped volume=g1:idle/10
+start g-0_all run=next`)
+	second := w.store.View().Instance("g-1").Run
+	w.want("place next@n1 "+second+"@n3", "volume.arriving")
+	w.want("report n1 run=next:pulling reason=waiting_for_gang")
+	expectEqual(t, "during the move", w.store.View().Run("next").GangWait, model.GangAwaitsVolumes)
+	w.endArrival("")
+	expectEqual(t, "after the move", w.store.View().Run("next").GangWait, model.GangAwaitsContainers)
+}

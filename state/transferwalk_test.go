@@ -44,7 +44,7 @@ func TestRandomTransfers(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w, random := newTransferWorld(t, ""), rand.New(rand.NewPCG(seed, 0))
+			w, random := newTransferWorld(t, []string{"", "kind=job"}[seed%2]), rand.New(rand.NewPCG(seed, 0))
 			w.play("save")
 			for step := range 300 {
 				line := drawTransferLine(random, w.store.View(), fmt.Sprint("x", step))
@@ -52,6 +52,9 @@ func TestRandomTransfers(t *testing.T) {
 				w.want(line)
 				for _, cmd := range w.store.View().DueTransfers(w.clock) {
 					w.apply(cmd, Caller{Role: model.RoleSystem})
+				}
+				if w.applyDueOutputs(); step%4 == 0 {
+					w.finishOutputs([]EndOutputCopy{savedData, savedData, {Error: "e"}, savedData, {}}[step%5])
 				}
 			}
 		})

@@ -99,6 +99,7 @@ func (t volumeRules) finishArrival(v *model.Volume) {
 		t.runs.put(new(*run)) // the node gets the assignment again
 	}
 	t.put(&n)
+	t.runs.advanceGangs(a.Node)
 	t.addEventOf("volume.arrived", &n, "", describeArrival(t, v)+" is complete")
 }
 
@@ -198,6 +199,10 @@ func (t restorer) restorePlaces(present View) {
 	copies.DeleteAll(t, "id")
 	for c := range copies.Scan(present, "id") {
 		copies.Put(t, c)
+	}
+	outputCopies.DeleteAll(t, "id")
+	for c := range present.OutputCopies() {
+		outputCopies.Put(t, c)
 	}
 	c := *t.cluster()
 	c.CopySettings = present.Cluster().CopySettings

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"strings"
 	"time"
 
 	"berth/internal/words"
@@ -195,6 +196,7 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 		t.replace(old, run)
 	}
 	run.Volume = v.ID
+	t.outdateResults(v.ID)
 	if old := volumes.Get(t, "id", v.ID); v.Arrival != nil {
 		t.beginArrival(v)
 	} else if old == nil || *old != *v {
@@ -310,7 +312,7 @@ func (t volumeRules) put(v *model.Volume) {
 
 // isGone reports whether nothing is left of a volume: its node was removed, and it has no copy.
 func isGone(in memdb.Reader, v *model.Volume) bool {
-	return removedNodes.Get(in, "id", v.Node) != nil && newestCopy(in, v.ID, isComplete) == nil
+	return removedNodes.Get(in, "id", v.Node) != nil && !hasCopy(in, v)
 }
 
 func (v View) Volume(id string) *model.Volume { return volumes.Get(v.txn, "id", id) }
@@ -324,6 +326,22 @@ func (v View) Volumes(workspaceID, from string) iter.Seq[*model.Volume] {
 // NodeVolumes returns the volumes of a node, also detached ones.
 func (v View) NodeVolumes(node string) iter.Seq[*model.Volume] {
 	return volumes.Scan(v.txn, "node", node)
+}
+
+// RunsOn returns the runs that were placed with a volume, oldest first. Their instances may be deleted.
+func (v View) RunsOn(volume *model.Volume) iter.Seq[*model.Run] {
+	// Ids sort by time, and a volume has the id of its first run, so the scan starts there.
+	return memdb.Filter(v.Runs(volume.Workspace, volume.ID), func(run *model.Run) bool { return run.Volume == volume.ID })
+}
+
+// StoredDisk returns what a node needs to open a volume with the image of its last run, without a login for the image.
+func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk {
+	return model.StoredDisk{
+		Volume: volume.FileID(), SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, LimitOwner: v.LimitOwner(volume.Workspace),
+		Owner:    strings.TrimPrefix(volume.Owner, model.FormerUserPrefix), // nodes know a removed user's images by the old name
+		Instance: volume.Instance, Name: volume.Name, VolumePath: last.Spec.VolumePath, Run: last.ID, IsOfJob: last.Kind == model.KindJob,
+		Image: model.ImageSource{Reference: last.Spec.Image, Digest: last.Spec.ImageDigest},
+	}
 }
 
 // require returns a volume that the caller may change. Callers outside of the workspace get the same error as for an

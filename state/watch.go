@@ -15,6 +15,7 @@ const (
 	TopicEvents        Topic = "events"
 	TopicVolumes       Topic = "volumes"
 	TopicCopies        Topic = "copies"
+	TopicOutputCopies  Topic = "output_copies"
 	TopicObsoleteFiles Topic = "obsolete_files"
 	TopicMeters        Topic = "meters"
 	TopicCluster       Topic = "cluster"

@@ -6,11 +6,9 @@ import (
 	"strconv"
 	"time"
 
+	"berth/model"
 	"berth/runtime/crilog"
 )
-
-// timeLayout is the format of the times before lines, in UTC.
-const timeLayout = "2006-01-02T15:04:05.000Z "
 
 // lineWriter gets a log in pieces of any size, and writes the output in the log to w.
 // The log has the format of CRI: each record has a time, and a line of output or a part of a line.
@@ -40,7 +38,7 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 				out.WriteString(strconv.Itoa(l.number) + " ")
 			}
 			if l.showTimes && !l.isSkipped {
-				out.WriteString(written.Format(timeLayout))
+				out.WriteString(written.Format(model.LogTimeLayout))
 			}
 		}
 		if !l.isSkipped {

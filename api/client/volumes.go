@@ -72,10 +72,10 @@ func (c *Client) WaitCopied(ctx context.Context, open *model.Copy) (*model.Copy,
 	return nil, model.Errorf(model.CodeConflict, "the volume of instance %s has no new copy: %s", v.Name, why)
 }
 
-// WaitVolumesMoved waits until a drain has moved all volumes that can leave a node. The result has the other volumes.
+// WaitVolumesMoved waits until a drain has moved all volumes and copies that can leave a node. The result has the other volumes.
 func (c *Client) WaitVolumesMoved(ctx context.Context, node string, progress func(*model.Node)) (*model.Node, error) {
 	n, err := c.Nodes.poll(ctx, node, progress, func(n *model.Node) bool {
-		return !n.DrainsVolumes || !slices.ContainsFunc(n.Volumes, func(v model.NodeVolume) bool { return !v.IsStuck })
+		return !n.DrainsVolumes || n.CopiesLeft == 0 && !slices.ContainsFunc(n.Volumes, func(v model.NodeVolume) bool { return !v.IsStuck })
 	})
 	if err == nil && !n.DrainsVolumes {
 		err = model.Errorf(model.CodeConflict, "the drain of node %s was canceled, so its volumes stay", n.Name)

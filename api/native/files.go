@@ -48,19 +48,12 @@ func copyFrom(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamRes
 	if err != nil {
 		return nil, err
 	}
-	return streamFiles(ctx, v, &in.RawConnection, files, path.Clean(in.Path))
-}
-
-// streamFiles answers a request with a tar archive of a file or directory. An empty name means the run's directory
-// $BERTH_RESULTS.
-func streamFiles(ctx context.Context, v *api.View, conn *api.RawConnection, files *instanceFiles,
-	name string) (*huma.StreamResponse, error) {
-	return v.Stream(ctx, conn, api.TarType, files.objectID, false, func(ctx context.Context, w *stream.Response) error {
-		return files.writeArchive(ctx, name, w)
+	return v.Stream(ctx, &in.RawConnection, api.TarType, files.objectID, false, func(ctx context.Context, w *stream.Response) error {
+		return files.writeArchive(ctx, path.Clean(in.Path), w)
 	})
 }
 
-// writeArchive writes a file or directory to w as a tar archive; name is as for streamFiles. In a request for
+// writeArchive writes a file or directory to w as a tar archive. An empty name means $BERTH_RESULTS. In a request for
 // $BERTH_RESULTS, clients take the error not_found to mean that the run has left no files. A not_found of the node can
 // mean something else, such as a missing image, so it becomes a conflict.
 func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writer) error {

@@ -157,11 +157,8 @@ func runToShow(v *api.View, inst *model.Instance, volume *model.Volume) *model.R
 // lastRunOn returns the latest run that has used a volume, or nil. The instance of the volume may be
 // deleted.
 func lastRunOn(v *api.View, volume *model.Volume) (last *model.Run) {
-	// Runs yields the runs from an id on, oldest first. A volume has the id of its first run, so the scan starts there.
-	for run := range v.Runs(volume.Workspace, volume.ID) {
-		if run.Volume == volume.ID {
-			last = run
-		}
+	for run := range v.RunsOn(volume) {
+		last = run
 	}
 	return last
 }
@@ -188,24 +185,24 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 	} else if err != nil {
 		return nil, err
 	}
-	owner := strings.TrimPrefix(volume.Owner, model.FormerUserPrefix) // nodes know a removed user's images by the old name
+	disk := v.StoredDisk(volume, last)
 	// After a move or a restore, the node may lack an imported image, which no registry has.
-	scope := oci.Scope{Workspace: volume.Workspace, Owner: owner}
+	scope := oci.Scope{Workspace: volume.Workspace, Owner: disk.Owner}
 	image.Scope = v.ImportScope(image.Digest, scope)
 	if image.Pass, err = images.NewPass(v, volume.Node, image, scope); err != nil {
 		return nil, err
 	}
-	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &model.StoredDisk{
-		Volume: volume.FileID(), SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, Owner: owner, LimitOwner: v.LimitOwner(volume.Workspace),
-		Instance: volume.Instance, Name: volume.Name, Image: image, VolumePath: last.Spec.VolumePath, Run: last.ID,
-		IsOfJob: last.Kind == model.KindJob,
-	}}, nil
+	disk.Image = image
+	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &disk}, nil
 }
 
 // offerCopy returns the end of an error about a volume that is out of reach; empty: the volume has no copy.
-func offerCopy(v *api.View, volume *model.Volume) string {
-	if c := state.LastCopy(v.View, volume.ID); c != nil {
-		return "; its copy of " + words.Time(c.CreatedAt) + " can be read (berth ls " + volume.ID + "@latest)"
+func offerCopy(v *api.View, volume *model.Volume) (offer string) {
+	if state.SavedOutput(v.View, state.ResultsOf(volume.ID)) != nil {
+		offer = "; its results have a copy (berth job results " + volume.Name + ")"
 	}
-	return ""
+	if c := state.LastCopy(v.View, volume.ID); c != nil {
+		offer += "; its copy of " + words.Time(c.CreatedAt) + " can be read (berth ls " + volume.ID + "@latest)"
+	}
+	return offer
 }

@@ -70,8 +70,15 @@ func newMetricsReport(v *api.View, job *model.Instance) *jobmetrics.Report {
 // metricsTimeout limits the wait for all answers of a node.
 const metricsTimeout = 15 * time.Second
 
-// fetchMetrics asks all nodes concurrently for the summaries of their runs. If a summary is unavailable, the report says why.
+// fetchMetrics fills reports from the nodes of their runs, or else from copies. If a summary is unavailable, the report says why.
 func fetchMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
+	fetchMetricsFromNodes(ctx, v, reports, curve)
+	lacksSummary := func(r *jobmetrics.Report) bool { return r.IsMissing || r.IsEmpty() }
+	fetchSavedMetrics(ctx, v, slices.Collect(api.Filter(slices.Values(reports), lacksSummary)), curve)
+}
+
+// fetchMetricsFromNodes asks all nodes concurrently for the summaries of their runs.
+func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
 	byNode := map[string]map[string]*jobmetrics.Report{}
@@ -102,7 +109,7 @@ func fetchMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report
 				if err != nil { // after the first error, the node isn't asked again
 					for _, run := range runs {
 						ofNode[run].Problem = problem
-						ofNode[run].IsHostSilent = node != nil
+						ofNode[run].IsHostSilent, ofNode[run].IsMissing = node != nil, true
 					}
 				}
 			}

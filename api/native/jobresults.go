@@ -108,13 +108,14 @@ func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, 
 		run, disk = report.Run, v.Run(report.Run).Volume
 	}
 	copies := copiesOfOtherDisks(v, job, "", disksByInstance(v, job.Workspace)[job.ID], disk)
+	latest := newResultCopy(v, job.Name, "", run)
 	switch {
 	case len(copies) == 0 && run == "":
 		return nil, model.Errorf(model.CodeConflict, "%s has no results, because it hasn't started yet", job.Name)
-	case len(copies) == 0:
+	case len(copies) == 0 && (latest.err != nil || !latest.files.isOutdated):
 		return getRunResults(ctx, v, &runResultsInput{ID: run, RawConnection: in.RawConnection})
 	}
-	copies = append(copies, newResultCopy(v, job.Name, "", run))
+	copies = append(copies, latest)
 	return v.Stream(ctx, &in.RawConnection, api.TarType, job.ID, false, func(ctx context.Context, w *stream.Response) error {
 		return writeResults(ctx, archive.NewBundle(w, job.Name+"-results"), copies)
 	})
@@ -123,7 +124,7 @@ func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, 
 // resultCopy says where the results on one disk are, or why the results can't be copied.
 type resultCopy struct {
 	title, folder string
-	files         *instanceFiles
+	files         *results
 	err           error
 }
 
@@ -162,7 +163,7 @@ func writeResults(ctx context.Context, bundle *archive.Bundle, copies []resultCo
 	var problems strings.Builder
 	for _, c := range copies {
 		if c.err == nil {
-			c.err = bundle.AddArchive(c.folder, func(w io.Writer) error { return c.files.writeArchive(ctx, "", w) })
+			c.err = bundle.AddArchive(c.folder, func(w io.Writer) error { return c.files.write(ctx, w) })
 		}
 		if err := cmp.Or(ctx.Err(), bundle.Err()); err != nil {
 			return err

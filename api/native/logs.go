@@ -117,16 +117,16 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 // format, unless that is nil.
 func StreamLogs(ctx context.Context, v *api.View, conn *api.RawConnection, run *model.Run, spec model.LogSpec,
 	contentType string, format func(io.Writer) io.WriteCloser) (*huma.StreamResponse, error) {
-	agent, err := v.Service.Cluster.Node(run.Node)
+	write, err := findLog(v, run, spec)
 	if err != nil {
 		return nil, err
 	}
 	return v.Stream(ctx, conn, contentType, run.Instance, true, func(ctx context.Context, w *stream.Response) error {
 		if format == nil {
-			return agent.Logs(ctx, run.ID, spec, w)
+			return write(ctx, w)
 		}
 		formatted := format(w)
-		if err := agent.Logs(ctx, run.ID, spec, formatted); err != nil {
+		if err := write(ctx, formatted); err != nil {
 			return err
 		}
 		return formatted.Close()

@@ -3,11 +3,14 @@ package native
 import (
 	"cmp"
 	"context"
+	"io"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
+	"berth/internal/stream"
 	"berth/model"
+	"berth/state"
 )
 
 type runResultsInput struct {
@@ -22,19 +25,28 @@ func registerRunResults(r *api.Router) {
 }
 
 func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma.StreamResponse, error) {
-	files, err := findResults(v, in.ID)
+	found, err := findResults(v, in.ID)
 	if err != nil {
 		return nil, err
 	}
-	return streamFiles(ctx, v, &in.RawConnection, files, "")
+	return v.Stream(ctx, &in.RawConnection, api.TarType, found.volume, false, func(ctx context.Context, w *stream.Response) error {
+		return found.write(ctx, w)
+	})
+}
+
+// results is the directory $BERTH_RESULTS of a volume.
+type results struct {
+	volume     string
+	write      outputWriter
+	isOutdated bool // write sends an outdated copy, and then fails
 }
 
 // findResults finds the directory $BERTH_RESULTS on the volume of a run, which all attempts share. The permission is
 // checked against the volume and not the instance, because the instance may be deleted.
-func findResults(v *api.View, id string) (*instanceFiles, error) {
+func findResults(v *api.View, id string) (*results, error) {
 	run, err := v.FindRun(id)
 	if err != nil { // a volume has the id of its first run, and may outlive that run
-		if volume := v.Volume(id); volume == nil || !v.CanSee(volume.Workspace) || !isOfJob(v, volume) {
+		if volume := v.Volume(id); volume == nil || !v.CanSee(volume.Workspace) || !state.IsVolumeOfJob(v.View, volume) {
 			return nil, err
 		}
 		run = &model.Run{Kind: model.KindJob, Volume: id}
@@ -49,7 +61,28 @@ func findResults(v *api.View, id string) (*instanceFiles, error) {
 	if err := v.CheckOwner(volume); err != nil {
 		return nil, err
 	}
-	last := cmp.Or(lastRunOn(v, volume), run)
+	return chooseResults(v, volume, cmp.Or(lastRunOn(v, volume), run))
+}
+
+// chooseResults chooses between the node of a volume and the copy of its results. last is the latest run on the volume.
+func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results, error) {
+	files, err := findResultsOnNode(v, volume, last)
+	found := &results{volume: volume.ID, write: func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) }}
+	saved, node := state.SavedOutput(v.View, state.ResultsOf(volume.ID)), v.Node(volume.Node)
+	isAway := node == nil || !node.Reachable || volume.IsLost()
+	switch {
+	case saved == nil || volume.Purging || saved.IsOutdated && !isAway:
+		return found, err
+	case err != nil:
+		found.write = savedResults(v, saved)
+	default:
+		found.write = withFallback(node, found.write, savedResults(v, saved))
+	}
+	found.isOutdated = saved.IsOutdated
+	return found, nil
+}
+
+func findResultsOnNode(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
 	switch {
 	case !last.Phase.IsActive(), volume.Arrival != nil:
 		return findStoredFiles(v, volume, last)
@@ -58,9 +91,4 @@ func findResults(v *api.View, id string) (*instanceFiles, error) {
 	}
 	agent, err := v.Service.Cluster.Node(last.Node)
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID}, err
-}
-
-func isOfJob(v *api.View, volume *model.Volume) bool {
-	inst := v.Instance(volume.Instance)
-	return volume.Job != "" || inst != nil && inst.Kind == model.KindJob
 }

@@ -19,6 +19,9 @@ func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	if c := state.LastCopy(v.View, volume.ID); c != nil {
 		shown.LastCopyAt, shown.IsCopyCurrent = c.CreatedAt, !state.HasChangedSince(volume, c)
 	}
+	if c := state.SavedOutput(v.View, state.ResultsOf(volume.ID)); c != nil && !c.IsOutdated && !c.IsDamaged {
+		shown.ResultsCopiedAt = c.CreatedAt
+	}
 	if v.CanStoreCopies() {
 		shown.CopyProblem = v.WhyCopyIsLate(volume, v.Now())
 	}
@@ -104,5 +107,21 @@ func countCopies(v *api.View, s *model.Overview, w *model.Workspace) {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "copy_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth volume ls -A"}
 		warn(s, about, message.New("workspace %s has %s without a recent copy; that of instance %s: %s",
 			w.Slug, words.Count(len(late), "volume"), late[0].Name, v.WhyCopyIsLate(late[0], v.Now())))
+	}
+	warnOfLateOutputs(v, s, w)
+}
+
+// warnOfLateOutputs adds one warning for all logs and results in a workspace that can't be copied and concern the caller.
+func warnOfLateOutputs(v *api.View, s *model.Overview, w *model.Workspace) {
+	jobs, example := map[string]bool{}, ""
+	for c := range v.LateOutputCopies() {
+		source := state.FindOutputSource(v.View, c.Output, v.Now())
+		if source != nil && source.Workspace == w.ID && (source.Owner == v.Caller.User || v.CanManage(w.ID)) {
+			jobs[source.Job], example = true, cmp.Or(example, "job "+source.Job+": "+c.Failure.Message)
+		}
+	}
+	if len(jobs) > 0 {
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "copy_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth job ls"}
+		warn(s, about, message.New("workspace %s has %s whose log or results can't be copied; %s", w.Slug, words.Count(len(jobs), "job"), example))
 	}
 }

@@ -164,6 +164,7 @@ var enums = map[string][]string{
 		"open",
 		"complete",
 		"deleting",
+		"failed",
 	},
 	"berth/model.CreationPolicy": {
 		"admin",
@@ -189,6 +190,7 @@ var enums = map[string][]string{
 		"evict",
 	},
 	"berth/model.GangWait": {
+		"volumes",
 		"containers",
 		"pings",
 	},
@@ -229,6 +231,10 @@ var enums = map[string][]string{
 		"faulty_gpus",
 		"member_images",
 		"share",
+	},
+	"berth/model.OutputKind": {
+		"log",
+		"results",
 	},
 	"berth/model.PageAccess": {
 		"members",
@@ -346,6 +352,7 @@ var enums = map[string][]string{
 		"events",
 		"volumes",
 		"copies",
+		"output_copies",
 		"obsolete_files",
 		"meters",
 		"cluster",

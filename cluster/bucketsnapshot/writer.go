@@ -55,6 +55,11 @@ func contentsOf(view state.View) (c contents) {
 			c.copies = 1_000_003*c.copies + stored.Number
 		}
 	}
+	for stored := range view.OutputCopies() {
+		if stored.Keeper == "" && stored.HasData() {
+			c.copies = 1_000_003*c.copies + stored.Number
+		}
+	}
 	return c
 }
 
@@ -80,7 +85,11 @@ func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
 			due = time.Now().Add(wait)
 		}
 		untilDue, cancel := context.WithDeadline(ctx, due)
-		_ = view.Wait(untilDue, state.TopicCluster, state.TopicCopies)
+		topics := []state.Topic{state.TopicCluster}
+		if present == last { // further changes don't make the snapshot due any earlier
+			topics = append(topics, state.TopicCopies, state.TopicOutputCopies)
+		}
+		_ = view.Wait(untilDue, topics...)
 		cancel()
 	}
 }

@@ -45,6 +45,12 @@ func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
 		success, err = a.deleteCopy(ctx)
 	case kindCheck:
 		err = a.checkCopy(ctx)
+	case kindLogCopy, kindResultsCopy:
+		success, err = a.saveOutput(ctx)
+	case kindOutputDeletion:
+		success, err = a.deleteOutput(ctx)
+	case kindOutputCheck:
+		err = a.checkOutput(ctx)
 	default:
 		success, err = &state.EndArrival{Volume: a.volume, File: a.id}, a.fillTarget(ctx)
 	}

@@ -21,29 +21,11 @@ func refOf(c *model.Copy) copystore.Ref { return copystore.Ref{ID: c.ID, Sum: c.
 
 // openStore returns the store that has the copy of the task.
 func (a *attempt) openStore() (*copystore.Volume, error) {
-	objects, err := a.openObjects()
-	if err != nil {
-		return nil, a.blame(a.copy.Keeper, err)
-	}
-	return copystore.OpenVolume(objects, a.cluster, a.copy.Volume), nil
-}
-
-func (a *attempt) openObjects() (model.ObjectStore, error) {
 	if a.view.Copy(a.copy.ID) == nil { // the cluster may have another bucket now
 		return nil, errOutdated
 	}
-	if bucket := a.view.Cluster().Bucket; bucket != nil && a.copy.Keeper == "" {
-		secret, err := a.cluster.Open(bucket.SecretKey)
-		if err != nil {
-			return nil, err
-		}
-		return copystore.OpenBucket(bucket.URL, bucket.AccessKey, secret.Reveal())
-	}
-	keeper, err := a.cluster.Node(a.copy.Keeper)
-	if err != nil {
-		return nil, err
-	}
-	return keeper.KeptCopies(), nil
+	objects, err := copystore.OpenStore(a.cluster, a.view.Cluster().Bucket, a.copy.Keeper)
+	return copystore.OpenVolume(objects, a.cluster, a.copy.Volume), a.blame(a.copy.Keeper, err)
 }
 
 func (a *attempt) saveCopy(ctx context.Context) (state.Command, error) {

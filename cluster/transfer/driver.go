@@ -1,5 +1,5 @@
-// Package transfer carries out the moves, copies and restores of volumes that the state has recorded, and checks and
-// deletes copies. It runs on each server. DESIGN.md describes the whole mechanism.
+// Package transfer carries out the moves, copies and restores of volumes that the state has recorded, copies the logs and
+// results of jobs, and checks and deletes copies. It runs on each server. DESIGN.md describes the whole mechanism.
 package transfer
 
 import (
@@ -17,13 +17,11 @@ import (
 
 // Cluster is the replicated state, with its keys and the agents of its nodes.
 type Cluster interface {
-	copystore.Keys
+	copystore.Cluster
 	View() state.View
 	// Consistent returns a view with all committed entries. It fails without contact to a leader.
 	Consistent(ctx context.Context) (state.View, error)
 	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
-	Node(id string) (model.NodeService, error)
-	Open(model.SealedSecret) (model.Secret, error)
 }
 
 // Driver does the part of one server. All fields except OnPanic are required.
@@ -63,12 +61,13 @@ func (d *Driver) Run(ctx context.Context) error {
 	p := &dispatcher{Driver: d, begun: map[taskKey]*execution{}}
 	defer p.work.Wait()
 	p.work.Go(func() { d.proposeDueTransfers(ctx) })
+	p.work.Go(func() { d.proposeDueOutputs(ctx) })
 	for ctx.Err() == nil {
 		view := d.Cluster.View()
 		waiting, wake := context.WithTimeout(ctx, maxPassPause)
 		p.dispatch(ctx, findTasks(view, d.NodeID, d.Now()), wake)
 		retry.Sleep(ctx, minPassPause, nil)
-		_ = view.Wait(waiting, state.TopicVolumes, state.TopicCopies, state.TopicNodes) // the next pass finds out what has changed
+		_ = view.Wait(waiting, state.TopicVolumes, state.TopicCopies, state.TopicOutputCopies, state.TopicNodes) // the next pass finds the change
 		wake()
 	}
 	return nil

@@ -1,7 +1,10 @@
 package transfer
 
 // maxTasks limits the running tasks of one server, and with them its memory.
-var maxTasks = map[kind]int{kindAwaitedMove: 16, kindMove: 8, kindRestore: 8, kindCopy: 4, kindDeletion: 4, kindCheck: 4}
+var maxTasks = map[kind]int{
+	kindAwaitedMove: 16, kindMove: 8, kindRestore: 8, kindCopy: 4, kindDeletion: 4, kindCheck: 4,
+	kindLogCopy: 8, kindResultsCopy: 4, kindOutputDeletion: 16, kindOutputCheck: 8,
+}
 
 // usage counts the running tasks in each scope.
 type usage map[scope]int

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,9 +30,9 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 	case ctx.Err() != nil:
 		return 0
 	case err != nil:
-		d.Log.Warn("work on a volume has failed", "work", t.kind, "volume", t.volume, "error", err)
+		d.Log.Warn("a transfer has failed", "work", t.kind, "of", t.volume, "error", err)
 		err = d.recordFailure(ctx, t, err)
-	case t.kind == kindCheck:
+	case success == nil: // a check
 		return checkWindow
 	default:
 		err = d.recordSuccess(ctx, success)
@@ -82,15 +83,25 @@ func (d *Driver) recordSuccess(ctx context.Context, success state.Command) error
 func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
 	text := fmt.Sprintf("%.*s", model.MaxReportText/2, words.Sanitize(cause.Error()))
 	if errors.Is(cause, copystore.ErrDamaged) {
-		if err := d.propose(ctx, &state.MarkCopyDamaged{ID: t.copy.ID, Problem: text}); err != nil {
+		if err := d.propose(ctx, &state.MarkCopyDamaged{ID: copyReadBy(d.Cluster.View(), t), Problem: text}); err != nil {
 			return err
 		}
 	}
 	switch t.kind {
-	case kindDeletion, kindCheck:
+	case kindDeletion, kindCheck, kindOutputDeletion, kindOutputCheck:
 		return nil
+	case kindLogCopy, kindResultsCopy:
+		return d.propose(ctx, &state.EndOutputCopy{ID: t.id, Error: text})
 	case kindCopy:
 		return d.propose(ctx, &state.EndCopy{ID: t.id, Error: text})
 	}
 	return d.propose(ctx, &state.EndArrival{Volume: t.volume, File: t.id, Error: text})
+}
+
+// copyReadBy returns the id of the copy in which a task can find damage.
+func copyReadBy(view state.View, t task) string {
+	if t.copy != nil {
+		return t.copy.ID
+	}
+	return cmp.Or(cmp.Or(view.OutputCopy(t.id), &model.OutputCopy{}).From, t.id)
 }

@@ -12,20 +12,40 @@ import (
 
 // Bounds of the time between two scans of all volumes and copies.
 const (
-	minScanPause = 2 * time.Second
-	maxScanPause = 30 * time.Second
+	minScanPause       = 2 * time.Second
+	minOutputScanPause = 5 * time.Second // this scan also reads all ended jobs
+	maxScanPause       = 30 * time.Second
 )
 
-// proposeDueTransfers begins automatic moves, copies and deletions while this server is the leader.
+// proposeDueTransfers begins automatic moves, copies and deletions of volumes.
 func (d *Driver) proposeDueTransfers(ctx context.Context) {
-	for scanned, at := d.Cluster.View(), time.Now(); retry.Sleep(ctx, minScanPause, nil); {
-		if time.Since(at) < maxScanPause && !needsEarlyScan(scanned, d.Cluster.View()) {
+	d.proposeDue(ctx, minScanPause, needsEarlyScan, state.View.DueTransfers)
+}
+
+// proposeDueOutputs begins and deletes the copies of logs and results.
+func (d *Driver) proposeDueOutputs(ctx context.Context) {
+	hasChanged := func(scanned, _ state.View) bool {
+		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicOutputCopies, state.TopicNodes)
+	}
+	d.proposeDue(ctx, minOutputScanPause, hasChanged, state.View.DueOutputs)
+}
+
+// proposeDue proposes the results of scan while this server is the leader. Without a reason for an early scan, it waits for maxScanPause.
+func (d *Driver) proposeDue(ctx context.Context, minPause time.Duration, isEarly func(scanned, present state.View) bool,
+	scan func(state.View, time.Time) []state.Command) {
+	for scanned, at, pause := d.Cluster.View(), time.Now(), minPause; retry.Sleep(ctx, pause, nil); {
+		if time.Since(at) < maxScanPause && !isEarly(scanned, d.Cluster.View()) {
 			continue
 		}
 		if scanned, at = d.Cluster.View(), time.Now(); !d.IsLeader() {
 			continue
 		}
-		if err := d.OnPanic.Guard("the schedule of moves and copies", func() error { return d.proposeAll(ctx, scanned.DueTransfers(d.Now())) }); err != nil {
+		err := d.OnPanic.Guard("the schedule of moves and copies", func() error {
+			due := scan(scanned, d.Now())
+			pause = min(max(minPause, 100*time.Since(at)), maxScanPause) // the scans of a large state take about 1 % of a core
+			return d.proposeAll(ctx, due)
+		})
+		if err != nil {
 			d.Log.Debug("due moves and copies wait for the next scan", "error", err)
 		}
 	}

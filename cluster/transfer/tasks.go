@@ -20,18 +20,23 @@ const (
 	kindCopy        kind = "copy"
 	kindDeletion    kind = "deletion"
 	kindCheck       kind = "check"
+
+	kindLogCopy        kind = "copy of a log"
+	kindResultsCopy    kind = "copy of results"
+	kindOutputDeletion kind = "deletion of an output"
+	kindOutputCheck    kind = "check of an output"
 )
 
 type taskKey struct {
 	kind kind
-	id   string // Arrival.File or Copy.ID
+	id   string // Arrival.File, or the id of the copy
 }
 
 // task is work that the state asks for.
 type task struct {
 	taskKey
-	volume   string
-	copy     *model.Copy // nil for a move
+	volume   string      // for an output: Output.Of
+	copy     *model.Copy // nil for a move or an output
 	from, to string      // ids of nodes; empty: the bucket. A deletion or a check has its store in both.
 	dataMiB  int64       // determines the time limits
 	since    time.Time
@@ -40,13 +45,18 @@ type task struct {
 // A copy is checked once in each window that follows a multiple of the interval since its creation. So a restart forgets
 // nothing. The interval is no whole day, so that a host that is off at night doesn't miss all windows.
 const (
-	checkInterval = 23 * time.Hour
-	checkWindow   = 4 * time.Hour
+	checkInterval       = 23 * time.Hour
+	outputCheckInterval = 7 * checkInterval // there are many more outputs than volumes
+	checkWindow         = 4 * time.Hour
 )
+
+func isCheckDue(age, interval time.Duration) bool {
+	return age >= interval && age%interval < checkWindow
+}
 
 // findTasks returns the tasks that a server drives, oldest first.
 func findTasks(view state.View, server string, now time.Time) []task {
-	tasks := slices.Concat(findArrivals(view), findOpenCopies(view), findStoreTasks(view, now))
+	tasks := slices.Concat(findArrivals(view), findOpenCopies(view), findStoreTasks(view, now), findOutputTasks(view, now))
 	if len(tasks) == 0 {
 		return nil
 	}
@@ -102,7 +112,7 @@ func findOpenCopies(view state.View) (tasks []task) {
 // findStoreTasks returns the deletions and checks. They wait while their keeper is unreachable.
 func findStoreTasks(view state.View, now time.Time) (tasks []task) {
 	add := func(k kind, c *model.Copy) {
-		if keeper := view.Node(c.Keeper); keeper == nil || keeper.Reachable {
+		if isReachable(view, c.Keeper) {
 			tasks = append(tasks, task{taskKey{k, c.ID}, c.Volume, c, c.Keeper, c.Keeper, c.SizeMiB, c.CreatedAt})
 		}
 	}
@@ -110,9 +120,53 @@ func findStoreTasks(view state.View, now time.Time) (tasks []task) {
 		add(kindDeletion, c)
 	}
 	for c := range view.AllCopies() {
-		if age := now.Sub(c.CreatedAt); c.IsUsable() && age >= checkInterval && age%checkInterval < checkWindow {
+		if c.IsUsable() && isCheckDue(now.Sub(c.CreatedAt), checkInterval) {
 			add(kindCheck, c)
 		}
 	}
 	return tasks
+}
+
+func isReachable(view state.View, keeper string) bool {
+	node := view.Node(keeper)
+	return node == nil || node.Reachable
+}
+
+// findOutputTasks returns the copies, deletions and checks of logs and results.
+func findOutputTasks(view state.View, now time.Time) (tasks []task) {
+	for c := range view.OutputCopies() {
+		t := task{taskKey{"", c.ID}, c.Output.Of, nil, c.Keeper, c.Keeper, c.Stored.MiB, c.CreatedAt}
+		switch {
+		case c.Phase == model.CopyOpen:
+			t.kind, t.from, t.dataMiB = planOutputCopy(view, c, now)
+		case c.Phase == model.CopyDeleting:
+			t.kind = kindOutputDeletion
+		case c.HasData() && !c.IsDamaged && isCheckDue(now.Sub(c.CreatedAt), outputCheckInterval):
+			t.kind = kindOutputCheck
+		}
+		if t.kind != "" && isReachable(view, c.Keeper) {
+			tasks = append(tasks, t)
+		}
+	}
+	return tasks
+}
+
+// maxLogMiB is more than a node keeps of one run.
+const maxLogMiB = 64
+
+// planOutputCopy returns the fields of the task for an open copy. The kind is empty if the source can't be read now.
+func planOutputCopy(view state.View, c *model.OutputCopy, now time.Time) (k kind, from string, dataMiB int64) {
+	source, earlier := state.FindOutputSource(view, c.Output, now), view.OutputCopy(c.From)
+	switch {
+	case source != nil && earlier != nil:
+		from = earlier.Keeper
+	case source != nil && c.From == "" && source.IsReadable:
+		from = source.Node
+	default:
+		return "", "", 0
+	}
+	if c.Output.Kind == model.OutputLog {
+		return kindLogCopy, from, maxLogMiB
+	}
+	return kindResultsCopy, from, view.Volume(c.Output.Of).SizeMiB
 }

@@ -20,7 +20,7 @@ import (
 
 // copiesCommand returns berthd copies, which reads a store without a cluster.
 func copiesCommand() *cobra.Command {
-	cmd := groupCommand("copies", "Read copies of volumes and snapshots without a cluster")
+	cmd := groupCommand("copies", "Read copies of volumes, logs, results and snapshots without a cluster")
 	cmd.Long = `These commands need only the cluster's secret.key and a STORE, which they never change.
 
 STORE is the URL of a bucket, whose login is in the variables AWS_ACCESS_KEY_ID and
@@ -35,7 +35,7 @@ AWS_SECRET_ACCESS_KEY, or the folder volumes/copies in the data directory of a n
 		Use: "ls STORE", Short: "List the copies and the snapshots", Args: cobra.ExactArgs(1),
 		Example: "  berthd copies ls https://s3.example.com/lab --key-file secret.key", RunE: withStore(storeReader.listContent),
 	}, &cobra.Command{
-		Use: "extract STORE COPY FILE", Short: "Write a copy to a new file, as a sparse ext4 image", Args: cobra.ExactArgs(3),
+		Use: "extract STORE COPY FILE", Short: "Write a copy to a new file: an ext4 image, a log, or a tar archive of results", Args: cobra.ExactArgs(3),
 		Example: "  berthd copies extract https://s3.example.com/lab 019b6f1e-52c0-8d41-a3f7-0c9e4b7d2a65 nb.img", RunE: withStore(storeReader.extractCopy),
 	})
 	return cmd
@@ -100,9 +100,13 @@ func (r storeReader) listContent([]string) error {
 	if err != nil {
 		return err
 	}
+	outputs, err := copystore.FindOutputs(r.cmd.Context(), r.store, r.keys)
+	if err != nil {
+		return err
+	}
 	snapshots, err := copystore.FindSnapshots(r.cmd.Context(), r.store, r.keys)
 	if err == nil {
-		err = r.checkFound("copies or snapshots", len(copies.Items)+len(snapshots.Items), copies.Unreadable+snapshots.Unreadable)
+		err = r.checkFound("copies or snapshots", len(copies.Items)+len(outputs.Items)+len(snapshots.Items), copies.Unreadable+outputs.Unreadable+snapshots.Unreadable)
 	}
 	if err != nil {
 		return err
@@ -111,6 +115,9 @@ func (r storeReader) listContent([]string) error {
 	fmt.Fprintln(table, "COPY\tTIME\tWORKSPACE\tINSTANCE\tOWNER\tDATA")
 	for _, c := range copies.Items {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", c.ID, words.Time(c.CreatedAt), c.Workspace, c.Instance, words.Sanitize(c.Owner), words.Size(c.DataMiB))
+	}
+	for _, o := range outputs.Items {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s of %s\n", o.ID, words.Time(o.CreatedAt), o.Workspace, o.Job, words.Sanitize(o.Owner), words.Bytes(o.Bytes), o.Kind)
 	}
 	if len(snapshots.Items) > 0 {
 		fmt.Fprint(table, "\n", formatSnapshots(snapshots.Items))
@@ -132,6 +139,11 @@ func formatSnapshots(all []copystore.Snapshot) string {
 
 func (r storeReader) extractCopy(args []string) error {
 	id, path := args[0], args[1]
+	if output, err := copystore.OpenOutputs(r.store, r.keys).Find(r.cmd.Context(), id); err != nil {
+		return err
+	} else if output != nil {
+		return r.extractOutput(output, path)
+	}
 	found, err := copystore.FindCopies(r.cmd.Context(), r.store, r.keys)
 	if err == nil {
 		err = r.checkFound("copies", len(found.Items), found.Unreadable)
@@ -149,6 +161,14 @@ func (r storeReader) extractCopy(args []string) error {
 	})
 	if err == nil {
 		r.cmd.Printf("%s is an ext4 image with the volume of instance %s of %s\n", path, c.Instance, words.Time(c.CreatedAt))
+	}
+	return err
+}
+
+func (r storeReader) extractOutput(o *copystore.Output, path string) error {
+	err := writeNewFile(path, func(f *os.File) error { return o.Load(r.cmd.Context(), f) })
+	if err == nil {
+		r.cmd.Printf("%s has the %s of job %s of %s\n", path, o.Kind, o.Job, words.Time(o.CreatedAt))
 	}
 	return err
 }

@@ -86,6 +86,19 @@ func TestExtractCopy(t *testing.T) {
 	}
 }
 
+func TestExtractOutput(t *testing.T) {
+	t.Chdir(t.TempDir())
+	valueOf(copystore.OpenOutputs(copystore.NewDir("store"), valueOf(keyring.Open("secret.key"))).Save(t.Context(), copystore.OutputRequest{
+		ID: "c2", OutputDescription: copystore.OutputDescription{Output: model.Output{Kind: model.OutputLog}, Workspace: "lab", Owner: "anna", Job: "train"},
+		Send: func(w io.Writer) error { _, err := io.WriteString(w, "loss"); return err },
+	}))
+	runCopies(t, "ls store", 0, "lab train anna 4 B of log")
+	runCopies(t, "extract store c2 train.log", 0, "the log of job train")
+	if got := string(valueOf(os.ReadFile("train.log"))); got != "loss" {
+		t.Errorf("the log is %q", got)
+	}
+}
+
 func TestExtractSnapshot(t *testing.T) {
 	storeCopy(t)
 	store, keys := copystore.NewDir("store"), valueOf(keyring.Open("secret.key"))

@@ -43,10 +43,23 @@ func FindCopies(ctx context.Context, store model.ObjectStore, keys Keys) (Catalo
 	return found, err
 }
 
+// FindOutputs returns the logs and results of all jobs, by workspace, job and time.
+func FindOutputs(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[*Output], error) {
+	folder := OpenOutputs(store, keys)
+	found, err := readCatalog(ctx, store, outputsFolder, "*/*/"+streamHead, func(name string) (*Output, error) {
+		elements := strings.Split(name, "/")
+		return folder.Open(ctx, elements[0], elements[1])
+	})
+	slices.SortFunc(found.Items, func(a, b *Output) int {
+		return cmp.Or(cmp.Compare(a.Workspace, b.Workspace), cmp.Compare(a.Job, b.Job), a.CreatedAt.Compare(b.CreatedAt))
+	})
+	return found, err
+}
+
 // FindSnapshots returns the snapshots of all clusters, oldest first.
 func FindSnapshots(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[Snapshot], error) {
 	folder := OpenSnapshots(store, keys)
-	found, err := readCatalog(ctx, store, snapshotsFolder, "*/*/"+snapshotHead, func(name string) (Snapshot, error) {
+	found, err := readCatalog(ctx, store, snapshotsFolder, "*/*/"+streamHead, func(name string) (Snapshot, error) {
 		s := Snapshot{folder: path.Dir(name)}
 		data, err := folder.get(ctx, name)
 		if err == nil {

@@ -42,6 +42,29 @@ func notFoundError(name string) error {
 	return model.Errorf(model.CodeNotFound, "there is no object %s", name)
 }
 
+// Cluster is the part of a server that reaches the stores.
+type Cluster interface {
+	Keys
+	Node(id string) (model.NodeService, error)
+	Open(model.SealedSecret) (model.Secret, error)
+}
+
+// OpenStore returns the store of the copies with a Keeper. bucket is that of the cluster, or nil.
+func OpenStore(cluster Cluster, bucket *model.Bucket, keeper string) (model.ObjectStore, error) {
+	if bucket != nil && keeper == "" {
+		secret, err := cluster.Open(bucket.SecretKey)
+		if err != nil {
+			return nil, err
+		}
+		return OpenBucket(bucket.URL, bucket.AccessKey, secret.Reveal())
+	}
+	node, err := cluster.Node(keeper)
+	if err != nil {
+		return nil, err
+	}
+	return node.KeptCopies(), nil
+}
+
 // Probe checks that a store can write, read, list and delete an object.
 func Probe(ctx context.Context, store model.ObjectStore) error {
 	name := "probes/" + rand.Text()

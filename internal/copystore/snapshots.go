@@ -1,7 +1,6 @@
 package copystore
 
 import (
-	"bufio"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -10,16 +9,13 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 
-	"berth/internal/chunks"
 	"berth/model"
 )
 
 const (
 	snapshotsFolder = "snapshots"
-	snapshotHead    = "head"
 
 	// A series keeps its newest snapshots, and the last snapshot of some days.
 	recentSnapshots = 3
@@ -42,32 +38,22 @@ type Snapshot struct {
 	folder string
 }
 
-func (s *Snapshot) partName(number int) string {
-	return s.folder + "/" + partPrefix + strconv.Itoa(number)
-}
-
 // Save stores the file that write produces, and then deletes old snapshots of the same series. Each cluster has its own
 // series, and begins another one with each restore. So neither a new cluster nor a wrong restore displaces a snapshot.
 func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, header model.SnapshotHeader, write func(io.Writer) error) error {
 	series := fmt.Sprintf("%s-%d-%d", cluster.ID, cluster.Incarnation, max(0, cluster.IncarnationSince.Unix()))
 	id := strings.ToLower(rand.Text()[:10])
 	name := fmt.Sprintf("%020d-%s-%s", header.Index, header.TakenAt.UTC().Format("20060102-150405"), id)
-	snapshot := &Snapshot{ID: id, Header: header, folder: series + "/" + name}
-	out := bufio.NewWriterSize(partWriter(func(part []byte) error {
-		snapshot.Parts++
-		return s.put(ctx, snapshot.partName(snapshot.Parts-1), part)
-	}), chunks.Size)
-	if err := write(out); err != nil {
-		return err
-	}
-	if err := out.Flush(); err != nil {
-		return err
-	}
-	data, err := json.Marshal(snapshot)
+	folder := series + "/" + name
+	parts, err := writeParts(folder, write, func(name string, part []byte) error { return s.put(ctx, name, part) })
 	if err != nil {
 		return err
 	}
-	if err := s.put(ctx, snapshot.folder+"/"+snapshotHead, data); err != nil {
+	data, err := json.Marshal(Snapshot{ID: id, Header: header, Parts: parts})
+	if err != nil {
+		return err
+	}
+	if err := s.put(ctx, folder+"/"+streamHead, data); err != nil {
 		return err
 	}
 	if err := s.store.Sync(ctx); err != nil {
@@ -76,25 +62,13 @@ func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, header mod
 	return s.pruneSeries(ctx, series, name)
 }
 
-// partWriter passes on its data in pieces that fit into an object.
-type partWriter func([]byte) error
-
-func (put partWriter) Write(data []byte) (int, error) {
-	for part := range slices.Chunk(data, chunks.Size) {
-		if err := put(part); err != nil {
-			return 0, err
-		}
-	}
-	return len(data), nil
-}
-
 // pruneSeries deletes old and incomplete snapshots. It ignores those after newest, which a later leader writes.
 func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) error {
 	heads, parts := map[string][]string{}, map[string][]string{}
 	err := s.list(ctx, series, maxListObjects, func(snapshot, name string, _ int64) error {
 		switch object := s.prefix + path.Join(series, snapshot, name); {
 		case snapshot > newest:
-		case name == snapshotHead:
+		case name == streamHead:
 			heads[snapshot] = []string{object}
 		default:
 			parts[snapshot] = append(parts[snapshot], object)
@@ -119,14 +93,5 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 
 // Load writes a snapshot file.
 func (s *Snapshots) Load(ctx context.Context, snapshot Snapshot, file io.Writer) error {
-	for number := range snapshot.Parts {
-		data, err := s.get(ctx, snapshot.partName(number))
-		if err != nil {
-			return err
-		}
-		if _, err := file.Write(data); err != nil {
-			return err
-		}
-	}
-	return nil
+	return s.readParts(ctx, snapshot.folder, snapshot.Parts, file)
 }

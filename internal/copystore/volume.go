@@ -88,9 +88,13 @@ func (v *Volume) readHead(ctx context.Context, ref Ref) (*head, error) {
 	}
 	h := &head{}
 	if json.Unmarshal(data, h) != nil || h.Format != formatVersion {
-		return nil, fmt.Errorf("copy %s has format %d, but this berthd reads only format %d: use a newer berthd", ref.ID, h.Format, formatVersion)
+		return nil, formatError(ref.ID, h.Format)
 	}
 	return h, nil
+}
+
+func formatError(id string, format int) error {
+	return fmt.Errorf("copy %s has format %d, but this berthd reads only format %d: use a newer berthd", id, format, formatVersion)
 }
 
 // readEntries visits the entries of a list by index.

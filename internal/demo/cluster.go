@@ -104,6 +104,8 @@ func (c *memoryCluster) Open(s model.SealedSecret) (model.Secret, error) {
 // Missing reports that the demo lacks no encryption key.
 func (c *memoryCluster) Missing([]string) (missing []string, file string) { return nil, "" }
 
+func (c *memoryCluster) DeriveStorageKey(string) []byte { return make([]byte, 32) }
+
 func (c *memoryCluster) Node(id string) (model.NodeService, error) {
 	for _, h := range c.hosts {
 		if h.ID == id {

@@ -267,12 +267,12 @@ groups:
             directory is mounted. `berth volume ls` lists the missing volumes.
 
       - alert: BerthCopiesLate
-        expr: max by (job) (berth_volumes_copy_late) > 0
+        expr: max by (job) (berth_copies_late) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           status: copy_late
-          summary: "volumes have no recent copy"
+          summary: "volumes, or logs and results of jobs, have no recent copy"
           description: >-
             Their newer files would be lost with their host. `berth status` has the cause, and
             `berth volume ls -A` marks the volumes.

@@ -636,7 +636,7 @@ tests:
   - name: BerthCopiesLate
     interval: 1m
     input_series:
-      - series: 'berth_volumes_copy_late{job="berth",instance="h1:7182"}'
+      - series: 'berth_copies_late{job="berth",instance="h1:7182"}'
         values: '2x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -647,7 +647,7 @@ tests:
   - name: BerthCopiesLate, silent
     interval: 1m
     input_series:
-      - series: 'berth_volumes_copy_late{job="berth",instance="h1:7182"}'
+      - series: 'berth_copies_late{job="berth",instance="h1:7182"}'
         values: '0x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}

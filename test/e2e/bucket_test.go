@@ -45,6 +45,8 @@ func TestBucketAndKeyBringLabBack(t *testing.T) {
 	d.Run("node", "fence", volume.Node)
 	d.Run("node", "remove", volume.Node, "--lose-volumes")
 	d.WaitReady()
+	equal(t, "the log of the job", strings.TrimSpace(d.RunWithInput("", "logs", "train").Stdout), "weights")
+	d.awaitBerthOutput("weights", "job", "results", "train", "-")
 	d.Prepare() // imports the image again
 	d.Run("volume", "restore", "nb", "--start")
 	d.WaitFor("nb", "running")
@@ -57,7 +59,7 @@ func TestBucketAndKeyBringLabBack(t *testing.T) {
 	d.awaitBerthOutput("bucket_snapshot_failed", "status", "-o", "json")
 }
 
-// copyThesisTo starts the daemon, and returns when the bucket has a copy of instance nb, and a snapshot with this copy.
+// copyThesisTo starts the daemon, and returns when the bucket has copies of instance nb and job train, and a snapshot with them.
 func (d *daemon) copyThesisTo(bucket string) model.Volume {
 	awaitSnapshots := func(want int) {
 		d.Eventually("the bucket has a new snapshot", func(context.Context) error {
@@ -77,7 +79,12 @@ func (d *daemon) copyThesisTo(bucket string) model.Volume {
 	d.Execute("nb", "echo precious >/data/thesis")
 	d.Run("volume", "copy", "nb")
 	awaitSnapshots(2)
-	return d.volumes()[0]
+	volume := d.volumes()[0]
+	d.Run("job", "submit", "train", "--image", "demo:latest", "--storage", "128MiB", "--wait", "--", "sh", "-c", "echo weights | tee $BERTH_RESULTS/model.pt")
+	d.awaitBerthOutput("of the results", "job", "get", "train")
+	d.Run("cluster", "set", "--bucket", bucket) // otherwise the next snapshot would follow after ten minutes
+	awaitSnapshots(3)
+	return volume
 }
 
 // runOnHost runs a program in the daemon's directory, and returns its output.

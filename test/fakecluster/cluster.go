@@ -167,6 +167,8 @@ func (c *cluster) Consistent(context.Context) (state.View, error) { return c.Vie
 // Missing returns no keys: secrets aren't encrypted here.
 func (c *cluster) Missing([]string) ([]string, string) { return nil, "secret.key" }
 
+func (c *cluster) DeriveStorageKey(string) []byte { return make([]byte, 32) }
+
 // Seal doesn't encrypt: the secret never leaves the test.
 func (c *cluster) Seal(s model.Secret) (model.SealedSecret, error) {
 	return model.SealedSecret{KeyID: "test", Ciphertext: []byte(s.Reveal())}, nil

@@ -175,6 +175,27 @@ func TestNotebookOutlivesItsHost(t *testing.T) {
 	v.wantFiles("nb", copied)
 }
 
+func TestJobOutlivesItsHost(t *testing.T) {
+	tr := newHosts(t, 0, 2)
+	lost := tr.rack.Hosts[1]
+	v := startNotebook(tr, lost)
+	v.must(v.server.Berth(v.Context(), "job", "submit", "train", "--image", "demo:latest", "--on", lost.Name, "--storage", "128MiB", "--wait", "--", "sh", "-c",
+		`cd $BERTH_RESULTS; head -c 3000000 /dev/urandom >model.pt; echo '{"loss":0.125}' >metrics.json; md5sum model.pt`))
+	log, results := v.berth("logs train --timestamps"), v.berth("job results train -")
+	v.await("of the results", "job", "get", "train")
+	v.eventually(func(context.Context) error {
+		if heads := volumeFiles(v.server, "copies/outputs/*/*/head"); len(heads) != 2 {
+			return fmt.Errorf("want the log and the results: %q", heads)
+		}
+		return nil
+	})
+	lost.Kill()
+	v.await("0.125", "job", "metrics", "train")
+	if len(results) < 3000000 || v.berth("logs train --timestamps") != log || v.berth("job results train -") != results {
+		t.Errorf("the log or the results differ from those on the host: %s", log)
+	}
+}
+
 // volume returns the volume of nb.
 func (v *volumeTest) volume() *model.Volume {
 	v.Helper()

@@ -72,8 +72,8 @@ policy is on-loss, on-failure or always. berth node get shows beforehand what a 
 does to each run, and berth node undrain cancels the drain.
 
 Volumes stay, unless their instances start on other nodes. --volumes moves all of them,
-also detached ones. --wait then also waits for the moves, by default without a timeout,
-and fails if a volume can't move.`,
+also detached ones, and the copies that the node keeps. --wait then also waits for the
+moves, by default without a timeout, and fails if a volume can't move.`,
 		Example: `  berth node drain gpu-1
   berth node drain gpu-1 --deadline 8h
   berth node drain gpu-1 --now --volumes --wait`,

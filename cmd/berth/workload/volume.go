@@ -103,6 +103,8 @@ func lastCopyText(v *model.Volume) string {
 	text := cmp.Or(output.Time(v.LastCopyAt), "none")
 	if v.IsCopyCurrent {
 		text += ", with all files"
+	} else if !v.ResultsCopiedAt.IsZero() {
+		text = "of the results " + output.Time(v.ResultsCopiedAt) + "; of the whole volume: " + text
 	}
 	switch {
 	case v.CopyProblem != "":

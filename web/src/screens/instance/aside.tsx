@@ -157,11 +157,12 @@ function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
   const read = () => bodyOf(api.GET("/berth/v1/volumes/{id}", { params: { path: { id } } }));
   const volume = useResource(read, [id], { changedBy: (event) => event.object === id, polls: true }).value.value;
   if (!volume) return null;
-  const { arrival, message, last_copy_at, is_copy_current, copy_problem } = volume;
+  const { arrival, message, last_copy_at, is_copy_current, results_copied_at, copy_problem } = volume;
   return (
     <>
       <Fact title="Transfer">{arrival && instance.reason !== "volume_arriving" && sentence(message, instance)}</Fact>
       <Fact title="Last copy">
+        {results_copied_at && !is_copy_current && `of the results ${relative(results_copied_at, now.value)}; of the whole disk: `}
         {last_copy_at ? relative(last_copy_at, now.value) : "none"}
         {is_copy_current && ", with all files"}
         {copy_problem && <div class="warn">The next copy is late: {clause(copy_problem, instance)}</div>}

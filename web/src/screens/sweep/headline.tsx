@@ -10,7 +10,7 @@ import { instanceHref } from "../../router";
 import { sentence } from "../instance/events";
 import { isLive } from "../job/data";
 import { formatNumber, titleOf } from "../job/metrics";
-import { forecastOf, type SweepRun } from "./runs";
+import { forecastOf, titleOfBest, type SweepRun } from "./runs";
 import type { SweepView } from "./view";
 
 /** Says which run is the best, and how the sweep goes on. */
@@ -32,7 +32,7 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
     <>
       {best && (
         <>
-          {isLive(array) ? "Best so far" : "Best"}: {titleOf(goal.name)} <b>{formatNumber(best.value!)}</b>
+          {titleOfBest(runs, isLive(array))}: {titleOf(goal.name)} <b>{formatNumber(best.value!)}</b>
           {shown.map(({ name }, at) => (
             <Fragment key={name}>
               {at === 0 ? " with" : at === shown.length - 1 ? " and" : ","} {titleOf(name)} <b>{best.values[name]}</b>

@@ -15,6 +15,8 @@ export interface SweepRun {
   values: Record<string, string>;
   metrics: Map<string, Metric>;
   problem?: string;
+  /** The run may have metrics that can't be read. */
+  isMissing?: boolean;
   /** The last value and the curve of the chosen metric. */
   value?: number;
   curve?: MetricCurve;
@@ -67,6 +69,7 @@ export function runsOf(
       values: member.values ?? {},
       metrics,
       problem: report?.problem,
+      isMissing: report?.missing,
       value,
       curve,
       time,
@@ -120,4 +123,11 @@ export function forecastOf(runs: SweepRun[]): { time: number; cost: number } | u
   const ends = left.map((time, at) => time + usual * Math.ceil(Math.max(0, waiting - at) / left.length));
   const rate = running.reduce((sum, { member }) => sum + (member.latest_run?.rate_micro_usd_per_hour ?? 0), 0) / running.length;
   return { time: Math.max(...ends), cost: (ends.reduce((sum, time) => sum + time, 0) * rate) / 3_600_000 };
+}
+
+/** Returns the words before the best value. They say so if another run may be better. */
+export function titleOfBest(runs: Pick<SweepRun, "isMissing">[], isLive: boolean): string {
+  const missing = runs.filter((run) => run.isMissing).length;
+  if (missing) return `Best without ${missing === 1 ? "the run" : `the ${missing} runs`} whose metrics can't be read`;
+  return isLive ? "Best so far" : "Best";
 }

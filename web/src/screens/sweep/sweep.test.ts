@@ -5,7 +5,7 @@ import { commandOf, joinValues, lineOf, splitValues } from "../job/command";
 import { byImportance, formatNumber, isLowerBetter } from "../job/metrics";
 import { scaleOf } from "../job/scale";
 import { layoutOf } from "./layout";
-import { bestOf, forecastOf, type SweepRun } from "./runs";
+import { bestOf, forecastOf, titleOfBest, type SweepRun } from "./runs";
 
 const hour = 3_600_000;
 
@@ -86,4 +86,9 @@ test("an edited command keeps its meaning", () => {
   for (const line of ["a | b", "echo $X", "X=1 a", "a\nb", "ls *.py"])
     assert.deepEqual(commandOf(line, ["a"]), ["/.berth/helper", "sh", "-c", line]);
   assert.deepEqual(splitValues(joinValues(["1,2", "3"])), ["1,2", "3"]);
+});
+
+test("no run is called the best while the metrics of another run are missing", () => {
+  assert.equal(titleOfBest([{}, {}], false), "Best");
+  assert.equal(titleOfBest([{}, { isMissing: true }], false), "Best without the run whose metrics can't be read");
 });

@@ -1,0 +1,124 @@
+package native
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"berth/api"
+	"berth/internal/copystore"
+	"berth/internal/words"
+	"berth/model"
+	"berth/model/jobmetrics"
+	"berth/state"
+)
+
+// The log, the metrics and the results of a job come from its node. If the node can't send them, they come from their copy.
+
+// outputWriter writes a log, or the tar archive of results.
+type outputWriter func(context.Context, io.Writer) error
+
+// readSavedOutput calls read with the head of a copy. An error names the copy.
+func readSavedOutput(ctx context.Context, v *api.View, c *model.OutputCopy, read func(*copystore.Output) error) error {
+	var saved *copystore.Output
+	store, err := copystore.OpenStore(v.Service.Cluster, v.View.Cluster().Bucket, c.Keeper)
+	if err == nil {
+		saved, err = copystore.OpenOutputs(store, v.Service.Cluster).Open(ctx, c.ID, c.Stored.Folder)
+	}
+	if err == nil {
+		err = read(saved)
+	}
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	return model.Errorf(model.CodeConflict, "neither the job's node nor the copy can be read: %s", model.ErrorOf(err).Message)
+}
+
+// withFallback returns a writer that reads the copy if the node is unreachable, or fails before its first byte.
+func withFallback(node *model.Node, fromNode, fromCopy outputWriter) outputWriter {
+	if node == nil || !node.Reachable {
+		return fromCopy
+	}
+	return func(ctx context.Context, w io.Writer) error {
+		watched := &watchedWriter{Writer: w}
+		if err := fromNode(ctx, watched); err == nil || watched.hasData || ctx.Err() != nil {
+			return err
+		}
+		return fromCopy(ctx, w)
+	}
+}
+
+type watchedWriter struct {
+	io.Writer
+	hasData bool
+}
+
+func (w *watchedWriter) Write(p []byte) (int, error) {
+	w.hasData = w.hasData || len(p) > 0
+	return w.Writer.Write(p)
+}
+
+// findLog returns the writer for a part of a run's log.
+func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, error) {
+	agent, err := v.Service.Cluster.Node(run.Node)
+	fromNode := func(ctx context.Context, w io.Writer) error { return agent.Logs(ctx, run.ID, spec, w) }
+	c := state.SavedOutput(v.View, state.LogOf(run.ID))
+	fromCopy := func(ctx context.Context, w io.Writer) error {
+		return readSavedOutput(ctx, v, c, func(saved *copystore.Output) error { return saved.LoadLog(ctx, spec, w) })
+	}
+	switch {
+	case c == nil && v.Node(run.Node) == nil:
+		return nil, model.Errorf(model.CodeNotFound, "the output of the run has no copy, and its node was removed from the cluster")
+	case c == nil:
+		return fromNode, err
+	case err != nil:
+		return fromCopy, nil
+	}
+	return withFallback(v.Node(run.Node), fromNode, fromCopy), nil
+}
+
+// savedResults returns the writer for the copy of results. After the files of an outdated copy, it fails with what they lack.
+func savedResults(v *api.View, c *model.OutputCopy) outputWriter {
+	return func(ctx context.Context, w io.Writer) error {
+		err := readSavedOutput(ctx, v, c, func(saved *copystore.Output) error { return saved.Load(ctx, w) })
+		if err == nil && c.IsOutdated {
+			return model.Errorf(model.CodeConflict, "these are the results of %s, from a copy: the node with the results of later attempts can't be read",
+				words.Time(c.CreatedAt))
+		}
+		return err
+	}
+}
+
+const (
+	savedMetricsTimeout  = time.Minute
+	parallelSavedMetrics = 16
+)
+
+// fetchSavedMetrics fills reports from the copies of their runs. Reports without a copy stay unchanged.
+func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
+	ctx, cancel := context.WithTimeout(ctx, savedMetricsTimeout)
+	defer cancel()
+	var requests errgroup.Group
+	requests.SetLimit(parallelSavedMetrics)
+	for _, report := range reports {
+		switch c := state.SavedOutput(v.View, state.LogOf(report.Run)); {
+		case c == nil:
+		case !c.Stored.HasMetrics:
+			report.Problem, report.IsHostSilent, report.IsMissing = "", false, false
+		default:
+			requests.Go(func() error {
+				err := readSavedOutput(ctx, v, c, func(saved *copystore.Output) error {
+					report.Summary = saved.Metrics.WithCurve(curve)
+					return nil
+				})
+				if report.IsHostSilent, report.IsMissing = err != nil, err != nil; err != nil {
+					report.Problem = model.ErrorOf(err).Message
+				}
+				return nil
+			})
+		}
+	}
+	_ = requests.Wait() // the reports have the errors
+}

@@ -1,0 +1,138 @@
+package state
+
+import (
+	"iter"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// outputCopies has the copies of the logs and results of jobs. A server writes and deletes their data (cluster/transfer).
+var outputCopies = &memdb.Table[model.OutputCopy]{Name: TopicOutputCopies, Indexes: []memdb.Index[model.OutputCopy]{
+	{Name: "id", Key: func(c *model.OutputCopy) []byte { return memdb.Key(c.ID) }},
+	// output: the copies of each output, oldest first, without those that are being deleted
+	{Name: "output", Key: func(c *model.OutputCopy) []byte {
+		return memdb.KeyIf(c.Phase != model.CopyDeleting, c.Output.Of, string(c.Output.Kind), c.Number)
+	}},
+	{Name: "unfinished", Key: func(c *model.OutputCopy) []byte { return memdb.KeyIf(c.Phase != model.CopyComplete, c.ID) }},
+	// large: by keeper, the copies that count as its storage
+	{Name: "large", Key: func(c *model.OutputCopy) []byte { return memdb.KeyIf(c.Stored.MiB > 0, c.Keeper, c.ID) }},
+}}
+
+// LogOf returns the output for the log and the metrics of a run.
+func LogOf(run string) model.Output { return model.Output{Kind: model.OutputLog, Of: run} }
+
+// ResultsOf returns the output for the results on a volume.
+func ResultsOf(volume string) model.Output {
+	return model.Output{Kind: model.OutputResults, Of: volume}
+}
+
+// OutputCopy returns a copy, or nil.
+func (v View) OutputCopy(id string) *model.OutputCopy { return outputCopies.Get(v, "id", id) }
+
+// OutputCopies returns the copies of all outputs, in all phases.
+func (v View) OutputCopies() iter.Seq[*model.OutputCopy] { return outputCopies.Scan(v, "id") }
+
+func copiesOfOutput(in memdb.Reader, o model.Output) iter.Seq[*model.OutputCopy] {
+	return outputCopies.Scan(in, "output", o.Of, string(o.Kind))
+}
+
+func outputCopiesAt(in memdb.Reader, keeper string) iter.Seq[*model.OutputCopy] {
+	return memdb.Filter(outputCopies.Scan(in, "id"), func(c *model.OutputCopy) bool { return c.Keeper == keeper })
+}
+
+// SavedOutput returns the copy with the data of an output, or nil. It may be outdated or damaged.
+func SavedOutput(in memdb.Reader, o model.Output) *model.OutputCopy {
+	return memdb.First(memdb.Filter(copiesOfOutput(in, o), (*model.OutputCopy).HasData))
+}
+
+// UpdateOutputCopies begins and deletes the copies of some outputs, as far as that is due.
+type UpdateOutputCopies struct {
+	Outputs []model.Output `cbor:"1,keyasint"`
+}
+
+func (c *UpdateOutputCopies) apply(t *entryTx) error {
+	planner := newOutputPlanner(t, t.at)
+	for _, o := range c.Outputs {
+		next, obsolete := planner.plan(o)
+		for _, old := range obsolete {
+			t.deleteOutputCopy(old)
+		}
+		if next != nil {
+			next.ID, next.Number = t.derivedID(), t.index
+			outputCopies.Put(t, next)
+		}
+	}
+	return nil
+}
+
+// EndOutputCopy records the outcome of an open copy, which replaces the older copy. For a copy in another phase, nothing changes.
+type EndOutputCopy struct {
+	ID     string             `cbor:"1,keyasint"`
+	Error  string             `cbor:"2,keyasint,omitempty"` // empty: the copy is complete and durable
+	Stored model.StoredOutput `cbor:"3,keyasint,omitzero"`
+}
+
+func (c *EndOutputCopy) apply(t *entryTx) error {
+	open := outputCopies.Get(t, "id", c.ID)
+	if open == nil || open.Phase != model.CopyOpen {
+		return nil
+	}
+	n, why := *open, c.Error
+	if c.Stored.MiB > 0 && c.Stored.MiB > CopyRoom(t, n.Keeper) {
+		why = "node " + nodeName(t, n.Keeper) + " has no room for further copies"
+	}
+	if why != "" {
+		n.Phase, n.From, n.Failure = model.CopyFailed, "", n.Failure.Next(why, t.at)
+		outputCopies.Put(t, &n)
+		return nil
+	}
+	n.Phase, n.From, n.Failure, n.Stored = model.CopyComplete, "", nil, c.Stored
+	for older := range copiesOfOutput(t, n.Output) {
+		if older.ID != n.ID && (n.HasData() || !older.HasData()) {
+			t.deleteOutputCopy(older)
+		}
+	}
+	outputCopies.Put(t, &n)
+	return nil
+}
+
+func (t *entryTx) deleteOutputCopy(c *model.OutputCopy) {
+	if c.Phase == model.CopyComplete && !c.HasData() {
+		outputCopies.Delete(t, c)
+		return
+	}
+	n := *c
+	n.Phase, n.From, n.Failure = model.CopyDeleting, "", nil
+	outputCopies.Put(t, &n)
+}
+
+// outdateResults notes that a run can change the results on a volume from now on.
+func (t *entryTx) outdateResults(volume string) {
+	for c := range copiesOfOutput(t, ResultsOf(volume)) {
+		if !c.HasData() {
+			t.deleteOutputCopy(c)
+			continue
+		}
+		n := *c
+		n.IsOutdated = true
+		outputCopies.Put(t, &n)
+	}
+}
+
+// withdrawResults deletes the outdated results of a volume that is handed over, because they may have files that the giver
+// has deleted. They stay if nothing else may be left.
+func (t *entryTx) withdrawResults(v *model.Volume) {
+	for c := range copiesOfOutput(t, ResultsOf(v.ID)) {
+		if c.IsOutdated && !isOutOfReach(t, v) {
+			t.deleteOutputCopy(c)
+		}
+	}
+}
+
+// LateOutputCopies returns the copies that have failed repeatedly.
+func (v View) LateOutputCopies() iter.Seq[*model.OutputCopy] {
+	return memdb.Filter(outputCopies.Scan(v, "unfinished"), func(c *model.OutputCopy) bool {
+		return c.Failure != nil && c.Failure.Count >= failuresUntilLate
+	})
+}

@@ -1,0 +1,162 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"berth/model"
+)
+
+// newOutputWorld has the ended job nb on n1, whose log and results have copies on n2.
+func newOutputWorld(t *testing.T) transferWorld {
+	w := newTransferWorld(t, "kind=job")
+	w.wantOutputs("")
+	w.stop()
+	w.wantOutputs("log open n2, results open n2")
+	w.finishOutputs(savedData)
+	return w
+}
+
+const bothOnN2 = "log complete n2, results complete n2"
+
+var savedData = EndOutputCopy{Stored: model.StoredOutput{Folder: "f", MiB: 10}}
+
+func (w transferWorld) applyDueOutputs() {
+	for _, cmd := range w.store.View().DueOutputs(w.clock) {
+		w.apply(cmd, Caller{Role: model.RoleSystem})
+	}
+}
+
+// wantOutputs does what is due, and checks the copies that stay.
+func (w transferWorld) wantOutputs(want string) {
+	w.t.Helper()
+	w.applyDueOutputs()
+	var all []string
+	for c := range outputCopies.Scan(w.store.View(), "output") {
+		all = append(all, fmt.Sprint(c.Output.Kind, " ", c.Phase, " ", c.Keeper))
+	}
+	if slices.Sort(all); strings.Join(all, ", ") != want {
+		w.t.Fatalf("the copies are %q, want %q", all, want)
+	}
+}
+
+// finishOutputs does the work of the servers.
+func (w transferWorld) finishOutputs(end EndOutputCopy) {
+	for c := range outputCopies.Scan(w.store.View(), "unfinished") {
+		end.ID = c.ID
+		w.apply(&end, Caller{Role: model.RoleSystem})
+		w.apply(&ForgetCopy{ID: c.ID}, Caller{Role: model.RoleSystem})
+	}
+}
+
+func TestOutputsAreCopiedAgain(t *testing.T) {
+	const bothToN3 = "log complete n2, log open n3, results complete n2, results open n3"
+	for lines, want := range map[string]string{
+		"report n1 volume=v:idle/100":        bothOnN2, // somebody has only read the results
+		"unreachable n2":                     bothOnN2,
+		"unreachable n2\nclock 25h":          bothToN3,
+		"unreachable n2\nfence n2":           bothToN3,
+		"DrainNode Volumes=true Node=n2":     bothToN3,
+		"remove n2":                          "log open n3, results open n3",
+		"delete nb":                          "results complete n2", // the volume is kept
+		"delete nb\nRemoveVolume ID=v":       "",
+		"save\nremove n2\nrestore-saved":     "", // no node is ready yet
+		"start nb run=r2 on=n1":              bothOnN2,
+		"GiveInstance To=bob ID=nb NewID=g1": "results complete n2",
+	} {
+		t.Run(lines, func(t *testing.T) {
+			w := newOutputWorld(t)
+			w.wantStorage(100, 20)
+			w.play(lines)
+			w.wantOutputs(want)
+		})
+	}
+}
+
+func TestResultsLeaveAKeeperThatGetsTheirVolume(t *testing.T) {
+	w := newOutputWorld(t)
+	w.want("MoveVolume ID=v Node=n2 by=ann")
+	w.endArrival("")
+	w.wantOutputs(bothOnN2 + ", results open n1")
+}
+
+func TestOldResultsStayUntilNewOnesAreCopied(t *testing.T) {
+	w := newOutputWorld(t)
+	w.want("start nb run=r2 on=n1")
+	w.stop()
+	for _, keeper := range []string{"n2", "n2", "n3"} {
+		expectEqual(t, "late", countRows(w.store.View().LateOutputCopies()), 0)
+		w.want("clock 1h")
+		w.wantOutputs(fmt.Sprintf("log complete n2, log open %s, results complete n2, results open %[1]s", keeper))
+		w.finishOutputs(EndOutputCopy{Error: "e"})
+		w.wantOutputs(fmt.Sprintf("log complete n2, log failed %s, results complete n2, results failed %[1]s", keeper))
+	}
+	expectEqual(t, "late", countRows(w.store.View().LateOutputCopies()), 2)
+	w.want("GiveInstance To=bob ID=nb NewID=g1") // the second run may have deleted a token
+	w.wantOutputs("results failed n3")
+}
+
+func TestNodeWithoutALogDoesntReplaceItsCopy(t *testing.T) {
+	w := newOutputWorld(t)
+	saved := SavedOutput(w.store.View(), LogOf("v")).ID
+	w.want("MarkCopyDamaged by=system ID=" + saved)
+	w.wantOutputs("log complete n2, log open n2, results complete n2")
+	w.finishOutputs(EndOutputCopy{})
+	w.wantOutputs("log complete n2, " + bothOnN2)
+	expectEqual(t, "copy", SavedOutput(w.store.View(), LogOf("v")).ID, saved)
+}
+
+func TestKeeperOfTheLastOutputsIsDrainedBeforeItsRemoval(t *testing.T) {
+	w := newOutputWorld(t)
+	w.want("remove n1 lose-volumes")
+	w.want("remove n2", "the last copy of its log", "the last copy of its results")
+	w.want("DrainNode Volumes=true Node=n2")
+	expectEqual(t, "left", w.store.View().CountCopiesLeft("n2", w.clock), 2)
+	w.applyDueOutputs()
+	w.finishOutputs(savedData)
+	expectEqual(t, "left", w.store.View().CountCopiesLeft("n2", w.clock), 0)
+	w.want("remove n2", "node.removed")
+	w.wantOutputs("log complete n3, results complete n3")
+}
+
+func TestDrainCountsKeptCopiesOfVolumes(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.copy("")
+	w.want("DrainNode Volumes=true Node=n2")
+	expectEqual(t, "left", w.store.View().CountCopiesLeft("n2", w.clock), 1)
+	w.copy("")
+	expectEqual(t, "left", w.store.View().CountCopiesLeft("n2", w.clock), 0)
+}
+
+func TestOutputsLeaveRoomForOthers(t *testing.T) {
+	w := newOutputWorld(t)
+	expectEqual(t, "room", OutputRoom(w.store.View(), "n2"), (1000-20)/2)
+	w.want("remove n2")
+	w.applyDueOutputs()
+	w.finishOutputs(EndOutputCopy{Stored: model.StoredOutput{Folder: "f", MiB: 1801}})
+	w.wantOutputs("log failed n3, results failed n3")
+}
+
+// outputsHold checks I56: an output has at most one copy with data and one unfinished copy, and neither the schedule nor
+// a server deletes the last copy of an output that exists.
+func outputsHold(before, v View, cmd Command) error {
+	isSeen := map[string]bool{}
+	for c := range outputCopies.Scan(v, "output") {
+		key := fmt.Sprint(c.Output, c.HasData(), c.Phase == model.CopyComplete)
+		if isSeen[key] || c.Keeper != "" && v.Node(c.Keeper) == nil {
+			return fmt.Errorf("I56: a copy is one too many, or its keeper is gone: %+v", c)
+		}
+		isSeen[key] = true
+	}
+	switch cmd.(type) {
+	case *UpdateOutputCopies, *EndOutputCopy, *ForgetCopy, *MarkCopyDamaged:
+		for c := range before.OutputCopies() {
+			if c.HasData() && FindOutputSource(v, c.Output, v.At()) != nil && SavedOutput(v, c.Output) == nil {
+				return fmt.Errorf("I56: the last copy is deleted: %+v", c)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,177 @@
+package simrack
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"berth/agent"
+	"berth/api/client"
+	"berth/runtime"
+	"berth/runtime/crilog"
+	"berth/test/tier"
+)
+
+// scoring has the program "score LOSS". It leaves a log whose last line is incomplete, metrics, and a model.
+var scoring = map[string]Program{"score": func(_ context.Context, spec runtime.Spec) int {
+	log := crilog.Append(nil, time.Now(), crilog.Stdout, []byte("begin\n\n"))
+	time.Sleep(2 * time.Second)
+	log = crilog.Append(log, time.Now(), crilog.Stdout, []byte("loss "+spec.Args[1]+"\nend"))
+	results := HostPath(spec, runtime.ResultsPath)
+	if errors.Join(os.WriteFile(spec.LogPath, log, 0o600), os.WriteFile(results+"/model.pt", []byte(spec.ID), 0o600),
+		os.WriteFile(results+"/metrics.json", []byte(`{"loss":`+spec.Args[1]+"}"), 0o600)) != nil {
+		return 1
+	}
+	return 0
+}}
+
+// runSweep runs the array "sweep", with two members on each of two hosts.
+func runSweep(u *User) {
+	submit(u, "sweep", "--sweep", "loss=0.4,0.1,0.3,0.2", "--gpus", "1", "--", "score", "{loss}")
+	u.Berth("job", "wait", "sweep")
+}
+
+// readSweep returns everything that the owner can read of the array.
+func readSweep(u *User) string {
+	dir, all := u.rack.t.TempDir(), ""
+	u.Berth("job", "results", "sweep", dir)
+	for i := range 4 {
+		name := fmt.Sprint("sweep_", i)
+		model, err := os.ReadFile(filepath.Join(dir, fmt.Sprint(i), "model.pt"))
+		u.rack.Must(err)
+		all += string(model) + u.Berth("logs", name) + u.Berth("logs", name, "--tail", "2", "--timestamps")
+	}
+	reports, err := u.Client().Metrics("sweep").List(u.rack.t.Context(), client.ListOptions{})
+	u.rack.Must(err)
+	for _, report := range reports.Items {
+		all += fmt.Sprintln(report.Name, report.Format("loss", -1), report.Problem, report.IsMissing)
+	}
+	return all
+}
+
+func wantSweep(u *User, when, want string) {
+	u.rack.t.Helper()
+	if got := readSweep(u); got != want || !strings.Contains(got, "sweep_1 0.1  false") {
+		u.rack.t.Fatalf("%s:\n%s\nwant:\n%s", when, got, want)
+	}
+}
+
+func keptOutputs(h *Host) []string {
+	objects, _ := filepath.Glob(filepath.Join(agent.CopiesDir(h.Dir), "outputs/*/*/*")) // the pattern is valid
+	return objects
+}
+
+func loseForGood(r *Rack, h *Host) {
+	r.PowerOff(h)
+	r.Hosts[0].Await(`"reachable": false`, "node", "get", h.Name, "-o", "json")
+	r.Hosts[0].Berth("node", "remove", h.Name, "--lose-volumes")
+}
+
+func TestSweepOutlivesItsHost(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
+		root, anna, bob := r.Hosts[0], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
+		runSweep(anna)
+		time.Sleep(30 * time.Second)
+		want := readSweep(anna)
+		r.PowerOff(r.Hosts[1])
+		wantSweep(anna, "before the cluster knows of the loss", want)
+		root.Await(`"reachable": false`, "node", "get", r.Hosts[1].Name, "-o", "json")
+		root.Berth("node", "remove", r.Hosts[1].Name, "--lose-volumes")
+		time.Sleep(30 * time.Second)
+		wantSweep(anna, "after the removal", want)
+		for i := range 4 {
+			for _, command := range [][]string{{"logs", fmt.Sprint("sweep_", i)}, {"job", "results", fmt.Sprint("sweep_", i), t.TempDir()}} {
+				if out, err := bob.TryBerth(t.Context(), command...); err == nil {
+					t.Errorf("bob can run %v: %s", command, out)
+				}
+			}
+		}
+		before := len(keptOutputs(root))
+		anna.Berth("job", "prune", "--older-than", "1s", "--yes")
+		if time.Sleep(30 * time.Second); before == 0 || len(keptOutputs(root)) > 0 {
+			t.Errorf("of %d objects, these outlast their job: %v", before, keptOutputs(root))
+		}
+	})
+}
+
+// One host of the sweep is lost, and then the keeper of its copies is replaced.
+func TestOutputsFollowTheDrainOfTheirKeeper(t *testing.T) {
+	tier.Full(t, "hosts")
+	Run(t, Config{Servers: 1, Workers: 2, Programs: scoring}, func(t *testing.T, r *Rack) {
+		root, keeper := r.Hosts[0], r.Hosts[2]
+		root.Berth("cluster", "set", "--trust-worker-disks")
+		root.Berth("node", "cordon", root.Name)
+		runSweep(root.User)
+		time.Sleep(30 * time.Second)
+		want := readSweep(root.User)
+		loseForGood(r, r.Hosts[1])
+		root.Berth("node", "uncordon", root.Name)
+		root.Berth("node", "drain", keeper.Name, "--now", "--volumes", "--wait")
+		root.Berth("node", "remove", keeper.Name)
+		wantSweep(root.User, "without both hosts", want)
+	})
+}
+
+func TestOutputsAreCopiedThroughCrashes(t *testing.T) {
+	tier.Full(t, "hosts")
+	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		runSweep(root.User)
+		for _, victim := range slices.Backward(r.Hosts) {
+			release := r.Hosts[1].Volumes.Block("Mount")
+			time.Sleep(15 * time.Second)
+			r.Kill(victim)
+			release()
+			victim.Start()
+		}
+		time.Sleep(2 * time.Minute)
+		want := readSweep(root.User)
+		loseForGood(r, r.Hosts[1])
+		wantSweep(root.User, "after the crashes", want)
+	})
+}
+
+// Nobody must take an older or a damaged copy for the whole truth.
+func TestIncompleteOutputsSaySo(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
+		root, worker, dir := r.Hosts[0], r.Hosts[1], t.TempDir()
+		submit(root.User, "train", "--on", worker.Name, "--", "score", "0.5")
+		root.Await("of the results", "job", "get", "train")
+		root.Berth("start", "train", "--wait")
+		r.PowerOff(worker)
+		root.Await(`"reachable": false`, "node", "get", worker.Name, "-o", "json")
+		out, err := root.TryBerth(t.Context(), "job", "results", "train", dir)
+		if _, missing := os.Stat(filepath.Join(dir, "model.pt")); missing != nil || !strings.Contains(fmt.Sprint(out, err), "results of later attempts") {
+			t.Errorf("%v, %v: %s", missing, err, out)
+		}
+		if reports, err := root.Client().Metrics("train").List(t.Context(), client.ListOptions{}); err != nil || !reports.Items[0].IsMissing {
+			t.Errorf("%+v, %v", reports, err)
+		}
+		root.Await("loss 0.5", "logs", "train", "--previous")
+		for _, object := range keptOutputs(root) {
+			r.Must(os.Truncate(object, 40))
+		}
+		if out, err := root.TryBerth(t.Context(), "logs", "train", "--previous"); err == nil || !strings.Contains(fmt.Sprint(out, err), "damaged") {
+			t.Errorf("%v: %s", err, out)
+		}
+	})
+}
+
+func TestLostResultsWithoutACopyAreNamed(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		root.Berth("cluster", "set", "--copy-interval", "off")
+		runSweep(root.User)
+		time.Sleep(15 * time.Second)
+		loseForGood(r, r.Hosts[1])
+		if out, err := root.TryBerth(t.Context(), "job", "results", "sweep", t.TempDir()); !strings.Contains(fmt.Sprint(out, err), "2 members weren't copied") {
+			t.Errorf("%v: %s", err, out)
+		}
+	})
+}
