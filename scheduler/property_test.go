@@ -186,6 +186,12 @@ func TestPlaceAgainstNaiveRules(t *testing.T) {
 			if d.Run != r.Run || (d.Reason == nil) != (d.Node != "") {
 				t.Fatalf("decision %+v for %+v", d, r)
 			}
+			if r.Resources.CPUMilli == 0 {
+				r.Resources.CPUMilli = model.DefaultCPUMilli
+			}
+			if r.Resources.MemoryMiB == 0 {
+				r.Resources.MemoryMiB = model.DefaultMemoryMiB
+			}
 			if d.Reason == nil {
 				takeNaively(t, nodes, r, d)
 				continue

@@ -99,11 +99,17 @@ func (w *world) checkBudgets(view state.View) {
 // lifetime is reserved.
 func (w *world) checkAlive(view state.View, p *process, cmd string) {
 	run := view.Run(p.run)
-	if run.Phase.IsTerminal() {
+	if run.Phase.IsTerminal() && !isGivenUpByUser(run) {
 		w.violation(&w.found.endedWhileAlive, p.run, "%s ended it (%s, %s) while it lives: %v, end %v at %v",
 			cmd, run.Phase, run.Reason, p.leased, p.end, p.n.clock.now())
 	}
 	w.checkLived(p, cmd)
+}
+
+// isGivenUpByUser reports whether a user's stop has ended a run on an unreachable node. Its process may live until the node
+// returns (see checkSettled), and holds its devices until then.
+func isGivenUpByUser(run *model.Run) bool {
+	return run.Reason == model.ReasonAbandoned && (run.StoppedBy != "" || run.StopReason == "deleted") && (run.Unreleased || len(run.Devices) == 0)
 }
 
 func (w *world) checkLived(p *process, when string) {
