@@ -1,10 +1,15 @@
 package volume_test
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -105,6 +110,26 @@ func TestHostileLayoutIsNeverMounted(t *testing.T) {
 	wantFile(t, victim, "of the host")
 }
 
+// e2fsck compares only the names within one block of a directory, and the kernel may find either entry.
+func TestNameThatExistsTwiceIsRefused(t *testing.T) {
+	f, forge := newAttacker(t)
+	var fill strings.Builder
+	for i := range 400 {
+		fmt.Fprintf(&fill, "write /dev/null %04d; ", i)
+	}
+	forge("mkdir data; " + fill.String() + "mkdir evil")
+	image, err := os.ReadFile(f.image("vol"))
+	must(t, err)
+	at := bytes.Index(image, []byte("evil"))
+	copy(image[at:], "data")
+	// The checksum of the block covers the UUID of the file system, and the number and the generation of the inode.
+	block := image[at&^4095:][:4096]
+	sum := crc32.Checksum(slices.Concat(image[1128:1144], []byte{2, 0, 0, 0, 0, 0, 0, 0}, block[:4084]), crc32.MakeTable(crc32.Castagnoli))
+	binary.LittleEndian.PutUint32(block[4092:], ^sum)
+	must(t, os.WriteFile(f.image("vol"), image, 0o600))
+	wantRefusal(t, "data twice", f.sendTo(f, "vol"), "two entries with the same name")
+}
+
 // TestE2fsckIsConfined replaces e2fsck, as an image could that exploits one of its bugs.
 func TestE2fsckIsConfined(t *testing.T) {
 	f, forge := newAttacker(t)
@@ -112,13 +137,13 @@ func TestE2fsckIsConfined(t *testing.T) {
 	dir, err := os.MkdirTemp("/tmp", "tools")
 	must(t, err)
 	defer os.RemoveAll(dir)
-	const script = "#!/bin/sh\necho ids $(id -u) $(id -G), secret $SECRET, $(grep CapEff /proc/self/status)\n" +
+	const script = "#!/bin/sh\necho pid $$, ids $(id -u) $(id -G), secret $SECRET, $(grep CapEff /proc/self/status)\n" +
 		"readlink /proc/self/ns/net; seq 100000; exit 4"
 	must(t, os.WriteFile(dir+"/e2fsck", []byte(script), 0), os.Chmod(dir+"/e2fsck", 0o755), os.Chmod(dir, 0o755))
 	t.Setenv("PATH", dir)
 	t.Setenv("SECRET", "of berthd")
 	err = f.sendTo(f, "vol")
-	wantRefusal(t, "e2fsck", err, "ids 65533 65533, secret , CapEff: 0000000000000000 net:")
+	wantRefusal(t, "e2fsck", err, "pid 1, ids 65533 65533, secret , CapEff: 0000000000000000 net:")
 	if network, _ := os.Readlink("/proc/self/ns/net"); len(err.Error()) > 4096 || strings.Contains(err.Error(), network) {
 		t.Errorf("e2fsck has the network of the host, or an unlimited output: %.200v", err)
 	}

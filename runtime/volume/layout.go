@@ -64,6 +64,10 @@ func checkDir(top, name string) error {
 	if len(names) > maxLayoutEntries {
 		return fmt.Errorf("%q has more than %d entries", name, maxLayoutEntries)
 	}
+	// The kernel could find one entry now and the other one later.
+	if len(slices.Compact(slices.Sorted(slices.Values(names)))) < len(names) {
+		return fmt.Errorf("%q has two entries with the same name", name)
+	}
 	for i := range names {
 		names[i] = path.Join(name, names[i])
 	}
