@@ -65,7 +65,7 @@ func (l *linker) linkRepository(shared, private string) error {
 	if errors.Is(err, fs.ErrNotExist) { // the download has just begun
 		return nil
 	}
-	needed := int64(len(blobs)) + 3
+	needed := countMissing(private, blobs)
 	if err != nil || needed > l.room {
 		return cmp.Or(err, errTooMany)
 	}
@@ -78,6 +78,20 @@ func (l *linker) linkRepository(shared, private string) error {
 		}
 	}
 	return err
+}
+
+// countMissing returns how many links and directories a private repository lacks.
+func countMissing(private string, blobs []fs.DirEntry) (count int64) {
+	names := []string{"", "/blobs", "/snapshots"}
+	for _, blob := range blobs {
+		names = append(names, "/blobs/"+blob.Name())
+	}
+	for _, name := range names {
+		if _, err := os.Lstat(private + name); err != nil {
+			count++
+		}
+	}
+	return count
 }
 
 // linkBlob replaces only a link that dangles, as it does when the share has a new place in the container.

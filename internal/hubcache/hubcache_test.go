@@ -75,7 +75,7 @@ func TestLinksDontFillDisk(t *testing.T) {
 		t.Errorf("got the error %v", err)
 	}
 	wantFiles(t, cache, map[string]string{"datasets--a/blobs/1": "", "models--a/blobs/1": "shared"})
-	check(t, (&linker{cache, 8}).linkShares(shares))
+	check(t, (&linker{cache, 4}).linkShares(shares)) // existing links need no room
 }
 
 func TestRealLibraryDownloadsOnlyWhatShareLacks(t *testing.T) {
