@@ -34,11 +34,12 @@ type TransferFailure struct {
 	Message string    `json:"message" cbor:"1,keyasint"`
 	At      time.Time `json:"at" cbor:"2,keyasint"`
 	Count   int       `json:"count" cbor:"3,keyasint" doc:"failures in a row"`
+	Target  string    `json:"-" cbor:"4,keyasint,omitempty"` // of a move: id of the node
 }
 
 // Next returns the failure that follows f, which may be nil.
 func (f *TransferFailure) Next(message string, at time.Time) *TransferFailure {
-	next := &TransferFailure{cutText(message, MaxReportText), at, 1}
+	next := &TransferFailure{Message: cutText(message, MaxReportText), At: at, Count: 1}
 	if f != nil {
 		next.Count += f.Count
 	}

@@ -33,7 +33,7 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 	// Fenced means that an operator has confirmed that no run is left on the host.
 	case !node.FencedAt.IsZero():
 		return "is fenced"
-	case !FailsOver(in, run):
+	case !FailsOver(in, run), awaitsNextMove(in, run, v):
 		return ""
 	case v.IsLost():
 		return "has lost the volume"
@@ -49,6 +49,16 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 		return "has too few working GPUs"
 	}
 	return ""
+}
+
+// movesBeforeFailover is how often the move of a job's volume may fail before the job goes on without its files.
+const movesBeforeFailover = 3
+
+// awaitsNextMove reports whether a pending run follows a failed move of its volume, which may still succeed.
+func awaitsNextMove(in memdb.Reader, run *model.Run, v *model.Volume) bool {
+	previous := runs.Get(in, "id", run.Replaces)
+	return previous != nil && previous.Reason == model.ReasonMoveFailed && v.MoveFailure != nil && v.MoveFailure.Count < movesBeforeFailover &&
+		whySourceIsUnusable(in, v) == "" && hasMoveTarget(in, v)
 }
 
 // isPendingJobRestart reports whether a run of a job is pending, and was created by the restart policy. CountedForMonth
@@ -129,7 +139,8 @@ func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
 // MayFollowGang reports whether a pending member of a gang may leave its volume behind because another member does.
 // Otherwise the gang would wait for the nodes of the surviving members, which other runs may have taken.
 func MayFollowGang(in memdb.Reader, run *model.Run) bool {
-	if run.Group == "" || !isPendingJobRestart(run) || replaceableVolume(in, run) == nil || isReleasing(in, runs.Get(in, "id", run.Replaces)) {
+	v := replaceableVolume(in, run)
+	if run.Group == "" || !isPendingJobRestart(run) || v == nil || awaitsNextMove(in, run, v) || isReleasing(in, runs.Get(in, "id", run.Replaces)) {
 		return false
 	}
 	return slices.ContainsFunc(gangMembers(in, instances.Get(in, "id", run.Instance)), func(m *model.Instance) bool {

@@ -64,7 +64,8 @@ func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
 			return
 		}
 		switch {
-		case mayPlaceBeCause(run) || run.Phase == model.PhaseLost || hasEndedBeforeStart(run):
+		case mayPlaceBeCause(run) || run.Phase == model.PhaseLost || hasEndedBeforeStart(run) ||
+			run.Reason == model.ReasonMoveFailed || run.Reason == model.ReasonRestoreFailed:
 			f.add(in, run)
 		case !slices.Contains(neutralStopReasons, run.StopReason):
 			return

@@ -315,3 +315,28 @@ start g-0_all run=next`)
 	w.endArrival("")
 	expectEqual(t, "after the move", w.store.View().Run("next").GangWait, model.GangAwaitsContainers)
 }
+
+// A job that leaves a working node gives up its checkpoints only if they can't be moved at all.
+func TestFailoverWaitsForTheNextMove(t *testing.T) {
+	w := newTransferWorld(t, "kind=job failover=60 restart=on-loss")
+	w.play("DrainNode Node=n1\nclock 2h\nsweep\nreport n1 run=v:stopped volume=v:idle/100")
+	for failures := range 3 {
+		if failures > 0 {
+			w.want("place "+w.run().ID+"@n3", "it waits for that node")
+			expectEqual(t, "the scheduler avoids", cmp.Or(w.store.View().FailedPlaces(w.run()), &FailedPlaces{Nodes: []string{""}}).Nodes[0], "n2")
+		}
+		w.want("clock 1h")
+		w.want("place "+w.run().ID+"@n2", "volume.arriving")
+		w.endArrival("Error=e")
+	}
+	w.want("place "+w.run().ID+"@n3", "run.volume_replaced")
+}
+
+func TestNextMoveTriesAnotherNode(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.stop()
+	for _, target := range []string{"n2", "n3"} {
+		w.want("MoveVolume ID=v by=ann", "to node host-"+target)
+		w.endArrival("Error=e")
+	}
+}

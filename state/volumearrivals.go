@@ -72,6 +72,7 @@ func (c *EndArrival) apply(t *entryTx) error {
 	case c.Error != "":
 		n := *v
 		n.MoveFailure = v.MoveFailure.Next(c.Error, t.at)
+		n.MoveFailure.Target = v.Arrival.Node
 		t.volumes.cancelArrival(&n, n.MoveFailure.Message)
 	default:
 		t.volumes.finishArrival(v)

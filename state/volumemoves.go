@@ -130,7 +130,11 @@ func hasMoveTarget(in memdb.Reader, v *model.Volume) bool {
 }
 
 // rankTarget prefers nodes with the GPUs that the instance of a volume needs, and then nodes with more free storage.
+// The target of a failed move comes last.
 func rankTarget(in memdb.Reader, node *model.Node, v *model.Volume) []int64 {
+	if v.MoveFailure != nil && v.MoveFailure.Target == node.ID {
+		return nil
+	}
 	r, gpus := resourcesOfVolume(in, v), 0
 	for d := range devices.Scan(in, "node", node.ID) {
 		if gpus < r.GPUCount && fit.CheckHardware(&d.Info, r) == 0 {
