@@ -74,5 +74,10 @@ func (a *Agent) ListFiles(ctx context.Context, run, path string) (l *listing.Lis
 
 // CopyTo implements model.NodeService.
 func (a *Agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error {
-	return a.files.Use(ctx, run, func(ctx context.Context) error { return a.Server.CopyTo(ctx, run, dir, r) })
+	return a.files.Use(ctx, run, func(ctx context.Context) error {
+		if err := a.files.ReserveSpace(run); err != nil {
+			return err
+		}
+		return a.Server.CopyTo(ctx, run, dir, r)
+	})
 }

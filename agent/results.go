@@ -58,7 +58,7 @@ func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 	if at := slices.IndexFunc(list, func(v runtime.Volume) bool { return v.ID == id }); at >= 0 {
 		dir := list[at].Path
 		if !list[at].Mounted { // the host was restarted; unmountDisk follows
-			dir, err = a.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: list[at].SizeMiB})
+			dir, err = a.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: list[at].SizeMiB, IsUnreserved: true})
 		}
 		if err == nil {
 			err = a.results.Save(w.run, resultsDir(dir))

@@ -25,10 +25,12 @@ type OutputCopy struct {
 	CreatedAt time.Time `cbor:"5,keyasint"`           // when the output was read from its node
 	Keeper    string    `cbor:"6,keyasint,omitempty"` // as in Copy
 	// From is the id of the copy in another store that an open copy is made from; empty: the node of the output is read.
-	From       string       `cbor:"7,keyasint,omitempty"`
-	Stored     StoredOutput `cbor:"8,keyasint,omitzero"`
-	IsOutdated bool         `cbor:"9,keyasint,omitempty"` // a later run has used the volume
-	IsDamaged  bool         `cbor:"10,keyasint,omitempty"`
+	From        string       `cbor:"7,keyasint,omitempty"`
+	Stored      StoredOutput `cbor:"8,keyasint,omitzero"`
+	IsOutdated  bool         `cbor:"9,keyasint,omitempty"`  // a run or a user may have changed the results since
+	IsWithdrawn bool         `cbor:"12,keyasint,omitempty"` // as in Copy
+	Owner       string       `cbor:"13,keyasint,omitempty"` // whose part of the keeper's room the copy uses
+	IsDamaged   bool         `cbor:"10,keyasint,omitempty"`
 	// Failure is set in the phase CopyFailed. The next open copy inherits it.
 	Failure *TransferFailure `cbor:"11,keyasint,omitempty"`
 }

@@ -55,6 +55,8 @@ type Pause func(ctx context.Context) (resume func(), err error)
 type VolumeSpec struct {
 	ID      string // letters, digits and '-', at most 64
 	SizeMiB int64  // at least 8
+	// IsUnreserved reserves no space for an existing volume, whose files are only read or deleted. A later Mount can reserve it.
+	IsUnreserved bool
 }
 
 // Volume describes an existing volume.

@@ -169,6 +169,7 @@ var commandKinds = map[Type]commandKind{
 	658: forAll(&ShowCopy{}),
 	659: forSystem(&UpdateOutputCopies{}),
 	660: forSystem(&EndOutputCopy{}),
+	661: forSystem(&OutdateResults{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.

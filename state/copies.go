@@ -261,13 +261,16 @@ func (t volumeRules) withdrawCopies(v *model.Volume) {
 // offerWithdrawnCopy gives the owner the newest withdrawn copy if nothing else is left of a volume. An outage of the
 // volume's node isn't enough: an admin must have fenced the node.
 func (t volumeRules) offerWithdrawnCopy(v *model.Volume) {
-	node := nodes.Get(t, "id", v.Node)
-	isOff := node != nil && !node.Reachable && !node.FencedAt.IsZero()
-	if c := newestCopy(t, v.ID, isComplete); c != nil && c.IsWithdrawn && (v.IsLost() || isOff) {
+	if c := newestCopy(t, v.ID, isComplete); c != nil && c.IsWithdrawn && isLostOrFenced(t, v) {
 		n := *c
 		n.IsWithdrawn = false
 		copies.Put(t, &n)
 	}
+}
+
+func isLostOrFenced(in memdb.Reader, v *model.Volume) bool {
+	node := nodes.Get(in, "id", v.Node)
+	return v.IsLost() || node != nil && !node.Reachable && !node.FencedAt.IsZero()
 }
 
 // ForgetCopy deletes the row of a Copy or an OutputCopy whose data is deleted.

@@ -95,7 +95,7 @@ func (v View) WhyCopyIsLate(volume *model.Volume, now time.Time) string {
 	due, failure := copyDueAt(v, volume), volume.CopyFailure
 	switch {
 	case due.IsZero():
-		return ""
+		return whyResultsAreLate(v, volume, now)
 	case failure != nil && failure.Count >= failuresUntilLate:
 		return failure.Message
 	case now.Before(due.Add(copySettings(v).Interval())) || openCopyOf(v, volume.ID) != nil && failure == nil:

@@ -25,10 +25,6 @@ func keptMiB(in memdb.Reader, node string) (mib int64) {
 	for c := range copies.Scan(in, "keeper", node) {
 		mib += c.StoredMiB
 	}
-	return mib + keptOutputMiB(in, node)
-}
-
-func keptOutputMiB(in memdb.Reader, node string) (mib int64) {
 	for c := range outputCopies.Scan(in, "large", node) {
 		mib += c.Stored.MiB
 	}
@@ -51,7 +47,7 @@ func keepersByRoom(in memdb.Reader) (keepers []string) {
 	}
 	room := map[string]int64{}
 	for node := range nodes.Scan(in, "id") {
-		if fit.NodeStatus(node) == 0 {
+		if fit.NodeStatus(node)&^fit.NodeWithoutRuns == 0 {
 			keepers, room[node.ID] = append(keepers, node.ID), CopyRoom(in, node.ID)
 		}
 	}

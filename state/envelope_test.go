@@ -282,6 +282,7 @@ func sampleCommands() []Command {
 		&UpdateCluster{CopyIntervalSeconds: new(int64(600)), Bucket: &model.Bucket{URL: "https://s3.example/b", AccessKey: "a"}, TrustsWorkerDisks: new(true)},
 		&UpdateOutputCopies{Outputs: []model.Output{LogOf("r1")}},
 		&EndOutputCopy{ID: "c1", Error: "m", Stored: model.StoredOutput{Folder: "f", MiB: 1, HasMetrics: true}},
+		&OutdateResults{Volume: "v1"},
 	}
 }
 

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/internal/words"
@@ -82,7 +83,25 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 				"If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host repairs it, and the volumes stay. "+
 				"Only if the host is gone for good, run `berth node remove %[1]s --lose-volumes`; copies of the volumes stay", n.Name)
 	}
+	if jobs := jobsWithUncopiedLogs(t, n.ID, t.at); len(jobs) > 0 && !loseVolumes {
+		return model.Errorf(model.CodeConflict, "node %s has logs and metrics of jobs without a copy, which would be lost: %s", n.Name, shortList(jobs)).
+			Then("`berth node drain %s --volumes --wait` copies them, and a failed copy is repeated after 10 minutes or more. "+
+				"To give them up, run `berth node remove %[1]s --lose-volumes`", n.Name)
+	}
 	return nil
+}
+
+// jobsWithUncopiedLogs returns the names of the jobs whose logs a node could still send, and no other store can.
+func jobsWithUncopiedLogs(in memdb.Reader, node string, now time.Time) (names []string) {
+	isGood := func(c *model.OutputCopy) bool {
+		return c.Phase == model.CopyComplete && (!c.HasData() || !c.IsDamaged && isStoreReachable(in, c.Keeper))
+	}
+	for run := range memdb.Filter(runs.Scan(in, "held"), func(run *model.Run) bool { return run.Node == node }) {
+		if s := findLogSource(in, run, now); s != nil && s.IsReadable && memdb.Count(copiesOfOutput(in, LogOf(run.ID)), isGood) == 0 {
+			names = append(names, s.Job)
+		}
+	}
+	return slices.Compact(names)
 }
 
 // describeOn returns the volumes with data on a node, also those that no instance uses any more, by the names of their

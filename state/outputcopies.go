@@ -107,7 +107,17 @@ func (t *entryTx) deleteOutputCopy(c *model.OutputCopy) {
 	outputCopies.Put(t, &n)
 }
 
-// outdateResults notes that a run can change the results on a volume from now on.
+// OutdateResults records that a user copies files to a volume without a run, so its results need a new copy.
+type OutdateResults struct {
+	Volume string `cbor:"1,keyasint"`
+}
+
+func (c *OutdateResults) apply(t *entryTx) error {
+	t.outdateResults(c.Volume)
+	return nil
+}
+
+// outdateResults notes that the results on a volume can change from now on.
 func (t *entryTx) outdateResults(volume string) {
 	for c := range copiesOfOutput(t, ResultsOf(volume)) {
 		if !c.HasData() {
@@ -120,14 +130,22 @@ func (t *entryTx) outdateResults(volume string) {
 	}
 }
 
-// withdrawResults deletes the outdated results of a volume that is handed over, because they may have files that the giver
-// has deleted. They stay if nothing else may be left.
+// withdrawResults hides the outdated results of a volume that is handed over, because they may have files that the giver
+// has deleted.
 func (t *entryTx) withdrawResults(v *model.Volume) {
 	for c := range copiesOfOutput(t, ResultsOf(v.ID)) {
-		if c.IsOutdated && !isOutOfReach(t, v) {
-			t.deleteOutputCopy(c)
-		}
+		n := *c
+		n.IsWithdrawn = c.IsOutdated
+		outputCopies.Put(t, &n)
 	}
+}
+
+// SavedResults returns the copy of the results on a volume that its owner may read, or nil.
+func (v View) SavedResults(volume *model.Volume) *model.OutputCopy {
+	if c := SavedOutput(v, ResultsOf(volume.ID)); c != nil && !volume.Purging && (!c.IsWithdrawn || isLostOrFenced(v, volume)) {
+		return c
+	}
+	return nil
 }
 
 // LateOutputCopies returns the copies that have failed repeatedly.

@@ -95,7 +95,11 @@ func TestOldResultsStayUntilNewOnesAreCopied(t *testing.T) {
 	}
 	expectEqual(t, "late", countRows(w.store.View().LateOutputCopies()), 2)
 	w.want("GiveInstance To=bob ID=nb NewID=g1") // the second run may have deleted a token
-	w.wantOutputs("results failed n3")
+	w.wantOutputs("results complete n2, results failed n3")
+	for _, line := range []string{"unreachable n1", "fence n1"} {
+		w.want(line)
+		expectEqual(t, "readable after "+line, w.store.View().SavedResults(w.store.View().Volume("v")) != nil, line == "fence n1")
+	}
 }
 
 func TestNodeWithoutALogDoesntReplaceItsCopy(t *testing.T) {
@@ -132,11 +136,58 @@ func TestDrainCountsKeptCopiesOfVolumes(t *testing.T) {
 
 func TestOutputsLeaveRoomForOthers(t *testing.T) {
 	w := newOutputWorld(t)
-	expectEqual(t, "room", OutputRoom(w.store.View(), "n2"), (1000-20)/2)
+	for owner, want := range map[string]int64{"bob": 490, "ann": 480} {
+		expectEqual(t, "room of "+owner, OutputRoom(w.store.View(), &model.OutputCopy{Output: ResultsOf("x"), Keeper: "n2", Owner: owner}), want)
+	}
 	w.want("remove n2")
 	w.applyDueOutputs()
 	w.finishOutputs(EndOutputCopy{Stored: model.StoredOutput{Folder: "f", MiB: 1801}})
 	w.wantOutputs("log failed n3, results failed n3")
+}
+
+func TestResultsOfAnAttachedVolumeStayUntilItHasACopy(t *testing.T) {
+	w := newOutputWorld(t)
+	w.want("delete nb")
+	w.want("create look home=/home storage=1000 by=ann volume=v", "volume.attached")
+	w.wantOutputs("results complete n2")
+	w.want("CopyVolume by=ann ID=v")
+	w.want("EndCopy Sum=s by=system ID=" + openCopyOf(w.store.View(), "v").ID)
+	w.wantOutputs("")
+}
+
+func TestNodeWithTheOnlyReachableLogIsntRemoved(t *testing.T) {
+	w := newOutputWorld(t)
+	w.want("MoveVolume ID=v Node=n3 by=ann")
+	w.endArrival("")
+	w.play("unreachable n2\nDrainNode Volumes=true Node=n1")
+	w.applyDueOutputs()
+	w.finishOutputs(EndOutputCopy{Error: "e"})
+	w.want("remove n1", "logs and metrics of jobs without a copy")
+	w.want("clock 11m")
+	w.applyDueOutputs()
+	w.finishOutputs(savedData)
+	w.want("remove n1", "node.removed")
+}
+
+func TestResultsWithoutAKeeperAreLate(t *testing.T) {
+	w := newTransferWorld(t, "kind=job")
+	w.stop()
+	w.play("cordon n2\ncordon n3\nclock 25h")
+	w.wantOutputs("")
+	expectEqual(t, "late", w.store.View().WhyCopyIsLate(w.volume(), w.clock) != "", true)
+	w.play("uncordon n2\nset-node n2 runs=off")
+	w.wantOutputs("log open n2, results open n2")
+	expectEqual(t, "late", w.store.View().WhyCopyIsLate(w.volume(), w.clock), "")
+}
+
+func TestLargeResultsOfOneOwnerTakeTurns(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.want("report n1 facts storage=90000")
+	for i, owner := range []string{"ann", "ann", "bob"} {
+		w.play(fmt.Sprintf("create j%d kind=job home=/home storage=9000 run=r%[1]d on=n1 by=%s\nreport n1 run=r%[1]d:running volume=r%[1]d:made\n"+
+			"report n1 run=r%[1]d:succeeded volume=r%[1]d:idle/9000", i, owner))
+	}
+	w.wantOutputs("log open n2, log open n2, log open n2, results open n2, results open n2")
 }
 
 // outputsHold checks I56: an output has at most one copy with data and one unfinished copy, and neither the schedule nor

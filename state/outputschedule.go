@@ -13,8 +13,9 @@ import (
 // that end runs, move volumes or remove nodes needn't know about the copies.
 
 const (
-	// maxOpenOutputs limits the open copies of one owner's logs, or results, on one node. So a large array delays nobody else.
+	// maxOpenOutputs limits the open copies of one owner's logs, or results, on one node, so that others soon get their turn.
 	maxOpenOutputs    = 32
+	mibPerPlace       = 256 // large results count several times
 	maxUpdatedOutputs = 500 // in one command
 )
 
@@ -43,7 +44,7 @@ type outputPlanner struct {
 	in      memdb.Reader
 	now     time.Time
 	keepers []string
-	open    map[outputQueue]int
+	open    map[outputQueue]int64
 }
 
 type outputQueue struct {
@@ -52,10 +53,10 @@ type outputQueue struct {
 }
 
 func newOutputPlanner(in memdb.Reader, now time.Time) *outputPlanner {
-	p := &outputPlanner{in: in, now: now, keepers: keepersByRoom(in), open: map[outputQueue]int{}}
+	p := &outputPlanner{in: in, now: now, keepers: keepersByRoom(in), open: map[outputQueue]int64{}}
 	for c := range outputCopies.Scan(in, "unfinished") {
 		if s := FindOutputSource(in, c.Output, now); s != nil && c.Phase == model.CopyOpen {
-			p.open[outputQueue{c.Output.Kind, s.Node, s.Owner}]++
+			p.open[outputQueue{c.Output.Kind, s.Node, s.Owner}] += p.placesOf(c.Output)
 		}
 	}
 	return p
@@ -81,14 +82,14 @@ func (p *outputPlanner) plan(o model.Output) (next *model.OutputCopy, obsolete [
 	if next == nil || p.open[queue] >= maxOpenOutputs {
 		return nil, nil
 	}
-	p.open[queue]++
+	p.open[queue] += p.placesOf(o)
 	return next, obsolete
 }
 
 // findMissingCopy returns the copy that an output needs and can get, and its open or failed copy. Both may be nil.
 func (p *outputPlanner) findMissingCopy(o model.Output, source *OutputSource) (next, unfinished *model.OutputCopy) {
 	var saved *model.OutputCopy
-	isReadable := source.IsReadable && copySettings(p.in).Interval() != 0
+	isReadable := source.IsReadable && (copySettings(p.in).Interval() != 0 || o.Kind == model.OutputLog && p.isDrained(source))
 	for c := range copiesOfOutput(p.in, o) {
 		switch {
 		case c.Phase != model.CopyComplete:
@@ -103,11 +104,11 @@ func (p *outputPlanner) findMissingCopy(o model.Output, source *OutputSource) (n
 	case isReadable && p.needsOriginal(saved, source):
 		next = &model.OutputCopy{CreatedAt: p.now}
 	case saved != nil && !saved.IsDamaged && !isStoreSafe(p.in, saved.Keeper, source.Node) && isStoreReachable(p.in, saved.Keeper):
-		next = &model.OutputCopy{CreatedAt: saved.CreatedAt, From: saved.ID, IsOutdated: saved.IsOutdated}
+		next = &model.OutputCopy{CreatedAt: saved.CreatedAt, From: saved.ID, IsOutdated: saved.IsOutdated, IsWithdrawn: saved.IsWithdrawn}
 	default:
 		return nil, unfinished
 	}
-	next.Output, next.Phase, next.Failure = o, model.CopyOpen, cmp.Or(unfinished, next).Failure
+	next.Output, next.Owner, next.Phase, next.Failure = o, source.Owner, model.CopyOpen, cmp.Or(unfinished, next).Failure
 	others := slices.DeleteFunc(slices.Clone(p.keepers), func(keeper string) bool { return keeper == source.Node })
 	if len(others) == 0 {
 		return nil, unfinished
@@ -123,19 +124,51 @@ func (p *outputPlanner) needsOriginal(saved *model.OutputCopy, source *OutputSou
 	}
 	keeper := nodes.Get(p.in, "id", saved.Keeper)
 	return keeper != nil && !keeper.Reachable &&
-		(!isStoreSafe(p.in, keeper.ID, source.Node) || p.now.Sub(keeper.Since) >= copySettings(p.in).Interval())
+		(!isStoreSafe(p.in, keeper.ID, source.Node) || p.isDrained(source) || p.now.Sub(keeper.Since) >= copySettings(p.in).Interval())
+}
+
+// isDrained reports whether the node of a readable output is being emptied. Unlike a volume, a log leaves only as a copy.
+func (p *outputPlanner) isDrained(source *OutputSource) bool {
+	return nodes.Get(p.in, "id", source.Node).DrainsVolumes
+}
+
+// placesOf returns how much a copy counts for maxOpenOutputs.
+func (p *outputPlanner) placesOf(o model.Output) int64 {
+	if o.Kind == model.OutputLog {
+		return 1
+	}
+	return 1 + volumes.Get(p.in, "id", o.Of).PromisedMiB()/mibPerPlace
 }
 
 func (p *outputPlanner) isStoreUsable(keeper string, source *OutputSource) bool {
 	return isStoreSafe(p.in, keeper, source.Node) && isStoreReachable(p.in, keeper)
 }
 
-// OutputRoom returns how many MiB the copy of one output may take. Outputs leave half of a keeper's room to the copies of
-// volumes, and each output leaves half of the rest to later outputs.
-func OutputRoom(in memdb.Reader, keeper string) int64 {
-	room := CopyRoom(in, keeper)
-	if node := nodes.Get(in, "id", keeper); node != nil {
-		room = min(room, node.Facts.StorageMiB*keeperPercent/100/2-keptOutputMiB(in, keeper))
+// OutputRoom returns how many MiB an open copy may take. Outputs leave half of a keeper's room to the copies of volumes.
+// The results of one owner take at most half of what others have left, so there is always room for colleagues and for logs.
+func OutputRoom(in memdb.Reader, c *model.OutputCopy) int64 {
+	node := nodes.Get(in, "id", c.Keeper)
+	if node == nil {
+		return CopyRoom(in, c.Keeper)
 	}
-	return max(0, room/2)
+	left := node.Facts.StorageMiB * keeperPercent / 100 / 2
+	for kept := range outputCopies.Scan(in, "large", c.Keeper) {
+		if kept.Output == c.Output { // the new copy replaces it
+			continue
+		}
+		if left -= kept.Stored.MiB; kept.Owner == c.Owner && c.Output.Kind == model.OutputResults {
+			left -= kept.Stored.MiB
+		}
+	}
+	return max(0, min(left/2, CopyRoom(in, c.Keeper)))
+}
+
+// whyResultsAreLate says why the copy of a job's results hasn't even begun for a whole interval; empty: it has, or isn't due.
+func whyResultsAreLate(in memdb.Reader, v *model.Volume, now time.Time) string {
+	interval := copySettings(in).Interval()
+	isBegun := memdb.Count(copiesOfOutput(in, ResultsOf(v.ID)), func(c *model.OutputCopy) bool { return !c.IsOutdated }) > 0
+	if isBegun || interval == 0 || v.Job == "" || !v.OnDisk || v.Purging || v.IdleMiB == 0 || now.Before(cmp.Or(v.IdleSince, v.UpdatedAt).Add(interval)) {
+		return ""
+	}
+	return "its results have no copy: " + cmp.Or(whySourceIsUnusable(in, v), "no other node takes copies, or its own node is behind (berth node ls)")
 }

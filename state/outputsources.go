@@ -18,7 +18,7 @@ type OutputSource struct {
 	isAway     bool // the original is lost, or on an unreachable node
 }
 
-// FindOutputSource returns nil if an output was deleted, or doesn't belong to a job any more.
+// FindOutputSource returns nil if an output was deleted, or needs no copy any more.
 func FindOutputSource(in memdb.Reader, o model.Output, now time.Time) *OutputSource {
 	if o.Kind == model.OutputLog {
 		return findLogSource(in, runs.Get(in, "id", o.Of), now)
@@ -26,7 +26,7 @@ func FindOutputSource(in memdb.Reader, o model.Output, now time.Time) *OutputSou
 	return findResultsSource(in, volumes.Get(in, "id", o.Of))
 }
 
-// lastLinesDelay is how long the copy of a log waits for a node that can't release the GPUs of the run.
+// lastLinesDelay is how long the copy of a log waits if the node doesn't confirm that the container is gone.
 const lastLinesDelay = time.Minute
 
 func findLogSource(in memdb.Reader, run *model.Run, now time.Time) *OutputSource {
@@ -41,16 +41,32 @@ func findLogSource(in memdb.Reader, run *model.Run, now time.Time) *OutputSource
 	if _, number, isMember := model.SplitMemberRef(run.Instance); isMember {
 		s.Job = model.MemberRef(job.Name, number)
 	}
-	s.IsReadable = !s.isAway && (!run.Unreleased || now.Sub(latestOf(run.Times.Ended, node.Since)) >= lastLinesDelay)
+	switch {
+	case s.isAway:
+	case run.Phase == model.PhaseLost: // the container may live until its node is back and has stopped it
+		s.IsReadable = now.Sub(latestOf(run.Times.Ended, node.Since)) >= stopGrace(run)+lastLinesDelay
+	default:
+		s.IsReadable = !run.Unreleased || now.Sub(run.Times.Ended) >= lastLinesDelay
+	}
 	return s
 }
 
 func findResultsSource(in memdb.Reader, v *model.Volume) *OutputSource {
-	if v == nil || v.Purging || !v.Detached && !IsVolumeOfJob(in, v) {
+	if v == nil || v.Purging {
+		return nil
+	}
+	isInteractive := !v.Detached && !IsVolumeOfJob(in, v)
+	if isInteractive && !hasOnlyCopyOfResults(in, v) {
 		return nil
 	}
 	return &OutputSource{Workspace: v.Workspace, Owner: v.Owner, Job: v.Name, Node: v.Node, isAway: isOutOfReach(in, v),
-		IsReadable: v.TrimIndex == 0 && whySourceIsUnusable(in, v) == "" && whyVolumeIsBusy(in, v) == ""}
+		IsReadable: !isInteractive && v.TrimIndex == 0 && whySourceIsUnusable(in, v) == "" && whyVolumeIsBusy(in, v) == ""}
+}
+
+// hasOnlyCopyOfResults reports whether the results of a volume have a copy, and the whole volume has no newer one.
+func hasOnlyCopyOfResults(in memdb.Reader, v *model.Volume) bool {
+	saved, whole := SavedOutput(in, ResultsOf(v.ID)), LastCopy(in, v.ID)
+	return saved != nil && (whole == nil || whole.CreatedAt.Before(saved.CreatedAt))
 }
 
 // IsVolumeOfJob reports whether a volume was created for a job, or belongs to a job now.

@@ -32,7 +32,8 @@ func (s *Server) start(c *container) error {
 	if err != nil {
 		return err
 	}
-	dir, err := s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB})
+	// The scheduler may have given the unused space of the volume to other runs.
+	dir, err := s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB, IsUnreserved: true})
 	if err != nil {
 		return s.explain(c, err)
 	}
@@ -41,6 +42,24 @@ func (s *Server) start(c *container) error {
 		return s.explain(c, err)
 	}
 	_, err = s.cfg.Runtime.Start(c.ctx, c.id)
+	return s.explain(c, err)
+}
+
+// ReserveSpace must precede each write to the disk of a file container. For other containers it does nothing.
+func (s *Server) ReserveSpace(id string) error {
+	s.mu.Lock()
+	c := s.containers[id]
+	s.mu.Unlock()
+	if c == nil {
+		return nil
+	}
+	<-c.opened
+	c.mounting.Lock()
+	defer c.mounting.Unlock()
+	if c.ctx.Err() != nil {
+		return errClosed
+	}
+	_, err := s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB})
 	return s.explain(c, err)
 }
 
@@ -97,6 +116,8 @@ func (s *Server) explain(c *container, err error) error {
 // stays locked, and remove repeats the steps until the daemon ends. A restarted daemon removes remaining
 // containers.
 func (s *Server) remove(c *container) {
+	c.mounting.Lock()
+	defer c.mounting.Unlock()
 	base := context.WithoutCancel(c.ctx)
 	// TryLock returns "" if c has the lock. If somebody else has it, start has failed before it mounted anything.
 	for s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume)) == "" {

@@ -91,6 +91,8 @@ type container struct {
 	err    error         // why the container has failed to start; valid after opened is closed
 	gone   chan struct{} // closed when the container is deleted and the volume is unlocked
 
+	mounting sync.Mutex // keeps ReserveSpace from mounting a volume that is released
+
 	// Guarded by Server.mu.
 	requests int       // in progress
 	opening  int       // calls of Open in progress

@@ -85,7 +85,7 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (mode
 	}
 	ctx, cancel := context.WithTimeout(ctx, mountTimeout)
 	defer cancel()
-	dir, err := c.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: volume.SizeMiB})
+	dir, err := c.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: volume.SizeMiB, IsUnreserved: true})
 	if err != nil {
 		return report, err
 	}

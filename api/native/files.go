@@ -86,7 +86,7 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	body := in.Upload()
 	id, err := files.open(ctx)
 	if err == nil {
-		err = files.agent.CopyTo(ctx, id, path.Clean(in.Path), body)
+		err = withOutdatedResults(ctx, v, files, func() error { return files.agent.CopyTo(ctx, id, path.Clean(in.Path), body) })
 	}
 	if err != nil && ctx.Err() == nil {
 		body.DiscardRest()

@@ -198,7 +198,7 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 
 // offerCopy returns the end of an error about a volume that is out of reach; empty: the volume has no copy.
 func offerCopy(v *api.View, volume *model.Volume) (offer string) {
-	if state.SavedOutput(v.View, state.ResultsOf(volume.ID)) != nil {
+	if v.SavedResults(volume) != nil {
 		offer = "; its results have a copy (berth job results " + volume.Name + ")"
 	}
 	if c := state.LastCopy(v.View, volume.ID); c != nil {

@@ -68,10 +68,10 @@ func findResults(v *api.View, id string) (*results, error) {
 func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results, error) {
 	files, err := findResultsOnNode(v, volume, last)
 	found := &results{volume: volume.ID, write: func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) }}
-	saved, node := state.SavedOutput(v.View, state.ResultsOf(volume.ID)), v.Node(volume.Node)
+	saved, node := v.SavedResults(volume), v.Node(volume.Node)
 	isAway := node == nil || !node.Reachable || volume.IsLost()
 	switch {
-	case saved == nil || volume.Purging || saved.IsOutdated && !isAway:
+	case saved == nil || saved.IsOutdated && !isAway:
 		return found, err
 	case err != nil:
 		found.write = savedResults(v, saved)

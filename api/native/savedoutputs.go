@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"time"
@@ -84,11 +85,29 @@ func savedResults(v *api.View, c *model.OutputCopy) outputWriter {
 	return func(ctx context.Context, w io.Writer) error {
 		err := readSavedOutput(ctx, v, c, func(saved *copystore.Output) error { return saved.Load(ctx, w) })
 		if err == nil && c.IsOutdated {
-			return model.Errorf(model.CodeConflict, "these are the results of %s, from a copy: the node with the results of later attempts can't be read",
+			return model.Errorf(model.CodeConflict, "these are the results of %s, from a copy: the node with newer results can't be read",
 				words.Time(c.CreatedAt))
 		}
 		return err
 	}
+}
+
+// withOutdatedResults runs a write to the files of an instance. For the disk of an ended job, it asks for a new copy of the
+// results: before the write in case this server fails, and afterwards in case a copy was made meanwhile.
+func withOutdatedResults(ctx context.Context, v *api.View, files *instanceFiles, write func() error) error {
+	if files.disk == nil || !files.disk.IsOfJob {
+		return write()
+	}
+	outdate := func() error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
+		defer cancel()
+		_, err := v.Service.Cluster.Propose(ctx, &state.OutdateResults{Volume: files.objectID}, state.Caller{Role: model.RoleSystem})
+		return err
+	}
+	if err := outdate(); err != nil {
+		return err
+	}
+	return cmp.Or(write(), outdate())
 }
 
 const (

@@ -19,7 +19,7 @@ func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	if c := state.LastCopy(v.View, volume.ID); c != nil {
 		shown.LastCopyAt, shown.IsCopyCurrent = c.CreatedAt, !state.HasChangedSince(volume, c)
 	}
-	if c := state.SavedOutput(v.View, state.ResultsOf(volume.ID)); c != nil && !c.IsOutdated && !c.IsDamaged {
+	if c := v.SavedResults(volume); c != nil && !c.IsOutdated && !c.IsDamaged {
 		shown.ResultsCopiedAt = c.CreatedAt
 	}
 	if v.CanStoreCopies() {

@@ -45,7 +45,7 @@ func (a *attempt) saveOutput(ctx context.Context) (state.Command, error) {
 		return nil, a.blame(a.from, err)
 	}
 	stored, err := store.Save(ctx, copystore.OutputRequest{
-		ID: c.ID, MaxStoredMiB: state.OutputRoom(a.view, c.Keeper),
+		ID: c.ID, MaxStoredMiB: state.OutputRoom(a.view, c),
 		MaxMiB: 2 * a.dataMiB, // sparse files and hard links make an archive larger than its volume
 		OutputDescription: copystore.OutputDescription{Output: c.Output, Workspace: cmp.Or(a.view.Workspace(source.Workspace), &model.Workspace{}).Slug,
 			Owner: source.Owner, Job: source.Job, CreatedAt: c.CreatedAt, Metrics: metrics},

@@ -31,10 +31,11 @@ type FakeVolumes struct {
 var _ runtime.Volumes = (*FakeVolumes)(nil)
 
 type fakeVolume struct {
-	sizeMiB int64
-	mounted bool
-	holders int
-	uses    int // rises with each call that ends a Send
+	isReserved bool
+	sizeMiB    int64
+	mounted    bool
+	holders    int
+	uses       int // rises with each call that ends a Send
 }
 
 // NewFakeVolumes returns a FakeVolumes without volumes. The directory dir must not be used
@@ -100,7 +101,7 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 		f.volumes[spec.ID] = v
 	}
 	v.uses++
-	v.sizeMiB = max(v.sizeMiB, spec.SizeMiB)
+	v.sizeMiB, v.isReserved = max(v.sizeMiB, spec.SizeMiB), v.mounted && v.isReserved || !spec.IsUnreserved
 	if v.mounted {
 		return f.path(spec.ID), nil
 	}
@@ -109,6 +110,13 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 	}
 	v.mounted = true
 	return f.path(spec.ID), nil
+}
+
+// IsReserved reports whether the latest mount of a volume has reserved its space.
+func (f *FakeVolumes) IsReserved(id string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.volumes[id].isReserved
 }
 
 func (f *FakeVolumes) create(spec runtime.VolumeSpec) error {

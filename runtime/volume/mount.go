@@ -43,7 +43,7 @@ func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 			err = v.mountImage(ctx, spec, image)
 		}
 	}
-	if err == nil {
+	if err == nil && !spec.IsUnreserved {
 		err = v.reserveSpace(spec.ID, image, 0)
 	}
 	if err == nil || earlier != nil {

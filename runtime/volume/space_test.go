@@ -52,6 +52,10 @@ func TestNoSpace(t *testing.T) {
 		if _, err := scarce.Mount(t.Context(), spec); !errors.Is(err, runtime.ErrNoSpace) {
 			t.Errorf("Mount of an existing volume without space on the disk: %v, want ErrNoSpace", err)
 		}
+		_, forReading := scarce.Mount(t.Context(), runtime.VolumeSpec{ID: "vol", SizeMiB: 16, IsUnreserved: true})
+		if _, err := scarce.Mount(t.Context(), spec); forReading != nil || !errors.Is(err, runtime.ErrNoSpace) {
+			t.Errorf("Mount without a reservation: %v; and then with one: %v", forReading, err)
+		}
 	})
 	t.Run("mkfs finds the disk full", func(t *testing.T) {
 		disk := newFixture(t) // has a volume of 64 MiB, which is the disk of the volumes in f

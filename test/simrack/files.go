@@ -1,6 +1,7 @@
 package simrack
 
 import (
+	"bufio"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -36,7 +37,7 @@ func createMountSources(spec runtime.Spec) (err error) {
 	return err
 }
 
-// runHelper stands in for berth-helper in a container. It can only unpack uploads, and read files.
+// runHelper stands in for berth-helper in a container. It can only pack and unpack files.
 func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int {
 	c.mu.Lock()
 	spec, args := c.specs[call.ID], call.Spec.Command[1:]
@@ -44,7 +45,7 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 	err := fmt.Errorf("test/simrack doesn't simulate berth-helper %v", args)
 	switch args[0] {
 	case "tar-in":
-		err = unpackUpload(call.Stdin, HostPath(spec, args[1]))
+		err = unpack(call.Stdin, HostPath(spec, args[1]))
 	case "tar-out":
 		var readErr error
 		_, err = archive.Pack(call.Stdout, func(err error) { readErr = err }, archive.Source{Path: HostPath(spec, args[1]), Name: filepath.Base(args[1])})
@@ -57,10 +58,15 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 	return 0
 }
 
-func unpackUpload(upload io.Reader, dir string) error {
-	plain, err := gzip.NewReader(upload)
+// unpack accepts a compressed upload, and the plain archive of berth cp.
+func unpack(from io.Reader, dir string) (err error) {
+	buffered := bufio.NewReader(from)
+	from = buffered
+	if start, _ := buffered.Peek(2); string(start) == "\x1f\x8b" {
+		from, err = gzip.NewReader(buffered)
+	}
 	if err == nil {
-		_, err = archive.Unpack(plain, dir, archive.Options{})
+		_, err = archive.Unpack(from, dir, archive.Options{})
 	}
 	return err
 }

@@ -147,7 +147,7 @@ func TestIncompleteOutputsSaySo(t *testing.T) {
 		r.PowerOff(worker)
 		root.Await(`"reachable": false`, "node", "get", worker.Name, "-o", "json")
 		out, err := root.TryBerth(t.Context(), "job", "results", "train", dir)
-		if _, missing := os.Stat(filepath.Join(dir, "model.pt")); missing != nil || !strings.Contains(fmt.Sprint(out, err), "results of later attempts") {
+		if _, missing := os.Stat(filepath.Join(dir, "model.pt")); missing != nil || !strings.Contains(fmt.Sprint(out, err), "newer results") {
 			t.Errorf("%v, %v: %s", missing, err, out)
 		}
 		if reports, err := root.Client().Metrics("train").List(t.Context(), client.ListOptions{}); err != nil || !reports.Items[0].IsMissing {
@@ -173,5 +173,24 @@ func TestLostResultsWithoutACopyAreNamed(t *testing.T) {
 		if out, err := root.TryBerth(t.Context(), "job", "results", "sweep", t.TempDir()); !strings.Contains(fmt.Sprint(out, err), "2 members weren't copied") {
 			t.Errorf("%v: %s", err, out)
 		}
+	})
+}
+
+// A result is overwritten to remove a token, and then the job is handed over.
+func TestChangedResultsAreCopiedAgain(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
+		worker, anna, bob, file := r.Hosts[1], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob"), t.TempDir()+"/model.pt"
+		submit(anna, "train", "--on", worker.Name, "--", "score", "0.5")
+		anna.Await("of the results", "job", "get", "train")
+		run, err := anna.LatestRun(t.Context(), "train")
+		r.Must(errors.Join(err, os.WriteFile(file, []byte("cleaned"), 0o600)))
+		wasReserved := worker.Volumes.IsReserved(run.Volume)
+		if anna.Berth("cp", file, "train:"+runtime.ResultsPath); wasReserved || !worker.Volumes.IsReserved(run.Volume) {
+			t.Error("only a write may reserve the space of an idle volume, and it must")
+		}
+		anna.Berth("instance", "give", "train", "--to", "bob")
+		time.Sleep(20 * time.Second)
+		r.Kill(worker)
+		bob.Await("cleaned", "job", "results", "train", "-")
 	})
 }
