@@ -35,6 +35,7 @@ var steps = []step[*hostTest]{
 	{"the container can open its own GPU and no other GPU", checkDevices},
 	{"systemctl daemon-reload changes no device and no limit of the container", daemonReload},
 	{"a run that exceeds its memory limit is killed with the reason", outOfMemory},
+	{"the unit lets berthd confine e2fsck, which repairs a volume", repairVolume},
 	{"disks in use are copied exactly, and a missed write is noticed", copyRunningDisks},
 	{"the watchdog restarts a hanging berthd, and the container continues", watchdog},
 	{"the container continues after a stop of berthd; the next command starts berthd through the socket", activation},
@@ -186,6 +187,18 @@ func outOfMemory(ctx context.Context, h *hostTest) error {
 	}
 	_, err := h.sh(ctx, "berth instance rm hog --yes --wait --timeout 60s")
 	return err
+}
+
+func repairVolume(ctx context.Context, h *hostTest) error {
+	const script = `berth instance create hurt --template demo --cpus 0.5 --memory 64MiB --storage 64MiB --storage-policy delete --wait --timeout 60s
+image=$(ls /var/lib/berth/volumes/images/*.img | tail -n 1) # ids sort by time
+berth stop hurt --wait
+timeout 60 bash -c "while losetup -j $image | grep -q .; do sleep 0.3; done"
+debugfs -w -R 'ssv state 2' $image
+berth start hurt --wait --timeout 60s
+berth instance rm hurt --yes --wait --timeout 60s
+journalctl -u berthd | grep -o 'repaired a volume'`
+	return h.expect(ctx, "repaired a volume", script)
 }
 
 func watchdog(ctx context.Context, h *hostTest) error {
