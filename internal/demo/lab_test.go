@@ -99,6 +99,10 @@ func (v *visit) checkSituation() {
 	if len(queue.Items) != 4 || slices.ContainsFunc(queue.Items, func(e model.QueueEntry) bool { return !e.StartsAt.After(v.wall) }) {
 		v.t.Errorf("want four runs with expected starts: %+v", queue.Items)
 	}
+	status, err := v.client.Status(v.t.Context())
+	if v.check(err); slices.ContainsFunc(status.Warnings, func(w model.StatusWarning) bool { return w.Code == "copy_late" }) {
+		v.t.Errorf("copies are late: %+v", status.Warnings)
+	}
 	var found []string
 	for _, host := range v.timeline(v.wall.Add(-time.Minute), time.Minute).Hosts {
 		for _, run := range host.Runs {

@@ -20,6 +20,7 @@ func (l *lab) transferVolumes(ctx context.Context) {
 		for _, due := range l.cluster.View().DueTransfers(l.now) {
 			propose(due)
 		}
+		l.copyOutputs(propose)
 	}
 	view := l.cluster.View()
 	for v := range view.Arrivals() {
@@ -33,5 +34,17 @@ func (l *lab) transferVolumes(ctx context.Context) {
 	}
 	for _, c := range view.CopiesToDelete() {
 		propose(&state.ForgetCopy{ID: c.ID, FreedMiB: c.StoredMiB})
+	}
+}
+
+// copyOutputs records empty copies of logs and results, so that none is late and nobody tries to read one.
+func (l *lab) copyOutputs(propose func(state.Command)) {
+	for _, due := range l.cluster.View().DueOutputs(l.now) {
+		propose(due)
+	}
+	for c := range l.cluster.View().OutputCopies() {
+		if c.Phase == model.CopyOpen {
+			propose(&state.EndOutputCopy{ID: c.ID})
+		}
 	}
 }
