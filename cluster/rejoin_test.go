@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -265,6 +266,10 @@ func TestRejoinNeedsMajority(t *testing.T) {
 		a := leader(t, all)
 		b, c := without(all, a)[0], without(all, a)[1]
 		cfgA, cfgB, cfgC := a.restartConfig(), b.restartConfig(), c.restartConfig()
+		eventually(t, "the address of the newest server on the disk of another", func() bool {
+			m, err := LoadMembership(cfgB.Dir)
+			return err == nil && slices.Contains(m.knownAddresses(cfgB.Dir), c.Address())
+		})
 		c.stop()
 		a.propose(createWorkspace("ws-1"), admin)
 		b.stop()
