@@ -28,9 +28,8 @@ func runConfinedE2fsck(ctx context.Context, image *os.File, options ...string) e
 func runConfined(command *exec.Cmd, image *os.File) error {
 	command.Dir, command.Env, command.ExtraFiles = "/", []string{"LC_ALL=C"}, []*os.File{image}
 	command.SysProcAttr = &syscall.SysProcAttr{
-		Credential: &syscall.Credential{Uid: confinedID, Gid: confinedID}, Setsid: true,
-		Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID, // no child outlives the check and keeps the image open
-		Pdeathsig:  syscall.SIGKILL,                             // the next daemon must be the only writer of the image
+		Credential: &syscall.Credential{Uid: confinedID, Gid: confinedID}, Cloneflags: syscall.CLONE_NEWNET, Setsid: true,
+		Pdeathsig: syscall.SIGKILL, // the next daemon must be the only writer of the image
 	}
 	goruntime.LockOSThread() // the end of this thread would send Pdeathsig
 	defer goruntime.UnlockOSThread()

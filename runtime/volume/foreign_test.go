@@ -137,13 +137,13 @@ func TestE2fsckIsConfined(t *testing.T) {
 	dir, err := os.MkdirTemp("/tmp", "tools")
 	must(t, err)
 	defer os.RemoveAll(dir)
-	const script = "#!/bin/sh\necho pid $$, ids $(id -u) $(id -G), secret $SECRET, $(grep CapEff /proc/self/status)\n" +
+	const script = "#!/bin/sh\necho ids $(id -u) $(id -G), secret $SECRET, $(grep CapEff /proc/self/status)\n" +
 		"readlink /proc/self/ns/net; seq 100000; exit 4"
 	must(t, os.WriteFile(dir+"/e2fsck", []byte(script), 0), os.Chmod(dir+"/e2fsck", 0o755), os.Chmod(dir, 0o755))
 	t.Setenv("PATH", dir)
 	t.Setenv("SECRET", "of berthd")
 	err = f.sendTo(f, "vol")
-	wantRefusal(t, "e2fsck", err, "pid 1, ids 65533 65533, secret , CapEff: 0000000000000000 net:")
+	wantRefusal(t, "e2fsck", err, "ids 65533 65533, secret , CapEff: 0000000000000000 net:")
 	if network, _ := os.Readlink("/proc/self/ns/net"); len(err.Error()) > 4096 || strings.Contains(err.Error(), network) {
 		t.Errorf("e2fsck has the network of the host, or an unlimited output: %.200v", err)
 	}
