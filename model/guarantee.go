@@ -8,7 +8,7 @@ import (
 
 // A guarantee is a number of GPUs that a workspace owns (docs/scheduling.md). GPUs that runs have beyond the guarantee
 // of their workspace are lent. A waiting run within a guarantee reclaims lent GPUs: the runs that have these GPUs get a
-// warning, and are stopped ReclaimWarningTime later.
+// warning, and are stopped ReclaimWarningTime later. Runs that yield to a waiting run (Run.YieldsTo) end in the same way.
 const (
 	ReclaimWarningTime = time.Minute
 	// ReasonReclaimed is the reason of the warning and of the stop of a run on lent GPUs.
@@ -36,7 +36,7 @@ func (r *Resources) GPUMilli() int64 { return int64(r.GPUCount) * int64(r.MilliP
 
 // IsReclaimableBy reports whether a run within the guarantee of a workspace may stop this run to get its GPUs.
 func (r *Run) IsReclaimableBy(workspace string) bool {
-	return r.Workspace != workspace && !r.Guaranteed && r.Resources.GPUCount > 0 && r.Phase.IsActive() && r.Desired == RunDesiredRunning
+	return r.Workspace != workspace && r.Resources.GPUCount > 0 && r.isStoppableBy(workspace)
 }
 
 // MayStopAll reports whether a run with these resources may stop all these runs (victims) on its node. It may stop at

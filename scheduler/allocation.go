@@ -78,6 +78,13 @@ func earlierTime(a, b time.Time) time.Time {
 	return a
 }
 
+func laterTime(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
 // maxStopTime is the time after which a run that is still stopping, or still holds its GPUs, counts as stuck. It is
 // longer than the longest grace time.
 const maxStopTime = 15 * time.Minute
@@ -112,10 +119,10 @@ func allocationsOn(view state.View, h *host, now time.Time) []allocation {
 // newAllocation returns the allocation of a pending run that is placed on a host at a time, and starts after a delay.
 func newAllocation(view state.View, h *host, pending *model.Run, devices []model.DeviceAllocation, at time.Time, delay time.Duration) allocation {
 	run, needs := *pending, h.node.GPUPart.Grant(pending.Resources)
-	run.Resources = needs
+	run.Resources, run.Devices = needs, devices
 	run.Phase, run.Node, run.Times.Assigned, run.Times.Running = model.PhaseRunning, h.node.ID, at, at.Add(delay)
 	a := allocation{run: &run, usage: fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB}, endsBy: latestEnd(view, &run)}
-	a.ofGPUPart = h.node.GPUPart.UsedBy(&needs)
+	a.ofGPUPart, a.endsBy = h.node.GPUPart.UsedBy(&needs), earlierTime(a.endsBy, h.calendar.findStop(&run, at))
 	if run.Spec.VolumePath == "" { // a volume stays after the run
 		a.usage.StorageMiB = needs.StorageMiB
 	}

@@ -19,7 +19,8 @@ import (
 type calendarInput struct {
 	hasReservations bool
 	workspace, user string
-	term            fit.Term // how long the run may last
+	term            fit.Term  // how long the run may last
+	unbrokenUntil   time.Time // set by findUnbroken: no reservation may stop the run before this time
 }
 
 func calendarInputOf(view state.View, run *model.Run) (a calendarInput) {
@@ -51,8 +52,9 @@ func (c *hostCalendar) occupant(d *demand) *fit.Occupant {
 	if c.start.After(start) {
 		start = c.start
 	}
-	return &fit.Occupant{Run: d.request.Run, Workspace: a.workspace, User: a.user, End: a.term.End(start.Add(d.request.delay)), StopGrace: a.term.StopGrace,
-		Uses: fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB}}
+	start = start.Add(d.request.delay)
+	return &fit.Occupant{Run: d.request.Run, Workspace: a.workspace, User: a.user, End: a.term.End(start), StopGrace: a.term.StopGrace,
+		NeedsUntil: laterTime(a.term.NeedsUntil(start), a.unbrokenUntil), Uses: fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB}}
 }
 
 // allowsGPU reports whether the reservations let a run have a GPU.
@@ -93,6 +95,20 @@ func (c *hostCalendar) remove(isGone func(fit.Occupant) bool) {
 	if c.Calendar != nil {
 		c.setRuns(slices.DeleteFunc(slices.Clone(c.Runs), isGone))
 	}
+}
+
+// findStop returns when a reservation of somebody else needs a GPU of a run that is placed at a time; zero: never.
+func (c *hostCalendar) findStop(run *model.Run, placed time.Time) time.Time {
+	if c.Calendar == nil {
+		return time.Time{}
+	}
+	for _, b := range c.Bookings {
+		if b.Until.After(placed) && !b.Reservation.IsHeldBy(run.Workspace, run.User) &&
+			slices.ContainsFunc(run.Devices, func(d model.DeviceAllocation) bool { return slices.Contains(b.Host.GPUs, d.UUID) }) {
+			return b.From
+		}
+	}
+	return time.Time{}
 }
 
 // countReservedGPUs returns how many free GPUs of the requested kind the run could use without reservations.

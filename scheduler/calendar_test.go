@@ -104,7 +104,9 @@ func TestLoopFollowsReservations(t *testing.T) {
 		r.apply(model.RoleClusterAdmin, "root", &state.CreateWorkspace{ID: "course", Slug: "course"})
 		r.apply(model.RoleClusterAdmin, "root",
 			&state.CreateReservation{ID: "class", Workspace: "course", GPUCount: 1, From: time.Now().Add(4 * time.Hour), Seconds: 60})
-		r.start("waits", 1, nil)
+		waits := job(1)
+		waits.ID, waits.Run, waits.Name, waits.Workspace, waits.Spec.MaxDuration = "i-waits", "waits", "waits", "ws", 8*3600
+		r.apply(model.RoleClusterAdmin, "root", waits)
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
 			if err := newLoop(r).Run(ctx); err != nil {

@@ -12,8 +12,8 @@ import (
 	"berth/state/fit"
 )
 
-// A reservation keeps certain GPUs for a holder (a user or a workspace) during a period. Other runs may use these GPUs
-// only if they end before the period. So the messages of waiting runs name the reservation, and suggest a max duration.
+// A reservation keeps certain GPUs for a holder (a user or a workspace) during a period. A job with a max duration
+// waits if the period would cut it short. So the messages of waiting runs name the reservation, and suggest a max duration.
 
 // explainReservation says which reservation a run waits for; nil: the run waits for something else. There are two cases:
 // the run would start now without reservations, or reservations would keep it off all hosts even if these were idle.

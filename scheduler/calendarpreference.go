@@ -2,14 +2,44 @@ package scheduler
 
 import (
 	"slices"
+	"time"
 
 	"berth/model"
+	"berth/scheduler/score"
 	"berth/state"
 	"berth/state/fit"
 )
 
 // A reservation keeps certain GPUs for a holder (a user or a workspace) during a period. Runs that may use such GPUs
 // get them before other GPUs, so that the unreserved GPUs stay free for everybody else.
+
+// findUnbroken is findCheapest among the places where no reservation stops the run, or else a reservation stops it latest.
+func findUnbroken(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen []int) {
+	best, chosen = findCheapest(hosts, scores, d)
+	if best == nil || !d.request.calendarInput.hasReservations {
+		return best, chosen
+	}
+	var starts []time.Time
+	for i := range hosts {
+		if c := hosts[i].calendar.Calendar; c != nil {
+			for _, b := range c.Bookings {
+				starts = append(starts, b.From)
+			}
+		}
+	}
+	slices.SortFunc(starts, time.Time.Compare)
+	longer, request := *d, *d.request
+	longer.request = &request
+	for _, start := range slices.CompactFunc(starts, time.Time.Equal) {
+		request.calendarInput.unbrokenUntil = start.Add(time.Nanosecond)
+		h, devices := findCheapest(hosts, scores, &longer)
+		if h == nil {
+			break
+		}
+		best, chosen = h, devices
+	}
+	return best, chosen
+}
 
 // preference says how much a run should use a GPU rather than others.
 type preference int
@@ -97,10 +127,7 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 
 // fitsOnOwnGPUs reports whether a run, with all members of its gang, fits now on the GPUs of its active reservations.
 func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
-	members, hosts := []*model.Run{run}, []host(nil)
-	if run.Group != "" {
-		members = r.view.Gang(run.Group)
-	}
+	members, hosts := r.view.StartsWith(run), []host(nil)
 	for _, i := range r.calendar.hosts {
 		hosts = append(hosts, r.hosts[i].clone())
 	}

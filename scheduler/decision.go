@@ -20,6 +20,7 @@ type Decision struct {
 	// Preparation is what a node must do before the run fits there: stop other runs, or make a MIG slice. Zero: nothing.
 	Preparation state.Suggestion
 	Delay       time.Duration // expected time until the volumes of the run and its gang are at their places
+	IsForTurn   bool          // the run reclaims lent GPUs, but not for a guarantee
 }
 
 // newSuggestion converts a decision into the form for the log entry.

@@ -29,6 +29,7 @@ type earliestStart struct {
 	victims           []string
 	byPreemption      bool
 	maxVictimPriority int
+	victimCost        victimCost
 }
 
 // earliestStartOn returns the earliest start of a run on a host, with preemption if that
@@ -48,7 +49,7 @@ func (f freeResources) compare(o freeResources) int {
 	return cmp.Or(cmp.Compare(f.devices, o.devices), cmp.Compare(f.cpu, o.cpu), cmp.Compare(f.memory, o.memory))
 }
 
-// isBetterThan prefers the earlier known start, then fewer and less important victims, then the host that has more free
+// isBetterThan prefers the earlier known start, then less important and cheaper victims, then the host that has more free
 // already. No other run gets the free resources of a reserved host. So a later round (a pass over the queue) chooses the
 // same host again, or a better host, and the run starts in the end.
 func (e *earliestStart) isBetterThan(other *earliestStart) bool {
@@ -59,6 +60,7 @@ func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 		e.start.Compare(other.start),
 		cmp.Compare(boolToInt(len(e.victims) > 0), boolToInt(len(other.victims) > 0)),
 		cmp.Compare(e.maxVictimPriority, other.maxVictimPriority),
+		cmp.Compare(e.victimCost.work, other.victimCost.work),
 		cmp.Compare(len(e.victims), len(other.victims)),
 		other.free.compare(e.free),
 	) < 0

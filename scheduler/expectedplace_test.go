@@ -75,6 +75,6 @@ func TestWhyOfOtherStarts(t *testing.T) {
 	l.start("anna/nb", 1, 1, notebook)
 	l.admin(&state.CreateReservation{ID: "res", Name: "course", Workspace: "lab",
 		User: "bob", GPUCount: 8, From: l.now.Add(10 * time.Hour), Until: l.now.Add(14 * time.Hour)})
-	l.start("carl/endless", 1, 1)
-	l.expectPlaces(`endless: 1 GPUs of "n1", no end, when the reservation course ends`)
+	l.start("carl/long", 1, 1, maxDuration(12*time.Hour))
+	l.expectPlaces(`long: 1 GPUs of "n1", until 26h0m0s, when the reservation course ends`)
 }

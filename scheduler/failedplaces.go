@@ -34,14 +34,14 @@ func findBest(hosts []host, scores *score.Scorer, d *demand) (best *host, chosen
 			return best, chosen
 		}
 	}
-	best, chosen = findCheapest(hosts, scores, d)
+	best, chosen = findUnbroken(hosts, scores, d)
 	if best == nil || !d.haveRunsFailed(best, chosen) {
 		return best, chosen
 	}
 	defer func() { d.avoids = avoidNothing }()
 	for _, avoids := range []avoidance{avoidHosts, avoidGPUs} {
 		d.avoids = avoids
-		if h, devices := findCheapest(hosts, scores, d); h != nil {
+		if h, devices := findUnbroken(hosts, scores, d); h != nil {
 			return h, devices
 		}
 	}

@@ -408,7 +408,7 @@ func TestGapHasAnEnd(t *testing.T) {
 		l.start("anna/nb", 1, 1, notebook)
 		l.start("bob/big", 1, 8)
 		l.pass(10 * 24 * time.Hour)
-		l.start("carl/endless", 1, 1, func(c *state.CreateInstance) { c.Kind = kind })
+		l.start("carl/endless", 1, 1, func(c *state.CreateInstance) { c.Kind, c.Priority = kind, 1 }) // it makes no room for a lower priority
 		l.end(l.runOf("anna/nb"), model.PhaseSucceeded)
 		l.start("dora/small", 1, 1)
 		l.pass(gap - time.Second)

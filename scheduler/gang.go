@@ -40,7 +40,7 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	if failure.reason == nil {
 		failure = r.placeGang(members, decisions)
 	}
-	// To reclaim is to stop runs of other workspaces that use the GPUs guaranteed to this workspace.
+	// To reclaim is to stop runs whose GPUs are only lent.
 	reclaiming := r.reclaimForGang(members, failure)
 	switch {
 	case reclaiming != nil && !reclaiming[0].HasReservedPlace: // a limit prevents the start
@@ -79,11 +79,7 @@ type gangFailure struct {
 // placed. If the gang exceeds a limit without these runs, the result is nil: checkGangAdmission then names the limit.
 func (r *round) checkGangLimits(m *model.Run) *Reason {
 	others := map[state.RunScope]state.RunTotals{} // the other members
-	for _, scope := range state.ScopesOf(m.Workspace, m.User) {
-		var totals state.RunTotals
-		totals.Add(&m.Resources, int64(m.Size-1))
-		others[scope] = totals
-	}
+	addTotals(others, m.Workspace, m.User, &m.Resources, m.Size-1)
 	if len(r.placed) == 0 || r.view.WouldExceedLimits(m.Workspace, m.User, &m.Resources, others) {
 		return nil
 	}

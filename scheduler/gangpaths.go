@@ -106,11 +106,11 @@ func (r *round) connectedSlots(members []*model.Run, startOn func(*host, *demand
 	return slots
 }
 
-// planConnectedReclaim is planReclaim (which runs to stop, so that a workspace gets its guaranteed GPUs back) on hosts
-// with working network paths between all pairs.
-func (r *round) planConnectedReclaim(members []Request) (plans []*reclaimPlan) {
+// planConnectedReclaim is planReclaim (which runs to stop, to get lent GPUs back) on hosts with
+// working network paths between all pairs.
+func (r *round) planConnectedReclaim(members []Request, c claim) (plans []*reclaimPlan) {
 	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
-		plans = r.planReclaim(members)
+		plans = r.planReclaim(members, c)
 		for _, p := range plans {
 			nodes = append(nodes, r.hosts[p.host].node.ID)
 		}

@@ -57,10 +57,7 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	if ok {
 		return decision, true
 	}
-	members := []*model.Run{r.view.Run(request.Run)}
-	if request.Gang != "" {
-		members = r.view.Gang(request.Gang)
-	}
+	members := r.view.StartsWith(r.view.Run(request.Run))
 	if slices.ContainsFunc(members, func(m *model.Run) bool { return r.keptPlaceOf(m) == nil }) {
 		return decision, false
 	}

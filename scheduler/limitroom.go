@@ -108,10 +108,7 @@ func (r *limitRooms) findLimitBlockers(request *Request, shortage *state.GPUShor
 // hasPlaceSoon reports whether the hosts are expected to have a place for a run and its gang soon, at a price that the
 // budgets allow.
 func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
-	members := []*model.Run{run}
-	if run.Group != "" {
-		members = r.view.Gang(run.Group)
-	}
+	members := r.view.StartsWith(run)
 	if r.checkVolumes(members) != nil {
 		return false
 	}

@@ -102,6 +102,9 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		err = proposing.Wait()
 	}()
 	builder, hasPlaced := entryBuilder{entries: entries}, false
+	for _, run := range queue.Overdue(view, now) {
+		builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: state.Suggestion{IsOverdue: true}}, "")
+	}
 	for run, s := range l.Planner.Suggest(view, now, waiting) {
 		switch {
 		case s.Node != "":

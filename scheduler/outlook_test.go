@@ -195,9 +195,9 @@ func TestExpectedStartsAroundAReservation(t *testing.T) {
 	l.admin(&state.SetMember{Workspace: "lab", User: "bob", Role: model.RoleMember, New: true})
 	l.start("anna/nb", 1, 1, notebook)
 	l.admin(&state.CreateReservation{ID: "res", Workspace: "lab", User: "bob", GPUCount: 8, From: l.now.Add(10 * time.Hour), Until: l.now.Add(14 * time.Hour)})
-	l.start("carl/endless", 1, 1)
+	l.start("carl/long", 1, 1, maxDuration(12*time.Hour))
 	l.start("bob/big", 1, 8, maxDuration(time.Hour))
-	for name, want := range map[string]time.Duration{"bob/big": 10 * time.Hour, "carl/endless": 14 * time.Hour} {
+	for name, want := range map[string]time.Duration{"bob/big": 10 * time.Hour, "carl/long": 14 * time.Hour} {
 		if e := l.entry(name); !e.StartsAt.Equal(l.now.Add(want)) {
 			t.Errorf("%s: %+v", name, e)
 		}
@@ -271,7 +271,7 @@ func TestAdviceIsTrue(t *testing.T) {
 		"a reservation begins": {func(l *lab) {
 			l.admin(&state.SetMember{Workspace: "lab", User: "bob", Role: model.RoleMember, New: true})
 			l.admin(&state.CreateReservation{ID: "res", Workspace: "lab", User: "bob", GPUCount: 8, From: l.now.Add(5 * time.Hour), Until: l.now.Add(9 * time.Hour)})
-			l.start("carl/mine", 1, 1)
+			l.start("carl/mine", 1, 1, maxDuration(8*time.Hour))
 		}, []string{"--max-duration 4h now"}},
 		"another type": {func(l *lab) {
 			l.node("n2", 0)

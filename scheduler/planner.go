@@ -105,10 +105,7 @@ func countRequests(view state.View) *score.Mix {
 // and nodes that take no new runs don't count. Nor do nodes that can't get the volume of a run, unless the run may restart
 // without its volume (failover).
 func (p *Planner) CanMove(view state.View, run *model.Run) bool {
-	members := []*model.Run{run}
-	if run.Group != "" {
-		members = view.Gang(run.Group)
-	}
+	members := view.StartsWith(run)
 	byRequest := map[Request]int{} // members of a gang differ only in their volumes
 	for _, m := range members {
 		request := RequestForRun(view, m)

@@ -41,7 +41,7 @@ const (
 	CodeWaitingForReservation = Code(model.ReasonWaitingForReservation)
 	// CodeWaitingForOtherPlace: the previous run has just failed on the free host or GPU.
 	CodeWaitingForOtherPlace = Code(model.ReasonWaitingForOtherPlace)
-	// CodeWaitingForLentGPUs: runs of other workspaces give back the guaranteed GPUs of the run's workspace.
+	// CodeWaitingForLentGPUs: runs on lent GPUs are warned or stopped to make room for the run.
 	CodeWaitingForLentGPUs = Code(model.ReasonWaitingForLentGPUs)
 	// CodeGangUnreachable: the gang fits only on nodes that can't exchange its packets.
 	CodeGangUnreachable = Code(model.ReasonGangUnreachable)

@@ -7,18 +7,34 @@ import (
 	"berth/state"
 )
 
-// The guarantee of a workspace is a number of GPUs that it owns. GPUs that other workspaces use beyond their own
-// guarantees are lent.
+// GPUs are lent in two cases: a run uses them beyond the guarantee of its workspace, or has passed a waiting run that is
+// overdue (model/passing.go).
 //
-// A run within the guarantee of its workspace that fits nowhere reclaims lent GPUs: the runs in its way, the victims,
-// are warned and then stopped. Each round (one pass of the scheduler over the queue) chooses the victims again, and
-// prefers the runs that are warned already.
+// A run with a claim to lent GPUs that fits nowhere reclaims them: the runs in its way, the victims, are warned and then
+// stopped. Each round (one pass of the scheduler over the queue) chooses the victims again, and prefers the runs that are
+// warned already.
 
-// reclaims has what a round knows about guarantees.
+// claim is the right of a waiting run to stop other runs. The zero value is the guarantee of the run's workspace.
+type claim struct {
+	waiting   *model.Run // set for a claim to the run's turn
+	isLimited bool       // a limit holds the run back, so the arrays of its user make room too
+	workspace string
+}
+
+func (c claim) isForTurn() bool { return c.waiting != nil }
+
+func (c claim) mayStop(run *model.Run) bool {
+	if !c.isForTurn() {
+		return run.IsReclaimableBy(c.workspace)
+	}
+	return run.YieldsTo(c.waiting) && (c.isLimited || run.HasPassed(c.waiting) || !run.IsOwnSweepOf(c.waiting))
+}
+
+// reclaims has what a round knows about lent GPUs.
 type reclaims struct {
-	left    map[string]int64   // by workspace: thousandths of GPUs that further runs may reclaim
+	left    map[string]int64   // by workspace: thousandths of GPUs that further runs may reclaim for the guarantee
 	victims map[string]bool    // ids of the runs that the round has chosen, with their gangs
-	failed  map[gangShape]bool // requests, with their workspace, for which no victims exist
+	failed  map[gangShape]bool // by reclaimShape: requests for which no victims exist
 	count   int                // number of runs and gangs that reclaim GPUs
 }
 
@@ -26,30 +42,56 @@ func newReclaims() reclaims {
 	return reclaims{left: map[string]int64{}, victims: map[string]bool{}, failed: map[gangShape]bool{}}
 }
 
-// reclaim finds victims for a run, or for all members of a gang, and keeps their places free; nil: the runs aren't
-// within a guarantee, or lent GPUs don't help.
-func (r *round) reclaim(members []Request) []Decision {
-	if !r.mayReclaim(&members[0], len(members)) {
+// reclaim finds victims for a run, or for all members of a gang, and keeps their places free; nil: the runs have no claim,
+// or lent GPUs don't help.
+func (r *round) reclaim(members []Request) (decisions []Decision) {
+	if r.isWithinGuarantee(&members[0], len(members)) {
+		decisions = r.reclaimBy(members, claim{workspace: members[0].Workspace})
+	}
+	if decisions == nil && r.mayReclaimTurn(&members[0]) && !r.startsSoon(&members[0]) {
+		decisions = r.reclaimTurn(members, false)
+	}
+	return decisions
+}
+
+func (r *round) reclaimTurn(members []Request, isLimited bool) []Decision {
+	return r.reclaimBy(members, claim{waiting: r.view.Run(members[0].Run), isLimited: isLimited})
+}
+
+// maxWaitWithoutReclaim is how long a run with a reserved place waits for a known start, rather than stop other runs.
+const maxWaitWithoutReclaim = time.Hour
+
+// startsSoon reports whether a run has a reserved place that gets free soon by itself.
+func (r *round) startsSoon(request *Request) bool {
+	if !request.HasReservedPlace || r.view.Run(request.Run).IsReclaiming() {
+		return false
+	}
+	end := lastEnd(r.findBlockers(request))
+	return !end.IsZero() && end.Sub(r.now) <= maxWaitWithoutReclaim
+}
+
+func (r *round) reclaimBy(members []Request, c claim) []Decision {
+	shape := reclaimShape(&members[0], len(members), c)
+	if r.reclaims.count >= maxReclaims || r.reclaims.failed[shape] {
 		return nil
 	}
-	plans := r.planConnectedReclaim(members)
-	if plans == nil {
-		r.reclaims.failed[reclaimShape(&members[0], len(members))] = true
+	plans := r.planConnectedReclaim(members, c)
+	if plans == nil || c.isForTurn() && !r.addLimitVictims(plans, c) {
+		r.reclaims.failed[shape] = true
 		return nil
 	}
 	decisions := make([]Decision, len(plans))
 	for i, p := range plans {
 		decisions[i] = newDecision(p.demand, &r.hosts[p.host], p.devices)
 	}
-	if limit := r.checkReclaimAdmission(decisions); limit != nil {
+	if limit := r.checkReclaimAdmission(decisions); limit != nil && (!c.isForTurn() || model.Code(limit.Code) != model.CodeConcurrency) {
 		for i := range decisions {
 			decisions[i] = Decision{Run: decisions[i].Run, Reason: limit}
 		}
 		return decisions
 	}
-	var victims []*model.Run
+	victims := victimsOf(plans)
 	for _, p := range plans {
-		victims = append(victims, p.stopped...)
 		r.allocate(&r.hosts[p.host], p.demand, p.devices)
 		r.hosts[p.host].updateTotals() // the devices may still be held
 	}
@@ -57,7 +99,7 @@ func (r *round) reclaim(members []Request) []Decision {
 		r.reclaims.victims[v.ID] = true
 	}
 	r.reclaims.count++
-	return r.awaitVictims(decisions, plans, victims)
+	return r.awaitVictims(decisions, plans, c)
 }
 
 // reclaimForGang is reclaim for a gang that placeGang couldn't place.
@@ -86,22 +128,37 @@ func (r *round) guaranteeLeft(workspace string) int64 {
 // useGuarantee subtracts the GPUs of a run that starts or reclaims GPUs from the rest of its workspace's guarantee. It
 // skips a run for which an earlier round has reclaimed GPUs (IsGuaranteed).
 func (r *round) useGuarantee(request *Request, d *Decision) {
-	if !request.IsGuaranteed && (d.Reason == nil || d.Reason.Code == CodeWaitingForLentGPUs) {
+	if !request.IsGuaranteed && !d.IsForTurn && (d.Reason == nil || d.Reason.Code == CodeWaitingForLentGPUs) {
 		r.reclaims.left[request.Workspace] = r.guaranteeLeft(request.Workspace) - request.Resources.GPUMilli()
 	}
 }
 
-// mayReclaim reports whether a search for victims is allowed and worth a try. size is the number of equal runs that
-// start together.
+// mayReclaim reports whether a run has a claim to lent GPUs. size is the number of equal runs that start together.
 func (r *round) mayReclaim(request *Request, size int) bool {
-	needs := request.Resources.GPUMilli() * int64(size)
-	return needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace)) &&
-		r.reclaims.count < maxReclaims && !r.reclaims.failed[reclaimShape(request, size)]
+	return r.reclaims.count < maxReclaims && (r.isWithinGuarantee(request, size) || r.mayReclaimTurn(request))
 }
 
-func reclaimShape(request *Request, size int) gangShape {
+// isWithinGuarantee reports whether a search for victims by the guarantee is allowed and worth a try.
+func (r *round) isWithinGuarantee(request *Request, size int) bool {
+	needs := request.Resources.GPUMilli() * int64(size)
+	return needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace)) && !r.reclaims.failed[reclaimShape(request, size, claim{})]
+}
+
+// mayReclaimTurn reports whether runs that have passed a run would make room for it, and a search is worth a try.
+func (r *round) mayReclaimTurn(request *Request) bool {
+	run := r.view.Run(request.Run)
+	return run != nil && state.MayMakeRoom(r.view, run, false) && !r.reclaims.failed[reclaimShape(request, max(1, run.Size), claim{waiting: run})]
+}
+
+// reclaimShape is equal for requests with the same victims. Of a user's equal runs, an earlier run in the queue has the
+// older claim to its turn, so later runs have no further victims.
+func reclaimShape(request *Request, size int, c claim) gangShape {
 	shape := gangShape{request.fitKey(), size}
 	shape.member.Workspace = request.Workspace
+	if c.isForTurn() {
+		shape.member.User, shape.member.Priority = request.User, request.Priority
+		shape.member.Run = string(c.waiting.Kind)
+	}
 	return shape
 }
 
@@ -114,7 +171,8 @@ func (r *round) checkReclaimAdmission(places []Decision) *Reason {
 
 // awaitVictims returns a decision for each reclaiming run: wait until the victims are gone. The decisions name the
 // victims only if the state must change: to warn the victims, to stop them, or to update the waiting run.
-func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, victims []*model.Run) []Decision {
+func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, c claim) []Decision {
+	victims := victimsOf(plans)
 	end, areWarned := state.ReclaimEnd(victims, r.now)
 	changesState := !areWarned || len(victims) > 0 && !end.After(r.now)
 	startsBy := time.Time{}
@@ -125,16 +183,16 @@ func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, victims []
 	}
 	decisions := make([]Decision, len(places))
 	for i, p := range plans {
-		reason, run := p.reason(r.hosts[p.host].node.Name), r.view.Run(places[i].Run)
-		changesState = changesState || run == nil || !run.Guaranteed || run.Message != reason.Message
-		decisions[i] = Decision{Run: places[i].Run, Reason: reason, HasReservedPlace: true, Delay: places[i].Delay,
+		reason, run := p.reason(r.hosts[p.host].node.Name, c), r.view.Run(places[i].Run)
+		changesState = changesState || run == nil || run.Guaranteed == c.isForTurn() || run.Message != reason.Message
+		decisions[i] = Decision{Run: places[i].Run, Reason: reason, HasReservedPlace: true, Delay: places[i].Delay, IsForTurn: c.isForTurn(),
 			Expected: &model.ExpectedPlace{Place: model.Place{Node: places[i].Node, Devices: places[i].Devices}, StartsBy: startsBy}}
 	}
 	if !changesState {
 		return decisions
 	}
 	for i := range plans {
-		s := state.Suggestion{Reclaims: true, Node: places[i].Node, Devices: places[i].Devices}
+		s := state.Suggestion{Reclaims: true, ForTurn: c.isForTurn(), Node: places[i].Node, Devices: places[i].Devices}
 		for _, a := range plans[i].victims {
 			s.Preempt = append(s.Preempt, a.run.ID)
 		}

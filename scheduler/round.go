@@ -40,7 +40,7 @@ type round struct {
 	gangDecisions  map[string]Decision                // by run; for gangs that the round has already handled
 	gangsChecked   int                                // number of gangs for which the round tried to reserve places
 	failedSearches int                                // searches of all hosts that have reserved nothing
-	reclaims       reclaims                           // GPUs that workspaces take back from others
+	reclaims       reclaims                           // lent GPUs that waiting runs take back
 	limitRooms     limitRooms                         // parts of GPU limits that are kept for large runs
 
 	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
@@ -102,6 +102,9 @@ func (r *round) placeNext(request *Request) Decision {
 }
 
 func (r *round) placeWithinLimits(request *Request) Decision {
+	if decision, ok := r.reclaimUnderLimit(request); ok {
+		return decision
+	}
 	if reason := r.limitRooms.waitForRoom(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
 	}
@@ -161,7 +164,7 @@ func (r *round) place(request *Request) Decision {
 }
 
 // findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, lent GPUs, and a new
-// reserved place. Lent GPUs are those that other workspaces hold beyond their guaranteed number.
+// reserved place. reclaim.go says which GPUs are lent.
 func (r *round) findPlace(request *Request) Decision {
 	if reason := r.limitRooms.checkKept(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
@@ -221,12 +224,17 @@ func (r *round) placeOnFree(d *demand) (decision Decision, ok bool) {
 
 // countPlaced counts equal runs that got places or reserved places.
 func (r *round) countPlaced(workspace, user string, each *model.Resources, runs int) {
-	for _, scope := range state.ScopesOf(workspace, user) {
-		totals := r.placed[scope]
-		totals.Add(each, int64(runs))
-		r.placed[scope] = totals
-	}
+	addTotals(r.placed, workspace, user, each, runs)
 	clear(r.limitReasons)
+}
+
+// addTotals adds equal runs of a user to the totals that limits are checked against. runs may be negative.
+func addTotals(all map[state.RunScope]state.RunTotals, workspace, user string, each *model.Resources, runs int) {
+	for _, scope := range state.ScopesOf(workspace, user) {
+		totals := all[scope]
+		totals.Add(each, int64(runs))
+		all[scope] = totals
+	}
 }
 
 // checkLimits returns a reason if a run would exceed a limit together with the runs that the round has placed.

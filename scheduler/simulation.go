@@ -122,11 +122,8 @@ func (s *simulation) drainEnds(yield func(h *host, device int) bool) {
 // stopped.
 func (s *simulation) isOnReservedGPU(run *model.Run) bool {
 	index, _ := findHost(s.hosts, run.Node)
-	calendar := s.hosts[index].calendar
-	return calendar.Calendar != nil && slices.ContainsFunc(calendar.Bookings, func(b fit.Booking) bool {
-		return b.Covers(s.now) && !b.Reservation.IsHeldBy(run.Workspace, run.User) &&
-			slices.ContainsFunc(run.Devices, func(d model.DeviceAllocation) bool { return slices.Contains(b.Host.GPUs, d.UUID) })
-	})
+	stop := s.hosts[index].calendar.findStop(run, s.now)
+	return !stop.IsZero() && !stop.After(s.now)
 }
 
 func (s *simulation) waitingRuns() (runs []*model.Run) {
@@ -153,7 +150,7 @@ func (s *simulation) step() (next time.Time) {
 	}
 	s.last = r
 	s.work += len(s.waiting) + hostWork*len(s.hosts)*(1+len(r.unplaceable)+len(r.gangFailures))
-	// A workspace reclaims its guaranteed GPUs by stopping the runs of other workspaces that have borrowed them.
+	// A waiting run reclaims lent GPUs by stopping the runs that have borrowed them.
 	hasReclaimed := s.end(func(a *allocation) bool { return r.reclaims.victims[a.run.ID] })
 	if hasReclaimed {
 		next = s.now
@@ -164,7 +161,7 @@ func (s *simulation) step() (next time.Time) {
 		case d.Node != "":
 			s.start(&w, model.Place{Node: d.Node, Devices: d.Devices}, s.now, d.Delay)
 		case d.Reason.Code == CodeWaitingForLentGPUs && d.Expected != nil:
-			s.start(&w, d.Expected.Place, slices.MaxFunc([]time.Time{s.now, d.Expected.StartsBy}, time.Time.Compare), d.Delay)
+			s.start(&w, d.Expected.Place, laterTime(s.now, d.Expected.StartsBy), d.Delay)
 		case d.Reason.Code == CodeWaitingForSlice && d.HasReservedPlace:
 			s.startOnNewSlice(&w, d.Preparation.Node)
 		default:
@@ -225,7 +222,7 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, delay
 	h.calendar.now, w.request.delay = s.now, delay
 	h.allocate(newDemand(&w.request), chosen)
 	s.runs[index] = append(slices.Clip(s.runs[index]), a)
-	s.count(w.run, 1)
+	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)
 	s.starts[w.run.ID] = at
 	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, delay: delay, isLent: at.After(s.now), after: s.findPredecessor(place.Node, a.devices)}
 }
@@ -238,7 +235,7 @@ func (s *simulation) startOnNewSlice(w *waitingRun, node string) {
 			s.hosts[i].devices[j].getsSlice = s.last.hosts[i].devices[j].getsSlice
 		}
 	}
-	s.count(w.run, 1)
+	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)
 	s.starts[w.run.ID] = s.now
 	run := *w.run
 	run.Times.Assigned, run.Times.Running = s.now, s.now
@@ -259,19 +256,10 @@ func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 			s.ended = append(s.ended, endedRun{allocation: a, isStopped: !a.hasEnd() || a.endsBy.After(s.now)})
 			hasEnded = true
 			if a.run.Phase.IsActive() {
-				s.count(a.run, -1)
+				addTotals(s.totals, a.run.Workspace, a.run.User, &a.run.Resources, -1)
 			}
 		}
 		s.runs[i] = rest
 	}
 	return hasEnded
-}
-
-// count adds a run (n = 1) to the totals that limits are checked against, or removes it (n = -1).
-func (s *simulation) count(run *model.Run, n int64) {
-	for _, scope := range state.ScopesOf(run.Workspace, run.User) {
-		totals := s.totals[scope]
-		totals.Add(&run.Resources, n)
-		s.totals[scope] = totals
-	}
 }

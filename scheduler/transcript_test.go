@@ -164,6 +164,9 @@ func (s *scene) command(line string) string {
 		if gib := number("disk", 0); gib > 0 {
 			c.Spec.VolumePath, c.Resources.StorageMiB = "/home", 1024*int64(gib)
 		}
+		if indexes := args["array"]; indexes != "" {
+			c.JobArray = &model.ArraySpec{Indexes: indexes}
+		}
 		_, c.Preemptible = args["preemptible"]
 		c.Spec.MaxDuration = int64(span(cmp.Or(args["max"], "0s")).Seconds())
 		if v := args["grace"]; v != "" {
@@ -344,6 +347,9 @@ func (s *scene) gang(name string, members int, job *state.CreateInstance) {
 }
 
 func (s *scene) runOf(name string) *model.Run {
+	if array, number, isMember := strings.Cut(name, "_"); isMember {
+		return s.View().Run(s.View().Instance(s.ids[array] + "_" + number).Run)
+	}
 	return s.View().Run(s.View().Instance(s.ids[name]).Run)
 }
 
@@ -385,6 +391,9 @@ func (s *scene) settle() {
 }
 
 func (s *scene) nameOf(r *model.Run) string {
+	if _, number, isMember := strings.Cut(r.Instance, "_"); isMember {
+		return r.Workspace + "/" + s.View().Instance(r.Array).Name + "_" + number
+	}
 	return r.Workspace + "/" + s.View().Instance(r.Instance).Name
 }
 
@@ -407,6 +416,9 @@ func (s *scene) describeChanges() string {
 			}
 			if w := r.Warnings.Of(model.ReasonReclaimed); w != nil {
 				text += ", until " + w.EndsAt.Format(time.TimeOnly)
+			}
+			if w := r.Warnings.Of(model.ReasonReserved); w != nil {
+				text += ", must make room at " + w.EndsAt.Format(time.DateTime)
 			}
 		}
 		if s.shown[r.ID] != text {

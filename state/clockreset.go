@@ -52,7 +52,9 @@ func (c *ResetClock) apply(t *entryTx) error {
 func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	n := *old
 	times := &n.Times
-	for _, moment := range []*time.Time{&n.Since, &times.Created, &times.Assigned, &times.Pulling, &times.Starting, &times.Running, &times.Stopping} {
+	for _, moment := range []*time.Time{
+		&n.Since, &n.OverdueSince, &n.PassedAt, &times.Created, &times.Assigned, &times.Pulling, &times.Starting, &times.Running, &times.Stopping,
+	} {
 		if moment.After(t.at) {
 			*moment = moment.Add(-ahead)
 		}

@@ -122,23 +122,26 @@ func FindGPUShortage(in memdb.Reader, run *model.Run) (shortage *GPUShortage) {
 	return shortage
 }
 
-// waitsForColleagues reports whether a GPU limit of the workspace or of the cluster denies a new run only because of the
-// jobs and the waiting runs of other users. An interactive run, which a limit normally refuses at once, then waits in the
-// queue. Otherwise each new attempt would be refused as long as a colleague's array runs, because its next member takes
-// each GPU that becomes free.
-func (t runRules) waitsForColleagues(run *model.Run) bool {
+// waitsForJobs reports whether a limit denies a new run only because of jobs that would keep the limit filled. An
+// interactive run, which a limit normally refuses at once, then waits in the queue. Otherwise each new attempt would be
+// refused, because the next job takes each GPU that becomes free. These jobs are the user's own, if more of them wait
+// or if they are members of an array, and those of colleagues under a GPU limit.
+func (t runRules) waitsForJobs(run *model.Run) bool {
+	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
+	hasWaitingJobs := memdb.First(memdb.Filter(t.view().PendingRuns(), isOwnJob)) != nil
 	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
 		held := CountRuns(t, s, RunsActive).RunTotals
 		if s.Workspace != "" {
 			held.Runs += CountRuns(t, s, RunsWaiting).Runs
 			held.Resources.GPUMilli += CountRuns(t, RunScope{s.Workspace, run.User}, RunsWaiting).Resources.GPUMilli
 		}
-		if s.User != "" {
-			return held
-		}
 		for r := range runs.Scan(t, "node") {
-			if r.Kind == model.KindJob && r.Phase.IsActive() && r.User != run.User && (s.Workspace == "" || r.Workspace == s.Workspace) {
+			switch {
+			case r.Kind != model.KindJob || !r.Phase.IsActive() || !s.includes(r):
+			case !isOwnJob(r):
 				held.Resources.GPUMilli -= r.Resources.GPUMilli()
+			case hasWaitingJobs || r.Array != "":
+				held.Add(&r.Resources, -1)
 			}
 		}
 		return held

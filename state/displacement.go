@@ -43,7 +43,7 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged bool) {
 	w := model.Warning{Reason: model.ReasonReserved, EndsAt: d.At,
 		Text: message.New("reservation %s needs the resources of this run on %s", d.For.Name, nodeName(t, run.Node))}
-	w.Message += describeGrace(stopGrace(run))
+	w.Message += describeGrace(stopGrace(run)) + "; the run then goes back to the queue"
 	if !t.at.Before(d.At.Add(-endWarning)) {
 		w.Text = w.Advise("save your work now")
 	}
@@ -71,12 +71,4 @@ func displacedAt(run *model.Run) time.Time {
 		return time.Time{}
 	}
 	return run.Warnings.Of(model.ReasonReserved).EndsAt.Add(-stopGrace(run))
-}
-
-// restartDisplaced starts a run again that was stopped for a reservation. Jobs always go back to the queue. Other
-// instances go back only if their restart policy would restart them after the loss of their node.
-func (t restarter) restartDisplaced(inst *model.Instance, ended *model.Run, policy model.RestartPolicy) {
-	if inst.Kind == model.KindJob || policy.ShouldRestart(model.PhaseLost) {
-		t.requeue(inst, ended, "for a reservation")
-	}
 }

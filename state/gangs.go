@@ -212,3 +212,11 @@ func (v View) Gang(group string) (members []*model.Run) {
 	}
 	return members
 }
+
+// StartsWith returns the runs that start together with a pending run: the run itself, or all members of its gang.
+func (v View) StartsWith(run *model.Run) []*model.Run {
+	if run.Group == "" {
+		return []*model.Run{run}
+	}
+	return v.Gang(run.Group)
+}

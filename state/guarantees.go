@@ -58,10 +58,10 @@ func findLender(in memdb.Reader, workspace string) string {
 	return ""
 }
 
-// IsLent reports whether another workspace may reclaim the GPUs of a run.
+// IsLent reports whether another workspace, or a waiting run that the run has passed, may reclaim the GPUs of a run.
 func IsLent(in memdb.Reader, run *model.Run) bool {
 	owner := findLender(in, run.Workspace)
-	return owner != "" && run.IsReclaimableBy(owner)
+	return owner != "" && run.IsReclaimableBy(owner) || isPassing(in, run)
 }
 
 // GuaranteeUsageOf returns the guaranteed and the lent GPUs of a workspace's runs; nil: no workspace has a guarantee.

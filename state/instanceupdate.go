@@ -333,9 +333,15 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	}
 	if !n.Resources.IsWithin(&old.Resources) || n.Priority < old.Priority { // the place was reserved for the old settings
 		n.PlaceReserved = false
+		if !n.OverdueSince.IsZero() { // other runs have passed only the old request
+			n.OverdueSince = t.at
+		}
 	}
 	if n.Resources != old.Resources || n.Spec.MaxDuration != old.Spec.MaxDuration { // the right to reclaim GPUs is checked again
 		n.Guaranteed = false
+		if n.IsReclaiming() {
+			n.Reason = model.ReasonWaitingForPlacement
+		}
 	}
 	if n.Kind == model.KindInteractive && ResourceTotalsOf(&n.Resources).GPUMilli > ResourceTotalsOf(&old.Resources).GPUMilli {
 		if denial := t.view().checkLimitsWithout(n, old); denial != nil { // as at a start: only jobs wait for a limit

@@ -79,7 +79,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	case fit.NodeStatus(node) != 0 || drainedGPUOf(t, run) != nil || len(faultyDevicesOf(t, run)) > 0:
 		return "its node or its GPU takes no new runs"
 	case run.Warnings.Of(model.ReasonReclaimed) != nil:
-		return "another workspace needs its lent GPUs"
+		return "a waiting run needs its lent GPUs"
 	case run.FreeHoldMS-billing.Meters.Get(t, run.ID).ChargedMS > maxFreeHold.Milliseconds():
 		return "it was restarted again and again before it had run for a while"
 	case run.Spec.MaxDuration == 0:
@@ -142,7 +142,7 @@ func (t instanceRules) startPromisedRuns(members []*model.Instance) {
 			// A restart begins the max duration again, and the owner can repeat that. So the scheduler can't rely on the
 			// end.
 			run.IsEndPostponed = old.IsEndPostponed || old.Spec.MaxDuration > 0
-			run.FreeHoldMS = freeHoldAfter(old)
+			run.FreeHoldMS, run.PassedAt = freeHoldAfter(old), old.PassedAt
 		}
 		if old.Node == "" { // the restart of a waiting run keeps its age in the queue
 			run.QueueKey = cmp.Or(old.QueueKey, old.ID)

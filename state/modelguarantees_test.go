@@ -33,11 +33,16 @@ func (m *modelRun) guarantees(t *rapid.T) {
 		return
 	}
 	victim := one(t, holders, "victim")
+	if upTo(t, 2, "passes") == 0 {
+		m.passWaitingRun(t, victim)
+		return
+	}
 	c := &CreateInstance{ID: m.newID(t, "i", nil), Run: m.newID(t, "r", nil), Workspace: workspace, Kind: model.KindJob, Start: true,
 		Spec: model.RunSpec{Image: "i", Stoppable: true}, Resources: victim.Resources, Policies: model.Policies{Priority: one(t, []int{0, 5}, "priority")}}
 	c.Name = c.ID
 	m.do(t, c, root)
 	s := Suggestion{Reclaims: true, Node: victim.Node, Devices: victim.Devices, Preempt: []string{victim.ID}, Message: "soon"}
+	s.ForTurn = rarely(t, "for its turn")
 	if rarely(t, "all runs") {
 		s.Preempt = idsOf(slices.Collect(m.view().NodeRuns(victim.Node)))
 	}
@@ -55,6 +60,39 @@ func (m *modelRun) guarantees(t *rapid.T) {
 	}
 }
 
+// passWaitingRun lets a run wait for the GPUs of an active run. That run ends, a smaller run takes its GPUs, and the
+// waiting run reclaims them, whether the rule allows it or not.
+func (m *modelRun) passWaitingRun(t *rapid.T, old *model.Run) {
+	system := Caller{Role: model.RoleSystem}
+	submit := func(resources model.Resources, priority int) *CreateInstance {
+		c := &CreateInstance{ID: m.newID(t, "i", nil), Run: m.newID(t, "r", nil), Workspace: old.Workspace, Kind: model.KindJob, Start: true,
+			Spec: model.RunSpec{Image: "i", Stoppable: true}, Resources: resources, Policies: model.Policies{Priority: priority}}
+		c.Name = c.ID
+		m.do(t, c, rootCaller)
+		return c
+	}
+	suggest := func(run string, s Suggestion) {
+		m.do(t, &PlaceRuns{Placements: []Placement{placement(m.view(), run, s)}}, system)
+	}
+	larger := old.Resources
+	larger.StorageMiB++
+	waiting := submit(larger, one(t, []int{5, 5, 0}, "priority"))
+	suggest(waiting.Run, Suggestion{IsOverdue: true})
+	m.report(t, old.Node, func(r *model.Report) {
+		r.Runs = []model.RunReport{{Run: old.ID, Epoch: old.Epoch, Phase: model.PhaseSucceeded}}
+		for _, d := range old.Devices {
+			r.Released = append(r.Released, model.DeviceRelease{Device: d.UUID, Run: old.ID, Epoch: old.Epoch})
+		}
+	})
+	passing := submit(old.Resources, one(t, []int{0, 0, 0, 5}, "priority"))
+	suggest(passing.Run, Suggestion{Node: old.Node, Devices: old.Devices})
+	for range 2 {
+		suggest(waiting.Run, Suggestion{Reclaims: true, ForTurn: true, Node: old.Node, Devices: old.Devices, Preempt: []string{passing.Run}})
+		m.now += 60e6
+	}
+	m.do(t, &DeleteInstance{ID: waiting.ID}, rootCaller)
+}
+
 func (p paths) noteGuarantee(before View, old, r *model.Run) {
 	if old == nil {
 		ended := before.Run(r.Replaces)
@@ -65,6 +103,7 @@ func (p paths) noteGuarantee(before View, old, r *model.Run) {
 	p.count(r.Warnings.Of(model.ReasonReclaimed) != nil && old.Warnings.Of(model.ReasonReclaimed) == nil, "warned about lent GPUs")
 	p.count(r.Warnings.Of(model.ReasonReclaimed) == nil && old.Warnings.Of(model.ReasonReclaimed) != nil, "keeps lent GPUs after a warning")
 	p.count(r.StopReason == model.ReasonReclaimed && old.StopReason == "", "gave GPUs back")
+	p.count(r.StopReason == model.ReasonReclaimed && old.StopReason == "" && !r.PassedAt.IsZero(), "made room for a passed run")
 }
 
 func gpuMilliOf(r *model.Run) int64 { return int64(r.Resources.GPUCount * r.Resources.MilliPerGPU()) }
@@ -81,7 +120,7 @@ func guaranteesHold(before, after View, _ Command) error {
 		switch {
 		case r.Phase.IsTerminal():
 		case r.Guaranteed:
-			if left[r.Workspace] -= gpuMilliOf(r); left[r.Workspace] < 0 || r.Warnings.Of(model.ReasonReclaimed) != nil {
+			if left[r.Workspace] -= gpuMilliOf(r); left[r.Workspace] < 0 || r.Warnings.Of(model.ReasonReclaimed) != nil && !mayYield(r) {
 				return fmt.Errorf("I27: run %s is guaranteed with %d thousandths of GPUs left, and the warning %+v",
 					r.ID, left[r.Workspace], r.Warnings.Of(model.ReasonReclaimed))
 			}
@@ -122,8 +161,8 @@ func guaranteesCovered(before, after View, _ Command) error {
 	return nil
 }
 
-// reclaimsHold: a run loses lent GPUs only after a warning, never within its own guarantee, only for a run of another
-// workspace within that workspace's guarantee, and without using up a restart.
+// reclaimsHold: a run loses lent GPUs only after a warning, only for a run with a right to them, and without using up a
+// restart.
 func reclaimsHold(before, after View, cmd Command) error {
 	c, _ := cmd.(*PlaceRuns)
 	for old, r := range changes(before, after, runs) {
@@ -142,7 +181,7 @@ func reclaimsHold(before, after View, cmd Command) error {
 			!old.Warnings.Of(model.ReasonReclaimed).EndsAt.Equal(r.Warnings.Of(model.ReasonReclaimed).EndsAt))
 		switch {
 		case !isStopped && !isWarned:
-		case c == nil || old.Guaranteed || gpuMilliOf(old) == 0 || !slices.ContainsFunc(c.Placements, func(p Placement) bool { return isEntitled(before, &p, old) }):
+		case c == nil || !slices.ContainsFunc(c.Placements, func(p Placement) bool { return isEntitled(before, &p, old) }):
 			return fmt.Errorf("I28: run %s (guaranteed: %v) loses its GPUs by %T", r.ID, old.Guaranteed, cmd)
 		case isWarned && r.Warnings.Of(model.ReasonReclaimed).EndsAt.Sub(after.At()) < time.Minute,
 			isStopped && (old.Warnings.Of(model.ReasonReclaimed) == nil || old.Warnings.Of(model.ReasonReclaimed).EndsAt.After(after.At())):
@@ -156,10 +195,21 @@ func reclaimsHold(before, after View, cmd Command) error {
 // isEntitled reports whether a placement is for a run that may take the GPUs of a victim.
 func isEntitled(v View, p *Placement, victim *model.Run) bool {
 	run := v.Run(p.Run)
-	if run == nil || !p.Suggestion.Reclaims || run.Phase != model.PhasePending ||
-		run.Workspace == victim.Workspace || victim.Group == "" && p.Suggestion.Node != victim.Node {
+	if run == nil || !p.Suggestion.Reclaims || run.Phase != model.PhasePending || victim.Guaranteed && run.Workspace != victim.Workspace {
+		return false
+	}
+	if p.Suggestion.ForTurn {
+		hasPassed := !victim.PassedAt.IsZero() && (run.Priority > max(0, victim.Priority) && !victim.Times.Assigned.Before(run.Since) ||
+			run.Priority >= victim.Priority && !run.OverdueSince.IsZero() && !victim.Times.Assigned.Before(run.OverdueSince))
+		return hasPassed || victim.Preemptible && victim.Priority < run.Priority ||
+			victim.Array != "" && victim.User == run.User && run.Kind == model.KindInteractive
+	}
+	if gpuMilliOf(victim) == 0 || run.Workspace == victim.Workspace || victim.Group == "" && p.Suggestion.Node != victim.Node {
 		return false
 	}
 	held := heldByScope(v)[RunScope{Workspace: run.Workspace}].Resources.GPUMilli
 	return run.Guaranteed || held+gpuMilliOf(run) <= v.Workspace(run.Workspace).GuaranteedMilli()
 }
+
+// mayYield reports whether a run within a guarantee can have to make room for a run of its own workspace.
+func mayYield(r *model.Run) bool { return !r.PassedAt.IsZero() || r.Array != "" || r.Preemptible }

@@ -127,13 +127,22 @@ func reservationsHold(before, after View, cmd Command) error {
 	return nil
 }
 
-// findOverlap returns a reservation of others whose GPUs a run that was just placed may still use at the start.
+// findOverlap returns a reservation of others whose GPUs a run that was just placed would use too soon, or without a
+// warning. A job with a max duration needs its time, up to a day.
 func findOverlap(v View, all []*model.Reservation, run *model.Run) *model.Reservation {
+	needed := time.Minute
+	if run.Kind == model.KindJob && run.Spec.MaxDuration > 0 {
+		needed = min(maxDuration(run), 24*time.Hour)
+	}
 	for _, r := range all {
+		if isHolder(r, run) || !usesGPUOf(r, run, true) || !r.Until.After(v.At()) || r.From.After(v.At()) && endsBy(v, run, v.At(), r.From) {
+			continue
+		}
 		followsOwn := slices.ContainsFunc(all, func(own *model.Reservation) bool {
 			return isHolder(own, run) && own.Covers(v.At()) && !own.Until.After(r.From)
 		})
-		if !isHolder(r, run) && usesGPUOf(r, run, true) && r.Until.After(v.At()) && !followsOwn && (!r.From.After(v.At()) || !endsBy(v, run, v.At(), r.From)) {
+		isUnwarned := usesGPUOf(r, run, false) && isActiveAndNotStopping(run) && run.Warnings.Of(model.ReasonReserved) == nil
+		if isUnwarned || !followsOwn && r.From.Before(v.At().Add(needed)) {
 			return r
 		}
 	}

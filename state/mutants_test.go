@@ -37,6 +37,7 @@ var plantedBugs = []struct{ name, invariants string }{
 	{"evict_all", "I20"},             // the number of GPUs with evicted runs has no limit
 	{"count_gpu_failure", "I20|I21"}, // the failure of a GPU uses up a restart
 	{"forget_volume", "I41"},         // a member of an array starts again with a new volume
+	{"stop_any_for_turn", "I28"},     // a waiting run stops a run that has not passed it
 	{"reclaim_beyond", "I27|I28"},    // a run reclaims GPUs beyond the guarantee of its workspace
 	{"grace_in_lease", "I45"},        // the stop grace shortens the failover time
 	{"silent_drain", "I46"},          // a drain causes no warning
@@ -61,7 +62,8 @@ var plantedEdits = []struct{ file, old, new string }{
 	{"arrays.go", "u.volumes.returnToMember(m, run)", `if planted != "forget_volume" { u.volumes.returnToMember(m, run) }`},
 	{"reservationcalendar.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
 	{"evictionlimit.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
-	{"reclaim.go", "added > GuaranteeLeft(t, run.Workspace) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond" {`},
+	{"reclaim.go", "added > GuaranteeLeft(t, run.Workspace)) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond") {`},
+	{"reclaim.go", "s.ForTurn && !v.YieldsTo(run),", `s.ForTurn && !v.YieldsTo(run) && planted != "stop_any_for_turn",`},
 	{"gpufaultrestarts.go", "t.addNextRuns(inst, ended, counts, notBefore",
 		`if planted == "count_gpu_failure" { counts.restarts++ }; t.addNextRuns(inst, ended, counts, notBefore`},
 	{"billing/totals.go", "b.addMoney(m, p.Day, p.Generation, -amount, amount)", `reserved, day := amount, p.Day

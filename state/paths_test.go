@@ -39,7 +39,7 @@ var wanted = []string{
 	"replaced after the failure of a GPU", "node fenced with runs",
 	"node fenced and heard again", "node removed", "host joined anew",
 	"data lost with its node", "quarantined container ended", "token refused",
-	"became guaranteed", "warned about lent GPUs", "keeps lent GPUs after a warning", "gave GPUs back", "waits anew after giving GPUs back",
+	"became guaranteed", "warned about lent GPUs", "keeps lent GPUs after a warning", "gave GPUs back", "made room for a passed run", "waits anew after giving GPUs back",
 	"card to be replaced",
 	"slice ordered", "slice ordered in place of others", "slice made", "slice refused", "placed on a made slice",
 	"reserved", "reservation moved", "reservation ended", "kept off a reservation",

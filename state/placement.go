@@ -51,6 +51,11 @@ type Suggestion struct {
 	// Reclaims says that the run waits for GPUs that are guaranteed to its workspace, but lent to other workspaces.
 	// Preempt then has runs on lent GPUs; the list is empty if the runs in the way are being stopped already.
 	Reclaims bool `cbor:"160,keyasint,omitempty"`
+	// ForTurn changes Reclaims: the run needs no guarantee, and Preempt has runs that yield to it (model.Run.YieldsTo).
+	// They can be on other nodes, if they make room under a limit.
+	ForTurn bool `cbor:"800,keyasint,omitempty"`
+	// IsOverdue says that the run has waited long enough to become overdue. The suggestion has no other field then.
+	IsOverdue bool `cbor:"801,keyasint,omitempty"`
 }
 
 func (c *PlaceRuns) apply(t *entryTx) error {
@@ -59,11 +64,16 @@ func (c *PlaceRuns) apply(t *entryTx) error {
 		count := t.placer.applyNext(rest)
 		rest = rest[count:]
 	}
+	t.calendar.updateRuns() // a run that starts before a reservation knows from the beginning when it has to make room
 	return nil
 }
 
 // applyNext applies the first placement, or the first placements if they belong to one gang, and returns their number.
 func (t placer) applyNext(placements []Placement) (count int) {
+	if run := t.pendingRun(&placements[0]); run != nil && placements[0].Suggestion.IsOverdue {
+		t.markOverdue(run)
+		return 1
+	}
 	if n := t.leadingReclaimSize(placements); n > 0 {
 		t.reclaim(placements[:n])
 		return n
@@ -180,6 +190,10 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	message := "placed on " + node.Name
 	if len(n.Devices) > 0 {
 		message += " with " + words.Count(len(n.Devices), "GPU")
+	}
+	n.Phase = model.PhaseAssigned
+	if t.notePassing(&n); isPassing(t, &n) {
+		message += "; it passes a larger run that waits, and goes back to the queue, after a warning, as soon as that lets the other run start"
 	}
 	t.runs.setPhase(&n, model.PhaseAssigned, "assigned", message)
 }

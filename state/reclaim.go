@@ -12,18 +12,20 @@ import (
 	"berth/state/memdb"
 )
 
-// A guarantee is a number of GPUs that a workspace owns. GPUs that its runs hold beyond this number are "lent". A
-// pending run within the guarantee of its workspace reclaims lent GPUs in two steps. Each step is a suggestion, which
-// the scheduler sends in a log entry. The first suggestion warns the runs that hold the needed resources, the victims. A
-// suggestion after the end of the warning stops the victims. Both steps check all conditions (checkReclaim). If no run
-// needs the GPUs any more, the second suggestion doesn't come, and a Sweep (the command that does all work that is due)
-// removes the warning.
+// A pending run reclaims lent GPUs on one of two grounds. Within the guarantee of its workspace, it stops runs that are
+// beyond the guarantees of their workspaces. For its turn, it stops runs that yield to it (passing.go).
+//
+// A reclaim has two steps. Each step is a suggestion, which the scheduler sends in a log entry. The first suggestion warns
+// the runs that hold the needed resources, the victims. A suggestion after the end of the warning stops the victims. Both
+// steps check all conditions (checkReclaim). If no run needs the GPUs any more, the second suggestion doesn't come, and a
+// Sweep (the command that does all work that is due) removes the warning.
 
 // reclaim warns or stops the victims of a run, or of all members of a gang. If one of the victims may not be stopped, no
 // victim is warned or stopped.
 func (t placer) reclaim(members []Placement) {
 	t.runs.applyGuarantees() // earlier placements of the entry count
 	victims, reason, message := t.checkReclaim(members)
+	waiting, forTurn := runs.Get(t, "id", members[0].Run), members[0].Suggestion.ForTurn
 	for i := range members {
 		t.setBlockers(members[i].Run, nil)
 		run := runs.Get(t, "id", members[i].Run)
@@ -32,16 +34,16 @@ func (t placer) reclaim(members []Placement) {
 			continue
 		}
 		t.runs.setWaitingReason(run, model.ReasonWaitingForLentGPUs, members[i].Suggestion.Message, true)
-		t.runs.setGuaranteed(runs.Get(t, "id", run.ID), true)
+		t.runs.setGuaranteed(runs.Get(t, "id", run.ID), !forTurn)
 	}
 	switch end, areWarned := ReclaimEnd(victims, t.at); {
 	case !areWarned:
 		for _, v := range victims {
-			t.runs.warnReclaimed(v, end)
+			t.runs.warnReclaimed(v, end, t.runs.explainReclaim(v, waiting, forTurn))
 		}
 	case !end.After(t.at):
 		for _, v := range victims {
-			t.runs.stopReclaimed(v)
+			t.runs.stopReclaimed(v, t.runs.explainReclaim(v, waiting, forTurn), forTurn)
 		}
 	}
 }
@@ -83,28 +85,34 @@ func (t placer) checkReclaim(members []Placement) (victims []*model.Run, reason,
 		if len(members) != max(1, run.Size) || slices.ContainsFunc(planned, func(r *model.Run) bool { return r.ID == run.ID }) {
 			return nil, "waiting_for_gang", fmt.Sprintf("there is no place for all %d members of its gang", run.Size)
 		}
+		if s.ForTurn != members[0].Suggestion.ForTurn {
+			return nil, refused, "the members of its gang have different grounds to stop other runs"
+		}
 		if !run.Guaranteed {
 			added += run.Resources.GPUMilli()
 		}
-		if run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace) {
+		if !s.ForTurn && (run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace)) {
 			return nil, refused, "the run isn't within the guaranteed GPUs of its workspace"
-		}
-		request := newAdmissionRequest(t, &run, s, t.at)
-		request.needs.Add(&run.Resources, int64(i))
-		request.gangSize = 0 // request.needs already includes the earlier members of the gang
-		if denial := t.admit(request); denial != nil {
-			return nil, string(denial.Code), denial.Message
 		}
 		named, isAllowed := t.victimsOf(&run, s)
 		if !isAllowed {
 			return nil, refused, "the runs in its way may not be stopped"
 		}
 		victims = WithGangs(t, append(victims, named...))
+		leaving := t.leavingRuns(victims)
+		request := newAdmissionRequest(t, &run, s, t.at)
+		request.needs.Add(&run.Resources, int64(i))
+		request.gangSize = 0 // request.needs already includes the earlier members of the gang
+		if s.ForTurn {
+			request.leaving = leaving
+		}
+		if denial := t.admit(request); denial != nil {
+			return nil, string(denial.Code), denial.Message
+		}
 		run.Node, run.Devices, run.Resources = s.Node, s.Devices, GrantOn(t, s.Node, run.Resources)
-		if !t.fitsWithout(&run, victims, planned) {
+		if !t.fitsWithout(&run, leaving, planned) {
 			return nil, refused, "the run wouldn't fit after the stop of the runs on lent GPUs"
 		}
-		leaving := slices.AppendSeq(slices.Clone(victims), runs.Scan(t, "reclaimed"))
 		if reason, message = t.calendar.check(&run, nodes.Get(t, "id", s.Node), s.Devices, leaving...); reason != "" {
 			return nil, reason, message
 		}
@@ -119,26 +127,32 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 	for _, id := range s.Preempt {
 		switch v := runs.Get(t, "id", id); {
 		case v == nil || v.Phase.IsTerminal() || v.Desired == model.RunDesiredStopped:
-		case v.Node != s.Node || !v.IsReclaimableBy(run.Workspace):
+		case s.ForTurn && !v.YieldsTo(run), !s.ForTurn && (v.Node != s.Node || !v.IsReclaimableBy(run.Workspace)):
 			return nil, false
 		default:
 			victims = append(victims, v)
 		}
 	}
-	return victims, len(victims) == 0 || gpuPartOf(t, nodes.Get(t, "id", s.Node)).MayReclaimFrom(&run.Resources, victims)
+	return victims, s.ForTurn || len(victims) == 0 || gpuPartOf(t, nodes.Get(t, "id", s.Node)).MayReclaimFrom(&run.Resources, victims)
 }
 
-// fitsWithout reports whether a run will fit on its node and devices beside the planned runs, when the victims, the
-// stopping runs and the warned victims of other runs have ended.
-func (t placer) fitsWithout(run *model.Run, victims, planned []*model.Run) bool {
+// leavingRuns returns the active runs that end before a reclaiming run starts: its victims, the stopping runs, and the
+// warned victims of other runs.
+func (t placer) leavingRuns(victims []*model.Run) []*model.Run {
+	return slices.Collect(memdb.Filter(runs.Scan(t, "node"), func(r *model.Run) bool {
+		return r.Phase.IsActive() && (r.Desired == model.RunDesiredStopped || r.Warnings.Of(model.ReasonReclaimed) != nil || slices.Contains(victims, r))
+	}))
+}
+
+// fitsWithout reports whether a run will fit on its node and devices beside the planned runs, when some runs have left.
+func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool {
 	node := nodes.Get(t, "id", run.Node)
 	if node == nil || fit.NodeStatus(node) != 0 || !mayRunOn(t, run, node) || !matchesRequest(run, run.Devices) {
 		return false
 	}
 	cpu, memory, held := node.Facts.CPUMilli, node.Facts.MemoryMiB, map[string]int{}
 	for _, r := range slices.Concat(slices.Collect(runs.Scan(t, "node", node.ID)), planned, []*model.Run{run}) {
-		if r.Node != node.ID || r.Desired == model.RunDesiredStopped || r.Phase.IsTerminal() ||
-			r.Warnings.Of(model.ReasonReclaimed) != nil || slices.Contains(victims, r) {
+		if r.Node != node.ID || r.Phase.IsTerminal() || slices.Contains(leaving, r) {
 			continue
 		}
 		cpu, memory = cpu-r.Resources.CPUMilli, memory-r.Resources.MemoryMiB
@@ -153,34 +167,40 @@ func (t placer) fitsWithout(run *model.Run, victims, planned []*model.Run) bool 
 	})
 }
 
-const reclaimCause = "its GPUs are lent, and another workspace needs its guaranteed GPUs; "
-
-// reclaimOutlook describes the state of an instance after its GPUs are reclaimed. An interactive instance stays stopped,
-// unless the instance is preemptible, isn't stoppable, or has the restart policy always.
-func reclaimOutlook(inst *model.Instance) (text string, returnsToQueue bool) {
-	switch {
-	case inst.Kind == model.KindJob || inst.Preemptible || !inst.Spec.Stoppable || inst.RestartPolicy.Mode == model.RestartAlways:
-		return "it goes back to the queue", true
+// explainReclaim tells the owner of a victim why the run is stopped, and what follows.
+func (t runRules) explainReclaim(victim, waiting *model.Run, forTurn bool) string {
+	const guarantee, requeued = "its GPUs are lent, and another workspace needs its guaranteed GPUs; ", "it goes back to the queue"
+	switch inst := instances.Get(t, "id", victim.Instance); {
+	case forTurn && victim.IsOwnSweepOf(waiting) && !victim.HasPassed(waiting):
+		return "it makes room for " + instanceName(t, waiting) + " of the same user; " + requeued
+	case forTurn:
+		return "it makes room for a waiting run that it has passed; " + requeued
+	case isRequeuedForGuarantee(inst):
+		return guarantee + requeued
 	case inst.Volume != "":
-		return "its files are kept, and berth start " + inst.Name + " starts it again", false
+		return guarantee + "its files are kept, and berth start " + inst.Name + " starts it again"
+	default:
+		return guarantee + "it has no volume that keeps its files, and berth start " + inst.Name + " starts it again"
 	}
-	return "it has no volume that keeps its files, and berth start " + inst.Name + " starts it again", false
 }
 
-func (t runRules) warnReclaimed(run *model.Run, end time.Time) {
-	if w := run.Warnings.Of(model.ReasonReclaimed); w != nil && w.EndsAt.Equal(end) {
-		return
-	}
-	outlook, _ := reclaimOutlook(instances.Get(t, "id", run.Instance))
-	t.warn(run, model.Warning{Reason: model.ReasonReclaimed, EndsAt: end, Text: message.Plain(reclaimCause + outlook)})
+// isRequeuedForGuarantee reports whether an instance goes back to the queue after a guarantee has reclaimed its GPUs. An
+// interactive instance stays stopped, unless the instance is preemptible, isn't stoppable, or has the restart policy always.
+func isRequeuedForGuarantee(inst *model.Instance) bool {
+	return inst.Kind == model.KindJob || inst.Preemptible || !inst.Spec.Stoppable || inst.RestartPolicy.Mode == model.RestartAlways
 }
 
-func (t runRules) stopReclaimed(run *model.Run) {
-	inst := instances.Get(t, "id", run.Instance)
-	if outlook, returnsToQueue := reclaimOutlook(inst); returnsToQueue {
-		t.stop(run, model.ReasonReclaimed, reclaimCause+outlook)
+func (t runRules) warnReclaimed(run *model.Run, end time.Time, why string) {
+	if w := run.Warnings.Of(model.ReasonReclaimed); w == nil || !w.EndsAt.Equal(end) {
+		t.warn(run, model.Warning{Reason: model.ReasonReclaimed, EndsAt: end, Text: message.Plain(why)})
+	}
+}
+
+func (t runRules) stopReclaimed(run *model.Run, why string, forTurn bool) {
+	if inst := instances.Get(t, "id", run.Instance); forTurn || isRequeuedForGuarantee(inst) {
+		t.stop(run, model.ReasonReclaimed, why)
 	} else {
-		t.instances.stop(inst, model.ReasonReclaimed, reclaimCause+outlook)
+		t.instances.stop(inst, model.ReasonReclaimed, why)
 	}
 }
 

@@ -49,7 +49,7 @@ func newCalendar(in memdb.Reader, node *model.Node, bookings []fit.Booking) fit.
 
 // TermOf returns the time limits of a run.
 func TermOf(in memdb.Reader, run *model.Run) fit.Term {
-	term := fit.Term{MaxDuration: maxDuration(run), StopGrace: stopGrace(run)}
+	term := fit.Term{MaxDuration: maxDuration(run), StopGrace: stopGrace(run), IsJob: run.Kind == model.KindJob}
 	if inst := instances.Get(in, "id", run.Instance); inst != nil && !inst.ToBeDeletedAt.IsZero() {
 		term.Deadline = inst.ToBeDeletedAt.Add(stopGrace(run))
 	}
@@ -59,7 +59,7 @@ func TermOf(in memdb.Reader, run *model.Run) fit.Term {
 func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant {
 	term := TermOf(in, run)
 	o := fit.Occupant{Run: run.ID, Workspace: run.Workspace, User: run.User, End: term.End(placed), StopGrace: term.StopGrace, IsEndPostponed: run.IsEndPostponed,
-		Uses: fit.Capacity{CPUMilli: run.Resources.CPUMilli, MemoryMiB: run.Resources.MemoryMiB}}
+		Placed: placed, NeedsUntil: term.NeedsUntil(placed), Uses: fit.Capacity{CPUMilli: run.Resources.CPUMilli, MemoryMiB: run.Resources.MemoryMiB}}
 	if end := run.LatestEnd(); !end.IsZero() {
 		o.End = earliestKnown(end, term.Deadline)
 	}

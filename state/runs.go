@@ -47,8 +47,14 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 	{Name: "guaranteed", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(r.Guaranteed && !r.Phase.IsTerminal(), r.Workspace, r.ID)
 	}},
-	// reclaimed: by the time at which a Sweep removes the warning that another workspace needs the run's GPUs back
+	// reclaimed: by the time at which a Sweep removes the warning that a waiting run needs the run's lent GPUs
 	{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(reclaimExpiresAt(r), r.ID) }},
+	// overdue: by user, the runs that are or were overdue
+	{Name: "overdue", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OverdueSince.IsZero(), r.User, r.ID) }},
+	// bound: the waiting runs that others pass only on lent GPUs
+	{Name: "bound", Key: boundKey},
+	// passing: the active runs that have passed such a run
+	{Name: "passing", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.PassedAt.IsZero() && r.Phase.IsActive(), r.ID) }},
 	// held: by job, the ended runs whose logs are deleted with the job
 	{Name: "held", Key: heldKey},
 	// expiring: ended runs whose node has to delete the log
@@ -103,11 +109,11 @@ func (t runRules) start(inst *model.Instance, id string) error {
 }
 
 // waitsAfterDenial reports whether a new run that admission denies goes into the queue. Otherwise its start is refused. A
-// job nearly always waits. Another run waits only if the obstacle will pass: jobs of other users fill a limit, or the
+// job nearly always waits. Another run waits only if the obstacle will pass: jobs fill a limit, or the
 // budgets keep money for active jobs.
 func (t runRules) waitsAfterDenial(run *model.Run, request admissionRequest, code model.Code) bool {
 	return run.Kind == model.KindJob && code != model.CodeWorkspaceArchived ||
-		code == model.CodeConcurrency && t.waitsForColleagues(run) ||
+		code == model.CodeConcurrency && t.waitsForJobs(run) ||
 		code.IsOfBudget() && t.waitsForCommittedMoney(request)
 }
 

@@ -8,8 +8,8 @@ import (
 	"berth/state"
 )
 
-// The guarantee of a workspace is a number of GPUs that the workspace owns. A pending run with Run.Guaranteed already
-// reclaims such GPUs: runs of other workspaces are being stopped for it.
+// The guarantee of a workspace is a number of GPUs that the workspace owns. A pending run may already reclaim GPUs,
+// for a guarantee or for its turn: other runs are being stopped for it.
 
 // guaranteeRank says how far the guarantee of a workspace moves a waiting run forward. A higher rank goes first.
 type guaranteeRank int
@@ -22,15 +22,15 @@ const (
 // preferGuaranteed moves the runs within the guarantee of their workspace forward, and returns their ranks. Of the runs
 // that reclaim GPUs, the largest goes first, so that no small run takes the place that was emptied for a large run.
 func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guaranteeRank {
-	if state.GuaranteedGPUs(view) == 0 {
+	if state.GuaranteedGPUs(view) == 0 && !slices.ContainsFunc(sorted, (*model.Run).IsReclaiming) {
 		return nil
 	}
 	ranks := rankByGuarantee(view, sorted)
 	slices.SortStableFunc(sorted, func(a, b *model.Run) int {
 		switch {
-		case a.Guaranteed && b.Guaranteed:
+		case ranks[a] == reclaimsGPUs && ranks[b] == reclaimsGPUs:
 			return cmp.Or(cmp.Compare(b.Resources.GPUMilli(), a.Resources.GPUMilli()), cmp.Compare(a.ID, b.ID))
-		case !a.Guaranteed && !b.Guaranteed && a.Priority != b.Priority:
+		case ranks[a] != reclaimsGPUs && ranks[b] != reclaimsGPUs && a.Priority != b.Priority:
 			return cmp.Compare(b.Priority, a.Priority)
 		}
 		return cmp.Compare(ranks[b], ranks[a])
@@ -43,10 +43,10 @@ func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guara
 func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaranteeRank {
 	ranks, left, hasSeenGang := map[*model.Run]guaranteeRank{}, map[string]int64{}, map[string]bool{}
 	for _, r := range sorted {
-		if r.Guaranteed {
+		if r.IsReclaiming() {
 			ranks[r] = reclaimsGPUs
 		}
-		if r.Guaranteed || r.Resources.GPUCount == 0 || hasSeenGang[r.Group] {
+		if r.IsReclaiming() || r.Resources.GPUCount == 0 || hasSeenGang[r.Group] {
 			continue
 		}
 		if r.Group != "" {

@@ -21,9 +21,10 @@ type admissionKey struct {
 // Eligible returns the runs that may be placed now, oldest first. It omits restarts that aren't due, and runs that a
 // limit or a volume blocks. report is called for each blocked run with the reason; report may be nil.
 //
-// There is one exception. A GPU limit may have some room, but too little for a run (state.GPUShortage). Such a run is
-// reported and also returned, so that the scheduler can keep smaller runs from taking the room. Of several equal runs of
-// a user, only the first is returned.
+// There are two exceptions under a limit on concurrent runs or GPUs. If other runs would make room for a run, the run is
+// returned and not reported. And a GPU limit may have some room, but too little for a run (state.GPUShortage). Such a run
+// is reported and also returned, so that the scheduler can keep smaller runs from taking the room. Of several equal runs
+// of a user, only the first is returned.
 func Eligible(view state.View, now time.Time, report func(*model.Run, state.Suggestion)) (runs []*model.Run) {
 	denials := map[admissionKey]*model.Error{}
 	var lastKey admissionKey // in a long queue, most runs have the key of the run before
@@ -50,11 +51,38 @@ func Eligible(view state.View, now time.Time, report func(*model.Run, state.Sugg
 		} else {
 			reason, message = state.VolumeBlocker(view, r)
 		}
+		if mayMakeRoom(view, r, denial) {
+			runs = append(runs, r)
+			continue
+		}
 		if reason == "" || hasShortage {
 			runs = append(runs, r)
 		}
 		if reason != "" && report != nil {
 			report(r, state.Suggestion{Reason: reason, Message: message})
+		}
+	}
+	return runs
+}
+
+// mayMakeRoom reports whether other runs would make room for a run that a limit denies, and nothing else blocks the run.
+func mayMakeRoom(view state.View, run *model.Run, denial *model.Error) bool {
+	if denial == nil || denial.Code != model.CodeConcurrency || !state.MayMakeRoom(view, run, true) {
+		return false
+	}
+	reason, _ := state.VolumeBlocker(view, run)
+	return reason == ""
+}
+
+// Overdue returns the runs that become overdue now: at most one for each user, the oldest.
+func Overdue(view state.View, now time.Time) (runs []*model.Run) {
+	isDecided := map[string]bool{}
+	for r := range view.PendingRuns() {
+		if state.HasWaitedLong(r, now) && !isDecided[r.User] {
+			isDecided[r.User] = true
+			if state.MayBecomeOverdue(view, r, now) {
+				runs = append(runs, r)
+			}
 		}
 	}
 	return runs

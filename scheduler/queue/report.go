@@ -102,10 +102,14 @@ func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 		x.score, y.score = x.accountScore, y.accountScore
 	}
 	switch {
+	case x.run.IsReclaiming() && !x.run.Guaranteed:
+		return "other runs make room for the run", "behind a run for which others make room"
 	case x.run.Guaranteed, x.run.Priority == y.run.Priority && f.ranks[x.run] > f.ranks[y.run]:
 		return "within the guaranteed GPUs of the workspace", "behind a run within guaranteed GPUs"
 	case x.run.Priority != y.run.Priority:
 		return "higher priority", "lower priority"
+	case !x.run.OverdueSince.IsZero():
+		return "the run is overdue", "behind an overdue run"
 	case x.run.PlaceReserved != y.run.PlaceReserved:
 		return "a place is reserved for the run", "behind a run with a reserved place"
 	case x.score == y.score:

@@ -60,14 +60,22 @@ func groupGangs(runs []*model.Run) []*model.Run {
 	return grouped
 }
 
-// comparePriority orders runs by priority. Of equal runs, a run for which the scheduler keeps resources free
-// (PlaceReserved) comes first: otherwise users with a lower score would take these resources, and the run would wait
-// forever.
+// comparePriority orders runs by priority. Of equal runs, overdue runs come first, and then runs for which the scheduler
+// keeps resources free (PlaceReserved): otherwise users with a lower score would take these resources, and the run would
+// wait forever.
 func comparePriority(a, b *model.Run) int {
-	if c := cmp.Compare(b.Priority, a.Priority); c != 0 || a.PlaceReserved == b.PlaceReserved {
-		return c
-	}
-	if a.PlaceReserved {
+	switch {
+	case a.Priority != b.Priority:
+		return cmp.Compare(b.Priority, a.Priority)
+	case !a.OverdueSince.IsZero() && !b.OverdueSince.IsZero():
+		return a.OverdueSince.Compare(b.OverdueSince)
+	case !a.OverdueSince.IsZero():
+		return -1
+	case !b.OverdueSince.IsZero():
+		return 1
+	case a.PlaceReserved == b.PlaceReserved:
+		return 0
+	case a.PlaceReserved:
 		return -1
 	}
 	return 1

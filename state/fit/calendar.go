@@ -10,8 +10,8 @@ import (
 )
 
 // A reservation keeps GPUs, with their part of the cores and memory, for its holder (a user or a workspace) during a
-// period. Runs of others may use these resources only if they end before the period begins. CheckGPU and CheckCapacity
-// decide about a new run, and Displacements finds the active runs that must be stopped.
+// period. Runs of others may use these resources until the period begins. CheckGPU and CheckCapacity decide whether a new
+// run has enough time left, and Displacements finds the active runs that must be stopped.
 
 // Calendar has the reservations and the runs of one node.
 type Calendar struct {
@@ -32,6 +32,8 @@ type Occupant struct {
 	Uses                 Capacity // storage isn't reserved, and doesn't count
 	GPUs                 []string
 	End                  time.Time // latest end without a stop for a reservation; zero: unknown
+	NeedsUntil           time.Time // a new run isn't worth starting if it is stopped before this time; zero: End
+	Placed               time.Time
 	StopsAt              time.Time // announced end for a reservation; zero: none
 	StopGrace            time.Duration
 	IsEndPostponed       bool // the owner has extended the run after its placement
@@ -42,6 +44,24 @@ type Term struct {
 	MaxDuration time.Duration // 0: none
 	Deadline    time.Time     // the instance is gone by this time; zero: never
 	StopGrace   time.Duration
+	IsJob       bool
+}
+
+// A run may start although a reservation will stop it, if the time until then is of use.
+const (
+	minUsefulTime = time.Minute
+	// A job with a max duration asks for this time in one piece, because it may have no checkpoints. It gets at most
+	// maxUnbrokenTime, since GPUs may stay idle while it waits.
+	maxUnbrokenTime = 24 * time.Hour
+)
+
+// NeedsUntil returns Occupant.NeedsUntil for a run that is placed at a time.
+func (t Term) NeedsUntil(placed time.Time) time.Time {
+	if t.IsJob && t.MaxDuration > 0 {
+		t.MaxDuration = min(t.MaxDuration, maxUnbrokenTime)
+		return t.End(placed)
+	}
+	return placed.Add(minUsefulTime + t.StopGrace)
 }
 
 // End returns the latest end of a run that is placed at a time; zero: unknown. The max duration counts from the start of
@@ -62,12 +82,15 @@ func (b Booking) Reaches(end, now time.Time) bool {
 	return b.Until.After(now) && (end.IsZero() || end.After(b.From) || !b.From.After(now))
 }
 
-// conflicts returns the reservations of other holders that a new run would overlap. While a reservation of the run's
-// user is active on the node, the run counts as ending with this reservation. Otherwise, if Anna has the GPUs today and
-// Bob tomorrow, Anna could start no run without a time limit. This exception doesn't apply in the last StopGrace of the
+// conflicts returns the reservations of other holders that would stop a new run too early. While a reservation of the
+// run's user is active on the node, the run needs only the time until this reservation ends. Otherwise, if Anna has the
+// GPUs today and Bob tomorrow, Anna could start no long job. This exception doesn't apply in the last StopGrace of the
 // reservation. Such runs are stopped at that time, so a job would start and be stopped again and again.
 func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
 	end := o.End
+	if !o.NeedsUntil.IsZero() && (end.IsZero() || o.NeedsUntil.Before(end)) {
+		end = o.NeedsUntil
+	}
 	for _, b := range c.Bookings {
 		if b.Covers(now) && b.Covers(now.Add(o.StopGrace)) && b.IsHeldBy(o) && (end.IsZero() || b.Until.Before(end)) {
 			end = b.Until
@@ -171,7 +194,7 @@ func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 		at := latest(next.From, now)
 		active := slices.DeleteFunc(c.activeAt(at), func(b Booking) bool { return len(b.Host.Unusable) == len(b.Host.GPUs) })
 		runs = slices.DeleteFunc(runs, func(o Occupant) bool { return !o.livesAt(at, now) })
-		slices.SortFunc(runs, func(a, b Occupant) int { return compareRightToStay(&a, &b, at) })
+		slices.SortFunc(runs, func(a, b Occupant) int { return compareRightToStay(&a, &b, at, now) })
 		var staying []Occupant
 		for i := range runs {
 			if r := c.findDisplacer(active, staying, &runs[i]); r != nil {
@@ -186,10 +209,11 @@ func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 }
 
 // compareRightToStay puts the runs first that should stay if cores or memory are short. Runs whose stop is announced come
-// last, so that the choice is stable. Extended runs come just before, so that an extension stops no run of a colleague.
-// Small runs come before large runs, so that few runs are stopped.
-func compareRightToStay(a, b *Occupant, at time.Time) int {
+// last, so that the choice is stable. Runs that were extended, or are placed now, come just before, so that they stop no
+// run of a colleague. Small runs come before large runs, so that few runs are stopped.
+func compareRightToStay(a, b *Occupant, at, now time.Time) int {
 	return cmp.Or(compareBools(a.isStoppedBy(at), b.isStoppedBy(at)), compareBools(a.IsEndPostponed, b.IsEndPostponed),
+		compareBools(a.Placed.Equal(now), b.Placed.Equal(now)),
 		cmp.Compare(a.Uses.CPUMilli, b.Uses.CPUMilli), cmp.Compare(a.Uses.MemoryMiB, b.Uses.MemoryMiB), cmp.Compare(a.Run, b.Run))
 }
 

@@ -85,7 +85,7 @@ func accessText(i *model.Instance) string {
 }
 
 // gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (lent)". A run on lent GPUs may be
-// stopped when another workspace needs its guaranteed GPUs.
+// stopped for a waiting run.
 func gpusCell(i *model.Instance) string {
 	if i.Lent {
 		return gpusText(i.ResourcesInUse()) + " (lent)"
@@ -97,7 +97,7 @@ func gpusCell(i *model.Instance) string {
 func guaranteeText(run *model.Run) string {
 	switch {
 	case run.Lent:
-		return "none, the GPUs are lent: the run may be stopped, after a warning, when another workspace needs its guaranteed GPUs"
+		return "none, the GPUs are lent: the run may be stopped, after a warning, for the guaranteed GPUs of another workspace or for a waiting run that it has passed"
 	case run.Guaranteed && !run.Phase.IsTerminal():
 		return "within the guaranteed GPUs of the workspace"
 	}

@@ -1,0 +1,89 @@
+package scheduler
+
+import (
+	"maps"
+	"slices"
+
+	"berth/model"
+	"berth/state"
+)
+
+// A run that a limit on concurrent runs or GPUs holds back can reclaim room under this limit: from runs that have passed
+// it, and from the arrays of its own user. These victims can be on any host.
+
+// reclaimUnderLimit decides about a run or a gang that a limit holds back, and for which other runs would make room. ok is
+// false for all other runs.
+func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool) {
+	if decision, ok = r.gangDecisions[request.Run]; ok {
+		return decision, decision.IsForTurn
+	}
+	run := r.view.Run(request.Run)
+	if run == nil || run.Guaranteed || !state.MayMakeRoom(r.view, run, true) {
+		return decision, false
+	}
+	members := r.view.StartsWith(run)
+	if !run.IsReclaiming() && !r.exceedsLimits(members, nil, nil) || !r.exceedsLimits(members, r.placed, nil) {
+		return decision, false
+	}
+	decisions := r.reclaimTurn(r.memberRequests(members), true)
+	if decisions == nil {
+		r.limitRooms.waitForRoom(request)
+		denial := r.view.CheckAdmission(run, nil, r.now)
+		if denial == nil {
+			return decision, false
+		}
+		return Decision{Run: run.ID, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}, true
+	}
+	for _, d := range decisions {
+		r.gangDecisions[d.Run] = d
+	}
+	if decisions[0].HasReservedPlace {
+		r.countPlaced(run.Workspace, run.User, &run.Resources, len(members))
+	}
+	return r.gangDecisions[run.ID], true
+}
+
+// exceedsLimits reports whether a run, or the members of a gang, would exceed a limit beside the active and the placed
+// runs, once some of the active runs have left.
+func (r *round) exceedsLimits(members []*model.Run, placed map[state.RunScope]state.RunTotals, leaving []*allocation) bool {
+	totals := map[state.RunScope]state.RunTotals{}
+	maps.Copy(totals, placed)
+	for _, m := range members[1:] {
+		addTotals(totals, m.Workspace, m.User, &m.Resources, 1)
+	}
+	for _, a := range leaving {
+		addTotals(totals, a.run.Workspace, a.run.User, &a.run.Resources, -1)
+	}
+	return r.view.WouldExceedLimits(members[0].Workspace, members[0].User, &members[0].Resources, totals)
+}
+
+// addLimitVictims adds to the first plan the further victims without which the limits wouldn't allow the start, and
+// reports whether there are enough.
+func (r *round) addLimitVictims(plans []*reclaimPlan, c claim) bool {
+	members, planned := r.view.StartsWith(c.waiting), victimsOf(plans)
+	if !r.exceedsLimits(members, r.placed, nil) {
+		return true
+	}
+	var leaving, candidates []*allocation
+	for i := range r.hosts {
+		for _, a := range r.allocationsOn(&r.hosts[i]) {
+			switch {
+			case !a.run.Phase.IsActive():
+			case r.isLeaving(&a) || slices.ContainsFunc(planned, func(v *model.Run) bool { return v.ID == a.run.ID }):
+				leaving = append(leaving, &a)
+			case c.mayStop(a.run):
+				candidates = append(candidates, &a)
+			}
+		}
+	}
+	isEnough := func(victims []*allocation) bool {
+		return !r.exceedsLimits(members, r.placed, append(withGangs(candidates, victims), leaving...))
+	}
+	if !isEnough(candidates) {
+		return false
+	}
+	victims := chooseVictims(r.now, candidates, isEnough)
+	plans[0].victims = append(plans[0].victims, victims...)
+	plans[0].stopped = state.WithGangs(r.view, runsOf(plans[0].victims))
+	return true
+}

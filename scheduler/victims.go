@@ -1,0 +1,93 @@
+package scheduler
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"berth/model"
+)
+
+// A victim is an active run that is stopped to make room for a waiting run. Preemption and the reclaim of lent GPUs choose
+// their victims in the same way: they lose as little work as possible.
+
+// victimCost is the harm of stopping some runs. Earlier fields matter more. A member of a gang counts as the whole gang.
+type victimCost struct {
+	unwarnedWork   int64 // the part of work of the runs that have no warning yet, so that a choice is stable
+	work           int64 // sum of model.Run.LostWork
+	runs           int
+	warnedUntil    time.Time // the latest end of a warning
+	notPreemptible int       // runs that aren't preemptible
+	interactive    int
+	priority       int
+	moves          int       // 0 on the host with the volume of the waiting run
+	assigned       time.Time // of the oldest run: a younger run loses less work
+}
+
+func costOf(now time.Time, victims ...*allocation) (c victimCost) {
+	for _, a := range victims {
+		run, work := a.run, a.run.LostWork(now)
+		c.work += work
+		c.runs += max(1, run.Size)
+		c.notPreemptible += boolToInt(!run.Preemptible)
+		c.interactive += boolToInt(run.Kind == model.KindInteractive)
+		c.priority += run.Priority
+		c.assigned = earlierTime(c.assigned, run.Times.Assigned)
+		if w := run.Warnings.Of(model.ReasonReclaimed); w == nil {
+			c.unwarnedWork += work
+		} else {
+			c.warnedUntil = laterTime(c.warnedUntil, w.EndsAt)
+		}
+	}
+	return c
+}
+
+func (c victimCost) compare(o victimCost) int {
+	return cmp.Or(cmp.Compare(c.unwarnedWork, o.unwarnedWork), cmp.Compare(c.work, o.work), cmp.Compare(c.runs, o.runs), c.warnedUntil.Compare(o.warnedUntil),
+		cmp.Compare(c.notPreemptible, o.notPreemptible), cmp.Compare(c.interactive, o.interactive), cmp.Compare(c.priority, o.priority),
+		cmp.Compare(c.moves, o.moves), o.assigned.Compare(c.assigned))
+}
+
+// chooseVictims returns cheap runs whose end is enough. The end of all candidates must be enough.
+//
+// It makes two attempts: one spares the most expensive runs first, and one the smallest runs, because one large run can be
+// cheaper than the small runs that would be needed instead.
+func chooseVictims(now time.Time, candidates []*allocation, isEnough func(victims []*allocation) bool) []*allocation {
+	compare := func(a, b []*allocation) int { return costOf(now, a...).compare(costOf(now, b...)) }
+	byCost := slices.SortedStableFunc(slices.Values(candidates), func(a, b *allocation) int { return costOf(now, b).compare(costOf(now, a)) })
+	bySize := slices.SortedStableFunc(slices.Values(byCost), func(a, b *allocation) int {
+		return cmp.Compare(a.run.Resources.GPUMilli(), b.run.Resources.GPUMilli())
+	})
+	victims := spareVictims(byCost, isEnough)
+	if slices.Equal(bySize, byCost) {
+		return victims
+	}
+	return slices.MinFunc([][]*allocation{victims, spareVictims(bySize, isEnough)}, compare)
+}
+
+// spareVictims removes each victim whose end isn't needed. Earlier victims in the slice are spared first.
+func spareVictims(victims []*allocation, isEnough func(victims []*allocation) bool) []*allocation {
+	for i := 0; i < len(victims); {
+		if fewer := slices.Delete(slices.Clone(victims), i, i+1); isEnough(fewer) {
+			victims = fewer
+		} else {
+			i++
+		}
+	}
+	return victims
+}
+
+// withGangs returns the runs among all that end with the victims: the members of a gang end together.
+func withGangs(all, victims []*allocation) []*allocation {
+	return slices.DeleteFunc(slices.Clone(all), func(a *allocation) bool {
+		return !slices.ContainsFunc(victims, func(v *allocation) bool { return v == a || a.run.Group != "" && v.run.Group == a.run.Group })
+	})
+}
+
+func runsOf(all []*allocation) []*model.Run {
+	runs := make([]*model.Run, len(all))
+	for i, a := range all {
+		runs[i] = a.run
+	}
+	return runs
+}
