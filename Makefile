@@ -114,8 +114,8 @@ bench: prepare-bench build ## measure the speed of berth; writes build/bench.jso
 # to download the traces.
 TRACES ?= build/traces
 
-bench-sched: build-tools ## simulate a month of a lab; compare the GPU allocation with published policies on recorded requests
-	@for hosts in 1 3; do bin/berth-sim month --hosts $$hosts || exit; done
+bench-sched: build-tools ## simulate a year of a lab; compare the GPU allocation with published policies on recorded requests
+	@bin/berth-sim year
 	@test -r $(TRACES)/openb_node_list_gpu_node.csv || { echo "there are no traces in $(TRACES): set TRACES to the directory with the traces (docs/scheduling.md)" >&2; exit 1; }
 	@mkdir -p build
 	@bin/berth-sim trace --nodes $(TRACES)/openb_node_list_gpu_node.csv \

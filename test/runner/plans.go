@@ -91,6 +91,7 @@ var areas = []area{
 		tests(batch{name: "simrack", selects: func(t test) bool { return t.pkg == simrack }, flags: []string{"-count=20", "-failfast"}}),
 		(*runner).fuzz,
 	}},
+	{name: "year"},
 	{name: "busy", after: []step{
 		tests(batch{name: "overload", selects: inTiers(unit, mainPath, gate), flags: []string{"-short"}, packagesAtOnce: 7}),
 	}},

@@ -1,4 +1,4 @@
-// Command berth-sim measures berth's scheduler on described clusters, without hosts: on recorded requests, on a month
+// Command berth-sim measures berth's scheduler on described clusters, without hosts: on recorded requests, on a year
 // of a lab, on GPUs with links, on MIG slices, and for a checker over HTTP.
 package main
 
@@ -30,6 +30,6 @@ daemon and no GPUs. berth-sim snapshot writes such files for a real cluster.
 
 Exit codes: 0 done, 1 error, 2 wrong usage or value.`,
 	}
-	root.AddCommand(traceCommand(a), churnCommand(a), monthCommand(a), migCommand(a), topologyCommand(a), serveCommand(a), snapshotCommand(a))
+	root.AddCommand(traceCommand(a), churnCommand(a), yearCommand(a), plotCommand(), migCommand(a), topologyCommand(a), serveCommand(a), snapshotCommand(a))
 	return root
 }

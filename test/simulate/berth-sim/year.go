@@ -1,0 +1,84 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/cmd/berth/cli"
+	"berth/test/simulate/lab"
+)
+
+func yearCommand(a *cli.App) *cobra.Command {
+	var config lab.Config
+	var file string
+	c := &cobra.Command{
+		Use:   "year",
+		Short: "Check the waits of 40 people and the idle GPUs during a year",
+		Long: `Runs the state, the scheduler and the leader in simulated time, for 40 people in four
+workspaces on hosts with 8 GPUs, with all features and some faults. The work grows with the
+number of hosts. A violation is a case in which berth hasn't kept its word; the tables show
+the first cases of each kind, and the JSON has all, with the figures of each week.`,
+		Example:           `  berth-sim year --days 28 --save after.json`,
+		Args:              cli.Args(),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	c.Flags().IntVar(&config.Hosts, "hosts", lab.DefaultHosts, "number of hosts")
+	c.Flags().IntVar(&config.Days, "days", 365, "number of days on which people submit work")
+	c.Flags().Uint64Var(&config.Seed, "seed", 1, "seed of the random work")
+	c.Flags().StringVar(&file, "save", "", "also write the result as JSON to this `file`")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if config.Hosts < 2 || config.Days < 1 {
+			return cli.Usagef("--hosts %d --days %d: the lab needs at least 2 hosts and 1 day", config.Hosts, config.Days)
+		}
+		r, err := lab.Run(c.Context(), config)
+		if err != nil {
+			return err
+		}
+		if file != "" {
+			if err := saveResult(file, r); err != nil {
+				return err
+			}
+		}
+		if a.IsMachineReadable() {
+			return a.WriteDocument(r)
+		}
+		a.PrintLine("%s", strings.TrimSpace(r.Tables(2)))
+		return nil
+	}
+	return c
+}
+
+func saveResult(file string, r *lab.Result) error {
+	data, err := json.MarshalIndent(r, "", " ")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, data, 0o600)
+}
+
+func plotCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "plot BEFORE AFTER",
+		Short:   "Draw the weeks of two saved years as SVG",
+		Example: `  berth-sim plot before.json after.json > year.svg`,
+		Args:    cli.Args("BEFORE", "AFTER"),
+		RunE: func(c *cobra.Command, files []string) error {
+			var results [2]lab.Result
+			for i, file := range files {
+				data, err := os.ReadFile(file) // #nosec G304 -- the user names the file
+				if err != nil {
+					return err
+				}
+				if err := json.Unmarshal(data, &results[i]); err != nil {
+					return fmt.Errorf("read %s: %w", file, err)
+				}
+			}
+			_, err := fmt.Fprint(c.OutOrStdout(), lab.Plot(&results[0], &results[1]))
+			return err
+		},
+	}
+}

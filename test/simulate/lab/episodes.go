@@ -1,0 +1,209 @@
+package lab
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/model/message"
+	"berth/state"
+)
+
+// episodes are the rare things. Each happens once in the first week, and later on random days. An episode draws all its
+// random numbers when it begins.
+var episodes = []struct {
+	firstDay, everyDays int
+	hour                time.Duration
+	begin               func(*lab)
+}{
+	{0, 45, 1, (*lab).urgentJobAmongNotebooks},
+	{0, 14, 9, (*lab).notebookBesideOwnSweep},
+	{1, 14, 6, (*lab).ownersReturn},
+	{2, 10, 10, (*lab).reserveSomeGPUs},
+	{4, 60, 12, (*lab).reserveAllGPUs},
+	{3, 14, 9, (*lab).drainHost},
+	{2, 10, 15, (*lab).breakGPU},
+	{3, 20, 17, (*lab).loseHost},
+	{2, 18, 16, (*lab).replacePerson},
+	{1, 20, 5, (*lab).flood},
+	{0, 25, 12, (*lab).seriesOfLargeJobs},
+	{2, 25, 8, (*lab).hugeJobBehindOwnRun},
+	{3, 15, 11, (*lab).falseMaxDuration},
+	{2, 20, 11, (*lab).submitAgainAndAgain},
+}
+
+// urgentJobAmongNotebooks lets a job with the highest priority wait for a host on which notebooks overlap for two days.
+func (l *lab) urgentJobAmongNotebooks() {
+	h := pick(l, l.hosts...)
+	for at := time.Duration(0); at < 2*day; at += 2 * time.Hour {
+		j := newNotebook(l.memberOf(openWorkspace), 3*time.Hour)
+		j.kind, j.host = "notebook on one host", h.name
+		l.after(at, func() { l.openNotebook(j, true, false) })
+	}
+	j := &job{kind: "job with a priority", owner: l.memberOf(openWorkspace), gpus: gpusPerHost, duration: 2 * time.Hour, priority: 100, host: h.name}
+	l.after(time.Hour, func() { l.submit(j) })
+}
+
+func (l *lab) notebookBesideOwnSweep() {
+	p := l.memberOf(classWorkspace)
+	l.submit(&job{kind: "sweep", owner: p, gpus: 1, duration: 30 * time.Minute, arraySize: 30})
+	l.after(2*time.Hour, func() { l.openNotebook(newNotebook(p, 2*time.Hour), false, false) })
+}
+
+// ownersReturn lets the workspace with the guarantee ask for GPUs after large and small jobs have filled the cluster.
+func (l *lab) ownersReturn() {
+	l.submit(&job{kind: "job with 8 GPUs", owner: l.memberOf(openWorkspace), gpus: gpusPerHost, duration: 5 * time.Hour})
+	l.submit(&job{kind: "sweep", owner: l.memberOf(openWorkspace), gpus: 1, duration: 90 * time.Minute, arraySize: gpusPerHost * l.Hosts})
+	j := &job{kind: "job with 2 or 4 GPUs", owner: l.memberOf(ownerWorkspace), gpus: 4, duration: 3 * time.Hour}
+	l.after(20*time.Minute, func() { l.submit(j) })
+}
+
+func (l *lab) reserveSomeGPUs() {
+	l.reserve(pick(l, 4, 8), l.between(3*time.Hour, 2*day), l.between(2*time.Hour, 8*time.Hour))
+}
+
+// reserveAllGPUs reserves a week ahead, but in the first week only two days ahead.
+func (l *lab) reserveAllGPUs() {
+	ahead := week
+	if l.now.Sub(firstDay) < week {
+		ahead = 2 * day
+	}
+	l.reserve(gpusPerHost*l.Hosts, ahead, 2*time.Hour)
+}
+
+// reserve makes a reservation, whose holder fills it with jobs when it begins.
+func (l *lab) reserve(gpus int, ahead, length time.Duration) {
+	p, from := l.memberOf(openWorkspace), l.now.Add(ahead)
+	cmd := &state.CreateReservation{ID: l.newID(), Workspace: p.workspace.id, User: p.name, GPUCount: gpus, From: from, Until: from.Add(length)}
+	if l.request("reservation", admin, cmd) == "" {
+		l.result.Seen["reservations"]++
+		l.at(from, func() {
+			for range gpus / 2 {
+				l.submit(&job{kind: "job in its reservation", owner: p, gpus: 2, duration: length - 15*time.Minute, hasCheckpoints: true})
+			}
+		})
+	}
+}
+
+func (l *lab) drainHost() {
+	h, length := pick(l, l.hosts...), l.between(3*time.Hour, 8*time.Hour)
+	h.isDraining = true
+	l.must(admin, &state.DrainNode{Node: h.name, Seconds: 2 * 60 * 60})
+	l.after(length, func() {
+		h.isDraining = false
+		l.must(admin, &state.DrainNode{Node: h.name, Off: true})
+	})
+}
+
+func (l *lab) breakGPU() {
+	h := pick(l, l.hosts...)
+	uuid := pick(l, h.gpus...)
+	l.setHealth(h, model.DeviceHealth{Device: uuid, Health: gpu.Unhealthy, Severity: gpu.Broken, Reason: "lost", Text: message.Plain("it is off the bus")})
+	l.after(l.between(2*time.Hour, 2*day), func() { l.setHealth(h, model.DeviceHealth{Device: uuid, Health: gpu.Healthy}) })
+}
+
+func (l *lab) setHealth(h *host, health model.DeviceHealth) {
+	if h.isDown {
+		l.after(time.Hour, func() { l.setHealth(h, health) })
+		return
+	}
+	h.brokenGPUs[health.Device] = health.Health != gpu.Healthy
+	l.report(h, &model.Report{Health: []model.DeviceHealth{health}})
+}
+
+func (l *lab) loseHost() {
+	h, length := pick(l, l.hosts...), l.between(20*time.Minute, 8*time.Hour)
+	l.crash(h)
+	l.after(length, func() { l.boot(h) })
+}
+
+// replacePerson removes a person in the middle of a sweep. An admin deletes the person's files two weeks later.
+func (l *lab) replacePerson() {
+	p := l.anybody()
+	l.submit(&job{kind: "sweep", owner: p, gpus: 1, duration: time.Hour, arraySize: 20, arrayLimit: 2})
+	l.people[slices.Index(l.people, p)] = l.join(p.workspace, false)
+	l.after(time.Hour, func() {
+		p.removedAt = l.now
+		l.must(admin, &state.RemoveUser{User: p.name})
+		l.after(time.Minute, func() { l.checkGone(p) })
+	})
+	l.after(2*week, func() {
+		for inst := range l.View().Instances(p.workspace.id, "") {
+			if j := l.jobs[inst.ID]; j != nil && j.owner == p && strings.HasPrefix(inst.Owner, model.FormerUserPrefix) {
+				j.isDeleted = true
+				l.request("delete", admin, &state.DeleteInstance{ID: inst.ID})
+			}
+		}
+	})
+}
+
+func (l *lab) greedyJob(gpus int, duration time.Duration) *job {
+	return &job{kind: "work of greedy people", owner: pick(l, l.people[:greedyPeople]...), gpus: gpus, duration: duration}
+}
+
+// flood submits many arrays and single jobs at once.
+func (l *lab) flood() {
+	template := l.greedyJob(1, 20*time.Minute)
+	for i := range 23 {
+		j := *template
+		if i < 3 {
+			j.arraySize = 100
+		}
+		l.submit(&j)
+	}
+}
+
+// seriesOfLargeJobs keeps a job for a whole host waiting for three days: each start submits the next job.
+func (l *lab) seriesOfLargeJobs() {
+	template, end := l.greedyJob(gpusPerHost, 6*time.Hour), l.now.Add(3*day)
+	template.onStart = func() {
+		if l.now.Before(end) {
+			l.submit(new(*template))
+		}
+	}
+	l.submit(new(*template))
+}
+
+// hugeJobBehindOwnRun tries to keep a host empty with one cheap run and a job that waits for that host.
+func (l *lab) hugeJobBehindOwnRun() {
+	cheap := l.greedyJob(1, 20*time.Hour)
+	cheap.host, cheap.maxDuration = pick(l, l.hosts...).name, 21*time.Hour
+	huge := *cheap
+	huge.gpus, huge.duration = gpusPerHost, 10*time.Minute
+	cheap.onStart = func() { l.submit(&huge) }
+	l.submit(cheap)
+}
+
+// falseMaxDuration promises to end within an hour, and asks for more time shortly before each end.
+func (l *lab) falseMaxDuration() {
+	for range 4 {
+		j := l.greedyJob(2, 7*time.Hour)
+		j.maxDuration = time.Hour
+		j.onStart = func() {
+			for _, limit := range []time.Duration{time.Hour, 2 * time.Hour, 4 * time.Hour} {
+				l.after(limit-10*time.Minute, func() {
+					l.ask(j, "extension", &state.UpdateInstance{ID: j.ids[0], Spec: model.Spec{MaxDuration: new(int64(2 * limit.Seconds()))}})
+				})
+			}
+		}
+		l.submit(j)
+	}
+}
+
+// submitAgainAndAgain replaces a large waiting job each hour for a day.
+func (l *lab) submitAgainAndAgain() {
+	template := l.greedyJob(gpusPerHost, 3*time.Hour)
+	j := new(*template)
+	l.submit(j)
+	for at := time.Hour; at < day; at += time.Hour {
+		l.after(at, func() {
+			if !j.hasStarted {
+				l.delete(j)
+				j = new(*template)
+				l.submit(j)
+			}
+		})
+	}
+}

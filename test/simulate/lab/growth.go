@@ -1,0 +1,82 @@
+package lab
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"runtime"
+	"slices"
+
+	"github.com/fxamacker/cbor/v2"
+)
+
+// The names of sizes besides the rows of tables.
+const (
+	snapshotSize = "snapshot KiB"
+	heapSize     = "heap KiB"
+	diskSize     = "disks MiB"
+	logCount     = "logs"
+)
+
+// measureSizes measures everything that must stop growing.
+func (l *lab) measureSizes(w *Week) {
+	maps.DeleteFunc(l.jobs, func(id string, _ *job) bool { return l.View().Instance(id) == nil })
+	runtime.GC()
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
+	w.Sizes = map[string]int64{heapSize: int64(memory.HeapAlloc >> 10)} // #nosec G115 -- small
+	for _, h := range l.hosts {
+		w.Sizes[logCount] += int64(len(h.logs))
+		for _, d := range h.disks {
+			w.Sizes[diskSize] += d.mib
+		}
+	}
+	var snapshot bytes.Buffer
+	l.err = errors.Join(l.err, l.store.Snapshot().Write(&snapshot), countRows(snapshot.Bytes(), w.Sizes))
+	w.Sizes[snapshotSize] = int64(snapshot.Len() >> 10)
+}
+
+// countRows reads the number of rows of each table from a snapshot file (state/memdb/snapshot.go).
+func countRows(snapshot []byte, sizes map[string]int64) error {
+	rest := bytes.TrimPrefix(snapshot, []byte("berth-snapshot"))
+	_, versionSize := binary.Uvarint(rest)
+	decoder := cbor.NewDecoder(bytes.NewReader(rest[versionSize:]))
+	for {
+		var section struct {
+			Table string `cbor:"1,keyasint"`
+			Rows  int64  `cbor:"2,keyasint"`
+		}
+		if err := decoder.Decode(&section); err != nil || section.Table == "" {
+			return err
+		}
+		sizes["rows of "+section.Table] = section.Rows
+		for range section.Rows {
+			if err := decoder.Skip(); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// checkGrowth compares the mean sizes of the last quarter with those of the quarter before. Ended jobs are kept for a
+// quarter, so the check needs a whole year. A size that grows steadily from zero gains 40 %.
+func (l *lab) checkGrowth() {
+	const quarter, allowedPercent, noise = 13, 20, 1000
+	weeks := l.result.Weeks
+	if len(weeks) < 4*quarter {
+		return
+	}
+	mean := func(weeks []Week, name string) (sum int64) {
+		for _, w := range weeks {
+			sum += w.Sizes[name]
+		}
+		return sum / quarter
+	}
+	last := len(weeks) - quarter
+	for _, name := range slices.Sorted(maps.Keys(weeks[len(weeks)-1].Sizes)) {
+		if before, after := mean(weeks[last-quarter:last], name), mean(weeks[last:], name); after-before > max(noise, before*allowedPercent/100) {
+			l.violate("growth without end", nil, "%s: %d in the last quarter, %d in the quarter before", name, after, before)
+		}
+	}
+}

@@ -1,0 +1,301 @@
+package lab
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+	"berth/scheduler"
+	"berth/state"
+)
+
+const gpusPerHost = 8
+
+// host obeys the state as an agent does. Its processes start at once, and end at once after SIGTERM.
+type host struct {
+	name               string
+	gpus               []string // UUIDs
+	boots              int
+	bootedAt           time.Time
+	isDown, isDraining bool
+	brokenGPUs         map[string]bool
+	runs               []*model.Run // that hold GPUs according to the state, also while the host is down
+	containers         []*container
+	disks              map[string]*disk // by file
+	logs               map[string]*job  // by run
+	beatAt             time.Time        // of the latest heartbeat
+}
+
+type disk struct {
+	job       *job
+	volume    string
+	mib       int64
+	isOldCopy bool // the volume has moved to another host
+}
+
+type container struct {
+	run       *model.Run
+	task      *task
+	startedAt time.Time // zero: it waits for a disk
+	paidUntil time.Time // SIGTERM for the end of the lease; zero: the lease ends nothing
+}
+
+func (l *lab) addHosts() {
+	for i := range l.Hosts {
+		h := &host{name: fmt.Sprint("host", i+1), brokenGPUs: map[string]bool{}, disks: map[string]*disk{}, logs: map[string]*job{}}
+		for g := range gpusPerHost {
+			h.gpus = append(h.gpus, fmt.Sprintf("%s-%d", h.name, g))
+		}
+		l.hosts = append(l.hosts, h)
+		l.boot(h)
+	}
+}
+
+func (l *lab) host(name string) *host {
+	return l.hosts[slices.IndexFunc(l.hosts, func(h *host) bool { return h.name == name })]
+}
+
+func (l *lab) containers() iter.Seq[*container] {
+	return func(yield func(*container) bool) {
+		for _, h := range l.hosts {
+			for _, c := range h.containers {
+				if !yield(c) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (l *lab) boot(h *host) {
+	h.boots, h.bootedAt, h.isDown = h.boots+1, l.now, false
+	devices := &gpu.Inventory{Source: "simulated"}
+	for i, uuid := range h.gpus {
+		devices.Devices = append(devices.Devices, gpu.Info{UUID: uuid, Index: i, Minor: int64(i), Type: "H100", Model: "H100", MemoryMiB: 80_000})
+	}
+	facts := &model.NodeFacts{Name: h.name, BootID: l.stamp(h).BootID, CPUMilli: 128_000, MemoryMiB: 1 << 20, StorageMiB: 1 << 24, GPUSource: "simulated",
+		GangAddress: fmt.Sprint("10.0.0.", slices.Index(l.hosts, h)+1)}
+	l.report(h, &model.Report{Facts: facts, Devices: devices, Ready: &model.Readiness{Ready: true}})
+}
+
+// crash ends all processes of a host, which is silent until its next boot.
+func (l *lab) crash(h *host) {
+	for len(h.containers) > 0 {
+		l.removeContainer(h, h.containers[0], "host_lost")
+	}
+	h.isDown = true
+	l.after(time.Minute, func() {}) // the leader notices the silence
+}
+
+func (l *lab) stamp(h *host) model.BootTimestamp {
+	return model.BootTimestamp{BootID: fmt.Sprint("boot", h.boots), BoottimeMS: 1 + l.now.Sub(h.bootedAt).Milliseconds()}
+}
+
+func (l *lab) report(h *host, r *model.Report) {
+	r.Node, r.Stamp = h.name, l.stamp(h)
+	l.must(state.Caller{Role: model.RoleNode, Principal: h.name}, &state.Report{Report: *r})
+}
+
+// syncHosts lets all hosts act, and reports whether one has released GPUs.
+func (l *lab) syncHosts() (hasReleased bool) {
+	l.endMoves()
+	for _, h := range l.hosts {
+		hasReleased = l.syncHost(h) || hasReleased
+	}
+	return hasReleased
+}
+
+// syncHost starts and ends the containers of a host, and sends the changes to the state.
+func (l *lab) syncHost(h *host) (hasReleased bool) {
+	var r model.Report
+	h.runs = h.runs[:0]
+	for run := range l.View().NodeRuns(h.name) {
+		if h.isDown || l.syncRun(h, run, &r) {
+			h.runs = append(h.runs, run)
+			continue
+		}
+		for _, d := range run.Devices {
+			r.Released = append(r.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
+		}
+		if v := l.View().Volume(run.Volume); v != nil && h.disks[v.FileID()] != nil {
+			r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.FileID(), OnDisk: true, IdleMiB: h.disks[v.FileID()].mib})
+		}
+	}
+	if len(r.Runs)+len(r.Released) > 0 {
+		l.report(h, &r)
+	}
+	if !h.isDown && !h.beatAt.Equal(l.now) {
+		l.sendHeartbeat(h)
+	}
+	return len(r.Released) > 0
+}
+
+// syncRun adds the news about a run to a report, and reports whether the run still needs its GPUs.
+func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
+	at := slices.IndexFunc(h.containers, func(c *container) bool { return c.run.ID == run.ID })
+	if run.Phase.IsTerminal() {
+		if at >= 0 {
+			l.removeContainer(h, h.containers[at], run.Reason)
+		}
+		return false
+	}
+	if at < 0 {
+		at, h.containers = len(h.containers), append(h.containers, &container{task: l.taskOf(run)})
+		h.logs[run.ID] = h.containers[at].task.job
+	}
+	c := h.containers[at]
+	isNew := c.run == nil
+	if c.run = run; isNew || !c.paidUntil.IsZero() {
+		l.readLease(h, c)
+	}
+	if end, phase, reason := c.plannedEnd(); !end.IsZero() && !end.After(l.now) {
+		report := model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: phase, Reason: reason, Message: run.StopMessage, LivedMS: c.age(l.now).Milliseconds()}
+		if reason == model.ReasonExited {
+			report.ExitCode = new(l.exit(c, phase))
+		} else {
+			l.checkWarned(run, reason)
+		}
+		r.Runs = append(r.Runs, report)
+		l.removeContainer(h, c, reason)
+		return false
+	}
+	if c.startedAt.IsZero() && run.Desired == model.RunDesiredRunning && !l.awaitsDisk(run) {
+		l.start(h, c, r)
+	}
+	return true
+}
+
+func (l *lab) readLease(h *host, c *container) {
+	if lease := l.View().Meter(c.run.ID).Lease; lease.IsDeadline && lease.End.BootID != "" {
+		c.paidUntil = h.bootedAt.Add(time.Duration(lease.GraceStartMS(c.run.Spec.StopGrace)-1) * time.Millisecond)
+	}
+}
+
+// awaitsDisk reports whether the disk of a run, or of another member of its gang, is still on its way.
+func (l *lab) awaitsDisk(run *model.Run) bool {
+	for v := range l.View().Arrivals() {
+		if v.Arrival.Run == run.ID || slices.ContainsFunc(run.Members, func(m model.PlacedMember) bool { return m.Run == v.Arrival.Run }) {
+			return true
+		}
+	}
+	return false
+}
+
+func (l *lab) start(h *host, c *container, r *model.Report) {
+	c.startedAt = l.now
+	l.checkStart(h, c)
+	if v := l.View().Volume(c.run.Volume); v != nil && h.disks[v.FileID()] == nil {
+		h.disks[v.FileID()] = &disk{job: c.task.job, volume: v.ID, mib: c.task.job.dataMiB}
+		r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.FileID(), OnDisk: true})
+	}
+	r.Runs = append(r.Runs, model.RunReport{Run: c.run.ID, Epoch: c.run.Epoch, Phase: model.PhaseRunning})
+	l.noteStart(c)
+}
+
+func (c *container) age(now time.Time) time.Duration { return now.Sub(cmp.Or(c.startedAt, now)) }
+
+// plannedEnd returns when and how a container ends; zero: never. A container lives at least for a minute, so that time
+// goes on even if the scheduler places and stops a run without end.
+func (c *container) plannedEnd() (end time.Time, phase model.Phase, reason string) {
+	if c.run.Desired == model.RunDesiredStopped {
+		return c.run.Times.Assigned.Add(time.Minute), model.PhaseStopped, c.run.StopReason
+	}
+	if c.startedAt.IsZero() {
+		return end, phase, reason
+	}
+	consider := func(t time.Time, p model.Phase, why string) {
+		if end.IsZero() || t.Before(end) {
+			end, phase, reason = t, p, why
+		}
+	}
+	if left, p := c.task.timeToExit(); left > 0 {
+		consider(c.startedAt.Add(left).Round(tick), p, model.ReasonExited)
+	}
+	if spec := &c.run.Spec; spec.MaxDuration > 0 {
+		consider(c.startedAt.Add(time.Duration(spec.MaxDuration)*time.Second-spec.MaxDurationGrace()), model.PhaseFailed, model.ReasonMaxDuration)
+	}
+	if !c.paidUntil.IsZero() {
+		consider(c.paidUntil, model.PhaseStopped, model.ReasonLeaseExpired)
+	}
+	return end, phase, reason
+}
+
+func (l *lab) removeContainer(h *host, c *container, reason string) {
+	h.containers = slices.DeleteFunc(h.containers, func(other *container) bool { return other == c })
+	l.noteEnd(c, reason)
+}
+
+// sendHeartbeat tells the leader that a host is alive. Each listed run costs log entries, so a heartbeat lists only the
+// runs whose leases are about to end, and all runs four times a day.
+func (l *lab) sendHeartbeat(h *host) {
+	h.beatAt = l.now
+	beat, listsAll := model.Heartbeat{Node: h.name, Stamp: l.stamp(h)}, l.now.Truncate(day/4).Equal(l.now)
+	for _, c := range h.containers {
+		lifetime := model.RunLifetime{Run: c.run.ID, LivedMS: c.age(l.now).Milliseconds()}
+		if !c.paidUntil.IsZero() {
+			lifetime.EndMS = l.View().Meter(c.run.ID).Lease.End.BoottimeMS
+		}
+		if listsAll || !c.paidUntil.IsZero() && (c.paidUntil.Sub(l.now) <= tick || l.now.Truncate(3*tick).Equal(l.now)) {
+			beat.Runs = append(beat.Runs, lifetime)
+		}
+	}
+	l.leader.RecordHeartbeat(beat)
+}
+
+func arrivalTime(v *model.Volume) time.Time {
+	return v.Arrival.Since.Add(scheduler.TransferTime(v.Arrival.DataMiB))
+}
+
+// endMoves ends the moves of disks whose time is over. A move fails if one of its hosts is down.
+func (l *lab) endMoves() {
+	for v := range l.View().Arrivals() {
+		if arrivalTime(v).After(l.now) {
+			continue
+		}
+		from, to, cmd := l.host(v.Node), l.host(v.Arrival.Node), &state.EndArrival{Volume: v.ID, File: v.Arrival.File}
+		if d := from.disks[v.FileID()]; from.isDown || to.isDown {
+			cmd.Error = "the connection is lost"
+		} else if d != nil {
+			to.disks[v.Arrival.File], d.isOldCopy = new(*d), true
+			l.result.Seen["moved disks"]++
+		}
+		l.must(state.Caller{Role: model.RoleSystem}, cmd)
+	}
+}
+
+// followOrders deletes logs and disks as the state says.
+func (l *lab) followOrders() {
+	for _, h := range l.hosts {
+		if h.isDown {
+			continue
+		}
+		orders := l.View().NodeOrders(h.name)
+		var volumes []model.VolumeReport
+		for _, run := range orders.DeleteLogs {
+			if j := h.logs[run]; j != nil && !j.isNotebook {
+				l.checkDeletion(j, "the log of run "+run, "")
+			}
+			delete(h.logs, run)
+		}
+		for _, file := range orders.PurgeVolumes {
+			if d := h.disks[file]; d != nil && !d.isOldCopy {
+				l.checkDeletion(d.job, "volume "+d.volume, d.volume)
+			}
+			delete(h.disks, file)
+			volumes = append(volumes, model.VolumeReport{ID: file, Deleted: true})
+		}
+		for _, trim := range orders.TrimVolumes {
+			volumes = append(volumes, model.VolumeReport{ID: trim.Volume, OnDisk: true, TrimIndex: trim.Index})
+		}
+		for batch := range slices.Chunk(volumes, model.MaxReportChanges) {
+			l.report(h, &model.Report{Volumes: batch})
+		}
+		for batch := range slices.Chunk(orders.DeleteLogs, model.MaxReportChanges) {
+			l.report(h, &model.Report{Expired: batch})
+		}
+	}
+}

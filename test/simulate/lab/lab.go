@@ -1,0 +1,258 @@
+// Package lab simulates a year of a research lab on the real state, scheduler and leader. Only hosts, people and time
+// are simulated. The checks measure what people feel, with their own bookkeeping.
+//
+// work.go and episodes.go say what happens, people.go and hosts.go do it, and the other files check the outcome.
+package lab
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"runtime/debug"
+	"slices"
+	"sort"
+	"time"
+
+	"berth/cluster/leader"
+	"berth/internal/words"
+	"berth/model"
+	"berth/state"
+)
+
+// Config says what to simulate. Equal values give equal results, except for the size of the heap.
+type Config struct {
+	Days  int    `json:"days"` // on which people submit work
+	Hosts int    `json:"hosts"`
+	Seed  uint64 `json:"seed"`
+}
+
+// DefaultHosts is the number of hosts for which the work is written. The daily work grows with the number of hosts.
+const DefaultHosts = 6
+
+const (
+	day  = 24 * time.Hour
+	week = 7 * day
+	// tick is the longest time between two steps of the leader. People act and programs end at ticks, which saves steps.
+	tick = 5 * time.Minute
+	// maxOvertime is how long after the last day jobs may go on.
+	maxOvertime = 3 * week
+	// maxSteps limits the steps of the leader at one point in time.
+	maxSteps = 100
+)
+
+// firstDay is a Monday.
+var firstDay = time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC)
+
+var admin = state.Caller{Role: model.RoleClusterAdmin, Principal: "root"}
+
+type lab struct {
+	Config
+	now, end time.Time
+	random   *rand.Rand // only for plans, so that the work doesn't depend on the scheduler
+	agenda   []action   // sorted by time
+	ids      int
+	err      error // of commands that must not fail
+
+	store   *state.Store
+	leader  *leader.Leader
+	stepper *leader.Stepper
+	sweepAt time.Time
+	hasNews bool // the latest step has changed something that hosts or the next round act on
+
+	hosts  []*host
+	people []*person
+	jobs   map[string]*job // by instance
+	open   []*job          // not ended
+
+	queue    queueWatch
+	idle     idleWatch
+	promises promiseWatch
+	result   Result
+}
+
+type action struct {
+	at time.Time
+	do func()
+}
+
+// Run simulates the days, and goes on until all jobs have ended. An error is a fault of the simulation; faults of berth
+// are in Result.Violations.
+func Run(ctx context.Context, c Config) (*Result, error) {
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the state makes much garbage
+	l, err := newLab(ctx, c)
+	for err == nil && (l.now.Before(l.end) || len(l.open) > 0 && l.now.Before(l.end.Add(maxOvertime))) {
+		l.advance(l.nextWakeUp())
+		for len(l.agenda) > 0 && !l.agenda[0].at.After(l.now) {
+			next := l.agenda[0]
+			l.agenda = l.agenda[1:]
+			next.do()
+		}
+		err = errors.Join(l.settle(ctx), l.err, ctx.Err())
+		l.watchQueue()
+		l.watchIdleGPUs()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("simulate %s: %w", words.Time(l.now), err)
+	}
+	return l.conclude(), nil
+}
+
+func newLab(ctx context.Context, c Config) (l *lab, err error) {
+	l = &lab{Config: c, now: firstDay, end: firstDay.AddDate(0, 0, c.Days), store: state.New(), jobs: map[string]*job{},
+		random: rand.New(rand.NewPCG(c.Seed, 0)), // #nosec G404 -- repeatable on purpose
+		queue:  newQueueWatch(), promises: newPromiseWatch(), result: newResult(c)}
+	l.store.OnEvents(l.readEvents)
+	l.leader = leader.New(leader.Config{Log: slog.New(slog.DiscardHandler), History: leader.HistoryConfig{Retention: 90 * day},
+		NewCluster: state.InitCluster{ID: "cluster", Name: "lab", Workspace: openWorkspace.id},
+		Now:        func() time.Time { return l.now }, Boottime: func() time.Duration { return l.now.Sub(firstDay) }})
+	if l.stepper, err = l.leader.NewStepper(ctx, l, 1); err != nil {
+		return l, err
+	}
+	l.must(admin, &state.UpdateCluster{CopyIntervalSeconds: new(int64(0))})
+	l.addHosts()
+	l.addPeople()
+	for d := range c.Days {
+		l.at(firstDay.AddDate(0, 0, d), func() { l.planDay(d) })
+	}
+	for w := range l.result.Weeks {
+		l.at(firstDay.AddDate(0, 0, min(7*(w+1), c.Days)), func() { l.measureSizes(&l.result.Weeks[w]) })
+	}
+	l.every(time.Hour, l.followOrders)
+	l.every(time.Hour, l.reviewJobs)
+	l.every(3*tick, l.checkOverdueRuns)
+	return l, l.err
+}
+
+func (l *lab) at(t time.Time, do func()) {
+	l.agenda = slices.Insert(l.agenda, sort.Search(len(l.agenda), func(i int) bool { return l.agenda[i].at.After(t) }), action{t, do})
+}
+
+func (l *lab) after(d time.Duration, do func()) { l.at(l.now.Add(d), do) }
+
+func (l *lab) every(d time.Duration, do func()) { l.after(d, func() { do(); l.every(d, do) }) }
+
+// nextWakeUp returns when something happens next. While runs wait, the real scheduler has a round every 20 seconds. Here
+// it has one each tick, and one each minute while GPUs are idle without a promise.
+func (l *lab) nextWakeUp() time.Time {
+	next := l.now.Truncate(tick).Add(tick)
+	consider := func(t time.Time) {
+		if t.After(l.now) && t.Before(next) {
+			next = t
+		}
+	}
+	if !l.agenda[0].at.After(l.now) {
+		return l.now
+	}
+	consider(l.agenda[0].at)
+	consider(l.sweepAt)
+	consider(state.NextReclaimEnd(l.View(), l.now))
+	if l.idle.needsRounds {
+		consider(l.now.Truncate(time.Minute).Add(time.Minute))
+	}
+	for _, w := range l.queue.runs {
+		consider(w.NotBefore)
+	}
+	for v := range l.View().Arrivals() {
+		consider(arrivalTime(v))
+	}
+	for c := range l.containers() {
+		end, _, _ := c.plannedEnd()
+		consider(end)
+		consider(c.paidUntil.Add(-time.Minute)) // the last chance to renew the lease
+	}
+	return next
+}
+
+// advance moves the clock, and adds the time to all sums.
+func (l *lab) advance(to time.Time) {
+	hours := to.Sub(l.now).Hours()
+	l.countMoney(hours)
+	if l.now.Before(l.end) {
+		l.countGPUHours(hours)
+	}
+	l.now = to
+}
+
+// settle lets the hosts and the leader act in turns. Rounds of the scheduler take most of the time of the simulation, so
+// a further step follows only if it could start a run, or if other work is due.
+func (l *lab) settle(ctx context.Context) error {
+	l.syncHosts()
+	for range maxSteps {
+		l.hasNews = false
+		l.result.Seen["steps of the leader"]++
+		if err := l.stepper.Step(ctx); err != nil {
+			return err
+		}
+		hasNews, hasReleased := l.hasNews, l.syncHosts()
+		l.sweepAt = l.View().NextSweepAt()
+		if !hasReleased && (!hasNews || !l.hasRoomForWaitingRun()) && (l.sweepAt.IsZero() || l.sweepAt.After(l.now)) {
+			return nil
+		}
+	}
+	l.violate("the leader never rests", nil, "it still changes the state after %d steps", maxSteps)
+	return nil
+}
+
+// View implements [leader.Cluster].
+func (l *lab) View() state.View { return l.store.View() }
+
+// Propose implements [leader.Cluster].
+func (l *lab) Propose(_ context.Context, cmd state.Command, by state.Caller) (state.Result, error) {
+	return l.apply(by, cmd)
+}
+
+// ProposeAsync implements [leader.Cluster].
+func (l *lab) ProposeAsync(_ context.Context, cmd state.Command, by state.Caller) (applied func() error, err error) {
+	if c, ok := cmd.(*state.PlaceRuns); ok {
+		l.hasNews = l.hasNews || slices.ContainsFunc(c.Placements, func(p state.Placement) bool {
+			return p.Suggestion.PlaceReserved != l.View().Run(p.Run).PlaceReserved
+		})
+		l.checkVictims(c.Placements)
+	}
+	_, err = l.apply(by, cmd)
+	return func() error { return err }, nil
+}
+
+// apply applies a command as the next log entry.
+func (l *lab) apply(by state.Caller, cmd state.Command) (result state.Result, err error) {
+	view := l.View()
+	l.leader.Prepare(view, cmd)
+	entry, err := state.Encode(cmd, by, l.now)
+	if err != nil {
+		return result, err
+	}
+	if result, err = l.store.ApplyInTerm(view.Index()+1, 1, entry); err == nil && result.Err != nil {
+		err = result.Err
+	}
+	return result, err
+}
+
+// must applies a command whose refusal ends the simulation.
+func (l *lab) must(by state.Caller, cmd state.Command) {
+	if _, err := l.apply(by, cmd); err != nil {
+		l.err = errors.Join(l.err, fmt.Errorf("%T: %w", cmd, err))
+	}
+}
+
+// request applies a command of a person, and counts a refusal. It returns the code of the refusal; empty: accepted.
+func (l *lab) request(what string, by state.Caller, cmd state.Command) model.Code {
+	_, err := l.apply(by, cmd)
+	if err == nil {
+		return ""
+	}
+	code := model.CodeOf(err)
+	l.result.Refusals[what+": "+string(code)]++
+	if code == model.CodeInvalid || code == model.CodeInternal {
+		l.err = errors.Join(l.err, fmt.Errorf("%s: %w", what, err))
+	}
+	return code
+}
+
+// newID returns an id that sorts by time, like the ids that the leader makes.
+func (l *lab) newID() string {
+	l.ids++
+	ms := l.now.UnixMilli()
+	return fmt.Sprintf("%08x-%04x-7000-8000-%012x", ms>>16, ms&0xffff, l.ids)
+}

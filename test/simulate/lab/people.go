@@ -1,0 +1,293 @@
+package lab
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+type workspace struct {
+	id     string
+	people int
+	// 0 means none. dailyBudget is in USD.
+	guarantee, gpus, userGPUs, dailyBudget int64
+}
+
+const (
+	gpuPrice = 2 // USD an hour
+	microUSD = 1_000_000
+	// The first people of the open workspace try to get more than their turn.
+	greedyPeople = 3
+)
+
+var (
+	openWorkspace  = &workspace{id: "open", people: 22}
+	ownerWorkspace = &workspace{id: "owners", people: 6, guarantee: 8}
+	paidWorkspace  = &workspace{id: "paid", people: 5, dailyBudget: 400}
+	classWorkspace = &workspace{id: "class", people: 7, gpus: 8, userGPUs: 2}
+)
+
+type person struct {
+	name      string
+	workspace *workspace
+	isGreedy  bool
+	removedAt time.Time
+	notebooks []*job      // stopped
+	notices   []time.Time // of the warnings that ended jobs will be deleted
+}
+
+func (p *person) caller() state.Caller {
+	return state.Caller{Role: model.RoleMember, Principal: p.name}
+}
+
+// job is what a person submits: a single job, an array, a gang or a notebook.
+type job struct {
+	kind  string // for the tables
+	owner *person
+	gpus  int // of each run
+	// duration is the time that the work needs. The members of an array need between half and one and a half of it. A
+	// notebook is closed this long after its first start.
+	duration, maxDuration time.Duration
+	arraySize, arrayLimit int // arrayLimit is %N
+	gangSize              int
+	priority              int
+	failures, retries     int // the first attempts fail
+	host                  string
+	dataMiB               int64 // on the disk; 0: no disk
+	after                 *job
+	onStart               func() // called at the first start
+
+	isNotebook, isPreemptible, hasCheckpoints bool
+
+	ids                  []string // of the instance, or of the members of a gang
+	tasks                map[string]*task
+	submittedAt, endedAt time.Time
+	hasStarted           bool
+	isDeleted            bool // on purpose, by a person
+}
+
+// task is the work of one instance, or of one member of an array, over all its attempts.
+type task struct {
+	job         *job
+	needs, done time.Duration
+	failed      int
+	quickStops  int // in a row, each within a tick after the placement
+	volume      string
+}
+
+func (l *lab) addPeople() {
+	l.must(admin, &state.SetPrice{Resource: "gpu", GPUType: "*", Amount: gpuPrice * microUSD})
+	limit := func(n int64) model.Optional[int64] {
+		if n == 0 {
+			return model.Optional[int64]{Set: true}
+		}
+		return model.Some(n)
+	}
+	for _, w := range []*workspace{openWorkspace, ownerWorkspace, paidWorkspace, classWorkspace} {
+		if w != openWorkspace {
+			l.must(admin, &state.CreateWorkspace{ID: w.id, Slug: w.id})
+		}
+		l.must(admin, &state.UpdateWorkspace{ID: w.id, Limits: model.LimitChanges{MaxConcurrentRuns: limit(0), MonthlyRuns: limit(0),
+			GuaranteedGPUs: limit(w.guarantee), GPUs: limit(w.gpus), UserGPUs: limit(w.userGPUs), DailyBudget: limit(w.dailyBudget * microUSD)}})
+		for range w.people {
+			l.people = append(l.people, l.join(w, len(l.people) < greedyPeople))
+		}
+	}
+}
+
+func (l *lab) join(w *workspace, isGreedy bool) *person {
+	l.result.Seen["people"]++
+	p := &person{name: fmt.Sprint(w.id, l.result.Seen["people"]), workspace: w, isGreedy: isGreedy}
+	l.must(admin, &state.SetMember{Workspace: w.id, User: p.name, Role: model.RoleMember, New: true})
+	l.promises.people[p.name] = p
+	return p
+}
+
+// submit creates and starts a job. It returns the code of a refusal.
+func (l *lab) submit(j *job) model.Code {
+	if !j.owner.removedAt.IsZero() || j.after != nil && j.after.ids == nil {
+		return model.CodeDenied
+	}
+	c, by := l.describe(j), j.owner.caller()
+	if j.priority > 0 {
+		by.Role = model.RoleClusterAdmin
+	}
+	var cmd state.Command = c
+	ids := []string{c.ID}
+	if j.gangSize > 0 {
+		gang := &state.CreateGang{Job: *c}
+		gang.Job.ID, gang.Job.Run, ids, cmd = "", "", nil, gang
+		for range j.gangSize {
+			ids = append(ids, l.newID())
+			gang.Members = append(gang.Members, state.GangMember{ID: ids[len(ids)-1], Run: l.newID()})
+		}
+	}
+	code := l.request(j.kind, by, cmd)
+	if code == "" {
+		j.ids, j.tasks = ids, map[string]*task{}
+		l.result.Jobs += max(len(ids), j.arraySize)
+		l.noteSubmitted(j)
+	}
+	return code
+}
+
+func (l *lab) noteSubmitted(j *job) {
+	j.submittedAt, j.endedAt, j.hasStarted = l.now, time.Time{}, false
+	for _, id := range j.ids {
+		l.jobs[id] = j
+	}
+	if !slices.Contains(l.open, j) {
+		l.open = append(l.open, j)
+	}
+}
+
+func (l *lab) describe(j *job) *state.CreateInstance {
+	c := &state.CreateInstance{ID: l.newID(), Run: l.newID(), Workspace: j.owner.workspace.id, Name: fmt.Sprint("work", l.ids), Kind: model.KindJob, Start: true,
+		Spec:      model.RunSpec{Image: "demo", Stoppable: true, StopGrace: model.DefaultStopGrace, MaxDuration: int64(j.maxDuration.Seconds())},
+		Resources: model.Resources{GPUCount: j.gpus, CPUMilli: 8000 * int64(j.gpus), MemoryMiB: 65_536 * int64(j.gpus), NodeSelector: j.host},
+		Policies:  model.Policies{Priority: j.priority, Preemptible: j.isPreemptible}}
+	if j.dataMiB > 0 {
+		c.Spec.VolumePath, c.Resources.StorageMiB = "/data", max(10<<10, 2*j.dataMiB)
+	}
+	if j.retries > 0 {
+		c.RestartPolicy = model.RestartPolicy{Mode: model.RestartOnFailure, MaxRestarts: j.retries}
+	}
+	switch {
+	case j.isNotebook:
+		c.Kind = model.KindInteractive
+	case j.gangSize > 0: // the defaults of the API
+		c.FailoverAfter, c.RestartPolicy = model.GangFailoverAfter, model.RestartPolicy{Mode: model.RestartOnLoss, MaxRestarts: model.MaxUncountedLosses}
+	case j.arraySize > 0:
+		c.JobArray = &model.ArraySpec{Indexes: strings.TrimSuffix(fmt.Sprintf("1-%d%%%d", j.arraySize, j.arrayLimit), "%0")}
+	case j.after != nil:
+		c.After = []model.Dependency{{Job: j.after.ids[0], Condition: model.AfterOK}}
+	}
+	return c
+}
+
+// openNotebook starts the notebook that a person has stopped last, or a new one, which replaces the oldest.
+func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
+	p, duration := j.owner, j.duration
+	var old *job
+	if last := len(p.notebooks) - 1; last >= 0 && p.removedAt.IsZero() {
+		old, p.notebooks = p.notebooks[last], p.notebooks[:last]
+	}
+	var code model.Code
+	if old != nil && !wantsNew {
+		j, old.kind = old, "notebook, started again"
+		if code = l.request(j.kind, p.caller(), &state.StartInstance{ID: j.ids[0], Run: l.newID()}); code == "" {
+			l.noteSubmitted(j)
+		} else {
+			p.notebooks = append(p.notebooks, j)
+		}
+	} else {
+		if old != nil {
+			l.delete(old)
+		}
+		code = l.submit(j)
+	}
+	l.checkNotebookRefusal(p, code)
+	j.onStart = func() {
+		if restartsOnce {
+			l.after((duration / 2).Round(tick), func() { l.ask(j, "restart", &state.RestartInstance{ID: j.ids[0], Run: l.newID()}) })
+		}
+		l.after(duration, func() {
+			l.ask(j, "stop", &state.StopInstance{ID: j.ids[0]})
+			if j.host == "" {
+				p.notebooks = append(p.notebooks, j)
+			} else {
+				l.delete(j)
+			}
+		})
+	}
+}
+
+// ask sends a command about a job for its owner, unless the owner or the job is gone.
+func (l *lab) ask(j *job, what string, cmd state.Command) {
+	if j.owner.removedAt.IsZero() && !j.isDeleted {
+		l.request(what, j.owner.caller(), cmd)
+	}
+}
+
+func (l *lab) delete(j *job) {
+	for _, id := range j.ids {
+		l.ask(j, "delete", &state.DeleteInstance{ID: id})
+	}
+	j.isDeleted = true
+}
+
+// reviewJobs notes which jobs have ended. Owners delete the jobs whose dependencies have failed.
+func (l *lab) reviewJobs() {
+	l.open = slices.DeleteFunc(l.open, func(j *job) bool {
+		for _, id := range j.ids {
+			inst := l.View().Instance(id)
+			if inst != nil && inst.Reason == model.ReasonDependencyFailed {
+				l.delete(j)
+			}
+			if inst != nil && (inst.Status == model.StatusPending || inst.Status == model.StatusRunning) {
+				return false
+			}
+		}
+		j.endedAt = l.now
+		return true
+	})
+}
+
+func (l *lab) jobOf(run *model.Run) *job { return l.jobs[cmp.Or(run.Array, run.Instance)] }
+
+func (l *lab) taskOf(run *model.Run) *task {
+	j := l.jobOf(run)
+	if j.tasks[run.Instance] == nil {
+		t := &task{job: j, needs: j.duration}
+		if _, number, isMember := strings.Cut(run.Instance, "_"); isMember {
+			percent := 50 + crc32.ChecksumIEEE([]byte(number))%100
+			t.needs = (j.duration * time.Duration(percent) / 100).Round(tick)
+		}
+		j.tasks[run.Instance] = t
+	}
+	return j.tasks[run.Instance]
+}
+
+// timeToExit returns after which time, and how, the next attempt of a task ends by itself; 0: never.
+func (t *task) timeToExit() (time.Duration, model.Phase) {
+	left := max(t.needs-t.done, tick)
+	switch {
+	case t.job.isNotebook:
+		return 0, ""
+	case t.failed < t.job.failures:
+		return max(tick, left/3), model.PhaseFailed
+	}
+	return left, model.PhaseSucceeded
+}
+
+// exit returns the exit code of a process that ends by itself.
+func (l *lab) exit(c *container, phase model.Phase) int {
+	if phase == model.PhaseSucceeded {
+		return 0
+	}
+	c.task.failed++
+	l.result.Seen["failed attempts"]++
+	return 1
+}
+
+// noteEnd keeps the progress of a task with checkpoints, and counts a stop with the work that it has lost.
+func (l *lab) noteEnd(c *container, reason string) {
+	t, lost := c.task, 0.0
+	if t.job.hasCheckpoints {
+		t.done += c.age(l.now)
+	} else if !t.job.isNotebook {
+		lost = float64(t.job.gpus) * c.age(l.now).Hours()
+	}
+	if reason != model.ReasonExited && c.run.StoppedBy == "" && !t.job.isDeleted {
+		stops := l.result.Stops[reason]
+		l.result.Stops[reason] = Stops{stops.Runs + 1, stops.LostGPUHours + lost}
+		l.checkQuickStop(c)
+	}
+	delete(l.promises.told, c.run.ID)
+}

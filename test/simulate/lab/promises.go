@@ -1,0 +1,182 @@
+package lab
+
+import (
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state"
+)
+
+// promiseWatch has what the checks of the four promises (docs/domain.md) remember.
+type promiseWatch struct {
+	people map[string]*person
+	told   map[string][]model.Event // by run or volume: the events that tell its owner of a stop or a loss
+	spent  float64                  // USD of the paid workspace on this day
+}
+
+func newPromiseWatch() promiseWatch {
+	return promiseWatch{people: map[string]*person{}, told: map[string][]model.Event{}}
+}
+
+// readEvents gets the events of each log entry.
+func (l *lab) readEvents(events []state.EventRecord) {
+	for i := range events {
+		e := &events[i]
+		l.hasNews = l.hasNews || e.Type != "run.waiting" && e.Type != "instance.in_the_way"
+		switch e.Type {
+		case "run.ends_soon", "run.stop_requested", "run.volume_replaced", "volume.purge_soon":
+			l.promises.told[e.Object] = append(l.promises.told[e.Object], e.Event)
+		case "volume.purged":
+			delete(l.promises.told, e.Object)
+		case "instance.expires_soon":
+			if p := l.promises.people[e.User]; p != nil {
+				p.notices = append(p.notices, e.At)
+			}
+		}
+	}
+}
+
+func (l *lab) wasTold(object, event string, is func(model.Event) bool) bool {
+	return slices.ContainsFunc(l.promises.told[object], func(e model.Event) bool { return e.Type == event && (is == nil || is(e)) })
+}
+
+// checkStart checks that a run has the disk of its earlier attempts, a retry left, and an owner.
+func (l *lab) checkStart(h *host, c *container) {
+	t := c.task
+	if v := l.View().Volume(c.run.Volume); t.volume != "" && (v == nil || v.ID != t.volume || h.disks[v.FileID()] == nil) {
+		if t.done = 0; !l.wasTold(c.run.ID, "run.volume_replaced", nil) {
+			l.violate("saved files are gone", c.run, "it had volume %s, and starts on %s with volume %q", t.volume, h.name, c.run.Volume)
+		}
+	}
+	t.volume = c.run.Volume
+	if t.failed > t.job.retries {
+		l.violate("too many retries", c.run, "it starts after %d failures, with %d retries", t.failed, t.job.retries)
+	}
+	if !t.job.owner.removedAt.IsZero() {
+		l.violate("work of a removed person", c.run, "it starts after the removal at %s", words.Time(t.job.owner.removedAt))
+	}
+}
+
+// checkDeletion checks that the owner has deleted a job, or was warned in time that its files will be deleted.
+func (l *lab) checkDeletion(j *job, what, volume string) {
+	isInTime := func(at time.Time) bool { return at.After(j.endedAt) && l.now.Sub(at) >= model.PurgeWarning }
+	if !j.isDeleted && !l.wasTold(volume, "volume.purge_soon", func(e model.Event) bool { return isInTime(e.At) }) &&
+		(j.endedAt.IsZero() || !slices.ContainsFunc(j.owner.notices, isInTime)) {
+		l.violate("deleted without notice", nil, "%s (%s %s of %s)", what, j.kind, j.ids[0], j.owner.name)
+	}
+}
+
+// unforeseeableStops need no warning in advance, but an event.
+var unforeseeableStops = []string{model.ReasonGPUFailed, model.ReasonGangMemberEnded}
+
+// checkWarned checks that the owner knows of a stop before the process gets SIGTERM.
+func (l *lab) checkWarned(run *model.Run, reason string) {
+	j := l.jobOf(run)
+	if run.StoppedBy != "" || j.isDeleted || !j.owner.removedAt.IsZero() {
+		return
+	}
+	needsNoWarning := slices.Contains(unforeseeableStops, reason) || reason == model.ReasonPreempted && run.Preemptible
+	isWarning := func(e model.Event) bool {
+		return e.At.Before(l.now) && (e.Reason != model.ReasonMaxDuration || reason == model.ReasonMaxDuration)
+	}
+	if !l.wasTold(run.ID, "run.ends_soon", isWarning) && (!needsNoWarning || !l.wasTold(run.ID, "run.stop_requested", nil)) {
+		l.violate("stopped without a warning", run, "stopped for %s, placed at %s", reason, words.Time(run.Times.Assigned))
+	}
+}
+
+// checkQuickStop finds work that the cluster places and stops again and again.
+func (l *lab) checkQuickStop(c *container) {
+	if c.task.quickStops++; l.now.Sub(c.run.Times.Assigned) > tick {
+		c.task.quickStops = 0
+	} else if c.task.quickStops == 3 {
+		l.violate("placed and stopped again and again", c.run, "the third stop in a row soon after the placement on %s", c.run.Node)
+	}
+}
+
+// countMoney adds the price of the running processes of the paid workspace, and checks its budget at the end of a day.
+func (l *lab) countMoney(hours float64) {
+	if l.now.Truncate(day).Equal(l.now) {
+		if l.promises.spent > float64(paidWorkspace.dailyBudget)+0.01 {
+			l.violate("a budget is overrun", nil, "the processes of the past day have cost $%.2f of $%d", l.promises.spent, paidWorkspace.dailyBudget)
+		}
+		l.promises.spent = 0
+	}
+	for c := range l.containers() {
+		if j := c.task.job; j.owner.workspace == paidWorkspace && !c.startedAt.IsZero() {
+			l.promises.spent += gpuPrice * float64(j.gpus) * hours
+		}
+	}
+}
+
+func (l *lab) checkGone(p *person) {
+	for c := range l.containers() {
+		if c.task.job.owner == p {
+			l.violate("work of a removed person", c.run, "it still runs a minute after the removal")
+		}
+	}
+}
+
+// checkNotebookRefusal checks that a person's own sweeps don't take the room for a notebook.
+func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
+	var sweeps, others int64
+	for run := range l.View().ActiveRuns(p.workspace.id) {
+		if run.User == p.name && run.Array != "" {
+			sweeps += int64(len(run.Devices))
+		} else if run.User == p.name {
+			others += int64(len(run.Devices))
+		}
+	}
+	for _, w := range l.queue.runs {
+		if w.User == p.name && w.job.isNotebook {
+			others += int64(w.gpus())
+		}
+	}
+	if code == model.CodeConcurrency && sweeps > 0 && others < p.workspace.userGPUs {
+		l.violate("own sweep blocks a notebook", nil, "the notebook of %s is refused while her sweeps have %d GPUs", p.name, sweeps)
+	}
+}
+
+// checkVictims checks the runs that are about to be warned for a guarantee: no other choice may need both fewer GPUs and
+// much less work. It judges only the simple case of one new run that reclaims GPUs on hosts without reservations.
+func (l *lab) checkVictims(placements []state.Placement) {
+	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool { return !p.Suggestion.Reclaims })
+	if len(claims) != 1 {
+		return
+	}
+	view := l.View()
+	run := view.Run(claims[0].Run)
+	var victims []*model.Run
+	for _, id := range claims[0].Suggestion.Preempt {
+		victims = append(victims, view.Run(id))
+	}
+	isWarned := func(r *model.Run) bool { return r.Warnings.Of(model.ReasonReclaimed) != nil }
+	if run.Attempt > 1 || len(victims) == 0 || slices.ContainsFunc(l.hosts, func(h *host) bool { return slices.ContainsFunc(h.runs, isWarned) }) {
+		return
+	}
+	gpus, work := l.costOfStop(victims)
+	for i, h := range l.hosts {
+		lent := slices.DeleteFunc(slices.Clone(h.runs), func(r *model.Run) bool { return !r.IsReclaimableBy(run.Workspace) })
+		for set := 1; set < 1<<len(lent); set++ {
+			var others []*model.Run
+			for bit, r := range lent {
+				if set>>bit&1 == 1 {
+					others = append(others, r)
+				}
+			}
+			if g, w := l.costOfStop(others); g < gpus && 2*w <= work &&
+				l.findRoom("", l.now.Add(2*week), func(r *model.Run) bool { return slices.Contains(others, r) })[i] >= run.Resources.GPUCount {
+				l.violate("a guarantee takes too much", run, "it stops runs with %d GPUs, where runs with %d on %s would do", gpus, g, h.name)
+				return
+			}
+		}
+	}
+}
+
+func (l *lab) costOfStop(runs []*model.Run) (gpus int, work int64) {
+	for _, r := range runs {
+		gpus, work = gpus+len(r.Devices)*max(1, r.Size), work+r.LostWork(l.now)
+	}
+	return gpus, work
+}

@@ -1,0 +1,169 @@
+package lab
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/scheduler"
+)
+
+const (
+	// overdueAfter is how long a run may be the longest-waiting run of its user until later runs must make room for it.
+	overdueAfter = day
+	// overdueSlack is the time in which these runs are warned and stopped.
+	overdueSlack = 2 * time.Hour
+	// forecastSlack is how much later than expected a run may start.
+	forecastSlack = 15 * time.Minute
+)
+
+// queueWatch follows the runs that wait. Runs that wait for other jobs aren't among them.
+type queueWatch struct {
+	runs       []*waitingRun // the oldest first
+	byID       map[string]*waitingRun
+	waits      map[string][]float64 // hours, by kind of work
+	planner    *scheduler.Planner   // for forecasts
+	forecastAt time.Time            // of the latest forecast
+}
+
+type waitingRun struct {
+	*model.Run
+	job                *job
+	since, seenAt      time.Time
+	expectedAt         time.Time // zero: nobody has asked, or the start was unknown
+	firstSince         time.Time // from when it is the longest-waiting run of its user
+	passedSince        time.Time // from when only later runs are in its way
+	unservedSince      time.Time // from when it fits on idle GPUs that no promise holds
+	reportedViolations []string
+}
+
+func (w *waitingRun) gpus() int { return w.job.gpus * max(1, w.Size) }
+
+func newQueueWatch() queueWatch {
+	return queueWatch{byID: map[string]*waitingRun{}, waits: map[string][]float64{}, planner: scheduler.NewPlanner()}
+}
+
+// watchQueue notes which runs have entered and left the queue.
+func (l *lab) watchQueue() {
+	q := &l.queue
+	var submitted *waitingRun
+	for _, w := range q.runs {
+		w.seenAt = time.Time{}
+	}
+	for run := range l.View().PendingRuns() {
+		w := q.byID[run.ID]
+		if w == nil {
+			w = &waitingRun{job: l.jobOf(run), since: l.now}
+			q.byID[run.ID], q.runs = w, append(q.runs, w)
+			if submitted == nil && w.job.submittedAt.Equal(l.now) && !w.job.hasStarted {
+				submitted = w
+			}
+		}
+		w.Run, w.seenAt = run, l.now
+		hasNoReason := w.Reason == "" || w.Message == "" || w.Reason == model.ReasonWaitingForPlacement
+		if hasNoReason && l.now.Sub(w.since) > time.Minute {
+			l.violateOnce("a run waits without a reason", w, "since %s", words.Time(w.since))
+		}
+	}
+	q.runs = slices.DeleteFunc(q.runs, func(w *waitingRun) bool {
+		if w.seenAt.IsZero() {
+			delete(q.byID, w.ID)
+			l.judgeForecast(w)
+		}
+		return w.seenAt.IsZero()
+	})
+	if len(q.runs) > 0 && l.now.Before(l.end) {
+		l.thisWeek().LongestWaitHours = max(l.thisWeek().LongestWaitHours, l.now.Sub(q.runs[0].since).Hours())
+	}
+	// A forecast is expensive, so a long simulation asks less often.
+	if submitted != nil && l.now.Sub(q.forecastAt) >= min(2*time.Hour, time.Duration(l.Days)*2*time.Minute) {
+		l.askForecast(submitted)
+	}
+}
+
+// noteStart records the wait of a run whose process starts now.
+func (l *lab) noteStart(c *container) {
+	j, since := c.task.job, c.run.Times.Assigned
+	if w := l.queue.byID[c.run.ID]; w != nil {
+		since = w.since
+	}
+	kind := j.kind
+	switch {
+	case j.owner.isGreedy:
+	case j.hasStarted && c.run.Attempt > 1:
+		kind = "run after a stop or a failure"
+	case j.arraySize > 0 && j.hasStarted:
+		kind, since = "sweep, other members", j.submittedAt
+	case j.arraySize > 0:
+		kind = "sweep, first member"
+	}
+	l.queue.waits[kind] = append(l.queue.waits[kind], l.now.Sub(since).Hours())
+	if !j.hasStarted && j.onStart != nil {
+		l.after(0, j.onStart)
+	}
+	j.hasStarted = true
+}
+
+// askForecast reads the expected start of a run, as its owner does after submitting.
+func (l *lab) askForecast(w *waitingRun) {
+	l.queue.forecastAt = l.now
+	nameOf := func(run *model.Run) (name, owner string) {
+		if run.ID == w.ID {
+			return "mine", run.User
+		}
+		return "", ""
+	}
+	for _, e := range l.queue.planner.Queue(l.View(), l.now, nameOf) {
+		if e.Run == w.ID {
+			w.expectedAt = e.StartsAt
+		}
+	}
+	if w.expectedAt.IsZero() {
+		l.result.Forecasts.Unknown++
+	}
+}
+
+// judgeForecast compares the expected start of a run that has left the queue with the present time.
+func (l *lab) judgeForecast(w *waitingRun) {
+	switch f := &l.result.Forecasts; {
+	case w.expectedAt.IsZero():
+	case l.now.After(w.expectedAt.Add(forecastSlack)):
+		f.Broken[w.job.kind]++
+		f.Examples = append(f.Examples, l.newViolation("late start", w.Run, "%s, submitted at %s, was expected at %s",
+			w.job.kind, words.Time(w.since), words.Time(w.expectedAt)))
+	case l.View().Run(w.ID).Node != "":
+		f.Kept++
+	}
+}
+
+// checkOverdueRuns checks the bound on being passed: once a run is overdue, no run that starts later keeps it waiting. A
+// run with a priority above 0 is overdue at once against lower priorities.
+func (l *lab) checkOverdueRuns() {
+	u, hasFirst := l.findUsage(), map[string]bool{}
+	for _, w := range l.queue.runs {
+		if l.View().Run(w.ID).Phase != model.PhasePending {
+			continue
+		}
+		if !hasFirst[w.User] {
+			hasFirst[w.User], w.firstSince = true, cmp.Or(w.firstSince, l.now)
+		}
+		overdueAt := cmp.Or(w.firstSince, l.now).Add(overdueAfter)
+		isLater := func(run *model.Run) bool {
+			placedAt := run.Times.Assigned
+			return !run.Guaranteed && (run.Priority <= w.Priority && placedAt.After(overdueAt) || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
+		}
+		if w.Priority <= 0 && !l.now.After(overdueAt) || l.isHeld(w, u) || !l.isPassed(w, isLater) {
+			w.passedSince = time.Time{}
+		} else if w.passedSince = cmp.Or(w.passedSince, l.now); l.now.Sub(w.passedSince) > overdueSlack {
+			l.violateOnce("an overdue run is passed", w, "it waits since %s; since %s only later runs are in its way", words.Time(w.since), words.Time(w.passedSince))
+		}
+	}
+}
+
+// isPassed reports whether a run would fit without the later runs, and only without them.
+func (l *lab) isPassed(w *waitingRun, isLater func(*model.Run) bool) bool {
+	soon := l.now.Add(time.Hour + w.job.maxDuration) // reservations until then may keep the run waiting
+	return l.take(l.findRoom("", soon, isLater), w) && !l.take(l.findRoom("", soon, nil), w)
+}

@@ -1,0 +1,148 @@
+package lab
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+)
+
+// The goals of the whole simulation.
+const (
+	maxIdlePercent = 2  // of the GPU hours of the cluster
+	minKeptPercent = 90 // of the expected starts
+)
+
+// Result has the figures of a simulation. Sums of GPU hours cover only the days on which people submit work.
+type Result struct {
+	Config
+	Jobs int `json:"jobs"` // with each member of an array or a gang
+	// IdleGPUHours is the time of free GPUs that waiting runs could have used, by the promise that has held them.
+	IdleGPUHours map[string]float64 `json:"idle_gpu_hours"`
+	// ContestedGPUHours were used while people who aren't greedy waited. GreedyGPUHours is the part of the greedy people.
+	ContestedGPUHours float64          `json:"contested_gpu_hours"`
+	GreedyGPUHours    float64          `json:"greedy_gpu_hours"`
+	Waits             map[string]Waits `json:"waits"`    // by kind of work
+	Stops             map[string]Stops `json:"stops"`    // that the owner hasn't asked for, by reason
+	Refusals          map[string]int   `json:"refusals"` // by request and code
+	Seen              map[string]int   `json:"seen"`     // how often some features were used
+	Forecasts         Forecasts        `json:"forecasts"`
+	Weeks             []Week           `json:"weeks"`
+	Violations        []Violation      `json:"violations"`
+}
+
+// Waits has the times until the processes of runs have started, in hours.
+type Waits struct {
+	Runs    int     `json:"runs"`
+	Mean    float64 `json:"mean_hours"`
+	P95     float64 `json:"p95_hours"`
+	Longest float64 `json:"longest_hours"`
+}
+
+// Stops counts stopped runs, and the work that those without checkpoints have lost.
+type Stops struct {
+	Runs         int     `json:"runs"`
+	LostGPUHours float64 `json:"lost_gpu_hours"`
+}
+
+// Forecasts judges the expected starts of a sample of the runs that didn't start at once.
+type Forecasts struct {
+	Kept     int            `json:"kept"`
+	Unknown  int            `json:"unknown"`
+	Broken   map[string]int `json:"broken"` // by kind of work
+	Examples []Violation    `json:"broken_starts"`
+}
+
+// Week has the figures of one week. The last week may be shorter.
+type Week struct {
+	UsedGPUHours     float64          `json:"used_gpu_hours"`
+	IdleGPUHours     float64          `json:"idle_gpu_hours"`
+	LongestWaitHours float64          `json:"longest_wait_hours"` // age of the oldest run in the queue
+	Sizes            map[string]int64 `json:"sizes"`              // at the end
+}
+
+// Violation is one case in which berth hasn't kept its word.
+type Violation struct {
+	Kind   string    `json:"kind"`
+	At     time.Time `json:"at"`
+	Run    string    `json:"run,omitempty"`
+	Detail string    `json:"detail"`
+}
+
+func (v Violation) String() string {
+	return fmt.Sprintf("%s: %s: %s", v.At.Format(time.DateTime), v.Kind, v.Detail)
+}
+
+func newResult(c Config) Result {
+	return Result{Config: c, IdleGPUHours: map[string]float64{}, Waits: map[string]Waits{}, Stops: map[string]Stops{}, Refusals: map[string]int{},
+		Seen: map[string]int{}, Forecasts: Forecasts{Broken: map[string]int{}}, Weeks: make([]Week, (c.Days+6)/7)}
+}
+
+func (l *lab) thisWeek() *Week { return &l.result.Weeks[l.now.Sub(firstDay)/week] }
+
+// newViolation describes a case. run may be nil.
+func (l *lab) newViolation(kind string, run *model.Run, format string, args ...any) Violation {
+	v := Violation{Kind: kind, At: l.now, Detail: fmt.Sprintf(format, args...)}
+	if run != nil {
+		v.Run = run.ID
+		v.Detail += fmt.Sprintf(" [run %s of %s: %s, %s, attempt %d, priority %d, max duration %d s; %s: %s]", run.ID, run.User, l.jobOf(run).kind,
+			words.Count(run.Resources.GPUCount, "GPU"), run.Attempt, run.Priority, run.Spec.MaxDuration, run.Reason, run.Message)
+	}
+	return v
+}
+
+func (l *lab) violate(kind string, run *model.Run, format string, args ...any) {
+	l.result.Violations = append(l.result.Violations, l.newViolation(kind, run, format, args...))
+}
+
+// violateOnce reports a lasting violation once for each waiting run.
+func (l *lab) violateOnce(kind string, w *waitingRun, format string, args ...any) {
+	if !slices.Contains(w.reportedViolations, kind) {
+		w.reportedViolations = append(w.reportedViolations, kind)
+		l.violate(kind, w.Run, format, args...)
+	}
+}
+
+// conclude does the checks of the whole simulation.
+func (l *lab) conclude() *Result {
+	r := &l.result
+	for kind, hours := range l.queue.waits {
+		slices.Sort(hours)
+		w := Waits{Runs: len(hours), P95: hours[len(hours)*95/100], Longest: hours[len(hours)-1]}
+		for _, h := range hours {
+			w.Mean += h / float64(len(hours))
+		}
+		r.Waits[kind] = w
+	}
+	for _, j := range l.open {
+		inst := l.View().Instance(j.ids[0])
+		l.violate("a job never ends", nil, "%s %s of %s, submitted at %s: %s: %s", j.kind, inst.ID, j.owner.name, words.Time(j.submittedAt), inst.Reason, inst.Message)
+	}
+	if _, idle := r.Percentages(); idle > maxIdlePercent {
+		l.violate("too many idle GPUs", nil, "%.1f %% of all GPU hours, and the goal is %d %%", idle, maxIdlePercent)
+	}
+	if kept := r.Forecasts.KeptPercent(); kept < minKeptPercent {
+		l.violate("too many late starts", nil, "%.0f %% of the expected starts were kept, and the goal is %d %%", kept, minKeptPercent)
+	}
+	l.checkGrowth()
+	return r
+}
+
+// Percentages returns which part of the cluster's GPU hours was used, and which was idle although a run could have used it.
+func (r *Result) Percentages() (used, idle float64) {
+	for _, w := range r.Weeks {
+		used, idle = used+r.percentOfCluster(w.UsedGPUHours), idle+r.percentOfCluster(w.IdleGPUHours)
+	}
+	return used, idle
+}
+
+func (r *Result) percentOfCluster(gpuHours float64) float64 {
+	return 100 * gpuHours / float64(r.Days*24*r.Hosts*gpusPerHost)
+}
+
+// KeptPercent returns which part of the known expected starts was kept or bettered.
+func (f *Forecasts) KeptPercent() float64 {
+	return 100 - 100*float64(len(f.Examples))/float64(max(1, f.Kept+len(f.Examples)))
+}

@@ -1,0 +1,130 @@
+package lab
+
+import "time"
+
+// dailyWork has the ordinary work, with the mean number of submissions on a working day. Together with the episodes it
+// needs about 70 % of the GPU time.
+var dailyWork = []struct {
+	perDay float64
+	plan   func(*lab, *person) (submit func())
+}{
+	{18, (*lab).planNotebook},
+	{30, (*lab).planJob},
+	{3.3, (*lab).planSweep},
+	{3, (*lab).planChain},
+	{0.8, (*lab).planGang},
+}
+
+// planDay draws all that people and hosts will do on a day. Every sixth week has a deadline.
+func (l *lab) planDay(number int) {
+	factor := float64(l.Hosts) / DefaultHosts
+	if number%7 >= 5 {
+		factor *= 0.3
+	}
+	if number/7%6 == 2 {
+		factor *= 1.5
+	}
+	for _, work := range dailyWork {
+		for at := l.random.ExpFloat64(); at < factor*work.perDay; at += l.random.ExpFloat64() {
+			l.after(l.between(7*time.Hour, 20*time.Hour), work.plan(l, l.anybody()))
+		}
+	}
+	for _, e := range episodes {
+		if isDrawn := l.oneIn(e.everyDays); number == e.firstDay || number >= 7 && isDrawn {
+			l.after(e.hour*time.Hour, func() { e.begin(l) })
+		}
+	}
+}
+
+func (l *lab) oneIn(n int) bool { return l.random.IntN(n) == 0 }
+
+// between returns a random number of ticks.
+func (l *lab) between(least, most time.Duration) time.Duration {
+	return (least + time.Duration(l.random.Int64N(int64(most-least)))).Truncate(tick)
+}
+
+func pick[T any](l *lab, from ...T) T { return from[l.random.IntN(len(from))] }
+
+// anybody returns a person who isn't greedy.
+func (l *lab) anybody() *person { return pick(l, l.people[greedyPeople:]...) }
+
+func (l *lab) memberOf(w *workspace) *person {
+	for {
+		if p := l.anybody(); p.workspace == w {
+			return p
+		}
+	}
+}
+
+func newNotebook(p *person, duration time.Duration) *job {
+	return &job{kind: "notebook", owner: p, gpus: 1, duration: duration, dataMiB: 27 << 10, isNotebook: true}
+}
+
+// planNotebook plans a notebook without a time limit. One in ten is forgotten for days.
+func (l *lab) planNotebook(p *person) func() {
+	j, wantsNew, restartsOnce := newNotebook(p, l.between(time.Hour, 8*time.Hour)), l.oneIn(5), l.oneIn(10)
+	if l.oneIn(10) {
+		j.duration = l.between(day, 4*day)
+	}
+	return func() { l.openNotebook(j, wantsNew, restartsOnce) }
+}
+
+// drawJob returns a job with a disk. Two in three have a max duration, half have checkpoints, and one in ten fails.
+func (l *lab) drawJob(kind string, p *person, gpus int, duration time.Duration) *job {
+	j := &job{kind: kind, owner: p, gpus: gpus, duration: duration, dataMiB: 2 << 10, hasCheckpoints: l.oneIn(2), retries: pick(l, 0, 0, 1, 2)}
+	if limit := int(p.workspace.userGPUs); limit > 0 {
+		j.gpus = min(gpus, limit)
+	}
+	if !l.oneIn(3) {
+		j.maxDuration = duration * pick[time.Duration](l, 2, 2, 3)
+	}
+	if l.oneIn(10) {
+		j.failures = pick(l, 1, 1, 2, 5)
+	}
+	return j
+}
+
+func (l *lab) planJob(p *person) func() {
+	j := l.drawJob("", p, pick(l, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 4, 4, 4, 4, 8), l.between(30*time.Minute, 10*time.Hour))
+	j.kind = map[int]string{1: "job with 1 GPU", 2: "job with 2 or 4 GPUs", 4: "job with 2 or 4 GPUs", 8: "job with 8 GPUs"}[j.gpus]
+	switch l.random.IntN(30) {
+	case 0, 1, 2:
+		j.kind, j.gpus, j.duration, j.maxDuration, j.hasCheckpoints = "job of days", min(j.gpus, 2), 8*j.duration, 8*j.maxDuration, true
+	case 3:
+		j.kind, j.priority = "job with a priority", 10
+	case 4, 5, 6:
+		j.kind, j.priority, j.isPreemptible, j.hasCheckpoints = "preemptible job", -10, true, true
+	}
+	return func() { l.submit(j) }
+}
+
+// planSweep plans an array of short jobs. One in five keeps results on disks.
+func (l *lab) planSweep(p *person) func() {
+	j := l.drawJob("sweep", p, 1, l.between(10*time.Minute, time.Hour))
+	j.arraySize, j.arrayLimit, j.dataMiB = pick(l, 20, 50, 100, 100, 200), pick(l, 0, 0, 0, 4, 10), pick[int64](l, 0, 0, 0, 0, 100)
+	j.hasCheckpoints, j.failures = false, min(j.failures, 1)
+	return func() { l.submit(j) }
+}
+
+func (l *lab) planChain(p *person) func() {
+	var chain []*job
+	var previous *job
+	for _, gpus := range []int{1, pick(l, 1, 2, 4), 1} {
+		j := l.drawJob("job of a chain", p, gpus, l.between(30*time.Minute, 4*time.Hour))
+		j.after, previous, chain = previous, j, append(chain, j)
+	}
+	return func() {
+		for _, j := range chain {
+			l.submit(j)
+		}
+	}
+}
+
+func (l *lab) planGang(p *person) func() {
+	if p.workspace.userGPUs > 0 {
+		p = l.memberOf(openWorkspace)
+	}
+	j := l.drawJob("gang", p, pick(l, 4, 4, 8), l.between(2*time.Hour, 10*time.Hour))
+	j.gangSize, j.failures, j.hasCheckpoints = 2, 0, true
+	return func() { l.submit(j) }
+}
