@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -46,8 +45,8 @@ the first cases of each kind, and the JSON has all, with the figures of each wee
 		if a.IsMachineReadable() {
 			return a.WriteDocument(r)
 		}
-		a.PrintLine("%s", strings.TrimSpace(r.Tables(2)))
-		return nil
+		_, err = fmt.Fprint(c.OutOrStdout(), r.Tables(2))
+		return err
 	}
 	return c
 }

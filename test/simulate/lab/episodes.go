@@ -26,7 +26,7 @@ var episodes = []struct {
 	{3, 14, 9, (*lab).drainHost},
 	{2, 10, 15, (*lab).breakGPU},
 	{3, 20, 17, (*lab).loseHost},
-	{2, 18, 16, (*lab).replacePerson},
+	{1, 18, 2, (*lab).replacePerson},
 	{1, 20, 5, (*lab).flood},
 	{0, 25, 12, (*lab).seriesOfLargeJobs},
 	{2, 25, 8, (*lab).hugeJobBehindOwnRun},
@@ -97,9 +97,13 @@ func (l *lab) drainHost() {
 	})
 }
 
+// breakGPU breaks a GPU, if possible one that a job uses, until it is repaired.
 func (l *lab) breakGPU() {
 	h := pick(l, l.hosts...)
 	uuid := pick(l, h.gpus...)
+	if at := slices.IndexFunc(h.containers, func(c *container) bool { return !c.task.job.isNotebook }); at >= 0 {
+		uuid = h.containers[at].run.Devices[0].UUID
+	}
 	l.setHealth(h, model.DeviceHealth{Device: uuid, Health: gpu.Unhealthy, Severity: gpu.Broken, Reason: "lost", Text: message.Plain("it is off the bus")})
 	l.after(l.between(2*time.Hour, 2*day), func() { l.setHealth(h, model.DeviceHealth{Device: uuid, Health: gpu.Healthy}) })
 }

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"maps"
-	"runtime"
+	goruntime "runtime"
 	"slices"
 
 	"github.com/fxamacker/cbor/v2"
@@ -22,9 +22,9 @@ const (
 // measureSizes measures everything that must stop growing.
 func (l *lab) measureSizes(w *Week) {
 	maps.DeleteFunc(l.jobs, func(id string, _ *job) bool { return l.View().Instance(id) == nil })
-	runtime.GC()
-	var memory runtime.MemStats
-	runtime.ReadMemStats(&memory)
+	goruntime.GC()
+	var memory goruntime.MemStats
+	goruntime.ReadMemStats(&memory)
 	w.Sizes = map[string]int64{heapSize: int64(memory.HeapAlloc >> 10)} // #nosec G115 -- small
 	for _, h := range l.hosts {
 		w.Sizes[logCount] += int64(len(h.logs))

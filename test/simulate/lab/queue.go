@@ -78,7 +78,7 @@ func (l *lab) watchQueue() {
 		l.thisWeek().LongestWaitHours = max(l.thisWeek().LongestWaitHours, l.now.Sub(q.runs[0].since).Hours())
 	}
 	// A forecast is expensive, so a long simulation asks less often.
-	if submitted != nil && l.now.Sub(q.forecastAt) >= min(2*time.Hour, time.Duration(l.Days)*2*time.Minute) {
+	if submitted != nil && l.now.Sub(q.forecastAt) >= min(2*time.Hour, time.Duration(l.Days)*4*time.Minute) {
 		l.askForecast(submitted)
 	}
 }

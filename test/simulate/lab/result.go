@@ -124,7 +124,7 @@ func (l *lab) conclude() *Result {
 		l.violate("too many idle GPUs", nil, "%.1f %% of all GPU hours, and the goal is %d %%", idle, maxIdlePercent)
 	}
 	if kept := r.Forecasts.KeptPercent(); kept < minKeptPercent {
-		l.violate("too many late starts", nil, "%.0f %% of the expected starts were kept, and the goal is %d %%", kept, minKeptPercent)
+		l.violate("too many late starts", nil, "%.1f %% of the expected starts were kept, and the goal is %d %%", kept, minKeptPercent)
 	}
 	l.checkGrowth()
 	return r
