@@ -48,23 +48,32 @@ type hostCalendar struct {
 
 // occupant returns the entry that a new run would have in the calendar.
 func (c *hostCalendar) occupant(d *demand) *fit.Occupant {
-	a, r, start := &d.request.calendarInput, d.grant(c.gpuPart), c.now
-	if c.start.After(start) {
-		start = c.start
-	}
-	start = start.Add(d.request.delay)
-	return &fit.Occupant{Run: d.request.Run, Workspace: a.workspace, User: a.user, End: a.term.End(start), StopGrace: a.term.StopGrace,
-		NeedsUntil: laterTime(a.term.NeedsUntil(start), a.unbrokenUntil), Uses: fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB}}
+	a, r := &d.request.calendarInput, d.grant(c.gpuPart)
+	return &fit.Occupant{Run: d.request.Run, Workspace: a.workspace, User: a.user, End: a.term.End(c.startOf(d)), StopGrace: a.term.StopGrace,
+		NeedsUntil: c.neededUntil(d), Uses: fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB}}
+}
+
+func (c *hostCalendar) startOf(d *demand) time.Time {
+	return laterTime(c.now, c.start).Add(d.request.delay)
+}
+
+func (c *hostCalendar) neededUntil(d *demand) time.Time {
+	return laterTime(d.request.calendarInput.term.NeedsUntil(c.startOf(d)), d.request.calendarInput.unbrokenUntil)
+}
+
+// isClearFor reports whether all reservations begin too late to keep a run off the host. Most checks end here.
+func (c *hostCalendar) isClearFor(d *demand) bool {
+	return c.Calendar == nil || len(c.Bookings) == 0 || c.Bookings[0].From.After(laterTime(c.now, c.neededUntil(d)))
 }
 
 // allowsGPU reports whether the reservations let a run have a GPU.
 func (c *hostCalendar) allowsGPU(d *demand, uuid string) bool {
-	return c.Calendar == nil || c.CheckGPU(c.occupant(d), uuid, c.now) == nil
+	return c.isClearFor(d) || c.CheckGPU(c.occupant(d), uuid, c.now) == nil
 }
 
 // check returns a problem if a run would take reserved cores or memory.
 func (c *hostCalendar) check(d *demand) fit.Problems {
-	if c.Calendar != nil && c.CheckCapacity(c.occupant(d), c.now) != nil {
+	if !c.isClearFor(d) && c.CheckCapacity(c.occupant(d), c.now) != nil {
 		return fit.CapacityReserved
 	}
 	return 0

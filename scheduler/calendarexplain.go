@@ -56,6 +56,9 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 // without its runs.
 func (r *round) findObstacle(d *demand, copyOf func(*host) host) (on *host, obstacle *model.Reservation) {
 	for _, i := range r.calendar.hosts {
+		if r.hosts[i].calendar.isClearFor(d) {
+			continue
+		}
 		h := copyOf(&r.hosts[i])
 		all := *h.calendar.Calendar
 		// n is the smallest number of reservations with which the run doesn't fit.

@@ -21,6 +21,7 @@ type earliestStart struct {
 	needs        fit.Capacity  // of the run on this host
 	needsOfRest  fit.Capacity  // the part of needs that the GPUs of the run don't bring
 	free         freeResources // what the run needs and the host has free now
+	attained     freeResources // free, and the GPUs that runs have only because the place was reserved (backfill)
 	remaining    fit.Capacity  // free capacity of the host beside the run, once the run has started
 	usesRestOnly bool          // the run has no GPUs, so remaining is only what is left of host.freeRest
 	blockers     []*allocation // runs that must end by themselves first
@@ -50,7 +51,7 @@ func (f freeResources) compare(o freeResources) int {
 }
 
 // isBetterThan prefers the earlier known start, then less important and cheaper victims, then the host that has more free
-// already. No other run gets the free resources of a reserved host. So a later round (a pass over the queue) chooses the
+// already. Only backfill takes the free GPUs of a reserved host, and these still count. So a later round (a pass over the queue) chooses the
 // same host again, or a better host, and the run starts in the end.
 func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 	if known := !e.start.IsZero(); known != !other.start.IsZero() {
@@ -62,7 +63,7 @@ func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 		cmp.Compare(e.maxVictimPriority, other.maxVictimPriority),
 		cmp.Compare(e.victimCost.work, other.victimCost.work),
 		cmp.Compare(len(e.victims), len(other.victims)),
-		other.free.compare(e.free),
+		other.attained.compare(e.attained),
 	) < 0
 }
 
@@ -189,6 +190,12 @@ func (h *host) startAtUnknownTime(d *demand, expected []int) *earliestStart {
 // copy. The caller sets the start time.
 func (h *host) newEarliestStart(later *host, d *demand) *earliestStart {
 	e := &earliestStart{needs: d.needsOn(h), needsOfRest: d.needsOn(h).Minus(d.ofGPUPart(h)), free: d.freeResourcesOn(h)}
+	e.attained = e.free
+	for _, a := range h.forecast.allocations {
+		if a.run.IsBackfill {
+			e.attained.devices = min(int64(d.count), e.attained.devices+int64(len(a.devices)))
+		}
+	}
 	c := d.candidateOn(later)
 	e.reserved = slices.Clone(c.freeDevices)
 	if len(c.freeDevices) > d.count {

@@ -21,7 +21,7 @@ type gangSlot struct {
 
 // missing returns what the members on the host need and the host doesn't have free yet.
 func (s *gangSlot) missing() freeResources {
-	needs, free := s.earliest.needs, s.earliest.free
+	needs, free := s.earliest.needs, s.earliest.attained
 	return freeResources{int64(s.demand.count) - free.devices, needs.CPUMilli - free.cpu, needs.MemoryMiB - free.memory}
 }
 

@@ -2,15 +2,10 @@ package state
 
 import (
 	"bytes"
-	"encoding/json"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
-	"time"
 
+	"berth/test/mutation"
 	"berth/test/tier"
 )
 
@@ -115,48 +110,16 @@ const mutantRuns = 10
 
 // runMutant runs TestModel with a planted bug. The run is short and doesn't shrink a failure.
 func runMutant(binary, bug string) ([]byte, error) {
-	// #nosec G204 -- our own test
-	run := exec.Command(binary, "-test.run=^TestModel$/^seeds$/^0$", "-test.timeout=5m", "-rapid.nofailfile", "-rapid.shrinktime=0s")
-	run.Env = append(os.Environ(), "GOMAXPROCS=1", "BERTH_TORTURE=", "BERTH_BUG="+bug)
-	run.WaitDelay = time.Second
-	return run.CombinedOutput()
+	return mutation.Run(binary, bug, "-test.run=^TestModel$/^seeds$/^0$", "-test.timeout=5m", "-rapid.nofailfile", "-rapid.shrinktime=0s")
 }
 
-// buildWithBugs builds the tests of this package with plantedEdits. The environment variable BERTH_BUG selects a bug.
+// buildWithBugs builds the tests of this package with plantedEdits.
 func buildWithBugs(t *testing.T) (binary string) {
-	t.Helper()
-	sources := map[string]string{}
-	for _, dir := range []string{".", "billing"} {
-		sources[filepath.Join(dir, "planted.go")] = "package " + map[string]string{".": "state"}[dir] + strings.Trim(dir, ".") +
-			"\n\nimport \"os\"\n\nvar planted = os.Getenv(\"BERTH_BUG\")\n"
-	}
+	var edits []mutation.Edit
 	for _, e := range plantedEdits {
-		if sources[e.file] == "" {
-			sources[e.file] = string(must(os.ReadFile(e.file)))
-		}
-		if n := strings.Count(sources[e.file], e.old); n != 1 {
-			t.Fatalf("%s has the text %q %d times instead of once: change plantedEdits", e.file, e.old, n)
-		}
-		sources[e.file] = strings.Replace(sources[e.file], e.old, e.new, 1)
+		edits = append(edits, mutation.Edit{File: e.file, Old: e.old, New: e.new})
 	}
-	temp, overlay := t.TempDir(), struct{ Replace map[string]string }{map[string]string{}}
-	write := func(name string, text []byte) string {
-		path := filepath.Join(temp, strings.ReplaceAll(name, "/", "-"))
-		if err := os.WriteFile(path, text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	for file, text := range sources {
-		overlay.Replace[must(filepath.Abs(file))] = write(file, []byte(text))
-	}
-	binary = filepath.Join(temp, "state.test")
-	// #nosec G204 -- our own files
-	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay="+write("overlay.json", must(json.Marshal(overlay))), "-o", binary, ".")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build with planted bugs: %v\n%s", err, out)
-	}
-	return binary
+	return mutation.Build(t, edits)
 }
 
 func firstOf(text string, most int) string { return text[:min(len(text), most)] }

@@ -14,6 +14,7 @@ import (
 func yearCommand(a *cli.App) *cobra.Command {
 	var config lab.Config
 	var file string
+	var showsEvents bool
 	c := &cobra.Command{
 		Use:   "year",
 		Short: "Check the waits of 40 people and the idle GPUs during a year",
@@ -29,7 +30,11 @@ the first cases of each kind, and the JSON has all, with the figures of each wee
 	c.Flags().IntVar(&config.Days, "days", 365, "number of days on which people submit work")
 	c.Flags().Uint64Var(&config.Seed, "seed", 1, "seed of the random work")
 	c.Flags().StringVar(&file, "save", "", "also write the result as JSON to this `file`")
+	c.Flags().BoolVar(&showsEvents, "events", false, "write all events of the cluster to standard error")
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		if showsEvents {
+			config.Events = c.ErrOrStderr()
+		}
 		if config.Hosts < 2 || config.Days < 1 {
 			return cli.Usagef("--hosts %d --days %d: the lab needs at least 2 hosts and 1 day", config.Hosts, config.Days)
 		}

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"runtime/debug"
@@ -26,6 +27,8 @@ type Config struct {
 	Days  int    `json:"days"` // on which people submit work
 	Hosts int    `json:"hosts"`
 	Seed  uint64 `json:"seed"`
+	// Events gets a line for each event of the cluster, to find the cause of a violation; nil: no output.
+	Events io.Writer `json:"-"`
 }
 
 // DefaultHosts is the number of hosts for which the work is written. The daily work grows with the number of hosts.

@@ -38,6 +38,7 @@ type person struct {
 	workspace *workspace
 	isGreedy  bool
 	removedAt time.Time
+	lateRunAt time.Time   // the latest time at which a run was active that had waited for a day
 	notebooks []*job      // stopped
 	notices   []time.Time // of the warnings that ended jobs will be deleted
 }

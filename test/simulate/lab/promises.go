@@ -24,6 +24,7 @@ func newPromiseWatch() promiseWatch {
 func (l *lab) readEvents(events []state.EventRecord) {
 	for i := range events {
 		e := &events[i]
+		l.trace(&e.Event)
 		l.hasNews = l.hasNews || e.Type != "run.waiting" && e.Type != "instance.in_the_way"
 		switch e.Type {
 		case "run.ends_soon", "run.stop_requested", "run.volume_replaced", "volume.purge_soon":
@@ -139,10 +140,14 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 }
 
 // checkVictims checks the runs that are about to be warned for a guarantee: no other choice may need both fewer GPUs and
-// much less work. It judges only the simple case of one new run that reclaims GPUs on hosts without reservations.
+// much less work. It judges only the simple case of one new run that reclaims GPUs on hosts without reservations, while
+// no place is kept for a higher priority.
 func (l *lab) checkVictims(placements []state.Placement) {
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool { return !p.Suggestion.Reclaims })
-	if len(claims) != 1 {
+	isPromised := func(w *waitingRun) bool { return w.PlaceReserved && w.ID != claims[0].Run }
+	if len(claims) != 1 || claims[0].Suggestion.ForTurn || slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool {
+		return isPromised(w) && w.Priority > l.View().Run(claims[0].Run).Priority
+	}) {
 		return
 	}
 	view := l.View()

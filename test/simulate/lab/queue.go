@@ -34,6 +34,7 @@ type waitingRun struct {
 	since, seenAt      time.Time
 	expectedAt         time.Time // zero: nobody has asked, or the start was unknown
 	firstSince         time.Time // from when it is the longest-waiting run of its user
+	heldAt             time.Time // the latest time at which a budget held it back
 	passedSince        time.Time // from when only later runs are in its way
 	unservedSince      time.Time // from when it fits on idle GPUs that no promise holds
 	reportedViolations []string
@@ -62,6 +63,9 @@ func (l *lab) watchQueue() {
 			}
 		}
 		w.Run, w.seenAt = run, l.now
+		if model.Code(w.Reason).IsOfBudget() {
+			w.heldAt = l.now
+		}
 		hasNoReason := w.Reason == "" || w.Message == "" || w.Reason == model.ReasonWaitingForPlacement
 		if hasNoReason && l.now.Sub(w.since) > time.Minute {
 			l.violateOnce("a run waits without a reason", w, "since %s", words.Time(w.since))
@@ -139,8 +143,14 @@ func (l *lab) judgeForecast(w *waitingRun) {
 }
 
 // checkOverdueRuns checks the bound on being passed: once a run is overdue, no run that starts later keeps it waiting. A
-// run with a priority above 0 is overdue at once against lower priorities.
+// run with a priority above 0 is overdue at once against lower priorities. A person's next run is overdue a day after
+// the end of the previous one.
 func (l *lab) checkOverdueRuns() {
+	for c := range l.containers() {
+		if c.run.Times.Assigned.Sub(c.run.Times.Created) >= overdueAfter {
+			c.task.job.owner.lateRunAt = l.now.Add(3 * tick) // until the next check
+		}
+	}
 	u, hasFirst := l.findUsage(), map[string]bool{}
 	for _, w := range l.queue.runs {
 		if l.View().Run(w.ID).Phase != model.PhasePending {
@@ -149,10 +159,11 @@ func (l *lab) checkOverdueRuns() {
 		if !hasFirst[w.User] {
 			hasFirst[w.User], w.firstSince = true, cmp.Or(w.firstSince, l.now)
 		}
-		overdueAt := cmp.Or(w.firstSince, l.now).Add(overdueAfter)
+		overdueAt := slices.MaxFunc([]time.Time{cmp.Or(w.firstSince, l.now), w.job.owner.lateRunAt}, time.Time.Compare).Add(overdueAfter)
 		isLater := func(run *model.Run) bool {
 			placedAt := run.Times.Assigned
-			return !run.Guaranteed && (run.Priority <= w.Priority && placedAt.After(overdueAt) || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
+			return !run.Guaranteed && placedAt.After(w.heldAt) &&
+				(run.Priority <= w.Priority && placedAt.After(overdueAt) || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
 		}
 		if w.Priority <= 0 && !l.now.After(overdueAt) || l.isHeld(w, u) || !l.isPassed(w, isLater) {
 			w.passedSince = time.Time{}

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
+
+	"berth/model"
 )
 
 // Tables returns the figures as text, with the first violations of each kind.
@@ -85,4 +88,16 @@ func Plot(before, after *Result) string {
 	}
 	add("</svg>")
 	return svg.String()
+}
+
+// trace writes an event to Config.Events.
+func (l *lab) trace(e *model.Event) {
+	if l.Events == nil {
+		return
+	}
+	who := ""
+	if j := l.jobs[strings.Split(e.Instance, "_")[0]]; j != nil {
+		who = fmt.Sprintf(" (%s, %s, %d GPUs)", j.owner.name, j.kind, j.gpus)
+	}
+	_, _ = fmt.Fprintf(l.Events, "%s %s %s%s: %s\n", e.At.Format(time.DateTime), e.Type, e.Object, who, e.Message)
 }

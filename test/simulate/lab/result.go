@@ -11,8 +11,11 @@ import (
 
 // The goals of the whole simulation.
 const (
-	maxIdlePercent = 2  // of the GPU hours of the cluster
-	minKeptPercent = 90 // of the expected starts
+	maxIdlePercent = 2 // of the GPU hours of the cluster
+	// The first week has a reservation of all GPUs, which otherwise comes once in two months. Jobs with a max duration wait
+	// for it, so a simulation of less than four weeks has another goal.
+	maxIdlePercentOfWeek = 5
+	minKeptPercent       = 90 // of the expected starts
 )
 
 // Result has the figures of a simulation. Sums of GPU hours cover only the days on which people submit work.
@@ -120,8 +123,12 @@ func (l *lab) conclude() *Result {
 		inst := l.View().Instance(j.ids[0])
 		l.violate("a job never ends", nil, "%s %s of %s, submitted at %s: %s: %s", j.kind, inst.ID, j.owner.name, words.Time(j.submittedAt), inst.Reason, inst.Message)
 	}
-	if _, idle := r.Percentages(); idle > maxIdlePercent {
-		l.violate("too many idle GPUs", nil, "%.1f %% of all GPU hours, and the goal is %d %%", idle, maxIdlePercent)
+	goal := maxIdlePercent
+	if l.Days < 28 {
+		goal = maxIdlePercentOfWeek
+	}
+	if _, idle := r.Percentages(); idle > float64(goal) {
+		l.violate("too many idle GPUs", nil, "%.1f %% of all GPU hours, and the goal is %d %%", idle, goal)
 	}
 	if kept := r.Forecasts.KeptPercent(); kept < minKeptPercent {
 		l.violate("too many late starts", nil, "%.1f %% of the expected starts were kept, and the goal is %d %%", kept, minKeptPercent)

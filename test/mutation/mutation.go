@@ -1,0 +1,72 @@
+// Package mutation builds tests with bugs in the product, to show that the tests notice these bugs. The go command reads
+// the changed files from an overlay, so the source stays as it is.
+package mutation
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Edit replaces a text that occurs once in a source file. The new text can read the variable planted, which has the name
+// of the selected bug. File is relative to the folder of the test.
+type Edit struct{ File, Old, New string }
+
+// Build builds the tests of the present folder with edits, and returns the path of the program.
+func Build(t *testing.T, edits []Edit) (program string) {
+	t.Helper()
+	temp, overlay := t.TempDir(), struct{ Replace map[string]string }{map[string]string{}}
+	must := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for file, text := range apply(t, edits) {
+		source, err := filepath.Abs(file)
+		must(err)
+		overlay.Replace[source] = filepath.Join(temp, fmt.Sprint(len(overlay.Replace), ".go"))
+		must(os.WriteFile(overlay.Replace[source], []byte(text), 0o600))
+	}
+	list, err := json.Marshal(overlay)
+	must(err)
+	must(os.WriteFile(filepath.Join(temp, "overlay.json"), list, 0o600))
+	program = filepath.Join(temp, "planted.test")
+	// #nosec G204 -- our own files
+	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay="+filepath.Join(temp, "overlay.json"), "-o", program, ".")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build with planted bugs: %v\n%s", err, out)
+	}
+	return program
+}
+
+// apply returns the texts of the changed and the added files. Each package must have the name of its folder.
+func apply(t *testing.T, edits []Edit) map[string]string {
+	sources := map[string]string{}
+	for _, e := range edits {
+		if sources[e.File] == "" {
+			text, err := os.ReadFile(e.File)
+			dir, _ := filepath.Abs(filepath.Dir(e.File)) // Build reports this error
+			if err != nil {
+				t.Fatal(err)
+			}
+			sources[e.File] = string(text)
+			sources[filepath.Join(dir, "planted.go")] = "package " + filepath.Base(dir) + "\n\nimport \"os\"\n\nvar planted = os.Getenv(\"BERTH_BUG\")\n"
+		}
+		if n := strings.Count(sources[e.File], e.Old); n != 1 {
+			t.Fatalf("%s has the text %q %d times instead of once: change the planted edits", e.File, e.Old, n)
+		}
+		sources[e.File] = strings.Replace(sources[e.File], e.Old, e.New, 1)
+	}
+	return sources
+}
+
+// Run runs a program from Build with one bug, and returns its output. The error is nil if its tests have passed.
+func Run(program, bug string, args ...string) ([]byte, error) {
+	run := exec.Command(program, args...) // #nosec G204 -- our own test
+	run.Env = append(os.Environ(), "GOMAXPROCS=1", "BERTH_TORTURE=", "BERTH_BUG="+bug)
+	return run.CombinedOutput()
+}

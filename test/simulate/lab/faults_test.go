@@ -1,0 +1,44 @@
+package lab
+
+import (
+	"bytes"
+	"testing"
+
+	"berth/test/mutation"
+	"berth/test/tier"
+)
+
+// formerFaults are faults that berth has had, each with the violation that the week must report.
+var formerFaults = []struct{ name, violation, file, old, new string }{
+	{"far reservation", "idle GPUs, " + farReservation, "state/fit/calendar.go",
+		"if t.IsJob && t.MaxDuration > 0 {", `if planted == "far reservation" { return placed.AddDate(1, 0, 0) }; if t.IsJob && t.MaxDuration > 0 {`},
+	{"no bound", "an overdue run is passed", "model/passing.go",
+		"return !isSameJob &&", `return planted != "no bound" && !isSameJob &&`},
+	{"own sweep", "own sweep blocks a notebook", "state/concurrency.go",
+		`case hasWaitingJobs || r.Array != "":`, `case planted != "own sweep" && (hasWaitingJobs || r.Array != ""):`},
+	{"fewest runs", "a guarantee takes too much", "scheduler/victims.go",
+		"c.work += work", `if planted == "fewest runs" { work = 1 }; c.work += work`},
+	{"no warning", "stopped without a warning", "state/warnings.go",
+		`t.addEventOf("run.ends_soon", n, w.Reason, message)`, `if planted != "no warning" { t.addEventOf("run.ends_soon", n, w.Reason, message) }`},
+	{"endless retries", "too many retries", "state/restarts.go",
+		"if policy.MaxRestarts > 0 && count > policy.MaxRestarts {", `if policy.MaxRestarts > 0 && count > policy.MaxRestarts && planted != "endless retries" {`},
+	{"removed user", "work of a removed person", "state/userremoval.go", "if !isLive ||", `if planted == "removed user" || !isLive ||`},
+}
+
+// TestWeekNoticesFormerFaults puts one fault after another back.
+func TestWeekNoticesFormerFaults(t *testing.T) {
+	tier.Full(t, "year")
+	var edits []mutation.Edit
+	for _, f := range formerFaults {
+		edits = append(edits, mutation.Edit{File: "../../../" + f.file, Old: f.old, New: f.new})
+	}
+	program := mutation.Build(t, edits)
+	for _, f := range formerFaults {
+		t.Run(f.name, func(t *testing.T) {
+			t.Parallel()
+			if out, err := mutation.Run(program, f.name, "-test.run=^TestWeek$"); err == nil || !bytes.Contains(out, []byte(": "+f.violation+": ")) {
+				t.Errorf("the week must report %q:\n%s", f.violation, out)
+			}
+		})
+	}
+}
