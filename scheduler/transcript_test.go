@@ -188,6 +188,9 @@ func (s *scene) command(line string) string {
 	case "change": // the max duration
 		s.admin(&state.UpdateInstance{ID: s.ids[words[1]], Spec: model.Spec{MaxDuration: new(int64(span(args["max"]).Seconds()))}})
 		s.settle()
+	case "pin":
+		s.admin(&state.UpdateInstance{ID: s.ids[words[1]], Resources: model.ResourceRequest{NodeSelector: new(args["on"])}})
+		s.settle()
 	case "stop": // by the user; the processes still run
 		s.admin(&state.StopInstance{ID: s.ids[words[1]]})
 		s.settle()

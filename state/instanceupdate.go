@@ -333,8 +333,8 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	}
 	if !n.Resources.IsWithin(&old.Resources) || n.Priority < old.Priority { // the place was reserved for the old settings
 		n.PlaceReserved = false
-		if !n.OverdueSince.IsZero() { // other runs have passed only the old request
-			n.OverdueSince = t.at
+		if !n.OverdueSince.IsZero() { // else its owner could stop the same runs again and again, and never start
+			n.OverdueSince = t.at.Add(model.OverdueAfter)
 		}
 	}
 	if n.Resources != old.Resources || n.Spec.MaxDuration != old.Spec.MaxDuration { // the right to reclaim GPUs is checked again
