@@ -193,7 +193,7 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	}
 	n.Phase = model.PhaseAssigned
 	if t.notePassing(&n); isPassing(t, &n) {
-		message += "; it passes a larger run that waits, and goes back to the queue, after a warning, as soon as that lets the other run start"
+		message += "; it passes a larger run that waits, and must make room when that run can start"
 	}
 	t.runs.setPhase(&n, model.PhaseAssigned, "assigned", message)
 }

@@ -93,11 +93,14 @@ func gpusCell(i *model.Instance) string {
 	return gpusText(i.ResourcesInUse())
 }
 
+const lentText = "the GPUs are lent: the run may be stopped, after a warning, " +
+	"for the guaranteed GPUs of another workspace or for a waiting run that it has passed"
+
 // guaranteeText says whether another workspace can take the GPUs of a run; empty: no guarantee concerns the run.
 func guaranteeText(run *model.Run) string {
 	switch {
 	case run.Lent:
-		return "none, the GPUs are lent: the run may be stopped, after a warning, for the guaranteed GPUs of another workspace or for a waiting run that it has passed"
+		return "none, " + lentText
 	case run.Guaranteed && !run.Phase.IsTerminal():
 		return "within the guaranteed GPUs of the workspace"
 	}

@@ -38,6 +38,17 @@ func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 	return notes
 }
 
+// termLines say when a run that has just got its place must make room for other work.
+func termLines(i *model.Instance) (lines []string) {
+	if w := model.Warnings(i.Warnings).Of(model.ReasonReserved); w != nil {
+		lines = append(lines, "it "+output.Ending(w.EndsAt, w.Message))
+	}
+	if i.Lent {
+		lines = append(lines, lentText)
+	}
+	return lines
+}
+
 // endText returns when an instance or its run ends by itself, and why. If the reason is the instance's lifetime, the
 // reason is shown only once there is a warning that the end is near.
 func endText(i *model.Instance) string {

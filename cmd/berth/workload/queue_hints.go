@@ -62,7 +62,7 @@ func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
 // printQueueLines prints the queueLines of an instance below its status.
 func printQueueLines(ctx context.Context, a *cli.App, cl *client.Client, i *model.Instance) {
 	if a.IsForPeople() {
-		for _, line := range queueLines(ctx, cl, i) {
+		for _, line := range append(queueLines(ctx, cl, i), termLines(i)...) {
 			a.PrintLine("  %s", line)
 		}
 	}
