@@ -34,7 +34,7 @@ type Assignment struct {
 	AuthorizedKeys []string `json:"authorized_keys,omitempty"`
 	// Warnings are written to a file that the container can read.
 	Warnings []Warning `json:"warnings,omitempty"`
-	// IsIdle reports that the cluster has warned the owner of the run because its GPUs are idle.
+	// IsIdle reports that the cluster knows the run as idle.
 	IsIdle bool `json:"is_idle,omitempty"`
 	// Shortage says which resource the container lacks, as the cluster has recorded it; empty: none.
 	Shortage string `json:"shortage,omitempty"`

@@ -37,8 +37,8 @@ const (
 	ReasonHostNotReady = "host_not_ready"
 )
 
-// InheritOnFault gives a run without an own fault policy the policy of its workspace.
-func (r *Run) InheritOnFault(w *Workspace) {
+// inheritOnFault gives a run without an own fault policy the policy of its workspace.
+func (r *Run) inheritOnFault(w *Workspace) {
 	if r.InheritsOnFault || r.Spec.OnFault == "" {
 		r.Spec.OnFault, r.InheritsOnFault = w.OnFault, w.OnFault != ""
 	}

@@ -15,9 +15,9 @@ type Remedy struct {
 	Command string `json:"command" doc:"changes the instance and starts it again"`
 }
 
-// RemedyFor proposes to double the limit that the latest run has reached, up to the largest value that berth or the node
-// allows. The result is nil if the run has reached no limit, or if no larger value is possible.
-func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
+// RemedyFor proposes to double the limit that the latest run has reached, up to the largest value that berth, the node or
+// the workspace allows. The result is nil if the run has reached no limit, or if no larger value is possible.
+func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
 	var r *Remedy
 	var flag string
 	// double sets r and flag. had is the value of the run, and has is the value that the instance has by now.
@@ -39,7 +39,8 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts) *Remedy {
 	case reason == ReasonPidsLimit:
 		double("pids_limit", "pids-limit", "processes", run.Spec.MaxPids(had.CPUMilli), i.Spec.PidsLimit, MaxPidsLimit, words.Number)
 	case reason == ReasonMaxDuration && i.Spec.MaxDuration != 0:
-		double("max_duration_seconds", "max-duration", "of time", run.Spec.MaxDuration, i.Spec.MaxDuration, LongestMaxDuration, words.FlagSeconds)
+		longest := CapTime(LongestMaxDuration, w.Limits.MaxDuration)
+		double("max_duration_seconds", "max-duration", "of time", run.Spec.MaxDuration, min(i.Spec.MaxDuration, longest), longest, words.FlagSeconds)
 	}
 	switch {
 	case r == nil:

@@ -85,5 +85,6 @@ func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
 	costOfAll := func(each time.Duration) int64 {
 		return min(model.MaxMoney, model.Cost(rate, int64(array.JobArray.Counts.Total)*each.Milliseconds()))
 	}
-	return &model.ArrayPrice{MemberRate: rate, HourOfAll: costOfAll(time.Hour), MaxCost: costOfAll(time.Duration(array.Spec.MaxDuration) * time.Second)}
+	seconds := model.CapTime(array.Spec.MaxDuration, workspaces.Get(in, "id", array.Workspace).Limits.MaxDuration)
+	return &model.ArrayPrice{MemberRate: rate, HourOfAll: costOfAll(time.Hour), MaxCost: costOfAll(time.Duration(seconds) * time.Second)}
 }

@@ -48,7 +48,7 @@ func TestCommandLimits(t *testing.T) {
 			return c
 		}},
 		{"idle timeout of a workspace", boundaryAdmin, 5 * 60, model.MaxIdleTimeout, func(n int64) Command {
-			return &UpdateWorkspace{ID: "w0", IdleTimeout: &n}
+			return &UpdateWorkspace{ID: "w0", DefaultIdleTimeout: &n}
 		}},
 		{"warning of an idle instance", boundaryAdmin, 60, model.MaxIdleTimeout, func(n int64) Command {
 			return &UpdateWorkspace{ID: "w0", IdleWarn: &n}

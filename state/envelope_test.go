@@ -176,7 +176,7 @@ func sampleCommands() []Command {
 		&AddAuthorizedKey{ID: "s1", Workspace: "w1", Name: "laptop", PublicKey: "ssh-ed25519 AAAA"},
 		&RemoveAuthorizedKey{ID: "s1", Workspace: "w1"},
 		&KeepInstance{ID: "i1", Until: sampleTime},
-		&UpdateWorkspace{ID: "w1", IdleTimeout: ptr(int64(3600))},
+		&UpdateWorkspace{ID: "w1", DefaultIdleTimeout: ptr(int64(3600))},
 		&Report{model.Report{Node: "n1", Stamp: model.BootTimestamp{BootID: "b", BoottimeMS: 5},
 			Idle: &[]model.RunIdle{{Run: "r1", Epoch: epoch, IsIdle: true}}}},
 		&CreateInstance{ID: "i1", Workspace: "w1", Name: "dev", Template: model.TemplateRef{Name: "demo"}, Resources: template.Resources,
@@ -283,6 +283,7 @@ func sampleCommands() []Command {
 		&UpdateOutputCopies{Outputs: []model.Output{LogOf("r1")}},
 		&EndOutputCopy{ID: "c1", Error: "m", Stored: model.StoredOutput{Folder: "f", MiB: 1, HasMetrics: true}},
 		&OutdateResults{Volume: "v1"},
+		&UpdateWorkspace{ID: "w1", Limits: model.LimitChanges{MaxDuration: some(int64(28800)), IdleTimeout: some(int64(7200))}},
 	}
 }
 

@@ -101,7 +101,7 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 	if w := t.workspace(id); w != nil {
 		return w
 	}
-	w := &model.Workspace{ID: id, Name: new("restored"), SlugUnconfirmed: true, IdleTimeout: model.DefaultIdleTimeout,
+	w := &model.Workspace{ID: id, Name: new("restored"), SlugUnconfirmed: true, DefaultIdleTimeout: model.DefaultIdleTimeout,
 		Retention: model.Retention{Unit: "days", Value: model.DefaultRetentionDays}, CreatedAt: t.at, UpdatedAt: t.at, ModifyIndex: t.index}
 	if cmp.Or(t.assignSlug(w, true), t.setDefaultLimits(w)) != nil {
 		return nil

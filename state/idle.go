@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/internal/words"
@@ -16,14 +17,43 @@ func (t runRules) applyIdle(node string, r *model.RunIdle) {
 	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Phase != model.PhaseRunning || run.Spec.IdleTimeout == 0 {
 		return
 	}
-	if isWarned := run.Warnings.Of(model.ReasonIdle) != nil; isWarned == r.IsIdle {
+	if run.IsIdle() == r.IsIdle || run.Desired == model.RunDesiredStopped {
 		return
 	}
-	if !r.IsIdle {
-		t.withdrawWarning(run, model.ReasonIdle, "its GPUs are used again")
+	// The stop of one member ends a whole gang, so a gang is idle only while all its members are.
+	gang := WithGangs(t, []*model.Run{run})
+	isIdle := func(member *model.Run) bool {
+		return member.ID == run.ID && r.IsIdle || member.ID != run.ID && member.IsIdle()
+	}
+	isInUse := slices.ContainsFunc(gang, func(member *model.Run) bool { return !isIdle(member) })
+	for _, member := range gang {
+		n := *member
+		n.IsIdleInBusyGang = isInUse && isIdle(member)
+		switch isWarned := n.Warnings.Of(model.ReasonIdle) != nil; {
+		case isInUse && isWarned:
+			t.withdrawWarning(&n, model.ReasonIdle, "it is used again")
+		case !isInUse && !isWarned:
+			n.IdleWarnedAt = t.at
+			t.warnIdle(&n)
+		case n.IsIdleInBusyGang != member.IsIdleInBusyGang:
+			t.put(&n)
+		}
+	}
+}
+
+// askGangForIdleReports makes the nodes report the idle members of a gang again after the end of a member, which may have
+// been the last one in use.
+func (t runRules) askGangForIdleReports(ended *model.Run) {
+	if ended.Group == "" {
 		return
 	}
-	t.warnIdle(run)
+	for _, member := range t.view().Gang(ended.Group) {
+		if member.IsIdleInBusyGang && member.Phase.IsActive() {
+			n := *member
+			n.IsIdleInBusyGang = false
+			t.put(&n)
+		}
+	}
 }
 
 // warnIdle announces the stop of an idle run: after the warning time, but not before KeptUntil.
@@ -34,9 +64,38 @@ func (t runRules) warnIdle(run *model.Run) {
 	}
 	n := *run
 	n.IdleWarningTerm = t.term
-	t.warn(&n, model.Warning{Reason: model.ReasonIdle, EndsAt: end,
-		Text: message.New("its GPUs are idle").
-			Also("`berth instance keep %s --for 4h` keeps it running", instanceName(t, run))})
+	n.Warnings = n.Warnings.With(model.Warning{Reason: model.ReasonIdle}) // KeepCommand counts from the warning
+	text := message.New("its GPUs are idle")
+	if keep := t.view().KeepCommand(&n, end); keep != "" {
+		text = text.Also("`%s` keeps it running", keep)
+	}
+	t.warn(&n, model.Warning{Reason: model.ReasonIdle, EndsAt: end, Text: text})
+}
+
+// keepDeadline returns the latest time until which the limit of the workspace lets a run be kept; zero: there is no limit.
+// The limit counts from the first warning, so all keeps together at most double the idle time that the limit allows.
+func (v View) keepDeadline(run *model.Run, now time.Time) time.Time {
+	limit := v.Workspace(run.Workspace).Limits.IdleTimeout
+	if limit == nil {
+		return time.Time{}
+	}
+	if run.Warnings.Of(model.ReasonIdle) != nil {
+		now = run.IdleWarnedAt
+	}
+	return now.Add(time.Duration(*limit) * time.Second)
+}
+
+// KeepCommand returns a command that keeps an idle run, and that works until the announced stop; empty: the run can't be
+// kept any longer.
+func (v View) KeepCommand(run *model.Run, stop time.Time) string {
+	span := 4 * time.Hour
+	if deadline := v.keepDeadline(run, stop); !deadline.IsZero() {
+		span = min(span, deadline.Sub(stop).Truncate(time.Minute))
+	}
+	if span <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("berth instance keep %s --for %s", v.Instance(run.Instance).JobName(), words.FlagSeconds(int64(span/time.Second)))
 }
 
 // idleStopAt returns when a Sweep stops an idle run; zero: never.
@@ -88,6 +147,12 @@ func (c *KeepInstance) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "instance %s has no idle timeout, so it isn't stopped when it is idle", inst.Name)
 	case !c.Until.After(t.at) || c.Until.After(longest):
 		return model.InvalidField("until", "%s isn't between now and %s", words.ExactTime(c.Until), words.ExactTime(longest))
+	}
+	if deadline := t.view().keepDeadline(run, t.at); !deadline.IsZero() && c.Until.After(deadline) {
+		w := t.workspace(run.Workspace)
+		return model.InvalidField("until", "workspace %s limits the idle timeout to %s, so %s can be kept only until %s: "+
+			"choose a shorter time, use the instance, or ask an admin of the workspace to raise the limit",
+			w.Slug, words.Seconds(*w.Limits.IdleTimeout), inst.Name, words.ExactTime(deadline))
 	}
 	t.result.Object, t.result.Run = c.ID, run.ID
 	for named := range namedInstances(t, c.ID) {

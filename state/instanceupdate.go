@@ -87,9 +87,11 @@ func (c *UpdateInstance) changeMembers(t *entryTx, array *model.Instance) error 
 
 // change checks the changes of one instance, and writes the instance.
 func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
-	n := c.merge(old, t.workspace(old.Workspace))
+	w := t.workspace(old.Workspace)
+	n := c.merge(old, w)
 	changed := old.ChangedFields(n)
-	err := cmp.Or(t.instances.checkChangeable(old, n, changed), n.Validate(), c.checkIdleTimeout(old, n), t.instances.checkUpdate(old, n))
+	err := cmp.Or(t.instances.checkChangeable(old, n, changed), n.Validate(), w.CheckTimeLimits(&c.Spec, n.Resources.GPUCount),
+		c.checkIdleTimeout(old, n), t.instances.checkUpdate(old, n))
 	switch {
 	case err != nil || len(changed) == 0:
 		return err
@@ -181,7 +183,7 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	case had && !has:
 		n.Spec.IdleTimeout, n.Spec.IdleWarn = 0, 0
 	case has && !had && n.Kind == model.KindInteractive && n.Spec.Stoppable && n.Spec.IdleTimeout == 0:
-		n.Spec.IdleTimeout, n.Spec.IdleWarn = w.IdleTimeout, w.IdleWarn
+		n.Spec.IdleTimeout, n.Spec.IdleWarn = w.IdleTimeoutOfNew(), w.IdleWarn
 	}
 	model.Overlay(&n.Spec, &c.Spec)
 	model.Overlay(&n.Policies, &c.Policies)
@@ -306,13 +308,13 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 			continue
 		}
 		n := old.WithSettingsOf(inst)
-		n.InheritOnFault(t.workspace(inst.Workspace))
 		if blocker != "" || c.Spec.MaxDuration == nil { // other changes must not apply a max duration refused earlier
 			n.Spec.MaxDuration = old.Spec.MaxDuration
 		}
 		if n.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil { // only the next run has no GPUs
 			n.Spec.IdleTimeout, n.Spec.IdleWarn = old.Spec.IdleTimeout, old.Spec.IdleWarn
 		}
+		n.FollowWorkspace(t.workspace(inst.Workspace))
 		if reflect.DeepEqual(n, old) {
 			continue
 		}
@@ -360,7 +362,8 @@ func (t runRules) changeActive(old, n *model.Run) {
 		t.books().SetMaxDuration(n.ID, n.Spec.MaxDuration)
 		n.Warnings = n.Warnings.Without(model.ReasonAnyBudget).Without(model.ReasonMaxDuration)
 	}
-	if n.Spec.IdleTimeout != old.Spec.IdleTimeout {
+	// Under a limit only the node withdraws the warning. Otherwise each change of the timeout would postpone the stop.
+	if n.Spec.IdleTimeout != old.Spec.IdleTimeout && t.workspace(n.Workspace).Limits.IdleTimeout == nil {
 		n.Warnings = n.Warnings.Without(model.ReasonIdle)
 	}
 	t.put(n)
@@ -376,5 +379,5 @@ func (v View) ChangesAtNextStart(inst *model.Instance) []model.Change {
 	if m == nil {
 		return nil
 	}
-	return inst.ChangesSince(v.Run(inst.Run), int(m.FailoverMS/1000))
+	return inst.WithTimeLimits(v.Workspace(inst.Workspace)).ChangesSince(v.Run(inst.Run), int(m.FailoverMS/1000))
 }

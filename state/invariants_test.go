@@ -41,7 +41,7 @@ var invariantsAll = func() []invariant {
 		{placesOpen, nil}, {placesAllowed, nil}, {labelsStay, []string{nodesName}}, {tokensSpent, nil},
 		{keysKeep, []string{keys.Name}}, {auditGrows, []string{audits.Name}}, {readersDecided, []string{events.Name}},
 		{drainsAnnounced, []string{d, n, r}}, {stopsAnnounced, []string{r}}, {placesKept, []string{i, r}},
-		{drainsHold, []string{d, r}}, {faultPoliciesInherited, []string{r, w}},
+		{drainsHold, []string{d, r}}, {faultPoliciesInherited, []string{r, w}}, {timeLimitsHold, []string{r, w}},
 		{heldTimeCounts, nil}, {jobsFunded, []string{billing.Meters.Name}},
 		{volumesReplacedOpenly, []string{v}}, {arraysHold, []string{i, r, v}}, {arrayBudgetsHold, []string{i, billing.Meters.Name, billing.ArrayAccounts.Name}},
 		{reservationsHold, []string{reservations.Name, r, w, members.Name}}, {calendarSwept, nil},

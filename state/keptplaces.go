@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/billing"
 	"berth/state/fit"
@@ -71,7 +72,9 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	if !isActiveAndNotStopping(run) {
 		return "not all of it is running"
 	}
-	switch node := nodes.Get(t, "id", run.Node); {
+	w := t.workspace(inst.Workspace)
+	inst = inst.WithTimeLimits(w)
+	switch node, limit := nodes.Get(t, "id", run.Node), w.Limits.MaxDuration; {
 	case needsMoreGPUs(inst, run):
 		return "it needs more GPUs than it has"
 	case !hasRoomToGrow(t, node, run, GrantOn(t, node.ID, inst.Resources)):
@@ -82,6 +85,8 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 		return "a waiting run needs its lent GPUs"
 	case run.FreeHoldMS-billing.Meters.Get(t, run.ID).ChargedMS > maxFreeHold.Milliseconds():
 		return "it was restarted again and again before it had run for a while"
+	case limit != nil && heldTime(run, t.at) >= time.Duration(*limit)*time.Second:
+		return "it has held the place for " + words.Seconds(*limit) + ", the max duration of the workspace"
 	case run.Spec.MaxDuration == 0:
 		return ""
 	case inst.Spec.MaxDuration == 0:
@@ -143,6 +148,9 @@ func (t instanceRules) startPromisedRuns(members []*model.Instance) {
 			// end.
 			run.IsEndPostponed = old.IsEndPostponed || old.Spec.MaxDuration > 0
 			run.FreeHoldMS, run.PassedAt = freeHoldAfter(old), old.PassedAt
+			if t.workspace(m.Workspace).Limits.MaxDuration != nil {
+				run.EarlierHoldMS = heldTime(old, t.at).Milliseconds()
+			}
 		}
 		if old.Node == "" { // the restart of a waiting run keeps its age in the queue
 			run.QueueKey = cmp.Or(old.QueueKey, old.ID)

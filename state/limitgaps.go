@@ -7,23 +7,24 @@ import (
 	"berth/model"
 )
 
-// A limit gap is an active run on which a price or a budget has no effect, against the expectation of the operator. For
-// example, the price of a run is fixed at its placement, so a later price doesn't apply.
+// A limit gap is an active run on which a price, a budget or a max duration has no effect, against the expectation of the
+// operator. For example, the price of a run is fixed at its placement, so a later price doesn't apply.
 
-// LimitGaps returns warnings about the active runs of a workspace on which a price or a budget has
-// no effect. Each warning names the instances with the same reason.
+// LimitGaps returns warnings about the active runs of a workspace that are limit gaps.
+// Each warning names the instances with the same reason.
 func (m Money) LimitGaps(workspace string) (warnings []string) {
 	var reasons []string
 	names := map[string][]string{} // by reason
 	for r := range m.ActiveRuns(workspace) {
-		gap := m.limitGap(r)
-		if gap == "" {
-			continue
+		for _, gap := range []string{m.limitGap(r), maxDurationGap(m.Workspace(workspace), r)} {
+			if gap == "" {
+				continue
+			}
+			if names[gap] == nil {
+				reasons = append(reasons, gap)
+			}
+			names[gap] = append(names[gap], instanceName(m, r))
 		}
-		if names[gap] == nil {
-			reasons = append(reasons, gap)
-		}
-		names[gap] = append(names[gap], instanceName(m, r))
 	}
 	for _, reason := range reasons {
 		list := names[reason]

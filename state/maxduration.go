@@ -72,8 +72,8 @@ func (v View) findCrossedReservation(extended *model.Run, now time.Time) *model.
 // ExtensionCommand returns the command that doubles the max duration of an active run; empty: the caller can't extend
 // the run now.
 func (v View) ExtensionCommand(run *model.Run, by Caller, now time.Time) string {
-	seconds := min(2*run.Spec.MaxDuration, model.LongestMaxDuration)
-	if seconds == run.Spec.MaxDuration || run.Priority > 0 && !by.isClusterAdmin() || v.MaxDurationBlocker(run, seconds, by, now) != "" {
+	seconds := model.CapTime(min(2*run.Spec.MaxDuration, model.LongestMaxDuration), v.Workspace(run.Workspace).Limits.MaxDuration)
+	if seconds <= run.Spec.MaxDuration || run.Priority > 0 && !by.isClusterAdmin() || v.MaxDurationBlocker(run, seconds, by, now) != "" {
 		return ""
 	}
 	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.Array, run.Instance)).Name, words.FlagSeconds(seconds))

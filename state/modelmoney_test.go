@@ -114,7 +114,10 @@ func (m *modelRun) tightenBudget(t *rapid.T) {
 
 func (m *modelRun) drawLimit(t *rapid.T, c *UpdateWorkspace) {
 	in, today := m.view().Money(time.Time{}), model.DayOf(unixMicro(m.now+m.skew))
-	switch upTo(t, 15, "limit") {
+	switch upTo(t, 16, "limit") {
+	case 16:
+		c.Limits.MaxDuration = model.Optional[int64]{Set: true, Value: one(t, []*int64{nil, new(int64(3600)), new(int64(86400))}, "max duration")}
+		c.Limits.IdleTimeout = model.Optional[int64]{Set: true, Value: one(t, []*int64{nil, new(int64(600))}, "idle timeout")}
 	case 2:
 		s := monthTotals(m.view(), billing.WorkspaceLevel, c.ID, today)
 		c.Limits.MonthlyBudget = m.drawBudget(t, s.Spent+s.Reserved)

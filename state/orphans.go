@@ -45,6 +45,7 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 	inst = t.volumes.returnFound(inst, n.ID, volume)
 	run := t.runs.next(inst, o.Container)
 	run.User, run.Volume, run.Epoch = inst.Owner, volume, o.Epoch
+	run.Spec.MaxDuration = inst.Spec.MaxDuration // the limit of the workspace could end the old container without a warning
 	s := &Suggestion{Node: n.ID, Stamp: c.Stamp}
 	for _, uuid := range o.Devices {
 		s.Devices = append(s.Devices, model.DeviceAllocation{UUID: uuid, Milli: o.Milli})

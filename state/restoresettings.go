@@ -117,12 +117,12 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 
 func (t restorer) mergeRun(inst *model.Instance, old, current *model.Run) {
 	n := old.WithSettingsOf(inst)
-	n.InheritOnFault(t.workspace(inst.Workspace))
 	n.KeptUntil = latestOf(old.KeptUntil, current.KeptUntil)
 	if old.Phase.IsActive() { // the limits of the instance may be only for the next run
 		n.Spec.MaxDuration = longerLimit(old.Spec.MaxDuration, current.Spec.MaxDuration)
 		n.Spec.IdleTimeout = longerLimit(old.Spec.IdleTimeout, current.Spec.IdleTimeout)
 	}
+	n.FollowWorkspace(t.workspace(inst.Workspace))
 	if w := current.Warnings.Of(model.ReasonIdle); old.Warnings.Of(model.ReasonIdle) != nil {
 		n.Warnings = n.Warnings.Without(model.ReasonIdle)
 		if w != nil {

@@ -83,6 +83,7 @@ const (
 // start checks the limits and budgets (admission), and creates the next run of an instance. The run waits for the
 // scheduler.
 func (t runRules) start(inst *model.Instance, id string) error {
+	t.noteMaxDuration(inst)
 	if inst.JobArray != nil {
 		return t.arrays.start(inst)
 	}
@@ -136,7 +137,7 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 		Array: inst.Array, Since: t.at, ModifyIndex: t.index,
 	}
 	if w := t.workspace(inst.Workspace); w != nil {
-		run.InheritOnFault(w)
+		run.FollowWorkspace(w)
 	}
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	if prev := t.latestRun(inst); prev != nil {
@@ -245,6 +246,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	t.devices.markReleasing(&n)
 	t.keepLog(&n)
 	t.setPhase(&n, phase, reason, message)
+	t.askGangForIdleReports(&n)
 	t.noteEndOnPlaces(&n, time.Duration(lived-n.Unused.StartupMS)*time.Millisecond)
 	t.instances.afterRunEnded(n.Instance)
 }

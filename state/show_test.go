@@ -118,6 +118,8 @@ func (w *world) show(l *line) (string, bool) {
 		for _, volume := range v.NodeOrders(id).PurgeVolumes {
 			out.WriteString(volume + "\n")
 		}
+	case "times":
+		out.WriteString(showTimes(v, l.words[1:]))
 	case "next-due":
 		fmt.Fprintln(&out, v.NextSweepAt().Format(time.RFC3339))
 	case "registries":

@@ -32,7 +32,7 @@ function optionsOf(request, parent = "") {
 // limitsOf returns the limits that a request can change.
 function limitsOf(request) {
   return Object.entries(schemas[request].properties).flatMap(([name, { description, "x-title": title, "x-flag": flag, "x-for-admins": isForAdmins, "x-grants": isGrant = false }]) =>
-    flag ? [{ name, title, flag, isForAdmins, isGrant, isMoney: name.endsWith("_micro_usd"), hint: `${description[0].toUpperCase()}${description.slice(1)}.` }] : [],
+    flag ? [{ name, title, flag, isForAdmins, isGrant, isMoney: name.endsWith("_micro_usd"), isTime: name.endsWith("_seconds"), hint: `${description[0].toUpperCase()}${description.slice(1)}.` }] : [],
   );
 }
 

@@ -63,6 +63,9 @@ func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements,
 // planPlacement returns where count copies of a run would be placed now. The budgets of w pay for the runs; w may be
 // nil.
 func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, excluded []string) *model.Placements {
+	if w != nil {
+		run.FollowWorkspace(w)
+	}
 	allowReservedGPUs(v, run, w)
 	if w != nil && len(w.Pools) > 0 { // the workspace decides which nodes the run may use
 		run.Workspace = w.ID
@@ -102,11 +105,11 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 	if err := inst.Validate(); err != nil {
 		return nil, err
 	}
+	inst = inst.WithTimeLimits(w)
 	addArrayPrice(v, inst)
 	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind,
 		Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
 	run.Size = members
-	run.InheritOnFault(w)
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, members), nil).Placement}
 	wait, err := state.BindDependencies(v.View, inst, c.After)
 	if err != nil {
@@ -114,7 +117,7 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 	}
 	inst.Plan.Placement.Denied = cmp.Or(wait, inst.Plan.Placement.Denied)
 	if old := v.InstanceByName(w.ID, c.Name); old != nil && v.CheckOwner(old) == nil {
-		inst.Plan.Changes = old.ChangesTo(inst)
+		inst.Plan.Changes = old.WithTimeLimits(w).ChangesTo(inst)
 	}
 	return inst, nil
 }

@@ -80,7 +80,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(chooseIdleTimeout(&spec, w, t, b), addUpload(ctx, v, &spec, w, b)); err != nil {
+	if err := cmp.Or(w.CheckTimeLimits(&b.Spec, chooseResources(v, t, b).GPUCount), chooseIdleTimeout(&spec, w, t, b), addUpload(ctx, v, &spec, w, b)); err != nil {
 		return nil, err
 	}
 	end, err := model.StoredTime("to_be_deleted_at", b.ToBeDeletedAt)
@@ -131,7 +131,7 @@ func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequ
 func chooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
 	gpus := b.Resources.WithDefaults(t.Resources).GPUCount
 	if b.IdleTimeout == nil && t.IdleTimeout == nil && gpus > 0 && t.Kind == model.KindInteractive && spec.Stoppable {
-		spec.IdleTimeout = w.IdleTimeout
+		spec.IdleTimeout = w.IdleTimeoutOfNew()
 	}
 	if spec.IdleTimeout > 0 && b.IdleWarn == nil && t.IdleWarn == nil {
 		spec.IdleWarn = w.IdleWarn

@@ -50,7 +50,7 @@ func TestObjectsInFields(t *testing.T) {
 }
 
 func TestChooseIdleTimeout(t *testing.T) {
-	w := &model.Workspace{IdleTimeout: 7200, IdleWarn: 600}
+	w := &model.Workspace{DefaultIdleTimeout: 7200, IdleWarn: 600}
 	zero, hour := new(int64(0)), new(int64(3600))
 	for name, c := range map[string]struct {
 		change        func(*model.RunSpec, *model.Template, *model.CreateInstanceRequest)

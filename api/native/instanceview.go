@@ -18,7 +18,7 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 		return presentGang(v, inst, PresentInstance)
 	}
 	out := *withoutContents(v, inst)
-	out.Warnings, out.ChangeableOptions = instanceWarnings(v, inst), inst.Spec.Changeable()
+	out.Warnings, out.ChangeableOptions = instanceWarnings(v, inst), inst.WithTimeLimits(v.Workspace(inst.Workspace)).Spec.Changeable()
 	out.After = state.DescribeDependencies(v.View, inst.After)
 	addLatestRun(v, &out)
 	addNextStart(v, &out)
@@ -98,7 +98,7 @@ func addRemedy(v *api.View, inst *model.Instance) {
 	if canRestart := inst.Group == "" && inst.Array == "" && inst.Spec.Stoppable; !run.Phase.IsTerminal() && !canRestart {
 		return
 	}
-	remedy := changed.RemedyFor(run, state.FactsFor(v.View, v.Node(run.Node), &changed.Resources))
+	remedy := changed.RemedyFor(run, state.FactsFor(v.View, v.Node(run.Node), &changed.Resources), v.Workspace(run.Workspace))
 	// Only a caller who may follow the advice gets it. A priority above 0 needs a cluster admin.
 	if remedy != nil && v.CheckOwner(inst) == nil && (inst.Priority <= 0 || v.IsClusterAdmin()) {
 		inst.Remedy = remedy

@@ -37,7 +37,7 @@ func runWarnings(v *api.View, run *model.Run) []model.Warning {
 		switch w, inst := &all[i], v.Instance(run.Instance); {
 		case inst == nil:
 		case w.Reason == model.ReasonIdle:
-			w.Fix.Command = fmt.Sprintf("berth instance keep %s --for 4h", inst.Name)
+			w.Fix.Command = v.KeepCommand(run, w.EndsAt)
 		case w.Reason == model.ReasonMaxDuration:
 			w.Fix.Command = v.ExtensionCommand(run, v.Caller.StateCaller(), v.Now())
 		}

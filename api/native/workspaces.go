@@ -70,7 +70,7 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	}
 	return ChangeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID: w.ID, Name: b.Name.Value, ClearName: b.Name.Set && b.Name.Value == nil, Slug: b.Slug, SlugUnconfirmed: b.SlugUnconfirmed, Description: b.Description,
-		Settings: b.Settings, Retention: b.Retention, IdleTimeout: b.IdleTimeout, IdleWarn: b.IdleWarn, OnFault: onFault, Pools: b.Pools,
+		Settings: b.Settings, Retention: b.Retention, DefaultIdleTimeout: b.DefaultIdleTimeout, IdleWarn: b.IdleWarn, OnFault: onFault, Pools: b.Pools,
 		Plan: b.Plan, Limits: b.LimitTable, Ceilings: b.Ceilings.LimitTable, KillSwitch: b.KillSwitch, IsDefault: b.IsDefault,
 	})
 }

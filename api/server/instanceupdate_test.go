@@ -17,7 +17,7 @@ import (
 func TestUpdateInstance(t *testing.T) {
 	r := newRig(t)
 	decode[model.Template](t, r.request("POST", "templates", `{"name":"home","image":"demo","volume_path":"/data","resources":{"storage_mib":100}}`), 201)
-	decode[model.Workspace](t, r.request("PATCH", "workspaces/default", `{"idle_timeout_seconds":3600}`), 200)
+	decode[model.Workspace](t, r.request("PATCH", "workspaces/default", `{"default_idle_timeout_seconds":3600}`), 200)
 	decode[model.Member](t, r.request("POST", "workspaces/default/members", `{"user":"anna"}`), 201)
 	project := decode[model.Project](t, r.request("POST", "workspaces/default/projects", `{"title":"P"}`), 201)
 	anna := access.Principal{User: "anna", Role: model.RoleMember}

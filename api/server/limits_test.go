@@ -114,7 +114,7 @@ func TestEachLimit(t *testing.T) {
 			{"cluster", `{"new_workspace_defaults":{%s}}`, []string{"new_workspace_defaults"}, !l.IsGrant},
 			{"cluster", `{"new_workspace_defaults":{"ceilings":{%s}}}`, []string{"new_workspace_defaults", "ceilings"}, l.HasCeiling()},
 		} {
-			amount := float64(100 + i)
+			amount := float64(1000 + i)
 			if l.IsGrant {
 				amount = 0 // a guarantee can't exceed the GPUs of the cluster
 			}

@@ -33,7 +33,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	if run.ServesLauncher() { // only member 0 of this gang runs the command that the probe checks
 		a.Spec.Probe = nil
 	}
-	a.IsIdle, a.Shortage = run.Warnings.Of(model.ReasonIdle) != nil, run.Shortage()
+	a.IsIdle, a.Shortage = run.IsIdle(), run.Shortage()
 	a.Warnings, a.User = slices.Clone(run.Warnings), run.User
 	if w := view.Workspace(run.Workspace); w != nil {
 		a.WorkspaceName = w.Slug

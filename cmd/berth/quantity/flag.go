@@ -125,8 +125,11 @@ func FormatNumber(n int64, unit string) string { return units[unit].format(n) }
 
 // LimitFlag returns a flag value for a limit, or "none". An absent flag leaves target unset.
 func LimitFlag(l *model.Limit, target *model.Optional[int64]) pflag.Value {
-	if l.IsMoney() {
+	switch {
+	case l.IsMoney():
 		return MoneyLimitFlag(target)
+	case l.IsTime():
+		return limitFlag("duration|none", parseSeconds, target)
 	}
 	return limitFlag("number|none", parseCount, target)
 }

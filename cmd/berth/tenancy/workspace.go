@@ -131,10 +131,12 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 		Short: "Change a workspace's name, slug, plan, limits, pools or retention",
 		Long: `Changes the settings of a workspace whose flags are given. Budgets are in USD; none
 removes a budget. A lower limit doesn't stop current runs, but prevents new ones. A
-spending limit can't be lower than the amount already spent and reserved.`,
+spending limit can't be lower than the amount already spent and reserved. Waiting runs
+get a new --max-duration and --idle-timeout at once, active runs only the idle timeout.`,
 		Example: `  berth workspace set vision --max-concurrent-runs 20
   berth workspace set vision --daily-budget 100 --user-daily-budget 12.50
   berth workspace set vision --spending-limit none
+  berth workspace set vision --max-duration 2d --idle-timeout 2h
   berth workspace set course --pools teaching`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if err := cmp.Or(cli.RejectBoth(c, "name", "no-name"), cli.RequireChange(c, change)); err != nil {
@@ -164,8 +166,8 @@ spending limit can't be lower than the amount already spent and reserved.`,
 		})
 	f.Var(quantity.TextFlag(&change.Description), "description", "new description")
 	f.Var(quantity.TextFlag(&change.Plan, planNames...), "plan", strings.Join(planNames, ", "))
-	f.Var(quantity.NumberFlag(&change.IdleTimeout, "seconds"), "idle-timeout",
-		"stop new interactive instances when their GPUs are idle for this time, such as 2h (0: never)")
+	f.Var(quantity.NumberFlag(&change.DefaultIdleTimeout, "seconds"), "idle-default",
+		"idle timeout of new interactive instances while there is no limit --idle-timeout; members may choose another (0: never)")
 	f.Var(quantity.NumberFlag(&change.IdleWarn, "seconds"), "idle-warn",
 		"warn the owner this long before an idle instance is stopped, such as 30m (0: "+
 			"10 minutes, a twelfth of a long idle timeout, or half of a short one)")

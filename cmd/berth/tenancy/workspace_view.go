@@ -55,7 +55,7 @@ func workspaceDetail(w *model.Workspace) []output.Section {
 		{Label: "Status", Text: workspaceStatus(w)},
 	}, limitSections(w), []output.Section{
 		{Label: "Data retention", Text: fmt.Sprintf("%d %s", w.Retention.Value, w.Retention.Unit)},
-		{Label: "Idle timeout", Text: idleTimeoutText(w)},
+		{Label: "Idle default", Text: idleDefaultText(w)},
 		{Label: "Pools", Text: poolsText(w)},
 		{Label: "On GPU fault", Text: string(w.OnFault)},
 		{Label: "Settings", Text: string(w.Settings)},
@@ -67,11 +67,11 @@ func workspaceDetail(w *model.Workspace) []output.Section {
 
 func poolsText(w *model.Workspace) string { return cmp.Or(strings.Join(w.Pools, ","), label.Open) }
 
-func idleTimeoutText(w *model.Workspace) string {
-	if w.IdleTimeout == 0 {
+func idleDefaultText(w *model.Workspace) string {
+	if w.IdleTimeoutOfNew() == 0 {
 		return "never"
 	}
-	text := words.Seconds(w.IdleTimeout)
+	text := words.Seconds(w.IdleTimeoutOfNew())
 	if w.IdleWarn > 0 {
 		text += ", with a warning " + words.Seconds(w.IdleWarn) + " before"
 	}

@@ -155,7 +155,8 @@ func instanceKeepCommand(a *cli.App) *cobra.Command {
 		Use:   "keep NAME [--for DURATION]",
 		Short: "Keep an idle instance running for some time",
 		Long: `Keeps an instance with an idle timeout running for some time, even if its GPUs are idle.
-This applies to the present run only, not after the next start.`,
+This applies to the present run only, not after the next start. If the workspace limits the
+idle timeout, an instance can be kept for at most that time after its first warning.`,
 		Example: "  berth instance keep nb --for 4h",
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			until := time.Now().Add(*span).UTC().Truncate(time.Second)

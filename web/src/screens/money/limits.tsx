@@ -21,6 +21,8 @@ interface Limit {
   flag: string;
   isForAdmins: boolean;
   isMoney: boolean;
+  /** The value is in seconds, and is typed in hours. */
+  isTime: boolean;
   /** The value gives something to the workspace, so no value means nothing. */
   isGrant: boolean;
 }
@@ -28,12 +30,20 @@ interface Limit {
 /** Limits by name. Null and undefined: there is no limit. */
 type Values = Record<string, unknown>;
 
-const textOf = ({ name, isMoney }: Limit, values: Values) =>
-  isMoney ? amountText(values[name] as number | undefined) : String(values[name] ?? "");
+function textOf({ name, isMoney, isTime }: Limit, values: Values) {
+  const value = values[name] as number | undefined;
+  return isMoney ? amountText(value) : String(isTime && value ? +(value / 3600).toFixed(4) : (value ?? ""));
+}
+
+const labelOf = ({ title, isMoney, isTime }: Limit) => title + (isMoney ? ", in USD" : isTime ? ", in hours" : "");
 
 /** Returns what somebody has typed as the value of a limit; null removes the limit. */
-function parseLimit({ title, isMoney }: Limit, text: string): number | null {
+function parseLimit({ title, isMoney, isTime }: Limit, text: string): number | null {
   if (!text.trim()) return null;
+  if (isTime) {
+    if (!/^\d{1,4}(\.\d+)?$/.test(text.trim())) throw new ApiError(`${title}: "${text}" is no number of hours.`, "invalid");
+    return Math.round(Number(text) * 3600);
+  }
   const value = isMoney ? parseAmount(text) : /^\d{1,9}$/.test(text.trim()) ? Number(text) : undefined;
   if (value === undefined) throw new ApiError(`${title}: "${text}" is no ${isMoney ? "amount such as 12.50" : "whole number"}.`, "invalid");
   return value;
@@ -94,7 +104,10 @@ interface FormProps {
 function Form({ limits, values, command, save, onClose }: FormProps) {
   const typed = useSignal<Record<string, string>>({});
   const changed = limits.filter(({ name }) => name in typed.value);
-  const options = changed.map(({ name, flag }) => `--${flag} ${quote(typed.value[name].trim() || "none")}`);
+  const options = changed.map(({ name, flag, isTime }) => {
+    const text = typed.value[name].trim();
+    return `--${flag} ${quote(text ? text + (isTime ? "h" : "") : "none")}`;
+  });
   const submit = async () => {
     await save(Object.fromEntries(changed.map((limit) => [limit.name, parseLimit(limit, typed.value[limit.name])])));
     onClose();
@@ -102,13 +115,14 @@ function Form({ limits, values, command, save, onClose }: FormProps) {
   return (
     <div class="content money-form">
       <p>
-        When a budget is used up, the runs that it pays for are stopped. Their files stay. The other limits stop nothing: new runs wait.
+        When a budget is used up, the runs that it pays for are stopped. Their files stay. A time limit stops a run after a warning. The
+        other limits stop nothing: new runs wait.
       </p>
       {limits
         .filter((limit) => !limit.isForAdmins || me.value?.cluster_admin)
         .sort((a, b) => +b.isMoney - +a.isMoney || a.title.localeCompare(b.title))
         .map((limit) => (
-          <Field key={limit.name} label={limit.isMoney ? `${limit.title}, in USD` : limit.title} hint={limit.hint}>
+          <Field key={limit.name} label={labelOf(limit)} hint={limit.hint}>
             <input
               inputMode="decimal"
               placeholder={limit.isGrant ? "none" : "unlimited"}

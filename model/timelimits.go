@@ -1,0 +1,68 @@
+package model
+
+import (
+	"cmp"
+
+	"berth/internal/words"
+)
+
+// The time limits of a workspace cap the max duration and the idle timeout of its runs. An instance keeps its own values,
+// so its runs follow a later change of the limits.
+
+// CapTime returns a time in seconds, or the limit if the time is longer. The time 0 means "never", and a nil limit means
+// "no limit".
+func CapTime(seconds int64, limit *int64) int64 {
+	if exceedsTime(seconds, limit) {
+		return *limit
+	}
+	return seconds
+}
+
+func exceedsTime(seconds int64, limit *int64) bool {
+	return limit != nil && (seconds == 0 || seconds > *limit)
+}
+
+// FollowWorkspace gives a run the fault policy and the time limits of its workspace. A run that has a place keeps its
+// max duration, because a shorter time could end the run without a warning.
+func (r *Run) FollowWorkspace(w *Workspace) {
+	r.inheritOnFault(w)
+	if r.Phase == PhasePending {
+		r.Spec.MaxDuration = CapTime(r.Spec.MaxDuration, w.Limits.MaxDuration)
+	}
+	if r.Resources.GPUCount > 0 {
+		r.Spec.IdleTimeout = CapTime(r.Spec.IdleTimeout, w.Limits.IdleTimeout)
+	}
+}
+
+// WithTimeLimits returns a copy of the instance with the max duration and the idle timeout that its next run gets. A nil
+// workspace has no limits.
+func (i *Instance) WithTimeLimits(w *Workspace) *Instance {
+	n, next := *i, Run{Phase: PhasePending, Resources: i.Resources, Spec: i.Spec}
+	next.FollowWorkspace(cmp.Or(w, &Workspace{}))
+	n.Spec.MaxDuration, n.Spec.IdleTimeout = next.Spec.MaxDuration, next.Spec.IdleTimeout
+	return &n
+}
+
+// IdleTimeoutOfNew returns the idle timeout of a new interactive instance whose request and template have none.
+func (w *Workspace) IdleTimeoutOfNew() int64 {
+	return *cmp.Or(w.Limits.IdleTimeout, &w.DefaultIdleTimeout)
+}
+
+// CheckTimeLimits refuses a request for more time than the workspace allows.
+func (w *Workspace) CheckTimeLimits(requested *Spec, gpuCount int) error {
+	check := func(field, flag string, seconds, limit *int64) error {
+		if seconds == nil || !exceedsTime(*seconds, limit) {
+			return nil
+		}
+		wanted := words.Seconds(*seconds)
+		if *seconds == 0 {
+			wanted = `"never"`
+		}
+		return InvalidField(field, "workspace %s allows at most %s, not %s: choose --%s %s or less, or ask an admin of the workspace to raise the limit",
+			w.Slug, words.Seconds(*limit), wanted, flag, words.FlagSeconds(*limit))
+	}
+	if err := check("max_duration_seconds", "max-duration", requested.MaxDuration, w.Limits.MaxDuration); err != nil || gpuCount == 0 {
+		return err
+	}
+	return check("idle_timeout_seconds", "idle-timeout", requested.IdleTimeout, w.Limits.IdleTimeout)
+}

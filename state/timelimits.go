@@ -1,0 +1,68 @@
+package state
+
+import (
+	"fmt"
+	"reflect"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+)
+
+// Each run gets the time limits of its workspace from model.Run.FollowWorkspace: at its creation, and after each change of
+// its instance or of the limits.
+
+// propagateTimeLimits gives the runs of a workspace its changed time limits. An active run gets only the idle timeout,
+// whose stop always comes after a warning.
+func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
+	for _, old := range t.liveRuns(w.ID) {
+		inst := instanceOfLatest(t, old)
+		if inst == nil || old.Phase != model.PhasePending && !isActiveAndNotStopping(old) {
+			continue
+		}
+		n := *old
+		n.Spec.IdleTimeout = inst.Spec.IdleTimeout
+		if n.Phase == model.PhasePending {
+			n.Spec.MaxDuration = inst.Spec.MaxDuration
+		}
+		n.FollowWorkspace(w)
+		if limit := w.Limits.IdleTimeout; limit != nil {
+			n.KeptUntil = earliest(n.KeptUntil, t.at.Add(time.Duration(*limit)*time.Second))
+		}
+		if reflect.DeepEqual(&n, old) {
+			continue
+		}
+		n.Revision++
+		if n.Phase == model.PhasePending {
+			n.Guaranteed = n.Guaranteed && n.Spec.MaxDuration == old.Spec.MaxDuration // the right to reclaim GPUs is checked again
+			t.runs.put(&n)
+			continue
+		}
+		t.runs.changeActive(old, &n)
+		if n.Warnings.Of(model.ReasonIdle) != nil && !n.KeptUntil.Equal(old.KeptUntil) {
+			t.runs.warnIdle(&n)
+		}
+	}
+}
+
+// noteMaxDuration tells the caller of a start that the limit of the workspace decides when the run ends.
+func (t runRules) noteMaxDuration(inst *model.Instance) {
+	w := t.workspace(inst.Workspace)
+	if seconds := model.CapTime(inst.Spec.MaxDuration, w.Limits.MaxDuration); seconds != inst.Spec.MaxDuration {
+		t.result.Notice = fmt.Sprintf("each run ends after %s, the max duration of workspace %s", words.Seconds(seconds), w.Slug)
+	}
+}
+
+// heldTime returns for how long a run and the runs that it has replaced in their place have held this place at a time.
+func heldTime(run *model.Run, at time.Time) time.Duration {
+	return time.Duration(run.EarlierHoldMS)*time.Millisecond + at.Sub(run.Times.Assigned)
+}
+
+// maxDurationGap returns why the max duration of a workspace doesn't end an active run; empty: it does, or there is none.
+func maxDurationGap(w *model.Workspace, run *model.Run) string {
+	if run.Kind == model.KindExternal || !isActiveAndNotStopping(run) || model.CapTime(run.Spec.MaxDuration, w.Limits.MaxDuration) == run.Spec.MaxDuration {
+		return ""
+	}
+	return fmt.Sprintf("started before the max duration of %s was set, which applies from the next start; to end such a run earlier: berth stop NAME",
+		words.Seconds(*w.Limits.MaxDuration))
+}
