@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"berth/internal/words"
 )
@@ -109,6 +110,24 @@ func NewArray(s *ArraySpec) *Array {
 func (a *Array) Clone() *Array {
 	n := *a
 	n.States = slices.Clone(a.States)
+	return &n
+}
+
+// MaxParallel returns the number after % in the indexes; 0: there is none, or the array is nil.
+func (a *Array) MaxParallel() (n int) {
+	if a != nil {
+		_, limit, _ := strings.Cut(a.Indexes, "%")
+		n, _ = strconv.Atoi(limit)
+	}
+	return n
+}
+
+// WithMaxParallel returns a copy of the array with another number after % in the indexes; 0 removes the number.
+func (a *Array) WithMaxParallel(members int) *Array {
+	n := *a
+	if n.Indexes, _, _ = strings.Cut(a.Indexes, "%"); members != 0 {
+		n.Indexes += "%" + strconv.Itoa(members)
+	}
 	return &n
 }
 

@@ -18,6 +18,7 @@ type UpdateInstanceRequest struct {
 	Resources     ResourceRequest     `json:"resources,omitzero" change:"start" doc:"absent fields stay; the storage can't be smaller than the volume"`
 	After         *[]Dependency       `json:"after,omitempty" change:"always" doc:"replaces the jobs to wait for, also for a pending run; an empty list removes all"`
 	Budget        Optional[int64]     `json:"budget_micro_usd,omitzero" change:"always" doc:"of an array: the most that all members together may cost; null: no budget"`
+	MaxParallel   *int                `json:"max_parallel,omitempty" change:"always" minimum:"0" writeOnly:"true" doc:"of an array: how many members may run at a time, the number after % in its indexes; 0: no limit. No running member is stopped"`
 	Visitors      *[]string           `json:"visitors,omitempty" change:"always" doc:"replaces the members who may open the pages of the instance; an empty list removes all"`
 	Spec
 	PolicyRequest
@@ -71,6 +72,7 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 		"name": i.Name != next.Name, "description": i.Description != next.Description, "project": i.Project != next.Project,
 		"to_be_deleted_at": !i.ToBeDeletedAt.Equal(next.ToBeDeletedAt), "resources": i.Resources != next.Resources, "keep": i.Keep != next.Keep,
 		"budget_micro_usd": !reflect.DeepEqual(i.Budget, next.Budget), "visitors": !slices.Equal(i.Visitors, next.Visitors),
+		"max_parallel": i.JobArray.MaxParallel() != next.JobArray.MaxParallel(),
 	}
 	for _, pair := range [][2]any{{i.Spec, next.Spec}, {i.Policies, next.Policies}} {
 		have, want := reflect.ValueOf(pair[0]), reflect.ValueOf(pair[1])

@@ -74,6 +74,7 @@ func (t arrayRules) edit(old *model.Instance) *arrayUpdate {
 
 func (t arrayRules) update(old *model.Instance) {
 	u := t.edit(old)
+	u.withdrawSurplusMembers()
 	u.removeEndedMembers()
 	// The check of the budget reads ShortestMS (the shortest successful member) from the stored array, so it is skipped
 	// while the new value isn't stored. The next denial of a member calls update again.
@@ -142,6 +143,22 @@ func (u *arrayUpdate) countMembers() (n memberCounts) {
 	return n
 }
 
+// reasonMaxParallel is the reason of a pending run whose member leaves the queue, and waits in its array again.
+const reasonMaxParallel = "max_parallel"
+
+// withdrawSurplusMembers takes the last members out of the queue, if more members are stored than may run at a time. That
+// happens after the number was lowered. Active members go on.
+func (u *arrayUpdate) withdrawSurplusMembers() {
+	live := slices.DeleteFunc(slices.Collect(storedMembers(u, u.inst.ID)), func(m *model.Instance) bool { return u.latestRun(m).Phase.IsTerminal() })
+	surplus := len(live) - u.layout.MaxActive
+	for _, m := range slices.Backward(live) {
+		if surplus > 0 && u.latestRun(m).Phase == model.PhasePending {
+			u.instances.stop(m, reasonMaxParallel, "it waits again, because its array runs at most "+words.Count(u.layout.MaxActive, "member")+" at a time")
+			surplus--
+		}
+	}
+}
+
 // removeEndedMembers replaces the rows of ended members by their states. The entry that ends a run also creates the
 // restart, so an ended run is the final result of its member. The run stays for the logs, the results and the ledger.
 func (u *arrayUpdate) removeEndedMembers() {
@@ -157,6 +174,8 @@ func (u *arrayUpdate) removeEndedMembers() {
 		switch {
 		case run.Phase == model.PhaseSucceeded:
 			u.States[position] = model.MemberSucceeded
+		case run.Reason == reasonMaxParallel:
+			u.States[position] = model.MemberWaiting
 		case run.Phase == model.PhaseStopped && m.Desired == model.DesiredStopped:
 			u.States[position] = model.MemberCancelled
 		default:

@@ -284,6 +284,7 @@ func sampleCommands() []Command {
 		&EndOutputCopy{ID: "c1", Error: "m", Stored: model.StoredOutput{Folder: "f", MiB: 1, HasMetrics: true}},
 		&OutdateResults{Volume: "v1"},
 		&UpdateWorkspace{ID: "w1", Limits: model.LimitChanges{MaxDuration: some(int64(28800)), IdleTimeout: some(int64(7200))}},
+		&UpdateInstance{ID: "i1", MaxParallel: ptr(4)},
 	}
 }
 

@@ -29,6 +29,7 @@ type UpdateInstance struct {
 	Impossible    *model.Error              `cbor:"210,keyasint,omitempty"` // why no node could ever run the new resources; nil: one could
 	Visitors      *[]string                 `cbor:"310,keyasint,omitempty"`
 	Keep          *bool                     `cbor:"600,keyasint,omitempty"`
+	MaxParallel   *int                      `cbor:"815,keyasint,omitempty"` // of an array; 0: no limit
 }
 
 func (c *UpdateInstance) apply(t *entryTx) error {
@@ -38,6 +39,9 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 	}
 	if err != nil {
 		return err
+	}
+	if c.MaxParallel != nil && old.JobArray == nil {
+		return model.InvalidField("max_parallel", "only an array has members that run in parallel, and %s is no array", old.Name)
 	}
 	t.result.Object = c.ID
 	return c.changeWithMembers(t, old)
@@ -172,6 +176,9 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	if c.Budget.Set {
 		n.Budget = c.Budget.Value
 	}
+	if c.MaxParallel != nil && old.JobArray != nil {
+		n.JobArray = old.JobArray.WithMaxParallel(*c.MaxParallel)
+	}
 	if c.Visitors != nil {
 		n.Visitors = slices.Compact(slices.Sorted(slices.Values(*c.Visitors)))
 	}
@@ -246,14 +253,14 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 }
 
 // checkChangeAtPriority refuses a priority above 0 that no cluster admin has granted. An admin grants a priority for
-// certain resources and a certain time, so only cluster admins may then change Resources, Preemptible, MaxDuration
-// and IdleTimeout.
+// certain resources and a certain time, so only cluster admins may then change Resources, Preemptible, MaxDuration,
+// IdleTimeout and the number of members at a time.
 func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 	denial := t.checkPriority(n.Priority)
 	switch {
 	case denial == nil || n.Priority != old.Priority:
 		return denial
-	case n.Resources == old.Resources && n.Preemptible == old.Preemptible &&
+	case n.Resources == old.Resources && n.Preemptible == old.Preemptible && n.JobArray.MaxParallel() == old.JobArray.MaxParallel() &&
 		n.Spec.MaxDuration == old.Spec.MaxDuration && n.Spec.IdleTimeout == old.Spec.IdleTimeout:
 		return nil
 	}

@@ -36,6 +36,8 @@ func (m *modelRun) arrays(t *rapid.T) {
 			r.Volumes = []model.VolumeReport{{ID: order.Volume, TrimIndex: order.Index, IsEmpty: rapid.Bool().Draw(t, "empty"), IdleMiB: 2}}
 		})
 		return
+	case 4:
+		cmd = &UpdateInstance{ID: id, MaxParallel: new(upTo(t, 4, "members at a time") - 1)}
 	default:
 		m.placeStarted(t, member)
 		return
@@ -108,7 +110,8 @@ func arrayHolds(before, after View, i *model.Instance) error {
 	switch c := a.Counts; {
 	case c.Running != active || c.Waiting != pending+waiting || c.Waiting+c.Running+c.Succeeded+c.Failed+c.Cancelled != l.Size:
 		return fmt.Errorf("%d members are active, %d are pending", active, pending)
-	case active+pending > l.MaxActive:
+	case active+pending > l.MaxActive && (pending > 0 || old != nil && before.Cluster().Incarnation == after.Cluster().Incarnation &&
+		active > old.JobArray.Counts.Running): // a lower limit stops no active member
 		return fmt.Errorf("%d members are active, %d are pending, the limit is %d", active, pending, l.MaxActive)
 	case waiting > 0 && !i.AwaitsDependencies() && pending < arrayWindow && active+pending < l.MaxActive:
 		return fmt.Errorf("members wait, though only %d are pending", pending)

@@ -42,8 +42,8 @@ replaces the instance and keeps the files. berth instance extend changes the tim
 deletion.`,
 		Example: `  berth instance set nb --gpus 2 --memory 32GiB --idle-timeout 2h
   berth instance set train --max-duration 12h
-  berth instance set nb --page members --name paper
-  berth instance set nb --visitors bob,carl`,
+  berth instance set sweep --max-parallel 4
+  berth instance set nb --page members --name paper --visitors bob,carl`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
 			change.Description = model.Optional[string]{Set: description != nil, Value: description}
 			change.Project = model.Optional[string]{Set: project != nil, Value: project}
@@ -71,12 +71,18 @@ deletion.`,
 	f.Var(quantity.TextFlag(&change.Name), "name", "new name; the addresses of the instance's pages change with the name")
 	f.Var(quantity.TextFlag(&description), "description", "description")
 	f.Var(quantity.TextFlag(&project), "project", "title or id of the project, or an empty text for none")
+	addMaxParallelFlag(c, &change.MaxParallel)
 	addVisitorsFlag(c, &change.Visitors)
 	addAfterFlag(c, &after)
 	addBudgetFlag(c, &change.Budget)
 	env.addFlags(c)
 	addChangeableFlags(c, &change)
 	return c
+}
+
+func addMaxParallelFlag(c *cobra.Command, members **int) {
+	c.Flags().Var(quantity.NumberFlag(members, "", model.NoLimit), "max-parallel",
+		"how many members of an array may run at a time, as %N of --array; none: no limit; no running member is stopped")
 }
 
 // addVisitorsFlag adds --visitors. Without the flag, the list stays nil.
@@ -111,6 +117,9 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	} else if inst.Size > 0 {
 		text += fmt.Sprintf(", with all %d members of its gang", inst.Size)
 	}
+	if c.Flags().Changed("max-parallel") {
+		text += "; " + maxParallelText(inst.JobArray)
+	}
 	if inst.JobArray != nil && !inst.JobArray.HasEnded() {
 		text += "; members that wait have the new settings, and members that run get only the time limits and the priority"
 	}
@@ -137,6 +146,13 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 		a.PrintLine("  at the next start: %s", n.InWorkspace(inst.Workspace, later))
 	}
 	return nil
+}
+
+func maxParallelText(a *model.Array) string {
+	if n := a.MaxParallel(); n > 0 {
+		return fmt.Sprintf("a member starts only while fewer than %d run", n)
+	}
+	return "any number of members may run at a time"
 }
 
 // nextStartText returns the settings that the active run of an instance doesn't have, and how to start the instance again.
