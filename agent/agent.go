@@ -108,6 +108,7 @@ type Agent struct {
 	results    *results.Store
 	readings   *readings.Store // of runs and GPUs
 	meter      *readings.Meter
+	idleRuns   atomic.Pointer[map[string]*model.IdleReading] // by run; nil: not measured yet
 	disk       *hostcheck.Disk
 	shares     *hostcheck.Shares
 	startTest  *hostcheck.StartTest

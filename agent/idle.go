@@ -1,40 +1,74 @@
 package agent
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
 	"berth/gpu"
 	"berth/model"
 )
 
-// reportIdleRuns tells the cluster which runs with an idle timeout have become idle, and which idle runs are used
-// again. A run is in use while one of its GPUs is in use, or while a user is connected to its container. The result
-// has, for each unused run, the time at which the run was first seen unused. earlier is the previous result.
-func (a *Agent) reportIdleRuns(list []gpu.Reading, earlier map[string]time.Time) map[string]time.Time {
-	isIdleGPU := map[string]bool{}
+// The cores of a run are busy if the run has used busyCores on average for busySpan, or half of its cores if that is less.
+// An idle Jupyter or VS Code server uses some percent of a core, with short peaks.
+const (
+	busyCores = 0.25
+	busySpan  = time.Minute
+)
+
+// reportIdleRuns updates a.idleRuns. It tells the cluster which runs with an idle timeout have become idle, and which
+// idle runs are used again. A run is in use while one of its GPUs is in use, its cores are busy, or its connections have
+// traffic.
+func (a *Agent) reportIdleRuns(list []gpu.Reading) {
+	idleSince := map[string]time.Time{} // by GPU
 	for _, r := range list {
-		isIdleGPU[r.UUID] = !r.IdleSince.IsZero()
+		idleSince[r.UUID] = r.IdleSince
 	}
-	unused, changes := map[string]time.Time{}, []model.RunIdle{}
+	idleRuns, changes := map[string]*model.IdleReading{}, []model.RunIdle{}
 	for _, assignment := range a.running() {
-		run, spec := assignment.Run, &assignment.Spec
-		if spec.IdleTimeout == 0 {
-			continue
-		}
-		isUsed := len(assignment.Devices) == 0 || a.HasConnections(run) ||
-			slices.ContainsFunc(assignment.Devices, func(d model.DeviceAllocation) bool { return !isIdleGPU[d.UUID] })
-		if !isUsed {
-			unused[run] = cmp.Or(earlier[run], time.Now())
-		}
-		isIdle := !isUsed && time.Since(unused[run]) >= spec.IdleWarningAfter()
-		if isIdle != assignment.IsIdle && len(changes) < model.MaxReportChanges {
+		run, idle := assignment.Run, a.measureIdleRun(assignment.Assignment, idleSince)
+		idleRuns[run] = idle
+		isIdle := idle != nil && idle.Use == "" && time.Since(idle.UnusedSince) >= assignment.Spec.IdleWarningAfter()
+		if assignment.Spec.IdleTimeout > 0 && isIdle != assignment.IsIdle && len(changes) < model.MaxReportChanges {
 			changes = append(changes, model.RunIdle{Run: run, Epoch: assignment.Epoch, IsIdle: isIdle})
 		}
 	}
+	a.idleRuns.Store(&idleRuns)
 	if len(changes) > 0 {
 		a.reports.Add(model.Report{Idle: &changes})
 	}
-	return unused
+}
+
+// measureIdleRun returns the use of a run whose GPUs are all idle; nil: the run has no GPUs, or uses one of them.
+func (a *Agent) measureIdleRun(assignment *model.Assignment, idleSince map[string]time.Time) *model.IdleReading {
+	if len(assignment.Devices) == 0 {
+		return nil
+	}
+	idle := &model.IdleReading{}
+	for _, d := range assignment.Devices {
+		since := idleSince[d.UUID]
+		if since.IsZero() {
+			return nil
+		} else if since.After(idle.GPUsIdleSince) {
+			idle.GPUsIdleSince = since
+		}
+	}
+	cores := a.readings.Mean(assignment.Run, model.RunCPU, busySpan)
+	switch earlier := a.idleReadingOf(assignment.Run); {
+	case cores > 0 && cores >= min(busyCores, float64(assignment.Resources.CPUMilli)/2000):
+		idle.Use = model.UseOfCores
+	case a.HasTraffic(assignment.Run):
+		idle.Use = model.UseOfConnections
+	case earlier != nil && earlier.Use == "":
+		idle.UnusedSince = earlier.UnusedSince
+	default:
+		idle.UnusedSince = time.Now()
+	}
+	return idle
+}
+
+// idleReadingOf returns the latest result of measureIdleRun.
+func (a *Agent) idleReadingOf(run string) *model.IdleReading {
+	if idleRuns := a.idleRuns.Load(); idleRuns != nil {
+		return (*idleRuns)[run]
+	}
+	return nil
 }

@@ -20,8 +20,7 @@ func (a *Agent) measure(ctx context.Context) {
 	watching.Go(func() {
 		shortage.Watch(ctx, shortage.Config{Runs: a.runsWithoutStop, Measure: a.cfg.Runtime.Shortages, Report: a.reports.Add, Boottime: a.cfg.Boottime})
 	})
-	unused := map[string]time.Time{}
-	a.meter.Run(ctx, func(list []gpu.Reading) { unused = a.reportIdleRuns(list, unused) })
+	a.meter.Run(ctx, a.reportIdleRuns)
 }
 
 // Readings returns the latest readings of this host's devices.
@@ -29,7 +28,11 @@ func (a *Agent) Readings(ctx context.Context) ([]gpu.Reading, error) { return a.
 
 // RunReadings returns the latest measurements of all running containers, in order of run.
 func (a *Agent) RunReadings(context.Context) ([]model.RunReading, error) {
-	return a.meter.RunReadings(), nil
+	list := a.meter.RunReadings()
+	for i := range list {
+		list[i].Idle = a.idleReadingOf(list[i].Run)
+	}
+	return list, nil
 }
 
 // ReadingHistory returns the measurements of a run or a GPU in the last hour. The result is empty for a

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -145,12 +146,12 @@ func TestIdleSince(t *testing.T) {
 	})
 }
 
-// The agent reports a run with an idle timeout as idle when its GPUs and connections were unused for the
+// The agent reports a run with an idle timeout as idle when its GPUs, cores and connections were unused for the
 // timeout without the time of the warning, and as used when a user connects or the GPU has work.
 func TestIdleRunsAreReported(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		h.gpus.SetReadings(load(0, 0))
-		d := h.startRun(t, func(a *model.Assignment) { a.Spec.IdleTimeout = 3600 })
+		d := h.startRun(t, func(a *model.Assignment) { a.Spec.IdleTimeout, a.Resources.CPUMilli = 3600, 1000 })
 		isIdle := func() bool { return h.cluster.runState("run-1").IsIdle }
 		after := func(wait time.Duration, want bool, what string) {
 			t.Helper()
@@ -158,7 +159,18 @@ func TestIdleRunsAreReported(t *testing.T) {
 				t.Errorf("%s: idle %v, want %v", what, isIdle(), want)
 			}
 		}
-		after(49*time.Minute, false, "49 minutes without use")
+		h.SetCores("run-1", 0.26)
+		after(2*time.Hour, false, "busy cores")
+		if got, _ := d.RunReadings(t.Context()); got[0].Idle.Use != model.UseOfCores {
+			t.Errorf("with busy cores: %+v", got[0].Idle)
+		}
+		h.SetCores("run-1", 0.02)
+		after(30*time.Minute, false, "30 minutes without use")
+		h.SetCores("run-1", 1)
+		advance(readings.Interval)
+		h.SetCores("run-1", 0.02)
+		after(19*time.Minute, false, "49 minutes with one short peak")
+		h.SetCores("run-1", 0.24)
 		after(2*time.Minute, true, "51 minutes without use")
 		h.gpus.SetReadings(load(0, 0.5))
 		after(2*readings.Interval, false, "the GPU has work")
@@ -173,10 +185,10 @@ func TestIdleRunsAreReported(t *testing.T) {
 			defer close(ended)
 			_, _ = d.Exec(ctx, "run-1", process.ExecSpec{Command: []string{"wait"}}, process.ExecStreams{})
 		}()
-		after(2*time.Hour, false, "a connected user")
+		after(50*time.Minute, false, "50 minutes after the start of a command")
+		after(2*time.Minute, true, "a forgotten command without traffic")
 		disconnect()
 		<-ended
-		after(51*time.Minute, true, "51 minutes after the end of the connection")
 		h.OnExec(process.HelperPath, func(_ context.Context, call runtimetest.ExecCall) int {
 			_, _ = io.Copy(io.Discard, call.Stdin)
 			return 0
@@ -195,6 +207,39 @@ func TestIdleRunsAreReported(t *testing.T) {
 		<-ended
 		h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), At: time.Now()})
 		after(2*readings.Interval, false, "an unknown utilization")
+		d.stop(t)
+	})
+}
+
+// A connection keeps a run only by its traffic: keep-alive messages and the output of a forgotten program are too little.
+func TestTrafficIsUse(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		h.gpus.SetReadings(load(0, 0))
+		d := h.startRun(t, func(a *model.Assignment) { a.Spec.IdleTimeout, a.Resources.CPUMilli = 300, 1000 })
+		h.SetCores("run-1", 0)
+		accepted := make(chan net.Conn, 1)
+		h.networks.Serve("run-1", 22, func(c net.Conn) { accepted <- c })
+		user, err := d.Dial(t.Context(), "run-1", 22)
+		if err != nil {
+			t.Fatal(err)
+		}
+		program := <-accepted
+		go func() { _, _ = io.Copy(io.Discard, program) }()
+		go func() { _, _ = io.Copy(io.Discard, user) }()
+		for _, c := range []struct {
+			input, output int // bytes a minute
+			isIdle        bool
+		}{{511, 1<<20 - 1, true}, {512, 0, false}, {0, 0, true}, {0, 1 << 20, false}} {
+			for range 5 {
+				_, _ = user.Write(make([]byte, c.input))
+				_, _ = program.Write(make([]byte, c.output))
+				advance(time.Minute)
+			}
+			if h.cluster.runState("run-1").IsIdle != c.isIdle {
+				t.Errorf("%+v: the run is reported otherwise", c)
+			}
+		}
+		user.Close()
 		d.stop(t)
 	})
 }

@@ -63,6 +63,7 @@ type Explanation struct {
 
 	Queue    *QueueEntry `json:"queue,omitempty" doc:"for a pending run: its position, its expected start, and what would help"`
 	InTheWay string      `json:"in_the_way,omitempty" doc:"for an active run: who waits for its resources"`
+	Idle     string      `json:"idle,omitempty" doc:"for a run with idle GPUs: what keeps the run from being stopped"`
 
 	After []Dependency `json:"after,omitempty" doc:"jobs that each start waits for"`
 

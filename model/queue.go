@@ -41,6 +41,8 @@ type Blocker struct {
 	Node   string    `json:"node" doc:"host name"`
 	Holds  string    `json:"holds" doc:"such as: 2 GPUs"`
 	EndsBy time.Time `json:"ends_by,omitzero" doc:"latest end; absent: unknown"`
+	Idle   string    `json:"idle,omitempty" doc:"if its GPUs are idle: what keeps the run from being stopped"`
+	Run    string    `json:"-"`
 }
 
 // Advice is a change of a waiting run that makes the run start sooner.

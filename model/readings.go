@@ -23,7 +23,23 @@ type RunReading struct {
 	Instance string                   `json:"instance"`
 	At       time.Time                `json:"at"`
 	Values   map[gpu.Quantity]float64 `json:"values"`
+	Idle     *IdleReading             `json:"idle,omitempty" doc:"absent: the run has no GPUs, or uses one of them"`
 }
+
+// IdleReading describes a run whose GPUs are all idle.
+type IdleReading struct {
+	GPUsIdleSince time.Time `json:"gpus_idle_since"`
+	Use           RunUse    `json:"use,omitempty" doc:"what keeps the run from being idle; absent: nothing"`
+	UnusedSince   time.Time `json:"unused_since,omitzero" doc:"the idle timeout counts from this time; absent: the run has a use"`
+}
+
+// RunUse is a use of a run besides that of its GPUs.
+type RunUse string
+
+const (
+	UseOfCores       RunUse = "cores"
+	UseOfConnections RunUse = "connections"
+)
 
 // RunReadings has the current measurements of several runs.
 type RunReadings struct {

@@ -204,7 +204,7 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 	view, r := o.present.view, o.present.newRound()
 	add := func(run *model.Run, node, holds string, end time.Time) {
 		name, owner := o.nameOf(run)
-		list = append(list, model.Blocker{Name: name, Owner: owner, Node: node, Holds: holds, EndsBy: end.UTC()})
+		list = append(list, model.Blocker{Run: run.ID, Name: name, Owner: owner, Node: node, Holds: holds, EndsBy: end.UTC()})
 	}
 	request := requestAt(view, o.queue[at], r.now)
 	for _, a := range r.findBlockers(&request) {

@@ -116,6 +116,22 @@ func (s *Store) Latest(id string) (map[gpu.Quantity]float64, time.Time) {
 	return x.latest, x.latestAt
 }
 
+// Mean returns the mean of a quantity of an object in the last span of time. Unknown values count as 0.
+func (s *Store) Mean(id string, q gpu.Quantity, span time.Duration) (mean float64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x, count := s.series[id], int64(span/Interval)
+	if x == nil || time.Since(x.latestAt) > maxAge {
+		return 0
+	}
+	for _, value := range x.values(x.last-count+1, x.last)[q] {
+		if value != nil {
+			mean += float64(*value)
+		}
+	}
+	return mean / float64(count)
+}
+
 // History returns the measurements of an object in the last hour, and the measurements of GPUs at the same times.
 func (s *Store) History(id string, devices ...string) model.ReadingHistory {
 	s.mu.Lock()

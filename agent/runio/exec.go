@@ -34,16 +34,15 @@ func (s *Server) Exec(ctx context.Context, run string, spec process.ExecSpec, st
 		return 0, err
 	}
 	kind := execRequests
-	// A kept terminal is a terminal of the web page that outlives its connection. It keeps the run from being idle only
-	// while somebody types, so the time of each input is noted.
 	if spec.IsKeptTerminal() && streams.Stdin != nil {
-		kind, streams.Stdin = keptTerminals, notedInput{streams.Stdin, func() { s.limits.noteInput(run) }}
+		kind = keptTerminals
 	}
 	end, err := s.limits.open(run, kind)
 	if err != nil {
 		return 0, err
 	}
 	defer end()
+	streams = countTraffic(s.limits.trafficOf(run), &spec, streams)
 	if err := s.limits.waitForStart(ctx, run); err != nil {
 		return 0, err
 	}
@@ -63,6 +62,21 @@ func (s *Server) Exec(ctx context.Context, run string, spec process.ExecSpec, st
 		return 0, s.cfg.Unavailable(redacted)
 	}
 	return 0, model.Errorf(model.CodeInternal, "the command has failed: %v", redacted)
+}
+
+// countTraffic returns streams that add to the traffic of a run. The start of a command is a use too, except for a kept
+// terminal (a terminal of the web page that outlives its connection): a forgotten window connects again and again.
+func countTraffic(t *traffic, spec *process.ExecSpec, streams process.ExecStreams) process.ExecStreams {
+	if !spec.IsKeptTerminal() {
+		t.noteUse()
+	}
+	if streams.Stdin != nil {
+		streams.Stdin = countedInput{streams.Stdin, t, spec.Terminal || spec.IsKeptTerminal()}
+	}
+	if streams.Stdout != nil {
+		streams.Stdout = countedOutput{streams.Stdout, t}
+	}
+	return streams
 }
 
 // CopyFrom writes a file or directory of a run's container to w as a tar archive.

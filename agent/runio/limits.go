@@ -3,7 +3,6 @@ package runio
 import (
 	"cmp"
 	"context"
-	"io"
 	"maps"
 	"net"
 	"sync"
@@ -44,7 +43,7 @@ type limiter struct {
 type runRequests struct {
 	open    map[requestKind]int
 	starts  *rate.Limiter
-	typedAt time.Time // last input in a kept terminal
+	traffic traffic
 }
 
 // open counts a request until end is called. The error is an API error if the run has too many requests of
@@ -66,39 +65,19 @@ func (l *limiter) open(run string, kind requestKind) (end func(), err error) {
 	}), nil
 }
 
-// isConnected reports whether a user runs a command in the container or is connected to one of its ports. Such a run
-// isn't stopped as idle. A kept terminal counts only while somebody types, because a forgotten window of a browser
-// connects again and again.
-func (l *limiter) isConnected(run string) bool {
+// trafficOf returns the traffic of a run. The result stays valid while the run has an open request.
+func (l *limiter) trafficOf(run string) *traffic {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return &l.find(run).traffic
+}
+
+// hasTraffic reports whether users have used the connections of a run lately.
+func (l *limiter) hasTraffic(run string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.runs[run]
-	return r != nil && (r.open[execRequests]+r.open[dialRequests] > 0 || time.Since(r.typedAt) < typingTime)
-}
-
-// typingTime is the time for which an input in a kept terminal counts as a use. The time is longer than the interval of the
-// checks for idle runs.
-const typingTime = time.Minute
-
-// noteInput records an input in a kept terminal.
-func (l *limiter) noteInput(run string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.find(run).typedAt = time.Now()
-}
-
-// notedInput calls note after each input.
-type notedInput struct {
-	io.Reader
-	note func()
-}
-
-func (i notedInput) Read(p []byte) (int, error) {
-	n, err := i.Reader.Read(p)
-	if n > 0 {
-		i.note()
-	}
-	return n, err
+	return r != nil && r.traffic.isRecent()
 }
 
 // waitForStart waits until the run may start another command.
@@ -115,7 +94,7 @@ func (l *limiter) waitForStart(ctx context.Context, run string) error {
 // find returns the requests of a run, and forgets the runs without requests. The caller holds mu.
 func (l *limiter) find(run string) *runRequests {
 	maps.DeleteFunc(l.runs, func(other string, r *runRequests) bool {
-		return other != run && len(r.open) == 0 && r.starts.Tokens() >= execBurst
+		return other != run && len(r.open) == 0 && r.starts.Tokens() >= execBurst && !r.traffic.isRecent()
 	})
 	if l.runs == nil {
 		l.runs = map[string]*runRequests{}
@@ -126,10 +105,22 @@ func (l *limiter) find(run string) *runRequests {
 	return l.runs[run]
 }
 
-// countedStream ends a request when the connection is closed.
+// countedStream is a connection to a port. It counts the traffic, and ends a request when the connection is closed.
 type countedStream struct {
 	net.Conn
-	end func()
+	traffic *traffic
+	end     func()
+}
+
+func (s countedStream) Read(p []byte) (int, error) {
+	n, err := s.Conn.Read(p)
+	s.traffic.add(0, n)
+	return n, err
+}
+
+func (s countedStream) Write(p []byte) (int, error) {
+	s.traffic.add(len(p), 0)
+	return s.Conn.Write(p)
 }
 
 func (s countedStream) Close() error {

@@ -59,9 +59,9 @@ func (s *Server) Dial(ctx context.Context, run string, port int) (model.Stream, 
 		return nil, model.Errorf(model.CodeUnavailable,
 			"port %d in the container doesn't accept connections: %v; check that its program listens there", port, s.cfg.Runs.Redact(run, err))
 	}
-	return countedStream{conn, end}, nil
+	return countedStream{conn, s.limits.trafficOf(run), end}, nil
 }
 
-// HasConnections reports whether a user runs a command in the container of a run, such as a shell, or is
-// connected to one of its ports.
-func (s *Server) HasConnections(run string) bool { return s.limits.isConnected(run) }
+// HasTraffic reports whether a user has started a command in the container of a run within the last minute, has typed in
+// a terminal, or has sent or fetched data.
+func (s *Server) HasTraffic(run string) bool { return s.limits.hasTraffic(run) }

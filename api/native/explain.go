@@ -27,25 +27,34 @@ func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *
 	if run := v.Run(runToExplain(v, inst)); run != nil {
 		why.Phase, why.Network = run.Phase, describeGangNetwork(v, run)
 		if run.Phase == model.PhasePending && !run.AwaitsDependencies {
-			release, err := acquirePlanner(ctx, v)
-			if err != nil {
+			if err := addPlacement(ctx, v, why, run); err != nil {
 				return nil, err
 			}
-			defer release()
-			if v.Forecaster != nil {
-				why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
-			}
-			p := v.Explain(v.WithTime(v.Now()), run)
-			if q := why.Queue; q != nil && q.Node != "" && !p.Fits { // the expected start comes only from the forecast of the queue
-				p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
-			} else if p.Expected != nil {
-				p.Expected.StartsBy = time.Time{}
-			}
-			addPrice(v, run, &p)
-			why.Placement = &p
 		}
 	}
+	addIdleGPUs(ctx, v, why)
 	return why, nil
+}
+
+// addPlacement adds the position in the queue and the expected place of a pending run.
+func addPlacement(ctx context.Context, v *api.View, why *model.Explanation, run *model.Run) error {
+	release, err := acquirePlanner(ctx, v)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if v.Forecaster != nil {
+		why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
+	}
+	p := v.Explain(v.WithTime(v.Now()), run)
+	if q := why.Queue; q != nil && q.Node != "" && !p.Fits { // the expected start comes only from the forecast of the queue
+		p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
+	} else if p.Expected != nil {
+		p.Expected.StartsBy = time.Time{}
+	}
+	addPrice(v, run, &p)
+	why.Placement = &p
+	return nil
 }
 
 // runToExplain returns the id of the latest run of an instance. For an array, the result is the run of nextMember.

@@ -296,6 +296,10 @@ var enums = map[string][]string{
 		"job",
 		"external",
 	},
+	"berth/model.RunUse": {
+		"cores",
+		"connections",
+	},
 	"berth/model.Severity": {
 		"error",
 		"warning",

@@ -47,7 +47,22 @@ type container struct {
 	stuck     bool
 	frozen    bool
 	shortages runtime.Shortages
+	load      cpuLoad
 	ended     chan struct{} // closed when the container has ended
+}
+
+// cpuLoad is the use of cores by a container from a time on. The zero value is half a core from the start on.
+type cpuLoad struct {
+	cores  float64
+	since  time.Time
+	before time.Duration // processor time until since
+}
+
+func (c *container) usedCPU() time.Duration {
+	if c.load.since.IsZero() {
+		return time.Since(c.StartedAt)/2 + time.Millisecond
+	}
+	return c.load.before + time.Duration(c.load.cores*float64(time.Since(c.load.since)))
 }
 
 // New returns a Fake that has images with the given references.

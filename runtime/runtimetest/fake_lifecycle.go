@@ -175,7 +175,7 @@ func (f *Fake) IsFrozen(id string) bool {
 	return f.mustHave(id).frozen
 }
 
-// Usage implements runtime.Runtime. Each running container uses half a core and 64 MiB of memory.
+// Usage implements runtime.Runtime. Each running container uses half a core (see SetCores) and 64 MiB of memory.
 func (f *Fake) Usage(ctx context.Context, id string) (runtime.Usage, error) {
 	if err := f.enter(ctx, "Usage"); err != nil {
 		return runtime.Usage{}, err
@@ -186,7 +186,15 @@ func (f *Fake) Usage(ctx context.Context, id string) (runtime.Usage, error) {
 	if c == nil || c.State != runtime.StateRunning {
 		return runtime.Usage{}, nil
 	}
-	return runtime.Usage{CPU: time.Since(c.StartedAt)/2 + time.Millisecond, Memory: 64 << 20}, nil
+	return runtime.Usage{CPU: c.usedCPU(), Memory: 64 << 20}, nil
+}
+
+// SetCores sets how many cores a running container uses from now on.
+func (f *Fake) SetCores(id string, cores float64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c := f.containers[id]
+	c.load = cpuLoad{cores, time.Now(), c.usedCPU()}
 }
 
 // SetShortages sets the result of Shortages for a container.

@@ -112,7 +112,7 @@ func (c *cluster) Readings(context.Context) ([]gpu.Reading, error) {
 // Warnings returns no warning: the fake node has no machine to check.
 func (c *cluster) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
 
-// RunReadings returns the same values for all runs with a container.
+// RunReadings returns the same values for all runs with a container. The GPUs of an instance named cpu-only… are idle.
 func (c *cluster) RunReadings(context.Context) ([]model.RunReading, error) {
 	var readings []model.RunReading
 	for run := range c.View().NodeRuns(NodeID) {
@@ -121,6 +121,9 @@ func (c *cluster) RunReadings(context.Context) ([]model.RunReading, error) {
 				model.RunCPU: 1.5, model.RunMemoryUsed: 256 << 20,
 				model.RunGPUUtilization: 0.93, model.RunGPUMemoryUsed: 54 << 30, model.RunGPUMemoryTotal: 80 << 30,
 			}})
+			if strings.HasPrefix(c.View().Instance(run.Instance).Name, "cpu-only") {
+				readings[len(readings)-1].Idle = &model.IdleReading{GPUsIdleSince: time.Now().Add(-3 * time.Hour), Use: model.UseOfCores}
+			}
 		}
 	}
 	return readings, nil

@@ -19,7 +19,8 @@ func instanceExplainCommand(a *cli.App) *cobra.Command {
 		Long: `Explains the status of an instance. For a pending instance the scheduler checks again
 what each node lacks, and shows the position in the queue, the expected start, who is in
 the way, and what would make the instance start sooner. For a gang on its hosts, the
-command shows which network the members use.`,
+command shows which network the members use. For a run with idle GPUs, the command says
+what keeps the run from being stopped.`,
 		Example: `  berth instance explain demo`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			e, err := cl.ExplainInstance(c.Context(), args[0])
@@ -44,6 +45,7 @@ func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Secti
 		{Label: "Run", Text: e.Run},
 		{Label: "Phase", Text: string(e.Phase)},
 		{Label: "Rate", Text: priceText(e.Price)},
+		{Label: "Idle", Text: e.Idle},
 		{Label: "Others wait", Text: e.InTheWay},
 	}
 	sections = slices.Concat(sections, networkSections(e.Network), queueSections(n, e.Queue))

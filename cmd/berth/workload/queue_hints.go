@@ -38,6 +38,9 @@ func blockerCells(b model.Blocker) []string {
 	if !b.EndsBy.IsZero() {
 		end = "ends " + output.Remaining(b.EndsBy) + " at the latest"
 	}
+	if b.Idle != "" {
+		end += "; " + b.Idle
+	}
 	return []string{who, b.Holds + " on " + b.Node, end}
 }
 

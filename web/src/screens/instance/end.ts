@@ -28,7 +28,7 @@ export function findEnd(instance: Instance, run: Run | undefined, idleSince: num
   if (instance.price?.paid_until) ends.push({ at: Date.parse(instance.price.paid_until), cause: "budget", isForecast: true });
   const timeout = (run?.spec?.idle_timeout_seconds ?? 0) * 1000;
   if (idleSince && timeout && !run?.warnings?.some((warning) => warning.reason === "idle_timeout")) {
-    // The server warns before it stops an idle run, but doesn't stop the run while a user is connected.
+    // The server warns before it stops an idle run, but doesn't stop the run while its cores or its connections are used.
     // So if the warning is a minute late, no stop is expected.
     const warnedBefore = (run?.spec?.idle_warn_seconds ?? 0) * 1000 || Math.min(600_000, timeout / 2);
     const isOverdue = now > idleSince + timeout - warnedBefore + 60_000;

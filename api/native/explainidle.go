@@ -1,0 +1,71 @@
+package native
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/api"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// addIdleGPUs says why the explained run, or a run in its way, isn't stopped although its GPUs are idle. Only the nodes know
+// how a run is used.
+func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
+	texts := map[string]*string{why.Run: &why.Idle} // by run
+	if why.Queue != nil {
+		why.Queue.InTheWay = slices.Clone(why.Queue.InTheWay)
+		for i := range why.Queue.InTheWay {
+			texts[why.Queue.InTheWay[i].Run] = &why.Queue.InTheWay[i].Idle
+		}
+	}
+	var nodes []string
+	for id := range texts {
+		run := v.Run(id)
+		if run == nil || run.Phase != model.PhaseRunning || run.Desired != model.RunDesiredRunning || len(run.Devices) == 0 || !v.CanSee(run.Workspace) {
+			delete(texts, id)
+		} else if v.Node(run.Node).Reachable && !slices.Contains(nodes, run.Node) {
+			nodes = append(nodes, run.Node)
+		}
+	}
+	// The error is ignored, because the explanation is useful without the readings.
+	_, _ = askNodes(ctx, v, nodes, runReadingsTimeout, model.NodeService.RunReadings, func(node string, r model.RunReading) {
+		if text := texts[r.Run]; text != nil && v.Run(r.Run).Node == node {
+			*text = describeIdleGPUs(v.Run(r.Run), &r, v.Now())
+		}
+	})
+}
+
+// describeIdleGPUs says what keeps a run with idle GPUs from being stopped; empty: the GPUs are in use.
+func describeIdleGPUs(run *model.Run, r *model.RunReading, now time.Time) string {
+	if _, isKnown := r.Values[model.RunGPUUtilization]; !isKnown && r.Idle == nil && run.Spec.IdleTimeout > 0 {
+		return "the utilization of its GPUs is unknown, so they count as used, and the idle timeout doesn't stop it"
+	}
+	if r.Idle == nil || now.Sub(r.Idle.GPUsIdleSince) < time.Minute {
+		return ""
+	}
+	return fmt.Sprintf("its GPUs have been idle for %s; %s", words.RoughDuration(now.Sub(r.Idle.GPUsIdleSince)), describeIdleStop(run, r.Idle))
+}
+
+func describeIdleStop(run *model.Run, idle *model.IdleReading) string {
+	stop := idle.UnusedSince.Add(time.Duration(run.Spec.IdleTimeout) * time.Second)
+	warning := run.Warnings.Of(model.ReasonIdle)
+	if warning != nil {
+		stop = warning.EndsAt
+	}
+	switch {
+	case run.Spec.IdleTimeout == 0:
+		return "it isn't stopped, because it has no idle timeout"
+	case idle.Use == model.UseOfCores:
+		return "it isn't stopped while its cores are busy"
+	case idle.Use == model.UseOfConnections:
+		return "it isn't stopped while its connections have traffic, such as keys in a shell or requests of an open page"
+	case run.IsIdleInBusyGang:
+		return "it isn't stopped while another member of its gang is in use"
+	case !run.KeptUntil.Before(stop):
+		return "it isn't stopped before " + words.Time(run.KeptUntil) + ", because somebody has asked to keep it"
+	}
+	return "unless it is used again, its idle timeout stops it at about " + words.Time(stop)
+}
