@@ -34,6 +34,15 @@ func (r *Run) FollowWorkspace(w *Workspace) {
 	}
 }
 
+// AskedDuration returns the max duration of a run in seconds; 0: there is none, or only the limit of the workspace has set
+// it. Such a limit says nothing about the time that the run needs. inst is the instance of the run, and may be nil.
+func (r *Run) AskedDuration(inst *Instance) int64 {
+	if inst != nil && inst.Spec.MaxDuration == 0 {
+		return 0
+	}
+	return r.Spec.MaxDuration
+}
+
 // WithTimeLimits returns a copy of the instance with the max duration and the idle timeout that its next run gets. A nil
 // workspace has no limits.
 func (i *Instance) WithTimeLimits(w *Workspace) *Instance {

@@ -131,7 +131,7 @@ func reservationsHold(before, after View, cmd Command) error {
 // warning. A job with a max duration needs its time, up to a day.
 func findOverlap(v View, all []*model.Reservation, run *model.Run) *model.Reservation {
 	needed := time.Minute
-	if run.Kind == model.KindJob && run.Spec.MaxDuration > 0 {
+	if run.Kind == model.KindJob && run.Spec.MaxDuration > 0 && v.Instance(run.Instance).Spec.MaxDuration > 0 {
 		needed = min(maxDuration(run), 24*time.Hour)
 	}
 	for _, r := range all {

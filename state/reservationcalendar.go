@@ -49,8 +49,9 @@ func newCalendar(in memdb.Reader, node *model.Node, bookings []fit.Booking) fit.
 
 // TermOf returns the time limits of a run.
 func TermOf(in memdb.Reader, run *model.Run) fit.Term {
-	term := fit.Term{MaxDuration: maxDuration(run), StopGrace: stopGrace(run), IsJob: run.Kind == model.KindJob}
-	if inst := instances.Get(in, "id", run.Instance); inst != nil && !inst.ToBeDeletedAt.IsZero() {
+	inst := instances.Get(in, "id", run.Instance)
+	term := fit.Term{MaxDuration: maxDuration(run), StopGrace: stopGrace(run), IsUnbroken: run.Kind == model.KindJob && run.AskedDuration(inst) > 0}
+	if inst != nil && !inst.ToBeDeletedAt.IsZero() {
 		term.Deadline = inst.ToBeDeletedAt.Add(stopGrace(run))
 	}
 	return term

@@ -60,10 +60,15 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	return f.plan()
 }
 
+// askedMS returns the length for which the owner of a job has asked; 0: unknown.
+func (f *funding) askedMS(run *model.Run) int64 {
+	return min(run.AskedDuration(f.state.Instance(run.Instance))*1000, maxCommitmentMS)
+}
+
 // planRestart returns the commitment of a restarted job that keeps its node and its GPUs. Such a job doesn't wait for a
 // full commitment: it goes on with the money that is left.
 func (f *funding) planRestart() int64 {
-	length := min(f.run.Spec.MaxDuration*1000, maxCommitmentMS)
+	length := f.askedMS(f.run)
 	if f.run.Kind != model.KindJob || slices.ContainsFunc(f.budgets, func(l budget) bool { return l.costInPeriod(f.rate, length) > l.limit }) {
 		return 0
 	}
@@ -75,7 +80,7 @@ func (f *funding) planRestart() int64 {
 // suggest; 0: unknown.
 func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	least, expected := f.measuredLengths()
-	length := cmp.Or(min(f.run.Spec.MaxDuration*1000, maxCommitmentMS), expected)
+	length := cmp.Or(f.askedMS(f.run), expected)
 	// If even waiting wouldn't bring the money for the max duration, a member of an array asks only for its expected
 	// length.
 	isWaitUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.mayPayLater(l, length) }
@@ -89,7 +94,7 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 		return 0, denial
 	}
 	// The job waits for midnight, but not for the next month: a max duration is often far above the real length.
-	if f.run.Spec.MaxDuration == 0 {
+	if f.askedMS(f.run) == 0 {
 		length = cmp.Or(least, msPerHour)
 	}
 	return 0, cmp.Or(f.checkNextDay(length), f.checkNextDay(min(length, msPerHour)),
@@ -158,7 +163,7 @@ func (b *Books) findPlacedMember(gang string) *Meter {
 func (f *funding) findShortBudget(length int64, matches func(*budget) bool) *budget {
 	for i, l := range f.budgets {
 		for _, r := range f.restartsUnder(&l) {
-			l.limit -= l.costInPeriod(r.Rate, cmp.Or(r.Spec.MaxDuration*1000, assumedLengthMS))
+			l.limit -= l.costInPeriod(r.Rate, cmp.Or(f.askedMS(r), assumedLengthMS))
 		}
 		if matches(&f.budgets[i]) && l.affordableUntil(f.Books, f.spanOf(length)) < length {
 			return &f.budgets[i]

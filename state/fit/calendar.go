@@ -44,7 +44,7 @@ type Term struct {
 	MaxDuration time.Duration // 0: none
 	Deadline    time.Time     // the instance is gone by this time; zero: never
 	StopGrace   time.Duration
-	IsJob       bool
+	IsUnbroken  bool // a job whose owner has asked for the max duration
 }
 
 // A run may start although a reservation will stop it, if the time until then is of use.
@@ -57,7 +57,7 @@ const (
 
 // NeedsUntil returns Occupant.NeedsUntil for a run that is placed at a time.
 func (t Term) NeedsUntil(placed time.Time) time.Time {
-	if t.IsJob && t.MaxDuration > 0 {
+	if t.IsUnbroken {
 		t.MaxDuration = min(t.MaxDuration, maxUnbrokenTime)
 		return t.End(placed)
 	}

@@ -34,9 +34,9 @@ func ReserveCommand(a *cli.App) *cobra.Command {
 reserve. GPUS is a number, or a number and a type, such as 8xH100. The GPUs are on one
 host if possible, and are chosen so that few runs have to stop.
 
-From now on, runs of others start on these GPUs only if they end before the reservation.
-Runs that are already in the way get a warning now, and are stopped at the start; jobs go
-back to the queue. The holder starts runs as usual, and they go on after the end.
+Runs of others use these GPUs until the reservation begins. Runs that are in the way get a
+warning, are stopped at the start, and go back to the queue. The holder starts runs as
+usual, and they go on after the end.
 
 Times are in your time zone (TZ): now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00",
 "2026-12-31 9:00", also with UTC or an offset at the end. A weekday or a time of day means

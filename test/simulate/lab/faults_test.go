@@ -11,7 +11,7 @@ import (
 // formerFaults are faults that berth has had, each with the violation that the week must report.
 var formerFaults = []struct{ name, violation, file, old, new string }{
 	{"far reservation", "idle GPUs, " + farReservation, "state/fit/calendar.go",
-		"if t.IsJob && t.MaxDuration > 0 {", `if planted == "far reservation" { return placed.AddDate(1, 0, 0) }; if t.IsJob && t.MaxDuration > 0 {`},
+		"if t.IsUnbroken {", `if planted == "far reservation" { return placed.AddDate(1, 0, 0) }; if t.IsUnbroken {`},
 	{"no bound", "an overdue run is passed", "model/passing.go",
 		"return !isSameJob &&", `return planted != "no bound" && !isSameJob &&`},
 	{"own sweep", "own sweep blocks a notebook", "state/concurrency.go",
