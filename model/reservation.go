@@ -69,6 +69,18 @@ type CreateReservationRequest struct {
 	DryRun          bool      `json:"dry_run,omitempty" doc:"reserve nothing, and answer with the reservation that would be made"`
 }
 
+// UpdateReservationRequest changes a reservation. Absent fields stay as they are.
+type UpdateReservationRequest struct {
+	Workspace       string    `json:"workspace,omitempty" doc:"id or slug of the holder's workspace"`
+	User            *string   `json:"user,omitempty" doc:"the holder; empty: the whole workspace"`
+	GPUCount        *int      `json:"gpu_count,omitempty"`
+	From            time.Time `json:"from,omitzero" doc:"without until or duration_seconds, the length stays, and so the end moves too"`
+	StartsNow       bool      `json:"starts_now,omitempty" writeOnly:"true" doc:"instead of from"`
+	Until           time.Time `json:"until,omitzero"`
+	DurationSeconds int64     `json:"duration_seconds,omitempty" writeOnly:"true" minimum:"0" maximum:"31622400" doc:"from the start; instead of until"`
+	DryRun          bool      `json:"dry_run,omitempty" writeOnly:"true" doc:"change nothing, and answer with the reservation as it would be"`
+}
+
 // Bounds of reservations.
 const (
 	MaxReservations = 200
@@ -83,11 +95,12 @@ const ReasonReserved = "reservation"
 // ReasonWaitingForReservation is the reason of a run that waits because it would overlap a reservation.
 const ReasonWaitingForReservation = "waiting_for_reservation"
 
-// Validate checks the fields that a request sets. now is the time of the request.
-func (r *Reservation) Validate(now time.Time) error {
+// Validate checks the fields that a request sets. now is the time of the request. old is the reservation before a change;
+// nil: the reservation is new.
+func (r *Reservation) Validate(now time.Time, old *Reservation) error {
 	const days = int(MaxReservationPeriod / (24 * time.Hour))
 	switch {
-	case r.From.Before(now.Add(-time.Minute)):
+	case r.From.Before(now.Add(-time.Minute)) && (old == nil || !old.From.Equal(r.From)):
 		return InvalidField("from", "%s is in the past: choose a later start, or now", words.Time(r.From))
 	case r.From.After(now.Add(MaxReservationPeriod)):
 		return InvalidField("from", "%s is more than %d days from now", words.Time(r.From), days)

@@ -18,8 +18,10 @@ import (
 
 // calendarCommand runs a line of a transcript about reservations:
 //
-//	reserve NAME for=WORKSPACE gpus=2 in=4h length=2h node=n1
+//	reserve NAME for=WORKSPACE gpus=2 in=4h length=2h node=n1 user=anna
+//	rebook NAME with the same arguments, except node, changes a reservation
 //	unreserve NAME
+//	member USER of=WORKSPACE
 //	keep NAME removes the lifetime of an instance
 //	sweep     does what is due, as the leader does
 //	break GPU
@@ -37,11 +39,27 @@ func (s *scene) calendarCommand(words []string, args map[string]string) string {
 	switch words[0] {
 	case "reserve":
 		gpus, _ := strconv.Atoi(args["gpus"])
-		c := &state.CreateReservation{ID: "id-" + words[1], Name: words[1], Workspace: args["for"], GPUCount: gpus, Node: args["node"],
+		c := &state.CreateReservation{ID: "id-" + words[1], Name: words[1], Workspace: args["for"], GPUCount: gpus, Node: args["node"], User: args["user"],
 			From: s.now.Add(span("in", "0s")), Seconds: int64(span("length", "2h").Seconds())}
 		if res := s.apply(model.RoleClusterAdmin, "root", c); res.Err != nil {
 			return res.Err.Error()
 		}
+	case "rebook":
+		c := &state.UpdateReservation{ID: "id-" + words[1], Workspace: args["for"], Seconds: int64(span("length", "0s").Seconds())}
+		if gpus, err := strconv.Atoi(args["gpus"]); err == nil {
+			c.GPUCount = &gpus
+		}
+		if user, isSet := args["user"]; isSet {
+			c.User = &user
+		}
+		if args["in"] != "" {
+			c.From = s.now.Add(span("in", ""))
+		}
+		if res := s.apply(model.RoleClusterAdmin, "root", c); res.Err != nil {
+			return res.Err.Error()
+		}
+	case "member":
+		s.admin(&state.SetMember{Workspace: args["of"], User: words[1], Role: model.RoleMember, New: true})
 	case "unreserve":
 		s.admin(&state.DeleteReservation{ID: "id-" + words[1]})
 	case "keep":

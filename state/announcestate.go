@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"iter"
 	"time"
 
@@ -24,7 +25,11 @@ func (s announceState) Volume(id string) *model.Volume {
 }
 
 func (s announceState) Reservation(id string) *model.Reservation {
-	return orDeleted(reservations.Get(s.txn, "id", id), s.deleted, func(r *model.Reservation) bool { return r.ID == id })
+	return cmp.Or(reservations.Get(s.txn, "id", id), s.FormerReservation(id))
+}
+
+func (s announceState) FormerReservation(id string) *model.Reservation {
+	return orDeleted(nil, s.deleted, func(r *model.Reservation) bool { return r.ID == id })
 }
 
 func orDeleted[T any](row *T, deleted []any, isWanted func(*T) bool) *T {

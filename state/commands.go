@@ -130,6 +130,7 @@ var commandKinds = map[Type]commandKind{
 
 	170: forAll(&CreateReservation{}),
 	171: forAll(&DeleteReservation{}),
+	172: forAll(&UpdateReservation{}),
 
 	210: forAll(&GiveInstance{}),
 	211: forAll(&GiveVolume{}),

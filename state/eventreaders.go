@@ -37,7 +37,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "instance", "asked created deleted ends_soon entered expires_soon extended given gone in_the_way never_starts updated"},
 		{readByMembers, "member", "added blocked changed removed unblocked"},
 		{readByMembers, "project", "created deleted updated"},
-		{readByMembers, "reservation", "created deleted ended incomplete moved started"},
+		{readByMembers, "reservation", "changed created deleted ended incomplete moved started withdrawn"},
 		{readByMembers, "run", "assigned ends_soon failed gpu_faulty lost pending program_error pulling renewed"},
 		{readByMembers, "run", "restarts_exhausted running starting stop_requested stopped stopping"},
 		{readByMembers, "run", "shortage shortage_ended succeeded volume_replaced waiting"},

@@ -31,6 +31,8 @@ func (m *modelRun) reserve(t *rapid.T) {
 		m.do(t, c, m.caller(t, model.RoleClusterAdmin))
 	case what == 1:
 		m.do(t, &DeleteReservation{ID: one(t, all, "reservation").ID}, m.caller(t, model.RoleClusterAdmin))
+	case what == 5:
+		m.changeReservation(t, one(t, all, "reservation"))
 	case what == 4:
 		m.do(t, &Sweep{}, m.caller(t, model.RoleSystem))
 	default:
@@ -43,6 +45,17 @@ func (m *modelRun) reserve(t *rapid.T) {
 		}
 		m.do(t, cmd, m.caller(t, model.RoleSystem))
 	}
+}
+
+// changeReservation changes the size, the holder or the period of a reservation.
+func (m *modelRun) changeReservation(t *rapid.T, r *model.Reservation) {
+	m.do(t, one(t, []*UpdateReservation{
+		{ID: r.ID, GPUCount: new(upTo(t, 4, "GPUs"))},
+		{ID: r.ID, Workspace: oneOf(t, m.workspaceIDs()), User: new(one(t, []string{"", "alice", "bob"}, "holder"))},
+		{ID: r.ID, From: r.From.Add(time.Duration(within(t, -3600, 3600, "shift")) * time.Second)},
+		{ID: r.ID, StartsNow: true},
+		{ID: r.ID, Seconds: within(t, -60, 7200, "length")},
+	}, "change"), m.caller(t, model.RoleClusterAdmin))
 }
 
 // reserveInTheWay reserves the GPUs of a node with an active run for a short time, from now on or soon.

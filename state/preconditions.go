@@ -78,7 +78,7 @@ func (t *entryTx) rowOf(cmd Command) any {
 		return nodes.Get(t, "id", id)
 	case *RotateKey, *RevokeKey:
 		return keys.Get(t, "id", id)
-	case *DeleteReservation:
+	case *UpdateReservation, *DeleteReservation:
 		return reservations.Get(t, "id", id)
 	case *RemoveTarget, *TestTarget:
 		return targets.Get(t, "id", id)

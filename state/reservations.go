@@ -12,7 +12,6 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
-	"berth/state/fit"
 	"berth/state/memdb"
 )
 
@@ -54,35 +53,44 @@ func (c *CreateReservation) apply(t *entryTx) error {
 		return model.Errorf(model.CodeDenied, "only a cluster admin may reserve GPUs, and you are %s (%s)",
 			t.env.Principal, t.env.Role).Advise("ask a cluster admin to run `%s`", c.commandLine(t, r, w))
 	}
-	if err := cmp.Or(r.Validate(t.at), checkNewID("reservation", r.ID, reservations.Get(t, "id", r.ID)), t.calendar.checkNew(r, w)); err != nil {
+	if err := cmp.Or(r.Validate(t.at, nil), checkNewID("reservation", r.ID, reservations.Get(t, "id", r.ID)),
+		t.calendar.checkHolder(r, w), t.calendar.checkNew(r)); err != nil {
 		return err
 	}
-	uuids := fit.ChooseGPUs(r, fit.PreferGPUs(t.calendar.findFreeHosts(r, c.Node, nil), c.Preferred, r.GPUCount), r.GPUCount, t.at)
-	if len(uuids) < r.GPUCount {
-		return t.calendar.explainShortage(r, len(uuids))
+	if err := t.calendar.chooseGPUs(r, c.Preferred); err != nil {
+		return err
 	}
-	t.calendar.setGPUs(r, uuids)
-	reservations.Put(t, r)
-	t.calendar.announce("created", r, fmt.Sprintf("was made by %s: %s %s", t.env.Principal, t.calendar.describeGPUs(r), r.Period()))
-	t.result.Object = r.ID
-	t.calendar.updateRuns()
+	t.calendar.put(r, "created", "was made by")
 	return nil
+}
+
+// put writes a reservation that a command has made or changed, and updates the warnings of the runs in its way.
+func (t calendarRules) put(r *model.Reservation, event, verb string) {
+	r.ModifyIndex, t.result.Object = t.index, r.ID
+	reservations.Put(t, r)
+	t.announce(event, r, fmt.Sprintf("%s %s: %s %s", verb, t.env.Principal, t.describeGPUs(r), r.Period()))
+	t.updateRuns()
 }
 
 func (c *CreateReservation) newReservation(t *entryTx) *model.Reservation {
 	r := &model.Reservation{
 		ID: c.ID, Name: cmp.Or(c.Name, "res-"+strconv.FormatUint(t.index, 10)), Workspace: c.Workspace, User: c.User, GPUCount: c.GPUCount, GPUType: c.GPUType,
-		Node: c.Node, From: c.From, Until: c.Until, CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index,
+		Node: c.Node, CreatedBy: t.env.Principal, CreatedAt: t.at,
 	}
-	if r.From.IsZero() {
-		r.From = t.at
-	}
-	if r.Until.IsZero() {
-		r.Until = r.From.Add(time.Duration(min(max(c.Seconds, 0), 1<<32)) * time.Second) // the bounds prevent an overflow
-	}
-	r.From, r.Until = r.From.UTC().Truncate(time.Second), r.Until.UTC().Truncate(time.Second)
-	r.IsActive = r.Covers(t.at)
+	t.calendar.setPeriod(r, c.From, c.Until, c.Seconds)
 	return r
+}
+
+// setPeriod sets the start and the end of a reservation. A zero start means now, and a zero end follows from seconds.
+func (t calendarRules) setPeriod(r *model.Reservation, from, until time.Time, seconds int64) {
+	if from.IsZero() {
+		from = t.at
+	}
+	if until.IsZero() {
+		until = from.Add(time.Duration(min(max(seconds, 0), 1<<32)) * time.Second) // the bounds prevent an overflow
+	}
+	r.From, r.Until = from.UTC().Truncate(time.Second), until.UTC().Truncate(time.Second)
+	r.IsActive = r.Covers(t.at)
 }
 
 // commandLine returns the command of berth that makes the reservation.
@@ -103,20 +111,26 @@ func (c *CreateReservation) commandLine(t *entryTx, r *model.Reservation, w *mod
 	return line + " --for-workspace " + w.Slug
 }
 
-// TryReservation returns the state as it would be after a command, and changes nothing.
-func (v View) TryReservation(c *CreateReservation, by Caller, now time.Time) (View, error) {
+// TryReservation returns the state as it would be after a CreateReservation or an UpdateReservation, and changes nothing.
+func (v View) TryReservation(c Command, by Caller, now time.Time) (View, error) {
 	t := v.forkAt(now)
 	t.env.Caller = by
 	err := c.apply(t)
 	return View{txn: t.Txn, db: v.db}, err
 }
 
-func (t calendarRules) checkNew(r *model.Reservation, w *model.Workspace) error {
+func (t calendarRules) checkHolder(r *model.Reservation, w *model.Workspace) error {
 	switch m := members.Get(t, "id", w.ID, r.User); {
 	case w.IsArchived():
 		return checkArchived(w)
 	case r.User != "" && r.User != t.env.Principal && (m == nil || m.Role == ""): // cluster admins need no membership
 		return notMemberError(w, r.User)
+	}
+	return nil
+}
+
+func (t calendarRules) checkNew(r *model.Reservation) error {
+	switch {
 	case reservations.Get(t, "name", r.Name) != nil:
 		return model.Errorf(model.CodeExists, "a reservation with the name %s exists", r.Name).
 			Advise("choose another name, or delete it with `berth reservation rm %s`", r.Name)
@@ -134,7 +148,7 @@ func (t calendarRules) explainShortage(r *model.Reservation, free int) error {
 	}
 	var others []string
 	for other := range Reservations(t) {
-		if n := len(slices.DeleteFunc(reservedGPUs(other), func(uuid string) bool { return !isWanted(devices.Get(t, "id", uuid)) })); n > 0 && other.Overlaps(r) {
+		if n := len(slices.DeleteFunc(reservedGPUs(other), func(uuid string) bool { return !isWanted(devices.Get(t, "id", uuid)) })); n > 0 && competes(r, other) {
 			others = append(others, fmt.Sprintf("%s has %d %s", other.Name, n, other.Period()))
 		}
 	}
@@ -152,17 +166,73 @@ func (t calendarRules) explainShortage(r *model.Reservation, free int) error {
 	return model.Errorf(model.CodeConflict, "%s", text).Advise("`berth device ls` shows the GPUs")
 }
 
+// UpdateReservation changes a reservation, which may be active. Zero fields stay as they are.
+type UpdateReservation struct {
+	ID        string    `cbor:"1,keyasint"`
+	Workspace string    `cbor:"2,keyasint,omitempty"`
+	User      *string   `cbor:"3,keyasint,omitempty"` // empty: the whole workspace
+	GPUCount  *int      `cbor:"4,keyasint,omitempty"`
+	From      time.Time `cbor:"5,keyasint,omitzero"` // without Until and Seconds, the length stays
+	StartsNow bool      `cbor:"6,keyasint,omitempty"`
+	Until     time.Time `cbor:"7,keyasint,omitzero"`
+	Seconds   int64     `cbor:"8,keyasint,omitempty"` // length of the period, if Until is zero
+}
+
+func (c *UpdateReservation) apply(t *entryTx) error {
+	if !t.env.isClusterAdmin() { // not left to commandKinds, because TryReservation calls only apply
+		return t.deniedError("only a cluster admin may change a reservation")
+	}
+	old, err := t.calendar.require(c.ID)
+	if err != nil {
+		return err
+	}
+	r := c.merge(t, old)
+	w, err := t.requireMember(r.Workspace)
+	hasNewHolder := r.Workspace != old.Workspace || r.User != old.User
+	if err == nil && hasNewHolder {
+		err = t.calendar.checkHolder(r, w)
+	}
+	if err := cmp.Or(err, r.Validate(t.at, old)); err != nil {
+		return err
+	}
+	if err := t.calendar.chooseGPUs(r, reservedGPUs(old)); err != nil {
+		return err
+	}
+	if hasNewHolder {
+		t.calendar.delete(old, "withdrawn", "was given to another holder by "+t.env.Principal)
+	}
+	t.calendar.put(r, "changed", "was changed by")
+	return nil
+}
+
+func (c *UpdateReservation) merge(t *entryTx, old *model.Reservation) *model.Reservation {
+	r, from := *old, cmp.Or(c.From, old.From)
+	r.Workspace, r.User, r.GPUCount = cmp.Or(c.Workspace, old.Workspace), *cmp.Or(c.User, &old.User), *cmp.Or(c.GPUCount, &old.GPUCount)
+	if c.StartsNow {
+		from = t.at
+	}
+	t.calendar.setPeriod(&r, from, c.Until, cmp.Or(c.Seconds, int64(old.Until.Sub(old.From)/time.Second)))
+	return &r
+}
+
+func (t calendarRules) require(id string) (*model.Reservation, error) {
+	r := reservations.Get(t, "id", id)
+	if r == nil {
+		return nil, model.Errorf(model.CodeNotFound, "there is no reservation %.40q", id).Advise("`berth reservation ls` shows them")
+	}
+	return r, nil
+}
+
 // DeleteReservation ends a reservation, or cancels it before its start. The runs on its GPUs go on.
 type DeleteReservation struct {
 	ID string `cbor:"1,keyasint"`
 }
 
 func (c *DeleteReservation) apply(t *entryTx) error {
-	r := reservations.Get(t, "id", c.ID)
+	r, err := t.calendar.require(c.ID)
 	switch {
-	case r == nil:
-		return model.Errorf(model.CodeNotFound, "there is no reservation %.40q", c.ID).
-			Advise("`berth reservation ls` shows them")
+	case err != nil:
+		return err
 	case checkOwner(t, t.env.Caller, r) != nil:
 		return model.Errorf(model.CodeDenied,
 			"reservation %s isn't yours: only its user, owners and admins of its workspace, and cluster admins may delete it; you are %s",

@@ -91,14 +91,66 @@ func (t calendarRules) shareOf(d *gpu.Device) fit.Capacity {
 	return fit.Capacity{CPUMilli: node.Facts.CPUMilli / parts, MemoryMiB: node.Facts.MemoryMiB / parts}
 }
 
-// findFreeHosts returns the GPUs that a reservation could get on a node, or on all nodes if node is empty.
-func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except []string) (hosts []fit.FreeHost) {
-	// A GPU can change its node, and its reservation follows only at the next sweep. So the GPUs count, not their nodes.
+// competes reports whether another reservation overlaps a reservation, so that the two can't have the same GPU.
+func competes(r, other *model.Reservation) bool { return other.ID != r.ID && other.Overlaps(r) }
+
+// findTakenGPUs returns the GPUs that other reservations have in the period of a reservation. A GPU can change its node,
+// and its reservation follows only at the next sweep. So the GPUs count, not their nodes.
+func (t calendarRules) findTakenGPUs(r *model.Reservation) (uuids []string) {
 	for other := range Reservations(t) {
-		if other.ID != r.ID && other.Overlaps(r) {
-			except = slices.Concat(except, reservedGPUs(other))
+		if competes(r, other) {
+			uuids = append(uuids, reservedGPUs(other)...)
 		}
 	}
+	return uuids
+}
+
+// chooseGPUs gives a new or changed reservation its GPUs. It keeps the GPUs that the holder uses, and then takes the
+// preferred GPUs, GPUs of the present hosts, or any GPUs: the first of these groups that is large enough.
+func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) error {
+	node, taken, onOwnHosts := r.Node, t.findTakenGPUs(r), []string(nil)
+	for _, h := range r.Hosts {
+		if h.Node != r.Node { // the reservation has left the requested node after a failure
+			node = ""
+		}
+		for d := range devices.Scan(t, "node", h.Node) {
+			onOwnHosts = append(onOwnHosts, d.UUID)
+		}
+	}
+	own := slices.DeleteFunc(reservedGPUs(r), func(uuid string) bool {
+		d := devices.Get(t, "id", uuid)
+		return d == nil || !t.mayUseNodeOf(r, d) && !t.isInUse(r, d) || slices.Contains(taken, uuid)
+	})
+	uuids := fillUp(nil, t.filterInUse(r, own), r.GPUCount)
+	missing := r.GPUCount - len(uuids)
+	hosts := fit.PreferGPUs(fit.PreferGPUs(t.findFreeHosts(r, node, uuids), preferred, missing), onOwnHosts, missing)
+	// Own GPUs that are broken and have no replacement don't prevent a change.
+	uuids = fillUp(append(uuids, fit.ChooseGPUs(r, hosts, missing, t.at)...), own, r.GPUCount)
+	if len(uuids) < r.GPUCount {
+		return t.explainShortage(r, len(uuids))
+	}
+	t.setGPUs(r, uuids)
+	return nil
+}
+
+// filterInUse returns those of some GPUs of a reservation that its holder uses.
+func (t calendarRules) filterInUse(r *model.Reservation, uuids []string) []string {
+	return slices.DeleteFunc(slices.Clone(uuids), func(uuid string) bool { return !t.isInUse(r, devices.Get(t, "id", uuid)) })
+}
+
+// fillUp adds further GPUs to a list until the list has count GPUs.
+func fillUp(uuids, further []string, count int) []string {
+	for _, uuid := range further {
+		if len(uuids) < count && !slices.Contains(uuids, uuid) {
+			uuids = append(uuids, uuid)
+		}
+	}
+	return uuids
+}
+
+// findFreeHosts returns the GPUs that a reservation could get on a node, or on all nodes if node is empty.
+func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except []string) (hosts []fit.FreeHost) {
+	except = slices.Concat(except, t.findTakenGPUs(r))
 	for n := range nodes.Scan(t, "id") {
 		if node != "" && n.ID != node {
 			continue
@@ -160,15 +212,10 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 	if isUrgent {
 		node = ""
 	}
-	uuids := slices.DeleteFunc(reservedGPUs(old), func(uuid string) bool { return !t.isInUse(old, devices.Get(t, "id", uuid)) })
+	uuids := t.filterInUse(old, reservedGPUs(old))
 	uuids = append(uuids, fit.ChooseGPUs(old, t.findFreeHosts(old, node, uuids), old.GPUCount-len(uuids), t.at)...)
-	for _, uuid := range reservedGPUs(old) {
-		if len(uuids) < old.GPUCount && !slices.Contains(uuids, uuid) {
-			uuids = append(uuids, uuid)
-		}
-	}
 	r := *old
-	newUsable := t.setGPUs(&r, uuids)
+	newUsable := t.setGPUs(&r, fillUp(uuids, reservedGPUs(old), old.GPUCount))
 	isFullReplacement := newUsable >= r.GPUCount && len(r.Hosts) <= len(old.Hosts)
 	if newUsable <= usable || !isUrgent && !isFullReplacement {
 		return nil

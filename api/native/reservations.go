@@ -31,12 +31,20 @@ type createReservationInput struct {
 	Body            model.CreateReservationRequest
 }
 
+type updateReservationInput struct {
+	ReservationTarget
+	Body model.UpdateReservationRequest
+}
+
 func registerReservations(r *api.Router) {
 	api.AddRoute(r, "GET /reservations", "list-reservations", "List the reservations that haven't ended, in order of creation", listReservations)
 	api.AddObject(r, "POST /reservations", "create-reservation",
 		"Reserve GPUs for a user or a workspace. Runs of others that are in the way get a warning, and are stopped at the start",
 		createReservation, api.ReturnCreated)
 	api.AddObject(r, "GET /reservations/{id}", "get-reservation", "Get a reservation, with the runs that are in its way", api.WithTarget(getReservation))
+	api.AddObject(r, "PATCH /reservations/{id}", "update-reservation",
+		"Change the period, the number of GPUs or the holder of a reservation. It keeps its GPUs where it can",
+		api.WithTarget(updateReservation), api.Conditional)
 	api.AddRoute(r, "DELETE /reservations/{id}", "delete-reservation",
 		"Cancel or end a reservation. The runs of its holder go on", deleteReservation, api.Conditional)
 }
@@ -132,7 +140,7 @@ func createReservation(ctx context.Context, v *api.View, in *createReservationIn
 			return nil, err
 		}
 		if in.Body.DryRun {
-			return tryReservation(v, cmd)
+			return tryNewReservation(v, cmd)
 		}
 		made, err := v.Propose(ctx, cmd)
 		if err != nil {
@@ -188,18 +196,68 @@ func findHoldersWorkspace(v *api.View, ref, user string) (*model.Workspace, erro
 	return v.FindWorkspace(ref)
 }
 
-// tryReservation answers a dry run. The answer has no id.
-func tryReservation(v *api.View, cmd *state.CreateReservation) (*model.Reservation, error) {
+// tryNewReservation answers a dry run. The answer has no id.
+func tryNewReservation(v *api.View, cmd *state.CreateReservation) (*model.Reservation, error) {
 	cmd.ID = "dry-run"
+	r, err := tryReservation(v, cmd, cmd.ID)
+	if err == nil {
+		r.ID, r.Name, r.ModifyIndex = "", cmd.Name, 0
+	}
+	return r, err
+}
+
+// tryReservation returns a reservation as it would be after a command.
+func tryReservation(v *api.View, cmd state.Command, id string) (*model.Reservation, error) {
 	after, err := v.TryReservation(cmd, v.Caller.StateCaller(), v.Now())
 	if err != nil {
 		return nil, err
 	}
 	later := *v
 	later.View = after
-	r := presentReservation(&later, state.FindReservation(after, cmd.ID))
-	r.ID, r.Name, r.ModifyIndex = "", cmd.Name, 0
-	return r, nil
+	return presentReservation(&later, state.FindReservation(after, id)), nil
+}
+
+func updateReservation(ctx context.Context, v *api.View, r *model.Reservation, in *updateReservationInput) (*model.Reservation, error) {
+	if err := api.RefuseChanges(ctx, r, "make a new reservation", "id", "name", "gpu_type", "node"); err != nil {
+		return nil, err
+	}
+	cmd, err := newUpdateReservation(v, r.ID, &in.Body)
+	if err != nil {
+		return nil, err
+	}
+	if in.Body.DryRun {
+		tried, err := tryReservation(v, cmd, r.ID)
+		if err == nil {
+			tried.ModifyIndex = r.ModifyIndex
+		}
+		return tried, err
+	}
+	if _, err := v.Propose(ctx, cmd); err != nil {
+		return nil, err
+	}
+	if r, err = (ReservationTarget{r.ID}).Find(v); err != nil {
+		return nil, err
+	}
+	return presentReservation(v, r), nil
+}
+
+func newUpdateReservation(v *api.View, id string, b *model.UpdateReservationRequest) (*state.UpdateReservation, error) {
+	from, fromErr := model.StoredTime("from", b.From)
+	until, untilErr := model.StoredTime("until", b.Until)
+	cmd := &state.UpdateReservation{ID: id, User: b.User, GPUCount: b.GPUCount, From: from, StartsNow: b.StartsNow, Until: until, Seconds: b.DurationSeconds}
+	switch {
+	case !b.From.IsZero() && b.StartsNow:
+		return nil, model.InvalidField("from", "set either from or starts_now")
+	case !b.Until.IsZero() && b.DurationSeconds != 0:
+		return nil, model.InvalidField("until", "set either until or duration_seconds")
+	case b.Workspace != "":
+		w, err := v.FindWorkspace(b.Workspace)
+		if err != nil {
+			return nil, err
+		}
+		cmd.Workspace = w.ID
+	}
+	return cmd, cmp.Or(fromErr, untilErr)
 }
 
 func deleteReservation(ctx context.Context, v *api.View, in *ReservationTarget) (*struct{}, error) {

@@ -54,7 +54,7 @@ func newLab(t *testing.T) *rig {
 	r.As(model.RoleClusterAdmin, admin, &state.AddAuthorizedKey{Workspace: lab, Name: "laptop", PublicKey: "ssh-ed25519 AAAA"})
 	r.Report(model.Report{Shares: &[]model.Share{{Name: "data", Path: "/data", Workspaces: []string{"lab"}}}})
 	r.Place(r.View().InstanceByName(lab, "i").Run)
-	r.As(model.RoleClusterAdmin, admin, &state.CreateReservation{Workspace: lab, User: "bob", GPUCount: 1, Seconds: 3600})
+	r.As(model.RoleClusterAdmin, admin, &state.CreateReservation{Name: "paper", Workspace: lab, User: "bob", GPUCount: 1, Seconds: 3600})
 	return r
 }
 
@@ -103,6 +103,7 @@ func TestRoundTrips(t *testing.T) {
 		{by: adminPrincipal, method: "PUT", path: "registries/ghcr.io", property: "username", value: "other", secret: "password"},
 		{by: adminPrincipal, method: "PUT", path: "templates/own", property: "resources.gpu_count", value: 1.0},
 		{by: adminPrincipal, method: "PUT", path: "prices/gpu?gpu_type=a100", property: "amount_micro_usd_per_hour", value: 6.0, putPath: "prices"},
+		{by: adminPrincipal, method: "PATCH", path: "reservations/paper", property: "user", value: "olga"},
 		{by: labOwner, method: "POST", path: "workspaces/lab/kill-switch", property: "active", value: false},
 	} {
 		read := r.requestAs(c.by, "GET", c.path, "")

@@ -19,6 +19,7 @@ type State interface {
 	Volume(id string) *model.Volume
 	Node(id string) *model.Node
 	Reservation(id string) *model.Reservation
+	FormerReservation(id string) *model.Reservation // as it was before the entry gave it to another holder
 	// GangMembers returns the instances of the gang of an instance, or only the instance.
 	GangMembers(inst *model.Instance) []*model.Instance
 	// WorkspaceFlag returns the slug that a command needs to find an object of a workspace; empty: none is needed.
@@ -101,9 +102,11 @@ var rules = map[string]rule{
 	"volume.given":   ofVolume("is yours now", model.NotifyHandedOver),
 
 	"reservation.created":    ofReservation("was made for you"),
+	"reservation.changed":    ofReservation("was changed"),
 	"reservation.started":    ofReservation("has begun"),
 	"reservation.moved":      ofReservation("has other GPUs"),
 	"reservation.incomplete": ofReservation("lacks GPUs"),
+	"reservation.withdrawn":  ofReservation("isn't yours any more"),
 	"reservation.deleted":    ofReservation("was deleted"),
 
 	"node.unreachable":      ofNode("is unreachable", model.NotifyHosts),
@@ -234,6 +237,9 @@ func ofVolume(title string, kinds ...model.NotificationKind) rule {
 func ofReservation(title string) rule {
 	return func(in entry, e *model.Event) *model.Notification {
 		r := in.Reservation(e.Object)
+		if e.Type == "reservation.withdrawn" {
+			r = in.FormerReservation(e.Object)
+		}
 		if r == nil || r.User == "" {
 			return nil
 		}

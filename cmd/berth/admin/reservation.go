@@ -22,7 +22,7 @@ func ReservationCommand(a *cli.App) *cobra.Command {
 		slices.SortStableFunc(all, func(x, y model.Reservation) int { return x.From.Compare(y.From) })
 		return all, err
 	}
-	return a.Group("reservation", "Show and delete reservations of GPUs", []string{"reservations"},
+	return a.Group("reservation", "Show, change and delete reservations of GPUs", []string{"reservations"},
 		cli.Reservations.All().Names(func(r *model.Reservation) string { return r.Name }),
 		cli.ListCommand(a, cobra.Command{
 			Short:   "List the reservations that haven't ended, the earliest first",
@@ -33,6 +33,7 @@ func ReservationCommand(a *cli.App) *cobra.Command {
 			Short:   "Show one reservation, its GPUs, and the runs in its way",
 			Example: `  berth reservation get lab-1`,
 		}, cli.Reservations.Get, reservationView),
+		reservationSetCommand(a),
 		cli.DeleteCommand(a, cobra.Command{
 			Use:   "rm NAME...",
 			Short: "Cancel or end reservations",

@@ -2,9 +2,9 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"time"
 
@@ -20,9 +20,41 @@ import (
 
 // reserveFlags are the flags of berth reserve.
 type reserveFlags struct {
-	request     model.CreateReservationRequest
+	request model.CreateReservationRequest
+	periodFlags
+}
+
+// periodFlags are the flags for the period of a reservation.
+type periodFlags struct {
 	from, until string
 	length      *time.Duration
+}
+
+func (f *periodFlags) addTo(c *cobra.Command, defaultStart string) {
+	c.Flags().StringVar(&f.from, "from", defaultStart, "the `time` of the start")
+	c.Flags().StringVar(&f.until, "until", "", "the `time` of the end")
+	c.Flags().Var(quantity.DurationFlag(&f.length), "for", "length of the period, such as 4h or 2d")
+}
+
+// parse returns the start, and the end or the length in seconds. Without --from, the start is the given one.
+func (f *periodFlags) parse(now, start time.Time) (from, until time.Time, seconds int64, err error) {
+	if from = start; f.from != "" {
+		if from, err = quantity.ParseMoment(f.from, now, now); err != nil {
+			return from, until, 0, cli.Usagef("--from: %v", err)
+		}
+	}
+	switch {
+	case f.until != "":
+		if until, err = quantity.ParseMoment(f.until, now, slices.MaxFunc([]time.Time{from, now}, time.Time.Compare)); err != nil {
+			err = cli.Usagef("--until: %v", err)
+		}
+	case f.length == nil:
+	case *f.length < time.Second || *f.length > model.MaxReservationPeriod:
+		err = cli.Usagef("--for: a reservation lasts at least a second, and at most %s", words.Duration(model.MaxReservationPeriod))
+	default:
+		seconds = int64(f.length.Seconds())
+	}
+	return from, until, seconds, err
 }
 
 func ReserveCommand(a *cli.App) *cobra.Command {
@@ -49,13 +81,14 @@ the next such time; for --until, the next after the start.`,
 			if err := cmp.Or(flags.setGPUs(args[0]), cli.RejectBoth(c, "for", "until"), flags.setPeriod(time.Now())); err != nil {
 				return err
 			}
-			return reserve(c.Context(), a, cl, flags.request)
+			return reserve(a, cli.NewNameResolver(c.Context(), cl), flags.request.DryRun, func(isDryRun bool) (*model.Reservation, error) {
+				flags.request.DryRun = isDryRun
+				return cl.Reservations.Create(c.Context(), flags.request)
+			})
 		}),
 	}
 	f, r := c.Flags(), &flags.request
-	f.StringVar(&flags.from, "from", "now", "the `time` of the start")
-	f.StringVar(&flags.until, "until", "", "the `time` of the end")
-	f.Var(quantity.DurationFlag(&flags.length), "for", "length of the period, such as 4h or 2d")
+	flags.addTo(c, "now")
 	f.StringVar(&r.User, "for-user", "", "the `user` who gets the GPUs (default: you, or all members of --for-workspace)")
 	f.StringVar(&r.Workspace, "for-workspace", "", "the `workspace` whose runs get the GPUs")
 	f.StringVar(&r.Name, "name", "", "name of the reservation, which all users see (default res-NUMBER)")
@@ -78,35 +111,22 @@ func (f *reserveFlags) setGPUs(text string) (err error) {
 
 // setPeriod sets the start and the end of the request. For "now" the start stays unset, because the cluster's clock may differ.
 func (f *reserveFlags) setPeriod(now time.Time) error {
-	from, err := quantity.ParseMoment(f.from, now, now)
-	if err != nil {
-		return cli.Usagef("--from: %v", err)
+	from, until, seconds, err := f.parse(now, now)
+	if err == nil && until.IsZero() && seconds == 0 {
+		return cli.Usagef("a reservation needs an end: add a length such as --for 4h, or a time such as --until 18:00")
 	}
 	if !from.Equal(now) {
 		f.request.From = from.Truncate(time.Second)
 	}
-	switch {
-	case f.until != "":
-		if f.request.Until, err = quantity.ParseMoment(f.until, now, from); err != nil {
-			return cli.Usagef("--until: %v", err)
-		}
-	case f.length == nil || *f.length < time.Second:
-		return cli.Usagef("a reservation needs an end: add a length such as --for 4h, or a time such as --until 18:00")
-	case *f.length > model.MaxReservationPeriod:
-		return cli.Usagef("--for: a reservation lasts at most %s", words.Duration(model.MaxReservationPeriod))
-	default:
-		f.request.DurationSeconds = int64(f.length.Seconds())
-	}
-	return nil
+	f.request.Until, f.request.DurationSeconds = until, seconds
+	return err
 }
 
-// reserve makes a reservation. If runs are in the way, reserve first asks for confirmation on a terminal.
-func reserve(ctx context.Context, a *cli.App, cl *client.Client, request model.CreateReservationRequest) error {
-	n := cli.NewNameResolver(ctx, cl)
-	if !request.DryRun && !a.Yes && a.IsInteractive() {
-		trial := request
-		trial.DryRun = true
-		r, err := cl.Reservations.Create(ctx, trial)
+// reserve makes or changes a reservation by a call of send. If runs are in the way, reserve first asks for confirmation
+// on a terminal.
+func reserve(a *cli.App, n *cli.NameResolver, isDryRun bool, send func(isDryRun bool) (*model.Reservation, error)) error {
+	if !isDryRun && !a.Yes && a.IsInteractive() {
+		r, err := send(true)
 		if err == nil && len(r.InTheWay) > 0 {
 			err = a.ConfirmEffects(describeRunsInTheWay(n, r), "Reserve %s from %s?", reservedText(n, r), localMoment(r.From))
 		}
@@ -114,12 +134,12 @@ func reserve(ctx context.Context, a *cli.App, cl *client.Client, request model.C
 			return err
 		}
 	}
-	r, err := cl.Reservations.Create(ctx, request)
+	r, err := send(isDryRun)
 	if err != nil {
 		return err
 	}
 	head := "reservation " + r.Name
-	if request.DryRun {
+	if isDryRun {
 		head = "dry run, nothing was reserved"
 	}
 	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil || !a.IsForPeople() {
