@@ -26,7 +26,7 @@ type Reservation struct {
 	IsActive  bool           `json:"active" cbor:"9,keyasint,omitempty" doc:"the period has begun"`
 	Hosts     []ReservedHost `json:"hosts" cbor:"10,keyasint" doc:"the reserved GPUs; they change if a GPU or a host fails"`
 	// The API fills Note and InTheWay in answers.
-	Note        string        `json:"note,omitempty" cbor:"-" doc:"a limit that keeps the holder from using all reserved GPUs"`
+	Note        string        `json:"note,omitempty" cbor:"-" doc:"a budget or a block that keeps the holder from using the whole reservation"`
 	InTheWay    []RunInTheWay `json:"in_the_way,omitempty" cbor:"-" doc:"runs that are stopped for the reservation, without those of workspaces that you may not see"`
 	Problem     string        `json:"problem,omitempty" cbor:"11,keyasint,omitempty" doc:"why the holder would get fewer GPUs than reserved; absent: all GPUs work"`
 	CreatedBy   string        `json:"created_by" cbor:"12,keyasint"`

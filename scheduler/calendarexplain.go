@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sort"
@@ -49,6 +50,17 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 	}
 	return &Reason{Code: CodeWaitingForReservation, Message: fmt.Sprintf(
 		"it waits for its reservation %s, which begins at %s, or for other free GPUs", first.Name, words.Time(first.From))}
+}
+
+// withConfinement adds to the reason of a waiting run that it may use only the GPUs of its reservation.
+func withConfinement(request *Request, d Decision) Decision {
+	if request.calendarInput.isConfined && d.Reason != nil && slices.Contains(resourceWaits, d.Reason.Code) {
+		const why = "; it gets only the GPUs of its reservation, because a limit on runs or GPUs at a time is reached (berth workspace get)"
+		reason := *d.Reason
+		reason.Message, reason.Summary = cmp.Or(reason.Summary, reason.Message)+why, ""
+		d.Reason = &reason
+	}
+	return d
 }
 
 // findObstacle returns a reservation that keeps a run off a host on which the run would fit otherwise. Of several

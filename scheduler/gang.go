@@ -36,7 +36,10 @@ func (r *round) placeMember(request *Request) Decision {
 func (r *round) placeOrReserveGang(request *Request) []Decision {
 	members := r.view.Gang(request.Gang)
 	decisions := make([]Decision, len(members))
-	failure := gangFailure{cmp.Or(r.checkGangLimits(members[0]), r.limitRooms.checkKept(request)), len(members)}
+	failure := gangFailure{fitting: len(members)}
+	if !request.calendarInput.isConfined {
+		failure.reason = cmp.Or(r.checkGangLimits(members[0]), r.limitRooms.checkKept(request))
+	}
 	if failure.reason == nil {
 		failure = r.placeGang(members, decisions)
 	}

@@ -43,7 +43,7 @@ type keptRoom struct {
 // The result is nil if the limit allows the single run, even if the whole gang exceeds the limit: placeMember finds the
 // reason of such a gang.
 func (r *limitRooms) waitForRoom(request *Request) *Reason {
-	if request.Resources.GPUCount == 0 {
+	if request.Resources.GPUCount == 0 || request.calendarInput.isConfined {
 		return nil
 	}
 	key := shortageKey{limitKey: limitKey{request.Workspace, request.User, request.Resources.GPUMilli()}}
@@ -124,7 +124,7 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 // checkKept returns a reason if a run would take room that is kept for an earlier run in the queue.
 func (r *limitRooms) checkKept(request *Request) *Reason {
 	for _, k := range r.kept {
-		isUnderLimit := request.Resources.GPUCount != 0 && (k.workspace == "" || k.workspace == request.Workspace)
+		isUnderLimit := request.Resources.GPUCount != 0 && !request.calendarInput.isConfined && (k.workspace == "" || k.workspace == request.Workspace)
 		isOwnGang := k.gang != "" && k.gang == request.Gang
 		if isUnderLimit && !isOwnGang && !request.endsBefore(k.start, r.now) {
 			return &Reason{Code: CodeWaitingForTurn,

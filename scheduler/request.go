@@ -52,7 +52,7 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 		Run: run.ID, Workspace: run.Workspace, User: run.User, Priority: run.Priority, Resources: run.Resources,
 		HasReservedPlace: run.PlaceReserved, IsGuaranteed: run.Guaranteed, WaitsSince: run.Since,
 		Failed: view.FailedPlaces(run), HasRetry: hasRetry,
-		Gang: run.Group, IsGangMember: run.Group != "", calendarInput: calendarInputOf(view, run),
+		Gang: run.Group, IsGangMember: run.Group != "", calendarInput: calendarInputOf(view, run, now),
 	}.withSpec(view, &run.Spec, owner)
 	if inst == nil || inst.Volume == "" && inst.FromCopy == "" || run.Spec.VolumePath == "" || run.Resources.StorageMiB == 0 {
 		return r

@@ -98,7 +98,7 @@ func (r *round) placeNext(request *Request) Decision {
 		decision.IsBackfill = decision.IsBackfill || r.limitRooms.isBackfill(*request)
 		r.started[decision.Node] = append(r.started[decision.Node], decision)
 	}
-	return r.withMoveObstacle(request, decision)
+	return r.withMoveObstacle(request, withConfinement(request, decision))
 }
 
 func (r *round) placeWithinLimits(request *Request) Decision {
@@ -239,7 +239,7 @@ func addTotals(all map[state.RunScope]state.RunTotals, workspace, user string, e
 
 // checkLimits returns a reason if a run would exceed a limit together with the runs that the round has placed.
 func (r *round) checkLimits(request *Request) *Reason {
-	if len(r.placed) == 0 {
+	if len(r.placed) == 0 || request.calendarInput.isConfined {
 		return nil
 	}
 	key := limitKey{request.Workspace, request.User, state.ResourceTotalsOf(&request.Resources).GPUMilli}

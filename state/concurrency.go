@@ -55,7 +55,7 @@ func (l activeLimit) describe(w *model.Workspace) (holder, command string) {
 func checkSizeLimits(in memdb.Reader, q admissionRequest) *model.Error {
 	for _, l := range activeLimitsOf(in, q.workspace, q.user) {
 		needs := q.needs.milli(l.Limit) * int64(max(1, q.gangSize))
-		if needs <= l.value*1000 {
+		if q.isExempt || needs <= l.value*1000 {
 			continue
 		}
 		subject := "the run needs"
@@ -150,6 +150,9 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 
 // checkLimitsWithout checks the limits on runs and GPUs at a time for a run that takes the place of another run.
 func (v View) checkLimitsWithout(run, replaced *model.Run) *model.Error {
+	if isExemptFromLimits(v, run, run.Devices, v.At()) {
+		return nil
+	}
 	return checkActiveLimits(v, v.Workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
 		held := CountRuns(v, s, RunsActive).RunTotals
 		if replaced.Phase.IsActive() {

@@ -140,7 +140,7 @@ func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
 		return nil
 	}
 	next := *run
-	next.Resources = n.Resources
+	next.Resources, next.Devices = n.Resources, nil
 	if denial := checkSizeLimits(t, newAdmissionRequest(t, &next, nil, t.at)); denial != nil {
 		return denial
 	}

@@ -281,6 +281,15 @@ func runsOfInstance(v View, i *model.Instance) error {
 // concurrencyHolds: no entry raises what active runs hold above a limit in force after the entry.
 func concurrencyHolds(before, after View, _ Command) error {
 	had, has := heldByScope(before), heldByScope(after)
+	for old, run := range changes(before, after, runs) { // a start in the user's own reservation needs no room under a limit
+		if old != nil && run != nil && old.Node == "" && run.Phase.IsActive() && isInOwnReservations(after, run) {
+			for _, scope := range scopesOfRun(run) {
+				sum := has[scope]
+				sum.Add(&run.Resources, -1)
+				has[scope] = sum
+			}
+		}
+	}
 	for scope, is := range has {
 		was, limits := had[scope], after.Cluster().Limits
 		if w := after.Workspace(scope.Workspace); w != nil {

@@ -98,6 +98,17 @@ func usesGPUOf(r *model.Reservation, run *model.Run, withUnusable bool) bool {
 	})
 }
 
+// isInOwnReservations reports whether a run has GPUs, and all of them are reserved for its user now.
+func isInOwnReservations(v View, run *model.Run) bool {
+	var own []string
+	for r := range Reservations(v) {
+		if isHolder(r, run) && r.Covers(v.At()) {
+			own = append(own, reservedGPUs(r)...)
+		}
+	}
+	return len(run.Devices) > 0 && !slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool { return !slices.Contains(own, a.UUID) })
+}
+
 // endsBy reports whether a run that began at a time has ended by a later time, by its max duration or its lifetime.
 func endsBy(v View, run *model.Run, began, by time.Time) bool {
 	inst := v.Instance(run.Instance)

@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 
 	"berth/api"
@@ -75,7 +74,7 @@ func getReservation(_ context.Context, v *api.View, r *model.Reservation, _ *res
 func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 	out := *r
 	if v.CanSee(r.Workspace) {
-		out.Note = describeLowLimit(v, r)
+		out.Note = v.Money(v.Now()).FindObstacle(r)
 	} else {
 		out.Workspace, out.User, out.CreatedBy = "", "", ""
 	}
@@ -89,25 +88,6 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 		}
 	}
 	return &out
-}
-
-// describeLowLimit names a limit on GPUs that is below the size of a reservation; empty: no such limit.
-func describeLowLimit(v *api.View, r *model.Reservation) string {
-	w := v.Workspace(r.Workspace)
-	for _, of := range []struct {
-		command string
-		limits  *model.LimitValues
-	}{{"berth workspace set " + w.Slug, &w.Limits.LimitTable}, {"berth cluster set", &v.Cluster().Limits}} {
-		for _, l := range model.Limits {
-			limit := *model.LimitIn(of.limits, l)
-			appliesToHolder := l.Holds == "gpus" && (r.User != "" || !l.IsPerUser())
-			if appliesToHolder && limit != nil && *limit < int64(r.GPUCount) {
-				return fmt.Sprintf("a limit lets the holder use only %d of the %d GPUs at a time; to raise the limit: %s --%s %[2]d",
-					*limit, r.GPUCount, of.command, l.Flag)
-			}
-		}
-	}
-	return ""
 }
 
 // warnAboutReservations adds a warning for each reservation whose holder would get too few GPUs, and a note for each

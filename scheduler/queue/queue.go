@@ -16,6 +16,9 @@ type admissionKey struct {
 	gpuMilli        int64
 	gangSize        int
 	countedForMonth bool
+	// The kind of GPUs decides whether the run can use a reservation, in which limits don't apply.
+	gpuType, gpuVendor string
+	gpuMemoryMiB       int64
 }
 
 // Eligible returns the runs that may be placed now, oldest first. It omits restarts that aren't due, and runs that a
@@ -34,7 +37,8 @@ func Eligible(view state.View, now time.Time, report func(*model.Run, state.Sugg
 			continue
 		}
 		hasShortage := false
-		key := admissionKey{r.Workspace, r.User, r.Array, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth}
+		key := admissionKey{r.Workspace, r.User, r.Array, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth,
+			r.Resources.GPUType, r.Resources.GPUVendor, r.Resources.GPUMemoryMiB}
 		if key != lastKey {
 			known := false
 			denial, known = denials[key]

@@ -2,6 +2,8 @@ package billing
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	"berth/internal/words"
 	"berth/model"
@@ -32,11 +34,32 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 		_, denial := b.planCommitment(q.Run, rate)
 		return denial
 	}
+	return missingPrice(q, budgets, scope.workspace)
+}
+
+// CheckPeriod returns why the budgets of a user wouldn't pay a price during a period that isn't over, even if nothing
+// else spent money from now on. An empty user stands for all users of the workspace together.
+func (b *Books) CheckPeriod(workspace, user string, q Quote, from, until time.Time) *model.Error {
+	scope, length := b.budgetScope(workspace, user), until.Sub(from).Milliseconds()
+	budgets := slices.DeleteFunc(slices.Clone(scope.budgets), func(l budget) bool { return user == "" && l.level == UserLevel })
+	if len(budgets) > 0 && q.UnpricedType != "" {
+		return missingPrice(q, budgets, scope.workspace)
+	}
+	s := span{rate: q.Rate, to: length, committedMS: length, startedAtMS: from.UnixMilli()}
+	_, short := b.affordableUntil(budgets, s, length)
+	if short == nil {
+		return nil
+	}
+	return model.Errorf(short.code, "at %s an hour, %s is used up at about %s; %s", words.Money(q.Rate), short.title(scope.workspace),
+		words.Time(from.Add(millis(short.affordableUntil(b, s)))), short.adviseRaise(scope.workspace))
+}
+
+func missingPrice(q Quote, budgets []budget, w *model.Workspace) *model.Error {
 	remedy := "ask a cluster admin to set a price: berth price set gpu " + model.ShellWord(q.UnpricedType) + " USD-PER-HOUR"
 	if array := budgets[0].array; array != nil { // no other budget applies
 		remedy += "; or run without a budget: berth set " + array.Name + " --budget " + model.NoLimit
 	}
-	return model.Errorf(model.CodeMissingPrice, "GPU type %s has no price, but %s applies: %s", q.UnpricedType, budgets[0].title(scope.workspace), remedy)
+	return model.Errorf(model.CodeMissingPrice, "GPU type %s has no price, but %s applies: %s", q.UnpricedType, budgets[0].title(w), remedy)
 }
 
 // denial says why a budget doesn't pay for the shortest grant at a rate, and what to do. The
@@ -85,19 +108,24 @@ func (l *budget) title(w *model.Workspace) string {
 }
 
 func (l *budget) remedy(w *model.Workspace, day model.Day, waitsForJobs bool) string {
-	wait, flag := "", " --"+l.flag+" AMOUNT"
+	wait := ""
 	if waitsForJobs {
 		wait = "wait for the end of running jobs (berth ps), or "
 	} else if _, next := l.period.around(day); l.period != forever {
 		wait = "wait until " + words.Time(next.Start()) + ", or "
 	}
+	return wait + l.adviseRaise(w)
+}
+
+func (l *budget) adviseRaise(w *model.Workspace) string {
+	flag := " --" + l.flag + " AMOUNT"
 	switch {
 	case l.array != nil:
-		return wait + "raise the budget: berth set " + l.array.Name + " --budget AMOUNT"
+		return "raise the budget: berth set " + l.array.Name + " --budget AMOUNT"
 	case l.period == forever:
-		return wait + "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + flag
+		return "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + flag
 	case l.level == ClusterLevel:
-		return wait + "ask a cluster admin to raise the budget: berth cluster set" + flag
+		return "ask a cluster admin to raise the budget: berth cluster set" + flag
 	}
-	return wait + "raise the budget: berth workspace set " + w.Slug + flag
+	return "raise the budget: berth workspace set " + w.Slug + flag
 }
