@@ -105,7 +105,7 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 
 // FindObstacle says what will keep the holder from using all GPUs of a reservation to its end; empty: nothing is known.
 func (m Money) FindObstacle(r *model.Reservation) string {
-	w, from := m.Workspace(r.Workspace), slices.MaxFunc([]time.Time{r.From, m.at}, time.Time.Compare)
+	w, from := m.Workspace(r.Workspace), latestOf(r.From, m.at)
 	var quote billing.Quote
 	for _, h := range r.Hosts {
 		for _, uuid := range h.GPUs {

@@ -166,10 +166,23 @@ func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except [
 		}
 		if len(h.GPUs) > 0 {
 			h.Calendar = newCalendar(t, n, others)
+			t.addStops(r, &h)
 			hosts = append(hosts, h)
 		}
 	}
 	return hosts
+}
+
+// addStops notes what the stop of each run of a host would cost at the start of a reservation.
+func (t calendarRules) addStops(r *model.Reservation, h *fit.FreeHost) {
+	h.Stops = map[string]fit.Stop{}
+	for i := range h.Runs {
+		run := runs.Get(t, "id", h.Runs[i].Run)
+		h.Stops[run.ID] = fit.Stop{ID: cmp.Or(run.Group, run.ID), LostWork: run.LostWork(latestOf(r.From, t.at))}
+		if run.InTheWayOf == r.ID { // other GPUs would spare the run
+			h.Runs[i].StopsAt = time.Time{}
+		}
+	}
 }
 
 // setGPUs fills Hosts and Problem of a reservation, and returns the number of usable GPUs. It leaves out GPUs that don't

@@ -49,7 +49,7 @@ func TestCalendarAtItsLimits(t *testing.T) {
 	}
 }
 
-func TestChoiceStopsFewRuns(t *testing.T) {
+func TestChoiceStopsLittleWork(t *testing.T) {
 	for _, test := range []struct {
 		runs  string // the GPUs of each run
 		count int
@@ -57,17 +57,20 @@ func TestChoiceStopsFewRuns(t *testing.T) {
 	}{
 		{"a b cd efgh", 1, "a"},
 		{"a b cd efgh", 2, "cd"},
-		{"a b cd efgh", 3, "efg"},
+		{"a b cd efgh", 3, "acd"},
+		{"a bcdefgh", 4, "bcde"}, // the stop of a wouldn't spare the other run
 		{"a b cd efgh", 5, "aefgh"},
 		{"a a b c", 5, "defgh"},
 		{"a a b c", 7, "bcdefgh"}, // two shares use GPU a
 	} {
-		host := FreeHost{}
+		host := FreeHost{Stops: map[string]Stop{}}
 		for _, uuid := range strings.Split("abcdefgh", "") {
 			host.GPUs = append(host.GPUs, FreeGPU{UUID: uuid})
 		}
 		for i, gpus := range strings.Fields(test.runs) {
-			host.Runs = append(host.Runs, Occupant{Run: strings.Repeat("r", i+1), GPUs: strings.Split(gpus, "")})
+			run := strings.Repeat("r", i+1)
+			host.Runs = append(host.Runs, Occupant{Run: run, GPUs: strings.Split(gpus, "")})
+			host.Stops[run] = Stop{run, int64(len(gpus))}
 		}
 		got := ChooseGPUs(booking("anna", 2, 4).Reservation, []FreeHost{host}, test.count, noon)
 		if slices.Sort(got); strings.Join(got, "") != test.want {

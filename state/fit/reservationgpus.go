@@ -9,24 +9,25 @@ import (
 )
 
 // A reservation keeps GPUs for its holder (a user or a workspace) during a period, and the runs of others on these GPUs
-// are stopped at its start. The choice of the GPUs is greedy: host by host, and on each host GPU by GPU, so that few
-// runs are stopped.
+// are stopped at its start. The choice of the GPUs is greedy: host by host, and on each host stop by stop, so that little
+// work is lost.
 
 // ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all GPUs if the hosts have fewer. ChooseGPUs
 // takes as few hosts as possible, and then the GPUs with the lowest cost (choiceCost).
 func ChooseGPUs(r *model.Reservation, hosts []FreeHost, count int, now time.Time) (uuids []string) {
+	var stopped stops
 	for hosts = slices.Clone(hosts); len(uuids) < count && len(hosts) > 0; {
-		best, bestCost, bestGPUs := 0, choiceCost{}, []string(nil)
+		best, bestChoice := 0, choice{}
 		for i := range hosts {
 			n := min(count-len(uuids), len(hosts[i].GPUs))
-			if n < len(bestGPUs) {
+			if n < len(bestChoice.uuids) {
 				continue
 			}
-			if gpus, cost := hosts[i].choose(r, n, now); n > len(bestGPUs) || cost.compare(bestCost) < 0 {
-				best, bestCost, bestGPUs = i, cost, gpus
+			if c := hosts[i].choose(r, n, stopped, now); n > len(bestChoice.uuids) || c.cost.compare(bestChoice.cost) < 0 {
+				best, bestChoice = i, c
 			}
 		}
-		uuids, hosts = append(uuids, bestGPUs...), slices.Delete(hosts, best, best+1)
+		uuids, stopped, hosts = append(uuids, bestChoice.uuids...), stopped.with(bestChoice.stops), slices.Delete(hosts, best, best+1)
 	}
 	return uuids
 }
@@ -49,9 +50,32 @@ func PreferGPUs(hosts []FreeHost, preferred []string, count int) []FreeHost {
 
 // FreeHost is a node with GPUs that a reservation could get.
 type FreeHost struct {
-	Calendar           // without the reservation
-	GPUs     []FreeGPU // usable, of the right type, and in no reservation at the same time
-	IsAway   bool      // the node has just become unreachable or not ready
+	Calendar                 // without the reservation
+	GPUs     []FreeGPU       // usable, of the right type, and in no reservation at the same time
+	IsAway   bool            // the node has just become unreachable or not ready
+	Stops    map[string]Stop // by the id of each run of the calendar
+}
+
+// Stop is the stop of a run, or of a whole gang. The members of a gang have equal values.
+type Stop struct {
+	ID       string // of the run or the gang
+	LostWork int64  // see model.Run.LostWork
+}
+
+// stops is a set.
+type stops []Stop
+
+func (s stops) without(other stops) stops {
+	return slices.DeleteFunc(slices.Clone(s), func(stop Stop) bool { return slices.Contains(other, stop) })
+}
+
+func (s stops) with(other stops) stops { return slices.Concat(s, other.without(s)) }
+
+func (s stops) lostWork() (sum int64) {
+	for _, stop := range s {
+		sum += stop.LostWork
+	}
+	return sum
 }
 
 // FreeGPU is a GPU, with the cores and the memory that go with the GPU.
@@ -62,43 +86,48 @@ type FreeGPU struct {
 
 // choiceCost says how good a choice of GPUs is. Earlier fields count more.
 type choiceCost struct {
-	isAway    bool
-	displaced int           // runs of other users that would be stopped
-	taken     int           // GPUs that runs of the holder would still use at the start
-	added     int           // GPUs that the reservation doesn't have yet
-	idle      time.Duration // total time before the start in which the GPUs are free, but only for runs that end in time
+	isAway   bool
+	lostWork int64         // of the runs of other users that would be stopped
+	taken    int           // GPUs that runs of the holder would still use at the start
+	added    int           // GPUs that the reservation doesn't have yet
+	idle     time.Duration // total time before the start in which the GPUs are free, but only for runs that end in time
 }
 
 func (c choiceCost) compare(o choiceCost) int {
-	return cmp.Or(compareBools(c.isAway, o.isAway), cmp.Compare(c.displaced, o.displaced),
+	return cmp.Or(compareBools(c.isAway, o.isAway), cmp.Compare(c.lostWork, o.lostWork),
 		cmp.Compare(c.taken, o.taken), cmp.Compare(c.added, o.added), cmp.Compare(c.idle, o.idle))
 }
 
 func (c choiceCost) plus(o choiceCost) choiceCost {
-	return choiceCost{c.isAway, c.displaced + o.displaced, c.taken + o.taken, c.added + o.added, c.idle + o.idle}
+	return choiceCost{c.isAway, c.lostWork + o.lostWork, c.taken + o.taken, c.added + o.added, c.idle + o.idle}
 }
 
 // gpuOption is a GPU with the cost of its choice.
 type gpuOption struct {
 	FreeGPU
-	inTheWay []string   // ids of the runs of other users that would use the GPU at the start
+	inTheWay stops      // of the runs of other users that would use the GPU at the start
 	cost     choiceCost // without these runs
 }
 
-// choose returns n GPUs of the host, and their cost.
-func (h *FreeHost) choose(r *model.Reservation, n int, now time.Time) (uuids []string, cost choiceCost) {
+// choice has the chosen GPUs of one host, and the further stops that they need.
+type choice struct {
+	uuids []string
+	stops stops
+	cost  choiceCost
+}
+
+// choose returns n GPUs of the host. The stops that the GPUs of other hosts need already cost nothing more.
+func (h *FreeHost) choose(r *model.Reservation, n int, stopped stops, now time.Time) (c choice) {
 	var options []gpuOption
 	for _, g := range h.GPUs {
 		options = append(options, h.newOption(r, g, now))
 	}
-	slices.SortStableFunc(options, func(a, b gpuOption) int { return a.cost.compare(b.cost) })
-	host, stopped := &model.ReservedHost{}, []string(nil)
-	for len(host.GPUs) < n {
-		i := findNextGPU(options, stopped, n-len(host.GPUs))
-		o := options[i]
-		options = slices.Delete(options, i, i+1)
-		stopped = append(stopped, o.inTheWay...)
-		cost = cost.plus(o.cost)
+	slices.SortStableFunc(options, func(a, b gpuOption) int {
+		return cmp.Or(compareBools(len(a.inTheWay) > 0, len(b.inTheWay) > 0), a.cost.compare(b.cost))
+	})
+	host := &model.ReservedHost{}
+	for _, o := range freedBy(options, chooseStops(options, stopped, n))[:n] {
+		c.cost = c.cost.plus(o.cost)
 		host.GPUs = append(host.GPUs, o.UUID)
 		host.CPUMilli += o.Share.CPUMilli
 		host.MemoryMiB += o.Share.MemoryMiB
@@ -106,8 +135,18 @@ func (h *FreeHost) choose(r *model.Reservation, n int, now time.Time) (uuids []s
 	with := h.Calendar
 	with.Bookings = append(slices.Clone(with.Bookings), Booking{r, host})
 	SortBookings(with.Bookings)
-	cost.isAway, cost.displaced = h.IsAway, len(with.Displacements(now))-len(h.Displacements(now))
-	return host.GPUs, cost
+	// The reserved cores and memory can need further stops.
+	c.uuids, c.stops = host.GPUs, h.stopsFor(&with, now).without(h.stopsFor(&h.Calendar, now)).without(stopped)
+	c.cost.isAway, c.cost.lostWork = h.IsAway, c.stops.lostWork()
+	return c
+}
+
+// stopsFor returns the stops that the reservations of a calendar of the host need.
+func (h *FreeHost) stopsFor(c *Calendar, now time.Time) (all stops) {
+	for _, d := range c.Displacements(now) {
+		all = all.with(stops{h.Stops[d.Run]})
+	}
+	return all
 }
 
 // SortBookings puts the earliest start first.
@@ -127,7 +166,7 @@ func (h *FreeHost) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 		case r.IsHeldBy(run.Workspace, run.User):
 			o.cost.taken, busyUntil = 1, start
 		default:
-			o.inTheWay, busyUntil = append(o.inTheWay, run.Run), start
+			o.inTheWay, busyUntil = o.inTheWay.with(stops{h.Stops[run.Run]}), start
 		}
 	}
 	for _, b := range h.Bookings { // before another reservation, the GPU takes only runs with an end anyway
@@ -142,25 +181,43 @@ func (h *FreeHost) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 	return o
 }
 
-// findNextGPU returns the index of the first GPU that stops no further run. If there is none, the result is the GPU
-// that frees the most needed GPUs for each stopped run. Of equal GPUs, the GPU that frees the fewest GPUs in total
-// wins.
-func findNextGPU(options []gpuOption, stopped []string, needed int) (best int) {
-	bestRuns, bestFreed := 1, 0
+// freedBy returns the GPUs that are free after some stops.
+func freedBy(options []gpuOption, stopped stops) []gpuOption {
+	return slices.DeleteFunc(slices.Clone(options), func(o gpuOption) bool {
+		return slices.ContainsFunc(o.inTheWay, func(stop Stop) bool { return !slices.Contains(stopped, stop) })
+	})
+}
+
+// chooseStops adds stops until n GPUs are free. Then it takes back the stops that later ones have made needless, the
+// most expensive first.
+func chooseStops(options []gpuOption, earlier stops, n int) stops {
+	all := earlier
+	for len(freedBy(options, all)) < n {
+		all = all.with(findNextStops(options, all, n))
+	}
+	added := all.without(earlier)
+	slices.SortStableFunc(added, func(a, b Stop) int { return cmp.Compare(b.LostWork, a.LostWork) })
+	for _, stop := range added {
+		if rest := all.without(stops{stop}); len(freedBy(options, rest)) >= n {
+			all = rest
+		}
+	}
+	return all
+}
+
+// findNextStops returns the further stops for one GPU that lose the least work for each of the n needed GPUs that they
+// free. Of equal stops, those that free the most GPUs win, so that few people are disturbed.
+func findNextStops(options []gpuOption, stopped stops, n int) (best stops) {
+	free, bestFreed := len(freedBy(options, stopped)), int64(0)
 	for i := range options {
-		runs := slices.DeleteFunc(slices.Clone(options[i].inTheWay), func(run string) bool { return slices.Contains(stopped, run) })
-		if len(runs) == 0 {
-			return i
+		next := options[i].inTheWay.without(stopped)
+		if len(next) == 0 {
+			continue
 		}
-		freed := 0
-		for j := range options {
-			if !slices.ContainsFunc(options[j].inTheWay, func(run string) bool { return !slices.Contains(stopped, run) && !slices.Contains(runs, run) }) {
-				freed++
-			}
-		}
-		byFreedPerRun := cmp.Compare(min(freed, needed)*bestRuns, min(bestFreed, needed)*len(runs)) // two fractions, cross-multiplied
-		if cmp.Or(byFreedPerRun, cmp.Compare(bestFreed, freed)) > 0 {
-			best, bestRuns, bestFreed = i, len(runs), freed
+		freed := int64(min(len(freedBy(options, stopped.with(next))), n) - free)
+		byWorkPerGPU := cmp.Compare(next.lostWork()*bestFreed, best.lostWork()*freed) // two fractions, cross-multiplied
+		if best == nil || cmp.Or(byWorkPerGPU, cmp.Compare(bestFreed, freed)) < 0 {
+			best, bestFreed = next, freed
 		}
 	}
 	return best
