@@ -240,6 +240,11 @@ func (c *fakeCluster) report(report model.Report) error {
 				c.runs[r.Run].IsIdle, c.runs[r.Run].modified = r.IsIdle, c.at.Index
 			}
 		}
+		if report.GPUMemory != nil {
+			for _, r := range *report.GPUMemory {
+				c.history = append(c.history, fmt.Sprintf("%s uses %d MiB", r.Run, r.UsedMiB))
+			}
+		}
 		if report.Orphans != nil {
 			c.latest.orphans = *report.Orphans
 			c.reaps = slices.DeleteFunc(c.reaps, func(id string) bool {

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -156,6 +157,20 @@ func (r hostRuns) PlacedOn(device string) string {
 		}
 	}
 	return ""
+}
+
+// WithGPUShare returns the runs that have a share of a GPU, in the order of their ids.
+func (r hostRuns) WithGPUShare() (list []*model.Assignment) {
+	a := r.agent
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, assignment := range a.view.assignments {
+		if assignment.Resources.IsShared() && len(assignment.Devices) == 1 {
+			list = append(list, assignment)
+		}
+	}
+	slices.SortFunc(list, func(x, y *model.Assignment) int { return strings.Compare(x.Run, y.Run) })
+	return list
 }
 
 // TakeProgramError returns the assignment of a run if a GPU error that a program has caused should be reported for the

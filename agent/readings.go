@@ -9,16 +9,22 @@ import (
 	"berth/agent/readings"
 	"berth/agent/shortage"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )
 
-// measure measures GPUs and runs until ctx ends, and reports idle runs and shortages.
+// measure measures GPUs and runs until ctx ends, and reports idle runs, shortages, and runs above their GPU share.
 func (a *Agent) measure(ctx context.Context) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() {
 		shortage.Watch(ctx, shortage.Config{Runs: a.runsWithoutStop, Measure: a.cfg.Runtime.Shortages, Report: a.reports.Add, Boottime: a.cfg.Boottime})
+	})
+	watching.Go(func() {
+		for ; ctx.Err() == nil; retry.Sleep(ctx, readings.Interval, nil) {
+			a.devices.CheckShares(ctx)
+		}
 	})
 	a.meter.Run(ctx, a.reportIdleRuns)
 }

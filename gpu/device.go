@@ -1,6 +1,7 @@
 package gpu
 
 import (
+	"slices"
 	"time"
 
 	"berth/model/message"
@@ -80,6 +81,7 @@ type Holder struct {
 	Releasing    bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty" doc:"the run has ended, but the release isn't reported yet"`
 	Stuck        bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty" doc:"the node can't release the device"`
 	message.Text `cbor:"6,keyasint,omitzero"`
+	IsOverShare  bool `json:"over_share,omitempty" cbor:"7,keyasint,omitempty" doc:"the run uses more memory than its share, so the device gets no new runs"`
 }
 
 // Epoch is a position in the Raft log, such as that of the entry that placed a run. Incarnation increases with each
@@ -127,6 +129,11 @@ func (d *Device) HeldMilli() int {
 		sum += h.Milli
 	}
 	return sum
+}
+
+// IsOverused reports whether a holder uses more memory than its share.
+func (d *Device) IsOverused() bool {
+	return slices.ContainsFunc(d.Holders, func(h Holder) bool { return h.IsOverShare })
 }
 
 // DeriveState returns the state that follows from the holders and, without holders,

@@ -25,7 +25,9 @@ type Report struct {
 	// empty list.
 	RDMAWorkspaces []string `json:"rdma_workspaces,omitempty" cbor:"380,keyasint,omitempty" max:"workspaces"`
 	// Idle has the runs whose Assignment.IsIdle is out of date.
-	Idle *[]RunIdle `json:"idle,omitempty" cbor:"30,keyasint,omitempty" max:"idle"`
+	Idle *[]RunIdle `json:"idle,omitempty" cbor:"30,keyasint,omitempty" max:"changes"`
+	// GPUMemory has the runs that are above their GPU share, and the runs that are warned of this.
+	GPUMemory *[]RunGPUMemory `json:"gpu_memory,omitempty" cbor:"830,keyasint,omitempty" max:"changes"`
 	// ProgramErrors has errors of programs on GPUs.
 	ProgramErrors []RunProgramError `json:"program_errors,omitempty" cbor:"40,keyasint,omitempty"`
 	// BasicFacts stands in for Facts while the container runtime or the GPU driver doesn't answer: an upgrade must know

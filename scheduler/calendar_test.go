@@ -24,6 +24,7 @@ import (
 //	member USER of=WORKSPACE
 //	keep NAME removes the lifetime of an instance
 //	sweep     does what is due, as the leader does
+//	use NAME mib=100 reports the GPU memory of a run
 //	break GPU
 //	drain GPU length=2h
 //	devices   shows who holds and who has reserved each GPU
@@ -69,6 +70,10 @@ func (s *scene) calendarCommand(words []string, args map[string]string) string {
 	case "break":
 		node, _, _ := strings.Cut(words[1], "-")
 		s.report(node, model.Report{Health: []model.DeviceHealth{{Device: words[1], Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken}}})
+	case "use":
+		run := s.runOf(words[1])
+		mib, _ := strconv.ParseInt(args["mib"], 10, 64)
+		s.report(run.Node, model.Report{GPUMemory: &[]model.RunGPUMemory{{Run: run.ID, Epoch: run.Epoch, UsedMiB: mib}}})
 	case "devices":
 		return s.describeDevices()
 	}

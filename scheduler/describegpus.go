@@ -12,13 +12,15 @@ import (
 // describeGPUs says how many GPUs of the requested kind are free.
 func (c candidate) describeGPUs() string {
 	d, h := c.demand, c.host
-	broken, tested, drained := 0, 0, c.describeDrains()
+	broken, tested, overused, drained := 0, 0, 0, c.describeDrains()
 	for i := range h.devices {
 		info := &h.node.Devices[i]
 		switch {
 		case !c.competesForGPUs(i):
 		case info.IsBeingTested():
 			tested++
+		case info.IsOverused():
+			overused++
 		case info.Unusable != "", info.Missing, info.Unaccepted, info.IsDrained(): // out of use, but not counted as broken
 		case h.devices[i].status&^fit.DeviceReleasing != 0:
 			broken++
@@ -31,7 +33,7 @@ func (c candidate) describeGPUs() string {
 		}
 		return fmt.Sprintf("%s has no free %s, and no GPU there has room for another", h.node.Name, kind) + drained
 	}
-	hasRemarks := broken+tested+reserved+c.multiGPUFaults > 0 || drained != ""
+	hasRemarks := broken+tested+overused+reserved+c.multiGPUFaults > 0 || drained != ""
 	if free == 0 && !hasRemarks && d.wantsWholeDevices() {
 		switch c.matching {
 		case 1:
@@ -51,6 +53,9 @@ func (c candidate) describeGPUs() string {
 	}
 	if tested > 0 {
 		text += fmt.Sprintf(" (%d more after a test of the GPUs)", tested)
+	}
+	if overused > 0 {
+		text += fmt.Sprintf(" (on %d, a run uses more GPU memory than its share)", overused)
 	}
 	if broken > 0 {
 		text += fmt.Sprintf(" (%d can't be used now: berth device ls)", broken)

@@ -211,7 +211,7 @@ func (s *scene) command(line string) string {
 			s.must(model.RoleSystem, "system", &state.Sweep{})
 		}
 		s.settle()
-	case "reserve", "rebook", "member", "unreserve", "keep", "sweep", "break", "drain", "devices":
+	case "reserve", "rebook", "member", "unreserve", "keep", "sweep", "break", "drain", "use", "devices":
 		return s.calendarCommand(words, args)
 	case "arrive", "copy", "move", "resize", "restart", "expect", "empty", "ready", "trust":
 		return s.volumeCommand(words, args)

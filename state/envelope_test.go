@@ -286,6 +286,7 @@ func sampleCommands() []Command {
 		&UpdateWorkspace{ID: "w1", Limits: model.LimitChanges{MaxDuration: some(int64(28800)), IdleTimeout: some(int64(7200))}},
 		&UpdateInstance{ID: "i1", MaxParallel: ptr(4)},
 		&UpdateReservation{ID: "v1", Workspace: "w1", User: new("anna"), GPUCount: new(8), From: unixMicro(1e15), StartsNow: true, Until: unixMicro(2e15), Seconds: 60},
+		&Report{model.Report{Node: "n1", GPUMemory: &[]model.RunGPUMemory{{Run: "r1", Epoch: epoch, UsedMiB: 5}}}},
 	}
 }
 

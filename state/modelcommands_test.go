@@ -20,7 +20,7 @@ func (m *modelRun) actions() map[string]func(*rapid.T) {
 	var all []func(*rapid.T)
 	for often, some := range [][]func(*rapid.T){
 		1: {m.cluster, m.restore, m.changePrice, m.changeClusterLimits, m.people, m.projects,
-			m.secrets, m.sshKeys, m.fold, m.workspaces, m.recovery, m.join, m.issue, m.claimMoney, m.repairGPU, m.drainGPU},
+			m.secrets, m.sshKeys, m.fold, m.workspaces, m.recovery, m.join, m.issue, m.claimMoney, m.repairGPU, m.drainGPU, m.exceedShare},
 		2: {m.host, m.volumes, m.changeExternal, m.changeReachability, m.again, m.sweep, m.operate, m.faults},
 		3: {m.dependents, m.change, m.changeLimits, m.arrays, m.guarantees, m.keepOrPrune},
 		5: {m.create, m.place, m.runs, m.gangs},

@@ -39,6 +39,11 @@ func (c *Report) apply(t *entryTx) error {
 	late := old != nil && old.Stamp.BootID == c.Stamp.BootID && old.Stamp.BoottimeMS > c.Stamp.BoottimeMS
 	if !late {
 		t.nodes.applyHostReport(old, &c.Report)
+		if c.GPUMemory != nil {
+			for i := range *c.GPUMemory {
+				t.runs.applyGPUMemory(c.Node, &(*c.GPUMemory)[i])
+			}
+		}
 		if c.Idle != nil {
 			for i := range *c.Idle {
 				t.runs.applyIdle(c.Node, &(*c.Idle)[i])

@@ -79,6 +79,9 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 	if d := blamedGPUOf(t, run); d != nil && model.IsProcessFailure(r.Reason) {
 		return model.ReasonGPUFailed, describeFault(t, d) + ": " + r.Message
 	}
+	if message = blameNeighbour(run, r, t.at); message != "" {
+		return model.ReasonGPUMemoryTaken, message
+	}
 	if run.Shortage() != "" && r.Reason == model.ReasonExited { // the shortage may be gone at the exit, if the program has deleted its files
 		return r.Reason, explainFailure(run, r.Message+"; before, "+run.Message, t.at)
 	}

@@ -48,7 +48,8 @@ func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 // known faults of GPUs are other reasons.
 func mayPlaceBeCause(run *model.Run) bool {
 	return run.Phase == model.PhaseFailed && !run.OOM &&
-		!slices.Contains([]string{model.ReasonPidsLimit, model.ReasonStorageFull, model.ReasonMaxDuration, model.ReasonGPUFailed}, run.Reason)
+		!slices.Contains([]string{model.ReasonPidsLimit, model.ReasonStorageFull, model.ReasonMaxDuration, model.ReasonGPUFailed,
+			model.ReasonGPUMemoryTaken}, run.Reason)
 }
 
 // placesOf returns the node and the devices of a run.

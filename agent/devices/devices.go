@@ -63,6 +63,8 @@ type Runs interface {
 	OwnsCgroup(cgroup string) bool
 	// PlacedOn returns a run that the cluster has placed on a device, or "".
 	PlacedOn(device string) string
+	// WithGPUShare returns the runs that have a share of a GPU, also ended runs whose GPU isn't released yet.
+	WithGPUShare() []*model.Assignment
 	// TakeProgramError returns the assignment of a run if a GPU error that a program has caused should be reported for
 	// the run now. The result is nil if such an error was reported recently, or if the run is being stopped: the driver
 	// reports the end of a stopped program as an error too.

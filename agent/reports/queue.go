@@ -154,6 +154,7 @@ func merge(earlier, later model.Report) model.Report {
 	earlier.Shares = cmp.Or(later.Shares, earlier.Shares)
 	earlier.BasicFacts = cmp.Or(later.BasicFacts, earlier.BasicFacts)
 	earlier.Idle = cmp.Or(later.Idle, earlier.Idle)
+	earlier.GPUMemory = cmp.Or(later.GPUMemory, earlier.GPUMemory)
 	for _, run := range later.Runs {
 		earlier.Runs = appendRun(earlier.Runs, run)
 	}

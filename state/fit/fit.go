@@ -44,7 +44,7 @@ const (
 	DeviceMissing                              // the driver doesn't list the device any more
 	DeviceUnhealthy
 	DeviceBlocked    // a container that belongs to no run has the device
-	DeviceReleasing  // a run has ended, but the node hasn't confirmed yet that the device is free
+	DeviceReleasing  // a short wait: for the release by an ended run, for a test, or for a run above its GPU share
 	DeviceStuck      // the node can't confirm the release of an ended run
 	DeviceMismatch   // wrong type, or too little memory
 	DeviceVendor     // wrong vendor
@@ -140,7 +140,7 @@ func DeviceStatus(d *gpu.Device) Problems {
 		when(d.FailsAllRuns() && !d.CanRunWithFault() || !d.RunsFailSince.IsZero(), DeviceUnhealthy) |
 		when(d.CanRunWithFault(), DeviceFaulty) |
 		when(d.Blocked != "", DeviceBlocked) |
-		when(state == gpu.Releasing || d.IsBeingTested(), DeviceReleasing) |
+		when(state == gpu.Releasing || d.IsBeingTested() || d.IsOverused(), DeviceReleasing) |
 		when(state == gpu.Stuck, DeviceStuck)
 }
 

@@ -18,6 +18,7 @@ const endReasons: Record<string, string> = {
   max_duration: "time limit",
   start_timeout: "start time limit",
   gpus_reclaimed: "lent GPUs",
+  over_gpu_share: "GPU share",
 };
 
 /** What it means for a run that its GPUs are lent. */

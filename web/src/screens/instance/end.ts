@@ -4,7 +4,7 @@ import type { Instance, Run } from "../../model";
 export interface End {
   /** In ms. */
   at: number;
-  cause: "idle" | "time limit" | "deletion" | "budget" | "start" | "other work" | "drain" | "lost host";
+  cause: "idle" | "time limit" | "deletion" | "budget" | "start" | "other work" | "drain" | "lost host" | "GPU share";
   isForecast?: boolean;
 }
 
@@ -15,6 +15,7 @@ const causes: Record<string, End["cause"]> = {
   start_timeout: "start",
   reservation: "other work",
   gpus_reclaimed: "other work",
+  over_gpu_share: "GPU share",
   node_drained: "drain",
   gpu_drained: "drain",
   node_unreachable: "lost host",

@@ -51,6 +51,7 @@ const conditions: Record<End["cause"], string> = {
   start: "if it hasn't started",
   "other work": "for other work",
   drain: "for maintenance",
+  "GPU share": "if it stays above its GPU share",
   "lost host": "if its host stays unreachable",
 };
 

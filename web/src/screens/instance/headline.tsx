@@ -150,6 +150,7 @@ function describeEnd({ at, cause, isForecast }: End): string {
   const time = `${isForecast ? "about " : ""}${when(at)}`;
   if (cause === "deletion") return `It is deleted at ${time}.`;
   if (cause === "start") return `It gives up at ${time}.`;
+  if (cause === "GPU share") return `It stops at ${time} unless it uses less GPU memory.`;
   if (cause === "lost host") return `It stops at ${time} unless its host is back.`;
   if (cause === "drain") return `It stops at ${time} for maintenance.`;
   return `${cause === "time limit" ? "It reaches its time limit" : "It stops"} at ${time} and keeps its files.`;
