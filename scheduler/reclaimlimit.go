@@ -18,7 +18,7 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 		return decision, decision.IsForTurn
 	}
 	run := r.view.Run(request.Run)
-	if run == nil || run.Guaranteed || !state.MayMakeRoom(r.view, run, true) {
+	if run == nil || run.Guaranteed || request.calendarInput.isConfined || !state.MayMakeRoom(r.view, run, true) {
 		return decision, false
 	}
 	members := r.view.StartsWith(run)
