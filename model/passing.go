@@ -9,22 +9,21 @@ import "time"
 // OverdueAfter is the wait after which a run becomes overdue. It is also the pause between two overdue runs of a user.
 const OverdueAfter = 24 * time.Hour
 
-// BoundSince returns the time from which runs with a priority only borrow their GPUs if they pass this waiting run; zero:
-// they keep their GPUs. Only an admin grants a priority above 0, so it has effect at once.
-func (r *Run) BoundSince(priority int) time.Time {
+// HasPassed reports whether an active run must make room for a waiting run that it has passed. Only an admin grants a
+// priority above 0, so such a run needn't be overdue against lower priorities.
+func (r *Run) HasPassed(waiting *Run) bool {
 	switch {
-	case r.Priority > max(0, priority):
-		return r.Since
-	case r.Priority < priority:
-		return time.Time{}
+	case r.IsOfSameJob(waiting) || r.PassedAt.IsZero() || r.Priority > waiting.Priority || !r.isStoppableBy(waiting.Workspace):
+		return false
+	case waiting.Priority > max(0, r.Priority):
+		return !r.Times.Assigned.Before(waiting.Since)
 	}
-	return r.OverdueSince
+	return !waiting.OverdueSince.IsZero() && !r.PassedAt.Before(waiting.OverdueSince)
 }
 
-// HasPassed reports whether an active run must make room for a waiting run that it has passed.
-func (r *Run) HasPassed(waiting *Run) bool {
-	since, isSameJob := waiting.BoundSince(r.Priority), r.ID == waiting.ID || r.Group != "" && r.Group == waiting.Group
-	return !isSameJob && !since.IsZero() && !r.PassedAt.IsZero() && !r.PassedAt.Before(since) && r.isStoppableBy(waiting.Workspace)
+// IsOfSameJob reports whether two runs are the same run, or members of the same gang.
+func (r *Run) IsOfSameJob(other *Run) bool {
+	return r.ID == other.ID || r.Group != "" && r.Group == other.Group
 }
 
 // IsOwnSweepOf reports whether an active run is a member of an array of the user who waits for an interactive run. Such a

@@ -19,15 +19,33 @@ type claim struct {
 	waiting   *model.Run // set for a claim to the run's turn
 	isLimited bool       // a limit holds the run back, so the arrays of its user make room too
 	workspace string
+	among     map[string]bool // ids of the only runs that a search considers; nil: all
 }
 
 func (c claim) isForTurn() bool { return c.waiting != nil }
 
+// isBound reports whether the claim is that of an overdue run or of a priority, and not only one against own arrays.
+func (c claim) isBound() bool {
+	return c.isForTurn() && (!c.waiting.OverdueSince.IsZero() || c.waiting.Priority > 0)
+}
+
 func (c claim) mayStop(run *model.Run) bool {
+	if c.among != nil && !c.among[run.ID] {
+		return false
+	}
 	if !c.isForTurn() {
 		return run.IsReclaimableBy(c.workspace)
 	}
 	return run.YieldsTo(c.waiting) && (c.isLimited || run.HasPassed(c.waiting) || !run.IsOwnSweepOf(c.waiting))
+}
+
+// only returns the claim with no other victims than some runs.
+func (c claim) only(victims []*model.Run) claim {
+	c.among = map[string]bool{}
+	for _, v := range victims {
+		c.among[v.ID] = true
+	}
+	return c
 }
 
 // reclaims has what a round knows about lent GPUs.
@@ -58,6 +76,10 @@ func (r *round) reclaimTurn(members []Request, isLimited bool) []Decision {
 	return r.reclaimBy(members, claim{waiting: r.view.Run(members[0].Run), isLimited: isLimited})
 }
 
+// minTurnTime is how long a run must be able to stay before a reservation stops it, so that other runs are stopped for its
+// turn. A run that ends earlier needs only its own time.
+const minTurnTime = 4 * time.Hour
+
 // maxWaitWithoutReclaim is how long a run with a reserved place waits for a known start, rather than stop other runs.
 const maxWaitWithoutReclaim = time.Hour
 
@@ -76,7 +98,10 @@ func (r *round) reclaimBy(members []Request, c claim) []Decision {
 		return nil
 	}
 	plans := r.planConnectedReclaim(members, c)
-	if plans == nil || c.isForTurn() && !r.addLimitVictims(plans, c) {
+	if plans != nil && c.isForTurn() && !members[0].calendarInput.isConfined {
+		plans = r.withLimitVictims(members, plans, c)
+	}
+	if plans == nil {
 		r.reclaims.failed[shape] = true
 		return nil
 	}

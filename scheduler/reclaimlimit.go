@@ -18,14 +18,20 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 		return decision, decision.IsForTurn
 	}
 	run := r.view.Run(request.Run)
-	if run == nil || run.Guaranteed || request.calendarInput.isConfined || !state.MayMakeRoom(r.view, run, true) {
+	if run == nil || run.Guaranteed || !state.MayMakeRoom(r.view, run, true) {
 		return decision, false
 	}
 	members := r.view.StartsWith(run)
+	if request.calendarInput.isConfined && r.fitsOnOwnGPUs(run) { // limits don't apply there
+		return decision, false
+	}
 	if !run.IsReclaiming() && !r.exceedsLimits(members, nil, nil) || !r.exceedsLimits(members, r.placed, nil) {
 		return decision, false
 	}
 	decisions := r.reclaimTurn(r.memberRequests(members), true)
+	if decisions == nil && request.calendarInput.isConfined {
+		return decision, false
+	}
 	if decisions == nil {
 		r.limitRooms.waitForRoom(request)
 		denial := r.view.CheckAdmission(run, nil, r.now)
@@ -57,8 +63,24 @@ func (r *round) exceedsLimits(members []*model.Run, placed map[state.RunScope]st
 	return r.view.WouldExceedLimits(members[0].Workspace, members[0].User, &members[0].Resources, totals)
 }
 
+// withLimitVictims returns plans whose victims also make enough room under the limits; nil: there are none. The victims for
+// the limits may leave a place too, so that the runs on the first choice of hosts can stay.
+func (r *round) withLimitVictims(members []Request, plans []*reclaimPlan, c claim) []*reclaimPlan {
+	planned := len(plans[0].victims)
+	if !r.addLimitVictims(plans, c) {
+		return nil
+	}
+	if added := plans[0].victims[planned:]; len(added) > 0 && len(victimsOf(plans)) > len(added) {
+		c = c.only(state.WithGangs(r.view, runsOf(added)))
+		if fewer := r.planConnectedReclaim(members, c); fewer != nil && r.addLimitVictims(fewer, c) {
+			return fewer
+		}
+	}
+	return plans
+}
+
 // addLimitVictims adds to the first plan the further victims without which the limits wouldn't allow the start, and
-// reports whether there are enough.
+// reports whether there are enough. A run in its own reservation is no victim, because it would start again at once.
 func (r *round) addLimitVictims(plans []*reclaimPlan, c claim) bool {
 	members, planned := r.view.StartsWith(c.waiting), victimsOf(plans)
 	if !r.exceedsLimits(members, r.placed, nil) {
@@ -71,7 +93,7 @@ func (r *round) addLimitVictims(plans []*reclaimPlan, c claim) bool {
 			case !a.run.Phase.IsActive():
 			case r.isLeaving(&a) || slices.ContainsFunc(planned, func(v *model.Run) bool { return v.ID == a.run.ID }):
 				leaving = append(leaving, &a)
-			case c.mayStop(a.run):
+			case c.mayStop(a.run) && !state.IsInOwnReservation(r.view, a.run, r.now):
 				candidates = append(candidates, &a)
 			}
 		}

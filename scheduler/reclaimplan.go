@@ -35,7 +35,7 @@ func (p *reclaimPlan) reason(node string, c claim) *Reason {
 	switch {
 	case p.demand.request.Run == "": // a dry run
 		starts, get = "would start", "would get"
-	case c.isForTurn() && c.waiting.BoundSince(model.MinPriority).IsZero():
+	case c.isForTurn() && !c.isBound():
 		ground, who = "it goes before the arrays of its user", "their youngest members"
 	case c.isForTurn():
 		ground, who = "it has the next turn", "runs that have passed it"
@@ -48,36 +48,37 @@ func (p *reclaimPlan) reason(node string, c claim) *Reason {
 // planReclaim returns a plan for each member; nil: a member has none. The victims of a later member may leave room for
 // an earlier member too, so planReclaim then tries to do without the victims of each member.
 func (r *round) planReclaim(members []Request, c claim) []*reclaimPlan {
-	plans := r.planMembers(members, c, nil)
+	plans := r.planMembers(members, c)
 	for i := 0; i < len(plans)-1; i++ {
 		// This plan warns no further run, so it is left as it is.
 		if plans[i].cost.unwarnedWork == 0 {
 			continue
 		}
-		others := map[string]bool{}
-		for _, v := range victimsOf(slices.Concat(plans[:i], plans[i+1:])) {
-			others[v.ID] = true
-		}
-		if fewer := r.planMembers(members, c, others); fewer != nil {
+		others := victimsOf(slices.Concat(plans[:i], plans[i+1:]))
+		if fewer := r.planMembers(members, c.only(others)); fewer != nil {
 			plans = fewer
 		}
 	}
 	return plans
 }
 
-// planMembers returns the cheapest plan for one member after another; nil: a member has none. candidates has the ids of
-// the runs that may be victims; nil: all runs on lent GPUs.
-func (r *round) planMembers(members []Request, c claim, candidates map[string]bool) (plans []*reclaimPlan) {
+// planMembers returns the cheapest plan for one member after another; nil: a member has none.
+func (r *round) planMembers(members []Request, c claim) (plans []*reclaimPlan) {
 	leaving := map[string]bool{}
 	for i := range members {
-		d := newDemand(&members[i])
+		request, run := members[i], r.view.Run(members[i].Run)
+		isFirstSearch := run == nil || !run.IsReclaiming()
+		if isFirstSearch && c.isBound() {
+			request.calendarInput.unbrokenUntil = r.now.Add(minTurnTime)
+		}
+		d := newDemand(&request)
 		var best *reclaimPlan
 		for at := range r.hosts {
 			if !r.hosts[at].isBlockedByRunsOnly(d) {
 				continue
 			}
 			h := r.hosts[at].clone()
-			if run := r.view.Run(d.request.Run); run == nil || !run.IsReclaiming() { // check reservations for a start after the victims have ended
+			if isFirstSearch { // check reservations for a start after the victims have ended
 				h.calendar.start = r.now.Add(model.ReclaimWarningTime + maxStopTime)
 			}
 			for _, p := range plans {
@@ -85,7 +86,7 @@ func (r *round) planMembers(members []Request, c claim, candidates map[string]bo
 					h.allocate(p.demand, p.devices)
 				}
 			}
-			if p := r.planOnHost(&h, d, c, leaving, candidates); p != nil && (best == nil || p.cost.compare(best.cost) < 0) {
+			if p := r.planOnHost(&h, d, c, leaving); p != nil && (best == nil || p.cost.compare(best.cost) < 0) {
 				best = p
 			}
 		}
@@ -108,13 +109,13 @@ func (r *round) isLeaving(a *allocation) bool {
 
 // planOnHost returns the cheapest victims on a host; nil: there are none. leaving has the ids of the victims of earlier
 // members.
-func (r *round) planOnHost(h *host, d *demand, c claim, leaving, candidates map[string]bool) *reclaimPlan {
+func (r *round) planOnHost(h *host, d *demand, c claim, leaving map[string]bool) *reclaimPlan {
 	var ending, lent []*allocation
 	for _, a := range r.allocationsOn(h) {
 		switch {
 		case r.isLeaving(&a) || leaving[a.run.ID]:
 			ending = append(ending, &a)
-		case c.mayStop(a.run) && !d.request.volume.hasFreeHost && (candidates == nil || candidates[a.run.ID]):
+		case c.mayStop(a.run) && !d.request.volume.hasFreeHost:
 			lent = append(lent, &a)
 		}
 	}

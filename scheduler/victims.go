@@ -3,6 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"time"
 
 	"berth/model"
@@ -48,6 +49,9 @@ func (c victimCost) compare(o victimCost) int {
 		cmp.Compare(c.moves, o.moves), o.assigned.Compare(c.assigned))
 }
 
+// maxComparedVictims limits the time of a choice among many runs, as under the limit of a large workspace.
+const maxComparedVictims = 32
+
 // chooseVictims returns cheap runs whose end is enough. The end of all candidates must be enough.
 //
 // It makes two attempts: one spares the most expensive runs first, and one the smallest runs, because one large run can be
@@ -55,6 +59,10 @@ func (c victimCost) compare(o victimCost) int {
 func chooseVictims(now time.Time, candidates []*allocation, isEnough func(victims []*allocation) bool) []*allocation {
 	compare := func(a, b []*allocation) int { return costOf(now, a...).compare(costOf(now, b...)) }
 	byCost := slices.SortedStableFunc(slices.Values(candidates), func(a, b *allocation) int { return costOf(now, b).compare(costOf(now, a)) })
+	if len(byCost) > maxComparedVictims { // only the cheapest runs that are enough
+		needed := sort.Search(len(byCost), func(n int) bool { return isEnough(byCost[len(byCost)-n:]) })
+		byCost = byCost[len(byCost)-needed:]
+	}
 	bySize := slices.SortedStableFunc(slices.Values(byCost), func(a, b *allocation) int {
 		return cmp.Compare(a.run.Resources.GPUMilli(), b.run.Resources.GPUMilli())
 	})
@@ -79,9 +87,11 @@ func spareVictims(victims []*allocation, isEnough func(victims []*allocation) bo
 
 // withGangs returns the runs among all that end with the victims: the members of a gang end together.
 func withGangs(all, victims []*allocation) []*allocation {
-	return slices.DeleteFunc(slices.Clone(all), func(a *allocation) bool {
-		return !slices.ContainsFunc(victims, func(v *allocation) bool { return v == a || a.run.Group != "" && v.run.Group == a.run.Group })
-	})
+	isVictim := map[string]bool{} // by gang or run
+	for _, v := range victims {
+		isVictim[cmp.Or(v.run.Group, v.run.ID)] = true
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(a *allocation) bool { return !isVictim[cmp.Or(a.run.Group, a.run.ID)] })
 }
 
 func runsOf(all []*allocation) []*model.Run {

@@ -125,7 +125,7 @@ func FindGPUShortage(in memdb.Reader, run *model.Run) (shortage *GPUShortage) {
 // waitsForJobs reports whether a limit denies a new run only because of jobs that would keep the limit filled. An
 // interactive run, which a limit normally refuses at once, then waits in the queue. Otherwise each new attempt would be
 // refused, because the next job takes each GPU that becomes free. These jobs are the user's own, if more of them wait
-// or if they are members of an array, and those of colleagues under a GPU limit.
+// or if they are members of an array, and those of colleagues.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
 	hasWaitingJobs := memdb.First(memdb.Filter(t.view().PendingRuns(), isOwnJob)) != nil
@@ -136,11 +136,7 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 			held.Resources.GPUMilli += CountRuns(t, RunScope{s.Workspace, run.User}, RunsWaiting).Resources.GPUMilli
 		}
 		for r := range runs.Scan(t, "node") {
-			switch {
-			case r.Kind != model.KindJob || !r.Phase.IsActive() || !s.includes(r):
-			case !isOwnJob(r):
-				held.Resources.GPUMilli -= r.Resources.GPUMilli()
-			case hasWaitingJobs || r.Array != "":
+			if r.Kind == model.KindJob && r.Phase.IsActive() && s.includes(r) && (!isOwnJob(r) || hasWaitingJobs || r.Array != "") {
 				held.Add(&r.Resources, -1)
 			}
 		}

@@ -340,13 +340,16 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	if t.env.Principal == inst.Owner { // the owner pays: another user may have asked only for the old settings
 		n.User = inst.Owner
 	}
-	if !n.Resources.IsWithin(&old.Resources) || n.Priority < old.Priority { // the place was reserved for the old settings
+	asksForMore := !n.Resources.IsWithin(&old.Resources) || n.Priority < old.Priority
+	needsOtherPlace := n.Resources != old.Resources || n.Spec.MaxDuration != old.Spec.MaxDuration
+	if asksForMore { // the place was reserved for the old settings
 		n.PlaceReserved = false
-		if !n.OverdueSince.IsZero() { // else its owner could stop the same runs again and again, and never start
-			n.OverdueSince = t.at.Add(model.OverdueAfter)
-		}
 	}
-	if n.Resources != old.Resources || n.Spec.MaxDuration != old.Spec.MaxDuration { // the right to reclaim GPUs is checked again
+	// The bound begins again. Otherwise the owner could stop the same runs again and again, and never start.
+	if !n.OverdueSince.IsZero() && (asksForMore || needsOtherPlace && old.IsReclaiming()) {
+		n.OverdueSince = t.at.Add(model.OverdueAfter)
+	}
+	if needsOtherPlace { // the right to reclaim GPUs is checked again
 		n.Guaranteed = false
 		if n.IsReclaiming() {
 			n.Reason = model.ReasonWaitingForPlacement

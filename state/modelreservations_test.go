@@ -152,11 +152,11 @@ func reservationsHold(before, after View, cmd Command) error {
 }
 
 // findOverlap returns a reservation of others whose GPUs a run that was just placed would use too soon, or without a
-// warning. A job with a max duration needs its time, up to a day.
+// warning. A job with a max duration needs its time, up to 12 hours.
 func findOverlap(v View, all []*model.Reservation, run *model.Run) *model.Reservation {
 	needed := time.Minute
 	if run.Kind == model.KindJob && run.Spec.MaxDuration > 0 && v.Instance(run.Instance).Spec.MaxDuration > 0 {
-		needed = min(maxDuration(run), 24*time.Hour)
+		needed = min(maxDuration(run), 12*time.Hour)
 	}
 	for _, r := range all {
 		if isHolder(r, run) || !usesGPUOf(r, run, true) || !r.Until.After(v.At()) || r.From.After(v.At()) && endsBy(v, run, v.At(), r.From) {

@@ -2,7 +2,6 @@ package state
 
 import (
 	"iter"
-	"slices"
 	"time"
 
 	"berth/internal/words"
@@ -15,16 +14,34 @@ import (
 
 // MayBecomeOverdue reports whether a pending run becomes overdue now.
 //
-// An overdue run goes before the fair share. So a user gets at most one in each model.OverdueAfter, counted from the end
-// of the previous one if that has started. Otherwise a series of large jobs would keep a host for ever.
+// An overdue run goes before the fair share. So a user gets at most one in each model.OverdueAfter. If the previous one has
+// started and has at least as many GPUs, this time counts from its end. Otherwise a series of large jobs would keep a host
+// for ever.
 func MayBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
 	isRecent := func(at time.Time) bool { return now.Sub(at) < model.OverdueAfter }
+	gpuMilli := func(r *model.Run) int64 { return r.Resources.GPUMilli() * int64(max(1, r.Size)) }
 	for other := range runs.Scan(in, "overdue", run.User) {
-		if other.Phase.IsActive() || isRecent(other.OverdueSince) || other.Node != "" && isRecent(other.Times.Ended) {
+		hasHadTurn := other.Node != "" && (other.Phase.IsActive() || isRecent(other.Times.Ended))
+		if isRecent(other.OverdueSince) || hasHadTurn && gpuMilli(other) >= gpuMilli(run) {
 			return false
 		}
 	}
 	return HasWaitedLong(run, now)
+}
+
+// endOtherOverdueRuns makes the other waiting runs of a user ordinary runs again, when an overdue run of the user starts.
+// Otherwise the user could collect overdue runs behind one of her own runs, and then start one after another.
+func (t placer) endOtherOverdueRuns(placed *model.Run) {
+	if placed.OverdueSince.IsZero() {
+		return
+	}
+	for other := range runs.Scan(t, "overdue", placed.User) {
+		if other.Phase == model.PhasePending && !other.IsOfSameJob(placed) {
+			n := *other
+			n.OverdueSince = time.Time{}
+			t.runs.put(&n)
+		}
+	}
 }
 
 // HasWaitedLong is the part of MayBecomeOverdue that doesn't depend on the other runs of the user.
@@ -92,7 +109,7 @@ func (t placer) notePassing(n *model.Run) {
 	isPassed := func(waiting *model.Run) bool {
 		return n.HasPassed(waiting) && isLarger(waiting, n) && competesWith(t, n, waiting)
 	}
-	if !hasBoundRun(t, isPassed) || t.calendar.isInOwnReservation(n) {
+	if !hasBoundRun(t, isPassed) || IsInOwnReservation(t, n, t.at) {
 		n.PassedAt = time.Time{}
 	}
 }
@@ -123,15 +140,9 @@ func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 	return !isFilled
 }
 
-// isInOwnReservation reports whether a run has a GPU of an active reservation of its user or workspace.
-func (t calendarRules) isInOwnReservation(run *model.Run) bool {
-	for _, b := range bookingsOn(t, run.Node) {
-		if b.Covers(t.at) && b.Reservation.IsHeldBy(run.Workspace, run.User) &&
-			slices.ContainsFunc(run.Devices, func(a model.DeviceAllocation) bool { return slices.Contains(b.Host.GPUs, a.UUID) }) {
-			return true
-		}
-	}
-	return false
+// IsInOwnReservation reports whether all GPUs of an active run belong to active reservations of its user or workspace.
+func IsInOwnReservation(in memdb.Reader, run *model.Run, now time.Time) bool {
+	return len(run.Devices) > 0 && isExemptFromLimits(in, run, run.Devices, now)
 }
 
 // isPassing reports whether an active run must make room for a run that still waits.

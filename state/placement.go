@@ -191,7 +191,8 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	if len(n.Devices) > 0 {
 		message += " with " + words.Count(len(n.Devices), "GPU")
 	}
-	n.Phase = model.PhaseAssigned
+	n.Phase, n.Times.Assigned = model.PhaseAssigned, t.at
+	t.endOtherOverdueRuns(&n)
 	if t.notePassing(&n); isPassing(t, &n) {
 		message += "; it passes a larger run that waits, and must make room when that run can start"
 	}

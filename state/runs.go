@@ -143,6 +143,9 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	if prev := t.latestRun(inst); prev != nil {
 		run.Replaces = prev.ID
+		if prev.Resources.GPUShare == run.Resources.GPUShare { // a restart gives no further time above the share
+			run.Overuse = prev.Overuse
+		}
 	}
 	if run.User == "" || t.env.Role == model.RoleNode {
 		run.User = inst.Owner
@@ -186,11 +189,19 @@ func (t runRules) updateStartTimeout(n *model.Run, before string) {
 		t.countDenial(n.Workspace, code)
 	}
 	switch {
-	case !code.IsAdmission() || n.Kind != model.KindInteractive:
+	case !code.IsAdmission() || n.Kind != model.KindInteractive || t.hasMadeRoom(n):
 		n.ExpiresAt = time.Time{}
 	case n.ExpiresAt.IsZero():
 		n.ExpiresAt = t.at.Add(model.StartTimeout)
 	}
+}
+
+// hasMadeRoom reports whether a pending run is in the queue because the run before it was stopped for other work. It was
+// promised to go on, so it has no start timeout.
+func (t runRules) hasMadeRoom(run *model.Run) bool {
+	before := runs.Get(t, "id", run.Replaces)
+	return run.CountedForMonth && before != nil &&
+		slices.Contains([]string{model.ReasonReserved, model.ReasonReclaimed, model.ReasonPreempted}, before.StopReason)
 }
 
 // stop tells the node to stop a run. A run without a container ends at once.

@@ -52,7 +52,7 @@ const (
 	minUsefulTime = time.Minute
 	// A job with a max duration asks for this time in one piece, because it may have no checkpoints. It gets at most
 	// maxUnbrokenTime, since GPUs may stay idle while it waits.
-	maxUnbrokenTime = 24 * time.Hour
+	maxUnbrokenTime = 12 * time.Hour
 )
 
 // NeedsUntil returns Occupant.NeedsUntil for a run that is placed at a time.
