@@ -61,7 +61,7 @@ func TestExpectedStartsCountTheRunsAhead(t *testing.T) {
 	l.start("carl/endless", 1, 8)
 	l.start("carl/last", 1, 1)
 	l.expectQueue("2 pair-0: in 3h0m0s", "3 pair-1: in 3h0m0s", "4 endless: in 6h0m0s", "5 last: endless (carl), which starts first, has no end")
-	want := []model.Blocker{{Name: "first", Owner: "anna", Node: "n1", Holds: "8 GPUs", EndsBy: l.now.Add(time.Hour)}}
+	want := []model.Blocker{{Name: "first", Owner: "anna", Node: "n1", Holds: "8 GPUs", EndsBy: l.now.Add(time.Hour), Run: l.runOf("anna/first").ID}}
 	if got := l.entry("carl/pair").InTheWay; !slices.Equal(got, want) {
 		t.Errorf("in the way: %+v", got)
 	}
@@ -94,7 +94,7 @@ func TestQueueHidesOtherWorkspaces(t *testing.T) {
 	l.start("anna/secret", 1, 1, notebook, inWorkspace("other"))
 	l.start("bob/big", 1, 8)
 	l.expectQueue("1 big: a run of another workspace has no end")
-	if got := l.entry("bob/big").InTheWay; !slices.Equal(got, []model.Blocker{{Node: "n1", Holds: "1 GPU"}}) {
+	if got := l.entry("bob/big").InTheWay; !slices.Equal(got, []model.Blocker{{Node: "n1", Holds: "1 GPU", Run: l.runOf("anna/secret").ID}}) {
 		t.Errorf("in the way: %+v", got)
 	}
 }

@@ -43,16 +43,21 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 		// node and GPUs, and users who have booked GPUs (a reservation) get these GPUs.
 		r.holdKeptPlaces()
 		r.placeReservationHolders(waiting)
-		placed := 0
+		placed, placedMembers, lowest := 0, map[string]int{}, model.MinPriority
 		for i, run := range waiting {
 			// Never stop between the members of a gang (Group).
-			if placed >= maxRoundPlacements && (run.Group == "" || run.Group != waiting[i-1].Group) {
+			if (placed >= maxRoundPlacements || run.Priority < lowest) && (run.Group == "" || run.Group != waiting[i-1].Group) {
 				return
 			}
 			request := requestAt(view, run, now)
 			d := r.placeNext(&request)
 			if d.Node != "" {
 				placed++
+				// The next members of this array enter the queue only with the log entry. A lower priority would take their
+				// GPUs, and be preempted at once.
+				if placedMembers[run.Array]++; run.Array != "" && placedMembers[run.Array] == state.ArrayWindow {
+					lowest = max(lowest, run.Priority)
+				}
 			}
 			s := newSuggestion(d)
 			// Blockers are runs in the way of this run. Their owners learn that somebody waits.

@@ -30,18 +30,19 @@ type round struct {
 	restartDecisions map[string]Decision // by run: the decisions of placeRestart
 
 	// The placements and reserved places of the round so far.
-	reservedPlaces []*reservedPlace
-	sliceRooms     []*reservedPlace                   // room on GPUs that is reserved for new MIG slices
-	ownPlaces      map[string][]*reservedPlace        // by user: places that block only this user's other runs
-	placed         map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
-	started        map[string][]Decision              // by node: the runs with a place
-	runsAhead      []*Request                         // the first runs that wait for resources
-	changedNodes   []string                           // ids of the nodes of changed hosts
-	gangDecisions  map[string]Decision                // by run; for gangs that the round has already handled
-	gangsChecked   int                                // number of gangs for which the round tried to reserve places
-	failedSearches int                                // searches of all hosts that have reserved nothing
-	reclaims       reclaims                           // lent GPUs that waiting runs take back
-	limitRooms     limitRooms                         // parts of GPU limits that are kept for large runs
+	reservedPlaces  []*reservedPlace
+	sliceRooms      []*reservedPlace                   // room on GPUs that is reserved for new MIG slices
+	ownPlaces       map[string][]*reservedPlace        // by user: places that block only this user's other runs
+	placed          map[state.RunScope]state.RunTotals // totals of the runs with a place or a reserved place
+	started         map[string][]Decision              // by node: the runs with a place
+	runsAhead       []*Request                         // the first runs that wait for resources
+	changedNodes    []string                           // ids of the nodes of changed hosts
+	gangDecisions   map[string]Decision                // by run; for gangs that the round has already handled
+	gangsChecked    int                                // number of gangs for which the round tried to reserve places
+	keptOffPriority int                                // the highest priority of a run that only a reserved place keeps waiting
+	failedSearches  int                                // searches of all hosts that have reserved nothing
+	reclaims        reclaims                           // lent GPUs that waiting runs take back
+	limitRooms      limitRooms                         // parts of GPU limits that are kept for large runs
 
 	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
 	unplaceable    map[Request]refusal   // by refusalKey: requests that fit on no host
@@ -74,8 +75,9 @@ type limitKey struct {
 
 func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer) *round {
 	r := &round{view: view, now: now, hosts: hosts, scores: scores, reclaims: newReclaims(), restartDecisions: map[string]Decision{},
-		allocationsOn: func(h *host) []allocation { return allocationsOn(view, h, now) },
-		started:       map[string][]Decision{}, ownPlaces: map[string][]*reservedPlace{}, blockedRequests: map[blockedKey]bool{},
+		keptOffPriority: model.MinPriority,
+		allocationsOn:   func(h *host) []allocation { return allocationsOn(view, h, now) },
+		started:         map[string][]Decision{}, ownPlaces: map[string][]*reservedPlace{}, blockedRequests: map[blockedKey]bool{},
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
 		deniedRequests: map[denialKey]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
 	r.limitRooms = limitRooms{round: r, shortages: map[shortageKey]*state.GPUShortage{}}
@@ -150,7 +152,8 @@ func (r *round) place(request *Request) Decision {
 	if len(r.calendar.hosts) == 0 || decision.Reason == nil || decision.Preparation.Node != "" {
 		return decision
 	}
-	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(resourceWaits, code) {
+	// A run that waits for its turn would fit now, so no reservation is the cause.
+	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(shortageWaits, code) {
 		return decision
 	}
 	key := request.fitKey()
@@ -197,7 +200,7 @@ func (r *round) findPlace(request *Request) Decision {
 			return decision
 		}
 		if blocking := r.findBlockingPlace(d); blocking != nil {
-			reason = blocking.reasonForOthers(r.now, request.delay)
+			reason, r.keptOffPriority = blocking.reasonForOthers(r.now, request.delay), max(r.keptOffPriority, request.Priority)
 		}
 	}
 	r.unplaceable[r.refusalKey(request)] = refusal{reason, waited}

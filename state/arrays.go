@@ -18,10 +18,10 @@ import (
 // Commands write only the desired state of the array (arraycommands.go). After each command, updateAll removes the rows of
 // ended members, stops members, and creates the next members.
 
-// An array has at most arrayWindow new members in the queue at a time: this is its window. The entry that places a member
+// An array has at most ArrayWindow new members in the queue at a time: this is its window. The entry that places a member
 // creates the next member, so a small window fills a large cluster too.
 const (
-	arrayWindow = 8
+	ArrayWindow = 8
 	// maxPendingMembers also counts restarts, which wait for their delay or their node and don't use the window.
 	maxPendingMembers = 64
 )
@@ -218,7 +218,7 @@ func (u *arrayUpdate) stopForBudget() {
 // addMembers fills the window. Limits, budgets and kill switches are checked at the placement, as for all jobs.
 func (u *arrayUpdate) addMembers() {
 	n := u.countMembers()
-	room := min(arrayWindow-n.fresh, maxPendingMembers-n.pending, u.layout.MaxActive-n.pending-n.active)
+	room := min(ArrayWindow-n.fresh, maxPendingMembers-n.pending, u.layout.MaxActive-n.pending-n.active)
 	for ; room > 0 && u.StopReason == "" && u.WaitReason == ""; room-- {
 		position := bytes.IndexByte(u.States, model.MemberWaiting)
 		if position < 0 {

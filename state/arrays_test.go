@@ -204,7 +204,7 @@ func TestArraysLeaveSpaceToOthers(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0-99")
 	w.want("stop s by=ann")
 	used, _ := spaceOf(w.store.View(), spaceUse{workspace: "w0", kind: spaceObjects}, "")
-	setSpaceLimit(t, spaceObjects, used.Bytes+arrayWindow*rowSpace)
+	setSpaceLimit(t, spaceObjects, used.Bytes+ArrayWindow*rowSpace)
 	w.want("start s by=ann", "instance s_7")
 	w.want("create other kind=job gpus=1 run=o1 by=bob", "] ok other")
 }
@@ -234,7 +234,7 @@ func TestArrayCostsLittle(t *testing.T) {
 	waiting := size() - empty
 	for number := range 1000 {
 		id := w.store.View().Instance(model.MemberRef(c.ID, number)).Run
-		if first := memdb.First(w.store.View().PendingRuns()); number < arrayWindow && first.ID != id || !slices.Contains(first.Spec.Command, "--seed") {
+		if first := memdb.First(w.store.View().PendingRuns()); number < ArrayWindow && first.ID != id || !slices.Contains(first.Spec.Command, "--seed") {
 			t.Fatalf("member %d is next, and the queue begins with %s", number, first.Instance)
 		}
 		apply(w.build(parseLine(t, "place "+id+"@n1/GPU-0")), Caller{Role: model.RoleSystem})

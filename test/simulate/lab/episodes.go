@@ -73,6 +73,8 @@ func (l *lab) reserveAllGPUs() {
 	l.reserve(gpusPerHost*l.Hosts, ahead, 2*time.Hour)
 }
 
+const reservedWork = "job in its reservation"
+
 // reserve makes a reservation, whose holder fills it with jobs when it begins.
 func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 	p, from := l.memberOf(openWorkspace), l.now.Add(ahead)
@@ -81,7 +83,7 @@ func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 		l.result.Seen["reservations"]++
 		l.at(from, func() {
 			for range gpus / 2 {
-				l.submit(&job{kind: "job in its reservation", owner: p, gpus: 2, duration: length - 15*time.Minute, hasCheckpoints: true})
+				l.submit(&job{kind: reservedWork, owner: p, gpus: 2, duration: length - 15*time.Minute, hasCheckpoints: true})
 			}
 		})
 	}

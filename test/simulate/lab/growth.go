@@ -19,6 +19,10 @@ const (
 	logCount     = "logs"
 )
 
+// dailySums are the books of the cluster, which stay. They may gain one row a day for each person, each workspace and the
+// cluster, whatever the number of jobs is.
+var dailySums = []string{"rows of usage", "rows of days"}
+
 // measureSizes measures everything that must stop growing.
 func (l *lab) measureSizes(w *Week) {
 	maps.DeleteFunc(l.jobs, func(id string, _ *job) bool { return l.View().Instance(id) == nil })
@@ -75,7 +79,12 @@ func (l *lab) checkGrowth() {
 	}
 	last := len(weeks) - quarter
 	for _, name := range slices.Sorted(maps.Keys(weeks[len(weeks)-1].Sizes)) {
-		if before, after := mean(weeks[last-quarter:last], name), mean(weeks[last:], name); after-before > max(noise, before*allowedPercent/100) {
+		before, after := mean(weeks[last-quarter:last], name), mean(weeks[last:], name)
+		allowed := max(noise, before*allowedPercent/100)
+		if slices.Contains(dailySums, name) {
+			allowed = int64(7 * quarter * (len(l.people) + len(workspaces) + 1))
+		}
+		if after-before > allowed {
 			l.violate("growth without end", nil, "%s: %d in the last quarter, %d in the quarter before", name, after, before)
 		}
 	}

@@ -84,6 +84,9 @@ func (l *lab) boot(h *host) {
 
 // crash ends all processes of a host, which is silent until its next boot.
 func (l *lab) crash(h *host) {
+	if !h.isDown {
+		l.sendHeartbeat(h, true) // a real host has listed all its runs seconds ago
+	}
 	for len(h.containers) > 0 {
 		l.removeContainer(h, h.containers[0], "host_lost")
 	}
@@ -129,7 +132,7 @@ func (l *lab) syncHost(h *host) (hasReleased bool) {
 		l.report(h, &r)
 	}
 	if !h.isDown && !h.beatAt.Equal(l.now) {
-		l.sendHeartbeat(h)
+		l.sendHeartbeat(h, l.now.Truncate(day/4).Equal(l.now))
 	}
 	return len(r.Released) > 0
 }
@@ -230,10 +233,10 @@ func (l *lab) removeContainer(h *host, c *container, reason string) {
 }
 
 // sendHeartbeat tells the leader that a host is alive. Each listed run costs log entries, so a heartbeat lists only the
-// runs whose leases are about to end, and all runs four times a day.
-func (l *lab) sendHeartbeat(h *host) {
+// runs whose leases are about to end, unless listsAll is set.
+func (l *lab) sendHeartbeat(h *host, listsAll bool) {
 	h.beatAt = l.now
-	beat, listsAll := model.Heartbeat{Node: h.name, Stamp: l.stamp(h)}, l.now.Truncate(day/4).Equal(l.now)
+	beat := model.Heartbeat{Node: h.name, Stamp: l.stamp(h)}
 	for _, c := range h.containers {
 		lifetime := model.RunLifetime{Run: c.run.ID, LivedMS: c.age(l.now).Milliseconds()}
 		if !c.paidUntil.IsZero() {

@@ -164,6 +164,9 @@ func (l *lab) nextWakeUp() time.Time {
 		end, _, _ := c.plannedEnd()
 		consider(end)
 		consider(c.paidUntil.Add(-time.Minute)) // the last chance to renew the lease
+		if c.paidUntil.Sub(c.startedAt) <= time.Minute {
+			consider(c.paidUntil.Add(-time.Second))
+		}
 	}
 	return next
 }

@@ -24,7 +24,7 @@ func TestWeek(t *testing.T) {
 			t.Errorf("the week has no %s", feature)
 		}
 	}
-	for _, kind := range []string{"gang", "job of a chain", "job with a priority", "preemptible job", "notebook, started again", "job in its reservation"} {
+	for _, kind := range []string{"gang", "job of a chain", "job with a priority", "preemptible job", "notebook, started again", reservedWork} {
 		if r.Waits[kind].Runs == 0 {
 			t.Errorf("the week has no %s", kind)
 		}

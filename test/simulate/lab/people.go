@@ -31,6 +31,7 @@ var (
 	ownerWorkspace = &workspace{id: "owners", people: 6, guarantee: 8}
 	paidWorkspace  = &workspace{id: "paid", people: 5, dailyBudget: 400}
 	classWorkspace = &workspace{id: "class", people: 7, gpus: 8, userGPUs: 2}
+	workspaces     = []*workspace{openWorkspace, ownerWorkspace, paidWorkspace, classWorkspace}
 )
 
 type person struct {
@@ -80,6 +81,7 @@ type task struct {
 	failed      int
 	quickStops  int // in a row, each within a tick after the placement
 	volume      string
+	hasMadeRoom bool
 }
 
 func (l *lab) addPeople() {
@@ -90,7 +92,7 @@ func (l *lab) addPeople() {
 		}
 		return model.Some(n)
 	}
-	for _, w := range []*workspace{openWorkspace, ownerWorkspace, paidWorkspace, classWorkspace} {
+	for _, w := range workspaces {
 		if w != openWorkspace {
 			l.must(admin, &state.CreateWorkspace{ID: w.id, Slug: w.id})
 		}
@@ -288,6 +290,7 @@ func (l *lab) noteEnd(c *container, reason string) {
 	if reason != model.ReasonExited && c.run.StoppedBy == "" && !t.job.isDeleted {
 		stops := l.result.Stops[reason]
 		l.result.Stops[reason] = Stops{stops.Runs + 1, stops.LostGPUHours + lost}
+		t.hasMadeRoom = t.hasMadeRoom || reason == model.ReasonReclaimed || reason == model.ReasonReserved
 		l.checkQuickStop(c)
 	}
 	delete(l.promises.told, c.run.ID)

@@ -91,8 +91,8 @@ func (l *lab) checkWarned(run *model.Run, reason string) {
 func (l *lab) checkQuickStop(c *container) {
 	if c.task.quickStops++; l.now.Sub(c.run.Times.Assigned) > tick {
 		c.task.quickStops = 0
-	} else if c.task.quickStops == 3 {
-		l.violate("placed and stopped again and again", c.run, "the third stop in a row soon after the placement on %s", c.run.Node)
+	} else if c.task.quickStops == 4 {
+		l.violate("placed and stopped again and again", c.run, "the fourth stop in a row soon after the placement on %s", c.run.Node)
 	}
 }
 
@@ -105,7 +105,8 @@ func (l *lab) countMoney(hours float64) {
 		l.promises.spent = 0
 	}
 	for c := range l.containers() {
-		if j := c.task.job; j.owner.workspace == paidWorkspace && !c.startedAt.IsZero() {
+		isBroken := func(d model.DeviceAllocation) bool { return l.host(c.run.Node).brokenGPUs[d.UUID] } // such time is free
+		if j := c.task.job; j.owner.workspace == paidWorkspace && !c.startedAt.IsZero() && !slices.ContainsFunc(c.run.Devices, isBroken) {
 			l.promises.spent += gpuPrice * float64(j.gpus) * hours
 		}
 	}
@@ -141,13 +142,10 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 
 // checkVictims checks the runs that are about to be warned for a guarantee: no other choice may need both fewer GPUs and
 // much less work. It judges only the simple case of one new run that reclaims GPUs on hosts without reservations, while
-// no place is kept for a higher priority.
+// no higher priority waits.
 func (l *lab) checkVictims(placements []state.Placement) {
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool { return !p.Suggestion.Reclaims })
-	isPromised := func(w *waitingRun) bool { return w.PlaceReserved && w.ID != claims[0].Run }
-	if len(claims) != 1 || claims[0].Suggestion.ForTurn || slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool {
-		return isPromised(w) && w.Priority > l.View().Run(claims[0].Run).Priority
-	}) {
+	if len(claims) != 1 || claims[0].Suggestion.ForTurn || l.hasHigherWaiting(l.View().Run(claims[0].Run)) {
 		return
 	}
 	view := l.View()

@@ -162,15 +162,22 @@ func (l *lab) checkOverdueRuns() {
 		overdueAt := slices.MaxFunc([]time.Time{cmp.Or(w.firstSince, l.now), w.job.owner.lateRunAt}, time.Time.Compare).Add(overdueAfter)
 		isLater := func(run *model.Run) bool {
 			placedAt := run.Times.Assigned
-			return !run.Guaranteed && placedAt.After(w.heldAt) &&
-				(run.Priority <= w.Priority && placedAt.After(overdueAt) || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
+			// A run that has waited for a day itself, or has made room before, may have the older right.
+			isSenior := placedAt.Sub(run.Times.Created) >= overdueAfter || l.taskOf(run).hasMadeRoom
+			return !run.Guaranteed && l.jobOf(run).kind != reservedWork && placedAt.After(w.heldAt) &&
+				(run.Priority <= w.Priority && placedAt.After(overdueAt) && !isSenior || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
 		}
-		if w.Priority <= 0 && !l.now.After(overdueAt) || l.isHeld(w, u) || !l.isPassed(w, isLater) {
+		if w.Priority <= 0 && !l.now.After(overdueAt) || l.isHeld(w, u) || l.hasHigherWaiting(w.Run) || !l.isPassed(w, isLater) {
 			w.passedSince = time.Time{}
 		} else if w.passedSince = cmp.Or(w.passedSince, l.now); l.now.Sub(w.passedSince) > overdueSlack {
 			l.violateOnce("an overdue run is passed", w, "it waits since %s; since %s only later runs are in its way", words.Time(w.since), words.Time(w.passedSince))
 		}
 	}
+}
+
+// hasHigherWaiting reports whether a run with a higher priority waits for GPUs, for which places may be reserved.
+func (l *lab) hasHigherWaiting(run *model.Run) bool {
+	return slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool { return w.Priority > run.Priority && !model.Code(w.Reason).IsAdmission() })
 }
 
 // isPassed reports whether a run would fit without the later runs, and only without them.
