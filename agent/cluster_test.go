@@ -211,6 +211,11 @@ func (c *fakeCluster) report(report model.Report) error {
 				c.health = append(c.health, h)
 			}
 		}
+		if report.GPUMemory != nil { // before the runs, as in the state
+			for _, r := range *report.GPUMemory {
+				c.history = append(c.history, fmt.Sprintf("%s uses %d MiB", r.Run, r.UsedMiB))
+			}
+		}
 		for _, run := range report.Runs {
 			c.apply(run)
 		}
@@ -238,11 +243,6 @@ func (c *fakeCluster) report(report model.Report) error {
 		if report.Idle != nil {
 			for _, r := range *report.Idle {
 				c.runs[r.Run].IsIdle, c.runs[r.Run].modified = r.IsIdle, c.at.Index
-			}
-		}
-		if report.GPUMemory != nil {
-			for _, r := range *report.GPUMemory {
-				c.history = append(c.history, fmt.Sprintf("%s uses %d MiB", r.Run, r.UsedMiB))
 			}
 		}
 		if report.Orphans != nil {
