@@ -29,16 +29,8 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 		return decision, false
 	}
 	decisions := r.reclaimTurn(r.memberRequests(members), true)
-	if decisions == nil && request.calendarInput.isConfined {
-		return decision, false
-	}
 	if decisions == nil {
-		r.limitRooms.waitForRoom(request)
-		denial := r.view.CheckAdmission(run, nil, r.now)
-		if denial == nil {
-			return decision, false
-		}
-		return Decision{Run: run.ID, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}, true
+		return r.waitUnderLimit(request, run)
 	}
 	for _, d := range decisions {
 		r.gangDecisions[d.Run] = d
@@ -47,6 +39,24 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 		r.countPlaced(run.Workspace, run.User, &run.Resources, len(members))
 	}
 	return r.gangDecisions[run.ID], true
+}
+
+// waitUnderLimit decides about such a run if no victims are enough. ok is false if no limit denies the single run.
+func (r *round) waitUnderLimit(request *Request, run *model.Run) (decision Decision, ok bool) {
+	denial := r.view.CheckAdmission(run, nil, r.now)
+	if denial == nil {
+		return decision, false
+	}
+	r.limitRooms.waitForRoom(request)
+	if run.Kind == model.KindInteractive { // the user's jobs leave the room under the user's own limits free
+		for _, scope := range []state.RunScope{{Workspace: run.Workspace, User: run.User}, {User: run.User}} {
+			totals := r.placed[scope]
+			totals.Add(&run.Resources, 1)
+			r.placed[scope] = totals
+		}
+		clear(r.limitReasons)
+	}
+	return Decision{Run: run.ID, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}, true
 }
 
 // exceedsLimits reports whether a run, or the members of a gang, would exceed a limit beside the active and the placed

@@ -1,0 +1,42 @@
+package simrack
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func openNotebook(u *User, name string) string {
+	return u.Berth("instance", "create", name, "-t", "shell", "--image", Image, "--gpus", "1")
+}
+
+// Runs make room for their owner's notebook, for a job with a priority, and for a reservation. Each goes on afterwards.
+func TestRunsMakeRoom(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 2}, func(t *testing.T, r *Rack) {
+		root, anna := r.Hosts[0].User, r.Hosts[0].AddMember("anna")
+		root.Berth("workspace", "set", "default", "--user-gpus", "2")
+		submit(anna, "sweep", "--array", "0-3", "--gpus", "1", "--", "train")
+		anna.AwaitRunning("sweep_1", 1)
+		openNotebook(anna, "first")
+		time.Sleep(time.Minute)
+		anna.AwaitRunning("first", 1)
+		anna.Berth("job", "cancel", "sweep")
+
+		time.Sleep(3 * time.Minute)
+		submit(root, "urgent", "--gpus", "2", "--priority", "100", "--", "sleep", "5")
+		openNotebook(anna, "later")
+		anna.AwaitRunning("later", 1)
+		anna.Await(`later .*\(lent\)`, "ps")
+		anna.Berth("stop", "first")
+		time.Sleep(time.Minute)
+		root.Berth("job", "wait", "urgent")
+		anna.AwaitRunning("later", 2)
+
+		root.Berth("reserve", "2", "--from", "+2m", "--for", "10s", "--name", "class")
+		if text := anna.Berth("start", "first"); !strings.Contains(text, "reservation class needs") {
+			t.Errorf("the start doesn't say when the run has to make room:\n%s", text)
+		}
+		time.Sleep(2 * time.Minute)
+		anna.AwaitRunning("first", 3)
+	})
+}
