@@ -110,7 +110,7 @@ func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 		return "higher priority", "lower priority"
 	case !x.run.OverdueSince.IsZero():
 		return "the run is overdue", "behind an overdue run"
-	case x.run.PlaceReserved != y.run.PlaceReserved:
+	case claimOf(x.run) != claimOf(y.run):
 		return "a place is reserved for the run", "behind a run with a reserved place"
 	case x.score == y.score:
 		return "equal score, older run", "equal score, younger run"

@@ -62,7 +62,7 @@ func groupGangs(runs []*model.Run) []*model.Run {
 
 // comparePriority orders runs by priority. Of equal runs, overdue runs come first, and then runs for which the scheduler
 // keeps resources free (PlaceReserved): otherwise users with a lower score would take these resources, and the run would
-// wait forever.
+// wait forever. Of those, a run that has stopped others comes first, so that the stops aren't in vain.
 func comparePriority(a, b *model.Run) int {
 	switch {
 	case a.Priority != b.Priority:
@@ -73,10 +73,17 @@ func comparePriority(a, b *model.Run) int {
 		return -1
 	case !b.OverdueSince.IsZero():
 		return 1
-	case a.PlaceReserved == b.PlaceReserved:
+	}
+	return cmp.Compare(claimOf(b), claimOf(a))
+}
+
+// claimOf returns how strong the claim of a run to free resources is: 0 without a reserved place.
+func claimOf(run *model.Run) int {
+	switch {
+	case !run.PlaceReserved:
 		return 0
-	case a.PlaceReserved:
-		return -1
+	case run.HasPreempted:
+		return 2
 	}
 	return 1
 }

@@ -106,7 +106,7 @@ func (l *lab) findPromise(w *waitingRun, hasReservedPlaces bool) string {
 		return reservedPlace
 	case code == scheduler.CodeWaitingForReservation && w.job.maxDuration > 0:
 		return laterReservation
-	case code == scheduler.CodeWaitingForReservation:
+	case code == scheduler.CodeWaitingForReservation, code == scheduler.CodeWaitingForTurn && l.isReservationNear():
 		return nearReservation
 	case w.job.owner.workspace.gpus > 0 && anyRun(isLarger):
 		return roomUnderLimit

@@ -87,8 +87,14 @@ func (l *lab) checkWarned(run *model.Run, reason string) {
 	}
 }
 
-// checkQuickStop finds work that the cluster places and stops again and again.
+// checkQuickStop finds work that the cluster places and stops again and again. A stop for a retry doesn't count:
+// the GPU of a failed job is free until its retry arrives.
 func (l *lab) checkQuickStop(c *container) {
+	for run := range l.View().PendingRuns() {
+		if run.Restarts > 0 && l.now.Sub(run.Times.Created) <= tick && (run.Priority > c.run.Priority || run.Guaranteed) {
+			return
+		}
+	}
 	if c.task.quickStops++; l.now.Sub(c.run.Times.Assigned) > tick {
 		c.task.quickStops = 0
 	} else if c.task.quickStops == 4 {
@@ -142,10 +148,11 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 
 // checkVictims checks the runs that are about to be warned for a guarantee: no other choice may need both fewer GPUs and
 // much less work. It judges only the simple case of one new run that reclaims GPUs on hosts without reservations, while
-// no higher priority waits.
+// no higher priority waits and no other run is placed.
 func (l *lab) checkVictims(placements []state.Placement) {
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool { return !p.Suggestion.Reclaims })
-	if len(claims) != 1 || claims[0].Suggestion.ForTurn || l.hasHigherWaiting(l.View().Run(claims[0].Run)) {
+	isPlaced := func(p state.Placement) bool { return p.Suggestion.Node != "" }
+	if len(claims) != 1 || slices.ContainsFunc(placements, isPlaced) || claims[0].Suggestion.ForTurn || l.hasHigherWaiting(l.View().Run(claims[0].Run)) {
 		return
 	}
 	view := l.View()

@@ -67,7 +67,7 @@ func (l *lab) watchQueue() {
 			w.heldAt = l.now
 		}
 		hasNoReason := w.Reason == "" || w.Message == "" || w.Reason == model.ReasonWaitingForPlacement
-		if hasNoReason && l.now.Sub(w.since) > time.Minute {
+		if hasNoReason && l.now.Sub(w.since) > tick {
 			l.violateOnce("a run waits without a reason", w, "since %s", words.Time(w.since))
 		}
 	}
@@ -155,6 +155,13 @@ func (l *lab) checkOverdueRuns() {
 	for _, w := range l.queue.runs {
 		if l.View().Run(w.ID).Phase != model.PhasePending {
 			continue
+		}
+		if !w.OverdueSince.IsZero() {
+			for _, other := range l.queue.runs {
+				if other.User == w.User && other.OverdueSince.IsZero() {
+					other.firstSince = time.Time{} // a person has one overdue run at a time
+				}
+			}
 		}
 		if !hasFirst[w.User] {
 			hasFirst[w.User], w.firstSince = true, cmp.Or(w.firstSince, l.now)
