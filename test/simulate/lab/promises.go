@@ -148,11 +148,10 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 
 // checkVictims checks the runs that are about to be warned for a guarantee: no other choice may need both fewer GPUs and
 // much less work. It judges only the simple case of one new run that reclaims GPUs on hosts without reservations, while
-// no higher priority waits and no other run is placed.
+// no higher priority waits.
 func (l *lab) checkVictims(placements []state.Placement) {
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool { return !p.Suggestion.Reclaims })
-	isPlaced := func(p state.Placement) bool { return p.Suggestion.Node != "" }
-	if len(claims) != 1 || slices.ContainsFunc(placements, isPlaced) || claims[0].Suggestion.ForTurn || l.hasHigherWaiting(l.View().Run(claims[0].Run)) {
+	if len(claims) != 1 || claims[0].Suggestion.ForTurn || l.hasHigherWaiting(l.View().Run(claims[0].Run)) {
 		return
 	}
 	view := l.View()
@@ -167,6 +166,9 @@ func (l *lab) checkVictims(placements []state.Placement) {
 	}
 	gpus, work := l.costOfStop(victims)
 	for i, h := range l.hosts {
+		if slices.ContainsFunc(placements, func(p state.Placement) bool { return p.Run != run.ID && p.Suggestion.Node == h.name }) {
+			continue // the same round gives GPUs of this host to another run
+		}
 		lent := slices.DeleteFunc(slices.Clone(h.runs), func(r *model.Run) bool { return !r.IsReclaimableBy(run.Workspace) })
 		for set := 1; set < 1<<len(lent); set++ {
 			var others []*model.Run
