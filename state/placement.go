@@ -125,12 +125,6 @@ func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 	switch {
 	case len(s.Preempt) > 0:
 		t.preempt(run, s)
-		if s.PlaceReserved && !run.HasPreempted {
-			n := *run
-			n.HasPreempted, run = true, &n
-			t.runs.put(run)
-		}
-		t.runs.setWaitingReason(run, s.Reason, s.Message, s.PlaceReserved)
 	case s.Slice != nil:
 		reason, message := t.devices.orderSlice(run, s)
 		t.runs.setWaitingReason(run, cmp.Or(reason, s.Reason), cmp.Or(message, s.Message), s.PlaceReserved && reason == "")

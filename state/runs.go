@@ -175,7 +175,7 @@ func (t runRules) setWaitingReason(run *model.Run, reason, message string, place
 	}
 	n := *run
 	n.Reason, n.Message, n.PlaceReserved = reason, message, placeReserved
-	n.HasPreempted = n.HasPreempted && placeReserved
+	n.HasPreempted = run.HasPreempted && run.PlaceReserved && placeReserved // a new place begins without it
 	t.updateStartTimeout(&n, run.Reason)
 	t.put(&n)
 	t.addEventOf("run.waiting", &n, reason, message)

@@ -193,6 +193,32 @@ func TestChangeAfterAPriority(t *testing.T) {
 	}
 }
 
+// A run goes before other runs with a reserved place only if it has stopped a run for the place that it has now.
+func TestLeadOfAPreemptingRunEndsWithItsPlace(t *testing.T) {
+	r := newRig(t)
+	anna, eve := r.twoMembers()
+	victim := r.create(eve, "spare", `,"priority":-1,"preemptible":true`).Run
+	r.Place(victim)
+	id := r.create(anna, "nb", "").Run
+	hasLead := func(preempt ...string) bool {
+		s := state.Suggestion{Node: nodeID, Reason: "waiting_for_gpu", PlaceReserved: true, Preempt: preempt}
+		if len(preempt) == 0 {
+			s.Node = ""
+		}
+		r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{{Run: id, Revision: r.View().Run(id).Revision, Suggestion: s}}})
+		return r.View().Run(id).HasPreempted
+	}
+	if hasLead("unknown") {
+		t.Error("the run leads although it has stopped no run")
+	}
+	if !hasLead(victim) || !hasLead() {
+		t.Error("the run doesn't lead although it has stopped a run")
+	}
+	if r.requestAs(anna, "PATCH", "instances/nb", `{"resources":{"gpu_count":2}}`); hasLead() {
+		t.Error("the enlarged run leads in its new place")
+	}
+}
+
 // A member can't enlarge a run that an admin has started, because the run counts for the limits of the admin.
 func TestChangeOfARunOfAnotherUser(t *testing.T) {
 	r := newRig(t)
