@@ -32,46 +32,91 @@ type idleWatch struct {
 	needsRounds bool           // the next rounds decide whether idle GPUs are a violation
 }
 
+// idleRoom has the idle GPUs that no waiting run has been put on yet.
+type idleRoom struct {
+	free, taken room // outside of active reservations
+	reserved    room // in active reservations
+	promised    int  // GPUs of reserved places that may still explain idle GPUs
+}
+
 // watchIdleGPUs puts the waiting runs on the free GPUs, the oldest first, and finds out why each isn't there.
 func (l *lab) watchIdleGPUs() {
 	l.idle = idleWatch{gpus: map[string]int{}}
 	if len(l.queue.runs) == 0 {
 		return
 	}
-	free, u, promised := l.findRoom("", l.now, nil), l.findUsage(), 0
+	idle, u := l.findIdleRoom(), l.findUsage()
 	for _, w := range l.queue.runs {
-		if w.PlaceReserved {
-			promised += w.gpus()
-		}
-	}
-	reserved := l.findRoom("", time.Time{}, nil)
-	for i := range reserved {
-		reserved[i] -= free[i]
-	}
-	for _, w := range l.queue.runs {
-		cause := ""
+		firstCause := ""
 		for n := l.countRunsBehind(w); n > 0 && w.Rank == 0 && !l.isHeld(w, u); n-- {
-			row := activeReservation
-			if l.take(free, w) {
-				cause = cmp.Or(cause, l.findPromise(w, promised > 0))
-				row = cause
-			} else if !l.take(reserved, w) {
+			cause := l.takeIdleGPUs(idle, w)
+			if cause == "" {
 				break
 			}
-			if row == reservedPlace {
-				promised -= w.gpus()
-			}
-			l.idle.gpus[row] += w.gpus()
+			firstCause = cmp.Or(firstCause, cause)
+			l.idle.gpus[cause] += w.gpus()
 			u.add(w.Run, w.gpus())
 		}
-		if cause != noPromise && cause != farReservation {
+		if firstCause != noPromise && firstCause != farReservation {
 			w.unservedSince = time.Time{}
 		} else if w.unservedSince = cmp.Or(w.unservedSince, l.now); l.now.Sub(w.unservedSince) > time.Minute {
-			l.violateOnce("idle GPUs, "+cause, w, "free GPUs by host: %v", l.findRoom("", l.now, nil))
-		} else if cause == noPromise {
+			l.violateOnce("idle GPUs, "+firstCause, w, "free GPUs by host: %v", l.findRoom("", l.now, nil))
+		} else if firstCause == noPromise {
 			l.idle.needsRounds = true
 		}
 	}
+}
+
+func (l *lab) findIdleRoom() *idleRoom {
+	idle := &idleRoom{free: l.findRoom("", l.now, nil), taken: make(room, len(l.hosts)), reserved: l.findRoom("", time.Time{}, nil)}
+	for i := range idle.reserved {
+		idle.reserved[i] -= idle.free[i]
+	}
+	for _, w := range l.queue.runs {
+		if w.PlaceReserved {
+			idle.promised += w.gpus()
+		}
+	}
+	return idle
+}
+
+// takeIdleGPUs puts a run on idle GPUs, and returns what keeps the run from them; empty: the run doesn't fit. It prefers
+// GPUs that no reservation needs, so that a reservation explains only its own GPUs.
+func (l *lab) takeIdleGPUs(idle *idleRoom, w *waitingRun) (cause string) {
+	switch {
+	case !l.take(slices.Clone(idle.free), w):
+		if l.take(idle.reserved, w) {
+			return activeReservation
+		}
+		return ""
+	case l.takeUnreserved(idle, w, w.job.maxDuration+time.Hour):
+	case l.takeUnreserved(idle, w, time.Hour):
+		cause = laterReservation
+	case l.takeUnreserved(idle, w, 0):
+		cause = nearReservation
+	}
+	if cause = cmp.Or(l.findOtherWait(w), cause, l.findPromise(w, idle.promised > 0)); cause == reservedPlace {
+		idle.promised -= w.gpus()
+	}
+	return cause
+}
+
+// takeUnreserved puts a run on idle GPUs that no reservation of other people needs within a time. It reports whether the
+// run fits there.
+func (l *lab) takeUnreserved(idle *idleRoom, w *waitingRun, within time.Duration) bool {
+	usable := l.findRoom(w.User, l.now.Add(within), nil)
+	for i := range usable {
+		usable[i] = min(idle.free[i], usable[i]-idle.taken[i])
+	}
+	rest := slices.Clone(usable)
+	if !l.take(rest, w) {
+		return false
+	}
+	for i := range rest {
+		idle.free[i] -= usable[i] - rest[i]
+		idle.taken[i] += usable[i] - rest[i]
+	}
+	return true
 }
 
 // countRunsBehind returns for how many runs a waiting run stands: an array has only its next members in the queue.
@@ -82,11 +127,8 @@ func (l *lab) countRunsBehind(w *waitingRun) int {
 	return 1
 }
 
-// findPromise returns what keeps a run from the free GPUs on which it fits. hasReservedPlaces says that the reserved
-// places of waiting runs may explain more idle GPUs.
-func (l *lab) findPromise(w *waitingRun, hasReservedPlaces bool) string {
-	anyRun := func(is func(*waitingRun) bool) bool { return slices.ContainsFunc(l.queue.runs, is) }
-	isLarger := func(o *waitingRun) bool { return o.Workspace == w.Workspace && o.gpus() > w.gpus() }
+// findOtherWait returns what a run may wait for, whichever GPUs are idle; empty: nothing.
+func (l *lab) findOtherWait(w *waitingRun) string {
 	switch code := scheduler.Code(w.Reason); {
 	case code == scheduler.CodeWaitingForVolume:
 		return diskElsewhere
@@ -94,19 +136,25 @@ func (l *lab) findPromise(w *waitingRun, hasReservedPlaces bool) string {
 		return failedPlace
 	case len(l.View().KeptPlaces(l.now)) > 0:
 		return keptPlace
-	case anyRun(func(o *waitingRun) bool { return o.Reason == model.ReasonWaitingForLentGPUs }):
+	case slices.ContainsFunc(l.queue.runs, func(o *waitingRun) bool { return o.Reason == model.ReasonWaitingForLentGPUs }):
 		return reclaim
-	case !l.take(l.findRoom(w.User, l.now.Add(time.Hour), nil), w):
-		return nearReservation
-	case w.job.maxDuration > 0 && !l.take(l.findRoom(w.User, l.now.Add(w.job.maxDuration+time.Hour), nil), w):
-		return laterReservation
+	}
+	return ""
+}
+
+// findPromise returns what keeps a run from idle GPUs that no reservation needs. hasReservedPlaces says that the
+// reserved places of waiting runs may explain more idle GPUs.
+func (l *lab) findPromise(w *waitingRun, hasReservedPlaces bool) string {
+	anyRun := func(is func(*waitingRun) bool) bool { return slices.ContainsFunc(l.queue.runs, is) }
+	isLarger := func(o *waitingRun) bool { return o.Workspace == w.Workspace && o.gpus() > w.gpus() }
+	switch code := scheduler.Code(w.Reason); {
 	case code == scheduler.CodeWaitingForReservation && w.job.maxDuration == 0 && !l.isReservationNear():
 		return farReservation
 	case hasReservedPlaces:
 		return reservedPlace
 	case code == scheduler.CodeWaitingForReservation && w.job.maxDuration > 0:
 		return laterReservation
-	case code == scheduler.CodeWaitingForReservation, code == scheduler.CodeWaitingForTurn && l.isReservationNear():
+	case code == scheduler.CodeWaitingForReservation:
 		return nearReservation
 	case w.job.owner.workspace.gpus > 0 && anyRun(isLarger):
 		return roomUnderLimit

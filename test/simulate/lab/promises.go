@@ -148,10 +148,10 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 
 // checkVictims checks the runs that are about to be warned for a guarantee: no other choice may need both fewer GPUs and
 // much less work. It judges only the simple case of one new run that reclaims GPUs on hosts without reservations, while
-// no higher priority waits.
+// no run with an older right waits.
 func (l *lab) checkVictims(placements []state.Placement) {
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool { return !p.Suggestion.Reclaims })
-	if len(claims) != 1 || claims[0].Suggestion.ForTurn || l.hasHigherWaiting(l.View().Run(claims[0].Run)) {
+	if len(claims) != 1 || claims[0].Suggestion.ForTurn || l.hasOlderRightWaiting(l.View().Run(claims[0].Run)) {
 		return
 	}
 	view := l.View()

@@ -174,7 +174,7 @@ func (l *lab) checkOverdueRuns() {
 			return !run.Guaranteed && l.jobOf(run).kind != reservedWork && placedAt.After(w.heldAt) &&
 				(run.Priority <= w.Priority && placedAt.After(overdueAt) && !isSenior || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
 		}
-		if w.Priority <= 0 && !l.now.After(overdueAt) || l.isHeld(w, u) || l.hasHigherWaiting(w.Run) || !l.isPassed(w, isLater) {
+		if w.Priority <= 0 && !l.now.After(overdueAt) || l.isHeld(w, u) || l.hasOlderRightWaiting(w.Run) || !l.isPassed(w, isLater) {
 			w.passedSince = time.Time{}
 		} else if w.passedSince = cmp.Or(w.passedSince, l.now); l.now.Sub(w.passedSince) > overdueSlack {
 			l.violateOnce("an overdue run is passed", w, "it waits since %s; since %s only later runs are in its way", words.Time(w.since), words.Time(w.passedSince))
@@ -182,9 +182,13 @@ func (l *lab) checkOverdueRuns() {
 	}
 }
 
-// hasHigherWaiting reports whether a run with a higher priority waits for GPUs, for which places may be reserved.
-func (l *lab) hasHigherWaiting(run *model.Run) bool {
-	return slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool { return w.Priority > run.Priority && !model.Code(w.Reason).IsAdmission() })
+// hasOlderRightWaiting reports whether places may be reserved for a run that goes first: a run with a higher priority,
+// or a run that has a reserved place and was overdue earlier. Backfill in these places doesn't pass the run.
+func (l *lab) hasOlderRightWaiting(run *model.Run) bool {
+	return slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool {
+		wasOverdueEarlier := w.PlaceReserved && !w.OverdueSince.IsZero() && w.OverdueSince.Before(run.OverdueSince)
+		return w.Priority > run.Priority && !model.Code(w.Reason).IsAdmission() || w.Priority == run.Priority && wasOverdueEarlier
+	})
 }
 
 // isPassed reports whether a run would fit without the later runs, and only without them.
