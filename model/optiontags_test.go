@@ -103,7 +103,7 @@ func TestChangesTo(t *testing.T) {
 	got = append(got, ChangesTo(&Policies{RestartPolicy: RestartPolicy{MaxRestarts: 1}}, &Policies{}, &Policies{})...)
 	got = append(got, ChangesTo(&Resources{GPUCount: 1}, &Resources{GPUCount: 2}, &ResourceRequest{})...)
 	if diff := cmp.Diff(
-		"[{env B <nil> <nil>} {env C <nil> <nil>} {page  members owner} {shm-size  0 64} {idle-timeout  600 0} {max-restarts  1 0} {gpus  1 2}]",
+		"[{env B <nil> <nil>} {env C <nil> <nil>} {page  members owner} {shm-size  0 64} {idle-timeout  600 none} {max-restarts  1 0} {gpus  1 2}]",
 		fmt.Sprint(got)); diff != "" {
 		t.Error(diff)
 	}

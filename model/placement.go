@@ -51,6 +51,7 @@ type Placement struct {
 // Explanation explains the status of an instance.
 type Explanation struct {
 	Instance  string     `json:"instance"`
+	Workspace string     `json:"workspace" doc:"id"`
 	Name      string     `json:"name"`
 	Status    Status     `json:"status"`
 	Reason    string     `json:"reason"`
@@ -64,6 +65,8 @@ type Explanation struct {
 	Queue    *QueueEntry `json:"queue,omitempty" doc:"for a pending run: its position, its expected start, and what would help"`
 	InTheWay string      `json:"in_the_way,omitempty" doc:"for an active run: who waits for its resources"`
 	Idle     string      `json:"idle,omitempty" doc:"for a run with idle GPUs: what keeps the run from being stopped"`
+	Warnings []Warning   `json:"warnings,omitempty" doc:"what ends the instance or its run soon"`
+	Lent     bool        `json:"lent,omitempty" doc:"the run may have to make room for another run, after a warning"`
 
 	After []Dependency `json:"after,omitempty" doc:"jobs that each start waits for"`
 

@@ -52,11 +52,6 @@ func (i *Instance) WithTimeLimits(w *Workspace) *Instance {
 	return &n
 }
 
-// IdleTimeoutOfNew returns the idle timeout of a new interactive instance whose request and template have none.
-func (w *Workspace) IdleTimeoutOfNew() int64 {
-	return *cmp.Or(w.Limits.IdleTimeout, &w.DefaultIdleTimeout)
-}
-
 // CheckTimeLimits refuses a request for more time than the workspace allows.
 func (w *Workspace) CheckTimeLimits(requested *Spec, gpuCount int) error {
 	check := func(field, flag string, seconds, limit *int64) error {

@@ -17,7 +17,7 @@ type expectedPlace struct {
 	model.Place
 	endsBy time.Time     // zero: unknown
 	delay  time.Duration // Request.delay
-	isLent bool          // the run waits for guaranteed GPUs of its workspace, which other workspaces use now
+	isLent bool          // other runs are stopped for the run
 	after  *endedRun     // the run whose end has allowed the start; nil: no run ended at that time
 }
 
@@ -50,7 +50,7 @@ func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *e
 func (o *outlook) explainStart(run *model.Run) string {
 	view, place, at := o.present.view, o.future.places[run.ID], o.future.starts[run.ID]
 	if place.isLent {
-		return "when the lent GPUs come back on " + view.Node(place.Node).Name
+		return "when other runs have made room on " + view.Node(place.Node).Name
 	}
 	for r := range state.Reservations(view) {
 		switch {

@@ -68,7 +68,7 @@ func TestWhyOfOtherStarts(t *testing.T) {
 	l.setLimit("lab", "guaranteed-gpus=4")
 	l.start("anna/borrows", 1, 8, inWorkspace("other"))
 	l.start("bob/within", 1, 4)
-	l.expectPlaces(`within: 4 GPUs of "n1", no end, when the lent GPUs come back on n1`)
+	l.expectPlaces(`within: 4 GPUs of "n1", no end, when other runs have made room on n1`)
 
 	l = newLab(t, 1)
 	l.admin(&state.SetMember{Workspace: "lab", User: "bob", Role: model.RoleMember, New: true})

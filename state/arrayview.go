@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"time"
 
@@ -35,6 +36,9 @@ func describeMember(in memdb.Reader, array *model.Instance, l *model.ArrayLayout
 	switch {
 	case state == model.MemberWaiting:
 		m.Status, m.Reason, m.Message, m.Run = model.StatusPending, "waiting_in_array", "it waits for the members before it", ""
+		if most := array.JobArray.MaxParallel(); most > 0 {
+			m.Message += fmt.Sprintf("; at most %d run at a time (berth set %s --max-parallel NUMBER)", most, array.Name)
+		}
 	case state == model.MemberCancelled && (run == nil || run.Phase != model.PhaseStopped):
 		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, model.ReasonStopRequested, "it was cancelled"
 	case state == model.MemberCancelled:

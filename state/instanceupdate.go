@@ -190,7 +190,7 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	case had && !has:
 		n.Spec.IdleTimeout, n.Spec.IdleWarn = 0, 0
 	case has && !had && n.Kind == model.KindInteractive && n.Spec.Stoppable && n.Spec.IdleTimeout == 0:
-		n.Spec.IdleTimeout, n.Spec.IdleWarn = w.IdleTimeoutOfNew(), w.IdleWarn
+		n.Spec.IdleTimeout, n.Spec.IdleWarn = w.DefaultIdleTimeout, w.IdleWarn
 	}
 	model.Overlay(&n.Spec, &c.Spec)
 	model.Overlay(&n.Policies, &c.Policies)

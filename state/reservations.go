@@ -160,6 +160,8 @@ func (t calendarRules) explainShortage(r *model.Reservation, free int) error {
 	switch existing := memdb.Count(devices.Scan(t, "id"), isWanted); {
 	case existing == 0 && r.Node == "":
 		text = "the cluster has no " + cmp.Or(r.GPUType, "GPUs")
+	case existing > free && existing < r.GPUCount && r.Node == "":
+		text += fmt.Sprintf("; the cluster has only %d", existing)
 	case existing > free:
 		text += ", because other GPUs are broken or drained, have MIG slices that can change, or are on nodes that take no runs of the workspace"
 	}

@@ -13,8 +13,9 @@ import (
 // its instance or of the limits.
 
 // propagateTimeLimits gives the runs of a workspace its changed time limits. An active run gets only the idle timeout,
-// whose stop always comes after a warning.
-func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
+// whose stop always comes after a warning. The notice names the runs that lose time; empty: there are none.
+func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) {
+	var shorter, idleSooner []string
 	for _, old := range t.liveRuns(w.ID) {
 		inst := instanceOfLatest(t, old)
 		if inst == nil || old.Phase != model.PhasePending && !isActiveAndNotStopping(old) {
@@ -33,6 +34,12 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
 			continue
 		}
 		n.Revision++
+		if isShorterTime(n.Spec.MaxDuration, old.Spec.MaxDuration) {
+			shorter = append(shorter, inst.Name)
+		}
+		if isShorterTime(n.Spec.IdleTimeout, old.Spec.IdleTimeout) && n.Phase.IsActive() {
+			idleSooner = append(idleSooner, inst.Name)
+		}
 		if n.Phase == model.PhasePending {
 			n.Guaranteed = n.Guaranteed && n.Spec.MaxDuration == old.Spec.MaxDuration // the right to reclaim GPUs is checked again
 			t.runs.put(&n)
@@ -43,7 +50,17 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
 			t.runs.warnIdle(&n)
 		}
 	}
+	if len(shorter) > 0 {
+		notice = "these waiting runs now end after the max duration of the workspace: " + shortList(shorter) + "; "
+	}
+	if len(idleSooner) > 0 {
+		notice += "these runs now have a shorter idle timeout, and get a warning at once if they are idle already: " + shortList(idleSooner)
+	}
+	return notice
 }
+
+// isShorterTime compares two time limits in seconds, where 0 is no limit.
+func isShorterTime(seconds, than int64) bool { return seconds != 0 && (than == 0 || seconds < than) }
 
 // noteMaxDuration tells the caller of a start that the limit of the workspace decides when the run ends.
 func (t runRules) noteMaxDuration(inst *model.Instance) {

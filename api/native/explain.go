@@ -21,8 +21,8 @@ func registerExplain(r *api.Router) {
 func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{
-		Instance: inst.ID, Name: inst.Name, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
-		Since: inst.Since, Run: inst.Run, Price: inst.Price, InTheWay: inst.InTheWay, After: inst.After,
+		Instance: inst.ID, Workspace: inst.Workspace, Name: inst.Name, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
+		Since: inst.Since, Run: inst.Run, Price: inst.Price, InTheWay: inst.InTheWay, After: inst.After, Warnings: inst.Warnings, Lent: inst.Lent,
 	}
 	if run := v.Run(runToExplain(v, inst)); run != nil {
 		why.Phase, why.Network = run.Phase, describeGangNetwork(v, run)

@@ -131,7 +131,7 @@ func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequ
 func chooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
 	gpus := b.Resources.WithDefaults(t.Resources).GPUCount
 	if b.IdleTimeout == nil && t.IdleTimeout == nil && gpus > 0 && t.Kind == model.KindInteractive && spec.Stoppable {
-		spec.IdleTimeout = w.IdleTimeoutOfNew()
+		spec.IdleTimeout = w.DefaultIdleTimeout
 	}
 	if spec.IdleTimeout > 0 && b.IdleWarn == nil && t.IdleWarn == nil {
 		spec.IdleWarn = w.IdleWarn

@@ -155,7 +155,7 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 	keeps(`{"max_duration_seconds":18000}`, 7200, "overlap reservation course")
 	r.As(model.RoleClusterAdmin, admin, &state.DeleteReservation{ID: reservation.Object})
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":0}}`)
-	keeps(`{"max_duration_seconds":0}`, 7200, "max concurrent runs exceeded")
+	keeps(`{"max_duration_seconds":0}`, 7200, "limit on runs or GPUs")
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":1}}`)
 	keeps(`{"description":"another setting"}`, 7200, "")
 	wantProblem(t, patch(`{"resources":{"gpu_count":2}}`), 409, model.CodeConcurrency, "it can never start under this limit")

@@ -51,7 +51,12 @@ func Field(path string) string {
 }
 
 // Reason returns the code of a reason or of an error for people: "waiting for GPU" for waiting_for_gpu.
-func Reason(code string) string { return spell(strings.ToLower(code)) }
+func Reason(code string) string {
+	if code == "MAX_CONCURRENT_RUNS_EXCEEDED" { // a published API has named this code, which also stands for the limits on GPUs
+		return "limit on runs or GPUs"
+	}
+	return spell(strings.ToLower(code))
+}
 
 // spellings has the parts of names and codes that people write in another way.
 var spellings = map[string]string{

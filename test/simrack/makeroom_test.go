@@ -27,6 +27,7 @@ func TestRunsMakeRoom(t *testing.T) {
 		openNotebook(anna, "later")
 		anna.AwaitRunning("later", 1)
 		anna.Await(`later .*\(lent\)`, "ps")
+		anna.Await(`Lent: .*may be stopped`, "explain", "later")
 		anna.Berth("stop", "first")
 		time.Sleep(time.Minute)
 		root.Berth("job", "wait", "urgent")

@@ -154,18 +154,15 @@ func reserve(a *cli.App, n *cli.NameResolver, isDryRun bool, send func(isDryRun 
 		a.PrintLine("%s", r.Note)
 	}
 	if !r.IsActive {
-		a.PrintLine("until the start, runs of others get these GPUs only with a --max-duration that ends in time")
+		a.PrintLine("until the start, others go on using these GPUs; runs that are still there then are stopped, and go back to the queue")
 	}
 	return nil
 }
 
 func describeRunsInTheWay(n *cli.NameResolver, r *model.Reservation) []string {
 	return output.Map(r.InTheWay, func(run model.RunInTheWay) string {
-		text := fmt.Sprintf("in the way: %s of %s in workspace %s is stopped by %s", run.Name, run.User, n.Workspace(run.Workspace), words.Time(run.EndsAt))
-		if run.Kind == model.KindJob {
-			text += ", and goes back to the queue"
-		}
-		return text
+		return fmt.Sprintf("in the way: %s of %s in workspace %s is stopped by %s, and goes back to the queue",
+			run.Name, run.User, n.Workspace(run.Workspace), words.Time(run.EndsAt))
 	})
 }
 

@@ -37,7 +37,7 @@ var SlurmOptions = []SlurmOption{
 	{"--ntasks -n --ntasks-per-node", "the command runs once in each member and starts its own processes, such as with torchrun; for mpirun add --launcher"},
 	{"--account -A", "use --workspace TEAM, and --project TITLE for the costs of a project"},
 	{"--mail-type --mail-user", "set a target once for all your jobs: berth notify add mailto:anna@example.org --on ended,failed"},
-	{"--array -a", "use berth job submit NAME --array 0-99%10, with Slurm's syntax; {index} in the command is the index"},
+	{"--array -a", "use berth job submit NAME --array 0-99%10, with Slurm's syntax; {index} in the command is the index; berth set NAME --max-parallel 4 changes the %10"},
 	{"--dependency -d", "use --after JOB for Slurm's afterok:JOB, and --after JOB:any for afterany:JOB"},
 	{"--qos -q --nice", "use --priority -10 to let others go first, and --preemptible to make way for them"},
 	{"--requeue --no-requeue", "use --failover-after 15m after the loss of a host (gangs have this default), or --retries 3 after any failure"},

@@ -1,6 +1,7 @@
 package quantity
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -129,9 +130,31 @@ func LimitFlag(l *model.Limit, target *model.Optional[int64]) pflag.Value {
 	case l.IsMoney():
 		return MoneyLimitFlag(target)
 	case l.IsTime():
-		return limitFlag("duration|none", parseSeconds, target)
+		return limitFlag("duration|none", refuseZero(parseSeconds), target)
 	}
 	return limitFlag("number|none", parseCount, target)
+}
+
+// refuseZero is for limits where some people mean "nothing" by 0, and others "no limit".
+func refuseZero(parse func(string) (int64, error)) func(string) (int64, error) {
+	return func(text string) (int64, error) {
+		n, err := parse(text)
+		if err == nil && n == 0 {
+			err = errors.New(`0 isn't allowed: "none" removes the limit`)
+		}
+		return n, err
+	}
+}
+
+// CountLimitFlag returns a flag value for a number above 0, or "none", which is stored as 0.
+func CountLimitFlag(number **int) pflag.Value {
+	return pointerFlag(number, "number|none", func(text string) (int, error) {
+		if text == model.NoLimit {
+			return 0, nil
+		}
+		n, err := refuseZero(parseCount)(text)
+		return int(n), err
+	})
 }
 
 // MoneyLimitFlag is LimitFlag for an amount in USD.

@@ -166,8 +166,8 @@ get a new --max-duration and --idle-timeout at once, active runs only the idle t
 		})
 	f.Var(quantity.TextFlag(&change.Description), "description", "new description")
 	f.Var(quantity.TextFlag(&change.Plan, planNames...), "plan", strings.Join(planNames, ", "))
-	f.Var(quantity.NumberFlag(&change.DefaultIdleTimeout, "seconds"), "idle-default",
-		"idle timeout of new interactive instances while there is no limit --idle-timeout; members may choose another (0: never)")
+	f.Var(quantity.NumberFlag(&change.DefaultIdleTimeout, "seconds", model.NoLimit), "idle-default",
+		"idle timeout of new interactive instances; members may choose another, up to the limit --idle-timeout (0: never)")
 	f.Var(quantity.NumberFlag(&change.IdleWarn, "seconds"), "idle-warn",
 		"warn the owner this long before an idle instance is stopped, such as 30m (0: "+
 			"10 minutes, a twelfth of a long idle timeout, or half of a short one)")

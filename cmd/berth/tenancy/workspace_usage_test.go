@@ -41,7 +41,7 @@ func TestUsageForPeople(t *testing.T) {
 		"  daily budget    -     $5.00  $4.00  $0.50     $0.00  in 12 h, at 2026-01-02 00:00 UTC",
 		"  spending limit  -     none   $4.00  $0.00     none   never",
 		"  nb    alice  interactive  running  -     ", "  $1.00     2026-01-01 13:00:00 UTC",
-		"  max concurrent runs exceeded  3",
+		"  limit on runs or GPUs  3",
 	} {
 		if !strings.Contains(out.String(), output.InLocalTime(want)) {
 			t.Errorf("no %q in\n%s", want, out.String())

@@ -68,10 +68,14 @@ func workspaceDetail(w *model.Workspace) []output.Section {
 func poolsText(w *model.Workspace) string { return cmp.Or(strings.Join(w.Pools, ","), label.Open) }
 
 func idleDefaultText(w *model.Workspace) string {
-	if w.IdleTimeoutOfNew() == 0 {
+	seconds := model.CapTime(w.DefaultIdleTimeout, w.Limits.IdleTimeout)
+	if seconds == 0 {
 		return "never"
 	}
-	text := words.Seconds(w.IdleTimeoutOfNew())
+	text := words.Seconds(seconds)
+	if seconds != w.DefaultIdleTimeout {
+		text += ", because of the limit"
+	}
 	if w.IdleWarn > 0 {
 		text += ", with a warning " + words.Seconds(w.IdleWarn) + " before"
 	}

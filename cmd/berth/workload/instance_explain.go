@@ -20,7 +20,7 @@ func instanceExplainCommand(a *cli.App) *cobra.Command {
 what each node lacks, and shows the position in the queue, the expected start, who is in
 the way, and what would make the instance start sooner. For a gang on its hosts, the
 command shows which network the members use. For a run with idle GPUs, the command says
-what keeps the run from being stopped.`,
+what keeps the run from being stopped. It also shows what will stop a run.`,
 		Example: `  berth instance explain demo`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			e, err := cl.ExplainInstance(c.Context(), args[0])
@@ -39,7 +39,7 @@ func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Secti
 		{Label: "Name", Text: e.Name},
 		{Label: "Status", Text: string(e.Status)},
 		{Label: "Reason", Text: words.Reason(e.Reason)},
-		{Label: "Message", Text: e.Message},
+		{Label: "Message", Text: n.InWorkspace(e.Workspace, e.Message)},
 		{Label: "Since", Text: output.Time(e.Since)},
 		{Label: "After", Rows: dependencyRows(e.After)},
 		{Label: "Run", Text: e.Run},
@@ -48,7 +48,10 @@ func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Secti
 		{Label: "Idle", Text: e.Idle},
 		{Label: "Others wait", Text: e.InTheWay},
 	}
-	sections = slices.Concat(sections, networkSections(e.Network), queueSections(n, e.Queue))
+	if e.Lent {
+		sections = append(sections, output.Section{Label: "Lent", Text: lentText})
+	}
+	sections = slices.Concat(sections, warningSections(n, e.Warnings, e.Workspace), networkSections(e.Network), queueSections(n, e.Queue))
 	if e.Placement != nil {
 		sections = append(sections, output.Section{Label: "Placement", Text: placementText(n, e.Placement)})
 	}

@@ -81,7 +81,7 @@ deletion.`,
 }
 
 func addMaxParallelFlag(c *cobra.Command, members **int) {
-	c.Flags().Var(quantity.NumberFlag(members, "", model.NoLimit), "max-parallel",
+	c.Flags().Var(quantity.CountLimitFlag(members), "max-parallel",
 		"how many members of an array may run at a time, as %N of --array; none: no limit; no running member is stopped")
 }
 

@@ -21,7 +21,7 @@ interface Limit {
   flag: string;
   isForAdmins: boolean;
   isMoney: boolean;
-  /** The value is in seconds, and is typed in hours. */
+  /** The value is in seconds, and is typed in hours, or as "20 min". */
   isTime: boolean;
   /** The value gives something to the workspace, so no value means nothing. */
   isGrant: boolean;
@@ -32,7 +32,8 @@ type Values = Record<string, unknown>;
 
 function textOf({ name, isMoney, isTime }: Limit, values: Values) {
   const value = values[name] as number | undefined;
-  return isMoney ? amountText(value) : String(isTime && value ? +(value / 3600).toFixed(4) : (value ?? ""));
+  if (isTime && value) return value % 900 ? `${+(value / 60).toFixed(2)} min` : String(value / 3600);
+  return isMoney ? amountText(value) : String(value ?? "");
 }
 
 const labelOf = ({ title, isMoney, isTime }: Limit) => title + (isMoney ? ", in USD" : isTime ? ", in hours" : "");
@@ -41,8 +42,9 @@ const labelOf = ({ title, isMoney, isTime }: Limit) => title + (isMoney ? ", in 
 function parseLimit({ title, isMoney, isTime }: Limit, text: string): number | null {
   if (!text.trim()) return null;
   if (isTime) {
-    if (!/^\d{1,4}(\.\d+)?$/.test(text.trim())) throw new ApiError(`${title}: "${text}" is no number of hours.`, "invalid");
-    return Math.round(Number(text) * 3600);
+    const [, number, minutes] = /^(\d{1,6}(?:\.\d+)?) ?(min)?$/.exec(text.trim()) ?? [];
+    if (!number) throw new ApiError(`${title}: "${text}" is no number of hours, and no time such as 20 min.`, "invalid");
+    return Math.round(Number(number) * (minutes ? 60 : 3600));
   }
   const value = isMoney ? parseAmount(text) : /^\d{1,9}$/.test(text.trim()) ? Number(text) : undefined;
   if (value === undefined) throw new ApiError(`${title}: "${text}" is no ${isMoney ? "amount such as 12.50" : "whole number"}.`, "invalid");
@@ -106,7 +108,7 @@ function Form({ limits, values, command, save, onClose }: FormProps) {
   const changed = limits.filter(({ name }) => name in typed.value);
   const options = changed.map(({ name, flag, isTime }) => {
     const text = typed.value[name].trim();
-    return `--${flag} ${quote(text ? text + (isTime ? "h" : "") : "none")}`;
+    return `--${flag} ${quote((isTime ? text.replace(/\d$/, "$&h").replace(/ ?min$/, "m") : text) || "none")}`;
   });
   const submit = async () => {
     await save(Object.fromEntries(changed.map((limit) => [limit.name, parseLimit(limit, typed.value[limit.name])])));
