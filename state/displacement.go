@@ -39,8 +39,16 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 }
 
 // displace warns a run in the way at once, and again when only the time endWarning is left. Then displace stops the run,
-// so that the grace time (from SIGTERM to SIGKILL) ends when the reservation begins.
+// so that the grace time (from SIGTERM to SIGKILL) ends when the reservation begins. A reservation that begins at once,
+// or moves away from a broken GPU, waits for the shortest time of a warning.
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged bool) {
+	old, soonest := run.Warnings.Of(model.ReasonReserved), t.at.Add(model.ReclaimWarningTime+stopGrace(run))
+	if old != nil {
+		soonest = earliest(soonest, old.EndsAt)
+	}
+	if d.At.Before(soonest) {
+		d.At = soonest
+	}
 	w := model.Warning{Reason: model.ReasonReserved, EndsAt: d.At,
 		Text: message.New("reservation %s needs the resources of this run on %s", d.For.Name, nodeName(t, run.Node))}
 	w.Message += describeGrace(stopGrace(run)) + "; the run then goes back to the queue"
@@ -53,7 +61,6 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 	}
 	n := *run
 	n.Warnings, n.InTheWayOf = n.Warnings.With(w), d.For.ID
-	old := run.Warnings.Of(model.ReasonReserved)
 	isAnnounced := old != nil && old.Message == w.Message && run.InTheWayOf == d.For.ID && (isDue || old.EndsAt.Equal(w.EndsAt))
 	if !isAnnounced {
 		t.runs.warn(&n, w)

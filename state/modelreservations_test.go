@@ -174,7 +174,8 @@ func findOverlap(v View, all []*model.Reservation, run *model.Run) *model.Reserv
 }
 
 // calendarSwept checks I26: when no Sweep is due, no reservation is over, the runs of others on the GPUs of an active
-// reservation are stopping, the runs of others leave its cores free, and runs without an end are warned.
+// reservation are stopping or in the minute of their warning, the other runs of others leave its cores free,
+// and runs without an end are warned.
 func calendarSwept(_, v View, _ Command) error {
 	all := collect(Reservations(v))
 	if len(all) == 0 || !v.calendarDueAt().After(v.At()) {
@@ -188,6 +189,9 @@ func calendarSwept(_, v View, _ Command) error {
 			cores := h.CPUMilli
 			for run := range v.NodeRuns(h.Node) {
 				if !isActiveAndNotStopping(run) || isHolder(r, run) {
+					continue
+				}
+				if w := run.Warnings.Of(model.ReasonReserved); w != nil && !w.EndsAt.After(v.At().Add(time.Minute+stopGrace(run))) {
 					continue
 				}
 				cores += run.Resources.CPUMilli

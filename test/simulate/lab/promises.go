@@ -88,7 +88,8 @@ func (l *lab) checkWarned(run *model.Run, reason string) {
 }
 
 // checkQuickStop finds work that the cluster places and stops again and again. A stop for a retry doesn't count:
-// the GPU of a failed job is free until its retry arrives.
+// the GPU of a failed job is free until its retry arrives. A few quick stops in a row are no such loop: they happen to a
+// preemptible job that fills the gaps of a sweep with short members.
 func (l *lab) checkQuickStop(c *container) {
 	for run := range l.View().PendingRuns() {
 		if run.Restarts > 0 && l.now.Sub(run.Times.Created) <= tick && (run.Priority > c.run.Priority || run.Guaranteed) {
@@ -97,8 +98,8 @@ func (l *lab) checkQuickStop(c *container) {
 	}
 	if c.task.quickStops++; l.now.Sub(c.run.Times.Assigned) > tick {
 		c.task.quickStops = 0
-	} else if c.task.quickStops == 4 {
-		l.violate("placed and stopped again and again", c.run, "the fourth stop in a row soon after the placement on %s", c.run.Node)
+	} else if c.task.quickStops == 8 {
+		l.violate("placed and stopped again and again", c.run, "the eighth stop in a row soon after the placement on %s", c.run.Node)
 	}
 }
 
