@@ -106,9 +106,8 @@ gpu-test: prepare-run build ## check berth on this host with its NVIDIA GPUs; wr
 pictures: prepare-full build ## take pictures of all screens of the demo, in docs/images
 	FONTCONFIG_FILE=$(CURDIR)/test/demo/pictures/fonts.conf go run ./test/demo/pictures
 
-bench: prepare-bench build ## measure the speed of berth; writes build/bench.json
-	mkdir -p build
-	go run ./test/bench
+bench: prepare-bench build ## measure the speed of berth; writes build/bench.json. Options: STEPS="starts idle" AGAINST=COMMIT
+	go run ./test/bench -against="$(AGAINST)" $(STEPS)
 
 # TRACES is the directory with the public traces of GPU clusters. docs/scheduling.md explains where
 # to download the traces.

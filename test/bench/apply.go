@@ -11,10 +11,11 @@ import (
 	"berth/state"
 )
 
+var applyRounds = sized(20_000, 100) // measured starts
+
 const (
-	applyRounds = 20_000 // measured starts
-	applyNode   = "01980000-0000-7000-8000-00000000000a"
-	otherRuns   = 33 // active runs without a GPU, in addition to one run on each GPU except the last
+	applyNode = "01980000-0000-7000-8000-00000000000a"
+	otherRuns = 33 // active runs without a GPU, in addition to one run on each GPU except the last
 )
 
 // replica is a replicated state with one node of 8 GPUs. The benchmark applies log entries
@@ -41,7 +42,7 @@ func measureApply(ctx context.Context) ([]result, error) {
 	if err != nil {
 		return nil, err
 	}
-	return []result{newResult("Apply of a start, median", 1000*median(times), "µs").atMost(50)}, nil
+	return []result{newResult("Apply of a start, median", 1000*median(times), "µs").beside(measureReference()).ratioAtMost(1)}, nil
 }
 
 // timeStarts measures a number of starts of the instance "bench" on the free GPU. After each start, an entry that isn't

@@ -15,12 +15,13 @@ import (
 	"berth/state"
 )
 
-const (
-	waitingJobs = 100_000
+var (
+	waitingJobs = sized(100_000, 500)
 	batchSlots  = workers * gpusEach
-	fills       = 9 // each with 8000 jobs
-	mostLost    = 1000
+	fills       = sized(9, 1) // each with 8000 jobs
 )
+
+const mostLost = 1000
 
 // measureBatch measures how fast the leader's loop places waiting jobs on a cluster of three
 // voters and a thousand workers. The jobs wait for a concurrency limit, and each round raises
@@ -55,10 +56,10 @@ func (h *host) measureBatch(ctx context.Context) ([]result, error) {
 		slices.Sort(worked)
 		name := fmt.Sprintf("batch placements, 3 voters, %d workers, of %d waiting jobs", workers, waitingJobs)
 		return []result{
-			newResult(name, rates[fills/2], "/s").atLeast(10_000),
+			newResult(name, rates[fills/2], "/s").beside(1e6 / measureReference()).ratioAtLeast(1),
 			newResult("… the slowest of the times it was done", rates[0], "/s"),
 			newResult("… processor time of the three for one", worked[fills/2], "µs"),
-			newResult("… jobs submitted before, clients: 64", waitingJobs/submitted.Seconds(), "/s"),
+			newResult("… jobs submitted before, clients: 64", float64(waitingJobs)/submitted.Seconds(), "/s"),
 		}, nil
 	})
 }
@@ -92,7 +93,8 @@ func fill(ctx context.Context, all voters) (rate, each float64, err error) {
 	if err := errors.Join(allow(ctx, all, waitingJobs), filled(ctx, all.leader())); err != nil {
 		return 0, 0, err
 	}
-	return batchSlots / time.Since(began).Seconds(), float64((processorTime() - worked).Microseconds()) / batchSlots, nil
+	slots := float64(batchSlots)
+	return slots / time.Since(began).Seconds(), float64((processorTime() - worked).Microseconds()) / slots, nil
 }
 
 // processorTime returns the processor time that this process has used.

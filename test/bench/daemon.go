@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-const (
-	restarts   = 5
-	idleSettle = 20 * time.Second
-	idleWatch  = 30 * time.Second
+var (
+	restarts   = sized(5, 1)
+	idleSettle = sized(20*time.Second, 0)
+	idleWatch  = sized(30*time.Second, time.Second)
 )
 
 // measureFirstLeader restarts berthd on its data directory and measures the time until /readyz

@@ -20,8 +20,8 @@ const (
 	farAddress  = "10.212.3.2" // leads back to this host
 
 	delayMTU        = 9000
-	delayedPackets  = 1 << 16 // on their way at a time
-	packetAddresses = 12      // offset of the sender's and the receiver's address in an IPv4 packet
+	delayedPackets  = 1<<15 - 1 // on their way at a time; newer kernels allow no longer queue
+	packetAddresses = 12        // offset of the sender's and the receiver's address in an IPv4 packet
 )
 
 // delayedNetwork is a network device through which this host reaches itself. Each packet arrives half a round trip

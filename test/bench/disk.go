@@ -12,14 +12,17 @@ import (
 	"berth/model"
 )
 
+var (
+	diskRounds   = sized(3, 1)
+	largeFileMiB = sized(256, 1)
+	smallFiles   = sized(10_000, 10)
+	syncedWrites = sized(200, 2)
+)
+
 const (
-	diskRounds   = 3
-	diskMiB      = 1024 // of the measured instance
-	largeFileMiB = 256
-	smallFiles   = 10_000
-	smallBytes   = 4096
-	syncedWrites = 200
-	mebibyte     = 1 << 20
+	diskMiB    = 1024 // of the measured instance
+	smallBytes = 4096
+	mebibyte   = 1 << 20
 )
 
 // diskTimes are the times to write one large file, to write many small files, and to write and sync

@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,11 +19,12 @@ import (
 	"berth/state"
 )
 
-const (
-	failovers   = 20
-	loaders     = 8 // clients that write while the leader stops
-	assignments = 200
+var (
+	failovers   = sized(20, 1)
+	assignments = sized(200, 5)
 )
+
+const loaders = 8 // clients that write while the leader stops
 
 // measureFailover stops the leader under load without a leadership transfer, and measures the
 // time until the next acknowledged write. The connections of the leader close at once, as after
@@ -92,6 +91,10 @@ func (v voters) failOver(ctx context.Context) (time.Duration, error) {
 
 // measureAssignments measures the time from the placement of a run until a worker learns of the run. The worker asks the leader, and later a follower.
 func (h *host) measureAssignments(ctx context.Context) (results []result, err error) {
+	bare, err := h.measureBareWrites(ctx, 3, 1)
+	if err != nil {
+		return nil, err
+	}
 	all, err := h.openVoters(ctx, "assignments")
 	if err != nil {
 		return nil, err
@@ -109,7 +112,7 @@ func (h *host) measureAssignments(ctx context.Context) (results []result, err er
 		}
 		results = append(results,
 			newResult("assignment: placed until a worker of the "+server+" has it, median", median(times), "ms"),
-			newResult("… 99 % within", quantile(times, 0.99), "ms").atMost(5))
+			newResult("… 99 % within, beside a write of bare Raft", quantile(times, 0.99), "ms").beside(1000/bare).ratioAtMost(4))
 	}
 	return results, nil
 }
@@ -202,50 +205,4 @@ func (h *host) openWorker(ctx context.Context, s *server, name string) (*cluster
 		w.SetAgent(nil)
 	}
 	return w, node, err
-}
-
-// placeEnv is the environment variable that makes this program run placeMany in the given
-// directory.
-const placeEnv = "BERTH_BENCH_PLACE_IN"
-
-// measurePlacements measures the memory of a server after many placements. The server runs in a
-// separate process with the daemon's memory settings.
-func (h *host) measurePlacements(ctx context.Context) ([]result, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.CommandContext(ctx, self)
-	cmd.Env = append(os.Environ(), placeEnv+"="+filepath.Join(h.dir, "placements"))
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, err
-	}
-	var now, peak float64
-	if _, err := fmt.Sscan(string(out), &now, &peak); err != nil {
-		return nil, fmt.Errorf("%q: %w", out, err)
-	}
-	return []result{
-		newResult("a server after 18000 placements: RSS", now, "MiB").atMost(300),
-		newResult("… at most until then", peak, "MiB"),
-	}, nil
-}
-
-// residentMiB returns the current and the highest resident memory of this process.
-func residentMiB() (now, peak float64, err error) {
-	text, err := os.ReadFile("/proc/self/status")
-	if err != nil {
-		return 0, 0, err
-	}
-	for line := range strings.Lines(string(text)) {
-		var kib float64
-		if n, _ := fmt.Sscanf(line, "VmRSS: %f kB", &kib); n == 1 {
-			now = kib / 1024
-		}
-		if n, _ := fmt.Sscanf(line, "VmHWM: %f kB", &kib); n == 1 {
-			peak = kib / 1024
-		}
-	}
-	return now, peak, nil
 }

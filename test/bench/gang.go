@@ -19,10 +19,9 @@ import (
 	"berth/test/image/torch"
 )
 
-const (
-	gangRounds   = 5 // of each measurement of the network
-	gangFailover = 30 * time.Second
-)
+var gangRounds = sized(5, 1) // of each measurement of the network
+
+const gangFailover = 30 * time.Second
 
 //go:embed gang.py
 var gangProgram string

@@ -19,9 +19,9 @@ import (
 	"berth/model"
 )
 
-const (
-	idleContainers   = 20
-	containersSettle = 35 * time.Second // the shim returns unused memory to the kernel every 30 s
+var (
+	idleContainers   = sized(20, 2)
+	containersSettle = sized(35*time.Second, 0) // the shim returns unused memory to the kernel every 30 s
 )
 
 // idleCommand is a program that waits and uses little memory.

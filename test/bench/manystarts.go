@@ -12,7 +12,7 @@ import (
 	"berth/model"
 )
 
-const manyStarts = 100
+var manyStarts = sized(100, 3)
 
 // measureManyStarts starts many containers at once, and measures when the median and the last of them run. If all
 // containers were created together, the median would be as late as the last.

@@ -10,12 +10,13 @@ import (
 	"berth/state"
 )
 
-const (
-	hostCount   = 10
-	runsPerHost = 1000
-	endedRuns   = 100_000
-	moneyRounds = 2000 // measured starts
+var (
+	runsPerHost = sized(1000, 10)
+	endedRuns   = sized(100_000, 100)
+	moneyRounds = sized(2000, 10) // measured starts
 )
+
+const hostCount = 10
 
 // measureMoney measures starts among 10 000 active runs without and with budgets and prices,
 // the renewal of all leases, and the usage query for a workspace with 100 000 ended runs.
@@ -47,12 +48,13 @@ func measureMoney(ctx context.Context) ([]result, error) {
 	if err != nil {
 		return nil, err
 	}
+	reference := measureReference() / 1000
 	return []result{
 		newResult("Apply of a start among 10 000 runs, median", 1000*median(without), "µs"),
 		newResult("the same under four budgets and prices", 1000*median(with), "µs").beside(1000 * median(without)),
-		newResult("renewal of 10 000 leases, 1 000 an entry", median(renewals), "ms").atMost(20),
-		newResult("usage of a workspace with 100 000 ended runs", median(usage), "ms").atMost(5),
-		newResult("the same by user and day", median(query), "ms").atMost(5),
+		newResult("renewal of 10 000 leases, 1 000 an entry", median(renewals), "ms").beside(reference).ratioAtMost(200),
+		newResult("usage of a workspace with 100 000 ended runs", median(usage), "ms").beside(reference).ratioAtMost(50),
+		newResult("the same by user and day", median(query), "ms").beside(reference).ratioAtMost(50),
 	}, nil
 }
 

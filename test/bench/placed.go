@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -12,16 +15,17 @@ import (
 
 	gpusim "berth/gpu/simulated"
 	"berth/model"
-	"berth/state"
+	"berth/state/memdb"
 )
 
-const (
-	workers     = 1000
-	gpusEach    = 8
-	burst       = 1000 // number of starts
-	burstRounds = 5
-	placements  = 18_000
+var (
+	workers     = sized(1000, 10)
+	burst       = sized(1000, 50) // number of starts
+	burstRounds = sized(5, 1)
+	placements  = sized(18_000, 150)
 )
+
+const gpusEach = 8
 
 // fleet simulates workers without hosts: their registration and their heartbeats.
 type fleet struct {
@@ -36,8 +40,8 @@ func stampNow() model.BootTimestamp {
 	return model.BootTimestamp{BootID: "boot", BoottimeMS: boottime().Milliseconds()}
 }
 
-// registerWorkers registers the workers with the leader.
-func registerWorkers(ctx context.Context, leader func() *server) (*fleet, error) {
+// registerWorkers registers a number of workers with the leader.
+func registerWorkers(ctx context.Context, leader func() *server, workers int) (*fleet, error) {
 	f := &fleet{leader: leader}
 	sim, err := gpusim.Parse(fmt.Sprintf("A100-SXM4-80GB:%d", gpusEach))
 	if err != nil {
@@ -55,6 +59,7 @@ func registerWorkers(ctx context.Context, leader func() *server) (*fleet, error)
 			}
 			return leader().AgentServer(id).Report(ctx, model.Report{
 				Node: id, Stamp: stampNow(), Devices: &inventory, Ready: &model.Readiness{Ready: true},
+				Images: &[]model.NodeImage{{Reference: imageName, Digest: "sha256:" + strings.Repeat("1", 64)}},
 				Facts: &model.NodeFacts{Name: fmt.Sprintf("worker-%d", n), BootID: "boot", GPUSource: "simulated",
 					CPUMilli: 256_000, MemoryMiB: 1 << 20, StorageMiB: 1 << 24},
 			})
@@ -65,7 +70,7 @@ func registerWorkers(ctx context.Context, leader func() *server) (*fleet, error)
 
 // beat sends the heartbeats of all workers, evenly spread, until ctx ends.
 func (f *fleet) beat(ctx context.Context) {
-	tick := time.NewTicker(model.HeartbeatInterval / workers)
+	tick := time.NewTicker(model.HeartbeatInterval / time.Duration(len(f.nodes)))
 	defer tick.Stop()
 	for n := 0; ; n++ {
 		node := f.nodes[n%len(f.nodes)]
@@ -123,19 +128,26 @@ func (f *fleet) start(ctx context.Context, clients, count int) (burstTimes, erro
 
 // end reports for each worker that its runs have ended and its GPUs are free.
 func (f *fleet) end(ctx context.Context) error {
+	return f.endRuns(ctx, model.PhaseStopped, "stopped", func(*model.Run) bool { return true })
+}
+
+func (f *fleet) endRuns(ctx context.Context, phase model.Phase, reason string, isSelected func(*model.Run) bool) error {
 	leader := f.leader()
 	work, ctx := errgroup.WithContext(ctx)
 	work.SetLimit(64)
 	view := leader.View()
 	for _, node := range f.nodes {
-		report := model.Report{Node: node, Stamp: stampNow()}
-		for run := range view.NodeRuns(node) {
-			report.Runs = append(report.Runs, model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseStopped, Reason: "stopped"})
-			for _, d := range run.Devices {
-				report.Released = append(report.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
+		for runs := range slices.Chunk(slices.Collect(memdb.Filter(view.NodeRuns(node), isSelected)), model.MaxReportChanges) {
+			report := model.Report{Node: node, Stamp: stampNow()}
+			for _, run := range runs {
+				report.Runs = append(report.Runs, model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: phase, Reason: reason})
+				if run.Volume != "" {
+					report.Volumes = append(report.Volumes, model.VolumeReport{ID: view.Volume(run.Volume).FileID(), OnDisk: true, IdleMiB: 1})
+				}
+				for _, d := range run.Devices {
+					report.Released = append(report.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
+				}
 			}
-		}
-		if len(report.Runs) > 0 {
 			work.Go(func() error { return leader.AgentServer(node).Report(ctx, report) })
 		}
 	}
@@ -147,7 +159,11 @@ func (f *fleet) end(ctx context.Context) error {
 func (h *host) measurePlaced(ctx context.Context) ([]result, error) {
 	return h.withFleet(ctx, "placed", func(_ voters, f *fleet) (results []result, err error) {
 		for _, clients := range []int{8, 256} {
-			more, err := f.measure(ctx, clients)
+			bare, err := h.measureBareWrites(ctx, 3, clients)
+			if err != nil {
+				return nil, err
+			}
+			more, err := f.measure(ctx, clients, bare)
 			if err != nil {
 				return nil, err
 			}
@@ -164,7 +180,7 @@ func (h *host) withFleet(ctx context.Context, name string, measure func(voters, 
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, all.close()) }()
-	f, err := registerWorkers(ctx, all.leader)
+	f, err := registerWorkers(ctx, all.leader, workers)
 	if err != nil {
 		return nil, err
 	}
@@ -174,7 +190,8 @@ func (h *host) withFleet(ctx context.Context, name string, measure func(voters, 
 	return measure(all, f)
 }
 
-func (f *fleet) measure(ctx context.Context, clients int) ([]result, error) {
+// measure measures starts beside the writes per second of bare Raft. A start needs two writes, one after the other.
+func (f *fleet) measure(ctx context.Context, clients int, bare float64) ([]result, error) {
 	var rates, spread []float64
 	var took []time.Duration
 	for round := range 1 + burstRounds {
@@ -189,16 +206,16 @@ func (f *fleet) measure(ctx context.Context, clients int) ([]result, error) {
 			continue // the first round is a warm-up
 		}
 		last := slices.Max(times.placed)
-		rates = append(rates, burst/last.Seconds())
+		rates = append(rates, float64(burst)/last.Seconds())
 		spread = append(spread, last.Seconds()*1000/median(times.placed))
 		took = append(took, times.took...)
 	}
 	slices.Sort(rates)
 	slices.Sort(spread)
 	name := fmt.Sprintf("single-GPU starts, 3 voters, %d workers, clients: %d", workers, clients)
-	rate := newResult(name, rates[burstRounds/2], "/s")
+	rate := newResult(name, rates[burstRounds/2], "/s").beside(bare)
 	if clients == 8 {
-		rate = rate.atLeast(2000)
+		rate = rate.ratioAtLeast(0.4)
 	}
 	return []result{
 		rate,
@@ -207,40 +224,63 @@ func (f *fleet) measure(ctx context.Context, clients int) ([]result, error) {
 	}, nil
 }
 
-// placeMany places many starts on a single server and prints the memory of this process.
-func placeMany(ctx context.Context, dir string) (err error) {
-	alone, err := openServer(dir, "alone", "")
+// withOneServer calls measure with a single server whose workers are registered and send heartbeats.
+func (h *host) withOneServer(ctx context.Context, workers int, measure func(*fleet) ([]result, error)) (results []result, err error) {
+	alone, err := openServer(filepath.Join(h.dir, "alone"), "alone", "")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, alone.close()) }()
 	if err := alone.waitForCluster(ctx); err != nil {
-		return err
+		return nil, err
 	}
-	if _, err := alone.Propose(ctx, &state.UpdateWorkspace{ID: "lab",
-		Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1_000_000))}}, user("")); err != nil {
-		return err
+	if err := allow(ctx, voters{alone}, 1_000_000); err != nil {
+		return nil, err
 	}
-	f, err := registerWorkers(ctx, func() *server { return alone })
+	f, err := registerWorkers(ctx, func() *server { return alone }, workers)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	beating, stop := context.WithCancel(ctx)
 	defer stop()
 	go f.beat(beating)
-	for placed := 0; placed < placements; placed += 6000 {
-		if _, err := f.start(ctx, 8, 6000); err != nil {
-			return err
-		}
-		if placed+6000 < placements { // the runs of the last burst stay active
+	return measure(f)
+}
+
+// measurePlacements measures the memory of this process after many starts on a single server, in three bursts. The runs
+// of the last burst stay active.
+func (h *host) measurePlacements(ctx context.Context) ([]result, error) {
+	return h.withOneServer(ctx, workers, func(f *fleet) ([]result, error) {
+		for range 3 {
 			if err := f.end(ctx); err != nil {
-				return err
+				return nil, err
+			}
+			if _, err := f.start(ctx, 8, placements/3); err != nil {
+				return nil, err
 			}
 		}
+		now, peak, err := residentMiB()
+		return []result{
+			newResult("a server after 18000 placements: RSS", now, "MiB").atMost(250),
+			newResult("… at most until then", peak, "MiB"),
+		}, err
+	})
+}
+
+// residentMiB returns the current and the highest resident memory of this process.
+func residentMiB() (now, peak float64, err error) {
+	text, err := os.ReadFile("/proc/self/status")
+	if err != nil {
+		return 0, 0, err
 	}
-	mib, peak, err := residentMiB()
-	if err == nil {
-		fmt.Println(mib, peak)
+	for line := range strings.Lines(string(text)) {
+		var kib float64
+		if n, _ := fmt.Sscanf(line, "VmRSS: %f kB", &kib); n == 1 {
+			now = kib / 1024
+		}
+		if n, _ := fmt.Sscanf(line, "VmHWM: %f kB", &kib); n == 1 {
+			peak = kib / 1024
+		}
 	}
-	return err
+	return now, peak, nil
 }

@@ -22,7 +22,7 @@ import (
 
 // pulledLayers has the number of files of each layer. As in images with CUDA and PyTorch, few layers have most of the
 // files.
-var pulledLayers = []int{500, 1000, 1000, 2000, 3500, 4000, 6000, 9000}
+var pulledLayers = sized([]int{500, 1000, 1000, 2000, 3500, 4000, 6000, 9000}, []int{10, 50})
 
 const pulledFile = 50 << 10 // bytes of each file
 

@@ -21,10 +21,9 @@ import (
 	"berth/model"
 )
 
-const (
-	pullRounds = 3
-	uplink     = 0.5e9 / 8 // bytes per second
-)
+var pullRounds = sized(3, 1)
+
+const uplink = 0.5e9 / 8 // bytes per second
 
 // measurePulls pulls an image from a registry on this host, in turn through berth and with a containerd that unpacks
 // layers in parallel.

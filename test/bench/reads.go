@@ -3,10 +3,13 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,13 +17,12 @@ import (
 	"berth/model"
 )
 
-const (
-	readClients = 64
-	readFor     = 5 * time.Second
+var (
+	readFor = sized(5*time.Second, 100*time.Millisecond)
+	listed  = sized(10_000, 200) // workspaces, for the measurement of list requests
 )
 
-// listed is the number of workspaces for the measurement of list requests.
-const listed = 10_000
+const readClients = 64
 
 // measureReads measures repeated read requests over the control socket. The clients share the
 // processors with berthd, so the clients avoid http.Client and JSON.
@@ -52,35 +54,69 @@ func (h *host) makeWorkspaces(ctx context.Context) error {
 	return group.Wait()
 }
 
+// reads measures a request beside an HTTP server that only sends the same answer.
 func (h *host) reads(ctx context.Context, what, path string) ([]result, error) {
-	request := fmt.Appendf(nil, "GET /berth/v1%s HTTP/1.1\r\nHost: berthd\r\n\r\n", path)
-	deadline := time.Now().Add(readFor)
+	path = "/berth/v1" + path
+	bare, err := h.serveSameAnswer(ctx, path)
+	if err != nil {
+		return nil, err
+	}
+	defer bare.Close()
+	baseline, bareErr := repeatRead(ctx, bare.Addr().String(), path)
+	times, err := repeatRead(ctx, h.socket(), path)
+	if err := errors.Join(err, bareErr); err != nil {
+		return nil, err
+	}
+	name, seconds := fmt.Sprintf("%s, clients: %d", what, readClients), readFor.Seconds()
+	return []result{
+		newResult(name, float64(len(times))/seconds, "/s").beside(float64(len(baseline)) / seconds).ratioAtLeast(0.4),
+		newResult(name+", p99", quantile(times, 0.99), "ms").beside(quantile(baseline, 0.99)).ratioAtMost(3),
+	}, nil
+}
+
+// serveSameAnswer answers all requests on a new socket as berthd answers one request.
+func (h *host) serveSameAnswer(ctx context.Context, path string) (net.Listener, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://berthd"+path, http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	response, err := h.http.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		return nil, err
+	}
+	l, err := net.Listen("unix", filepath.Join(h.dir, "bare.sock"))
+	if err != nil {
+		return nil, err
+	}
+	server := &http.Server{ReadHeaderTimeout: waitTimeout, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(body) })}
+	go func() { _ = server.Serve(l) }() // ends with the listener
+	return l, nil
+}
+
+// repeatRead lets all clients repeat a request for the time readFor, and returns the duration of each request.
+func repeatRead(ctx context.Context, socket, path string) ([]time.Duration, error) {
+	request, deadline := fmt.Appendf(nil, "GET %s HTTP/1.1\r\nHost: berthd\r\n\r\n", path), time.Now().Add(readFor)
 	each := make([][]time.Duration, readClients)
 	var group errgroup.Group
 	for n := range readClients {
 		group.Go(func() (err error) {
-			each[n], err = h.readUntil(ctx, deadline, request)
+			each[n], err = readUntil(ctx, socket, deadline, request)
 			return err
 		})
 	}
-	if err := group.Wait(); err != nil {
-		return nil, err
-	}
-	var all []time.Duration
-	for _, times := range each {
-		all = append(all, times...)
-	}
-	name := fmt.Sprintf("%s, clients: %d", what, readClients)
-	return []result{
-		newResult(name, float64(len(all))/readFor.Seconds(), "/s").atLeast(20_000),
-		newResult(name+", p99", quantile(all, 0.99), "ms").atMost(10),
-	}, nil
+	err := group.Wait()
+	return slices.Concat(each...), err
 }
 
 // readUntil repeats a request on one connection until the deadline, and returns the duration of
 // each request.
-func (h *host) readUntil(ctx context.Context, deadline time.Time, request []byte) ([]time.Duration, error) {
-	conn, err := net.Dial("unix", h.socket())
+func readUntil(ctx context.Context, socket string, deadline time.Time, request []byte) ([]time.Duration, error) {
+	conn, err := net.Dial("unix", socket)
 	if err != nil {
 		return nil, err
 	}

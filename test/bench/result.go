@@ -32,8 +32,9 @@ func newResult(name string, value float64, unit string) result {
 
 // beside returns the result with the baseline.
 func (r result) beside(baseline float64) result {
-	base, ratio := rounded(baseline), rounded(r.Value/baseline)
-	r.Baseline, r.Ratio = &base, &ratio
+	if r.Baseline = new(rounded(baseline)); baseline != 0 {
+		r.Ratio = new(rounded(r.Value / baseline))
+	}
 	return r
 }
 
@@ -46,16 +47,12 @@ func (r result) atMost(bound float64) result {
 	return r.with("≤ "+number(bound), r.Value <= bound)
 }
 
-func (r result) atLeast(bound float64) result {
-	return r.with("≥ "+number(bound), r.Value >= bound)
-}
-
 func (r result) ratioAtMost(bound float64) result {
-	return r.with("ratio ≤ "+number(bound), *r.Ratio <= bound)
+	return r.with("ratio ≤ "+number(bound), r.Ratio != nil && *r.Ratio <= bound)
 }
 
 func (r result) ratioAtLeast(bound float64) result {
-	return r.with("ratio ≥ "+number(bound), *r.Ratio >= bound)
+	return r.with("ratio ≥ "+number(bound), r.Ratio != nil && *r.Ratio >= bound)
 }
 
 // rounded rounds a value to four significant digits, because further digits are noise.
@@ -107,3 +104,8 @@ func quantile(times []time.Duration, q float64) float64 {
 }
 
 func median(times []time.Duration) float64 { return quantile(times, 0.5) }
+
+func medianOf(values []float64) float64 {
+	slices.Sort(values)
+	return values[len(values)/2]
+}

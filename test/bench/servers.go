@@ -17,6 +17,7 @@ import (
 	"berth/cluster/leader"
 	"berth/cluster/trust"
 	"berth/model"
+	"berth/packaging"
 	"berth/state"
 )
 
@@ -41,6 +42,7 @@ func openServer(dir, name, listen string) (*server, error) {
 	work := leader.New(leader.Config{
 		Log: slog.New(slog.DiscardHandler), History: leader.HistoryConfig{Retention: 24 * time.Hour},
 		NewCluster: state.InitCluster{ID: "cluster", Name: "bench", Workspace: "lab"}, Now: time.Now, Boottime: boottime,
+		Templates: packaging.Templates(),
 	})
 	s.Cluster, err = cluster.Open(cluster.Config{
 		Dir: dir, NodeID: id, Name: name, Store: state.New(), Listen: listen,

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-const slowRounds = 5
+var slowRounds = sized(5, 1)
 
 // measureSlowStarts measures the start of an instance that may use a hundredth of a core, beside the same
 // instance with a whole core.

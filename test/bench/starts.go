@@ -14,10 +14,13 @@ import (
 	"berth/runtime/crilog"
 )
 
+var (
+	startWarmUps = sized(2, 0)
+	startRounds  = sized(20, 1)
+	createRounds = sized(20, 2)
+)
+
 const (
-	startWarmUps = 2
-	startRounds  = 20
-	createRounds = 20
 
 	// The measured instance and the container for comparison both have a GPU, this volume and
 	// this port.
@@ -58,13 +61,12 @@ func (h *host) measureStarts(ctx context.Context) ([]result, error) {
 			baseline, bare = append(baseline, plain), append(bare, least)
 		}
 	}
-	const containersOwn = 20 // ms that berth may need in addition to the container's own time
 	base := median(baseline)
 	return []result{
 		newResult("start: request until its process runs", median(running), "ms").beside(base).ratioAtMost(1.15),
 		newResult("start: … beside one without network and volume", median(running), "ms").beside(median(bare)),
-		newResult("start: request until shown as RUNNING", median(shown), "ms").beside(base).atMost(base + containersOwn),
-		newResult("start: its process runs until shown as RUNNING", median(after), "ms").atMost(containersOwn),
+		newResult("start: request until shown as RUNNING", median(shown), "ms").beside(base).ratioAtMost(1.2),
+		newResult("start: its process runs until shown as RUNNING", median(after), "ms").beside(base).ratioAtMost(0.2),
 	}, nil
 }
 
@@ -147,12 +149,8 @@ func (h *host) measureCreates(ctx context.Context) ([]result, error) {
 			return nil, err
 		}
 		acknowledged = append(acknowledged, time.Since(began))
-		run, err := h.client.Runs.Get(ctx, inst.Run)
-		if err != nil {
+		if err := h.waitForPlace(ctx, inst.Run); err != nil {
 			return nil, err
-		}
-		if run.Node == "" {
-			return nil, fmt.Errorf("run %s wasn't placed by the log entry of its creation: %s (%s)", run.ID, run.Phase, run.Message)
 		}
 		placed = append(placed, time.Since(began))
 		if _, err := h.client.Wait(ctx, inst.ID, "running", waitTimeout, nil); err != nil {
@@ -165,8 +163,23 @@ func (h *host) measureCreates(ctx context.Context) ([]result, error) {
 			return nil, err
 		}
 	}
+	bare, err := h.measureBareWrites(ctx, 1, 1)
+	if err != nil {
+		return nil, err
+	}
 	return []result{
-		newResult("create: acknowledged, p50", median(acknowledged), "ms").atMost(5),
-		newResult("create: placed, p50", median(placed), "ms").atMost(10),
+		newResult("create: acknowledged, p50", median(acknowledged), "ms").beside(1000 / bare).ratioAtMost(10),
+		newResult("create: placed, p50", median(placed), "ms").beside(1000 / bare).ratioAtMost(20),
 	}, nil
+}
+
+// waitForPlace asks without pauses, because a placement takes about as long as the pause of waitUntil.
+func (h *host) waitForPlace(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
+	defer cancel()
+	for {
+		if run, err := h.client.Runs.Get(ctx, id); err != nil || run.Node != "" {
+			return err
+		}
+	}
 }

@@ -18,13 +18,14 @@ import (
 	"berth/model"
 )
 
-const (
-	forwardedBytes = 1 << 30
-	delayedBytes   = 128 << 20
-	tlsPort        = "33334" // outside berthd's port range
-	copiedFiles    = 20_000
-	transferRounds = 3
+var (
+	forwardedBytes = sized(int64(1<<30), 1<<20)
+	delayedBytes   = sized(int64(128<<20), 1<<20)
+	copiedFiles    = sized(20_000, 200)
+	transferRounds = sized(3, 1)
 )
+
+const tlsPort = "33334" // outside berthd's port range
 
 // measureForwarding reads through a forwarded connection, and, for comparison, through the published port.
 func (h *host) measureForwarding(ctx context.Context) ([]result, error) {
@@ -36,7 +37,7 @@ func (h *host) measureForwarding(ctx context.Context) ([]result, error) {
 	if err != nil {
 		return nil, err
 	}
-	return []result{newResult("forwarded port: 1 GiB", near.forwarded, "MB/s").beside(near.direct).atLeast(400)}, nil
+	return []result{newResult("forwarded port: 1 GiB", near.forwarded, "MB/s").beside(near.direct).ratioAtLeast(0.3)}, nil
 }
 
 // measureDelayedForwarding does the same with a client that is far away and connects to the TLS port.

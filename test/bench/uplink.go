@@ -13,10 +13,11 @@ import (
 	"berth/test/image/ociarchive"
 )
 
+var uplinkImage = sized(32<<20, 1<<20) // bytes
+
 const (
 	uplinkHosts = 4
-	uplinkRate  = 8 << 20  // bytes per second, for all hosts together
-	uplinkImage = 32 << 20 // bytes
+	uplinkRate  = 8 << 20 // bytes per second, for all hosts together
 )
 
 // measureUplink starts the same image at the same moment on several hosts that share one line to the

@@ -39,7 +39,7 @@ type volumeBench struct {
 
 // measureVolumes measures copies of a running volume beside restic, and its move beside rsync.
 func measureVolumes(ctx context.Context) (results []result, err error) {
-	mib, err := strconv.Atoi(cmp.Or(os.Getenv(volumeEnv), "8192"))
+	mib, err := strconv.Atoi(cmp.Or(os.Getenv(volumeEnv), sized("8192", "64")))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", volumeEnv, err)
 	}

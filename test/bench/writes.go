@@ -22,9 +22,9 @@ import (
 	"berth/state"
 )
 
-const (
-	writeRounds = 7
-	writeFor    = 250 * time.Millisecond // length of a round
+var (
+	writeRounds = sized(7, 1)
+	writeFor    = sized(250*time.Millisecond, 50*time.Millisecond) // length of a round
 )
 
 // measureWrites measures small commands per second on a single voter with a disk. In

@@ -92,6 +92,7 @@ var areas = []area{
 		(*runner).fuzz,
 	}},
 	{name: "year"},
+	{name: "bench", after: []step{script("BERTH_BENCH_TINY=1 make bench")}},
 	{name: "busy", after: []step{
 		tests(batch{name: "overload", selects: inTiers(unit, mainPath, gate), flags: []string{"-short"}, packagesAtOnce: 7}),
 	}},
