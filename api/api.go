@@ -62,9 +62,9 @@ type ClusterStatus struct {
 
 // Forecaster predicts when waiting runs will start. The argument nameOf returns "" for runs that the caller may not see.
 type Forecaster interface {
-	// Queue returns the waiting runs in the order of the queue. Runs that the caller may not see have hidden entries.
+	// Queue returns the waiting runs in the order of the queue. Runs that the caller may not see have hidden rows.
 	// A call with the view and the time of the previous call is fast.
-	Queue(view state.View, now time.Time, nameOf func(*model.Run) (name, owner string)) []*model.QueueEntry
+	Queue(view state.View, now time.Time, nameOf func(*model.Run) (name, owner string)) []*model.QueueRow
 	// QueueEntry returns the entry of a pending run with all details.
 	QueueEntry(view state.View, now time.Time, run *model.Run, nameOf func(*model.Run) (name, owner string)) *model.QueueEntry
 	// LatestEnd returns the latest end of an active run; zero: unknown.

@@ -19,7 +19,7 @@ type forecastInput struct {
 // ForecastQueue returns the waiting runs with their expected starts. A forecast is slow, but the Forecaster answers
 // fast if state and time are those of its previous call. So requests share one forecastInput, until it is too old or
 // older than their view. ForecastQueue moves the view to the state of that input.
-func (v *View) ForecastQueue(nameOf func(*model.Run) (name, owner string)) []*model.QueueEntry {
+func (v *View) ForecastQueue(nameOf func(*model.Run) (name, owner string)) []*model.QueueRow {
 	if v.Forecaster == nil {
 		return nil
 	}

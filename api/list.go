@@ -47,6 +47,9 @@ func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key fu
 	last := ""
 	for row := range rows {
 		answer.Total++
+		if answer.Body.NextCursor != "" {
+			continue
+		}
 		k := key(row)
 		switch n := len(answer.Body.Items); {
 		case in.Cursor != "" && k <= after: // on an earlier page
@@ -56,7 +59,7 @@ func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key fu
 			}
 			answer.Body.Items = append(answer.Body.Items, row)
 			last = k
-		case answer.Body.NextCursor == "": // the first row after this page
+		default: // the first row after this page
 			answer.Body.NextCursor = encodeCursor(list, last)
 		}
 	}

@@ -6,6 +6,14 @@ const (
 	JobCancelled = "CANCELLED"
 )
 
+// IsCurrent reports whether an instance runs, waits, or has failed and needs attention. A failed job has just ended.
+func (i *Instance) IsCurrent() bool {
+	return i.Status == StatusPending || i.Status == StatusRunning || i.Status == StatusFailed && i.Kind != KindJob
+}
+
+// IsWaitingJob reports whether an instance is a job that doesn't run yet. Only these can be many among the current instances.
+func (i *Instance) IsWaitingJob() bool { return i.Kind == KindJob && i.Status == StatusPending }
+
 // JobStatus returns the status of the instance. For a job that was started and is stopped now, it returns JobSucceeded
 // or JobCancelled instead.
 func (i *Instance) JobStatus() string {

@@ -83,3 +83,20 @@ const (
 // StartTimeout is the time after which an interactive run that waits because of a limit is
 // given up.
 const StartTimeout = time.Hour
+
+// QueueRow is a waiting run whose QueueEntry isn't made yet. A page needs the entries of few runs of a long queue.
+type QueueRow struct {
+	Run      *Run
+	Position int // counts from 1; 0: the run isn't in the queue yet
+	IsHidden bool
+	Describe func(run *Run, position int) *QueueEntry
+}
+
+// QueueEntries makes the entries of some rows.
+func QueueEntries(rows []*QueueRow) []*QueueEntry {
+	entries := make([]*QueueEntry, len(rows))
+	for i, r := range rows {
+		entries[i] = r.Describe(r.Run, r.Position)
+	}
+	return entries
+}

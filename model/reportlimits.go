@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	"berth/gpu"
@@ -44,37 +45,69 @@ var reportLimits = map[string]int{
 	"part": MaxReportText / 2, "percent": 100, "tolerated": gpu.MaxTolerated,
 }
 
-// eachReportPart calls visit for each text, list and number with a limit. For a list without the tag max,
-// most is 0.
-func eachReportPart(v reflect.Value, field string, tag reflect.StructTag, visit func(field string, v reflect.Value, least, most int)) {
-	most := reportLimits[tag.Get("max")]
-	switch v.Kind() {
+// reportPart describes a field of a Report, at any depth, or the entries of a list.
+type reportPart struct {
+	index       int // of the field in its struct
+	name        string
+	least, most int
+	parts       []reportPart // the fields of a struct, or one part for the entries of a list
+}
+
+// wholeReport is made once, because reading the tags for each report took a quarter of the time to apply it.
+var wholeReport = sync.OnceValue(func() reportPart { return describeReportPart(reflect.TypeFor[Report](), "", "") })
+
+func describeReportPart(t reflect.Type, name string, tag reflect.StructTag) reportPart {
+	p := reportPart{name: name, most: reportLimits[tag.Get("max")]}
+	p.least, _ = strconv.Atoi(tag.Get("min"))
+	switch t.Kind() {
 	case reflect.Pointer:
-		eachReportPart(v.Elem(), field, tag, visit) // nil has no parts
+		return describeReportPart(t.Elem(), name, tag)
 	case reflect.Struct:
-		for i := range v.NumField() {
-			f := v.Type().Field(i)
-			if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" && name != "-" {
-				eachReportPart(v.Field(i), strings.TrimPrefix(field+"."+name, "."), f.Tag, visit)
-			} else if f.Anonymous {
-				eachReportPart(v.Field(i), field, f.Tag, visit)
+		for f := range t.Fields() {
+			path := name
+			if key, _, _ := strings.Cut(f.Tag.Get("json"), ","); key != "" && key != "-" {
+				path = strings.TrimPrefix(name+"."+key, ".")
+			} else if !f.Anonymous {
+				continue
 			}
+			field := describeReportPart(f.Type, path, f.Tag)
+			field.index = f.Index[0]
+			p.parts = append(p.parts, field)
 		}
 	case reflect.Slice:
-		visit(field, v, 0, most)
 		// In a list of ints, the tag limits each number too. In other lists, it limits only the length.
-		if v.Type().Elem().Kind() != reflect.Int {
+		if t.Elem().Kind() != reflect.Int {
 			tag = ""
 		}
+		p.parts = []reportPart{describeReportPart(t.Elem(), name, tag)}
+	}
+	return p
+}
+
+// eachPart calls visit for each text, list and number with a limit. For a list without the tag max, most is 0.
+func (r *Report) eachPart(visit func(field string, v reflect.Value, least, most int)) {
+	whole := wholeReport()
+	whole.walk(reflect.ValueOf(r), visit)
+}
+
+func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Value, least, most int)) {
+	switch v.Kind() {
+	case reflect.Pointer:
+		p.walk(v.Elem(), visit) // nil has no parts
+	case reflect.Struct:
+		for i := range p.parts {
+			p.parts[i].walk(v.Field(p.parts[i].index), visit)
+		}
+	case reflect.Slice:
+		visit(p.name, v, 0, p.most)
 		for i := range v.Len() {
-			eachReportPart(v.Index(i), field, tag, visit)
+			p.parts[0].walk(v.Index(i), visit)
 		}
 	case reflect.String:
-		visit(field, v, 0, cmp.Or(most, MaxNodeID))
+		visit(p.name, v, 0, cmp.Or(p.most, MaxNodeID))
 	case reflect.Int, reflect.Int64:
-		if most > 0 {
-			least, _ := strconv.Atoi(tag.Get("min"))
-			visit(field, v, least, most)
+		if p.most > 0 {
+			visit(p.name, v, p.least, p.most)
 		}
 	}
 }
@@ -105,7 +138,7 @@ func (r *Report) Validate() (err error) {
 			err = cmp.Or(err, error(InvalidField("repair", "%.40q is unknown", repair)))
 		}
 	}
-	eachReportPart(reflect.ValueOf(r).Elem(), "", "", func(field string, v reflect.Value, least, most int) {
+	r.eachPart(func(field string, v reflect.Value, least, most int) {
 		switch {
 		case err != nil:
 		case v.Kind() == reflect.Slice:
@@ -143,7 +176,7 @@ func (r Report) WithinLimits() Report {
 	if text, err := json.Marshal(r); err != nil || json.Unmarshal(text, &short) != nil {
 		return r // never happens: every field can be written as JSON
 	}
-	eachReportPart(reflect.ValueOf(&short).Elem(), "", "", func(_ string, v reflect.Value, least, most int) {
+	short.eachPart(func(_ string, v reflect.Value, least, most int) {
 		switch {
 		case v.Kind() == reflect.Slice && most > 0 && v.Len() > most:
 			v.Set(v.Slice3(0, most, most))

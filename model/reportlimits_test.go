@@ -51,14 +51,14 @@ func TestEveryTextOfAReportHasALimit(t *testing.T) {
 	if err := r.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	eachReportPart(reflect.ValueOf(&r).Elem(), "", "", func(_ string, v reflect.Value, _, _ int) {
+	r.eachPart(func(_ string, v reflect.Value, _, _ int) {
 		if v.Kind() == reflect.String {
 			v.SetString("")
 		}
 	})
 	text, err := json.Marshal(r)
 	if err != nil || strings.Contains(string(text), `"x"`) {
-		t.Errorf("eachReportPart has left out a text (%v): %s", err, text)
+		t.Errorf("eachPart has left out a text (%v): %s", err, text)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 func (l *lab) expectPlaces(want ...string) {
 	l.t.Helper()
 	var got []string
-	for _, e := range l.loop.Planner.Queue(l.View(), l.now, l.nameOf) {
+	for _, e := range model.QueueEntries(l.loop.Planner.Queue(l.View(), l.now, l.nameOf)) {
 		end := "no end"
 		if !e.EndsAt.IsZero() {
 			end = "until " + e.EndsAt.Sub(l.now).String()

@@ -28,8 +28,8 @@ type Loop struct {
 // Cluster is the part of the cluster that the loop needs.
 type Cluster interface {
 	View() state.View
-	// RenewLeases reserves money for the next period (lease) of each active run. It is called before new runs are placed,
-	// so that active runs get the budget first.
+	// RenewLeases reserves money for the next period (lease) of each active run. It is called before a run with a budget
+	// is placed, so that active runs get the budget first.
 	RenewLeases(ctx context.Context) error
 	// ProposePlacements proposes one log entry. It returns when the position of the entry in the log is fixed. The
 	// returned function waits until the entry is applied.
@@ -96,7 +96,7 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	// large enough for all entries, so that Suggest never waits for the log
 	entries := make(chan []state.Placement, (len(waiting)+maxRoundReasons)/maxEntryPlacements+1)
 	var proposing errgroup.Group
-	proposing.Go(func() error { return l.proposeEntries(ctx, entries) })
+	proposing.Go(func() error { return l.proposeEntries(ctx, view.Money(now), entries) })
 	defer func() { // also after a panic of the planner
 		close(entries)
 		err = proposing.Wait()
@@ -149,11 +149,16 @@ func (b *entryBuilder) add(p state.Placement, gang string) {
 
 // proposeEntries proposes all entries in their order, and waits until they are applied. The
 // order matters where a limit leaves room for some of the runs only.
-func (l *Loop) proposeEntries(ctx context.Context, entries <-chan []state.Placement) (err error) {
+func (l *Loop) proposeEntries(ctx context.Context, money state.Money, entries <-chan []state.Placement) (err error) {
 	var pending []func() error
+	hasRenewed, hasBudget := false, func(p state.Placement) bool {
+		run := money.Run(p.Run) // an array may have a budget of its own
+		return p.Suggestion.Node != "" && (run.Array != "" || money.HasBudget(run.Workspace, run.User))
+	}
 	for entry := range entries {
 		l.Log.Debug("placing", "runs", len(entry))
-		if len(pending) == 0 {
+		if !hasRenewed && slices.ContainsFunc(entry, hasBudget) { // a renewal reads all nodes and their runs
+			hasRenewed = true
 			if err := l.Cluster.RenewLeases(ctx); err != nil {
 				return fmt.Errorf("renew leases: %w", err)
 			}

@@ -52,11 +52,7 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 	node := newNodeInfo(n, devices, state.UsedCapacity(view, n.ID))
 	node.Runs, node.UsedOfGPUPart = state.CountNodeRuns(view, n.ID), state.UsedOfGPUPart(view, n.ID, node.GPUPart)
 	node.calendar = hostCalendar{Calendar: state.CalendarOf(view, n), gpuPart: node.GPUPart, now: view.At()}
-	for v := range view.NodeVolumes(n.ID) {
-		if v.Detached && !v.IsLost() {
-			node.DetachedVolumesMiB += v.PromisedMiB()
-		}
-	}
+	node.DetachedVolumesMiB = state.StorageOn(view, n.ID).DetachedMiB
 	return node
 }
 

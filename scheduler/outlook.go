@@ -52,28 +52,31 @@ func (p *Planner) wholeOutlook(view state.View, now time.Time) *outlook {
 	return o
 }
 
-// Queue returns the waiting runs with their expected starts: first the queue in its order, then the pending runs that
-// aren't eligible, for example because of a limit. A run that the reader may not see has a hidden entry if the run is
-// in the queue, and else no entry.
-func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) (entries []*model.QueueEntry) {
+// Queue returns the waiting runs: first the queue in its order, then the pending runs that aren't eligible, for example
+// because of a limit, oldest first. A run that the reader may not see has a hidden row if the run is in the queue, and
+// else no row.
+func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) (rows []*model.QueueRow) {
 	o := *p.wholeOutlook(view, now)
 	o.nameOf, o.causes = nameOf, map[Request]string{} // the causes contain names
-	isListed := map[string]bool{}
+	describe, describeHidden := o.entryOf, o.hiddenEntryOf
 	add := func(run *model.Run, position int) {
-		if name, _ := nameOf(run); name != "" && !isListed[run.ID] {
-			entries = append(entries, o.entryOf(run, position))
-			isListed[run.ID] = true
-		} else if name == "" && position > 0 {
-			entries = append(entries, o.hiddenEntryOf(run, position))
+		if name, _ := nameOf(run); name != "" {
+			rows = append(rows, &model.QueueRow{Run: run, Position: position, Describe: describe})
+		} else if position > 0 {
+			rows = append(rows, &model.QueueRow{Run: run, Position: position, IsHidden: true, Describe: describeHidden})
 		}
 	}
+	isQueued := make(map[*model.Run]bool, len(o.queue))
 	for i, run := range o.queue {
 		add(run, i+1)
+		isQueued[run] = true
 	}
 	for run := range view.PendingRuns() {
-		add(run, 0)
+		if !isQueued[run] {
+			add(run, 0)
+		}
 	}
-	return entries
+	return rows
 }
 
 // QueueEntry returns the entry of a pending run, with the runs in its way and with advice.

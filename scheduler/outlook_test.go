@@ -30,7 +30,7 @@ func (l *lab) entry(name string) *model.QueueEntry {
 
 // queue returns a line for each waiting run.
 func (l *lab) queue() (lines []string) {
-	for _, e := range l.loop.Planner.Queue(l.View(), l.now, l.nameOf) {
+	for _, e := range model.QueueEntries(l.loop.Planner.Queue(l.View(), l.now, l.nameOf)) {
 		if e.IsHidden {
 			continue
 		}
@@ -108,12 +108,12 @@ func TestReadersShareASimulation(t *testing.T) {
 	l.start("bob/big", 1, 8)
 	p, view := scheduler.NewPlanner(), l.View()
 	read := func(now time.Time, hiddenUser string) (places *model.DeviceAllocation, why string) {
-		entries := p.Queue(view, now, func(run *model.Run) (name, owner string) {
+		entries := model.QueueEntries(p.Queue(view, now, func(run *model.Run) (name, owner string) {
 			if run.User == hiddenUser {
 				return "", ""
 			}
 			return "secret", run.User
-		})
+		}))
 		return &entries[0].Devices[0], entries[1].Why // equal addresses mean the same simulation
 	}
 	first, forAll := read(l.now, "nobody")
@@ -213,7 +213,7 @@ func TestExpectedStartsComeTrue(t *testing.T) {
 		for i := range 14 {
 			l.start(fmt.Sprint("anna/job-", i), 1, 1<<random.IntN(4), maxDuration(tick*time.Duration(1+random.IntN(6))))
 		}
-		promised := l.loop.Planner.Queue(l.View(), l.now, l.nameOf)
+		promised := model.QueueEntries(l.loop.Planner.Queue(l.View(), l.now, l.nameOf))
 		for len(l.active()) > 0 {
 			l.now = l.now.Add(tick)
 			l.endTogether()

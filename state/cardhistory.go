@@ -48,6 +48,9 @@ func cardKeyOf(d *gpu.Device) cardKey { return cardKey{cmp.Or(d.Parent, d.UUID),
 // noteDevice is called after each write of a device. A change of health is recorded at once, because one report can
 // have a fault and its end. Everything else waits for updateAll.
 func (t cardRules) noteDevice(old, now *gpu.Device) {
+	if old != nil && now != nil && hasOnlyOtherHolders(old, now) {
+		return
+	}
 	for _, d := range []*gpu.Device{old, now} {
 		if d != nil {
 			t.markStale(cardKeyOf(d))
@@ -56,6 +59,17 @@ func (t cardRules) noteDevice(old, now *gpu.Device) {
 	if old != nil && now != nil && (old.Reason != now.Reason || old.Severity != now.Severity) {
 		t.record(cardKeyOf(now))
 	}
+}
+
+// hasOnlyOtherHolders reports whether a write of a healthy device only gives it to a run or takes it away, as each start and
+// each end does.
+func hasOnlyOtherHolders(old, now *gpu.Device) bool {
+	if old.Reason != "" || slices.Equal(old.Holders, now.Holders) {
+		return false
+	}
+	same := *now
+	same.Holders, same.State, same.Since = old.Holders, old.State, old.Since
+	return reflect.DeepEqual(old, &same)
 }
 
 func (t cardRules) markStale(key cardKey) {

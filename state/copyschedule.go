@@ -40,7 +40,7 @@ func (v View) DueTransfers(now time.Time) (due []Command) {
 // nextVolumeToCopy returns the volume of a node whose copy has been due for the longest time; nil: none, or not now.
 func nextVolumeToCopy(in memdb.Reader, node string, now time.Time) *model.Volume {
 	var due []*model.Volume
-	for v := range volumes.Scan(in, "node", node) {
+	for v := range volumes.Scan(in, "copied", node) {
 		switch at := copyDueAt(in, v); {
 		case at.IsZero() || now.Before(at) || now.Before(v.CopyFailure.RetryAt()): // so further copies on request delay nobody
 		case openCopyOf(in, v.ID) != nil:
@@ -58,10 +58,14 @@ func nextVolumeToCopy(in memdb.Reader, node string, now time.Time) *model.Volume
 	return nil
 }
 
+func getsCopies(v *model.Volume) bool {
+	return v.OnDisk && !v.Purging && v.ShowsCopy == "" && v.Array == "" && (v.Job == "" || v.IdleMiB == 0)
+}
+
 // copyDueAt returns when a volume needs its next copy; zero: never. The volume of a job is copied only while the job runs.
 func copyDueAt(in memdb.Reader, v *model.Volume) time.Time {
 	interval := copySettings(in).Interval()
-	if interval == 0 || !v.OnDisk || v.Purging || v.ShowsCopy != "" || v.Array != "" || v.Job != "" && (v.IdleMiB != 0 || runUsingVolume(in, v) == nil) {
+	if interval == 0 || !getsCopies(v) || v.Job != "" && runUsingVolume(in, v) == nil {
 		return time.Time{}
 	}
 	switch last := newestCopy(in, v.ID, isComplete); {

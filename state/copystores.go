@@ -20,24 +20,13 @@ func copySettings(in memdb.Reader) *model.CopySettings {
 	return &cmp.Or(clusters.Get(in, "id", "cluster"), &model.Cluster{}).CopySettings
 }
 
-// keptMiB returns the storage that copies use on a node.
-func keptMiB(in memdb.Reader, node string) (mib int64) {
-	for c := range copies.Scan(in, "keeper", node) {
-		mib += c.StoredMiB
-	}
-	for c := range outputCopies.Scan(in, "large", node) {
-		mib += c.Stored.MiB
-	}
-	return mib
-}
-
 // CopyRoom returns how many MiB of further copies a Keeper may store. A bucket has no limit.
 func CopyRoom(in memdb.Reader, keeper string) int64 {
 	node := nodes.Get(in, "id", keeper)
 	if node == nil {
 		return math.MaxInt32
 	}
-	return max(0, min(node.Facts.StorageMiB*keeperPercent/100-keptMiB(in, keeper), freeStorage(in, node)))
+	return max(0, min(node.Facts.StorageMiB*keeperPercent/100-StorageOn(in, keeper).CopiesMiB, freeStorage(in, node)))
 }
 
 // keepersByRoom returns the values of Keeper for new copies, the one with the most room first.
@@ -78,7 +67,7 @@ func chooseKeeper(in memdb.Reader, v *model.Volume) (keeper, why string) {
 // crowdsOutOthers reports whether the keeper of a copy has used nine tenths of its room, and no volume takes more than that of the copy.
 func crowdsOutOthers(in memdb.Reader, c *model.Copy) bool {
 	node := nodes.Get(in, "id", c.Keeper)
-	if node == nil || keptMiB(in, c.Keeper) < node.Facts.StorageMiB*keeperPercent/100*9/10 {
+	if node == nil || StorageOn(in, c.Keeper).CopiesMiB < node.Facts.StorageMiB*keeperPercent/100*9/10 {
 		return false
 	}
 	most, byVolume := int64(0), map[string]int64{}

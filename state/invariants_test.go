@@ -49,7 +49,7 @@ var invariantsAll = func() []invariant {
 		{savedFilesReturn, []string{r}}, {deletionsAnnounced, []string{v, i}}, {oneClockHolds, []string{i, r, w}},
 		{cardsHold, []string{d, cards.Name}},
 		{removalsHold, []string{removedUsers.Name, members.Name}}, {formerUsersRunNothing, []string{i, r}},
-		{spaceHolds, []string{usedSpaces.Name}}, {grantsHold, nil}, {livesPaid, nil},
+		{spaceHolds, []string{usedSpaces.Name}}, {storageSumsHold, []string{v, copies.Name, outputCopies.Name}}, {grantsHold, nil}, {livesPaid, nil},
 		{usageFollows, nil}, {ratesFrozen, nil}, {ledgerForward, nil}, {usageTotals, nil},
 	}
 }()

@@ -267,17 +267,13 @@ func CountNodeRuns(in memdb.Reader, node string) int {
 // a volume uses the storage that it asked for. Detached volumes count, lost volumes don't. A moving
 // volume counts on both nodes, and copies count on their keeper.
 func UsedCapacity(in memdb.Reader, node string) (used fit.Capacity) {
-	used.StorageMiB = keptMiB(in, node)
+	stored := StorageOn(in, node)
+	used.StorageMiB = stored.PromisedMiB + stored.CopiesMiB
 	for f := range obsoleteFiles.Scan(in, "id", node) {
 		used.StorageMiB += f.MiB
 	}
 	for v := range memdb.Filter(volumes.Scan(in, "arrival", node), (*model.Volume).IsMoving) {
 		used.StorageMiB += arrivingMiB(v)
-	}
-	for v := range volumes.Scan(in, "node", node) {
-		if !v.IsLost() {
-			used.StorageMiB += v.PromisedMiB()
-		}
 	}
 	for r := range runs.Scan(in, "node", node) {
 		if !r.Phase.IsActive() {

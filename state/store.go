@@ -91,7 +91,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 })
 
 // derivedTables are computed from savedTables after a restore.
-var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, dependencyLinks}
+var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, storageSums, dependencyLinks}
 
 var schema = memdb.NewSchema(savedTables, derivedTables)
 
@@ -103,13 +103,14 @@ func (h *hooks) exportEvents(row *eventRow, s announceState) {
 	}
 }
 
-// rebuildDerived computes the data that snapshots don't contain: run counts, used space, links of dependencies and
-// Meter.AssignedAt.
+// rebuildDerived computes the data that snapshots don't contain: run counts, used space, sums of storage, links of
+// dependencies and Meter.AssignedAt.
 func rebuildDerived(txn *memdb.Txn) {
 	for r := range runs.Scan(txn, "id") {
 		updateRunCounts(txn, nil, r)
 	}
 	rebuildSpace(txn)
+	rebuildStorageSums(txn)
 	rebuildLinks(txn)
 	billing.SetAssignedTimes(txn, func(run string) (at time.Time) {
 		if r := runs.Get(txn, "id", run); r != nil {

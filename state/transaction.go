@@ -91,6 +91,7 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 	if s := updateSpace(t.Txn, was, row); s.kind != "" && to != billing.UsageSums && to != billing.Ledger && !slices.Contains(t.grown, s) {
 		t.grown = append(t.grown, s)
 	}
+	updateStorageSums(t.Txn, was, row)
 	if to == runs {
 		old, _ := was.(*model.Run)
 		now, _ := row.(*model.Run)

@@ -3,6 +3,7 @@ package state
 import (
 	"iter"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -103,6 +104,12 @@ func (v View) InstanceByName(workspaceID, name string) *model.Instance {
 func (v View) Instances(workspaceID, from string) iter.Seq[*model.Instance] {
 	return takeWhile(instances.ScanFrom(v.txn, "workspace", workspaceID, from),
 		func(i *model.Instance) bool { return i.Workspace == workspaceID })
+}
+
+// CurrentInstances returns the waiting jobs of a workspace, or its other current instances (model.Instance.IsCurrent), the
+// newest first. Members of arrays are left out.
+func (v View) CurrentInstances(workspaceID string, areWaitingJobs bool) iter.Seq[*model.Instance] {
+	return instances.ScanReverse(v.txn, "current", workspaceID, strconv.FormatBool(areWaitingJobs))
 }
 
 func (v View) Run(id string) *model.Run { return runs.Get(v.txn, "id", id) }

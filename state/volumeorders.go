@@ -4,7 +4,7 @@ import "berth/model"
 
 // addVolumeOrders adds what a node has to do with the files of volumes.
 func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
-	for x := range v.NodeVolumes(node) {
+	for x := range volumes.Scan(v, "orders", node) {
 		// A purge deletes a volume. A trim frees space on the volume of an array's ended member, and keeps the results.
 		switch {
 		case x.IsMoving():

@@ -18,6 +18,12 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", Indexes: []memdb.Index
 	{Name: "id", Key: func(v *model.Volume) []byte { return memdb.Key(v.ID) }},
 	{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
 	{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
+	// orders: by node, the volumes that the node has to send, delete or trim
+	{Name: "orders", Key: func(v *model.Volume) []byte {
+		return memdb.KeyIf(v.IsMoving() || v.Purging || v.TrimIndex != 0, v.Node, v.ID)
+	}},
+	// copied: by node, the volumes that get regular copies
+	{Name: "copied", Key: func(v *model.Volume) []byte { return memdb.KeyIf(getsCopies(v), v.Node, v.ID) }},
 	{Name: "job", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job != "", v.Job, v.Instance, v.ID) }},
 	{Name: "file", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.File != "", v.File) }},
 	// arrival: by the node that receives the volume

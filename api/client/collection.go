@@ -6,6 +6,7 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
+	"strconv"
 
 	"berth/model"
 )
@@ -104,6 +105,7 @@ type ListOptions struct {
 	Phase     string // runs
 	Kind      string // instances, runs: interactive, job or external
 	Mine      bool   // only the caller's instances and jobs
+	Current   bool   // instances: only those of model.Instance.IsCurrent; waiting jobs come last, and the newest first
 	Latest    bool   // runs: only the latest run of each existing instance
 	Others    bool   // queue: also the runs of workspaces that the caller may not see
 	Node      string // runs, devices, readings, images, shares: id or name
@@ -120,7 +122,7 @@ type ListOptions struct {
 func (o ListOptions) query() params {
 	return params{
 		"limit": o.Limit, "cursor": o.Cursor, "workspace": o.Workspace, "status": o.Status, "name": o.Name,
-		"instance": o.Instance, "phase": o.Phase, "kind": o.Kind, "mine": o.Mine, "latest": o.Latest,
+		"instance": o.Instance, "phase": o.Phase, "kind": o.Kind, "mine": o.Mine, "latest": o.Latest, "current": o.Current,
 		"node": o.Node, "state": o.State, "object": o.Object, "actor": o.Actor, "action": o.Action,
 		"array": o.Array, "after": o.After, "consistency": o.Consistency, "others": o.Others, "serial": o.Serial,
 	}
@@ -130,7 +132,10 @@ func (o ListOptions) query() params {
 type Page[T any] struct {
 	Items      []T    `json:"items"`
 	NextCursor string `json:"next_cursor"` // empty on the last page
+	Total      int    `json:"-"`           // number of objects in the whole list
 }
+
+func (p *Page[T]) readHeader(h http.Header) { p.Total, _ = strconv.Atoi(h.Get("X-Total-Count")) }
 
 // All yields the objects of all pages, as in client.All(ctx, c.Instances, options), and
 // ends after the first error.

@@ -80,6 +80,9 @@ func requestObject[T any](ctx context.Context, c *Client, r request) (*T, error)
 		}
 		return nil, fmt.Errorf("read the answer to %s %s: %w", r.method, r.path, err)
 	}
+	if reader, ok := any(answer).(interface{ readHeader(http.Header) }); ok {
+		reader.readHeader(res.Header)
+	}
 	return answer, nil
 }
 

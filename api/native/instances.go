@@ -2,7 +2,9 @@ package native
 
 import (
 	"context"
+	"fmt"
 	"iter"
+	"strconv"
 
 	"berth/api"
 	"berth/model"
@@ -27,11 +29,12 @@ func (t InstanceTarget) Find(v *api.View) (*model.Instance, error) {
 type listInstancesInput struct {
 	api.Scope
 	api.Paging
-	Status string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED" doc:"only instances with this status"`
-	Name   string `query:"name" doc:"only the instance with this name"`
-	Kind   string `query:"kind" enum:"interactive,job" doc:"only this kind"`
-	Mine   bool   `query:"mine" doc:"only instances of the caller"`
-	Array  string `query:"array" doc:"id or name of an array or a gang: only its members, all of them; *: also the members of all arrays that are in the queue or on nodes; absent: arrays, but no members"`
+	Status  string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED" doc:"only instances with this status"`
+	Name    string `query:"name" doc:"only the instance with this name"`
+	Kind    string `query:"kind" enum:"interactive,job" doc:"only this kind"`
+	Mine    bool   `query:"mine" doc:"only instances of the caller"`
+	Current bool   `query:"current" doc:"only instances that run or wait, and failed instances that aren't jobs; without the parameter array, the newest come first, but waiting jobs after all others"`
+	Array   string `query:"array" doc:"id or name of an array or a gang: only its members, all of them; *: also the members of all arrays that are in the queue or on nodes; absent: arrays, but no members"`
 }
 
 type instanceInput struct {
@@ -50,7 +53,7 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 		return nil, err
 	}
 	rows = api.Filter(rows, func(i *model.Instance) bool { return in.matches(i, v.Caller.User) })
-	listName := "instances" + in.Array // a cursor is valid only for the list with this name
+	listName := fmt.Sprint("instances", in.Array, in.Current) // a cursor is valid only for the list with this name
 	return api.Paginate(v, listName, &in.Paging, rows, key, func(i *model.Instance) *model.Instance { return PresentInstance(v, i) })
 }
 
@@ -59,6 +62,7 @@ func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool 
 	return (in.Status == "" || string(inst.Status) == in.Status) &&
 		(in.Name == "" || inst.Name == in.Name) &&
 		(in.Kind == "" || string(inst.Kind) == in.Kind) &&
+		(!in.Current || inst.IsCurrent()) &&
 		(!in.Mine || inst.Owner == caller)
 }
 
@@ -67,6 +71,9 @@ const allArrays = "*"
 
 // selectInstances returns the instances that the parameter array selects, and the key by which the instances are sorted.
 func selectInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.Instance], key func(*model.Instance) string, err error) {
+	if in.Array == "" && in.Current {
+		return selectCurrentInstances(v, in.Ref())
+	}
 	if in.Array == "" || in.Array == allArrays {
 		rows, err = workspaceRows(v, in.Ref(), v.Instances)
 		isListed := func(i *model.Instance) bool { return i.Array == "" || in.Array == allArrays } // only members have Array set
@@ -80,6 +87,31 @@ func selectInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.
 		return nil, nil, model.InvalidField("array", "%s is no array or gang, so it has no members", array.Name)
 	}
 	return state.MembersOf(v, array), func(m *model.Instance) string { return memberKey(m.Name) }, nil
+}
+
+// selectCurrentInstances reads no ended job. A client can stop reading after some of the waiting jobs, and has all other rows.
+func selectCurrentInstances(v *api.View, workspace string) (rows iter.Seq[*model.Instance], key func(*model.Instance) string, err error) {
+	others, err := workspaceRows(v, workspace, func(id, _ string) iter.Seq[*model.Instance] { return v.CurrentInstances(id, false) })
+	waiting, _ := workspaceRows(v, workspace, func(id, _ string) iter.Seq[*model.Instance] { return v.CurrentInstances(id, true) })
+	rows = func(yield func(*model.Instance) bool) {
+		for _, part := range []iter.Seq[*model.Instance]{others, waiting} {
+			for inst := range part {
+				if !yield(inst) {
+					return
+				}
+			}
+		}
+	}
+	return rows, func(i *model.Instance) string { return strconv.FormatBool(i.IsWaitingJob()) + newestFirstKey(i) }, err
+}
+
+// newestFirstKey inverts the bytes of the id, so that higher ids sort first.
+func newestFirstKey(inst *model.Instance) string {
+	id := []byte(inst.ID + "\x00")
+	for i := range id {
+		id[i] = ^id[i]
+	}
+	return inst.Workspace + string(id)
 }
 
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"berth/api"
 	"berth/model"
@@ -42,17 +41,21 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 		return nil, err
 	}
 	defer release()
-	entries := slices.DeleteFunc(v.ForecastQueue(runNamer(v)), func(e *model.QueueEntry) bool { return e.IsHidden && !in.Others })
-	slices.SortFunc(entries, func(a, b *model.QueueEntry) int { return strings.Compare(queueKey(a), queueKey(b)) })
-	return api.Paginate(v, "queue", &in.Paging, slices.Values(entries), queueKey)
+	rows := slices.DeleteFunc(v.ForecastQueue(runNamer(v)), func(r *model.QueueRow) bool { return r.IsHidden && !in.Others })
+	page, err := api.Paginate(v, "queue", &in.Paging, slices.Values(rows), queueKey)
+	if err != nil {
+		return nil, err
+	}
+	return &api.PageResponse[model.QueueEntry]{Meta: page.Meta, Total: page.Total,
+		Body: api.Page[model.QueueEntry]{Items: model.QueueEntries(page.Body.Items), NextCursor: page.Body.NextCursor}}, nil
 }
 
-// queueKey sorts entries by position, and entries without a position last.
-func queueKey(e *model.QueueEntry) string {
-	if e.Position == 0 {
-		return "~" + e.Run // "~" sorts after all digits
+// queueKey sorts rows by position, and rows without a position last, by their age in the queue.
+func queueKey(r *model.QueueRow) string {
+	if r.Position == 0 {
+		return "~" + r.Run.QueueKey + r.Run.ID // "~" sorts after all digits
 	}
-	return fmt.Sprintf("%010d", e.Position)
+	return fmt.Sprintf("%010d", r.Position)
 }
 
 func runNamer(v *api.View) func(*model.Run) (name, owner string) {

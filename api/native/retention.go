@@ -59,10 +59,7 @@ func warnAboutSpace(v *api.View, s *model.Overview, w *model.Workspace) {
 
 // warnAboutStorage warns if the storage of a node is nearly full, and volumes without a run take at least a tenth.
 func warnAboutStorage(v *api.View, s *model.Overview, n *model.Node) {
-	idleMiB := int64(0)
-	for volume := range v.NodeVolumes(n.ID) {
-		idleMiB += min(volume.IdleMiB, volume.SizeMiB)
-	}
+	idleMiB := state.StorageOn(v, n.ID).IdleMiB
 	if idleMiB >= n.Facts.StorageMiB/10 && model.IsNearlyFull(n.Facts.StorageMiB-n.Free.StorageMiB, n.Facts.StorageMiB) && !n.NoRuns {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "storage_nearly_full", Kind: "node", ID: n.ID, Name: n.Name,
 			More: "berth job prune --older-than 30d --dry-run"}

@@ -82,7 +82,7 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 		}
 		// The forecast includes runs that the caller may not see, because they count for the budgets of the cluster. That
 		// is safe, because the answer names no run.
-		waiting = v.ForecastQueue(func(run *model.Run) (name, owner string) { return run.ID, run.User })
+		waiting = model.QueueEntries(v.ForecastQueue(func(run *model.Run) (name, owner string) { return run.ID, run.User }))
 		release()
 	}
 	workspaces := slices.DeleteFunc(slices.Collect(v.Workspaces("")), func(w *model.Workspace) bool { return !q.HasWorkspace(w.ID) })

@@ -11,8 +11,9 @@ const keySize = 48
 // Key joins the parts of a key. Keys sort like their parts, and no key is the prefix of another with as many parts: a
 // zero byte ends a text, numbers are big-endian, and a []byte part must itself be a result of Key. Different parts of the
 // same types never give the same key.
-func Key(parts ...any) []byte {
-	b := make([]byte, 0, keySize)
+func Key(parts ...any) []byte { return appendKey(make([]byte, 0, keySize), parts) }
+
+func appendKey(b []byte, parts []any) []byte {
 	for _, p := range parts {
 		switch p := p.(type) {
 		case string:

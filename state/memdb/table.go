@@ -53,7 +53,7 @@ type AnyTable interface {
 
 // Get returns the row with exactly this key, nil when there is none.
 func (t *Table[T]) Get(from Reader, index string, key ...any) *T {
-	row, _ := from.Tables().trees[t.tree(index)].get(Key(key...)).(*T)
+	row, _ := from.Tables().get(t.tree(index), key).(*T)
 	return row
 }
 
@@ -69,13 +69,13 @@ func (t *Table[T]) ScanFrom(from Reader, index string, key ...any) iter.Seq[*T] 
 	return typedRows[T](from.Tables().scan(t.tree(index), Key(key...), nil))
 }
 
-// ScanReverse returns all rows, from the highest id to the lowest.
-func (t *Table[T]) ScanReverse(from Reader) iter.Seq[*T] {
-	return typedRows[T](from.Tables().scanReverse(t.first))
+// ScanReverse is Scan from the last row to the first.
+func (t *Table[T]) ScanReverse(from Reader, index string, prefix ...any) iter.Seq[*T] {
+	return typedRows[T](from.Tables().scanReverse(t.tree(index), Key(prefix...)))
 }
 
 // Last returns the row with the highest id, nil when the table is empty.
-func (t *Table[T]) Last(from Reader) *T { return First(t.ScanReverse(from)) }
+func (t *Table[T]) Last(from Reader) *T { return First(t.ScanReverse(from, "id")) }
 
 // Put writes a row in the place of the one with the same id.
 func (t *Table[T]) Put(to Writer, row *T) { to.PutRow(t, row) }

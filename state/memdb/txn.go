@@ -90,22 +90,30 @@ func (t *Txn) set(tree int, key []byte, row any) (previous any) {
 	return previous
 }
 
+func (t *Txn) get(at int, key []any) any {
+	var onStack [2 * keySize]byte
+	readRows.Load().add()
+	return t.trees[at].get(appendKey(onStack[:0], key))
+}
+
 // scan returns the rows of a tree from a key on, as long as their keys begin with a prefix. The scan
 // doesn't see rows that are written during the scan.
 func (t *Txn) scan(at int, from, prefix []byte) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		root, release := t.pinTree(at)
 		defer release()
-		root.ascend(from, func(x item) bool { return strings.HasPrefix(x.key, string(prefix)) && yield(x.row) })
+		counter := readRows.Load()
+		root.ascend(from, func(x item) bool { counter.add(); return strings.HasPrefix(x.key, string(prefix)) && yield(x.row) })
 	}
 }
 
-// scanReverse returns all rows of a tree, the last first.
-func (t *Txn) scanReverse(at int) iter.Seq[any] {
+// scanReverse returns the rows of a tree whose keys begin with a prefix, the last first.
+func (t *Txn) scanReverse(at int, prefix []byte) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		root, release := t.pinTree(at)
 		defer release()
-		root.descend(func(x item) bool { return yield(x.row) })
+		counter := readRows.Load()
+		root.descend(string(prefix), func(x item) bool { counter.add(); return strings.HasPrefix(x.key, string(prefix)) && yield(x.row) })
 	}
 }
 

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"context"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,7 @@ type listFlags struct {
 	client.ListOptions
 	status  string // as JobStatus returns it
 	metrics memberMetrics
+	isCut   bool // the list lacks the jobs that have waited longest
 }
 
 // addAllWorkspacesFlag adds the flag -A.
@@ -36,9 +38,13 @@ func (l *listFlags) addFlags(c *cobra.Command, statuses ...string) {
 	c.Flags().Var(quantity.WordFlag(&l.status, statuses...), "status", "only with this status: "+strings.Join(statuses, ", "))
 }
 
-// matches reports whether the instance has the requested status.
-func (l *listFlags) matches(i *model.Instance) bool {
-	return l.status == "" || l.status == i.JobStatus() || l.status == string(i.Status)
+// fetch returns all instances that the flags select.
+func (l *listFlags) fetch(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
+	o := l.ListOptions
+	if o.Status = l.status; l.status == model.JobSucceeded || l.status == model.JobCancelled {
+		o.Status = string(model.StatusStopped) // the API doesn't tell these apart
+	}
+	return cli.Instances.Where(&o).Only(func(i *model.Instance) bool { return o.Status == l.status || l.status == i.JobStatus() })(ctx, cl)
 }
 
 func instanceListCommand(a *cli.App) *cobra.Command {
@@ -52,7 +58,7 @@ keeps running and prints each instance that changes.`,
   berth instance ls --status FAILED -o wide
   berth instance ls --watch --timeout 1m
   berth instance ls -o json | jq '.[].name'`,
-	}, l.withMetrics(cli.Instances.Where(&l.ListOptions).Only(l.matches)), l.instanceView)
+	}, l.withMetrics(l.fetch), l.instanceView)
 	l.addFlags(c, "PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED")
 	return c
 }
@@ -68,7 +74,7 @@ An array is one row, and --array lists its members with their metrics.`,
 		Example: `  berth job ls
   berth job ls --mine --status FAILED
   berth job ls --status PENDING -o wide`,
-	}, l.withMetrics(cli.Instances.Where(&l.ListOptions).Only(l.matches)), l.jobView)
+	}, l.withMetrics(l.fetch), l.jobView)
 	l.addFlags(c, "PENDING", "RUNNING", "SUCCEEDED", "CANCELLED", "FAILED", "STOPPED")
 	return c
 }

@@ -36,7 +36,7 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 		own = append(own, output.Column[model.Instance]{Title: "VALUES", Cell: valuesText})
 		own = append(own, l.metrics.columns()...)
 	}
-	waiting := &waitNotes{resolver: n}
+	waiting := &waitNotes{resolver: n, isOff: l.isCut}
 	return output.View[model.Instance]{
 		ID: func(i *model.Instance) string { return i.ID },
 		Columns: slices.Concat([]output.Column[model.Instance]{

@@ -120,7 +120,7 @@ func TestActiveOrFailed(t *testing.T) {
 	for _, kind := range []model.RunKind{model.KindJob, model.KindInteractive} {
 		for status, want := range map[string]bool{"PENDING": true, "RUNNING": true, "STOPPED": false, "FAILED": kind != model.KindJob} {
 			i := &model.Instance{Kind: kind}
-			if err := json.Unmarshal([]byte(`{"status":"`+status+`"}`), i); err != nil || isActiveOrFailed(i) != want {
+			if err := json.Unmarshal([]byte(`{"status":"`+status+`"}`), i); err != nil || i.IsCurrent() != want {
 				t.Errorf("%s %s: want %v, %v", kind, status, want, err)
 			}
 		}

@@ -1,10 +1,12 @@
 package workload
 
 import (
+	"context"
 	"strconv"
 
 	"github.com/spf13/cobra"
 
+	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/internal/words"
@@ -12,7 +14,17 @@ import (
 )
 
 func queueCommand(a *cli.App) *cobra.Command {
-	return cli.ListCommand(a, cobra.Command{
+	var c *cobra.Command
+	all := false
+	fetch := func(ctx context.Context, cl *client.Client) ([]model.QueueEntry, error) {
+		if all {
+			return cli.Queue.All()(ctx, cl)
+		}
+		items, _, err := cli.Queue.FirstRows(ctx, a, c, cl, client.ListOptions{}, func(*model.QueueEntry) bool { return true },
+			"%d more runs wait: berth explain NAME shows the position of one, and berth queue -a all")
+		return items, err
+	}
+	c = cli.ListCommand(a, cobra.Command{
 		Use:   "queue",
 		Short: "List the waiting runs in order, with their expected starts",
 		Long: `Lists the waiting runs of all your workspaces in the order in which they get places.
@@ -24,7 +36,9 @@ goes first. berth explain shows who is in the way of a run, and what would make 
 sooner.`,
 		Example: `  berth queue
   berth queue -o wide`,
-	}, cli.Queue.All(), queueView)
+	}, fetch, queueView)
+	c.Flags().BoolVarP(&all, "all", "a", false, "all runs; without this flag, a table has the first 100")
+	return c
 }
 
 func queueView(n *cli.NameResolver) output.View[model.QueueEntry] {

@@ -95,15 +95,16 @@ const maxWaitNotes = 2
 // waitNotes makes the notes about waiting instances below one list.
 type waitNotes struct {
 	resolver *cli.NameResolver
-	count    int // notes until now
+	count    int  // notes until now
+	isOff    bool // the list lacks the head of the queue, so a forecast would be in vain
 }
 
 // next returns the note for the next instance of the list. The first maxWaitNotes waiting instances get their position
 // and expected start, one more gets a hint at berth queue, and all others get no note.
 func (w *waitNotes) next(i *model.Instance) []string {
-	isLiveArray := i.JobArray != nil && isActiveOrFailed(i) // its members may wait
+	isLiveArray := i.JobArray != nil && i.IsCurrent() // its members may wait
 	mayWait := isQueued(i) || isLiveArray
-	if !mayWait || w.count > maxWaitNotes {
+	if w.isOff || !mayWait || w.count > maxWaitNotes {
 		return nil
 	}
 	e := w.resolver.QueueEntry(i.ID)

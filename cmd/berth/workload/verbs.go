@@ -1,6 +1,10 @@
 package workload
 
 import (
+	"cmp"
+	"context"
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
@@ -32,23 +36,30 @@ func shortCommand(c *cobra.Command, example string) *cobra.Command {
 func psCommand(a *cli.App) *cobra.Command {
 	var l listFlags
 	all := false
-	isShown := func(i *model.Instance) bool { return l.matches(i) && (all || l.status != "" || isActiveOrFailed(i)) }
-	c := cli.ListCommand(a, cobra.Command{
+	var c *cobra.Command
+	fetch := func(ctx context.Context, cl *client.Client) (items []model.Instance, err error) {
+		if l.Current = !all && l.status == ""; !l.Current || l.Array != "" {
+			return l.fetch(ctx, cl)
+		}
+		items, l.isCut, err = cli.Instances.FirstRows(ctx, a, c, cl, l.ListOptions, (*model.Instance).IsWaitingJob,
+			"%d older jobs wait too: berth ps --mine shows yours, and berth ps --status PENDING all")
+		slices.SortFunc(items, func(x, y model.Instance) int {
+			return cmp.Or(cmp.Compare(x.Workspace, y.Workspace), cmp.Compare(x.ID, y.ID))
+		})
+		return items, err
+	}
+	c = cli.ListCommand(a, cobra.Command{
 		Use:   "ps",
 		Short: "List instances and jobs that run, wait or need attention",
 		Long: `Lists the instances and jobs of a workspace that run or wait, and failed instances.
+The table has the newest 100 of the waiting jobs; --status PENDING and -o json have all.
 -a also lists stopped instances and ended jobs, as berth instance ls does.`,
 		Example: `  berth ps
   berth ps -a --mine`,
-	}, cli.Instances.Where(&l.ListOptions).Only(isShown), l.instanceView)
+	}, fetch, l.instanceView)
 	l.addFlags(c, "PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED")
 	c.Flags().BoolVarP(&all, "all", "a", false, "also stopped instances and ended jobs")
 	return c
-}
-
-// isActiveOrFailed reports whether an instance runs, waits, or has failed and needs attention.
-func isActiveOrFailed(i *model.Instance) bool {
-	return i.Status == model.StatusPending || i.Status == model.StatusRunning || i.Status == model.StatusFailed && i.Kind != model.KindJob
 }
 
 // loginShell starts the best shell of an image.

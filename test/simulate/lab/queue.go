@@ -119,7 +119,7 @@ func (l *lab) askForecast(w *waitingRun) {
 		}
 		return "", ""
 	}
-	for _, e := range l.queue.planner.Queue(l.View(), l.now, nameOf) {
+	for _, e := range model.QueueEntries(l.queue.planner.Queue(l.View(), l.now, nameOf)) {
 		if e.Run == w.ID {
 			w.expectedAt = e.StartsAt
 		}

@@ -1,0 +1,78 @@
+package state
+
+import (
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// StorageSums has the sums over the volumes and the copies on a node or in a bucket. Each ended job leaves a volume, so
+// adding them up for each placement would make starts slower with each month.
+type StorageSums struct {
+	Keeper      string // id of the node, or the bucket
+	PromisedMiB int64  // of the volumes that aren't lost
+	DetachedMiB int64  // the part of PromisedMiB that belongs to detached volumes
+	IdleMiB     int64  // of the volumes that no run uses
+	LostVolumes int64
+	CopiesMiB   int64
+}
+
+// storageSums is updated by each write. Snapshots don't contain it.
+var storageSums = memdb.NewTable("storage", func(s *StorageSums) []byte { return memdb.Key(s.Keeper) })
+
+// StorageOn returns the sums of a node or a bucket.
+func StorageOn(in memdb.Reader, keeper string) StorageSums {
+	if sums := storageSums.Get(in, "id", keeper); sums != nil {
+		return *sums
+	}
+	return StorageSums{Keeper: keeper}
+}
+
+// storageOfRow returns what a row adds to the sums.
+func storageOfRow(row any) (s StorageSums) {
+	switch r := row.(type) {
+	case *model.Volume:
+		s = StorageSums{Keeper: r.Node, PromisedMiB: r.PromisedMiB(), IdleMiB: min(r.IdleMiB, r.SizeMiB)}
+		if r.IsLost() {
+			s.PromisedMiB, s.LostVolumes = 0, 1
+		}
+		if r.Detached {
+			s.DetachedMiB = s.PromisedMiB
+		}
+	case *model.Copy:
+		s = StorageSums{Keeper: r.Keeper, CopiesMiB: r.StoredMiB}
+	case *model.OutputCopy:
+		s = StorageSums{Keeper: r.Keeper, CopiesMiB: r.Stored.MiB}
+	}
+	return s
+}
+
+// updateStorageSums updates the sums after a write; nil stands for no row.
+func updateStorageSums(txn *memdb.Txn, before, after any) {
+	if from, to := storageOfRow(before), storageOfRow(after); from != to {
+		addStorage(txn, from, -1)
+		addStorage(txn, to, 1)
+	}
+}
+
+func addStorage(txn *memdb.Txn, more StorageSums, sign int64) {
+	if more == (StorageSums{Keeper: more.Keeper}) {
+		return
+	}
+	s := StorageOn(txn, more.Keeper)
+	s.PromisedMiB += sign * more.PromisedMiB
+	s.DetachedMiB += sign * more.DetachedMiB
+	s.IdleMiB += sign * more.IdleMiB
+	s.LostVolumes += sign * more.LostVolumes
+	s.CopiesMiB += sign * more.CopiesMiB
+	if storageSums.Put(txn, &s); s == (StorageSums{Keeper: s.Keeper}) {
+		storageSums.Delete(txn, &s)
+	}
+}
+
+func rebuildStorageSums(txn *memdb.Txn) {
+	for _, table := range []memdb.AnyTable{volumes, copies, outputCopies} {
+		for row := range table.Rows(txn) {
+			updateStorageSums(txn, nil, row)
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+)
+
+// storageSumsHold requires that the sums of storage agree with the rows.
+func storageSumsHold(_, v View, _ Command) error {
+	want := map[string]StorageSums{}
+	add := func(keeper string, change func(*StorageSums)) {
+		s := want[keeper]
+		if change(&s); s != (StorageSums{}) {
+			s.Keeper = keeper
+			want[keeper] = s
+		}
+	}
+	for x := range volumes.Scan(v, "id") {
+		add(x.Node, func(s *StorageSums) {
+			if s.IdleMiB += min(x.IdleMiB, x.SizeMiB); x.IsLost() {
+				s.LostVolumes++
+			} else if s.PromisedMiB += x.PromisedMiB(); x.Detached {
+				s.DetachedMiB += x.PromisedMiB()
+			}
+		})
+	}
+	for c := range copies.Scan(v, "id") {
+		add(c.Keeper, func(s *StorageSums) { s.CopiesMiB += c.StoredMiB })
+	}
+	for c := range outputCopies.Scan(v, "id") {
+		add(c.Keeper, func(s *StorageSums) { s.CopiesMiB += c.Stored.MiB })
+	}
+	have := map[string]StorageSums{}
+	for s := range storageSums.Scan(v, "id") {
+		have[s.Keeper] = *s
+	}
+	if !maps.Equal(have, want) {
+		return fmt.Errorf("the sums of storage are %+v, the rows have %+v", have, want)
+	}
+	return nil
+}
