@@ -20,7 +20,7 @@ func (h *host) measureManyStarts(ctx context.Context) ([]result, error) {
 	if err := h.stopDaemon(); err != nil {
 		return nil, err
 	}
-	h.variant.more = []string{"--node-cpu-milli", fmt.Sprint(manyStarts * 1000)} // each instance gets a core, as on a host with many
+	h.variant.more = []string{"--node-cpu-milli", fmt.Sprint(manyStarts * 10_000)} // each instance gets a core, beside the cores that are kept for GPUs
 	if _, err := h.startDaemon(ctx); err != nil {
 		return nil, err
 	}

@@ -215,7 +215,7 @@ func (f *fleet) measure(ctx context.Context, clients int, bare float64) ([]resul
 	name := fmt.Sprintf("single-GPU starts, 3 voters, %d workers, clients: %d", workers, clients)
 	rate := newResult(name, rates[burstRounds/2], "/s").beside(bare)
 	if clients == 8 {
-		rate = rate.ratioAtLeast(0.4)
+		rate = rate.ratioAtLeast(0.7)
 	}
 	return []result{
 		rate,

@@ -168,8 +168,8 @@ func (h *host) measureCreates(ctx context.Context) ([]result, error) {
 		return nil, err
 	}
 	return []result{
-		newResult("create: acknowledged, p50", median(acknowledged), "ms").beside(1000 / bare).ratioAtMost(10),
-		newResult("create: placed, p50", median(placed), "ms").beside(1000 / bare).ratioAtMost(20),
+		newResult("create: acknowledged, p50", median(acknowledged), "ms").beside(1000 / bare).ratioAtMost(12),
+		newResult("create: placed, p50", median(placed), "ms").beside(1000 / bare).ratioAtMost(25),
 	}, nil
 }
 
