@@ -128,12 +128,14 @@ func (r *slowCluster) ProposePlacements(_ context.Context, all []state.Placement
 }
 
 // The order of the log is the order of the queue, since a limit may leave room for some runs
-// only. Entries don't wait for each other; the round waits for all. Leases are renewed first.
+// only. Entries don't wait for each other; the round waits for all. Under a budget, leases are renewed first.
 func TestEntriesFollowEachOther(t *testing.T) {
 	for _, lost := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			r, l := newReplicaWithJobs(t, 0, 2400)
 			r.join(300, 8)
+			r.apply(model.RoleClusterAdmin, "root", &state.SetPrice{Resource: "gpu", GPUType: "*", Amount: 1})
+			r.apply(model.RoleClusterAdmin, "root", &state.UpdateCluster{Limits: model.LimitChanges{DailyBudget: model.Some(int64(1_000_000_000))}})
 			c := &slowCluster{replica: r, lost: lost}
 			l.Cluster = c
 			began := time.Now()

@@ -140,7 +140,7 @@ func lastAudit(in memdb.Reader) uint64 {
 
 // LatestAudits returns the audit records, the latest first.
 func (v View) LatestAudits() iter.Seq[*model.AuditRecord] {
-	return audits.ScanReverse(v.txn, "id")
+	return audits.ScanReverse(v.txn)
 }
 
 // Audits returns the audit records from a number on, the oldest first.

@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"strconv"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -15,9 +14,7 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 	{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
 	{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
 	// current: see CurrentInstances
-	{Name: "current", Key: func(i *model.Instance) []byte {
-		return memdb.KeyIf(i.IsCurrent() && i.Array == "", i.Workspace, strconv.FormatBool(i.IsWaitingJob()), i.ID)
-	}},
+	{Name: "current", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.IsCurrent(), i.Workspace, i.ID) }},
 	// The name of a deleted instance is free at once. The row stays until the container is
 	// gone.
 	{Name: "name", Key: func(i *model.Instance) []byte {

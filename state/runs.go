@@ -105,18 +105,18 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	t.add(inst, run, fmt.Sprintf("run %d of instance %s was created", run.Attempt, inst.Name))
 	t.result.Run = run.ID
 	if denial != nil && !run.AwaitsDependencies {
-		t.setWaiting(run, string(denial.Code), describeFirstWait(run, denial))
+		t.setWaiting(run, string(denial.Code), t.describeFirstWait(run, denial))
 	}
 	return nil
 }
 
-// describeFirstWait returns the message of a new run that waits after a denial. An interactive run waits under a limit only
-// for jobs, so its user needs no advice.
-func describeFirstWait(run *model.Run, denial *model.Error) string {
-	if run.Kind == model.KindJob || denial.Code != model.CodeConcurrency {
+// describeFirstWait returns the message of a new run that waits after a denial. If the user's arrays make room, the user
+// needs no advice.
+func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) string {
+	if denial.Code != model.CodeConcurrency || run.Kind != model.KindInteractive || memdb.First(ownSweepOf(t, run)) == nil {
 		return denial.Message
 	}
-	return "jobs fill a limit on runs or GPUs at a time; it starts before further jobs of its user, whose arrays make room for it after a warning"
+	return "a limit on runs or GPUs at a time is reached; members of its user's arrays make room after a warning, and go back to the queue"
 }
 
 // waitsAfterDenial reports whether a new run that admission denies goes into the queue. Otherwise its start is refused. A

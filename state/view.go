@@ -3,7 +3,6 @@ package state
 import (
 	"iter"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -106,10 +105,10 @@ func (v View) Instances(workspaceID, from string) iter.Seq[*model.Instance] {
 		func(i *model.Instance) bool { return i.Workspace == workspaceID })
 }
 
-// CurrentInstances returns the waiting jobs of a workspace, or its other current instances (model.Instance.IsCurrent), the
-// newest first. Members of arrays are left out.
-func (v View) CurrentInstances(workspaceID string, areWaitingJobs bool) iter.Seq[*model.Instance] {
-	return instances.ScanReverse(v.txn, "current", workspaceID, strconv.FormatBool(areWaitingJobs))
+// CurrentInstances is Instances for the instances of model.Instance.IsCurrent. It reads no ended job.
+func (v View) CurrentInstances(workspaceID, from string) iter.Seq[*model.Instance] {
+	return takeWhile(instances.ScanFrom(v.txn, "current", workspaceID, from),
+		func(i *model.Instance) bool { return i.Workspace == workspaceID })
 }
 
 func (v View) Run(id string) *model.Run { return runs.Get(v.txn, "id", id) }

@@ -97,24 +97,25 @@ type ListOptions struct {
 	Limit  int    // at most 500; 0: the daemon's default (50)
 	Cursor string // NextCursor of the previous page
 
-	Workspace string // instances, jobs, runs, volumes: id or slug; "*" for all
-	Status    string // instances, jobs
-	Name      string // instances
-	Array     string // instances: the members of the array with this id or name; "*": also the members in the queue and on nodes
-	Instance  string // runs: id
-	Phase     string // runs
-	Kind      string // instances, runs: interactive, job or external
-	Mine      bool   // only the caller's instances and jobs
-	Current   bool   // instances: only those of model.Instance.IsCurrent; waiting jobs come last, and the newest first
-	Latest    bool   // runs: only the latest run of each existing instance
-	Others    bool   // queue: also the runs of workspaces that the caller may not see
-	Node      string // runs, devices, readings, images, shares: id or name
-	State     string // devices
-	Serial    string // cards
-	Object    string // events, audit: id of the changed object
-	Actor     string // audit: user
-	Action    string // audit: such as delete_instance
-	After     string // events: id of the last known event
+	Workspace  string // instances, jobs, runs, volumes: id or slug; "*" for all
+	Status     string // instances, jobs
+	Name       string // instances
+	Array      string // instances: the members of the array with this id or name; "*": also the members in the queue and on nodes
+	Instance   string // runs: id
+	Phase      string // runs
+	Kind       string // instances, runs: interactive, job or external
+	Mine       bool   // only the caller's instances and jobs
+	Current    bool   // instances: only those of model.Instance.IsCurrent
+	MaxWaiting int    // instances: of the waiting jobs, only this number of the newest
+	Latest     bool   // runs: only the latest run of each existing instance
+	Others     bool   // queue: also the runs of workspaces that the caller may not see
+	Node       string // runs, devices, readings, images, shares: id or name
+	State      string // devices
+	Serial     string // cards
+	Object     string // events, audit: id of the changed object
+	Actor      string // audit: user
+	Action     string // audit: such as delete_instance
+	After      string // events: id of the last known event
 
 	Consistency string // "consistent", "default", "stale"
 }
@@ -122,7 +123,8 @@ type ListOptions struct {
 func (o ListOptions) query() params {
 	return params{
 		"limit": o.Limit, "cursor": o.Cursor, "workspace": o.Workspace, "status": o.Status, "name": o.Name,
-		"instance": o.Instance, "phase": o.Phase, "kind": o.Kind, "mine": o.Mine, "latest": o.Latest, "current": o.Current,
+		"instance": o.Instance, "phase": o.Phase, "kind": o.Kind, "mine": o.Mine, "latest": o.Latest,
+		"current": o.Current, "max_waiting": o.MaxWaiting,
 		"node": o.Node, "state": o.State, "object": o.Object, "actor": o.Actor, "action": o.Action,
 		"array": o.Array, "after": o.After, "consistency": o.Consistency, "others": o.Others, "serial": o.Serial,
 	}

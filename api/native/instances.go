@@ -2,9 +2,8 @@ package native
 
 import (
 	"context"
-	"fmt"
 	"iter"
-	"strconv"
+	"slices"
 
 	"berth/api"
 	"berth/model"
@@ -29,12 +28,13 @@ func (t InstanceTarget) Find(v *api.View) (*model.Instance, error) {
 type listInstancesInput struct {
 	api.Scope
 	api.Paging
-	Status  string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED" doc:"only instances with this status"`
-	Name    string `query:"name" doc:"only the instance with this name"`
-	Kind    string `query:"kind" enum:"interactive,job" doc:"only this kind"`
-	Mine    bool   `query:"mine" doc:"only instances of the caller"`
-	Current bool   `query:"current" doc:"only instances that run or wait, and failed instances that aren't jobs; without the parameter array, the newest come first, but waiting jobs after all others"`
-	Array   string `query:"array" doc:"id or name of an array or a gang: only its members, all of them; *: also the members of all arrays that are in the queue or on nodes; absent: arrays, but no members"`
+	Status     string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED" doc:"only instances with this status"`
+	Name       string `query:"name" doc:"only the instance with this name"`
+	Kind       string `query:"kind" enum:"interactive,job" doc:"only this kind"`
+	Mine       bool   `query:"mine" doc:"only instances of the caller"`
+	Current    bool   `query:"current" doc:"only instances that run or wait, and failed instances that aren't jobs"`
+	MaxWaiting int    `query:"max_waiting" minimum:"0" doc:"of the waiting jobs, only this number of the newest; 0: all"`
+	Array      string `query:"array" doc:"id or name of an array or a gang: only its members, all of them; *: also the members of all arrays that are in the queue or on nodes; absent: arrays, but no members"`
 }
 
 type instanceInput struct {
@@ -53,7 +53,10 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 		return nil, err
 	}
 	rows = api.Filter(rows, func(i *model.Instance) bool { return in.matches(i, v.Caller.User) })
-	listName := fmt.Sprint("instances", in.Array, in.Current) // a cursor is valid only for the list with this name
+	if in.MaxWaiting > 0 {
+		rows = withoutOlderWaitingJobs(rows, in.MaxWaiting)
+	}
+	listName := "instances" + in.Array // a cursor is valid only for the list with this name
 	return api.Paginate(v, listName, &in.Paging, rows, key, func(i *model.Instance) *model.Instance { return PresentInstance(v, i) })
 }
 
@@ -71,11 +74,12 @@ const allArrays = "*"
 
 // selectInstances returns the instances that the parameter array selects, and the key by which the instances are sorted.
 func selectInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.Instance], key func(*model.Instance) string, err error) {
-	if in.Array == "" && in.Current {
-		return selectCurrentInstances(v, in.Ref())
-	}
 	if in.Array == "" || in.Array == allArrays {
-		rows, err = workspaceRows(v, in.Ref(), v.Instances)
+		ofWorkspace := v.Instances
+		if in.Current {
+			ofWorkspace = v.CurrentInstances
+		}
+		rows, err = workspaceRows(v, in.Ref(), ofWorkspace)
 		isListed := func(i *model.Instance) bool { return i.Array == "" || in.Array == allArrays } // only members have Array set
 		return api.Filter(rows, isListed), func(i *model.Instance) string { return i.Workspace + i.ID }, err
 	}
@@ -89,29 +93,14 @@ func selectInstances(v *api.View, in *listInstancesInput) (rows iter.Seq[*model.
 	return state.MembersOf(v, array), func(m *model.Instance) string { return memberKey(m.Name) }, nil
 }
 
-// selectCurrentInstances reads no ended job. A client can stop reading after some of the waiting jobs, and has all other rows.
-func selectCurrentInstances(v *api.View, workspace string) (rows iter.Seq[*model.Instance], key func(*model.Instance) string, err error) {
-	others, err := workspaceRows(v, workspace, func(id, _ string) iter.Seq[*model.Instance] { return v.CurrentInstances(id, false) })
-	waiting, _ := workspaceRows(v, workspace, func(id, _ string) iter.Seq[*model.Instance] { return v.CurrentInstances(id, true) })
-	rows = func(yield func(*model.Instance) bool) {
-		for _, part := range []iter.Seq[*model.Instance]{others, waiting} {
-			for inst := range part {
-				if !yield(inst) {
-					return
-				}
-			}
-		}
+// withoutOlderWaitingJobs keeps all rows but the waiting jobs, and the newest of these. Ids sort by time.
+func withoutOlderWaitingJobs(rows iter.Seq[*model.Instance], keep int) iter.Seq[*model.Instance] {
+	var ids []string
+	for job := range api.Filter(rows, (*model.Instance).IsWaitingJob) {
+		ids = append(ids, job.ID)
 	}
-	return rows, func(i *model.Instance) string { return strconv.FormatBool(i.IsWaitingJob()) + newestFirstKey(i) }, err
-}
-
-// newestFirstKey inverts the bytes of the id, so that higher ids sort first.
-func newestFirstKey(inst *model.Instance) string {
-	id := []byte(inst.ID + "\x00")
-	for i := range id {
-		id[i] = ^id[i]
-	}
-	return inst.Workspace + string(id)
+	slices.Sort(ids)
+	return api.Filter(rows, func(i *model.Instance) bool { return !i.IsWaitingJob() || i.ID >= ids[max(0, len(ids)-keep)] })
 }
 
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {

@@ -84,15 +84,15 @@ func (b Booking) Reaches(end, now time.Time) bool {
 
 // conflicts returns the reservations of other holders that would stop a new run too early. While a reservation of the
 // run's user is active on the node, the run needs only the time until this reservation ends. Otherwise, if Anna has the
-// GPUs today and Bob tomorrow, Anna could start no long job. This exception doesn't apply in the last StopGrace of the
-// reservation. Such runs are stopped at that time, so a job would start and be stopped again and again.
+// GPUs today and Bob tomorrow, Anna could start no long job. This exception ends when the time left is too short
+// for a warning and the grace time. A run that started then would keep the next holder waiting.
 func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
 	end := o.End
 	if !o.NeedsUntil.IsZero() && (end.IsZero() || o.NeedsUntil.Before(end)) {
 		end = o.NeedsUntil
 	}
 	for _, b := range c.Bookings {
-		if b.Covers(now) && b.Covers(now.Add(o.StopGrace)) && b.IsHeldBy(o) && (end.IsZero() || b.Until.Before(end)) {
+		if b.Covers(now) && b.Covers(now.Add(model.ReclaimWarningTime+o.StopGrace)) && b.IsHeldBy(o) && (end.IsZero() || b.Until.Before(end)) {
 			end = b.Until
 		}
 	}

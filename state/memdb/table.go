@@ -69,13 +69,13 @@ func (t *Table[T]) ScanFrom(from Reader, index string, key ...any) iter.Seq[*T] 
 	return typedRows[T](from.Tables().scan(t.tree(index), Key(key...), nil))
 }
 
-// ScanReverse is Scan from the last row to the first.
-func (t *Table[T]) ScanReverse(from Reader, index string, prefix ...any) iter.Seq[*T] {
-	return typedRows[T](from.Tables().scanReverse(t.tree(index), Key(prefix...)))
+// ScanReverse returns all rows, from the highest id to the lowest.
+func (t *Table[T]) ScanReverse(from Reader) iter.Seq[*T] {
+	return typedRows[T](from.Tables().scanReverse(t.first))
 }
 
 // Last returns the row with the highest id, nil when the table is empty.
-func (t *Table[T]) Last(from Reader) *T { return First(t.ScanReverse(from, "id")) }
+func (t *Table[T]) Last(from Reader) *T { return First(t.ScanReverse(from)) }
 
 // Put writes a row in the place of the one with the same id.
 func (t *Table[T]) Put(to Writer, row *T) { to.PutRow(t, row) }

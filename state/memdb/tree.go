@@ -187,17 +187,13 @@ func (n *treeNode) ascend(from []byte, yield func(item) bool) bool {
 	return true
 }
 
-// descend passes the rows to yield, the last first, until yield returns false. It skips the rows behind those whose keys
-// begin with a prefix.
-func (n *treeNode) descend(prefix string, yield func(item) bool) bool {
+// descend passes all rows to yield, the last first, until yield returns false.
+func (n *treeNode) descend(yield func(item) bool) bool {
 	if n == nil {
 		return true
 	}
-	for i, x := range slices.Backward(n.items) {
-		if (n.leaf || i > 0) && x.key[:min(len(x.key), len(prefix))] > prefix {
-			continue
-		}
-		if n.leaf && !yield(x) || !n.leaf && !x.row.(*treeNode).descend(prefix, yield) {
+	for _, x := range slices.Backward(n.items) {
+		if n.leaf && !yield(x) || !n.leaf && !x.row.(*treeNode).descend(yield) {
 			return false
 		}
 	}

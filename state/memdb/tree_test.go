@@ -79,18 +79,8 @@ func (t *tree) has(want map[string]int, from []byte) error {
 	var forth, back, behind []string
 	t.root.ascend(nil, func(x item) bool { forth = append(forth, x.key); return x.row == want[x.key] })
 	t.root.ascend(from, func(x item) bool { behind = append(behind, x.key); return true })
-	t.root.descend("", func(x item) bool { back = append(back, x.key); return true })
+	t.root.descend(func(x item) bool { back = append(back, x.key); return true })
 	slices.Reverse(back)
-	prefix, withPrefix := string(from[:len(from)/2]), []string(nil)
-	t.root.descend(prefix, func(x item) bool {
-		if strings.HasPrefix(x.key, prefix) {
-			withPrefix = slices.Insert(withPrefix, 0, x.key)
-		}
-		return strings.HasPrefix(x.key, prefix)
-	})
-	if want := slices.DeleteFunc(slices.Clone(keys), func(k string) bool { return !strings.HasPrefix(k, prefix) }); !slices.Equal(withPrefix, want) {
-		return fmt.Errorf("the keys with the prefix %s are %v, want %v", prefix, withPrefix, want)
-	}
 	at, _ := slices.BinarySearch(keys, string(from))
 	if !slices.Equal(forth, keys) || !slices.Equal(back, keys) || !slices.Equal(behind, keys[at:]) {
 		return fmt.Errorf("keys are %v, backwards %v, from %s on %v, want %v", forth, back, from, behind, keys)

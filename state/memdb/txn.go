@@ -107,13 +107,13 @@ func (t *Txn) scan(at int, from, prefix []byte) iter.Seq[any] {
 	}
 }
 
-// scanReverse returns the rows of a tree whose keys begin with a prefix, the last first.
-func (t *Txn) scanReverse(at int, prefix []byte) iter.Seq[any] {
+// scanReverse returns all rows of a tree, the last first.
+func (t *Txn) scanReverse(at int) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		root, release := t.pinTree(at)
 		defer release()
 		counter := readRows.Load()
-		root.descend(string(prefix), func(x item) bool { counter.add(); return strings.HasPrefix(x.key, string(prefix)) && yield(x.row) })
+		root.descend(func(x item) bool { counter.add(); return yield(x.row) })
 	}
 }
 

@@ -95,7 +95,7 @@ func TestEndedJobsCostNothing(t *testing.T) {
 	paths := map[string]func(*lab){
 		"a job from start to end": func(l *lab) { l.runJob(1) },
 		"the orders of a node":    func(l *lab) { l.View().NodeOrders(apitest.NodeID) },
-		"berth ps":                func(l *lab) { l.get("instances?current=true") },
+		"berth ps":                func(l *lab) { l.get("instances?current=true&max_waiting=100") },
 		"berth queue":             func(l *lab) { l.get("queue") },
 		"berth node ls":           func(l *lab) { l.get("nodes") },
 	}

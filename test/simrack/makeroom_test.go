@@ -17,7 +17,9 @@ func TestRunsMakeRoom(t *testing.T) {
 		root.Berth("workspace", "set", "default", "--user-gpus", "2")
 		submit(anna, "sweep", "--array", "0-3", "--gpus", "1", "--", "train")
 		anna.AwaitRunning("sweep_1", 1)
-		openNotebook(anna, "first")
+		if text := openNotebook(anna, "first"); strings.Contains(text, "raise the limit") {
+			t.Errorf("the start advises what isn't needed:\n%s", text)
+		}
 		time.Sleep(time.Minute)
 		anna.AwaitRunning("first", 1)
 		anna.Berth("job", "cancel", "sweep")

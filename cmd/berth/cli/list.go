@@ -109,39 +109,6 @@ func ListAll[T any](ctx context.Context, list client.Collection[T], o client.Lis
 	return items, nil
 }
 
-// tableRows is the number of waiting jobs in a table. Nobody reads thousands of them.
-const tableRows = 100
-
-// FirstRows returns the objects of a list for the command c. For a table, the list is cut after tableRows objects that
-// isCounted accepts, and c then prints a note, whose format gets the number of the other objects. Formats for programs and
-// --watch get all objects.
-func (k Kind[T]) FirstRows(ctx context.Context, a *App, c *cobra.Command, cl *client.Client, o client.ListOptions,
-	isCounted func(*T) bool, note string) (items []T, isCut bool, err error) {
-	list, err := k(ctx, cl)
-	if isWatched, _ := c.Flags().GetBool("watch"); err != nil || isWatched || !a.IsForPeople() {
-		items, err = k.Where(&o)(ctx, cl)
-		return items, false, err
-	}
-	for o.Limit = tableRows; ; {
-		page, err := list.List(ctx, o)
-		if err != nil {
-			return nil, false, err
-		}
-		for i := range page.Items {
-			if items = append(items, page.Items[i]); isCounted(&page.Items[i]) {
-				o.Limit--
-			}
-		}
-		if o.Cursor = page.NextCursor; o.Cursor == "" {
-			return items, false, nil
-		}
-		if o.Limit == 0 {
-			c.PostRun = func(*cobra.Command, []string) { a.PrintNote(note, page.Total-len(items)) }
-			return items, true, nil
-		}
-	}
-}
-
 // AllDevices returns devices sorted by node and index, and MIG slices after their GPU.
 func AllDevices(ctx context.Context, cl *client.Client, o client.ListOptions) ([]gpu.Device, error) {
 	devices, err := ListAll(ctx, cl.Devices, o)

@@ -17,12 +17,10 @@ func queueCommand(a *cli.App) *cobra.Command {
 	var c *cobra.Command
 	all := false
 	fetch := func(ctx context.Context, cl *client.Client) ([]model.QueueEntry, error) {
-		if all {
-			return cli.Queue.All()(ctx, cl)
+		if !all && mayCutList(a, c) {
+			return fetchQueueTable(ctx, a, c, cl)
 		}
-		items, _, err := cli.Queue.FirstRows(ctx, a, c, cl, client.ListOptions{}, func(*model.QueueEntry) bool { return true },
-			"%d more runs wait: berth explain NAME shows the position of one, and berth queue -a all")
-		return items, err
+		return cli.Queue.All()(ctx, cl)
 	}
 	c = cli.ListCommand(a, cobra.Command{
 		Use:   "queue",

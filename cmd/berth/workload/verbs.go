@@ -1,9 +1,7 @@
 package workload
 
 import (
-	"cmp"
 	"context"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -37,16 +35,11 @@ func psCommand(a *cli.App) *cobra.Command {
 	var l listFlags
 	all := false
 	var c *cobra.Command
-	fetch := func(ctx context.Context, cl *client.Client) (items []model.Instance, err error) {
-		if l.Current = !all && l.status == ""; !l.Current || l.Array != "" {
-			return l.fetch(ctx, cl)
+	fetch := func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
+		if l.Current = !all && l.status == ""; l.Current && l.Array == "" && mayCutList(a, c) {
+			return l.fetchTable(ctx, a, c, cl)
 		}
-		items, l.isCut, err = cli.Instances.FirstRows(ctx, a, c, cl, l.ListOptions, (*model.Instance).IsWaitingJob,
-			"%d older jobs wait too: berth ps --mine shows yours, and berth ps --status PENDING all")
-		slices.SortFunc(items, func(x, y model.Instance) int {
-			return cmp.Or(cmp.Compare(x.Workspace, y.Workspace), cmp.Compare(x.ID, y.ID))
-		})
-		return items, err
+		return l.fetch(ctx, cl)
 	}
 	c = cli.ListCommand(a, cobra.Command{
 		Use:   "ps",

@@ -1,0 +1,61 @@
+package workload
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+)
+
+// tableRows is the number of waiting jobs in a table, because nobody reads thousands of them. A note below the table says
+// how many are left out.
+const tableRows = 100
+
+// mayCutList reports whether a command prints one table. Formats for programs and --watch get all rows.
+func mayCutList(a *cli.App, c *cobra.Command) bool {
+	isWatched, _ := c.Flags().GetBool("watch")
+	return a.IsForPeople() && !isWatched
+}
+
+func noteOmitted(a *cli.App, c *cobra.Command, count int, format string) {
+	if count > 0 {
+		c.PostRun = func(*cobra.Command, []string) { a.PrintNote(format, count) }
+	}
+}
+
+// fetchTable returns the rows of berth ps.
+func (l *listFlags) fetchTable(ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client) ([]model.Instance, error) {
+	o := l.ListOptions
+	o.MaxWaiting = tableRows
+	items, err := cli.ListAll(ctx, cl.Instances, o)
+	shown := 0
+	for i := range items {
+		if items[i].IsWaitingJob() {
+			shown++
+		}
+	}
+	if err != nil || shown < tableRows {
+		return items, err
+	}
+	o.MaxWaiting, o.Limit, o.Kind, o.Status = 0, 1, string(model.KindJob), string(model.StatusPending)
+	waiting, err := cl.Instances.List(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	l.isCut = waiting.Total > shown
+	noteOmitted(a, c, waiting.Total-shown, "%d older jobs wait too: berth ps --mine shows yours, and berth ps --status PENDING all")
+	return items, nil
+}
+
+// fetchQueueTable returns the rows of berth queue.
+func fetchQueueTable(ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client) ([]model.QueueEntry, error) {
+	page, err := cl.Queue.List(ctx, client.ListOptions{Limit: tableRows})
+	if err != nil {
+		return nil, err
+	}
+	noteOmitted(a, c, page.Total-len(page.Items), "%d more runs wait: berth explain NAME shows the position of one, and berth queue -a all")
+	return page.Items, nil
+}
