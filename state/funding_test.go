@@ -69,6 +69,8 @@ func checkCommitment(before, after View, m *billing.Meter) error {
 	switch inst, c := before.Instance(m.Instance), m.Commitment; {
 	case m.Kind != model.KindJob || m.MaxDurationMS == 0 || c.StartedAtMS == 0 || inst.KeptPlace != "":
 		return nil
+	case inst.Spec.MaxDuration == 0: // the limit of the workspace says nothing about the length of the job
+		return nil
 	case m.Array == "" && c.EndMS > 0 && c.EndMS < min(m.MaxDurationMS, 31*day):
 		return fmt.Errorf("I49: job %s of %d ms was placed with %+v", m.Run, m.MaxDurationMS, c)
 	case c.EndMS > 0 || m.MaxDurationMS > day:

@@ -213,11 +213,15 @@ func sweepDone(after View, cmd Command, res Result) error {
 }
 
 // waitsBounded requires that an interactive run expires an hour after a limit began to keep it
-// waiting, and that no other run on a node or in the queue expires.
+// waiting, unless it has made room for other work, and that no other run on a node or in the queue expires.
 func waitsBounded(before, after View, cmd Command) error {
 	c, _ := cmd.(*PlaceRuns)
 	for old, r := range changes(before, after, runs) {
 		if r == nil || r.Kind == model.KindExternal {
+			continue
+		}
+		previous, forOthers := after.Run(r.Replaces), []string{model.ReasonReserved, model.ReasonReclaimed, model.ReasonPreempted}
+		if previous != nil && slices.Contains(forOthers, previous.StopReason) && r.CountedForMonth && r.ExpiresAt.IsZero() {
 			continue
 		}
 		limited := func(x *model.Run) bool {

@@ -171,6 +171,9 @@ func (l *lab) checkOverdueRuns() {
 			placedAt := run.Times.Assigned
 			// A run that has waited for a day itself, or has made room before, may have the older right.
 			isSenior := placedAt.Sub(run.Times.Created) >= overdueAfter || l.taskOf(run).hasMadeRoom
+			if isSenior && len(run.Devices) >= w.job.gpus { // even a higher priority takes GPUs back only from smaller runs
+				return false
+			}
 			return !run.Guaranteed && l.jobOf(run).kind != reservedWork && placedAt.After(w.heldAt) &&
 				(run.Priority <= w.Priority && placedAt.After(overdueAt) && !isSenior || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
 		}
