@@ -19,7 +19,7 @@ import (
 // slowForecaster sends each simulation to a test, and so lasts until the test has received the simulation.
 type slowForecaster chan string
 
-func (f slowForecaster) Queue(state.View, time.Time, func(*model.Run) (string, string)) []*model.QueueEntry {
+func (f slowForecaster) Queue(state.View, time.Time, func(*model.Run) (string, string)) []*model.QueueRow {
 	f <- "queue"
 	return nil
 }
@@ -66,7 +66,7 @@ type inputForecaster struct {
 	inputs chan string
 }
 
-func (f inputForecaster) Queue(v state.View, now time.Time, _ func(*model.Run) (string, string)) []*model.QueueEntry {
+func (f inputForecaster) Queue(v state.View, now time.Time, _ func(*model.Run) (string, string)) []*model.QueueRow {
 	f.inputs <- fmt.Sprint(v.Index(), now)
 	return nil
 }

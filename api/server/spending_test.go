@@ -120,9 +120,10 @@ type fixedForecaster struct {
 	start time.Time
 }
 
-func (f fixedForecaster) Queue(v state.View, _ time.Time, _ func(*model.Run) (string, string)) (all []*model.QueueEntry) {
+func (f fixedForecaster) Queue(v state.View, _ time.Time, _ func(*model.Run) (string, string)) (all []*model.QueueRow) {
 	for run := range v.PendingRuns() {
-		all = append(all, &model.QueueEntry{Run: run.ID, StartsAt: f.start, Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}})
+		entry := &model.QueueEntry{Run: run.ID, StartsAt: f.start, Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}}
+		all = append(all, &model.QueueRow{Run: run, Describe: func(*model.Run, int) *model.QueueEntry { return entry }})
 	}
 	return all
 }
