@@ -36,11 +36,11 @@ func buildCommit(ctx context.Context, name string) (commit, error) {
 
 // compare runs a step of both commits in turns, and returns the medians of this tree beside those of the other commit.
 // A row that the other commit can't measure has no baseline.
-func (c commit) compare(s step, ctx context.Context) ([]result, error) {
+func (c commit) compare(ctx context.Context, s step) ([]result, error) {
 	var ours, theirs [][]result
 	for range comparisonRounds {
 		theirs = append(theirs, c.measure(ctx, s.name))
-		results, err := s.measure(ctx)
+		results, err := measureStep(ctx, s)
 		if err != nil {
 			return nil, err
 		}

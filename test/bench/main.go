@@ -55,7 +55,7 @@ func run(ctx context.Context, against string, words []string) error {
 	if err != nil {
 		return err
 	}
-	measure := step.measure
+	measure := measureStep
 	if against != "" {
 		other, err := buildCommit(ctx, against)
 		if err != nil {
@@ -72,11 +72,11 @@ func run(ctx context.Context, against string, words []string) error {
 }
 
 // measureAll goes on after a failed step, which gets a row that says so.
-func measureAll(ctx context.Context, selected []step, measure func(step, context.Context) ([]result, error)) (all []result, failures error) {
+func measureAll(ctx context.Context, selected []step, measure func(context.Context, step) ([]result, error)) (all []result, failures error) {
 	for _, s := range selected {
 		began := time.Now()
 		fmt.Fprintf(os.Stderr, "bench: %s …", s.name)
-		results, err := measure(s, ctx)
+		results, err := measure(ctx, s)
 		fmt.Fprintf(os.Stderr, " %.1f s\n", time.Since(began).Seconds())
 		if all = append(all, results...); ctx.Err() != nil {
 			return all, errors.Join(failures, errors.New("interrupted; no file was written"))

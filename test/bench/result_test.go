@@ -47,7 +47,7 @@ func TestQuantile(t *testing.T) {
 }
 
 func TestFailedStepLosesNoFigures(t *testing.T) {
-	results, err := measureAll(t.Context(), []step{{name: "a"}, {name: "b"}, {name: "c"}}, func(s step, _ context.Context) ([]result, error) {
+	results, err := measureAll(t.Context(), []step{{name: "a"}, {name: "b"}, {name: "c"}}, func(_ context.Context, s step) ([]result, error) {
 		if s.name == "b" {
 			return []result{newResult("b before its error", 1, "ms")}, errors.New("broken")
 		}

@@ -67,8 +67,8 @@ func selectSteps(words []string) ([]step, error) {
 	return nil, fmt.Errorf("no step has one of the words %q in its name; the steps are:%s", words, names)
 }
 
-// measure runs the step in a new process. After an error, the result has the rows that were measured before.
-func (s step) measure(ctx context.Context) (results []result, err error) {
+// measureStep runs a step in a new process. After an error, the result has the rows that were measured before.
+func measureStep(ctx context.Context, s step) (results []result, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
