@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/internal/config"
+	"berth/internal/heap"
 )
 
 var version = "dev" // set by the linker
@@ -21,6 +22,7 @@ var version = "dev" // set by the linker
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+	heap.LimitGarbage()
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 

@@ -20,7 +20,7 @@ const output = "build/bench.json"
 
 // Environment variables.
 const (
-	profileEnv = "BERTH_BENCH_PROFILE" // path for a CPU profile of the last step
+	profileEnv = "BERTH_BENCH_PROFILE" // path for a CPU profile of the last step; steps for memory also write PATH.heap
 	tinyEnv    = "BERTH_BENCH_TINY"    // not empty: the steps only show that they work, and their figures mean nothing
 	stepEnv    = "BERTH_BENCH_STEP"    // set by this program: the step that the process runs
 )

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	gpusim "berth/gpu/simulated"
+	"berth/internal/heap"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -226,6 +227,7 @@ func (f *fleet) measure(ctx context.Context, clients int, bare float64) ([]resul
 
 // withOneServer calls measure with a single server whose workers are registered and send heartbeats.
 func (h *host) withOneServer(ctx context.Context, workers int, measure func(*fleet) ([]result, error)) (results []result, err error) {
+	heap.LimitGarbage() // as in berthd
 	alone, err := openServer(filepath.Join(h.dir, "alone"), "alone", "")
 	if err != nil {
 		return nil, err
@@ -270,7 +272,7 @@ func (h *host) measurePlacements(ctx context.Context) ([]result, error) {
 // residentMiB returns the current and the highest resident memory of this process.
 func residentMiB() (now, peak float64, err error) {
 	text, err := os.ReadFile("/proc/self/status")
-	if err != nil {
+	if err = errors.Join(err, writeHeapProfile()); err != nil {
 		return 0, 0, err
 	}
 	for line := range strings.Lines(string(text)) {

@@ -104,6 +104,19 @@ func runStep(ctx context.Context, name string) error {
 	return errors.Join(err, json.NewEncoder(os.Stdout).Encode(results))
 }
 
+// writeHeapProfile writes what the latest garbage collection has found, if profiles are wanted.
+func writeHeapProfile() error {
+	path := os.Getenv(profileEnv)
+	if path == "" {
+		return nil
+	}
+	f, err := os.Create(path + ".heap")
+	if err != nil {
+		return err
+	}
+	return errors.Join(pprof.WriteHeapProfile(f), f.Close())
+}
+
 func (s step) runOnNewHost(ctx context.Context) (results []result, err error) {
 	h, err := newHost()
 	if err != nil {

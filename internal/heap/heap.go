@@ -1,0 +1,39 @@
+// Package heap limits how much garbage a process with a large heap keeps.
+package heap
+
+import (
+	"os"
+	goruntime "runtime"
+	"runtime/debug"
+	"runtime/metrics"
+)
+
+// By default, Go collects garbage when the heap has doubled. The state of a server is large and changes little, so most
+// of that memory would be wasted.
+const (
+	maxGarbage = 48 << 20 // bytes
+	minPercent = 20       // of the live heap; less would cost much processor time
+	maxPercent = 50
+)
+
+// LimitGarbage makes the process collect garbage when the heap has grown by half, or by 48 MiB if that is less, but
+// not before it has grown by a fifth. It does
+// nothing if GOGC is set in the environment. Call it once.
+func LimitGarbage() {
+	if os.Getenv("GOGC") == "" {
+		afterNextCollection()
+	}
+}
+
+func afterNextCollection() {
+	goruntime.AddCleanup(new(*byte), func(struct{}) {
+		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+		metrics.Read(live)
+		debug.SetGCPercent(percentFor(live[0].Value.Uint64()))
+		afterNextCollection()
+	}, struct{}{})
+}
+
+func percentFor(liveBytes uint64) int {
+	return int(min(max(100*maxGarbage/max(1, liveBytes), minPercent), maxPercent)) // #nosec G115 -- at most maxPercent
+}
