@@ -7,6 +7,7 @@ package api
 
 import (
 	"context"
+	"iter"
 	"log/slog"
 	"net/http"
 	"time"
@@ -64,7 +65,7 @@ type ClusterStatus struct {
 type Forecaster interface {
 	// Queue returns the waiting runs in the order of the queue. Runs that the caller may not see have hidden rows.
 	// A call with the view and the time of the previous call is fast.
-	Queue(view state.View, now time.Time, nameOf func(*model.Run) (name, owner string)) []*model.QueueRow
+	Queue(view state.View, now time.Time, nameOf func(*model.Run) (name, owner string)) iter.Seq[*model.QueueRow]
 	// QueueEntry returns the entry of a pending run with all details.
 	QueueEntry(view state.View, now time.Time, run *model.Run, nameOf func(*model.Run) (name, owner string)) *model.QueueEntry
 	// LatestEnd returns the latest end of an active run; zero: unknown.

@@ -1,6 +1,8 @@
 package api
 
 import (
+	"iter"
+	"slices"
 	"time"
 
 	"berth/model"
@@ -19,9 +21,9 @@ type forecastInput struct {
 // ForecastQueue returns the waiting runs with their expected starts. A forecast is slow, but the Forecaster answers
 // fast if state and time are those of its previous call. So requests share one forecastInput, until it is too old or
 // older than their view. ForecastQueue moves the view to the state of that input.
-func (v *View) ForecastQueue(nameOf func(*model.Run) (name, owner string)) []*model.QueueRow {
+func (v *View) ForecastQueue(nameOf func(*model.Run) (name, owner string)) iter.Seq[*model.QueueRow] {
 	if v.Forecaster == nil {
-		return nil
+		return slices.Values([]*model.QueueRow{})
 	}
 	in := v.latestForecast.Load()
 	if in == nil || in.view.Epoch().Less(v.Epoch()) || v.Now().Sub(in.at).Abs() > maxForecastAge {

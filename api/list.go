@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"iter"
+	"strconv"
+	"strings"
 
 	"berth/model"
 )
@@ -62,6 +64,47 @@ func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key fu
 		default: // the first row after this page
 			answer.Body.NextCursor = encodeCursor(list, last)
 		}
+	}
+	return answer, nil
+}
+
+// LongList is a list whose rows are too many to be read for each page.
+type LongList[T any] struct {
+	Name  string                        // a cursor is valid only for the list with this name
+	From  func(key string) iter.Seq[*T] // the rows from a key on, in the order of their keys; empty: all
+	Key   func(*T) string
+	Show  func(*T) *T // converts a row for the response; may be nil
+	Total *int        // nil: the first page counts the rows, and its cursor passes the number on
+}
+
+// Page returns one page of the list.
+func (l LongList[T]) Page(v *View, in *Paging) (*PageResponse[T], error) {
+	position, err := decodeCursor(l.Name, in.Cursor)
+	if err != nil {
+		return nil, err
+	}
+	counted, after, _ := strings.Cut(position, " ")
+	answer, hasMore := &PageResponse[T]{Meta: v.Meta(), Body: Page[T]{Items: []*T{}}}, false
+	answer.Total, _ = strconv.Atoi(counted)
+	isCounting, last := l.Total == nil && in.Cursor == "", ""
+	for row := range Filter(l.From(after), func(row *T) bool { return l.Key(row) != after }) {
+		if isCounting {
+			answer.Total++
+		}
+		if hasMore = len(answer.Body.Items) == in.Limit; !hasMore {
+			answer.Body.Items, last = append(answer.Body.Items, row), l.Key(row)
+		} else if !isCounting {
+			break
+		}
+	}
+	for i := 0; l.Show != nil && i < len(answer.Body.Items); i++ {
+		answer.Body.Items[i] = l.Show(answer.Body.Items[i])
+	}
+	if l.Total != nil {
+		answer.Total = *l.Total
+	}
+	if hasMore {
+		answer.Body.NextCursor = encodeCursor(l.Name, strconv.Itoa(answer.Total)+" "+last)
 	}
 	return answer, nil
 }

@@ -130,8 +130,10 @@ func sendDevices(ch chan<- prometheus.Metric, view state.View, accepting map[str
 
 func sendRuns(ch chan<- prometheus.Metric, view state.View) {
 	counts := map[[2]string]int{} // by kind and phase
-	for r := range view.AllRuns() {
-		counts[[2]string{string(r.Kind), string(r.Phase)}]++
+	for w := range view.Workspaces("") {
+		for c := range view.RunCounts(w.ID) {
+			counts[[2]string{string(c.Kind), c.Status}] += c.Count
+		}
 	}
 	for _, k := range kinds {
 		for _, p := range phases {

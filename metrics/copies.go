@@ -20,15 +20,10 @@ var (
 
 func sendCopies(ch chan<- prometheus.Metric, view state.View, now time.Time) {
 	var counts model.CopyCounts
-	late, canStore := len(slices.Collect(view.LateOutputCopies())), view.CanStoreCopies()
-	for n := range view.Nodes() {
-		for v := range view.NodeVolumes(n.ID) {
-			view.CountCopy(&counts, v)
-			if canStore && view.WhyCopyIsLate(v, now) != "" {
-				late++
-			}
-		}
+	for v := range view.CopiedVolumes() {
+		view.CountCopy(&counts, v)
 	}
+	late := len(slices.Collect(view.LateOutputCopies())) + len(view.LateVolumes(now))
 	volumesByCopy.send(ch, float64(counts.Current), "current")
 	volumesByCopy.send(ch, float64(counts.Changed), "changed")
 	volumesByCopy.send(ch, float64(counts.Missing), "missing")

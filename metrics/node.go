@@ -78,20 +78,9 @@ func sendNode(ch chan<- prometheus.Metric, view state.View, n *model.Node) {
 }
 
 func sendVolumes(ch chan<- prometheus.Metric, view state.View, node string) {
-	count, mib := map[string]int{}, map[string]int64{}
-	for v := range view.NodeVolumes(node) {
-		state := "attached"
-		switch {
-		case v.IsLost():
-			state = "lost"
-		case v.Detached:
-			state = "detached"
-		}
-		count[state]++
-		mib[state] += v.SizeMiB
-	}
-	for _, state := range []string{"attached", "detached", "lost"} {
-		volumeCount.send(ch, float64(count[state]), node, state)
-		volumeBytes.send(ch, mibToBytes(mib[state]), node, state)
+	sums := state.StorageOn(view, node)
+	for name, sum := range map[string]state.VolumeSum{"attached": sums.Attached, "detached": sums.Detached, "lost": sums.Lost} {
+		volumeCount.send(ch, float64(sum.Count), node, name)
+		volumeBytes.send(ch, mibToBytes(sum.SizeMiB), node, name)
 	}
 }

@@ -11,8 +11,15 @@ func (i *Instance) IsCurrent() bool {
 	return i.Status == StatusPending || i.Status == StatusRunning || i.Status == StatusFailed && i.Kind != KindJob
 }
 
-// IsWaitingJob reports whether an instance is a job that doesn't run yet. Only these can be many among the current instances.
-func (i *Instance) IsWaitingJob() bool { return i.Kind == KindJob && i.Status == StatusPending }
+// IsPendingJob reports whether an instance is a job that doesn't run yet. Only these can be many among the current instances.
+func (i *Instance) IsPendingJob() bool { return i.Kind == KindJob && i.Status == StatusPending }
+
+// IsEndedJob reports whether an instance is a job that neither waits nor runs. These are most of all instances.
+func (i *Instance) IsEndedJob() bool { return isEndedJob(i.Kind, i.Status) }
+
+func isEndedJob(kind RunKind, status Status) bool {
+	return kind == KindJob && status != StatusPending && status != StatusRunning
+}
 
 // JobStatus returns the status of the instance. For a job that was started and is stopped now, it returns JobSucceeded
 // or JobCancelled instead.

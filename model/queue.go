@@ -1,6 +1,9 @@
 package model
 
-import "time"
+import (
+	"iter"
+	"time"
+)
 
 // QueueEntry is the position of a waiting run in the queue. The API computes an entry for each answer; the state stores none.
 type QueueEntry struct {
@@ -93,10 +96,10 @@ type QueueRow struct {
 }
 
 // QueueEntries makes the entries of some rows.
-func QueueEntries(rows []*QueueRow) []*QueueEntry {
-	entries := make([]*QueueEntry, len(rows))
-	for i, r := range rows {
-		entries[i] = r.Describe(r.Run, r.Position)
+func QueueEntries(rows iter.Seq[*QueueRow]) []*QueueEntry {
+	entries := []*QueueEntry{}
+	for r := range rows {
+		entries = append(entries, r.Describe(r.Run, r.Position))
 	}
 	return entries
 }

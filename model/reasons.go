@@ -55,6 +55,11 @@ var HostStartFailures = []string{
 // AmbiguousStartFailures are the reasons of a failed start that the host can cause, and also the image or the command.
 var AmbiguousStartFailures = []string{ReasonCreateFailed, "image_missing", ReasonStartFailed, "upload_failed"}
 
+// IsStartFailure reports whether a reason is among HostStartFailures or AmbiguousStartFailures.
+func IsStartFailure(reason string) bool {
+	return slices.Contains(HostStartFailures, reason) || slices.Contains(AmbiguousStartFailures, reason)
+}
+
 // Reasons that result from the condition of a node.
 const (
 	ReasonNodeFenced           = "node_fenced"            // reason of a run in phase lost

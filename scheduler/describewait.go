@@ -72,7 +72,7 @@ func newWaitCache(view state.View) waitCache {
 	c := waitCache{index: view.Index(), closest: map[Request]int{}}
 	if !queue.IsLong(view) {
 		c.positions = map[string]int{}
-		for i, r := range queue.Sort(view, queue.Eligible(view, view.At(), nil)) {
+		for i, r := range queue.Sort(view, queue.Whole(view).Eligible(view, view.At(), nil)) {
 			c.positions[r.ID] = i
 		}
 	}

@@ -34,7 +34,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int, without []
 	defer p.resetHosts(r)
 	r.holdKeptPlaces() // resources that are kept for restarts aren't free
 	run := &model.Run{ID: request.Run, Workspace: request.Workspace, User: request.User, Priority: request.Priority, Resources: request.Resources}
-	r.placeRunsAhead(queue.Eligible(view, view.At(), nil), run)
+	r.placeRunsAhead(queue.Whole(view).Eligible(view, view.At(), nil), run)
 	for range count {
 		d := r.withMoveObstacle(&request, r.place(&request))
 		decisions = append(decisions, d)
@@ -65,7 +65,7 @@ func Explain(view state.View, run *model.Run) Decision {
 		return Decision{Run: run.ID, Reason: &Reason{Code: model.ReasonRestartBackoff, Message: run.Message}}
 	}
 	var reason *Reason
-	eligible := queue.Eligible(view, view.At(), func(r *model.Run, s state.Suggestion) {
+	eligible := queue.Whole(view).Eligible(view, view.At(), func(r *model.Run, s state.Suggestion) {
 		if r.ID == run.ID {
 			reason = &Reason{Code: Code(s.Reason), Message: s.Message}
 		}

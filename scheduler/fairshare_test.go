@@ -71,7 +71,7 @@ func (s team) work(who string, gpus int, lived, broken time.Duration) {
 func (s team) wantOrder(want string) {
 	s.t.Helper()
 	view := s.View()
-	sorted := queue.Sort(view, queue.Eligible(view, view.At(), nil))
+	sorted := queue.Sort(view, queue.Whole(view).Eligible(view, view.At(), nil))
 	var users []string
 	for _, r := range sorted {
 		users = append(users, r.User)

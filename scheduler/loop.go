@@ -23,6 +23,8 @@ type Loop struct {
 	Planner *Planner
 	Log     *slog.Logger
 	Now     func() time.Time
+
+	wholeAt time.Time // until then, rounds read only the front of the queue
 }
 
 // Cluster is the part of the cluster that the loop needs.
@@ -45,6 +47,9 @@ const (
 	maxRoundPlacements = 8192
 	// maxRoundReasons limits how many waiting runs get an updated reason (why they wait) in one round.
 	maxRoundReasons = 4096
+	// wholeInterval is how often a round reads the whole of a long queue although nothing at its front has changed. Runs that
+	// queue.Front takes for equal can differ, for example in their volumes.
+	wholeInterval = time.Minute
 )
 
 // Run places runs until ctx ends. The end of ctx is no error.
@@ -86,13 +91,14 @@ const maxPause = 100 * time.Millisecond
 // placed. Updates of the reasons why runs wait come last. If any run was placed, RunOnce proposes only as many of these
 // updates as fit into the last entry.
 func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (proposed []state.Placement, err error) {
+	pending := l.readQueue(view, now)
 	var reasons []state.Placement
 	addReason := func(run *model.Run, s state.Suggestion) {
 		if len(reasons) < maxRoundReasons && (!isKnownReason(run, &s) || state.HasDueNotices(view, run, now)) {
 			reasons = append(reasons, state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: s})
 		}
 	}
-	waiting := queue.Sort(view, queue.Eligible(view, now, addReason))
+	waiting := queue.Sort(view, pending.Eligible(view, now, addReason))
 	// large enough for all entries, so that Suggest never waits for the log
 	entries := make(chan []state.Placement, (len(waiting)+maxRoundReasons)/maxEntryPlacements+1)
 	var proposing errgroup.Group
@@ -102,7 +108,7 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		err = proposing.Wait()
 	}()
 	builder, hasPlaced := entryBuilder{entries: entries}, false
-	for _, run := range queue.Overdue(view, now) {
+	for _, run := range pending.Overdue(view, now) {
 		builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: state.Suggestion{IsOverdue: true}}, "")
 	}
 	for run, s := range l.Planner.Suggest(view, now, waiting) {
@@ -116,6 +122,9 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		default:
 			addReason(run, s)
 		}
+		if s.Node != "" && pending.StandsForUnread(run) {
+			break // the unread runs may be next
+		}
 	}
 	if len(builder.all) > 0 {
 		reasons = reasons[:min(len(reasons), max(0, maxEntryPlacements-len(builder.entry)))]
@@ -126,7 +135,24 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	if len(builder.entry) > 0 {
 		entries <- builder.entry
 	}
+	l.noteProposals(view, pending, builder.all)
 	return builder.all, nil
+}
+
+// readQueue returns the runs for a round.
+func (l *Loop) readQueue(view state.View, now time.Time) queue.Pending {
+	if now.Before(l.wholeAt) && l.wholeAt.Sub(now) <= wholeInterval {
+		return queue.Front(view)
+	}
+	l.wholeAt = now.Add(wholeInterval)
+	return queue.Whole(view)
+}
+
+// noteProposals makes the next round read the whole queue, if the runs behind its front may change too.
+func (l *Loop) noteProposals(view state.View, read queue.Pending, proposed []state.Placement) {
+	if len(proposed) >= maxEntryPlacements || slices.ContainsFunc(proposed, func(p state.Placement) bool { return read.StandsForUnread(view.Run(p.Run)) }) {
+		l.wholeAt = time.Time{}
+	}
 }
 
 // entryBuilder divides the proposals of a round into entries.

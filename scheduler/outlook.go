@@ -3,7 +3,9 @@ package scheduler
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
+	"sync"
 	"time"
 
 	"berth/internal/words"
@@ -18,35 +20,77 @@ import (
 
 // outlook has the expected starts of the waiting runs, from a simulation.
 type outlook struct {
-	present    *simulation  // before the first step, without a queue
-	queue      []*model.Run // in order
-	future     *simulation  // after the last step
-	final      *round       // on the hosts of future; nil: not needed so far
-	isComplete bool         // the simulation didn't stop early at its limit of computing work
-	nameOf     RunNamer
-	causes     map[Request]string // cache of explainUnknownStart
+	present *simulation         // before the first step, without a queue
+	queue   []*model.Run        // in order; of a long queue only the beginning
+	rest    func() []*model.Run // returns the runs behind queue
+	future  *simulation         // goes on only as far as an entry needs it
+	mu      *sync.Mutex         // for future, which the copies of an outlook share
+	final   *round              // on the hosts of future; nil: not needed so far
+	nameOf  RunNamer
+	causes  map[Request]string // cache of explainUnknownStart
 }
 
-// RunNamer returns the name and the owner of a run's instance; both are empty if the reader may not see the run.
+// RunNamer returns the name and the owner of a run's instance; both are empty if the reader may not see the run's
+// workspace.
 type RunNamer = func(*model.Run) (name, owner string)
 
 // maxSimulatedRuns is the length of the part of the queue that gets expected starts.
 const maxSimulatedRuns = 400
 
 func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *outlook {
-	o := &outlook{present: p.newSimulation(view, now), queue: queue.Sort(view, queue.Eligible(view, now, nil)), nameOf: nameOf, causes: map[Request]string{}}
+	beginning, isWhole := queue.Beginning(view, now, maxSimulatedRuns)
+	o := &outlook{present: p.newSimulation(view, now), queue: beginning, nameOf: nameOf, causes: map[Request]string{}, mu: new(sync.Mutex)}
+	o.rest = sync.OnceValue(func() []*model.Run {
+		if isWhole {
+			return nil
+		}
+		return without(queue.Sort(view, queue.Whole(view).Eligible(view, now, nil)), beginning)
+	})
 	o.future = o.present.withQueue(o.simulatedQueue())
 	return o
 }
 
+// without removes some runs from a slice.
+func without(all, some []*model.Run) []*model.Run {
+	isRemoved := make(map[*model.Run]bool, len(some))
+	for _, run := range some {
+		isRemoved[run] = true
+	}
+	return slices.DeleteFunc(all, func(run *model.Run) bool { return isRemoved[run] })
+}
+
+// positions yields the pending runs with their positions in the queue, and then those with the position 0.
+func (o *outlook) positions(yield func(run *model.Run, position int) bool) {
+	for i, run := range o.queue {
+		if !yield(run, i+1) {
+			return
+		}
+	}
+	for i, run := range o.rest() {
+		if !yield(run, len(o.queue)+i+1) {
+			return
+		}
+	}
+	for _, run := range without(queue.Whole(o.present.view).Runs, slices.Concat(o.queue, o.rest())) {
+		if !yield(run, 0) {
+			return
+		}
+	}
+}
+
 func (o *outlook) simulatedQueue() []*model.Run { return o.queue[:min(len(o.queue), maxSimulatedRuns)] }
 
-// wholeOutlook simulates the whole queue, unless the previous call had the same view and the same time.
-func (p *Planner) wholeOutlook(view state.View, now time.Time) *outlook {
+// simulateUntilStart simulates until a run starts, or until it is clear that it doesn't. isComplete is false if the run
+// is too far back in the queue for that.
+func (o *outlook) simulateUntilStart(run *model.Run, position int) (isComplete bool) {
+	return position > 0 && position <= maxSimulatedRuns && o.future.run(func(time.Time) bool { return !o.future.starts[run.ID].IsZero() })
+}
+
+// sharedOutlook returns the outlook of the previous call, if that had the same view and the same time.
+func (p *Planner) sharedOutlook(view state.View, now time.Time) *outlook {
 	o := p.latestOutlook.Load()
 	if o == nil || o.present.view != view || !o.present.now.Equal(now) {
 		o = p.newOutlook(view, now, nil)
-		o.isComplete = o.future.run(func(time.Time) bool { return false })
 		p.latestOutlook.Store(o)
 	}
 	return o
@@ -55,38 +99,38 @@ func (p *Planner) wholeOutlook(view state.View, now time.Time) *outlook {
 // Queue returns the waiting runs: first the queue in its order, then the pending runs that aren't eligible, for example
 // because of a limit, oldest first. A run that the reader may not see has a hidden row if the run is in the queue, and
 // else no row.
-func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) (rows []*model.QueueRow) {
-	o := *p.wholeOutlook(view, now)
+func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) iter.Seq[*model.QueueRow] {
+	o := *p.sharedOutlook(view, now)
 	o.nameOf, o.causes = nameOf, map[Request]string{} // the causes contain names
-	describe, describeHidden := o.entryOf, o.hiddenEntryOf
-	add := func(run *model.Run, position int) {
-		if name, _ := nameOf(run); name != "" {
-			rows = append(rows, &model.QueueRow{Run: run, Position: position, Describe: describe})
-		} else if position > 0 {
-			rows = append(rows, &model.QueueRow{Run: run, Position: position, IsHidden: true, Describe: describeHidden})
+	describe, describeHidden, isVisible := o.entryOf, o.hiddenEntryOf, map[string]bool{}
+	return func(yield func(*model.QueueRow) bool) {
+		for run, position := range o.positions {
+			if _, isKnown := isVisible[run.Workspace]; !isKnown {
+				name, _ := nameOf(run)
+				isVisible[run.Workspace] = name != ""
+			}
+			row := &model.QueueRow{Run: run, Position: position, Describe: describe}
+			if !isVisible[run.Workspace] {
+				row.IsHidden, row.Describe = true, describeHidden
+			}
+			if (position > 0 || !row.IsHidden) && !yield(row) {
+				return
+			}
 		}
 	}
-	isQueued := make(map[*model.Run]bool, len(o.queue))
-	for i, run := range o.queue {
-		add(run, i+1)
-		isQueued[run] = true
-	}
-	for run := range view.PendingRuns() {
-		if !isQueued[run] {
-			add(run, 0)
-		}
-	}
-	return rows
 }
 
 // QueueEntry returns the entry of a pending run, with the runs in its way and with advice.
 func (p *Planner) QueueEntry(view state.View, now time.Time, run *model.Run, nameOf RunNamer) *model.QueueEntry {
 	o := p.newOutlook(view, now, nameOf)
-	at := slices.IndexFunc(o.queue, func(r *model.Run) bool { return r.ID == run.ID })
-	isSimulated := at >= 0 && at < maxSimulatedRuns
-	if isSimulated {
-		o.isComplete = o.future.run(func(time.Time) bool { return !o.future.starts[run.ID].IsZero() })
+	at := -1
+	for other, position := range o.positions {
+		if other.ID == run.ID {
+			at = position - 1
+			break
+		}
 	}
+	isSimulated := at >= 0 && at < maxSimulatedRuns
 	entry := o.entryOf(run, at+1)
 	entry.MaxRate = state.MaxRate(view, run.Workspace, &run.Resources) * int64(max(1, run.Size))
 	if !isSimulated {
@@ -102,6 +146,8 @@ func (p *Planner) QueueEntry(view state.View, now time.Time, run *model.Run, nam
 // entryOf returns the entry of a run for a list. position is 0 for a run that isn't in the queue.
 func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	e := o.hiddenEntryOf(run, position)
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	e.Name, _ = o.nameOf(run)
 	e.IsHidden, e.Run, e.Instance, e.Workspace, e.User = false, run.ID, run.Instance, run.Workspace, run.User
 	e.Resources, e.Reason, e.OnWait = run.Resources, run.Reason, state.WaitPolicyOf(o.present.view, run)
@@ -118,7 +164,7 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 		}
 	case position == 0:
 		e.UnknownBecause = "it isn't in the queue yet: " + run.Message
-	case position > maxSimulatedRuns || !o.isComplete:
+	case !o.simulateUntilStart(run, position):
 		e.UnknownBecause = "too many runs start or end before it"
 	default:
 		e.UnknownBecause = o.explainUnknownStart(run)
@@ -129,6 +175,9 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 
 // hiddenEntryOf returns the part of a run's entry that all readers may see.
 func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.simulateUntilStart(run, position)
 	view, place, needs := o.present.view, o.future.places[run.ID], &run.Resources
 	e := &model.QueueEntry{IsHidden: true, Position: position, Since: run.Since, StartsAt: o.future.starts[run.ID].UTC(), EndsAt: place.endsBy.UTC(),
 		Resources: model.Resources{GPUCount: needs.GPUCount, GPUShare: needs.GPUShare}, Node: place.Node, Devices: place.Devices}

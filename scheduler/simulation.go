@@ -21,12 +21,14 @@ type simulation struct {
 	runs   [][]allocation                     // by index of the host; the inner slices are replaced, never changed
 	totals map[state.RunScope]state.RunTotals // the simulated active runs minus the active runs of the state
 
-	waiting []waitingRun // in the order of the queue
-	starts  map[string]time.Time
-	places  map[string]expectedPlace // of the runs in starts
-	ended   []endedRun               // at the time now
-	last    *round                   // of the latest step
-	work    int                      // see maxWork
+	waiting   []waitingRun // in the order of the queue
+	decisions []Decision   // memory for each step
+	starts    map[string]time.Time
+	places    map[string]expectedPlace // of the runs in starts
+	ended     []endedRun               // at the time now
+	last      *round                   // of the latest step
+	next      time.Time                // of the next step; zero: nothing changes any more
+	work      int                      // see maxWork
 }
 
 // waitingRun is a run in the queue of a simulation.
@@ -66,7 +68,8 @@ func cloneHosts(hosts []host) []host {
 // withQueue returns a copy of a new simulation, with waiting runs.
 func (s *simulation) withQueue(queue []*model.Run) *simulation {
 	c := &simulation{view: s.view, now: s.now, hosts: cloneHosts(s.hosts), runs: slices.Clone(s.runs),
-		totals: map[state.RunScope]state.RunTotals{}, starts: map[string]time.Time{}, places: map[string]expectedPlace{}}
+		totals: map[state.RunScope]state.RunTotals{}, starts: map[string]time.Time{}, places: map[string]expectedPlace{},
+		waiting: make([]waitingRun, 0, len(queue)), decisions: make([]Decision, len(queue))}
 	for _, run := range queue {
 		c.waiting = append(c.waiting, waitingRun{run: run, request: requestAt(s.view, run, s.now)})
 	}
@@ -86,24 +89,25 @@ func (s *simulation) newRound() *round {
 }
 
 // run makes steps until isDone returns true for the time of the next step, or nothing changes any more. isComplete is
-// false if the simulation has stopped earlier, at maxWork.
+// false if the simulation has stopped earlier, at maxWork. A further call goes on from there.
 func (s *simulation) run(isDone func(next time.Time) bool) (isComplete bool) {
-	for {
-		next := s.step()
-		if next.IsZero() || len(s.waiting) == 0 || isDone(next) {
-			return true
-		}
+	if s.last == nil {
+		s.next = s.step()
+	}
+	for !s.next.IsZero() && len(s.waiting) > 0 && !isDone(s.next) {
 		if s.work > maxWork {
 			return false
 		}
-		if next.After(s.now) {
-			s.now, s.ended = next, nil
+		if s.next.After(s.now) {
+			s.now, s.ended = s.next, nil
 		}
-		s.end(func(a *allocation) bool { return a.hasEnd() && !a.endsBy.After(next) || s.isOnReservedGPU(a.run) })
+		s.end(func(a *allocation) bool { return a.hasEnd() && !a.endsBy.After(s.next) || s.isOnReservedGPU(a.run) })
 		for i := range s.hosts {
 			s.hosts[i].endDrains(s.now)
 		}
+		s.next = s.step()
 	}
+	return true
 }
 
 // drainEnds yields the devices that are drained in the simulation and whose drains end by themselves.
@@ -135,7 +139,7 @@ func (s *simulation) waitingRuns() (runs []*model.Run) {
 
 // step runs one round, and returns the time of the next change; zero: nothing changes by itself.
 func (s *simulation) step() (next time.Time) {
-	r, decisions := s.newRound(), make([]Decision, len(s.waiting))
+	r, decisions := s.newRound(), s.decisions[:len(s.waiting)]
 	if len(r.calendar.hosts) > 0 {
 		r.placeReservationHolders(s.waitingRuns())
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/scheduler/queue"
 	"berth/state"
 )
 
@@ -17,7 +18,7 @@ var wakeTopics = []state.Topic{
 
 // waitForChange waits until a waiting run may get a place. view is the state of the last round.
 func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time) error {
-	if view.Changed(wakeTopics...) { // avoids timeUntilDue, which reads the whole queue
+	if view.Changed(wakeTopics...) { // avoids timeUntilDue, which reads the queue
 		return ctx.Err()
 	}
 	wait := ctx
@@ -52,7 +53,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	}
 	// Messages of waiting runs suggest a max duration that ends before a reservation. That advice gets out of date.
 	considerAdvice(view, now, consider)
-	for r := range view.PendingRuns() {
+	for _, r := range queue.Front(view).Runs {
 		switch {
 		case r.Reason == model.ReasonRestartBackoff:
 			consider(r.NotBefore.Sub(now))

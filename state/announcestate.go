@@ -47,7 +47,7 @@ func (s announceState) GangMembers(inst *model.Instance) []*model.Instance {
 
 func (s announceState) EventsSince(at time.Time) iter.Seq[*model.Event] {
 	return func(yield func(*model.Event) bool) {
-		for row := range events.ScanReverse(s.txn) {
+		for row := range events.ScanBackward(s.txn, "id") {
 			for i := range row.Events {
 				if row.Events[i].At.Before(at) || !yield(&row.Events[i]) {
 					return

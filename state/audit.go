@@ -16,7 +16,8 @@ import (
 // audits has a record of each command from a person, also of refused commands. An external run is a program outside of
 // berth that asks for permission before each paid call, a "step". Commands about steps have a record only if they were
 // refused (isStep). Changes that the cluster makes by itself are in the events.
-var audits = memdb.NewTable("audits", func(r *model.AuditRecord) []byte { return memdb.Key(r.Number) })
+var audits = &memdb.Table[model.AuditRecord]{Name: "audits", IsCold: func(*model.AuditRecord) bool { return true },
+	Indexes: []memdb.Index[model.AuditRecord]{{Name: "id", Key: func(r *model.AuditRecord) []byte { return memdb.Key(r.Number) }}}}
 
 // addAuditRecord writes who asked for the command of this entry, and the result.
 func (t *entryTx) addAuditRecord(cmd Command, res Result) {
@@ -140,8 +141,16 @@ func lastAudit(in memdb.Reader) uint64 {
 
 // LatestAudits returns the audit records, the latest first.
 func (v View) LatestAudits() iter.Seq[*model.AuditRecord] {
-	return audits.ScanReverse(v.txn)
+	return audits.ScanBackward(v.txn, "id")
 }
+
+// AuditsBefore is LatestAudits for the records below a number.
+func (v View) AuditsBefore(number uint64) iter.Seq[*model.AuditRecord] {
+	return audits.ScanBelow(v.txn, "id", number)
+}
+
+// CountAudits returns the number of audit records without reading them.
+func (v View) CountAudits() int { return audits.Count(v.txn, "id") }
 
 // Audits returns the audit records from a number on, the oldest first.
 func (v View) Audits(from uint64) iter.Seq[*model.AuditRecord] {

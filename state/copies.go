@@ -205,7 +205,7 @@ func (c *RemoveCopy) apply(t *entryTx) error {
 	t.result.Object = old.ID
 	t.volumes.deleteCopy(old)
 	if t.env.Role != model.RoleSystem {
-		for x := range volumes.Scan(t, "workspace", v.Workspace) {
+		for x := range volumes.Scan(t, "lasting", v.Workspace) {
 			if x.ShowsCopy == old.ID && !x.Purging {
 				t.volumes.purge(x, "the copy that it shows was removed by "+t.env.Principal)
 			}

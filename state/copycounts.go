@@ -32,8 +32,9 @@ func (v View) CountCopiesLeft(node string, now time.Time) (count int) {
 			}
 		}
 	}
-	planner := newOutputPlanner(v, now)
-	for _, o := range allOutputs(v) {
+	planner, all := newOutputPlanner(v, now), outputList{}
+	all.addAll(v)
+	for _, o := range all.outputs {
 		source, saved := FindOutputSource(v, o, now), SavedOutput(v, o)
 		if source != nil && (source.Node == node || saved != nil && saved.Keeper == node) {
 			if next, _ := planner.findMissingCopy(o, source); next != nil && next.Failure == nil {

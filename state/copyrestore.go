@@ -112,7 +112,7 @@ func (c *ShowCopy) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	for x := range volumes.Scan(t, "workspace", v.Workspace) {
+	for x := range volumes.Scan(t, "lasting", v.Workspace) {
 		if x.ShowsCopy == from.ID && x.Owner == v.Owner && !x.Purging && !isOutOfReach(t, x) {
 			t.result.Object = x.ID
 			return nil

@@ -34,13 +34,6 @@ func updateLinks(txn *memdb.Txn, dependent string, before, after []model.Depende
 	}
 }
 
-// rebuildLinks computes all links.
-func rebuildLinks(txn *memdb.Txn) {
-	for inst := range instances.Scan(txn, "id") {
-		updateLinks(txn, inst.ID, nil, inst.After)
-	}
-}
-
 // dependencyID returns the id by which dependencies name an instance. A gang counts as one job.
 func dependencyID(inst *model.Instance) string { return cmp.Or(inst.Group, inst.ID) }
 
@@ -279,7 +272,6 @@ func dependencyFactsOf(i *model.Instance) dependencyFacts {
 func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	inst := cmp.Or(after, before)
 	before, after = cmp.Or(before, &noInstance), cmp.Or(after, &noInstance)
-	updateLinks(t.Txn, inst.ID, before.After, after.After)
 	hasChanged := dependencyFactsOf(before) != dependencyFactsOf(after)
 	if hasChanged && len(after.After) > 0 || !slices.Equal(before.After, after.After) {
 		t.staleDependents.add(inst.ID)

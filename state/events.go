@@ -2,8 +2,10 @@ package state
 
 import (
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"berth/gpu"
 	"berth/model"
@@ -84,6 +86,16 @@ func (t *entryTx) storeEvents() *eventRow {
 		events.Delete(t, e)
 	}
 	return row
+}
+
+// HasRunStartedSince reports whether a stored event says that a run on a node has begun to run since a time.
+func (v View) HasRunStartedSince(node string, since time.Time) bool {
+	for row := range takeWhile(events.ScanBackward(v, "id"), func(row *eventRow) bool { return !row.Events[0].At.Before(since) }) {
+		if slices.ContainsFunc(row.Events, func(e model.Event) bool { return e.Node == node && e.Type == "run."+string(model.PhaseRunning) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // EventRecord is an event with its number and the names of its objects, for readers outside the cluster.

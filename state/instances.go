@@ -10,11 +10,13 @@ import (
 // An instance is what a user creates: a job or an interactive container, with its settings and its volume. Each start of
 // an instance is a run (runs.go). Commands set Instance.Desired, and the status follows from the latest run.
 
-var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb.Index[model.Instance]{
+var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.Instance).IsEndedJob, Indexes: []memdb.Index[model.Instance]{
 	{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
 	{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
-	// current: see CurrentInstances
-	{Name: "current", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.IsCurrent(), i.Workspace, i.ID) }},
+	// live: see InstancesWithoutEndedJobs
+	{Name: "live", Key: func(i *model.Instance) []byte {
+		return memdb.KeyIf(!i.IsEndedJob() || i.Array != "", i.Workspace, i.ID)
+	}},
 	// The name of a deleted instance is free at once. The row stays until the container is
 	// gone.
 	{Name: "name", Key: func(i *model.Instance) []byte {
@@ -57,6 +59,13 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", Indexes: []memdb
 	{Name: "image", Key: func(i *model.Instance) []byte { return memdb.KeyIf(neededDigest(i) != "", i.Spec.ImageDigest, i.ID) }},
 	// expiring: ended jobs by the time of their warning or their deletion
 	{Name: "expiring", Key: func(i *model.Instance) []byte { return dueKey(jobDueAt(i), i.ID) }},
+	// warned: see ExpiringJobs
+	{Name: "warned", Key: func(i *model.Instance) []byte {
+		if !i.ExpiresSoon() || i.Rank > 0 {
+			return nil
+		}
+		return memdb.Key(i.Workspace, i.Owner, dueKey(i.ExpiresAt, i.ID))
+	}},
 }}
 
 // StartInstance starts a stopped or failed instance. For a running instance nothing changes. A

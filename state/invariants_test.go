@@ -50,6 +50,7 @@ var invariantsAll = func() []invariant {
 		{cardsHold, []string{d, cards.Name}},
 		{removalsHold, []string{removedUsers.Name, members.Name}}, {formerUsersRunNothing, []string{i, r}},
 		{spaceHolds, []string{usedSpaces.Name}}, {storageSumsHold, []string{v, copies.Name, outputCopies.Name}}, {grantsHold, nil}, {livesPaid, nil},
+		{statusCountsHold, []string{i, r}}, {lateVolumesHold, []string{v, outputCopies.Name}},
 		{usageFollows, nil}, {ratesFrozen, nil}, {ledgerForward, nil}, {usageTotals, nil},
 	}
 }()

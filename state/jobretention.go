@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -154,19 +155,37 @@ func (t retentionRules) warn(first *model.Instance) {
 			names, from = append(names, job.JobName()), earliestKnown(from, e.ExpiresAt)
 		}
 	}
-	t.addEventOf("instance.expires_soon", first, "", DescribeExpiry(names, from))
+	names = slices.Compact(slices.Sorted(slices.Values(names))) // a gang is there once for each member
+	t.addEventOf("instance.expires_soon", first, "", describeExpiry(names, len(names), from))
 }
 
-// DescribeExpiry returns the warning about jobs of which the first is deleted at a time. names isn't empty, and may
-// have the name of a gang once for each member.
-func DescribeExpiry(names []string, from time.Time) string {
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	if len(names) == 1 {
+// ExpiringJobs returns a warning for each owner in a workspace who was told that jobs are deleted soon, with the first of
+// these jobs.
+func (v View) ExpiringJobs(workspaceID string) iter.Seq2[*model.Instance, string] {
+	return func(yield func(*model.Instance, string) bool) {
+		for first := range instances.ScanHeads(v, "warned", 1, func(job *model.Instance) []byte { return memdb.Key(job.Workspace, job.Owner) }, workspaceID) {
+			var names []string
+			for job := range instances.Scan(v, "warned", workspaceID, first.Owner) {
+				if names = append(names, job.JobName()); len(names) == shortListLength {
+					break
+				}
+			}
+			slices.Sort(names)
+			if !yield(first, describeExpiry(names, instances.Count(v, "warned", workspaceID, first.Owner), first.ExpiresAt)) {
+				return
+			}
+		}
+	}
+}
+
+// describeExpiry returns the warning about a number of jobs, of which the first is deleted at a time. names needn't be complete.
+func describeExpiry(names []string, count int, from time.Time) string {
+	if count == 1 {
 		return fmt.Sprintf("job %s is deleted on %s, with its files, logs and results. To keep it: berth job keep %[1]s",
 			names[0], words.Time(from))
 	}
 	return fmt.Sprintf("jobs %s are deleted from %s on, with their files, logs and results. To see the dates: berth job ls -o wide. "+
-		"To keep a job: berth job keep NAME", shortList(names), words.Time(from))
+		"To keep a job: berth job keep NAME", shortListOf(names, count), words.Time(from))
 }
 
 // expire deletes an ended job, whose files are deleted now. reason and why are for the event.

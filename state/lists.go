@@ -27,11 +27,15 @@ func valuesOf[T any](rows iter.Seq[*T]) []T {
 	return all
 }
 
+const shortListLength = 3
+
 // shortList joins the first three names, and counts the rest.
-func shortList(names []string) string {
-	const most = 3
-	if len(names) <= most {
+func shortList(names []string) string { return shortListOf(names, len(names)) }
+
+// shortListOf is shortList for the first names of a list with a length.
+func shortListOf(names []string, length int) string {
+	if length <= shortListLength {
 		return strings.Join(names, ", ")
 	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:shortListLength], ", "), length-shortListLength)
 }

@@ -19,8 +19,16 @@ const maxLogOrders = 500
 
 // heldKey is the key of a run in the index "held", which has the runs whose logs stay as long as their job.
 func heldKey(r *model.Run) []byte {
-	isHeld := r.Log == model.LogKept && r.LogExpiresAt.IsZero()
-	return memdb.KeyIf(isHeld, cmp.Or(r.Array, r.Instance), r.Instance, uint64(max(0, r.Attempt)), r.ID) // #nosec G115 -- not negative
+	isHeld, job := r.Log == model.LogKept && r.LogExpiresAt.IsZero(), cmp.Or(r.Array, r.Instance)
+	return memdb.KeyIf(isHeld, job, memberOrEmpty(job, r.Instance), uint64(max(0, r.Attempt)), r.ID) // #nosec G115 -- not negative
+}
+
+// memberOrEmpty returns the id of an array's member, and nothing for the job itself. That keeps the keys of most jobs short.
+func memberOrEmpty(job, instance string) string {
+	if instance == job {
+		return ""
+	}
+	return instance
 }
 
 // keepLog decides how long to keep the log of run n, which ends now. The caller writes n.
@@ -33,7 +41,7 @@ func (t runRules) keepLog(n *model.Run) {
 	job := instances.Get(t, "id", cmp.Or(n.Array, n.Instance))
 	if job == nil || job.Kind != model.KindJob || job.Desired == model.DesiredDeleted {
 		n.LogExpiresAt = t.limitLogTime(n, until)
-	} else if oldest := memdb.First(runs.Scan(t, "held", job.ID, n.Instance)); oldest != nil && oldest.Attempt <= n.Attempt-maxHeldLogs {
+	} else if oldest := memdb.First(runs.Scan(t, "held", job.ID, memberOrEmpty(job.ID, n.Instance))); oldest != nil && oldest.Attempt <= n.Attempt-maxHeldLogs {
 		t.releaseLog(oldest, until)
 	}
 }

@@ -80,7 +80,7 @@ func describeExcluded(in memdb.Reader, n *model.Node) string {
 		parts = append(parts, fmt.Sprintf("%s on, but couldn't start there now (berth node drain %s stops all its runs)",
 			countedForm(count, "run goes", "runs go"), n.Name))
 	}
-	for v := range volumes.Scan(in, "node", n.ID) {
+	for v := range memdb.Filter(volumes.Scan(in, "lasting"), func(v *model.Volume) bool { return v.Node == n.ID }) {
 		if inst := instances.Get(in, "id", v.Instance); inst != nil && !v.Detached &&
 			inst.Kind != model.KindJob && !NodeRuleOf(in, inst.Workspace, &inst.Resources).Allows(n) {
 			names = append(names, inst.Name)

@@ -54,7 +54,7 @@ type UpdateOutputCopies struct {
 func (c *UpdateOutputCopies) apply(t *entryTx) error {
 	planner := newOutputPlanner(t, t.at)
 	for _, o := range c.Outputs {
-		next, obsolete := planner.plan(o)
+		next, obsolete := planner.plan(o, FindOutputSource(t, o, t.at))
 		for _, old := range obsolete {
 			t.deleteOutputCopy(old)
 		}

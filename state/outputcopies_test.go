@@ -24,7 +24,7 @@ const bothOnN2 = "log complete n2, results complete n2"
 var savedData = EndOutputCopy{Stored: model.StoredOutput{Folder: "f", MiB: 10}}
 
 func (w transferWorld) applyDueOutputs() {
-	for _, cmd := range w.store.View().DueOutputs(w.clock) {
+	for _, cmd := range new(OutputScan).All(w.store.View(), w.clock) {
 		w.apply(cmd, Caller{Role: model.RoleSystem})
 	}
 }
@@ -73,6 +73,32 @@ func TestOutputsAreCopiedAgain(t *testing.T) {
 			w.wantOutputs(want)
 		})
 	}
+}
+
+// Between two scans of all outputs, the leader reads only what has changed or is unfinished.
+func TestScansOfChangedOutputs(t *testing.T) {
+	w, scan := newTransferWorld(t, "kind=job"), new(OutputScan)
+	scan.All(w.store.View(), w.clock)
+	expectDue := func(count int) {
+		t.Helper()
+		due := scan.Changed(w.store.View(), w.clock)
+		for _, cmd := range due {
+			count -= len(cmd.(*UpdateOutputCopies).Outputs)
+			w.apply(cmd, Caller{Role: model.RoleSystem})
+		}
+		expectEqual(t, "missing outputs", count, 0)
+	}
+	w.stop()
+	expectDue(2)
+	w.finishOutputs(EndOutputCopy{Error: "e"})
+	expectDue(0)
+	w.want("clock 1h") // no row changes
+	expectDue(2)
+	w.finishOutputs(savedData)
+	expectDue(0)
+	expectEqual(t, "unsettled outputs", len(scan.unsettled), 0)
+	w.play("delete nb\nRemoveVolume ID=v")
+	expectDue(2)
 }
 
 func TestResultsLeaveAKeeperThatGetsTheirVolume(t *testing.T) {

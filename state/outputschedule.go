@@ -19,26 +19,6 @@ const (
 	maxUpdatedOutputs = 500 // in one command
 )
 
-// DueOutputs returns the commands that the leader has to propose for the copies of outputs.
-func (v View) DueOutputs(now time.Time) []Command {
-	if !v.CanStoreCopies() && memdb.First(v.OutputCopies()) == nil {
-		return nil
-	}
-	planner, due := newOutputPlanner(v, now), &UpdateOutputCopies{}
-	for _, o := range allOutputs(v) {
-		if next, obsolete := planner.plan(o); next != nil || len(obsolete) > 0 {
-			due.Outputs = append(due.Outputs, o)
-		}
-		if len(due.Outputs) == maxUpdatedOutputs {
-			break
-		}
-	}
-	if len(due.Outputs) == 0 {
-		return nil
-	}
-	return []Command{due}
-}
-
 // outputPlanner decides about many outputs, and reads the room of the nodes only once.
 type outputPlanner struct {
 	in      memdb.Reader
@@ -62,9 +42,8 @@ func newOutputPlanner(in memdb.Reader, now time.Time) *outputPlanner {
 	return p
 }
 
-// plan returns the copy of an output to begin now, without its id, and the copies to delete.
-func (p *outputPlanner) plan(o model.Output) (next *model.OutputCopy, obsolete []*model.OutputCopy) {
-	source := FindOutputSource(p.in, o, p.now)
+// plan returns the copy of an output to begin now, without its id, and the copies to delete. source may be nil.
+func (p *outputPlanner) plan(o model.Output, source *OutputSource) (next *model.OutputCopy, obsolete []*model.OutputCopy) {
 	if source == nil {
 		return nil, slices.Collect(copiesOfOutput(p.in, o))
 	}
@@ -161,14 +140,4 @@ func OutputRoom(in memdb.Reader, c *model.OutputCopy) int64 {
 		}
 	}
 	return max(0, min(left/2, CopyRoom(in, c.Keeper)))
-}
-
-// whyResultsAreLate says why the copy of a job's results hasn't even begun for a whole interval; empty: it has, or isn't due.
-func whyResultsAreLate(in memdb.Reader, v *model.Volume, now time.Time) string {
-	interval := copySettings(in).Interval()
-	isBegun := memdb.Count(copiesOfOutput(in, ResultsOf(v.ID)), func(c *model.OutputCopy) bool { return !c.IsOutdated }) > 0
-	if isBegun || interval == 0 || v.Job == "" || !v.OnDisk || v.Purging || v.IdleMiB == 0 || now.Before(cmp.Or(v.IdleSince, v.UpdatedAt).Add(interval)) {
-		return ""
-	}
-	return "its results have no copy: " + cmp.Or(whySourceIsUnusable(in, v), "no other node takes copies, or its own node is behind (berth node ls)")
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"iter"
 	"time"
 
 	"berth/model"
@@ -78,24 +79,39 @@ func IsVolumeOfJob(in memdb.Reader, v *model.Volume) bool {
 	return inst != nil && inst.Kind == model.KindJob
 }
 
-// allOutputs returns the outputs that should have a copy or have one, each once.
-func allOutputs(in memdb.Reader) (all []model.Output) {
-	isListed := map[model.Output]bool{}
-	add := func(o model.Output) {
-		if !isListed[o] {
-			all, isListed[o] = append(all, o), true
+// outputList has outputs that should have a copy or have one, each once.
+type outputList struct {
+	outputs  []model.Output
+	isListed map[model.Output]bool
+}
+
+func (l *outputList) add(o model.Output) {
+	if l.isListed == nil {
+		l.isListed = map[model.Output]bool{}
+	}
+	if !l.isListed[o] {
+		l.outputs, l.isListed[o] = append(l.outputs, o), true
+	}
+}
+
+func (l *outputList) addAll(in memdb.Reader) {
+	l.addRows(in, runs.Scan(in, "held"), volumes.Scan(in, "id"), outputCopies.Scan(in, "output"))
+}
+
+// addRows adds the outputs that some rows belong to.
+func (l *outputList) addRows(in memdb.Reader, someRuns iter.Seq[*model.Run], someVolumes iter.Seq[*model.Volume], someCopies iter.Seq[*model.OutputCopy]) {
+	hasCopy := func(o model.Output) bool { return memdb.First(copiesOfOutput(in, o)) != nil }
+	for run := range someRuns {
+		if o := LogOf(run.ID); heldKey(run) != nil || hasCopy(o) {
+			l.add(o)
 		}
 	}
-	for run := range runs.Scan(in, "held") {
-		add(LogOf(run.ID))
-	}
-	for v := range volumes.Scan(in, "id") {
-		if v.ShowsCopy == "" && IsVolumeOfJob(in, v) {
-			add(ResultsOf(v.ID))
+	for v := range someVolumes {
+		if o := ResultsOf(v.ID); v.ShowsCopy == "" && IsVolumeOfJob(in, v) || hasCopy(o) {
+			l.add(o)
 		}
 	}
-	for c := range outputCopies.Scan(in, "output") {
-		add(c.Output)
+	for c := range someCopies {
+		l.add(c.Output)
 	}
-	return all
 }

@@ -83,7 +83,7 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 	}
 	db := newDatabase()
 	txn := db.Begin()
-	if err := schema.ReadSnapshot(io.MultiReader(content...), txn); err != nil {
+	if err := schema.ReadSnapshot(io.MultiReader(content...), snapshotTx{txn}); err != nil {
 		// The server that proposed the entry has read the same bytes without an error. So this server must have an older
 		// version of berthd.
 		t.fatal = fmt.Errorf("the cluster was restored from a snapshot that this server can't read: %w", err)
@@ -128,7 +128,7 @@ func (v View) isPristine() bool {
 // higher than those of both states, so that events, epochs and versions stay in order.
 func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	saved, replaced := meta.Get(txn, "id", metaKey), t.cluster()
-	rebuildDerived(txn)
+	restoreAssignedTimes(txn)
 	if last := events.Last(t.Txn); last != nil {
 		t.minEventSeq = last.nextSeq()
 	}

@@ -15,7 +15,7 @@ import (
 // stopping → succeeded, failed, stopped or lost. Phase is what has happened, and Desired is what the node must do. A
 // restart is a new run.
 
-var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Run]{
+var runs = &memdb.Table[model.Run]{Name: "runs", IsCold: isRunOver, Indexes: []memdb.Index[model.Run]{
 	{Name: "id", Key: func(r *model.Run) []byte { return memdb.Key(r.ID) }},
 	{Name: "workspace", Key: func(r *model.Run) []byte { return memdb.Key(r.Workspace, r.ID) }},
 	// pending: the queue, by age
@@ -26,10 +26,10 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 	{Name: "restarting", Key: func(r *model.Run) []byte { return memdb.KeyIf(isPendingJobRestart(r), r.ID) }},
 	// stopping: the active runs whose end a user waits for
 	{Name: "stopping", Key: func(r *model.Run) []byte { return memdb.KeyIf(isStoppingOnRequest(r), r.ID) }},
-	// live: by workspace, the active runs, which count for concurrency, and the pending runs
+	// live: by workspace, the active runs, which count for concurrency, and the pending runs by their groups
 	{Name: "live", Key: func(r *model.Run) []byte {
 		if r.Phase == model.PhasePending && !r.AwaitsDependencies {
-			return memdb.Key(r.Workspace, RunsWaiting, r.ID)
+			return memdb.Key(queueGroupKey(r), r.QueueKey+r.ID)
 		}
 		return memdb.KeyIf(r.Phase.IsActive(), r.Workspace, RunsActive, r.ID)
 	}},
@@ -65,6 +65,15 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 	{Name: "ended", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(isFoldable(r), uint64(max(0, r.Times.Ended.UnixMicro())), r.ID) // #nosec G115 -- not negative
 	}},
+	// troubled: see TroubledRuns
+	{Name: "troubled", Key: func(r *model.Run) []byte {
+		if !r.Phase.IsTerminal() || r.UnpaidMS == 0 && !(r.Phase == model.PhaseFailed && model.IsStartFailure(r.Reason)) {
+			return nil
+		}
+		return dueKey(r.Times.Ended, r.ID)
+	}},
+	// volume: the runs on each volume except the first, whose id is that of the volume
+	{Name: "volume", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Volume != "" && r.Volume != r.ID, r.Volume, r.ID) }},
 	// connected: by node, the members of gangs that have a network
 	{Name: "connected", Key: func(r *model.Run) []byte { return memdb.KeyIf(len(r.Members) > 0, r.Node, r.ID) }},
 	// node: the runs that the agent of a node must know, which are the active runs and those
@@ -73,6 +82,8 @@ var runs = &memdb.Table[model.Run]{Name: "runs", Indexes: []memdb.Index[model.Ru
 		return memdb.KeyIf(r.Node != "" && (r.Phase.IsActive() || r.Unreleased), r.Node, r.ID)
 	}},
 }}
+
+func isRunOver(r *model.Run) bool { return r.Phase.IsTerminal() && !r.Unreleased }
 
 // The groups of the index live, and of CountRuns.
 const (

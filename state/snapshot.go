@@ -35,10 +35,10 @@ func (s *Snapshot) Write(w io.Writer) error {
 func (s *Store) Restore(r io.Reader) error {
 	db := newDatabase()
 	txn := db.Begin()
-	if err := schema.ReadSnapshot(r, txn); err != nil {
+	if err := schema.ReadSnapshot(r, snapshotTx{txn}); err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
-	rebuildDerived(txn)
+	restoreAssignedTimes(txn)
 	db.Commit(txn)
 	s.db.Swap(db).Close()
 	v := s.View()
@@ -70,7 +70,7 @@ func (v View) Contents() (c model.StateCounts) {
 		}
 		c.SpentMicroUSD += money.Account(w.ID).Spent
 	}
-	c.Instances, c.Nodes, c.Volumes = countRows(v.undeletedInstances()), countRows(v.Nodes()), countRows(volumes.Scan(v.txn, "id"))
+	c.Instances, c.Nodes, c.Volumes = countRows(v.undeletedInstances()), countRows(v.Nodes()), volumes.Count(v.txn, "id")
 	c.LiveRuns = int(runCountOf(v.txn, "", RunsActive))
 	return c
 }

@@ -248,15 +248,6 @@ func addToSum(txn *memdb.Txn, sum usedSpace, s spaceUse, sign int64) {
 	usedSpaces.Put(txn, &sum)
 }
 
-// rebuildSpace computes all sums.
-func rebuildSpace(txn *memdb.Txn) {
-	for _, table := range savedTables {
-		for row := range table.Rows(txn) {
-			updateSpace(txn, nil, row)
-		}
-	}
-}
-
 // spaceOf returns the space that the owner of a row uses, and the limit. With a user it is the
 // space of this user's rows.
 func spaceOf(in memdb.Reader, s spaceUse, user string) (sum usedSpace, limit spaceLimit) {

@@ -50,7 +50,11 @@ func spaceHolds(_, v View, _ Command) error {
 	for _, sum := range collect(usedSpaces.Scan(again, "id")) {
 		usedSpaces.Delete(again, sum)
 	}
-	rebuildSpace(again)
+	for _, table := range savedTables {
+		for row := range table.Rows(again) {
+			updateSpace(again, nil, row)
+		}
+	}
 	have, want := collect(usedSpaces.Scan(v.txn, "id")), collect(usedSpaces.Scan(again, "id"))
 	if len(have) != len(want) {
 		return fmt.Errorf("%d owners use space, and %d have a sum", len(want), len(have))

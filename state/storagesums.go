@@ -12,8 +12,17 @@ type StorageSums struct {
 	PromisedMiB int64  // of the volumes that aren't lost
 	DetachedMiB int64  // the part of PromisedMiB that belongs to detached volumes
 	IdleMiB     int64  // of the volumes that no run uses
-	LostVolumes int64
 	CopiesMiB   int64
+
+	Attached, Detached, Lost VolumeSum // a lost volume counts only as lost
+}
+
+// VolumeSum is a number of volumes with the sum of their full sizes.
+type VolumeSum struct{ Count, SizeMiB int64 }
+
+func (s *VolumeSum) add(more VolumeSum, sign int64) {
+	s.Count += sign * more.Count
+	s.SizeMiB += sign * more.SizeMiB
 }
 
 // storageSums is updated by each write. Snapshots don't contain it.
@@ -32,11 +41,13 @@ func storageOfRow(row any) (s StorageSums) {
 	switch r := row.(type) {
 	case *model.Volume:
 		s = StorageSums{Keeper: r.Node, PromisedMiB: r.PromisedMiB(), IdleMiB: min(r.IdleMiB, r.SizeMiB)}
-		if r.IsLost() {
-			s.PromisedMiB, s.LostVolumes = 0, 1
-		}
-		if r.Detached {
-			s.DetachedMiB = s.PromisedMiB
+		switch one := (VolumeSum{1, r.SizeMiB}); {
+		case r.IsLost():
+			s.PromisedMiB, s.Lost = 0, one
+		case r.Detached:
+			s.DetachedMiB, s.Detached = s.PromisedMiB, one
+		default:
+			s.Attached = one
 		}
 	case *model.Copy:
 		s = StorageSums{Keeper: r.Keeper, CopiesMiB: r.StoredMiB}
@@ -62,17 +73,11 @@ func addStorage(txn *memdb.Txn, more StorageSums, sign int64) {
 	s.PromisedMiB += sign * more.PromisedMiB
 	s.DetachedMiB += sign * more.DetachedMiB
 	s.IdleMiB += sign * more.IdleMiB
-	s.LostVolumes += sign * more.LostVolumes
+	s.Attached.add(more.Attached, sign)
+	s.Detached.add(more.Detached, sign)
+	s.Lost.add(more.Lost, sign)
 	s.CopiesMiB += sign * more.CopiesMiB
 	if storageSums.Put(txn, &s); s == (StorageSums{Keeper: s.Keeper}) {
 		storageSums.Delete(txn, &s)
-	}
-}
-
-func rebuildStorageSums(txn *memdb.Txn) {
-	for _, table := range []memdb.AnyTable{volumes, copies, outputCopies} {
-		for row := range table.Rows(txn) {
-			updateStorageSums(txn, nil, row)
-		}
 	}
 }

@@ -18,9 +18,12 @@ func storageSumsHold(_, v View, _ Command) error {
 	for x := range volumes.Scan(v, "id") {
 		add(x.Node, func(s *StorageSums) {
 			if s.IdleMiB += min(x.IdleMiB, x.SizeMiB); x.IsLost() {
-				s.LostVolumes++
+				s.Lost.add(VolumeSum{1, x.SizeMiB}, 1)
 			} else if s.PromisedMiB += x.PromisedMiB(); x.Detached {
 				s.DetachedMiB += x.PromisedMiB()
+				s.Detached.add(VolumeSum{1, x.SizeMiB}, 1)
+			} else {
+				s.Attached.add(VolumeSum{1, x.SizeMiB}, 1)
 			}
 		})
 	}

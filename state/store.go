@@ -10,7 +10,6 @@ package state
 import (
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"berth/state/billing"
 	"berth/state/memdb"
@@ -90,9 +89,6 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	obsoleteFiles, copies, outputCopies,
 })
 
-// derivedTables are computed from savedTables after a restore.
-var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, storageSums, dependencyLinks}
-
 var schema = memdb.NewSchema(savedTables, derivedTables)
 
 // exportEvents passes the events of a row, which may be nil, to onEvents. A panic in onEvents is caught: the state keeps
@@ -101,21 +97,4 @@ func (h *hooks) exportEvents(row *eventRow, s announceState) {
 	if row != nil && h.onEvents != nil {
 		_ = h.onPanic.Guard("the export of events", func() error { h.onEvents(row.records(s)); return nil })
 	}
-}
-
-// rebuildDerived computes the data that snapshots don't contain: run counts, used space, sums of storage, links of
-// dependencies and Meter.AssignedAt.
-func rebuildDerived(txn *memdb.Txn) {
-	for r := range runs.Scan(txn, "id") {
-		updateRunCounts(txn, nil, r)
-	}
-	rebuildSpace(txn)
-	rebuildStorageSums(txn)
-	rebuildLinks(txn)
-	billing.SetAssignedTimes(txn, func(run string) (at time.Time) {
-		if r := runs.Get(txn, "id", run); r != nil {
-			at = r.Times.Assigned
-		}
-		return at
-	})
 }

@@ -88,27 +88,18 @@ func (t *entryTx) DeleteRow(in memdb.AnyTable, row any) (was any) {
 func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 	// checkSpace refuses a command whose rows in t.grown exceed a space limit. Usage and ledger entries are exempt: they
 	// record the costs at the end of a run or of a paid call, and no limit may prevent such an end.
-	if s := updateSpace(t.Txn, was, row); s.kind != "" && to != billing.UsageSums && to != billing.Ledger && !slices.Contains(t.grown, s) {
+	if s := updateDerived(t.Txn, was, row); s.kind != "" && to != billing.UsageSums && to != billing.Ledger && !slices.Contains(t.grown, s) {
 		t.grown = append(t.grown, s)
 	}
-	updateStorageSums(t.Txn, was, row)
-	if to == runs {
-		old, _ := was.(*model.Run)
-		now, _ := row.(*model.Run)
-		updateRunCounts(t.Txn, old, now)
-	}
 	if to == instances {
-		old, _ := was.(*model.Instance)
-		now, _ := row.(*model.Instance)
+		old, now := rowAs[model.Instance](was), rowAs[model.Instance](row)
 		t.dependencies.noteInstance(old, now)
 		t.arrays.noteInstance(cmp.Or(now, old))
 		t.noteImageUse(old, now)
 		t.retention.noteInstance(cmp.Or(now, old))
 	}
 	if to == devices {
-		old, _ := was.(*gpu.Device)
-		now, _ := row.(*gpu.Device)
-		t.cards.noteDevice(old, now)
+		t.cards.noteDevice(rowAs[gpu.Device](was), rowAs[gpu.Device](row))
 	}
 	t.noteGuaranteeChange(was, row)
 	t.noteWarningChange(was, row)

@@ -105,10 +105,25 @@ func (v View) Instances(workspaceID, from string) iter.Seq[*model.Instance] {
 		func(i *model.Instance) bool { return i.Workspace == workspaceID })
 }
 
-// CurrentInstances is Instances for the instances of model.Instance.IsCurrent. It reads no ended job.
-func (v View) CurrentInstances(workspaceID, from string) iter.Seq[*model.Instance] {
-	return takeWhile(instances.ScanFrom(v.txn, "current", workspaceID, from),
-		func(i *model.Instance) bool { return i.Workspace == workspaceID })
+// InstancesWithoutEndedJobs returns the instances of a workspace by id. Of the ended jobs, it has only the few members of
+// arrays whose rows aren't deleted yet.
+func (v View) InstancesWithoutEndedJobs(workspaceID string) iter.Seq[*model.Instance] {
+	return instances.Scan(v.txn, "live", workspaceID)
+}
+
+// NewestInstances returns the instances of a workspace, the newest first. With a text, it returns only the undeleted
+// instances whose name contains the text, in the reverse order of their names.
+func (v View) NewestInstances(workspaceID, text string) iter.Seq[*model.Instance] {
+	if text != "" {
+		return instances.Search(v.txn, "name", text, workspaceID)
+	}
+	return instances.ScanBackward(v.txn, "workspace", workspaceID)
+}
+
+// WarnedInstances returns the instances whose deletion at the end of their lifetime is announced.
+func (v View) WarnedInstances() iter.Seq[*model.Instance] {
+	due := takeWhile(instances.Scan(v.txn, "due"), func(i *model.Instance) bool { return !instanceDueAt(i).After(v.At().Add(endWarning)) })
+	return memdb.Filter(due, func(i *model.Instance) bool { return i.Warning != nil })
 }
 
 func (v View) Run(id string) *model.Run { return runs.Get(v.txn, "id", id) }
@@ -143,6 +158,20 @@ func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 
 // AllRuns returns all runs of the cluster, also ended ones.
 func (v View) AllRuns() iter.Seq[*model.Run] { return runs.Scan(v.txn, "id") }
+
+// RunsWrittenSince returns the runs that differ from those of an earlier view, without reading the others. For the zero
+// View, these are all runs.
+func (v View) RunsWrittenSince(earlier View) iter.Seq[*model.Run] {
+	if earlier.txn == nil {
+		return v.AllRuns()
+	}
+	return runs.WrittenSince(v, earlier)
+}
+
+// TroubledRuns returns the runs that have ended since a time, and have failed to start or have lived beyond their paid time.
+func (v View) TroubledRuns(since time.Time) iter.Seq[*model.Run] {
+	return runs.ScanFrom(v.txn, "troubled", dueKey(since, ""))
+}
 
 // PendingRuns returns the runs that wait for a node, the oldest first. Runs that wait for dependencies aren't among them.
 func (v View) PendingRuns() iter.Seq[*model.Run] { return runs.Scan(v.txn, "pending") }

@@ -178,9 +178,9 @@ const maxDrainMoves = 2
 
 // dueMoves returns the next moves that empty a node with DrainsVolumes.
 func dueMoves(in memdb.Reader, node *model.Node, now time.Time) (moves []Command) {
-	places := maxDrainMoves - memdb.Count(volumes.Scan(in, "node", node.ID), (*model.Volume).IsMoving)
-	for v := range volumes.Scan(in, "node", node.ID) {
-		if len(moves) < places && MayMove(in, v, now) {
+	places := maxDrainMoves - memdb.Count(volumes.Scan(in, "orders", node.ID), (*model.Volume).IsMoving)
+	for v := range takeWhile(volumes.Scan(in, "node", node.ID), func(*model.Volume) bool { return len(moves) < places }) {
+		if MayMove(in, v, now) {
 			if target, _ := planMove(in, v, ""); target != nil {
 				moves = append(moves, &MoveVolume{ID: v.ID})
 			}

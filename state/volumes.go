@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 
 // volumes has the directories of instances on the disks of nodes. A row is deleted only after
 // the node has confirmed the deletion of the directory.
-var volumes = &memdb.Table[model.Volume]{Name: "volumes", Indexes: []memdb.Index[model.Volume]{
+var volumes = &memdb.Table[model.Volume]{Name: "volumes", IsCold: holdsFinalResults, Indexes: []memdb.Index[model.Volume]{
 	{Name: "id", Key: func(v *model.Volume) []byte { return memdb.Key(v.ID) }},
 	{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
 	{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
@@ -24,7 +25,11 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", Indexes: []memdb.Index
 	}},
 	// copied: by node, the volumes that get regular copies
 	{Name: "copied", Key: func(v *model.Volume) []byte { return memdb.KeyIf(getsCopies(v), v.Node, v.ID) }},
-	{Name: "job", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job != "", v.Job, v.Instance, v.ID) }},
+	{Name: "job", Key: func(v *model.Volume) []byte {
+		return memdb.KeyIf(v.Job != "", v.Job, memberOrEmpty(v.Job, v.Instance), v.ID)
+	}},
+	// lasting: the volumes that don't expire with a job
+	{Name: "lasting", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job == "", v.Workspace, v.ID) }},
 	{Name: "file", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.File != "", v.File) }},
 	// arrival: by the node that receives the volume
 	{Name: "arrival", Key: func(v *model.Volume) []byte {
@@ -334,10 +339,28 @@ func (v View) NodeVolumes(node string) iter.Seq[*model.Volume] {
 	return volumes.Scan(v.txn, "node", node)
 }
 
+// VolumesOf returns the volumes whose present or last instance has an id, oldest first. For an array, it returns the volumes
+// of all members. It reads no volumes of other jobs.
+func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
+	job, _, isMember := model.SplitMemberRef(instance)
+	ofJob := volumes.Scan(v, "job", instance)
+	if isMember {
+		ofJob = volumes.Scan(v, "job", job, instance)
+	}
+	all := slices.DeleteFunc(slices.AppendSeq(slices.Collect(ofJob), volumes.Scan(v, "lasting", workspaceID)), func(x *model.Volume) bool {
+		return x.Workspace != workspaceID || x.Instance != instance && x.Array != instance
+	})
+	slices.SortFunc(all, func(a, b *model.Volume) int { return cmp.Compare(a.ID, b.ID) })
+	return all
+}
+
 // RunsOn returns the runs that were placed with a volume, oldest first. Their instances may be deleted.
 func (v View) RunsOn(volume *model.Volume) iter.Seq[*model.Run] {
-	// Ids sort by time, and a volume has the id of its first run, so the scan starts there.
-	return memdb.Filter(v.Runs(volume.Workspace, volume.ID), func(run *model.Run) bool { return run.Volume == volume.ID })
+	all := slices.Collect(runs.Scan(v, "volume", volume.ID))
+	if first := v.Run(volume.ID); first != nil && first.Volume == volume.ID {
+		all = slices.Insert(all, 0, first)
+	}
+	return memdb.Filter(slices.Values(all), func(run *model.Run) bool { return run.Workspace == volume.Workspace })
 }
 
 // StoredDisk returns what a node needs to open a volume with the image of its last run, without a login for the image.

@@ -107,6 +107,8 @@ type ListOptions struct {
 	Mine       bool   // only the caller's instances and jobs
 	Current    bool   // instances: only those of model.Instance.IsCurrent
 	MaxWaiting int    // instances: of the waiting jobs, only this number of the newest
+	MaxEnded   int    // instances: of the ended jobs, only this number of the newest
+	Volume     string // runs: id
 	Latest     bool   // runs: only the latest run of each existing instance
 	Others     bool   // queue: also the runs of workspaces that the caller may not see
 	Node       string // runs, devices, readings, images, shares: id or name
@@ -124,7 +126,7 @@ func (o ListOptions) query() params {
 	return params{
 		"limit": o.Limit, "cursor": o.Cursor, "workspace": o.Workspace, "status": o.Status, "name": o.Name,
 		"instance": o.Instance, "phase": o.Phase, "kind": o.Kind, "mine": o.Mine, "latest": o.Latest,
-		"current": o.Current, "max_waiting": o.MaxWaiting,
+		"current": o.Current, "max_waiting": o.MaxWaiting, "max_ended": o.MaxEnded, "volume": o.Volume,
 		"node": o.Node, "state": o.State, "object": o.Object, "actor": o.Actor, "action": o.Action,
 		"array": o.Array, "after": o.After, "consistency": o.Consistency, "others": o.Others, "serial": o.Serial,
 	}

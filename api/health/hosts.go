@@ -80,7 +80,7 @@ func limitToLine(text string) string {
 
 // checkStorage finds lost volumes, and a disk that is nearly all assigned.
 func (f *findings) checkStorage(v *api.View, n *model.Node) {
-	if lost := state.StorageOn(v, n.ID).LostVolumes; lost > 0 {
+	if lost := state.StorageOn(v, n.ID).Lost.Count; lost > 0 {
 		f.add(aboutNode(n, model.SeverityError, "volumes_lost", ""),
 			message.New("node %s has lost %s, whose instances don't start", n.Name, words.Count(lost, "volume")).
 				Advise("check that the file system of its data directory is mounted. To see the volumes: `berth volume ls`"))

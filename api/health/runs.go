@@ -21,49 +21,36 @@ const (
 	unpaidWindow       = time.Hour
 )
 
-// nodeStarts has the recent starts of one node.
-type nodeStarts struct {
-	failures    map[string][]*model.Run // by reason: runs that have failed, and runs whose start the node tries again
-	lastSuccess time.Time
-}
-
-func (s *nodeStarts) add(run *model.Run, now time.Time) {
-	if run.Times.Running.After(s.lastSuccess) {
-		s.lastSuccess = run.Times.Running
-	}
+// hasStartFailed reports whether a run has recently failed to start, or its node tries the start again.
+func hasStartFailed(run *model.Run, now time.Time) bool {
 	hasFailed := run.Phase == model.PhaseFailed && now.Sub(run.Times.Ended) < startFailureWindow
-	isRetried := !run.Phase.IsTerminal() && run.Times.Running.IsZero()
-	if (hasFailed || isRetried) && (slices.Contains(model.HostStartFailures, run.Reason) || slices.Contains(model.AmbiguousStartFailures, run.Reason)) {
-		s.failures[run.Reason] = append(s.failures[run.Reason], run)
-	}
+	isRetried := run.Phase.IsActive() && run.Times.Running.IsZero()
+	return (hasFailed || isRetried) && model.IsStartFailure(run.Reason)
 }
 
 // checkRuns finds nodes where starts fail, runs that have run longer than the budgets had paid for, and runs that have
 // waited long in the queue.
 func (f *findings) checkRuns(v *api.View) {
-	now, starts := v.Now(), map[string]*nodeStarts{}
+	now, failures := v.Now(), map[string][]*model.Run{} // by node
 	var unpaid time.Duration
 	var lateRun *model.Run
-	waiting := 0
-	for run := range v.AllRuns() {
+	for run := range v.TroubledRuns(now.Add(-max(unpaidWindow, startFailureWindow))) {
 		if run.UnpaidMS > 0 && now.Sub(run.Times.Ended) < unpaidWindow {
 			unpaid += time.Duration(run.UnpaidMS) * time.Millisecond
 			lateRun = run
 		}
-		if run.Phase == model.PhasePending {
-			if now.Sub(run.Times.Created) > maxPendingTime {
-				waiting++
-			}
-			continue
+		if hasStartFailed(run, now) {
+			failures[run.Node] = append(failures[run.Node], run)
 		}
-		if starts[run.Node] == nil {
-			starts[run.Node] = &nodeStarts{failures: map[string][]*model.Run{}}
-		}
-		starts[run.Node].add(run, now)
 	}
 	for n := range v.Nodes() {
-		if s := starts[n.ID]; s != nil {
-			f.checkStarts(n, s, now)
+		retried := api.Filter(v.NodeRuns(n.ID), func(run *model.Run) bool { return run.Phase.IsActive() && hasStartFailed(run, now) })
+		f.checkStarts(v, n, slices.AppendSeq(failures[n.ID], retried))
+	}
+	waiting := 0
+	for run := range v.PendingRuns() {
+		if now.Sub(run.Times.Created) > maxPendingTime {
+			waiting++
 		}
 	}
 	if unpaid > time.Second {
@@ -79,19 +66,23 @@ func (f *findings) checkRuns(v *api.View) {
 
 // checkStarts adds a warning for each reason of failed starts on a node. A single failure counts only if users can't
 // cause it, and if no run has started on the node since.
-func (f *findings) checkStarts(n *model.Node, s *nodeStarts, now time.Time) {
+func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run) {
+	byReason := map[string][]*model.Run{}
+	for _, run := range failures {
+		byReason[run.Reason] = append(byReason[run.Reason], run)
+	}
 	failedAt := func(run *model.Run) time.Time {
 		if run.Phase.IsTerminal() {
 			return run.Times.Ended
 		}
-		return now
+		return v.Now()
 	}
-	for _, reason := range slices.Sorted(maps.Keys(s.failures)) {
-		runs := s.failures[reason]
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		runs := byReason[reason]
 		latest := slices.MaxFunc(runs, func(a, b *model.Run) int { return failedAt(a).Compare(failedAt(b)) })
 		about := aboutNode(n, model.SeverityWarning, codeStartsFail, reason)
 		about.More = "berth runs get " + latest.ID
-		if slices.Contains(model.HostStartFailures, reason) && failedAt(latest).After(s.lastSuccess) {
+		if slices.Contains(model.HostStartFailures, reason) && !v.HasRunStartedSince(n.ID, failedAt(latest)) {
 			about.Severity = model.SeverityError
 		} else if len(runs) < minStartFailures {
 			continue

@@ -2,9 +2,9 @@ package native
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"math"
+	"strconv"
 
 	"berth/api"
 	"berth/model"
@@ -30,18 +30,32 @@ func registerAudit(r *api.Router) {
 
 func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageResponse[model.AuditRecord], error) {
 	object := model.CanonicalID(in.Object)
-	rows := visibleAudits(v, api.Filter(v.LatestAudits(), func(rec *model.AuditRecord) bool {
+	matches := func(rec *model.AuditRecord) bool {
 		return (in.Actor == "" || rec.Actor == in.Actor) && (object == "" || rec.Target == object) && (in.Action == "" || rec.Action == in.Action)
-	}))
-	latestFirst := func(rec *model.AuditRecord) string {
-		return fmt.Sprintf("%020d", uint64(math.MaxUint64)-rec.Number)
 	}
-	return api.Paginate(v, "audit", &in.Paging, rows, latestFirst, func(rec *model.AuditRecord) *model.AuditRecord { return presentAudit(v, rec) })
+	list := api.LongList[model.AuditRecord]{Name: "audit",
+		From: func(key string) iter.Seq[*model.AuditRecord] {
+			number, err := strconv.ParseUint(key, 10, 64)
+			if err != nil { // the first page
+				number = math.MaxUint64
+			}
+			return visibleAudits(v, api.Filter(v.AuditsBefore(number), matches))
+		},
+		Key:  func(rec *model.AuditRecord) string { return strconv.FormatUint(rec.Number, 10) },
+		Show: func(rec *model.AuditRecord) *model.AuditRecord { return presentAudit(v, rec) },
+	}
+	if in.Actor+object+in.Action == "" && v.IsClusterAdmin() && v.Chosen == "" {
+		list.Total = new(v.CountAudits())
+	}
+	return list.Page(v, &in.Paging)
 }
 
 func getAuditRecord(_ context.Context, v *api.View, in *auditRecordInput) (*model.AuditRecord, error) {
-	for rec := range visibleAudits(v, api.Filter(v.LatestAudits(), func(rec *model.AuditRecord) bool { return rec.Number == in.Number })) {
-		return presentAudit(v, rec), nil
+	for rec := range visibleAudits(v, v.Audits(in.Number)) {
+		if rec.Number == in.Number {
+			return presentAudit(v, rec), nil
+		}
+		break
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no audit record %d: berth audit shows them", in.Number)
 }

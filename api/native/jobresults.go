@@ -82,7 +82,7 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 // copiesOfMembers returns the results on all disks of the members. A report has the metrics of one member's run. The
 // reports have the order of the members, but some members have none.
 func copiesOfMembers(v *api.View, array *model.Instance, members []model.Instance, reports []*jobmetrics.Report) (copies []resultCopy) {
-	disks := disksByInstance(v, array.Workspace)
+	disks := disksByInstance(v, array)
 	for i := range members {
 		m := &members[i]
 		run, hasFiles := &model.Run{}, false // for a member without a report
@@ -107,7 +107,7 @@ func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, 
 	if report := newMetricsReport(v, job); report != nil {
 		run, disk = report.Run, v.Run(report.Run).Volume
 	}
-	copies := copiesOfOtherDisks(v, job, "", disksByInstance(v, job.Workspace)[job.ID], disk)
+	copies := copiesOfOtherDisks(v, job, "", disksByInstance(v, job)[job.ID], disk)
 	latest := newResultCopy(v, job.Name, "", run)
 	switch {
 	case len(copies) == 0 && run == "":
@@ -133,10 +133,14 @@ func newResultCopy(v *api.View, title, folder, run string) resultCopy {
 	return resultCopy{title, folder, files, err}
 }
 
-// disksByInstance returns the volumes of a workspace that may have files.
-func disksByInstance(v *api.View, workspace string) map[string][]*model.Volume {
+// disksByInstance returns the volumes of a job and its members that may have files.
+func disksByInstance(v *api.View, job *model.Instance) map[string][]*model.Volume {
 	disks := map[string][]*model.Volume{}
-	for volume := range v.Volumes(workspace, "") {
+	all := v.VolumesOf(job.Workspace, job.ID)
+	for _, m := range job.GangMembers {
+		all = append(all, v.VolumesOf(job.Workspace, m.ID)...)
+	}
+	for _, volume := range all {
 		if volume.MayHaveData() && !volume.Purging && volume.ShowsCopy == "" {
 			disks[volume.Instance] = append(disks[volume.Instance], volume)
 		}

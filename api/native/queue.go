@@ -3,6 +3,7 @@ package native
 import (
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 
 	"berth/api"
@@ -35,19 +36,34 @@ type queueInput struct {
 	Others bool `query:"others" doc:"also the runs of workspaces that you may not see, without names"`
 }
 
+// maxCountedRows is the number of pending runs up to which a list with the runs of others has an exact total. Above it, the
+// total also counts their runs that a limit keeps out of the queue, because finding these means reading all.
+const maxCountedRows = 500
+
 func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageResponse[model.QueueEntry], error) {
 	release, err := acquirePlanner(ctx, v)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	rows := slices.DeleteFunc(v.ForecastQueue(runNamer(v)), func(r *model.QueueRow) bool { return r.IsHidden && !in.Others })
-	page, err := api.Paginate(v, "queue", &in.Paging, slices.Values(rows), queueKey)
+	rows := api.Filter(v.ForecastQueue(runNamer(v)), func(r *model.QueueRow) bool { return !r.IsHidden || in.Others })
+	list := api.LongList[model.QueueRow]{Name: "queue", Key: queueKey, From: func(key string) iter.Seq[*model.QueueRow] {
+		return api.Filter(rows, func(r *model.QueueRow) bool { return queueKey(r) >= key })
+	}}
+	if !in.Others {
+		list.Total = new(0)
+		for w := range v.VisibleWorkspaces() {
+			*list.Total += v.CountPendingRunsIn(w.ID)
+		}
+	} else if all := v.CountPendingRuns(); all > maxCountedRows {
+		list.Total = &all
+	}
+	page, err := list.Page(v, &in.Paging)
 	if err != nil {
 		return nil, err
 	}
 	return &api.PageResponse[model.QueueEntry]{Meta: page.Meta, Total: page.Total,
-		Body: api.Page[model.QueueEntry]{Items: model.QueueEntries(page.Body.Items), NextCursor: page.Body.NextCursor}}, nil
+		Body: api.Page[model.QueueEntry]{Items: model.QueueEntries(slices.Values(page.Body.Items)), NextCursor: page.Body.NextCursor}}, nil
 }
 
 // queueKey sorts rows by position, and rows without a position last, by their age in the queue.

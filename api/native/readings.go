@@ -3,6 +3,7 @@ package native
 import (
 	"cmp"
 	"context"
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -114,13 +115,13 @@ type runReadingsInput struct {
 
 // listRunReadings returns all readings at once, so that berth's web page can show them next to its list of instances.
 func listRunReadings(ctx context.Context, v *api.View, in *runReadingsInput) (*model.RunReadings, error) {
-	instances, err := workspaceRows(v, in.Ref(), v.Instances)
+	active, err := workspaceRows(v, in.Ref(), func(workspaceID, _ string) iter.Seq[*model.Run] { return v.ActiveRuns(workspaceID) })
 	if err != nil {
 		return nil, err
 	}
 	runs, nodes := []*model.Run{}, []string{}
-	for inst := range instances {
-		if run := v.Run(inst.Run); hasContainer(run) {
+	for run := range active {
+		if run.Instance != "" && hasContainer(run) {
 			runs, nodes = append(runs, run), append(nodes, run.Node)
 		}
 	}

@@ -2,9 +2,6 @@ package native
 
 import (
 	"context"
-	"maps"
-	"slices"
-	"time"
 
 	"berth/api"
 	"berth/internal/words"
@@ -31,19 +28,11 @@ func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneIn
 // warnAboutExpiry adds a warning for each person whose jobs are deleted soon. Callers see only jobs whose deletion they
 // may prevent.
 func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
-	names, first := map[string][]string{}, map[string]time.Time{} // by owner
-	for job := range v.Instances(w.ID, "") {
-		if job.ExpiresSoon() && v.CheckOwner(job) == nil {
-			names[job.Owner] = append(names[job.Owner], job.JobName())
-			if at, isKnown := first[job.Owner]; !isKnown || job.ExpiresAt.Before(at) {
-				first[job.Owner] = job.ExpiresAt
-			}
+	for first, text := range v.ExpiringJobs(w.ID) {
+		if v.CheckOwner(first) == nil {
+			about := model.StatusWarning{Severity: model.SeverityInfo, Code: "jobs_expire", Reason: first.Owner, Kind: "workspace", ID: w.ID, Name: w.Slug}
+			warn(s, about, message.New("%s in workspace %s: %s", first.Owner, w.Slug, text))
 		}
-	}
-	for _, owner := range slices.Sorted(maps.Keys(names)) {
-		about := model.StatusWarning{Severity: model.SeverityInfo, Code: "jobs_expire", Reason: owner, Kind: "workspace", ID: w.ID, Name: w.Slug}
-		warn(s, about,
-			message.New("%s in workspace %s: %s", owner, w.Slug, state.DescribeExpiry(names[owner], first[owner])))
 	}
 }
 

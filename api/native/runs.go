@@ -3,6 +3,7 @@ package native
 import (
 	"context"
 	"iter"
+	"slices"
 
 	"berth/api"
 	"berth/model"
@@ -13,6 +14,7 @@ type listRunsInput struct {
 	api.Scope
 	api.Paging
 	Instance string `query:"instance" doc:"id"`
+	Volume   string `query:"volume" doc:"id"`
 	Phase    string `query:"phase" enum:"pending,assigned,pulling,starting,running,stopping,succeeded,failed,stopped,lost" doc:"only runs in this phase"`
 	Node     string `query:"node" doc:"id or host name"`
 	Kind     string `query:"kind" enum:"interactive,job,external" doc:"only this kind"`
@@ -36,7 +38,7 @@ func registerRuns(r *api.Router) {
 }
 
 func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageResponse[model.Run], error) {
-	rows, err := workspaceRows(v, in.Ref(), v.Runs)
+	workspaces, err := findWorkspaces(v, in.Ref())
 	if err != nil {
 		return nil, err
 	}
@@ -48,13 +50,30 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		}
 		node = n.ID
 	}
-	rows = api.Filter(rows, func(run *model.Run) bool {
-		return (instance == "" || run.Instance == instance || run.Group != "" && model.GangID(run.Group) == instance) &&
-			(in.Phase == "" || string(run.Phase) == in.Phase) &&
-			(node == "" || run.Node == node) && (in.Kind == "" || string(run.Kind) == in.Kind) && (!in.Latest || isLatest(v, run))
-	})
-	return paginateRuns(v, "runs", &in.Paging, rows)
+	matchesCount := func(c *model.StatusCount) bool {
+		return (in.Phase == "" || c.Status == in.Phase) && (in.Kind == "" || string(c.Kind) == in.Kind)
+	}
+	matches := func(run *model.Run) bool {
+		return matchesCount(&model.StatusCount{Kind: run.Kind, Status: string(run.Phase)}) &&
+			(instance == "" || run.Instance == instance || run.Group != "" && model.GangID(run.Group) == instance) &&
+			(node == "" || run.Node == node) && (!in.Latest || isLatest(v, run))
+	}
+	if in.Volume != "" {
+		var onVolume []*model.Run
+		if volume := v.Volume(in.Volume); volume != nil && slices.Contains(workspaces, v.Workspace(volume.Workspace)) {
+			onVolume = slices.Collect(api.Filter(v.RunsOn(volume), matches))
+		}
+		return paginateRuns(v, "runs on "+in.Volume, &in.Paging, slices.Values(onVolume))
+	}
+	list := api.LongList[model.Run]{Name: "runs", Key: runKey, Show: func(run *model.Run) *model.Run { return presentRun(v, run) },
+		From: func(key string) iter.Seq[*model.Run] { return api.Filter(rowsFrom(workspaces, key, v.Runs), matches) }}
+	if instance == "" && node == "" && !in.Latest {
+		list.Total = sumCounts(workspaces, v.RunCounts, matchesCount)
+	}
+	return list.Page(v, &in.Paging)
 }
+
+func runKey(run *model.Run) string { return rowKey(run.Workspace, run.ID) }
 
 // isLatest reports whether a run is the latest run of an existing instance. External runs (programs outside of berth)
 // have no instance and are always the latest.
@@ -68,8 +87,7 @@ func isLatest(v *api.View, run *model.Run) bool {
 
 // paginateRuns returns a page of runs. presentRun prepares each run for the caller.
 func paginateRuns(v *api.View, list string, in *api.Paging, rows iter.Seq[*model.Run]) (*api.PageResponse[model.Run], error) {
-	return api.Paginate(v, list, in, rows, func(run *model.Run) string { return run.Workspace + run.ID },
-		func(run *model.Run) *model.Run { return presentRun(v, run) })
+	return api.Paginate(v, list, in, rows, runKey, func(run *model.Run) *model.Run { return presentRun(v, run) })
 }
 
 func getRun(_ context.Context, v *api.View, in *runInput) (*model.Run, error) {

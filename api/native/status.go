@@ -3,6 +3,7 @@ package native
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -64,18 +65,17 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	warnAboutGuarantees(v, s)
 	warnAboutReservations(v, s)
 	warnAboutShares(v, s)
+	countCopies(v, s)
+	lateVolumes := v.LateVolumes(v.Now())
 	for w := range v.VisibleWorkspaces() {
 		s.Workspaces++
 		warnAboutWorkspace(v, s, w)
-		countCopies(v, s, w)
-		for inst := range v.Instances(w.ID, "") {
-			// An array counts as one instance, so its members are left out.
-			if inst.Array == "" {
-				s.Instances[string(inst.Status)]++
-			}
+		warnAboutCopies(v, s, w, lateVolumes)
+		for c := range v.InstanceCounts(w.ID) {
+			s.Instances[string(c.InstanceStatus())] += c.Count
 		}
-		for run := range v.Runs(w.ID, "") {
-			s.Runs[string(run.Phase)]++
+		for c := range v.RunCounts(w.ID) {
+			s.Runs[c.Status] += c.Count
 		}
 	}
 	s.EndingSoon = endingSoon(v)
@@ -129,11 +129,20 @@ const maxEndings = 20
 
 // endingSoon returns the instances that end soon, the earliest first.
 func endingSoon(v *api.View) []model.ExpiringObject {
-	var all []model.ExpiringObject
+	candidates := map[string]*model.Instance{}
+	for inst := range v.WarnedInstances() {
+		candidates[inst.ID] = inst
+	}
 	for w := range v.VisibleWorkspaces() {
-		for inst := range v.Instances(w.ID, "") {
+		for run := range v.ActiveRuns(w.ID) {
+			candidates[run.Instance] = v.Instance(run.Instance) // nil for an external run
+		}
+	}
+	var all []model.ExpiringObject
+	for _, id := range slices.Sorted(maps.Keys(candidates)) {
+		if inst := candidates[id]; inst != nil && v.CanSee(inst.Workspace) {
 			for _, warning := range instanceWarnings(v, inst) {
-				all = append(all, model.ExpiringObject{Workspace: w.ID, Instance: inst.ID, Name: inst.Name, Run: inst.Run, Warning: warning})
+				all = append(all, model.ExpiringObject{Workspace: inst.Workspace, Instance: id, Name: inst.Name, Run: inst.Run, Warning: warning})
 			}
 		}
 	}

@@ -3,6 +3,8 @@ package native
 import (
 	"cmp"
 	"context"
+	"iter"
+	"slices"
 	"time"
 
 	"berth/api"
@@ -15,6 +17,7 @@ type listVolumesInput struct {
 	api.Scope
 	api.Paging
 	Instance string `query:"instance" doc:"only the volumes of the instance with this id, which may be a member of an array"`
+	Detached bool   `query:"detached" doc:"only volumes without an instance"`
 }
 
 // VolumeTarget is a volume in the path of a request.
@@ -56,15 +59,26 @@ func registerVolumes(r *api.Router) {
 }
 
 func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.PageResponse[model.Volume], error) {
-	rows, err := workspaceRows(v, in.Ref(), v.Volumes)
+	workspaces, err := findWorkspaces(v, in.Ref())
 	if err != nil {
 		return nil, err
 	}
-	rows = api.Filter(rows, func(volume *model.Volume) bool {
-		return in.Instance == "" && volume.Array == "" || in.Instance == volume.Instance && volume.ShowsCopy == ""
-	})
-	return api.Paginate(v, "volumes", &in.Paging, rows, func(volume *model.Volume) string { return volume.Workspace + volume.ID },
-		func(volume *model.Volume) *model.Volume { return presentVolume(v, volume) })
+	candidates := v.Volumes
+	if in.Instance != "" {
+		candidates = func(workspaceID, from string) iter.Seq[*model.Volume] {
+			return api.Filter(slices.Values(v.VolumesOf(workspaceID, in.Instance)), func(volume *model.Volume) bool { return volume.ID >= from })
+		}
+	}
+	matches := func(volume *model.Volume) bool {
+		return (in.Instance == "" && volume.Array == "" || in.Instance == volume.Instance && volume.ShowsCopy == "") && (!in.Detached || volume.Detached)
+	}
+	return api.LongList[model.Volume]{Name: "volumes",
+		From: func(key string) iter.Seq[*model.Volume] {
+			return api.Filter(rowsFrom(workspaces, key, candidates), matches)
+		},
+		Key:  func(volume *model.Volume) string { return rowKey(volume.Workspace, volume.ID) },
+		Show: func(volume *model.Volume) *model.Volume { return presentVolume(v, volume) },
+	}.Page(v, &in.Paging)
 }
 
 func getVolume(_ context.Context, v *api.View, in *volumeInput) (*model.Volume, error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/api"
@@ -93,16 +94,20 @@ func mayShrinkSoon(v *api.View, volume *model.Volume) bool {
 	return last != nil && (last.Phase.IsActive() || v.Now().Sub(last.Times.Ended) < time.Minute)
 }
 
-// countCopies counts the volumes of a workspace, and adds one warning for all late copies that concern the caller.
-func countCopies(v *api.View, s *model.Overview, w *model.Workspace) {
-	var late []*model.Volume
-	canStore := v.CanStoreCopies()
-	for volume := range v.Volumes(w.ID, "") {
-		v.CountCopy(&s.Copies, volume)
-		if canStore && v.WhyCopyIsLate(volume, v.Now()) != "" && (volume.Owner == v.Caller.User || v.CanManage(w.ID)) {
-			late = append(late, volume)
+// countCopies counts the volumes that the caller may see by their copies.
+func countCopies(v *api.View, s *model.Overview) {
+	for volume := range v.CopiedVolumes() {
+		if v.CanSee(volume.Workspace) {
+			v.CountCopy(&s.Copies, volume)
 		}
 	}
+}
+
+// warnAboutCopies adds one warning for all late copies in a workspace that concern the caller.
+func warnAboutCopies(v *api.View, s *model.Overview, w *model.Workspace, allLate []*model.Volume) {
+	late := slices.Collect(api.Filter(slices.Values(allLate), func(volume *model.Volume) bool {
+		return volume.Workspace == w.ID && (volume.Owner == v.Caller.User || v.CanManage(w.ID))
+	}))
 	if len(late) > 0 {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "copy_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth volume ls -A"}
 		warn(s, about, message.New("workspace %s has %s without a recent copy; that of instance %s: %s",

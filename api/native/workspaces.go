@@ -3,6 +3,8 @@ package native
 import (
 	"context"
 	"iter"
+	"slices"
+	"strings"
 
 	"berth/api"
 	"berth/model"
@@ -106,20 +108,41 @@ func deleteWorkspace(ctx context.Context, v *api.View, in *api.WorkspaceTarget) 
 // workspaceRows returns the rows of one workspace, or of all visible workspaces when ref is
 // "*". Rows are in order of workspace and id.
 func workspaceRows[T any](v *api.View, ref string, rows func(workspaceID, from string) iter.Seq[*T]) (iter.Seq[*T], error) {
-	if ref != "*" {
-		w, err := v.FindWorkspace(ref)
-		if err != nil {
-			return nil, err
-		}
-		return rows(w.ID, ""), nil
+	workspaces, err := findWorkspaces(v, ref)
+	return rowsFrom(workspaces, "", rows), err
+}
+
+// findWorkspaces returns one workspace, or for "*" all that the caller may see, by id.
+func findWorkspaces(v *api.View, ref string) ([]*model.Workspace, error) {
+	if ref == "*" {
+		return slices.Collect(v.VisibleWorkspaces()), nil
 	}
+	w, err := v.FindWorkspace(ref)
+	if err != nil {
+		return nil, err
+	}
+	return []*model.Workspace{w}, nil
+}
+
+// rowKey orders the rows of several workspaces.
+func rowKey(workspaceID, id string) string { return workspaceID + " " + id }
+
+// rowsFrom returns the rows of some workspaces from a rowKey on.
+func rowsFrom[T any](workspaces []*model.Workspace, key string, rows func(workspaceID, from string) iter.Seq[*T]) iter.Seq[*T] {
+	first, firstID, _ := strings.Cut(key, " ")
 	return func(yield func(*T) bool) {
-		for w := range v.VisibleWorkspaces() {
-			for row := range rows(w.ID, "") {
+		for _, w := range workspaces {
+			from := ""
+			if w.ID < first {
+				continue
+			} else if w.ID == first {
+				from = firstID
+			}
+			for row := range rows(w.ID, from) {
 				if !yield(row) {
 					return
 				}
 			}
 		}
-	}, nil
+	}
 }

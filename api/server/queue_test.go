@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -19,9 +20,9 @@ import (
 // slowForecaster sends each simulation to a test, and so lasts until the test has received the simulation.
 type slowForecaster chan string
 
-func (f slowForecaster) Queue(state.View, time.Time, func(*model.Run) (string, string)) []*model.QueueRow {
+func (f slowForecaster) Queue(state.View, time.Time, func(*model.Run) (string, string)) iter.Seq[*model.QueueRow] {
 	f <- "queue"
-	return nil
+	return func(func(*model.QueueRow) bool) {}
 }
 
 func (f slowForecaster) QueueEntry(state.View, time.Time, *model.Run, func(*model.Run) (string, string)) *model.QueueEntry {
@@ -66,9 +67,9 @@ type inputForecaster struct {
 	inputs chan string
 }
 
-func (f inputForecaster) Queue(v state.View, now time.Time, _ func(*model.Run) (string, string)) []*model.QueueRow {
+func (f inputForecaster) Queue(v state.View, now time.Time, _ func(*model.Run) (string, string)) iter.Seq[*model.QueueRow] {
 	f.inputs <- fmt.Sprint(v.Index(), now)
-	return nil
+	return func(func(*model.QueueRow) bool) {}
 }
 
 // Many home screens ask while the state keeps changing. All requests that have waited get one forecast, of the latest state.

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"iter"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -120,12 +122,13 @@ type fixedForecaster struct {
 	start time.Time
 }
 
-func (f fixedForecaster) Queue(v state.View, _ time.Time, _ func(*model.Run) (string, string)) (all []*model.QueueRow) {
+func (f fixedForecaster) Queue(v state.View, _ time.Time, _ func(*model.Run) (string, string)) iter.Seq[*model.QueueRow] {
+	var all []*model.QueueRow
 	for run := range v.PendingRuns() {
 		entry := &model.QueueEntry{Run: run.ID, StartsAt: f.start, Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}}
 		all = append(all, &model.QueueRow{Run: run, Describe: func(*model.Run, int) *model.QueueEntry { return entry }})
 	}
-	return all
+	return slices.Values(all)
 }
 
 // TestForecastHasExpectedStarts checks that a waiting run counts from its expected start until its max duration.

@@ -15,22 +15,28 @@ func (s *Store) Observe(view state.View, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	epoch := view.Epoch()
-	if !s.observed.Less(epoch) || view.Cluster() == nil {
+	if !s.observedAt.Less(epoch) || view.Cluster() == nil {
 		return
 	}
-	if epoch.Incarnation != s.observed.Incarnation { // a backup was restored
-		s.observed.Index = 0
-	}
 	lanes := laneCache{view, map[string]lanes{}}
-	for run := range view.AllRuns() {
-		isChanged := run.Phase.IsActive() || run.ModifyIndex > s.observed.Index && run.Times.Ended.After(now.Add(-Retention))
-		if isChanged && len(run.Devices) > 0 && !run.Times.Assigned.IsZero() {
+	add := func(run *model.Run) {
+		if len(run.Devices) > 0 && !run.Times.Assigned.IsZero() {
 			s.add(record{Run: describeRun(view, run, lanes.of(run.Node))})
+		}
+	}
+	for run := range view.RunsWrittenSince(s.observed) {
+		if run.Times.Ended.After(now.Add(-Retention)) {
+			add(run)
+		}
+	}
+	for w := range view.Workspaces("") {
+		for run := range view.ActiveRuns(w.ID) {
+			add(run)
 		}
 	}
 	s.endForgottenRuns(view, now)
 	s.observeOutages(view, lanes, now)
-	s.observed = epoch
+	s.observed, s.observedAt = view, epoch
 }
 
 // endForgottenRuns ends the runs that the state doesn't have any more: after a restore of an older backup, or after this

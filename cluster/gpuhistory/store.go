@@ -13,6 +13,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/model/timeline"
+	"berth/state"
 )
 
 // Retention is the age at which items of the history are deleted.
@@ -70,15 +71,16 @@ type Store struct {
 	limits limits
 	file   *file // nil: the history is only in memory
 
-	mu       sync.RWMutex
-	runs     map[string]*Run                  // by id; the values never change
-	idle     map[string][]Idle                // by run, in order of start
-	outages  map[outageKey][]Outage           // ended outages
-	current  map[outageKey]Outage             // outages that go on
-	loads    map[laneKey]map[model.Day][]byte // see Load
-	samples  map[string]*sample               // latest measurement, by node
-	observed gpu.Epoch                        // of the latest view that Observe has read
-	unsaved  []record                         // changes that the file doesn't have yet
+	mu         sync.RWMutex
+	runs       map[string]*Run                  // by id; the values never change
+	idle       map[string][]Idle                // by run, in order of start
+	outages    map[outageKey][]Outage           // ended outages
+	current    map[outageKey]Outage             // outages that go on
+	loads      map[laneKey]map[model.Day][]byte // see Load
+	samples    map[string]*sample               // latest measurement, by node
+	observed   state.View                       // the latest view that Observe has read
+	observedAt gpu.Epoch                        // of observed
+	unsaved    []record                         // changes that the file doesn't have yet
 }
 
 // New returns an empty Store without a file.

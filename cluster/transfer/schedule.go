@@ -13,9 +13,12 @@ import (
 // Bounds of the time between two scans of all volumes and copies.
 const (
 	minScanPause       = 2 * time.Second
-	minOutputScanPause = 5 * time.Second // this scan also reads all ended jobs
+	minOutputScanPause = 5 * time.Second
 	maxScanPause       = 30 * time.Second
 )
+
+// pausePerScanTime makes the scans of a large state take about 1 % of a core.
+const pausePerScanTime = 100
 
 // proposeDueTransfers begins automatic moves, copies and deletions of volumes.
 func (d *Driver) proposeDueTransfers(ctx context.Context) {
@@ -27,7 +30,17 @@ func (d *Driver) proposeDueOutputs(ctx context.Context) {
 	hasChanged := func(scanned, _ state.View) bool {
 		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicOutputCopies, state.TopicNodes)
 	}
-	d.proposeDue(ctx, minOutputScanPause, hasChanged, state.View.DueOutputs)
+	var scan state.OutputScan
+	var nextWhole time.Time
+	d.proposeDue(ctx, minOutputScanPause, hasChanged, func(view state.View, now time.Time) []state.Command {
+		began := time.Now()
+		if began.Before(nextWhole) {
+			return scan.Changed(view, now)
+		}
+		due := scan.All(view, now)
+		nextWhole = began.Add(pausePerScanTime * time.Since(began))
+		return due
+	})
 }
 
 // proposeDue proposes the results of scan while this server is the leader. Without a reason for an early scan, it waits for maxScanPause.
@@ -42,7 +55,7 @@ func (d *Driver) proposeDue(ctx context.Context, minPause time.Duration, isEarly
 		}
 		err := d.OnPanic.Guard("the schedule of moves and copies", func() error {
 			due := scan(scanned, d.Now())
-			pause = min(max(minPause, 100*time.Since(at)), maxScanPause) // the scans of a large state take about 1 % of a core
+			pause = min(max(minPause, pausePerScanTime*time.Since(at)), maxScanPause)
 			return d.proposeAll(ctx, due)
 		})
 		if err != nil {

@@ -39,7 +39,7 @@ func (l *lab) transferVolumes(ctx context.Context) {
 
 // copyOutputs records empty copies of logs and results, so that none is late and nobody tries to read one.
 func (l *lab) copyOutputs(propose func(state.Command)) {
-	for _, due := range l.cluster.View().DueOutputs(l.now) {
+	for _, due := range new(state.OutputScan).All(l.cluster.View(), l.now) {
 		propose(due)
 	}
 	for c := range l.cluster.View().OutputCopies() {

@@ -28,11 +28,11 @@ type admissionKey struct {
 // returned and not reported. And a GPU limit may have some room, but too little for a run (state.GPUShortage). Such a run
 // is reported and also returned, so that the scheduler can keep smaller runs from taking the room. Of several equal runs
 // of a user, only the first is returned.
-func Eligible(view state.View, now time.Time, report func(*model.Run, state.Suggestion)) (runs []*model.Run) {
+func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run, state.Suggestion)) (runs []*model.Run) {
 	denials := map[admissionKey]*model.Error{}
 	var lastKey admissionKey // in a long queue, most runs have the key of the run before
 	var denial *model.Error
-	for r := range view.PendingRuns() {
+	for _, r := range p.Runs {
 		if r.NotBefore.After(now) {
 			continue
 		}
@@ -79,9 +79,9 @@ func mayMakeRoom(view state.View, run *model.Run, denial *model.Error) bool {
 }
 
 // Overdue returns the runs that become overdue now: at most one for each user, the oldest.
-func Overdue(view state.View, now time.Time) (runs []*model.Run) {
+func (p Pending) Overdue(view state.View, now time.Time) (runs []*model.Run) {
 	isDecided := map[string]bool{}
-	for r := range view.PendingRuns() {
+	for _, r := range p.Runs {
 		if state.HasWaitedLong(r, now) && !isDecided[r.User] {
 			isDecided[r.User] = true
 			if state.MayBecomeOverdue(view, r, now) {

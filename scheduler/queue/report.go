@@ -30,7 +30,7 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 		rows[u] = f.newRow(u, waiting[u]) // before f.sort, which raises a user's score with each turn
 	}
 	var inTurn []*user
-	for i, r := range f.sort(Eligible(view, now, nil)) {
+	for i, r := range f.sort(Whole(view).Eligible(view, now, nil)) {
 		if u := f.userOf(r.Workspace, r.User); rows[u].Position == 0 {
 			inTurn = append(inTurn, u)
 			rows[u].Position, rows[u].NextInstance, rows[u].NextName = i+1, r.Instance, view.Instance(r.Instance).Name

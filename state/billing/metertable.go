@@ -78,7 +78,9 @@ func (t MeterTable) Put(to memdb.ReadWriter, m *Meter) {
 // Delete removes the meter of a run.
 func (t MeterTable) Delete(from memdb.ReadWriter, run string) {
 	p := t.page(from, meterPageOf(run))
-	if at, ok := p.find(run); ok {
+	if at, ok := p.find(run); ok && len(p.meters) == 1 {
+		t.Table.Delete(from, p)
+	} else if ok {
 		t.Table.Put(from, &meterPage{number: p.number, meters: slices.Concat(p.meters[:at], p.meters[at+1:])})
 	}
 }
@@ -96,7 +98,7 @@ func (t MeterTable) EncodeRows(txn *memdb.Txn) iter.Seq2[[]byte, error] {
 }
 
 // DecodeRow writes one meter.
-func (t MeterTable) DecodeRow(txn *memdb.Txn, row []byte) error {
+func (t MeterTable) DecodeRow(txn memdb.ReadWriter, row []byte) error {
 	m := new(Meter)
 	if err := memdb.Unmarshal(row, m); err != nil {
 		return err

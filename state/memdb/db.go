@@ -48,6 +48,7 @@ func (db *DB) Commit(t *Txn) {
 		t.trees[i].owner = nil
 	}
 	t.DiscardUndo()
+	t.packOldRows()
 	if cap(t.undo) <= maxSpareUndo {
 		db.spareUndo = t.undo
 	}
@@ -133,6 +134,6 @@ func NewSchema(saved, derived []AnyTable) *Schema {
 // NewDB makes an empty database.
 func (s *Schema) NewDB() *DB {
 	db := &DB{schema: s, closed: make(chan struct{}), changed: make([]signal, s.trees)}
-	db.current.Store(&Txn{trees: make([]tree, s.trees)})
+	db.current.Store(&Txn{trees: make([]tree, s.trees), packer: &packer{compressors: map[AnyTable]*compressor{}}})
 	return db
 }

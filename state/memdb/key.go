@@ -5,13 +5,17 @@ import (
 	"strings"
 )
 
-// keySize is the usual length of a key: a UUID, or two numbers and a few words.
-const keySize = 48
+// keySize is enough for nearly all keys: three UUIDs and a number.
+const keySize = 128
 
 // Key joins the parts of a key. Keys sort like their parts, and no key is the prefix of another with as many parts: a
 // zero byte ends a text, numbers are big-endian, and a []byte part must itself be a result of Key. Different parts of the
 // same types never give the same key.
-func Key(parts ...any) []byte { return appendKey(make([]byte, 0, keySize), parts) }
+func Key(parts ...any) []byte {
+	var onStack [keySize]byte
+	key := appendKey(onStack[:0], parts)
+	return append(make([]byte, 0, len(key)), key...)
+}
 
 func appendKey(b []byte, parts []any) []byte {
 	for _, p := range parts {

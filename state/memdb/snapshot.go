@@ -71,7 +71,7 @@ func writeTable(out io.Writer, t AnyTable, txn *Txn) error {
 
 // ReadSnapshot writes the rows of a snapshot file to the tables of a transaction. After an
 // error the transaction has some of them and must not be committed.
-func (s *Schema) ReadSnapshot(r io.Reader, txn *Txn) error {
+func (s *Schema) ReadSnapshot(r io.Reader, txn ReadWriter) error {
 	in := &checksumReader{r: bufio.NewReaderSize(r, 1<<16), sum: sha256.New()}
 	dec, err := s.readTables(in, txn, "")
 	if errors.Is(err, errNoSnapshot) {
@@ -93,7 +93,7 @@ func (s *Schema) ReadSnapshotUntil(last AnyTable, r io.Reader, txn *Txn) error {
 }
 
 // readTables reads all tables, or the tables up to last.
-func (s *Schema) readTables(in io.Reader, txn *Txn, last string) (*cbor.Decoder, error) {
+func (s *Schema) readTables(in io.Reader, txn ReadWriter, last string) (*cbor.Decoder, error) {
 	magic := make([]byte, len(snapshotMagic))
 	if _, err := io.ReadFull(in, magic); err != nil || string(magic) != snapshotMagic {
 		return nil, fmt.Errorf("%w: %q", errNoSnapshot, magic)
@@ -124,7 +124,7 @@ func (r byteReader) ReadByte() (byte, error) {
 }
 
 // readTable reads the next table and returns its name; empty: the snapshot has no further table.
-func (s *Schema) readTable(dec *cbor.Decoder, txn *Txn) (string, error) {
+func (s *Schema) readTable(dec *cbor.Decoder, txn ReadWriter) (string, error) {
 	var header section
 	if err := dec.Decode(&header); err != nil {
 		return "", fmt.Errorf("section: %w", err)
@@ -144,7 +144,8 @@ func (s *Schema) readTable(dec *cbor.Decoder, txn *Txn) (string, error) {
 		if err := t.DecodeRow(txn, row); err != nil {
 			return "", fmt.Errorf("table %s: %w", header.Table, err)
 		}
-		txn.DiscardUndo()
+		txn.Tables().DiscardUndo()
+		txn.Tables().packOldRows()
 	}
 	return header.Table, nil
 }

@@ -7,7 +7,9 @@ import "iter"
 type Table[T any] struct {
 	Name    string
 	Indexes []Index[T] // the first is the primary key, named "id"
-	first   int        // number of the first index among the trees of the schema
+	// IsCold reports whether a row is rarely read, so that it may be packed; see packing.go. nil: no row is.
+	IsCold func(*T) bool
+	first  int // number of the first index among the trees of the schema
 }
 
 // Index sorts the rows of a table by a unique key. Rows whose key is nil aren't in it.
@@ -44,38 +46,34 @@ type AnyTable interface {
 	Rows(*Txn) iter.Seq[any]
 	RowCount(*Txn) uint64
 	EncodeRows(*Txn) iter.Seq2[[]byte, error]
-	DecodeRow(txn *Txn, row []byte) error
+	DecodeRow(to ReadWriter, row []byte) error
 
 	assignTrees(first int) (trees int)
 	treeRange() (first, trees int)
 	indexKey(index int, row any) []byte
+	toStored(row any) (stored any, isCold bool)
+	loadAny(stored any) any
+	pack(latest *Txn, stored any, with *compressor)
 }
 
 // Get returns the row with exactly this key, nil when there is none.
 func (t *Table[T]) Get(from Reader, index string, key ...any) *T {
-	row, _ := from.Tables().get(t.tree(index), key).(*T)
-	return row
+	return t.load(from.Tables().get(t.tree(index), key))
 }
 
 // Scan returns the rows whose key begins with these parts, in the order of the index. The caller may
 // write to the table during a scan, which doesn't see these writes.
 func (t *Table[T]) Scan(from Reader, index string, prefix ...any) iter.Seq[*T] {
-	key := Key(prefix...)
-	return typedRows[T](from.Tables().scan(t.tree(index), key, key))
+	return t.loadAll(from.Tables().scan(t.tree(index), withPrefix(Key(prefix...)), nil))
 }
 
 // ScanFrom returns the rows from a key on, in the order of the index.
 func (t *Table[T]) ScanFrom(from Reader, index string, key ...any) iter.Seq[*T] {
-	return typedRows[T](from.Tables().scan(t.tree(index), Key(key...), nil))
-}
-
-// ScanReverse returns all rows, from the highest id to the lowest.
-func (t *Table[T]) ScanReverse(from Reader) iter.Seq[*T] {
-	return typedRows[T](from.Tables().scanReverse(t.first))
+	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{from: Key(key...)}, nil))
 }
 
 // Last returns the row with the highest id, nil when the table is empty.
-func (t *Table[T]) Last(from Reader) *T { return First(t.ScanReverse(from)) }
+func (t *Table[T]) Last(from Reader) *T { return First(t.ScanBackward(from, "id")) }
 
 // Put writes a row in the place of the one with the same id.
 func (t *Table[T]) Put(to Writer, row *T) { to.PutRow(t, row) }
@@ -92,27 +90,38 @@ func (t *Table[T]) DeleteAll(from ReadWriter, index string, prefix ...any) {
 
 func (t *Table[T]) TableName() string { return t.Name }
 
-// Rows returns all rows.
-func (t *Table[T]) Rows(txn *Txn) iter.Seq[any] { return txn.scan(t.first, nil, nil) }
-
 // RowCount counts the rows that EncodeRows returns.
-func (t *Table[T]) RowCount(txn *Txn) (n uint64) {
-	for range t.Scan(txn, "id") {
-		n++
+func (t *Table[T]) RowCount(txn *Txn) uint64 { return uint64(t.Count(txn, "id")) } // #nosec G115 -- not negative
+
+// Rows returns all rows.
+func (t *Table[T]) Rows(txn *Txn) iter.Seq[any] {
+	return func(yield func(any) bool) {
+		for row := range t.Scan(txn, "id") {
+			if !yield(row) {
+				return
+			}
+		}
 	}
-	return n
 }
 
 // EncodeRows returns the rows as a snapshot file has them.
-func (t *Table[T]) EncodeRows(txn *Txn) iter.Seq2[[]byte, error] { return EncodeAll(t.Scan(txn, "id")) }
+func (t *Table[T]) EncodeRows(txn *Txn) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		for stored := range txn.scan(t.first, keyRange{}, nil) {
+			if !yield(t.encode(stored)) {
+				return
+			}
+		}
+	}
+}
 
 // DecodeRow writes a row from a snapshot file to the table.
-func (t *Table[T]) DecodeRow(txn *Txn, row []byte) error {
+func (t *Table[T]) DecodeRow(to ReadWriter, row []byte) error {
 	v := new(T)
 	if err := Unmarshal(row, v); err != nil {
 		return err
 	}
-	t.Put(txn, v)
+	t.Put(to, v)
 	return nil
 }
 
@@ -174,10 +183,10 @@ func Count[T any](rows iter.Seq[*T], is func(*T) bool) (n int) {
 	return n
 }
 
-func typedRows[T any](rows iter.Seq[any]) iter.Seq[*T] {
+func (t *Table[T]) loadAll(rows iter.Seq[any]) iter.Seq[*T] {
 	return func(yield func(*T) bool) {
-		for row := range rows {
-			if !yield(row.(*T)) {
+		for stored := range rows {
+			if !yield(t.load(stored)) {
 				return
 			}
 		}

@@ -14,18 +14,13 @@ type tree struct {
 // size 0 may share one address.
 type owner struct{ _ byte }
 
-// treeNode is a leaf with rows, or an inner node with child nodes. In an inner node the key
-// of an item is at most the lowest key in its child, and above all keys of the children
-// before it. The key of the first item isn't used.
+// treeNode is a leaf with a key for each row, or an inner node with a key between each two children. Such a key is above
+// all keys of the child before it, and at most the lowest key of the child after it.
 type treeNode struct {
 	owner *owner
 	leaf  bool
-	items []item
-}
-
-type item struct {
-	key string
-	row any // in an inner node: the child, a *treeNode
+	keys  keyList
+	items []any // rows, or children of the type *treeNode
 }
 
 // A node with more than maxNodeItems is split. A node with fewer than minNodeItems is merged
@@ -35,22 +30,11 @@ const (
 	minNodeItems = maxNodeItems / 4
 )
 
-// searchItems returns the position of a key, or the position where it would be inserted.
-func searchItems(items []item, key []byte) (at int, ok bool) {
-	end := len(items)
-	for at < end {
-		if middle := (at + end) / 2; items[middle].key < string(key) {
-			at = middle + 1
-		} else {
-			end = middle
-		}
-	}
-	return at, at < len(items) && items[at].key == string(key)
-}
+func (n *treeNode) child(at int) *treeNode { return n.items[at].(*treeNode) }
 
 // childIndex returns the position of the child that a key belongs to.
 func (n *treeNode) childIndex(key []byte) int {
-	at, ok := searchItems(n.items[1:], key)
+	at, ok := n.keys.find(key)
 	if ok {
 		at++
 	}
@@ -64,10 +48,10 @@ func (t *tree) get(key []byte) any {
 		return nil
 	}
 	for !n.leaf {
-		n = n.items[n.childIndex(key)].row.(*treeNode)
+		n = n.child(n.childIndex(key))
 	}
-	if at, ok := searchItems(n.items, key); ok {
-		return n.items[at].row
+	if at, ok := n.keys.find(key); ok {
+		return n.items[at]
 	}
 	return nil
 }
@@ -80,17 +64,19 @@ func (t *tree) set(key []byte, row any) (previous any) {
 	if t.owner == nil {
 		t.owner = new(owner)
 	}
-	root := &treeNode{owner: t.owner, leaf: true}
-	if t.root != nil {
+	var root *treeNode
+	if t.root == nil {
+		root = &treeNode{owner: t.owner, leaf: true}
+	} else {
 		root = t.root.mutableFor(t.owner)
 	}
 	previous = root.set(key, row)
 	if len(root.items) > maxNodeItems {
-		root = &treeNode{owner: t.owner, items: []item{{row: root}}}
+		root = &treeNode{owner: t.owner, items: []any{root}}
 		root.split(0, key)
 	}
 	for !root.leaf && len(root.items) == 1 {
-		root = root.items[0].row.(*treeNode)
+		root = root.child(0)
 	}
 	t.root = root
 	if len(root.items) == 0 {
@@ -104,98 +90,120 @@ func (n *treeNode) mutableFor(o *owner) *treeNode {
 	if n.owner == o {
 		return n
 	}
-	return &treeNode{owner: o, leaf: n.leaf, items: append(make([]item, 0, len(n.items)+1), n.items...)}
+	return &treeNode{owner: o, leaf: n.leaf, keys: n.keys, items: append(make([]any, 0, len(n.items)), n.items...)}
 }
 
 // set does the work of tree.set in a node that may be changed in place.
 func (n *treeNode) set(key []byte, row any) (previous any) {
 	if n.leaf {
-		at, ok := searchItems(n.items, key)
+		at, ok := n.keys.find(key)
 		if !ok {
-			n.items = slices.Insert(n.items, at, item{string(key), row})
+			n.keys, n.items = n.keys.with(at, key), slices.Concat(n.items[:at], []any{row}, n.items[at:])
 			return nil
 		}
-		previous = n.items[at].row
-		if n.items[at].row = row; row == nil {
-			n.items = slices.Delete(n.items, at, at+1)
+		previous = n.items[at]
+		if n.items[at] = row; row == nil {
+			n.keys, n.items = n.keys.without(at), slices.Delete(n.items, at, at+1)
 		}
 		return previous
 	}
 	at := n.childIndex(key)
-	child := n.items[at].row.(*treeNode).mutableFor(n.owner)
-	n.items[at].row = child
+	child := n.child(at).mutableFor(n.owner)
+	n.items[at] = child
 	previous = child.set(key, row)
 	switch {
 	case len(child.items) > maxNodeItems:
 		n.split(at, key)
 	case len(child.items) == 0:
-		n.items = slices.Delete(n.items, at, at+1)
+		n.removeChild(at)
 	case row == nil && len(child.items) < minNodeItems && len(n.items) > 1:
 		n.merge(min(at, len(n.items)-2))
 	}
 	return previous
 }
 
+func (n *treeNode) removeChild(at int) {
+	if n.items = slices.Delete(n.items, at, at+1); len(n.items) > 0 {
+		n.keys = n.keys.without(max(0, at-1))
+	}
+}
+
 // split divides a child that has become too large by the insertion of a key. If the key is the last in the child, the
 // left half keeps all other items: ids come in rising order, so a split in the middle would leave the left node half
 // empty for ever.
 func (n *treeNode) split(at int, key []byte) {
-	left := n.items[at].row.(*treeNode)
-	cut := len(left.items) / 2
-	if last := len(left.items) - 1; left.items[last].key <= string(key) {
-		cut = last
+	left := n.child(at)
+	keys, cut := left.keys.all(), len(left.items)/2
+	if keys[len(keys)-1] <= string(key) {
+		cut = len(left.items) - 1
 	}
-	right := &treeNode{owner: n.owner, leaf: left.leaf, items: slices.Clone(left.items[cut:])}
-	left.items = slices.Clone(left.items[:cut])
-	n.items = slices.Insert(n.items, at+1, item{right.items[0].key, right})
+	between := cut // the position of the key that goes between the halves
+	if !left.leaf {
+		between--
+	}
+	right := &treeNode{owner: n.owner, leaf: left.leaf, keys: newKeyList(keys[cut:]), items: slices.Clone(left.items[cut:])}
+	left.keys, left.items = newKeyList(keys[:between]), slices.Clone(left.items[:cut])
+	n.keys, n.items = n.keys.with(at, []byte(keys[between])), slices.Insert(n.items, at+1, any(right))
 }
 
 // merge replaces two neighbouring children by one, unless that would be nearly full.
 func (n *treeNode) merge(at int) {
-	left, right := n.items[at].row.(*treeNode), n.items[at+1].row.(*treeNode)
+	left, right := n.child(at), n.child(at+1)
 	if len(left.items)+len(right.items) > maxNodeItems-minNodeItems {
 		return
 	}
-	both := slices.Concat(left.items, right.items)
+	keys := left.keys.all()
 	if !left.leaf {
-		both[len(left.items)].key = n.items[at+1].key
+		keys = append(keys, string(n.keys.appendKey(nil, at)))
 	}
-	n.items[at].row = &treeNode{owner: n.owner, leaf: left.leaf, items: both}
-	n.items = slices.Delete(n.items, at+1, at+2)
+	n.items[at] = &treeNode{owner: n.owner, leaf: left.leaf, keys: newKeyList(append(keys, right.keys.all()...)), items: slices.Concat(left.items, right.items)}
+	n.removeChild(at + 1)
 }
 
-// ascend passes the rows from a key on to yield, until yield returns false. It returns false then.
-func (n *treeNode) ascend(from []byte, yield func(item) bool) bool {
+// keyRange has the keys from one key on, and below another key. nil is no limit.
+type keyRange struct {
+	from, until []byte
+	isBackward  bool // the last key comes first
+}
+
+// visitLeaves passes each leaf with keys in a range to visit, with the positions of these keys, until visit returns false.
+// It returns false then.
+func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end int) bool) bool {
 	if n == nil {
 		return true
+	}
+	first, end := 0, len(n.items)
+	if r.until != nil {
+		if end, _ = n.keys.find(r.until); !n.leaf {
+			end++
+		}
 	}
 	if n.leaf {
-		at, _ := searchItems(n.items, from)
-		for _, x := range n.items[at:] {
-			if !yield(x) {
-				return false
-			}
-		}
-		return true
+		first, _ = n.keys.find(r.from)
+		return first >= end || visit(n, first, end)
 	}
-	for _, x := range n.items[n.childIndex(from):] {
-		if !x.row.(*treeNode).ascend(from, yield) {
+	if r.from != nil {
+		first = n.childIndex(r.from)
+	}
+	for i := first; i < end; i++ {
+		at, within := r.position(i, first, end), keyRange{isBackward: r.isBackward}
+		if at == first {
+			within.from = r.from
+		}
+		if at == end-1 {
+			within.until = r.until
+		}
+		if !n.child(at).visitLeaves(within, visit) {
 			return false
 		}
-		from = nil
 	}
 	return true
 }
 
-// descend passes all rows to yield, the last first, until yield returns false.
-func (n *treeNode) descend(yield func(item) bool) bool {
-	if n == nil {
-		return true
+// position returns i, or in a backward range the position that is as far from the end.
+func (r keyRange) position(i, first, end int) int {
+	if r.isBackward {
+		return end - 1 - (i - first)
 	}
-	for _, x := range slices.Backward(n.items) {
-		if n.leaf && !yield(x) || !n.leaf && !x.row.(*treeNode).descend(yield) {
-			return false
-		}
-	}
-	return true
+	return i
 }

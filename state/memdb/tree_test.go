@@ -76,13 +76,20 @@ func (t *tree) has(want map[string]int, from []byte) error {
 			return fmt.Errorf("%s is %v, want %d", k, got, want[k])
 		}
 	}
-	var forth, back, behind []string
-	t.root.ascend(nil, func(x item) bool { forth = append(forth, x.key); return x.row == want[x.key] })
-	t.root.ascend(from, func(x item) bool { behind = append(behind, x.key); return true })
-	t.root.descend(func(x item) bool { back = append(back, x.key); return true })
+	keysIn := func(r keyRange) (found []string) {
+		t.root.visitLeaves(r, func(leaf *treeNode, first, end int) bool {
+			for i := first; i < end; i++ {
+				found = append(found, leaf.keys.all()[r.position(i, first, end)])
+			}
+			return true
+		})
+		return found
+	}
+	forth, back, behind := keysIn(keyRange{}), keysIn(keyRange{}.backward()), keysIn(keyRange{from: from})
 	slices.Reverse(back)
 	at, _ := slices.BinarySearch(keys, string(from))
-	if !slices.Equal(forth, keys) || !slices.Equal(back, keys) || !slices.Equal(behind, keys[at:]) {
+	if !slices.Equal(forth, keys) || !slices.Equal(back, keys) || !slices.Equal(behind, keys[at:]) ||
+		!slices.Equal(keysIn(keyRange{until: from}), keys[:at]) {
 		return fmt.Errorf("keys are %v, backwards %v, from %s on %v, want %v", forth, back, from, behind, keys)
 	}
 	return nil

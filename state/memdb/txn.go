@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"iter"
 	"slices"
-	"strings"
 )
 
 // Txn is a version of all tables. After its commit, a version is read-only, and any number of
@@ -12,6 +11,9 @@ import (
 type Txn struct {
 	trees []tree
 	undo  []undoRecord // how to roll back the writes since the last DiscardUndo
+
+	coldRows []writtenRow // that the packer doesn't have yet
+	packer   *packer
 }
 
 // undoRecord is the row that a write to an index replaced.
@@ -23,7 +25,7 @@ type undoRecord struct {
 
 // Fork returns a copy of a committed version that can be written, and that need not be
 // committed.
-func (t *Txn) Fork() *Txn { return &Txn{trees: slices.Clone(t.trees)} }
+func (t *Txn) Fork() *Txn { return &Txn{trees: slices.Clone(t.trees), packer: t.packer} }
 
 // Tables makes a Txn a Reader.
 func (t *Txn) Tables() *Txn { return t }
@@ -31,16 +33,20 @@ func (t *Txn) Tables() *Txn { return t }
 // PutRow writes a row in the place of the one with the same id, which it returns.
 func (t *Txn) PutRow(to AnyTable, row any) (previous any) {
 	first, _ := to.treeRange()
-	previous = t.set(first, to.indexKey(0, row), row)
-	t.updateIndexes(to, previous, row)
+	stored, isCold := to.toStored(row)
+	if isCold {
+		t.coldRows = append(t.coldRows, writtenRow{to, stored})
+	}
+	previous = to.loadAny(t.set(first, to.indexKey(0, row), stored))
+	t.updateIndexes(to, previous, row, stored)
 	return previous
 }
 
 // DeleteRow removes the row with the same id and returns it; nil: there was none.
 func (t *Txn) DeleteRow(from AnyTable, row any) (previous any) {
 	first, _ := from.treeRange()
-	if previous = t.set(first, from.indexKey(0, row), nil); previous != nil {
-		t.updateIndexes(from, previous, nil)
+	if previous = from.loadAny(t.set(first, from.indexKey(0, row), nil)); previous != nil {
+		t.updateIndexes(from, previous, nil, nil)
 	}
 	return previous
 }
@@ -65,7 +71,7 @@ func (t *Txn) DiscardUndo() {
 }
 
 // updateIndexes changes the indexes of a table, except the first (the index by id), after a row was replaced.
-func (t *Txn) updateIndexes(of AnyTable, previous, row any) {
+func (t *Txn) updateIndexes(of AnyTable, previous, row, stored any) {
 	first, trees := of.treeRange()
 	for i := 1; i < trees; i++ {
 		var oldKey, newKey []byte
@@ -79,7 +85,7 @@ func (t *Txn) updateIndexes(of AnyTable, previous, row any) {
 			t.set(first+i, oldKey, nil)
 		}
 		if newKey != nil {
-			t.set(first+i, newKey, row)
+			t.set(first+i, newKey, stored)
 		}
 	}
 }
@@ -91,29 +97,29 @@ func (t *Txn) set(tree int, key []byte, row any) (previous any) {
 }
 
 func (t *Txn) get(at int, key []any) any {
-	var onStack [2 * keySize]byte
+	var onStack [keySize]byte
 	readRows.Load().add()
 	return t.trees[at].get(appendKey(onStack[:0], key))
 }
 
-// scan returns the rows of a tree from a key on, as long as their keys begin with a prefix. The scan
-// doesn't see rows that are written during the scan.
-func (t *Txn) scan(at int, from, prefix []byte) iter.Seq[any] {
+// scan returns the rows of a tree in a range. isWanted selects among them by their keys, and may be nil. The scan doesn't
+// see rows that are written during the scan.
+func (t *Txn) scan(at int, r keyRange, isWanted func(keys keyList, at int) bool) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		root, release := t.pinTree(at)
 		defer release()
 		counter := readRows.Load()
-		root.ascend(from, func(x item) bool { counter.add(); return strings.HasPrefix(x.key, string(prefix)) && yield(x.row) })
-	}
-}
-
-// scanReverse returns all rows of a tree, the last first.
-func (t *Txn) scanReverse(at int) iter.Seq[any] {
-	return func(yield func(any) bool) {
-		root, release := t.pinTree(at)
-		defer release()
-		counter := readRows.Load()
-		root.descend(func(x item) bool { counter.add(); return yield(x.row) })
+		counter.add() // the search for the first row
+		root.visitLeaves(r, func(leaf *treeNode, first, end int) bool {
+			for i := first; i < end; i++ {
+				if at := r.position(i, first, end); isWanted == nil || isWanted(leaf.keys, at) {
+					if counter.add(); !yield(leaf.items[at]) {
+						return false
+					}
+				}
+			}
+			return true
+		})
 	}
 }
 
@@ -145,7 +151,7 @@ func (s *Schema) SameRows(a, b *Txn, table string) bool {
 	return true
 }
 
-func (n *treeNode) all() (items []item) {
-	n.ascend(nil, func(x item) bool { items = append(items, x); return true })
-	return items
+func (n *treeNode) all() (rows []any) {
+	n.visitLeaves(keyRange{}, func(leaf *treeNode, _, _ int) bool { rows = append(rows, leaf.items...); return true })
+	return rows
 }

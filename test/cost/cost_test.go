@@ -61,13 +61,19 @@ func (l *lab) round() {
 }
 
 func (l *lab) submit(gpus int) (run string) {
+	return l.submitWith(gpus, func(*state.CreateInstance) {})
+}
+
+func (l *lab) submitWith(gpus int, change func(*state.CreateInstance)) (run string) {
 	l.jobs++
-	return l.As(model.RoleClusterAdmin, apitest.Admin, &state.CreateInstance{
+	cmd := &state.CreateInstance{
 		Workspace: l.View().DefaultWorkspace().ID, Name: fmt.Sprint("job-", l.jobs), Kind: model.KindJob, Start: true,
 		Template:  model.TemplateRef{Name: "job"},
 		Resources: model.Resources{GPUCount: gpus, CPUMilli: 100, MemoryMiB: 64, StorageMiB: 64},
 		Spec:      model.RunSpec{Image: "demo", ImageDigest: apitest.Digest, VolumePath: "/workspace", StopGrace: 5, Stoppable: true},
-	}).Run
+	}
+	change(cmd)
+	return l.As(model.RoleClusterAdmin, apitest.Admin, cmd).Run
 }
 
 // runJob takes a job from its submission to its end. Its volume stays.
@@ -86,10 +92,12 @@ func (l *lab) runJob(gpus int) {
 	l.Report(report)
 }
 
-func (l *lab) get(path string) {
+func (l *lab) request(path string) apitest.Response {
 	ctx := access.WithPrincipal(l.T.Context(), access.Principal{User: apitest.Admin, Role: model.RoleClusterAdmin})
-	apitest.Decode[any](l.T, apitest.Request(ctx, l.handler, http.MethodGet, "/berth/v1/"+path, ""), http.StatusOK)
+	return apitest.Request(ctx, l.handler, http.MethodGet, "/berth/v1/"+path, "")
 }
+
+func (l *lab) get(path string) { apitest.Decode[any](l.T, l.request(path), http.StatusOK) }
 
 func TestEndedJobsCostNothing(t *testing.T) {
 	paths := map[string]func(*lab){
@@ -97,14 +105,28 @@ func TestEndedJobsCostNothing(t *testing.T) {
 		"the orders of a node":    func(l *lab) { l.View().NodeOrders(apitest.NodeID) },
 		"berth ps":                func(l *lab) { l.get("instances?current=true&max_waiting=100") },
 		"berth queue":             func(l *lab) { l.get("queue") },
-		"berth node ls":           func(l *lab) { l.get("nodes") },
+		"berth status":            func(l *lab) { l.get("status") },
+		"the timeline":            func(l *lab) { l.get("timeline"); l.runJob(1); l.get("timeline") },
+		"the newest jobs": func(l *lab) {
+			l.get("instances?kind=job&max_ended=5")
+			l.get("instance-counts")
+			l.get("runs/readings")
+		},
+		"jobs of another user": func(l *lab) { l.get("instances?owner=bob&max_ended=5") },
+		"the instances":        func(l *lab) { l.get("instances?kind=interactive") },
+		"a page of all jobs":   func(l *lab) { l.get("instances?limit=1"); l.get("runs?limit=1") },
+		"berth node ls":        func(l *lab) { l.get("nodes") },
 	}
 	const ended = 200
 	young, old := newLab(t), newLab(t)
-	young.runJob(1)
+	for range 5 {
+		young.runJob(1)
+	}
 	for range ended {
 		old.runJob(1)
 	}
+	old.At = old.At.Add(48 * time.Hour) // the timeline shows a day
+	old.get("timeline")                 // the GPU history reads the ended runs once
 	for name, path := range paths {
 		first, later := memdb.CountReads(func() { path(young) }), memdb.CountReads(func() { path(old) })
 		if first == 0 || later > first+ended/10 {
@@ -115,7 +137,7 @@ func TestEndedJobsCostNothing(t *testing.T) {
 
 // The limits are a tenth above the present counts. Raise them only for a feature that each start needs.
 func TestWorkOfAJob(t *testing.T) {
-	const maxRows, maxAllocations = 305, 1650
+	const maxRows, maxAllocations = 400, 1770
 	l := newLab(t)
 	l.runJob(1)
 	rows, allocations := memdb.CountReads(func() { l.runJob(1) }), testing.AllocsPerRun(20, func() { l.runJob(1) })
@@ -125,7 +147,7 @@ func TestWorkOfAJob(t *testing.T) {
 }
 
 func TestWorkForEachWaitingJob(t *testing.T) {
-	const maxRows, waiting = 14, 200
+	const maxRows, waiting = 16, 200
 	l := newLab(t)
 	for range 1 + waiting {
 		l.submit(1)

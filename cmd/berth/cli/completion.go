@@ -122,7 +122,7 @@ func NamesWithGangs(fetch Fetcher[model.Instance]) NameLister {
 
 // The names that commands of several packages complete.
 var (
-	InstanceNames  = NamesWithGangs(Instances.All())
+	InstanceNames  = NamesWithGangs(Instances.Where(&client.ListOptions{MaxWaiting: PageSize, MaxEnded: PageSize}))
 	WorkspaceNames = Workspaces.All().Names(func(w *model.Workspace) string { return w.Slug })
 	NodeNames      = Nodes.All().Names(func(n *model.Node) string { return n.Name })
 	ProjectTitles  = Projects.All().Names(func(p *model.Project) string { return p.Title })

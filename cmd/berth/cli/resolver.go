@@ -25,6 +25,9 @@ type NameResolver struct {
 	owners     map[string]string  // by id of the latest run of an instance
 	queue      []model.QueueEntry // nil: not requested yet
 	current    string             // slug or id of the workspace of the call; empty: not requested yet
+
+	mayLackJobs    bool // instances has only the newest jobs
+	singleRequests int  // number of calls of findOlderJob
 }
 
 // NewNameResolver returns a resolver for one output. ctx applies to all requests.
@@ -57,11 +60,47 @@ func (n *NameResolver) Instance(id string) string {
 	if array, number, isMember := model.SplitMemberRef(id); isMember { // an ended member is in no list
 		return model.MemberRef(n.Instance(array), number)
 	}
-	all := Instances.Where(&client.ListOptions{Workspace: "*", Array: "*"})
-	return findName(n, &n.instances, id, all, func(i *model.Instance) {
-		n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name
-		n.shortages[i.Run], n.owners[i.Run] = i.Shortage(), i.Owner
-	})
+	if n.instances == nil && id != "" {
+		n.addInstances(recentJobs)
+	}
+	if _, isKnown := n.instances[id]; !isKnown && id != "" && n.mayLackJobs {
+		n.findOlderJob(id)
+	}
+	return cmp.Or(n.instances[id], id)
+}
+
+const (
+	recentJobs        = 100 // number of waiting jobs, and of ended jobs, that a NameResolver requests at first
+	maxSingleRequests = 20  // for older jobs; then a NameResolver requests all
+)
+
+// addInstances requests the instances, with a number of the newest waiting and ended jobs; 0: all.
+func (n *NameResolver) addInstances(jobs int) {
+	all, _ := ListAll(n.ctx, n.cl.Instances, client.ListOptions{Workspace: "*", Array: "*", MaxWaiting: jobs, MaxEnded: jobs})
+	n.instances, n.mayLackJobs = map[string]string{}, jobs > 0 && len(all) >= jobs
+	for i := range all {
+		n.addInstance(&all[i])
+	}
+}
+
+func (n *NameResolver) addInstance(i *model.Instance) {
+	n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name
+	n.shortages[i.Run], n.owners[i.Run] = i.Shortage(), i.Owner
+}
+
+// findOlderJob requests a job by its id, or by the id of a run.
+func (n *NameResolver) findOlderJob(id string) {
+	if n.singleRequests++; n.singleRequests > maxSingleRequests {
+		n.addInstances(0)
+		return
+	}
+	n.instances[id] = ""
+	if run, err := n.cl.Runs.Get(n.ctx, id); err == nil {
+		id = run.Instance
+	}
+	if job, err := n.cl.Instances.Get(n.ctx, id); err == nil {
+		n.addInstance(job)
+	}
 }
 
 // Shortage returns which resource, such as storage, the latest run of an instance lacks; empty: none.

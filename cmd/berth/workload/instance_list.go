@@ -41,10 +41,8 @@ func (l *listFlags) addFlags(c *cobra.Command, statuses ...string) {
 // fetch returns all instances that the flags select.
 func (l *listFlags) fetch(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
 	o := l.ListOptions
-	if o.Status = l.status; l.status == model.JobSucceeded || l.status == model.JobCancelled {
-		o.Status = string(model.StatusStopped) // the API doesn't tell these apart
-	}
-	return cli.Instances.Where(&o).Only(func(i *model.Instance) bool { return o.Status == l.status || l.status == i.JobStatus() })(ctx, cl)
+	o.Status = l.status
+	return cli.ListAll(ctx, cl.Instances, o)
 }
 
 func instanceListCommand(a *cli.App) *cobra.Command {

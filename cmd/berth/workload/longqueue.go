@@ -33,7 +33,7 @@ func (l *listFlags) fetchTable(ctx context.Context, a *cli.App, c *cobra.Command
 	items, err := cli.ListAll(ctx, cl.Instances, o)
 	shown := 0
 	for i := range items {
-		if items[i].IsWaitingJob() {
+		if items[i].IsPendingJob() {
 			shown++
 		}
 	}
@@ -46,7 +46,11 @@ func (l *listFlags) fetchTable(ctx context.Context, a *cli.App, c *cobra.Command
 		return nil, err
 	}
 	l.isCut = waiting.Total > shown
-	noteOmitted(a, c, waiting.Total-shown, "%d older jobs wait too: berth ps --mine shows yours, and berth ps --status PENDING all")
+	advice := "berth ps --mine shows yours, and berth ps --status PENDING all"
+	if l.Mine {
+		advice = "berth ps --mine --status PENDING shows all"
+	}
+	noteOmitted(a, c, waiting.Total-shown, "%d older jobs wait too: "+advice)
 	return items, nil
 }
 

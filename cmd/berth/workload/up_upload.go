@@ -24,7 +24,7 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 	if err != nil {
 		return err
 	}
-	runs, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{})
+	runs, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{Volume: old.Volume})
 	if err != nil {
 		return err
 	}

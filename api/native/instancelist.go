@@ -1,0 +1,170 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"slices"
+	"strings"
+
+	"berth/api"
+	"berth/model"
+	"berth/state"
+)
+
+// A workspace can have 100,000 ended jobs, and each one is expensive to read. So a list reads them only as far as its
+// answer needs them.
+
+type listInstancesInput struct {
+	api.Scope
+	api.Paging
+	Status     string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED,SUCCEEDED,CANCELLED" doc:"only instances with this status; a stopped job has also SUCCEEDED or CANCELLED"`
+	Name       string `query:"name" doc:"only the instance with this name"`
+	Search     string `query:"search" doc:"only instances whose name contains this text"`
+	Kind       string `query:"kind" enum:"interactive,job" doc:"only this kind"`
+	Mine       bool   `query:"mine" doc:"only instances of the caller"`
+	Owner      string `query:"owner" doc:"only instances of this user"`
+	Current    bool   `query:"current" doc:"only instances that run or wait, and failed instances that aren't jobs"`
+	MaxWaiting int    `query:"max_waiting" minimum:"0" doc:"of the jobs that wait for a node, only this number of the newest; 0: all"`
+	MaxEnded   int    `query:"max_ended" minimum:"0" maximum:"5000" doc:"of the ended jobs, only this number of the newest; 0: all"`
+	Array      string `query:"array" doc:"id or name of an array or a gang: only its members, all of them; *: also the members of all arrays that are in the queue or on nodes; absent: arrays, but no members"`
+}
+
+// allArrays is the query array=*, which also lists those members of all arrays that are in the queue or on nodes.
+const allArrays = "*"
+
+func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api.PageResponse[model.Instance], error) {
+	listName := "instances" + in.Array // a cursor is valid only for the list with this name
+	matches := func(i *model.Instance) bool { return in.matches(i, v.Caller.User) }
+	present := func(i *model.Instance) *model.Instance { return PresentInstance(v, i) }
+	if in.Array != "" && in.Array != allArrays {
+		array, err := v.FindInstance(in.Array, in.Ref())
+		if err != nil {
+			return nil, err
+		}
+		if !array.HasMembers() {
+			return nil, model.InvalidField("array", "%s is no array or gang, so it has no members", array.Name)
+		}
+		key := func(m *model.Instance) string { return memberKey(m.Name) }
+		return api.Paginate(v, listName, &in.Paging, api.Filter(state.MembersOf(v, array), matches), key, present)
+	}
+	workspaces, err := findWorkspaces(v, in.Ref())
+	if err != nil {
+		return nil, err
+	}
+	if in.mayHaveEndedJobs() && in.MaxEnded == 0 && in.MaxWaiting == 0 && in.Search == "" {
+		list := api.LongList[model.Instance]{Name: listName, Key: instanceKey, Show: present, Total: in.count(v, workspaces),
+			From: func(key string) iter.Seq[*model.Instance] {
+				return api.Filter(rowsFrom(workspaces, key, v.Instances), matches)
+			}}
+		return list.Page(v, &in.Paging)
+	}
+	rows := in.selectNewest(v, workspaces, matches)
+	slices.SortFunc(rows, func(a, b *model.Instance) int {
+		return cmp.Or(cmp.Compare(a.Workspace, b.Workspace), cmp.Compare(a.ID, b.ID))
+	})
+	return api.Paginate(v, listName, &in.Paging, slices.Values(rows), instanceKey, present)
+}
+
+func instanceKey(i *model.Instance) string { return rowKey(i.Workspace, i.ID) }
+
+// matches reports whether an instance passes the filters of the query.
+func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool {
+	return in.matchesCount(&model.StatusCount{Owner: inst.Owner, Kind: inst.Kind, Status: inst.JobStatus()}, caller) &&
+		(in.Name == "" || inst.Name == in.Name) && strings.Contains(inst.Name, in.Search) &&
+		(!in.Current || inst.IsCurrent()) && (inst.Array == "" || in.Array != "")
+}
+
+func (in *listInstancesInput) matchesCount(c *model.StatusCount, caller string) bool {
+	return (in.Status == "" || c.Status == in.Status || string(c.InstanceStatus()) == in.Status) &&
+		(in.Kind == "" || string(c.Kind) == in.Kind) && (in.Owner == "" || c.Owner == in.Owner) && (!in.Mine || c.Owner == caller)
+}
+
+func (in *listInstancesInput) mayHaveEndedJobs() bool {
+	return !in.Current && in.Kind != string(model.KindInteractive) && in.Status != string(model.StatusPending) && in.Status != string(model.StatusRunning)
+}
+
+// count returns the number of all matching instances; nil: only reading them tells.
+func (in *listInstancesInput) count(v *api.View, workspaces []*model.Workspace) *int {
+	if in.Name != "" || in.Array != "" {
+		return nil
+	}
+	return sumCounts(workspaces, v.InstanceCounts, func(c *model.StatusCount) bool { return in.matchesCount(c, v.Caller.User) })
+}
+
+// selectNewest returns the matching instances within max_waiting and max_ended, in no useful order.
+func (in *listInstancesInput) selectNewest(v *api.View, workspaces []*model.Workspace, matches func(*model.Instance) bool) (rows []*model.Instance) {
+	var waiting, ended []*model.Instance
+	for _, w := range workspaces {
+		isPlaced := map[string]bool{}
+		for run := range v.ActiveRuns(w.ID) {
+			isPlaced[run.Instance] = true
+		}
+		for inst := range api.Filter(v.InstancesWithoutEndedJobs(w.ID), matches) {
+			if inst.IsPendingJob() && !isPlaced[inst.ID] {
+				waiting = append(waiting, inst)
+			} else {
+				rows = append(rows, inst)
+			}
+		}
+		if in.mayHaveEndedJobs() {
+			ended = append(ended, in.selectEndedJobs(v, w, matches)...)
+		}
+	}
+	return slices.Concat(rows, newestJobs(waiting, in.MaxWaiting), newestJobs(ended, in.MaxEnded))
+}
+
+// selectEndedJobs returns at least the newest max_ended of a workspace's matching ended jobs.
+func (in *listInstancesInput) selectEndedJobs(v *api.View, w *model.Workspace, matches func(*model.Instance) bool) (jobs []*model.Instance) {
+	candidates := v.NewestInstances(w.ID, in.Search)
+	// Without this count, a list with a rare owner or status would always read all jobs.
+	left := *sumCounts([]*model.Workspace{w}, v.InstanceCounts, func(c *model.StatusCount) bool { return c.IsOfEndedJobs() && in.matchesCount(c, v.Caller.User) })
+	for job := range candidates {
+		isOfLastGang := job.Group != "" && len(jobs) > 0 && jobs[len(jobs)-1].Group == job.Group
+		if left == 0 || in.MaxEnded > 0 && len(jobs) >= in.MaxEnded && !isOfLastGang {
+			break
+		}
+		if job.IsEndedJob() && job.Array == "" && matches(job) {
+			jobs, left = append(jobs, job), left-1
+		}
+	}
+	return jobs
+}
+
+// newestJobs returns a number of the newest jobs, and the other members of their gangs; 0: all.
+func newestJobs(jobs []*model.Instance, count int) []*model.Instance {
+	if count == 0 || len(jobs) <= count {
+		return jobs
+	}
+	slices.SortFunc(jobs, func(a, b *model.Instance) int { return cmp.Compare(a.ID, b.ID) }) // ids sort by time
+	first := len(jobs) - count
+	for first > 0 && jobs[first].Group != "" && jobs[first-1].Group == jobs[first].Group {
+		first--
+	}
+	return jobs[first:]
+}
+
+// sumCounts adds up the counts for which matches is true.
+func sumCounts(workspaces []*model.Workspace, countsOf func(workspaceID string) iter.Seq[*model.StatusCount], matches func(*model.StatusCount) bool) *int {
+	sum := 0
+	for _, w := range workspaces {
+		for c := range api.Filter(countsOf(w.ID), matches) {
+			sum += c.Count
+		}
+	}
+	return &sum
+}
+
+type instanceCountsInput struct {
+	api.Scope
+	api.ReadOptions
+}
+
+func getInstanceCounts(_ context.Context, v *api.View, in *instanceCountsInput) (*model.StatusCounts, error) {
+	workspaces, err := findWorkspaces(v, in.Ref())
+	counts := &model.StatusCounts{Items: []*model.StatusCount{}}
+	for _, w := range workspaces {
+		counts.Items = slices.AppendSeq(counts.Items, v.InstanceCounts(w.ID))
+	}
+	return counts, err
+}

@@ -1,0 +1,26 @@
+package model
+
+// StatusCount is the number of instances or runs that have the same workspace, owner, kind and status.
+type StatusCount struct {
+	Workspace string  `json:"workspace" doc:"id"`
+	Owner     string  `json:"owner"`
+	Kind      RunKind `json:"kind"`
+	Status    string  `json:"status" doc:"the status of the instances, but SUCCEEDED or CANCELLED for stopped jobs"` // of runs: the phase
+	Count     int     `json:"count" doc:"an array counts as one, a gang as its members"`
+}
+
+// StatusCounts has all counts above 0.
+type StatusCounts struct {
+	Items []*StatusCount `json:"items"`
+}
+
+// InstanceStatus returns the field Status of the counted instances.
+func (c *StatusCount) InstanceStatus() Status {
+	if c.Status == JobSucceeded || c.Status == JobCancelled {
+		return StatusStopped
+	}
+	return Status(c.Status)
+}
+
+// IsOfEndedJobs reports whether Instance.IsEndedJob is true for the counted instances.
+func (c *StatusCount) IsOfEndedJobs() bool { return isEndedJob(c.Kind, c.InstanceStatus()) }

@@ -1,0 +1,60 @@
+package state
+
+import (
+	"cmp"
+	"time"
+
+	"berth/model"
+	"berth/state/billing"
+	"berth/state/memdb"
+)
+
+// derivedTables follow from savedTables. Snapshots don't contain them, and commands never write them.
+var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, storageSums, dependencyLinks, statusCounts, uncopiedResults}
+
+// updateDerived updates derivedTables after a write. was is nil for a new row, and row is nil for a deleted one. The
+// result is that of updateSpace.
+func updateDerived(txn *memdb.Txn, was, row any) (grown spaceUse) {
+	updateStorageSums(txn, was, row)
+	updateStatusCounts(txn, was, row)
+	switch written := cmp.Or(row, was).(type) {
+	case *model.Run:
+		updateRunCounts(txn, rowAs[model.Run](was), rowAs[model.Run](row))
+	case *model.Instance:
+		updateLinks(txn, written.ID, cmp.Or(rowAs[model.Instance](was), &noInstance).After, cmp.Or(rowAs[model.Instance](row), &noInstance).After)
+	case *model.Volume:
+		updateUncopiedResults(txn, rowAs[model.Volume](was), rowAs[model.Volume](row))
+	case *model.OutputCopy:
+		if written.Output.Kind == model.OutputResults {
+			v := volumes.Get(txn, "id", written.Output.Of)
+			updateUncopiedResults(txn, v, v)
+		}
+	}
+	return updateSpace(txn, was, row)
+}
+
+// rowAs returns nil for no row.
+func rowAs[T any](row any) *T {
+	typed, _ := row.(*T)
+	return typed
+}
+
+// snapshotTx writes the rows of a snapshot, with what follows from them.
+type snapshotTx struct{ *memdb.Txn }
+
+// PutRow implements memdb.Writer.
+func (t snapshotTx) PutRow(to memdb.AnyTable, row any) (was any) {
+	was = t.Txn.PutRow(to, row)
+	updateDerived(t.Txn, was, row)
+	return was
+}
+
+// restoreAssignedTimes sets Meter.AssignedAt, which snapshots don't contain.
+func restoreAssignedTimes(txn *memdb.Txn) {
+	billing.SetAssignedTimes(txn, func(run string) (at time.Time) {
+		if r := runs.Get(txn, "id", run); r != nil {
+			at = r.Times.Assigned
+		}
+		return at
+	})
+}

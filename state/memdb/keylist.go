@@ -1,0 +1,109 @@
+package memdb
+
+import "slices"
+
+// keyList has the sorted keys of a tree's node. They are in one text, with their common beginning only once, because a
+// text for each key would take more memory than the packed rows. A keyList never changes.
+type keyList struct {
+	text string   // the common beginning, and then the rest of each key
+	ends []uint32 // in text: of the common beginning, and of each key; nil: there are no keys
+}
+
+func newKeyList(keys []string) keyList {
+	if len(keys) == 0 {
+		return keyList{}
+	}
+	first, last, common, size := keys[0], keys[len(keys)-1], 0, 0
+	for common < len(first) && first[common] == last[common] {
+		common++
+	}
+	for _, key := range keys {
+		size += len(key) - common
+	}
+	text, ends := append(make([]byte, 0, common+size), first[:common]...), make([]uint32, 1, len(keys)+1)
+	ends[0] = lengthOf(text)
+	for _, key := range keys {
+		text = append(text, key[common:]...)
+		ends = append(ends, lengthOf(text))
+	}
+	return keyList{string(text), ends}
+}
+
+func lengthOf(text []byte) uint32 { return uint32(len(text)) } // #nosec G115 -- keys and rows are far shorter
+
+func (l keyList) len() int { return max(0, len(l.ends)-1) }
+
+func (l keyList) common() string { return l.text[:l.ends[0]] }
+
+func (l keyList) rest(i int) string { return l.text[l.ends[i]:l.ends[i+1]] }
+
+func (l keyList) appendKey(to []byte, i int) []byte {
+	return append(append(to, l.common()...), l.rest(i)...)
+}
+
+func (l keyList) all() []string {
+	var text []byte
+	for i := range l.len() {
+		text = l.appendKey(text, i)
+	}
+	keys, whole := make([]string, l.len(), l.len()+1), string(text) // one allocation for all keys
+	for i := range keys {
+		size := len(l.common()) + len(l.rest(i))
+		keys[i], whole = whole[:size], whole[size:]
+	}
+	return keys
+}
+
+// cutCommon returns a key without the common beginning; ok is false if the key doesn't have it.
+func (l keyList) cutCommon(key []byte) (rest []byte, ok bool) {
+	if l.ends == nil || len(key) < len(l.common()) || string(key[:l.ends[0]]) != l.common() {
+		return nil, false
+	}
+	return key[l.ends[0]:], true
+}
+
+// find returns the position of a key, or the position where it would be inserted.
+func (l keyList) find(key []byte) (at int, ok bool) {
+	rest, ok := l.cutCommon(key)
+	if !ok {
+		if l.ends == nil || string(key) < l.common() {
+			return 0, false
+		}
+		return l.len(), false
+	}
+	for end := l.len(); at < end; {
+		if middle := (at + end) / 2; l.rest(middle) < string(rest) {
+			at = middle + 1
+		} else {
+			end = middle
+		}
+	}
+	return at, at < l.len() && l.rest(at) == string(rest)
+}
+
+// with returns the list with a further key at a position.
+func (l keyList) with(at int, key []byte) keyList {
+	rest, ok := l.cutCommon(key)
+	if !ok {
+		return newKeyList(slices.Insert(l.all(), at, string(key)))
+	}
+	ends := make([]uint32, len(l.ends)+1)
+	copy(ends, l.ends[:at+1])
+	for i, end := range l.ends[at:] {
+		ends[at+1+i] = end + lengthOf(rest)
+	}
+	return keyList{l.text[:l.ends[at]] + string(rest) + l.text[l.ends[at]:], ends}
+}
+
+// without returns the list without the key at a position.
+func (l keyList) without(at int) keyList {
+	if l.len() == 1 {
+		return keyList{}
+	}
+	ends, size := make([]uint32, len(l.ends)-1), l.ends[at+1]-l.ends[at]
+	copy(ends, l.ends[:at])
+	for i, end := range l.ends[at+1:] {
+		ends[at+i] = end - size
+	}
+	return keyList{l.text[:l.ends[at]] + l.text[l.ends[at+1]:], ends}
+}

@@ -1,0 +1,150 @@
+package memdb
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/klauspost/compress/s2"
+)
+
+// Rows that are rarely read, such as those of ended jobs, are "cold" (Table.IsCold). The newest cold rows stay as they are.
+// Older ones are packed: encoded as in a snapshot, and compressed. A packed row takes about a tenth of the memory, and
+// each read decodes a new copy of it in about 15 µs. Packing changes no version of the tables.
+
+// UnpackedRows is the number of cold rows in a database that aren't packed yet. Only tests change it.
+var UnpackedRows = 4096
+
+// coldRow stands for a cold row in all indexes of its table.
+type coldRow[T any] struct {
+	whole  atomic.Pointer[T] // nil: the row is packed; packed is set before
+	packed packedRow
+}
+
+// packedRow is a part of a block.
+type packedRow struct {
+	block      *block
+	first, end uint32
+}
+
+// block has packed rows of one table. Those resemble each other, so the first row is the dictionary for compressing all. A
+// block stays in memory as long as one of its rows.
+type block struct {
+	dict *s2.Dict
+	data []byte // the compressor fills it from the front, while others read the earlier rows
+}
+
+const blockSize = 32 << 10
+
+func (c *coldRow[T]) load() *T {
+	if row := c.whole.Load(); row != nil {
+		return row
+	}
+	row := new(T)
+	if err := Unmarshal(c.packed.encoded(), row); err != nil {
+		panic(fmt.Errorf("memdb: decode a packed row: %w", err))
+	}
+	return row
+}
+
+// encoded returns a packed row as a snapshot file has it.
+func (p packedRow) encoded() []byte {
+	data, err := p.block.dict.Decode(nil, p.block.data[p.first:p.end])
+	if err != nil {
+		panic(fmt.Errorf("memdb: decompress a packed row: %w", err))
+	}
+	return data
+}
+
+// toStored returns a row in the form in which the indexes have it.
+func (t *Table[T]) toStored(row any) (stored any, isCold bool) {
+	if t.IsCold == nil || !t.IsCold(row.(*T)) {
+		return row, false
+	}
+	cold := &coldRow[T]{}
+	cold.whole.Store(row.(*T))
+	return cold, true
+}
+
+// load is the reverse of toStored. stored may be nil.
+func (t *Table[T]) load(stored any) *T {
+	if cold, ok := stored.(*coldRow[T]); ok {
+		return cold.load()
+	}
+	row, _ := stored.(*T)
+	return row
+}
+
+func (t *Table[T]) loadAny(stored any) any {
+	if stored == nil {
+		return nil
+	}
+	return t.load(stored)
+}
+
+// encode returns a stored row as a snapshot file has it.
+func (t *Table[T]) encode(stored any) ([]byte, error) {
+	if cold, ok := stored.(*coldRow[T]); ok && cold.whole.Load() == nil {
+		return cold.packed.encoded(), nil
+	}
+	return Marshal(t.load(stored))
+}
+
+// pack packs a cold row, unless the latest version of the tables has another row with its id.
+func (t *Table[T]) pack(latest *Txn, stored any, with *compressor) {
+	cold := stored.(*coldRow[T])
+	row := cold.whole.Load()
+	if latest.trees[t.first].get(t.Indexes[0].Key(row)) != stored {
+		return
+	}
+	if data, err := Marshal(row); err == nil && len(data) >= s2.MinDictSize { // the next snapshot reports an error
+		cold.packed = with.compress(data)
+		cold.whole.Store(nil)
+	}
+}
+
+// compressor fills the blocks of one table.
+type compressor struct {
+	latest packedRow
+	dict   *s2.Dict // a copy of that of the latest block, since compressing adds a table of 32 KiB to a dictionary
+}
+
+func (c *compressor) compress(row []byte) packedRow {
+	var data []byte
+	if c.dict != nil {
+		data = c.dict.Encode(nil, row)
+	}
+	if c.dict == nil || int(c.latest.end)+len(data) > len(c.latest.block.data) {
+		c.dict = s2.MakeDict(row, nil)
+		data = c.dict.Encode(nil, row)
+		c.latest = packedRow{block: &block{s2.MakeDict(row, nil), make([]byte, max(blockSize, len(data)))}}
+	}
+	c.latest.first, c.latest.end = c.latest.end, c.latest.end+lengthOf(data)
+	copy(c.latest.block.data[c.latest.first:], data)
+	return c.latest
+}
+
+// packer has the cold rows that aren't packed yet, oldest first. All versions of a database share one packer, and only
+// the goroutine that commits uses it.
+type packer struct {
+	waiting     []writtenRow
+	compressors map[AnyTable]*compressor
+}
+
+type writtenRow struct {
+	table  AnyTable
+	stored any
+}
+
+// packOldRows packs all cold rows but the newest. Rows that readers don't see yet can be packed too.
+func (t *Txn) packOldRows() {
+	p := t.packer
+	p.waiting, t.coldRows = append(p.waiting, t.coldRows...), nil
+	for ; len(p.waiting) > UnpackedRows; p.waiting = p.waiting[1:] {
+		old := p.waiting[0]
+		if p.compressors[old.table] == nil {
+			p.compressors[old.table] = &compressor{}
+		}
+		old.table.pack(t, old.stored, p.compressors[old.table])
+		p.waiting[0] = writtenRow{}
+	}
+}

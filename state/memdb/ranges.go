@@ -1,0 +1,118 @@
+package memdb
+
+import (
+	"bytes"
+	"iter"
+)
+
+// The methods in this file answer questions about many rows without reading them all.
+
+// withPrefix returns the range of the keys that begin with a prefix.
+func withPrefix(prefix []byte) keyRange {
+	for i := len(prefix) - 1; i >= 0; i-- {
+		if prefix[i] < 0xff {
+			until := bytes.Clone(prefix[:i+1])
+			until[i]++
+			return keyRange{from: prefix, until: until}
+		}
+	}
+	return keyRange{from: prefix}
+}
+
+func (r keyRange) backward() keyRange { return keyRange{r.from, r.until, true} }
+
+// ScanBackward returns the rows whose key begins with these parts, the last first.
+func (t *Table[T]) ScanBackward(from Reader, index string, prefix ...any) iter.Seq[*T] {
+	return t.loadAll(from.Tables().scan(t.tree(index), withPrefix(Key(prefix...)).backward(), nil))
+}
+
+// ScanBelow returns the rows below a key, the last first.
+func (t *Table[T]) ScanBelow(from Reader, index string, key ...any) iter.Seq[*T] {
+	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{until: Key(key...)}.backward(), nil))
+}
+
+// Search is ScanBackward for the rows whose further parts of the key contain a text. It reads only the keys of the other rows.
+func (t *Table[T]) Search(from Reader, index, text string, prefix ...any) iter.Seq[*T] {
+	r := withPrefix(Key(prefix...)).backward()
+	var key []byte
+	return t.loadAll(from.Tables().scan(t.tree(index), r, func(keys keyList, at int) bool {
+		key = keys.appendKey(key[:0], at)
+		return bytes.Contains(key[len(r.from):], []byte(text))
+	}))
+}
+
+// Count returns the number of rows whose key begins with these parts. It takes one step for about 32 rows.
+func (t *Table[T]) Count(from Reader, index string, prefix ...any) (rows int) {
+	from.Tables().trees[t.tree(index)].root.visitLeaves(withPrefix(Key(prefix...)), func(_ *treeNode, first, end int) bool {
+		rows += end - first
+		return true
+	})
+	return rows
+}
+
+// ScanHeads returns the first n rows of each group among the rows whose key begins with these parts. group returns the
+// beginning of a row's key (see Key), which is equal for the rows of a group. The second value is true for the last
+// returned row of a group with more rows.
+func (t *Table[T]) ScanHeads(from Reader, index string, n int, group func(*T) []byte, prefix ...any) iter.Seq2[*T, bool] {
+	return func(yield func(*T, bool) bool) {
+		txn, at := from.Tables(), t.tree(index)
+		for rest := withPrefix(Key(prefix...)); rest.from != nil; {
+			first := First(t.loadAll(txn.scan(at, rest, nil)))
+			if first == nil {
+				return
+			}
+			members, heads := withPrefix(group(first)), []any(nil)
+			for stored := range txn.scan(at, members, nil) {
+				if heads = append(heads, stored); len(heads) > n {
+					break
+				}
+			}
+			for i, stored := range heads[:min(n, len(heads))] {
+				if !yield(t.load(stored), i == n-1 && len(heads) > n) {
+					return
+				}
+			}
+			rest.from = members.until
+		}
+	}
+}
+
+// WrittenSince returns the rows that an earlier committed version doesn't have, by id. It skips the parts of the table
+// that both versions share. Deleted rows aren't among the results.
+func (t *Table[T]) WrittenSince(from, earlier Reader) iter.Seq[*T] {
+	return t.loadAll(func(yield func(any) bool) {
+		from.Tables().trees[t.first].root.visitMissing(&earlier.Tables().trees[t.first], yield)
+	})
+}
+
+// visitMissing passes the rows that another tree lacks to visit, until visit returns false. It returns false then.
+func (n *treeNode) visitMissing(other *tree, visit func(any) bool) bool {
+	if n == nil || other.hasNode(n) {
+		return true
+	}
+	for i, item := range n.items {
+		if !n.leaf {
+			if !n.child(i).visitMissing(other, visit) {
+				return false
+			}
+		} else if other.get(n.keys.appendKey(nil, i)) != item {
+			if readRows.Load().add(); !visit(item) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// hasNode reports whether the tree shares a node with another version.
+func (t *tree) hasNode(shared *treeNode) bool {
+	leaf := shared
+	for !leaf.leaf {
+		leaf = leaf.child(0)
+	}
+	n, key := t.root, leaf.keys.appendKey(nil, 0)
+	for n != nil && n != shared && !n.leaf {
+		n = n.child(n.childIndex(key))
+	}
+	return n == shared
+}

@@ -1,0 +1,105 @@
+package cost
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"berth/api"
+	"berth/api/apitest"
+	"berth/model"
+	"berth/state"
+	"berth/state/memdb"
+)
+
+// newLongQueue returns a lab whose only GPU is in use, with waiting jobs.
+func newLongQueue(t *testing.T, waiting int) *lab {
+	l := newLab(t)
+	for range 1 + waiting {
+		l.submit(1)
+	}
+	l.settle()
+	return l
+}
+
+// settle runs rounds until one changes nothing.
+func (l *lab) settle() {
+	for before := uint64(0); before != l.View().Index(); l.round() {
+		before = l.View().Index()
+	}
+}
+
+func TestAStartDoesntReadALongQueue(t *testing.T) {
+	short, long := newLongQueue(t, 100), newLongQueue(t, 1000)
+	if first, later := memdb.CountReads(func() { short.runJob(0) }), memdb.CountReads(func() { long.runJob(0) }); later > first {
+		t.Errorf("a job reads %d rows beside 100 waiting jobs, and %d rows beside 1000", first, later)
+	}
+}
+
+func TestFirstScreenDoesntReadALongQueue(t *testing.T) {
+	short, long := newLongQueue(t, 600), newLongQueue(t, 2000)
+	if first, later := memdb.CountReads(func() { short.get("queue") }), memdb.CountReads(func() { long.get("queue") }); later > first*11/10 {
+		t.Errorf("berth queue reads %d rows with 600 waiting jobs, and %d rows with 2000", first, later)
+	}
+	position := 0
+	for cursor := ""; position == 0 || cursor != ""; {
+		page := apitest.Decode[api.Page[model.QueueEntry]](t, long.request("queue?limit=500&cursor="+cursor), http.StatusOK)
+		for _, e := range page.Items {
+			if position++; e.Position != position || e.Name != fmt.Sprint("job-", position+1) {
+				t.Fatalf("row %d of the queue is %s at position %d", position, e.Name, e.Position)
+			}
+		}
+		cursor = page.NextCursor
+	}
+	if position != 2000 {
+		t.Errorf("the pages have %d rows", position)
+	}
+}
+
+// The rounds read only the front of a long queue, but decide like rounds that read all.
+func TestLongQueueKeepsItsOrder(t *testing.T) {
+	const gpus = 40 // more than the runs of one group at the front
+	l := newLongQueue(t, 0)
+	l.As(model.RoleClusterAdmin, apitest.Admin, &state.UpdateWorkspace{ID: l.View().DefaultWorkspace().ID,
+		Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1000))}})
+	var ids []string
+	for range 600 {
+		ids = append(ids, l.submit(1))
+	}
+	low := l.submitWith(1, func(c *state.CreateInstance) { c.Priority = -1 })
+	l.settle()
+	l.addGPUs(gpus)
+	l.settle()
+	for i, id := range append(ids, low) {
+		run, last := l.View().Run(id), l.View().Run(ids[len(ids)-1])
+		if isPlaced := run.Node != ""; isPlaced != (i < gpus) {
+			t.Fatalf("job %d is %s: %s", i, run.Phase, run.Message)
+		}
+		if i == len(ids)/2 && run.Message != last.Message {
+			t.Errorf("equal jobs wait for different reasons: %q and %q", run.Message, last.Message)
+		}
+	}
+}
+
+func TestANewReasonReachesTheEndOfALongQueue(t *testing.T) {
+	l := newLongQueue(t, 600)
+	last := l.submit(1)
+	l.settle()
+	l.As(model.RoleClusterAdmin, apitest.Admin, &state.UpdateWorkspace{ID: l.View().DefaultWorkspace().ID,
+		Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(1))}})
+	l.round()
+	l.round()
+	if run := l.View().Run(last); run.Reason != string(model.CodeConcurrency) {
+		t.Errorf("the last job still waits for this reason: %s", run.Message)
+	}
+}
+
+func (l *lab) addGPUs(count int) {
+	inventory := apitest.Inventory()
+	for i := range count {
+		more := inventory.Devices[0]
+		more.UUID, more.Index = fmt.Sprintf("GPU-00000000-0000-0000-0000-%012d", 100+i), i+1
+		inventory.Devices = append(inventory.Devices, more)
+	}
+	l.Report(model.Report{Devices: inventory})
+}
