@@ -123,7 +123,7 @@ func reservationsHold(before, after View, cmd Command) error {
 		if w := after.Workspace(r.Workspace); w.IsArchived() || len(reservedGPUs(r)) > r.GPUCount {
 			return fmt.Errorf("I25: reservation %+v is too large, or its workspace is archived", r)
 		}
-		if m := after.Member(r.Workspace, r.User); r.User != "" && r.User != r.CreatedBy && (m == nil || m.Role == "") {
+		if !hasMemberAsHolder(after, r) && !isTakenByClusterAdmin(before, after, r) {
 			return fmt.Errorf("I25: reservation %s is for %s, who is no member", r.ID, r.User)
 		}
 		for _, other := range all[:i] {
@@ -230,4 +230,17 @@ func (p paths) noteReservations(before, after View, cmd Command) {
 			p.count(isPlaced && isHolder(r, run), "placed in an own reservation")
 		}
 	}
+}
+
+func hasMemberAsHolder(v View, r *model.Reservation) bool {
+	m := v.Member(r.Workspace, r.User)
+	return r.User == "" || m != nil && m.Role != ""
+}
+
+// isTakenByClusterAdmin reports whether the holder of a reservation has given it to themselves, in this entry or before.
+func isTakenByClusterAdmin(before, after View, r *model.Reservation) bool {
+	if old := FindReservation(before, r.ID); old != nil && old.User == r.User && !hasMemberAsHolder(before, old) {
+		return true
+	}
+	return r.User == r.CreatedBy || audits.Last(after).Actor == r.User || before.Epoch().Incarnation != after.Epoch().Incarnation
 }
