@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"os/exec"
-	"slices"
 	"strings"
 	"time"
 
@@ -31,14 +32,24 @@ type historySize struct{ waiting, ended int }
 
 var (
 	historySizes  = sized([]historySize{{100, 0}, {1000, 10_000}, {10_000, 100_000}}, []historySize{{10, 0}, {20, 100}})
-	commandRounds = sized(9, 1)
+	commandRounds = sized(12, 1)
 )
 
-// labCommands are the measured commands of the client. A job without a GPU starts at once.
-var labCommands = []struct{ name, line string }{
-	{"berth ps", "ps"},
-	{"berth queue", "queue"},
-	{"a start", "job submit NAME --image " + imageName + " --cpus 0.1 --memory 64MiB --storage 64MiB -- true"},
+// labCommands are the measured commands of the client, and screens of the page. A job without a GPU starts at once.
+var labCommands = []labCommand{
+	{name: "berth ps", line: "ps"},
+	{name: "berth queue", line: "queue"},
+	{name: "berth status", line: "status"},
+	{name: "a start", line: "job submit NAME --image " + imageName + " --cpus 0.1 --memory 64MiB --storage 64MiB -- true"},
+	{name: "the page's first screen", requests: []string{"me", "status", "timeline", "queue?others=true&limit=200", "reservations", "nodes?limit=500"}},
+	{name: "the page's list of jobs", requests: []string{"me", "instances?workspace=*&kind=job&max_waiting=100&max_ended=100&limit=500",
+		"instance-counts?workspace=*", "runs/readings?workspace=*", "queue?limit=100", "devices?limit=500"}},
+}
+
+// labCommand is a command line of berth, or the requests of a screen, without the work of the browser.
+type labCommand struct {
+	name, line string
+	requests   []string
 }
 
 // lab is a server whose GPUs are all busy, with a growing queue and history.
@@ -81,32 +92,64 @@ func (l *lab) measureAt(ctx context.Context, size historySize) (results []result
 	}
 	with := fmt.Sprintf(" with %d waiting and %d ended jobs", size.waiting, size.ended)
 	for _, c := range labCommands {
-		times := make([]time.Duration, commandRounds)
-		for i := range times {
-			if times[i], err = l.measureCommand(ctx, c.line); err != nil {
+		var sum time.Duration // a median would leave out the garbage collections
+		for range commandRounds {
+			took, err := l.measureCommand(ctx, c)
+			if sum += took; err != nil {
 				return nil, err
 			}
 		}
-		results = append(results, newResult("processor time of "+c.name+with, median(times), "ms"))
+		results = append(results, newResult("processor time of "+c.name+with, 1000*sum.Seconds()/float64(commandRounds), "ms"))
 	}
 	mib, _, err := residentMiB()
 	return append(results, newResult("a server"+with+": RSS", mib, "MiB").atMost(400)), err
 }
 
 // measureCommand returns the processor time of a client and of this process, until the scheduler is idle again.
-func (l *lab) measureCommand(ctx context.Context, line string) (time.Duration, error) {
+func (l *lab) measureCommand(ctx context.Context, c labCommand) (time.Duration, error) {
 	// In a lab, the state changes all the time, so no answer comes from a cache.
 	if err := errors.Join(l.endJobsWithoutGPU(ctx), l.leader().write(ctx), waitUntilIdle(ctx)); err != nil {
 		return 0, err
 	}
 	l.number++
 	before := processorTime()
-	cmd := exec.CommandContext(ctx, "bin/berth", strings.Fields("--socket "+l.socket+" "+strings.ReplaceAll(line, "NAME", fmt.Sprint("new-", l.number)))...)
+	ofClient, err := l.run(ctx, strings.ReplaceAll(c.line, "NAME", fmt.Sprint("new-", l.number)))
+	for _, path := range c.requests {
+		err = errors.Join(err, l.get(ctx, path))
+	}
+	err = errors.Join(err, waitUntilIdle(ctx))
+	return processorTime() - before + ofClient, err
+}
+
+// run returns the processor time of the client with a command line, which may be empty.
+func (l *lab) run(ctx context.Context, line string) (time.Duration, error) {
+	if line == "" {
+		return 0, nil
+	}
+	cmd := exec.CommandContext(ctx, "bin/berth", strings.Fields("--socket "+l.socket+" "+line)...)
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("berth %s: %w: %s", line, err, text)
 	}
-	err := waitUntilIdle(ctx)
-	return processorTime() - before + cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), err
+	return cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), nil
+}
+
+func (l *lab) get(ctx context.Context, path string) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://berth/berth/v1/"+path, http.NoBody)
+	if err != nil {
+		return err
+	}
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", l.socket)
+	}
+	response, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if text, err := io.ReadAll(response.Body); err != nil || response.StatusCode != http.StatusOK {
+		return errors.Join(err, fmt.Errorf("GET %s: %s: %.200s", path, response.Status, text))
+	}
+	return nil
 }
 
 // waitUntilIdle waits until this process has used almost no processor time for longer than the scheduler pauses.
@@ -127,7 +170,7 @@ func (l *lab) grow(ctx context.Context, to historySize) error {
 		if err := l.submit(ctx, count, 0); err != nil {
 			return err
 		}
-		for view := l.leader().View(); len(slices.Collect(view.PendingRuns())) > l.has.waiting; view = l.leader().View() {
+		for view := l.leader().View(); view.CountPendingRuns() > l.has.waiting; view = l.leader().View() {
 			if err := view.Wait(ctx, state.TopicRuns); err != nil {
 				return err
 			}

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -99,4 +100,38 @@ func TestRefusedForm(t *testing.T) {
 		browser.ClickText("Create instance"), browser.SeeText(`instance "nb" exists in workspace default`))
 	p.do("the name after a reload", browser.Open(p.address("create")),
 		browser.WaitFor(`location.search === "" && document.querySelector('input[name="name"]')?.value === "nb"`))
+}
+
+// TestLongList has more ended jobs than the page reads. Counts, filters and both searches still cover all jobs.
+func TestLongList(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	d.Create("holder", "demo")
+	d.WaitFor("holder", "running")
+	mary := d.As("mary", model.RoleMember)
+	for i := range 105 {
+		by, job := d.Client, daemon.NewInstance(fmt.Sprint("job-", i), "demo", 8) // waits for the GPU of "holder"
+		if job.Kind = model.KindJob; i == 0 {
+			by, job.Name = mary, "oldest"
+		}
+		created, err := by.Instances.Create(t.Context(), job)
+		if err == nil {
+			_, err = by.StopInstance(t.Context(), created.ID)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	p := newPage(t, d)
+	p.signIn(d.Client, "jobs")
+	p.do("the newest jobs", browser.SeeText("5 older jobs aren’t in this list"), browser.SeeText("Cancelled 105"), browser.SeeText("job-104"))
+	if err := p.b.Screenshot("../../build/web/long-list.png"); err != nil {
+		t.Error(err)
+	}
+	p.do("more", browser.ClickText("Show more"), browser.WaitFor(`!document.body.innerText.includes("in this list")`), browser.SeeText("All 105"))
+	p.do("a search", browser.Open(p.address("jobs?q=olde")), browser.SeeText("1 of 105 jobs"), browser.SeeText("oldest"))
+	p.do("an owner", browser.Open(p.address("jobs?owner=mary")), browser.SeeText("1 of 105 jobs"), browser.SeeText("oldest"))
+	p.do("find", browser.Open(p.address("hosts")), browser.SeeText("GPUs"), browser.Type("/"), hasFocus(".finder input"), browser.Type("oldest"), browser.SeeText("Job of mary"))
 }

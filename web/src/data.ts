@@ -2,6 +2,7 @@
 import { api, ApiError, bodyOf, listAll } from "./api";
 import { eventsOf, useResource } from "./live";
 import type { Device, Instance, Node, Overview, OwnWorkspace, Reading, Run, WorkspaceUsage } from "./model";
+import type { paths } from "./native.gen";
 
 export const useNodes = () =>
   useResource(() => listAll<Node>((page) => api.GET("/berth/v1/nodes", { params: { query: page } })), [], {
@@ -33,6 +34,25 @@ export const useStatus = () =>
   useResource(async () => (await bodyOf(api.GET("/berth/v1/status"))) as Overview, [], {
     changedBy: eventsOf("node.", "device.", "run.", "instance.", "cluster.", "kill_switch.", "price."),
   });
+
+type InstanceQuery = NonNullable<paths["/berth/v1/instances"]["get"]["parameters"]["query"]>;
+
+/** How many waiting jobs, and how many ended jobs, the page reads at first. A cluster may have 100,000. */
+export const recentJobs = 100;
+
+/** Reads the instances, with only the newest of the waiting jobs and of the ended jobs. */
+export const readRecentInstances = (query: InstanceQuery, jobs = recentJobs) =>
+  listAll<Instance>((page) =>
+    api.GET("/berth/v1/instances", { params: { query: { ...query, max_waiting: jobs, max_ended: jobs, ...page } } }),
+  );
+
+/** Returns a word of a search that a name may contain: the longest. */
+export const searchedName = (text: string) => text.split(/\s+/).reduce((a, b) => (b.length > a.length ? b : a));
+
+/** Returns the rows of both lists, each once. */
+export const withOlder = (recent: Instance[], older: Instance[] = []) => [
+  ...new Map([...older, ...recent].map((instance) => [instance.id, instance])).values(),
+];
 
 /** Reads an instance; undefined: the instance is gone. */
 export async function readInstance(id: string): Promise<Instance | undefined> {

@@ -4,6 +4,7 @@ import type { components } from "./native.gen";
 type Schemas = components["schemas"];
 
 export type Instance = Schemas["Instance"];
+export type StatusCount = Schemas["StatusCount"];
 export type Reservation = Schemas["Reservation"];
 export type CreateReservationRequest = Schemas["CreateReservationRequest"];
 export type Timeline = Schemas["Timeline"];

@@ -2,11 +2,10 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { api, listAll } from "../api";
 import { Avatar } from "../components/badges";
 import { Problem } from "../components/placeholders";
 import { Status } from "../components/status";
-import { useDevices, useNodes } from "../data";
+import { readRecentInstances, recentJobs, searchedName, useDevices, useNodes, withOlder } from "../data";
 import { gpuName } from "../format";
 import { useResource } from "../live";
 import { findWorkspace, me, openWorkspaces } from "../me";
@@ -31,13 +30,14 @@ export function Find({ onClose }: { onClose: () => void }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const text = useSignal("");
   const chosen = useSignal(""); // not a position, so that late answers don't change the choice
-  const instances = useResource(
-    () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { workspace: "*", ...page } } })),
-    [],
-  );
+  const instances = useResource(() => readRecentInstances({ workspace: "*" }), []);
+  const recent = instances.value.value ?? [];
+  const search = recent.length < recentJobs ? "" : searchedName(text.value);
+  const older = useResource(async () => (search ? readRecentInstances({ workspace: "*", search }, mostShown) : []), [search]);
   const hosts = hostEntries(useNodes().value.value ?? [], useDevices().value.value ?? []);
   useLayoutEffect(() => dialog.current?.showModal(), []);
-  const found = rank([...screenEntries(), ...(instances.value.value ?? []).map(instanceEntry), ...hosts, ...peopleEntries()], text.value);
+  const entries = withOlder(recent, older.value.value).map(instanceEntry);
+  const found = rank([...screenEntries(), ...entries, ...hosts, ...peopleEntries()], text.value);
   const shown = found.slice(0, mostShown);
   const at = Math.max(
     0,
@@ -54,7 +54,7 @@ export function Find({ onClose }: { onClose: () => void }) {
     if (step === 0) return open(shown[at]);
     chosen.value = shown[(at + step + shown.length) % shown.length].to;
   };
-  const isLoading = !instances.value.value && !instances.error.value;
+  const isLoading = [instances, older].some(({ value, error }) => !value.value && !error.value);
   return (
     <dialog
       ref={dialog}

@@ -177,10 +177,10 @@ function Checks({ form, name, label, all = [], hint, none }: ChecksProps) {
 function Volumes(form: FormProps) {
   const workspace = form.draft.flags.workspace || undefined;
   const volumes = useResource(
-    () => listAll<Volume>((page) => api.GET("/berth/v1/volumes", { params: { query: { workspace, ...page } } })),
+    () => listAll<Volume>((page) => api.GET("/berth/v1/volumes", { params: { query: { workspace, detached: true, ...page } } })),
     [workspace],
   ).value.value;
-  const detached = (volumes ?? []).filter(({ detached, purging, shows_copy }) => detached && !purging && !shows_copy);
+  const detached = (volumes ?? []).filter(({ purging, shows_copy }) => !purging && !shows_copy);
   if (!detached.length && !form.draft.flags.volume) return null;
   const options = detached.map(({ id, instance_name, updated_at }): [string, string] => [
     id,

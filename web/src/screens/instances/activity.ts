@@ -54,7 +54,7 @@ export function useActivity(workspace: string): Activity {
   ).value;
   const starts = useResource(
     async () => {
-      const { items } = await bodyOf(api.GET("/berth/v1/queue", { params: { query: { limit: 200 } } }));
+      const { items } = await bodyOf(api.GET("/berth/v1/queue", { params: { query: { limit: 100 } } }));
       return new Map((items ?? []).map(({ instance, starts_at }) => [instance, starts_at]));
     },
     [],

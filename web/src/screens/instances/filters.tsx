@@ -3,12 +3,12 @@ import { Segments } from "../../components/controls";
 import { Search, searchFilter } from "../../components/search";
 import { statusOf, statusWords } from "../../components/status";
 import { count } from "../../format";
-import { groupBy } from "../../lists";
 import type { Instance } from "../../model";
 import { isMe } from "../../people";
 import { query, setQuery } from "../../router";
 import { session } from "../../session";
 import { chosenWorkspace, WorkspaceChoice } from "../workspaces";
+import { type Count, countsOf, sumOf } from "./rows";
 
 /** The workspace whose instances are shown; "*" stands for all workspaces of the user. */
 export const workspaceFilter = () => query("workspace") || "*";
@@ -34,7 +34,8 @@ export const hasChosenStatus = (instance: Instance) => !query("status") || statu
 export const clearFilters = () => setQuery({ q: "", status: "", owner: "" });
 
 interface FiltersProps {
-  all: Instance[];
+  /** Of all instances or jobs, also those that the page hasn't read. */
+  counts: Count[];
   /** The rows that pass all filters except the status. */
   found: Instance[];
   /** The number of rows that pass all filters. */
@@ -43,18 +44,19 @@ interface FiltersProps {
   noun: string;
 }
 
-export function Filters({ all, found, shown, noun }: FiltersProps) {
-  const [present, byStatus] = [new Set(all.map(statusOf)), groupBy(found, statusOf)];
+export function Filters({ counts, found, shown, noun }: FiltersProps) {
+  const [all, present] = [sumOf(counts), new Set(counts.map(({ status }) => status))];
+  const matching = query("q").trim() ? countsOf(found) : counts.filter(({ owner }) => !query("owner") || owner === query("owner"));
   const states = statusWords.filter(([status]) => present.has(status) || status === query("status"));
-  const options = states.map(([status, word]) => [status, `${word} ${byStatus.get(status)?.length ?? 0}`] as const);
-  const owners = [...new Set([session.value?.user, ...all.map(({ owner }) => owner).sort(), query("owner")])].filter((owner) => !!owner);
+  const options = states.map(([status, word]) => [status, `${word} ${sumOf(matching, status)}`] as const);
+  const owners = [...new Set([session.value?.user, ...counts.map(({ owner }) => owner).sort(), query("owner")])].filter((owner) => !!owner);
   return (
     <div class="tools plain filters" role="search">
       <Search label={`Search ${noun}s`} />
-      {all.length > 0 && (
+      {all > 0 && (
         <Segments
           label="Status"
-          options={[["", `All ${found.length}`], ...options]}
+          options={[["", `All ${sumOf(matching)}`], ...options]}
           value={query("status")}
           onChange={(status) => setQuery({ status })}
         />
@@ -71,7 +73,7 @@ export function Filters({ all, found, shown, noun }: FiltersProps) {
       )}
       <WorkspaceChoice workspace={chosenWorkspace()} hasAll />
       <span class="end small soft" role="status">
-        {shown < all.length && `${shown} of ${count(all.length, noun)}`}
+        {shown < all && `${shown} of ${count(all, noun)}`}
       </span>
     </div>
   );

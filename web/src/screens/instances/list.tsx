@@ -1,6 +1,5 @@
 // The lists of instances and of jobs.
 import { useMemo } from "preact/hooks";
-import { api, listAll, type PageQuery } from "../../api";
 import { Person } from "../../components/badges";
 import { Connect } from "../../components/connect";
 import { CopyLine } from "../../components/copy";
@@ -9,8 +8,7 @@ import { Empty, Skeleton, Problem } from "../../components/placeholders";
 import { Head } from "../../components/sections";
 import { statusOf, statusWords } from "../../components/status";
 import { type Column, Table } from "../../components/table";
-import { readInstance } from "../../data";
-import { useCollection } from "../../live";
+import { count } from "../../format";
 import { findWorkspace, mayChange } from "../../me";
 import type { Instance } from "../../model";
 import { href, query } from "../../router";
@@ -18,9 +16,8 @@ import { session } from "../../session";
 import { type Activity, useActivity } from "./activity";
 import { CostCell, CpuCell, EndCell, GpuCell, NameCell, StatusCell } from "./cells";
 import { clearFilters, Filters, hasChosenStatus, searched, workspaceFilter } from "./filters";
+import { type Kind, useInstances } from "./rows";
 import { OwnWork, titleOf } from "./summary";
-
-type Kind = "interactive" | "job";
 
 const texts = {
   interactive: {
@@ -54,7 +51,7 @@ const beginnings = {
 
 export function List({ kind }: { kind: Kind }) {
   const { title, create, noun, what } = texts[kind];
-  const { resource, all } = useInstances(kind, workspaceFilter());
+  const { resource, all, counts, unread, readMore } = useInstances(kind, workspaceFilter());
   const activity = useActivity(workspaceFilter());
   const isWriter = !session.value?.read_only;
   const columns = useMemo(() => columnsOf(activity, isWriter), [activity, isWriter]);
@@ -66,15 +63,25 @@ export function List({ kind }: { kind: Kind }) {
   const sentence = all && (all.length ? <OwnWork all={all} noun={noun} activity={activity} /> : what);
   return (
     <>
-      <Head title={all ? titleOf(all, noun, workspace) : title} sentence={isLoading ? <Skeleton width={300} /> : sentence}>
+      <Head title={all ? titleOf(counts, noun, workspace) : title} sentence={isLoading ? <Skeleton width={300} /> : sentence}>
         {isWriter && (
           <a class="button primary" href={href(form ? `create?${form}` : "create")}>
             {create}
           </a>
         )}
       </Head>
-      {(!!all?.length || (query("workspace") && !isLoading)) && <Filters all={all ?? []} found={found} shown={rows.length} noun={noun} />}
+      {(!!all?.length || (query("workspace") && !isLoading)) && <Filters counts={counts} found={found} shown={rows.length} noun={noun} />}
       <Problem of={resource} />
+      {unread > 0 && (
+        <p class="small soft" role="note">
+          {count(unread, `older ${noun}`)} {unread === 1 ? "isn’t" : "aren’t"} in this list. A search finds them by their names.{" "}
+          {readMore && (
+            <button type="button" class="link" onClick={readMore}>
+              Show more
+            </button>
+          )}
+        </p>
+      )}
       {rows.length > 0 && <Table label={title} rows={rows} columns={columns} idOf={({ id }) => id} />}
       {rows.length === 0 && !!all?.length && (
         <Empty>
@@ -112,41 +119,6 @@ const LoadingRows = () => (
     ))}
   </ul>
 );
-
-/** The latest rows of each list. After Back, the list is there at once, and then gets the changes. */
-const remembered = new Map<string, Instance[]>();
-
-/** Reads the instances or jobs, and follows their changes. */
-function useInstances(kind: Kind, workspace: string) {
-  const readPage = (page: PageQuery) => api.GET("/berth/v1/instances", { params: { query: { workspace, kind, ...page } } });
-  const resource = useCollection<Instance>(
-    {
-      all: () => listAll<Instance>(readPage),
-      one: (id) => readOne(id, kind, workspace),
-      idOf: ({ id }) => id,
-      changed: (event) => event.array ?? event.instance, // an array is one row
-    },
-    [kind, workspace],
-  );
-  const key = JSON.stringify([session.value?.user, session.value?.workspace, kind, workspace]);
-  const sorted = useMemo(() => resource.value.value?.toSorted(kind === "job" ? byAge : byName), [resource.value.value]);
-  if (sorted) remembered.set(key, sorted);
-  return { resource, all: remembered.get(key) };
-}
-
-/** Reads an instance after a change; undefined: the instance doesn't belong to the list. */
-async function readOne(id: string, kind: Kind, workspace: string): Promise<Instance | undefined> {
-  const instance = await readInstance(id);
-  const isListed =
-    instance?.kind === kind &&
-    instance.status !== "DELETED" &&
-    ["*", findWorkspace(instance.workspace)?.slug, instance.workspace].includes(workspace);
-  return isListed ? instance : undefined;
-}
-
-const names = new Intl.Collator("en", { numeric: true }); // run-2 before run-10
-const byName = (a: Instance, b: Instance) => names.compare(a.name, b.name);
-const byAge = (a: Instance, b: Instance) => Date.parse(b.created_at) - Date.parse(a.created_at) || byName(a, b);
 
 const statusOrder = (instance: Instance) => statusWords.findIndex(([status]) => status === statusOf(instance));
 

@@ -8,14 +8,15 @@ import { isMe } from "../../people";
 import { instanceHref } from "../../router";
 import type { Activity } from "./activity";
 import { rateOf } from "./cells";
+import { type Count, sumOf } from "./rows";
 
 const withStatus = (all: Instance[], status: string) => all.filter((instance) => statusOf(instance) === status);
 
 /** Returns a title such as "3 jobs run in vision, 2 wait". */
-export function titleOf(all: Instance[], noun: string, workspace: string | undefined): string {
+export function titleOf(counts: Count[], noun: string, workspace: string | undefined): string {
   const place = workspace ? ` in ${workspace}` : "";
-  if (all.length === 0) return `No ${noun}s${place} yet`;
-  const [running, waiting] = [withStatus(all, "RUNNING").length, withStatus(all, "PENDING").length];
+  if (counts.length === 0) return `No ${noun}s${place} yet`;
+  const [running, waiting] = [sumOf(counts, "RUNNING"), sumOf(counts, "PENDING")];
   const waits = waiting === 1 ? "waits" : "wait";
   if (running === 0) return waiting ? `${count(waiting, noun)} ${waits}${place}` : `No ${noun} runs${place}`;
   return `${count(running, noun)} ${running === 1 ? "runs" : "run"}${place}${waiting ? `, ${waiting} ${waits}` : ""}`;

@@ -7,10 +7,10 @@ import { Action } from "../../components/controls";
 import { Copy } from "../../components/copy";
 import { Empty, Failure } from "../../components/placeholders";
 import { Time } from "../../components/time";
-import { useNodes } from "../../data";
+import { readRecentInstances, useNodes } from "../../data";
 import { useResource } from "../../live";
 import { findWorkspace } from "../../me";
-import type { AuditRecord, Instance, Key } from "../../model";
+import type { AuditRecord, Key } from "../../model";
 import { href, instanceHref, query, setQuery } from "../../router";
 import { workspaceName } from "../workspaces";
 
@@ -113,13 +113,11 @@ const Records = ({ records, known }: { records: AuditRecord[]; known: Known }) =
   </div>
 );
 
-/** The names and screens of the keys, instances and hosts that exist, by id. */
+/** The names and screens of the keys, recent instances and hosts, by id. */
 type Known = Map<string, { name: string; to: string }>;
 
 function useKnown(): Known {
-  const instances =
-    useResource(() => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { workspace: "*", ...page } } })), [])
-      .value.value ?? [];
+  const instances = useResource(() => readRecentInstances({ workspace: "*" }), []).value.value ?? [];
   const nodes = useNodes().value.value ?? [];
   const keys = useResource(() => listAll<Key>((page) => api.GET("/berth/v1/keys", { params: { query: page } })), []).value.value ?? [];
   return new Map<string, { name: string; to: string }>([

@@ -12,7 +12,7 @@ import { minute, type Range, type Span, spanOf, stepOf } from "./span";
 const live = { polls: true, changedBy: eventsOf("run.", "instance.", "node.", "device.", "reservation.") };
 
 /** The number of waiting runs that the timeline reads. */
-export const mostWaiting = 500;
+export const mostWaiting = 200;
 
 export function useTimeline(range: Range) {
   const { resource, answers } = useAnswers(range);

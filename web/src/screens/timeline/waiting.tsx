@@ -46,7 +46,7 @@ function More({ runs, queue }: { runs: number; queue: QueueEntry[] }) {
   if (runs === 0)
     return isCut ? (
       <p class="small soft">
-        These are the first {mostWaiting} runs. <code>berth queue</code> lists all.
+        These are the first {mostWaiting} runs. <code>berth queue -a</code> lists all.
       </p>
     ) : null;
   return (
