@@ -25,9 +25,10 @@ var invalidOnWindows = regexp.MustCompile(`(?i)[\\:*?"<>|]|[. ]$|^(con|conin\$|c
 // and Windows has short names such as GIT~1. The rules differ even between directories, so nameChecker asks the file system:
 // a name that exists must be in the list of its directory, byte for byte.
 type nameChecker struct {
-	lstat func(name string) (fs.FileInfo, error)
-	open  func(name string) (*os.File, error)
-	dirs  map[int]*knownNames // by depth: archives have the entries of a directory together
+	lstat  func(name string) (fs.FileInfo, error)
+	open   func(name string) (*os.File, error)
+	dirs   map[int]*knownNames // by depth: archives have the entries of a directory together
+	latest openDir             // of the latest name; the user of the nameChecker closes it
 }
 
 // knownNames has the names that the copy has created in a directory, and if isListed, also all other names.
@@ -38,7 +39,14 @@ type knownNames struct {
 }
 
 func newNameChecker(root *os.Root) *nameChecker {
-	return &nameChecker{root.Lstat, root.Open, map[int]*knownNames{}}
+	c := &nameChecker{open: root.Open, dirs: map[int]*knownNames{}, latest: openDir{top: root}}
+	c.lstat = func(name string) (fs.FileInfo, error) {
+		if err := c.latest.change(path.Dir(name)); err != nil {
+			return nil, err
+		}
+		return c.latest.Lstat(path.Base(name))
+	}
+	return c
 }
 
 // check is called before a name is created, replaced or entered. The directory of the name must have been checked.

@@ -33,6 +33,10 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 		return err
 	}
 	link := func(name string) error {
+		// The path through /proc is slower, but needs no privilege before Linux 6.10.
+		if err := unix.Linkat(fd, "", int(dir.Fd()), path.Base(name), unix.AT_EMPTY_PATH); err == nil || errors.Is(err, fs.ErrExist) {
+			return err
+		}
 		return unix.Linkat(unix.AT_FDCWD, pathOf(f), int(dir.Fd()), path.Base(name), unix.AT_SYMLINK_FOLLOW)
 	}
 	if err = link(name); errors.Is(err, fs.ErrExist) {

@@ -48,6 +48,7 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 	u := &unpacker{Options: o, root: root, entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize)), buffer: make([]byte, bufferSize)}
 	u.names = newNameChecker(root)
 	defer u.closeDir()
+	defer u.names.latest.close()
 	if o.Name == "" {
 		err = u.forEachEntry(u.add)
 	} else {
@@ -92,6 +93,7 @@ func (u *unpacker) addCopy() error {
 	}
 	defer func() { _ = u.root.Close() }()
 	u.checked, u.names = "", newNameChecker(u.root)
+	defer u.names.latest.close()
 	return u.forEachEntry(u.add)
 }
 
