@@ -30,6 +30,10 @@ const (
 // historySize is the number of jobs in a lab. Besides these, a job runs on each GPU.
 type historySize struct{ waiting, ended int }
 
+func (s historySize) String() string {
+	return fmt.Sprintf("%d waiting and %d ended jobs", s.waiting, s.ended)
+}
+
 var (
 	historySizes  = sized([]historySize{{100, 0}, {1000, 10_000}, {10_000, 100_000}}, []historySize{{10, 0}, {20, 100}})
 	commandRounds = sized(12, 1)
@@ -51,6 +55,11 @@ type labCommand struct {
 	name, line string
 	requests   []string
 }
+
+// row returns the name of the command's result, as a format for a historySize.
+func (c labCommand) row() string { return "processor time of " + c.name + " with %s" }
+
+const memoryRow = "a server with %s: RSS"
 
 // lab is a server whose GPUs are all busy, with a growing queue and history.
 type lab struct {
@@ -90,7 +99,6 @@ func (l *lab) measureAt(ctx context.Context, size historySize) (results []result
 	if err := l.grow(ctx, size); err != nil {
 		return nil, err
 	}
-	with := fmt.Sprintf(" with %d waiting and %d ended jobs", size.waiting, size.ended)
 	for _, c := range labCommands {
 		var sum time.Duration // a median would leave out the garbage collections
 		for range commandRounds {
@@ -99,10 +107,10 @@ func (l *lab) measureAt(ctx context.Context, size historySize) (results []result
 				return nil, err
 			}
 		}
-		results = append(results, newResult("processor time of "+c.name+with, 1000*sum.Seconds()/float64(commandRounds), "ms"))
+		results = append(results, newResult(fmt.Sprintf(c.row(), size), 1000*sum.Seconds()/float64(commandRounds), "ms"))
 	}
 	mib, _, err := residentMiB()
-	return append(results, newResult("a server"+with+": RSS", mib, "MiB").atMost(400)), err
+	return append(results, newResult(fmt.Sprintf(memoryRow, size), mib, "MiB").atMost(400)), err
 }
 
 // measureCommand returns the processor time of a client and of this process, until the scheduler is idle again.

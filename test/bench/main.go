@@ -1,5 +1,6 @@
 // Command bench measures the speed of berth on this host. Each time is measured beside a baseline of the same run, such
-// as containerd alone or bare Raft. The command prints a table and writes build/bench.json. With words as arguments, it
+// as containerd alone or bare Raft. The command prints a table and writes build/bench.json and build/cost.svg.
+// With words as arguments, it
 // runs only the steps whose names have one of the words, and writes no file. Only errors make the command fail, never a
 // slow result. The command needs root and the binaries of "make build". Each step removes all its resources at the end,
 // also after an interrupt.
@@ -68,7 +69,7 @@ func run(ctx context.Context, against string, words []string) error {
 	if len(words) > 0 || against != "" || isTiny || ctx.Err() != nil {
 		return err
 	}
-	return errors.Join(err, writeJSON(output, results))
+	return errors.Join(err, writeJSON(output, results), writePlot(results))
 }
 
 // measureAll goes on after a failed step, which gets a row that says so.
