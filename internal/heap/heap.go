@@ -13,12 +13,11 @@ import (
 const (
 	maxGarbage = 48 << 20 // bytes
 	minPercent = 20       // of the live heap; less would cost much processor time
-	maxPercent = 50
+	maxPercent = 100
 )
 
-// LimitGarbage makes the process collect garbage when the heap has grown by half, or by 48 MiB if that is less, but
-// not before it has grown by a fifth. It does
-// nothing if GOGC is set in the environment. Call it once.
+// LimitGarbage makes a process with a large heap collect garbage when the heap has grown by 48 MiB, or by a fifth if that
+// is more. It does nothing if GOGC is set in the environment. Call it once.
 func LimitGarbage() {
 	if os.Getenv("GOGC") == "" {
 		afterNextCollection()
