@@ -54,16 +54,18 @@ func (h *host) measureIdle(ctx context.Context) ([]result, error) {
 	}
 	return []result{
 		newResult("idle berthd: memory", simulated.mib, "MiB").atMost(60),
+		newResult("… without program files, which the kernel can drop", simulated.privateMiB, "MiB"),
 		newResult("idle berthd: CPU", simulated.percent, "% of a core").atMost(0.5),
 		newResult("idle berthd + NVML child: memory", driver.mib, "MiB").atMost(60),
+		newResult("… both without program files", driver.privateMiB, "MiB"),
 		newResult("idle berthd + NVML child: CPU", driver.percent, "% of a core").atMost(0.5),
 	}, nil
 }
 
 // idleness has the resources that berthd and its child processes use together.
 type idleness struct {
-	processes    int
-	mib, percent float64
+	processes                int
+	mib, privateMiB, percent float64
 }
 
 func (h *host) idle(ctx context.Context) (idleness, error) {
@@ -78,11 +80,12 @@ func (h *host) idle(ctx context.Context) (idleness, error) {
 	var before, after time.Duration
 	for _, pid := range pids {
 		mib, err := memory(pid)
-		used, err2 := cpuTime(pid)
-		if err := errors.Join(err, err2); err != nil {
+		private, privateErr := memoryOfKind(pid, "Pss_Anon")
+		used, timeErr := cpuTime(pid)
+		if err := errors.Join(err, privateErr, timeErr); err != nil {
 			return idleness{}, err
 		}
-		use.mib += mib
+		use.mib, use.privateMiB = use.mib+mib, use.privateMiB+private
 		before += used
 	}
 	began := time.Now()
@@ -140,14 +143,17 @@ func (h *host) processes() ([]int, error) {
 // memory returns the proportional set size (PSS) of a process in MiB: a page that two processes
 // share counts half for each. berthd and its child processes run the same program, so the sum
 // of their resident sizes would count the program twice.
-func memory(pid int) (float64, error) {
+func memory(pid int) (float64, error) { return memoryOfKind(pid, "Pss") }
+
+// memoryOfKind returns a line of /proc/PID/smaps_rollup in MiB.
+func memoryOfKind(pid int, kind string) (float64, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
 	if err != nil {
 		return 0, err
 	}
 	for line := range strings.Lines(string(text)) {
 		var kib float64
-		if n, _ := fmt.Sscanf(line, "Pss: %f kB", &kib); n == 1 {
+		if n, _ := fmt.Sscanf(line, kind+": %f kB", &kib); n == 1 {
 			return kib / 1024, nil
 		}
 	}

@@ -141,11 +141,13 @@ func (h *host) measureCopies(ctx context.Context) ([]result, error) {
 	berth := "bin/berth --socket " + h.socket() + " cp "
 	var times [4][]time.Duration
 	for round := range transferRounds {
+		// The copies on the host stay until the step ends: after a deletion, ext4 is slow for whichever program writes next.
+		out := filepath.Join(h.dir, fmt.Sprint("out-", round))
 		for i, line := range []string{
 			berth + dir + " copies:/tmp/in",
 			"tar -cf - -C " + dir + " . | " + fmt.Sprintf(ctr, 2*round) + " sh -c 'mkdir /tmp/tar && tar -xf - -C /tmp/tar'",
-			berth + "copies:/tmp/in " + filepath.Join(h.dir, "out"),
-			"mkdir " + filepath.Join(h.dir, "tar") + " && " + fmt.Sprintf(ctr, 2*round+1) + " tar -cf - -C /tmp/tar . | tar -xf - -C " + filepath.Join(h.dir, "tar"),
+			berth + "copies:/tmp/in " + out + "-berth",
+			"mkdir " + out + " && " + fmt.Sprintf(ctr, 2*round+1) + " tar -cf - -C /tmp/tar . | tar -xf - -C " + out,
 		} {
 			began := time.Now()
 			if text, err := exec.CommandContext(ctx, "sh", "-c", line).CombinedOutput(); err != nil {
@@ -157,7 +159,7 @@ func (h *host) measureCopies(ctx context.Context) ([]result, error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, copied := range []string{root + "/tmp/in", root + "/tmp/tar", filepath.Join(h.dir, "out"), filepath.Join(h.dir, "tar")} {
+		for _, copied := range []string{root + "/tmp/in", root + "/tmp/tar"} {
 			if err := os.RemoveAll(copied); err != nil {
 				return nil, err
 			}
