@@ -22,7 +22,11 @@ func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time
 		return ctx.Err()
 	}
 	wait := ctx
-	if d, ok := timeUntilDue(view, now); ok {
+	d, ok := timeUntilDue(view, now)
+	if queue.HasRunsBehindFront(view) && (!ok || d > wholeInterval) {
+		d, ok = wholeInterval, true
+	}
+	if ok {
 		var cancel context.CancelFunc
 		wait, cancel = context.WithTimeout(ctx, d)
 		defer cancel()

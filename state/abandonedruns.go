@@ -74,8 +74,8 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 // offerReturned tells the owners of the volumes that were set aside while their node was unreachable. The time until the
 // deletion of these volumes begins now.
 func (t volumeRules) offerReturned(node *model.Node) {
-	for v := range volumes.Scan(t, "node", node.ID) {
-		if v.AwaitsNode && !v.Purging {
+	for v := range volumes.Scan(t, "lasting") {
+		if v.Node == node.ID && v.AwaitsNode && !v.Purging {
 			n := *v
 			n.AwaitsNode = false
 			fate := t.setPurgeTime(&n)

@@ -1,9 +1,11 @@
 package state
 
 import (
+	"iter"
 	"time"
 
 	"berth/model"
+	"berth/state/memdb"
 )
 
 // CountCopy adds a volume to the counts, unless it is a volume that needs no copy, such as that of an ended job.
@@ -21,8 +23,11 @@ func (v View) CountCopy(counts *model.CopyCounts, volume *model.Volume) {
 	}
 }
 
+const maxCopiesLeft = 1000
+
 // CountCopiesLeft returns the number of copies that the drain of a node still causes: for the outputs on the node, and to
 // replace the copies that it keeps. Copies that have failed or are impossible don't count, so the number reaches 0.
+// It stops counting at about maxCopiesLeft.
 func (v View) CountCopiesLeft(node string, now time.Time) (count int) {
 	for c := range copies.Scan(v, "keeper", node) {
 		x := v.Volume(c.Volume)
@@ -32,9 +37,8 @@ func (v View) CountCopiesLeft(node string, now time.Time) (count int) {
 			}
 		}
 	}
-	planner, all := newOutputPlanner(v, now), outputList{}
-	all.addAll(v)
-	for _, o := range all.outputs {
+	planner := newOutputPlanner(v, now)
+	for o := range takeWhile(unsafeOutputs(v, node), func(model.Output) bool { return count < maxCopiesLeft }) {
 		source, saved := FindOutputSource(v, o, now), SavedOutput(v, o)
 		if source != nil && (source.Node == node || saved != nil && saved.Keeper == node) {
 			if next, _ := planner.findMissingCopy(o, source); next != nil && next.Failure == nil {
@@ -43,4 +47,25 @@ func (v View) CountCopiesLeft(node string, now time.Time) (count int) {
 		}
 	}
 	return count
+}
+
+// unsafeOutputs returns the outputs that may need a copy for the drain of a node, each once. It reads no job whose
+// outputs have good copies on other nodes.
+func unsafeOutputs(v View, node string) iter.Seq[model.Output] {
+	isUnsafe := func(o model.Output) bool {
+		c := memdb.First(memdb.Filter(copiesOfOutput(v, o), func(c *model.OutputCopy) bool { return c.Phase == model.CopyComplete }))
+		return c == nil || c.IsOutdated || c.IsDamaged || !isStoreSafe(v, c.Keeper, node) || !isStoreReachable(v, c.Keeper)
+	}
+	return func(yield func(model.Output) bool) {
+		for run := range runs.ScanByID(v, "held", func(id string) bool { return isUnsafe(LogOf(id)) }) {
+			if !yield(LogOf(run.ID)) {
+				return
+			}
+		}
+		for x := range volumes.ScanByID(v, "workspace", func(id string) bool { return isUnsafe(ResultsOf(id)) }) {
+			if hasResults(v, x) && !yield(ResultsOf(x.ID)) {
+				return
+			}
+		}
+	}
 }

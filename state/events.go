@@ -88,8 +88,12 @@ func (t *entryTx) storeEvents() *eventRow {
 	return row
 }
 
-// HasRunStartedSince reports whether a stored event says that a run on a node has begun to run since a time.
+// HasRunStartedSince reports whether a run on a node has begun to run since a time. It knows ended runs only from the
+// stored events.
 func (v View) HasRunStartedSince(node string, since time.Time) bool {
+	if memdb.Count(v.NodeRuns(node), func(r *model.Run) bool { return r.Times.Running.After(since) }) > 0 {
+		return true
+	}
 	for row := range takeWhile(events.ScanBackward(v, "id"), func(row *eventRow) bool { return !row.Events[0].At.Before(since) }) {
 		if slices.ContainsFunc(row.Events, func(e model.Event) bool { return e.Node == node && e.Type == "run."+string(model.PhaseRunning) }) {
 			return true

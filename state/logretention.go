@@ -20,7 +20,7 @@ const maxLogOrders = 500
 // heldKey is the key of a run in the index "held", which has the runs whose logs stay as long as their job.
 func heldKey(r *model.Run) []byte {
 	isHeld, job := r.Log == model.LogKept && r.LogExpiresAt.IsZero(), cmp.Or(r.Array, r.Instance)
-	return memdb.KeyIf(isHeld, job, memberOrEmpty(job, r.Instance), uint64(max(0, r.Attempt)), r.ID) // #nosec G115 -- not negative
+	return memdb.KeyIf(isHeld, job, memberOrEmpty(job, r.Instance), uint64(max(0, r.Attempt)), "", r.ID) // #nosec G115 -- not negative
 }
 
 // memberOrEmpty returns the id of an array's member, and nothing for the job itself. That keeps the keys of most jobs short.

@@ -57,10 +57,9 @@ func (s *OutputScan) scan(v View, now time.Time, find func(*outputList)) []Comma
 
 // isSettled reports whether an output has all the copies that it can have. source may be nil.
 func (p *outputPlanner) isSettled(o model.Output, source *OutputSource) bool {
-	hasCopy := memdb.First(copiesOfOutput(p.in, o)) != nil
 	if source == nil {
-		return !hasCopy
+		return !hasOutputCopy(p.in, o)
 	}
 	next, unfinished := p.findMissingCopy(o, source)
-	return next == nil && unfinished == nil && (hasCopy || source.IsReadable || source.isAway)
+	return next == nil && unfinished == nil && (hasOutputCopy(p.in, o) || source.IsReadable || source.isAway)
 }

@@ -100,18 +100,26 @@ func (l *outputList) addAll(in memdb.Reader) {
 
 // addRows adds the outputs that some rows belong to.
 func (l *outputList) addRows(in memdb.Reader, someRuns iter.Seq[*model.Run], someVolumes iter.Seq[*model.Volume], someCopies iter.Seq[*model.OutputCopy]) {
-	hasCopy := func(o model.Output) bool { return memdb.First(copiesOfOutput(in, o)) != nil }
 	for run := range someRuns {
-		if o := LogOf(run.ID); heldKey(run) != nil || hasCopy(o) {
+		if o := LogOf(run.ID); heldKey(run) != nil || hasOutputCopy(in, o) {
 			l.add(o)
 		}
 	}
 	for v := range someVolumes {
-		if o := ResultsOf(v.ID); v.ShowsCopy == "" && IsVolumeOfJob(in, v) || hasCopy(o) {
-			l.add(o)
+		if hasResults(in, v) {
+			l.add(ResultsOf(v.ID))
 		}
 	}
 	for c := range someCopies {
 		l.add(c.Output)
 	}
+}
+
+func hasOutputCopy(in memdb.Reader, o model.Output) bool {
+	return memdb.First(copiesOfOutput(in, o)) != nil
+}
+
+// hasResults reports whether the results on a volume should have a copy, or have one.
+func hasResults(in memdb.Reader, v *model.Volume) bool {
+	return v.ShowsCopy == "" && IsVolumeOfJob(in, v) || hasOutputCopy(in, ResultsOf(v.ID))
 }

@@ -132,11 +132,9 @@ func (v View) Projects(workspaceID string) iter.Seq[*model.Project] {
 // ProjectStats counts the runs of a project by phase.
 func (v View) ProjectStats(p *model.Project) *model.ProjectStats {
 	s := &model.ProjectStats{ByStatus: map[string]int{}}
-	for r := range v.Runs(p.Workspace, "") {
-		if r.Project == p.ID {
-			s.Total++
-			s.ByStatus[string(r.Phase)]++
-		}
+	for r := range runs.Scan(v, "project", p.ID) {
+		s.Total++
+		s.ByStatus[string(r.Phase)]++
 	}
 	return s
 }

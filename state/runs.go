@@ -72,6 +72,8 @@ var runs = &memdb.Table[model.Run]{Name: "runs", IsCold: isRunOver, Indexes: []m
 		}
 		return dueKey(r.Times.Ended, r.ID)
 	}},
+	{Name: "external", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Kind == model.KindExternal, r.Workspace, r.ID) }},
+	{Name: "project", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Project != "", r.Project, r.ID) }},
 	// volume: the runs on each volume except the first, whose id is that of the volume
 	{Name: "volume", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Volume != "" && r.Volume != r.ID, r.Volume, r.ID) }},
 	// connected: by node, the members of gangs that have a network

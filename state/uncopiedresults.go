@@ -56,15 +56,19 @@ func whyResultsAreLate(in memdb.Reader, v *model.Volume, now time.Time) string {
 // CopiedVolumes returns the volumes that get regular copies. CountCopy counts no others.
 func (v View) CopiedVolumes() iter.Seq[*model.Volume] { return volumes.Scan(v, "copied") }
 
+// MaxLateResults limits the volumes of ended jobs in LateVolumes. When a cluster gets its first store, all jobs are late.
+const MaxLateResults = 1000
+
 // LateVolumes returns the volumes for which WhyCopyIsLate has a reason, oldest first; none if the cluster can't store copies.
 func (v View) LateVolumes(now time.Time) []*model.Volume {
 	if !v.CanStoreCopies() {
 		return nil
 	}
 	late := slices.Collect(memdb.Filter(v.CopiedVolumes(), func(x *model.Volume) bool { return v.WhyCopyIsLate(x, now) != "" }))
+	most := len(late) + MaxLateResults
 	for u := range uncopiedResults.Scan(v, "id") {
 		x := v.Volume(u.volume)
-		if !areResultsDue(v, x, now) {
+		if !areResultsDue(v, x, now) || len(late) == most {
 			break
 		}
 		late = append(late, x)

@@ -112,10 +112,14 @@ func (v View) InstancesWithoutEndedJobs(workspaceID string) iter.Seq[*model.Inst
 }
 
 // NewestInstances returns the instances of a workspace, the newest first. With a text, it returns only the undeleted
-// instances whose name contains the text, in the reverse order of their names.
+// instances whose name contains the text: first the one with this name, then the others in the reverse order of their names.
 func (v View) NewestInstances(workspaceID, text string) iter.Seq[*model.Instance] {
 	if text != "" {
-		return instances.Search(v.txn, "name", text, workspaceID)
+		return func(yield func(*model.Instance) bool) {
+			if exact := instances.Get(v.txn, "name", workspaceID, text); exact == nil || yield(exact) {
+				memdb.Filter(instances.Search(v.txn, "name", text, workspaceID), func(i *model.Instance) bool { return i.Name != text })(yield)
+			}
+		}
 	}
 	return instances.ScanBackward(v.txn, "workspace", workspaceID)
 }
@@ -171,6 +175,16 @@ func (v View) RunsWrittenSince(earlier View) iter.Seq[*model.Run] {
 // TroubledRuns returns the runs that have ended since a time, and have failed to start or have lived beyond their paid time.
 func (v View) TroubledRuns(since time.Time) iter.Seq[*model.Run] {
 	return runs.ScanFrom(v.txn, "troubled", dueKey(since, ""))
+}
+
+// ExternalRuns returns the runs of a workspace that run outside of the cluster, by id.
+func (v View) ExternalRuns(workspaceID string) iter.Seq[*model.Run] {
+	return runs.Scan(v.txn, "external", workspaceID)
+}
+
+// NewestRuns returns the runs of a workspace, the newest first.
+func (v View) NewestRuns(workspaceID string) iter.Seq[*model.Run] {
+	return runs.ScanBackward(v.txn, "workspace", workspaceID)
 }
 
 // PendingRuns returns the runs that wait for a node, the oldest first. Runs that wait for dependencies aren't among them.

@@ -30,6 +30,7 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", IsCold: holdsFinalResu
 	}},
 	// lasting: the volumes that don't expire with a job
 	{Name: "lasting", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job == "", v.Workspace, v.ID) }},
+	{Name: "detached", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached, v.Workspace, v.ID) }},
 	{Name: "file", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.File != "", v.File) }},
 	// arrival: by the node that receives the volume
 	{Name: "arrival", Key: func(v *model.Volume) []byte {
@@ -352,6 +353,24 @@ func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
 	})
 	slices.SortFunc(all, func(a, b *model.Volume) int { return cmp.Compare(a.ID, b.ID) })
 	return all
+}
+
+// DetachedVolumes is Volumes for the volumes without an instance.
+func (v View) DetachedVolumes(workspaceID, from string) iter.Seq[*model.Volume] {
+	return takeWhile(volumes.ScanFrom(v.txn, "detached", workspaceID, from), func(x *model.Volume) bool { return x.Workspace == workspaceID })
+}
+
+// VolumesNamed returns the volumes whose present or last instance has a name or an id, oldest first. It reads no volumes of
+// other jobs, except detached ones.
+func (v View) VolumesNamed(workspaceID, name, id string) []*model.Volume {
+	all := slices.AppendSeq(v.VolumesOf(workspaceID, id), v.DetachedVolumes(workspaceID, ""))
+	all = slices.AppendSeq(all, volumes.Scan(v, "lasting", workspaceID))
+	if inst := v.InstanceByName(workspaceID, name); inst != nil {
+		all = append(all, v.VolumesOf(workspaceID, inst.ID)...)
+	}
+	all = slices.DeleteFunc(all, func(x *model.Volume) bool { return x.Name != name && x.Instance != id })
+	slices.SortFunc(all, func(a, b *model.Volume) int { return cmp.Compare(a.ID, b.ID) })
+	return slices.CompactFunc(all, func(a, b *model.Volume) bool { return a.ID == b.ID })
 }
 
 // RunsOn returns the runs that were placed with a volume, oldest first. Their instances may be deleted.

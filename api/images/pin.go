@@ -123,15 +123,12 @@ func digestsOnServers(v *api.View, reference oci.Reference, pulled bool) (digest
 // digest while the registry can't be reached. Only runs of the same owner count, because other users may have imported
 // another image under the name.
 func latestDigest(v *api.View, scopes []oci.Scope, image string) string {
-	var digests []string           // in the order of their latest runs
-	for run := range v.AllRuns() { // the oldest run first
-		if digest := run.Spec.ImageDigest; run.Spec.Image == image && digest != "" && belongsTo(v, run, scopes[0]) {
-			digests = append(slices.DeleteFunc(digests, func(d string) bool { return d == digest }), digest)
-		}
-	}
-	for _, digest := range slices.Backward(digests) {
-		if hasImage(v, scopes, digest) {
-			return digest
+	isTried := map[string]bool{"": true}
+	for run := range v.NewestRuns(scopes[0].Workspace) {
+		if digest := run.Spec.ImageDigest; run.Spec.Image == image && !isTried[digest] && belongsTo(v, run, scopes[0]) {
+			if isTried[digest] = true; hasImage(v, scopes, digest) {
+				return digest
+			}
 		}
 	}
 	return ""

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"math"
+	"slices"
 	"strconv"
 
 	"berth/api"
@@ -39,7 +40,10 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 			if err != nil { // the first page
 				number = math.MaxUint64
 			}
-			return visibleAudits(v, api.Filter(v.AuditsBefore(number), matches))
+			if !v.IsClusterAdmin() && !slices.ContainsFunc(slices.Collect(v.Workspaces("")), func(w *model.Workspace) bool { return v.CanManage(w.ID) }) {
+				number = 0 // the caller sees no record, so none is read
+			}
+			return api.Filter(api.Filter(v.AuditsBefore(number), matches), auditVisibility(v))
 		},
 		Key:  func(rec *model.AuditRecord) string { return strconv.FormatUint(rec.Number, 10) },
 		Show: func(rec *model.AuditRecord) *model.AuditRecord { return presentAudit(v, rec) },
@@ -51,8 +55,8 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 }
 
 func getAuditRecord(_ context.Context, v *api.View, in *auditRecordInput) (*model.AuditRecord, error) {
-	for rec := range visibleAudits(v, v.Audits(in.Number)) {
-		if rec.Number == in.Number {
+	for rec := range v.Audits(in.Number) {
+		if rec.Number == in.Number && auditVisibility(v)(rec) {
 			return presentAudit(v, rec), nil
 		}
 		break
@@ -60,10 +64,10 @@ func getAuditRecord(_ context.Context, v *api.View, in *auditRecordInput) (*mode
 	return nil, model.Errorf(model.CodeNotFound, "there is no audit record %d: berth audit shows them", in.Number)
 }
 
-// visibleAudits returns the records that the caller may see.
-func visibleAudits(v *api.View, records iter.Seq[*model.AuditRecord]) iter.Seq[*model.AuditRecord] {
+// auditVisibility returns a function that reports whether the caller may see a record.
+func auditVisibility(v *api.View) func(*model.AuditRecord) bool {
 	managed := map[string]bool{}
-	return api.Filter(records, func(rec *model.AuditRecord) bool {
+	return func(rec *model.AuditRecord) bool {
 		if v.IsClusterAdmin() {
 			return v.IsInScope(rec.Workspace)
 		}
@@ -73,7 +77,7 @@ func visibleAudits(v *api.View, records iter.Seq[*model.AuditRecord]) iter.Seq[*
 			managed[rec.Workspace] = sees
 		}
 		return sees
-	})
+	}
 }
 
 // presentAudit removes the id of an API key that the caller may not see.

@@ -62,9 +62,7 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 
 // volumesOf returns the volumes of an instance, and of its owner's earlier instances with the same name.
 func volumesOf(v *api.View, inst *model.Instance) []*model.Volume {
-	return slices.Collect(api.Filter(v.Volumes(inst.Workspace, ""), func(x *model.Volume) bool {
-		return x.Owner == inst.Owner && x.ShowsCopy == "" && (x.Instance == inst.ID || x.Name == inst.Name)
-	}))
+	return slices.DeleteFunc(v.VolumesNamed(inst.Workspace, inst.Name, inst.ID), func(x *model.Volume) bool { return x.Owner != inst.Owner || x.ShowsCopy != "" })
 }
 
 // findCopy returns one of the results of findCopies: the copy with an id, or the newest usable copy up to a time.

@@ -20,7 +20,7 @@ type listInstancesInput struct {
 	api.Paging
 	Status     string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED,SUCCEEDED,CANCELLED" doc:"only instances with this status; a stopped job has also SUCCEEDED or CANCELLED"`
 	Name       string `query:"name" doc:"only the instance with this name"`
-	Search     string `query:"search" doc:"only instances whose name contains this text"`
+	Search     string `query:"search" doc:"only instances whose name contains this text; max_ended then takes the job with this name and the last names in the alphabet"`
 	Kind       string `query:"kind" enum:"interactive,job" doc:"only this kind"`
 	Mine       bool   `query:"mine" doc:"only instances of the caller"`
 	Owner      string `query:"owner" doc:"only instances of this user"`
@@ -52,14 +52,28 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 	if err != nil {
 		return nil, err
 	}
-	if in.mayHaveEndedJobs() && in.MaxEnded == 0 && in.MaxWaiting == 0 && in.Search == "" {
+	if in.mayHaveEndedJobs() && in.MaxEnded == 0 {
+		isListed := matches
+		if in.MaxWaiting > 0 {
+			live := in.selectLive(v, workspaces, matches)
+			isListed = func(i *model.Instance) bool { return matches(i) && (!i.IsPendingJob() || slices.Contains(live, i)) }
+		}
 		list := api.LongList[model.Instance]{Name: listName, Key: instanceKey, Show: present, Total: in.count(v, workspaces),
 			From: func(key string) iter.Seq[*model.Instance] {
-				return api.Filter(rowsFrom(workspaces, key, v.Instances), matches)
+				return api.Filter(rowsFrom(workspaces, key, v.Instances), isListed)
 			}}
 		return list.Page(v, &in.Paging)
 	}
-	rows := in.selectNewest(v, workspaces, matches)
+	var ended []*model.Instance
+	for _, w := range workspaces {
+		if in.mayHaveEndedJobs() {
+			ended = append(ended, in.selectEndedJobs(v, w, matches)...)
+		}
+	}
+	if in.Search == "" {
+		ended = newestJobs(ended, in.MaxEnded)
+	}
+	rows := append(in.selectLive(v, workspaces, matches), ended...)
 	slices.SortFunc(rows, func(a, b *model.Instance) int {
 		return cmp.Or(cmp.Compare(a.Workspace, b.Workspace), cmp.Compare(a.ID, b.ID))
 	})
@@ -86,15 +100,15 @@ func (in *listInstancesInput) mayHaveEndedJobs() bool {
 
 // count returns the number of all matching instances; nil: only reading them tells.
 func (in *listInstancesInput) count(v *api.View, workspaces []*model.Workspace) *int {
-	if in.Name != "" || in.Array != "" {
+	if in.Name != "" || in.Search != "" || in.Array != "" || in.MaxWaiting > 0 {
 		return nil
 	}
 	return sumCounts(workspaces, v.InstanceCounts, func(c *model.StatusCount) bool { return in.matchesCount(c, v.Caller.User) })
 }
 
-// selectNewest returns the matching instances within max_waiting and max_ended, in no useful order.
-func (in *listInstancesInput) selectNewest(v *api.View, workspaces []*model.Workspace, matches func(*model.Instance) bool) (rows []*model.Instance) {
-	var waiting, ended []*model.Instance
+// selectLive returns the matching instances within max_waiting, without ended jobs, in no useful order.
+func (in *listInstancesInput) selectLive(v *api.View, workspaces []*model.Workspace, matches func(*model.Instance) bool) (rows []*model.Instance) {
+	var waiting []*model.Instance
 	for _, w := range workspaces {
 		isPlaced := map[string]bool{}
 		for run := range v.ActiveRuns(w.ID) {
@@ -107,21 +121,17 @@ func (in *listInstancesInput) selectNewest(v *api.View, workspaces []*model.Work
 				rows = append(rows, inst)
 			}
 		}
-		if in.mayHaveEndedJobs() {
-			ended = append(ended, in.selectEndedJobs(v, w, matches)...)
-		}
 	}
-	return slices.Concat(rows, newestJobs(waiting, in.MaxWaiting), newestJobs(ended, in.MaxEnded))
+	return append(rows, newestJobs(waiting, in.MaxWaiting)...)
 }
 
-// selectEndedJobs returns at least the newest max_ended of a workspace's matching ended jobs.
+// selectEndedJobs returns max_ended of a workspace's matching ended jobs.
 func (in *listInstancesInput) selectEndedJobs(v *api.View, w *model.Workspace, matches func(*model.Instance) bool) (jobs []*model.Instance) {
-	candidates := v.NewestInstances(w.ID, in.Search)
 	// Without this count, a list with a rare owner or status would always read all jobs.
 	left := *sumCounts([]*model.Workspace{w}, v.InstanceCounts, func(c *model.StatusCount) bool { return c.IsOfEndedJobs() && in.matchesCount(c, v.Caller.User) })
-	for job := range candidates {
+	for job := range v.NewestInstances(w.ID, in.Search) {
 		isOfLastGang := job.Group != "" && len(jobs) > 0 && jobs[len(jobs)-1].Group == job.Group
-		if left == 0 || in.MaxEnded > 0 && len(jobs) >= in.MaxEnded && !isOfLastGang {
+		if left == 0 || len(jobs) >= in.MaxEnded && !isOfLastGang {
 			break
 		}
 		if job.IsEndedJob() && job.Array == "" && matches(job) {

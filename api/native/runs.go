@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -58,12 +59,12 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 			(instance == "" || run.Instance == instance || run.Group != "" && model.GangID(run.Group) == instance) &&
 			(node == "" || run.Node == node) && (!in.Latest || isLatest(v, run))
 	}
-	if in.Volume != "" {
-		var onVolume []*model.Run
-		if volume := v.Volume(in.Volume); volume != nil && slices.Contains(workspaces, v.Workspace(volume.Workspace)) {
-			onVolume = slices.Collect(api.Filter(v.RunsOn(volume), matches))
-		}
-		return paginateRuns(v, "runs on "+in.Volume, &in.Paging, slices.Values(onVolume))
+	if few, ok := findFewRuns(v, in.Volume, instance); ok {
+		few = slices.DeleteFunc(few, func(run *model.Run) bool {
+			return !matches(run) || !slices.Contains(workspaces, v.Workspace(run.Workspace))
+		})
+		slices.SortFunc(few, func(a, b *model.Run) int { return cmp.Compare(a.ID, b.ID) })
+		return paginateRuns(v, "runs of "+in.Volume+instance, &in.Paging, slices.Values(few))
 	}
 	list := api.LongList[model.Run]{Name: "runs", Key: runKey, Show: func(run *model.Run) *model.Run { return presentRun(v, run) },
 		From: func(key string) iter.Seq[*model.Run] { return api.Filter(rowsFrom(workspaces, key, v.Runs), matches) }}
@@ -71,6 +72,19 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		list.Total = sumCounts(workspaces, v.RunCounts, matchesCount)
 	}
 	return list.Page(v, &in.Paging)
+}
+
+// findFewRuns returns all runs of a volume or of an instance without reading others; ok is false if that isn't possible.
+func findFewRuns(v *api.View, volumeID, instance string) (runs []*model.Run, ok bool) {
+	if volumeID != "" {
+		if volume := v.Volume(volumeID); volume != nil {
+			runs = slices.Collect(v.RunsOn(volume))
+		}
+		return runs, true
+	}
+	runs = slices.Collect(v.InstanceRuns(instance))
+	// InstanceRuns ends at a deleted run, although older runs may exist.
+	return runs, len(runs) > 0 && !slices.ContainsFunc(runs, func(run *model.Run) bool { return run.Replaces != "" && v.Run(run.Replaces) == nil })
 }
 
 func runKey(run *model.Run) string { return rowKey(run.Workspace, run.ID) }

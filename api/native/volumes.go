@@ -64,6 +64,9 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 		return nil, err
 	}
 	candidates := v.Volumes
+	if in.Detached {
+		candidates = v.DetachedVolumes
+	}
 	if in.Instance != "" {
 		candidates = func(workspaceID, from string) iter.Seq[*model.Volume] {
 			return api.Filter(slices.Values(v.VolumesOf(workspaceID, in.Instance)), func(volume *model.Volume) bool { return volume.ID >= from })
@@ -176,9 +179,9 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 	}
 	var attached *model.Volume
 	var detached []*model.Volume
-	for volume := range v.Volumes(w.ID, "") {
+	for _, volume := range v.VolumesNamed(w.ID, ref, model.CanonicalID(ref)) {
 		switch {
-		case volume.Name != ref && volume.Instance != model.CanonicalID(ref), volume.ShowsCopy != "":
+		case volume.ShowsCopy != "":
 		case volume.Detached:
 			detached = append(detached, volume)
 		default:

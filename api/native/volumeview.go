@@ -110,8 +110,12 @@ func warnAboutCopies(v *api.View, s *model.Overview, w *model.Workspace, allLate
 	}))
 	if len(late) > 0 {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "copy_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth volume ls -A"}
+		count := words.Count(len(late), "volume")
+		if len(allLate) >= state.MaxLateResults {
+			count = "at least " + count
+		}
 		warn(s, about, message.New("workspace %s has %s without a recent copy; that of instance %s: %s",
-			w.Slug, words.Count(len(late), "volume"), late[0].Name, v.WhyCopyIsLate(late[0], v.Now())))
+			w.Slug, count, late[0].Name, v.WhyCopyIsLate(late[0], v.Now())))
 	}
 	warnOfLateOutputs(v, s, w)
 }

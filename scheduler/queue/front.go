@@ -39,8 +39,11 @@ func Front(view state.View) Pending {
 	return front
 }
 
+// HasRunsBehindFront reports whether so many runs are pending that Front may leave some out.
+func HasRunsBehindFront(view state.View) bool { return view.CountPendingRuns() > maxWholeQueue }
+
 func frontOf(view state.View, depth int) Pending {
-	if view.CountPendingRuns() <= maxWholeQueue {
+	if !HasRunsBehindFront(view) {
 		return Whole(view)
 	}
 	p := Pending{isBeforeUnread: map[*model.Run]bool{}}

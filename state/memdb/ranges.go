@@ -41,6 +41,17 @@ func (t *Table[T]) Search(from Reader, index, text string, prefix ...any) iter.S
 	}))
 }
 
+// ScanByID returns the rows of an index for whose id isWanted returns true. It reads only the keys of the other rows, which
+// must end with another text and the id.
+func (t *Table[T]) ScanByID(from Reader, index string, isWanted func(id string) bool) iter.Seq[*T] {
+	var key []byte
+	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{}, func(keys keyList, at int) bool {
+		key = keys.appendKey(key[:0], at)
+		id := key[:len(key)-1] // a zero byte ends each text
+		return isWanted(string(id[bytes.LastIndexByte(id, 0)+1:]))
+	}))
+}
+
 // Count returns the number of rows whose key begins with these parts. It takes one step for about 32 rows.
 func (t *Table[T]) Count(from Reader, index string, prefix ...any) (rows int) {
 	from.Tables().trees[t.tree(index)].root.visitLeaves(withPrefix(Key(prefix...)), func(_ *treeNode, first, end int) bool {

@@ -115,7 +115,14 @@ func TestEndedJobsCostNothing(t *testing.T) {
 		"jobs of another user": func(l *lab) { l.get("instances?owner=bob&max_ended=5") },
 		"the instances":        func(l *lab) { l.get("instances?kind=interactive") },
 		"a page of all jobs":   func(l *lab) { l.get("instances?limit=1"); l.get("runs?limit=1") },
-		"berth node ls":        func(l *lab) { l.get("nodes") },
+		"the runs and the disk of a job": func(l *lab) {
+			job := l.View().InstanceByName(l.View().DefaultWorkspace().ID, "job-1")
+			for _, path := range []string{"runs?instance=" + job.ID, "runs?volume=" + job.Volume, "volumes?instance=" + job.ID, "volumes/job-1", "volumes?detached=true"} {
+				l.get(path)
+			}
+		},
+		"the audit log": func(l *lab) { l.get("audit?limit=5"); l.get("audit/1") },
+		"berth node ls": func(l *lab) { l.get("nodes") },
 	}
 	const ended = 200
 	young, old := newLab(t), newLab(t)
@@ -138,6 +145,8 @@ func TestEndedJobsCostNothing(t *testing.T) {
 // The limits are a tenth above the present counts. Raise them only for a feature that each start needs.
 func TestWorkOfAJob(t *testing.T) {
 	const maxRows, maxAllocations = 400, 1770
+	defer func(rows int) { memdb.UnpackedRows = rows }(memdb.UnpackedRows)
+	memdb.UnpackedRows = 1000 // as in berthd, a job is packed long after its end
 	l := newLab(t)
 	l.runJob(1)
 	rows, allocations := memdb.CountReads(func() { l.runJob(1) }), testing.AllocsPerRun(20, func() { l.runJob(1) })

@@ -10,7 +10,6 @@ import (
 	"berth/api/apitest"
 	"berth/model"
 	"berth/state"
-	"berth/state/memdb"
 )
 
 // listNames follows the cursors of a list, and returns the numbers of the jobs and the totals of the pages.
@@ -29,9 +28,17 @@ func (l *lab) listNames(query string) string {
 	}
 }
 
+func TestSearchFindsAnExactName(t *testing.T) {
+	l := newLab(t)
+	for range 12 {
+		l.runJob(1)
+	}
+	if got, want := l.listNames("search=job-1&max_ended=2"), "1 12 of 2"; got != want {
+		t.Errorf("the search lists %s, want %s", got, want)
+	}
+}
+
 func TestListsOfPackedJobs(t *testing.T) {
-	defer func(rows int) { memdb.UnpackedRows = rows }(memdb.UnpackedRows)
-	memdb.UnpackedRows = 0
 	l := newLab(t)
 	first := l.submit(1)
 	l.As(model.RoleClusterAdmin, apitest.Admin, &state.StopInstance{ID: l.View().Run(first).Instance})
@@ -51,6 +58,7 @@ func TestListsOfPackedJobs(t *testing.T) {
 		"max_ended=1&max_waiting=1":    "4 5 8 of 3",
 		"current=true&max_waiting=2":   "5 7 8 of 3",
 		"search=b-2&max_ended=1":       "2 of 1",
+		"max_waiting=1":                "1 2 3 of 6 4 5 8 of 6",
 		"search=7":                     "7 of 1",
 		"name=job-3":                   "3 of 1",
 		"owner=nobody":                 "of 0",

@@ -132,9 +132,9 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*runList, erro
 	}
 	var found []*model.Run
 	for _, w := range workspaces {
-		for run := range v.Runs(w.ID, "") {
+		for run := range v.ExternalRuns(w.ID) {
 			status, _ := statusOf(v, run)
-			if run.Kind == model.KindExternal && (in.Status == "" || status == in.Status) && (in.User == "" || run.User == in.User) {
+			if (in.Status == "" || status == in.Status) && (in.User == "" || run.User == in.User) {
 				found = append(found, run)
 			}
 		}

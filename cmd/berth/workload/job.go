@@ -78,4 +78,4 @@ func requireJob(do actionFunc) actionFunc {
 	}
 }
 
-var jobNames = cli.NamesWithGangs(cli.Instances.Where(&client.ListOptions{Kind: string(model.KindJob)}))
+var jobNames = cli.NamesWithGangs(cli.Instances.Where(&client.ListOptions{Kind: string(model.KindJob), MaxWaiting: cli.PageSize, MaxEnded: cli.PageSize}))

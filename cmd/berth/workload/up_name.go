@@ -25,8 +25,8 @@ func (u *upFlags) setWantedName() error {
 	return nil
 }
 
-// ownInstances returns the instances and jobs of the caller in the workspace, without those that are being deleted.
-var ownInstances = cli.Instances.Where(&client.ListOptions{Mine: true}).
+// ownInstances returns the instances and recent jobs of the caller in the workspace, without those that are being deleted.
+var ownInstances = cli.Instances.Where(&client.ListOptions{Mine: true, MaxWaiting: cli.PageSize, MaxEnded: cli.PageSize}).
 	Only(func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
 
 // findInstance returns the folder's instance among the caller's instances, or nil. The folder id must match, because
