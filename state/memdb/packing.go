@@ -1,6 +1,7 @@
 package memdb
 
 import (
+	"bytes"
 	"fmt"
 	"sync/atomic"
 
@@ -48,11 +49,20 @@ func (c *coldRow[T]) load() *T {
 
 // encoded returns a packed row as a snapshot file has it.
 func (p packedRow) encoded() []byte {
-	data, err := p.block.dict.Decode(nil, p.block.data[p.first:p.end])
+	data, err := p.decompress()
 	if err != nil {
 		panic(fmt.Errorf("memdb: decompress a packed row: %w", err))
 	}
 	return data
+}
+
+func (p packedRow) decompress() ([]byte, error) {
+	return p.block.dict.Decode(nil, p.block.data[p.first:p.end])
+}
+
+func (p packedRow) holds(row []byte) bool {
+	data, err := p.decompress()
+	return err == nil && bytes.Equal(data, row)
 }
 
 // toStored returns a row in the form in which the indexes have it.
@@ -96,8 +106,12 @@ func (t *Table[T]) pack(latest *Txn, stored any, with *compressor) {
 	if latest.trees[t.first].get(t.Indexes[0].Key(row)) != stored {
 		return
 	}
-	if data, err := Marshal(row); err == nil && len(data) >= s2.MinDictSize { // the next snapshot reports an error
-		cold.packed = with.compress(data)
+	data, err := Marshal(row)
+	if err != nil || len(data) < s2.MinDictSize { // the next snapshot reports an error
+		return
+	}
+	// Snapshots are written from the packed row, so a fault of the compression would be for ever.
+	if cold.packed = with.compress(data); cold.packed.holds(data) {
 		cold.whole.Store(nil)
 	}
 }

@@ -2,12 +2,14 @@ package memdb
 
 import (
 	"bytes"
+	"encoding/hex"
 	"fmt"
 	"iter"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -119,5 +121,28 @@ func TestOnlyOlderColdRowsArePacked(t *testing.T) {
 	isPacked, packed := write(1)
 	if _, whole := write(10); !slices.Equal(isPacked, []bool{true, false, true, false}) || !bytes.Equal(packed, whole) {
 		t.Errorf("packed rows: %v; the snapshot is the same as without packing: %t", isPacked, bytes.Equal(packed, whole))
+	}
+}
+
+// Rows of all sizes, also larger than a block, are packed while another goroutine reads them.
+func TestPackingBesideAReader(t *testing.T) {
+	keepUnpacked(t, 1)
+	jobs, schema := newJobs()
+	db, source := schema.NewDB(), rand.NewChaCha8([32]byte{})
+	var want []job
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	for i := range 40 {
+		text := make([]byte, 1<<(i%18))
+		_, _ = source.Read(text) // never fails
+		want = append(want, job{ID: fmt.Sprintf("%02d", i), User: hex.EncodeToString(text), HasEnded: true})
+		txn, rows := db.Begin(), slices.Clone(want)
+		jobs.Put(txn, &rows[i])
+		db.Commit(txn)
+		readers.Go(func() {
+			if got := slices.Collect(jobs.Scan(txn, "id")); !slices.EqualFunc(got, rows, func(a *job, b job) bool { return *a == b }) {
+				t.Errorf("version %d has other rows", i)
+			}
+		})
 	}
 }
