@@ -53,7 +53,7 @@ type reportPart struct {
 	parts       []reportPart // the fields of a struct, or one part for the entries of a list
 }
 
-// wholeReport is made once, because reading the tags for each report took a quarter of the time to apply it.
+// wholeReport is made once, because reading the tags for each report is slow.
 var wholeReport = sync.OnceValue(func() reportPart { return describeReportPart(reflect.TypeFor[Report](), "", "") })
 
 func describeReportPart(t reflect.Type, name string, tag reflect.StructTag) reportPart {

@@ -67,8 +67,9 @@ reserve. GPUS is a number, or a number and a type, such as 8xH100. The GPUs are 
 host if possible, and are chosen so that little work has to stop.
 
 Runs of others use these GPUs until the reservation begins. Runs that are in the way get a
-warning, are stopped at the start, and go back to the queue. The holder starts runs as
-usual, and they go on after the end.
+warning, are stopped at the start, and go back to the queue. A job with --max-duration starts
+there only if it ends in time, or gets 12 hours. The holder starts runs as usual, and they go
+on after the end.
 
 Times are in your time zone (TZ): now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00",
 "2026-12-31 9:00", also with UTC or an offset at the end. A weekday or a time of day means
