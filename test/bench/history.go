@@ -96,7 +96,8 @@ func (h *host) measureHistory(ctx context.Context) ([]result, error) {
 }
 
 func (l *lab) measureAt(ctx context.Context, size historySize) (results []result, err error) {
-	if err := l.grow(ctx, size); err != nil {
+	// The timeline reads the new runs once. In berthd, the recorder of the GPU history does that as they come.
+	if err := errors.Join(l.grow(ctx, size), l.get(ctx, "timeline")); err != nil {
 		return nil, err
 	}
 	for _, c := range labCommands {

@@ -20,7 +20,8 @@ func (h *host) measureManyStarts(ctx context.Context) ([]result, error) {
 	if err := h.stopDaemon(); err != nil {
 		return nil, err
 	}
-	h.variant.more = []string{"--node-cpu-milli", fmt.Sprint(manyStarts * 10_000)} // each instance gets a core, beside the cores that are kept for GPUs
+	// Most cores and most memory of a node are kept for runs with GPUs, and these instances have none.
+	h.variant.more = []string{"--node-cpu-milli", fmt.Sprint(manyStarts * 10_000), "--node-memory-mib", fmt.Sprint(32<<10 + manyStarts<<10)}
 	if _, err := h.startDaemon(ctx); err != nil {
 		return nil, err
 	}
