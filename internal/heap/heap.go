@@ -11,12 +11,12 @@ import (
 // By default, Go collects garbage when the heap has doubled. The state of a server is large and changes little, so most
 // of that memory would be wasted.
 const (
-	maxGarbage = 48 << 20 // bytes
+	maxGarbage = 40 << 20 // bytes
 	minPercent = 20       // of the live heap; less would cost much processor time
 	maxPercent = 100
 )
 
-// LimitGarbage makes a process with a large heap collect garbage when the heap has grown by 48 MiB, or by a fifth if that
+// LimitGarbage makes a process with a large heap collect garbage when the heap has grown by 40 MiB, or by a fifth if that
 // is more. It does nothing if GOGC is set in the environment. Call it once.
 func LimitGarbage() {
 	if os.Getenv("GOGC") == "" {
