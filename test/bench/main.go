@@ -1,7 +1,7 @@
 // Command bench measures the speed of berth on this host. Each time is measured beside a baseline of the same run, such
 // as containerd alone or bare Raft. The command prints a table and writes build/bench.json and build/cost.svg.
 // With words as arguments, it
-// runs only the steps whose names have one of the words, and writes no file. Only errors make the command fail, never a
+// runs only the steps whose names have one of the words, and writes no JSON. Only errors make the command fail, never a
 // slow result. The command needs root and the binaries of "make build". Each step removes all its resources at the end,
 // also after an interrupt.
 package main
@@ -66,10 +66,13 @@ func run(ctx context.Context, against string, words []string) error {
 	}
 	results, err := measureAll(ctx, selected, measure)
 	err = errors.Join(err, printTable(os.Stdout, results))
-	if len(words) > 0 || against != "" || isTiny || ctx.Err() != nil {
+	if against != "" || isTiny || ctx.Err() != nil {
 		return err
 	}
-	return errors.Join(err, writeJSON(output, results), writePlot(results))
+	if len(words) == 0 {
+		err = errors.Join(err, writeJSON(output, results))
+	}
+	return errors.Join(err, writePlot(results))
 }
 
 // measureAll goes on after a failed step, which gets a row that says so.
