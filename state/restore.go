@@ -203,6 +203,7 @@ func (t restorer) restoreVolumeOwners(present View) {
 		t.volumes.removeFromInstance(old)
 		n := *current
 		n.Detached, n.Purging, n.PurgeAt, n.Policy, n.Arrival = true, false, time.Time{}, "retain", nil
+		n.Array, n.AwaitsMember = "", false // the snapshot lacks the new owner's array, and lists hide the volumes of arrays
 		t.volumes.put(&n)
 		t.addEventOf("volume.detached", &n, "restored", "the volume of instance "+n.Name+
 			" belongs to "+n.Owner+" since the time of the restored snapshot: it is kept until a user removes it")
