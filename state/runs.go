@@ -67,10 +67,10 @@ var runs = &memdb.Table[model.Run]{Name: "runs", IsCold: isRunOver, Indexes: []m
 	}},
 	// troubled: see TroubledRuns
 	{Name: "troubled", Key: func(r *model.Run) []byte {
-		if !r.Phase.IsTerminal() || r.UnpaidMS == 0 && !(r.Phase == model.PhaseFailed && model.IsStartFailure(r.Reason)) {
-			return nil
+		if r.Phase.IsTerminal() && r.UnpaidMS > 0 || r.Phase == model.PhaseFailed && model.IsStartFailure(r.Reason) {
+			return dueKey(r.Times.Ended, r.ID)
 		}
-		return dueKey(r.Times.Ended, r.ID)
+		return nil
 	}},
 	{Name: "external", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Kind == model.KindExternal, r.Workspace, r.ID) }},
 	{Name: "project", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Project != "", r.Project, r.ID) }},
