@@ -13,8 +13,8 @@ import (
 var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.Instance).IsEndedJob, Indexes: []memdb.Index[model.Instance]{
 	{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
 	{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
-	// live: see InstancesWithoutEndedJobs
-	{Name: "live", Key: func(i *model.Instance) []byte {
+	// unended: see InstancesWithoutEndedJobs
+	{Name: "unended", Key: func(i *model.Instance) []byte {
 		return memdb.KeyIf(!i.IsEndedJob() || i.Array != "", i.Workspace, i.ID)
 	}},
 	// The name of a deleted instance is free at once. The row stays until the container is
@@ -61,10 +61,10 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 	{Name: "expiring", Key: func(i *model.Instance) []byte { return dueKey(jobDueAt(i), i.ID) }},
 	// warned: see ExpiringJobs
 	{Name: "warned", Key: func(i *model.Instance) []byte {
-		if !i.ExpiresSoon() || i.Rank > 0 {
+		if !i.ExpiresSoon() {
 			return nil
 		}
-		return memdb.Key(i.Workspace, i.Owner, dueKey(i.ExpiresAt, i.ID))
+		return memdb.Key(warnedGroupKey(i), dueKey(i.ExpiresAt, i.ID))
 	}},
 }}
 

@@ -20,7 +20,7 @@ import (
 
 // noteInstance notes a written or deleted job for updateAll, if the write can change a clock.
 func (t retentionRules) noteInstance(inst *model.Instance) {
-	if inst.Kind != model.KindJob || inst.Array != "" || !hasJobEnded(inst) && inst.EndedAt.IsZero() {
+	if inst.Kind != model.KindJob || inst.Array != "" || !hasRunAndEnded(inst) && inst.EndedAt.IsZero() {
 		return
 	}
 	if inst.Group != "" {
@@ -30,9 +30,9 @@ func (t retentionRules) noteInstance(inst *model.Instance) {
 	}
 }
 
-// hasJobEnded reports whether a job was started, and neither waits nor runs.
-func hasJobEnded(job *model.Instance) bool {
-	return job.Status != model.StatusPending && job.Status != model.StatusRunning && (job.Run != "" || job.JobArray != nil)
+// hasRunAndEnded is IsEndedJob without the jobs that were never started.
+func hasRunAndEnded(job *model.Instance) bool {
+	return job.IsEndedJob() && (job.Run != "" || job.JobArray != nil)
 }
 
 // updateAll starts and stops the clocks of the jobs that this entry has touched.
@@ -60,7 +60,7 @@ func isExemptFromExpiry(job *model.Instance) bool {
 // endOfAll returns when the last of some jobs has ended; zero: one hasn't ended.
 func endOfAll(jobs []*model.Instance) (end time.Time) {
 	for _, job := range jobs {
-		if !hasJobEnded(job) {
+		if !hasRunAndEnded(job) {
 			return time.Time{}
 		}
 		end = latestOf(end, job.Since)
@@ -163,19 +163,36 @@ func (t retentionRules) warn(first *model.Instance) {
 // these jobs.
 func (v View) ExpiringJobs(workspaceID string) iter.Seq2[*model.Instance, string] {
 	return func(yield func(*model.Instance, string) bool) {
-		for first := range instances.ScanHeads(v, "warned", 1, func(job *model.Instance) []byte { return memdb.Key(job.Workspace, job.Owner) }, workspaceID) {
-			var names []string
-			for job := range instances.Scan(v, "warned", workspaceID, first.Owner) {
-				if names = append(names, job.JobName()); len(names) == shortListLength {
-					break
-				}
-			}
-			slices.Sort(names)
-			if !yield(first, describeExpiry(names, instances.Count(v, "warned", workspaceID, first.Owner), first.ExpiresAt)) {
+		for job := range instances.ScanHeads(v, "warned", 1, func(job *model.Instance) []byte { return memdb.Key(job.Workspace, job.Owner) }, workspaceID) {
+			if !yield(summarizeExpiringJobs(v, workspaceID, job.Owner)) {
 				return
 			}
 		}
 	}
+}
+
+// warnedGroupKey returns the beginning of a key in the index "warned". It is equal for the members of a gang, and for all
+// other jobs of one owner.
+func warnedGroupKey(job *model.Instance) []byte {
+	return memdb.Key(job.Workspace, job.Owner, job.Group)
+}
+
+// summarizeExpiringJobs returns the first job of an owner that is deleted soon, and the warning about all of them.
+func summarizeExpiringJobs(v View, workspaceID, owner string) (first *model.Instance, warning string) {
+	var names []string
+	count, gang := instances.Count(v, "warned", workspaceID, owner, ""), ""
+	for job := range instances.ScanHeads(v, "warned", shortListLength, warnedGroupKey, workspaceID, owner) {
+		if first == nil || job.ExpiresAt.Before(first.ExpiresAt) {
+			first = job
+		}
+		if job.Group == "" {
+			names = append(names, job.Name)
+		} else if job.Group != gang {
+			names, count, gang = append(names, job.JobName()), count+1, job.Group
+		}
+	}
+	slices.Sort(names)
+	return first, describeExpiry(names, count, first.ExpiresAt)
 }
 
 // describeExpiry returns the warning about a number of jobs, of which the first is deleted at a time. names needn't be complete.

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -59,6 +60,20 @@ func TestOneWarningForManyJobs(t *testing.T) {
 	w.sweepAfter(30, 2, "job a is deleted on") // a late warning leaves the whole week
 	w.sweepAfter(6, 2)
 	w.sweepAfter(1, 3, "instance a is gone")
+}
+
+func TestGangIsOneJobInAWarning(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0")
+	w.endJob("a", "")
+	w.play("gang train kind=job members=3 gpus=0\nstop train-0\nstop train-1\nstop train-2")
+	w.sweepAfter(83, 0, "jobs a, train are deleted")
+	for _, line := range []string{"sweep", "delete train-0"} {
+		w.want(line)
+		warnings := slices.Collect(maps.Values(maps.Collect(w.store.View().ExpiringJobs("w0"))))
+		if len(warnings) != 1 || !strings.HasPrefix(warnings[0], "jobs a, train are deleted") {
+			t.Errorf("after %s, the warnings are %q", line, warnings)
+		}
+	}
 }
 
 func TestNewRetentionAppliesToEndedJobs(t *testing.T) {

@@ -108,7 +108,7 @@ func (v View) Instances(workspaceID, from string) iter.Seq[*model.Instance] {
 // InstancesWithoutEndedJobs returns the instances of a workspace by id. Of the ended jobs, it has only the few members of
 // arrays whose rows aren't deleted yet.
 func (v View) InstancesWithoutEndedJobs(workspaceID string) iter.Seq[*model.Instance] {
-	return instances.Scan(v.txn, "live", workspaceID)
+	return instances.Scan(v.txn, "unended", workspaceID)
 }
 
 // NewestInstances returns the instances of a workspace, the newest first. With a text, it returns only the undeleted
