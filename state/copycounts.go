@@ -56,16 +56,8 @@ func unsafeOutputs(v View, node string) iter.Seq[model.Output] {
 		c := memdb.First(memdb.Filter(copiesOfOutput(v, o), func(c *model.OutputCopy) bool { return c.Phase == model.CopyComplete }))
 		return c == nil || c.IsOutdated || c.IsDamaged || !isStoreSafe(v, c.Keeper, node) || !isStoreReachable(v, c.Keeper)
 	}
-	return func(yield func(model.Output) bool) {
-		for run := range runs.ScanByID(v, "held", func(id string) bool { return isUnsafe(LogOf(id)) }) {
-			if !yield(LogOf(run.ID)) {
-				return
-			}
-		}
-		for x := range volumes.ScanByID(v, "workspace", func(id string) bool { return isUnsafe(ResultsOf(id)) }) {
-			if hasResults(v, x) && !yield(ResultsOf(x.ID)) {
-				return
-			}
-		}
-	}
+	return eachOnce(outputsOf(v,
+		runs.ScanByID(v, "held", func(id string) bool { return isUnsafe(LogOf(id)) }),
+		volumes.ScanByID(v, "workspace", func(id string) bool { return isUnsafe(ResultsOf(id)) }),
+		memdb.Filter(v.OutputCopies(), func(c *model.OutputCopy) bool { return isUnsafe(c.Output) })))
 }

@@ -17,10 +17,13 @@ const maxHeldLogs = 100
 // maxLogOrders limits the logs in one message to a node, since thousands of logs can expire with an array.
 const maxLogOrders = 500
 
-// heldKey is the key of a run in the index "held", which has the runs whose logs stay as long as their job.
+// isLogHeld reports whether the log of a run stays as long as its job.
+func isLogHeld(r *model.Run) bool { return r.Log == model.LogKept && r.LogExpiresAt.IsZero() }
+
+// heldKey is the key of a run in the index "held". ScanByID needs the empty text before the id.
 func heldKey(r *model.Run) []byte {
-	isHeld, job := r.Log == model.LogKept && r.LogExpiresAt.IsZero(), cmp.Or(r.Array, r.Instance)
-	return memdb.KeyIf(isHeld, job, memberOrEmpty(job, r.Instance), uint64(max(0, r.Attempt)), "", r.ID) // #nosec G115 -- not negative
+	job := cmp.Or(r.Array, r.Instance)
+	return memdb.KeyIf(isLogHeld(r), job, memberOrEmpty(job, r.Instance), uint64(max(0, r.Attempt)), "", r.ID) // #nosec G115 -- not negative
 }
 
 // memberOrEmpty returns the id of an array's member, and nothing for the job itself. That keeps the keys of most jobs short.

@@ -2,6 +2,8 @@ package state
 
 import (
 	"iter"
+	"math"
+	"time"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -17,6 +19,10 @@ var outputCopies = &memdb.Table[model.OutputCopy]{Name: TopicOutputCopies, Index
 	{Name: "unfinished", Key: func(c *model.OutputCopy) []byte { return memdb.KeyIf(c.Phase != model.CopyComplete, c.ID) }},
 	// large: by keeper, the copies that count as its storage
 	{Name: "large", Key: func(c *model.OutputCopy) []byte { return memdb.KeyIf(c.Stored.MiB > 0, c.Keeper, c.ID) }},
+	// checked: see OutputCopiesToCheck
+	{Name: "checked", Key: func(c *model.OutputCopy) []byte {
+		return memdb.KeyIf(c.HasData() && !c.IsDamaged, timeInCheckInterval(c.CreatedAt), c.ID)
+	}},
 }}
 
 // LogOf returns the output for the log and the metrics of a run.
@@ -32,6 +38,39 @@ func (v View) OutputCopy(id string) *model.OutputCopy { return outputCopies.Get(
 
 // OutputCopies returns the copies of all outputs, in all phases.
 func (v View) OutputCopies() iter.Seq[*model.OutputCopy] { return outputCopies.Scan(v, "id") }
+
+// UnfinishedOutputCopies returns the copies that are open, have failed, or are being deleted.
+func (v View) UnfinishedOutputCopies() iter.Seq[*model.OutputCopy] {
+	return outputCopies.Scan(v, "unfinished")
+}
+
+// outputCheckInterval is nearly a week, because there are many outputs. It is no multiple of a day, so that a host that is
+// off at night doesn't miss all checks.
+const outputCheckInterval = 7 * 23 * time.Hour
+
+// timeInCheckInterval returns the seconds since the latest multiple of outputCheckInterval since 1970.
+func timeInCheckInterval(at time.Time) uint64 {
+	return uint64(max(0, at.Unix()) % int64(outputCheckInterval/time.Second)) // #nosec G115 -- not negative
+}
+
+// OutputCopiesToCheck returns the good copies whose age has reached a multiple of outputCheckInterval within the latest
+// window. It reads no other copies.
+func (v View) OutputCopiesToCheck(now time.Time, window time.Duration) (due []*model.OutputCopy) {
+	add := func(first, last uint64) {
+		for c := range takeWhile(outputCopies.ScanFrom(v, "checked", first), func(c *model.OutputCopy) bool { return timeInCheckInterval(c.CreatedAt) <= last }) {
+			if now.Sub(c.CreatedAt) > outputCheckInterval/2 { // a new copy is in its window too
+				due = append(due, c)
+			}
+		}
+	}
+	if first, last := timeInCheckInterval(now.Add(-window))+1, timeInCheckInterval(now); first <= last {
+		add(first, last)
+	} else {
+		add(first, math.MaxUint64)
+		add(0, last)
+	}
+	return due
+}
 
 func copiesOfOutput(in memdb.Reader, o model.Output) iter.Seq[*model.OutputCopy] {
 	return outputCopies.Scan(in, "output", o.Of, string(o.Kind))
@@ -150,7 +189,7 @@ func (v View) SavedResults(volume *model.Volume) *model.OutputCopy {
 
 // LateOutputCopies returns the copies that have failed repeatedly.
 func (v View) LateOutputCopies() iter.Seq[*model.OutputCopy] {
-	return memdb.Filter(outputCopies.Scan(v, "unfinished"), func(c *model.OutputCopy) bool {
+	return memdb.Filter(v.UnfinishedOutputCopies(), func(c *model.OutputCopy) bool {
 		return c.Failure != nil && c.Failure.Count >= failuresUntilLate
 	})
 }

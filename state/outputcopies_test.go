@@ -5,8 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"berth/model"
+	"berth/state/memdb"
 )
 
 // newOutputWorld has the ended job nb on n1, whose log and results have copies on n2.
@@ -51,6 +53,13 @@ func (w transferWorld) finishOutputs(end EndOutputCopy) {
 	}
 }
 
+func countDue(due []Command) (outputs int) {
+	for _, cmd := range due {
+		outputs += len(cmd.(*UpdateOutputCopies).Outputs)
+	}
+	return outputs
+}
+
 func TestOutputsAreCopiedAgain(t *testing.T) {
 	const bothToN3 = "log complete n2, log open n3, results complete n2, results open n3"
 	for lines, want := range map[string]string{
@@ -69,7 +78,11 @@ func TestOutputsAreCopiedAgain(t *testing.T) {
 		t.Run(lines, func(t *testing.T) {
 			w := newOutputWorld(t)
 			w.wantStorage(100, 20)
+			scan := new(OutputScan)
+			scan.All(w.store.View(), w.clock)
 			w.play(lines)
+			expectEqual(t, "outputs that a scan of the changes finds", countDue(scan.Changed(w.store.View(), w.clock)),
+				countDue(new(OutputScan).All(w.store.View(), w.clock)))
 			w.wantOutputs(want)
 		})
 	}
@@ -83,10 +96,9 @@ func TestScansOfChangedOutputs(t *testing.T) {
 		t.Helper()
 		due := scan.Changed(w.store.View(), w.clock)
 		for _, cmd := range due {
-			count -= len(cmd.(*UpdateOutputCopies).Outputs)
 			w.apply(cmd, Caller{Role: model.RoleSystem})
 		}
-		expectEqual(t, "missing outputs", count, 0)
+		expectEqual(t, "due outputs", countDue(due), count)
 	}
 	w.stop()
 	expectDue(2)
@@ -99,6 +111,25 @@ func TestScansOfChangedOutputs(t *testing.T) {
 	expectEqual(t, "unsettled outputs", len(scan.unsettled), 0)
 	w.play("delete nb\nRemoveVolume ID=v")
 	expectDue(2)
+}
+
+func TestOutputCopiesAreCheckedOnceInEachInterval(t *testing.T) {
+	const window = 4 * time.Hour
+	tx := scratch(t)()
+	for hour := range int(outputCheckInterval / time.Hour) {
+		outputCopies.Put(tx, &model.OutputCopy{ID: fmt.Sprint(hour), Phase: model.CopyComplete, Stored: savedData.Stored, IsDamaged: hour == 7,
+			CreatedAt: tx.at.Add(time.Duration(hour) * time.Hour)})
+	}
+	for now := tx.at; now.Sub(tx.at) < 3*outputCheckInterval; now = now.Add(30 * time.Minute) {
+		want := slices.Collect(memdb.Filter(tx.view().OutputCopies(), func(c *model.OutputCopy) bool {
+			age := now.Sub(c.CreatedAt)
+			return !c.IsDamaged && age >= outputCheckInterval && age%outputCheckInterval < window
+		}))
+		got := slices.SortedFunc(slices.Values(tx.view().OutputCopiesToCheck(now, window)), func(a, b *model.OutputCopy) int { return strings.Compare(a.ID, b.ID) })
+		if !slices.Equal(got, want) {
+			t.Fatalf("after %s, %d copies are checked, want %d", now.Sub(tx.at), len(got), len(want))
+		}
+	}
 }
 
 func TestResultsLeaveAKeeperThatGetsTheirVolume(t *testing.T) {
@@ -149,6 +180,16 @@ func TestKeeperOfTheLastOutputsIsDrainedBeforeItsRemoval(t *testing.T) {
 	expectEqual(t, "left", w.store.View().CountCopiesLeft("n2", w.clock), 0)
 	w.want("remove n2", "node.removed")
 	w.wantOutputs("log complete n3, results complete n3")
+}
+
+func TestDrainCountsLogsThatTheirJobNoLongerHolds(t *testing.T) {
+	w := newOutputWorld(t)
+	for n := range maxHeldLogs {
+		w.play(fmt.Sprintf("start nb run=x%d on=n1\nreport n1 run=x%[1]d:failed exit=1", n))
+	}
+	expectEqual(t, "the first log is held", isLogHeld(w.store.View().Run("v")), false)
+	w.want("DrainNode Volumes=true Node=n2")
+	expectEqual(t, "left", w.store.View().CountCopiesLeft("n2", w.clock), 2)
 }
 
 func TestDrainCountsKeptCopiesOfVolumes(t *testing.T) {

@@ -1,44 +1,57 @@
 package state
 
 import (
+	"fmt"
+	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"berth/model"
 	"berth/state/memdb"
 )
 
-// OutputScan finds the commands that the leader has to propose for the copies of outputs. The zero value is ready for All.
+// OutputScan finds the commands that the leader has to propose for the copies of outputs. The zero value is ready for use.
 type OutputScan struct {
 	scanned View
+	stores  string // see describeStores
 	// unsettled has the outputs that lacked a complete copy in scanned, or whose copies had to change.
 	unsettled []model.Output
 }
 
 // All reads all outputs, and so all ended jobs.
 func (s *OutputScan) All(v View, now time.Time) []Command {
-	return s.scan(v, now, func(list *outputList) { list.addAll(v) })
+	return s.scan(v, now, outputsOf(v, runs.Scan(v, "held"), volumes.Scan(v, "id"), v.OutputCopies()))
 }
 
-// Changed reads only the outputs that were unsettled at the previous scan, or were written since. It misses what follows
-// from the changes of nodes, such as a drain. All must have been called before.
+// Changed reads only the outputs that were unsettled at the previous scan, or were written since. After a change of the
+// stores, such as a drain, it reads all outputs.
 func (s *OutputScan) Changed(v View, now time.Time) []Command {
-	return s.scan(v, now, func(list *outputList) {
-		for _, o := range s.unsettled {
-			list.add(o)
-		}
-		list.addRows(v, runs.WrittenSince(v, s.scanned), volumes.WrittenSince(v, s.scanned), outputCopies.WrittenSince(v, s.scanned))
-	})
+	if s.stores != describeStores(v, now) {
+		return s.All(v, now)
+	}
+	return s.scan(v, now, slices.Values(s.unsettled),
+		outputsOf(v, runs.WrittenSince(v, s.scanned), volumes.WrittenSince(v, s.scanned), outputCopies.WrittenSince(v, s.scanned)))
 }
 
-func (s *OutputScan) scan(v View, now time.Time, find func(*outputList)) []Command {
-	var list outputList
+// describeStores returns a text that changes when settled outputs may need new copies because of the nodes or the bucket.
+func describeStores(v View, now time.Time) string {
+	var b strings.Builder
+	fmt.Fprintln(&b, copySettings(v).Interval(), slices.Sorted(slices.Values(keepersByRoom(v))))
+	for n := range v.Nodes() {
+		fmt.Fprintln(&b, n.ID, n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(), isAwayTooLong(v, n, now))
+	}
+	return b.String()
+}
+
+func (s *OutputScan) scan(v View, now time.Time, lists ...iter.Seq[model.Output]) []Command {
+	var outputs []model.Output
 	if v.CanStoreCopies() || memdb.First(v.OutputCopies()) != nil {
-		find(&list)
+		outputs = slices.Collect(eachOnce(lists...))
 	}
 	planner, due := newOutputPlanner(v, now), &UpdateOutputCopies{}
-	s.scanned = v
-	s.unsettled = slices.DeleteFunc(list.outputs, func(o model.Output) bool {
+	s.scanned, s.stores = v, describeStores(v, now)
+	s.unsettled = slices.DeleteFunc(outputs, func(o model.Output) bool {
 		source := FindOutputSource(v, o, now)
 		if planner.isSettled(o, source) {
 			return true

@@ -103,7 +103,12 @@ func (p *outputPlanner) needsOriginal(saved *model.OutputCopy, source *OutputSou
 	}
 	keeper := nodes.Get(p.in, "id", saved.Keeper)
 	return keeper != nil && !keeper.Reachable &&
-		(!isStoreSafe(p.in, keeper.ID, source.Node) || p.isDrained(source) || p.now.Sub(keeper.Since) >= copySettings(p.in).Interval())
+		(!isStoreSafe(p.in, keeper.ID, source.Node) || p.isDrained(source) || isAwayTooLong(p.in, keeper, p.now))
+}
+
+// isAwayTooLong reports whether the copies that a node keeps are replaced, because the node is unreachable.
+func isAwayTooLong(in memdb.Reader, keeper *model.Node, now time.Time) bool {
+	return !keeper.Reachable && now.Sub(keeper.Since) >= copySettings(in).Interval()
 }
 
 // isDrained reports whether the node of a readable output is being emptied. Unlike a volume, a log leaves only as a copy.

@@ -79,39 +79,40 @@ func IsVolumeOfJob(in memdb.Reader, v *model.Volume) bool {
 	return inst != nil && inst.Kind == model.KindJob
 }
 
-// outputList has outputs that should have a copy or have one, each once.
-type outputList struct {
-	outputs  []model.Output
-	isListed map[model.Output]bool
-}
-
-func (l *outputList) add(o model.Output) {
-	if l.isListed == nil {
-		l.isListed = map[model.Output]bool{}
-	}
-	if !l.isListed[o] {
-		l.outputs, l.isListed[o] = append(l.outputs, o), true
-	}
-}
-
-func (l *outputList) addAll(in memdb.Reader) {
-	l.addRows(in, runs.Scan(in, "held"), volumes.Scan(in, "id"), outputCopies.Scan(in, "output"))
-}
-
-// addRows adds the outputs that some rows belong to.
-func (l *outputList) addRows(in memdb.Reader, someRuns iter.Seq[*model.Run], someVolumes iter.Seq[*model.Volume], someCopies iter.Seq[*model.OutputCopy]) {
-	for run := range someRuns {
-		if o := LogOf(run.ID); heldKey(run) != nil || hasOutputCopy(in, o) {
-			l.add(o)
+// outputsOf returns the outputs that some rows belong to, and that should have a copy or have one. It may repeat an output.
+func outputsOf(in memdb.Reader, someRuns iter.Seq[*model.Run], someVolumes iter.Seq[*model.Volume],
+	someCopies iter.Seq[*model.OutputCopy]) iter.Seq[model.Output] {
+	return func(yield func(model.Output) bool) {
+		for run := range someRuns {
+			if o := LogOf(run.ID); (isLogHeld(run) || hasOutputCopy(in, o)) && !yield(o) {
+				return
+			}
+		}
+		for v := range someVolumes {
+			if hasResults(in, v) && !yield(ResultsOf(v.ID)) {
+				return
+			}
+		}
+		for c := range someCopies {
+			if !yield(c.Output) {
+				return
+			}
 		}
 	}
-	for v := range someVolumes {
-		if hasResults(in, v) {
-			l.add(ResultsOf(v.ID))
+}
+
+// eachOnce returns the outputs of some lists without repetitions.
+func eachOnce(lists ...iter.Seq[model.Output]) iter.Seq[model.Output] {
+	return func(yield func(model.Output) bool) {
+		isListed := map[model.Output]bool{}
+		for _, list := range lists {
+			for o := range list {
+				if !isListed[o] && !yield(o) {
+					return
+				}
+				isListed[o] = true
+			}
 		}
-	}
-	for c := range someCopies {
-		l.add(c.Output)
 	}
 }
 

@@ -45,13 +45,12 @@ type task struct {
 // A copy is checked once in each window that follows a multiple of the interval since its creation. So a restart forgets
 // nothing. The interval is no whole day, so that a host that is off at night doesn't miss all windows.
 const (
-	checkInterval       = 23 * time.Hour
-	outputCheckInterval = 7 * checkInterval // there are many more outputs than volumes
-	checkWindow         = 4 * time.Hour
+	checkInterval = 23 * time.Hour // of volumes; the state has that of outputs
+	checkWindow   = 4 * time.Hour
 )
 
-func isCheckDue(age, interval time.Duration) bool {
-	return age >= interval && age%interval < checkWindow
+func isCheckDue(age time.Duration) bool {
+	return age >= checkInterval && age%checkInterval < checkWindow
 }
 
 // findTasks returns the tasks that a server drives, oldest first.
@@ -120,7 +119,7 @@ func findStoreTasks(view state.View, now time.Time) (tasks []task) {
 		add(kindDeletion, c)
 	}
 	for c := range view.AllCopies() {
-		if c.IsUsable() && isCheckDue(now.Sub(c.CreatedAt), checkInterval) {
+		if c.IsUsable() && isCheckDue(now.Sub(c.CreatedAt)) {
 			add(kindCheck, c)
 		}
 	}
@@ -134,14 +133,14 @@ func isReachable(view state.View, keeper string) bool {
 
 // findOutputTasks returns the copies, deletions and checks of logs and results.
 func findOutputTasks(view state.View, now time.Time) (tasks []task) {
-	for c := range view.OutputCopies() {
+	for _, c := range slices.AppendSeq(view.OutputCopiesToCheck(now, checkWindow), view.UnfinishedOutputCopies()) {
 		t := task{taskKey{"", c.ID}, c.Output.Of, nil, c.Keeper, c.Keeper, c.Stored.MiB, c.CreatedAt}
-		switch {
-		case c.Phase == model.CopyOpen:
+		switch c.Phase {
+		case model.CopyOpen:
 			t.kind, t.from, t.dataMiB = planOutputCopy(view, c, now)
-		case c.Phase == model.CopyDeleting:
+		case model.CopyDeleting:
 			t.kind = kindOutputDeletion
-		case c.HasData() && !c.IsDamaged && isCheckDue(now.Sub(c.CreatedAt), outputCheckInterval):
+		case model.CopyComplete:
 			t.kind = kindOutputCheck
 		}
 		if t.kind != "" && isReachable(view, c.Keeper) {
