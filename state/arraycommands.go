@@ -128,7 +128,7 @@ func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 
 // stopAllOf prevents the start of further members in the arrays that a user owns or has started. Active members go on.
 func (t arrayRules) stopAllOf(workspace, user string) {
-	for inst := range instances.Scan(t, "workspace", workspace) {
+	for inst := range instances.ScanMentioning(t, []string{user}, "workspace", workspace) {
 		if a := inst.JobArray; a != nil && !a.HasEnded() && a.StopReason == "" && (inst.Owner == user || a.User == user) {
 			n := *inst
 			n.JobArray = a.WithStop(reasonUserRemoved, "no further member starts, because "+user+" was removed from the workspace", "")

@@ -67,7 +67,7 @@ func (r *removal) closeInstances(u *removedUser) {
 			r.count("SSH key", 1)
 		}
 	}
-	for inst := range instances.Scan(r, "id") {
+	for inst := range instances.ScanMentioning(r, []string{string(model.PagePublic)}, "id") {
 		r.closePage(inst, u)
 	}
 }

@@ -89,7 +89,7 @@ func (c *DeleteProject) apply(t *entryTx) error {
 		return err
 	}
 	isInside := func(i *model.Instance) bool { return i.Project == old.ID && i.Desired != model.DesiredDeleted }
-	if n := memdb.Count(instances.Scan(t, "workspace", old.Workspace), isInside); n > 0 {
+	if n := memdb.Count(instances.ScanMentioning(t, []string{old.ID}, "workspace", old.Workspace), isInside); n > 0 {
 		return model.Errorf(model.CodeConflict, "project %s has %s: delete what is in it first", old.Title, words.Count(n, "instance"))
 	}
 	projects.Delete(t, old)

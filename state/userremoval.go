@@ -145,7 +145,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	r.endMembership(w, user)
 	r.reapOrphans(w, user)
 	why := user + " was removed from the workspace"
-	for old := range instances.Scan(r, "workspace", w.ID) {
+	for old := range instances.ScanMentioning(r, []string{user, string(model.PagePublic)}, "workspace", w.ID) {
 		if inst := instances.Get(r, "id", old.ID); inst != nil && inst.Owner == user { // a stop can change other instances
 			r.retireInstance(inst, why)
 		} else if inst != nil {
@@ -160,7 +160,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 			r.count("external run", 1)
 		}
 	}
-	for old := range volumes.Scan(r, "workspace", w.ID) {
+	for old := range volumes.ScanMentioning(r, []string{user}, "workspace", w.ID) {
 		if old.Owner == user {
 			r.keepVolume(*old)
 		}
@@ -193,7 +193,8 @@ const reasonUserRemoved = "user_removed"
 // by removing a user. An active run only gets the mark IsUserRemoved, because its money is reserved under the old name.
 func (r *removal) disownRuns(w *model.Workspace, user string) {
 	former := model.FormerUserPrefix + user
-	for old := range instances.Scan(r, "workspace", w.ID) {
+	// A deleted job counts as ended while its run is still stopping.
+	for old := range instances.ScanMentioning(r, []string{user, string(model.StatusDeleted)}, "workspace", w.ID) {
 		if n := *old; n.NextUser == user {
 			n.NextUser = former
 			r.instances.put(&n)

@@ -26,7 +26,7 @@ func (t instanceRules) checkVisitors(w *model.Workspace, old, n *model.Instance)
 // removeVisitor closes all pages of a workspace to a former member, so that a later member with the same name can't open the pages.
 func (t instanceRules) removeVisitor(workspace, user string) (count int) {
 	isShared := func(inst *model.Instance) bool { return slices.Contains(inst.Visitors, user) }
-	for _, old := range slices.Collect(memdb.Filter(instances.Scan(t, "workspace", workspace), isShared)) {
+	for _, old := range slices.Collect(memdb.Filter(instances.ScanMentioning(t, []string{user}, "workspace", workspace), isShared)) {
 		n := *old
 		n.Visitors = nil
 		for _, name := range old.Visitors {

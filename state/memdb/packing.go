@@ -3,6 +3,8 @@ package memdb
 import (
 	"bytes"
 	"fmt"
+	"iter"
+	"slices"
 	"sync/atomic"
 
 	"github.com/klauspost/compress/s2"
@@ -10,7 +12,7 @@ import (
 
 // Rows that are rarely read, such as those of ended jobs, are "cold" (Table.IsCold). The newest cold rows stay as they are.
 // Older ones are packed: encoded as in a snapshot, and compressed. A packed row takes about a tenth of the memory, and
-// each read decodes a new copy of it in about 15 µs. Packing changes no version of the tables.
+// a read decodes a new copy of it in about 15 µs. Packing changes no version of the tables.
 
 // UnpackedRows is the number of cold rows in a database that aren't packed yet. Only tests change it.
 var UnpackedRows = 4096
@@ -36,15 +38,26 @@ type block struct {
 
 const blockSize = 32 << 10
 
-func (c *coldRow[T]) load() *T {
+// decodedRow is a copy of a packed row.
+type decodedRow[T any] struct {
+	of  *coldRow[T]
+	row T
+}
+
+// loadCold returns a cold row. It keeps the latest copy, because the functions that describe a job each look up its rows.
+func (t *Table[T]) loadCold(c *coldRow[T]) *T {
 	if row := c.whole.Load(); row != nil {
 		return row
 	}
-	row := new(T)
-	if err := Unmarshal(c.packed.encoded(), row); err != nil {
+	if latest := t.latestDecoded.Load(); latest != nil && latest.of == c {
+		return &latest.row
+	}
+	decoded := &decodedRow[T]{of: c}
+	if err := Unmarshal(c.packed.encoded(), &decoded.row); err != nil {
 		panic(fmt.Errorf("memdb: decode a packed row: %w", err))
 	}
-	return row
+	t.latestDecoded.Store(decoded)
+	return &decoded.row
 }
 
 // encoded returns a packed row as a snapshot file has it.
@@ -78,7 +91,7 @@ func (t *Table[T]) toStored(row any) (stored any, isCold bool) {
 // load is the reverse of toStored. stored may be nil.
 func (t *Table[T]) load(stored any) *T {
 	if cold, ok := stored.(*coldRow[T]); ok {
-		return cold.load()
+		return t.loadCold(cold)
 	}
 	row, _ := stored.(*T)
 	return row
@@ -97,6 +110,26 @@ func (t *Table[T]) encode(stored any) ([]byte, error) {
 		return cold.packed.encoded(), nil
 	}
 	return Marshal(t.load(stored))
+}
+
+// ScanMentioning is Scan without the cold rows that have none of some texts in any field. It is about ten times as fast as
+// Scan, because it doesn't decode those rows. The result doesn't depend on which rows are packed already.
+func (t *Table[T]) ScanMentioning(from Reader, texts []string, index string, prefix ...any) iter.Seq[*T] {
+	return t.loadAll(func(yield func(any) bool) {
+		for stored := range from.Tables().scan(t.tree(index), withPrefix(Key(prefix...)), nil) {
+			if t.mayMention(stored, texts) && !yield(stored) {
+				return
+			}
+		}
+	})
+}
+
+func (t *Table[T]) mayMention(stored any, texts []string) bool {
+	if _, isCold := stored.(*coldRow[T]); !isCold {
+		return true
+	}
+	data, err := t.encode(stored)
+	return err != nil || slices.ContainsFunc(texts, func(text string) bool { return bytes.Contains(data, []byte(text)) })
 }
 
 // pack packs a cold row, unless the latest version of the tables has another row with its id.

@@ -110,7 +110,11 @@ func TestOnlyOlderColdRowsArePacked(t *testing.T) {
 		}
 		db.Commit(txn)
 		for j := range jobs.Scan(txn, "id") {
-			isPacked = append(isPacked, j != jobs.Get(txn, "id", j.ID)) // each read of a packed row makes a copy
+			decoded := jobs.latestDecoded.Load()
+			isPacked = append(isPacked, decoded != nil && &decoded.row == j)
+			if jobs.Get(txn, "id", j.ID) != j {
+				t.Errorf("row %s is decoded again", j.ID)
+			}
 		}
 		var file bytes.Buffer
 		if err := schema.WriteSnapshot(&file, txn, 1); err != nil {
@@ -121,6 +125,27 @@ func TestOnlyOlderColdRowsArePacked(t *testing.T) {
 	isPacked, packed := write(1)
 	if _, whole := write(10); !slices.Equal(isPacked, []bool{true, false, true, false}) || !bytes.Equal(packed, whole) {
 		t.Errorf("packed rows: %v; the snapshot is the same as without packing: %t", isPacked, bytes.Equal(packed, whole))
+	}
+}
+
+// Servers pack at different times, for example after a restart, and must still read the same rows.
+func TestScanMentioning(t *testing.T) {
+	for _, unpacked := range []int{0, 10} {
+		keepUnpacked(t, unpacked)
+		jobs, schema := newJobs()
+		db := schema.NewDB()
+		txn := db.Begin()
+		for id, hasEnded := range map[string]bool{"ann-1": true, "bob-1": true, "bob-2": false, "eve-1": true} {
+			jobs.Put(txn, &job{ID: id + strings.Repeat(".", 20), HasEnded: hasEnded})
+		}
+		db.Commit(txn)
+		got := ""
+		for j := range jobs.ScanMentioning(txn, []string{"ann", "eve"}, "id") {
+			got += strings.Trim(j.ID, ".") + " "
+		}
+		if want := "ann-1 bob-2 eve-1 "; got != want {
+			t.Errorf("with %d unpacked rows, the scan has %s, want %s", unpacked, got, want)
+		}
 	}
 }
 

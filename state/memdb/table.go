@@ -1,6 +1,9 @@
 package memdb
 
-import "iter"
+import (
+	"iter"
+	"sync/atomic"
+)
 
 // Table describes a table with rows of type *T. A row is never changed after it was
 // written, since readers use it without a lock: write a changed copy instead.
@@ -10,6 +13,8 @@ type Table[T any] struct {
 	// IsCold reports whether a row is rarely read, so that it may be packed; see packing.go. nil: no row is.
 	IsCold func(*T) bool
 	first  int // number of the first index among the trees of the schema
+
+	latestDecoded atomic.Pointer[decodedRow[T]]
 }
 
 // Index sorts the rows of a table by a unique key. Rows whose key is nil aren't in it.
