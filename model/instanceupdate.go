@@ -30,7 +30,7 @@ type ChangeableOptions Spec
 // Changeable returns the options that can change, without the options that are 0 or empty.
 func (s *RunSpec) Changeable() *ChangeableOptions {
 	shown := &ChangeableOptions{StopGrace: new(s.StopGrace)} // an absent grace time would mean the default, not 0
-	from, to := reflect.ValueOf(*s), reflect.ValueOf(shown).Elem()
+	from, to := reflect.ValueOf(s).Elem(), reflect.ValueOf(shown).Elem()
 	for i, o := range layerTypes[from.Type()] {
 		// The tag see:"members" marks the options that all members of the workspace may read.
 		if o.change == "" || o.see != "members" || from.Field(i).IsZero() {

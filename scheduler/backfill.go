@@ -46,7 +46,7 @@ func (r *round) impose(all ...*reservedPlace) {
 // the end of the limit, or at an unknown time. A preemptible run gets no place from which a higher priority is kept: that
 // run would preempt it as soon as the reserved place moves.
 func (r *round) liftForBackfill(request *Request) (lifted []*reservedPlace) {
-	if run := r.view.Run(request.Run); run != nil && run.Preemptible && run.Priority < r.keptOffPriority {
+	if run := r.runOf(request); run != nil && run.Preemptible && run.Priority < r.keptOffPriority {
 		return nil
 	}
 	return r.lift(func(res *reservedPlace) bool { return request.endsBefore(res.earliest.start, r.now) })

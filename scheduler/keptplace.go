@@ -50,14 +50,14 @@ func (r *round) keptPlaceOf(run *model.Run) *keptPlace {
 // decision is to wait for another reason than ReasonWaitingForKeptPlace, the state gives the places up, and the next
 // round treats the runs like others.
 func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
-	if len(r.keptPlaces) == 0 || r.view.Run(request.Run) == nil {
+	if len(r.keptPlaces) == 0 || r.runOf(request) == nil {
 		return decision, false
 	}
 	decision, ok = r.restartDecisions[request.Run]
 	if ok {
 		return decision, true
 	}
-	members := r.view.StartsWith(r.view.Run(request.Run))
+	members := r.view.StartsWith(r.runOf(request))
 	if slices.ContainsFunc(members, func(m *model.Run) bool { return r.keptPlaceOf(m) == nil }) {
 		return decision, false
 	}

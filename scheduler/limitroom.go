@@ -48,11 +48,11 @@ func (r *limitRooms) waitForRoom(request *Request) *Reason {
 	}
 	key := shortageKey{limitKey: limitKey{request.Workspace, request.User, request.Resources.GPUMilli()}}
 	if request.Gang != "" {
-		key.gangSize = r.view.Run(request.Run).Size
+		key.gangSize = r.runOf(request).Size
 	}
 	shortage, isKnown := r.shortages[key]
 	if !isKnown {
-		run := r.view.Run(request.Run)
+		run := r.runOf(request)
 		shortage = state.FindGPUShortage(r.view, run)
 		if shortage != nil {
 			r.keepRoom(run, request, shortage)
@@ -62,7 +62,7 @@ func (r *limitRooms) waitForRoom(request *Request) *Reason {
 	if shortage == nil {
 		return nil
 	}
-	if denial := r.view.CheckAdmission(r.view.Run(request.Run), nil, r.now); denial != nil {
+	if denial := r.view.CheckAdmission(r.runOf(request), nil, r.now); denial != nil {
 		return &Reason{Code: Code(denial.Code), Message: denial.Message}
 	}
 	return nil

@@ -85,7 +85,7 @@ const maxWaitWithoutReclaim = time.Hour
 
 // startsSoon reports whether a run has a reserved place that gets free soon by itself.
 func (r *round) startsSoon(request *Request) bool {
-	if !request.HasReservedPlace || r.view.Run(request.Run).IsReclaiming() {
+	if !request.HasReservedPlace || r.runOf(request).IsReclaiming() {
 		return false
 	}
 	end := lastEnd(r.findBlockers(request))
@@ -171,7 +171,7 @@ func (r *round) isWithinGuarantee(request *Request, size int) bool {
 
 // mayReclaimTurn reports whether runs that have passed a run would make room for it, and a search is worth a try.
 func (r *round) mayReclaimTurn(request *Request) bool {
-	run := r.view.Run(request.Run)
+	run := r.runOf(request)
 	return run != nil && state.MayMakeRoom(r.view, run, false) && !r.reclaims.failed[reclaimShape(request, max(1, run.Size), claim{waiting: run})]
 }
 

@@ -17,7 +17,7 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 	if decision, ok = r.gangDecisions[request.Run]; ok {
 		return decision, decision.IsForTurn
 	}
-	run := r.view.Run(request.Run)
+	run := r.runOf(request)
 	if run == nil || run.Guaranteed || !state.MayMakeRoom(r.view, run, true) {
 		return decision, false
 	}

@@ -23,7 +23,8 @@ type round struct {
 	scores *score.Scorer
 	// allocationsOn returns the runs that were on a host before the round. The caller may change the slice.
 	allocationsOn func(*host) []allocation
-	isSimulated   bool // the hosts are in a future state, so the state can't check a place
+	isSimulated   bool       // the hosts are in a future state, so the state can't check a place
+	latestRun     *model.Run // see runOf
 
 	calendar         roundCalendar       // reservations of GPUs for a period
 	keptPlaces       []*keptPlace        // places of ended runs, kept for their restarts
@@ -85,6 +86,14 @@ func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer
 	return r
 }
 
+// runOf returns the run of a request; nil for a dry run. It keeps the latest run, for which several rules ask in turn.
+func (r *round) runOf(request *Request) *model.Run {
+	if r.latestRun == nil || r.latestRun.ID != request.Run {
+		r.latestRun = r.view.Run(request.Run)
+	}
+	return r.latestRun
+}
+
 // placeNext places the next run of the queue. A run that will exceed a limit as soon as the
 // earlier runs have started gets neither a place nor a reserved place.
 func (r *round) placeNext(request *Request) Decision {
@@ -117,7 +126,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 		return Decision{Run: request.Run, Reason: reason}
 	}
 	key := denialKey{Request: request.fitKey()}
-	if run := r.view.Run(request.Run); run != nil {
+	if run := r.runOf(request); run != nil {
 		key.kind, key.array = run.Kind, run.Array
 	}
 	key.Workspace, key.User = request.Workspace, request.User
@@ -259,7 +268,7 @@ func (r *round) checkLimits(request *Request) *Reason {
 // refuse returns the decision that a run waits, with the advice for the run's instance in the message.
 func (r *round) refuse(request *Request, reason *Reason) Decision {
 	if reason.AdviceFormat != "" {
-		if run := r.view.Run(request.Run); run != nil && r.view.Instance(run.Instance) != nil {
+		if run := r.runOf(request); run != nil && r.view.Instance(run.Instance) != nil {
 			advised := *reason
 			advised.Message, advised.AdviceFormat = reason.Message+fmt.Sprintf(reason.AdviceFormat, r.view.Instance(run.Instance).Name), ""
 			reason = &advised

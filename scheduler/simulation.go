@@ -34,6 +34,7 @@ type simulation struct {
 // waitingRun is a run in the queue of a simulation.
 type waitingRun struct {
 	run     *model.Run
+	stored  *model.Run // as the state has it; for advice, run has other settings
 	request Request
 	reason  *Reason // from the latest step
 }
@@ -71,7 +72,7 @@ func (s *simulation) withQueue(queue []*model.Run) *simulation {
 		totals: map[state.RunScope]state.RunTotals{}, starts: map[string]time.Time{}, places: map[string]expectedPlace{},
 		waiting: make([]waitingRun, 0, len(queue)), decisions: make([]Decision, len(queue))}
 	for _, run := range queue {
-		c.waiting = append(c.waiting, waitingRun{run: run, request: requestAt(s.view, run, s.now)})
+		c.waiting = append(c.waiting, waitingRun{run: run, stored: s.view.Run(run.ID), request: requestAt(s.view, run, s.now)})
 	}
 	return c
 }
@@ -150,6 +151,7 @@ func (s *simulation) step() (next time.Time) {
 		} else if !at.IsZero() {
 			w.request.volume = requestAt(s.view, w.run, s.now).volume
 		}
+		r.latestRun = w.stored
 		decisions[i] = r.placeNext(&w.request)
 	}
 	s.last = r
@@ -160,14 +162,14 @@ func (s *simulation) step() (next time.Time) {
 		next = s.now
 	}
 	rest := s.waiting[:0]
-	for i, w := range s.waiting {
-		switch d := &decisions[i]; {
+	for i := range s.waiting {
+		switch w, d := &s.waiting[i], &decisions[i]; {
 		case d.Node != "":
-			s.start(&w, model.Place{Node: d.Node, Devices: d.Devices}, s.now, d.Delay)
+			s.start(w, model.Place{Node: d.Node, Devices: d.Devices}, s.now, d.Delay)
 		case d.Reason.Code == CodeWaitingForLentGPUs && d.Expected != nil:
-			s.start(&w, d.Expected.Place, laterTime(s.now, d.Expected.StartsBy), d.Delay)
+			s.start(w, d.Expected.Place, laterTime(s.now, d.Expected.StartsBy), d.Delay)
 		case d.Reason.Code == CodeWaitingForSlice && d.HasReservedPlace:
-			s.startOnNewSlice(&w, d.Preparation.Node)
+			s.startOnNewSlice(w, d.Preparation.Node)
 		default:
 			if victims := d.Preparation.Preempt; len(victims) > 0 {
 				hasPreempted := s.end(func(a *allocation) bool { return slices.Contains(victims, a.run.ID) })
@@ -176,7 +178,7 @@ func (s *simulation) step() (next time.Time) {
 				}
 			}
 			w.reason, w.request.HasReservedPlace = d.Reason, d.HasReservedPlace
-			rest = append(rest, w)
+			rest = append(rest, *w)
 		}
 	}
 	s.waiting = rest
@@ -249,13 +251,12 @@ func (s *simulation) startOnNewSlice(w *waitingRun, node string) {
 // end ends the active runs for which isOver returns true, and reports whether a run has ended.
 func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 	for i, onHost := range s.runs {
-		var rest []allocation
 		for j := range onHost {
 			a := &onHost[j]
 			if !isOver(a) {
-				rest = append(rest, *a)
 				continue
 			}
+			s.runs[i] = slices.DeleteFunc(slices.Clone(s.runs[i]), func(other allocation) bool { return other.run == a.run })
 			s.hosts[i].release(a)
 			s.ended = append(s.ended, endedRun{allocation: a, isStopped: !a.hasEnd() || a.endsBy.After(s.now)})
 			hasEnded = true
@@ -263,7 +264,6 @@ func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 				addTotals(s.totals, a.run.Workspace, a.run.User, &a.run.Resources, -1)
 			}
 		}
-		s.runs[i] = rest
 	}
 	return hasEnded
 }

@@ -60,7 +60,7 @@ func (r *round) decideMove(request *Request, members ...*Request) *Request {
 
 func (r *round) adviseMove(request *Request, to *host) string {
 	text := fmt.Sprintf("a move of %s would take about %s", words.Size(request.ExistingVolumeMiB), describeTransfer(request.volume.transferTime))
-	if run := r.view.Run(request.Run); run != nil {
+	if run := r.runOf(request); run != nil {
 		text += fmt.Sprintf(" (berth volume move %s %s)", r.view.Instance(run.Instance).Name, to.node.Name)
 	}
 	return text

@@ -24,8 +24,7 @@ const (
 	stillRunningOdds = 4
 )
 
-func newSmallHost(h *Host) *smallHost {
-	s := &smallHost{}
+func newSmallHost(h *Host) (s smallHost) {
 	all := make([]int, len(h.Devices))
 	for i := range all {
 		all[i] = i

@@ -29,7 +29,8 @@ const maxExhaustiveDevices = 16
 func (h *Host) ChooseWhole(n int) []int {
 	// A device with a Parent is a MIG slice.
 	if len(h.Devices) <= maxSmallHost && !slices.ContainsFunc(h.Devices, func(d gpu.Device) bool { return d.Parent != "" }) {
-		return newSmallHost(h).choose(n)
+		small := newSmallHost(h)
+		return small.choose(n)
 	}
 	l := newLinks(h, h.Free)
 	if len(h.Free) > maxExhaustiveDevices {
