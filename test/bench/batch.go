@@ -129,16 +129,13 @@ func filled(ctx context.Context, leader *server) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	for {
-		view, placed := leader.View(), 0
-		for range view.ActiveRuns("lab") {
-			placed++
-		}
-		if placed >= batchSlots {
+		view := leader.View()
+		placed := state.CountRuns(view, state.RunScope{Workspace: "lab"}, state.RunsActive).Runs
+		if placed >= int64(batchSlots) {
 			return nil
 		}
 		if err := view.Wait(ctx, state.TopicRuns); err != nil {
 			return fmt.Errorf("only %d of %d GPUs were taken: %w", placed, batchSlots, err)
 		}
-		time.Sleep(5 * time.Millisecond) // frequent counting would use processor time
 	}
 }

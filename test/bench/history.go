@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os/exec"
+	goruntime "runtime"
 	"strings"
 	"time"
 
@@ -111,7 +112,10 @@ func (l *lab) measureAt(ctx context.Context, size historySize) (results []result
 		results = append(results, newResult(fmt.Sprintf(c.row(), size), 1000*sum.Seconds()/float64(commandRounds), "ms"))
 	}
 	mib, _, err := residentMiB()
-	return append(results, newResult(fmt.Sprintf(memoryRow, size), mib, "MiB").atMost(400)), err
+	before := processorTime()
+	goruntime.GC()
+	return append(results, newResult(fmt.Sprintf(memoryRow, size), mib, "MiB").atMost(400),
+		newResult("… processor time of a garbage collection", 1000*(processorTime()-before).Seconds(), "ms")), err
 }
 
 // measureCommand returns the processor time of a client and of this process, until the scheduler is idle again.
@@ -155,10 +159,12 @@ func (l *lab) get(ctx context.Context, path string) error {
 		return err
 	}
 	defer response.Body.Close()
-	if text, err := io.ReadAll(response.Body); err != nil || response.StatusCode != http.StatusOK {
+	if response.StatusCode != http.StatusOK {
+		text, err := io.ReadAll(response.Body)
 		return errors.Join(err, fmt.Errorf("GET %s: %s: %.200s", path, response.Status, text))
 	}
-	return nil
+	_, err = io.Copy(io.Discard, response.Body)
+	return err
 }
 
 // waitUntilIdle waits until this process has used almost no processor time for longer than the scheduler pauses.
