@@ -139,12 +139,7 @@ func lastAudit(in memdb.Reader) uint64 {
 	return 0
 }
 
-// LatestAudits returns the audit records, the latest first.
-func (v View) LatestAudits() iter.Seq[*model.AuditRecord] {
-	return audits.ScanBackward(v.txn, "id")
-}
-
-// AuditsBefore is LatestAudits for the records below a number.
+// AuditsBefore returns the audit records below a number, the latest first.
 func (v View) AuditsBefore(number uint64) iter.Seq[*model.AuditRecord] {
 	return audits.ScanBelow(v.txn, "id", number)
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -30,7 +31,7 @@ func TestRefusalsAreCounted(t *testing.T) {
 			t.Errorf("%d further refusals have %d records, want %d", step.times, n, step.want)
 		}
 	}
-	for r := range w.store.View().LatestAudits() {
+	for r := range w.store.View().AuditsBefore(math.MaxUint64) {
 		if r.Count != 8*singleRefusals {
 			t.Errorf("the latest record stands for %d refusals", r.Count)
 		}

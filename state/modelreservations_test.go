@@ -242,5 +242,5 @@ func isTakenByClusterAdmin(before, after View, r *model.Reservation) bool {
 	if old := FindReservation(before, r.ID); old != nil && old.User == r.User && !hasMemberAsHolder(before, old) {
 		return true
 	}
-	return r.User == r.CreatedBy || audits.Last(after).Actor == r.User || before.Epoch().Incarnation != after.Epoch().Incarnation
+	return r.User == r.CreatedBy || audits.Last(after).Actor == r.User
 }

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"berth/gpu"
@@ -188,7 +189,7 @@ func auditGrows(before, after View, cmd Command) error {
 			return fmt.Errorf("audit record %d was changed or lost by %T", old.Number, cmd)
 		}
 		last := ""
-		for b := range before.LatestAudits() {
+		for b := range before.AuditsBefore(math.MaxUint64) {
 			last = b.Hash
 			break
 		}

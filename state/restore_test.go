@@ -56,3 +56,15 @@ func TestRestoreWithLaterObjects(t *testing.T) {
 	tx.restorer.replaceState(newDatabase(), saved.Txn)
 	expectEqual(t, "index after a snapshot with the same index", tx.index, saved.index+1)
 }
+
+func TestRestoreShowsTheVolumeOfAHandedOverArray(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0")
+	w.start(0, 0)
+	w.end(0, "succeeded exit=0")
+	w.want("save")
+	w.want("GiveInstance ID=s To=bob NewID=given", "] ok")
+	w.want("restore-saved", "belongs to bob")
+	for v := range volumes.Scan(w.store.View(), "id") {
+		expectEqual(t, "the array that hides the volume", v.Array, "")
+	}
+}

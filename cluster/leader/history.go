@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -139,7 +140,7 @@ func excessRuns(view state.View, before time.Time) (excess []string) {
 // records if the state has more than maxRecords. The state keeps the latest record, whatever its age.
 func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expired []*model.AuditRecord) {
 	excess := uint64(0) // records up to this number exceed maxRecords
-	for last := range view.LatestAudits() {
+	for last := range view.AuditsBefore(math.MaxUint64) {
 		excess = max(last.Number, maxRecords) - maxRecords
 		break
 	}

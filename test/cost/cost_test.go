@@ -61,19 +61,17 @@ func (l *lab) round() {
 }
 
 func (l *lab) submit(gpus int) (run string) {
-	return l.submitWith(gpus, func(*state.CreateInstance) {})
+	return l.As(model.RoleClusterAdmin, apitest.Admin, l.newJob(gpus)).Run
 }
 
-func (l *lab) submitWith(gpus int, change func(*state.CreateInstance)) (run string) {
+func (l *lab) newJob(gpus int) *state.CreateInstance {
 	l.jobs++
-	cmd := &state.CreateInstance{
+	return &state.CreateInstance{
 		Workspace: l.View().DefaultWorkspace().ID, Name: fmt.Sprint("job-", l.jobs), Kind: model.KindJob, Start: true,
 		Template:  model.TemplateRef{Name: "job"},
 		Resources: model.Resources{GPUCount: gpus, CPUMilli: 100, MemoryMiB: 64, StorageMiB: 64},
 		Spec:      model.RunSpec{Image: "demo", ImageDigest: apitest.Digest, VolumePath: "/workspace", StopGrace: 5, Stoppable: true},
 	}
-	change(cmd)
-	return l.As(model.RoleClusterAdmin, apitest.Admin, cmd).Run
 }
 
 // runJob takes a job from its submission to its end. Its volume stays.
@@ -142,9 +140,9 @@ func TestEndedJobsCostNothing(t *testing.T) {
 	}
 }
 
-// The limits are a tenth above the present counts. Raise them only for a feature that each start needs.
+// The limits are 5 % above the present counts. Raise them only for a feature that each start needs.
 func TestWorkOfAJob(t *testing.T) {
-	const maxRows, maxAllocations = 400, 1770
+	const maxRows, maxAllocations = 375, 1550
 	defer func(rows int) { memdb.UnpackedRows = rows }(memdb.UnpackedRows)
 	memdb.UnpackedRows = 1000 // as in berthd, a job is packed long after its end
 	l := newLab(t)
@@ -156,7 +154,7 @@ func TestWorkOfAJob(t *testing.T) {
 }
 
 func TestWorkForEachWaitingJob(t *testing.T) {
-	const maxRows, waiting = 16, 200
+	const maxRows, waiting = 14, 200
 	l := newLab(t)
 	for range 1 + waiting {
 		l.submit(1)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"berth/api"
 	"berth/api/apitest"
@@ -66,7 +67,9 @@ func TestLongQueueKeepsItsOrder(t *testing.T) {
 	for range 600 {
 		ids = append(ids, l.submit(1))
 	}
-	low := l.submitWith(1, func(c *state.CreateInstance) { c.Priority = -1 })
+	job := l.newJob(1)
+	job.Priority = -1
+	low := l.As(model.RoleClusterAdmin, apitest.Admin, job).Run
 	l.settle()
 	l.addGPUs(gpus)
 	l.settle()
@@ -91,6 +94,18 @@ func TestANewReasonReachesTheEndOfALongQueue(t *testing.T) {
 	l.round()
 	if run := l.View().Run(last); run.Reason != string(model.CodeConcurrency) {
 		t.Errorf("the last job still waits for this reason: %s", run.Message)
+	}
+}
+
+// Runs that look equal to the front can differ, for example in their volumes.
+func TestEachMinuteARoundReadsTheWholeQueue(t *testing.T) {
+	const waiting = 600
+	l := newLongQueue(t, waiting)
+	for _, seconds := range []time.Duration{30, 31, 30} {
+		l.At = l.At.Add(seconds * time.Second)
+		if rows := memdb.CountReads(l.round); (rows > 5*waiting) != (seconds == 31) {
+			t.Errorf("after %d more seconds, a round reads %d rows", seconds, rows)
+		}
 	}
 }
 
