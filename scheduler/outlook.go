@@ -200,7 +200,7 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 
 // explainUnknownStart says why a run still waits when all runs with a known end have ended.
 func (o *outlook) explainUnknownStart(run *model.Run) string {
-	w := &o.future.waiting[slices.IndexFunc(o.future.waiting, func(w waitingRun) bool { return w.run.ID == run.ID })]
+	w := o.future.waiting[slices.IndexFunc(o.future.waiting, func(w *waitingRun) bool { return w.run.ID == run.ID })]
 	if !slices.Contains(shortageWaits, w.reason.Code) {
 		return cmp.Or(w.reason.Summary, w.reason.Message)
 	}

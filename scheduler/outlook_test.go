@@ -207,11 +207,14 @@ func TestExpectedStartsAroundAReservation(t *testing.T) {
 // If all runs use their whole time, each run starts exactly when the queue has said.
 func TestExpectedStartsComeTrue(t *testing.T) {
 	const tick = 30 * time.Minute
-	for seed := range uint64(8) {
+	for seed := range uint64(12) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		l := newLab(t, 1+int(seed%2))
-		for i := range 14 {
-			l.start(fmt.Sprint("anna/job-", i), 1, 1<<random.IntN(4), maxDuration(tick*time.Duration(1+random.IntN(6))))
+		l, jobs, durations := newLab(t, 1+int(seed%2)), 14, 6
+		if seed >= 8 { // many equal runs, which the simulation decides together
+			jobs, durations = 40, 2
+		}
+		for i := range jobs {
+			l.start(fmt.Sprint("anna/job-", i), 1, 1<<random.IntN(4), maxDuration(tick*time.Duration(1+random.IntN(durations))))
 		}
 		promised := model.QueueEntries(l.loop.Planner.Queue(l.View(), l.now, l.nameOf))
 		for len(l.active()) > 0 {

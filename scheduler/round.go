@@ -24,7 +24,7 @@ type round struct {
 	// allocationsOn returns the runs that were on a host before the round. The caller may change the slice.
 	allocationsOn func(*host) []allocation
 	isSimulated   bool       // the hosts are in a future state, so the state can't check a place
-	latestRun     *model.Run // see runOf
+	cachedRun     *model.Run // see runOf
 
 	calendar         roundCalendar       // reservations of GPUs for a period
 	keptPlaces       []*keptPlace        // places of ended runs, kept for their restarts
@@ -86,12 +86,12 @@ func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer
 	return r
 }
 
-// runOf returns the run of a request; nil for a dry run. It keeps the latest run, for which several rules ask in turn.
+// runOf returns the run of a request; nil for a dry run. It keeps the result, for which several rules ask in turn.
 func (r *round) runOf(request *Request) *model.Run {
-	if r.latestRun == nil || r.latestRun.ID != request.Run {
-		r.latestRun = r.view.Run(request.Run)
+	if r.cachedRun == nil || r.cachedRun.ID != request.Run {
+		r.cachedRun = r.view.Run(request.Run)
 	}
-	return r.latestRun
+	return r.cachedRun
 }
 
 // placeNext places the next run of the queue. A run that will exceed a limit as soon as the

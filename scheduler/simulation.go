@@ -21,14 +21,15 @@ type simulation struct {
 	runs   [][]allocation                     // by index of the host; the inner slices are replaced, never changed
 	totals map[state.RunScope]state.RunTotals // the simulated active runs minus the active runs of the state
 
-	waiting   []waitingRun // in the order of the queue
-	decisions []Decision   // memory for each step
+	waiting   []*waitingRun // in the order of the queue
+	decisions []Decision    // memory for each step
 	starts    map[string]time.Time
 	places    map[string]expectedPlace // of the runs in starts
 	ended     []endedRun               // at the time now
 	last      *round                   // of the latest step
 	next      time.Time                // of the next step; zero: nothing changes any more
 	work      int                      // see maxWork
+	version   int                      // rises with each step, and each place or reserved place
 }
 
 // waitingRun is a run in the queue of a simulation.
@@ -37,6 +38,15 @@ type waitingRun struct {
 	stored  *model.Run // as the state has it; for advice, run has other settings
 	request Request
 	reason  *Reason // from the latest step
+	group   *equalRuns
+}
+
+// equalRuns are the waiting runs of a queue group (state.QueueGroupOf) that fit on the same hosts. When one of them is
+// refused, the younger ones are refused too, until the round places or reserves something.
+type equalRuns struct {
+	refused *waitingRun
+	reason  *Reason
+	version int // of the simulation at the refusal
 }
 
 // maxWork limits the time of a simulation. The unit is one look at a waiting run, about a microsecond; hostWork is one
@@ -70,9 +80,19 @@ func cloneHosts(hosts []host) []host {
 func (s *simulation) withQueue(queue []*model.Run) *simulation {
 	c := &simulation{view: s.view, now: s.now, hosts: cloneHosts(s.hosts), runs: slices.Clone(s.runs),
 		totals: map[state.RunScope]state.RunTotals{}, starts: map[string]time.Time{}, places: map[string]expectedPlace{},
-		waiting: make([]waitingRun, 0, len(queue)), decisions: make([]Decision, len(queue))}
+		decisions: make([]Decision, len(queue))}
+	type groupKey struct {
+		queueGroup string
+		fit        Request
+	}
+	groups := map[groupKey]*equalRuns{}
 	for _, run := range queue {
-		c.waiting = append(c.waiting, waitingRun{run: run, stored: s.view.Run(run.ID), request: requestAt(s.view, run, s.now)})
+		w := &waitingRun{run: run, stored: s.view.Run(run.ID), request: requestAt(s.view, run, s.now)}
+		key := groupKey{state.QueueGroupOf(run), w.request.fitKey()}
+		if groups[key] == nil {
+			groups[key] = new(equalRuns)
+		}
+		w.group, c.waiting = groups[key], append(c.waiting, w)
 	}
 	return c
 }
@@ -132,8 +152,8 @@ func (s *simulation) isOnReservedGPU(run *model.Run) bool {
 }
 
 func (s *simulation) waitingRuns() (runs []*model.Run) {
-	for i := range s.waiting {
-		runs = append(runs, s.waiting[i].run)
+	for _, w := range s.waiting {
+		runs = append(runs, w.run)
 	}
 	return runs
 }
@@ -144,15 +164,14 @@ func (s *simulation) step() (next time.Time) {
 	if len(r.calendar.hosts) > 0 {
 		r.placeReservationHolders(s.waitingRuns())
 	}
-	for i := range s.waiting {
-		w := &s.waiting[i]
+	s.version++
+	for i, w := range s.waiting {
 		if at := w.request.volume.retryAt; at.After(s.now) {
 			next = earlierTime(next, at)
 		} else if !at.IsZero() {
-			w.request.volume = requestAt(s.view, w.run, s.now).volume
+			w.request.volume, w.group = requestAt(s.view, w.run, s.now).volume, new(equalRuns)
 		}
-		r.latestRun = w.stored
-		decisions[i] = r.placeNext(&w.request)
+		decisions[i] = s.decide(r, w)
 	}
 	s.last = r
 	s.work += len(s.waiting) + hostWork*len(s.hosts)*(1+len(r.unplaceable)+len(r.gangFailures))
@@ -162,8 +181,8 @@ func (s *simulation) step() (next time.Time) {
 		next = s.now
 	}
 	rest := s.waiting[:0]
-	for i := range s.waiting {
-		switch w, d := &s.waiting[i], &decisions[i]; {
+	for i, w := range s.waiting {
+		switch d := &decisions[i]; {
 		case d.Node != "":
 			s.start(w, model.Place{Node: d.Node, Devices: d.Devices}, s.now, d.Delay)
 		case d.Reason.Code == CodeWaitingForLentGPUs && d.Expected != nil:
@@ -178,11 +197,29 @@ func (s *simulation) step() (next time.Time) {
 				}
 			}
 			w.reason, w.request.HasReservedPlace = d.Reason, d.HasReservedPlace
-			rest = append(rest, *w)
+			rest = append(rest, w)
 		}
 	}
 	s.waiting = rest
 	return earlierTime(next, s.nextChange())
+}
+
+// decide is placeNext with a shortcut for equal runs, without which a forecast would cost the square of the queue's length.
+func (s *simulation) decide(r *round, w *waitingRun) Decision {
+	if g := w.group; g.version == s.version && !w.request.HasReservedPlace && !w.request.WaitsSince.Before(g.refused.request.WaitsSince) {
+		d := Decision{Run: w.run.ID, Reason: g.reason}
+		r.addRunAhead(&w.request, &d)
+		return d
+	}
+	r.cachedRun = w.stored
+	d := r.placeNext(&w.request)
+	switch {
+	case d.Node != "" || d.HasReservedPlace || d.Expected != nil || d.Preparation.Node != "":
+		s.version++
+	case slices.Contains(resourceWaits, d.Reason.Code) && !w.request.volume.mayMove && len(r.calendar.hosts) == 0:
+		*w.group = equalRuns{w, d.Reason, s.version}
+	}
+	return d
 }
 
 // nextChange returns when the next run ends, a reserved place is given up, a reservation begins or ends, or the drain of
@@ -251,12 +288,17 @@ func (s *simulation) startOnNewSlice(w *waitingRun, node string) {
 // end ends the active runs for which isOver returns true, and reports whether a run has ended.
 func (s *simulation) end(isOver func(*allocation) bool) (hasEnded bool) {
 	for i, onHost := range s.runs {
-		for j := range onHost {
+		first := 0
+		for first < len(onHost) && !isOver(&onHost[first]) {
+			first++
+		}
+		s.runs[i] = slices.Clip(onHost[:first])
+		for j := first; j < len(onHost); j++ {
 			a := &onHost[j]
 			if !isOver(a) {
+				s.runs[i] = append(s.runs[i], *a)
 				continue
 			}
-			s.runs[i] = slices.DeleteFunc(slices.Clone(s.runs[i]), func(other allocation) bool { return other.run == a.run })
 			s.hosts[i].release(a)
 			s.ended = append(s.ended, endedRun{allocation: a, isStopped: !a.hasEnd() || a.endsBy.After(s.now)})
 			hasEnded = true

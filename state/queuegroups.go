@@ -27,6 +27,9 @@ func queueGroupKey(r *model.Run) []byte {
 	return memdb.Key(r.Workspace, RunsWaiting, sum.Sum64())
 }
 
+// QueueGroupOf returns a text that is equal for the pending runs of a group.
+func QueueGroupOf(r *model.Run) string { return string(queueGroupKey(r)) }
+
 // CountPendingRuns returns the number of PendingRuns without reading them.
 func (v View) CountPendingRuns() int { return runs.Count(v, "pending") }
 
