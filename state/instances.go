@@ -13,9 +13,12 @@ import (
 var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.Instance).IsEndedJob, Indexes: []memdb.Index[model.Instance]{
 	{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
 	{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
-	// unended: see InstancesWithoutEndedJobs
+	// unended: see InstancesBesideQueue and PendingJobs
 	{Name: "unended", Key: func(i *model.Instance) []byte {
-		return memdb.KeyIf(!i.IsEndedJob() || i.Array != "", i.Workspace, i.ID)
+		if i.IsPendingJob() {
+			return memdb.Key(i.Workspace, string(model.StatusPending), i.ID)
+		}
+		return memdb.KeyIf(!i.IsEndedJob() || i.Array != "", i.Workspace, "", i.ID)
 	}},
 	// The name of a deleted instance is free at once. The row stays until the container is
 	// gone.
@@ -64,7 +67,7 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 		if !i.ExpiresSoon() {
 			return nil
 		}
-		return memdb.Key(warnedGroupKey(i), dueKey(i.ExpiresAt, i.ID))
+		return memdb.Key(i.Workspace, i.Owner, dueKey(i.ExpiresAt, i.ID))
 	}},
 }}
 

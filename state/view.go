@@ -105,10 +105,15 @@ func (v View) Instances(workspaceID, from string) iter.Seq[*model.Instance] {
 		func(i *model.Instance) bool { return i.Workspace == workspaceID })
 }
 
-// InstancesWithoutEndedJobs returns the instances of a workspace by id. Of the ended jobs, it has only the few members of
-// arrays whose rows aren't deleted yet.
-func (v View) InstancesWithoutEndedJobs(workspaceID string) iter.Seq[*model.Instance] {
-	return instances.Scan(v.txn, "unended", workspaceID)
+// InstancesBesideQueue returns the instances of a workspace by id, without pending and ended jobs. Of the ended jobs, it has
+// only the few members of arrays whose rows aren't deleted yet.
+func (v View) InstancesBesideQueue(workspaceID string) iter.Seq[*model.Instance] {
+	return instances.Scan(v.txn, "unended", workspaceID, "")
+}
+
+// PendingJobs returns the jobs of a workspace that wait or are starting, the newest first.
+func (v View) PendingJobs(workspaceID string) iter.Seq[*model.Instance] {
+	return instances.ScanBackward(v.txn, "unended", workspaceID, string(model.StatusPending))
 }
 
 // NewestInstances returns the instances of a workspace, the newest first. With a text, it returns only the undeleted

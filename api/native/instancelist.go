@@ -110,17 +110,21 @@ func (in *listInstancesInput) count(v *api.View, workspaces []*model.Workspace) 
 func (in *listInstancesInput) selectLive(v *api.View, workspaces []*model.Workspace, matches func(*model.Instance) bool) (rows []*model.Instance) {
 	var waiting []*model.Instance
 	for _, w := range workspaces {
+		rows = slices.AppendSeq(rows, api.Filter(v.InstancesBesideQueue(w.ID), matches))
 		isPlaced := map[string]bool{}
 		for run := range v.ActiveRuns(w.ID) {
-			isPlaced[run.Instance] = true
-		}
-		for inst := range api.Filter(v.InstancesWithoutEndedJobs(w.ID), matches) {
-			if inst.IsPendingJob() && !isPlaced[inst.ID] {
-				waiting = append(waiting, inst)
-			} else {
-				rows = append(rows, inst)
+			if job := v.View.Instance(run.Instance); job != nil && job.IsPendingJob() && matches(job) && !isPlaced[job.ID] {
+				rows, isPlaced[job.ID] = append(rows, job), true
 			}
 		}
+		var newest []*model.Instance
+		for job := range api.Filter(v.PendingJobs(w.ID), func(job *model.Instance) bool { return !isPlaced[job.ID] && matches(job) }) {
+			if in.MaxWaiting > 0 && hasEnough(newest, in.MaxWaiting, job) {
+				break
+			}
+			newest = append(newest, job)
+		}
+		waiting = append(waiting, newest...)
 	}
 	return append(rows, newestJobs(waiting, in.MaxWaiting)...)
 }
@@ -130,8 +134,7 @@ func (in *listInstancesInput) selectEndedJobs(v *api.View, w *model.Workspace, m
 	// Without this count, a list with a rare owner or status would always read all jobs.
 	left := *sumCounts([]*model.Workspace{w}, v.InstanceCounts, func(c *model.StatusCount) bool { return c.IsOfEndedJobs() && in.matchesCount(c, v.Caller.User) })
 	for job := range v.NewestInstances(w.ID, in.Search) {
-		isOfLastGang := job.Group != "" && len(jobs) > 0 && jobs[len(jobs)-1].Group == job.Group
-		if left == 0 || len(jobs) >= in.MaxEnded && !isOfLastGang {
+		if left == 0 || hasEnough(jobs, in.MaxEnded, job) {
 			break
 		}
 		if job.IsEndedJob() && job.Array == "" && matches(job) {
@@ -139,6 +142,11 @@ func (in *listInstancesInput) selectEndedJobs(v *api.View, w *model.Workspace, m
 		}
 	}
 	return jobs
+}
+
+// hasEnough reports whether a list with a positive limit can end before the next job, without splitting a gang.
+func hasEnough(jobs []*model.Instance, limit int, next *model.Instance) bool {
+	return len(jobs) >= limit && (next.Group == "" || next.Group != jobs[len(jobs)-1].Group)
 }
 
 // newestJobs returns a number of the newest jobs, and the other members of their gangs; 0: all.

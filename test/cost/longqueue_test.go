@@ -39,8 +39,10 @@ func TestAStartDoesntReadALongQueue(t *testing.T) {
 
 func TestFirstScreenDoesntReadALongQueue(t *testing.T) {
 	short, long := newLongQueue(t, 600), newLongQueue(t, 2000)
-	if first, later := memdb.CountReads(func() { short.get("queue") }), memdb.CountReads(func() { long.get("queue") }); later > first*11/10 {
-		t.Errorf("berth queue reads %d rows with 600 waiting jobs, and %d rows with 2000", first, later)
+	for _, path := range []string{"queue", "instances?current=true&max_waiting=100"} {
+		if first, later := memdb.CountReads(func() { short.get(path) }), memdb.CountReads(func() { long.get(path) }); later > first*11/10 {
+			t.Errorf("%s reads %d rows with 600 waiting jobs, and %d rows with 2000", path, first, later)
+		}
 	}
 	position := 0
 	for cursor := ""; position == 0 || cursor != ""; {
