@@ -52,12 +52,14 @@ func (v View) CountCopiesLeft(node string, now time.Time) (count int) {
 // unsafeOutputs returns the outputs that may need a copy for the drain of a node, each once. It reads no job whose
 // outputs have good copies on other nodes.
 func unsafeOutputs(v View, node string) iter.Seq[model.Output] {
-	isUnsafe := func(o model.Output) bool {
-		c := memdb.First(memdb.Filter(copiesOfOutput(v, o), func(c *model.OutputCopy) bool { return c.Phase == model.CopyComplete }))
+	isUnsafe := func(c *model.OutputCopy) bool {
 		return c == nil || c.IsOutdated || c.IsDamaged || !isStoreSafe(v, c.Keeper, node) || !isStoreReachable(v, c.Keeper)
 	}
+	lacksSafeCopy := func(o model.Output) bool {
+		return isUnsafe(memdb.First(memdb.Filter(copiesOfOutput(v, o), func(c *model.OutputCopy) bool { return c.Phase == model.CopyComplete })))
+	}
 	return eachOnce(outputsOf(v,
-		runs.ScanByID(v, "held", func(id string) bool { return isUnsafe(LogOf(id)) }),
-		volumes.ScanByID(v, "workspace", func(id string) bool { return isUnsafe(ResultsOf(id)) }),
-		memdb.Filter(v.OutputCopies(), func(c *model.OutputCopy) bool { return isUnsafe(c.Output) })))
+		runs.ScanByID(v, "held", func(id string) bool { return lacksSafeCopy(LogOf(id)) }),
+		volumes.ScanByID(v, "workspace", func(id string) bool { return lacksSafeCopy(ResultsOf(id)) }),
+		memdb.Filter(v.OutputCopies(), func(c *model.OutputCopy) bool { return c.Phase != model.CopyComplete || isUnsafe(c) })))
 }

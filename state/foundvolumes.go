@@ -52,10 +52,9 @@ const maxFoundVolumes = 2000
 func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 	c, l := t.cluster(), r.Found
 	isNewNode := nodes.Get(t, "id", node).CreatedAt.After(c.IncarnationSince)
-	isRetained := func(v *model.Volume) bool { return v.Node == node && v.Policy == "retain" }
 	isKnown := volumeOfFile(t, r.ID) != nil || obsoleteFiles.Get(t, "id", node, r.ID) != nil ||
 		memdb.Count(volumes.Scan(t, "arrival"), func(v *model.Volume) bool { return v.Arrival.File == r.ID }) > 0
-	if r.ID == "" || isKnown || isNewNode || memdb.Count(volumes.Scan(t, "detached"), isRetained) >= maxFoundVolumes {
+	if r.ID == "" || isKnown || isNewNode || volumes.Count(t, "retained", node) >= maxFoundVolumes {
 		return
 	}
 	t.addFound(model.Volume{ID: r.ID, Workspace: l.Workspace, Instance: l.Instance, Name: l.Name, Owner: l.Owner, Node: node,

@@ -163,36 +163,30 @@ func (t retentionRules) warn(first *model.Instance) {
 // these jobs.
 func (v View) ExpiringJobs(workspaceID string) iter.Seq2[*model.Instance, string] {
 	return func(yield func(*model.Instance, string) bool) {
-		for job := range instances.ScanHeads(v, "warned", 1, func(job *model.Instance) []byte { return memdb.Key(job.Workspace, job.Owner) }, workspaceID) {
-			if !yield(summarizeExpiringJobs(v, workspaceID, job.Owner)) {
+		for first := range instances.ScanHeads(v, "warned", 1, func(job *model.Instance) []byte { return memdb.Key(job.Workspace, job.Owner) }, workspaceID) {
+			names, count := firstExpiringJobs(v, workspaceID, first.Owner)
+			if !yield(first, describeExpiry(names, count, first.ExpiresAt)) {
 				return
 			}
 		}
 	}
 }
 
-// warnedGroupKey returns the beginning of a key in the index "warned". It is equal for the members of a gang, and for all
-// other jobs of one owner.
-func warnedGroupKey(job *model.Instance) []byte {
-	return memdb.Key(job.Workspace, job.Owner, job.Group)
-}
-
-// summarizeExpiringJobs returns the first job of an owner that is deleted soon, and the warning about all of them.
-func summarizeExpiringJobs(v View, workspaceID, owner string) (first *model.Instance, warning string) {
-	var names []string
-	count, gang := instances.Count(v, "warned", workspaceID, owner, ""), ""
-	for job := range instances.ScanHeads(v, "warned", shortListLength, warnedGroupKey, workspaceID, owner) {
-		if first == nil || job.ExpiresAt.Before(first.ExpiresAt) {
-			first = job
-		}
-		if job.Group == "" {
-			names = append(names, job.Name)
-		} else if job.Group != gang {
-			names, count, gang = append(names, job.JobName()), count+1, job.Group
+// firstExpiringJobs returns the sorted names of an owner's jobs that are deleted first, and the number of all that are
+// deleted soon. A gang among the first counts once, and a later gang once for each member.
+func firstExpiringJobs(v View, workspaceID, owner string) (names []string, count int) {
+	count = instances.Count(v, "warned", workspaceID, owner)
+	for job := range instances.Scan(v, "warned", workspaceID, owner) {
+		if slices.Contains(names, job.JobName()) {
+			count--
+		} else if len(names) < shortListLength {
+			names = append(names, job.JobName())
+		} else {
+			break
 		}
 	}
 	slices.Sort(names)
-	return first, describeExpiry(names, count, first.ExpiresAt)
+	return names, count
 }
 
 // describeExpiry returns the warning about a number of jobs, of which the first is deleted at a time. names needn't be complete.

@@ -58,7 +58,7 @@ func timeInCheckInterval(at time.Time) uint64 {
 func (v View) OutputCopiesToCheck(now time.Time, window time.Duration) (due []*model.OutputCopy) {
 	add := func(first, last uint64) {
 		for c := range takeWhile(outputCopies.ScanFrom(v, "checked", first), func(c *model.OutputCopy) bool { return timeInCheckInterval(c.CreatedAt) <= last }) {
-			if now.Sub(c.CreatedAt) > outputCheckInterval/2 { // a new copy is in its window too
+			if now.Sub(c.CreatedAt) > outputCheckInterval/2 { // the age 0 is a multiple too, but needs no check
 				due = append(due, c)
 			}
 		}

@@ -60,6 +60,31 @@ func countDue(due []Command) (outputs int) {
 	return outputs
 }
 
+// wantNoneMissed checks that the leader finds the outputs that a change makes due, without waiting for its periodic scan of all.
+func (w transferWorld) wantNoneMissed(change func()) {
+	w.t.Helper()
+	scan := new(OutputScan)
+	scan.All(w.store.View(), w.clock)
+	change()
+	if v := w.store.View(); !scan.HaveStoresChanged(v, w.clock) {
+		if got, want := countDue(scan.Changed(v, w.clock)), countDue(new(OutputScan).All(v, w.clock)); got != want {
+			w.t.Errorf("%d outputs are due, want %d", got, want)
+		}
+	}
+}
+
+func TestOutputsFollowTheBucket(t *testing.T) {
+	w := newOutputWorld(t)
+	for _, url := range []string{"https://one/lab", "https://one/other"} {
+		w.wantNoneMissed(func() { w.apply(&UpdateCluster{Bucket: &model.Bucket{URL: url}}, boundaryAdmin) })
+		expectEqual(t, "due for "+url, countDue(new(OutputScan).All(w.store.View(), w.clock)), 2)
+		for range 2 { // the new copies, and the deletion of the old ones
+			w.applyDueOutputs()
+			w.finishOutputs(savedData)
+		}
+	}
+}
+
 func TestOutputsAreCopiedAgain(t *testing.T) {
 	const bothToN3 = "log complete n2, log open n3, results complete n2, results open n3"
 	for lines, want := range map[string]string{
@@ -78,11 +103,9 @@ func TestOutputsAreCopiedAgain(t *testing.T) {
 		t.Run(lines, func(t *testing.T) {
 			w := newOutputWorld(t)
 			w.wantStorage(100, 20)
-			scan := new(OutputScan)
-			scan.All(w.store.View(), w.clock)
-			w.play(lines)
-			expectEqual(t, "outputs that a scan of the changes finds", countDue(scan.Changed(w.store.View(), w.clock)),
-				countDue(new(OutputScan).All(w.store.View(), w.clock)))
+			for line := range strings.SplitSeq(lines, "\n") {
+				w.wantNoneMissed(func() { w.play(line) })
+			}
 			w.wantOutputs(want)
 		})
 	}

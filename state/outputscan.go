@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -11,33 +12,39 @@ import (
 	"berth/state/memdb"
 )
 
-// OutputScan finds the commands that the leader has to propose for the copies of outputs. The zero value is ready for use.
+// OutputScan finds the commands that the leader has to propose for the copies of outputs. The zero value is ready for All.
 type OutputScan struct {
 	scanned View
-	stores  string // see describeStores
+	stores  string // at the latest call of All; see describeStores
 	// unsettled has the outputs that lacked a complete copy in scanned, or whose copies had to change.
 	unsettled []model.Output
 }
 
 // All reads all outputs, and so all ended jobs.
 func (s *OutputScan) All(v View, now time.Time) []Command {
+	s.stores = describeStores(v, now)
 	return s.scan(v, now, outputsOf(v, runs.Scan(v, "held"), volumes.Scan(v, "id"), v.OutputCopies()))
 }
 
-// Changed reads only the outputs that were unsettled at the previous scan, or were written since. After a change of the
-// stores, such as a drain, it reads all outputs.
+// Changed reads only the outputs that were unsettled at the previous scan, or were written since. All must have been called before.
 func (s *OutputScan) Changed(v View, now time.Time) []Command {
-	if s.stores != describeStores(v, now) {
-		return s.All(v, now)
-	}
 	return s.scan(v, now, slices.Values(s.unsettled),
 		outputsOf(v, runs.WrittenSince(v, s.scanned), volumes.WrittenSince(v, s.scanned), outputCopies.WrittenSince(v, s.scanned)))
+}
+
+// HaveStoresChanged reports whether Changed may miss outputs, for example those on a node that is drained since the latest All.
+func (s *OutputScan) HaveStoresChanged(v View, now time.Time) bool {
+	return s.stores != describeStores(v, now)
 }
 
 // describeStores returns a text that changes when settled outputs may need new copies because of the nodes or the bucket.
 func describeStores(v View, now time.Time) string {
 	var b strings.Builder
-	fmt.Fprintln(&b, copySettings(v).Interval(), slices.Sorted(slices.Values(keepersByRoom(v))))
+	keepers := keepersByRoom(v)
+	if len(keepers) > 1 { // each output has a keeper that isn't its own node
+		keepers = []string{"several"}
+	}
+	fmt.Fprintln(&b, copySettings(v).Interval(), cmp.Or(copySettings(v).Bucket, &model.Bucket{}).URL, keepers)
 	for n := range v.Nodes() {
 		fmt.Fprintln(&b, n.ID, n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(), isAwayTooLong(v, n, now))
 	}
@@ -50,7 +57,7 @@ func (s *OutputScan) scan(v View, now time.Time, lists ...iter.Seq[model.Output]
 		outputs = slices.Collect(eachOnce(lists...))
 	}
 	planner, due := newOutputPlanner(v, now), &UpdateOutputCopies{}
-	s.scanned, s.stores = v, describeStores(v, now)
+	s.scanned = v
 	s.unsettled = slices.DeleteFunc(outputs, func(o model.Output) bool {
 		source := FindOutputSource(v, o, now)
 		if planner.isSettled(o, source) {

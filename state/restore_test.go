@@ -64,7 +64,5 @@ func TestRestoreShowsTheVolumeOfAHandedOverArray(t *testing.T) {
 	w.want("save")
 	w.want("GiveInstance ID=s To=bob NewID=given", "] ok")
 	w.want("restore-saved", "belongs to bob")
-	for v := range volumes.Scan(w.store.View(), "id") {
-		expectEqual(t, "the array that hides the volume", v.Array, "")
-	}
+	expectEqual(t, "the array that hides the volume", volumes.Last(w.store.View()).Array, "")
 }

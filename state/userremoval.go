@@ -145,6 +145,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	r.endMembership(w, user)
 	r.reapOrphans(w, user)
 	why := user + " was removed from the workspace"
+	// The member of an array can have a public page without the name of the user who has opened it.
 	for old := range instances.ScanMentioning(r, []string{user, string(model.PagePublic)}, "workspace", w.ID) {
 		if inst := instances.Get(r, "id", old.ID); inst != nil && inst.Owner == user { // a stop can change other instances
 			r.retireInstance(inst, why)
@@ -193,7 +194,7 @@ const reasonUserRemoved = "user_removed"
 // by removing a user. An active run only gets the mark IsUserRemoved, because its money is reserved under the old name.
 func (r *removal) disownRuns(w *model.Workspace, user string) {
 	former := model.FormerUserPrefix + user
-	// A deleted job counts as ended while its run is still stopping.
+	// A deleted job is a cold row, although it can have a run of the user that is still stopping.
 	for old := range instances.ScanMentioning(r, []string{user, string(model.StatusDeleted)}, "workspace", w.ID) {
 		if n := *old; n.NextUser == user {
 			n.NextUser = former

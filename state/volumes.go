@@ -31,6 +31,7 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", IsCold: holdsFinalResu
 	// lasting: the volumes that don't expire with a job
 	{Name: "lasting", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job == "", v.Workspace, v.ID) }},
 	{Name: "detached", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached, v.Workspace, v.ID) }},
+	{Name: "retained", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached && v.Policy == "retain", v.Node, v.ID) }},
 	{Name: "file", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.File != "", v.File) }},
 	// arrival: by the node that receives the volume
 	{Name: "arrival", Key: func(v *model.Volume) []byte {

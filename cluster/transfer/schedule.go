@@ -20,6 +20,9 @@ const (
 // pausePerScanTime makes the scans of a large state take about 1 % of a core.
 const pausePerScanTime = 100
 
+// urgentPausePerScanTime limits the scans that changes of the nodes cause, for example a node that comes and goes.
+const urgentPausePerScanTime = 10
+
 // proposeDueTransfers begins automatic moves, copies and deletions of volumes.
 func (d *Driver) proposeDueTransfers(ctx context.Context) {
 	d.proposeDue(ctx, minScanPause, needsEarlyScan, state.View.DueTransfers)
@@ -31,14 +34,19 @@ func (d *Driver) proposeDueOutputs(ctx context.Context) {
 		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicOutputCopies, state.TopicNodes)
 	}
 	var scan state.OutputScan
-	var nextWhole time.Time
+	var wholeAt time.Time
+	var wholeTook time.Duration
 	d.proposeDue(ctx, minOutputScanPause, hasChanged, func(view state.View, now time.Time) []state.Command {
-		began := time.Now()
-		if began.Before(nextWhole) {
+		pause := pausePerScanTime * wholeTook
+		if scan.HaveStoresChanged(view, now) {
+			pause = urgentPausePerScanTime * wholeTook
+		}
+		if time.Since(wholeAt) < pause {
 			return scan.Changed(view, now)
 		}
+		wholeAt = time.Now()
 		due := scan.All(view, now)
-		nextWhole = began.Add(pausePerScanTime * time.Since(began))
+		wholeTook = time.Since(wholeAt)
 		return due
 	})
 }

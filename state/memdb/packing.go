@@ -14,7 +14,8 @@ import (
 // Older ones are packed: encoded as in a snapshot, and compressed. A packed row takes about a tenth of the memory, and
 // a read decodes a new copy of it in about 15 µs. Packing changes no version of the tables.
 
-// UnpackedRows is the number of cold rows in a database that aren't packed yet. Only tests change it.
+// UnpackedRows is the number of cold rows in a database that aren't packed yet. Only tests change it. With 0, each read
+// returns a new copy, so that tests find code that compares rows by their addresses.
 var UnpackedRows = 4096
 
 // coldRow stands for a cold row in all indexes of its table.
@@ -49,7 +50,7 @@ func (t *Table[T]) loadCold(c *coldRow[T]) *T {
 	if row := c.whole.Load(); row != nil {
 		return row
 	}
-	if latest := t.latestDecoded.Load(); latest != nil && latest.of == c {
+	if latest := t.latestDecoded.Load(); latest != nil && latest.of == c && UnpackedRows > 0 {
 		return &latest.row
 	}
 	decoded := &decodedRow[T]{of: c}
@@ -112,8 +113,8 @@ func (t *Table[T]) encode(stored any) ([]byte, error) {
 	return Marshal(t.load(stored))
 }
 
-// ScanMentioning is Scan without the cold rows that have none of some texts in any field. It is about ten times as fast as
-// Scan, because it doesn't decode those rows. The result doesn't depend on which rows are packed already.
+// ScanMentioning is Scan without the cold rows whose encoding contains none of some texts. It only decompresses those rows,
+// and doesn't decode them. The caller must still check each row. The result doesn't depend on which rows are packed already.
 func (t *Table[T]) ScanMentioning(from Reader, texts []string, index string, prefix ...any) iter.Seq[*T] {
 	return t.loadAll(func(yield func(any) bool) {
 		for stored := range from.Tables().scan(t.tree(index), withPrefix(Key(prefix...)), nil) {

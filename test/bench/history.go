@@ -98,7 +98,7 @@ func (h *host) measureHistory(ctx context.Context) ([]result, error) {
 
 func (l *lab) measureAt(ctx context.Context, size historySize) (results []result, err error) {
 	// The timeline reads the new runs once. In berthd, the recorder of the GPU history does that as they come.
-	if err := errors.Join(l.grow(ctx, size), l.get(ctx, "timeline")); err != nil {
+	if err := errors.Join(l.grow(ctx, size), l.get(ctx, "timeline"), snapshotsTaken(ctx, voters{l.leader()})); err != nil {
 		return nil, err
 	}
 	for _, c := range labCommands {
