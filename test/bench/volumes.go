@@ -20,14 +20,18 @@ import (
 	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
+	"berth/runtime/volume"
 	"berth/test/hosts"
 	"berth/test/image/ociarchive"
 )
 
 const (
-	// volumeEnv is the environment variable with the MiB of data in the volume. The step needs four times that space in /tmp.
+	// volumeEnv is the environment variable with the MiB of data in the volume.
 	volumeEnv  = "BERTH_BENCH_VOLUME_MIB"
 	volumeMbit = 1000
+	// spacePerVolume is the free space that the step needs, in sizes of the volume. The hosts share one disk with the volume and
+	// with restic's repository, and the keeper of the copies offers a fifth of the rest.
+	spacePerVolume = 9
 )
 
 // volumeBench has a server and two workers, so all data passes the server. After the first error, commands do nothing.
@@ -39,9 +43,12 @@ type volumeBench struct {
 
 // measureVolumes measures copies of a running volume beside restic, and its move beside rsync.
 func measureVolumes(ctx context.Context) (results []result, err error) {
-	mib, err := strconv.Atoi(cmp.Or(os.Getenv(volumeEnv), sized("8192", "64")))
+	mib, err := strconv.Atoi(cmp.Or(os.Getenv(volumeEnv), sized("4096", "64")))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", volumeEnv, err)
+	}
+	if err := checkFreeSpace(mib); err != nil {
+		return nil, err
 	}
 	rack, err := hosts.New(ctx, hosts.Config{Bin: "bin"}, 3)
 	if rack == nil {
@@ -69,6 +76,14 @@ func measureVolumes(ctx context.Context) (results []result, err error) {
 		return nil, b.err
 	}
 	return append(results, newResult("volume: largest growth of a berthd's memory", growth, "MiB").atMost(300)), nil
+}
+
+func checkFreeSpace(volumeMiB int) error {
+	free, err := volume.AvailableMiB("/tmp")
+	if needed := int64(spacePerVolume * volumeMiB); err == nil && free < needed {
+		return fmt.Errorf("the step needs %d MiB in /tmp, and %d MiB are free: make room, or set %s to a smaller size", needed, free, volumeEnv)
+	}
+	return err
 }
 
 func (b *volumeBench) startInstance(ctx context.Context, mib int) error {
