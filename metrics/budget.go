@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"berth/model"
@@ -16,7 +18,9 @@ var (
 	budgetExhaustedUsers = gauge("budget_exhausted_users",
 		"Users who have used up their daily budget; absent without such a budget; sent by the leader.", "workspace")
 	workspaceSpent = counter("workspace_spent_usd_total",
-		"All money that the workspace has ever spent; absent before the first reservation; sent by the leader.", "workspace")
+		"All money that the workspace has ever spent; grows once a minute; absent before the first reservation; sent by the leader.", "workspace")
+	workspaceCostRate = gauge("workspace_cost_rate_usd_per_hour",
+		"What the workspace's runs cost now, without steps of external runs; absent before the first reservation; sent by the leader.", "workspace")
 	workspaceReserved = gauge("workspace_reserved_usd",
 		"Money that is reserved for the workspace's live runs; absent before the first reservation; sent by the leader.", "workspace")
 	workspaceIdleGPUs = counter("workspace_idle_gpu_seconds_total",
@@ -34,14 +38,24 @@ const microUSD = 1e6
 
 func usd(micro int64) float64 { return float64(micro) / microUSD }
 
-func sendBudgets(ch chan<- prometheus.Metric, view state.View, money state.Money) {
+func sendBudgets(ch chan<- prometheus.Metric, view state.View, money state.Money, now time.Time) {
 	killSwitch.send(ch, boolValue(view.Cluster().KillSwitch), "cluster", "")
 	for _, b := range money.Gauges("") {
 		sendBudget(ch, "", &b)
 	}
 	for w := range view.Workspaces("") {
-		sendWorkspaceMoney(ch, w, money)
+		sendWorkspaceMoney(ch, w, money, costRate(view, w.ID, now))
 	}
+}
+
+// costRate returns what the runs of a workspace cost now, in micro-USD an hour. Prometheus can't derive this rate from
+// the spent money: runs are charged once a minute, so a short window has sometimes no charge, and sometimes a whole one.
+func costRate(view state.View, workspace string, now time.Time) (sum int64) {
+	for run := range view.ActiveRuns(workspace) {
+		_, rate := view.UnchargedCost(run.ID, now)
+		sum += rate
+	}
+	return sum
 }
 
 func sendBudget(ch chan<- prometheus.Metric, workspace string, b *billing.Gauge) {
@@ -50,10 +64,11 @@ func sendBudget(ch chan<- prometheus.Metric, workspace string, b *billing.Gauge)
 	budgetReserved.send(ch, usd(b.Reserved), workspace, b.Budget)
 }
 
-func sendWorkspaceMoney(ch chan<- prometheus.Metric, w *model.Workspace, money state.Money) {
+func sendWorkspaceMoney(ch chan<- prometheus.Metric, w *model.Workspace, money state.Money, rate int64) {
 	a := money.Account(w.ID)
 	if a.Spent != 0 || a.Reserved != 0 { // the series starts at 0 when money is first reserved
 		workspaceSpent.send(ch, usd(a.Spent), w.ID)
+		workspaceCostRate.send(ch, usd(rate), w.ID)
 		workspaceReserved.send(ch, usd(a.Reserved), w.ID)
 	}
 	if a.IdleGPUMS != 0 {

@@ -29,6 +29,7 @@ var (
 	runsPendingByReason = gauge("runs_pending_reason", "Pending runs by the reason why they wait; sent by the leader.", "reason")
 	runsOldestPending   = gauge("runs_oldest_pending_timestamp_seconds",
 		"Creation time of the oldest pending run; 0: no run is pending; sent by the leader.")
+	workspaceInfo              = gauge("workspace_info", "Slug of the workspace; always 1; sent by the leader.", "workspace", "slug")
 	workspaceActiveRuns        = gauge("workspace_active_runs", "Runs that count for the workspace's concurrency; sent by the leader.", "workspace")
 	workspacePendingRuns       = gauge("workspace_pending_runs", "Pending runs of the workspace; sent by the leader.", "workspace")
 	workspaceMaxConcurrentRuns = gauge("workspace_max_concurrent_runs", "The workspace's concurrency limit; sent by the leader.", "workspace")
@@ -53,7 +54,7 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	sendCopies(ch, view, time.Now())
 	if view.Cluster() != nil {
 		money := view.Money(time.Now())
-		sendBudgets(ch, view, money)
+		sendBudgets(ch, view, money, time.Now())
 		sendLeases(ch, money)
 		sendHistory(ch, view, m.History())
 	}
@@ -154,6 +155,7 @@ func sendRuns(ch chan<- prometheus.Metric, view state.View) {
 	}
 	runsOldestPending.send(ch, unixSeconds(oldest))
 	for w := range view.Workspaces("") {
+		workspaceInfo.send(ch, 1, w.ID, w.Slug)
 		n := state.CountRuns(view, state.RunScope{Workspace: w.ID}, state.RunsActive).Runs
 		if n == 0 && !w.DeletedAt.IsZero() {
 			continue

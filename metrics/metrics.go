@@ -1,6 +1,6 @@
 // Package metrics serves what berthd knows as Prometheus metrics. Gauges about the state
-// are computed from the state at each scrape. Labels have ids and fixed words only, never
-// text of users.
+// are computed from the state at each scrape. Labels have ids, fixed words, names of hosts and
+// slugs of workspaces, never free text of users.
 //
 // Each daemon sends the metrics of its own host: node, devices, volumes, disks. Only the
 // leader sends what is about the whole cluster (runs, workspaces, readiness of nodes), and
@@ -43,7 +43,7 @@ type Config struct {
 	Deliveries  func() map[string]DeliveryCount // of notifications, by service; nil: none
 	Warnings    func() []model.StatusWarning    // of this host; nil: none
 	DCGM        DCGMNames                       // also export the GPU readings under the names of dcgm-exporter
-	Host        string                          // name of this host, for DCGM only
+	Host        string                          // name of this host
 }
 
 const (
@@ -77,7 +77,7 @@ func New(c Config) *Metrics {
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m := &Metrics{Config: c, runs: newRunCounters(), api: newAPICounters(registry), driverEvents: newDriverEvents(registry)}
 	for _, collect := range []collector{
-		func(ch chan<- prometheus.Metric) { buildInfo.send(ch, 1, m.Version) },
+		func(ch chan<- prometheus.Metric) { buildInfo.send(ch, 1, m.Version, m.Host) },
 		m.collectRaft, m.collectAgent, m.collectGuard, m.collectDriver, m.driverEvents.collectErrors, m.collectDevices, m.collectDCGM,
 		m.collectRuns, m.collectRunLoad, m.collectNode, m.collectCluster, m.collectSnapshots, m.collectNotifications, m.collectWarnings,
 	} {
@@ -89,7 +89,7 @@ func New(c Config) *Metrics {
 	return m
 }
 
-var buildInfo = gauge("build_info", "Version of the daemon; always 1.", "version")
+var buildInfo = gauge("build_info", "Version of the daemon, and name of its host; always 1.", "version", "host")
 
 // Handler serves /metrics.
 func (m *Metrics) Handler() http.Handler { return m.handler }

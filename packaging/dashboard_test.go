@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -47,7 +49,61 @@ func TestDashboardFitsGrafanasSchema(t *testing.T) {
 	}
 }
 
-// Prometheus evaluates each query on the golden scrape, and each query must have a result. The series with names of
+func readPanels(t *testing.T) []panel {
+	t.Helper()
+	var board struct{ Panels []panel }
+	if err := json.Unmarshal([]byte(readAll(t, false, dashboardFile)), &board); err != nil {
+		t.Fatal(err)
+	}
+	return board.Panels
+}
+
+// idLabels are the labels whose values are ids or addresses.
+var idLabels = []string{"device", "instance", "instance_id", "node", "parent", "run", "workspace"}
+
+var legendLabel = regexp.MustCompile(`\{\{\s*(\w+)\s*\}\}`)
+
+func TestLegendsHaveNames(t *testing.T) {
+	for _, p := range readPanels(t) {
+		for _, target := range p.Targets {
+			if p.Type == "timeseries" && target.Legend == "" {
+				t.Errorf("panel %q has a query without a legend, so Grafana shows all labels", p.Title)
+			}
+			for _, label := range legendLabel.FindAllStringSubmatch(target.Legend, -1) {
+				if slices.Contains(idLabels, label[1]) {
+					t.Errorf("the legend of panel %q shows the label %s, which is an id or an address", p.Title, label[1])
+				}
+			}
+		}
+	}
+}
+
+// The counters of money and idle time grow once a minute, so their rate in a short window jumps.
+func TestNoShortRateOfCharges(t *testing.T) {
+	shortWindow := regexp.MustCompile(`\w+_(usd|idle_gpu_seconds)_total(\{[^}]*\})?\[(\$|\d+[sm])`)
+	for _, query := range shortWindow.FindAllString(readAll(t, false, dashboardFile)+readAll(t, false, "packaging/prometheus/alerts.yml"), -1) {
+		t.Errorf("%s…: use a window of hours, or berth_workspace_cost_rate_usd_per_hour", query)
+	}
+}
+
+// checksOf returns queries whose only result is 1 without labels if a query of the panel has a result, the result has
+// the labels of the legend, and a table has no visible column with ids.
+func checksOf(p *panel, expr, legend string) []string {
+	checks := []string{"group(" + expr + ")"}
+	for _, label := range legendLabel.FindAllStringSubmatch(legend, -1) {
+		checks = append(checks, fmt.Sprintf("group((%s) unless on (%s) vector(1))", expr, label[1]))
+	}
+	if p.Type == "table" {
+		visible := slices.Clone(idLabels)
+		for _, change := range p.Transformations {
+			visible = slices.DeleteFunc(visible, func(label string) bool { return change.Options.HiddenColumns[label] })
+		}
+		checks = append(checks, fmt.Sprintf("group by (%s) (%s)", strings.Join(visible, ", "), expr))
+	}
+	return checks
+}
+
+// Prometheus evaluates each query on the golden scrape, and each query must pass checksOf. The series with names of
 // hosts come from another instance than all other series, as the leader sends them for workers.
 func TestDashboardShowsData(t *testing.T) {
 	tier.Gate(t)
@@ -68,15 +124,12 @@ func TestDashboardShowsData(t *testing.T) {
 		}
 		series = append(series, map[string]any{"series": fmt.Sprintf(`%s{job="berth",instance=%q,%s}`, name, instance, labels), "values": values})
 	}
-	var board struct{ Panels []panel }
-	if err := json.Unmarshal([]byte(readAll(t, false, dashboardFile)), &board); err != nil {
-		t.Fatal(err)
-	}
 	variables := strings.NewReplacer("$__rate_interval", "5m", "$job", "berth", "$host", ".*", "$type", ".*")
-	for _, p := range board.Panels {
+	for _, p := range readPanels(t) {
 		for _, target := range p.Targets {
-			queries = append(queries, map[string]any{"expr": "group(" + variables.Replace(target.Expr) + ")", "eval_time": "10m",
-				"exp_samples": []map[string]any{{"labels": "{}", "value": 1}}})
+			for _, check := range checksOf(&p, variables.Replace(target.Expr), target.Legend) {
+				queries = append(queries, map[string]any{"expr": check, "eval_time": "10m", "exp_samples": []map[string]any{{"labels": "{}", "value": 1}}})
+			}
 		}
 	}
 	out, err := yaml.Marshal(map[string]any{"tests": []map[string]any{{"interval": "1m", "input_series": series, "promql_expr_test": queries}}})

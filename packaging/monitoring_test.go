@@ -144,8 +144,14 @@ type panel struct {
 	GridPos map[string]int `json:"gridPos"`
 	Targets []struct {
 		Expr       string            `json:"expr"`
+		Legend     string            `json:"legendFormat"`
 		Datasource map[string]string `json:"datasource"`
 	} `json:"targets"`
+	Transformations []struct {
+		Options struct {
+			HiddenColumns map[string]bool `json:"excludeByName"`
+		} `json:"options"`
+	} `json:"transformations"`
 }
 
 // All queries of the dashboard are valid PromQL, use existing metrics, and go to the data

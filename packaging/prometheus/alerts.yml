@@ -341,15 +341,18 @@ groups:
             the log of berthd, component api, has each error with its request id.
 
       - alert: BerthBudgetNearlyUsed
-        expr: (berth_budget_spent_usd + berth_budget_reserved_usd) / (berth_budget_limit_usd > 0) >= 0.9
+        expr: >-
+          (berth_budget_spent_usd + berth_budget_reserved_usd) / (berth_budget_limit_usd > 0)
+          * on (job, workspace) group_left (slug) max by (job, workspace, slug) (berth_workspace_info) >= 0.9
+          or (berth_budget_spent_usd{workspace=""} + berth_budget_reserved_usd) / (berth_budget_limit_usd > 0) >= 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
           status: budget_nearly_used
-          summary: "{{ $value | humanizePercentage }} of a budget ({{ $labels.budget }}) of workspace {{ $labels.workspace }} is spent or reserved"
+          summary: "{{ $value | humanizePercentage }} of a budget ({{ $labels.budget }}) of workspace {{ $labels.slug }} is spent or reserved"
           description: >-
             When the budget is used up, no run starts, and running runs end with their paid time.
-            `berth workspace usage {{ $labels.workspace }}` shows the usage and the next reset. An
+            `berth workspace usage {{ $labels.slug }}` shows the usage and the next reset. An
             alert without a workspace is about the cluster's budget.
 
       - alert: BerthLeaseEndsSoon
@@ -389,13 +392,15 @@ groups:
             and of berthd that have no alert of their own.
 
       - alert: BerthStartsDenied
-        expr: sum by (job, workspace, code) (increase(berth_admission_denials_total{code!~"KILL_SWITCH_ACTIVE|WORKSPACE_ARCHIVED"}[30m])) > 30
+        expr: >-
+          sum by (job, workspace, code) (increase(berth_admission_denials_total{code!~"KILL_SWITCH_ACTIVE|WORKSPACE_ARCHIVED"}[30m]))
+          * on (job, workspace) group_left (slug) max by (job, workspace, slug) (berth_workspace_info) > 30
         labels: {severity: warning}
         annotations:
           status: starts_denied
-          summary: "{{ printf \"%.0f\" $value }} starts of workspace {{ $labels.workspace }} were denied in half an hour: {{ $labels.code }}"
+          summary: "{{ printf \"%.0f\" $value }} starts of workspace {{ $labels.slug }} were denied in half an hour: {{ $labels.code }}"
           description: >-
-            `berth workspace usage {{ $labels.workspace }}` shows the limit and its usage. A program
+            `berth workspace usage {{ $labels.slug }}` shows the limit and its usage. A program
             that repeats a start without a pause causes this alert too.
 
       - alert: BerthTimeUnpaid
@@ -409,14 +414,17 @@ groups:
             had no free CPU, or a process couldn't be killed. `berth runs get` shows unpaid_ms.
 
       - alert: BerthKillSwitchOn
-        expr: max by (job, scope, workspace) (berth_kill_switch) == 1
+        expr: >-
+          max by (job, scope, workspace) (berth_kill_switch)
+          * on (job, workspace) group_left (slug) max by (job, workspace, slug) (berth_workspace_info) == 1
+          or max by (job, scope) (berth_kill_switch{scope="cluster"}) == 1
         for: 24h
         labels: {severity: warning}
         annotations:
           status: kill_switch
           summary: "a kill switch ({{ $labels.scope }}) has been on for a day"
           description: >-
-            No run starts in {{ if $labels.workspace }}workspace {{ $labels.workspace }}{{ else }}the whole cluster{{ end }}.
+            No run starts in {{ if $labels.slug }}workspace {{ $labels.slug }}{{ else }}the whole cluster{{ end }}.
             To switch it off: `berth workspace kill-switch off` or `berth cluster kill-switch off`.
 
       - alert: BerthHistoryKept

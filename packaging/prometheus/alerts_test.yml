@@ -773,6 +773,8 @@ tests:
   - name: BerthBudgetNearlyUsed
     interval: 1m
     input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '1x30'
       - series: 'berth_budget_limit_usd{job="berth",instance="h1:7182",budget="workspace_daily",workspace="w1"}'
         values: '10x30'
       - series: 'berth_budget_spent_usd{job="berth",instance="h1:7182",budget="workspace_daily",workspace="w1"}'
@@ -783,11 +785,28 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthBudgetNearlyUsed", alertstate="firing", budget="workspace_daily", instance="h1:7182", job="berth", severity="warning", workspace="w1"}'
+          - labels: 'ALERTS{alertname="BerthBudgetNearlyUsed", alertstate="firing", budget="workspace_daily", instance="h1:7182", job="berth", severity="warning", slug="vision", workspace="w1"}'
+            value: 1
+  - name: BerthBudgetNearlyUsed, of the cluster
+    interval: 1m
+    input_series:
+      - series: 'berth_budget_limit_usd{job="berth",instance="h1:7182",budget="cluster_daily"}'
+        values: '10x30'
+      - series: 'berth_budget_spent_usd{job="berth",instance="h1:7182",budget="cluster_daily"}'
+        values: '5x30'
+      - series: 'berth_budget_reserved_usd{job="berth",instance="h1:7182",budget="cluster_daily"}'
+        values: '4x30'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthBudgetNearlyUsed", alertstate="firing", budget="cluster_daily", instance="h1:7182", job="berth", severity="warning"}'
             value: 1
   - name: BerthBudgetNearlyUsed, silent
     interval: 1m
     input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '1x30'
       - series: 'berth_budget_limit_usd{job="berth",instance="h1:7182",budget="workspace_daily",workspace="w1"}'
         values: '10x30'
       - series: 'berth_budget_spent_usd{job="berth",instance="h1:7182",budget="workspace_daily",workspace="w1"}'
@@ -867,17 +886,21 @@ tests:
   - name: BerthStartsDenied
     interval: 1m
     input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '1x60'
       - series: 'berth_admission_denials_total{job="berth",instance="h1:7182",workspace="w1",code="USER_DAILY_BUDGET_EXCEEDED"}'
         values: '0+2x60'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 40m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthStartsDenied", alertstate="firing", code="USER_DAILY_BUDGET_EXCEEDED", job="berth", severity="warning", workspace="w1"}'
+          - labels: 'ALERTS{alertname="BerthStartsDenied", alertstate="firing", code="USER_DAILY_BUDGET_EXCEEDED", job="berth", severity="warning", slug="vision", workspace="w1"}'
             value: 1
   - name: BerthStartsDenied, silent
     interval: 1m
     input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '1x60'
       - series: 'berth_admission_denials_total{job="berth",instance="h1:7182",workspace="w1",code="USER_DAILY_BUDGET_EXCEEDED"}'
         values: '700+0.5x60'
       - series: 'berth_admission_denials_total{job="berth",instance="h1:7182",workspace="w1",code="KILL_SWITCH_ACTIVE"}'
@@ -909,17 +932,32 @@ tests:
   - name: BerthKillSwitchOn
     interval: 1m
     input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '1x1500'
       - series: 'berth_kill_switch{job="berth",instance="h1:7182",scope="workspace",workspace="w1"}'
         values: '1x1500'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 1442m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthKillSwitchOn", alertstate="firing", job="berth", scope="workspace", severity="warning", workspace="w1"}'
+          - labels: 'ALERTS{alertname="BerthKillSwitchOn", alertstate="firing", job="berth", scope="workspace", severity="warning", slug="vision", workspace="w1"}'
+            value: 1
+  - name: BerthKillSwitchOn, of the cluster
+    interval: 1m
+    input_series:
+      - series: 'berth_kill_switch{job="berth",instance="h1:7182",scope="cluster"}'
+        values: '1x1500'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 1442m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthKillSwitchOn", alertstate="firing", job="berth", scope="cluster", severity="warning"}'
             value: 1
   - name: BerthKillSwitchOn, silent
     interval: 1m
     input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '1x600'
       - series: 'berth_kill_switch{job="berth",instance="h1:7182",scope="workspace",workspace="w1"}'
         values: '1x600'
     promql_expr_test:
