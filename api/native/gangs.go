@@ -31,6 +31,33 @@ func presentGang(v *api.View, gang *model.Instance, present func(*api.View, *mod
 	return out
 }
 
+// joinGangs replaces the members of each gang in a list by one row for the whole gang.
+func joinGangs(v *api.View, rows []*model.Instance) ([]*model.Instance, error) {
+	joined, isListed := make([]*model.Instance, 0, len(rows)), map[string]bool{}
+	for _, row := range rows {
+		if row.Group == "" {
+			joined = append(joined, row)
+		} else if !isListed[row.Group] {
+			gang, err := v.FindInstance(model.GangID(row.Group), row.Workspace)
+			if err != nil {
+				return nil, err
+			}
+			joined, isListed[row.Group] = append(joined, PresentInstance(v, gang)), true
+		}
+	}
+	return joined, nil
+}
+
+// nameGangs gives the entries of the members of a gang the id and the name of the whole gang.
+func nameGangs(v *api.View, entries []*model.QueueEntry) {
+	for at, e := range entries {
+		if member := v.View.Instance(e.Instance); member != nil && member.Group != "" { // a hidden entry has no instance
+			entries[at] = new(*e)
+			entries[at].Instance, entries[at].Name = model.GangID(member.Group), member.JobName()
+		}
+	}
+}
+
 // priceOfAll returns the price of the active runs of all members, with the earliest end of a budget; nil: no run has a price.
 func priceOfAll(members []*model.Instance) (sum *model.RunPrice) {
 	rate := int64(0)

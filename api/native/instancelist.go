@@ -28,12 +28,21 @@ type listInstancesInput struct {
 	MaxWaiting int    `query:"max_waiting" minimum:"0" doc:"of the jobs that wait for a node, only this number of the newest; 0: all"`
 	MaxEnded   int    `query:"max_ended" minimum:"0" maximum:"5000" doc:"of the ended jobs, only this number of the newest; 0: all"`
 	Array      string `query:"array" doc:"id or name of an array or a gang: only its members, all of them; *: also the members of all arrays that are in the queue or on nodes; absent: arrays, but no members"`
+	WholeGangs bool   `query:"whole_gangs" doc:"one row for each gang with a matching member, instead of these members. Limits and totals still count members, so a gang can be on two pages"`
 }
 
 // allArrays is the query array=*, which also lists those members of all arrays that are in the queue or on nodes.
 const allArrays = "*"
 
 func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api.PageResponse[model.Instance], error) {
+	page, err := readInstancePage(v, in)
+	if err == nil && in.WholeGangs {
+		page.Body.Items, err = joinGangs(v, page.Body.Items)
+	}
+	return page, err
+}
+
+func readInstancePage(v *api.View, in *listInstancesInput) (*api.PageResponse[model.Instance], error) {
 	listName := "instances" + in.Array // a cursor is valid only for the list with this name
 	matches := func(i *model.Instance) bool { return in.matches(i, v.Caller.User) }
 	present := func(i *model.Instance) *model.Instance { return PresentInstance(v, i) }

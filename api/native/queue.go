@@ -33,7 +33,8 @@ func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error
 
 type queueInput struct {
 	api.Paging
-	Others bool `query:"others" doc:"also the runs of workspaces that you may not see, without names"`
+	Others     bool `query:"others" doc:"also the runs of workspaces that you may not see, without names"`
+	WholeGangs bool `query:"whole_gangs" doc:"the entries of the members of a gang have the instance and the name of the whole gang"`
 }
 
 // maxCountedRows is the number of pending runs up to which a list with the runs of others has an exact total. Above it, the
@@ -62,8 +63,12 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 	if err != nil {
 		return nil, err
 	}
+	entries := model.QueueEntries(slices.Values(page.Body.Items))
+	if in.WholeGangs {
+		nameGangs(v, entries)
+	}
 	return &api.PageResponse[model.QueueEntry]{Meta: page.Meta, Total: page.Total,
-		Body: api.Page[model.QueueEntry]{Items: model.QueueEntries(slices.Values(page.Body.Items)), NextCursor: page.Body.NextCursor}}, nil
+		Body: api.Page[model.QueueEntry]{Items: entries, NextCursor: page.Body.NextCursor}}, nil
 }
 
 // queueKey sorts rows by position, and rows without a position last, by their age in the queue.

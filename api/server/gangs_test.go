@@ -45,6 +45,27 @@ func TestGangOfOtherMember(t *testing.T) {
 	}
 }
 
+func TestListsOfWholeGangs(t *testing.T) {
+	r, _ := newTimelineRig(t)
+	request := strings.Replace(gangRequest, `"gpu_count":0`, `"gpu_count":1`, 1) // the members wait for GPUs
+	id := model.GangID(decode[model.Instance](t, r.request("POST", "instances", request), 201).Group)
+	for _, query := range []string{"", "&max_waiting=1&max_ended=1", "&search=train-7", "&workspace=*"} {
+		rows := decode[api.Page[model.Instance]](t, r.request("GET", "instances?whole_gangs=true&kind=job"+query, ""), 200).Items
+		if len(rows) != 1 || rows[0].ID != id || rows[0].Name != "train" || len(rows[0].GangMembers) != 11 {
+			t.Errorf("the list with %q is %+v", query, rows)
+		}
+	}
+	queue := decode[api.Page[model.QueueEntry]](t, r.request("GET", "queue?whole_gangs=true", ""), 200).Items
+	if len(queue) != 11 || slices.ContainsFunc(queue, func(e *model.QueueEntry) bool { return e.Instance != id || e.Name != "train" }) {
+		t.Errorf("the queue is %+v", queue)
+	}
+	if queue := decode[api.Page[model.QueueEntry]](t, r.request("GET", "queue", ""), 200).Items; len(queue) != 11 || queue[0].Name == "train" {
+		t.Error("the plain queue doesn't name the members")
+	}
+	r.request("DELETE", "instances/train", "")
+	decode[api.Page[model.Instance]](t, r.request("GET", "instances?whole_gangs=true", ""), 200)
+}
+
 func TestWholeGang(t *testing.T) {
 	r := newRig(t)
 	first := decode[model.Instance](t, r.request("POST", "instances", gangRequest), 201)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 
 	"berth/test/browser"
 	"berth/test/daemon"
@@ -60,6 +61,23 @@ func TestDemo(t *testing.T) {
 	member := *demo.SignIn
 	member.RawQuery = "as=grebe"
 	p.do("the lab as a member", browser.Open(&member), browser.See(`button[aria-label="Menu of grebe"]`), browser.SeeText("figures has been idle since"))
+	p.do("whom to ask for a repair", browser.ClickText("What to do"), browser.SeeText("Ask a cluster admin to repair it."),
+		browser.WaitFor(`!document.body.innerText.includes("Repair…")`))
+	repairGPU(p, demo)
+}
+
+// repairGPU looks at the offer on each screen that shows the broken GPU, and repairs the GPU.
+func repairGPU(p *page, demo *lab.Lab) {
+	const offer = `button[aria-label="Repair h100-b/7…"]`
+	p.do("the offers", browser.Open(demo.SignIn), browser.ClickText("What to do"), browser.See("dialog "+offer),
+		browser.Click(`dialog [aria-label="Close"]`), browser.ClickText("Hosts"), browser.See(".host-row "+offer), browser.ClickText("h100-b"))
+	p.do("what the repair stops", browser.Click("td "+offer), browser.SeeText("the repair stops no run"),
+		browser.Click(`dialog input[type="checkbox"]`), setValue("dialog select", "0"), browser.SeeText("Stops now"),
+		browser.SeeText("berth device repair h100-b/7 --reboot --now"), browser.Click(`dialog input[type="checkbox"]`), browser.SeeText("the repair stops no run"))
+	p.do("the repair", browser.ClickText("Repair h100-b/7"), browser.SeeText("has begun"), browser.WaitFor(`!document.body.innerText.match(/broken|being repaired/)`))
+	if d, err := demo.Client.Devices.Get(p.t.Context(), "h100-b/7"); err != nil || d.RepairOrder == nil || d.RepairOrder.MayReboot || !d.RepairOrder.Deadline.IsZero() {
+		p.t.Errorf("want a repair without a reboot and a deadline, got %+v: %v", d, err)
+	}
 }
 
 func newHomeOfNobody(t *testing.T) string {
@@ -158,14 +176,18 @@ func pressDemoButtons(p *page, demo *lab.Lab) {
 	wait("scratch", "stopped")
 	p.do("reserve a GPU", open(""), browser.ClickText("Reserve…"), browser.ClickText("Reserve"),
 		browser.WaitFor(`document.querySelectorAll('section.reserved li').length === 2`))
+	p.do("a new sweep", open("create?kind=job"), browser.Fill(`input[name="name"]`, "tries"), setValue(`textarea[name="command"]`, "echo {lr} {seed}"),
+		setValue(`textarea[name="sweep"]`, "lr = 0.1, 0.01\nseed = 1, 2, 3"), browser.SeeText("The first of 6 runs"), browser.SeeText("--gpus 1"),
+		setValue(`select[name="gpus"]`, ""), browser.ClickText("Submit sweep"), browser.See(`.cell[title^="run 5: lr 0.01, seed 3"]`))
 	p.do("a new run", open("create?template=jupyter-notebook"), browser.Fill(`input[name="name"]`, "visit"), browser.ClickText("Create instance"),
 		browser.WaitFor(`location.pathname.startsWith("/ui/instances/")`))
 	wait("visit", "running")
+	p.do("one GPU without a choice", browser.SeeText("with 1 GPU"))
 	p.do("a terminal", browser.ClickText("Terminal"), browser.See(`.terminal-frame[data-state="open"]`), browser.SeeText("visit:/home/jovyan$"),
 		browser.Fill(".xterm-helper-textarea", "ls\r"), browser.SeeText("train.py"))
 }
 
-// visitGang goes from one member of a gang to another member.
+// visitGang finds a gang in the lists, goes to its members, and stops the whole gang.
 func visitGang(p *page, demo *lab.Lab) {
 	berth := exec.Command(daemon.Binary("berth"), strings.Fields("job submit ddp --members 3 --gpus 0 --image python:3.12 -- torchrun train.py")...)
 	berth.Env = append([]string{"HOME=" + p.t.TempDir()}, demo.Env...)
@@ -175,6 +197,15 @@ func visitGang(p *page, demo *lab.Lab) {
 	isAt := func(name string) browser.Step {
 		return browser.WaitFor(fmt.Sprintf(`document.querySelector(".instance-aside [aria-current]")?.innerText === %q`, name))
 	}
-	p.do("a member of a gang", browser.Open(demo.SignIn.ResolveReference(&url.URL{Path: "/ui/jobs/ddp-1"})), browser.SeeText("Gang ddp"), isAt("ddp-1"))
+	p.do("one row of costs", browser.ClickText("Money"), rowsOf(".money-running", "ddp", 1))
+	p.do("one result of Find", browser.Type("/"), hasFocus(".finder input"), browser.Type("ddp-2"), browser.SeeText("Your gang"),
+		browser.WaitFor(`document.querySelectorAll("#found li").length === 1`), browser.Type(kb.Escape))
+	p.do("one row, and the first", browser.ClickText("Jobs"), browser.SeeText("gang of 3 members"), rowsOf("table", "ddp", 1), isFirstRow("ddp"))
+	p.do("the whole gang", browser.ClickText("ddp"), browser.SeeText("The tabs below show the member ddp-0."), browser.See(".log-line"))
+	p.do("a member of a gang", browser.ClickText("ddp-1"), browser.SeeText("Gang ddp"), isAt("ddp-1"))
 	p.do("another member", browser.ClickText("ddp-2"), isAt("ddp-2"))
+	p.do("one stop", browser.ClickText("Jobs"), browser.Click(`button[aria-label="More actions for ddp"]`), browser.ClickText("Stop"), browser.SeeText("Stopped ddp."),
+		setValue(`input[type="search"]`, "ddp"), browser.WaitFor(`document.querySelector("tbody")?.innerText.includes("Cancelled")`), rowsOf("table", "ddp", 1))
+	p.do("one deletion", browser.Click(`button[aria-label="More actions for ddp"]`), browser.ClickText("Delete"), browser.SeeText("The files of all members"),
+		browser.ClickText("Delete ddp"), rowsOf("table", "ddp", 0))
 }

@@ -10,6 +10,15 @@ import (
 	"berth/test/daemon"
 )
 
+// rowsOf waits until a list has a number of links whose texts begin with a name.
+func rowsOf(list, name string, want int) browser.Step {
+	return browser.WaitFor(fmt.Sprintf(`[...document.querySelectorAll(%q)].filter((link) => link.innerText.startsWith(%q)).length === %d`, list+" a", name, want))
+}
+
+func isFirstRow(name string) browser.Step {
+	return browser.WaitFor(fmt.Sprintf(`document.querySelector("tbody a")?.innerText === %q`, name))
+}
+
 // TestLists uses the list of instances: the menu that connects to an instance, the filters in the address, and the
 // deletion, which says what happens to the files. A job says for which job it waits.
 // Another member sees the instance, but can't connect.
@@ -54,6 +63,16 @@ func TestLists(t *testing.T) {
 		t.Error(err)
 	}
 	p.do("one cancel", browser.ClickText("Stop"), browser.SeeText("Repeat 20 unfinished"), browser.WaitFor(`!document.body.innerText.includes("Waiting")`))
+
+	p.do("the list before a gang", browser.ClickText("Jobs"), browser.SeeText("sweep of 20 runs"))
+	gang := daemon.NewInstance("ddp", "demo", 4) // waits for the GPU of "other"
+	gang.Kind, gang.Members = model.KindJob, 2
+	if _, err := d.Client.Instances.Create(t.Context(), gang); err != nil {
+		t.Fatal(err)
+	}
+	p.do("a new gang is one row", browser.SeeText("gang of 2 members"), rowsOf("table", "ddp", 1), browser.ClickText("Timeline"),
+		rowsOf(".beside", "ddp", 1), browser.WaitFor(`/ddp\s+(you, )?8 GPUs/.test(document.querySelector(".beside").innerText)`))
+	d.Run("job", "cancel", "ddp")
 
 	q := newPage(t, d)
 	q.signIn(mary, "instances")
@@ -108,7 +127,11 @@ func TestLongList(t *testing.T) {
 	d := daemon.New(t)
 	d.Up()
 	d.Prepare()
-	d.Create("holder", "demo")
+	holder := daemon.NewInstance("holder", "demo", 1)
+	holder.Kind = model.KindJob
+	if _, err := d.Client.Instances.Create(t.Context(), holder); err != nil {
+		t.Fatal(err)
+	}
 	d.WaitFor("holder", "running")
 	mary := d.As("mary", model.RoleMember)
 	for i := range 105 {
@@ -127,11 +150,12 @@ func TestLongList(t *testing.T) {
 	p := newPage(t, d)
 	p.signIn(d.Client, "jobs")
 	p.do("the newest jobs", browser.SeeText("5 older jobs aren’t in this list"), browser.SeeText("Cancelled 105"), browser.SeeText("job-104"))
+	p.do("the oldest job runs, so it comes first", isFirstRow("holder"))
 	if err := p.b.Screenshot("../../build/web/long-list.png"); err != nil {
 		t.Error(err)
 	}
-	p.do("more", browser.ClickText("Show more"), browser.WaitFor(`!document.body.innerText.includes("in this list")`), browser.SeeText("All 105"))
-	p.do("a search", browser.Open(p.address("jobs?q=olde")), browser.SeeText("1 of 105 jobs"), browser.SeeText("oldest"))
-	p.do("an owner", browser.Open(p.address("jobs?owner=mary")), browser.SeeText("1 of 105 jobs"), browser.SeeText("oldest"))
+	p.do("more", browser.ClickText("Show more"), browser.WaitFor(`!document.body.innerText.includes("in this list")`), browser.SeeText("All 106"))
+	p.do("a search", browser.Open(p.address("jobs?q=olde")), browser.SeeText("1 of 106 jobs"), browser.SeeText("oldest"))
+	p.do("an owner", browser.Open(p.address("jobs?owner=mary")), browser.SeeText("1 of 106 jobs"), browser.SeeText("oldest"))
 	p.do("find", browser.Open(p.address("hosts")), browser.SeeText("GPUs"), browser.Type("/"), hasFocus(".finder input"), browser.Type("oldest"), browser.SeeText("Job of mary"))
 }

@@ -28,7 +28,7 @@ func TestFromCreateToStop(t *testing.T) {
 		browser.Fill(`input[name="name"]`, "nb"), browser.Fill(`input[name="memory"]`, "0.125"), browser.Fill(`input[name="storage"]`, "0.0625"),
 		browser.SeeText("Would start now"), browser.ClickText("Create instance"))
 	p.do("its start", browser.SeeText("Running"))
-	if inst := d.WaitFor("nb", "running"); inst.Resources.MemoryMiB != 128 {
+	if inst := d.WaitFor("nb", "running"); inst.Resources.MemoryMiB != 128 || inst.Resources.GPUCount != 1 {
 		t.Errorf("created with %+v", inst.Resources)
 	}
 
@@ -36,7 +36,7 @@ func TestFromCreateToStop(t *testing.T) {
 		browser.Script(`document.querySelector('.xterm-helper-textarea').focus()`), browser.SeeText("#"),
 		browser.Type("echo $((6*7)) berths\r"), browser.SeeText("42 berths"))
 
-	p.do("the stop", browser.ClickText("Stop"), browser.SeeText("Your instance was stopped by")) // "Stopped" appears before the end of the run
+	p.do("the stop", browser.ClickText("Give GPU back"), browser.SeeText("Your instance was stopped by")) // "Stopped" appears before the end of the run
 	d.WaitStatus("nb", model.StatusStopped, "stop_requested")
 
 	replace := func(name, text string) {

@@ -70,6 +70,8 @@ func changeTimeline(script string) browser.Step {
 	}`)
 }
 
+const twoDays = "?range=2d"
+
 // TestTimeline follows a small lab on the home screen. The present is in the middle of the lanes.
 func TestTimeline(t *testing.T) {
 	t.Parallel()
@@ -84,23 +86,25 @@ func TestTimeline(t *testing.T) {
 	d.Create("nb", "demo")
 	nb := d.WaitFor("nb", "running")
 	p.do("a run appears", browser.SeeText("7 GPUs are free"), browser.SeeText("Your run nb has 1 GPU."))
+	p.do("a short history is shown large", browser.WaitFor(`!document.querySelector('.segments [aria-pressed="true"]')`),
+		browser.Type("-"), hasQuery("?range=1h"), browser.Open(p.address(twoDays)))
 	lane := p.laneOf("nb")
 	other := (lane + 4) % 8
 	p.do("the run is drawn", hoverLane(lane, 0.7, "no end is set"), onLanes(fmt.Sprintf(`return ink(at(%d, 0.8)) !== ink(at(%d, 0.8))`, lane, other)))
-	p.do("a click opens the run", clickLane(lane, 0.7), showsInstance(nb), browser.Script(`history.back()`), hasQuery(""))
+	p.do("a click opens the run", clickLane(lane, 0.7), showsInstance(nb), browser.Script(`history.back()`), hasQuery(twoDays))
 
 	p.do("ranges", browser.ClickText("Week"), hasQuery("?range=7d"),
 		browser.See(`.segments :nth-child(3)[aria-pressed="true"]`), browser.Type("+"), hasQuery("?range=4d"),
 		browser.Open(p.address("?range=1h&from=2026-01-05T10:00Z")), browser.SeeText("7 GPUs are free"), browser.ClickText("Back to now"), hasQuery("?range=1h"),
 		browser.ClickText("2 days"), browser.See(`.segments :nth-child(2)[aria-pressed="true"]`),
-		dragLanes(0, 0.125, 0, 0.25), browser.WaitFor(`location.search.startsWith('?range=6h&from=')`), browser.Open(p.address("")))
+		dragLanes(0, 0.125, 0, 0.25), browser.WaitFor(`location.search.startsWith('?range=6h&from=')`), browser.Open(p.address(twoDays)))
 
 	first := 6 - lane/4*4 // two lanes in the other half of the host
 	p.do("a drag reserves these GPUs", browser.SeeText("Reserve…"), hoverLane(first, 0.6, "free"),
 		dragLanes(first, 0.625, first+1, 0.75), browser.SeeText("2 GPUs of"), browser.ClickText("Reserve"),
 		browser.See("section.reserved li"), hoverLane(first+1, 0.7, fmt.Sprintf("GPUs %d and %d of", first, first+1)),
 		hoverLane(first, 0.7, "reserved from"), hoverLane(first, 0.55, "until"))
-	p.do("a reservation beyond the picture", browser.Open(p.address("?range=1h")), hoverLane(first, 0.7, "until"), browser.Open(p.address("")))
+	p.do("a reservation beyond the picture", browser.Open(p.address("?range=1h")), hoverLane(first, 0.7, "until"), browser.Open(p.address(twoDays)))
 	p.do("deleting asks", clickLane(first, 0.7), browser.ClickText("Delete…"), browser.ClickText("Delete the reservation"),
 		browser.WaitFor(`!document.querySelector('section.reserved, dialog')`), hoverLane(first, 0.7, "nothing is planned"))
 
@@ -113,10 +117,10 @@ func TestTimeline(t *testing.T) {
 	p.do("the expected run", browser.WaitFor(`/mary\s+large[^]*about/.test(document.querySelector('.waiting-lines')?.innerText)`),
 		hoverLane(other, 0.9, "expected at about"))
 	p.do("one person", onLanes(fmt.Sprintf(`window.before = ink(at(%d, 0.95)); return true`, other)),
-		browser.Click(`.crew [aria-label="root"]`), hasQuery("?only=root"),
+		browser.Click(`.crew [aria-label="root"]`), hasQuery(twoDays+"&only=root"),
 		onLanes(fmt.Sprintf(`return ink(at(%d, 0.95)) !== before`, other)))
-	p.do("the table", browser.ClickText("Show as table"), hasQuery("?only=root&view=table"),
-		browser.WaitFor(`[...document.querySelectorAll('.block-table td:first-child')].map((cell) => cell.innerText).join() === 'nb'`), browser.Open(p.address("")))
+	p.do("the table", browser.ClickText("Show as table"), hasQuery(twoDays+"&only=root&view=table"),
+		browser.WaitFor(`[...document.querySelectorAll('.block-table td:first-child')].map((cell) => cell.innerText).join() === 'nb'`), browser.Open(p.address(twoDays)))
 	p.do("the keyboard", hoverLane(other, 0.9, "large"), browser.Fill(".surface", kb.ArrowLeft), browser.See(".lanes .ring"),
 		browser.Type(kb.Escape), browser.WaitFor(`!document.querySelector('.lanes .ring, .lanes .tip')`),
 		hoverLane(lane, 0.55, "nb"), browser.Type(kb.ArrowRight), browser.SeeText("expected at about"), browser.Type(kb.Enter), showsInstance(large))
@@ -160,16 +164,16 @@ func checkTimelineOfMember(t *testing.T, d *daemon.Daemon, usedGPU, freeGPU int)
 
 // checkTimelineWithTroubles shows a large cluster, an error, a broken GPU and an idle run. The run is given back.
 func checkTimelineWithTroubles(p *page, usedGPU int) {
-	p.do("400 GPUs", browser.Open(p.address("")), browser.SeeText("7 GPUs are free"),
+	p.do("400 GPUs", browser.Open(p.address(twoDays)), browser.SeeText("7 GPUs are free"),
 		changeTimeline(`timeline.hosts = Array.from({ length: 50 }, (_, at) => ({ ...timeline.hosts[0], id: 'n' + at, name: 'gpu-' + at }))`),
 		browser.SeeText("350 of 400 GPUs are free"), browser.Click(".names li:nth-child(3) .fold"),
-		hasQuery("?open=gpu-2"), browser.ClickText("Fold all"), browser.ClickText("Open all"),
+		hasQuery(twoDays+"&open=gpu-2"), browser.ClickText("Fold all"), browser.ClickText("Open all"),
 		browser.WaitFor(`document.querySelectorAll('.lane-name').length === 400`),
 		onLanes(`document.querySelector('.names li:last-child').scrollIntoView(); `+
 			`return ink(at(399, 0.2)) !== '0,0,0,0' && surface.querySelector('canvas').height <= 2 * innerHeight`))
 	p.do("an error", changeTimeline(`return Response.json({ detail: 'The history is away.' }, { status: 500 })`),
 		browser.SeeText("The history is away."), browser.SeeText("Try again"),
-		browser.SeeText("350 of 400 GPUs are free"), browser.Open(p.address("")), browser.SeeText("7 GPUs are free"))
+		browser.SeeText("350 of 400 GPUs are free"), browser.Open(p.address(twoDays)), browser.SeeText("7 GPUs are free"))
 	p.do("a broken GPU and an idle run", changeTimeline(fmt.Sprintf(`const [host] = timeline.hosts;
 		host.outages.push({ kind: 'broken', gpus: [%d], from: timeline.from, cause: 'memory errors', advice: 'replace the GPU' });
 		for (const run of host.runs) run.idle = [{ gpus: run.gpus, from: run.from, until: run.until }]`, 7-usedGPU)),

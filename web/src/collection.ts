@@ -5,7 +5,7 @@ import { throttled } from "./throttle";
 
 export interface CollectionOptions<T> {
   all: () => Promise<T[]>;
-  /** Reads a single object; undefined: the object is gone. */
+  /** Reads a single object, or the row that stands for the object; undefined: the object is gone. */
   one: (id: string) => Promise<T | undefined>;
   idOf: (row: T) => string;
   /** Returns the id of the object that an event changes, or undefined. */
@@ -47,7 +47,7 @@ export function collectionUpdater<T>({ value, error, refresh }: Resource<T[]>, o
 
 /** Replaces the rows with the given ids. A missing row removes an object; new objects follow at the end. */
 function merge<T>(list: T[], ids: string[], rows: (T | undefined)[], idOf: (row: T) => string): T[] {
-  const fresh = new Map(ids.map((id, at) => [id, rows[at]]));
+  const fresh = new Map(ids.map((id, at) => [rows[at] ? idOf(rows[at]) : id, rows[at]]));
   const merged = list.flatMap((row) => {
     const id = idOf(row);
     if (!fresh.has(id)) return [row];

@@ -1,5 +1,6 @@
 // Data that several screens read.
 import { api, ApiError, bodyOf, listAll } from "./api";
+import { gangId } from "./gangs";
 import { eventsOf, useResource } from "./live";
 import type { Device, Instance, Node, Overview, OwnWorkspace, Reading, Run, WorkspaceUsage } from "./model";
 import type { paths } from "./native.gen";
@@ -40,11 +41,12 @@ type InstanceQuery = NonNullable<paths["/berth/v1/instances"]["get"]["parameters
 /** How many waiting jobs, and how many ended jobs, the page reads at first. A cluster may have 100,000. */
 export const recentJobs = 100;
 
-/** Reads the instances, with only the newest of the waiting jobs and of the ended jobs. */
-export const readRecentInstances = (query: InstanceQuery, jobs = recentJobs) =>
-  listAll<Instance>((page) =>
-    api.GET("/berth/v1/instances", { params: { query: { ...query, max_waiting: jobs, max_ended: jobs, ...page } } }),
-  );
+/** Reads the instances, with only the newest of the waiting jobs and of the ended jobs. A gang is one row. */
+export const readRecentInstances = (query: InstanceQuery, jobs = recentJobs) => readInstances({ ...query, max_waiting: jobs, max_ended: jobs });
+
+/** Reads all matching instances. A gang is one row, also if the server has sent the gang on two pages. */
+export const readInstances = async (query: InstanceQuery) =>
+  withOlder(await listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { ...query, whole_gangs: true, ...page } } })));
 
 /** Returns a word of a search that a name may contain: the longest. */
 export const searchedName = (text: string) => text.split(/\s+/).reduce((a, b) => (b.length > a.length ? b : a));
@@ -62,6 +64,12 @@ export async function readInstance(id: string): Promise<Instance | undefined> {
     if (error instanceof ApiError && error.code === "not_found") return undefined;
     throw error;
   }
+}
+
+/** Reads an instance, or the whole gang if the instance is a member of a gang; undefined: the instance is gone. */
+export async function readWholeJob(id: string): Promise<Instance | undefined> {
+  const instance = await readInstance(id);
+  return instance?.group && !instance.gang_members ? readInstance(gangId(instance)) : instance;
 }
 
 /** Reads all runs of an instance, the oldest first. */

@@ -36,7 +36,7 @@ export function gpuState(device: Device): GpuState {
   return { tone: "good", text: "free", sign: "" };
 }
 
-const isInRepair = ({ repair_order: order }: Device) => !!order && !["succeeded", "failed", "canceled"].includes(order.step);
+export const isInRepair = ({ repair_order: order }: Device) => !!order && !["succeeded", "failed", "canceled"].includes(order.step);
 
 export type GpuDrain = NonNullable<Device["drains"]>[number];
 

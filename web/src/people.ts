@@ -1,49 +1,19 @@
 // The colours and short names of people. A name or initials always go with a colour.
 import { computed } from "@preact/signals";
 import { me } from "./me";
+import { palette, shade, type Use } from "./palette";
 import { session } from "./session";
 import { isDark } from "./theme";
 
-/** What a colour is for: a filling (load), the pale area behind the filling (held), or lines (edge). */
-export type Use = "load" | "held" | "edge";
-
-// Pairs of a hue and a step of lightness. Neighbours in hue differ in lightness, which helps people who see few
-// hues. No colour is red, because red means broken.
-const palette = [
-  [280, 0],
-  [50, 0],
-  [160, 0],
-  [330, 0],
-  [240, 0.045],
-  [80, 0.045],
-  [200, -0.05],
-  [120, 0.09],
-  [330, -0.1],
-  [170, 0.09],
-  [50, -0.1],
-  [270, -0.1],
-  [90, -0.05],
-  [210, 0.09],
-  [170, -0.1],
-];
+export type { Use };
 
 /** The number that the server has given to each member of the user's workspaces. */
 export const colourNumbers = computed(() => new Map(Object.entries(me.value?.colours ?? {})));
 
-function shade(hue: number, step: number, strength: number, use: Use): string {
-  const [lightness, chroma] = isDark.value
-    ? { load: [0.48 + step * 0.6, 0.112], held: [0.29 + step * 0.2, 0.04], edge: [0.72 + step * 0.5, 0.12] }[use]
-    : { load: [0.79 + step, 0.1], held: [0.94 + step * 0.25, 0.032], edge: [0.6 + step * 0.8, 0.13] }[use];
-  return `oklch(${lightness.toFixed(3)} ${(chroma * strength).toFixed(3)} ${hue})`;
-}
-
-const grey = (use: Use) => shade(250, 0, 0.1, use);
+const grey = (use: Use) => shade([250, 0], use, isDark.value, 0.1);
 
 /** Returns a colour of the palette. */
-export function colourOf(number: number, use: Use = "load"): string {
-  const [hue, step] = palette[number % palette.length];
-  return shade(hue, step, 1, use);
-}
+export const colourOf = (number: number, use: Use = "load") => shade(palette[number % palette.length], use, isDark.value);
 
 const hash = (name: string) => [...name].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 65_521, 0);
 

@@ -130,8 +130,9 @@ export const isLoopback = (host: string) =>
 /** Whether this browser can reach a host: loopback addresses are those of the server. */
 const isReachable = (host: string) => !isLoopback(host) || isLoopback(location.hostname);
 
-/** Returns the name of an instance for ssh, as "berth ssh-config" defines it. */
-export function sshHost({ name, workspace }: Instance): string {
+/** Returns the name of an instance for ssh, as "berth ssh-config" defines it. A whole gang is entered at its first member. */
+export function sshHost({ workspace, gang_members, name: own }: Instance): string {
+  const name = gang_members?.[0].name ?? own;
   const found = findWorkspace(workspace);
   return !found || (found.default && openWorkspaces().length === 1) ? `${name}.berth` : `${name}.${found.slug}.berth`;
 }

@@ -74,15 +74,16 @@ export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onC
 export const defaultStoragePolicy = "retain:45";
 
 /** Says what happens to the files of an instance after its deletion. */
-export function filesAfterDeletion({ volume, job_array, kind, expires_at, storage_policy }: Instance): string {
+export function filesAfterDeletion({ volume, job_array, gang_members, kind, expires_at, storage_policy }: Instance): string {
   if (job_array) return "The results of all members are deleted too.";
-  if (!volume) return "The instance has no files.";
+  if (!volume && !gang_members) return "The instance has no files.";
+  const holders = gang_members ? "all members" : "the instance";
   const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
-  if (policy === "delete") return "All files of the instance are deleted too.";
+  if (policy === "delete") return `All files of ${holders} are deleted too.`;
   const limit =
     kind === "job" && !storage_policy
       ? `, but at most until ${expires_at ? when(expires_at) : "the end of the workspace's retention"}`
       : "";
   const end = days ? `for ${days} days${limit}` : "until you delete them";
-  return `The files of the instance are kept ${end}. A new instance can use them: berth volume ls shows their name.`;
+  return `The files of ${holders} are kept ${end}. A new instance can use them: berth volume ls shows their name.`;
 }

@@ -123,21 +123,28 @@ function sortRows<T>(rows: T[], columns: Column<T>[]): T[] {
   return sorted.map(({ row }) => row);
 }
 
-/** Keeps the first visible row where it is when rows above are added or removed. */
+/**
+ * Keeps the visible rows where they are when rows above are added or removed. Of the first three visible rows, the
+ * middle shift counts, so that the page doesn't follow a single row to another place, as when its job ends.
+ */
 function useStableScroll<T>(body: { current: HTMLTableSectionElement | null }, rows: T[], idOf: (row: T) => string) {
-  const last = useRef<{ id: string; index: number; order: string } | undefined>(undefined);
+  const last = useRef<{ ids: string[]; index: number; order: string } | undefined>(undefined);
   useLayoutEffect(() => {
     const top = -(body.current?.getBoundingClientRect().top ?? 0);
     const before = last.current;
     if (before && top > 0 && before.order === query("sort")) {
-      const index = rows.findIndex((row) => idOf(row) === before.id);
-      if (index >= 0 && index !== before.index) scrollBy({ top: (index - before.index) * rowHeight, behavior: "instant" });
+      const shifts = before.ids.flatMap((id, at) => {
+        const index = rows.findIndex((row) => idOf(row) === id);
+        return index < 0 ? [] : index - before.index - at;
+      });
+      const shift = shifts.sort((a, b) => a - b)[Math.floor(shifts.length / 2)];
+      if (shift) scrollBy({ top: shift * rowHeight, behavior: "instant" });
     }
   }, [rows]);
   useEffect(() => {
     const remember = () => {
       const index = Math.max(0, Math.floor(-(body.current?.getBoundingClientRect().top ?? 0) / rowHeight));
-      last.current = rows[index] && { id: idOf(rows[index]), index, order: query("sort") };
+      last.current = { ids: rows.slice(index, index + 3).map(idOf), index, order: query("sort") };
     };
     remember();
     addEventListener("scroll", remember, { passive: true });

@@ -7,6 +7,8 @@ import { Problem } from "../components/placeholders";
 import { Status } from "../components/status";
 import { readRecentInstances, recentJobs, searchedName, useDevices, useNodes, withOlder } from "../data";
 import { gpuName } from "../format";
+import { hostsOf, membersOf } from "../gangs";
+import { sumOf } from "../lists";
 import { useResource } from "../live";
 import { findWorkspace, me, openWorkspaces } from "../me";
 import type { Device, Instance, Node } from "../model";
@@ -32,7 +34,7 @@ export function Find({ onClose }: { onClose: () => void }) {
   const chosen = useSignal(""); // not a position, so that late answers don't change the choice
   const instances = useResource(() => readRecentInstances({ workspace: "*" }), []);
   const recent = instances.value.value ?? [];
-  const search = recent.length < recentJobs ? "" : searchedName(text.value);
+  const search = sumOf(recent, ({ gang_members }) => gang_members?.length ?? 1) < recentJobs ? "" : searchedName(text.value);
   const older = useResource(async () => (search ? readRecentInstances({ workspace: "*", search }, mostShown) : []), [search]);
   const hosts = hostEntries(useNodes().value.value ?? [], useDevices().value.value ?? []);
   useLayoutEffect(() => dialog.current?.showModal(), []);
@@ -128,10 +130,10 @@ function screenEntries(): Entry[] {
 
 function instanceEntry(instance: Instance): Entry {
   const { id, name, kind, owner, job_array, status, description, template } = instance;
-  const noun = job_array ? "Sweep" : kind === "job" ? "Job" : "Instance";
+  const noun = job_array ? "Sweep" : instance.gang_members ? "Gang" : kind === "job" ? "Job" : "Instance";
   const workspace = openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug;
   const what = `${isMe(owner) ? `Your ${noun.toLowerCase()}` : `${noun} of ${owner}`}${workspace ? ` in ${workspace}` : ""}`;
-  const words = [what, owner, description, template?.name, instance.latest_run?.node_name].join(" ");
+  const words = [what, owner, description, template?.name, ...hostsOf(instance), ...membersOf(instance).map(({ name }) => name)].join(" ");
   const isSuggested = isMe(owner) && (status === "RUNNING" || status === "PENDING");
   return {
     name,

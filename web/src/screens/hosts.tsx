@@ -15,6 +15,7 @@ import { AddHost } from "./hosts/add";
 import { Capacity } from "./hosts/capacity";
 import { Gpus, holdersOf } from "./hosts/cells";
 import { HostScreen } from "./hosts/host";
+import { RepairOffer } from "./hosts/repair";
 import { Servers } from "./hosts/servers";
 import { hostState } from "./hosts/state";
 import { FreeGpus, gpuSummary } from "./hosts/summary";
@@ -108,9 +109,12 @@ function Host({ node, devices, readings }: { node: Node; devices: Device[]; read
         <Gpus devices={devices} readings={readings} node={node} />
         {state.message && <p class="soft reason">{state.message}</p>}
         {brokenGpus(devices).map((device) => (
-          <p key={device.uuid} class="bad">
-            GPU {gpuIndex(device, devices)}: {gpuCause(device) || gpuState(device).text}
-          </p>
+          <div key={device.uuid} class="broken-gpu">
+            <span class="bad">
+              GPU {gpuIndex(device, devices)}: {gpuCause(device) || gpuState(device).text}
+            </span>
+            <RepairOffer device={device} />
+          </div>
         ))}
         <Remarks devices={devices} />
       </div>

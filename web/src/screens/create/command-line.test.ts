@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { cases, templates } from "../../../testdata/commands.json";
-import type { Template } from "../../model";
+import type { Device, Template } from "../../model";
 import { commandLine } from "./command-line";
-import { allOptions, type Draft, emptyDraft, requestOf } from "./draft";
+import { allOptions, type Draft, emptyDraft, requestOf, withDefaultGpu } from "./draft";
 
 const noon = Date.parse("2026-12-21T12:00:00.123Z");
 
@@ -26,4 +26,12 @@ test("each option is in the request and in the command", () => {
     assert.ok(value, `${flag}: ${value}`);
     assert.match(commandLine(draft, undefined), new RegExp(`--${flag}[ =]`));
   }
+});
+
+test("the form begins with one GPU, unless there is none or a number is chosen", () => {
+  const gpus = (flags: Draft["flags"], ofTemplate: number, devices: Partial<Device>[]) =>
+    withDefaultGpu({ ...emptyDraft("job"), flags }, { resources: { gpu_count: ofTemplate } } as Template, devices as Device[]).flags.gpus;
+  assert.equal(gpus({}, 0, [{}]), "1");
+  assert.equal(gpus({ gpus: "" }, 0, [{}]), "");
+  assert.deepEqual([gpus({}, 4, [{}]), gpus({}, 0, []), gpus({}, 0, [{ missing: true }])], [undefined, undefined, undefined]);
 });

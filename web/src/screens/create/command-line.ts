@@ -1,7 +1,8 @@
 // The command that creates the same instance or job as the form.
 import { quote } from "../../commands";
 import type { Template } from "../../model";
-import { type Draft, enteredOptions, enteredVariables, lineOf, linesOf, type Option } from "./draft";
+import { joinValues } from "../job/command";
+import { type Draft, enteredOptions, enteredVariables, lineOf, linesOf, type Option, sweepOf } from "./draft";
 
 /** The longest command on a single line. */
 const maxLine = 48;
@@ -20,6 +21,7 @@ export function commandLine(draft: Draft, template: Template | undefined): strin
       flag("var", secret.has(name) ? name : `${name}=${value}`),
     ),
     ...enteredOptions(draft).flatMap((option) => optionWords(option, flags[option.flag])),
+    ...sweepOf(draft).flatMap(({ name, values }) => flag("sweep", `${name}=${joinValues(values, ",")}`)),
     ...["lifetime", "retries", "volume"].flatMap((name) => flag(name, flags[name])),
     ...(line ? [`-- ${quote(line)}`] : []),
   ];

@@ -1,7 +1,8 @@
 // What a person has entered to create an instance or a job, and the request for the server.
 import { quote, shellCommand } from "../../commands";
 import { options } from "../../forms.gen.json";
-import type { CreateInstanceRequest, Template } from "../../model";
+import type { CreateInstanceRequest, Device, Template } from "../../model";
+import { splitValues } from "../job/command";
 
 /** An option of instances, as the API document describes it. The build writes the list. */
 export interface Option {
@@ -101,6 +102,19 @@ export function enteredVariables(draft: Draft, template: Template | undefined): 
   return Object.fromEntries(known.filter(([, value]) => value));
 }
 
+/** Returns the parameters of a sweep from lines such as "lr = 0.1, 0.01". */
+export const sweepOf = ({ flags }: Draft) =>
+  linesOf(flags.sweep).map((line) => {
+    const [name] = line.split("=", 1);
+    return { name: name.trim(), values: splitValues(line.slice(name.length + 1)) };
+  });
+
+/** Returns the draft with one GPU, if the cluster has GPUs, and neither the user nor the template has chosen a number. */
+export function withDefaultGpu(draft: Draft, template: Template | undefined, devices: Device[]): Draft {
+  const isChosen = draft.flags.gpus !== undefined || !!template?.resources?.gpu_count;
+  return isChosen || devices.every(({ missing }) => missing) ? draft : { ...draft, flags: { ...draft.flags, gpus: "1" } };
+}
+
 /** Says whether the template has all values that it needs. */
 export const isComplete = (draft: Draft, template: Template | undefined) =>
   !!template &&
@@ -124,6 +138,7 @@ export function requestOf(draft: Draft, template: Template | undefined, now: num
     command: line && (quote(line) === line ? [line] : shellCommand("-c", line)), // special characters are for the shell
     to_be_deleted_at: lifetime && new Date(now + numbers.seconds(lifetime) * 1000).toISOString().replace(/\.\d+/, ""),
     volume: draft.flags.volume,
+    job_array: omitEmpty({ sweep: sweepOf(draft) }),
   };
   for (const option of enteredOptions(draft)) {
     const [name, inner] = option.path.split(".");

@@ -6,6 +6,7 @@ import { Segments } from "../../components/controls";
 import { Command } from "../../components/copy";
 import { Failure, Skeleton, Problem } from "../../components/placeholders";
 import { Head } from "../../components/sections";
+import { useDevices } from "../../data";
 import { span } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";
@@ -13,7 +14,7 @@ import type { Template } from "../../model";
 import { navigate, query, setQuery } from "../../router";
 import { session } from "../../session";
 import { commandLine } from "./command-line";
-import { type Draft, hasCommandVariable, isComplete, requestOf, variablesOf } from "./draft";
+import { type Draft, hasCommandVariable, isComplete, requestOf, sweepOf, variablesOf, withDefaultGpu } from "./draft";
 import { Extras, Variable } from "./extras";
 import { Image } from "./image";
 import { Choice, type FormProps, Lines, Text } from "./input";
@@ -40,12 +41,15 @@ function Form({ kind }: { kind: Draft["kind"] }) {
     fitting.find(({ name }) => name === standardTemplate[kind]) ??
     fitting[0];
   const { flags, variables } = draft.value;
-  const entered = {
+  const chosen = {
     kind,
     flags: { ...flags, template: template?.name ?? "", workspace: flags.workspace || standardWorkspace() },
     variables,
   };
-  useSaved(entered, template);
+  useSaved(chosen, template);
+  const devices = useDevices();
+  const entered = withDefaultGpu(chosen, template, devices.value.value ?? []);
+  const isLoaded = !!template && !!(devices.value.value ?? devices.error.value); // the number of GPUs is final
 
   const form: FormProps = {
     draft: entered,
@@ -89,7 +93,7 @@ function Form({ kind }: { kind: Draft["kind"] }) {
           label="Kind of the run"
           options={kinds}
           value={kind}
-          onChange={(chosen) => setQuery({ kind: chosen === "job" ? chosen : "", template: "" })}
+          onChange={(next) => setQuery({ kind: next === "job" ? next : "", template: "" })}
         />
       </Head>
       <form class="create" onSubmit={submit}>
@@ -97,15 +101,15 @@ function Form({ kind }: { kind: Draft["kind"] }) {
           <Problem of={templates} />
           <Templates {...form} templates={fitting} />
           <Basics {...form} />
-          <Resources {...form} />
+          <Resources {...form} devices={devices.value.value ?? []} />
           <Extras {...form} />
         </div>
         <aside aria-label="What will happen">
           <h2>What will happen</h2>
           <div aria-live="polite">{placement.answer ? <Answer answer={placement.answer} /> : !placement.error && unanswered}</div>
           {!isReadOnly && <Failure error={error.value ?? placement.error} />}
-          <button class="primary" disabled={isBusy.value || !template || isReadOnly} aria-busy={isBusy.value}>
-            {kind === "job" ? "Submit job" : "Create instance"}
+          <button class="primary" disabled={isBusy.value || !isLoaded || isReadOnly} aria-busy={isBusy.value}>
+            {kind === "job" ? (sweepOf(entered).length ? "Submit sweep" : "Submit job") : "Create instance"}
           </button>
           <small>The same as a command:</small>
           <Command text={commandLine(entered, template)} />
@@ -170,6 +174,19 @@ function Basics(form: FormProps) {
             path={["command", "template.variables.command"]}
             required={hasCommandVariable(template)}
             placeholder="python train.py --epochs 3"
+          />
+        </div>
+      )}
+      {isJob && (
+        <div class="wide">
+          <Lines
+            form={form}
+            name="sweep"
+            label="Sweep"
+            path={["job_array"]}
+            rows={2}
+            placeholder={"lr = 0.1, 0.01\nseed = 1, 2, 3"}
+            hint="Optional: one parameter a line. Each combination of values is a run, in whose command the value replaces {lr}."
           />
         </div>
       )}

@@ -66,11 +66,11 @@ export function Choice({ options, ...props }: InputProps & { options: [value: st
   );
 }
 
-export function Lines(props: InputProps & { required?: boolean }) {
+export function Lines(props: InputProps & { required?: boolean; rows?: number }) {
   const { field, input } = bind(props);
   return (
     <Field {...field}>
-      <textarea class="mono" rows={3} {...input} required={props.required} spellcheck={false} />
+      <textarea class="mono" rows={props.rows ?? 3} {...input} required={props.required} spellcheck={false} />
     </Field>
   );
 }

@@ -5,16 +5,19 @@ import { api, bodyOf } from "../../api";
 import { State } from "../../components/badges";
 import { Fix } from "../../components/status";
 import { useNodes } from "../../data";
-import { hourly, inLocalTime, money, runCores, size, when } from "../../format";
+import { count, hourly, inLocalTime, money, runCores, size, when } from "../../format";
 import { useResource } from "../../live";
 import type { CreateInstanceRequest, Placement, Template } from "../../model";
 import { type Draft, isComplete, requestOf } from "./draft";
 
+/** The place of a new instance. For a sweep, runs is the number of its runs, and the place and the price are those of one run. */
+type Plan = Placement & { runs?: number };
+
 /** The sentence at the top of the form. */
-export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Placement | undefined }) {
+export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Plan | undefined }) {
   if (!answer) return <>{kind === "job" ? "A job runs a command to its end." : "An instance keeps its files when it stops."}</>;
-  const { fits, impossible, denied, price, expected } = answer;
-  const subject = kind === "job" ? "This job" : "This instance";
+  const { fits, impossible, denied, price, expected, runs = 1 } = answer;
+  const subject = runs > 1 ? `The first of ${count(runs, "run")}` : kind === "job" ? "This job" : "This instance";
   const rate = price?.rate_micro_usd_per_hour;
   if (denied || impossible)
     return (
@@ -46,16 +49,16 @@ export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Placeme
   );
 }
 
-export function Answer({ answer }: { answer: Placement }) {
+export function Answer({ answer }: { answer: Plan }) {
   const nodes = useNodes().value.value;
-  const { fits, impossible, message, node, price, denied, resources } = answer;
+  const { fits, impossible, message, node, price, denied, resources, runs = 1 } = answer;
   const name = nodes?.find(({ id }) => id === node)?.name;
   const rate = price?.rate_micro_usd_per_hour;
   return (
     <>
       {!!rate && (
         <p class="price">
-          {money(rate)} <span class="unit">an hour</span>
+          {money(rate)} <span class="unit">an hour{runs > 1 && ` for each of ${count(runs, "run")}`}</span>
         </p>
       )}
       {fits && !rate && <p class="price">No charge</p>}
@@ -66,7 +69,7 @@ export function Answer({ answer }: { answer: Placement }) {
       {!fits && <p class="reason">{inLocalTime(message)}</p>}
       {resources && (
         <p class="soft">
-          It gets {runCores(resources.cpu_milli)} and {size(resources.memory_mib)} of memory.
+          {runs > 1 ? "Each run" : "It"} gets {runCores(resources.cpu_milli)} and {size(resources.memory_mib)} of memory.
         </p>
       )}
       {price?.paid_until && (
@@ -91,7 +94,7 @@ export function usePlacement(draft: Draft, template: Template | undefined) {
   };
   const text = isComplete(draft, template) ? JSON.stringify(request) : "";
   const question = useSignal(text);
-  const last = useRef<Placement | undefined>(undefined);
+  const last = useRef<Plan | undefined>(undefined);
   useEffect(() => {
     const timer = setTimeout(() => (question.value = text), pause);
     return () => clearTimeout(timer);
@@ -103,8 +106,8 @@ export function usePlacement(draft: Draft, template: Template | undefined) {
   return { answer: error.value ? undefined : last.current, error: error.value };
 }
 
-async function ask(question: string): Promise<Placement | undefined> {
+async function ask(question: string): Promise<Plan | undefined> {
   if (!question) return undefined;
   const answer = await bodyOf(api.POST("/berth/v1/instances", { body: JSON.parse(question) }));
-  return answer?.plan?.placement;
+  return answer?.plan && { ...answer.plan.placement, runs: answer.job_array?.counts.total };
 }

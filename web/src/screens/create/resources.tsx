@@ -1,5 +1,5 @@
 // GPUs, cores, memory and disk of a new instance.
-import { useDevices, useNodes } from "../../data";
+import { useNodes } from "../../data";
 import { cores, size } from "../../format";
 import { groupBy } from "../../lists";
 import type { Device, Node } from "../../model";
@@ -7,8 +7,7 @@ import { Choice, type FormProps, NumberInput } from "./input";
 
 const gib = 1024;
 
-export function Resources(form: FormProps) {
-  const devices = useDevices().value.value ?? [];
+export function Resources({ devices, ...form }: FormProps & { devices: Device[] }) {
   const nodes = useNodes().value.value ?? [];
   const { gpu_count, cpu_milli, memory_mib, storage_mib } = form.template?.resources ?? {};
   // A share of a GPU is in the same list as the numbers of GPUs.

@@ -10,10 +10,11 @@ const afterStop: Record<string, string> = {
   stays_stopped: " and stays stopped",
 };
 
-/** Says what a drain with a deadline does to a run. Both times are in ms. */
+/** Says what a drain with a deadline does to a run. Both times are in ms; Infinity: no deadline. */
 export function consequence(run: NodeRun, deadline: number, now: number): string {
   const end = Date.parse(run.ends_at ?? "");
   if (end <= deadline) return `Ends by itself in ${span(end - now)}.`;
+  if (deadline === Infinity) return "Goes on, and has no known end.";
   const stop = deadline <= now ? "Stops now" : "Stops at the deadline";
   const files = run.has_disk === undefined ? "" : run.has_disk ? " The files are kept." : " The files are lost.";
   return `${stop}${afterStop[run.after_stop ?? ""] ?? ""}.${files}`;

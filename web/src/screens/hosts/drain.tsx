@@ -15,11 +15,12 @@ const deadlines = [0, 15 * 60, 3600, 4 * 3600, 8 * 3600, 24 * 3600, 3 * 24 * 360
 export const deadlineFlag = (seconds: number) =>
   seconds ? `--deadline ${seconds % 3600 ? `${seconds / 60}m` : `${seconds / 3600}h`}` : "--now";
 
-/** The choice of the time at which a drain stops the remaining runs. */
-export function Deadline({ seconds }: { seconds: Signal<number> }) {
+/** The choice of the time at which a drain stops the remaining runs. With mayWait, there is also Infinity: no deadline. */
+export function Deadline({ seconds, mayWait }: { seconds: Signal<number>; mayWait?: boolean }) {
   return (
     <Field label="Deadline">
       <select value={seconds} onChange={(event) => (seconds.value = Number(event.currentTarget.value))}>
+        {mayWait && <option value={Infinity}>none: wait for the end of the runs</option>}
         {deadlines.map((choice) => (
           <option key={choice} value={choice}>
             {choice ? `in ${span(choice * 1000)}` : "now"}
@@ -58,7 +59,7 @@ export function Drain({ node, onClose }: { node: Node; onClose: () => void }) {
   );
 }
 
-function Affected({ runs, deadline }: { runs: NodeRun[]; deadline: number }) {
+export function Affected({ runs, deadline }: { runs: NodeRun[]; deadline: number }) {
   return (
     <div class="scroll">
       <table aria-label="Runs on this host">

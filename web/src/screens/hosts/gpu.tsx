@@ -13,6 +13,7 @@ import { useResource } from "../../live";
 import { mayManageCluster } from "../../me";
 import type { Device } from "../../model";
 import { GpuDrainActions } from "./gpudrain";
+import { CancelRepair } from "./repair";
 
 export function GpuDetails({ device, index, refresh }: { device: Device; index: string; refresh: () => Promise<void> }) {
   const state = gpuState(device);
@@ -29,6 +30,7 @@ export function GpuDetails({ device, index, refresh }: { device: Device; index: 
           {text}
         </p>
       ))}
+      <CancelRepair device={device} />
       {mayManageCluster() && !device.parent && <GpuDrainActions device={device} refresh={refresh} />}
       {device.can_clear && mayManageCluster() && (
         <Confirm text="Clear the fault…" title="Clear the fault?" command={`berth device clear ${uuid}`} run={clear}>

@@ -8,6 +8,7 @@ import type { Device, Node, Reading } from "../../model";
 import { colour } from "../../people";
 import { href, query } from "../../router";
 import { holdersOf } from "./cells";
+import { RepairOffer } from "./repair";
 
 interface GpuTableProps {
   devices: Device[];
@@ -57,6 +58,7 @@ function Row({ device, index, reading, node }: { device: Device; index: string; 
         {state.tone !== "busy" && <Badge tone={state.tone}>{state.text}</Badge>}
         <Holders device={device} node={node} />
         {gpuCause(device) && <p class="reason">{gpuCause(device)}</p>}
+        <RepairOffer device={device} />
         {gpuTolerated(device) && <p class="reason">{gpuTolerated(device)}</p>}
         {gpuRemarks(device, true).map((text) => (
           <p key={text} class="warn reason">

@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Node } from "../../model";
+import type { Device, Node } from "../../model";
 import { consequence } from "./drain-effect";
+import { isRepairable, runsInTheWay } from "./repair-effect";
 import { hostState } from "./state";
 
 test("a drain says what happens to each run", () => {
@@ -29,4 +31,19 @@ test("the state of a host names the most serious problem", () => {
   assert.equal(hostState({ ...node, cordoned: true, draining: true }).text, "Drained");
   const silent = hostState({ ...node, reachable: false, message: "no heartbeat", runs_message: "one run goes on" });
   assert.deepEqual([silent.text, silent.message, silent.isReady], ["Unreachable", "no heartbeat; one run goes on", false]);
+});
+
+test("a repair is offered for a broken GPU, but not twice", () => {
+  const broken = { health: "unhealthy" };
+  const devices = [broken, { missing: true }, { state: "free" }, { ...broken, parent: "a" }, { ...broken, repair_order: { step: "waiting" } }];
+  assert.deepEqual((devices as Device[]).map(isRepairable), [true, true, false, false, false]);
+});
+
+test("a repair waits for the runs of the GPU, of its slices, of linked old GPUs, or of the whole host", () => {
+  const devices = ["a", "b", "c", "d", "slice"].map((uuid) => ({ uuid, parent: uuid === "slice" ? "a" : "", holders: [{ run: uuid }] }) as Device);
+  const links = [{ a: "b", b: "c", nvlink: 2 }, { a: "a", b: "b", nvlink: 2 }, { a: "a", b: "d" }];
+  const node = { links, runs: devices.map(({ uuid }) => ({ run: uuid })) } as Node;
+  const inTheWay = (cuda_compute_capability: string, mayReboot = false) =>
+    runsInTheWay({ ...devices[0], cuda_compute_capability }, devices, node, mayReboot).map(({ run }) => run).join(" ");
+  assert.deepEqual([inTheWay("8.0"), inTheWay("7.0"), inTheWay("8.0", true)], ["a slice", "a b c slice", "a b c d slice"]);
 });

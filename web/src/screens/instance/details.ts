@@ -2,6 +2,7 @@
 // measurements, and the addresses of its ports.
 import { api, bodyOf } from "../../api";
 import { readEndpoints } from "../../components/connect";
+import { membersOf, standsFor } from "../../gangs";
 import { eventsOf, now, useResource } from "../../live";
 import { mayChange, mayVisit } from "../../me";
 import type { Endpoint, Instance, QueueEntry, ReadingHistory, Run } from "../../model";
@@ -30,7 +31,7 @@ export const isLive = ({ status, desired }: Instance) => desired === "running" &
 
 export function useDetails(instance: Instance): Details {
   const { id, status, latest_run: summary } = instance;
-  const follows = { changedBy: (event: { instance?: string }) => event.instance === id, polls: !!summary && !summary.ended_at };
+  const follows = { changedBy: (event: { instance?: string }) => standsFor(instance, event.instance), polls: !!summary && !summary.ended_at };
   const latest = useResource(
     async () => (summary ? ((await bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id: summary.id } } }))) as Run) : undefined),
     [summary?.id],
@@ -39,8 +40,9 @@ export function useDetails(instance: Instance): Details {
   const run = latest.value.value;
 
   const from = run?.resources.gpu_count ? run.times?.assigned : undefined;
+  const holder = membersOf(instance).find(({ latest_run }) => latest_run?.id === summary?.id)?.id ?? id; // of the latest run
   const readLanes = async () =>
-    findLanes(await bodyOf(api.GET("/berth/v1/timeline", { params: { query: { instance: id, from, to: summary?.ended_at } } })), run!.id);
+    findLanes(await bodyOf(api.GET("/berth/v1/timeline", { params: { query: { instance: holder, from, to: summary?.ended_at } } })), run!.id);
   const timeline = useResource(async () => (from ? readLanes() : undefined), [from, summary?.ended_at], follows);
   const lanes = timeline.value.value;
 

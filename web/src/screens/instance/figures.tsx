@@ -3,6 +3,8 @@ import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
 import { rateOf, useWorkspaceUsages } from "../../data";
 import { cents, count, money, span, when } from "../../format";
+import { latestRuns } from "../../gangs";
+import { sumOf } from "../../lists";
 import { now } from "../../live";
 import { findWorkspace } from "../../me";
 import type { BudgetUsage, Instance } from "../../model";
@@ -21,7 +23,7 @@ const Figure = ({ title, unit, children }: { title: string; unit?: string | fals
 
 export function Figures({ instance, details }: { instance: Instance; details: Details }) {
   const run = instance.latest_run;
-  const rate = run?.node ? (run.rate_micro_usd_per_hour ?? 0) : undefined;
+  const rate = run?.node ? sumOf(latestRuns(instance), (one) => one.rate_micro_usd_per_hour) : undefined;
   return (
     <div class="figures fades">
       <Figure title="Cost so far" unit={instance.attempts > 1 && `in ${count(instance.attempts, "run")}`}>

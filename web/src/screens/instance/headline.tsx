@@ -5,6 +5,7 @@ import { State } from "../../components/badges";
 import { NotifyMe } from "../../components/notify";
 import { resourcesInUse, Status } from "../../components/status";
 import { count, percent, span, when } from "../../format";
+import { countRunGpus, hostNames } from "../../gangs";
 import { now } from "../../live";
 import { mayChange } from "../../me";
 import type { Instance, QueueEntry } from "../../model";
@@ -60,7 +61,7 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
   const { owner, kind, reason, status, latest_run: run } = instance;
   const it = `${isMe(owner) ? "Your" : `${owner}'s`} ${kind === "job" ? "job" : isNotebook(instance) ? "notebook" : "instance"}`;
   const why = clause(instance.cause ?? instance.message, instance); // a button offers the remedy
-  const host = <b>{run?.node_name ?? "its host"}</b>;
+  const host = <b>{hostNames(instance) || "its host"}</b>;
   const gpus = resourcesInUse(instance).gpu_count ?? 0;
   if (status === "DELETED") return `${it} is being deleted.`;
   if (!run)
@@ -124,7 +125,7 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
   return (
     <>
       {it} has been running on {host} since {at(run.started_at)}
-      {gpus > 0 && `, with ${count(gpus, "GPU")}`}.
+      {gpus > 0 && `, with ${count(countRunGpus(instance), "GPU")}`}.
     </>
   );
 }

@@ -7,12 +7,14 @@ import { Lifecycle } from "../../components/lifecycle";
 import { Skeleton, Problem } from "../../components/placeholders";
 import { filesAfterDeletion } from "../../components/retention";
 import { Head } from "../../components/sections";
+import { standsFor } from "../../gangs";
 import { useResource } from "../../live";
 import { mayChange, mayRead, me } from "../../me";
 import type { Instance } from "../../model";
 import type { Resource } from "../../resource";
 import { path, query } from "../../router";
 import { AgainButton } from "../job/again";
+import { useShownContainer } from "../job/gang";
 import { JobResults } from "../job/results";
 import { Sweep } from "../sweep";
 import { Aside } from "./aside";
@@ -33,7 +35,10 @@ export function InstanceScreen({ id }: { id: string }) {
     async () => (await bodyOf(api.GET("/berth/v1/instances/{id}", { params: { path: { id }, query: { workspace } } }))) as Instance,
     [id, workspace],
     {
-      changedBy: (event) => event.type.startsWith("node.") || [event.instance, event.array].includes(resource.value.value?.id ?? id),
+      changedBy: ({ type, instance, array }) => {
+        const shown = resource.value.value;
+        return type.startsWith("node.") || [instance, array].some((changed) => (shown ? standsFor(shown, changed) : changed === id));
+      },
       polls: true,
     }, // the costs cause no events
   );
@@ -73,6 +78,7 @@ export function InstanceScreen({ id }: { id: string }) {
 
 function Loaded({ instance, resource }: { instance: Instance; resource: Resource<Instance> }) {
   const details = useDetails(instance);
+  const container = useShownContainer(instance);
   const isSharing = useSignal(false);
   const page = details.endpoints.find(addressOf);
   const canShare = mayChange(instance) && !instance.array && !instance.deleted_at;
@@ -110,7 +116,8 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
       <div class="split">
         <div>
           {instance.kind === "job" && mayRead(instance) && <JobResults key={instance.id} job={instance} />}
-          <Tabs instance={instance} />
+          {container && container !== instance && <p class="small soft block">The tabs below show the member {container.name}.</p>}
+          {container && <Tabs instance={container} />}
         </div>
         <Aside instance={instance} details={details} />
       </div>

@@ -3,9 +3,10 @@ import { computed, type ReadonlySignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { api, bodyOf } from "../../api";
 import { useDevices, useReadings } from "../../data";
-import { groupBy } from "../../lists";
+import { latestRuns } from "../../gangs";
+import { groupBy, sumOf } from "../../lists";
 import { eventsOf, now, useResource } from "../../live";
-import type { Device, Reading } from "../../model";
+import type { Device, Instance, Reading } from "../../model";
 
 /** What a run has used in the last seconds. A value that can't be measured is missing. */
 export interface RunReading {
@@ -43,6 +44,19 @@ function heldGpus(devices: Device[], readings: Map<string, Reading> | undefined,
   return new Map(entries);
 }
 
+/** Returns since when all GPUs of an instance or a whole gang are idle, in ms; undefined: a GPU works. */
+export function idleSinceOf(instance: Instance, { gpus }: Activity): number | undefined {
+  const times = latestRuns(instance).map(({ id }) => gpus.value.get(id)?.idleSince ?? NaN);
+  return Math.max(0, ...times) || undefined;
+}
+
+/** Returns what an instance uses. For a whole gang, the values are the means of its members. */
+export function readingOf(instance: Instance, { readings }: Activity): RunReading {
+  const all = (instance.gang_members ?? [instance]).flatMap(({ id }) => readings.value?.get(id) ?? []);
+  const names = Object.keys(all[0] ?? {}) as (keyof RunReading)[];
+  return Object.fromEntries(names.map((name) => [name, sumOf(all, (reading) => reading[name]) / all.length]));
+}
+
 export function useActivity(workspace: string): Activity {
   const readings = useResource(
     async () => {
@@ -54,7 +68,7 @@ export function useActivity(workspace: string): Activity {
   ).value;
   const starts = useResource(
     async () => {
-      const { items } = await bodyOf(api.GET("/berth/v1/queue", { params: { query: { limit: 100 } } }));
+      const { items } = await bodyOf(api.GET("/berth/v1/queue", { params: { query: { limit: 100, whole_gangs: true } } }));
       return new Map((items ?? []).map(({ instance, starts_at }) => [instance, starts_at]));
     },
     [],

@@ -6,12 +6,13 @@ import { Meter } from "../../components/small-charts";
 import { endReason, lentText, lookOf, resourcesInUse, Status } from "../../components/status";
 import { Elapsed } from "../../components/time";
 import { cores, count, gpuName, hourly, inLocalTime, money, partOf, percent, runCores, runMemory, span, when } from "../../format";
+import { hostNames } from "../../gangs";
 import { now } from "../../live";
 import { findWorkspace, me } from "../../me";
 import type { Instance } from "../../model";
 import { colour } from "../../people";
 import { instanceHref } from "../../router";
-import type { Activity } from "./activity";
+import { type Activity, idleSinceOf, readingOf } from "./activity";
 
 interface CellProps {
   instance: Instance;
@@ -22,9 +23,10 @@ interface ActivityProps extends CellProps {
 }
 
 export function NameCell({ instance }: CellProps) {
-  const { name, job_array, description, template, kind } = instance;
+  const { name, job_array, gang_members, description, template, kind } = instance;
   const workspace = (me.value?.workspaces.length ?? 0) > 1 && findWorkspace(instance.workspace)?.slug;
-  const what = job_array ? `sweep of ${count(job_array.counts.total, "run")}` : description || (kind !== "job" && template?.name);
+  const parts = job_array ? `sweep of ${count(job_array.counts.total, "run")}` : gang_members && `gang of ${count(gang_members.length, "member")}`;
+  const what = parts || description || (kind !== "job" && template?.name);
   return (
     <span class="listed-name">
       <Avatar user={instance.owner} />
@@ -46,7 +48,7 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
   const loaded = instance.reason === "volume_arriving" ? "the disk has arrived" : "the image is loaded";
   const pulled = run?.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of ${loaded}` : "";
   const start = status === "PENDING" && activity?.starts.value?.get(instance.id);
-  const idleSince = status === "RUNNING" && activity?.gpus.value.get(instance.run)?.idleSince;
+  const idleSince = status === "RUNNING" && activity && idleSinceOf(instance, activity);
   const isPlain = !job_array && ["running", "exited", "stop_requested"].includes(instance.reason) && lookOf(instance)[0] !== "failed";
   const reason = warning || pulled || (start ? `starts at about ${when(start)}` : "") || (isPlain ? "" : readable(instance.message));
   return (
@@ -60,7 +62,7 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
         {reason ||
           (status === "RUNNING" ? (
             <>
-              {run?.node_name && `on ${run.node_name} `}for <Elapsed since={since} />
+              {run?.node_name && `on ${hostNames(instance)} `}for <Elapsed since={since} />
             </>
           ) : (
             when(since, now.value)
@@ -91,13 +93,13 @@ function Progress({ instance: { job_array, owner } }: CellProps) {
 export function GpuCell({ instance, activity }: ActivityProps) {
   const { gpu_count = 0, gpu_share = 0, gpu_type } = resourcesInUse(instance);
   if (!gpu_count) return <span class="soft">none</span>;
-  const { gpu_utilization: load, gpu_memory_used: used, gpu_memory_total: total } = activity.readings.value?.get(instance.id) ?? {};
+  const { gpu_utilization: load, gpu_memory_used: used, gpu_memory_total: total } = readingOf(instance, activity);
   const type = activity.gpus.value.get(instance.run)?.type || gpu_type;
   const whole = type ? `${gpu_count} × ${gpuName(type)}` : count(gpu_count, "GPU");
   const text = gpu_share && gpu_share < 1000 ? `${percent(gpu_share / 1000)} of one ${gpuName(type)}` : whole;
   return (
     <span class="two-lines">
-      <span class={instance.status === "RUNNING" ? "" : "soft"}>{instance.job_array ? `${text} for each run` : text}</span>
+      <span class={instance.status === "RUNNING" ? "" : "soft"}>{instance.job_array || instance.gang_members ? `${text} for each run` : text}</span>
       {instance.status === "RUNNING" && load !== undefined && (
         <small title="Load and memory of the GPUs">
           <Meter share={load} colour={colour(instance.owner, "edge")}>
@@ -114,7 +116,7 @@ export function GpuCell({ instance, activity }: ActivityProps) {
 export function CpuCell({ instance, activity }: ActivityProps) {
   const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
   const isRunning = instance.status === "RUNNING";
-  const { cpu, memory_used: used, memory_limit: limit = memory_mib * 1024 * 1024 } = (isRunning && activity.readings.value?.get(instance.id)) || {};
+  const { cpu, memory_used: used, memory_limit: limit = memory_mib * 1024 * 1024 } = (isRunning && readingOf(instance, activity)) || {};
   return (
     <span class={isRunning ? "two-lines" : "two-lines soft"}>
       <span>

@@ -3,6 +3,7 @@ import { Segments } from "../../components/controls";
 import { Search, searchFilter } from "../../components/search";
 import { statusOf, statusWords } from "../../components/status";
 import { count } from "../../format";
+import { hostsOf, membersOf, standsFor } from "../../gangs";
 import type { Instance } from "../../model";
 import { isMe } from "../../people";
 import { query, setQuery } from "../../router";
@@ -23,10 +24,11 @@ export function searched(all: Instance[]): Instance[] {
     instance.description,
     instance.template?.name,
     instance.resources.gpu_type,
-    instance.latest_run?.node_name,
+    ...hostsOf(instance),
+    ...membersOf(instance).map(({ name }) => name),
     instance.message,
   ];
-  return all.filter((instance) => (!owner || instance.owner === owner) && (instance.id === text || matches(textOf(instance).join(" "))));
+  return all.filter((instance) => (!owner || instance.owner === owner) && (standsFor(instance, text) || matches(textOf(instance).join(" "))));
 }
 
 export const hasChosenStatus = (instance: Instance) => !query("status") || statusOf(instance) === query("status");

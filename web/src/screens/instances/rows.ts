@@ -3,12 +3,16 @@ import { useSignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { api, bodyOf } from "../../api";
 import { statusOf } from "../../components/status";
-import { readInstance, readRecentInstances, recentJobs, searchedName, withOlder } from "../../data";
+import { readRecentInstances, readWholeJob, recentJobs, searchedName, withOlder } from "../../data";
+import { membersOf, standsFor } from "../../gangs";
+import { groupBy } from "../../lists";
 import { eventsOf, useCollection, useResource } from "../../live";
 import { findWorkspace } from "../../me";
 import type { Instance, StatusCount } from "../../model";
+import type { Resource } from "../../resource";
 import { query } from "../../router";
 import { session } from "../../session";
+import { ownWorkFirst } from "./order";
 
 export type Kind = "interactive" | "job";
 export type Count = Pick<StatusCount, "owner" | "status" | "count">;
@@ -18,6 +22,16 @@ export const countsOf = (rows: Instance[]): Count[] => rows.map((row) => ({ owne
 /** Adds up the counts with a status, or all counts. */
 export const sumOf = (counts: Count[], status = "") =>
   counts.reduce((sum, counted) => sum + (!status || counted.status === status ? counted.count : 0), 0);
+
+/** The server counts the members of gangs. In the result, each gang among the rows counts once. */
+function withWholeGangs(counts: Count[], rows: Instance[]): Count[] {
+  const gangs = rows.filter(({ gang_members }) => gang_members);
+  const members = gangs.flatMap((gang) =>
+    membersOf(gang).map(({ status, reason }) => ({ owner: gang.owner, status: statusOf({ ...gang, status, reason }), count: -1 })),
+  );
+  const sums = groupBy([...counts, ...members, ...countsOf(gangs)], ({ owner, status }) => `${status} ${owner}`);
+  return [...sums.values()].map((parts) => ({ ...parts[0], count: sumOf(parts) })).filter(({ count }) => count > 0);
+}
 
 /** The last step of "Show more". The server allows twice as many. */
 const mostJobs = 2500;
@@ -31,15 +45,16 @@ export function useInstances(kind: Kind, workspace: string) {
   const onServer = useCounts(kind, workspace);
   const waiting = sumOf(onServer, "PENDING");
   const isCut = kind === "job" && Math.max(waiting, sumOf(onServer) - waiting - sumOf(onServer, "RUNNING")) > jobs.value;
-  const filter = olderFilter();
+  const ownWaiting: Filter | undefined = waiting > jobs.value ? { owner: session.value?.user, status: "PENDING" } : undefined;
+  const filter = olderFilter() ?? ownWaiting; // the server never leaves out running jobs
   const resource = useRows(kind, workspace, {}, jobs.value);
   const older = useRows(kind, workspace, isCut ? filter : undefined, jobs.value);
   const [recent, matching] = [resource.value.value, older.value.value];
   const key = JSON.stringify([session.value?.user, session.value?.workspace, kind, workspace]);
-  const sorted = useMemo(() => recent && withOlder(recent, matching).toSorted(kind === "job" ? byAge : byName), [recent, matching]);
+  const sorted = useMemo(() => recent && ownWorkFirst(withOlder(recent, matching), session.value?.user), [recent, matching]);
   if (sorted) remembered.set(key, sorted);
   const all = remembered.get(key);
-  const counts = isCut ? onServer : countsOf(all ?? []);
+  const counts = isCut ? withWholeGangs(onServer, all ?? []) : countsOf(all ?? []);
   const readMore = jobs.value < mostJobs ? () => (jobs.value *= 5) : undefined;
   return { resource, all, counts, unread: all && isCut ? sumOf(counts) - all.length : 0, readMore };
 }
@@ -64,27 +79,25 @@ function useCounts(kind: Kind, workspace: string): Count[] {
 
 /** Without a filter, there are no rows. */
 function useRows(kind: Kind, workspace: string, filter: Filter | undefined, jobs: number) {
-  return useCollection<Instance>(
+  const rowOf = (id: string | undefined) => rows.value.value?.find((row) => standsFor(row, id))?.id ?? id;
+  const rows: Resource<Instance[]> = useCollection<Instance>(
     {
       all: async () => (filter ? readRecentInstances({ workspace, kind, ...filter }, jobs) : []),
       one: (id) => readOne(id, kind, workspace),
       idOf: ({ id }) => id,
-      changed: (event) => filter && (event.array ?? event.instance), // an array is one row
+      changed: (event) => filter && (event.array ?? rowOf(event.instance)), // an array or a gang is one row
     },
     [kind, workspace, JSON.stringify(filter), jobs],
   );
+  return rows;
 }
 
 /** Reads an instance after a change; undefined: the instance doesn't belong to the list. */
 async function readOne(id: string, kind: Kind, workspace: string): Promise<Instance | undefined> {
-  const instance = await readInstance(id);
+  const instance = await readWholeJob(id);
   const isListed =
     instance?.kind === kind &&
     instance.status !== "DELETED" &&
     ["*", findWorkspace(instance.workspace)?.slug, instance.workspace].includes(workspace);
   return isListed ? instance : undefined;
 }
-
-const names = new Intl.Collator("en", { numeric: true }); // run-2 before run-10
-const byName = (a: Instance, b: Instance) => names.compare(a.name, b.name);
-const byAge = (a: Instance, b: Instance) => Date.parse(b.created_at) - Date.parse(a.created_at) || byName(a, b);

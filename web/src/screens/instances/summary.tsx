@@ -6,7 +6,7 @@ import { now } from "../../live";
 import type { Instance } from "../../model";
 import { isMe } from "../../people";
 import { instanceHref } from "../../router";
-import type { Activity } from "./activity";
+import { type Activity, idleSinceOf } from "./activity";
 import { rateOf } from "./cells";
 import { type Count, sumOf } from "./rows";
 
@@ -34,7 +34,7 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
   const own = all.filter(({ owner }) => isMe(owner));
   const running = withStatus(own, "RUNNING");
   const rate = running.reduce((sum, instance) => sum + rateOf(instance), 0);
-  const idleSince = ({ run }: Instance) => activity.gpus.value.get(run)?.idleSince;
+  const idleSince = (instance: Instance) => idleSinceOf(instance, activity);
   const startOf = ({ id }: Instance) => activity.starts.value?.get(id);
   const idle = running.find(idleSince);
   // "z" sorts an unknown start after all times.

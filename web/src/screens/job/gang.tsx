@@ -4,13 +4,26 @@ import { api, listAll } from "../../api";
 import { Problem } from "../../components/placeholders";
 import { Section } from "../../components/sections";
 import { lookOf } from "../../components/status";
+import { readInstance } from "../../data";
+import { gangId, membersOf } from "../../gangs";
 import { useResource } from "../../live";
 import type { Instance } from "../../model";
 import { instanceHref } from "../../router";
 
+/**
+ * Returns the instance whose log, terminal and files a screen shows; undefined: it isn't read yet. For a whole gang,
+ * that is the member that decides the status of the gang: the first member, or the member that has failed.
+ */
+export function useShownContainer(instance: Instance): Instance | undefined {
+  const members = membersOf(instance);
+  const id = (members.find(({ latest_run }) => latest_run?.id === instance.run) ?? members[0])?.id;
+  const member = useResource(async () => (id ? readInstance(id) : undefined), [id], { changedBy: (event) => !!id && event.instance === id });
+  return id ? member.value.value : instance;
+}
+
 /** Lists all members of the gang of a job, with links to the other members. */
 export function GangMembers({ member }: { member: Instance }) {
-  const array = `${member.group}_all`; // the id that stands for all members of the gang
+  const array = gangId(member);
   const resource = useResource<Instance[]>(
     () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array, ...page } } })),
     [array],
@@ -22,6 +35,7 @@ export function GangMembers({ member }: { member: Instance }) {
     <Section
       title={`Gang ${member.gang_members ? member.name : member.name.replace(/-\d+$/, "")}`}
       note={`${member.size} members start and end together`}
+      end={!member.gang_members && <a href={instanceHref({ id: array, kind: "job" })}>Whole gang</a>}
     >
       <Problem of={resource} />
       <dl class="facts">

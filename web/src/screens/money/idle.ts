@@ -1,4 +1,5 @@
 // The search for GPUs that somebody holds and doesn't use.
+import { countRunGpus, latestRuns } from "../../gangs";
 import type { Device, Instance, Reading } from "../../model";
 
 export interface IdleRun {
@@ -17,13 +18,13 @@ const shortestTime = 60_000;
 
 /** Returns the instances with GPUs that are idle for a minute or more, the longest first. now is in ms. */
 export function findIdleRuns(instances: Instance[], devices: Device[], readings: Map<string, Reading>, now: number): IdleRun[] {
-  const byRun = new Map(instances.map((instance) => [instance.latest_run?.id, instance]));
+  const byRun = new Map<string | undefined, Instance>(instances.flatMap((instance) => latestRuns(instance).map(({ id }) => [id, instance])));
   const found = new Map<Instance, IdleRun>();
   for (const { uuid, holders } of devices) {
     const since = Date.parse(readings.get(uuid)?.idle_since ?? "");
     if (!(now - since >= shortestTime)) continue;
     for (const instance of (holders ?? []).flatMap(({ run }) => byRun.get(run) ?? [])) {
-      const rate = (instance.cost_rate_micro_usd_per_hour ?? 0) / (instance.latest_run?.resources.gpu_count || 1);
+      const rate = (instance.cost_rate_micro_usd_per_hour ?? 0) / (countRunGpus(instance) || 1);
       const known = found.get(instance) ?? { gpus: 0, since, cost: 0, rate: 0 };
       found.set(instance, {
         instance,

@@ -1,7 +1,6 @@
 // What runs now, what each run costs, and which GPUs are held but idle.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
-import { api, listAll } from "../../api";
 import { LiveAmount } from "../../components/amount";
 import { Asked, AskOwner } from "../../components/ask-owner";
 import { Avatar } from "../../components/badges";
@@ -9,8 +8,9 @@ import { Action } from "../../components/controls";
 import { Skeleton, Problem } from "../../components/placeholders";
 import { Section } from "../../components/sections";
 import { stopWithUndo } from "../../components/stop";
-import { useDevices, useReadings } from "../../data";
+import { readInstances, useDevices, useReadings } from "../../data";
 import { count, hourly, when } from "../../format";
+import { countRunGpus } from "../../gangs";
 import { sumOf } from "../../lists";
 import { eventsOf, useResource } from "../../live";
 import { mayChange } from "../../me";
@@ -24,17 +24,10 @@ const isAskedOfMe = ({ asked, owner }: Instance) => !!asked && isMe(owner);
 
 /** The idle runs and all runs of a workspace, or of all workspaces ("*"). */
 export function ActiveRuns({ scope }: { scope: string }) {
-  const instances = useResource(
-    () =>
-      listAll<Instance>((page) =>
-        api.GET("/berth/v1/instances", { params: { query: { workspace: scope, status: "RUNNING", array: "*", ...page } } }),
-      ),
-    [scope],
-    {
-      polls: true,
-      changedBy: eventsOf("run.", "instance."),
-    },
-  );
+  const instances = useResource(() => readInstances({ workspace: scope, status: "RUNNING", array: "*" }), [scope], {
+    polls: true,
+    changedBy: eventsOf("run.", "instance."),
+  });
   const devices = useDevices().value.value;
   const readings = useReadings().value.value;
   const all = instances.value.value;
@@ -42,7 +35,9 @@ export function ActiveRuns({ scope }: { scope: string }) {
   const isListedIdle = (instance: Instance) => idle.some((run) => run.instance === instance);
   const running = all
     ?.filter(({ array }) => !array)
-    .sort((a, b) => +isAskedOfMe(b) - +isAskedOfMe(a) || rateOf(b) - rateOf(a) || a.name.localeCompare(b.name));
+    .sort(
+      (a, b) => +isAskedOfMe(b) - +isAskedOfMe(a) || +isMe(b.owner) - +isMe(a.owner) || rateOf(b) - rateOf(a) || a.name.localeCompare(b.name),
+    );
   return (
     <>
       {idle.length > 0 && (
@@ -100,7 +95,7 @@ const Question = ({ instance }: { instance: Instance }) =>
   ) : null;
 
 function IdleRow({ instance, gpus, since, cost, rate }: IdleRun) {
-  const held = instance.latest_run?.resources.gpu_count ?? gpus;
+  const held = countRunGpus(instance);
   return (
     <li>
       <Avatar user={instance.owner} />
@@ -125,7 +120,7 @@ function IdleRow({ instance, gpus, since, cost, rate }: IdleRun) {
 }
 
 function RunningRow({ instance, showsAsk }: { instance: Instance; showsAsk: boolean }) {
-  const gpus = instance.latest_run?.resources.gpu_count;
+  const gpus = countRunGpus(instance);
   return (
     <li>
       <Avatar user={instance.owner} />

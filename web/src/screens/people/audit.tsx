@@ -8,6 +8,7 @@ import { Copy } from "../../components/copy";
 import { Empty, Failure } from "../../components/placeholders";
 import { Time } from "../../components/time";
 import { readRecentInstances, useNodes } from "../../data";
+import { membersOf } from "../../gangs";
 import { useResource } from "../../live";
 import { findWorkspace } from "../../me";
 import type { AuditRecord, Key } from "../../model";
@@ -122,7 +123,9 @@ function useKnown(): Known {
   const keys = useResource(() => listAll<Key>((page) => api.GET("/berth/v1/keys", { params: { query: page } })), []).value.value ?? [];
   return new Map<string, { name: string; to: string }>([
     ...keys.map(({ id, name, user }) => [id, { name: `key ${name ?? ""} of ${user}`, to: href("people?tab=keys") }] as const),
-    ...instances.map((instance) => [instance.id, { name: instance.name, to: instanceHref(instance) }] as const),
+    ...instances.flatMap((instance) =>
+      [instance, ...membersOf(instance)].map(({ id, name }) => [id, { name, to: instanceHref({ id, kind: instance.kind }) }] as const),
+    ),
     ...nodes.map(({ id, name }) => [id, { name, to: href(`hosts/${id}`) }] as const),
   ]);
 }

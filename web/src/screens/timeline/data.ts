@@ -1,4 +1,5 @@
 // What the timeline reads. Other workspaces cause no events that the user may read, so everything is also polled.
+import { signal } from "@preact/signals";
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import { api, bodyOf, listAll } from "../../api";
 import { readDevices } from "../../data";
@@ -7,20 +8,27 @@ import { eventsOf, useResource } from "../../live";
 import type { Node, Reservation, Timeline } from "../../model";
 import { session } from "../../session";
 import { buildHosts, type Host } from "./blocks";
-import { minute, type Range, type Span, spanOf, stepOf } from "./span";
+import { day, fittingLength, hour, minute, type Range, type Span, spanOf, stepOf } from "./span";
 
 const live = { polls: true, changedBy: eventsOf("run.", "instance.", "node.", "device.", "reservation.") };
 
 /** The number of waiting runs that the timeline reads. */
 export const mostWaiting = 200;
 
+const readQueue = async () =>
+  (await bodyOf(api.GET("/berth/v1/queue", { params: { query: { others: true, whole_gangs: true, limit: mostWaiting } } }))).items;
+
+const usualLength = () => (innerWidth <= 640 ? 12 * hour : 2 * day);
+
+/** The start of the first run in the latest answer that had the whole past of the usual length; Infinity: there was no run. */
+const firstStart = signal(Infinity);
+
+/** Returns the length of the timeline until the user chooses one. A short history gets a short length, so that its runs can be seen. */
+export const defaultLength = () => (firstStart.value < Infinity ? fittingLength(serverTime() - firstStart.value, usualLength()) : usualLength());
+
 export function useTimeline(range: Range) {
   const { resource, answers } = useAnswers(range);
-  const queue = useResource(
-    async () => (await bodyOf(api.GET("/berth/v1/queue", { params: { query: { others: true, limit: mostWaiting } } }))).items,
-    [],
-    live,
-  );
+  const queue = useResource(readQueue, [], live);
   const freeSlices = useFreeSlices(answers?.present);
   const waiting = queue.value.value;
   const { hosts, presentHosts } = useMemo(() => {
@@ -76,6 +84,8 @@ async function readAnswers(range: Range): Promise<Answers> {
   const offset = Date.parse(shown.now) - Date.now();
   clockOffset = Math.abs(offset) > minute ? offset : 0;
   laneCounts.write(shown);
+  if (span.from <= now - usualLength() / 2 && now < span.to)
+    firstStart.value = shown.hosts.flatMap(({ runs }) => runs).reduce((first, { from }) => Math.min(first, Date.parse(from)), Infinity);
   return { shown, present: present ?? shown };
 }
 

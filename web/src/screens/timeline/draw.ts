@@ -300,7 +300,6 @@ class Painter {
     const owner = ownerOf(block);
     const { load, edge } = this.palette(block);
     const framed = { ...box, left: Math.min(box.right - 1, box.left + 1) };
-    // With a pale filling, the expected run of a person with a green colour would look like free time.
     pen.fill(framed, inks.surface, radius);
     pen.inside(framed, radius, () => pen.fill({ ...framed, right: framed.left + 4 }, load));
     pen.frame(framed, isMe(owner) ? inks.accent : edge, isMe(owner) ? 1.5 : 1);

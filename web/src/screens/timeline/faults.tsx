@@ -5,6 +5,7 @@ import { count, inLocalTime, when } from "../../format";
 import { me } from "../../me";
 import type { Outage, Overview } from "../../model";
 import { href } from "../../router";
+import { RepairOffers } from "../hosts/repair";
 import { Advice, AttentionItem, capitalize, countGpus, DialogButton } from "./attention-item";
 import type { Host } from "./blocks";
 import { gpuList } from "./words";
@@ -37,6 +38,7 @@ export function Faults({ faults, status, now }: { faults: Fault[]; status: Overv
               {warnings.length
                 ? warnings.map((warning) => <Advice key={warning.message} {...warning} />)
                 : fault.outage.advice && <Advice message={fault.outage.advice} command={fault.outage.command} />}
+              {fault.outage.kind === "broken" && <RepairOffers node={fault.host.id} gpus={fault.outage.gpus} />}
             </li>
           );
         })}
@@ -47,7 +49,9 @@ export function Faults({ faults, status, now }: { faults: Fault[]; status: Overv
         ))}
       </ul>
       {!me.value?.cluster_admin && faults.length > 0 && (
-        <p>Only a cluster admin can mend GPUs and hosts. New runs get other GPUs meanwhile.</p>
+        <p>
+          {faults.some(({ outage }) => outage.kind !== "broken") && "Only a cluster admin can mend hosts. "}New runs get other GPUs meanwhile.
+        </p>
       )}
     </DialogButton>
   );

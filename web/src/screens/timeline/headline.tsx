@@ -2,6 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { Skeleton } from "../../components/placeholders";
 import { count, when } from "../../format";
+import { joinWaitingGangs } from "../../gangs";
 import type { QueueEntry } from "../../model";
 import { isMe } from "../../people";
 import { href } from "../../router";
@@ -58,7 +59,7 @@ export const Name = ({ to, children }: { to: string | undefined; children: Compo
 
 function ownSentence(hosts: Host[], queue: QueueEntry[], now: number) {
   const running = activeRuns(hosts).filter(({ owner }) => isMe(owner));
-  const waiting = queue.filter(({ user }) => isMe(user));
+  const waiting = joinWaitingGangs(queue).filter(({ user }) => isMe(user));
   if (running.length + waiting.length === 0) return undefined;
   const [run] = running;
   const next =
@@ -118,13 +119,14 @@ function clusterSentence(hosts: Host[], queue: QueueEntry[], now: number) {
     hosts.length > 1 ? hosts.filter(({ free, lanes }) => free === lanes.length).sort((a, b) => freeUntil(b) - freeUntil(a) || 0) : [];
   const running = activeRuns(hosts);
   const ends = running.flatMap(({ ends_by }) => (ends_by ? [Date.parse(ends_by)] : []));
-  const waits = queue.length > 0 && (
+  const waiting = joinWaitingGangs(queue).length;
+  const waits = waiting > 0 && (
     <>
       <b>
-        {count(queue.length, "run")}
+        {count(waiting, "run")}
         {queue.length >= mostWaiting && " or more"}
       </b>{" "}
-      {queue.length === 1 ? "waits" : "wait"}.
+      {waiting === 1 ? "waits" : "wait"}.
     </>
   );
   if (running.length === 0) return waits || "Nothing runs on the GPUs, and nothing waits.";

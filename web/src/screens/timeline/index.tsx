@@ -12,13 +12,13 @@ import { Attention } from "./attention";
 import type { Block, Host } from "./blocks";
 import { Chart } from "./chart";
 import { colouringOf } from "./colouring";
-import { useAllHosts, useReservations, useTimeline } from "./data";
+import { defaultLength, useAllHosts, useReservations, useTimeline } from "./data";
 import { FirstSteps } from "./first-steps";
 import { Headline } from "./headline";
 import { isLarge } from "./layout";
 import { ReservationDialog, Reservations } from "./reservations";
 import { mayAskToReserve, ReserveDialog, type Wish, wishFor } from "./reserve";
-import { day, formatRange, hour, parseRange, type Range, spanOf, zoomed } from "./span";
+import { formatRange, parseRange, type Range, spanOf, zoomed } from "./span";
 import { BlockTable } from "./table";
 import { Tools } from "./tools";
 import { Waiting, WaitingList } from "./waiting";
@@ -128,7 +128,7 @@ export function Home() {
 function useRange() {
   const dragged = useSignal<Range | undefined>(undefined);
   const timer = useRef(0);
-  const settled = parseRange(query("range"), query("from"), innerWidth <= 640 ? 12 * hour : 2 * day);
+  const settled = parseRange(query("range"), query("from"), defaultLength());
   const setRange = (range: Range) => {
     clearTimeout(timer.current);
     setQuery(formatRange(range));

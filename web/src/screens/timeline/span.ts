@@ -45,6 +45,9 @@ export function spanOf({ length, from }: Range, now: number): Span {
   return { from: start, to: start + length };
 }
 
+/** Returns the shortest length, up to a limit, whose past has room for a history of the given age. */
+export const fittingLength = (age: number, limit: number) => zoomLevels.find((level) => level < limit && age <= level / 2) ?? limit;
+
 export const contains = ({ from, to }: Span, time: number) => from <= time && time < to;
 export const overlaps = (a: Span, b: Span) => a.from < b.to && b.from < a.to;
 

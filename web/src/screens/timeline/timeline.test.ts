@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { HostLanes, LaneRun, QueueEntry, Timeline } from "../../model";
 import { type Block, buildHosts, type Host } from "./blocks";
 import { blockAt, boxOf, type Direction, isLarge, layOut, neighbour, visibleBlocks } from "./layout";
-import { day, formatRange, hour, minute, moved, parseRange, snapped, spanOf, stepOf, ticksOf, zoomed } from "./span";
+import { day, fittingLength, formatRange, hour, minute, moved, parseRange, snapped, spanOf, stepOf, ticksOf, zoomed } from "./span";
 
 const now = new Date(2026, 11, 22, 14, 20).getTime();
 const at = (hours: number) => new Date(now + hours * hour).toISOString();
@@ -168,4 +168,10 @@ test("arrow keys reach each block, and stay at the edges", () => {
   current = undefined;
   assert.deepEqual(walk("up", "left", "down", "up"), ["wide", "old", "low", "old"]);
   assert.equal(visibleBlocks(layout, layout.rows[0]).length, 4);
+});
+
+test("a short history gets the shortest length that shows all of it", () => {
+  const lengths = [0, 7.5 * minute, 7.5 * minute + 1, 5 * hour, 13 * hour, 90 * day].map((age) => fittingLength(age, 2 * day));
+  assert.deepEqual(lengths, [15 * minute, 15 * minute, hour, 12 * hour, 2 * day, 2 * day]);
+  assert.equal(fittingLength(day, 12 * hour), 12 * hour);
 });

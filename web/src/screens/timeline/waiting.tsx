@@ -4,6 +4,7 @@ import { withWorkspace } from "../../commands";
 import { Avatar } from "../../components/badges";
 import { Section } from "../../components/sections";
 import { count, inLocalTime, span, when } from "../../format";
+import { joinWaitingGangs, type WaitingJob } from "../../gangs";
 import type { QueueEntry } from "../../model";
 import { colour, isMe, youOr } from "../../people";
 import { query, setQuery } from "../../router";
@@ -14,22 +15,22 @@ import { type Layout, xOf } from "./layout";
 import { clamp } from "./span";
 import { anotherWorkspace, entryHref, needsOf } from "./words";
 
-/** A waiting run, or the first of the members of an array, which stands for all members. */
-type Line = QueueEntry & { runs: number };
+/** A waiting run or gang, or the first of the members of an array, which stands for all members. */
+type Line = WaitingJob & { runs: number };
 
 const mostLines = 8;
 
 /** Returns the first lines and the user's own lines, or all lines, and the number of runs that these lines leave out. */
 function linesOf(queue: QueueEntry[], isComplete: boolean) {
   const lines = new Map<string, Line>();
-  queue.forEach((entry, at) => {
+  joinWaitingGangs(queue).forEach((entry, at) => {
     const key = entry.array ? `${entry.workspace} ${entry.array}` : String(at);
     const line = lines.get(key) ?? { ...entry, runs: 0 };
     lines.set(key, { ...line, runs: line.runs + 1 });
   });
   const all = [...lines.values()];
   const shown = isComplete ? all : all.filter((line, at) => at < mostLines || isMe(line.user)).slice(0, 2 * mostLines);
-  return { shown, more: queue.length - shown.reduce((sum, { runs }) => sum + runs, 0) };
+  return { shown, more: queue.length - shown.reduce((sum, { runs, members }) => sum + runs * members, 0) };
 }
 
 const nameOf = (line: Line) =>

@@ -1,5 +1,6 @@
 // What the timeline says about a block, in labels, in the tooltip and in the table.
 import { count, gpuName, inLocalTime, listOf, money, span, when } from "../../format";
+import type { WaitingJob } from "../../gangs";
 import type { LaneRun, Outage, QueueEntry } from "../../model";
 import { youOr } from "../../people";
 import { href, instanceHref } from "../../router";
@@ -22,8 +23,9 @@ export function hardwareOf({ lanes }: Host): string {
   return types.size === 1 && lanes[0].type ? `${lanes.length} × ${[...types][0]}` : count(lanes.length, "GPU");
 }
 
-/** Returns what a waiting run needs, such as "2 × H100". */
-export function needsOf({ resources: { gpu_count: gpus, gpu_type: type } }: QueueEntry): string {
+/** Returns what a waiting run or a whole gang needs, such as "2 × H100". */
+export function needsOf({ members, resources: { gpu_count = 0, gpu_type: type } }: WaitingJob): string {
+  const gpus = members * gpu_count;
   if (!gpus) return "no GPU";
   return type ? `${gpus}\u00a0×\u00a0${gpuName(type)}` : count(gpus, "GPU");
 }

@@ -1,0 +1,133 @@
+// The repair of a broken GPU: a button for cluster admins, and for all others whom to ask.
+import { useSignal } from "@preact/signals";
+import { api, bodyOf } from "../../api";
+import { quote } from "../../commands";
+import { Confirm } from "../../components/confirm";
+import { Action, Dialog } from "../../components/controls";
+import { Command } from "../../components/copy";
+import { Empty, Problem, Skeleton } from "../../components/placeholders";
+import { toast } from "../../components/toasts";
+import { useDevices, useNodes } from "../../data";
+import { listOf } from "../../format";
+import { isInRepair } from "../../gpus";
+import { now } from "../../live";
+import { mayManageCluster, me } from "../../me";
+import type { Device, Node } from "../../model";
+import { Affected, Deadline, deadlineFlag } from "./drain";
+import { isRepairable, needsReboot, runsInTheWay } from "./repair-effect";
+
+const paramsOf = ({ uuid }: Device) => ({ params: { path: { uuid } } });
+
+/** Shows nothing for a GPU that needs no repair. */
+export function RepairOffer({ device }: { device: Device }) {
+  const isOpen = useSignal(false);
+  if (!isRepairable(device) || !me.value) return null;
+  if (!mayManageCluster()) return <span class="soft">Ask a cluster admin to repair it.</span>;
+  return (
+    <>
+      <button type="button" class="small" aria-label={`Repair ${device.name}…`} onClick={() => (isOpen.value = true)}>
+        Repair…
+      </button>
+      {isOpen.value && <RepairDialog device={device} onClose={() => (isOpen.value = false)} />}
+    </>
+  );
+}
+
+/** The offers for some GPUs of a host, given by their indexes. */
+export function RepairOffers({ node, gpus }: { node: string; gpus: number[] }) {
+  const broken = (useDevices(node).value.value ?? []).filter((device) => gpus.includes(device.index) && isRepairable(device));
+  return (
+    <>
+      {broken.slice(0, mayManageCluster() ? undefined : 1).map((device) => (
+        <div key={device.uuid}>
+          <RepairOffer device={device} /> {mayManageCluster() && broken.length > 1 && `GPU ${device.index}`}
+        </div>
+      ))}
+    </>
+  );
+}
+
+function RepairDialog({ device, onClose }: { device: Device; onClose: () => void }) {
+  const [nodes, devices] = [useNodes(), useDevices(device.node)];
+  const node = nodes.value.value?.find(({ id }) => id === device.node);
+  const isOnlyServer = node?.role === "server" && nodes.value.value!.filter(({ role }) => role === "server").length === 1;
+  return (
+    <Dialog title={`Repair ${device.name}`} onClose={onClose}>
+      <div class="content">
+        <Problem of={nodes.error.value ? nodes : devices} />
+        {node && devices.value.value ? (
+          <RepairForm device={device} devices={devices.value.value} node={node} isOnlyServer={isOnlyServer} onClose={onClose} />
+        ) : (
+          <Skeleton width="100%" height={160} />
+        )}
+      </div>
+    </Dialog>
+  );
+}
+
+interface FormProps {
+  device: Device;
+  devices: Device[];
+  node: Node;
+  isOnlyServer: boolean;
+  onClose: () => void;
+}
+
+function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps) {
+  const seconds = useSignal(Infinity);
+  const allowsReboot = useSignal(false);
+  const reboot = allowsReboot.value || needsReboot(device);
+  const order = device.repair_order;
+  const services = order?.step === "failed" && order.needed_services ? [...(order.stop_services ?? []), ...order.needed_services] : [];
+  const runs = runsInTheWay(device, devices, node, reboot);
+  const deadline = seconds.value < Infinity && runs.length > 0 ? seconds.value : undefined;
+  const repair = async () => {
+    const body = { reboot, deadline_seconds: deadline, stop_services: services };
+    await bodyOf(api.POST("/berth/v1/devices/{uuid}/repair", { ...paramsOf(device), body }));
+    toast(`The repair of ${device.name} has begun.`);
+    onClose();
+  };
+  const flags = [reboot && "--reboot", deadline !== undefined && deadlineFlag(deadline), services.length && `--stop ${quote(services.join())}`];
+  return (
+    <>
+      <p>
+        {needsReboot(device)
+          ? `Only a reboot repairs this fault. berth waits until no run is on ${node.name}, reboots the host, and tests the GPU.`
+          : "berth waits until no run uses the GPU, resets the GPU, and tests it. A reset removes the MIG slices of the GPU."}
+        {services.length > 0 && ` During the reset, berth stops ${listOf(services)}.`}
+        {reboot && isOnlyServer && ` ${node.name} is the only server: during its reboot, the cluster doesn't answer.`}
+      </p>
+      {!needsReboot(device) && (
+        <label class="check">
+          <input type="checkbox" checked={reboot} onChange={() => (allowsReboot.value = !reboot)} />
+          Reboot the host if the reset doesn't help
+        </label>
+      )}
+      {reboot && !needsReboot(device) && <p class="soft">The runs on the other GPUs are in the way only if the host is rebooted.</p>}
+      {runs.length === 0 && <Empty>No run is in the way, so the repair stops no run.</Empty>}
+      {runs.length > 0 && <Deadline seconds={seconds} mayWait />}
+      {runs.length > 0 && <Affected runs={runs} deadline={now.value + seconds.value * 1000} />}
+      <footer>
+        <Command text={["berth device repair", quote(device.name ?? device.uuid), ...flags].filter(Boolean).join(" ")} />
+        <Action kind="danger" run={repair}>
+          Repair {device.name}
+        </Action>
+      </footer>
+    </>
+  );
+}
+
+/** Ends a repair in progress, or lets runs use a GPU whose repair has failed. */
+export function CancelRepair({ device }: { device: Device }) {
+  if (!mayManageCluster() || !(isInRepair(device) || device.repair_order?.step === "failed")) return null;
+  return (
+    <Confirm
+      text="Cancel the repair…"
+      title="Cancel the repair?"
+      command={`berth device repair ${quote(device.name ?? device.uuid)} --cancel`}
+      run={() => bodyOf(api.POST("/berth/v1/devices/{uuid}/cancel-repair", paramsOf(device)))}
+    >
+      New runs can use the GPU again, unless it still has a fault.
+    </Confirm>
+  );
+}
