@@ -81,3 +81,15 @@ func (a *Agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 		return a.Server.CopyTo(ctx, run, dir, r)
 	})
 }
+
+// SaveImage implements model.NodeService. A start, a move or a deletion of the volume ends a file container, and so the save.
+func (a *Agent) SaveImage(ctx context.Context, order model.SaveOrder) (saved model.SavedImage, err error) {
+	err = a.files.Use(ctx, order.Container, func(ctx context.Context) error {
+		if err := (hostRuns{a}).CheckRunning(ctx, order.Container); err != nil {
+			return err
+		}
+		saved, err = a.SaveContainer(ctx, order)
+		return err
+	})
+	return saved, err
+}

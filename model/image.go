@@ -91,6 +91,32 @@ type PullImageRequest struct {
 	Node      string `json:"node,omitempty" doc:"id or host name; default: the host that answers"`
 }
 
+// SaveImageRequest saves the changes that an instance has made to the files of its image, as an image of the caller.
+type SaveImageRequest struct {
+	Reference string `json:"reference" required:"true" doc:"name of the new image, such as env:1; replaces the caller's image of this name"`
+}
+
+// GiveImageRequest lets all members of a workspace use an image of the caller.
+type GiveImageRequest struct {
+	Reference string `json:"reference" required:"true" doc:"name of an image that the caller has saved or imported"`
+}
+
+// SaveOrder tells a node to save the root file system of a container as an image.
+type SaveOrder struct {
+	Container string      `json:"container"` // id of a run, or a result of NodeService.OpenDisk
+	Owner     oci.Scope   `json:"owner"`     // of the instance
+	Base      ImageSource `json:"-"`         // the image of the container, with its digest
+	Name      string      `json:"name"`      // of the new image, with its scope
+	Needed    []string    `json:"needed"`    // as for NodeService.ImportImage
+}
+
+// SavedImage is the result of a SaveOrder.
+type SavedImage struct {
+	Image    NodeImage `json:"image"`
+	Logins   []string  `json:"logins"`   // files and directories with logins that were left out
+	Packages []string  `json:"packages"` // directories with installed packages, relative to the data directory
+}
+
 // PullEvent is one line of the answer to a PullImageRequest. All lines but the last have
 // Progress; the last line has Image or Error.
 type PullEvent struct {

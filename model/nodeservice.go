@@ -18,6 +18,10 @@ import (
 type NodeService interface {
 	// ImportImage stores the images of an OCI archive on the node. needed has the digests of images that instances need.
 	ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) ([]NodeImage, error)
+	// SaveImage stores the root file system of a container as an image.
+	SaveImage(ctx context.Context, order SaveOrder) (SavedImage, error)
+	// GiveImage gives the image of a member a second name, which has the scope of the workspace. needed is as for ImportImage.
+	GiveImage(ctx context.Context, reference, name string, needed ...string) (NodeImage, error)
 	// PullImage pulls an image from its registry. progress may be nil.
 	PullImage(ctx context.Context, source ImageSource, progress func(oci.PullProgress)) (NodeImage, error)
 	// ResolveImage asks the registry for the current digest of an image reference.

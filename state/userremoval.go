@@ -170,6 +170,9 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 		if n := *old; n.Owner == user {
 			n.Owner = model.FormerUserPrefix + user
 			imageNames.Put(r, &n)
+		} else if n.User == user { // the workspace keeps a given image, and a later user with this name can't replace it
+			n.User = model.FormerUserPrefix + user
+			imageNames.Put(r, &n)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/url"
 
 	"berth/internal/stream"
 	"berth/model"
@@ -44,8 +45,19 @@ func (r *progressReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// RemoveImage removes an image's reference from a node; an empty node is the daemon's host. owner is the
-// user to whom the image belongs; empty: the caller, or else the workspace or the cluster.
+// SaveImage saves what is installed in an instance as an image of the caller. instance is an id or a name. OnNotice gets
+// what the image lacks.
+func (c *Client) SaveImage(ctx context.Context, instance string, r model.SaveImageRequest) (*model.ImageOnNode, error) {
+	return requestObject[model.ImageOnNode](ctx, c, request{method: http.MethodPost, path: "/instances/" + url.PathEscape(instance) + "/image", body: r})
+}
+
+// GiveImage lets all members of the workspace use an image of the caller. The result has the name that they use.
+func (c *Client) GiveImage(ctx context.Context, r model.GiveImageRequest) (*model.ImageOnNode, error) {
+	return requestObject[model.ImageOnNode](ctx, c, request{method: http.MethodPost, path: "/images/give", body: r})
+}
+
+// RemoveImage removes an image's reference from a node. An empty node means all nodes, and the daemon's host for an image of
+// the cluster. owner is the user to whom the image belongs; empty: the caller, or else the workspace or the cluster.
 func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string) error {
 	return c.do(ctx, request{method: http.MethodDelete, path: "/images",
 		query: params{"reference": reference, "owner": owner, "node": node}})

@@ -307,6 +307,7 @@ func bodyOf(route string) string {
 // authorityBodies are valid bodies of the routes for which {} isn't valid.
 var authorityBodies = map[string]string{
 	api.BasePath + "/cluster PATCH": `{"name":"lab"}`, api.BasePath + "/cluster/kill-switch POST": `{"active":true}`,
+	api.BasePath + "/images/give POST": `{"reference":"env"}`, api.BasePath + "/instances/{id}/image POST": `{"reference":"env"}`,
 	api.BasePath + "/images/prefetch POST": `{"reference":"demo"}`,
 	api.BasePath + "/images/pull POST":     `{"reference":"demo"}`, api.BasePath + "/instances POST": `{"name":"new","template":{"name":"demo"}}`,
 	api.BasePath + "/instances/{id} PATCH":     `{"to_be_deleted_at":"2030-01-01T00:00:00Z"}`,

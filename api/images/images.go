@@ -35,6 +35,8 @@ func Register(r *api.Router) {
 	api.AddRoute(r, "POST /images/prefetch", "prefetch-image", "Get an image onto several nodes before runs need the image", prefetchImage,
 		api.ReturnContent("one PrefetchEvent per line; the last line of each node contains the image or the error",
 			api.NDJSON, api.SchemaOf[model.PrefetchEvent](r)))
+	api.AddObject(r, "POST /images/give", "give-image",
+		"Let all members of the workspace use an image of the caller, under a name such as anna.berth/env", giveImage, api.ReturnCreated)
 	api.AddRoute(r, "DELETE /images", "remove-image", "Remove an image from a node", removeImage)
 	registerRegistries(r)
 }

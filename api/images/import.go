@@ -42,11 +42,8 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 	// The zero scope is the whole cluster. Only cluster admins import there, and the limits below don't apply to them.
 	body := in.Upload()
 	if scope != (oci.Scope{}) {
-		if err := checkOtherWorkspaces(v, node, scope.Workspace); err != nil {
-			return nil, err
-		}
 		body.HasMinRate = true
-		release, err := v.Acquire(ctx, "imports of "+v.Caller.User, maxImportsPerUser)
+		release, err := admitImport(ctx, v, node, scope.Workspace)
 		if err != nil {
 			return nil, err
 		}
@@ -75,6 +72,14 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 // maxImportsPerUser limits the concurrent imports of one user at each server. A node accepts only a few imports at a
 // time. The limit is per user and not per workspace, because a user can have many workspaces.
 const maxImportsPerUser = 2
+
+// admitImport checks whether the caller may add an image of a workspace to a node now. release must be called afterwards.
+func admitImport(ctx context.Context, v *api.View, node *model.Node, workspace string) (release func(), err error) {
+	if err := checkOtherWorkspaces(v, node, workspace); err != nil {
+		return nil, err
+	}
+	return v.Acquire(ctx, "imports of "+v.Caller.User, maxImportsPerUser)
+}
 
 // nameImages stores the mapping from image name to digest in the state, for a scope (cluster, workspace or member). The
 // names and digests must come from an archive that a server has read. If the state refuses the names, for example

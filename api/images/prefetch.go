@@ -134,6 +134,17 @@ func prefetchOnNode(ctx context.Context, v *api.View, node *model.Node, before [
 	return pullAndAwait(ctx, v, node, agent, source, write)
 }
 
+// SourceWithPass returns the source from which a node gets the image of a spec for an owner, without a run.
+func SourceWithPass(v *api.View, node string, spec *model.RunSpec, owner oci.Scope) (model.ImageSource, error) {
+	source, err := Source(v, spec.Image)
+	if err != nil {
+		return source, err
+	}
+	source.Digest, source.Scope = spec.ImageDigest, v.ImportScope(spec.ImageDigest, owner)
+	source.Pass, err = NewPass(v, node, source, owner)
+	return source, err
+}
+
 // NewPass lets a node copy an image from other nodes without a run. The nodes "before" are getting the image already.
 func NewPass(v *api.View, node string, source model.ImageSource, owner oci.Scope, before ...*model.Node) (*model.SealedSecret, error) {
 	pass := model.ImagePass{Node: node, Image: source.Reference, Digest: source.Digest, Owner: owner, ExpiresAt: time.Now().Add(passLifetime)}

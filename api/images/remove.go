@@ -1,6 +1,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -17,17 +18,21 @@ type removeImageInput struct {
 	api.Scope
 	Reference string `query:"reference" required:"true" doc:"such as python:3.12"`
 	Owner     string `query:"owner" doc:"user to whom the image belongs; absent: the caller, then the workspace"`
-	Node      string `query:"node" doc:"id or host name; absent: the host that receives the request"`
+	Node      string `query:"node" doc:"id or host name; absent: all nodes, and for an image of the cluster the host that receives the request"`
 }
 
-// removeImage removes an image from a node. If no other node has an image of this name, removeImage also deletes the
+// removeImage removes an image from nodes. If no other node has an image of this name, removeImage also deletes the
 // name from the state.
 func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struct{}, error) {
 	node, agent, err := findImageAgent(v, in.Node)
 	if err != nil {
 		return nil, err
 	}
-	scope, err := removalScope(v, node, in.Reference, in.Ref(), in.Owner)
+	nodes, err := v.SelectNodes(in.Node)
+	if err != nil {
+		return nil, err
+	}
+	scope, err := removalScope(v, node, nodes, in)
 	if err != nil {
 		return nil, err
 	}
@@ -35,33 +40,52 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 	if err != nil { // another program has stored the image under a name that berth doesn't use
 		return nil, agent.RemoveImage(ctx, in.Reference)
 	}
-	stored := storedNameToRemove(node, scope, in.Reference, reference)
-	if err := checkNotAwaited(v, v.ImageName(scope.StoredName(reference.String())), node, stored); err != nil {
+	stored, holders := findInScope(nodes, scope, in.Reference)
+	if scope == (oci.Scope{}) {
+		stored, holders = clusterImageName(node, in.Reference, reference), []*model.Node{node}
+	}
+	if err := checkNotAwaited(v, v.ImageName(scope.StoredName(reference.String())), holders, stored); err != nil {
 		return nil, err
 	}
-	if err := agent.RemoveImage(ctx, stored); err != nil {
+	if err := removeFromNodes(ctx, v, holders, stored); err != nil {
 		return nil, err
 	}
 	latest, err := v.Service.Cluster.Consistent(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if isOnOtherNode(latest, node, scope, reference) || latest.ImageName(scope.StoredName(reference.String())) == nil {
+	if isOnOtherNode(latest, holders, scope, reference) || latest.ImageName(scope.StoredName(reference.String())) == nil {
 		return nil, nil
 	}
 	_, err = v.Propose(ctx, setImageNames(scope, []state.NamedImage{{Reference: in.Reference}})) // no digest: deletes the name
 	return nil, err
 }
 
+// removeFromNodes goes on after an error of a node, and returns the first error.
+func removeFromNodes(ctx context.Context, v *api.View, nodes []*model.Node, stored string) (first error) {
+	for _, n := range nodes {
+		agent, err := v.Service.Cluster.Node(n.ID)
+		if err == nil {
+			err = agent.RemoveImage(ctx, stored)
+		}
+		first = cmp.Or(first, err)
+	}
+	return first
+}
+
+func hasNode(nodes []*model.Node, id string) bool {
+	return slices.ContainsFunc(nodes, func(n *model.Node) bool { return n.ID == id })
+}
+
 // checkNotAwaited refuses to remove the last copy of an imported image that a pending instance needs. name is nil if the
-// image wasn't imported. stored is the name of the copy on the node.
-func checkNotAwaited(v *api.View, name *model.ImageName, node *model.Node, stored string) error {
+// image wasn't imported. stored is the name of the copies on the nodes.
+func checkNotAwaited(v *api.View, name *model.ImageName, nodes []*model.Node, stored string) error {
 	if name == nil {
 		return nil
 	}
 	for n := range v.Nodes() {
 		if slices.ContainsFunc(n.Images, func(i model.NodeImage) bool {
-			return i.Digest == name.Digest && (n.ID != node.ID || i.Reference != stored)
+			return i.Digest == name.Digest && (!hasNode(nodes, n.ID) || i.Reference != stored)
 		}) {
 			return nil
 		}
@@ -75,12 +99,9 @@ func checkNotAwaited(v *api.View, name *model.ImageName, node *model.Node, store
 	return nil
 }
 
-// storedNameToRemove returns the name under which a node has stored an image. For images of the whole cluster, the
+// clusterImageName returns the name under which a node has stored an image of the whole cluster. The
 // node may have stored "demo" where the user wrote "demo:latest", or the reverse.
-func storedNameToRemove(node *model.Node, scope oci.Scope, typed string, reference oci.Reference) string {
-	if scope != (oci.Scope{}) {
-		return scope.StoredName(reference.String())
-	}
+func clusterImageName(node *model.Node, typed string, reference oci.Reference) string {
 	found := typed
 	for _, image := range node.Images {
 		if image.Reference == typed {
@@ -93,8 +114,8 @@ func storedNameToRemove(node *model.Node, scope oci.Scope, typed string, referen
 	return found
 }
 
-// isOnOtherNode reports whether a node other than the given node has an image with this reference in a scope.
-func isOnOtherNode(v state.View, node *model.Node, scope oci.Scope, reference oci.Reference) bool {
+// isOnOtherNode reports whether a node other than the given nodes has an image with this reference in a scope.
+func isOnOtherNode(v state.View, nodes []*model.Node, scope oci.Scope, reference oci.Reference) bool {
 	isSame := func(has model.NodeImage) bool {
 		if scope == (oci.Scope{}) { // another program may have stored the image under a short name
 			return isSameReference(has.Reference, reference)
@@ -102,7 +123,7 @@ func isOnOtherNode(v state.View, node *model.Node, scope oci.Scope, reference oc
 		return has.Reference == scope.StoredName(reference.String())
 	}
 	for n := range v.Nodes() {
-		if n.ID != node.ID && slices.ContainsFunc(n.Images, isSame) {
+		if !hasNode(nodes, n.ID) && slices.ContainsFunc(n.Images, isSame) {
 			return true
 		}
 	}

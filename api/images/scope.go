@@ -27,15 +27,23 @@ func importScope(v *api.View, workspaceRef string) (oci.Scope, error) {
 		return oci.Scope{}, nil
 	}
 	w, err := v.FindWorkspace(workspaceRef)
+	if err == nil {
+		err = checkNotArchived(w)
+	}
 	switch {
 	case err != nil:
 		return oci.Scope{}, err
-	case w.IsArchived():
-		return oci.Scope{}, model.Errorf(model.CodeWorkspaceArchived, "workspace %s is archived: nothing can start in it", w.Slug)
 	case v.CanManage(w.ID):
 		return oci.Scope{Workspace: w.ID}, nil
 	}
 	return oci.Scope{Workspace: w.ID, Owner: v.Caller.User}, nil
+}
+
+func checkNotArchived(w *model.Workspace) error {
+	if w.IsArchived() {
+		return model.Errorf(model.CodeWorkspaceArchived, "workspace %s is archived: nothing can start in it", w.Slug)
+	}
+	return nil
 }
 
 // maxWorkspacesPerUser limits how many workspaces of the same creator may have imported images on one node. Each
@@ -62,15 +70,16 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 		Advise("remove the images of one (`berth image rm IMAGE`), or ask a cluster admin to import the image")
 }
 
-// removalScope returns the scope of the image that the caller wants to remove from a node. With an owner, it is
-// the image of this user. Otherwise it is the caller's own image, or else the image of the workspace; for
-// cluster admins, an image of the cluster comes first.
-func removalScope(v *api.View, n *model.Node, reference, workspaceRef, owner string) (oci.Scope, error) {
+// removalScope returns the scope of the image that the caller wants to remove. With an owner, it is the image of this user.
+// Otherwise it is the caller's own image, or else the image of the workspace; for cluster admins, an image of the cluster
+// comes first. Images of the cluster are looked for on n, and the others on all of nodes.
+func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeImageInput) (oci.Scope, error) {
+	reference, owner := in.Reference, in.Owner
 	isOfCluster := slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == reference })
 	if v.IsClusterAdmin() && owner == "" && isOfCluster {
 		return oci.Scope{}, nil
 	}
-	w, err := v.FindWorkspace(workspaceRef)
+	w, err := v.FindWorkspace(in.Ref())
 	if err != nil {
 		return oci.Scope{}, err
 	}
@@ -79,30 +88,36 @@ func removalScope(v *api.View, n *model.Node, reference, workspaceRef, owner str
 		scopes = scopesOf(w.ID, v.Caller.User)[:2]
 	}
 	for _, scope := range scopes {
-		stored := storedNameInScope(n, scope, reference)
+		stored, _ := findInScope(nodes, scope, reference)
 		name := cmp.Or(v.ImageName(stored), &model.ImageName{Workspace: scope.Workspace, Owner: scope.Owner})
 		if stored != "" && (owner != "" || name.Owner == scope.Owner) { // the owners differ for the image of a removed user
+			if scope.Owner == "" && v.IsGiverOf(v.Caller.User, w.ID, reference) {
+				return scope, nil
+			}
 			return scope, v.CheckOwner(name)
 		}
 	}
 	if v.IsClusterAdmin() && owner == "" {
 		return oci.Scope{}, nil
 	}
-	return oci.Scope{}, model.Errorf(model.CodeNotFound, "workspace %s has no image %s on node %s", w.Slug, reference, n.Name).
+	if in.Node != "" {
+		reference += " on node " + n.Name
+	}
+	return oci.Scope{}, model.Errorf(model.CodeNotFound, "workspace %s has no image %s", w.Slug, reference).
 		Advise("`berth image ls` shows the images, and whose they are")
 }
 
-// storedNameInScope returns the name under which a node stores an image of a scope; empty: the node lacks the image.
-func storedNameInScope(n *model.Node, scope oci.Scope, reference string) string {
+// findInScope returns those of the nodes that have an image of a scope, and the name under which they store the image;
+// empty: no node has the image.
+func findInScope(nodes []*model.Node, scope oci.Scope, reference string) (stored string, holders []*model.Node) {
 	parsed, err := oci.ParseReference(reference)
-	if err != nil {
-		return ""
+	name := scope.StoredName(parsed.String())
+	for _, n := range nodes {
+		if err == nil && slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == name }) {
+			stored, holders = name, append(holders, n)
+		}
 	}
-	stored := scope.StoredName(parsed.String())
-	if !slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == stored }) {
-		return ""
-	}
-	return stored
+	return stored, holders
 }
 
 // Visible returns the images of a node that the caller may see, with their owners. Images of other members

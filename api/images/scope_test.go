@@ -46,7 +46,9 @@ func TestRemovalScope(t *testing.T) {
 	anns := oci.Scope{Workspace: w, Owner: "ann"}
 	n := &model.Node{Images: []model.NodeImage{{Reference: labImage}, {Reference: anns.StoredName(labImage)}}}
 	for owner, want := range map[string]oci.Scope{"": {}, "ann": anns, "bob": {}} {
-		got, err := removalScope(viewAs(c, "root", model.RoleClusterAdmin), n, labImage, w, owner)
+		v := viewAs(c, "root", model.RoleClusterAdmin)
+		v.Chosen = v.Workspace(w)
+		got, err := removalScope(v, n, []*model.Node{n}, &removeImageInput{Reference: labImage, Owner: owner})
 		if got != want || (err != nil) != (owner == "bob") {
 			t.Errorf("the image of %q: %+v, %v", owner, got, err)
 		}
@@ -54,7 +56,7 @@ func TestRemovalScope(t *testing.T) {
 	reference, _ := oci.ParseReference(labImage)
 	c.Report(model.Report{Images: &[]model.NodeImage{{Reference: anns.StoredName(labImage), Digest: apitest.Digest}}})
 	for scope, want := range map[oci.Scope]bool{anns: true, {Workspace: w}: false, {}: false} {
-		if got := isOnOtherNode(c.View(), &model.Node{ID: "other"}, scope, reference); got != want {
+		if got := isOnOtherNode(c.View(), []*model.Node{{ID: "other"}}, scope, reference); got != want {
 			t.Errorf("another node has the image in scope %+v: %t", scope, got)
 		}
 	}

@@ -28,6 +28,14 @@ func (a *agent) ImportImage(ctx context.Context, archive io.Reader, name string,
 	return images, err
 }
 
+func (a *agent) SaveImage(ctx context.Context, order model.SaveOrder) (model.SavedImage, error) {
+	return ask[model.SavedImage](ctx, a, pathSave, saveRequest{order, toWire(order.Base)})
+}
+
+func (a *agent) GiveImage(ctx context.Context, reference, name string, needed ...string) (model.NodeImage, error) {
+	return ask[model.NodeImage](ctx, a, pathGive, giveRequest{reference, name, needed})
+}
+
 func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error {
 	return a.upload(ctx, pathCopyTo, url.Values{"run": {run}, "dir": {dir}}, r, &empty{})
 }

@@ -10,6 +10,8 @@ import (
 // Paths of an agent.
 const (
 	pathImport      = "/agent/import"
+	pathSave        = "/agent/save-image"
+	pathGive        = "/agent/give-image"
 	pathPull        = "/agent/pull"
 	pathResolve     = "/agent/resolve"
 	pathRemove      = "/agent/remove"
@@ -91,6 +93,15 @@ type (
 	diskRequest struct {
 		Disk  model.StoredDisk `json:"disk"`
 		Image imageSource      `json:"image"`
+	}
+	saveRequest struct {
+		Order model.SaveOrder `json:"order"`
+		Base  imageSource     `json:"base"`
+	}
+	giveRequest struct {
+		Reference string   `json:"reference"`
+		Name      string   `json:"name"`
+		Needed    []string `json:"needed"`
 	}
 	blobRequest struct {
 		Blob   oci.Blob `json:"blob"`

@@ -21,18 +21,6 @@ import (
 // that only servers can send requests.
 func ServeAgent(agent model.NodeService) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle(pathImport, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) ([]model.NodeImage, error) {
-		return agent.ImportImage(ctx, archive, q.Get("name"), q["needed"]...)
-	}))
-	mux.Handle(pathPull, handleDownload(func(ctx context.Context, in imageSource, w io.Writer) error { return pull(ctx, agent, in.source(), w) }))
-	mux.Handle(pathResolve, Handle(func(ctx context.Context, in imageSource) (string, error) { return agent.ResolveImage(ctx, in.source()) }))
-	mux.Handle(pathRemove, Handle(func(ctx context.Context, reference string) (empty, error) {
-		return empty{}, agent.RemoveImage(ctx, reference)
-	}))
-	mux.Handle(pathPulling, Handle(func(_ context.Context, run string) (pullingAnswer, error) {
-		progress, pulling := agent.Pulling(run)
-		return pullingAnswer{progress, pulling}, nil
-	}))
 	mux.Handle(pathVerify, Handle(func(ctx context.Context, in model.VerifyNodeRequest) ([]model.DeviceVerification, error) {
 		return agent.VerifyGPUs(ctx, in)
 	}))
@@ -74,9 +62,32 @@ func ServeAgent(agent model.NodeService) http.Handler {
 	mux.Handle(pathCopyTo, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (empty, error) {
 		return empty{}, agent.CopyTo(ctx, q.Get("run"), q.Get("dir"), archive)
 	}))
+	serveImages(mux, agent)
 	serveDisks(mux, agent)
 	serveKeptCopies(mux, agent)
 	return mux
+}
+
+func serveImages(mux *http.ServeMux, agent model.NodeService) {
+	mux.Handle(pathImport, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) ([]model.NodeImage, error) {
+		return agent.ImportImage(ctx, archive, q.Get("name"), q["needed"]...)
+	}))
+	mux.Handle(pathPull, handleDownload(func(ctx context.Context, in imageSource, w io.Writer) error { return pull(ctx, agent, in.source(), w) }))
+	mux.Handle(pathResolve, Handle(func(ctx context.Context, in imageSource) (string, error) { return agent.ResolveImage(ctx, in.source()) }))
+	mux.Handle(pathRemove, Handle(func(ctx context.Context, reference string) (empty, error) {
+		return empty{}, agent.RemoveImage(ctx, reference)
+	}))
+	mux.Handle(pathPulling, Handle(func(_ context.Context, run string) (pullingAnswer, error) {
+		progress, pulling := agent.Pulling(run)
+		return pullingAnswer{progress, pulling}, nil
+	}))
+	mux.Handle(pathSave, Handle(func(ctx context.Context, in saveRequest) (model.SavedImage, error) {
+		in.Order.Base = in.Base.source()
+		return agent.SaveImage(ctx, in.Order)
+	}))
+	mux.Handle(pathGive, Handle(func(ctx context.Context, in giveRequest) (model.NodeImage, error) {
+		return agent.GiveImage(ctx, in.Reference, in.Name, in.Needed...)
+	}))
 }
 
 // handleUpload is Handle for a request with its arguments in the URL, and with bytes as its body.

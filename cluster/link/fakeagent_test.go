@@ -124,6 +124,14 @@ func (a *fakeAgent) Dial(ctx context.Context, _ string, port int) (model.Stream,
 	return conn.(*net.TCPConn), nil
 }
 
+func (a *fakeAgent) SaveImage(_ context.Context, order model.SaveOrder) (model.SavedImage, error) {
+	return model.SavedImage{Image: model.NodeImage{Reference: order.Name}, Logins: []string{order.Base.Login.Password.Reveal()}}, nil
+}
+
+func (a *fakeAgent) GiveImage(_ context.Context, _, name string, _ ...string) (model.NodeImage, error) {
+	return model.NodeImage{Reference: name}, nil
+}
+
 func (a *fakeAgent) OpenDisk(_ context.Context, disk model.StoredDisk) (string, error) {
 	if disk.Image.Login == nil {
 		return "", errComplete

@@ -7,6 +7,7 @@
 //   - gang: prepares a member of a gang for SSH, then becomes its PID 1
 //   - log: writes the container's output; containerd's shim starts it
 //   - guard: ends runs at their deadline (package guard)
+//   - layer: reads the changes of a container for a saved image; berthd starts it (package layerdiff)
 //   - pause, list, tar-out, tar-in, sshd, ssh: tools for images that lack them
 //   - terminal, terminal-holder: a terminal of the web page that outlives its connection
 //   - sh, user, diagnose: tasks that need the files of a running container, which berthd doesn't read
@@ -26,6 +27,7 @@ import (
 	"berth/internal/pid1"
 	"berth/internal/sshd"
 	"berth/internal/terminal"
+	"berth/runtime/containerd/layerdiff"
 	"berth/runtime/diagnose"
 )
 
@@ -60,6 +62,7 @@ const usage = `usage:
                                                without a command: end the terminal
   berth-helper guard --dir D --socket S [--daemon]
                                                end the processes of runs when their time is over
+  berth-helper layer REQUEST                   write the changes of a container to stdout as a layer
   berth-helper version`
 
 func main() {
@@ -84,6 +87,13 @@ func run(args []string) int {
 		}
 	case len(args) == 2 && args[0] == "log":
 		return logwriter.Run(args[1])
+	}
+	return runTool(args)
+}
+
+// runTool runs the commands that aren't a part of the start of a container.
+func runTool(args []string) int {
+	switch {
 	case len(args) == 1 && args[0] == "pause":
 		return pid1.Pause("waiting for SIGTERM")
 	case len(args) == 2 && args[0] == "pause":
@@ -117,6 +127,8 @@ func run(args []string) int {
 		return exitCodeOf(terminal.RunHolder(args[1], args[2], args[3:]))
 	case len(args) > 1 && args[0] == "guard":
 		return exitCodeOf(runGuard(args[1:]))
+	case len(args) == 2 && args[0] == "layer":
+		return exitCodeOf(layerdiff.Run(args[1]))
 	case len(args) == 1 && args[0] == "version":
 		fmt.Println(version)
 		return 0

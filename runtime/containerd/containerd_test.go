@@ -212,6 +212,7 @@ func TestSuite(t *testing.T) {
 	r := shared.openPulling(t, func(c *Config) {
 		// No registry listens at the second address.
 		c.Registries = []registry.Config{server.config(), {Host: "127.0.0.1:1"}}
+		c.MaxWorkspaceBytes = 1 << 30
 	})
 	runtimetest.Suite(t, runtimetest.Host{
 		Runtime: r,

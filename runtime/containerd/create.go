@@ -167,6 +167,7 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, setA
 	if err := checkMountPoints(root, &oci); err != nil {
 		return 0, false, err
 	}
+	missing := findMissingMountPoints(root, &oci)
 	if err := allowPrograms(root); err != nil {
 		return 0, false, err
 	}
@@ -194,6 +195,7 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, setA
 	if err != nil {
 		return 0, false, err
 	}
+	markMountPoints(c.spec.Disk, missing)
 	// If ctx has ended meanwhile, Create must fail and remove the task.
 	return response.Pid, setAside, ctx.Err()
 }

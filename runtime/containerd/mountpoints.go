@@ -3,6 +3,8 @@ package containerd
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -10,6 +12,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"berth/runtime"
+	"berth/runtime/containerd/layerdiff"
 	"berth/runtime/tenantfiles"
 )
 
@@ -54,6 +57,30 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 		return fmt.Errorf("%w: the working directory %s can't be used: it must not be in /proc", runtime.ErrInvalid, spec.Process.Cwd)
 	}
 	return nil
+}
+
+// findMissingMountPoints returns the paths without links that runc will create below root: mount points and their parents.
+func findMissingMountPoints(root string, spec *specs.Spec) (missing []string) {
+	for _, mount := range spec.Mounts {
+		place, err := tenantfiles.Resolve(root, mount.Destination)
+		for ; err == nil && !slices.Contains(missing, place); place = path.Dir(place) {
+			if _, err := os.Lstat(path.Join(root, place)); !errors.Is(err, fs.ErrNotExist) {
+				break
+			}
+			missing = append(missing, place)
+		}
+	}
+	return missing
+}
+
+// markMountPoints keeps the mount points that runc has created on a disk out of saved images. The container must not have
+// started. Errors are ignored: a container must start on a full disk too, and mount points such as /dev/pts aren't on the disk.
+func markMountPoints(disk string, places []string) {
+	for _, place := range places {
+		if disk != "" {
+			_ = layerdiff.MarkMountPoint(path.Join(disk, runtime.DiskRoot, runtime.LayerUpper, place))
+		}
+	}
 }
 
 // newMountPointError returns the error for the mount point target. place is the path to which target resolves, and

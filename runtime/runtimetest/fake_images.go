@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/google/uuid"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
@@ -39,13 +40,54 @@ func (f *Fake) Import(ctx context.Context, stream io.Reader, name string, _ ...s
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, image := range images {
-		if old, exists := f.images[image.Reference]; exists && old.Pulled.IsZero() && old.Digest != image.Digest {
-			old.Reference = oci.ReplacedName(old.Reference, old.Digest)
-			f.images[old.Reference] = old
-		}
-		f.images[image.Reference] = image
+		f.putImported(image)
 	}
 	return images, nil
+}
+
+// putImported stores an image, and keeps the imported image that it replaces. The caller holds mu.
+func (f *Fake) putImported(image runtime.Image) {
+	if old, exists := f.images[image.Reference]; exists && old.Pulled.IsZero() && old.Digest != image.Digest {
+		old.Reference = oci.ReplacedName(old.Reference, old.Digest)
+		f.images[old.Reference] = old
+	}
+	f.images[image.Reference] = image
+}
+
+// Save implements runtime.Saver. Each call makes an image with a new digest, and without files.
+func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, error) {
+	if err := f.enter(ctx, "Save"); err != nil {
+		return runtime.Saved{}, err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c := f.containers[spec.Container]
+	base, hasBase := f.images[spec.Base]
+	switch {
+	case c == nil || !hasBase:
+		return runtime.Saved{}, fmt.Errorf("container %s with image %s: %w", spec.Container, spec.Base, runtime.ErrNotFound)
+	case c.State != runtime.StateRunning:
+		return runtime.Saved{}, fmt.Errorf("container %s: %w", spec.Container, runtime.ErrNotRunning)
+	}
+	image := runtime.Image{Reference: spec.Name, Digest: digestOf([]byte(uuid.NewString())), Size: base.Size + 1}
+	f.putImported(image)
+	return runtime.Saved{Image: image}, nil
+}
+
+// GiveImage implements runtime.Saver.
+func (f *Fake) GiveImage(ctx context.Context, reference, name string, _ ...string) (runtime.Image, error) {
+	if err := f.enter(ctx, "GiveImage"); err != nil {
+		return runtime.Image{}, err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	own, exists := f.images[reference]
+	if !exists {
+		return runtime.Image{}, fmt.Errorf("image %s: %w", reference, runtime.ErrNotFound)
+	}
+	image := runtime.Image{Reference: name, Digest: own.Digest, Size: own.Size}
+	f.putImported(image)
+	return image, nil
 }
 
 // Images implements runtime.Runtime.

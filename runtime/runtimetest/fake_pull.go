@@ -108,6 +108,9 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 		Reference: source.Reference, Digest: found.digest, Size: remoteSize, Pulled: time.Now().UTC().Truncate(time.Second),
 		StaysUntilUsed: source.StaysUntilUsed,
 	}
+	if reference, err := oci.ParseReference(source.Reference); err == nil && source.Scope != (oci.Scope{}) {
+		image.Reference = source.Scope.StoredName(reference.String())
+	}
 	f.images[image.Reference] = image
 	return image, nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"berth/model/oci"
 	"berth/runtime"
 )
 
@@ -98,4 +99,40 @@ func (s *suite) removeInUse(t *testing.T) {
 	spec := s.spec(t, "count")
 	s.mustCreate(t, spec)
 	wantError(t, "RemoveImage", s.Runtime.RemoveImage(t.Context(), suiteImage), runtime.ErrInUse)
+}
+
+// saveAndGive saves a container, and then a container of the saved image under the same name.
+func (s *suite) saveAndGive(t *testing.T) {
+	name := oci.Scope{Workspace: "w1", Owner: "anna"}.StoredName("docker.io/library/env:latest")
+	given := oci.Scope{Workspace: "w1"}.StoredName("anna.berth/env:latest")
+	spec := s.spec(t, "count")
+	var saved [2]runtime.Saved
+	for i := range saved {
+		spec.ID, spec.Disk, spec.LogPath = spec.ID+"x", t.TempDir(), spec.LogPath+"x"
+		save := runtime.SaveSpec{Container: spec.ID, Base: spec.Image, Name: name}
+		_, err := s.Runtime.Save(t.Context(), save)
+		wantError(t, "Save of a missing container", err, runtime.ErrNotFound)
+		s.mustRun(t, spec)
+		if saved[i], err = s.Runtime.Save(t.Context(), save); err != nil || saved[i].Reference != name || !saved[i].Pulled.IsZero() {
+			t.Fatalf("Save: %+v, %v", saved[i], err)
+		}
+		if err := s.Runtime.Kill(t.Context(), spec.ID); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.Runtime.Wait(t.Context(), spec.ID); err != nil {
+			t.Fatal(err)
+		}
+		_, err = s.Runtime.Save(t.Context(), save)
+		wantError(t, "Save of an ended container", err, runtime.ErrNotRunning)
+		s.remove(t, spec.ID)
+		spec.Image, spec.Digest = name, saved[i].Digest
+	}
+	if image, err := s.Runtime.GiveImage(t.Context(), name, given); err != nil || image.Reference != given || image.Digest != saved[1].Digest {
+		t.Errorf("GiveImage: %+v, %v", image, err)
+	}
+	for _, reference := range []string{name, given, oci.ReplacedName(name, saved[0].Digest)} {
+		s.mustRemove(t, reference)
+	}
+	_, err := s.Runtime.GiveImage(t.Context(), name, given)
+	wantError(t, "GiveImage of a missing image", err, runtime.ErrNotFound)
 }

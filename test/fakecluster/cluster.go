@@ -231,6 +231,25 @@ func (c *cluster) ImportImage(_ context.Context, archive io.Reader, name string,
 	return []model.NodeImage{image}, c.report(model.Report{Images: &images})
 }
 
+// SaveImage makes an image with a new digest. For a name with the word "notes", it reports a login and packages.
+func (c *cluster) SaveImage(_ context.Context, order model.SaveOrder) (model.SavedImage, error) {
+	saved := model.SavedImage{Image: model.NodeImage{Reference: order.Name, Digest: digest(fmt.Sprint(order.Name, c.View().Index())), Size: 4 << 20}}
+	if strings.Contains(order.Name, "notes") {
+		saved.Logins, saved.Packages = []string{"/root/.netrc"}, []string{"venv"}
+	}
+	images := append(c.images(order.Name), saved.Image)
+	return saved, c.report(model.Report{Images: &images})
+}
+
+// GiveImage gives an image of the node a second name.
+func (c *cluster) GiveImage(_ context.Context, reference, name string, _ ...string) (model.NodeImage, error) {
+	images := c.images(name)
+	image := images[slices.IndexFunc(images, func(i model.NodeImage) bool { return i.Reference == reference })]
+	image.Reference = name
+	images = append(images, image)
+	return image, c.report(model.Report{Images: &images})
+}
+
 // RemoveImage removes an image of the node by its reference.
 func (c *cluster) RemoveImage(_ context.Context, reference string) error {
 	images := c.images(reference)

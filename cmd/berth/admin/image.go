@@ -11,8 +11,10 @@ import (
 )
 
 func ImageCommand(a *cli.App) *cobra.Command {
-	return a.Group("image", "Manage container images on nodes", []string{"images", "img"}, imageReferences,
-		imageListCommand(a), imagePullCommand(a), imagePrefetchCommand(a), imageImportCommand(a), imageRemoveCommand(a))
+	c := a.Group("image", "Manage container images on nodes", []string{"images", "img"}, imageReferences,
+		imageListCommand(a), imagePullCommand(a), imagePrefetchCommand(a), imageImportCommand(a), imageGiveCommand(a), imageRemoveCommand(a))
+	c.AddCommand(imageSaveCommand(a)) // its first argument is an instance
+	return c
 }
 
 // shortDigest returns the beginning of a digest, which is enough to tell images apart.
@@ -56,7 +58,7 @@ func imageRemoveCommand(a *cli.App) *cobra.Command {
 	var node, owner string
 	c := &cobra.Command{
 		Use:     "rm REFERENCE...",
-		Short:   "Remove images from a node; running containers aren't affected",
+		Short:   "Remove images; running containers aren't affected",
 		Example: `  berth image rm demo:latest --node gpu-1`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			return a.ForEach(c.Context(), args, "image %s removed", func(reference string) error {
@@ -64,7 +66,7 @@ func imageRemoveCommand(a *cli.App) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().StringVar(&node, "node", "", "node with the image (default: the daemon's host)")
+	c.Flags().StringVar(&node, "node", "", "node with the image (default: all nodes; for an image of the cluster, the daemon's host)")
 	c.Flags().StringVar(&owner, "owner", "", "user to whom the image belongs (default: you, then the workspace)")
 	return c
 }

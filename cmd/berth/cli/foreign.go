@@ -12,7 +12,7 @@ import (
 // berth with the same purpose. SlurmCommands has the commands of Slurm.
 var foreignCommands = map[string]string{
 	"apply": "berth instance create -f FILE", "attach": "berth logs -f NAME", "build": "berth image import FILE, after docker build and docker save",
-	"cancel": "berth job cancel NAME", "commit": "berth stop NAME: the disk keeps all changes", "connect": "berth shell NAME",
+	"cancel": "berth job cancel NAME", "commit": "berth image save NAME IMAGE", "connect": "berth shell NAME",
 	"cost": "berth usage", "create": "berth instance create NAME", "delete": "berth rm NAME", "describe": "berth instance get NAME",
 	"enter": "berth shell NAME", "env": "berth instance get NAME", "forward": "berth port-forward NAME PORT", "get": "berth instance get NAME",
 	"history": "berth runs ls", "images": "berth image ls", "import": "berth image import FILE", "info": "berth status",

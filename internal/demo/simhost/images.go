@@ -34,6 +34,16 @@ func (h *Host) ImportImage(context.Context, io.Reader, string, ...string) ([]mod
 	return nil, errNoDisk
 }
 
+// SaveImage implements [model.NodeService], and always fails.
+func (h *Host) SaveImage(context.Context, model.SaveOrder) (model.SavedImage, error) {
+	return model.SavedImage{}, errNoDisk
+}
+
+// GiveImage implements [model.NodeService], and always fails.
+func (h *Host) GiveImage(context.Context, string, string, ...string) (model.NodeImage, error) {
+	return model.NodeImage{}, errNoDisk
+}
+
 // RemoveImage implements [model.NodeService], and always fails.
 func (h *Host) RemoveImage(context.Context, string) error { return errNoDisk }
 

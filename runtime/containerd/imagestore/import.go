@@ -23,8 +23,10 @@ import (
 // names when all their content is stored and unpacked. Only one import runs at a time, because
 // several imports together could exceed the limits for one import.
 func (s *Store) Import(ctx context.Context, stream io.Reader, name string, needed ...string) ([]runtime.Image, error) {
-	if workspace := oci.WorkspaceOf(name); workspace != "" {
-		return s.importForWorkspace(ctx, stream, name, workspace, needed)
+	if scope, _ := oci.CutScope(name); scope != "" {
+		return s.importForWorkspace(ctx, scope, nil, needed, func(ctx context.Context, space *importSpace) ([]images.Image, error) {
+			return s.readArchive(ctx, stream, name, space.reserve)
+		})
 	}
 	leave, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {

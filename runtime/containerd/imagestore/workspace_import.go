@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 
@@ -27,12 +26,31 @@ const maxWorkspaceImports = 8
 // workspaces can't stop the pulls of other users.
 const workspaceFreeDivisor = 10
 
-// importForWorkspace imports images with the scope of a workspace. A member of the workspace may send the archive
-// slowly, so the import takes importSlot, which blocks other imports, only for the unpacking. needed has the digests of
-// the images that are still in use.
-func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, workspace string,
-	needed []string) ([]runtime.Image, error) {
-	scope, _ := oci.CutScope(name)
+// Limit is the space that is left for images.
+type Limit struct {
+	Bytes int64
+	Err   error // for an image that needs more
+}
+
+// importSpace is the space for the blobs of an import.
+type importSpace struct {
+	left Limit
+	disk *diskSpace
+}
+
+// reserve must be called before bytes are stored.
+func (m *importSpace) reserve(size int64) error {
+	if m.left.Bytes -= size; m.left.Bytes < 0 {
+		return m.left.Err
+	}
+	return m.disk.reserve(size)
+}
+
+// importForWorkspace stores images that count for the limits of a scope. receive stores their blobs. That may be slow, so
+// the import takes importSlot, which blocks other imports, only for the unpacking. expected has the images as far as they
+// are known in advance, and needed the digests of the images that are still in use.
+func (s *Store) importForWorkspace(ctx context.Context, scope string, expected []images.Image, needed []string,
+	receive func(context.Context, *importSpace) ([]images.Image, error)) ([]runtime.Image, error) {
 	unlock, err := s.importLocks.Lock(ctx, scope)
 	if err != nil {
 		return nil, fmt.Errorf("wait for the end of another import: %w", err)
@@ -46,7 +64,7 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration,
 		fmt.Errorf("%w: the import has taken longer than %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
 	defer cancel()
-	left, errFull, err := s.importSpaceLeft(ctx, scope, nil)
+	left, errFull, err := s.importSpaceLeft(ctx, scope, expected)
 	if err != nil {
 		return nil, err
 	}
@@ -60,17 +78,11 @@ func (s *Store) importForWorkspace(ctx context.Context, stream io.Reader, name, 
 		return nil, err
 	}
 	defer release()
-	found, err := s.readArchive(ctx, stream, name, func(size int64) error {
-		left -= size
-		if left < 0 {
-			return errFull
-		}
-		return space.reserve(size)
-	})
+	found, err := receive(ctx, &importSpace{Limit{left, errFull}, space})
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	return s.unpackForWorkspace(ctx, found, scope, workspace, needed)
+	return s.unpackForWorkspace(ctx, found, scope, needed)
 }
 
 // newWorkspaceDiskSpace returns the limits of newDiskSpace, with more space that must stay free.
@@ -89,8 +101,8 @@ func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
 
 // unpackForWorkspace unpacks and names images whose blobs are stored. Only one import does so at a time, so
 // the limits hold for all imports of the workspace together.
-func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, scope, workspace string,
-	needed []string) ([]runtime.Image, error) {
+func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, scope string, needed []string) ([]runtime.Image, error) {
+	workspace, _ := oci.SplitScope(scope)
 	leave, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
 		return nil, err
@@ -122,11 +134,13 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 		if err != nil {
 			return nil, s.client.WrapError(err, "size of image %s", image.Name)
 		}
-		total += need
-		if total > left {
+		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
+		if image.Labels[labelGiver] != "" { // the image of the giver has the space already
+			found[i].Labels[labelGiver], need = scope, 0
+		}
+		if total += need; total > left {
 			return nil, errFull
 		}
-		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
 	}
 	if err := s.makeWorkspaceSpace(ctx, workspace, slices.Concat(found, kept), total); err != nil {
 		return nil, err

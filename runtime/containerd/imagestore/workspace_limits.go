@@ -1,6 +1,7 @@
 package imagestore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,30 @@ import (
 // labelSpace is the label of images that belong to a workspace. Its value is the number of
 // bytes that the image needs, stored and unpacked.
 const labelSpace = "berth.dev/space"
+
+// labelGiver is the label of an image that a member has given to the workspace. Its value is the scope of the member, for
+// whose limits the image still counts.
+const labelGiver = "berth.dev/giver"
+
+// chargedSpace returns the bytes with which an image counts. A given image is free while the giver has the same image among
+// the stored images.
+func chargedSpace(image images.Image, stored []images.Image) int64 {
+	giver := image.Labels[labelGiver]
+	if giver != "" && slices.ContainsFunc(stored, func(own images.Image) bool {
+		scope, _ := oci.CutScope(own.Name)
+		return scope == giver && own.Target.Digest == image.Target.Digest && own.Labels[labelPulled] == ""
+	}) {
+		return 0
+	}
+	need, _ := strconv.ParseInt(image.Labels[labelSpace], 10, 64)
+	return need
+}
+
+// listUnreplaced returns the stored images that new images don't replace.
+func (s *Store) listUnreplaced(ctx context.Context, added []images.Image) ([]images.Image, error) {
+	stored, err := s.client.ImageService().List(ctx)
+	return slices.DeleteFunc(stored, func(i images.Image) bool { return isReplaced(i, added) }), s.client.WrapError(err, "list images")
+}
 
 // Limits for images of workspaces, so that the list of a node's images never gets too long.
 const (
@@ -65,16 +90,15 @@ func (s *Store) importSpaceLeft(ctx context.Context, scope string, added []image
 	if err != nil || owner == "" || s.policy.Load().MaxMemberBytes == 0 {
 		return left, s.newWorkspaceSpaceError(), err
 	}
-	stored, err := s.client.ImageService().List(ctx)
+	stored, err := s.listUnreplaced(ctx, added)
 	if err != nil {
-		return 0, nil, s.client.WrapError(err, "list images")
+		return 0, nil, err
 	}
 	ownLeft := s.policy.Load().MaxMemberBytes
 	count := len(added)
 	for _, image := range stored {
-		if of, _ := oci.CutScope(image.Name); of == scope && !isReplaced(image, added) && image.Labels[labelPulled] == "" {
-			need, _ := strconv.ParseInt(image.Labels[labelSpace], 10, 64)
-			ownLeft -= need
+		if of, _ := oci.CutScope(image.Name); cmp.Or(image.Labels[labelGiver], of) == scope && image.Labels[labelPulled] == "" {
+			ownLeft -= chargedSpace(image, stored)
 			count++
 		}
 	}
@@ -97,21 +121,20 @@ var errManyImages = errors.New("the workspaces have too many images there")
 // host can't have more images of the workspace. added has the new images; stored images that they replace don't count.
 // Images that were copied from other hosts count only if withCopies is true.
 func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, added []images.Image, withCopies bool) (int64, error) {
-	stored, err := s.client.ImageService().List(ctx)
+	stored, err := s.listUnreplaced(ctx, added)
 	if err != nil {
-		return 0, s.client.WrapError(err, "list images")
+		return 0, err
 	}
 	left := s.policy.Load().MaxWorkspaceBytes
 	own, all := 0, 0 // numbers of images of this workspace, and of all workspaces
 	for _, image := range stored {
 		owner := oci.WorkspaceOf(image.Name)
-		if owner == "" || isReplaced(image, added) || !withCopies && image.Labels[labelPulled] != "" {
+		if owner == "" || !withCopies && image.Labels[labelPulled] != "" {
 			continue
 		}
 		if owner == workspace {
 			own++
-			need, _ := strconv.ParseInt(image.Labels[labelSpace], 10, 64)
-			left -= need
+			left -= chargedSpace(image, stored)
 		}
 		all++
 	}

@@ -1,0 +1,61 @@
+package images
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"berth/model"
+	"berth/model/oci"
+	"berth/runtime"
+)
+
+// SaveContainer saves a running container as an image, and returns after the cluster has recorded the image.
+func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (model.SavedImage, error) {
+	// The name of a pulled image may stand for a newer image by now, and then the older image is pulled again.
+	base, err := s.store.FindOrPull(ctx, &model.StoredDisk{Workspace: order.Owner.Workspace, Owner: order.Owner.Owner, Image: order.Base})
+	if err != nil {
+		return model.SavedImage{}, err
+	}
+	saved, err := s.store.cfg.Runtime.Save(ctx, runtime.SaveSpec{
+		Container: order.Container, Base: base.Reference, Source: s.store.sourceWithPeers(order.Base), Name: order.Name, Needed: order.Needed,
+	})
+	if err != nil {
+		return model.SavedImage{}, s.saveError(order.Name, err)
+	}
+	// The image exists now, so the end of the container must not fail the call.
+	reporting, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveReportTimeout)
+	defer cancel()
+	return model.SavedImage{Image: nodeImages([]runtime.Image{saved.Image})[0], Logins: saved.Logins, Packages: saved.Packages}, s.report(reporting)
+}
+
+// saveReportTimeout limits the wait until the cluster has recorded a saved image.
+const saveReportTimeout = time.Minute
+
+// GiveImage implements model.NodeService.
+func (s *Service) GiveImage(ctx context.Context, reference, name string, needed ...string) (model.NodeImage, error) {
+	image, err := s.store.cfg.Runtime.GiveImage(ctx, reference, name, needed...)
+	if err != nil {
+		return model.NodeImage{}, s.saveError(name, err)
+	}
+	return nodeImages([]runtime.Image{image})[0], s.report(ctx)
+}
+
+func (s *Service) saveError(name string, err error) error {
+	_, name = oci.CutScope(name)
+	reason := func(kind error) string { return strings.TrimPrefix(err.Error(), kind.Error()+": ") }
+	switch {
+	case errors.Is(err, runtime.ErrNotRunning):
+		return model.Errorf(model.CodeConflict, "image %s wasn't saved, because the instance has stopped meanwhile: save it again", name)
+	case errors.Is(err, runtime.ErrInvalid):
+		return model.Errorf(model.CodeConflict, "image %s can't be made: %s", name, reason(runtime.ErrInvalid))
+	case errors.Is(err, runtime.ErrNoSpace):
+		return model.Errorf(model.CodeConflict, "node %s has no space for image %s: %s", s.store.cfg.Node, name, reason(runtime.ErrNoSpace))
+	case errors.Is(err, runtime.ErrNotFound):
+		return model.Errorf(model.CodeConflict, "node %s can't store image %s: %v; try again", s.store.cfg.Node, name, err)
+	case runtime.IsUnavailable(err):
+		return s.store.cfg.Unavailable(err)
+	}
+	return model.Errorf(model.CodeInternal, "node %s can't store image %s: %v", s.store.cfg.Node, name, err)
+}

@@ -1,0 +1,178 @@
+package images
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"berth/api"
+	"berth/internal/words"
+	"berth/model"
+	"berth/model/oci"
+	"berth/state"
+)
+
+// Container is the container of an instance that Save reads.
+type Container struct {
+	Instance *model.Instance
+	Node     *model.Node
+	Agent    model.NodeService
+	Spec     *model.RunSpec                        // with the image of the container
+	Open     func(context.Context) (string, error) // returns the id of the container on its node
+}
+
+// Save saves a container as an image of the caller. The caller must be allowed to read the files of the instance.
+func Save(ctx context.Context, v *api.View, c Container, name string) (*model.ImageOnNode, error) {
+	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
+	reference, err := parseNewName(name)
+	if err != nil {
+		return nil, err
+	}
+	order := model.SaveOrder{
+		Owner: oci.Scope{Workspace: scope.Workspace, Owner: strings.TrimPrefix(c.Instance.Owner, model.FormerUserPrefix)},
+		Name:  scope.StoredName(reference.String()), Needed: state.NeededImages(v, c.Node, scope),
+	}
+	if order.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, order.Owner); err != nil {
+		return nil, err
+	}
+	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, func() (model.NodeImage, error) {
+		if order.Container, err = c.Open(ctx); err != nil {
+			return model.NodeImage{}, err
+		}
+		saved, err := c.Agent.SaveImage(ctx, order)
+		if err != nil {
+			return saved.Image, err
+		}
+		// The digest of a saved image is new. With a known digest, a worker could give the name the image of another user.
+		if isKnownDigest(v, saved.Image.Digest) {
+			return saved.Image, model.Errorf(model.CodeInternal, "node %s reports an existing image as the saved image: check the node", c.Node.Name)
+		}
+		if notice := describeOmissions(&saved, c.Spec.DataDir()); notice != "" {
+			api.RequestOf(ctx).ResponseHeader.Set(model.NoticeHeader, notice)
+		}
+		return saved.Image, nil
+	})
+}
+
+func parseNewName(name string) (oci.Reference, error) {
+	reference, err := oci.ParseReference(name)
+	switch {
+	case err != nil:
+		return reference, model.InvalidField("reference", "%v", err)
+	case reference.Digest() != "":
+		return reference, model.InvalidField("reference", "the name can't have a digest: use a name such as env:1")
+	}
+	return reference, nil
+}
+
+// storeImage calls store, which stores an image of a scope on a node, and then names the image. A repeated request only
+// returns the image.
+func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.NodeService, scope oci.Scope, reference oci.Reference,
+	store func() (model.NodeImage, error)) (*model.ImageOnNode, error) {
+	stored := scope.StoredName(reference.String())
+	if earlier, err := v.ReplayedResult(ctx); err != nil {
+		return nil, err
+	} else if earlier != nil {
+		return describeNamedImage(v, stored)
+	}
+	if err := checkNotArchived(v.Workspace(scope.Workspace)); err != nil {
+		return nil, err
+	}
+	release, err := admitImport(ctx, v, node, scope.Workspace)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	image, err := store()
+	if err != nil {
+		return nil, v.ShutdownError(err)
+	}
+	image.Reference = stored // don't trust the value from the node
+	if err := nameImages(ctx, v, agent, scope, []model.NodeImage{image}); err != nil {
+		return nil, err
+	}
+	if err := awaitImages(ctx, v, node.ID, []model.NodeImage{image}); err != nil {
+		return nil, err
+	}
+	v.Refresh()
+	removeOldVersions(ctx, v, scope, image)
+	return describeNamedImage(v, stored)
+}
+
+// isKnownDigest reports whether a node had an image with the digest when the view was made.
+func isKnownDigest(v *api.View, digest string) bool {
+	for n := range v.Nodes() {
+		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest }) {
+			return true
+		}
+	}
+	return false
+}
+
+// removeOldVersions frees the space of earlier images of the same name on other nodes, unless instances need them.
+func removeOldVersions(ctx context.Context, v *api.View, scope oci.Scope, image model.NodeImage) {
+	for n := range v.Nodes() {
+		isOld := func(has model.NodeImage) bool {
+			return has.Reference == image.Reference && has.Digest != image.Digest && !slices.Contains(state.NeededImages(v, n, scope), has.Digest)
+		}
+		if agent, err := v.Service.Cluster.Node(n.ID); err == nil && slices.ContainsFunc(n.Images, isOld) {
+			_ = agent.RemoveImage(ctx, image.Reference) // an image that stays is listed, and its owner can remove it
+		}
+	}
+}
+
+// findNamedImage returns the image that a stored name means, and a node with the image; nil: there is none. It prefers a
+// reachable node, and then the original to a copy, which may lack layers.
+func findNamedImage(v *api.View, stored string) (node *model.Node, image model.NodeImage) {
+	name := v.ImageName(stored)
+	if name == nil || strings.HasPrefix(name.Owner, model.FormerUserPrefix) {
+		return nil, image
+	}
+	for n := range v.Nodes() {
+		for _, has := range n.Images {
+			if has.Reference == stored && has.Digest == name.Digest && (node == nil || n.Reachable && (!node.Reachable || image.Pulled)) {
+				node, image = n, has
+			}
+		}
+	}
+	return node, image
+}
+
+func describeNamedImage(v *api.View, stored string) (*model.ImageOnNode, error) {
+	node, image := findNamedImage(v, stored)
+	_, image.Reference = oci.CutScope(stored)
+	if node == nil {
+		return nil, model.Errorf(model.CodeNotFound, "image %s has been removed meanwhile", image.Reference)
+	}
+	name := v.ImageName(stored)
+	return &model.ImageOnNode{Node: node.ID, NodeName: node.Name, Workspace: name.Workspace, Owner: name.Owner, NodeImage: image}, nil
+}
+
+// describeOmissions says what a user may expect in a saved image, and won't find there; empty: nothing.
+func describeOmissions(saved *model.SavedImage, dataDir string) string {
+	var notes []string
+	if len(saved.Packages) > 0 {
+		notes = append(notes, fmt.Sprintf("the packages in %s aren't in the image, because they are in the data directory: "+
+			"install them outside of %s, and save again", listPaths(dataDir, saved.Packages), dataDir))
+	}
+	if len(saved.Logins) > 0 {
+		notes = append(notes, "files that may contain logins were left out: "+listPaths("/", saved.Logins))
+	}
+	return words.Sanitize(strings.Join(notes, "; "))
+}
+
+// maxListedPaths limits the length of a notice.
+const maxListedPaths = 12
+
+func listPaths(dir string, names []string) string {
+	var paths []string
+	for _, name := range names[:min(len(names), maxListedPaths)] {
+		paths = append(paths, fmt.Sprintf("%.100s", path.Join(dir, name)))
+	}
+	if len(names) > maxListedPaths {
+		paths = append(paths, "and more")
+	}
+	return strings.Join(paths, ", ")
+}

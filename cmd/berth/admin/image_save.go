@@ -1,0 +1,60 @@
+package admin
+
+import (
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+func imageSaveCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:        "save INSTANCE IMAGE",
+		Short:      "Save what is installed in an instance as an image of your own",
+		SuggestFor: []string{"commit", "build", "create"},
+		Long: `Saves an instance as an image that your instances and jobs can use on every node.
+The instance may run, be stopped, or be a job that has ended.
+
+The image has neither the data directory nor /tmp, variables, secrets or well-known
+files with logins, such as ~/.ssh. An earlier image of yours with this name is replaced.`,
+		Example: `  berth image save dev env
+  berth image save dev env:2`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			p := output.NewProgress(a.Stderr)
+			if notify := cl.OnNotice; p.IsLive {
+				p.Show("saving " + args[0] + "; a large image takes minutes")
+				cl.OnNotice = func(text string) {
+					p.Clear()
+					notify(text)
+				}
+			}
+			image, err := cl.SaveImage(c.Context(), args[0], model.SaveImageRequest{Reference: args[1]})
+			p.Clear()
+			if err != nil {
+				return err
+			}
+			return printStored(a, []importedImage{{image.NodeImage, image.NodeName}}, "saved")
+		}),
+	}
+}
+
+func imageGiveCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:        "give IMAGE",
+		Short:      "Let all members of the workspace use an image of yours",
+		SuggestFor: []string{"share", "push", "publish"},
+		Long: `Gives an image that you have saved or imported to the workspace. Its name there begins
+with yours: anna's image env becomes anna.berth/env. You keep your own image, and a later
+save changes only that one, until you give it again.`,
+		Example: `  berth image give env`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			image, err := cl.GiveImage(c.Context(), model.GiveImageRequest{Reference: args[0]})
+			if err != nil {
+				return err
+			}
+			return printStored(a, []importedImage{{NodeImage: image.NodeImage}}, "can be used by the whole workspace")
+		}),
+	}
+}

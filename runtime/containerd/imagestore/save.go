@@ -1,0 +1,144 @@
+package imagestore
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+	"time"
+
+	"github.com/containerd/containerd/v2/core/content"
+	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/errdefs"
+	"github.com/google/uuid"
+	"github.com/klauspost/compress/zstd"
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/specs-go"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"berth/model/oci"
+	"berth/runtime"
+	"berth/runtime/containerd/connection"
+)
+
+// LayerWriter writes a layer as a tar archive of at most limit.Bytes.
+type LayerWriter func(ctx context.Context, layer io.Writer, limit Limit) error
+
+// AddLayer stores an image that consists of base and one more layer. The image has the limits of an import, and has all
+// its blobs, so that other hosts can copy it.
+func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.SaveSpec, write LayerWriter) (runtime.Image, error) {
+	scope, _ := oci.CutScope(spec.Name)
+	image := images.Image{Name: spec.Name}
+	stored, err := s.importForWorkspace(ctx, scope, []images.Image{image}, spec.Needed, func(ctx context.Context, space *importSpace) ([]images.Image, error) {
+		parts, err := s.leaseBase(ctx, base)
+		if err != nil {
+			return nil, s.client.WrapError(err, "read image %s", base.Name)
+		}
+		layer, diffID, err := s.storeLayer(ctx, space, write)
+		if err != nil {
+			return nil, err
+		}
+		if err := s.completeBase(ctx, parts, spec.Source, space); err != nil {
+			return nil, err
+		}
+		image.Target, err = s.storeDocuments(ctx, parts, layer, diffID)
+		return []images.Image{image}, s.client.WrapError(err, "store the manifest")
+	})
+	if err != nil {
+		return runtime.Image{}, err
+	}
+	return stored[0], nil
+}
+
+// storeLayer compresses and stores a layer. diffID is the digest before the compression.
+func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerWriter) (_ ocispec.Descriptor, diffID digest.Digest, _ error) {
+	blob, err := content.OpenWriter(ctx, s.contentStore(), content.WithRef("berth-save-"+uuid.NewString()))
+	if err != nil {
+		return ocispec.Descriptor{}, "", s.client.WrapError(err, "store the layer")
+	}
+	defer blob.Close()
+	limit := space.left
+	if space.disk.max < limit.Bytes {
+		limit = Limit{space.disk.max, space.disk.newLimitError("its files have")}
+	}
+	stored, plain := &blobWriter{store: s, to: blob, space: space, hash: digest.SHA256.Digester()}, digest.SHA256.Digester()
+	buffered := bufio.NewWriterSize(stored, maxWrite)
+	compressed, err := zstd.NewWriter(buffered, zstd.WithEncoderConcurrency(2))
+	if err != nil {
+		return ocispec.Descriptor{}, "", err
+	}
+	err = write(ctx, io.MultiWriter(compressed, plain.Hash()), limit)
+	if err := cmp.Or(err, compressed.Close(), buffered.Flush()); err != nil {
+		return ocispec.Descriptor{}, "", err
+	}
+	layer := ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayerZstd, Digest: stored.hash.Digest(), Size: stored.size}
+	if err := blob.Commit(ctx, layer.Size, layer.Digest); err != nil && !errdefs.IsAlreadyExists(connection.Native(err)) {
+		return layer, "", s.client.WrapError(err, "store the layer")
+	}
+	return layer, plain.Digest(), s.leaseBlob(ctx, layer)
+}
+
+// blobWriter stores a blob whose size isn't known in advance.
+type blobWriter struct {
+	store *Store
+	to    io.Writer
+	space *importSpace
+	hash  digest.Digester
+	size  int64
+}
+
+func (w *blobWriter) Write(p []byte) (int, error) {
+	if err := w.space.reserve(int64(len(p))); err != nil {
+		return 0, err
+	}
+	n, err := io.MultiWriter(w.to, w.hash.Hash()).Write(p)
+	w.size += int64(n)
+	return n, w.store.client.WrapError(err, "store the layer")
+}
+
+// storeDocuments stores the configuration and the manifest of the new image, and returns the manifest. The time in the
+// configuration gives each saved image a new digest.
+func (s *Store) storeDocuments(ctx context.Context, base *baseImage, layer ocispec.Descriptor, diffID digest.Digest) (ocispec.Descriptor, error) {
+	config := base.config
+	config.Created = new(time.Now().UTC())
+	config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, diffID)
+	if len(config.History) > 0 {
+		config.History = append(config.History, ocispec.History{Created: config.Created, CreatedBy: "berth image save"})
+	}
+	stored, err := s.storeDocument(ctx, ocispec.MediaTypeImageConfig, config)
+	if err != nil {
+		return stored, err
+	}
+	return s.storeDocument(ctx, ocispec.MediaTypeImageManifest, ocispec.Manifest{
+		Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: ocispec.MediaTypeImageManifest, Config: stored, Layers: append(base.layers, layer),
+	})
+}
+
+func (s *Store) storeDocument(ctx context.Context, mediaType string, document any) (ocispec.Descriptor, error) {
+	text, err := json.Marshal(document)
+	if err != nil {
+		return ocispec.Descriptor{}, err
+	}
+	d := ocispec.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(text), Size: int64(len(text))}
+	return d, s.newBlobStore(ctx)(d.Digest, d.Size, bytes.NewReader(text))
+}
+
+// GiveImage implements runtime.Saver. If the image is a copy from another host, it may lack layers, and can't be given.
+func (s *Store) GiveImage(ctx context.Context, reference, name string, needed ...string) (runtime.Image, error) {
+	giver, _ := oci.CutScope(reference)
+	given := images.Image{Name: name, Labels: map[string]string{labelGiver: giver}}
+	stored, err := s.importForWorkspace(ctx, giver, []images.Image{given}, needed, func(ctx context.Context, _ *importSpace) ([]images.Image, error) {
+		own, err := s.client.ImageService().Get(ctx, reference)
+		if err != nil {
+			return nil, s.client.WrapError(err, "image %s", reference)
+		}
+		given.Target = own.Target
+		return []images.Image{given}, s.leaseBlob(ctx, own.Target)
+	})
+	if err != nil {
+		return runtime.Image{}, err
+	}
+	return stored[0], nil
+}

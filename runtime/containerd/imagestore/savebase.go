@@ -1,0 +1,111 @@
+package imagestore
+
+import (
+	"context"
+
+	"github.com/containerd/containerd/v2/core/diff"
+	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/leases"
+	"github.com/containerd/containerd/v2/core/mount"
+	"github.com/containerd/containerd/v2/pkg/labels"
+	"github.com/google/uuid"
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/identity"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"berth/runtime"
+	"berth/runtime/containerd/registry"
+)
+
+// maxBaseLayers is the largest number of layers that a saved image takes over. Each save of a saved image adds a layer.
+const maxBaseLayers = 126
+
+// baseImage is the image to which a save adds a layer.
+type baseImage struct {
+	config ocispec.Image
+	layers []ocispec.Descriptor
+	files  []mount.Mount // of all layers
+}
+
+// leaseBase reads an image, and protects its layers and their unpacked files with the lease of ctx. So the image may be
+// removed during the save.
+func (s *Store) leaseBase(ctx context.Context, image images.Image) (*baseImage, error) {
+	config, err := s.ReadConfig(ctx, image)
+	if err != nil {
+		return nil, err
+	}
+	manifest, err := images.Manifest(ctx, s.client.ContentStore(), image.Target, hostPlatform)
+	if err != nil {
+		return nil, err
+	}
+	base := &baseImage{config: config}
+	for _, layer := range manifest.Layers {
+		base.layers = append(base.layers, registry.PlainDescriptor(layer))
+		if err := s.leaseBlob(ctx, layer); err != nil {
+			return nil, err
+		}
+	}
+	base.files, err = s.client.SnapshotService(Snapshotter).View(ctx, "save-"+uuid.NewString(), identity.ChainID(config.RootFS.DiffIDs).String())
+	return base, err
+}
+
+// leaseBlob adds a blob, which may be missing, to the lease of ctx.
+func (s *Store) leaseBlob(ctx context.Context, blob ocispec.Descriptor) error {
+	lease, _ := leases.FromContext(ctx)
+	err := s.client.LeasesService().AddResource(ctx, leases.Lease{ID: lease}, leases.Resource{ID: blob.Digest.String(), Type: "content"})
+	return s.client.WrapError(err, "protect blob %s", blob.Digest)
+}
+
+// completeBase makes sure that this host has the blobs of all layers of a base. It prefers the original layers, which
+// hosts share with other images. If the source doesn't have them any more, one new layer with all files replaces them.
+func (s *Store) completeBase(ctx context.Context, base *baseImage, source runtime.ImageSource, space *importSpace) error {
+	watched, stop := space.disk.watch(ctx)
+	defer stop()
+	if len(base.layers) <= maxBaseLayers {
+		err := s.fetchMissingLayers(watched, base.layers, source)
+		if err == nil || watched.Err() != nil {
+			return limitOrError(ctx, watched, err)
+		}
+		s.cfg.Log.Warn("discarded layers can't be fetched again, so a saved image gets a new layer in their place", "image", source.Reference, "error", err)
+	}
+	return limitOrError(ctx, watched, s.client.WrapError(s.flatten(watched, base), "make one layer of the image"))
+}
+
+// fetchMissingLayers fetches the layers that DiscardLayers has deleted, or that a pull has skipped.
+func (s *Store) fetchMissingLayers(ctx context.Context, layers []ocispec.Descriptor, source runtime.ImageSource) error {
+	var missing []ocispec.Descriptor
+	for _, layer := range layers {
+		if _, err := s.client.ContentStore().Info(ctx, layer.Digest); err != nil {
+			missing = append(missing, layer)
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	remote, err := s.policy.Load().Registries.Open(ctx, source)
+	if err != nil {
+		return err
+	}
+	defer remote.Close()
+	for _, layer := range missing {
+		if err := remote.Fetch(ctx, s.contentStore(), layer, func(int64) {}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// flatten replaces the layers of a base by the difference between an empty directory and the unpacked files.
+func (s *Store) flatten(ctx context.Context, base *baseImage) error {
+	layer, err := s.client.DiffService().Compare(ctx, nil, base.files, diff.WithMediaType(ocispec.MediaTypeImageLayerZstd))
+	if err != nil {
+		return err
+	}
+	info, err := s.client.ContentStore().Info(ctx, layer.Digest)
+	if err != nil {
+		return err
+	}
+	diffID, err := digest.Parse(info.Labels[labels.LabelUncompressed])
+	base.layers, base.config.RootFS.DiffIDs, base.config.History = []ocispec.Descriptor{registry.PlainDescriptor(layer)}, []digest.Digest{diffID}, nil
+	return err
+}

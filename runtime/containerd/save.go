@@ -1,0 +1,93 @@
+package containerd
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"berth/internal/words"
+	"berth/runtime"
+	"berth/runtime/containerd/imagestore"
+	"berth/runtime/containerd/layerdiff"
+)
+
+// maxLayerSilence is how long the process that reads the files of a container may write nothing.
+const maxLayerSilence = 2 * time.Minute
+
+// Save implements runtime.Saver.
+func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, error) {
+	record, err := r.client.ContainerService().Get(ctx, spec.Container)
+	if err != nil {
+		return runtime.Saved{}, r.client.WrapError(err, "container %s", spec.Container)
+	}
+	var oci specs.Spec
+	if err := json.Unmarshal(record.Spec.GetValue(), &oci); err != nil {
+		return runtime.Saved{}, fmt.Errorf("read the spec of container %s: %w", spec.Container, err)
+	}
+	if err := r.checkRunning(ctx, spec.Container); err != nil {
+		return runtime.Saved{}, err
+	}
+	base, details, err := r.findImage(ctx, spec.Base, spec.Source.Digest)
+	if err != nil {
+		return runtime.Saved{}, err
+	}
+	disk := record.Labels[diskLabel]
+	chain, _ := os.ReadFile(filepath.Join(disk, runtime.DiskRoot, runtime.LayerImage)) // #nosec G304 -- containers can't change this file
+	if disk == "" || string(chain) != details.parent {
+		return runtime.Saved{}, fmt.Errorf("%w: the disk has no changes to the files of this image", runtime.ErrInvalid)
+	}
+	request := layerdiff.Request{
+		Upper: filepath.Join(disk, runtime.DiskRoot, runtime.LayerUpper), Data: filepath.Join(disk, runtime.DiskData), Home: envValue(oci.Process.Env, "HOME"),
+	}
+	var report layerdiff.Report
+	image, err := r.AddLayer(ctx, base, spec, func(ctx context.Context, layer io.Writer, limit imagestore.Limit) (err error) {
+		request.MaxBytes = limit.Bytes
+		report, err = r.writeLayer(ctx, spec.Container, request, layer)
+		switch {
+		case err != nil:
+			return err
+		case report.TooLarge != "":
+			return fmt.Errorf("%w. With %.200s, the changed files have more than the %s that are left", limit.Err, report.TooLarge, words.Bytes(limit.Bytes))
+		case report.Error != "":
+			return fmt.Errorf("%w: the files of the instance can't be read: %s", runtime.ErrInvalid, report.Error)
+		}
+		return nil
+	})
+	return runtime.Saved{Image: image, Logins: report.Logins, Packages: report.Packages}, err
+}
+
+// writeLayer reads the changes of a container for as long as the container runs. After its end, the disk can be unmounted,
+// or get other files.
+func (r *Runtime) writeLayer(ctx context.Context, id string, request layerdiff.Request, layer io.Writer) (layerdiff.Report, error) {
+	running, stop := context.WithCancelCause(ctx)
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
+	defer stop(nil)
+	waiting.Go(func() {
+		_, err := r.Wait(running, id)
+		if err == nil {
+			err = fmt.Errorf("container %s: %w", id, runtime.ErrNotRunning)
+		}
+		stop(err)
+	})
+	report, err := layerdiff.Write(running, r.cfg.Helper, request, maxLayerSilence, layer)
+	if err != nil {
+		return report, err
+	}
+	return report, r.checkRunning(ctx, id)
+}
+
+func (r *Runtime) checkRunning(ctx context.Context, id string) error {
+	c, err := r.Inspect(ctx, id)
+	if err == nil && c.State != runtime.StateRunning {
+		err = fmt.Errorf("container %s: %w", id, runtime.ErrNotRunning)
+	}
+	return err
+}
