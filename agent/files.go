@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"slices"
 
@@ -91,5 +92,8 @@ func (a *Agent) SaveImage(ctx context.Context, order model.SaveOrder) (saved mod
 		saved, err = a.SaveContainer(ctx, order)
 		return err
 	})
+	if errors.Is(err, errCopyDisplaced) || errors.Is(err, errDiskDeleted) {
+		err = model.Errorf(model.CodeConflict, "the image wasn't saved, because its instance was started or deleted meanwhile")
+	}
 	return saved, err
 }

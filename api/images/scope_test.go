@@ -46,9 +46,8 @@ func TestRemovalScope(t *testing.T) {
 	anns := oci.Scope{Workspace: w, Owner: "ann"}
 	n := &model.Node{Images: []model.NodeImage{{Reference: labImage}, {Reference: anns.StoredName(labImage)}}}
 	for owner, want := range map[string]oci.Scope{"": {}, "ann": anns, "bob": {}} {
-		v := viewAs(c, "root", model.RoleClusterAdmin)
-		v.Chosen = v.Workspace(w)
-		got, err := removalScope(v, n, []*model.Node{n}, &removeImageInput{Reference: labImage, Owner: owner})
+		in := &removeImageInput{Scope: api.Scope{Workspace: w}, Reference: labImage, Owner: owner}
+		got, err := removalScope(viewAs(c, "root", model.RoleClusterAdmin), n, []*model.Node{n}, in)
 		if got != want || (err != nil) != (owner == "bob") {
 			t.Errorf("the image of %q: %+v, %v", owner, got, err)
 		}

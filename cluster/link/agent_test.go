@@ -234,6 +234,9 @@ func testCopies(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	if id, err := agent.OpenDisk(t.Context(), disk); id != "v1d1p1" || err != nil {
 		t.Errorf("the id of a disk is %q, %v", id, err)
 	}
+	if saved, err := agent.SaveImage(t.Context(), model.SaveOrder{Name: "n1", Base: disk.Image}); err != nil || saved.Logins[0] != "p1" {
+		t.Errorf("the saved image is %+v, %v", saved, err)
+	}
 	var out bytes.Buffer
 	if err := agent.CopyFrom(t.Context(), "r1", "/a b", &out); err != nil || out.String() != "/a b"+string(large) {
 		t.Errorf("%d bytes came, %v", out.Len(), err)

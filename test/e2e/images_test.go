@@ -54,3 +54,33 @@ func TestImageInUse(t *testing.T) {
 		t.Errorf("the removal of a missing image: %v", err)
 	}
 }
+
+// TestSavedImage saves a running instance, a stopped instance and an ended job, and runs jobs from the images.
+func TestSavedImage(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	d.Run("instance", "create", "dev", "--image", testdaemon.ImageName, "-e", "TOKEN=secret", "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB",
+		"--wait", "--", "sleep", "6000")
+	d.Execute("dev", "echo tool >/bin/tool; rm /bin/yes; mkdir -p /root /workspace/venv; echo $TOKEN >/root/.netrc; touch /workspace/venv/pyvenv.cfg")
+	said, err := d.Berth("image", "save", "dev", "env")
+	if err != nil {
+		t.Fatal(said)
+	}
+	wantText(t, said, "the packages in /workspace/venv aren't in the image")
+	wantText(t, said, "were left out: /root/.netrc")
+	const show = `cat /bin/tool; ls -A /bin/yes /root /workspace 2>/dev/null; echo "[$TOKEN]"; echo job >>/bin/tool`
+	d.submitSmall("first", "env", "--logs", "--", show)
+	equal(t, "the first job", d.Run("logs", "first"), "tool\n/root:\n\n/workspace:\n[]\n")
+
+	d.Run("image", "save", "first", "env")
+	d.submitSmall("second", "env", "--logs", "--", "cat /bin/tool")
+	equal(t, "the second job", d.Run("logs", "second"), "tool\njob\n")
+
+	d.Execute("dev", "echo stopped >/bin/tool")
+	d.StopInstance("dev")
+	d.Run("image", "save", "dev", "env")
+	d.submitSmall("third", "env", "--logs", "--", "cat /bin/tool")
+	equal(t, "the third job", d.Run("logs", "third"), "stopped\n")
+}

@@ -105,7 +105,7 @@ func (s *Store) storeDocuments(ctx context.Context, base *baseImage, layer ocisp
 	config.Created = new(time.Now().UTC())
 	config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, diffID)
 	if len(config.History) > 0 {
-		config.History = append(config.History, ocispec.History{Created: config.Created, CreatedBy: "berth image save"})
+		config.History = append(config.History, ocispec.History{Created: config.Created, Comment: "saved from an instance"})
 	}
 	stored, err := s.storeDocument(ctx, ocispec.MediaTypeImageConfig, config)
 	if err != nil {
