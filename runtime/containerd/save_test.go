@@ -38,6 +38,9 @@ var (
 func newSaveFixture(t *testing.T, memberMiB int64, registries ...registry.Config) *fixture {
 	return &fixture{t: t, Runtime: shared.openPulling(t, func(c *Config) {
 		c.MaxWorkspaceBytes, c.MaxMemberBytes, c.Registries = 1<<30, memberMiB*mib, registries
+		for _, allowed := range registries { // the name of a saved image has another registry
+			c.Allowed = append(c.Allowed, allowed.Host)
+		}
 	})}
 }
 

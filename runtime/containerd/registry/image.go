@@ -42,7 +42,9 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 		return nil, fmt.Errorf("%w: %w", runtime.ErrInvalid, err)
 	}
 	registry := parsed.Registry()
-	if !c.allows(registry) {
+	hasPeers := source.Peers != nil && source.Digest != ""
+	// Hosts copy the image of a workspace whatever its name is. The name of a given image has no real registry.
+	if !c.allows(registry) && (!hasPeers || source.Scope == oci.Scope{}) {
 		return nil, &runtime.PullError{Kind: runtime.ErrDenied, Reason: "this node takes no images from registry " + registry,
 			Advice: "use another registry, or change images.allowed_registries in the daemon's configuration"}
 	}
@@ -51,10 +53,13 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 	m := &Image{FullName: parsed.String(), StoredName: stored, name: source.Reference}
 	isNamed := source.Username != "" || c.isNamed(registry)
 	m.connections = c.connect(own.hostPort(), isNamed)
-	if source.Peers != nil && source.Digest != "" {
+	if hasPeers {
 		if err := m.addPeers(ctx, source.Peers); err != nil {
 			return nil, fmt.Errorf("%w: image %s: %w", runtime.ErrInvalid, source.Reference, err)
 		}
+	}
+	if !c.allows(registry) {
+		return m, nil
 	}
 	for i, address := range addresses {
 		e := &endpoint{registry: registry, address: address, isMirror: i < len(addresses)-1, isKnown: isNamed || registry == oci.DefaultRegistry}
@@ -103,8 +108,7 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 			notes = append(notes, failure.Reason)
 		}
 	}
-	// This is never reached, because the last endpoint is the registry.
-	return fmt.Errorf("%w: the image has no registry", runtime.ErrRegistry)
+	return fmt.Errorf("%w: no other node can send the image, and this node takes no images from its registry", runtime.ErrRegistry)
 }
 
 // storeError is an error of the content store of this host. Another endpoint can't help.
