@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	goruntime "runtime"
@@ -61,6 +62,9 @@ type ClusterClient interface {
 	// ReadUpload returns the bytes of the run's upload from an offset on, at most
 	// model.MaxUploadChunk. An empty result is the end of the upload.
 	ReadUpload(ctx context.Context, run string, offset int64) ([]byte, error)
+	// ReadInputs writes the inputs of a run to w as a tar archive. After an error, the archive is incomplete even if it has
+	// an end. With CodeDenied or CodeInvalid, another call would fail too.
+	ReadInputs(ctx context.Context, run string, w io.Writer) error
 	// ReadBlob returns a part of a blob of an image that this node needs. The part is empty if another node will
 	// have the next bytes later. The error is CodeNotFound if no other node can send the blob.
 	ReadBlob(ctx context.Context, request model.BlobRequest) (oci.BlobPart, error)

@@ -205,6 +205,9 @@ func (l *daemonCluster) ReadBlob(_ context.Context, request model.BlobRequest) (
 	return oci.BlobPart{Data: []byte("content")}, nil
 }
 
+// ReadInputs has no inputs: test/simrack tests them.
+func (l *daemonCluster) ReadInputs(context.Context, string, io.Writer) error { return nil }
+
 // ReadUpload returns the uploaded text in pieces of 3 bytes.
 func (l *daemonCluster) ReadUpload(_ context.Context, run string, offset int64) ([]byte, error) {
 	text := l.uploads[run]

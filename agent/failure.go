@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"berth/agent/hostcheck"
-	"berth/agent/redact"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/redact"
 	"berth/runtime"
 )
 

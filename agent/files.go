@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -10,7 +9,6 @@ import (
 	"berth/agent/filecontainer"
 	"berth/model"
 	"berth/model/listing"
-	"berth/runtime"
 )
 
 // Errors for the users of a file container that must end. A file container is a short-lived container through which
@@ -60,7 +58,7 @@ func (a *Agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (id string,
 // CopyFrom implements model.NodeService.
 func (a *Agent) CopyFrom(ctx context.Context, run, path string, w io.Writer) error {
 	return a.files.Use(ctx, run, func(ctx context.Context) error {
-		return a.Server.CopyFrom(ctx, run, cmp.Or(path, runtime.ResultsPath), w)
+		return a.Server.CopyFrom(ctx, run, path, w)
 	})
 }
 

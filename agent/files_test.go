@@ -168,8 +168,11 @@ func TestFileContainersAreLimited(t *testing.T) {
 		open := func(n int, workspace string) (string, error) {
 			disk := h.storedDisk(fmt.Sprintf("v%d", n))
 			disk.Workspace, disk.Owner, disk.LimitOwner = workspace, "anna", "workspace "+workspace
-			if workspace == "other" {
+			switch workspace {
+			case "other":
 				disk.Owner = "ben"
+			case "opened":
+				disk.Reader = "eve"
 			}
 			if _, err := h.volumes.Mount(t.Context(), runtime.VolumeSpec{ID: disk.Volume, SizeMiB: 64}); err != nil {
 				t.Fatal(err)
@@ -202,6 +205,9 @@ func TestFileContainersAreLimited(t *testing.T) {
 		}
 		if _, err := open(4, "other"); err != nil {
 			t.Errorf("another workspace: %v", err)
+		}
+		if _, err := open(5, "opened"); err != nil {
+			t.Errorf("a reader of results counts for the limit of their owner: %v", err)
 		}
 		cancel()
 		for range 4 {

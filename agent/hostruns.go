@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"berth/agent/redact"
 	"berth/model"
+	"berth/model/redact"
 	"berth/runtime"
 )
 

@@ -59,13 +59,20 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	if upload := assignment.Spec.Upload; upload != nil {
 		w.reportDelay(in, reasonUpload, fmt.Sprintf("copying the uploaded files to its disk (%s, compressed)", words.Bytes(upload.Size)))
 	}
-	w.startTask(ctx, &w.prepareTask, prepareTimeout, func(ctx context.Context) func(input) {
+	if assignment.InputsMiB > 0 && w.progress.reason != reasonInputsFailed {
+		w.reportDelay(in, reasonInputs, "copying the results of the jobs that it has waited for to its disk")
+	}
+	timeout := prepareTimeout + model.TransferTime(assignment.InputsMiB)
+	w.startTask(ctx, &w.prepareTask, timeout, func(ctx context.Context) func(input) {
 		var resources containerspec.Resources
 		var volumeFailure *failure
 		var mounting sync.WaitGroup
 		mounting.Go(func() {
 			if volumeFailure = p.mountDisk(ctx, image, &resources); volumeFailure == nil {
 				volumeFailure = p.unpackUpload(ctx, image, &resources)
+			}
+			if volumeFailure == nil {
+				volumeFailure = p.fetchInputs(ctx, image, &resources, &w.startup.inputBytes)
 			}
 		})
 		networkFailure, moved := p.attachNetwork(ctx, ports, &resources)

@@ -109,7 +109,7 @@ func TestResultsDir(t *testing.T) {
 	need.Root(t)
 	volume, user := t.TempDir(), runtime.User{UID: 12, GID: 34}
 	for range 2 {
-		if dir, err := makeResultsDir(volume, user); err != nil || dir != filepath.Join(volume, "results") {
+		if dir, err := makeUserDir(resultsDir(volume), user); err != nil || dir != filepath.Join(volume, "results") {
 			t.Fatalf("%s, %v", dir, err)
 		}
 	}

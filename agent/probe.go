@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"berth/agent/containerspec"
-	"berth/agent/redact"
 	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/redact"
 	"berth/runtime"
 )
 

@@ -240,6 +240,14 @@ func TestTrafficIsUse(t *testing.T) {
 			}
 		}
 		user.Close()
+		blockCopies(h)
+		for range 5 { // a colleague downloads the results
+			_ = d.CopyFrom(t.Context(), "run-1", "", io.Discard)
+			advance(50 * time.Second)
+		}
+		if !h.cluster.runState("run-1").IsIdle {
+			t.Error("copies of the results keep the run from being idle")
+		}
 		d.stop(t)
 	})
 }

@@ -44,6 +44,8 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 		release := a.cfg.Volumes.Unmount
 		if containerspec.IsTemporary(id) {
 			release = a.cfg.Volumes.Remove
+		} else {
+			a.freeInputs(ctx, id)
 		}
 		if err := release(ctx, id); err != nil {
 			w.retryRelease(in, "unmount the disk", fmt.Errorf("its disk %s can't be unmounted: %w", id, err))

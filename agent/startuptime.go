@@ -2,6 +2,7 @@ package agent
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"berth/agent/hostcheck"
@@ -14,7 +15,8 @@ import (
 type startup struct {
 	isCounting bool
 	elapsed    time.Duration
-	pulledMiB  int64
+	pulledMiB  int64        // of the image and the inputs
+	inputBytes atomic.Int64 // received by the latest try; needs no lock
 }
 
 // hostDelays are the reasons of a delayed start that the user of the run can't cause.
@@ -44,7 +46,7 @@ func (a *Agent) addStartupTime(elapsed time.Duration) {
 	for run, w := range a.workers {
 		if s, assignment := &w.startup, a.view.assignments[run]; s.isCounting && assignment != nil {
 			s.elapsed += elapsed
-			s.pulledMiB = max(s.pulledMiB, pulledMiB[images.OwnerOf(assignment)])
+			s.pulledMiB = max(s.pulledMiB, pulledMiB[images.OwnerOf(assignment)]+s.inputBytes.Load()>>20)
 			w.process.unused.StartupMS = max(0, s.elapsed-model.FreeStartupTime).Milliseconds()
 		}
 	}

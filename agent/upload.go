@@ -53,7 +53,7 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 	archive := &uploadReader{ctx: ctx, cluster: p.agent.cfg.Cluster, run: p.run}
 	err := error(errHostDiskFull)
 	if !p.agent.disk.IsFull() { // the files may be much larger than the archive
-		err = p.agent.files.Unpack(ctx, p.assignment, image, resources.Disk, archive)
+		err = p.agent.files.Unpack(ctx, p.assignment, image, &containerspec.Resources{Disk: resources.Disk}, archive)
 	}
 	switch {
 	case errors.Is(err, errHostDiskFull):

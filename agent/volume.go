@@ -95,7 +95,7 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 		p.agent.warn("the owner of a volume can't be stored on this host", err, "volume", a.Volume.ID)
 	}
 	resources.Disk = dir
-	results, err := makeResultsDir(dir, user)
+	results, err := makeUserDir(resultsDir(dir), user)
 	if err != nil { // the run starts all the same, so that its user can free space or remove a file in the way
 		p.agent.warn("the directory for a run's results can't be created", err, "run", p.run, "volume", a.Volume.ID)
 	}
@@ -111,10 +111,9 @@ func (a *Agent) reportNewVolume(run *model.Assignment) {
 	}
 }
 
-// makeResultsDir creates the directory $BERTH_RESULTS of a volume, unless an earlier run has created it, and gives it to
-// the image's user. Containers can't replace the directory, because they don't see its parent.
-func makeResultsDir(volume string, user runtime.User) (string, error) {
-	dir := resultsDir(volume)
+// makeUserDir creates a directory at the top of a disk, unless an earlier run has created it, and gives it to the image's
+// user. Containers can't replace the directory, because they don't see its parent.
+func makeUserDir(dir string, user runtime.User) (string, error) {
 	err := os.Mkdir(dir, 0o700)
 	if err == nil {
 		err = os.Chmod(dir, 0o755) // #nosec G302 -- for all users of the container, whatever the umask is

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"berth/agent/redact"
 	"berth/internal/retry"
 	"berth/model"
+	"berth/model/redact"
 	"berth/runtime"
 )
 

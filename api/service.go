@@ -26,7 +26,8 @@ type Service struct {
 
 	pageCache      pageCache
 	latestForecast atomic.Pointer[forecastInput]
-	slots          sync.Map        // name → chan struct{}; see Acquire
+	slots          sync.Map // name → chan struct{}; see Acquire
+	readerStreams  readerStreams
 	streamedBodies map[string]bool // patterns of routes whose handlers read the body themselves
 	// streamedResponses has the patterns of routes whose handlers write the response themselves.
 	streamedResponses map[string]bool

@@ -55,7 +55,6 @@ const shutdownWriteTimeout = 2 * time.Second
 // even without output.
 func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, objectID string, mayBeSilent bool,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
-	response := &stream.Response{Writer: raw.w, ContentType: contentType}
 	// Enter writes an audit record if the object belongs to another user. entrance is the kind of access in that record.
 	entrance := state.EnterForLogs
 	if contentType == TarType || contentType == BinaryType {
@@ -66,6 +65,13 @@ func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, obje
 		return nil, err
 	}
 	defer cancel()
+	return v.stream(ctx, raw, contentType, mayBeSilent, write)
+}
+
+// stream is Stream after the check of the caller.
+func (v *View) stream(ctx context.Context, raw *RawConnection, contentType string, mayBeSilent bool,
+	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
+	response := &stream.Response{Writer: raw.w, ContentType: contentType}
 	defer context.AfterFunc(v.Shutdown, func() {
 		// A client that doesn't read would delay the shutdown.
 		_ = http.NewResponseController(response.Writer).SetWriteDeadline(time.Now().Add(shutdownWriteTimeout))
@@ -73,7 +79,7 @@ func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, obje
 	if mayBeSilent {
 		defer time.AfterFunc(headerDelay, response.Begin).Stop()
 	}
-	err = v.ShutdownError(write(ctx, response))
+	err := v.ShutdownError(write(ctx, response))
 	// End returns false if nothing was sent yet. The client then gets a normal error response.
 	if !response.End(model.ErrorOf(err)) {
 		return nil, err

@@ -59,7 +59,8 @@ type Cluster struct {
 	// These fields change after Open.
 	agent     atomic.Pointer[model.NodeService] // of this host; nil: not started yet
 	api       atomic.Pointer[http.Handler]      // nil: not started yet
-	autopilot atomic.Pointer[autopilotLoop]     // nil: this server doesn't lead
+	inputs    atomic.Pointer[nodeapi.InputsFunc]
+	autopilot atomic.Pointer[autopilotLoop] // nil: this server doesn't lead
 	termsLed  atomic.Uint64
 }
 

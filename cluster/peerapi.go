@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto"
 	"encoding/json"
+	"io"
 	"net/http"
 	"time"
 
@@ -25,6 +26,9 @@ const (
 // SetAPI sets the handler for API requests from workers. Each request has the credentials of
 // its user.
 func (c *Cluster) SetAPI(api http.Handler) { c.api.Store(&api) }
+
+// SetInputs sets the function that sends the inputs of runs to their nodes.
+func (c *Cluster) SetInputs(write nodeapi.InputsFunc) { c.inputs.Store(&write) }
 
 // SetAgent sets the agent of this host. All other agents are reached through sessions, the TLS connections between
 // nodes.
@@ -67,7 +71,16 @@ func (c *Cluster) EventsOf(ctx context.Context, server string, from uint64) (eve
 }
 
 // AgentServer returns a new nodeapi.Server, which answers the requests of a node's agent from this server's state.
-func (c *Cluster) AgentServer(node string) *nodeapi.Server { return nodeapi.New(c, node, c.log) }
+func (c *Cluster) AgentServer(node string) *nodeapi.Server {
+	s := nodeapi.New(c, node, c.log)
+	s.WriteInputs = func(ctx context.Context, view state.View, run *model.Run, w io.Writer) error {
+		if write := c.inputs.Load(); write != nil {
+			return (*write)(ctx, view, run, w)
+		}
+		return model.Errorf(model.CodeUnavailable, "this server is still starting")
+	}
+	return s
+}
 
 // peerSession is the part of link.Session for peerHandler.
 type peerSession interface {

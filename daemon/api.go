@@ -3,6 +3,7 @@ package daemon
 import (
 	"berth/api"
 	"berth/api/dialects"
+	"berth/api/native"
 	"berth/api/server"
 	"berth/cluster"
 	"berth/model"
@@ -32,6 +33,7 @@ func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (e
 	d.API, err = NewAPI(c)
 	if err == nil && d.Server != nil {
 		d.Server.SetAPI(d.API.ForwardedHandler())
+		d.Server.SetInputs(native.Inputs{Service: d.API.Service}.Write)
 	}
 	return err
 }

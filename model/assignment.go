@@ -49,6 +49,9 @@ type Assignment struct {
 	// User is who has started the run, and WorkspaceName is the slug of Workspace. Both are for the log of the node.
 	User          string `json:"user,omitempty"`
 	WorkspaceName string `json:"workspace_name,omitempty"`
+	// InputsMiB is an upper bound for the size of the run's inputs: the results of the jobs that the run has waited for.
+	// 0: the run has no inputs, or can't start any more.
+	InputsMiB int64 `json:"inputs_mib,omitempty"`
 	// Gang is set if the run is a member of a gang.
 	Gang *AssignedGang `json:"gang,omitempty"`
 	// GangWait keeps the process from starting while other members aren't ready.

@@ -13,9 +13,16 @@ type Dependency struct {
 	ID        string              `json:"id,omitempty" cbor:"3,keyasint,omitempty" doc:"id of the job; requests don't need the id"`
 	// IsLost says that the job, or a member of its gang, was deleted without having succeeded.
 	IsLost bool `json:"-" cbor:"4,keyasint,omitempty"`
+	// NeedsResults says that the dependent could read the results of the job when it got the dependency. From then on, the
+	// dependent doesn't start without these results.
+	NeedsResults bool `json:"-" cbor:"5,keyasint,omitempty"`
+	// AreResultsLost says that the job, or a member of its gang, had a disk when it was deleted or handed over.
+	AreResultsLost bool `json:"-" cbor:"6,keyasint,omitempty"`
 	// The API fills these fields in answers:
 	State     DependencyState `json:"state,omitempty" cbor:"-" doc:"failed: the condition can't be met, unless a user acts; ignored in requests"`
 	IsDeleted bool            `json:"deleted,omitempty" cbor:"-" doc:"the job doesn't exist any more; ignored in requests"`
+	Input     string          `json:"input,omitempty" cbor:"-" doc:"folder in $BERTH_INPUTS with the results of the job; absent: the instance gets none; ignored in requests"`
+	IsClosed  bool            `json:"closed,omitempty" cbor:"-" doc:"the job is a colleague's, who hasn't opened its results; ignored in requests"`
 }
 
 // DependencyCondition says which end of a job meets a dependency. Only the end after all restarts counts.

@@ -95,7 +95,8 @@ type StoredDisk struct {
 	SizeMiB    int64       `json:"size_mib"`
 	Workspace  string      `json:"workspace"`
 	Owner      string      `json:"owner"`
-	LimitOwner string      `json:"limit_owner"` // whose limits apply: the workspace, or all workspaces of its creator
+	LimitOwner string      `json:"limit_owner"`      // whose limits apply: the workspace, or all workspaces of its creator
+	Reader     string      `json:"reader,omitempty"` // who reads the results of another user; counts for the limits instead of Owner
 	Instance   string      `json:"instance"`
 	Name       string      `json:"name"`                // name of the instance, for messages
 	Image      ImageSource `json:"-"`                   // of the last run that has used the disk

@@ -3,7 +3,7 @@ package model
 import "time"
 
 // The start-up of a run is the time between its placement and the start of its process: the run holds its GPUs while it
-// pulls the image, unpacks the upload or waits for its gang. A user can make each of these steps slow on purpose, so a
+// pulls the image, unpacks the upload and its inputs, or waits for its gang. A user can make each of these steps slow on purpose, so a
 // long start-up is charged and limited.
 const (
 	// FreeStartupTime is the part of a start-up that isn't charged.
@@ -20,6 +20,10 @@ const ReasonStartTooSlow = "start_too_slow"
 
 // StartupLimit returns the longest start-up of a run that has a max duration.
 func (s *RunSpec) StartupLimit(pulledMiB int64) time.Duration {
-	pull := time.Duration(min(max(pulledMiB, 0), maxPulledMiB)) * startupTimePerMiB
-	return ExpectedStartupTime + time.Duration(s.MaxDuration)*time.Second + pull
+	return ExpectedStartupTime + time.Duration(s.MaxDuration)*time.Second + TransferTime(pulledMiB)
+}
+
+// TransferTime returns the time that a start-up gets for an amount of an image or of inputs.
+func TransferTime(mib int64) time.Duration {
+	return time.Duration(min(max(mib, 0), maxPulledMiB)) * startupTimePerMiB
 }

@@ -81,6 +81,7 @@ const (
 	DiskRoot         = "root"     // changes to the root file system
 	DiskPreviousRoot = "previous" // changes that were set aside
 	DiskResults      = "results"  // mounted at ResultsPath in each container with this disk
+	DiskInputs       = "inputs"   // mounted at InputsPath; exists only while a run with inputs uses the disk
 )
 
 // DiskUploadMark is the file on a disk that names the upload that was unpacked last, and its instance.
@@ -111,4 +112,6 @@ const (
 	HelperPath = process.HelperPath
 	// ResultsPath is the directory in which the container's programs write their result files.
 	ResultsPath = "/.berth/results"
+	// InputsPath is the directory with the results of the jobs that the run has waited for.
+	InputsPath = "/.berth/inputs"
 )

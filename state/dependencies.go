@@ -59,7 +59,7 @@ func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested [
 		var d model.Dependency
 		if at := indexOfDependency(dependent.After, r.ID); at >= 0 && (r.Job == "" || r.Job == judgeDependency(in, dependent.After[at]).Job) {
 			d = dependent.After[at]
-		} else if d, err = findDependency(in, dependent.Workspace, cmp.Or(r.Job, r.ID)); err != nil {
+		} else if d, err = findDependency(in, dependent, cmp.Or(r.Job, r.ID)); err != nil {
 			return nil, err
 		}
 		d.Condition = condition
@@ -83,7 +83,8 @@ func indexOfDependency(all []model.Dependency, id string) int {
 
 // findDependency returns a dependency, without a condition, on the instance or gang with a name or an id. Jobs of other
 // workspaces get the same error as unknown jobs.
-func findDependency(in memdb.Reader, workspace, ref string) (model.Dependency, error) {
+func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (model.Dependency, error) {
+	workspace := dependent.Workspace
 	if name, _, isMember := model.SplitMemberRef(ref); isMember {
 		return model.Dependency{}, model.InvalidField("after",
 			"%.80q names a member of an array, but only a whole array can be waited for: use --after %.60s", ref, name)
@@ -97,8 +98,8 @@ func findDependency(in memdb.Reader, workspace, ref string) (model.Dependency, e
 			"there is no job %.60q in workspace %s, and jobs of other workspaces can't be waited for: berth job ls shows the jobs",
 			ref, workspaces.Get(in, "id", workspace).Slug)
 	}
-	// IsLost: a member of the gang was deleted.
-	return model.Dependency{Job: inst.JobName(), ID: dependencyID(inst), IsLost: len(gangMembers(in, inst)) < inst.Size}, nil
+	id, lacksMember := dependencyID(inst), len(gangMembers(in, inst)) < inst.Size
+	return model.Dependency{Job: inst.JobName(), ID: id, IsLost: lacksMember, NeedsResults: hasResultsFor(in, id, dependent.Owner)}, nil
 }
 
 // BindDependencies gives a new instance the dependencies of a request. The message says what the instance would wait
@@ -107,7 +108,7 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 	if inst.After, err = resolveDependencies(in, inst, requested); err != nil {
 		return "", err
 	}
-	all, failed := judgeDependencies(in, inst.After)
+	all, failed := judgeDependencies(in, inst)
 	if failed == nil {
 		_, message = explainWait(all, inst.Owner)
 		return message, nil
@@ -124,6 +125,7 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 // bind is BindDependencies for a command.
 func (t dependencyRules) bind(inst *model.Instance, requested []model.Dependency) error {
 	_, err := BindDependencies(t, inst, requested)
+	t.noteClosedJobs(inst)
 	return err
 }
 
@@ -180,6 +182,7 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 		n := *member
 		n.After = after
 		t.instances.put(&n)
+		t.noteClosedJobs(&n)
 		t.addEventOf("instance.updated", &n, "", "instance "+n.Name+": after changed by "+t.env.Principal)
 		if err := t.leaveQueue(&n); err != nil {
 			return nil, err
@@ -255,12 +258,13 @@ type dependencyFacts struct {
 	status                            model.Status
 	desired                           model.Desired
 	policy                            model.RestartPolicy
+	readers                           model.Readers
 	hasUnsuccessfulMembers            bool
 }
 
 func dependencyFactsOf(i *model.Instance) dependencyFacts {
 	f := dependencyFacts{name: i.Name, owner: i.Owner, run: i.Run, reason: i.Reason, status: i.Status, desired: i.Desired, policy: i.RestartPolicy,
-		hasUnsuccessfulMembers: hasUnsuccessfulMembers(i)}
+		readers: i.Readers, hasUnsuccessfulMembers: hasUnsuccessfulMembers(i)}
 	if i.Reason == model.ReasonDependencyFailed {
 		f.message = i.Message
 	}

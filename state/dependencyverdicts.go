@@ -104,9 +104,9 @@ func (v *verdict) remedy(owner string) string {
 }
 
 // judgeDependencies returns the state of each dependency, and the first failed dependency; nil: none has failed.
-func judgeDependencies(in memdb.Reader, after []model.Dependency) (all []verdict, failed *verdict) {
-	for _, d := range after {
-		v := judgeDependency(in, d)
+func judgeDependencies(in memdb.Reader, dependent *model.Instance) (all []verdict, failed *verdict) {
+	for _, d := range dependent.After {
+		v := judgeInput(in, judgeDependency(in, d), d.Job, dependent.Owner, all)
 		all = append(all, v)
 		if failed == nil && v.State == model.DependencyFailed {
 			failed = &v
@@ -119,7 +119,7 @@ func judgeDependencies(in memdb.Reader, after []model.Dependency) (all []verdict
 // of a failed dependency names both the waiting and the failed job. So if C waits for B, and B for the failed job A, C
 // can show the message of B.
 func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason, message string) {
-	all, failed := judgeDependencies(in, dependent.After)
+	all, failed := judgeDependencies(in, dependent)
 	switch {
 	case failed == nil:
 		return explainWait(all, dependent.Owner)
@@ -180,10 +180,11 @@ func explainWait(all []verdict, owner string) (reason, message string) {
 	return model.ReasonWaitingForDependency, "it waits until " + strings.Join(ends, " and ") + hint
 }
 
-// DescribeDependencies returns dependencies with their present states, and with the present names of their jobs.
-func DescribeDependencies(in memdb.Reader, after []model.Dependency) (all []model.Dependency) {
-	for _, d := range after {
-		all = append(all, judgeDependency(in, d).Dependency)
+// DescribeDependencies returns the dependencies of an instance with their present states, and with the present names of their jobs.
+func DescribeDependencies(in memdb.Reader, dependent *model.Instance) (all []model.Dependency) {
+	verdicts, _ := judgeDependencies(in, dependent)
+	for _, v := range verdicts {
+		all = append(all, v.Dependency)
 	}
 	return all
 }

@@ -287,6 +287,8 @@ func sampleCommands() []Command {
 		&UpdateInstance{ID: "i1", MaxParallel: ptr(4)},
 		&UpdateReservation{ID: "v1", Workspace: "w1", User: new("anna"), GPUCount: new(8), From: unixMicro(1e15), StartsNow: true, Until: unixMicro(2e15), Seconds: 60},
 		&Report{model.Report{Node: "n1", GPUMemory: &[]model.RunGPUMemory{{Run: "r1", Epoch: epoch, UsedMiB: 5}}}},
+		&UpdateWorkspace{ID: "w1", DefaultReaders: new(model.ReadersWorkspace)},
+		&UpdateInstance{ID: "i1", Policies: model.PolicyRequest{Readers: model.ReadersWorkspace}},
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // GiveInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a new
 // instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and the logins to its web
 // pages (such as Jupyter), aren't handed over. The new instance is stopped. It has no secrets or SSH keys of the old
-// owner and no published ports, and only its owner may open its pages. An array or a gang is handed over with all its
+// owner and no published ports, and only its owner may open its pages and read its results. An array or a gang is handed over with all its
 // members.
 type GiveInstance struct {
 	ID    string `cbor:"1,keyasint"`
@@ -66,6 +66,7 @@ func (c *GiveInstance) replace(t *entryTx, old, n *model.Instance) error {
 	if err := cmp.Or(t.instances.checkGivable(old, c.To), n.Validate()); err != nil {
 		return err
 	}
+	t.dependencies.loseResults(old)
 	t.volumes.giveLeftBehind(old, n)
 	withoutVolume := *old
 	withoutVolume.Volume = ""
@@ -132,7 +133,7 @@ func (c *GiveInstance) newInstance(t *entryTx, old *model.Instance, id string) *
 	}
 	// A priority above 0 isn't handed over, because only a cluster admin may grant it.
 	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
-	n.Spec.Env, n.Spec.Secrets, n.Spec.Page = c.Env, nil, model.PageOwner
+	n.Spec.Env, n.Spec.Secrets, n.Spec.Page, n.Readers = c.Env, nil, model.PageOwner, model.ReadersOwner
 	if old.Group != "" {
 		n.Gang = old.Gang
 		n.Group = c.NewID

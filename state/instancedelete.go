@@ -35,6 +35,7 @@ func (t instanceRules) delete(inst *model.Instance, why string) { t.deleteFor(in
 
 // deleteFor is delete with a reason for the event.
 func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
+	t.dependencies.loseResults(inst)
 	n := *inst
 	n.Desired, n.NextRun, n.NextUser, n.DeletedAt, n.Warning = model.DesiredDeleted, "", "", t.at, nil
 	message := "instance " + n.Name + " " + why

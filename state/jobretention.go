@@ -133,12 +133,15 @@ func jobDueAt(job *model.Instance) time.Time {
 	return earliestKnown(job.WarnAt, job.ExpiresAt)
 }
 
-// sweep warns of the expiry of a job, or deletes the job.
+// sweep warns of the expiry of a job, or deletes the job. A job stays while its owner's dependents need its results.
 func (t retentionRules) sweep(job *model.Instance) {
-	if job.ExpiresSoon() {
-		t.expire(job, model.ReasonExpired, "deleted with its files: the retention of its workspace is over")
-	} else {
+	switch {
+	case !job.ExpiresSoon():
 		t.warn(job)
+	case t.dependencies.isNeededByOwner(job):
+		t.put(job, model.Expiry{EndedAt: job.EndedAt, ExpiresAt: t.at.Add(inputRetention)})
+	default:
+		t.expire(job, model.ReasonExpired, "deleted with its files: the retention of its workspace is over")
 	}
 }
 

@@ -103,10 +103,16 @@ func expectedState(v View, inst *model.Instance, depth int) model.DependencyStat
 	}
 	state := model.DependencyMet
 	for _, d := range inst.After {
+		if d.NeedsResults && d.AreResultsLost {
+			return model.DependencyFailed
+		}
 		isLive, isSuccess := false, !d.IsLost
 		for job := range v.Instances(inst.Workspace, "") {
 			if job.ID != d.ID && job.Group != d.ID {
 				continue
+			}
+			if d.NeedsResults && job.CanHaveResults() && job.Owner != inst.Owner && job.Readers != model.ReadersWorkspace {
+				return model.DependencyFailed
 			}
 			run, a := v.Run(job.Run), job.JobArray
 			if run != nil && run.AwaitsDependencies || a != nil && a.WaitReason != "" && !a.HasEnded() && job.Desired == model.DesiredRunning {

@@ -47,6 +47,10 @@ func (t restorer) keepSafeSettings(present View) {
 }
 
 func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model.Workspace) {
+	if current.DefaultReaders == model.ReadersOwner && w.DefaultReaders != model.ReadersOwner {
+		w.DefaultReaders, w.ModifyIndex = model.ReadersOwner, t.index
+		workspaces.Put(t, new(w))
+	}
 	if current.Retention.Duration() > w.Retention.Duration() {
 		w.Retention, w.ModifyIndex = current.Retention, t.index
 		workspaces.Put(t, &w)
@@ -87,11 +91,12 @@ func (t restorer) keepNewerSecrets(present View) {
 
 func (t restorer) mergeInstance(present View, old *model.Instance) {
 	n, current := *old, present.Instance(cmp.Or(old.Array, old.ID))
-	if current == nil { // deleted since the snapshot: its last settings are unknown, so only the owner gets its web page
+	if current == nil { // deleted since the snapshot: its last settings are unknown, so only the owner gets its web page and its results
 		current = new(*old)
-		current.Spec.Page, current.Visitors = model.PageOwner, nil
+		current.Spec.Page, current.Visitors, current.Readers = model.PageOwner, nil, model.ReadersOwner
 	}
 	n.Spec.Page = firstAmong(n.Spec.Page, current.Spec.Page, model.PageOwner, model.PageMembers)
+	n.Readers = firstAmong(n.Readers, current.Readers, model.ReadersOwner)
 	n.Visitors = slices.DeleteFunc(slices.Clone(n.Visitors), func(user string) bool { return !slices.Contains(current.Visitors, user) })
 	// A priority above 0 was granted for the old time limits, which may grow below. So it is capped at the present one.
 	n.Priority = min(n.Priority, max(0, current.Priority))

@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"iter"
+	"maps"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -110,4 +111,21 @@ func (v View) Secret(inst *model.Instance, name string) (*model.NamedSecret, err
 // Secrets returns the shared secrets of a workspace, then those of a user, each in order of name.
 func (v View) Secrets(workspaceID, user string) iter.Seq[*model.NamedSecret] {
 	return memdb.Filter(secrets.Scan(v.txn, "id", workspaceID), func(s *model.NamedSecret) bool { return s.Owner == "" || s.Owner == user })
+}
+
+// SecretsOfRun returns the secrets that a run of an instance has got, by names that are unique. It fails if a secret of the
+// owner was changed or deleted since the run's placement, because the run's value is unknown then. All members can use
+// the secrets of the workspace, so their old values needn't be known.
+func (v View) SecretsOfRun(inst *model.Instance, run *model.Run) (map[string]model.SealedSecret, error) {
+	all := map[string]model.SealedSecret{}
+	maps.Copy(all, inst.Secrets)
+	for _, r := range run.Spec.Secrets {
+		s, err := v.Secret(inst, r.Name)
+		if err != nil || s.Owner != "" && s.ModifyIndex > run.Epoch.Index {
+			return nil, model.Errorf(model.CodeDenied, "a secret of the run was changed or deleted since its start, so berth can't hide that secret in the log: "+
+				"only %s, and owners and admins of the workspace, may read this log", inst.Owner)
+		}
+		all[r.Key()] = s.Value
+	}
+	return all, nil
 }

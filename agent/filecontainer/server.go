@@ -5,6 +5,7 @@
 package filecontainer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -232,7 +233,10 @@ func (s *Server) containersOf(disk *model.StoredDisk, shareLimit func(a, b *mode
 	return count, unused
 }
 
-func sameUser(a, b *model.StoredDisk) bool { return a.Owner != "" && a.Owner == b.Owner }
+// sameUser reports whether two disks count for the same user. The readers of results don't use up the limit of the owner.
+func sameUser(a, b *model.StoredDisk) bool {
+	return a.Owner != "" && cmp.Or(a.Reader, a.Owner) == cmp.Or(b.Reader, b.Owner)
+}
 
 // sameWorkspace reports whether two disks belong to the same workspace, or to workspaces that the same user has created.
 func sameWorkspace(a, b *model.StoredDisk) bool {

@@ -16,10 +16,10 @@ import (
 // signalExitCode plus the number of a signal is the exit code of a process that the signal has killed.
 const signalExitCode = 128
 
-// Unpack unpacks an archive in the data directory of a run that is about to start, within the limits of
-// the run. The caller has locked the disk. The error is runtime.ErrNoSpace if the files don't fit on the
+// Unpack unpacks an archive for a run that is about to start, within the limits of the run: in disk.Inputs if that
+// is set, otherwise in the data directory. The caller has locked the disk. The error is runtime.ErrNoSpace if the files don't fit on the
 // disk, runtime.ErrInvalid if another try would fail too, and the argument of CloseAll if CloseAll has ended Unpack.
-func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image, disk string, archive io.Reader) error {
+func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image string, disk *containerspec.Resources, archive io.Reader) error {
 	id := idPrefix + a.Run + "-upload"
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -38,8 +38,12 @@ func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image, disk st
 	unpacker := *a
 	unpacker.Run, unpacker.Devices, unpacker.Secrets, unpacker.Gang, unpacker.Kind = id, nil, nil, nil, model.KindInteractive
 	unpacker.Spec = model.RunSpec{ImageDigest: a.Spec.ImageDigest, VolumePath: a.Spec.DataDir(), Entrypoint: []string{runtime.HelperPath, "pause"}}
-	spec := containerspec.New(s.cfg.ClusterID(), image, "", &unpacker, &containerspec.Resources{Disk: disk})
-	err := s.runUnpacker(ctx, spec, unpacker.Spec.VolumePath, archive)
+	spec := containerspec.New(s.cfg.ClusterID(), image, "", &unpacker, &containerspec.Resources{Disk: disk.Disk})
+	dir := unpacker.Spec.VolumePath
+	if disk.Inputs != "" {
+		dir, spec.Mounts = runtime.InputsPath, append(spec.Mounts, runtime.Mount{Source: disk.Inputs, Target: runtime.InputsPath})
+	}
+	err := s.runUnpacker(ctx, spec, dir, archive)
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

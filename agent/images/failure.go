@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"berth/agent/redact"
 	"berth/model"
+	"berth/model/redact"
 	"berth/runtime"
 )
 

@@ -21,6 +21,11 @@ const maxHelperError = 4 << 10
 // Exec runs a command in a run's container until it exits or ctx ends, and returns
 // the exit code.
 func (s *Server) Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
+	return s.exec(ctx, run, run, spec, streams)
+}
+
+// exec is Exec for a command whose limits and traffic are counted under a key.
+func (s *Server) exec(ctx context.Context, run, key string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	if spec.SSH {
 		if len(spec.Command) > 0 || spec.Terminal {
 			return 0, model.InvalidField("ssh", "can't be combined with a command or a terminal: the SSH client asks for them")
@@ -37,13 +42,13 @@ func (s *Server) Exec(ctx context.Context, run string, spec process.ExecSpec, st
 	if spec.IsKeptTerminal() && streams.Stdin != nil {
 		kind = keptTerminals
 	}
-	end, err := s.limits.open(run, kind)
+	end, err := s.limits.open(key, kind)
 	if err != nil {
 		return 0, err
 	}
 	defer end()
-	streams = countTraffic(s.limits.trafficOf(run), &spec, streams)
-	if err := s.limits.waitForStart(ctx, run); err != nil {
+	streams = countTraffic(s.limits.trafficOf(key), &spec, streams)
+	if err := s.limits.waitForStart(ctx, key); err != nil {
 		return 0, err
 	}
 	code, err := s.cfg.Runtime.Exec(ctx, run, spec, streams)
@@ -79,14 +84,19 @@ func countTraffic(t *traffic, spec *process.ExecSpec, streams process.ExecStream
 	return streams
 }
 
-// CopyFrom writes a file or directory of a run's container to w as a tar archive.
+// CopyFrom writes a file or directory of a run's container to w as a tar archive. An empty path means $BERTH_RESULTS.
+// Colleagues may read the results, so these copies have limits of their own, and don't keep an idle run alive.
 func (s *Server) CopyFrom(ctx context.Context, run, path string, w io.Writer) error {
-	return s.runHelper(ctx, run, []string{"tar-out", path}, process.ExecStreams{Stdout: w})
+	key := run
+	if path == "" {
+		key, path = "results of "+run, runtime.ResultsPath
+	}
+	return s.runHelper(ctx, run, key, []string{"tar-out", path}, process.ExecStreams{Stdout: w})
 }
 
 // CopyTo unpacks a tar archive into a directory of a run's container.
 func (s *Server) CopyTo(ctx context.Context, run, dir string, r io.Reader) error {
-	return s.runHelper(ctx, run, []string{"tar-in", dir}, process.ExecStreams{Stdin: r})
+	return s.runHelper(ctx, run, run, []string{"tar-in", dir}, process.ExecStreams{Stdin: r})
 }
 
 // maxListing limits the answer of berth-helper to ListFiles, in bytes.
@@ -96,7 +106,7 @@ const maxListing = 4 << 20
 // answer of berth-helper, so ListFiles checks its form.
 func (s *Server) ListFiles(ctx context.Context, run, path string) (*listing.Listing, error) {
 	out := &limitedBuffer{limit: maxListing}
-	if err := s.runHelper(ctx, run, []string{"list", path}, process.ExecStreams{Stdout: out}); err != nil {
+	if err := s.runHelper(ctx, run, run, []string{"list", path}, process.ExecStreams{Stdout: out}); err != nil {
 		return nil, err
 	}
 	l := new(listing.Listing)
@@ -108,10 +118,10 @@ func (s *Server) ListFiles(ctx context.Context, run, path string) (*listing.List
 
 // runHelper runs berth-helper in a container. An error contains what the helper
 // wrote to stderr.
-func (s *Server) runHelper(ctx context.Context, run string, args []string, streams process.ExecStreams) error {
+func (s *Server) runHelper(ctx context.Context, run, key string, args []string, streams process.ExecStreams) error {
 	stderr := &limitedBuffer{limit: maxHelperError}
 	streams.Stderr = stderr
-	code, err := s.Exec(ctx, run, process.ExecSpec{Command: slices.Concat([]string{runtime.HelperPath}, args)}, streams)
+	code, err := s.exec(ctx, run, key, process.ExecSpec{Command: slices.Concat([]string{runtime.HelperPath}, args)}, streams)
 	if err != nil || code == 0 {
 		return err
 	}

@@ -15,17 +15,18 @@ var (
 )
 
 // WithRights returns the context for a long request. The context also ends when the server shuts down, when the
-// caller's credential becomes invalid, and when isAllowed returns false.
-func (g *Gate) WithRights(ctx context.Context, isAllowed func(state.View, Principal) bool) (context.Context, context.CancelFunc) {
+// caller's credential becomes invalid, and when isAllowed returns false. isAllowed is called after each change of the
+// members, the keys, or a further topic.
+func (g *Gate) WithRights(ctx context.Context, isAllowed func(state.View, Principal) bool, further ...state.Topic) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	unhook := context.AfterFunc(g.api.Shutdown, func() { cancel(ErrShutdown) })
-	g.watchRights(ctx, func() { cancel(errRightsEnded) }, isAllowed)
+	g.watchRights(ctx, func() { cancel(errRightsEnded) }, isAllowed, further...)
 	return ctx, func() { unhook(); cancel(nil) }
 }
 
 // watchRights cancels a long request, such as a terminal or an event stream, when its API key, its token or its
 // browser session becomes invalid, or when the caller isn't allowed any more. watchRights returns at once.
-func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAllowed func(state.View, Principal) bool) {
+func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAllowed func(state.View, Principal) bool, further ...state.Topic) {
 	caller, err := PrincipalOf(ctx)
 	if err != nil || g.api.Cluster == nil { // a worker passes requests on to a server, which checks the rights
 		return
@@ -44,11 +45,12 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 		isKeyValid := caller.Key == "" || isSameKey(key, v.Key(caller.Key))
 		return isKeyValid && login.checkRemoval(v) == nil && isAllowed(v, caller)
 	}
+	topics := append([]state.Topic{state.TopicMembers, state.TopicKeys, state.TopicRemovals}, further...)
 	go func() {
 		defer cancel()
 		// The first check is necessary because the rights may have ended after the authentication.
 		for hasRights(v) {
-			if v.Wait(ctx, state.TopicMembers, state.TopicKeys, state.TopicRemovals) != nil {
+			if v.Wait(ctx, topics...) != nil {
 				return
 			}
 			v = g.api.Cluster.View()

@@ -27,7 +27,7 @@ func memberKey(name string) string {
 func addArrayProgress(v *api.View, inst *model.Instance) {
 	if array := v.View.Instance(inst.Array); array != nil {
 		inst.Expiry, inst.Keep = array.Expiry, array.Keep
-		if v.CheckOwner(array) == nil {
+		if v.CheckReader(array) == nil {
 			inst.Values = array.JobArray.ValuesOf(inst.ID)
 		}
 	}

@@ -110,10 +110,20 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		Workspace: w.ID, Project: project, Name: b.Name, Description: b.Description,
 		Template: model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
 		Secrets:  sealed, Resources: chooseResources(v, t, b), Kind: t.Kind, Spec: spec,
-		Policies: t.PoliciesOfNew(b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
+		Policies: choosePolicies(w, t, b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
 		JobArray: b.JobArray, Budget: b.Budget,
 		Start: b.Start == nil || *b.Start, After: b.After,
 	}, nil
+}
+
+// choosePolicies returns the policies of a new instance. A job gets the default readers of the workspace, unless it takes over
+// a volume, which may have the results of a closed job.
+func choosePolicies(w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) model.Policies {
+	p := t.PoliciesOfNew(b)
+	if t.Kind == model.KindJob && b.Readers == "" && t.Readers == "" && b.Volume == "" {
+		p.Readers = w.DefaultReaders
+	}
+	return p
 }
 
 // chooseResources completes the requested resources. An instance that starts from a copy gets the size of the copy by default.

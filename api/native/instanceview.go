@@ -19,7 +19,7 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	}
 	out := *withoutContents(v, inst)
 	out.Warnings, out.ChangeableOptions = instanceWarnings(v, inst), inst.WithTimeLimits(v.Workspace(inst.Workspace)).Spec.Changeable()
-	out.After = state.DescribeDependencies(v.View, inst.After)
+	out.After = state.DescribeDependencies(v.View, inst)
 	addLatestRun(v, &out)
 	addNextStart(v, &out)
 	addRemedy(v, &out)
@@ -173,7 +173,7 @@ func nameOfRun(v *api.View, run *model.Run) (name, owner string) {
 
 // withoutContents returns the part of an instance that all members may see. Only the owner and the managers
 // of the workspace also see the values of variables, the addresses of ports, the digest of the image and the
-// folder on the owner's machine.
+// folder on the owner's machine. Readers also see the values of a sweep.
 func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 	if v.CheckOwner(inst) == nil {
 		return inst
@@ -181,7 +181,7 @@ func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 	n := *inst
 	n.Template.Variables, n.Access, n.Spec.ImageDigest, n.LocalFolder = nil, nil, "", model.LocalFolder{}
 	n.SSHKeyBounds = model.Bounds{}
-	if n.JobArray != nil {
+	if n.JobArray != nil && v.CheckReader(inst) != nil {
 		n.JobArray = new(*n.JobArray)
 		n.JobArray.Sweep = nil
 	}

@@ -30,7 +30,7 @@ func registerJobMetrics(r *api.Router) {
 
 // listMetrics returns a report for the latest run of a job, or for the latest run of each member of an array or a gang.
 func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *metricsInput) (*api.PageResponse[jobmetrics.Report], error) {
-	if err := v.CheckOwner(inst); err != nil {
+	if err := v.CheckReader(inst); err != nil {
 		return nil, err
 	}
 	jobs := slices.Values([]*model.Instance{inst})

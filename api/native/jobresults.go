@@ -37,14 +37,29 @@ func registerJobResults(r *api.Router) {
 // getJobResults answers with one folder that has members.csv, and a folder with the results of each member. A member
 // whose results can't be copied doesn't stop the other copies: problems.txt names the member.
 func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
-	if err := v.CheckOwner(array); err != nil {
+	if err := v.CheckReader(array); err != nil {
 		return nil, err
 	}
 	if !array.HasMembers() {
 		return getSingleJobResults(ctx, v, array, in)
 	}
+	table, copies, _, err := findResultsOfMembers(ctx, v, array)
+	if err != nil {
+		return nil, err
+	}
+	return v.StreamOutput(ctx, &in.RawConnection, api.TarType, array.ID, func(ctx context.Context, w *stream.Response) error {
+		bundle := archive.NewBundle(w, array.Name+"-results")
+		if err := bundle.AddFile(model.MemberTableName, table); err != nil {
+			return err
+		}
+		return writeResults(ctx, bundle, copies)
+	})
+}
+
+// findResultsOfMembers returns the content of members.csv for an array or a gang, the results of the members, and the reports
+// with the metrics in the table.
+func findResultsOfMembers(ctx context.Context, v *api.View, array *model.Instance) (table []byte, _ []resultCopy, reports []*jobmetrics.Report, _ error) {
 	var members []model.Instance
-	var reports []*jobmetrics.Report
 	var layout *model.ArrayLayout // nil for a gang
 	if array.JobArray != nil {
 		layout = array.JobArray.Layout()
@@ -65,18 +80,9 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 	for _, report := range reports {
 		filled = append(filled, *report)
 	}
-	copies := copiesOfMembers(v, array, members, reports)
-	var table bytes.Buffer
-	if err := csv.NewWriter(&table).WriteAll(model.MemberTable(members, filled)); err != nil {
-		return nil, err
-	}
-	return v.Stream(ctx, &in.RawConnection, api.TarType, array.ID, false, func(ctx context.Context, w *stream.Response) error {
-		bundle := archive.NewBundle(w, array.Name+"-results")
-		if err := bundle.AddFile(model.MemberTableName, table.Bytes()); err != nil {
-			return err
-		}
-		return writeResults(ctx, bundle, copies)
-	})
+	var text bytes.Buffer
+	err := csv.NewWriter(&text).WriteAll(model.MemberTable(members, filled))
+	return text.Bytes(), copiesOfMembers(v, array, members, reports), reports, err
 }
 
 // copiesOfMembers returns the results on all disks of the members. A report has the metrics of one member's run. The
@@ -100,14 +106,20 @@ func copiesOfMembers(v *api.View, array *model.Instance, members []model.Instanc
 	return copies
 }
 
-// getSingleJobResults answers with the results of a job without members.
-func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
+// findResultsOfJob returns the id by which findResults finds the latest results of a job without members, and the results on
+// its other disks. The id is empty if the job hasn't started.
+func findResultsOfJob(v *api.View, job *model.Instance) (run string, others []resultCopy) {
 	// A job that was given to another user has no run, so its results are found through its volume.
 	run, disk := job.Volume, job.Volume // a volume has the id of an earlier run
 	if report := newMetricsReport(v, job); report != nil {
 		run, disk = report.Run, v.Run(report.Run).Volume
 	}
-	copies := copiesOfOtherDisks(v, job, "", disksByInstance(v, job)[job.ID], disk)
+	return run, copiesOfOtherDisks(v, job, "", disksByInstance(v, job)[job.ID], disk)
+}
+
+// getSingleJobResults answers with the results of a job without members.
+func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
+	run, copies := findResultsOfJob(v, job)
 	latest := newResultCopy(v, job.Name, "", run)
 	switch {
 	case len(copies) == 0 && run == "":
@@ -116,7 +128,7 @@ func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, 
 		return getRunResults(ctx, v, &runResultsInput{ID: run, RawConnection: in.RawConnection})
 	}
 	copies = append(copies, latest)
-	return v.Stream(ctx, &in.RawConnection, api.TarType, job.ID, false, func(ctx context.Context, w *stream.Response) error {
+	return v.StreamOutput(ctx, &in.RawConnection, api.TarType, job.ID, func(ctx context.Context, w *stream.Response) error {
 		return writeResults(ctx, archive.NewBundle(w, job.Name+"-results"), copies)
 	})
 }
@@ -141,7 +153,7 @@ func disksByInstance(v *api.View, job *model.Instance) map[string][]*model.Volum
 		all = append(all, v.VolumesOf(job.Workspace, m.ID)...)
 	}
 	for _, volume := range all {
-		if volume.MayHaveData() && !volume.Purging && volume.ShowsCopy == "" {
+		if volume.MayHaveData() && !volume.Purging && volume.ShowsCopy == "" && volume.Owner == job.Owner {
 			disks[volume.Instance] = append(disks[volume.Instance], volume)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"berth/internal/stream"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/redact"
 )
 
 type logsInput struct {
@@ -64,7 +65,14 @@ func registerLogs(r *api.Router) {
 
 // getLogs returns the output of a run. The run may have ended.
 func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInput) (*huma.StreamResponse, error) {
+	if err := v.CheckLogReader(inst); err != nil {
+		return nil, err
+	}
 	run, err := findRunWithLogs(v, inst, in)
+	if err != nil {
+		return nil, err
+	}
+	hideSecrets, err := newLogFilter(v, inst, run)
 	if err != nil {
 		return nil, err
 	}
@@ -73,19 +81,37 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 		return nil, err
 	}
 	spec.LineNumbers = in.LineNumbers
-	return StreamLogs(ctx, v, &in.RawConnection, run, spec, "text/plain; charset=utf-8", nil)
+	return StreamLogs(ctx, v, &in.RawConnection, run, spec, "text/plain; charset=utf-8", hideSecrets)
+}
+
+// newLogFilter returns the filter that hides the secrets of a run from a reader; nil: the caller gets the log as it is.
+func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Writer) io.WriteCloser, error) {
+	if v.CheckOwner(inst) == nil {
+		return nil, nil
+	}
+	sealed, err := v.SecretsOfRun(inst, run)
+	if err != nil {
+		return nil, err
+	}
+	secrets := map[string]model.Secret{}
+	for name, value := range sealed {
+		if secrets[name], err = v.Service.Cluster.Open(value); err != nil {
+			return nil, err
+		}
+	}
+	return func(w io.Writer) io.WriteCloser { return redact.NewWriter(w, secrets) }, nil
 }
 
 // FindRunWithLogs returns the latest run of an instance. It fails when the run has no
-// output, or when the caller may not read the output.
+// output, or when View.CheckOwner refuses the caller.
 func FindRunWithLogs(v *api.View, inst *model.Instance) (*model.Run, error) {
+	if err := v.CheckOwner(inst); err != nil {
+		return nil, err
+	}
 	return findRunWithLogs(v, inst, &logsInput{})
 }
 
 func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *model.Run, err error) {
-	if err := v.CheckOwner(inst); err != nil {
-		return nil, err
-	}
 	if inst.HasMembers() {
 		return nil, inst.NoContainerError("berth logs %s")
 	}
@@ -121,7 +147,7 @@ func StreamLogs(ctx context.Context, v *api.View, conn *api.RawConnection, run *
 	if err != nil {
 		return nil, err
 	}
-	return v.Stream(ctx, conn, contentType, run.Instance, true, func(ctx context.Context, w *stream.Response) error {
+	return v.StreamOutput(ctx, conn, contentType, run.Instance, func(ctx context.Context, w *stream.Response) error {
 		if format == nil {
 			return write(ctx, w)
 		}

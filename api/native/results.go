@@ -29,7 +29,7 @@ func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma
 	if err != nil {
 		return nil, err
 	}
-	return v.Stream(ctx, &in.RawConnection, api.TarType, found.volume, false, func(ctx context.Context, w *stream.Response) error {
+	return v.StreamOutput(ctx, &in.RawConnection, api.TarType, found.volume, func(ctx context.Context, w *stream.Response) error {
 		return found.write(ctx, w)
 	})
 }
@@ -40,6 +40,12 @@ type results struct {
 	write      outputWriter
 	isOutdated bool // write sends an outdated copy, and then fails
 }
+
+// Errors for a run without a volume.
+var (
+	errNoFiles = model.Errorf(model.CodeNotFound, "the run has no results: it has written no file to $BERTH_RESULTS, or the results were deleted")
+	errNoDisk  = model.Errorf(model.CodeNotFound, "the run has no results: it has no disk, or its disk was deleted")
+)
 
 // findResults finds the directory $BERTH_RESULTS on the volume of a run, which all attempts share. The permission is
 // checked against the volume and not the instance, because the instance may be deleted.
@@ -53,12 +59,12 @@ func findResults(v *api.View, id string) (*results, error) {
 	}
 	volume := v.Volume(run.Volume)
 	if run.Array != "" && (volume == nil || volume.Purging) {
-		return nil, model.Errorf(model.CodeNotFound, "the run has no results: it has written no file to $BERTH_RESULTS, or the results were deleted")
+		return nil, errNoFiles
 	}
 	if volume == nil {
-		return nil, model.Errorf(model.CodeNotFound, "the run has no results: it has no disk, or its disk was deleted")
+		return nil, errNoDisk
 	}
-	if err := v.CheckOwner(volume); err != nil {
+	if err := v.CheckReader(volume); err != nil {
 		return nil, err
 	}
 	return chooseResults(v, volume, cmp.Or(lastRunOn(v, volume), run))
@@ -67,6 +73,9 @@ func findResults(v *api.View, id string) (*results, error) {
 // chooseResults chooses between the node of a volume and the copy of its results. last is the latest run on the volume.
 func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results, error) {
 	files, err := findResultsOnNode(v, volume, last)
+	if err == nil && files.disk != nil && volume.Owner != v.Caller.User {
+		files.disk.Reader = v.Caller.User
+	}
 	found := &results{volume: volume.ID, write: func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) }}
 	saved, node := v.SavedResults(volume), v.Node(volume.Node)
 	isAway := node == nil || !node.Reachable || volume.IsLost()

@@ -268,6 +268,9 @@ var enums = map[string][]string{
 		"InfiniBand",
 		"RoCE",
 	},
+	"berth/model.Readers": {
+		"workspace",
+	},
 	"berth/model.RestartMode": {
 		"never",
 		"on-loss",

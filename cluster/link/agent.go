@@ -185,7 +185,12 @@ func (a *agent) ListFiles(ctx context.Context, run, path string) (*listing.Listi
 }
 
 func (a *agent) download(ctx context.Context, path string, in any, w io.Writer) error {
-	res, err := postJSON(ctx, a.http, path, in)
+	return Download(ctx, a.http, path, in, w)
+}
+
+// Download is Call for a path of HandleDownload: it writes the bytes of the answer to w.
+func Download(ctx context.Context, c *http.Client, path string, in any, w io.Writer) error {
+	res, err := postJSON(ctx, c, path, in)
 	if err != nil {
 		return err
 	}

@@ -50,10 +50,10 @@ func ServeAgent(agent model.NodeService) http.Handler {
 		return agent.ReadBlob(ctx, in.Blob, in.Offset)
 	}))
 	mux.HandleFunc(pathStream, func(w http.ResponseWriter, r *http.Request) { serveStream(w, r, agent) })
-	mux.Handle(pathLogs, handleDownload(func(ctx context.Context, in logsRequest, w io.Writer) error {
+	mux.Handle(pathLogs, HandleDownload(func(ctx context.Context, in logsRequest, w io.Writer) error {
 		return agent.Logs(ctx, in.Run, in.LogSpec, w)
 	}))
-	mux.Handle(pathCopyFrom, handleDownload(func(ctx context.Context, in pathRequest, w io.Writer) error {
+	mux.Handle(pathCopyFrom, HandleDownload(func(ctx context.Context, in pathRequest, w io.Writer) error {
 		return agent.CopyFrom(ctx, in.Run, in.Path, w)
 	}))
 	mux.Handle(pathList, Handle(func(ctx context.Context, in pathRequest) (*listing.Listing, error) {
@@ -72,7 +72,7 @@ func serveImages(mux *http.ServeMux, agent model.NodeService) {
 	mux.Handle(pathImport, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) ([]model.NodeImage, error) {
 		return agent.ImportImage(ctx, archive, q.Get("name"), q["needed"]...)
 	}))
-	mux.Handle(pathPull, handleDownload(func(ctx context.Context, in imageSource, w io.Writer) error { return pull(ctx, agent, in.source(), w) }))
+	mux.Handle(pathPull, HandleDownload(func(ctx context.Context, in imageSource, w io.Writer) error { return pull(ctx, agent, in.source(), w) }))
 	mux.Handle(pathResolve, Handle(func(ctx context.Context, in imageSource) (string, error) { return agent.ResolveImage(ctx, in.source()) }))
 	mux.Handle(pathRemove, Handle(func(ctx context.Context, reference string) (empty, error) {
 		return empty{}, agent.RemoveImage(ctx, reference)
@@ -101,8 +101,8 @@ func handleUpload[Out any](f func(context.Context, url.Values, io.Reader) (Out, 
 	}
 }
 
-// handleDownload is Handle for an answer with the bytes that f writes.
-func handleDownload[In any](f func(context.Context, In, io.Writer) error) http.HandlerFunc {
+// HandleDownload is Handle for an answer with the bytes that f writes.
+func HandleDownload[In any](f func(context.Context, In, io.Writer) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var in In
 		if err := readRequest(w, r, &in); err != nil {

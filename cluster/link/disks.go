@@ -41,7 +41,7 @@ func serveDisks(mux *http.ServeMux, agent model.NodeService) {
 			return agent.Disks().SendDisk(r.Context(), r.URL.Query().Get("order"), r.Body, answer)
 		})
 	}))
-	mux.Handle(pathListReceived, handleDownload(func(ctx context.Context, file string, list io.Writer) error {
+	mux.Handle(pathListReceived, HandleDownload(func(ctx context.Context, file string, list io.Writer) error {
 		return agent.Disks().ListReceived(ctx, file, list)
 	}))
 	mux.Handle(pathReceiveDisk, allowLateReads(handleUpload(func(ctx context.Context, q url.Values, r io.Reader) (empty, error) {

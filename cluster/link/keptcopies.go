@@ -93,7 +93,7 @@ func serveKeptCopies(mux *http.ServeMux, agent model.NodeService) {
 		return empty{}, agent.KeptCopies().Put(ctx, q.Get("name"), data)
 	}))
 	mux.Handle(pathGetObject, Handle(func(ctx context.Context, name string) (rawBytes, error) { return agent.KeptCopies().Get(ctx, name) }))
-	mux.Handle(pathListObjects, handleDownload(func(ctx context.Context, folder string, w io.Writer) error {
+	mux.Handle(pathListObjects, HandleDownload(func(ctx context.Context, folder string, w io.Writer) error {
 		lines := bufio.NewWriter(w)
 		err := agent.KeptCopies().List(ctx, folder, func(name string, size int64) error {
 			_, err := fmt.Fprintln(lines, name, size)

@@ -16,6 +16,7 @@ const (
 	pathGoAhead     = "/node/go-ahead"
 	pathHeartbeat   = "/node/beat"
 	pathUpload      = "/node/upload"
+	pathInputs      = "/node/inputs"
 	pathBlob        = "/node/blob"
 )
 
@@ -71,6 +72,7 @@ func (h Handler) Register(mux *http.ServeMux, s *Server) {
 	handle(pathUpload, MaxQuestionBytes, limitOpen(quota.uploads, link.Handle(func(ctx context.Context, in uploadRequest) ([]byte, error) {
 		return s.ReadUpload(ctx, in.Run, in.Offset)
 	})))
+	handle(pathInputs, MaxQuestionBytes, limitOpen(quota.inputs, link.HandleDownload(s.ReadInputs)))
 	handle(pathBlob, MaxQuestionBytes, limitOpen(quota.blobs, link.Handle(s.ReadBlob)))
 	handle(pathHeartbeat, maxHeartbeatBytes, limitOpen(quota.beats, link.Handle(func(ctx context.Context, in model.Heartbeat) (Membership, error) {
 		return h.Membership(s.node), s.Heartbeat(ctx, in)

@@ -18,6 +18,7 @@ const (
 	maxHeartbeats  = 4
 	maxAssignments = 4 // an answer may have many MiB
 	maxUploadReads = 8
+	maxInputReads  = 8
 	maxBlobReads   = 8
 )
 
@@ -32,7 +33,7 @@ type RequestLimiter struct {
 // nodeQuota has the limits of one node.
 type nodeQuota struct {
 	// These channels have an element for each request that is being handled.
-	reports, beats, assignments, uploads, blobs chan struct{}
+	reports, beats, assignments, uploads, inputs, blobs chan struct{}
 
 	reportBytes *rate.Limiter
 }
@@ -46,7 +47,7 @@ func (l *RequestLimiter) quotaOf(node string) *nodeQuota {
 	if l.nodes[node] == nil {
 		l.nodes[node] = &nodeQuota{
 			reports: make(chan struct{}, 1), beats: make(chan struct{}, maxHeartbeats), assignments: make(chan struct{}, maxAssignments),
-			uploads: make(chan struct{}, maxUploadReads), blobs: make(chan struct{}, maxBlobReads),
+			uploads: make(chan struct{}, maxUploadReads), inputs: make(chan struct{}, maxInputReads), blobs: make(chan struct{}, maxBlobReads),
 			reportBytes: rate.NewLimiter(reportBytesPerSecond, maxReportBytes),
 		}
 	}

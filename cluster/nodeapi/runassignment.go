@@ -51,6 +51,9 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	if !canStart(run) {
 		return a, nil
 	}
+	if len(inst.After) > 0 || inst.Array != "" {
+		a.InputsMiB = view.InputsMiB(run)
+	}
 	err := cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))
 	s.addGangSecret(&a, run)
 	return a, err

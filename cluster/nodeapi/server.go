@@ -31,6 +31,8 @@ type Cluster interface {
 // Server answers the agent of one node. It remembers the last model.AssignmentView that it has sent, so that the next
 // answer needs only the changes. Each connection of an agent has its own Server.
 type Server struct {
+	WriteInputs InputsFunc // must be set before ReadInputs is called
+
 	cluster Cluster
 	node    string
 	log     *slog.Logger

@@ -12,6 +12,10 @@ import (
 
 // Bundle combines several archives into a tar archive of a single directory.
 type Bundle struct {
+	// Skip is for a bundle that is unpacked as a trusted archive. If it is set, AddArchive leaves out the entries that Unpack
+	// skips in an untrusted archive, such as links out of the directory, and calls Skip for each.
+	Skip func(name, reason string)
+
 	out *tar.Writer
 	dir string
 	err error
@@ -27,6 +31,11 @@ func (b *Bundle) AddFile(name string, content []byte) error {
 	}
 	_, err := b.out.Write(content)
 	return err
+}
+
+// AddDir adds a directory, which may stay empty.
+func (b *Bundle) AddDir(name string) error {
+	return b.out.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: path.Join(b.dir, name), Mode: 0o755, ModTime: time.Now()})
 }
 
 // AddArchive adds a directory under a new name. write produces the tar archive of the directory. No entry gets a
@@ -72,6 +81,9 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err err
 			padded = previous
 		}
 		previous = rename(h.Name)
+		if b.skips(dir, rename(h.Name), h) {
+			continue
+		}
 		entry := &tar.Header{Typeflag: h.Typeflag, Name: rename(h.Name), Linkname: h.Linkname, Size: h.Size, Mode: h.Mode & 0o777, ModTime: h.ModTime}
 		switch h.Typeflag {
 		case tar.TypeLink:
@@ -85,6 +97,21 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err err
 		}
 	}
 	return "", b.err
+}
+
+// skips reports whether an entry is left out because of Skip. name is the entry's path in the bundle, in the directory dir.
+func (b *Bundle) skips(dir, name string, entry *tar.Header) bool {
+	if b.Skip == nil || entry.Typeflag == tar.TypeXGlobalHeader {
+		return false
+	}
+	reason := new(unpacker).skipReason(strings.TrimPrefix(name, dir+"/"), entry)
+	if name == dir && entry.Typeflag != tar.TypeDir {
+		reason = "it isn't a directory"
+	}
+	if reason != "" {
+		b.Skip(name, reason)
+	}
+	return reason != ""
 }
 
 // Err returns the error that has left an entry incomplete.

@@ -25,3 +25,22 @@ func TestBundleNamesPaddedFile(t *testing.T) {
 		t.Errorf("the bundle doesn't go on: %v", bundle.Err())
 	}
 }
+
+// A hostile node sends entries that lead out of its folder.
+func TestBundleSkipsHostileEntries(t *testing.T) {
+	var packed bytes.Buffer
+	var skipped []string
+	bundle := NewBundle(&packed, "")
+	bundle.Skip = func(name, _ string) { skipped = append(skipped, name) }
+	err := bundle.AddArchive("prep", func(w io.Writer) (err error) {
+		out := tar.NewWriter(w)
+		for _, link := range [][2]string{{"results", "other"}, {"results/absolute", "/proc/self/environ"}, {"results/up", "../other"}, {"results/a/in", "../b"}} {
+			err = errors.Join(err, out.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: link[0], Linkname: link[1]}))
+		}
+		return errors.Join(err, out.WriteHeader(&tar.Header{Typeflag: tar.TypeLink, Name: "results/hard", Linkname: "x"}), out.Close())
+	})
+	first, _ := tar.NewReader(&packed).Next()
+	if got := strings.Join(skipped, " "); err != nil || got != "prep prep/absolute prep/up prep/hard" || first.Name != "prep/a/in" {
+		t.Errorf("skipped %s, and begins with %+v: %v", got, first, err)
+	}
+}

@@ -51,7 +51,7 @@ func reservedPath(target string) (parent string, isReserved bool) {
 	switch target {
 	case "/":
 		return target, true
-	case runtime.ResultsPath:
+	case runtime.ResultsPath, runtime.InputsPath:
 		return "", false
 	}
 	for _, parent := range slices.Concat(kernelDirs, []string{path.Dir(runtime.HelperPath)}) {

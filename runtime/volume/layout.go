@@ -23,7 +23,7 @@ const (
 )
 
 var (
-	layoutDirs = []string{runtime.DiskData, runtime.DiskResults, runtime.DiskPreviousRoot, runtime.DiskRoot,
+	layoutDirs = []string{runtime.DiskData, runtime.DiskResults, runtime.DiskInputs, runtime.DiskPreviousRoot, runtime.DiskRoot,
 		path.Join(runtime.DiskRoot, runtime.LayerUpper), path.Join(runtime.DiskRoot, runtime.LayerWork)}
 	layoutFiles = []string{markerName, runtime.DiskUploadMark, path.Join(runtime.DiskRoot, runtime.LayerImage)}
 )

@@ -103,7 +103,7 @@ func (d *daemon) resultsGone(run string) {
 }
 
 // TestJobResults checks that a user gets what a job has left in $BERTH_RESULTS: while the job runs, after
-// its end, and after its deletion.
+// its end, and after its deletion. Dependent jobs get the results too.
 func TestJobResults(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
@@ -128,9 +128,22 @@ func TestJobResults(t *testing.T) {
 	r := fetch("ended")
 	wantText(t, r.Stdout, "1 file (8 B) copied to "+filepath.Join(dir, "ended"))
 	wantText(t, r.Stderr, "berth keeps the results until 2")
+	d.checkInputs()
 	wantText(t, d.RunWithInput("", "job", "rm", "train", "--yes", "--wait").Stderr, "The files of train are kept until 2", "--volume train")
 	fetch("deleted")
 	equal(t, "the exit code for an unknown job", d.RunWithInput("", "job", "results", "none").Code, 3)
+}
+
+// checkInputs checks that a job reads the results of the jobs before it, and no other file of their disks.
+func (d *daemon) checkInputs() {
+	d.T.Helper()
+	r := d.submitJob("links", `cd $BERTH_RESULTS; echo code >/workspace/own; ln /workspace/own hard; ln -s /workspace/own soft; `+
+		`umask 077; head -c 30000000 /dev/urandom >big`)
+	equal(d.T, "exit code of the job with links", r.Code, 0)
+	r = d.submitJob("report", `cd $BERTH_INPUTS; cat train/deep/model; wc -c <links/big; ls links; cut -d: -f1 skipped.txt; touch x 2>/dev/null || echo read-only`,
+		"--after", "train:any,links")
+	equal(d.T, "what the dependent found", r.Stdout, "weights\n30000000\nbig\n\"links/soft\"\nread-only\n")
+	wantText(d.T, d.submitJob("small", "true", "--after", "links", "--storage", "24MiB").Stderr, "start it again with --storage 1GiB")
 }
 
 // TestImageIsImportedAgain checks that a waiting job keeps the image with which it was submitted, that the old image is

@@ -44,6 +44,12 @@ export function mayManage(workspace: string): boolean {
 export const mayRead = (instance: Instance) =>
   !!me.value?.read_contents && (me.value.user === instance.owner || !["member", undefined].includes(roleIn(instance.workspace)));
 
+/** Whether the user may read the sweep values, the metrics and the results of an instance. */
+export const mayReadResults = (instance: Instance) => mayRead(instance) || (!!me.value?.read_contents && instance.readers === "workspace");
+
+/** Whether the page shows the log of an instance. The server says why if the log of a colleague's job is closed all the same. */
+export const mayReadLog = (instance: Instance) => mayRead(instance) || (mayReadResults(instance) && instance.kind === "job");
+
 /** Whether the user may stop, start and delete an instance, and open a terminal. */
 export const mayChange = (instance: Instance) => mayRead(instance) && !me.value?.read_only;
 

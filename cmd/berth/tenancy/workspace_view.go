@@ -56,6 +56,7 @@ func workspaceDetail(w *model.Workspace) []output.Section {
 	}, limitSections(w), []output.Section{
 		{Label: "Data retention", Text: fmt.Sprintf("%d %s", w.Retention.Value, w.Retention.Unit)},
 		{Label: "Idle default", Text: idleDefaultText(w)},
+		{Label: "Job readers", Text: string(w.DefaultReaders)},
 		{Label: "Pools", Text: poolsText(w)},
 		{Label: "On GPU fault", Text: string(w.OnFault)},
 		{Label: "Settings", Text: string(w.Settings)},

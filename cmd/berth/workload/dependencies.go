@@ -27,16 +27,21 @@ func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 		}
 		return more, nil
 	}), "after",
-		"start after this job has succeeded (JOB or JOB:ok), or has ended in any way (JOB:any); can be repeated; "+model.NoDependencies+
-			": wait for no job")
+		"start after this job has succeeded (JOB or JOB:ok), or has ended in any way (JOB:any), with its results in $BERTH_INPUTS/JOB; "+
+			"can be repeated; "+model.NoDependencies+": wait for no job")
 }
 
-// dependencyRows returns a row for each dependency, with its condition and its state.
+// dependencyRows returns a row for each dependency, with its condition, its state and its inputs.
 func dependencyRows(after []model.Dependency) [][]string {
 	return output.Map(after, func(d model.Dependency) []string {
 		state := string(d.State)
 		if d.IsDeleted {
 			state += ", deleted"
+		}
+		if d.Input != "" {
+			state += ", results in $BERTH_INPUTS/" + d.Input
+		} else if d.IsClosed {
+			state += ", no inputs: its results are closed"
 		}
 		return []string{d.Job + ":" + string(d.Condition), state}
 	})

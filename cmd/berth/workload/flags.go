@@ -42,6 +42,8 @@ func optionFlag(o model.Option) pflag.Value {
 		return quantity.WordFlag(field, o.Words...)
 	case *model.WaitPolicy:
 		return quantity.WordFlag(field, o.Words...)
+	case *model.Readers:
+		return quantity.WordFlag(field, o.Words...)
 	case *model.RestartMode:
 		return quantity.WordFlag(field, o.Words...)
 	case **string:

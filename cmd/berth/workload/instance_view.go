@@ -151,6 +151,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Restart policy", Text: restartText(i.RestartPolicy)},
 		{Label: "Priority", Text: priorityText(i)},
 		{Label: "On wait", Text: string(i.OnWait)},
+		{Label: "Readers", Text: string(i.Readers)},
 	}
 	lifetime := []output.Section{
 		{Label: "To be deleted", Text: output.Time(i.ToBeDeletedAt)},

@@ -25,10 +25,6 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 	if err != nil {
 		return err
 	}
-	if array.JobArray != nil && members[0].Values == nil { // the members' parameters, which the server hides from other users
-		return model.Errorf(model.CodeDenied,
-			"array %s belongs to %s: only this user, and owners and admins of the workspace, may read its results", array.Name, array.Owner)
-	}
 	reports, err := readMetrics(ctx, cl, array.ID)
 	if err != nil {
 		return err

@@ -138,6 +138,9 @@ func (u *upFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	if typed.Page == "" && (file.Page == model.PageMembers || file.Page == model.PagePublic) {
 		add("pages open to", string(file.Page))
 	}
+	if typed.Readers == "" && file.Readers == model.ReadersWorkspace {
+		add("log and results open to", string(file.Readers))
+	}
 	add("SSH keys that can log in", publicKeys(t, file.Template.Variables)...)
 	if p := file.Priority; p != nil && *p > 0 && typed.Priority == nil { // only a cluster admin has this right, and the runs of others may stop
 		add("priority over the runs of others", strconv.Itoa(*p))

@@ -5,7 +5,7 @@ import { Section } from "../../components/sections";
 import { readRuns } from "../../data";
 import { absolute, money, span, when } from "../../format";
 import { now, useResource } from "../../live";
-import { mayRead } from "../../me";
+import { mayReadLog } from "../../me";
 import type { Instance, Run } from "../../model";
 import { clause, describeEvent, isStoppedByUser, useEvents } from "./events";
 import { tabAddress, type TabProps } from "./tab";
@@ -62,7 +62,7 @@ function RunRow({ run, instance }: { run: Run; instance: Instance }) {
     <li>
       <State kind={kinds[run.phase] ?? "waiting"}>Run {run.attempt}</State>
       <p>
-        {describeRun(run, instance)} {mayRead(instance) && run.node && <a href={tabAddress({ tab: "logs", run: run.id })}>Its log</a>}
+        {describeRun(run, instance)} {mayReadLog(instance) && run.node && <a href={tabAddress({ tab: "logs", run: run.id })}>Its log</a>}
       </p>
       <span>{run.cost_micro_usd ? money(run.cost_micro_usd) : ""}</span>
     </li>

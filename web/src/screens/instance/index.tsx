@@ -9,7 +9,7 @@ import { filesAfterDeletion } from "../../components/retention";
 import { Head } from "../../components/sections";
 import { standsFor } from "../../gangs";
 import { useResource } from "../../live";
-import { mayChange, mayRead, me } from "../../me";
+import { mayChange, mayReadResults, me } from "../../me";
 import type { Instance } from "../../model";
 import type { Resource } from "../../resource";
 import { path, query } from "../../router";
@@ -115,7 +115,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
       </section>
       <div class="split">
         <div>
-          {instance.kind === "job" && mayRead(instance) && <JobResults key={instance.id} job={instance} />}
+          {instance.kind === "job" && mayReadResults(instance) && <JobResults key={instance.id} job={instance} />}
           {container && container !== instance && <p class="small soft block">The tabs below show the member {container.name}.</p>}
           {container && <Tabs instance={container} />}
         </div>

@@ -3,7 +3,7 @@ import type { ComponentType } from "preact";
 import { useRef } from "preact/hooks";
 import { berth } from "../../commands";
 import { Command } from "../../components/copy";
-import { mayChange, mayRead } from "../../me";
+import { mayChange, mayRead, mayReadLog } from "../../me";
 import type { Instance } from "../../model";
 import { query, url } from "../../router";
 import { copyCommand, Files } from "./files";
@@ -30,7 +30,7 @@ const tabs: Tab[] = [
     title: "Log",
     view: Logs,
     command: (instance) => berth("logs", instance, "-f"),
-    isHidden: (instance) => !mayRead(instance),
+    isHidden: (instance) => !mayReadLog(instance),
     staysOpen: true,
   },
   {

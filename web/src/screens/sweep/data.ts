@@ -4,7 +4,7 @@ import { useEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
 import { readInstance } from "../../data";
 import { useCollection } from "../../live";
-import { mayRead } from "../../me";
+import { mayReadResults } from "../../me";
 import type { Instance } from "../../model";
 import { query } from "../../router";
 import { readMetrics, useMetrics } from "../job/data";
@@ -35,7 +35,7 @@ export function useMembers(array: Instance) {
 export function useReports(array: Instance) {
   const curve = useRef(query("metric"));
   const reports = useMetrics(array, async () => {
-    if (!mayRead(array)) return [];
+    if (!mayReadResults(array)) return [];
     // The choice depends on the names in the answer, so the curves may need a second request.
     const asked = curve.current;
     const answer = await readMetrics(array.id, asked);

@@ -8,7 +8,7 @@ import { Problem, Skeleton } from "../../components/placeholders";
 import { Head, Section } from "../../components/sections";
 import { lookOf, Status } from "../../components/status";
 import { now } from "../../live";
-import { mayRead, me } from "../../me";
+import { mayReadResults, me } from "../../me";
 import type { Instance } from "../../model";
 import type { Resource } from "../../resource";
 import { query, setQuery } from "../../router";
@@ -115,12 +115,12 @@ const example = `with open(os.environ["BERTH_RESULTS"] + "/metrics.json", "a") a
     print(json.dumps({"step": step, "val_loss": loss}), file=f)`;
 
 function NoMetrics({ array }: { array: Instance }) {
-  if (!mayRead(array)) {
+  if (!mayReadResults(array)) {
     return (
       <Section title="Results">
         <p class="soft">
           {me.value?.read_contents
-            ? `Only ${array.owner} and the admins of the workspace see the command, the parameters and the results.`
+            ? `Only ${array.owner} and the admins of the workspace see the parameters and the results. To open them to the workspace, ${array.owner} runs: berth set ${array.name} --readers workspace`
             : "This key reads no contents, so it doesn't show the command, the parameters and the results."}
         </p>
       </Section>

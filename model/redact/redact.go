@@ -1,4 +1,4 @@
-// Package redact removes secrets from errors and texts.
+// Package redact removes secrets from errors, texts and logs.
 package redact
 
 import (
@@ -32,20 +32,33 @@ func (e *redactedError) Is(target error) bool { return errors.Is(e.err, target) 
 
 // Text replaces secrets in a text, plain or quoted.
 func Text(text string, secrets map[string]model.Secret) string {
-	var forms []string
+	var pairs []string
+	for _, form := range formsOf(secrets) {
+		pairs = append(pairs, form, model.Secret{}.String())
+	}
+	return strings.NewReplacer(pairs...).Replace(text)
+}
+
+// minLineBytes is the length from which a single line of a secret counts as a secret. Shorter lines, such as a brace, are
+// in any text.
+const minLineBytes = 12
+
+// formsOf returns the texts that reveal secrets, the longest first, because one secret may be a part of another. The lines
+// of a secret count alone too, because a log can have a time before each line.
+func formsOf(secrets map[string]model.Secret) (forms []string) {
 	for _, secret := range secrets {
 		// The runtime may have trimmed a secret at the end of its message.
 		if plain := strings.TrimSpace(secret.Reveal()); plain != "" {
 			forms = append(forms, quotedForms(plain)...)
 		}
+		for line := range strings.Lines(secret.Reveal()) {
+			if line = strings.TrimSpace(line); len(line) >= minLineBytes {
+				forms = append(forms, line)
+			}
+		}
 	}
-	// Longest first, because one secret may be a part of another.
 	slices.SortFunc(forms, func(x, y string) int { return len(y) - len(x) })
-	var pairs []string
-	for _, form := range forms {
-		pairs = append(pairs, form, model.Secret{}.String())
-	}
-	return strings.NewReplacer(pairs...).Replace(text)
+	return forms
 }
 
 // quotedForms returns the forms in which a text may appear in a message: plain,

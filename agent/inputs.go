@@ -1,0 +1,133 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+
+	"berth/agent/containerspec"
+	"berth/internal/words"
+	"berth/model"
+	"berth/runtime"
+	"berth/runtime/tenantfiles"
+)
+
+// The inputs of a run are the results of the jobs that it has waited for. Each run gets them anew, in a directory of its
+// disk that is deleted at the end of the run.
+
+// fetchInputs unpacks the inputs on the mounted disk of the run. received counts the bytes of the archive.
+func (p *preparer) fetchInputs(ctx context.Context, image string, resources *containerspec.Resources, received *atomic.Int64) *failure {
+	if p.assignment.InputsMiB == 0 {
+		return nil
+	}
+	dir, err := p.makeInputsDir(ctx, image, resources.Disk)
+	if err == nil {
+		err = p.unpackInputs(ctx, image, &containerspec.Resources{Disk: resources.Disk, Inputs: dir}, received)
+	}
+	f := &failure{err: err, reason: reasonInputsFailed, message: "its inputs are missing"}
+	refusal, isFromCluster := errors.AsType[*model.Error](err)
+	switch size := p.diskSpec().SizeMiB; {
+	case err == nil:
+		resources.Inputs = dir
+		return nil
+	case errors.Is(err, errHostDiskFull):
+		f.err, f.reason = runtime.ErrNoSpace, model.ReasonDiskFull
+		f.message = fmt.Sprintf("the disk of node %s is too full for the inputs", p.agent.cfg.Facts.Name)
+	case errors.Is(err, runtime.ErrNoSpace):
+		const gib = 1024
+		f.permanent, f.message = true, "its inputs don't fit on its disk of "+words.Size(size)
+		needed := size + max(p.assignment.InputsMiB, received.Load()>>20)
+		f.err = fmt.Errorf("start it again with --storage %s", words.FlagSize((needed+gib-1)/gib*gib))
+	case isFromCluster:
+		f.permanent, f.err = refusal.Code == model.CodeDenied || refusal.Code == model.CodeInvalid, errors.New(refusal.Message)
+	default:
+		f.permanent = errors.Is(err, runtime.ErrInvalid)
+	}
+	return f
+}
+
+// makeInputsDir returns an empty directory for the inputs on a disk.
+func (p *preparer) makeInputsDir(ctx context.Context, image, disk string) (string, error) {
+	if p.agent.disk.IsFull() {
+		return "", errHostDiskFull
+	}
+	user, err := p.agent.cfg.Runtime.ImageUser(ctx, image, p.assignment.Spec.ImageDigest)
+	if err == nil {
+		err = removeInputs(ctx, disk)
+	}
+	if err != nil {
+		return "", err
+	}
+	return makeUserDir(filepath.Join(disk, runtime.DiskInputs), user)
+}
+
+// unpackInputs passes the archive from the cluster to a file container. An archive can break off between two files, so
+// only the cluster's answer proves that the inputs are complete.
+func (p *preparer) unpackInputs(ctx context.Context, image string, disk *containerspec.Resources, received *atomic.Int64) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	reader, writer := io.Pipe()
+	received.Store(0)
+	// Zeros need no space on the disk, so a hostile node could send them without an end.
+	limited := &limitedWriter{to: writer, written: received, limit: 2 * p.diskSpec().SizeMiB << 20}
+	answer := make(chan error, 1)
+	go func() {
+		answer <- p.agent.cfg.Cluster.ReadInputs(ctx, p.run, limited)
+		_ = writer.Close() // never fails
+	}()
+	err := p.agent.files.Unpack(ctx, p.assignment, image, disk, reader)
+	if err == nil {
+		_, _ = io.Copy(io.Discard, reader) // ends with the answer
+	} else if len(answer) == 0 { // the cluster isn't the cause
+		cancel()
+		_ = reader.Close() // never fails
+		<-answer
+		return err
+	}
+	if cause := <-answer; received.Load() > limited.limit {
+		return runtime.ErrNoSpace
+	} else if cause != nil {
+		return cause
+	}
+	return err
+}
+
+// limitedWriter fails after a number of bytes.
+type limitedWriter struct {
+	to      io.Writer
+	written *atomic.Int64
+	limit   int64
+}
+
+func (w *limitedWriter) Write(p []byte) (int, error) {
+	if w.written.Add(int64(len(p))) > w.limit {
+		return 0, runtime.ErrNoSpace
+	}
+	return w.to.Write(p)
+}
+
+func removeInputs(ctx context.Context, disk string) error {
+	top, err := os.Open(disk) // #nosec G304 -- the mount point of a volume
+	if err != nil {
+		return err
+	}
+	defer top.Close()
+	return tenantfiles.RemoveAll(ctx, top, runtime.DiskInputs)
+}
+
+// freeInputs deletes the inputs on a volume whose run has ended. A failure doesn't delay the end of the run.
+func (a *Agent) freeInputs(ctx context.Context, volume string) {
+	list, err := a.cfg.Volumes.List(ctx)
+	for _, v := range list {
+		if v.ID == volume && v.Mounted {
+			err = removeInputs(ctx, v.Path)
+		}
+	}
+	if err != nil {
+		a.warn("the inputs of an ended run can't be deleted; the next run on the volume tries again", err, "volume", volume)
+	}
+}

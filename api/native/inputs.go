@@ -1,0 +1,108 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"strings"
+
+	"berth/api"
+	"berth/api/access"
+	"berth/model"
+	"berth/model/jobmetrics"
+	"berth/runtime/archive"
+	"berth/state"
+)
+
+// Inputs sends the results of the jobs that a run has waited for to the run's node (state/inputs.go). The folder of each job
+// has the layout of a download of its results, and the files come from the same nodes and copies.
+type Inputs struct{ Service *api.Service }
+
+// skippedName is the file beside the folders that lists the entries which the inputs lack, up to maxSkippedBytes.
+const (
+	skippedName     = "skipped.txt"
+	maxSkippedBytes = 64 << 10
+)
+
+// Write writes the inputs of a run to w as a tar archive. Unlike a download of results, it fails at the first problem.
+func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w io.Writer) error {
+	inputs, owner, err := view.InputsOf(run)
+	if err != nil {
+		return err
+	}
+	// The owner may be a cluster admin who is no member. addResults limits the view to what is open to the owner.
+	v := &api.View{View: view, Service: in.Service, Caller: access.Principal{User: owner, Role: model.RoleClusterAdmin}}
+	var skipped strings.Builder
+	bundle := archive.NewBundle(w, "")
+	bundle.Skip = func(name, reason string) {
+		if skipped.Len() < maxSkippedBytes {
+			fmt.Fprintf(&skipped, "%.500q: %s\n", name, reason)
+		}
+	}
+	for _, input := range inputs {
+		if err := addInput(ctx, v, bundle, input); err != nil {
+			return explainMissingInput(v, run, input.Job, err)
+		}
+	}
+	// A job may have been started again, closed or deleted during the copy.
+	if _, _, err = in.Service.Cluster.View().InputsOf(run); err == nil && skipped.Len() > 0 {
+		err = bundle.AddFile(skippedName, []byte(skipped.String()))
+	}
+	if err != nil {
+		return err
+	}
+	return bundle.Close()
+}
+
+func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input state.Input) error {
+	if err := bundle.AddDir(input.Folder); err != nil {
+		return err
+	}
+	if !input.Job.HasMembers() {
+		run, copies := findResultsOfJob(v, input.Job)
+		if run != "" {
+			copies = append(copies, newResultCopy(v, input.Job.Name, "", run))
+		}
+		return addResults(ctx, v, bundle, input.Folder, copies)
+	}
+	table, copies, reports, err := findResultsOfMembers(ctx, v, input.Job)
+	if err == nil {
+		err = addResults(ctx, v, bundle, input.Folder, copies)
+	}
+	if at := slices.IndexFunc(reports, func(r *jobmetrics.Report) bool { return r.IsMissing }); err == nil && at >= 0 {
+		err = model.Errorf(model.CodeUnavailable, "%s", reports[at].Problem)
+	}
+	if err != nil {
+		return err
+	}
+	return bundle.AddFile(path.Join(input.Folder, model.MemberTableName), table)
+}
+
+// addResults adds the results on some disks below a folder.
+func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder string, copies []resultCopy) error {
+	for _, c := range copies {
+		switch {
+		case errors.Is(c.err, errNoFiles), errors.Is(c.err, errNoDisk):
+		case c.err != nil:
+			return c.err
+		case !state.IsOpenTo(v, v.Caller.User, v.Volume(c.files.volume)):
+			return model.Errorf(model.CodeDenied, "the disk of %s belongs to another job or user now", c.title)
+		default:
+			if err := bundle.AddArchive(path.Join(folder, c.folder), func(w io.Writer) error { return c.files.write(ctx, w) }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// explainMissingInput adds to an error which results a run lacks, and what its owner can do.
+func explainMissingInput(v *api.View, run *model.Run, job *model.Instance, err error) error {
+	cause, name := model.ErrorOf(err), v.Instance(cmp.Or(run.Array, run.Instance)).Name
+	return model.Errorf(cause.Code, "the results of %s can't be read: %s", job.Name, cause.Message).
+		Then("When `berth job results %s` works, run `berth start %s`; to start without inputs: `berth set %s --after none`", job.Name, name, name)
+}

@@ -1,0 +1,60 @@
+package redact
+
+import (
+	"io"
+	"strings"
+
+	"berth/model"
+)
+
+// Writer replaces secrets in a stream, also if several writes divide a secret. It holds back only an end of the stream
+// that may be the beginning of a secret, so a followed log has no delay.
+type Writer struct {
+	to    io.Writer
+	forms [256][]string // by their first byte, the longest first
+	rest  string        // held back
+}
+
+// NewWriter returns a Writer, which must be closed at the end of a complete stream.
+func NewWriter(to io.Writer, secrets map[string]model.Secret) *Writer {
+	w := &Writer{to: to}
+	for _, form := range formsOf(secrets) {
+		w.forms[form[0]] = append(w.forms[form[0]], form)
+	}
+	return w
+}
+
+func (w *Writer) Write(p []byte) (int, error) { return len(p), w.replace(w.rest+string(p), false) }
+
+// Close writes the bytes that are held back.
+func (w *Writer) Close() error { return w.replace(w.rest, true) }
+
+func (w *Writer) replace(text string, isEnd bool) (err error) {
+	out := make([]byte, 0, len(text))
+	for text != "" {
+		size, isUndecided := w.match(text, isEnd)
+		if isUndecided {
+			break
+		} else if size > 0 {
+			out, text = append(out, model.Secret{}.String()...), text[size:]
+		} else {
+			out, text = append(out, text[0]), text[1:]
+		}
+	}
+	if w.rest = text; len(out) > 0 {
+		_, err = w.to.Write(out)
+	}
+	return err
+}
+
+// match returns the length of the secret with which a text begins; 0: none. isUndecided means that the next bytes decide.
+func (w *Writer) match(text string, isEnd bool) (size int, isUndecided bool) {
+	for _, form := range w.forms[text[0]] {
+		if strings.HasPrefix(text, form) {
+			return len(form), false
+		} else if !isEnd && strings.HasPrefix(form, text) {
+			return 0, true
+		}
+	}
+	return 0, false
+}

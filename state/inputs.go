@@ -1,0 +1,142 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// The inputs of a dependent are the results of the jobs that it waits for. The node of a run gets them before the start.
+// A dependency with NeedsResults fails when the results are deleted or closed, so that no run lacks inputs unnoticed.
+
+// Input is a job whose results a run gets.
+type Input struct {
+	Folder string          // in $BERTH_INPUTS
+	Job    *model.Instance // a single job, an array or a whole gang
+}
+
+// hasResultsFor reports whether a job exists, and has a directory with results that a user may read.
+func hasResultsFor(in memdb.Reader, id, user string) bool {
+	jobs := jobsOf(in, id)
+	return len(jobs) > 0 && jobs[0].CanHaveResults() && IsOpenTo(in, user, jobs[0])
+}
+
+// judgeInput adds to the verdict of a dependency whether its dependent gets the results. earlier has the verdicts of the
+// dependencies before it. A folder has the name that the job had in the request, because the dependent's command uses it.
+func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdict) verdict {
+	jobs := jobsOf(in, v.ID)
+	v.IsClosed = len(jobs) > 0 && jobs[0].CanHaveResults() && jobs[0].Owner != owner && jobs[0].Readers != model.ReadersWorkspace
+	if !v.AreResultsLost && hasResultsFor(in, v.ID, owner) {
+		v.Input = name
+		for n := 2; slices.ContainsFunc(earlier, func(other verdict) bool { return other.Input == v.Input }); n++ {
+			v.Input = fmt.Sprintf("%s_%d", name, n) // no job has an underscore in its name
+		}
+	}
+	switch {
+	case !v.NeedsResults || v.State == model.DependencyFailed:
+	case v.AreResultsLost:
+		v.State, v.job, v.problem, v.command = model.DependencyFailed, nil, "was deleted or handed over with its results", ""
+	case v.IsClosed:
+		v.State, v.job, v.problem = model.DependencyFailed, jobs[0], "has results that only "+jobs[0].Owner+" may read"
+		v.command = "berth set " + v.Job + " --readers workspace"
+	}
+	return v
+}
+
+// InputsOf returns the inputs of a run, and the owner for whom they are read. An error with CodeDenied says why the run
+// must not start: its dependencies were met when it entered the queue, but the results have changed since.
+func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error) {
+	dependent := v.Instance(cmp.Or(run.Array, run.Instance))
+	if dependent == nil {
+		return nil, "", nil
+	}
+	all, _ := judgeDependencies(v, dependent)
+	for _, d := range all {
+		switch {
+		case d.Input == "" && (!d.NeedsResults || d.State != model.DependencyFailed):
+		case d.State == model.DependencyMet:
+			job := jobsOf(v, d.ID)[0]
+			if job.Group != "" {
+				job = instanceOrGang(v, model.GangID(job.Group))
+			}
+			inputs = append(inputs, Input{d.Input, job})
+		case d.State == model.DependencyWaiting:
+			return nil, "", model.Errorf(model.CodeDenied, "%s was started again, so its results are incomplete", d.Job).
+				Advise("`berth start %s` waits for the new results", dependent.Name)
+		default:
+			_, why := explainDependencies(v, dependent)
+			return nil, "", model.Errorf(model.CodeDenied, "%s", why)
+		}
+	}
+	return inputs, dependent.Owner, nil
+}
+
+// InputsMiB returns an upper bound for the size of a run's inputs: the space of the disks with the results. The result
+// is 0 if the run's node needn't ask for inputs.
+func (v View) InputsMiB(run *model.Run) (mib int64) {
+	inputs, _, err := v.InputsOf(run)
+	if err != nil {
+		return 1 // the node asks, and reports the error
+	}
+	for _, input := range inputs {
+		mib++
+		for _, job := range jobsOf(v, dependencyID(input.Job)) {
+			for _, volume := range v.VolumesOf(job.Workspace, job.ID) {
+				mib += volume.PromisedMiB()
+			}
+		}
+	}
+	return mib
+}
+
+// noteClosedJobs tells the caller of the first job whose results a dependent doesn't get because they are closed.
+func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
+	all, _ := judgeDependencies(t, dependent)
+	if at := slices.IndexFunc(all, func(v verdict) bool { return v.IsClosed }); at >= 0 {
+		t.result.Notice = fmt.Sprintf("%s gets no results of %s, unless %s opens them before the start: berth set %[2]s --readers workspace",
+			dependent.JobName(), all[at].Job, jobsOf(t, all[at].ID)[0].Owner)
+	}
+}
+
+// loseResults marks the dependencies on a job that is being deleted or handed over, if the job has a disk.
+func (t dependencyRules) loseResults(job *model.Instance) {
+	id := dependencyID(job)
+	if memdb.First(dependencyLinks.Scan(t, "id", id)) == nil || !slices.ContainsFunc(t.view().VolumesOf(job.Workspace, job.ID), (*model.Volume).MayHaveData) {
+		return
+	}
+	if waiting := t.findUnfinishedDependent(job, func(*model.Instance) bool { return true }); waiting != nil {
+		t.result.Notice = fmt.Sprintf("%s needs the results of %s, and can't start any more", waiting.JobName(), job.JobName())
+	}
+	for link := range dependencyLinks.Scan(t, "id", id) {
+		n := *instances.Get(t, "id", link.Dependent)
+		n.After = slices.Clone(n.After)
+		n.After[indexOfDependency(n.After, id)].AreResultsLost = true
+		t.instances.put(&n)
+	}
+}
+
+// findUnfinishedDependent returns a dependent that needs the results of a job for a start or a restart; nil: there is none.
+func (t dependencyRules) findUnfinishedDependent(job *model.Instance, counts func(*model.Instance) bool) *model.Instance {
+	id := dependencyID(job)
+	for link := range dependencyLinks.Scan(t, "id", id) {
+		dependent := instances.Get(t, "id", link.Dependent)
+		hasEnded, _ := resultOf(t, dependent)
+		if dependent.After[indexOfDependency(dependent.After, id)].NeedsResults && dependent.Desired == model.DesiredRunning && !hasEnded && counts(dependent) {
+			return dependent
+		}
+	}
+	return nil
+}
+
+// inputRetention is how much longer an expired job is kept each time that its results are still needed.
+const inputRetention = 24 * time.Hour
+
+// isNeededByOwner reports whether an unfinished dependent of the same owner needs the results of a job. The dependents of
+// colleagues don't count, because they could keep the owner's disks for ever.
+func (t dependencyRules) isNeededByOwner(job *model.Instance) bool {
+	return t.findUnfinishedDependent(job, func(dependent *model.Instance) bool { return dependent.Owner == job.Owner }) != nil
+}

@@ -1,0 +1,157 @@
+package simrack
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"berth/runtime"
+	"berth/test/tier"
+)
+
+// pipeline has the program "collect" beside "score". It writes the paths and contents of its inputs to the result "seen".
+var pipeline = map[string]Program{"score": scoring["score"], "collect": func(_ context.Context, spec runtime.Spec) int {
+	seen := "no inputs"
+	if slices.Contains(spec.Env, "BERTH_INPUTS="+runtime.InputsPath) {
+		inputs := os.DirFS(HostPath(spec, runtime.InputsPath))
+		seen = ""
+		_ = fs.WalkDir(inputs, ".", func(name string, _ fs.DirEntry, _ error) error { // errors leave lines out
+			text, _ := fs.ReadFile(inputs, name)
+			seen += fmt.Sprintf("%s=%s\n", name, text)
+			return nil
+		})
+	}
+	if os.WriteFile(HostPath(spec, runtime.ResultsPath)+"/seen", []byte(seen), 0o600) != nil {
+		return 1
+	}
+	return 0
+}}
+
+// wantInputs waits for a job of the program "collect", and checks that the job has seen some texts.
+func wantInputs(u *User, job string, texts ...string) {
+	u.rack.t.Helper()
+	u.Berth("job", "wait", job)
+	seen := u.Berth("job", "results", job, "-")
+	for _, text := range texts {
+		if !strings.Contains(seen, text) {
+			u.rack.t.Errorf("the inputs of %s lack %q: %s", job, text, strings.ReplaceAll(seen, "\x00", ""))
+		}
+	}
+}
+
+func TestInputsOutliveTheirHost(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Workers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
+		server, worker, anna := r.Hosts[0], r.Hosts[1], r.Hosts[0].AddMember("anna")
+		submit(anna, "prep", "--on", server.Name, "--", "score", "0.5")
+		submit(anna, "train", "--after", "prep", "--array", "0-1", "--on", worker.Name, "--", "collect")
+		submit(anna, "pair", "--after", "prep", "--members", "2", "--", "collect")
+		for _, member := range []string{"train_0", "train_1", "pair-0", "pair-1"} {
+			wantInputs(anna, member, `prep/metrics.json={"loss":0.5}`)
+		}
+		runSweep(anna)
+		time.Sleep(30 * time.Second)
+		data := HostPath(worker.Containers.Started()[0], "/workspace")
+		dirs, _ := filepath.Glob(filepath.Join(data, "../../../*/*/*")) // the top directories of all volumes
+		if all := fmt.Sprint(dirs); !strings.Contains(all, "/results") || strings.Contains(all, "/inputs") {
+			t.Errorf("inputs outlast their runs: %s", all)
+		}
+		loseForGood(r, worker)
+		submit(anna, "report", "--after", "sweep,pair,prep", "--", "collect")
+		wantInputs(anna, "report", "1,SUCCEEDED,0,1,0.1,0.1", `sweep/0/metrics.json={"loss":0.4}`, `sweep/1/metrics.json`, `sweep/2/metrics.json`,
+			`sweep/3/metrics.json`, "pair/0/seen=", "pair/1/seen=")
+
+		anna.Berth("start", "prep", "report")
+		run, err := anna.LatestRun(t.Context(), "prep")
+		r.Must(err)
+		wantInputs(anna, "report", "prep/model.pt="+run.ID)
+	})
+}
+
+func TestNoJobStartsWithoutItsInputs(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Workers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
+		root, worker, anna := r.Hosts[0], r.Hosts[1], r.Hosts[0].AddMember("anna")
+		root.Berth("cluster", "set", "--copy-interval", "off")
+		submit(anna, "prep", "--on", worker.Name, "--wait", "--", "score", "0.5")
+		big := filepath.Join(t.TempDir(), "big")
+		r.Must(os.WriteFile(big, nil, 0o600))
+		r.Must(os.Truncate(big, 33<<20))
+		anna.Berth("cp", big, "prep:"+runtime.ResultsPath)
+		submit(anna, "small", "--after", "prep", "--storage", "16MiB", "--", "collect")
+		anna.Await(`don't fit on its disk of 16 MiB: start it again with --storage \dGiB`, "job", "get", "small")
+		r.Must(os.Truncate(big, 0))
+		anna.Berth("cp", big, "prep:"+runtime.ResultsPath)
+
+		// The host is away for a moment.
+		r.Kill(worker)
+		submit(anna, "patient", "--after", "prep", "--on", root.Name, "--", "collect")
+		anna.Await("the results of prep can't be read.*--after none.*tried again", "job", "get", "patient")
+		worker.Start()
+		wantInputs(anna, "patient", "prep/model.pt")
+
+		// The job runs again while its dependent is in the queue.
+		root.Berth("node", "cordon", root.Name)
+		anna.Berth("start", "patient")
+		root.Berth("node", "cordon", worker.Name)
+		anna.Berth("start", "prep")
+		root.Berth("node", "uncordon", root.Name)
+		anna.Await("FAILED.*prep was started again", "job", "get", "patient")
+	})
+}
+
+func TestInputsOfAColleague(t *testing.T) {
+	Run(t, Config{Servers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
+		root, anna, bob := r.Hosts[0], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
+		submit(anna, "prep", "--wait", "--", "score", "0.5")
+		if out := bob.Berth("job", "submit", "blind", "--image", Image, "--after", "prep", "--", "collect"); !strings.Contains(out, "gets no results of prep") {
+			t.Errorf("bob isn't told: %s", out)
+		}
+		wantInputs(bob, "blind", "no inputs")
+		anna.Berth("set", "prep", "--readers", "workspace")
+		bob.Await("loss 0.5", "logs", "prep")
+		submit(bob, "train", "--after", "prep", "--", "collect")
+		wantInputs(bob, "train", "prep/model.pt")
+
+		submit(anna, "slow", "--", "sleep", "infinity")
+		submit(bob, "late", "--after", "prep,slow", "--", "collect")
+		bob.Await(`results in \$BERTH_INPUTS/prep .* no inputs`, "job", "get", "late")
+		restore := saveSnapshot(t, root)
+		anna.Berth("set", "prep", "--readers", "owner")
+		restore()
+		bob.Await("can never start.*ask anna to run berth set prep --readers workspace", "job", "get", "late")
+		anna.Berth("set", "prep", "--readers", "workspace")
+		bob.Await("it waits until slow has succeeded", "job", "get", "late")
+		if out := anna.Berth("rm", "prep", "--yes"); !strings.Contains(out, "late needs the results of prep") {
+			t.Errorf("anna isn't told: %s", out)
+		}
+		bob.Await("can never start.*deleted or handed over with its results", "job", "get", "late")
+	})
+}
+
+func TestAColleagueReadsASweep(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Workers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
+		root, anna, bob := r.Hosts[0], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
+		root.Berth("workspace", "set", "default", "--readers", "workspace")
+		runSweep(anna)
+		submit(anna, "pair", "--members", "2", "--readers", "owner", "--wait", "--", "score", "0.7")
+		if out, err := bob.TryBerth(t.Context(), "job", "results", "pair", t.TempDir()); err == nil || !strings.Contains(out, "berth set pair --readers workspace") {
+			t.Errorf("%v: %s", err, out)
+		}
+		anna.Berth("set", "pair", "--readers", "workspace")
+		bob.Await("loss 0.7", "logs", "pair-1")
+		bob.Await("2 of 2 members", "job", "results", "pair", t.TempDir())
+		time.Sleep(30 * time.Second)
+		want := readSweep(anna)
+		wantSweep(bob, "from the hosts", want)
+		loseForGood(r, r.Hosts[1])
+		wantSweep(bob, "from the copies", want)
+	})
+}
