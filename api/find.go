@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -25,14 +26,14 @@ func Find[T comparable](v *View, lookUp func() T) (T, error) {
 	return lookUp(), nil
 }
 
-// FindInstance finds an instance, an array or a whole gang by its id, or by its name in a workspace.
+// FindInstance finds an instance, an array or a whole gang by its id, or by NAME or OWNER/NAME in a workspace.
 func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	inst, err := Find(v, func() *model.Instance {
 		if inst := v.Instance(ref); inst != nil && v.CanSee(inst.Workspace) {
 			return inst
 		}
 		if w := v.VisibleWorkspace(workspaceRef); w != nil {
-			return v.InstanceByName(w.ID, ref)
+			return v.findByName(w.ID, ref)
 		}
 		return nil
 	})
@@ -43,21 +44,40 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
+	if named := v.InstancesNamed(w.ID, ref); len(named) > 0 {
+		return nil, state.ColleagueNameError(ref, named)
+	}
 	// The rest only chooses the most helpful error.
 	arrayName := ref[:max(0, strings.LastIndexAny(ref, "-_[:."))] // ref may be a misspelled member, such as sweep[3]
-	if array := v.InstanceByName(w.ID, arrayName); array != nil && array.JobArray != nil {
+	if array := v.findByName(w.ID, arrayName); array != nil && array.JobArray != nil {
 		return nil, model.Errorf(model.CodeNotFound, "array %s has no member %q", array.Name, ref).
 			Advise("the members have names such as %s, and `berth job ls --array %s` shows them",
 				model.MemberRef(array.Name, array.JobArray.Layout().Number(0)), array.Name)
 	}
 	for other := range v.VisibleWorkspaces() {
-		if v.InstanceByName(other.ID, ref) != nil {
+		if v.findByName(other.ID, ref) != nil {
 			return nil, model.Errorf(model.CodeNotFound, "there is no instance %q in workspace %s, but in workspace %s: use -w %s", ref, w.Slug, other.Slug, other.Slug)
 		}
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no instance %q in workspace %s", ref, w.Slug).
 		Advise("`berth instance ls` shows them")
 }
+
+// findByName returns the instance with the name OWNER/NAME, or the caller's instance with a name alone, or nil.
+func (v *View) findByName(workspaceID, ref string) *model.Instance {
+	owner, name := model.SplitOwnedRef(ref)
+	if inst := v.InstanceOf(workspaceID, cmp.Or(owner, v.Caller.User), name); inst != nil || owner != "" {
+		return inst
+	}
+	if named := v.InstancesNamed(workspaceID, name); len(named) == 1 && v.MayOmitOwner() {
+		return named[0]
+	}
+	return nil
+}
+
+// MayOmitOwner reports whether a name alone also finds the only instance with this name. That is only so for root, the
+// account of operators. Anybody else who has deleted an own "train" would next delete or read the "train" of a colleague.
+func (v *View) MayOmitOwner() bool { return v.Caller.User == "root" }
 
 // FindOwnInstance returns an instance whose contents, such as files and logs, the caller may read and change. For a whole
 // gang, the result is its first member.

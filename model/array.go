@@ -19,7 +19,7 @@ const (
 	MaxArraySize   = 10_000
 	MaxArrayIndex  = 4_000_000
 	MaxSweepNames  = 16
-	MaxSweepValue  = 256
+	MaxSweepValue  = 4096
 	maxSweepSize   = 64 << 10 // of all values together
 	maxMemberName  = 63       // the name is the host name of the container
 	indexParameter = "index"
@@ -36,7 +36,7 @@ type ArraySpec struct {
 // SweepParameter has the values that replace {Name} in the command and the environment of members.
 type SweepParameter struct {
 	Name   string   `json:"name" cbor:"1,keyasint"`
-	Values []string `json:"values" cbor:"2,keyasint"`
+	Values []string `json:"values" cbor:"2,keyasint" doc:"in requests, a range such as 1..5, 0..1:0.25 or 1e-5..1e-2:x10 stands for its numbers"`
 }
 
 // MemberState is the state of a member in Array.States.
@@ -190,7 +190,7 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 		return StatusFailed, a.StopReason, message
 	}
 	return StatusFailed, ReasonMembersFailed, fmt.Sprintf(
-		"%s: berth job ls --array %s --status FAILED shows which, and berth job submit %[2]s --again runs them again", message, i.Name)
+		"%s: berth job ls --array %s --status FAILED shows which, and berth start %[2]s runs them again", message, i.Name)
 }
 
 // textSize returns the bytes that grow with the array; 0 for nil.

@@ -31,9 +31,9 @@ func TestArrayLayout(t *testing.T) {
 		{ArraySpec{Indexes: "1-3%0"}, "after % comes"},
 		{ArraySpec{Sweep: []SweepParameter{lr, {"LR", []string{"1"}}}}, "named twice"},
 		{ArraySpec{Sweep: []SweepParameter{{"index", []string{"1"}}}}, "another name"},
-		{ArraySpec{Sweep: []SweepParameter{{"a-b", []string{"1"}}}}, "can't be a name"},
+		{ArraySpec{Sweep: []SweepParameter{{"a b", []string{"1"}}}}, "can't be a name"},
 		{ArraySpec{Sweep: []SweepParameter{{"a", nil}}}, "has no values"},
-		{ArraySpec{Sweep: []SweepParameter{{"a", []string{strings.Repeat("x", MaxSweepValue+1)}}}}, "at most 256"},
+		{ArraySpec{Sweep: []SweepParameter{{"a", []string{strings.Repeat("x", MaxSweepValue+1)}}}}, "at most 4096"},
 	} {
 		l, err := c.spec.Layout()
 		var got strings.Builder
@@ -59,7 +59,9 @@ func TestMemberSpec(t *testing.T) {
 	if want := []string{"--seed=11", `{"lr":0.1}`, array.Spec.Command[2]}; !slices.Equal(spec.Command, want) {
 		t.Errorf("the command is %q, want %q", spec.Command, want)
 	}
-	if got, want := fmt.Sprint(spec.Env), "[{OUT run-0.1} {BERTH_ARRAY_NAME s} {BERTH_ARRAY_INDEX 1} {BERTH_ARRAY_SIZE 2} {BERTH_SWEEP_LR 0.1}]"; got != want {
+	const want = "[{OUT run-0.1} {BERTH_ARRAY_NAME s} {BERTH_ARRAY_INDEX 1} {BERTH_ARRAY_SIZE 2} {BERTH_SWEEP_LR 0.1} " +
+		"{SLURM_ARRAY_TASK_ID 1} {SLURM_ARRAY_TASK_COUNT 2}]"
+	if got := fmt.Sprint(spec.Env); got != want {
 		t.Errorf("the environment is %s, want %s", got, want)
 	}
 	if got := array.MemberSpec(array.JobArray.ValuesOf("s_0")).Env[0].Value; got != "run-{index}" {

@@ -21,8 +21,7 @@ type ArrayLayout struct {
 
 var (
 	indexRange = regexp.MustCompile(`^(\d{1,9})(?:-(\d{1,9})(?::(\d{1,9}))?)?$`)
-	sweepName  = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9_]{0,62}$`)
-	bracedName = regexp.MustCompile(`\$?\{+[a-zA-Z][a-zA-Z0-9_]*\}+`)
+	sweepName  = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9_.-]{0,62}$`)
 )
 
 func tooLargeError() error {
@@ -93,10 +92,10 @@ func validateSweep(sweep []SweepParameter) error {
 		p := sweep[i]
 		switch {
 		case !sweepName.MatchString(p.Name):
-			return InvalidField(field, "%.40q can't be a name: use letters, digits and _, beginning with a letter", p.Name)
+			return InvalidField(field, "%.40q can't be a name: use letters, digits and _ . -, beginning with a letter", p.Name)
 		case p.Name == indexParameter:
 			return InvalidField(field, "{index} is the index of the member: choose another name")
-		case slices.ContainsFunc(sweep[:i], func(o SweepParameter) bool { return strings.EqualFold(o.Name, p.Name) }):
+		case slices.ContainsFunc(sweep[:i], func(o SweepParameter) bool { return SweepVariable(o.Name) == SweepVariable(p.Name) }):
 			return InvalidField(field, "%s is named twice: give all its values in one list", p.Name)
 		case len(p.Values) == 0:
 			return InvalidField(field, "%s has no values", p.Name)

@@ -47,35 +47,34 @@ func (i *Instance) Member(l *ArrayLayout, position int) *Instance {
 // MemberSpec returns the spec of a member: the values replace the placeholders, and are in the environment.
 func (i *Instance) MemberSpec(values map[string]string) RunSpec {
 	s := i.Spec
-	s.Entrypoint, s.Command, s.Env = slices.Clone(s.Entrypoint), slices.Clone(s.Command), slices.Clone(s.Env)
-	for _, words := range [][]string{s.Entrypoint, s.Command} {
-		for at := range words {
-			words[at] = replacePlaceholders(words[at], values)
-		}
-	}
+	s.Entrypoint, s.Command = replaceInCommand(nil, s.Entrypoint, values), replaceInCommand(s.Entrypoint, s.Command, values)
+	s.Env = slices.Clone(s.Env)
 	for at := range s.Env {
-		s.Env[at].Value = replacePlaceholders(s.Env[at].Value, values)
+		s.Env[at].Value = replacePlaceholders(s.Env[at].Value, values, nil)
 	}
+	index, size := values[indexParameter], strconv.Itoa(len(i.JobArray.States))
 	s.Env = append(s.Env, process.EnvVar{Name: "BERTH_ARRAY_NAME", Value: i.Name},
-		process.EnvVar{Name: "BERTH_ARRAY_INDEX", Value: values[indexParameter]},
-		process.EnvVar{Name: "BERTH_ARRAY_SIZE", Value: strconv.Itoa(len(i.JobArray.States))})
+		process.EnvVar{Name: "BERTH_ARRAY_INDEX", Value: index}, process.EnvVar{Name: "BERTH_ARRAY_SIZE", Value: size})
 	for _, p := range i.JobArray.Sweep {
-		s.Env = append(s.Env, process.EnvVar{Name: "BERTH_SWEEP_" + strings.ToUpper(p.Name), Value: values[p.Name]})
+		s.Env = append(s.Env, process.EnvVar{Name: SweepVariable(p.Name), Value: values[p.Name]})
+	}
+	// Without these variables, all members of a script from Slurm would do the same work. Libraries look for Slurm by others.
+	if l := i.JobArray; len(l.Sweep) > 0 && !strings.HasPrefix(l.Indexes, "%") && l.Indexes != "" { // each combination has all indexes
+		size = strconv.Itoa(len(l.Layout().indexes))
+	}
+	for _, v := range []process.EnvVar{{Name: SlurmIndexVariable, Value: index}, {Name: SlurmSizeVariable, Value: size}} {
+		if !slices.ContainsFunc(s.Env, func(own process.EnvVar) bool { return own.Name == v.Name }) {
+			s.Env = append(s.Env, v)
+		}
 	}
 	return s
 }
 
-// replacePlaceholders replaces {name} by the value with this name. Other braces stay, and so do ${name} of shells and
-// {{name}} of template languages.
-func replacePlaceholders(text string, values map[string]string) string {
-	return bracedName.ReplaceAllStringFunc(text, func(match string) string {
-		name, closing, _ := strings.Cut(match[1:], "}")
-		if value, isKnown := values[name]; isKnown {
-			return value + closing
-		}
-		return match
-	})
-}
+// The variables of Slurm that the members of an array get.
+const (
+	SlurmIndexVariable = "SLURM_ARRAY_TASK_ID"
+	SlurmSizeVariable  = "SLURM_ARRAY_TASK_COUNT"
+)
 
 // NoContainerError returns the error that an array or a gang has no container. The error suggests the command, with the
 // name of the first member in place of %s.

@@ -21,6 +21,7 @@ type ImageOnNode struct {
 	// Everybody may use an image without a workspace.
 	Workspace string `json:"workspace,omitempty" doc:"id; the image counts only there"`
 	Owner     string `json:"owner,omitempty" doc:"the image counts only for instances of this user"`
+	Source    string `json:"source,omitempty" doc:"of the request that has saved the image; absent for an earlier image of the name, and on an unreachable node"`
 	NodeImage
 }
 
@@ -59,6 +60,7 @@ type ImageName struct {
 	ModifyIndex uint64    `cbor:"5,keyasint"`
 	Workspace   string    `cbor:"6,keyasint,omitempty"` // empty: the name is valid in the whole cluster
 	Owner       string    `cbor:"7,keyasint,omitempty"` // the name is valid only for this user; empty: for the whole workspace
+	Source      string    `cbor:"8,keyasint,omitempty"` // SaveImageRequest.Source
 }
 
 func (n *ImageName) Ownership() Ownership { return Ownership{n.Workspace, n.Owner, "the image"} }
@@ -94,6 +96,7 @@ type PullImageRequest struct {
 // SaveImageRequest saves the changes that an instance has made to the files of its image, as an image of the caller.
 type SaveImageRequest struct {
 	Reference string `json:"reference" required:"true" doc:"name of the new image, such as env:1; replaces the caller's image of this name"`
+	Source    string `json:"source,omitempty" maxLength:"255" doc:"says from what the image was made, such as a checksum of the set-up of berth.yaml"`
 }
 
 // GiveImageRequest lets all members of a workspace use an image of the caller.

@@ -12,7 +12,7 @@ import (
 type CreateInstanceRequest struct {
 	Workspace   string         `json:"workspace,omitempty" doc:"id or slug"` // empty means the workspace of the client, then the default workspace
 	Project     string         `json:"project,omitempty" doc:"id or title"`
-	Name        string         `json:"name" required:"true" doc:"a DNS label of at most 60 characters, unique in its workspace"`
+	Name        string         `json:"name" required:"true" doc:"a DNS label of at most 60 characters, unique among your instances in the workspace; your ended job with this name is renamed to NAME-v1, NAME-v2, …"`
 	Description string         `json:"description,omitempty"`
 	Template    TemplateChoice `json:"template" required:"true"`
 	Spec
@@ -22,7 +22,9 @@ type CreateInstanceRequest struct {
 	ToBeDeletedAt time.Time       `json:"to_be_deleted_at,omitzero" doc:"such as 2026-01-31T12:00:00Z, with any offset; default: never"`
 	Kind          RunKind         `json:"kind,omitempty" enum:"interactive,job" doc:"default: that of the template. The policies, the probe and the idle timeout of the template are only for its own kind"`
 	Start         *bool           `json:"start,omitempty" doc:"default: true"`
-	DryRun        bool            `json:"dry_run,omitempty" doc:"create nothing: the plan in the answer says what would run, where, at which price, and what would change"`
+	DryRun        bool            `json:"dry_run,omitempty" doc:"create nothing: the answer is the refusal that the request would get, or has a plan that says what would run, where, and at which price"`
+	Replaces      string          `json:"replaces,omitempty" doc:"with dry_run: id of an instance that you would delete first; the plan has the differences to it, and limits aren't checked"`
+	SkipsRegistry bool            `json:"skip_registry,omitempty" doc:"with dry_run: don't look for the image; for a form that asks after each change"`
 	LocalFolder   LocalFolder     `json:"local_folder,omitzero" doc:"folder on the machine of the caller to which the instance belongs; berth up sets it"`
 	After         []Dependency    `json:"after,omitempty" doc:"jobs to wait for, at most 64. The request is refused if the instance could never start"`
 	Members       int             `json:"members,omitempty" minimum:"0" maximum:"64" doc:"creates this number of jobs (name-0, name-1, …) that start and end together; the answer is the first job; 0: a single job"`
@@ -42,7 +44,7 @@ type TemplateChoice struct {
 type InstancePlan struct {
 	Spec      RunSpec   `json:"spec" doc:"the options of all layers together"`
 	Placement Placement `json:"placement"`
-	Changes   []Change  `json:"changes,omitempty" doc:"differences to the instance that has the name now"`
+	Changes   []Change  `json:"changes,omitempty" doc:"differences to the instance that the request replaces"`
 }
 
 // Render overrides the options of the template with the request, and replaces the template's variables by their values.

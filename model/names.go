@@ -105,3 +105,12 @@ func ShellWord(name string) string {
 	}
 	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 }
+
+// OwnedRef returns OWNER/NAME, by which people name the instance of a colleague.
+func OwnedRef(owner, name string) string { return owner + "/" + name }
+
+// SplitOwnedRef is the inverse of OwnedRef. The owner is empty for a name alone.
+func SplitOwnedRef(ref string) (owner, name string) {
+	slash := strings.LastIndexByte(ref, '/')
+	return ref[:max(0, slash)], ref[slash+1:]
+}

@@ -53,6 +53,7 @@ type Explanation struct {
 	Instance  string     `json:"instance"`
 	Workspace string     `json:"workspace" doc:"id"`
 	Name      string     `json:"name"`
+	Owner     string     `json:"owner"`
 	Status    Status     `json:"status"`
 	Reason    string     `json:"reason"`
 	Message   string     `json:"message"`

@@ -45,7 +45,7 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
 	switch {
 	case r == nil:
 	case i.Kind == KindJob && run.Phase.IsTerminal():
-		r.Command = fmt.Sprintf("berth job submit %s --again %s", i.Name, flag)
+		r.Command = fmt.Sprintf("berth start %s %s", i.Name, flag)
 	default:
 		r.Command = fmt.Sprintf("berth set %s %s && berth restart %s", i.Name, flag, i.Name)
 	}

@@ -80,7 +80,7 @@ func (t volumeRules) offerReturned(node *model.Node) {
 			n.AwaitsNode = false
 			fate := t.setPurgeTime(&n)
 			t.addEventOf("volume.returned", &n, "", fmt.Sprintf("node %s is back with the old volume of instance %s, which may have newer files and %s: "+
-				"berth instance create NAME --volume %s opens it", node.Name, n.Name, fate, n.ID))
+				"berth up NAME --volume %s opens it", node.Name, n.Name, fate, n.ID))
 		}
 	}
 }

@@ -211,7 +211,7 @@ func (u *arrayUpdate) checkBudget() {
 func (u *arrayUpdate) stopForBudget() {
 	u.StopReason = string(model.CodeArrayBudget)
 	u.StopMessage = fmt.Sprintf("its budget pays for no more, %s are spent: "+
-		"to run the other members, raise the budget: berth job submit %s --again --budget AMOUNT",
+		"to run the other members, raise the budget: berth start %s --budget AMOUNT",
 		words.Money(u.books().ArrayAccount(u.inst.ID).Spent), u.inst.Name)
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"berth/model"
@@ -81,17 +82,21 @@ func indexOfDependency(all []model.Dependency, id string) int {
 	return slices.IndexFunc(all, func(d model.Dependency) bool { return d.ID == id })
 }
 
-// findDependency returns a dependency, without a condition, on the instance or gang with a name or an id. Jobs of other
-// workspaces get the same error as unknown jobs.
+// findDependency returns a dependency, without a condition, on the instance or gang with a name or an id. A name alone
+// means a job of the dependent's owner. Jobs of other workspaces get the same error as unknown jobs.
 func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (model.Dependency, error) {
 	workspace := dependent.Workspace
-	if name, _, isMember := model.SplitMemberRef(ref); isMember {
+	owner, name := model.SplitOwnedRef(ref)
+	if array, _, isMember := model.SplitMemberRef(name); isMember {
 		return model.Dependency{}, model.InvalidField("after",
-			"%.80q names a member of an array, but only a whole array can be waited for: use --after %.60s", ref, name)
+			"%.80q names a member of an array, but only a whole array can be waited for: use --after %.120s", ref, strings.TrimSuffix(ref, name)+array)
 	}
 	inst := instanceOrGang(in, ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
-		inst = instanceOrGangByName(in, workspace, ref)
+		inst = instanceOf(in, workspace, cmp.Or(owner, dependent.Owner), name)
+	}
+	if named := instancesNamed(in, workspace, ref); inst == nil && len(named) > 0 {
+		return model.Dependency{}, model.InvalidField("after", "%s", ColleagueNameError(ref, named).Message)
 	}
 	if inst == nil {
 		return model.Dependency{}, model.InvalidField("after",

@@ -82,7 +82,7 @@ func (t volumeRules) addFound(v model.Volume) {
 		return
 	}
 	message := fmt.Sprintf("the volume of instance %s (%s) is newer than the restored snapshot, and is kept until a user removes it: "+
-		"berth instance create NAME --volume %s opens it", v.Name, v.Owner, v.ID)
+		"berth up NAME --volume %s opens it", v.Name, v.Owner, v.ID)
 	if members.Get(t, "id", v.Workspace, v.Owner) == nil {
 		v.Owner = model.FormerUserPrefix + strings.TrimPrefix(v.Owner, model.FormerUserPrefix)
 	}

@@ -45,11 +45,6 @@ func (c *CreateGang) apply(t *entryTx) error {
 	case c.Job.Preemptible:
 		return model.InvalidField("preemptible", "a gang can't be preemptible: its runs on all nodes would end for the place on one")
 	}
-	if w, err := t.requireMember(c.Job.Workspace); err != nil {
-		return err
-	} else if old := instanceOrGangByName(t, w.ID, c.Job.Name); old != nil {
-		return t.instances.nameTakenError(w, old)
-	}
 	for rank, m := range c.Members {
 		job := c.Job
 		job.ID, job.Run, job.Name = m.ID, m.Run, fmt.Sprintf("%s-%d", c.Job.Name, rank)
@@ -59,6 +54,7 @@ func (c *CreateGang) apply(t *entryTx) error {
 			return err
 		}
 	}
+	t.dependencies.followNewJob(instances.Get(t, "id", c.Members[0].ID))
 	t.result.Object, t.result.Run = c.Members[0].ID, c.Members[0].Run
 	return nil
 }
@@ -85,17 +81,6 @@ func instanceOrGang(in memdb.Reader, id string) *model.Instance {
 		return gang
 	}
 	return instances.Get(in, "id", id)
-}
-
-// instanceOrGangByName returns the instance or the whole gang with a name; nil: the name is unused, or its holder is deleted.
-func instanceOrGangByName(in memdb.Reader, workspace, name string) *model.Instance {
-	if inst := instances.Get(in, "name", workspace, name); inst != nil {
-		return inst
-	}
-	if member := memdb.First(instances.Scan(in, "gangname", workspace, name)); member != nil {
-		return findGang(in, model.GangID(member.Group))
-	}
-	return nil
 }
 
 // findGang returns an instance that stands for a whole gang. It is built from the members, because only they are stored;

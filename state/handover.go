@@ -71,6 +71,12 @@ func (c *GiveInstance) replace(t *entryTx, old, n *model.Instance) error {
 	withoutVolume := *old
 	withoutVolume.Volume = ""
 	t.instances.delete(&withoutVolume, "handed over to "+c.To+" by "+t.env.Principal)
+	// A colleague can't make a job of the receiver give up its name.
+	if taken := cmp.Or(instanceOf(t, n.Workspace, c.To, n.JobName()), instanceOf(t, n.Workspace, c.To, n.Name)); taken != nil && taken.Group != c.NewID {
+		return model.Errorf(model.CodeExists, "%s has an instance %s already", c.To, taken.Name).
+			Advise("one of the two needs another name, as with `berth set %s --name NAME`", old.JobName())
+	}
+	n.IsNamesake = t.instances.isNamesake(n)
 	if v := volumes.Get(t, "id", n.Volume); v != nil {
 		given := *v
 		given.Instance, given.Owner, given.Job = n.ID, c.To, ""
@@ -237,7 +243,7 @@ func (c *GiveVolume) apply(t *entryTx) error {
 	t.volumes.withdrawCopies(&n)
 	t.result.Object = n.ID
 	t.addEventOf("volume.given", &n, "",
-		fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth instance create NAME --volume %s uses it",
+		fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth up NAME --volume %s uses it",
 			t.env.Principal, n.Name, v.Owner, c.To, fate, n.ID))
 	return t.checkSpaceOfReceiver(&n)
 }

@@ -23,7 +23,8 @@ var imageNames = &memdb.Table[model.ImageName]{Name: "image_names", Indexes: []m
 // NamedImage is the name and the digest of an image, as a server has read them from an imported archive.
 type NamedImage struct {
 	Reference string `cbor:"1,keyasint"`
-	Digest    string `cbor:"2,keyasint"` // empty: remove the name
+	Digest    string `cbor:"2,keyasint"`           // empty: remove the name
+	Source    string `cbor:"3,keyasint,omitempty"` // model.SaveImageRequest.Source
 }
 
 // SetImageNames maps image names to digests for the whole cluster.
@@ -95,6 +96,9 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	if _, err := reference.WithDigest(image.Digest); err != nil {
 		return model.InvalidField("digest", "%v", err)
 	}
+	if len(image.Source) > model.MaxName {
+		return model.InvalidField("source", "%d bytes; at most %d", len(image.Source), model.MaxName)
+	}
 	if old == nil && scope == (oci.Scope{}) && countRows(imageNames.Scan(t, "workspace", "")) >= maxImageNames {
 		return model.Errorf(model.CodeConflict, "the cluster has %d image names, the most there may be", maxImageNames).
 			Advise("remove images with `berth image rm IMAGE`")
@@ -104,7 +108,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	}
 	imageNames.Put(t, &model.ImageName{
 		Reference: scope.StoredName(name), Digest: image.Digest, User: t.env.Principal, UpdatedAt: t.at, ModifyIndex: t.index,
-		Workspace: scope.Workspace, Owner: scope.Owner,
+		Workspace: scope.Workspace, Owner: scope.Owner, Source: image.Source,
 	})
 	message := fmt.Sprintf("image name %s set to %s by %s", name, image.Digest, t.env.Principal)
 	if scope.Owner != "" {

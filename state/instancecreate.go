@@ -2,10 +2,8 @@ package state
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
-	"berth/internal/words"
 	"berth/model"
 )
 
@@ -34,7 +32,13 @@ type CreateInstance struct {
 	Budget         *int64                        `cbor:"181,keyasint,omitempty"`
 }
 
-func (c *CreateInstance) apply(t *entryTx) error { return c.create(t, model.Gang{}) }
+func (c *CreateInstance) apply(t *entryTx) error {
+	if err := c.create(t, model.Gang{}); err != nil {
+		return err
+	}
+	t.dependencies.followNewJob(instances.Get(t, "id", c.ID))
+	return nil
+}
 
 // create creates the instance, as a member of the gang "in" unless "in" is the zero value.
 func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
@@ -69,8 +73,8 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	if err := t.instances.checkLogin(&model.RunSpec{}, &inst.Spec); err != nil {
 		return err
 	}
-	if old := instanceOrGangByName(t, c.Workspace, c.Name); old != nil {
-		return t.instances.nameTakenError(w, old)
+	if err := t.instances.claimName(inst); err != nil {
+		return err
 	}
 	if c.Start && c.Impossible != nil { // a failed instance would only hold the name
 		return c.Impossible
@@ -89,25 +93,4 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 		return nil
 	}
 	return t.runs.start(inst, c.Run)
-}
-
-// nameTakenError says who has the name of a new instance, and since when. Every member of the workspace may know that.
-func (t instanceRules) nameTakenError(w *model.Workspace, old *model.Instance) error {
-	remedy := "choose another name"
-	if checkOwner(t, t.env.Caller, old) == nil {
-		if old.Kind == model.KindJob && old.Status == model.StatusFailed {
-			remedy += ", run it again (berth job submit " + old.Name + " --again)"
-		}
-		remedy += ", or delete it"
-		if old.JobArray != nil {
-			remedy += " with the results of its members"
-		}
-		remedy += ": berth instance rm " + old.Name
-	}
-	kind := "instance"
-	if old.IsGang() {
-		kind = "gang"
-	}
-	return model.Errorf(model.CodeExists, "%s %q exists in workspace %s: %s has it since %s, and it is %s; %s",
-		kind, old.Name, w.Slug, old.Owner, words.Time(old.CreatedAt), strings.ToLower(string(old.Status)), remedy)
 }

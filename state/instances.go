@@ -23,7 +23,7 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 	// The name of a deleted instance is free at once. The row stays until the container is
 	// gone.
 	{Name: "name", Key: func(i *model.Instance) []byte {
-		return memdb.KeyIf(i.Desired != model.DesiredDeleted && i.Array == "", i.Workspace, i.Name)
+		return memdb.KeyIf(i.Desired != model.DesiredDeleted && i.Array == "", i.Workspace, i.Name, i.Owner, i.ID)
 	}},
 	{Name: "array", Key: memberKey},
 	// gang: the members of each gang by rank
@@ -35,7 +35,7 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 		if i.Group == "" || i.Desired == model.DesiredDeleted {
 			return nil
 		}
-		return memdb.Key(i.Workspace, i.JobName(), i.ID)
+		return memdb.Key(i.Workspace, i.JobName(), i.Owner, i.Group, i.ID)
 	}},
 	// upload: instances that need their uploaded files, by the id of the archive
 	{Name: "upload", Key: func(i *model.Instance) []byte {

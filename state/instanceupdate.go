@@ -76,7 +76,7 @@ func (c *UpdateInstance) changeMembers(t *entryTx, array *model.Instance) error 
 	for old := range storedMembers(t, array.ID) {
 		position, _ := layout.Position(old.ID)
 		n, fresh := *old, array.Member(layout, position)
-		n.Name, n.Project, n.Resources, n.Policies = fresh.Name, fresh.Project, fresh.Resources, fresh.Policies
+		n.Project, n.Resources, n.Policies = fresh.Project, fresh.Resources, fresh.Policies
 		n.IsChangedByOwner = array.IsChangedByOwner
 		n.Spec.CopyChangeable(new(array.MemberSpec(layout.Values(position))), true)
 		if len(old.ChangedFields(&n)) > 0 {
@@ -104,6 +104,13 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	}
 	if err := t.instances.checkNextGPUs(old, n); err != nil {
 		return err
+	}
+	if n.Name != old.Name {
+		n.EarlierJobs = 0
+		if err := t.instances.claimName(n); err != nil {
+			return err
+		}
+		t.instances.followName(old, n)
 	}
 	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
 		n.Warning = nil
@@ -236,9 +243,6 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 // checkUpdate checks the changed fields of an instance by the rules for a new instance.
 func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	w := t.workspace(n.Workspace)
-	if other := instanceOrGangByName(t, n.Workspace, n.Name); other != nil && other.ID != n.ID {
-		return t.nameTakenError(w, other)
-	}
 	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
 		return shrinkError(v.SizeMiB, n.Resources.StorageMiB)
 	}

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"berth/gpu"
@@ -366,10 +367,15 @@ func namesUnique(_, v View, _ Command) error {
 			if i.Desired == model.DesiredDeleted || i.Array != "" { // members are found through their arrays
 				continue
 			}
-			if names[i.Name] || v.InstanceByName(ws.ID, i.Name) != i {
-				return fmt.Errorf("instance name %q is there twice in %s", i.Name, ws.Slug)
+			ref := model.OwnedRef(i.Owner, i.Name)
+			isOfFormerUser := strings.HasPrefix(i.Owner, model.FormerUserPrefix) // several removed users can have had one name
+			if names[ref] && !isOfFormerUser || !slices.Contains(v.InstancesNamed(ws.ID, i.Name), i) {
+				return fmt.Errorf("instance name %q is there twice in %s", ref, ws.Slug)
 			}
-			names[i.Name] = true
+			if !i.IsNamesake && v.InstanceByName(ws.ID, i.Name) != i {
+				return fmt.Errorf("two instances have the pages at the name %q in %s", i.Name, ws.Slug)
+			}
+			names[ref] = true
 		}
 	}
 	if v.Cluster() != nil && defaults != 1 {

@@ -83,7 +83,7 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	}
 	inst, advice := instances.Get(t, "id", o.Instance), fmt.Sprintf("let it finish, or run berth node reap %s %s", n.Name, o.Container)
 	if v := volumeOfFile(t, o.Volume); v != nil && v.Detached {
-		advice += ". Its files stay on a detached volume, which berth instance create NAME --volume " + v.ID + " opens afterwards"
+		advice += ". Its files stay on a detached volume, which berth up NAME --volume " + v.ID + " opens afterwards"
 	}
 	switch {
 	case o.Cluster != t.cluster().ID:

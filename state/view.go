@@ -88,17 +88,6 @@ func (v View) Templates(from string) iter.Seq[*model.Template] {
 
 func (v View) Instance(id string) *model.Instance { return instances.Get(v.txn, "id", id) }
 
-// InstanceByName returns an instance of a workspace, unless it is deleted; nil when there is none. A member of an array,
-// such as train_3, is found even if only its array is stored.
-func (v View) InstanceByName(workspaceID, name string) *model.Instance {
-	if arrayName, number, ok := model.SplitMemberRef(name); ok {
-		if array := v.InstanceByName(workspaceID, arrayName); array != nil {
-			return InstanceOrMember(v, model.MemberRef(array.ID, number))
-		}
-	}
-	return instanceOrGangByName(v.txn, workspaceID, name)
-}
-
 // Instances returns the instances of a workspace from an id on, by id.
 func (v View) Instances(workspaceID, from string) iter.Seq[*model.Instance] {
 	return takeWhile(instances.ScanFrom(v.txn, "workspace", workspaceID, from),
@@ -117,13 +106,16 @@ func (v View) PendingJobs(workspaceID string) iter.Seq[*model.Instance] {
 }
 
 // NewestInstances returns the instances of a workspace, the newest first. With a text, it returns only the undeleted
-// instances whose name contains the text: first the one with this name, then the others in the reverse order of their names.
+// instances whose name contains the text: first those with this name, then the others in the reverse order of their names.
 func (v View) NewestInstances(workspaceID, text string) iter.Seq[*model.Instance] {
 	if text != "" {
 		return func(yield func(*model.Instance) bool) {
-			if exact := instances.Get(v.txn, "name", workspaceID, text); exact == nil || yield(exact) {
-				memdb.Filter(instances.Search(v.txn, "name", text, workspaceID), func(i *model.Instance) bool { return i.Name != text })(yield)
+			for exact := range instances.Scan(v.txn, "name", workspaceID, text) {
+				if !yield(exact) {
+					return
+				}
 			}
+			memdb.Filter(instances.Search(v.txn, "name", text, workspaceID), func(i *model.Instance) bool { return i.Name != text })(yield)
 		}
 	}
 	return instances.ScanBackward(v.txn, "workspace", workspaceID)

@@ -244,7 +244,7 @@ func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	} else {
 		message += "is kept as long as the job; when the node is available, berth job results " + inst.Name + " also gets its results"
 		if old.Array == "" {
-			message += ", and berth instance create NAME --volume " + old.ID + " opens it"
+			message += ", and berth up NAME --volume " + old.ID + " opens it"
 		}
 	}
 	run.ReplacedVolume = old.ID
@@ -366,7 +366,7 @@ func (v View) DetachedVolumes(workspaceID, from string) iter.Seq[*model.Volume] 
 func (v View) VolumesNamed(workspaceID, name, id string) []*model.Volume {
 	all := slices.AppendSeq(v.VolumesOf(workspaceID, id), v.DetachedVolumes(workspaceID, ""))
 	all = slices.AppendSeq(all, volumes.Scan(v, "lasting", workspaceID))
-	if inst := v.InstanceByName(workspaceID, name); inst != nil {
+	for _, inst := range v.InstancesNamed(workspaceID, name) {
 		all = append(all, v.VolumesOf(workspaceID, inst.ID)...)
 	}
 	all = slices.DeleteFunc(all, func(x *model.Volume) bool { return x.Name != name && x.Instance != id })

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -238,6 +239,27 @@ func TestPagesOfAReusedName(t *testing.T) {
 		t.Errorf("the login to the new instance is at %s, the old one was at %s", now.url, old.url)
 	}
 	wantProblem(t, old.send("GET", "/", ""), 401, model.CodeUnauthorized)
+}
+
+// TestPagesOfANamesake checks that a colleague can neither take nor break the address of an instance, also not by
+// renaming an older instance.
+func TestPagesOfANamesake(t *testing.T) {
+	p := newPageRig(t, "")
+	create := func(name string) string {
+		body := fmt.Sprintf(`{"name":%q,"template":{"name":"notebook"},"start":false}`, name)
+		return decode[model.Instance](t, p.ann.send("POST", api.BasePath+"/instances", body, "Content-Type", "application/json"), 201).ID
+	}
+	labelOf := func(id string) string {
+		inst := p.View().Instance(id)
+		port := &inst.Spec.Ports[slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.HasPage() })]
+		return strings.Replace(access.PageLabel(p.View(), inst, port), id, "ID", 1)
+	}
+	older := create("older")
+	first := decode[model.Instance](t, p.rig.request("POST", "instances", `{"name":"web","template":{"name":"notebook"},"start":false}`), 201).ID
+	decode[model.Instance](t, p.ann.send("PATCH", api.BasePath+"/instances/"+older, `{"name":"web"}`, "Content-Type", "application/json"), 200)
+	if labelOf(first) != "web" || labelOf(older) != "ID" {
+		t.Errorf("the first instance is at %s, the renamed one at %s", labelOf(first), labelOf(older))
+	}
 }
 
 // Everybody may open a public page, but only people with rights get its token.

@@ -38,7 +38,7 @@ func giveImage(ctx context.Context, v *api.View, in *giveInput) (*model.ImageOnN
 	if err != nil {
 		return nil, err
 	}
-	return storeImage(ctx, v, node, agent, scope, given, func() (model.NodeImage, error) {
+	return storeImage(ctx, v, node, agent, scope, given, "", func() (model.NodeImage, error) {
 		_, err := agent.GiveImage(ctx, own.Reference, scope.StoredName(given.String()), state.NeededImages(v, node, scope)...)
 		return own, err // the state knows the digest, so a worker has no say
 	})

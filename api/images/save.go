@@ -24,9 +24,9 @@ type Container struct {
 }
 
 // Save saves a container as an image of the caller. The caller must be allowed to read the files of the instance.
-func Save(ctx context.Context, v *api.View, c Container, name string) (*model.ImageOnNode, error) {
+func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageRequest) (*model.ImageOnNode, error) {
 	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
-	reference, err := parseNewName(name)
+	reference, err := parseNewName(r.Reference)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func Save(ctx context.Context, v *api.View, c Container, name string) (*model.Im
 	if order.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, order.Owner); err != nil {
 		return nil, err
 	}
-	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, func() (model.NodeImage, error) {
+	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, r.Source, func() (model.NodeImage, error) {
 		if order.Container, err = c.Open(ctx); err != nil {
 			return model.NodeImage{}, err
 		}
@@ -70,7 +70,7 @@ func parseNewName(name string) (oci.Reference, error) {
 // storeImage calls store, which stores an image of a scope on a node, and then names the image. A repeated request only
 // returns the image.
 func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.NodeService, scope oci.Scope, reference oci.Reference,
-	store func() (model.NodeImage, error)) (*model.ImageOnNode, error) {
+	source string, store func() (model.NodeImage, error)) (*model.ImageOnNode, error) {
 	stored := scope.StoredName(reference.String())
 	if earlier, err := v.ReplayedResult(ctx); err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.
 		return nil, v.ShutdownError(err)
 	}
 	image.Reference = stored // don't trust the value from the node
-	if err := nameImages(ctx, v, agent, scope, []model.NodeImage{image}); err != nil {
+	if err := nameImages(ctx, v, agent, scope, source, []model.NodeImage{image}); err != nil {
 		return nil, err
 	}
 	if err := awaitImages(ctx, v, node.ID, []model.NodeImage{image}); err != nil {

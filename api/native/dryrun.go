@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"berth/api"
 	"berth/model"
@@ -92,8 +93,12 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, e
 }
 
 // planInstance returns the instance that a create request with dry_run would make, with its Plan. members is the size of
-// the gang, if there is one.
-func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, members int) (*model.Instance, error) {
+// the gang, if there is one. replaced is CreateInstanceRequest.Replaces.
+func planInstance(v *api.View, c *state.CreateInstance, members int, replaced string) (*model.Instance, error) {
+	if err := tryCreation(v, *c, members, replaced); err != nil {
+		return nil, err
+	}
+	w := v.Workspace(c.Workspace)
 	inst := &model.Instance{
 		Workspace: w.ID, Project: c.Project, Name: c.Name, Description: c.Description, Owner: v.Caller.User,
 		ClusterID: v.Cluster().ID, Template: c.Template, Resources: c.Resources, Kind: c.Kind, Spec: c.Spec,
@@ -102,9 +107,6 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 		Desired: model.DesiredStopped, Status: model.StatusStopped, Reason: "dry_run", Message: "nothing was created",
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
-	if err := inst.Validate(); err != nil {
-		return nil, err
-	}
 	inst = inst.WithTimeLimits(w)
 	addArrayPrice(v, inst)
 	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind,
@@ -116,10 +118,29 @@ func planInstance(v *api.View, w *model.Workspace, c *state.CreateInstance, memb
 		return nil, err
 	}
 	inst.Plan.Placement.Denied = cmp.Or(wait, inst.Plan.Placement.Denied)
-	if old := v.InstanceByName(w.ID, c.Name); old != nil && v.CheckOwner(old) == nil {
+	if old := v.Instance(replaced); old != nil && v.CheckOwner(old) == nil {
 		inst.Plan.Changes = old.WithTimeLimits(w).ChangesTo(inst)
 	}
 	return inst, nil
+}
+
+// tryCreation returns the refusal that the state would give to the creation of an instance or a gang. A replacement is
+// tried without its start, because the run of the replaced instance still counts against the limits.
+func tryCreation(v *api.View, c state.CreateInstance, members int, replaced string) error {
+	c.ID, c.Run = api.NewID(), api.NewID()
+	commands := []state.Command{&c}
+	if members != 0 {
+		gang := &state.CreateGang{Job: c}
+		for range members {
+			gang.Members = append(gang.Members, state.GangMember{ID: api.NewID(), Run: api.NewID()})
+		}
+		commands[0] = gang
+	}
+	c.Start = c.Start && replaced == ""
+	if v.Instance(replaced) != nil { // somebody may have deleted it meanwhile
+		commands = slices.Insert(commands, 0, state.Command(&state.DeleteInstance{ID: replaced}))
+	}
+	return v.TryCommands(v.NewRequestCaller(), v.Now(), commands...)
 }
 
 // addPrice adds to p the resources and the price of the run at the place that the run would get. A run that must wait gets

@@ -21,7 +21,7 @@ func registerExplain(r *api.Router) {
 func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{
-		Instance: inst.ID, Workspace: inst.Workspace, Name: inst.Name, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
+		Instance: inst.ID, Workspace: inst.Workspace, Name: inst.Name, Owner: inst.Owner, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
 		Since: inst.Since, Run: inst.Run, Price: inst.Price, InTheWay: inst.InTheWay, After: inst.After, Warnings: inst.Warnings, Lent: inst.Lent,
 	}
 	if run := v.Run(runToExplain(v, inst)); run != nil {

@@ -48,14 +48,17 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	case err == nil:
 		return volumesOf(v, inst), inst, nil
 	case w != nil:
-		deleted := &model.Instance{ID: model.CanonicalID(ref), Name: ref, Workspace: w.ID, Owner: v.Caller.User}
+		owner, name := model.SplitOwnedRef(ref)
+		deleted := &model.Instance{ID: model.CanonicalID(ref), Name: name, Workspace: w.ID, Owner: cmp.Or(owner, v.Caller.User)}
 		if own := volumesOf(v, deleted); len(own) > 0 {
 			return own, nil, v.CheckOwner(own[0])
 		}
 	}
-	if other, _ := findVolume(v, ref, workspaceRef, false); inst == nil && other != nil && v.CheckOwner(other) == nil {
-		err = model.Errorf(model.CodeNotFound, "the deleted instance %s belonged to %s", other.Name, other.Owner).
-			Advise("name its volume by the id, as in `berth volume copies %s`", other.ID)
+	if w := v.VisibleWorkspace(workspaceRef); inst == nil && w != nil {
+		if others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref)); len(others) > 0 && v.CheckOwner(others[0]) == nil {
+			err = model.Errorf(model.CodeNotFound, "you have no instance %q, and that of a colleague belongs or belonged to %s", ref, others[0].Owner).
+				Advise("write the owner too, as in `berth volume copies %s`", model.ShellWord(model.OwnedRef(others[0].Owner, others[0].Name)))
+		}
 	}
 	return nil, nil, err
 }

@@ -116,7 +116,7 @@ func findDetachedFiles(v *api.View, volume *model.Volume) (*instanceFiles, error
 	last := runOfDetached(v, volume)
 	if last.Spec.VolumePath == "" {
 		return nil, model.Errorf(model.CodeConflict, "the image that belongs to volume %s isn't known any more", volume.ID).
-			Advise("`berth instance create NAME --image IMAGE --volume %s` opens the volume", volume.ID)
+			Advise("`berth up NAME --image IMAGE --volume %s` opens the volume", volume.ID)
 	}
 	return findStoredFiles(v, volume, last)
 }

@@ -45,7 +45,7 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 		return nil, err
 	}
 	if b.DryRun {
-		return planInstance(v, w, cmd, b.Members)
+		return planInstance(v, cmd, b.Members, b.Replaces)
 	}
 	return proposeInstance(ctx, v, cmd, b.Members, b.HasLauncher)
 }
@@ -87,7 +87,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	if err != nil {
 		return nil, err
 	}
-	if !b.DryRun { // a dry run skips the registry, which may be slow
+	if !b.DryRun || !b.SkipsRegistry {
 		if spec.ImageDigest, err = images.Pin(ctx, v, w.ID, v.Caller.User, spec.Image); err != nil {
 			return nil, err
 		}
@@ -106,12 +106,16 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	if err != nil {
 		return nil, err
 	}
+	array, err := b.JobArray.WithoutRanges()
+	if err != nil {
+		return nil, err
+	}
 	return &state.CreateInstance{
 		Workspace: w.ID, Project: project, Name: b.Name, Description: b.Description,
 		Template: model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
 		Secrets:  sealed, Resources: chooseResources(v, t, b), Kind: t.Kind, Spec: spec,
 		Policies: choosePolicies(w, t, b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
-		JobArray: b.JobArray, Budget: b.Budget,
+		JobArray: array, Budget: b.Budget,
 		Start: b.Start == nil || *b.Start, After: b.After,
 	}, nil
 }

@@ -38,16 +38,19 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	if err != nil {
 		return nil, err
 	}
+	if job.Array != "" && in.Body.JobArray != nil {
+		return nil, model.InvalidField("job_array", "%s is one member, whose command has its values already: name its array instead", job.Name)
+	}
 	job = originalOf(v, job)
 	if err := checkRepeatable(ctx, v, job); err != nil {
+		return nil, err
+	}
+	if in.Body.JobArray, err = in.Body.JobArray.WithoutRanges(); err != nil {
 		return nil, err
 	}
 	cmd := againCommand(job, &in.Body)
 	dropUninheritedSettings(v, job, cmd)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
-	if in.Body.DryRun {
-		return planInstance(v, v.Workspace(job.Workspace), cmd, job.Size)
-	}
 	// job is a copy. With these values, Repin checks that the image is available to the owner of the new job.
 	job.Owner, job.Desired = v.Caller.User, model.DesiredStopped
 	digest, err := images.Repin(ctx, v, job)
@@ -55,6 +58,9 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		return nil, err
 	}
 	cmd.Spec.ImageDigest = cmp.Or(digest, cmd.Spec.ImageDigest)
+	if in.Body.DryRun {
+		return planInstance(v, cmd, job.Size, "")
+	}
 	return proposeInstance(ctx, v, cmd, job.Size, job.HasLauncher)
 }
 
@@ -93,13 +99,13 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 		return nil
 	case code.ID == "":
 		return model.Errorf(model.CodeConflict, "the code of %s was uploaded by its previous owner", job.Name).
-			Advise("`berth job submit %s --again` runs the job with the files on its disk", job.Name)
+			Advise("`berth start %s` runs the job with the files on its disk", job.Name)
 	}
 	err := uploadcopy.Check(ctx, v.Service.Cluster, code)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "the server doesn't have the uploaded code of %s any more", job.Name).
 			Advise("submit a new job from your folder, or run this job with the files on its disk: "+
-				"`berth job submit %s --again`", job.Name)
+				"`berth start %s`", job.Name)
 	}
 	return err
 }
@@ -150,7 +156,7 @@ func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.Create
 // instead of NAME-2-2 if NAME exists. For a gang, NAME-again is tried first, and for the array member NAME_7, NAME-7.
 func nextJobName(v *api.View, job *model.Instance) string {
 	isTaken := func(name string) bool {
-		return v.InstanceByName(job.Workspace, name) != nil || job.Size > 0 && v.InstanceByName(job.Workspace, name+"-0") != nil
+		return v.InstanceOf(job.Workspace, v.Caller.User, name) != nil || job.Size > 0 && v.InstanceOf(job.Workspace, v.Caller.User, name+"-0") != nil
 	}
 	base := strings.ReplaceAll(job.Name, "_", "-")
 	if job.Size > 0 {

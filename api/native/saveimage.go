@@ -46,7 +46,7 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 		return nil, err
 	}
 	defer cancel()
-	return images.Save(ctx, v, container, in.Body.Reference)
+	return images.Save(ctx, v, container, in.Body)
 }
 
 // checkRootIsKept refuses a disk that would be opened without the changes of its last run to the root file system. last

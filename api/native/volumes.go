@@ -179,7 +179,11 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 	}
 	var attached *model.Volume
 	var detached []*model.Volume
-	for _, volume := range v.VolumesNamed(w.ID, ref, model.CanonicalID(ref)) {
+	named, err := volumesOfOneOwner(v, w, ref)
+	if err != nil {
+		return nil, err
+	}
+	for _, volume := range named {
 		switch {
 		case volume.ShowsCopy != "":
 		case volume.Detached:
@@ -200,6 +204,22 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no volume %q in workspace %s", ref, w.Slug).
 		Advise("`berth volume ls` shows them")
+}
+
+// volumesOfOneOwner returns the volumes of the instances with an id or a name. A name follows the rules of
+// api.View.FindInstance.
+func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Volume, error) {
+	owner, name := model.SplitOwnedRef(ref)
+	all := v.VolumesNamed(w.ID, name, model.CanonicalID(name))
+	isOther := func(x *model.Volume) bool { return x.Name == name && x.Owner != cmp.Or(owner, v.Caller.User) }
+	if own := slices.DeleteFunc(slices.Clone(all), isOther); len(own) > 0 || len(all) == 0 || owner != "" {
+		return own, nil
+	}
+	if v.MayOmitOwner() && !slices.ContainsFunc(all, func(x *model.Volume) bool { return x.Owner != all[0].Owner }) {
+		return all, nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "you have no volume %q", name).
+		Advise("for that of a colleague, write the owner too, as in %s", model.OwnedRef(all[0].Owner, name))
 }
 
 // findVolumeToAttach returns the id of the volume or the copy that a new instance should use; empty: none.

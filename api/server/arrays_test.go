@@ -25,7 +25,7 @@ func TestArrayOfOtherMember(t *testing.T) {
 	const body = `{"name":"s","kind":"job","template":{"name":"demo"},"job_array":{"indexes":"0-11%2","sweep":[{"name":"data","values":["patients"]}]}}`
 	array := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", body), 201)
 	decode[model.Instance](t, r.requestAs(anna, "POST", "instances/s_0/stop", ""), 200)
-	for _, name := range []string{"s", "s_0", "s_1", "s_11"} {
+	for _, name := range []string{"anna%2Fs", "anna%2Fs_0", "anna%2Fs_1", "anna%2Fs_11"} {
 		for _, request := range []string{"GET %s/logs", "GET %s/access", "GET %s/metrics",
 			"GET %s/results", "GET %s/files?path=/", "POST %s/start", "POST %s/stop", "POST %s/restart", "DELETE %s"} {
 			method, path, _ := strings.Cut(fmt.Sprintf(request, name), " ")
@@ -33,7 +33,7 @@ func TestArrayOfOtherMember(t *testing.T) {
 		}
 		wantProblem(t, r.requestAs(eve, "POST", "instances/"+name+"/again", "{}"), 403, model.CodeDenied, "belongs to anna")
 		for _, path := range []string{"instances/" + name, "instances/" + name + "/runs", "instances/" + name + "/explain",
-			"instances/" + name + "/source", "instances?array=s", "instances?array=*", "runs", "events"} {
+			"instances/" + name + "/source", "instances?array=anna%2Fs", "instances?array=*", "runs", "events"} {
 			if a := r.requestAs(eve, "GET", path, ""); a.Status != 200 || strings.Contains(string(a.Body), "patients") {
 				t.Errorf("GET %s shows another member: %d %s", path, a.Status, a.Body)
 			}
@@ -182,7 +182,8 @@ func TestWhatAgainLeavesBehind(t *testing.T) {
 	}
 
 	submit("grid", `"job_array":{"indexes":"0-1"}`)
-	again("grid_1", `{"job_array":{"indexes":"5-6"}}`)
+	again("grid", `{"job_array":{"indexes":"5-6"}}`)
+	wantProblem(t, r.requestAs(anna, "POST", "instances/grid_1/again", `{"job_array":{"indexes":"5-6"}}`), 422, model.CodeInvalid, "name its array")
 	wantProblem(t, r.requestAs(anna, "PATCH", "instances/grid", `{"visitors":["eve"]}`), 422, model.CodeInvalid, "is an array")
 
 	stolen := r.key(`{"name":"stolen","user":"anna"}`)

@@ -37,9 +37,9 @@ func TestEnteringIsAudited(t *testing.T) {
 		for request := range strings.FieldsSeq(`GET/exec GET/exec?terminal=1 GET/forward?port=80 GET/files?path=/a PUT/files?path=/a
 			GET/files/content?path=/a GET/files/list?path=/a GET/logs GET/access`) {
 			ctx := access.WithPrincipal(t.Context(), as(user))
-			apitest.Request(ctx, r.api.Handler(), request[:3], api.BasePath+"/instances/nb"+request[3:], "", "Upgrade", "websocket")
+			apitest.Request(ctx, r.api.Handler(), request[:3], api.BasePath+"/instances/eve%2Fnb"+request[3:], "", "Upgrade", "websocket")
 		}
-		_ = r.api.ServeSSH(t.Context(), "192.0.2.1:5", key, "nb", process.ExecStreams{})
+		_ = r.api.ServeSSH(t.Context(), "192.0.2.1:5", key, "eve/nb", process.ExecStreams{})
 		var got []string
 		for record := range r.View().Audits(0) {
 			if record.Index > before && record.Actor == user && record.Target == inst.ID && record.Workspace == workspace {

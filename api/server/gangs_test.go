@@ -19,7 +19,7 @@ func TestGangOfOtherMember(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	id := model.GangID(decode[model.Instance](t, r.requestAs(anna, "POST", "instances", gangRequest), 201).Group)
-	for _, ref := range []string{"train", id} {
+	for _, ref := range []string{"anna%2Ftrain", id} {
 		for _, request := range []string{"GET %s/logs", "GET %s/access", "GET %s/metrics",
 			"GET %s/results", "GET %s/files?path=/", "POST %s/start", "POST %s/stop", "POST %s/restart", "DELETE %s"} {
 			method, path, _ := strings.Cut(fmt.Sprintf(request, ref), " ")
@@ -32,7 +32,7 @@ func TestGangOfOtherMember(t *testing.T) {
 		}
 	}
 	wantProblem(t, r.requestAs(anna, "POST", "instances/train/give", `{"to":"eve"}`), 409, model.CodeConflict, "berth stop train --wait")
-	wantProblem(t, r.requestAs(eve, "POST", "instances/train/give", `{"to":"eve"}`), 403, model.CodeDenied, "belongs to anna")
+	wantProblem(t, r.requestAs(eve, "POST", "instances/anna%2Ftrain/give", `{"to":"eve"}`), 403, model.CodeDenied, "belongs to anna")
 	reader := anna
 	reader.ReadOnly = true
 	for _, path := range []string{"logs", "access", "metrics", "results", "files?path=/"} {

@@ -119,7 +119,7 @@ func TestIdempotencyShowsOnlyWhatIsSeen(t *testing.T) {
 	stranger := access.Principal{User: admin + "s", Role: model.RoleMember}
 	wantProblem(t, r.requestAs(stranger, "POST", "instances", body, "Idempotency-Key", "k"), 404, model.CodeNotFound)
 	bob := access.Principal{User: "bob", Role: model.RoleClusterAdmin}
-	decode[model.Instance](t, r.requestAs(bob, "POST", "instances/one/stop", "", "Idempotency-Key", "k"), 200)
+	decode[model.Instance](t, r.requestAs(bob, "POST", "instances/root%2Fone/stop", "", "Idempotency-Key", "k"), 200)
 	bob.Role = model.RoleMember
-	wantProblem(t, r.requestAs(bob, "POST", "instances/one/stop", "", "Idempotency-Key", "k"), 404, model.CodeNotFound)
+	wantProblem(t, r.requestAs(bob, "POST", "instances/root%2Fone/stop", "", "Idempotency-Key", "k"), 404, model.CodeNotFound)
 }

@@ -13,7 +13,7 @@ func TestRetentionKeepsInputs(t *testing.T) {
 	r := newReaderRig(t)
 	r.run("slow", `"kind":"job"`)
 	r.SetPhase(r.run("prep", `"kind":"job","readers":"workspace"`), model.PhaseSucceeded, model.ReasonExited)
-	const dependent = `,"kind":"job","template":{"name":"demo"},"after":[{"job":"prep"},{"job":"slow"}]}`
+	const dependent = `,"kind":"job","template":{"name":"demo"},"after":[{"job":"anna/prep"},{"job":"anna/slow"}]}`
 	r.mustRequestAs(r.anna, "POST", "instances", `{"name":"own"`+dependent)
 	r.mustRequestAs(r.eve, "POST", "instances", `{"name":"other"`+dependent)
 	sweep := func() {

@@ -97,7 +97,7 @@ func TestCreateInstance(t *testing.T) {
 		t.Errorf("%d instances were stored", n)
 	}
 	r.instance("a")
-	wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"demo"}}`), 409, model.CodeExists, "exists in workspace default")
+	wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"demo"}}`), 409, model.CodeExists, "you have an instance a already")
 	stopped := decode[model.Instance](t, r.request("POST", "instances", `{"name":"b","template":{"name":"demo"},"start":false}`), 201)
 	if stopped.Status != model.StatusStopped || stopped.Run != "" {
 		t.Errorf("start: false made %+v", stopped)

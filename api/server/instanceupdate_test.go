@@ -22,7 +22,7 @@ func TestUpdateInstance(t *testing.T) {
 	project := decode[model.Project](t, r.request("POST", "workspaces/default/projects", `{"title":"P"}`), 201)
 	anna := access.Principal{User: "anna", Role: model.RoleMember}
 	inst := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", `{"name":"one","template":{"name":"home"}}`), 201)
-	r.instance("taken")
+	r.requestAs(as("anna"), "POST", "instances", `{"name":"taken","template":{"name":"home"},"start":false}`)
 	r.Place(inst.Run)
 	r.SetPhase(inst.Run, model.PhaseRunning, "running")
 	patch := func(body string) testResponse { return r.requestAs(anna, "PATCH", "instances/"+inst.ID, body) }
@@ -292,7 +292,7 @@ func TestGiveInstance(t *testing.T) {
 	r.Report(model.Report{Volumes: []model.VolumeReport{{ID: old.Run, OnDisk: true}}})
 	r.lives(old.Run, model.PhaseSucceeded, 1000)
 	r.request("PATCH", "instances/nb", `{"priority":5}`)
-	wantProblem(t, r.requestAs(eve, "POST", "instances/nb/give", `{"to":"eve"}`), 403, model.CodeDenied)
+	wantProblem(t, r.requestAs(eve, "POST", "instances/anna%2Fnb/give", `{"to":"eve"}`), 403, model.CodeDenied)
 
 	a := r.requestAs(anna, "POST", "instances/nb/give", `{"to":"eve"}`)
 	got := decode[model.Instance](t, a, 200)
@@ -321,7 +321,7 @@ func TestGiveInstance(t *testing.T) {
 		t.Errorf("the new token is %q", token)
 	}
 	wantProblem(t, r.requestAs(eve, "GET", "instances/nb/logs?run="+old.Run, ""), 404, model.CodeNotFound)
-	for _, request := range []string{"GET instances/nb/access", "GET instances/nb/files?path=/", "GET runs/" + old.Run + "/results", "POST instances/nb/start"} {
+	for _, request := range []string{"GET instances/eve%2Fnb/access", "GET instances/eve%2Fnb/files?path=/", "GET runs/" + old.Run + "/results", "POST instances/eve%2Fnb/start"} {
 		method, path, _ := strings.Cut(request, " ")
 		wantProblem(t, r.requestAs(anna, method, path, ""), 403, model.CodeDenied, "belongs to eve")
 	}

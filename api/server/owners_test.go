@@ -38,19 +38,19 @@ func TestOtherMembers(t *testing.T) {
 	r.SetPhase(inst.Run, model.PhaseRunning, "running")
 
 	for _, request := range []string{
-		"GET instances/nb/access", "GET instances/nb/logs", "GET instances/nb/logs?run=" + inst.Run, "GET instances/nb/files?path=/", "PUT instances/nb/files?path=/",
+		"GET instances/anna%2Fnb/access", "GET instances/anna%2Fnb/logs", "GET instances/anna%2Fnb/logs?run=" + inst.Run, "GET instances/anna%2Fnb/files?path=/", "PUT instances/anna%2Fnb/files?path=/",
 		"GET runs/" + inst.Run + "/results",
-		"GET instances/nb/exec", "GET instances/nb/forward?port=80",
-		"POST instances/nb/start",
-		"POST instances/nb/start?fresh_volume=true", "POST instances/nb/stop",
-		"POST instances/nb/restart", "PATCH instances/nb", "DELETE instances/nb",
+		"GET instances/anna%2Fnb/exec", "GET instances/anna%2Fnb/forward?port=80",
+		"POST instances/anna%2Fnb/start",
+		"POST instances/anna%2Fnb/start?fresh_volume=true", "POST instances/anna%2Fnb/stop",
+		"POST instances/anna%2Fnb/restart", "PATCH instances/anna%2Fnb", "DELETE instances/anna%2Fnb",
 	} {
 		method, path, _ := strings.Cut(request, " ")
-		body := map[string]string{"PATCH instances/nb": `{"to_be_deleted_at":null}`}[request]
+		body := map[string]string{"PATCH instances/anna%2Fnb": `{"to_be_deleted_at":null}`}[request]
 		a := r.requestAs(eve, method, path, body, "Upgrade", "websocket")
 		wantProblem(t, a, 403, model.CodeDenied, "belongs to anna", "owners and admins of the workspace", "you are eve")
 	}
-	for _, path := range []string{"instances", "instances/nb", "instances/nb/runs", "runs", "runs/" + inst.Run, "instances/nb/explain", "events"} {
+	for _, path := range []string{"instances", "instances/anna%2Fnb", "instances/anna%2Fnb/runs", "runs", "runs/" + inst.Run, "instances/anna%2Fnb/explain", "events"} {
 		a := r.requestAs(eve, "GET", path, "")
 		if a.Status != 200 || strings.Contains(string(a.Body), "patients") {
 			t.Errorf("GET %s shows another member: %d %s", path, a.Status, a.Body)
@@ -238,11 +238,11 @@ func TestContentsStayWithTheOwner(t *testing.T) {
 	r.request("POST", "instances/nb/stop", "")
 	run := decode[model.Instance](t, r.request("POST", "instances/nb/start", ""), 200).Run // started by the cluster admin
 	for caller, isOwner := range map[access.Principal]bool{anna: true, eve: false} {
-		body := `{"name":"nb","template":{"name":"demo"},"resources":{"memory_mib":1024},"dry_run":true}`
-		plan := decode[model.Instance](t, r.requestAs(caller, "POST", "instances", body), 201).Plan
+		body := `{"name":"nb","template":{"name":"demo"},"resources":{"memory_mib":1024},"dry_run":true,"replaces":"` + r.View().Run(run).Instance + `"}`
+		plan := r.requestAs(caller, "POST", "instances", body)
 		shown := decode[model.Run](t, r.requestAs(caller, "GET", "runs/"+run, ""), 200)
-		if (len(plan.Changes) > 0) != isOwner || (shown.Spec.ImageDigest != "") != isOwner {
-			t.Errorf("%s sees the changes %v and the digest %q", caller.User, plan.Changes, shown.Spec.ImageDigest)
+		if strings.Contains(string(plan.Body), `"changes"`) != isOwner || (shown.Spec.ImageDigest != "") != isOwner {
+			t.Errorf("%s sees the changes %v and the digest %q", caller.User, plan.Body, shown.Spec.ImageDigest)
 		}
 	}
 	wantProblem(t, r.requestAs(anna, "GET", "instances/nb/files?path=/a%00b", ""), 422, model.CodeInvalid, "path")

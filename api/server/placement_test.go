@@ -13,7 +13,7 @@ func TestExplainAndDryRun(t *testing.T) {
 	inst := r.instance("one")
 	why := decode[model.Explanation](t, r.request("GET", "instances/one/explain", ""), 200)
 	want := model.Explanation{
-		Instance: inst.ID, Workspace: inst.Workspace, Name: "one", Status: model.StatusPending, Reason: inst.Reason, Message: inst.Message, Since: inst.Since,
+		Instance: inst.ID, Workspace: inst.Workspace, Name: "one", Owner: "root", Status: model.StatusPending, Reason: inst.Reason, Message: inst.Message, Since: inst.Since,
 		Run: inst.Run, Phase: model.PhasePending, Placement: &model.Placement{Fits: true,
 			Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}, Message: "it fits on host1"},
 	}

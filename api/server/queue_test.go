@@ -47,7 +47,7 @@ func TestCallersTakeTurnsForTheQueue(t *testing.T) {
 		for range 3 {
 			send("mallory", "/queue")
 		}
-		send("anna", "/instances/one/explain")
+		send("anna", "/instances/root%2Fone/explain")
 		send("bob", "/queue")
 		var order []string
 		for range 5 {

@@ -57,11 +57,11 @@ func (r *readerRig) run(name, fields string) (run string) {
 	return run
 }
 
-// want checks the status of GET requests below /instances/.
+// want checks the status of GET requests for the instances of anna.
 func (r *readerRig) want(status int, by access.Principal, paths ...string) {
 	r.T.Helper()
 	for _, path := range paths {
-		if a := r.requestAs(by, "GET", "instances/"+path, ""); a.Status != status {
+		if a := r.requestAs(by, "GET", "instances/anna%2F"+path, ""); a.Status != status {
 			r.T.Errorf("GET %s by %s: %d %s, want %d", path, by.User, a.Status, a.Body, status)
 		}
 	}
@@ -72,27 +72,28 @@ func TestReadersGetResultsAndNothingElse(t *testing.T) {
 	run := r.run("s", `"kind":"job","job_array":{"sweep":[{"name":"lr","values":["0.125"]}]}`)
 	opened := []string{"s_0/logs", "s/metrics", "s_0/metrics", "s/results", "s_0/results"}
 	showsValues := func(by access.Principal) (count int) {
-		for _, path := range []string{"instances/s", "instances/s_0"} {
+		for _, path := range []string{"instances/anna%2Fs", "instances/anna%2Fs_0"} {
 			count += min(1, strings.Count(string(r.requestAs(by, "GET", path, "").Body), "0.125"))
 		}
 		return count
 	}
 	wantProblem(t, r.requestAs(r.eve, "GET", "runs/"+run+"/results", ""), 403, model.CodeDenied, "anna runs berth set s --readers workspace")
-	wantProblem(t, r.requestAs(r.eve, "PATCH", "instances/s", `{"readers":"workspace"}`), 403, model.CodeDenied)
+	wantProblem(t, r.requestAs(r.eve, "PATCH", "instances/anna%2Fs", `{"readers":"workspace"}`), 403, model.CodeDenied)
 	r.want(403, r.eve, opened...)
 
-	r.mustRequestAs(r.anna, "PATCH", "instances/s", `{"readers":"workspace"}`)
+	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"readers":"workspace"}`)
 	r.want(200, r.eve, opened...)
-	for _, path := range []string{"instances/s_0/exec", "instances/s_0/forward?port=22"} {
+	for _, path := range []string{"instances/anna%2Fs_0/exec", "instances/anna%2Fs_0/forward?port=22"} {
 		wantProblem(t, r.requestAs(r.eve, "GET", path, "", "Connection", "Upgrade", "Upgrade", "websocket"), 403, model.CodeDenied)
 	}
 	r.want(403, r.eve, "s_0/access", "s_0/files?path=/data", "s_0/files/list?path=/.berth/results",
-		"s_0/files/content?path=/.berth/results/../../data/x", run+"/files?path=/data")
+		"s_0/files/content?path=/.berth/results/../../data/x")
+	wantProblem(t, r.requestAs(r.eve, "GET", "instances/"+run+"/files?path=/data", ""), 403, model.CodeDenied)
 	for _, request := range []string{"POST s/again", "POST s/stop", "POST s_0/restart", "PATCH s", "DELETE s"} {
 		method, path, _ := strings.Cut(request, " ")
-		wantProblem(t, r.requestAs(r.eve, method, "instances/"+path, "{}"), 403, model.CodeDenied)
+		wantProblem(t, r.requestAs(r.eve, method, "instances/anna%2F"+path, "{}"), 403, model.CodeDenied)
 	}
-	for _, path := range []string{"instances/s", "instances/s_0", "instances/s/source", "runs/" + run} {
+	for _, path := range []string{"instances/anna%2Fs", "instances/anna%2Fs_0", "instances/anna%2Fs/source", "runs/" + run} {
 		if body := string(r.requestAs(r.eve, "GET", path, "").Body); strings.Contains(body, "patients") || strings.Contains(body, `"HF"`) {
 			t.Errorf("GET %s shows the command or the secrets: %s", path, body)
 		}
@@ -113,11 +114,13 @@ func TestReadersGetResultsAndNothingElse(t *testing.T) {
 	if disk := r.agent.opened[0]; disk.Reader != "eve" {
 		t.Errorf("the reader uses up the file containers of the owner: %+v", disk)
 	}
-	r.mustRequestAs(r.anna, "PATCH", "instances/s", `{"readers":"owner"}`)
+	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"readers":"owner"}`)
 	r.want(403, r.eve, opened...)
-	r.mustRequestAs(r.anna, "PATCH", "instances/s", `{"readers":"workspace"}`)
-	r.mustRequestAs(r.anna, "POST", "instances/s/give", `{"to":"eve"}`)
-	r.want(403, r.anna, "s/metrics", "s/results")
+	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"readers":"workspace"}`)
+	r.mustRequestAs(r.anna, "POST", "instances/anna%2Fs/give", `{"to":"eve"}`)
+	for _, path := range []string{"metrics", "results"} {
+		wantProblem(t, r.requestAs(r.anna, "GET", "instances/eve%2Fs/"+path, ""), 403, model.CodeDenied)
+	}
 }
 
 func findLogsAsDialect(r *readerRig, name string) (*model.Run, error) {
@@ -129,18 +132,18 @@ func TestReadersGetNoSecretsFromLogs(t *testing.T) {
 	r := newReaderRig(t)
 	r.run("job", `"kind":"job","readers":"workspace"`)
 	for by, want := range map[access.Principal]string{r.anna: "loss hunter2 hf_token hf", r.eve: "loss [redacted] [redacted] hf"} {
-		if got := string(r.requestAs(by, "GET", "instances/job/logs", "").Body); got != want {
+		if got := string(r.requestAs(by, "GET", "instances/anna%2Fjob/logs", "").Body); got != want {
 			t.Errorf("%s reads %q, want %q", by.User, got, want)
 		}
 	}
 	r.run("nb", `"readers":"workspace"`)
 	r.run("server", `"kind":"job","readers":"workspace","page":"members","ports":[{"name":"web","number":"8888","protocol":"HTTP"}]`)
 	for _, name := range []string{"nb", "server"} {
-		wantProblem(t, r.requestAs(r.eve, "GET", "instances/"+name+"/logs", ""), 403, model.CodeDenied, "login tokens")
+		wantProblem(t, r.requestAs(r.eve, "GET", "instances/anna%2F"+name+"/logs", ""), 403, model.CodeDenied, "login tokens")
 		r.want(200, r.eve, name+"/results")
 	}
 	r.mustRequestAs(r.anna, "PUT", "workspaces/default/secrets/HF", `{"value":"another"}`)
-	wantProblem(t, r.requestAs(r.eve, "GET", "instances/job/logs", ""), 403, model.CodeDenied, "can't hide")
+	wantProblem(t, r.requestAs(r.eve, "GET", "instances/anna%2Fjob/logs", ""), 403, model.CodeDenied, "can't hide")
 }
 
 func TestDefaultReadersOpenOnlyNewJobs(t *testing.T) {
@@ -165,14 +168,14 @@ func TestStreamsOfReaders(t *testing.T) {
 		r := newReaderRig(t)
 		r.run("job", `"kind":"job"`)
 		for how, end := range []func(){
-			func() { r.mustRequestAs(r.anna, "PATCH", "instances/job", `{"readers":"owner"}`) },
+			func() { r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fjob", `{"readers":"owner"}`) },
 			func() { r.mustRequestAs(adminPrincipal, "DELETE", "workspaces/default/members/eve", "") },
 		} {
-			r.mustRequestAs(r.anna, "PATCH", "instances/job", `{"readers":"workspace"}`)
+			r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fjob", `{"readers":"workspace"}`)
 			const most = 12
 			ended := make(chan testResponse, most)
 			for range most {
-				go func() { ended <- r.requestAs(r.eve, "GET", "instances/job/logs?follow=true", "") }()
+				go func() { ended <- r.requestAs(r.eve, "GET", "instances/anna%2Fjob/logs?follow=true", "") }()
 			}
 			synctest.Wait()
 			r.want(429, r.eve, "job/logs")

@@ -56,10 +56,10 @@ func TestRestartsInTheNameOfOthers(t *testing.T) {
 	}
 	post("POST", "", `{"name":"nb","template":{"name":"demo"},"start":false,"restart_policy":{"mode":"always"}}`)
 	post("POST", "/nb/give", `{"to":"eve"}`)
-	run := post("POST", "/nb/start", "").Run
+	run := post("POST", "/eve%2Fnb/start", "").Run
 	r.Place(run)
 	r.SetPhase(run, model.PhaseRunning, "running")
-	if post("PATCH", "/nb", `{"resources":{"gpu_count":0}}`).Resources == r.View().Run(run).Resources {
+	if post("PATCH", "/eve%2Fnb", `{"resources":{"gpu_count":0}}`).Resources == r.View().Run(run).Resources {
 		t.Fatal("the resources haven't changed")
 	}
 	r.SetPhase(run, model.PhaseFailed, "exit_code")
@@ -218,7 +218,7 @@ func TestRemovalClosesInstancesOfOthers(t *testing.T) {
 		r, workspace := newTeamRig(t)
 		for _, user := range []string{"adam", "eve"} {
 			r.createFor(as("eve"), "default", "by-"+user)
-			r.mustRequestAs(as(user), "PATCH", "instances/by-"+user, `{"page":"public"}`)
+			r.mustRequestAs(as(user), "PATCH", "instances/eve%2Fby-"+user, `{"page":"public"}`)
 		}
 		r.request("DELETE", path, "")
 		for name, want := range map[string]bool{"by-adam": false, "by-eve": true} {
@@ -239,14 +239,14 @@ func TestRunsStartedByARemovedAdmin(t *testing.T) {
 			latest := func() *model.Run { return r.View().Run(r.View().InstanceByName(workspace, "nb").Run) }
 			r.mustRequestAs(as("eve"), "POST", "instances",
 				`{"name":"nb","template":{"name":"demo"},"start":false,"restart_policy":{"mode":"always"},"env":[{"name":"A","value":"hunter2"}]}`)
-			r.mustRequestAs(as("adam"), "POST", "instances/nb/start", "")
+			r.mustRequestAs(as("adam"), "POST", "instances/eve%2Fnb/start", "")
 			first := latest().ID
 			if situation != "waiting" {
 				r.Place(first)
 				r.SetPhase(first, model.PhaseRunning, "running")
 			}
 			if situation == "restarting" {
-				r.mustRequestAs(as("adam"), "POST", "instances/nb/restart", "")
+				r.mustRequestAs(as("adam"), "POST", "instances/eve%2Fnb/restart", "")
 			}
 			r.request("DELETE", "users/adam", "")
 			decode[model.Member](t, r.request("POST", "workspaces/default/members", `{"user":"adam"}`), 201)

@@ -44,11 +44,11 @@ func TestRunReadings(t *testing.T) {
 			t.Errorf("%s: -want +got:\n%s", query, diff)
 		}
 	}
-	if h := decode[model.ReadingHistory](t, r.requestAs(eve, "GET", "instances/one/readings", ""),
+	if h := decode[model.ReadingHistory](t, r.requestAs(eve, "GET", "instances/anna%2Fone/readings", ""),
 		200); *h.Values[model.RunCPU][1] != used || h.Values[model.RunCPU][0] != nil || h.GPUs[0].UUID != one.Run {
 		t.Errorf("history: %+v", h)
 	}
-	if h := decode[model.ReadingHistory](t, r.requestAs(eve, "GET", "instances/waiting/readings", ""), 200); h.Times == nil || len(h.Times) != 0 {
+	if h := decode[model.ReadingHistory](t, r.requestAs(eve, "GET", "instances/root%2Fwaiting/readings", ""), 200); h.Times == nil || len(h.Times) != 0 {
 		t.Errorf("history without a container: %+v", h)
 	}
 	if h := decode[model.ReadingHistory](t, r.request("GET", "devices/"+gpuUUID+"/readings", ""), 200); h.GPUs[0].UUID != gpuUUID {

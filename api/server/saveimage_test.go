@@ -28,7 +28,7 @@ func TestSaveImage(t *testing.T) {
 	}
 	agent.images = []model.NodeImage{{Digest: digestOf("e")}}
 	for range 2 {
-		image := decode[model.ImageOnNode](t, r.requestAs(as("adam"), "POST", "instances/dev/image", `{"reference":"env"}`, "Idempotency-Key", "k"), 201)
+		image := decode[model.ImageOnNode](t, r.requestAs(as("adam"), "POST", "instances/eve%2Fdev/image", `{"reference":"env"}`, "Idempotency-Key", "k"), 201)
 		if image.Owner != "adam" || image.Digest != digestOf("e") || saves != 1 {
 			t.Errorf("after %d saves, the image is %+v", saves, image)
 		}

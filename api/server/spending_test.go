@@ -150,11 +150,11 @@ func TestAskOwner(t *testing.T) {
 	bob := access.Principal{User: "bob", Role: model.RoleMember}
 	wantProblem(t, r.requestAs(bob, "POST", "instances/"+inst.ID+"/ask", ""), 404, model.CodeNotFound)
 	r.As(model.RoleClusterAdmin, admin, &state.SetMember{Workspace: inst.Workspace, User: "bob", Role: model.RoleMember, New: true})
-	if one := decode[model.Instance](t, r.requestAs(bob, "POST", "instances/one/ask", ""), 200); one.Asked == nil ||
+	if one := decode[model.Instance](t, r.requestAs(bob, "POST", "instances/root%2Fone/ask", ""), 200); one.Asked == nil ||
 		one.Asked.By != "bob" || one.Status != model.StatusRunning {
 		t.Errorf("%+v", one)
 	}
-	wantProblem(t, r.requestAs(bob, "POST", "instances/one/ask", ""), 409, model.CodeConflict, "bob has already asked")
+	wantProblem(t, r.requestAs(bob, "POST", "instances/root%2Fone/ask", ""), 409, model.CodeConflict, "bob has already asked")
 	if events := string(r.request("GET", "events?limit=500", "").Body); strings.Count(events, "instance one is wanted by a colleague") != 1 {
 		t.Errorf("the owner needs one notification: %s", events)
 	}

@@ -79,7 +79,7 @@ func userOfSSHKey(v state.View, c sshClient, loginName string) string {
 	return ""
 }
 
-// ServeSSH runs an SSH server for one client in the container of an instance. loginName is NAME or NAME.WORKSPACE.
+// ServeSSH runs an SSH server for one client in the container of an instance. loginName is [OWNER/]NAME[.WORKSPACE].
 // ServeSSH ends when the server has ended, when the key expires or is deleted, or when its user may not enter the
 // instance any more.
 func (a *API) ServeSSH(ctx context.Context, client, publicKey, loginName string, streams process.ExecStreams) error {
@@ -124,7 +124,8 @@ func (a *API) ServeSSH(ctx context.Context, client, publicKey, loginName string,
 // of this name accepts the key, and if the key belongs to one user: otherwise a user could store the public
 // key of another user, who would then enter an instance of the first user by mistake.
 func findSSHInstance(v state.View, c sshClient, loginName string) (found sshLogin, inst *model.Instance, err error) {
-	name, workspace, _ := strings.Cut(loginName, ".")
+	colleague, name := model.SplitOwnedRef(loginName)
+	name, workspace, _ := strings.Cut(name, ".")
 	users, names := map[string]bool{}, []string{}
 	for owner := range c.users(v) {
 		users[owner.User] = true
@@ -132,7 +133,7 @@ func findSSHInstance(v state.View, c sshClient, loginName string) (found sshLogi
 		if w == nil || workspace != "" && workspace != w.Slug {
 			continue
 		}
-		candidate := state.FirstMember(v, v.InstanceByName(w.ID, name))
+		candidate := state.FirstMember(v, v.InstanceOf(w.ID, cmp.Or(colleague, owner.User), name))
 		if candidate == nil {
 			continue
 		}
@@ -142,7 +143,7 @@ func findSSHInstance(v state.View, c sshClient, loginName string) (found sshLogi
 			continue
 		}
 		if inst != candidate {
-			names = append(names, name+"."+w.Slug)
+			names = append(names, strings.TrimSuffix(loginName, "."+workspace)+"."+w.Slug)
 		}
 		found, inst = login, candidate
 	}
@@ -158,5 +159,5 @@ func findSSHInstance(v state.View, c sshClient, loginName string) (found sshLogi
 		return found, nil, err
 	}
 	return found, nil, model.Errorf(model.CodeNotFound,
-		"there is no instance %q in the workspaces in which your SSH key is stored: log in as INSTANCE or INSTANCE.WORKSPACE", loginName)
+		"you have no instance %q in the workspaces in which your SSH key is stored: log in as INSTANCE, INSTANCE.WORKSPACE or OWNER/INSTANCE", loginName)
 }

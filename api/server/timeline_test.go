@@ -53,7 +53,7 @@ func TestTimelineHidesOtherWorkspaces(t *testing.T) {
 		t.Errorf("another workspace, -want +got:\n%s", diff)
 	}
 	wantProblem(t, r.requestAs(zoe, "GET", "timeline?instance="+inst.ID, ""), 404, model.CodeNotFound)
-	if got := decode[timeline.Timeline](t, r.requestAs(eve, "GET", "timeline?instance=secret&node=host1", ""), 200); len(got.Hosts[0].Runs) != 1 {
+	if got := decode[timeline.Timeline](t, r.requestAs(eve, "GET", "timeline?instance=root%2Fsecret&node=host1", ""), 200); len(got.Hosts[0].Runs) != 1 {
 		t.Errorf("the runs of an instance: %+v", got)
 	}
 	wantProblem(t, r.request("GET", "timeline?node=none", ""), 404, model.CodeNotFound, "berth node ls")

@@ -89,7 +89,7 @@ func TestShell(t *testing.T) {
 	defer server.Close()
 	t.Setenv("BERTH_SOCKET", filepath.Join(dir, "s"))
 	t.Setenv("TERM", "xterm")
-	runOnTerminal(t, "instance", "create", "nb", "-t", "demo")
+	runOnTerminal(t, "up", "-d", "nb", "-t", "demo")
 	if err := server.ReportPhase(context.Background(), "nb", model.PhaseRunning, "running", ""); err != nil {
 		t.Fatal(err)
 	}

@@ -1,20 +1,13 @@
 package main
 
 import (
-	"context"
-	"net"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
-	"berth/api/client"
 	"berth/model"
 	"berth/test/fakecluster"
 )
@@ -34,7 +27,7 @@ func startServer(t *testing.T) *fakecluster.Server {
 // TestInterruptAtAPrompt checks that Ctrl-C ends a command that waits for an answer.
 func TestInterruptAtAPrompt(t *testing.T) {
 	server := startServer(t)
-	runOnTerminal(t, "instance", "create", "demo", "-t", "demo")
+	runOnTerminal(t, "up", "-d", "demo", "-t", "demo")
 	if err := server.ReportPhase(t.Context(), "demo", model.PhaseRunning, "ready", ""); err != nil {
 		t.Fatal(err)
 	}
@@ -63,66 +56,5 @@ func TestInterruptAtAPrompt(t *testing.T) {
 		}
 		master.Close() // ends the read from the terminal
 		terminal.Close()
-	}
-}
-
-// TestClosedTerminal checks that berth run -i stops its instance when the terminal is closed.
-func TestClosedTerminal(t *testing.T) {
-	server := startServer(t)
-	hangUps := make(chan os.Signal, 1)
-	signal.Notify(hangUps, unix.SIGHUP) // the tests may run under nohup
-	defer signal.Stop(hangUps)
-	code := make(chan int, 1)
-	go func() {
-		code <- run([]string{"run", "-i", "--name", "left", "demo:latest", "cat"}, os.Stdin, os.Stdout, os.Stderr)
-	}()
-	if err := server.AwaitWaiter(t.Context(), "left"); err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.Kill(os.Getpid(), unix.SIGHUP); err != nil {
-		t.Fatal(err)
-	}
-	<-code
-	if inst := instanceOf(t, "left"); inst.Desired != model.DesiredStopped {
-		t.Errorf("the instance is to be %s", inst.Desired)
-	}
-}
-
-func instanceOf(t *testing.T, name string) *model.Instance {
-	t.Helper()
-	cl, err := client.New(client.Options{Socket: os.Getenv("BERTH_SOCKET")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cl.Close()
-	inst, err := cl.Instances.Get(t.Context(), name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return inst
-}
-
-// TestRunKeepsActiveJob checks that berth run --rm doesn't delete a job that continues after a failed request.
-func TestRunKeepsActiveJob(t *testing.T) {
-	startServer(t)
-	socket := os.Getenv("BERTH_SOCKET")
-	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", socket)
-	}}
-	defer transport.CloseIdleConnections()
-	forward := &httputil.ReverseProxy{Transport: transport, Rewrite: func(p *httputil.ProxyRequest) { p.Out.URL.Scheme, p.Out.URL.Host = "http", "berthd" }}
-	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/wait") {
-			http.Error(w, "the proxy is overloaded", http.StatusBadGateway)
-			return
-		}
-		forward.ServeHTTP(w, r)
-	}))
-	defer proxy.Close()
-	if code := run([]string{"--addr", proxy.URL, "run", "--rm", "--name", "train", "demo:latest", "true"}, os.Stdin, os.Stdout, os.Stderr); code != 6 {
-		t.Errorf("berth run ends with %d", code)
-	}
-	if inst := instanceOf(t, "train"); inst.Desired != model.DesiredRunning {
-		t.Errorf("the job is to be %s", inst.Desired)
 	}
 }

@@ -42,6 +42,7 @@ func TestCommandsOfThePage(t *testing.T) {
 				}
 				got.ToBeDeletedAt = lifetime
 			}
+			got.Kind = c.Request.Kind // the form takes it from the template
 			if !reflect.DeepEqual(got, c.Request) {
 				t.Errorf("%s sends\n%s\nand the form sends\n%s", c.Command, asJSON(t, got), asJSON(t, c.Request))
 			}
@@ -63,6 +64,12 @@ func requestOfCommand(t *testing.T, templates map[string]model.Template, command
 			request.Workspace = r.Header.Get("X-Berth-Workspace")
 		}
 		_ = json.NewEncoder(w).Encode(model.Instance{Name: request.Name})
+	})
+	mux.HandleFunc("GET /berth/v1/", func(w http.ResponseWriter, r *http.Request) {
+		if path.Base(path.Dir(r.URL.Path)) == "instances" {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		_ = json.NewEncoder(w).Encode(map[string]string{"user": "anna", "code": string(model.CodeNotFound)})
 	})
 	server := httptest.NewServer(mux)
 	defer server.Close()

@@ -59,15 +59,15 @@ func TestSlurmPage(t *testing.T) {
 	for _, row := range commands {
 		wantHint(t, "use "+row[1]+"\n", row[0], "--user=anna")
 	}
-	submit, _ := cli.FindCommand(newRootCommand(&cli.App{}), []string{"job", "submit"})
+	submit, _ := cli.FindCommand(newRootCommand(&cli.App{}), []string{"run"})
 	for i, row := range options {
 		if o := cli.SlurmOptions[i]; strings.ReplaceAll(row[0], ",", "") != o.Names || row[1] != o.Hint {
 			t.Errorf("the page has %q, berth has %q", row, o)
 		}
 		for name := range strings.SplitSeq(row[0], ", ") {
-			// The page warns of the short options, and the script slurm.txtar has --mem and --output.
-			if !strings.Contains(" -t -p -o -e -w --mem --output ", " "+name+" ") && submit.Flags().Lookup(strings.TrimLeft(name, "-")) == nil {
-				wantHint(t, row[1], "job", "submit", "train", name, "1")
+			// The page warns of the short options, and the script slurm.txtar has -d, --mem and --output.
+			if !strings.Contains(" -t -p -o -e -w -d --mem --output ", " "+name+" ") && submit.Flags().Lookup(strings.TrimLeft(name, "-")) == nil {
+				wantHint(t, row[1], "run", "train", name, "1")
 			}
 		}
 	}
@@ -86,7 +86,7 @@ func TestCommandsOfSlurmPage(t *testing.T) {
 			if text := span[1]; strings.HasPrefix(text, "berth ") {
 				lines = append(lines, text)
 			} else if strings.HasPrefix(text, "--") && strings.Contains(text, " ") {
-				lines = append(lines, "berth job submit NAME "+strings.Replace(text, "--mem ", "--memory ", 1))
+				lines = append(lines, "berth run -d NAME "+strings.Replace(text, "--mem ", "--memory ", 1))
 			}
 		}
 	}

@@ -91,7 +91,7 @@ func TestOnATerminal(t *testing.T) {
 	if got := runOnTerminal(t, "image", "import", archive); !strings.Contains(got, "\r\x1b[Ksent 3 MiB of 3 MiB (100 %)\r\x1b[Kimage ") {
 		t.Errorf("an import shows\n%q", got)
 	}
-	runOnTerminal(t, "instance", "create", "demo", "-t", "demo")
+	runOnTerminal(t, "up", "-d", "demo", "-t", "demo")
 	if err := server.ReportPhase(context.Background(), "demo", model.PhaseRunning, "ready", strings.Repeat("it is ready ", 9)); err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +127,7 @@ func TestPullsOnATerminal(t *testing.T) {
 		"\r\x1b[K[##########----------] 50 % registry.t…\r\x1b[Kimage registry.test/a pulled") {
 		t.Errorf("a pull shows\n%q", got)
 	}
-	runOnTerminal(t, "instance", "create", "nb", "-t", "demo")
+	runOnTerminal(t, "up", "-d", "nb", "-t", "demo")
 	if err := server.ReportPhase(context.Background(), "nb", model.PhasePulling, "pulling_image", ""); err != nil {
 		t.Fatal(err)
 	}

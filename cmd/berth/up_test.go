@@ -27,7 +27,7 @@ type upTest struct {
 func TestUpNameTakenMeanwhile(t *testing.T) {
 	t.Run("another instance", func(t *testing.T) {
 		upTest{question: "Create train?", note: "gets the name train-2", instance: "train-2", meanwhile: func(*fakecluster.Server, string) {
-			runOnTerminal(t, "instance", "create", "train", "-t", "demo")
+			runOnTerminal(t, "up", "-d", "train", "-t", "demo")
 		}}.run(t)
 	})
 	t.Run("up in another terminal", func(t *testing.T) {
@@ -76,8 +76,7 @@ func TestUpDeletedMeanwhile(t *testing.T) {
 func upWithoutWaiting(t *testing.T, file string) {
 	t.Helper()
 	terminal, end := openTerminal(t)
-	const timedOut = 6
-	if code := run([]string{"up", "--yes", "-f", file, "--timeout", "1ms"}, os.Stdin, terminal, terminal); code != timedOut {
+	if code := run([]string{"up", "--yes", "-d", "-f", file}, os.Stdin, terminal, terminal); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
 	t.Log(end())
@@ -133,7 +132,7 @@ func (u upTest) run(t *testing.T) {
 	if err := server.ReportPhase(ctx, u.instance, model.PhaseRunning, "ready", ""); err != nil {
 		t.Fatal(err)
 	}
-	readUntil("berth down")
+	readUntil("stop: berth stop")
 	if got := <-code; got != 0 {
 		t.Errorf("exit code %d:\n%s", got, shown.String())
 	}

@@ -1,6 +1,6 @@
 # marimo in the browser. exalsius' command line deploys marimo from a template with this name and this variable.
 #   berth template create -f marimo.yaml
-#   berth instance create nb -t marimo-workspace-template --wait
+#   berth up nb -t marimo-workspace-template
 name: marimo-workspace-template
 description: marimo in the browser; files live in /workspace
 image: ghcr.io/marimo-team/marimo:latest

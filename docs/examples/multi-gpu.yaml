@@ -1,6 +1,6 @@
 # A training on several GPUs: torchrun starts one process for each GPU. With --members, on several hosts.
 #   berth template create -f multi-gpu.yaml
-#   berth job submit train -t multi-gpu --gpus 4 --upload . -- train.py --epochs 10
+#   berth run -d train -t multi-gpu --gpus 4 --upload . -- train.py --epochs 10
 name: multi-gpu
 description: torchrun with one process for each GPU
 kind: job

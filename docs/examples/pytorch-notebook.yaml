@@ -1,6 +1,6 @@
 # Jupyter with PyTorch and CUDA.
 #   berth template create -f pytorch-notebook.yaml
-#   berth instance create nb -t pytorch-notebook --wait
+#   berth up nb -t pytorch-notebook
 name: pytorch-notebook
 description: Jupyter with PyTorch and CUDA; files live in /home/jovyan
 image: quay.io/jupyter/pytorch-notebook:cuda12-latest

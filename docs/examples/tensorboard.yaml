@@ -1,6 +1,6 @@
 # A training with TensorBoard beside it, which shows what the training writes to /workspace/runs.
 #   berth template create -f tensorboard.yaml
-#   berth job submit train -t tensorboard --upload . -- python train.py
+#   berth run -d train -t tensorboard --upload . -- python train.py
 #   berth port-forward train 6006:tensorboard     # then open http://localhost:6006
 name: tensorboard
 description: A training with TensorBoard, which reads /workspace/runs

@@ -1,6 +1,6 @@
 # A development machine for VS Code (Remote-SSH), PyCharm, rsync and scp.
 #   berth template create -f vscode.yaml
-#   berth instance create dev -t vscode --wait
+#   berth up dev -t vscode
 #   berth ssh-config      # once; then connect to the host dev.berth
 name: vscode
 description: PyTorch for editors that connect over SSH

@@ -7,7 +7,7 @@ import (
 
 // WorkspaceCommands are the commands of berth that depend on a workspace. A test of the client compares them with the
 // real commands.
-const WorkspaceCommands = "audit cp down events exec explain image instance job key ledger logs ls member placement " +
+const WorkspaceCommands = "audit cp events exec explain image instance job key ledger logs ls member placement " +
 	"port-forward project ps restart rm run runs secret set share shell ssh ssh-config ssh-key start stop top ui up " +
 	"usage volume workspace"
 

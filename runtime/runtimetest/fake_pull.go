@@ -3,6 +3,7 @@ package runtimetest
 import (
 	"context"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -183,12 +184,12 @@ func (f *Fake) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.B
 	return oci.BlobPart{}, fmt.Errorf("%w: blob %s of image %s", runtime.ErrNotFound, blob.Digest, blob.Image)
 }
 
-// ImageUser returns root for all images.
+// ImageUser returns the user of the test for all images, who can own files without being root.
 func (f *Fake) ImageUser(ctx context.Context, _, _ string) (runtime.User, error) {
 	if err := f.enter(ctx, "ImageUser"); err != nil {
 		return runtime.User{}, err
 	}
-	return runtime.User{}, nil
+	return runtime.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}, nil // #nosec G115 -- ids aren't negative
 }
 
 // RemoveUnfinishedPulls implements runtime.Puller. A failed pull of the Fake leaves nothing.

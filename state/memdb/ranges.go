@@ -31,13 +31,14 @@ func (t *Table[T]) ScanBelow(from Reader, index string, key ...any) iter.Seq[*T]
 	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{until: Key(key...)}.backward(), nil))
 }
 
-// Search is ScanBackward for the rows whose further parts of the key contain a text. It reads only the keys of the other rows.
+// Search is ScanBackward for the rows whose next part of the key contains a text. It reads only the keys of the other rows.
 func (t *Table[T]) Search(from Reader, index, text string, prefix ...any) iter.Seq[*T] {
 	r := withPrefix(Key(prefix...)).backward()
 	var key []byte
 	return t.loadAll(from.Tables().scan(t.tree(index), r, func(keys keyList, at int) bool {
 		key = keys.appendKey(key[:0], at)
-		return bytes.Contains(key[len(r.from):], []byte(text))
+		part, _, _ := bytes.Cut(key[len(r.from):], []byte{0}) // a zero byte ends each text
+		return bytes.Contains(part, []byte(text))
 	}))
 }
 

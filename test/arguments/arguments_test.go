@@ -11,7 +11,7 @@ import (
 func TestOfText(t *testing.T) {
 	for _, line := range []string{
 		"berthd join 10.0.0.1:7181 berth-worker-…", `berth status --token "$KEY"`, "notebook --ip=:: --auth-token=$TOKEN", "docker login -u anna --password hunter2",
-		"berth instance create nb -t notebook --var password=hunter2", "berth run -e HF_TOKEN=hf_… python", `curl -H "Authorization: Bearer $KEY" https://gpu.lab`,
+		"berth up -d nb -t notebook --var password=hunter2", "berth run -e HF_TOKEN=hf_… python", `curl -H "Authorization: Bearer $KEY" https://gpu.lab`,
 		"sudo BERTH_TOKEN=berth_… berth login", `ssh gpu-1 "BERTH_TOKEN=$KEY berth status"`, "  environment: {BERTH_TOKEN: \"{{ key }}\"}",
 	} {
 		if len(OfText("first\n"+line+"\n")) != 1 {
@@ -22,7 +22,7 @@ func TestOfText(t *testing.T) {
 		"BERTH_TOKEN=berth_… berth login", "berthd join 10.0.0.1:7181 <<END",
 		"berthd join 10.0.0.1:7181 --token-file token.txt",
 		"berth registry login ghcr.io -u anna --password-stdin <token.txt",
-		"berth job submit train --secret HF_TOKEN -e HF_HOME=/data", "berth instance create nb --var password", "marimo edit --token-password-file - <<END",
+		"berth run -d train --secret HF_TOKEN -e HF_HOME=/data", "berth up -d nb --var password", "marimo edit --token-password-file - <<END",
 	} {
 		if found := OfText(line); len(found) > 0 {
 			t.Errorf("%q is found", line)

@@ -37,8 +37,8 @@ func TestCopies(t *testing.T) {
 // first time, names in the directory are links that lead out of the copy. The second time, they are
 // directories with files for those places.
 func copyOfTrap(t *testing.T, d *daemon.Daemon) {
-	d.Run("instance", "create", "trap", "--template", "shell", "--var", "image="+daemon.ImageName,
-		"--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--wait")
+	d.Run("up", "trap", "--template", "shell", "--var", "image="+daemon.ImageName,
+		"--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB")
 	home := t.TempDir()
 	victim := filepath.Join(home, ".bashrc")
 	if err := os.WriteFile(victim, []byte("good"), 0o600); err != nil {
@@ -125,7 +125,7 @@ func keyOfNeighbour(t *testing.T, d *daemon.Daemon) {
 		{lines[len(lines)-1] + " --socket " + socket, "logged in to cluster"},
 		{"stat -c %a .config/berth/config.toml", "600"},
 		{"berth status", "Cluster"},
-		{"berth instance create mine --template shell --image " + daemon.ImageName + " --cpus 0.5 --memory 128MiB --storage 64MiB --wait", "mine is running"},
+		{"berth up mine --template shell --image " + daemon.ImageName + " --cpus 0.5 --memory 128MiB --storage 64MiB", "mine is running"},
 		{"echo 1,2 >data.csv && berth cp data.csv mine:/workspace/ && berth exec mine -- cat /workspace/data.csv", "1,2"},
 		{"berth cp mine:/workspace/data.csv back.csv && cat back.csv", "1,2"},
 		{"berth logs mine", ""},

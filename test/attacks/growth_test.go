@@ -100,7 +100,7 @@ func TestManyLogs(t *testing.T) {
 	d.CreateTemplate(model.Template{Name: "fills", Kind: model.KindJob, Spec: model.Spec{Command: daemon.Shell("head -c 600000 /dev/zero")}})
 	submit := func(workspace string) string {
 		t.Helper()
-		d.Run("job", "submit", "fills", "-t", "fills", "-w", workspace, "--wait")
+		d.Run("run", "fills", "-t", "fills", "-w", workspace)
 		run := daemon.RunJSON[model.Instance](d, "instance", "get", "fills", "-w", workspace).Run
 		d.Run("job", "rm", "fills", "-w", workspace)
 		return run

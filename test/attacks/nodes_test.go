@@ -135,7 +135,7 @@ func TestInventedHardware(t *testing.T) {
 	if err := sendReport(d, w, report); err != nil {
 		t.Fatal(err)
 	}
-	d.Run("instance", "create", "victim", "--template", "demo", "--gpus", "1", "--gpu-type", "B900")
+	d.Run("up", "-d", "victim", "--template", "demo", "--gpus", "1", "--gpu-type", "B900")
 	victim := d.WaitStatus("victim", model.StatusPending, model.ReasonWaitingForAcceptance)
 	for command, want := range map[string]string{
 		"status": "berth node accept eve", "explain victim": "berth node accept eve", "node get eve": "NVIDIA B900 with 1 TiB (GPU-invented)",

@@ -131,7 +131,7 @@ func TestNotifications(t *testing.T) {
 	berth("eve", "", "no notification target", "notify", "rm", daemon.RunJSON[[]model.NotificationTarget](d, "notify", "ls")[0].ID)
 	berth("eve", "", "gets: ended", "notify", "add", "mailto:eve@lab.org")
 
-	job := []string{"job", "submit", "--image", daemon.ImageName, "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB", "-e", "A=ostrich"}
+	job := []string{"run", "-d", "--image", daemon.ImageName, "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB", "-e", "A=ostrich"}
 	berth("anna", "", "<nil>", append(job, "train", "--", "/bin/sh", "-c", "echo ostrich; exit 3")...)
 	berth("anna", "", "<nil>", append(job, "typo", "--", "/ostrich")...)
 	d.Eventually("the notifications arrive", func(context.Context) error {

@@ -71,7 +71,7 @@ func measureGang(ctx context.Context) (results []result, err error) {
 
 func (g *gang) measureStart(ctx context.Context) ([]result, error) {
 	began := time.Now()
-	if _, err := g.rack.Hosts[0].Berth(ctx, "job", "submit", "train", "--members", "2", "--gpus", "2", "--cpus", "2", "--storage", "1GiB",
+	if _, err := g.rack.Hosts[0].Berth(ctx, "run", "-d", "train", "--members", "2", "--gpus", "2", "--cpus", "2", "--storage", "1GiB",
 		"--failover-after", gangFailover.String(), "--stop-grace", "1s", "--upload", "docs/examples/training", "--image", torch.Name,
 		"--", "sh", "-c", "date +%s%N; exec sleep infinity"); err != nil {
 		return nil, err

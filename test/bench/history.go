@@ -45,7 +45,7 @@ var labCommands = []labCommand{
 	{name: "berth ps", line: "ps"},
 	{name: "berth queue", line: "queue"},
 	{name: "berth status", line: "status"},
-	{name: "a start", line: "job submit NAME --image " + imageName + " --cpus 0.1 --memory 64MiB --storage 64MiB -- true"},
+	{name: "a start", line: "run -d NAME --image " + imageName + " --cpus 0.1 --memory 64MiB --storage 64MiB -- true"},
 	{name: "the page's first screen", requests: []string{"me", "status", "timeline", "queue?others=true&limit=200", "reservations", "nodes?limit=500"}},
 	{name: "the page's list of jobs", requests: []string{"me", "instances?workspace=*&kind=job&max_waiting=100&max_ended=100&limit=500",
 		"instance-counts?workspace=*", "runs/readings?workspace=*", "queue?limit=100", "devices?limit=500"}},

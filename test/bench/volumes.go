@@ -96,7 +96,7 @@ func (b *volumeBench) startInstance(ctx context.Context, mib int) error {
 	b.berth(ctx, "cluster set --copy-interval off")
 	b.berth(ctx, "node cordon "+b.server.Name)
 	b.berth(ctx, "node cordon "+b.target.Name)
-	b.berth(ctx, "instance create nb --template lab --wait")
+	b.berth(ctx, "up nb --template lab")
 	b.berth(ctx, "node uncordon "+b.target.Name)
 	return b.err
 }

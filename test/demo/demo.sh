@@ -181,8 +181,8 @@ YAML
 show "$BERTH" workspace create demo
 export BERTH_WORKSPACE=demo
 show "$BERTH" template create -f "$dir/template.yaml"
-show "$BERTH" instance create gpu-box --template demo --gpus 1 "${kind[@]}" --cpus 1 --memory 512MiB \
-  --storage 64MiB --wait --timeout 30s
+show "$BERTH" up gpu-box --template demo --gpus 1 "${kind[@]}" --cpus 1 --memory 512MiB \
+  --storage 64MiB --timeout 30s
 show "$BERTH" status
 look
 equals "status of the instance" RUNNING "$(field "$dir/instance.json" status)"
@@ -298,13 +298,13 @@ YAML
 show "$BERTH" template create -f "$dir/job.yaml"
 show "$BERTH" price set gpu '*' 3600
 show "$BERTH" workspace set demo --daily-budget 15
-submit() { "$BERTH" job submit "$1" --template demo-job --gpus 1 "${kind[@]}" --max-duration 8s "${@:2}"; }
+submit() { "$BERTH" run "$1" --template demo-job --gpus 1 "${kind[@]}" --max-duration 8s "${@:2}"; }
 code=0
-submit first --wait --timeout 60s || code=$?
+submit first --timeout 60s || code=$?
 ok "the first job ran until its max duration (exit code of berth: $code)"
 "$BERTH" job get first -o json >"$dir/job.json"
 equals "why it ended" max_duration "$(field "$dir/job.json" reason)"
-submit second
+submit second -d
 "$BERTH" job get second -o json >"$dir/job.json"
 equals "why the second waits" WORKSPACE_DAILY_BUDGET_EXCEEDED "$(field "$dir/job.json" reason)"
 show "$BERTH" workspace usage demo

@@ -31,7 +31,7 @@ printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/m
 	if err := os.CopyFS(dir, fstest.MapFS{"t.sh": {Data: []byte(script)}}); err != nil {
 		t.Fatal(err)
 	}
-	d.Run("job", "submit", "sweep", "--sweep", "lr=0.1,0.01,none", "--array", "%1", "--upload", dir, "--gpus", "1", "--storage-policy", "delete",
+	d.Run("run", "-d", "sweep", "--sweep", "lr=0.1,0.01,none", "--array", "%1", "--upload", dir, "--gpus", "1", "--storage-policy", "delete",
 		"--var", "image="+testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", "sh", "t.sh", "{lr}")
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
@@ -40,7 +40,8 @@ printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/m
 	d.Up()
 	equal(t, "the exit code of the array", d.RunWithInput("", "job", "wait", "sweep").Code, 7)
 	equal(t, "the output of a member", d.Run("logs", "sweep_1"), "1 0.01 0.01\n")
-	wantText(t, d.Run("job", "submit", "sweep", "--again", "--storage", "128MiB", "--wait"), "3 of 3 succeeded")
+	d.Run("start", "sweep", "--storage", "128MiB")
+	wantText(t, d.Run("job", "wait", "sweep"), "3 of 3 succeeded")
 	wantText(t, d.Run("logs", "sweep_1"), "continued")
 
 	volumeOf := func(member string) (*model.Volume, error) {
@@ -65,7 +66,7 @@ printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/m
 		}
 	}
 	wantText(t, d.Run("job", "ls", "--array", "sweep"), "STEP  LOSS")
-	d.Run("job", "again", "sweep_0", "--wait", "--", "sh", "t.sh", "0.5")
+	d.Run("run", "--like", "sweep_0", "--", "sh", "t.sh", "0.5")
 	equal(t, "the metrics of a member that ran again", d.Run("job", "metrics", "sweep-0"), "NAME     STEP  LOSS\nsweep-0  2     0.5\n")
 	kept, err := volumeOf("sweep_0")
 	if err != nil {

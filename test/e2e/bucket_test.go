@@ -80,7 +80,7 @@ func (d *daemon) copyThesisTo(bucket string) model.Volume {
 	d.Run("volume", "copy", "nb")
 	awaitSnapshots(2)
 	volume := d.volumes()[0]
-	d.Run("job", "submit", "train", "--image", "demo:latest", "--storage", "128MiB", "--wait", "--", "sh", "-c", "echo weights | tee $BERTH_RESULTS/model.pt")
+	d.Run("run", "train", "--image", "demo:latest", "--storage", "128MiB", "--", "sh", "-c", "echo weights | tee $BERTH_RESULTS/model.pt")
 	d.awaitBerthOutput("of the results", "job", "get", "train")
 	d.Run("cluster", "set", "--bucket", bucket) // otherwise the next snapshot would follow after ten minutes
 	awaitSnapshots(3)

@@ -29,8 +29,8 @@ import (
 // waits until the instance runs.
 func (d *daemon) createByCommand(name, template string, more ...string) string {
 	d.T.Helper()
-	return d.Run(append([]string{"instance", "create", name, "--template", template, "--var", "image=" + testdaemon.ImageName,
-		"--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--wait"}, more...)...)
+	return d.Run(append([]string{"up", name, "--template", template, "--var", "image=" + testdaemon.ImageName,
+		"--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB"}, more...)...)
 }
 
 // TestInAndOut checks the commands with which a user exchanges data with a container, such as
@@ -242,7 +242,7 @@ func checkReadings(t *testing.T, d *daemon) {
 
 func checkJob(t *testing.T, d *daemon) {
 	create := func(name, command string) {
-		d.Run("instance", "create", name, "--template", "job", "--var", "image="+testdaemon.ImageName, "--var", "command="+command,
+		d.Run("run", "-d", name, "--template", "job", "--var", "image="+testdaemon.ImageName, "--var", "command="+command,
 			"--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB")
 	}
 	create("counts", "for i in 1 2 3; do echo step $i; sleep 0.2; done; echo done >/workspace/result")
@@ -362,7 +362,7 @@ func TestPullFromRegistry(t *testing.T) {
 	wantText(t, d.Run("image", "ls"), reference)
 	// The start of an instance pulls a missing image.
 	second, _ := l.push("lab/demo", "v2", demo(t, "amd64", nil))
-	d.Run("instance", "create", "box", "--template", "shell", "--var", "image="+second, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--wait")
+	d.Run("up", "box", "--template", "shell", "--var", "image="+second, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB")
 	equal(t, "a process in it", d.Run("exec", "box", "--", "echo", "hello"), "hello\n")
 	r = d.RunWithInput("", "image", "pull", l.host+"/lab/none:v1")
 	wantText(t, r.Stderr, "lab/none:v1")

@@ -53,7 +53,7 @@ func TestSSHBetweenMembers(t *testing.T) {
 	d.Up()
 	d.importSSHImage(t, "ssh:1")
 	submit := func(name, line string, flags ...string) {
-		d.Run(slices.Concat([]string{"job", "submit", name, "--members", "2", "--launcher", "--image", "ssh:1", "--gpus", "0",
+		d.Run(slices.Concat([]string{"run", "-d", name, "--members", "2", "--launcher", "--image", "ssh:1", "--gpus", "0",
 			"--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB"}, flags, []string{"--", line})...)
 	}
 	submit("train", `ssh train-1 'hostname; echo $PET_NODE_RANK; id -u; grep CapEff /proc/self/status; ssh $MASTER_ADDR hostname' &&

@@ -33,7 +33,7 @@ func TestImagesOfUsers(t *testing.T) {
 		{images.UserNumber, "low-port", []string{"--", "nc -l -p 80 -e true & sleep 0.2; nc 127.0.0.1 80 </dev/null && echo connected"}, "connected\n"},
 	} {
 		d.importImage(test.image)
-		d.submitSmall(test.name, test.image, append([]string{"--logs"}, test.args...)...)
+		d.submitSmall(test.name, test.image, append([]string{"--detach=false"}, test.args...)...)
 		equal(t, test.name, d.Run("logs", test.name), test.want)
 	}
 }
@@ -61,8 +61,7 @@ func TestSavedImage(t *testing.T) {
 	d := newDaemon(t)
 	d.Up()
 	d.Prepare()
-	d.Run("instance", "create", "dev", "--image", testdaemon.ImageName, "-e", "TOKEN=secret", "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB",
-		"--wait", "--", "sleep", "6000")
+	d.Run("up", "dev", "--image", testdaemon.ImageName, "-e", "TOKEN=secret", "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB", "--", "sleep", "6000")
 	d.Execute("dev", "echo tool >/bin/tool; rm /bin/yes; mkdir -p /root /workspace/venv; echo $TOKEN >/root/.netrc; touch /workspace/venv/pyvenv.cfg")
 	said, err := d.Berth("image", "save", "dev", "env")
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 // job.
 func (d *daemon) submitJob(name, line string, more ...string) testdaemon.Result {
 	d.T.Helper()
-	args := append([]string{"job", "submit", name, "--image", testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB",
-		"--storage", "64MiB", "--logs"}, more...)
+	args := append([]string{"run", name, "--image", testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB",
+		"--storage", "64MiB"}, more...)
 	return d.RunWithInput("", append(args, "--", line)...)
 }
 

@@ -226,7 +226,7 @@ func TestTheNinthWaits(t *testing.T) {
 	for i := range 8 {
 		d.Create(fmt.Sprintf("box-%d", i), "demo")
 	}
-	ninth := d.RunWithInput("", "instance", "create", "box-8", "-t", "demo", "--gpus", "1", "--storage", "16MiB")
+	ninth := d.RunWithInput("", "up", "-d", "box-8", "-t", "demo", "--gpus", "1", "--storage", "16MiB")
 	if !strings.Contains(ninth.Stdout, "box-8 is waiting") {
 		t.Fatalf("the ninth: exit code %d\n%s%s", ninth.Code, ninth.Stdout, ninth.Stderr)
 	}

@@ -66,12 +66,10 @@ func browse(t *testing.T, b *browser.Browser, what string, steps ...browser.Step
 // exampleInstance is the example request of the exalsius page in the documentation, with
 // another image and a smaller volume, because the test host may not have 100 GiB of free disk
 // space.
-const exampleInstance = `{
-  "name": "my-jupyter-workspace",
-  "description": "My machine learning workspace",
-  "template": {"name": "jupyter-notebook", "variables": {"notebook_port": "8888", "image": "jupyter:latest"}},
-  "resources": {"gpu_count": 1, "gpu_type": "A100", "gpu_vendor": "NVIDIA", "cpu_milli": 4000, "memory_mib": 16384, "storage_mib": 1024}
-}`
+var exampleInstance = []string{
+	"--description", "My machine learning workspace", "-t", "jupyter-notebook", "--var", "notebook_port=8888", "--var", "image=jupyter:latest",
+	"--gpus", "1", "--gpu-type", "A100", "--cpus", "4", "--memory", "16GiB", "--storage", "1GiB",
+}
 
 const nb = "my-jupyter-workspace"
 
@@ -100,7 +98,7 @@ func TestNotebook(t *testing.T) {
 // the installed program after a stop and a start.
 func (d *daemon) openAtPort(t *testing.T) {
 	t.Helper()
-	r := d.RunWithInput(exampleInstance, "instance", "create", "-f", "-", "--ports-without-login", "notebook", "--wait")
+	r := d.RunWithInput("", append([]string{"up", nb, "--ports-without-login", "notebook"}, exampleInstance...)...)
 	if r.Code != 0 {
 		t.Fatalf("create: exit code %d\n%s%s", r.Code, r.Stdout, r.Stderr)
 	}

@@ -13,7 +13,7 @@ import (
 // of berth, then the notebook, whose kernel needs a websocket.
 func (d *daemon) openByName(t *testing.T) {
 	t.Helper()
-	r := d.RunWithInput(strings.Replace(exampleInstance, nb, "nb", 1), "instance", "create", "-f", "-", "--wait")
+	r := d.RunWithInput("", append([]string{"up", "nb"}, exampleInstance...)...)
 	if r.Code != 0 {
 		t.Fatalf("create: exit code %d\n%s%s", r.Code, r.Stdout, r.Stderr)
 	}

@@ -124,7 +124,7 @@ func TestPastedCommands(t *testing.T) {
 		"secret rm none", "runs get none", "node get none", "template get none", "logs train --run none"} {
 		anna.pasteAll(anna.typeLine("BERTH_WORKSPACE=vision berth "+line, true), 1)
 	}
-	create := "berth instance create train --no-start -w vision --image " + testdaemon.ImageName
+	create := "berth up train --no-start -w vision --image " + testdaemon.ImageName
 	ben.pasteAll(ben.typeLine(create+" --upload .", true), 0) // ben may not delete the instance
 	anna.pasteAll(anna.typeLine(create, true), 1)
 	anna.typeLine(create, false)

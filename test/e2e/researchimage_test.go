@@ -33,8 +33,8 @@ func TestHabits(t *testing.T) {
 	wantText(t, r.Stdout, "/bin/bash /workspace 1\n", "berth: train.sh has Windows line ends")
 	equal(t, "the start directory of an ended job", d.Run("ls", "save:", "-o", "name"), "train.sh\n")
 
-	d.Run("instance", "create", "nb", "-t", "shell", "--image", "me:1", "--gpus", "1",
-		"--cpus", "1", "--memory", "128MiB", "--storage", "16MiB", "--shm-size", "4MiB", "--wait")
+	d.Run("up", "nb", "-t", "shell", "--image", "me:1", "--gpus", "1",
+		"--cpus", "1", "--memory", "128MiB", "--storage", "16MiB", "--shm-size", "4MiB")
 	d.Run("cp", filepath.Join(project, "train.sh"), "nb:")
 	equal(t, "the start directory", d.Run("ls", "nb:", "-o", "name"), "base\ntrain.sh\n")
 	d.checkScripts()

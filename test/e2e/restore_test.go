@@ -92,7 +92,7 @@ func TestRestoreASnapshot(t *testing.T) {
 		t.Errorf("status: %s", status)
 	}
 	// The GPU of the quarantined container can't be allocated; the other GPUs can.
-	if out := d.RunWithInput("", "instance", "create", "all", "-t", "demo", "--gpus", "7", "--cpus", "0.5",
+	if out := d.RunWithInput("", "up", "-d", "all", "-t", "demo", "--gpus", "7", "--cpus", "0.5",
 		"--memory", "128MiB", "--storage", "64MiB"); out.Code != 0 || !strings.Contains(out.Stdout, "all is waiting") {
 		t.Errorf("a request for 7 of 8 GPUs, with 1 allocated and 1 in quarantine: %+v", out)
 	}

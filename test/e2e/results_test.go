@@ -119,7 +119,7 @@ func TestJobResults(t *testing.T) {
 		}
 		return r
 	}
-	d.Run("job", "submit", "train", "--var", "image="+testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB",
+	d.Run("run", "-d", "train", "--var", "image="+testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB",
 		"--", "mkdir $BERTH_RESULTS/deep && echo weights >$BERTH_RESULTS/deep/model && echo written && sleep 600")
 	d.waitForOutput(testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "train").Run, "written")
 	d.WaitFor("train", "running") // the output may be there before the cluster knows that the run has started
@@ -165,7 +165,7 @@ func TestImageIsImportedAgain(t *testing.T) {
 	d.Run("workspace", "kill-switch", "on", "default", "--yes")
 	for _, version := range []string{"old", "new"} {
 		importVersion(version)
-		d.Run("job", "submit", version, "--array", "0", "--image", "train:1", "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB",
+		d.Run("run", "-d", version, "--array", "0", "--image", "train:1", "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB",
 			"--", "umask 077; cp /version $BERTH_RESULTS")
 	}
 	wantText(t, d.RunWithInput("", "image", "rm", "train:1").Stderr, "new of root waits to start with this image")

@@ -97,7 +97,7 @@ func TestShares(t *testing.T) {
 		t.Errorf("anna sees the shares %+v, %v", list, err)
 	}
 	wantText(t, d.Run("status"), "share nfs of node ", "is unavailable: its directory doesn't exist")
-	out, err := d.Berth("instance", "create", "never", "-t", "lab", "--share", "faces")
+	out, err := d.Berth("up", "-d", "never", "-t", "lab", "--share", "faces")
 	if err == nil && !strings.Contains(d.Run("instance", "explain", "never"), "no node has the share faces for this workspace") {
 		t.Errorf("an instance with the share of another workspace: %s", out)
 	}
@@ -118,8 +118,8 @@ func TestSharedModels(t *testing.T) {
 	d.Up()
 	d.Prepare()
 	d.CreateTemplate(model.Template{Name: "lab", Spec: model.Spec{VolumePath: "/data"}})
-	d.Run("instance", "create", "curator", "-t", "lab", "--share", "models-fill:/hub", "--wait")
+	d.Run("up", "curator", "-t", "lab", "--share", "models-fill:/hub")
 	d.Execute("curator", "mkdir -p /hub/models--a/blobs && echo weights >/hub/models--a/blobs/1")
-	d.Run("instance", "create", "nb", "-t", "lab", "--share", "models", "--wait")
+	d.Run("up", "nb", "-t", "lab", "--share", "models")
 	equal(t, "the cache", d.Execute("nb", "cd ~/.cache/huggingface/hub/models--a/blobs && echo own >2 && ! (echo x >1) 2>/dev/null && cat 1 2"), "weights\nown")
 }

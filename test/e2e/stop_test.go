@@ -31,7 +31,7 @@ func (d *daemon) importImage(name string) {
 // submitSmall submits a job with an image and returns the job.
 func (d *daemon) submitSmall(name, image string, more ...string) *model.Instance {
 	d.T.Helper()
-	args := []string{"job", "submit", name, "--var", "image=" + image, "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB"}
+	args := []string{"run", "-d", name, "--var", "image=" + image, "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB"}
 	d.Run(append(args, more...)...)
 	job := testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", name)
 	return &job

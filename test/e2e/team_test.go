@@ -26,7 +26,7 @@ func TestTwelvePeopleUseAllGPUs(t *testing.T) {
 			gpus = "2"
 		}
 		all.Go(func() {
-			r := p.berth("", "instance", "create", name+"-nb", "-t", "demo", "--gpus", gpus, "--cpus", "0.1", "--memory", "64MiB", "--storage", "16MiB")
+			r := p.berth("", "up", "-d", name+"-nb", "-t", "demo", "--gpus", gpus, "--cpus", "0.1", "--memory", "64MiB", "--storage", "16MiB")
 			if r.Code != 0 {
 				t.Errorf("%s is refused: %s", name, r.Stderr)
 			}

@@ -35,8 +35,8 @@ func TestProjectFile(t *testing.T) {
 	equal(t, "the file after the change", d.Run("exec", "lab", "--", "sh", "-c", "cat ~/note"), "mine\n")
 	equal(t, "the uploaded file after the change", d.Run("exec", "lab", "--", "cat", "berth.yaml"), "edited\n")
 	equal(t, "the number of GPUs", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "lab").Resources.GPUCount, 2)
-	equal(t, "the output of a job", d.Run("up", "-f", file, "--gpus", "0", "--", "cat", "berth.yaml"), settings)
-	d.Run("down", "-f", file)
+	equal(t, "the output of a job", d.Run("run", "-f", file, "--gpus", "0", "--", "cat", "berth.yaml"), settings)
+	d.Run("stop", "lab")
 	d.WaitFor("lab", "stopped")
 }
 
@@ -95,20 +95,48 @@ func TestProjectsArePersonal(t *testing.T) {
 	for _, project := range []struct {
 		*person
 		dir, instance string
-	}{{anna, "a/train", "train"}, {anna, "b/train", "train-2"}, {ben, "a/train", "train-3"}} {
+	}{{anna, "a/train", "train"}, {anna, "b/train", "train-2"}, {ben, "a/train", "train"}} {
 		project.write(project.dir+"/berth.yaml", cloned)
-		project.write(project.dir+"/code", project.instance)
+		project.write(project.dir+"/code", project.home+project.instance)
 		if r := project.berth(project.dir, "up", "--trust"); !strings.HasPrefix(r.Stdout, project.instance+" is running") {
 			t.Fatalf("berth up for %s: %+v", project.instance, r)
 		}
-		equal(t, "the uploaded file", project.berth(project.dir, "exec", project.instance, "--", "cat", "code").Stdout, project.instance)
+		equal(t, "the uploaded file", project.berth(project.dir, "exec", project.instance, "--", "cat", "code").Stdout, project.home+project.instance)
 	}
-	equal(t, "the exit code of berth down", ben.berth("a/train", "down").Code, 0)
+	equal(t, "the exit code of berth stop", ben.berth("a/train", "stop", "train").Code, 0)
 	equal(t, "the exit code of a second berth up", anna.berth("b/train", "up", "--recreate").Code, 0)
-	d.WaitFor("train-3", "stopped")
+	d.WaitFor("ben/train", "stopped")
 	for _, instance := range []string{"train", "train-2"} {
-		equal(t, "the file of "+instance, anna.berth("", "exec", instance, "--", "cat", "code").Stdout, instance)
+		equal(t, "the file of "+instance, anna.berth("", "exec", instance, "--", "cat", "code").Stdout, anna.home+instance)
 	}
+}
+
+// TestSetupAndTasks checks that the set-up runs once for the instance and the jobs of a project, and again after a change of a
+// file that it names.
+func TestSetupAndTasks(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	anna := d.newPerson("anna")
+	anna.write("lab/berth.yaml", cloned+"setup: [cp requirements.txt /installed, grep -v broken /installed]\ntasks:\n  train: cat /installed\n")
+	run := func(installed string, runsSetup bool) {
+		t.Helper()
+		r := anna.berth("lab", "run", "train", "--trust")
+		if r.Code != 0 || r.Stdout != installed || strings.Contains(r.Stderr, "set-up of") != runsSetup {
+			t.Fatalf("berth run with %q: %+v", installed, r)
+		}
+	}
+	anna.write("lab/requirements.txt", "torch\n")
+	run("torch\n", true)
+	anna.write("lab/requirements.txt", "broken\n")
+	equal(t, "the exit code after a failed set-up", anna.berth("lab", "run", "train").Code, 1)
+	anna.write("lab/requirements.txt", "torch\n")
+	run("torch\n", false)
+	anna.write("lab/requirements.txt", "jax\n")
+	run("jax\n", true)
+	equal(t, "the exit code of berth up", anna.berth("lab", "up", "--trust").Code, 0)
+	equal(t, "the file in the instance", anna.berth("lab", "exec", "lab", "--", "cat", "/installed").Stdout, "jax\n")
 }
 
 // TestClonedProject checks what a berth.yaml of a stranger can send from the machine of a person who runs berth up.
@@ -157,7 +185,7 @@ func TestProjectFileOfAnotherUser(t *testing.T) {
 	if err := os.Chown(file, 12345, 12345); err != nil {
 		t.Fatal(err)
 	}
-	for _, command := range []string{"up", "down"} {
+	for _, command := range []string{"up", "run"} {
 		r := root.berth("shared/dir", command)
 		equal(t, "the exit code of "+command, r.Code, 2)
 		wantText(t, r.Stderr, file+" belongs to another user (uid 12345)", "name the file: -f "+file)

@@ -28,12 +28,12 @@ func TestUpload(t *testing.T) {
 		}
 	}
 	d.CreateInstance("first", "demo", func(r *model.CreateInstanceRequest) { *r.Resources.GPUCount = 8 })
-	r := d.RunWithInput("", "job", "submit", "gang", "--members", "2", "--retries", "1", "--upload", dir, "--gpus", "1",
+	r := d.RunWithInput("", "run", "-d", "gang", "--members", "2", "--retries", "1", "--upload", dir, "--gpus", "1",
 		"--var", "image="+testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", "sh train.sh")
 	wantText(t, r.Stdout, "is waiting")
 	wantText(t, r.Stderr, "3 files (", "uploaded from "+dir)
 	next := func(name, after, line string) string {
-		return d.Run("job", "submit", name, "--after", after, "--upload", dir,
+		return d.Run("run", "-d", name, "--after", after, "--upload", dir,
 			"--image", testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", line)
 	}
 	wantText(t, next("flaky", "gang", "[ -e second ] || { touch second; exit 4; }"), "it waits until gang has succeeded")

@@ -131,7 +131,7 @@ func TestVolumePolicies(t *testing.T) {
 		t.Errorf("berth volume ls doesn't list %s (%v):\n%s", id, err, out)
 	}
 	// The owner can attach the volume to a new instance.
-	out, err = d.Berth("instance", "create", "again", "--template", "lab", "--volume", id,
+	out, err = d.Berth("up", "-d", "again", "--template", "lab", "--volume", id,
 		"--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--gpus", "0")
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)

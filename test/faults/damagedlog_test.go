@@ -103,7 +103,7 @@ func (tr *faultTest) startLab(h *hosts.Host, ports ...model.Port) {
 			tr.must(first.Client().Nodes.Do(ctx, other.Name, "cordon"))
 		}
 	}
-	tr.must(first.Berth(ctx, "instance", "create", "lab", "--template", "lab", "--gpus", "1", "--storage", "16MiB", "--wait"))
+	tr.must(first.Berth(ctx, "up", "lab", "--template", "lab", "--gpus", "1", "--storage", "16MiB"))
 	tr.must(first.Berth(ctx, "exec", "lab", "--", "sh", "-c", "echo thesis >/data/thesis && sync"))
 }
 

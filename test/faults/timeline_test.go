@@ -42,7 +42,7 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 	hasEndedRun := func(h timeline.HostLanes) bool {
 		return len(h.Runs) == 1 && h.Runs[0].Name == "gone" && h.Runs[0].Instance == "" && !h.Runs[0].Until.IsZero()
 	}
-	must("instance", "create", "gone", "-t", "demo", "--gpus", "1")
+	must("up", "-d", "gone", "-t", "demo", "--gpus", "1")
 	await(other, "the run", func(h timeline.HostLanes) bool { return len(h.Runs) == 1 && h.Runs[0].Name == "gone" })
 	if err := other.Client().Instances.Delete(t.Context(), "gone"); err != nil {
 		t.Fatal(err)

@@ -260,8 +260,8 @@ type placement struct {
 func (tr *faultTest) startContainer() placement {
 	tr.Helper()
 	ctx := tr.Context()
-	if _, err := tr.rack.Hosts[0].Berth(ctx, "instance", "create", "stays", "--template", "demo", "--cpus", "0.1", "--memory", "64MiB",
-		"--storage", "16MiB", "--wait"); err != nil {
+	if _, err := tr.rack.Hosts[0].Berth(ctx, "up", "stays", "--template", "demo", "--cpus", "0.1", "--memory", "64MiB",
+		"--storage", "16MiB"); err != nil {
 		tr.Fatal(err)
 	}
 	running := tr.worker.Containers()

@@ -44,7 +44,7 @@ func startNotebook(tr *faultTest, home *hosts.Host) *volumeTest {
 		}
 	}
 	onOthers("cordon")
-	v.berth("instance create nb --template lab --gpus 1 --wait")
+	v.berth("up nb --template lab --gpus 1")
 	onOthers("uncordon")
 	v.shell("nb", "echo tool >/etc/tool; chown 33:33 /etc/tool; ln /etc/tool /etc/twin; rm /bin/vi")
 	v.write(2)
@@ -118,7 +118,7 @@ func TestDiskFollowsItsNotebook(t *testing.T) {
 	tr := newHosts(t, 0, 2)
 	v := startNotebook(tr, tr.rack.Hosts[0])
 	v.berth("stop nb --wait")
-	v.berth("instance create colleague --template lab --gpus 2 --wait --on", v.server.Name)
+	v.berth("up colleague --template lab --gpus 2 --on", v.server.Name)
 	v.berth("start nb --wait")
 	if v.wantFiles("nb", v.sums) == v.server {
 		t.Error("the notebook runs on the full host")
@@ -133,7 +133,7 @@ func TestCopiesAndDrain(t *testing.T) {
 	v.write(3)
 	v.berth("stop nb --wait")
 	v.berth("volume copy nb")
-	v.berth("instance create clone --template lab --wait --volume nb@" + ofRunning)
+	v.berth("up clone --template lab --volume nb@" + ofRunning)
 	v.wantFiles("clone", first)
 	dir := t.TempDir()
 	v.berth("cp nb@latest:/data/model nb@latest:/etc/tool", dir)
@@ -170,7 +170,7 @@ func TestNotebookOutlivesItsHost(t *testing.T) {
 	v.wantFiles("nb", copied)
 	v.must(nil, lost.Start())
 	v.await("is back with the old volume.*"+old, "events", "--last", "0", "-o", "json")
-	v.berth("instance create newer --template lab --wait --volume", old)
+	v.berth("up newer --template lab --volume", old)
 	v.wantFiles("newer", v.sums)
 	v.wantFiles("nb", copied)
 }
@@ -179,7 +179,7 @@ func TestJobOutlivesItsHost(t *testing.T) {
 	tr := newHosts(t, 0, 2)
 	lost := tr.rack.Hosts[1]
 	v := startNotebook(tr, lost)
-	v.must(v.server.Berth(v.Context(), "job", "submit", "train", "--image", "demo:latest", "--on", lost.Name, "--storage", "128MiB", "--wait", "--", "sh", "-c",
+	v.must(v.server.Berth(v.Context(), "run", "train", "--image", "demo:latest", "--on", lost.Name, "--storage", "128MiB", "--", "sh", "-c",
 		`cd $BERTH_RESULTS; head -c 3000000 /dev/urandom >model.pt; echo '{"loss":0.125}' >metrics.json; md5sum model.pt`))
 	log, results := v.berth("logs train --timestamps"), v.berth("job results train -")
 	v.await("of the results", "job", "get", "train")

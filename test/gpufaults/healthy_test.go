@@ -75,7 +75,7 @@ func (c *testCluster) startProcess(name string) int {
 // runJob runs a job, and waits for its success.
 func (c *testCluster) runJob(name string, gpuCount int, script string) {
 	c.Helper()
-	c.berth("job", "submit", name, "--image", "demo:latest", "--gpus", fmt.Sprint(gpuCount), "--storage", "64MiB", "--", "sh", "-c", script)
+	c.berth("run", "-d", name, "--image", "demo:latest", "--gpus", fmt.Sprint(gpuCount), "--storage", "64MiB", "--", "sh", "-c", script)
 	c.eventually(string(model.PhaseSucceeded), func() string {
 		run, err := c.client().Runs.Get(c.Context(), c.instance(name).Run)
 		c.must(err)

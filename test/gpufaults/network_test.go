@@ -27,7 +27,7 @@ func TestPortsOfServerAndWorker(t *testing.T) {
 	}})
 	c.must(err)
 	for _, name := range []string{"one", "two"} { // each takes all GPUs of a host
-		c.berth("instance", "create", name, "--template", "server", "--gpus", "2", "--cpus", "0.1", "--memory", "64MiB", "--storage", "64MiB")
+		c.berth("up", "-d", name, "--template", "server", "--gpus", "2", "--cpus", "0.1", "--memory", "64MiB", "--storage", "64MiB")
 		c.waitStatus(name, model.StatusRunning)
 		h, other := c.first(), worker
 		if c.hostOf(name) == worker.Name {

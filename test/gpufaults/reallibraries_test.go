@@ -64,8 +64,8 @@ func (c *testCluster) unpackDriver() string {
 // runProbeJob runs a script with a GPU as a user of the image of importProbeImage. All commands must succeed.
 func (c *testCluster) runProbeJob(user, script string, flags ...string) {
 	c.Helper()
-	submit := []string{"job", "submit", "as-" + user, "--image", c.importProbeImage(user), "--gpus", "1",
-		"--cpus", "0.4", "--memory", "256MiB", "--storage", "64MiB", "--logs"}
+	submit := []string{"run", "as-" + user, "--image", c.importProbeImage(user), "--gpus", "1",
+		"--cpus", "0.4", "--memory", "256MiB", "--storage", "64MiB"}
 	if out, err := c.first().Berth(c.Context(), slices.Concat(submit, flags, []string{"--", "sh", "-exc", script})...); err != nil {
 		c.Errorf("%v\n%s", err, out)
 	}

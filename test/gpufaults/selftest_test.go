@@ -125,7 +125,7 @@ func TestPCIeCardsBehindACS(t *testing.T) {
 	c.must(c.first().Driver().BreakCUDA(t.Context(), "cuMemcpyPeer=hang"))
 	c.form()
 	runJob := func(name, value string, flags ...string) {
-		c.berth(slices.Concat([]string{"job", "submit", name, "--image", "demo:latest", "--gpus", "4", "--cpus", "0.1", "--memory", "64MiB", "--storage", "0"},
+		c.berth(slices.Concat([]string{"run", "-d", name, "--image", "demo:latest", "--gpus", "4", "--cpus", "0.1", "--memory", "64MiB", "--storage", "0"},
 			flags, []string{"--", "sh", "-c", `[ "$NCCL_P2P_DISABLE" = ` + value + ` ]`})...)
 		c.berth("job", "wait", name)
 	}

@@ -35,7 +35,7 @@ passed "install.sh installs the .deb; berthd is ready under systemd, with pages 
 import_image
 echo '{"name": "box", "image": "box:latest", "kind": "interactive", "command": ["sleep", "9999"], "volume_path": "/data"}' >box.json
 berth template create -f box.json
-berth instance create box --template box --gpus 1 --cpus 0.5 --memory 256MiB --storage 64MiB --wait --timeout 10m
+berth up box --template box --gpus 1 --cpus 0.5 --memory 256MiB --storage 64MiB --timeout 10m
 expect aarch64 berth exec box -- sh -c 'echo alive >/dev/shm/mark && echo data >/data/file && uname -m'
 expect $'Seccomp:\t2' berth exec box -- grep Seccomp: /proc/self/status
 expect 268435456 berth exec box -- cat /sys/fs/cgroup/memory.max

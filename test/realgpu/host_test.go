@@ -111,8 +111,8 @@ func (h *host) berth(args ...string) string {
 
 // job runs a shell command in a container with some GPUs, and returns the output.
 func (h *host) job(name string, gpus int, command string) string {
-	return h.berth("job", "submit", name, "--image", "gpu:1", "--gpus", fmt.Sprint(gpus), "--cpus", "1", "--memory", "2GiB", "--storage", "0",
-		"--max-duration", "5m", "--logs", "--", "sh", "-c", command)
+	return h.berth("run", name, "--image", "gpu:1", "--gpus", fmt.Sprint(gpus), "--cpus", "1", "--memory", "2GiB", "--storage", "0",
+		"--max-duration", "5m", "--", "sh", "-c", command)
 }
 
 // await waits until a command of the client has an output that is as expected, and returns how long that took.

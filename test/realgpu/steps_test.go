@@ -152,7 +152,7 @@ func (h *host) checkVerify() (string, error) {
 }
 
 func (h *host) checkLoad() (string, error) {
-	out := h.berth("job", "submit", "load", "--image", "gpu:1", "--gpus", "1", "--cpus", "1", "--memory", "4GiB", "--storage", "0",
+	out := h.berth("run", "-d", "load", "--image", "gpu:1", "--gpus", "1", "--cpus", "1", "--memory", "4GiB", "--storage", "0",
 		"--", "sh", "-c", "berthd verify-gpus --load 5m $BERTH_GPU_UUIDS")
 	if !*real {
 		if err := h.Driver().Control("utilization=90", "power=250"); err != nil {

@@ -201,8 +201,8 @@ func TestRunningContainers(t *testing.T) {
 		tr.must(ImportImage(ctx, tr.host))
 		_, err := tr.client.Run(ctx, Template, "template create -f -")
 		tr.must(err)
-		tr.run(tr.client, "instance create box -t box --gpus 1 --stop-grace 10m --wait"+Small)
-		tr.run(tr.client, "job submit job --image demo:latest --gpus 1 --wait=false"+Small+" -- sh -c",
+		tr.run(tr.client, "up box -t box --gpus 1 --stop-grace 10m"+Small)
+		tr.run(tr.client, "run -d job --image demo:latest --gpus 1"+Small+" -- sh -c",
 			`echo waiting; until [ -e /tmp/end ]; do sleep 0.2; done; echo '{"loss": 0.5}' >$BERTH_RESULTS/metrics.json; exit 7`)
 		tr.waitForOutput(tr.client, "waiting", "job logs job")
 		tr.useContainer(tr.client, "before")

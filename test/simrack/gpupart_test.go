@@ -20,9 +20,9 @@ func TestGPUsBringTheirPartOfTheHost(t *testing.T) {
 		r.Hosts[0].Berth("price", "set", "cpu", "0.10")
 		anna := r.Hosts[0].AddMember("anna")
 		anna.Await(`Each GPU brings:? 12 cores, 48 GiB memory`, "node", "get", r.Hosts[0].Name)
-		anna.Await(`it gets 24 cores, 96 GiB memory.*\$6.40/h`, "job", "submit", "plan", "--dry-run", "--image", Image, "--gpus", "2", "--", "true")
+		anna.Await(`it gets 24 cores, 96 GiB memory.*\$6.40/h`, "run", "plan", "--dry-run", "--image", Image, "--gpus", "2", "--", "true")
 
-		anna.Berth("instance", "create", "box", "-t", "shell", "--image", Image)
+		anna.Berth("up", "-d", "box", "-t", "shell", "--image", Image)
 		wantSize(t, anna, "box", 1, 1, 2)
 		for i, step := range []struct {
 			flags      string
@@ -36,11 +36,11 @@ func TestGPUsBringTheirPartOfTheHost(t *testing.T) {
 			t.Errorf("want the announced price, and no change for the next start:\n%s", text)
 		}
 
-		text, _ := anna.TryBerth(t.Context(), "job", "submit", "ddp", "--dry-run", "--image", Image, "--members", "2", "--gpus", "2", "--", "train")
+		text, _ := anna.TryBerth(t.Context(), "run", "ddp", "--dry-run", "--image", Image, "--members", "2", "--gpus", "2", "--", "train")
 		if !strings.Contains(text, "$12.80/h") {
 			t.Errorf("want the price of both members of a gang that would wait: %s", text)
 		}
-		anna.Await(`it will cost at most \$12.80/h`, "job", "submit", "ddp", "--image", Image, "--members", "2", "--gpus", "2", "--", "train")
+		anna.Await(`it will cost at most \$12.80/h`, "run", "-d", "ddp", "--image", Image, "--members", "2", "--gpus", "2", "--", "train")
 		anna.Berth("stop", "box")
 		wantSize(t, anna, "ddp-1", 1, 24, 96)
 	})
@@ -51,7 +51,7 @@ func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 		guest, owner := r.Hosts[0].AddMember("guest"), r.Hosts[0].AddMember("owner")
 		owner.Await("fits", "placement", "dry-run", "--gpus", "4", "-o", "json")
 		for _, flag := range []string{"--cpus=16.001", "--memory=65GiB", "--storage=3687GiB"} {
-			if text, err := guest.TryBerth(t.Context(), "job", "submit", "huge", "--image", Image, flag, "--", "true"); err == nil ||
+			if text, err := guest.TryBerth(t.Context(), "run", "-d", "huge", "--image", Image, flag, "--", "true"); err == nil ||
 				!strings.Contains(text, "the rest belongs to the GPUs") {
 				t.Errorf("%s: %v, %s", flag, err, text)
 			}
@@ -78,7 +78,7 @@ func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 func TestRestartBesideLargeRun(t *testing.T) {
 	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
 		anna := r.Hosts[0].AddMember("anna")
-		anna.Berth("instance", "create", "box", "-t", "shell", "--image", Image, "--cpus", "8")
+		anna.Berth("up", "-d", "box", "-t", "shell", "--image", Image, "--cpus", "8")
 		anna.AwaitRunning("box", 1)
 		submit(anna, "large", "--gpus", "1", "--cpus", "50", "--", "train")
 		anna.AwaitRunning("large", 1)
@@ -127,7 +127,7 @@ func TestGuaranteedGPUGetsItsPartBack(t *testing.T) {
 		guest.AwaitRunning("memory", 1)
 		root.Berth("workspace", "create", "owner")
 		root.Berth("workspace", "set", "owner", "--guaranteed-gpus", "4")
-		submit(root, "train", "-w", "owner", "--gpus", "1", "--wait", "--", "sleep", "1")
+		submit(root, "train", "-w", "owner", "--gpus", "1", waits, "--", "sleep", "1")
 	})
 }
 
@@ -137,6 +137,6 @@ func TestRemedyStaysWithinTheRest(t *testing.T) {
 		submit(anna, "prepare", "--memory", "48GiB", "--", "work")
 		run, host := anna.AwaitRunning("prepare", 1)
 		host.Containers.OOMKill(run.ID)
-		anna.Await("--again --memory 64GiB", "job", "get", "prepare")
+		anna.Await("berth start prepare --memory 64GiB", "job", "get", "prepare")
 	})
 }

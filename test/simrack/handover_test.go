@@ -75,7 +75,7 @@ func TestDependenciesAreHandedOver(t *testing.T) {
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		host := r.Hosts[0]
 		anna, bob := host.AddMember("anna"), host.AddMember("bob")
-		submit(bob, "done", "--", "sleep", "1")
+		submit(bob, "done", "--storage=0", "--", "sleep", "1")
 		bob.Berth("job", "wait", "done")
 		submit(bob, "first", "--", "sleep", "60")
 		submit(bob, "early", "--after=done,first", "--", "sleep", "1")

@@ -79,7 +79,7 @@ func TestNoJobStartsWithoutItsInputs(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
 		root, worker, anna := r.Hosts[0], r.Hosts[1], r.Hosts[0].AddMember("anna")
 		root.Berth("cluster", "set", "--copy-interval", "off")
-		submit(anna, "prep", "--on", worker.Name, "--wait", "--", "score", "0.5")
+		submit(anna, "prep", "--on", worker.Name, waits, "--", "score", "0.5")
 		big := filepath.Join(t.TempDir(), "big")
 		r.Must(os.WriteFile(big, nil, 0o600))
 		r.Must(os.Truncate(big, 33<<20))
@@ -109,18 +109,18 @@ func TestNoJobStartsWithoutItsInputs(t *testing.T) {
 func TestInputsOfAColleague(t *testing.T) {
 	Run(t, Config{Servers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
 		root, anna, bob := r.Hosts[0], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
-		submit(anna, "prep", "--wait", "--", "score", "0.5")
-		if out := bob.Berth("job", "submit", "blind", "--image", Image, "--after", "prep", "--", "collect"); !strings.Contains(out, "gets no results of prep") {
+		submit(anna, "prep", waits, "--", "score", "0.5")
+		if out := bob.Berth("run", "-d", "blind", "--image", Image, "--after", "anna/prep", "--", "collect"); !strings.Contains(out, "gets no results of prep") {
 			t.Errorf("bob isn't told: %s", out)
 		}
 		wantInputs(bob, "blind", "no inputs")
 		anna.Berth("set", "prep", "--readers", "workspace")
-		bob.Await("loss 0.5", "logs", "prep")
-		submit(bob, "train", "--after", "prep", "--", "collect")
+		bob.Await("loss 0.5", "logs", "anna/prep")
+		submit(bob, "train", "--after", "anna/prep", "--", "collect")
 		wantInputs(bob, "train", "prep/model.pt")
 
 		submit(anna, "slow", "--", "sleep", "infinity")
-		submit(bob, "late", "--after", "prep,slow", "--", "collect")
+		submit(bob, "late", "--after", "anna/prep,anna/slow", "--", "collect")
 		bob.Await(`results in \$BERTH_INPUTS/prep .* no inputs`, "job", "get", "late")
 		restore := saveSnapshot(t, root)
 		anna.Berth("set", "prep", "--readers", "owner")
@@ -141,7 +141,7 @@ func TestAColleagueReadsASweep(t *testing.T) {
 		root, anna, bob := r.Hosts[0], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
 		root.Berth("workspace", "set", "default", "--readers", "workspace")
 		runSweep(anna)
-		submit(anna, "pair", "--members", "2", "--readers", "owner", "--wait", "--", "score", "0.7")
+		submit(anna, "pair", "--members", "2", "--readers", "owner", waits, "--", "score", "0.7")
 		if out, err := bob.TryBerth(t.Context(), "job", "results", "pair", t.TempDir()); err == nil || !strings.Contains(out, "berth set pair --readers workspace") {
 			t.Errorf("%v: %s", err, out)
 		}

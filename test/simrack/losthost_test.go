@@ -20,10 +20,13 @@ const (
 	lease    = failover + model.DefaultStopGrace*time.Second
 )
 
+// waits is the flag with which submit waits for the end of the job.
+const waits = "--detach=false"
+
 // submit submits a job. The arguments end with "--" and the command.
 func submit(u *User, name string, args ...string) {
 	u.rack.t.Helper()
-	u.Berth(slices.Concat([]string{"job", "submit", name, "--image", Image}, args)...)
+	u.Berth(slices.Concat([]string{"run", "-d", name, "--image", Image}, args)...)
 }
 
 func hasEnded(u *User, run *model.Run) bool {

@@ -7,7 +7,7 @@ import (
 )
 
 func openNotebook(u *User, name string) string {
-	return u.Berth("instance", "create", name, "-t", "shell", "--image", Image, "--gpus", "1")
+	return u.Berth("up", "-d", name, "-t", "shell", "--image", Image, "--gpus", "1")
 }
 
 // Runs make room for their owner's notebook, for a job with a priority, and for a reservation. Each goes on afterwards.

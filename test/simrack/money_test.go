@@ -76,7 +76,7 @@ func TestSweepStartsWhatCanFinish(t *testing.T) {
 		server.Berth("workspace", "set", "default", "--daily-budget", "100", "--user-daily-budget", "20", "--spending-limit", "1000")
 		anna := server.AddMember("anna")
 		submit(anna, "sweep", "--array", "0-7", "--gpus", "1", "--max-duration", "2h", "--", "sleep", "30")
-		submit(anna, "short", "--gpus", "1", "--max-duration", "1h", "--wait", "--", "sleep", "5")
+		submit(anna, "short", "--gpus", "1", "--max-duration", "1h", waits, "--", "sleep", "5")
 		anna.Await("3 running, 5 waiting", "job", "get", "sweep")
 		anna.Await(`can't pay for this job to its end: .* may need \$5.12 for 2 h`, "job", "get", "sweep_3")
 		anna.Berth("job", "wait", "sweep") // members that end early give their money back

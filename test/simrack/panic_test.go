@@ -19,7 +19,7 @@ func TestPanicRefusesRequest(t *testing.T) {
 	Run(t, Config{Servers: 3, Bug: bug}, func(t *testing.T, r *Rack) {
 		follower := Without(r.Hosts, r.Leader())[0]
 		anna := follower.AddMember("anna")
-		text, err := anna.TryBerth(t.Context(), "job", "submit", "poison", "--image", Image, "--", "train", "long")
+		text, err := anna.TryBerth(t.Context(), "run", "-d", "poison", "--image", Image, "--", "train", "long")
 		if err == nil || !strings.Contains(text, "a bug in berthd") {
 			t.Fatalf("%v: %s", err, text)
 		}

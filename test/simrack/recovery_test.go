@@ -23,7 +23,7 @@ func startLab(r *Rack, h *Host) (file string) {
 	_, err := first.Client().PutTemplate(r.t.Context(),
 		model.Template{Name: "lab", Kind: model.KindInteractive, Spec: model.Spec{Image: Image, VolumePath: "/data"}})
 	r.Must(err)
-	first.Berth("instance", "create", "lab", "--template", "lab", "--gpus", "1", "--storage", "16MiB", "--wait")
+	first.Berth("up", "lab", "--template", "lab", "--gpus", "1", "--storage", "16MiB")
 	file = HostPath(h.Containers.Started()[0], "/data/thesis")
 	r.Must(os.WriteFile(file, nil, 0o600))
 	return file
@@ -174,7 +174,7 @@ func TestRemovedHostJoinsAgain(t *testing.T) {
 
 		removed.Dir = t.TempDir()
 		r.Join(first, model.NodeWorker, removed)
-		first.Berth("instance", "create", "next", "--template", "lab", "--gpus", "2", "--wait")
+		first.Berth("up", "next", "--template", "lab", "--gpus", "2")
 	})
 }
 

@@ -16,7 +16,7 @@ func TestRestartKeepsPlace(t *testing.T) {
 		h := r.Hosts[0]
 		anna, bob := h.AddMember("anna"), h.AddMember("bob")
 		command := []string{"--gpus", "1", "--cpus", "0.5", "--memory", "1GiB", "--", "/bin/workload", "ignore-term"}
-		anna.Berth(append([]string{"instance", "create", "nb", "--image", Image}, command...)...)
+		anna.Berth(append([]string{"up", "-d", "nb", "--image", Image}, command...)...)
 		submit(anna, "single", command...)
 		submit(anna, "sweep", append([]string{"--array", "0"}, command...)...)
 		submit(anna, "train", append([]string{"--members", "2"}, command...)...)

@@ -42,12 +42,12 @@ func TestRestoreKeepsNewDisks(t *testing.T) {
 				if !isStateLost {
 					anna.Await(`"job": "`+run.Instance, "volume", "ls", "-o", "json") // so the disk counts as history
 				}
-				submit(anna, "second", "--volume", run.Volume, "--wait", "--", "count", "runs")
+				submit(anna, "second", "--volume", run.Volume, waits, "--", "count", "runs")
 				server.Await("other", "volume", "ls", "--workspace", "restored")
 				if out, err := anna.TryBerth(t.Context(), "volume", "ls", "--workspace", "restored"); err == nil {
 					t.Errorf("anna sees the disks of another workspace: %s", out)
 				}
-				submit(server.User, "third", "--workspace", "restored", "--volume", "other", "--wait", "--", "count", "runs")
+				submit(server.User, "third", "--workspace", "restored", "--volume", "other", waits, "--", "count", "runs")
 			})
 		})
 	}

@@ -27,7 +27,7 @@ func TestRestoreBringsNoEarlierEnd(t *testing.T) {
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		root := r.Hosts[0]
 		for _, name := range []string{"kept", "reused"} {
-			submit(root.User, name, "--wait", "--", "sleep", "1")
+			submit(root.User, name, waits, "--", "sleep", "1")
 			root.Berth("rm", name, "--yes")
 		}
 		submit(root.User, "train", "--gpus", "1", "--max-duration", "20s", "--stop-grace", "3s", "--idle-timeout", "1h", "--lifetime", "2h",
@@ -40,7 +40,7 @@ func TestRestoreBringsNoEarlierEnd(t *testing.T) {
 		root.Berth("job", "keep", "train")
 		root.Berth("instance", "extend", "train", "--by", "9h")
 		root.Berth("volume", "keep", "kept")
-		submit(root.User, "new", "--volume", "reused", "--wait", "--", "sleep", "1")
+		submit(root.User, "new", "--volume", "reused", waits, "--", "sleep", "1")
 		root.Berth("workspace", "set", "default", "--retention", "177d")
 		before, err := root.Client().Instances.Get(t.Context(), "train")
 		r.Must(err)
@@ -70,7 +70,7 @@ func TestRestoreReopensNothing(t *testing.T) {
 		setSecret("TOKEN", "leaked")
 		setSecret("GONE", "only copy")
 		root.Berth("member", "set", "fay", "admin")
-		root.Berth("instance", "create", "nb", "--image", Image, "-p", "8888", "--page", "public", "--", "sleep", "9999")
+		root.Berth("up", "-d", "nb", "--image", Image, "-p", "8888", "--page", "public", "--", "sleep", "9999")
 		root.Berth("set", "nb", "--visitors", "bob,fay")
 		restore := saveSnapshot(t, root)
 		root.Berth("set", "nb", "--page", "owner", "--visitors", "fay")
@@ -84,10 +84,10 @@ func TestRestoreReopensNothing(t *testing.T) {
 			wantOutput(t, root.User, "instance get nb -o json", text, want)
 		}
 		wantOutput(t, root.User, "secret ls", "GONE", true)
-		wantRefusal(t, fay, "belongs to", "stop", "nb")
-		wantRefusal(t, bob, "blocked", "instance", "create", "own", "--image", Image, "--", "sleep", "1")
-		wantRefusal(t, fay, "forbids pages", "instance", "create", "open", "--image", Image, "-p", "80", "--page", "public", "--", "sleep", "1")
-		submit(fay, "reader", "--secret", "TOKEN", "--wait", "--", "sleep", "1")
+		wantRefusal(t, fay, "belongs to", "stop", "root/nb")
+		wantRefusal(t, bob, "blocked", "up", "-d", "own", "--image", Image, "--", "sleep", "1")
+		wantRefusal(t, fay, "forbids pages", "up", "-d", "open", "--image", Image, "-p", "80", "--page", "public", "--", "sleep", "1")
+		submit(fay, "reader", "--secret", "TOKEN", waits, "--", "sleep", "1")
 		if all := root.Containers.Started(); !strings.Contains(strings.Join(all[len(all)-1].Env, " "), "TOKEN=replaced") {
 			t.Error("the job lacks the new value of the secret")
 		}

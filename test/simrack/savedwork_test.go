@@ -62,7 +62,7 @@ func TestMembersContinueFromTheirCheckpoints(t *testing.T) {
 			stop()
 			anna.Await("Kept: until", "job", "get", name)
 			time.Sleep(5 * time.Second) // the node trims the volumes
-			anna.Berth("job", "submit", name, "--again")
+			anna.Berth("start", name)
 			anna.Berth("job", "wait", name)
 			wantResults(t, anna, name, "0/best.pt", "0/last.pt", "1/best.pt", "1/last.pt")
 			anna.Await("saved", "cp", name+"_1:checkpoint", "-")
@@ -177,7 +177,7 @@ func TestUploadDoesNotReplaceSavedFiles(t *testing.T) {
 				server.Await("Kept: until", "job", "get", "train")
 				time.Sleep(5 * time.Second)
 				wantResults(t, server.User, "train", result)
-				server.Berth("job", "submit", "train", "--again")
+				server.Berth("start", "train")
 				server.Berth("job", "wait", "train")
 			})
 		})

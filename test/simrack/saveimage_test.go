@@ -14,7 +14,7 @@ func TestSavedImageReachesHostsAndColleagues(t *testing.T) {
 		anna, bob := server.AddMember("anna"), server.AddMember("bob")
 		runOn := func(u *User, host *Host, job, image string) {
 			t.Helper()
-			u.Berth("job", "submit", job, "--image", image, "--on", host.Name, "--", "sleep", "1")
+			u.Berth("run", "-d", job, "--image", image, "--on", host.Name, "--", "sleep", "1")
 			u.Berth("job", "wait", job)
 		}
 		wantImages := func(name string, want int) {
@@ -24,7 +24,7 @@ func TestSavedImageReachesHostsAndColleagues(t *testing.T) {
 			}
 		}
 		runOn(anna, worker, "setup", Image)
-		wantRefusal(t, bob, "belongs to anna", "image", "save", "setup", "env")
+		wantRefusal(t, bob, "belongs to anna", "image", "save", "anna/setup", "env")
 		anna.Berth("image", "save", "setup", "env")
 		anna.Berth("rm", "setup", "--yes")
 		runOn(anna, server, "second", "env")
@@ -34,10 +34,10 @@ func TestSavedImageReachesHostsAndColleagues(t *testing.T) {
 			t.Errorf("the worker keeps the old image:\n%s", list)
 		}
 
-		wantRefusal(t, bob, "env", "job", "submit", "early", "--image", "env", "--", "sleep", "1")
+		wantRefusal(t, bob, "env", "run", "-d", "early", "--image", "env", "--", "sleep", "1")
 		wantRefusal(t, bob, "you have no image env", "image", "give", "env")
 		anna.Berth("image", "give", "env")
-		wantRefusal(t, bob, "env", "job", "submit", "early", "--image", "env", "--", "sleep", "1")
+		wantRefusal(t, bob, "env", "run", "-d", "early", "--image", "env", "--", "sleep", "1")
 		time.Sleep(time.Minute) // the file container of the save ends
 		anna.Berth("image", "rm", "env")
 		runOn(bob, worker, "of-bob", "anna.berth/env")
@@ -53,7 +53,7 @@ func TestSavedImageReachesHostsAndColleagues(t *testing.T) {
 func TestStartEndsSave(t *testing.T) {
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		host := r.Hosts[0]
-		host.Berth("instance", "create", "dev", "--image", Image, "--wait")
+		host.Berth("up", "dev", "--image", Image)
 		host.Berth("stop", "dev", "--wait")
 		defer host.Containers.Block("Save")()
 		var saving sync.WaitGroup

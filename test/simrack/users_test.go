@@ -58,7 +58,7 @@ func TestRemovedMemberIsGone(t *testing.T) {
 
 		newBob := root.AddMember("bob")
 		wantRefusal(t, bob, "revoked", "whoami")
-		wantRefusal(t, newBob, "belongs to former:bob", "logs", "active")
+		wantRefusal(t, newBob, "belongs to former:bob", "logs", "former:bob/active")
 		submit(newBob, "own", "--", "sleep", "1")
 		time.Sleep(3 * time.Minute)
 		if messages.Load() != sent {
@@ -79,8 +79,8 @@ func TestNameReturnsInAnotherWorkspace(t *testing.T) {
 		root, snapshot := r.Hosts[0], filepath.Join(t.TempDir(), "snapshot")
 		anna := root.AddMember("anna")
 		root.Berth("member", "set", "anna", "admin")
-		root.Berth("instance", "create", "nb", "--image", Image, "-p", "8888", "--", "sleep", "9999")
-		anna.Berth("set", "nb", "--page", "public")
+		root.Berth("up", "-d", "nb", "--image", Image, "-p", "8888", "--", "sleep", "9999")
+		anna.Berth("set", "root/nb", "--page", "public")
 		anna.Berth("notify", "add", "https://chat.example.org/anna")
 		root.Berth("cluster", "snapshot", "save", snapshot)
 		sent := messages.Load()
@@ -111,7 +111,7 @@ func TestRequireLogin(t *testing.T) {
 		root := r.Hosts[0]
 		bob := root.AddMember("bob")
 		create := func(name, flags string) []string {
-			return strings.Fields("instance create " + name + " --image " + Image + " " + flags + " -- sleep 9999")
+			return strings.Fields("up -d " + name + " --image " + Image + " " + flags + " -- sleep 9999")
 		}
 		wantPublished := func(attempt, want int) {
 			t.Helper()

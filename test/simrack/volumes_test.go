@@ -28,7 +28,7 @@ type notebook struct {
 func newNotebook(u *User, name string) *notebook {
 	_, err := u.Client().PutTemplate(u.rack.t.Context(), model.Template{Name: "lab", Kind: model.KindInteractive, Spec: model.Spec{Image: Image, VolumePath: "/data"}})
 	u.rack.Must(err)
-	u.Berth("instance", "create", name, "--template", "lab", "--gpus", "1", "--storage", "16MiB", "--wait")
+	u.Berth("up", name, "--template", "lab", "--gpus", "1", "--storage", "16MiB")
 	n := &notebook{User: u, name: name, sum: sha256.Sum256(nil)}
 	n.work()
 	return n

@@ -39,20 +39,20 @@ func (l *lab) guideCode(text string) string {
 // tableCommand returns the whole command for the entry of the guide's table that begins with a text.
 func (l *lab) tableCommand(text string) string {
 	l.Helper()
-	return strings.Replace(l.guideCode("berth job submit NAME"), "…", "--upload . --image IMAGE ", 1) + l.guideCode("`"+text)
+	return strings.Replace(l.guideCode("berth run -d NAME"), "…", "--upload . --image IMAGE ", 1) + l.guideCode("`"+text)
 }
 
-// submit runs the command "berth job submit" with which a piece of shell code ends. The job gets another name, the
+// submit runs the command "berth run -d" with which a piece of shell code ends. The job gets another name, the
 // size and the image of the lab, and further flags, which override those of the command. dir stands for ".".
 func (l *lab) submit(name, dir, code string, flags ...string) {
 	l.Helper()
-	_, line, _ := strings.Cut(toLabSize.Replace(code), "berth job submit ")
+	_, line, _ := strings.Cut(toLabSize.Replace(code), "berth run -d ")
 	out, err := exec.CommandContext(l.Context(), "sh", "-c", `printf '\0%s' `+line).Output()
 	l.must(err)
 	args := strings.Split(string(out), "\x00")[2:] // without the name
 	args[slices.Index(args, ".")] = dir
 	args = slices.Insert(args, slices.Index(args, "--"), append([]string{"--image", torch.Name, "--storage", "1GiB"}, flags...)...)
-	l.berth(append([]string{"job", "submit", name}, args...)...)
+	l.berth(append([]string{"run", "-d", name}, args...)...)
 	l.Cleanup(func() { // a job that hangs would keep its GPUs from the next test
 		if l.Failed() {
 			_, _ = l.server().Berth(context.Background(), "job", "cancel", name)

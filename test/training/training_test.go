@@ -35,7 +35,7 @@ func TestTraining(t *testing.T) {
 // with the third epoch, and must end with the same loss as on one host.
 func testLostHost(l *lab) {
 	l.submit("alone", examples,
-		"berth job submit alone --gpus 2 --upload . -- torchrun --standalone --nproc_per_node 4 train.py --checkpoints /workspace/checkpoints")
+		"berth run -d alone --gpus 2 --upload . -- torchrun --standalone --nproc_per_node 4 train.py --checkpoints /workspace/checkpoints")
 	want := l.lastLoss(l.waitForSuccess("alone"))
 
 	pipe := l.blockCheckpoint("train/epoch-3.partial")

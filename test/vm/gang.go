@@ -34,7 +34,7 @@ sed -i '/^\[rdma\]/,/^workspaces/ s/^workspaces = \[\]/workspaces = ["default"]/
 // gangTimeout limits each wait of the steps for gangs. On a busy machine, the start of a gang has taken 3 minutes.
 const gangTimeout = 6 * minute
 
-// gangOptions are the options of "berth job submit" for a small gang.
+// gangOptions are the options of "berth run -d" for a small gang.
 const gangOptions = "--members 2 --image demo:latest --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB"
 
 func configureSharesAndRDMA(ctx context.Context, h *hostTest) error {
@@ -51,7 +51,7 @@ func configureSharesAndRDMA(ctx context.Context, h *hostTest) error {
 
 // startGang checks the network of a gang on the kernel of the host, and within the restrictions of berthd's unit.
 func startGang(ctx context.Context, h *hostTest) error {
-	if _, err := h.sh(ctx, "berth job submit pair %s --share first --share second -- sleep 3600", gangOptions); err != nil {
+	if _, err := h.sh(ctx, "berth run -d pair %s --share first --share second -- sleep 3600", gangOptions); err != nil {
 		return err
 	}
 	for rank := range 2 {
@@ -115,7 +115,7 @@ echo $(grep -l 'devices rdma_cm uverbs0 memlock unlimited' /root/rdma-? | xargs 
 // checkNoRDMA checks a gang of a workspace that isn't trusted.
 func checkNoRDMA(ctx context.Context, h *hostTest) error {
 	const look = `echo has $(ls -d /dev/infiniband /sys/class/net/rdma* 2>/dev/null) nothing`
-	if _, err := h.sh(ctx, "berth workspace create guest; berth job submit guests --workspace guest %s -- sh -c %s", gangOptions, quote(look)); err != nil {
+	if _, err := h.sh(ctx, "berth workspace create guest; berth run -d guests --workspace guest %s -- sh -c %s", gangOptions, quote(look)); err != nil {
 		return err
 	}
 	return h.eventually(ctx, gangTimeout, "has nothing", "berth logs guests-1 --workspace guest")

@@ -21,7 +21,7 @@ cp /etc/berth/berthd.toml /root/berthd.toml
 printf '[[share]]\nname = "data"\npath = "/srv/data"\n' >> /etc/berth/berthd.toml
 systemctl restart berthd
 timeout 60 bash -c 'until berth share ls -o name | grep -q data; do sleep 0.5; done'
-berth instance create reader --template demo --share data --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB --wait --timeout 120s`
+berth up reader --template demo --share data --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB --timeout 120s`
 	if _, err := h.sh(ctx, "%s", start); err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ cat > /root/hog.json <<E
 E
 berth template create -f /root/demo.json
 berth template create -f /root/hog.json`,
-		"berth instance create box --template demo --gpus 1 --gpu-type a100 --cpus 1 --memory 256MiB --storage 64MiB --wait --timeout 60s",
+		"berth up box --template demo --gpus 1 --gpu-type a100 --cpus 1 --memory 256MiB --storage 64MiB --timeout 60s",
 	} {
 		if _, err := h.sh(ctx, "%s", script); err != nil {
 			return err
@@ -179,7 +179,7 @@ func daemonReload(ctx context.Context, h *hostTest) error {
 }
 
 func outOfMemory(ctx context.Context, h *hostTest) error {
-	if _, err := h.sh(ctx, "berth instance create hog --template hog --memory 64MiB --storage 64MiB"); err != nil {
+	if _, err := h.sh(ctx, "berth run -d hog --template hog --memory 64MiB --storage 64MiB"); err != nil {
 		return err
 	}
 	if err := h.eventually(ctx, minute, "oom_killed", "berth instance get hog -o json"); err != nil {
@@ -190,7 +190,7 @@ func outOfMemory(ctx context.Context, h *hostTest) error {
 }
 
 func repairVolume(ctx context.Context, h *hostTest) error {
-	const script = `berth instance create hurt --template demo --cpus 0.5 --memory 64MiB --storage 64MiB --storage-policy delete --wait --timeout 60s
+	const script = `berth up hurt --template demo --cpus 0.5 --memory 64MiB --storage 64MiB --storage-policy delete --timeout 60s
 image=$(ls /var/lib/berth/volumes/images/*.img | tail -n 1) # ids sort by time
 berth stop hurt --wait
 timeout 60 bash -c "while losetup -j $image | grep -q .; do sleep 0.3; done"
@@ -413,7 +413,7 @@ cat > /root/page.json <<E
 {"name": "page", "image": "demo:latest", "kind": "interactive", "command": ["/bin/sh", "-c", "echo berth > /index.html; exec httpd -f -p 80 -h /"], "ports": [{"name": "page", "number": "80", "protocol": "HTTP", "publish": true}]}
 E
 berth template create -f /root/page.json
-berth instance create page --template page --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB --wait --timeout 60s`
+berth up page --template page --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB --timeout 60s`
 	if _, err := h.sh(ctx, "%s", start); err != nil {
 		return err
 	}

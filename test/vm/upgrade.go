@@ -54,7 +54,7 @@ func startNotebooks(ctx context.Context, c *cluster) error {
 		return err
 	}
 	for _, name := range notebooks {
-		if _, err := h.sh(ctx, "berth instance create %s --template notebook --gpus 1 --cpus 1 --memory 384MiB --storage 128MiB", name); err != nil {
+		if _, err := h.sh(ctx, "berth up -d %s --template notebook --gpus 1 --cpus 1 --memory 384MiB --storage 128MiB", name); err != nil {
 			return err
 		}
 	}

@@ -189,7 +189,7 @@ func pressDemoButtons(p *page, demo *lab.Lab) {
 
 // visitGang finds a gang in the lists, goes to its members, and stops the whole gang.
 func visitGang(p *page, demo *lab.Lab) {
-	berth := exec.Command(daemon.Binary("berth"), strings.Fields("job submit ddp --members 3 --gpus 0 --image python:3.12 -- torchrun train.py")...)
+	berth := exec.Command(daemon.Binary("berth"), strings.Fields("run -d ddp --members 3 --gpus 0 --image python:3.12 -- torchrun train.py")...)
 	berth.Env = append([]string{"HOME=" + p.t.TempDir()}, demo.Env...)
 	if out, err := berth.CombinedOutput(); err != nil {
 		p.t.Fatalf("submit a gang: %v: %s", err, out)

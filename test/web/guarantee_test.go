@@ -26,7 +26,7 @@ func TestLentGPUs(t *testing.T) {
 	p.do("the list", browser.SeeText("on lent GPUs"))
 	p.do("the instance", browser.ClickText("nb"), browser.SeeText("On lent GPUs: may be stopped"))
 
-	d.Run("instance", "create", "paper", "-w", "vision", "-t", "demo", "--gpus", "8", "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB")
+	d.Run("up", "-d", "paper", "-w", "vision", "-t", "demo", "--gpus", "8", "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB")
 	p.do("the warning", browser.SeeText("another workspace needs its guaranteed GPUs; its files are kept"))
 	d.Kill()
 	d.Up()

@@ -123,12 +123,12 @@ func TestMoreMemory(t *testing.T) {
 	d.Prepare()
 	d.Run("price", "set", "cpu", "10")
 	d.Run("workspace", "set", "default", "--spending-limit", "15")
-	d.Run("job", "submit", "train", "--image", daemon.ImageName, "--cpus", "1", "--memory", "128MiB", "--storage", "16MiB", "--",
+	d.Run("run", "-d", "train", "--image", daemon.ImageName, "--cpus", "1", "--memory", "128MiB", "--storage", "16MiB", "--",
 		"echo started >>/workspace/log; dd if=/dev/zero of=/dev/null bs=170M count=1 || exit 3; echo done after $(wc -l </workspace/log) starts; sleep 1000")
 	inst := d.WaitStatus("train", model.StatusFailed, model.ReasonChildOOM)
 	p := newPage(t, d)
 	p.signIn(d.Client, "instances/"+inst.ID)
-	p.do("the advice", browser.SeeText("berth job submit train --again --memory 256MiB"))
+	p.do("the advice", browser.SeeText("berth start train --memory 256MiB"))
 	p.do("the button", browser.ClickText("Start again with 256 MiB of memory"), browser.SeeText("done after 2 starts"))
 	p.do("the end by the budget", browser.SeeText("the spending limit of workspace default is used up"), browser.SeeText("workspace set default --spending-limit"))
 

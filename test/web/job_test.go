@@ -46,7 +46,7 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 	if err := os.CopyFS(dir, fstest.MapFS{"t.sh": {Data: []byte(script)}}); err != nil {
 		t.Fatal(err)
 	}
-	d.Run("job", "submit", "grid", "--sweep", "lr=1,2", "--sweep", "wd=5,7", "--upload", dir, "--image", daemon.ImageName,
+	d.Run("run", "-d", "grid", "--sweep", "lr=1,2", "--sweep", "wd=5,7", "--upload", dir, "--image", daemon.ImageName,
 		"--cpus", "0.25", "--memory", "128MiB", "--storage", "64MiB", "--stop-grace", "1s", "--", "sh", "t.sh", "{lr}", "{wd}")
 	rules, err := os.ReadFile("../../web/node_modules/axe-core/axe.min.js")
 	if err != nil {
@@ -90,7 +90,7 @@ func (p *page) checkAgain(mary *client.Client, rules string) {
 		browser.WaitFor(`!document.body.innerText.match(/t\.sh|val loss|Again with|Download/)`))
 
 	p.do("again with other values", browser.ClickText("Again with…"), setValue(`input[name="sweep.lr"]`, "3"), setValue(`input[name="sweep.wd"]`, "1"),
-		browser.SeeText("berth job again grid --sweep lr=3 --sweep wd=1"), browser.ClickText("Start 1 run"), browser.SeeText("Best: val loss 3.100"))
+		browser.SeeText("berth run -d --like grid --sweep lr=3 --sweep wd=1"), browser.ClickText("Start 1 run"), browser.SeeText("Best: val loss 3.100"))
 	p.do("a member is a job", browser.ClickText("run 0"), browser.SeeText("sh t.sh 3 1"), browser.SeeText("model.txt"), browser.See(".metric-curves path"))
 	p.checkAccessibility("the job", rules)
 	for _, lr := range []string{"4", "5"} { // the second job gets its code from a single job, which has unpacked the code already
@@ -108,7 +108,7 @@ func TestResultsAfterHandOver(t *testing.T) {
 	d.Up()
 	d.Prepare()
 	mary := d.As("mary", model.RoleMember)
-	d.Run("job", "submit", "train", "--image", daemon.ImageName, "--wait", "--", "sh", "-c", "echo weights > $BERTH_RESULTS/best.pt")
+	d.Run("run", "train", "--image", daemon.ImageName, "--", "sh", "-c", "echo weights > $BERTH_RESULTS/best.pt")
 	d.Run("instance", "give", "train", "--to", "mary")
 
 	p := newPage(t, d)

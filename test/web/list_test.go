@@ -44,8 +44,8 @@ func TestLists(t *testing.T) {
 		browser.ClickText("Delete nb"), browser.SeeText("Nothing matches the filters"))
 	d.WaitFor("nb", "deleted")
 
-	d.Run("job", "submit", "first", "--after", "other:any", "--image", daemon.ImageName, "--", "true")
-	d.Run("job", "submit", "second", "--after", "first", "--image", daemon.ImageName, "--", "true")
+	d.Run("run", "-d", "first", "--after", "other:any", "--image", daemon.ImageName, "--", "true")
+	d.Run("run", "-d", "second", "--after", "first", "--image", daemon.ImageName, "--", "true")
 	p.do("jobs that wait for others", browser.Open(p.address("jobs")), browser.SeeText("it waits until other has ended"),
 		browser.ClickText("second"), browser.SeeText("(must succeed; waiting)"))
 	d.Run("job", "cancel", "first")

@@ -1,6 +1,7 @@
 // Commands of the command line that do the same as the page.
 import { findWorkspace, openWorkspaces } from "./me";
 import type { Instance } from "./model";
+import { session } from "./session";
 
 /** Returns a text as one word of a shell. */
 export const quote = (text: string) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
@@ -11,15 +12,18 @@ export function workspaceOption(workspace: string): string {
   return found?.default && openWorkspaces().length === 1 ? "" : `-w ${quote(found?.slug ?? workspace)}`;
 }
 
+/** Returns the name of an instance in a command. A name alone means an instance of the user, so that of a colleague has its owner. */
+export const refOf = ({ name, owner }: Pick<Instance, "name" | "owner">) => (owner === session.value?.user ? name : `${owner}/${name}`);
+
 /** Returns a command about an instance, such as berth("logs", nb, "-f"). */
 export const berth = (verb: string, instance: Instance, rest = "") =>
-  ["berth", verb, quote(instance.name), rest, workspaceOption(instance.workspace)].filter(Boolean).join(" ");
+  ["berth", verb, quote(refOf(instance)), rest, workspaceOption(instance.workspace)].filter(Boolean).join(" ");
 
 /** Returns the command that starts the shell of a container: bash if the image has bash, otherwise sh. */
 export const shellCommand = (...args: string[]) => ["/.berth/helper", "sh", ...args];
 
 /** The commands that depend on a workspace. A test of the command line compares the list with the real commands. */
-const workspaceCommands = "audit cp down events exec explain image instance job key ledger logs ls member placement port-forward project ps restart rm run runs secret set share shell ssh ssh-config ssh-key start stop top ui up usage volume workspace".split(" ");
+const workspaceCommands = "audit cp events exec explain image instance job key ledger logs ls member placement port-forward project ps restart rm run runs secret set share shell ssh ssh-config ssh-key start stop top ui up usage volume workspace".split(" ");
 
 /** Adds the workspace of an object to the commands in a message of the server about this object. */
 export function withWorkspace(workspace: string | undefined, message: string | undefined): string {
@@ -28,3 +32,12 @@ export function withWorkspace(workspace: string | undefined, message: string | u
     option && workspaceCommands.includes(word) ? `berth ${option} ` : program,
   );
 }
+
+/** Completes the commands in a message of the server about an instance: with its workspace, and with the owner of a colleague's instance. */
+export const about = (instance: Pick<Instance, "name" | "owner"> & { workspace?: string }, text: string | undefined) =>
+  withWorkspace(
+    instance.workspace,
+    text?.replace(/\b(berth (?:instance |job )?[a-z-]+ )([\w-]+)(?![\w/-])/g, (command, words: string, name: string) =>
+      name === instance.name ? words + quote(refOf(instance)) : command,
+    ),
+  );

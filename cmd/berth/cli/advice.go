@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 
+	"berth/model"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -98,6 +100,11 @@ func rewriteCommands(root *cobra.Command, text string, program func(scope Scope,
 // after "berth", because commands such as exec take no flags after their arguments. BERTH_WORKSPACE and BERTH_CONTEXT
 // become flags too, because people often set these variables for a single command.
 func (a *App) completeCommands(text string) string {
+	for _, ref := range a.arguments { // advice about anna/train must not lead to the user's own train
+		if owner, name := model.SplitOwnedRef(ref); owner != "" && name != "" && strings.Contains(text, "berth ") {
+			text = addOwner(owner, name, text)
+		}
+	}
 	return rewriteCommands(a.root, text, func(scope Scope, hasWorkspace bool) string {
 		if scope == ScopeHost {
 			return "berth"
@@ -148,6 +155,39 @@ func (n *NameResolver) InWorkspace(workspaceID, text string) string {
 			return "berth"
 		}
 		return "berth -w " + LocalQuote(slug)
+	})
+}
+
+// About is InWorkspace for a text about an instance. For the instance of a colleague, the commands get the owner too,
+// because the name alone may mean an instance of the user.
+func (n *NameResolver) About(inst *model.Instance, text string) string {
+	return n.InWorkspace(inst.Workspace, n.WithOwner(inst.Owner, inst.JobName(), text))
+}
+
+// WithOwner replaces a name by OWNER/NAME in the commands of a text, unless the user is the owner.
+func (n *NameResolver) WithOwner(owner, name, text string) string {
+	if owner == "" || name == "" || !strings.Contains(text, "berth ") || !strings.Contains(text, name) {
+		return text
+	}
+	if n.user == "" {
+		me, err := n.cl.Identity(n.ctx)
+		if err != nil {
+			return text
+		}
+		n.user = me.User
+	}
+	if n.user == owner {
+		return text
+	}
+	return addOwner(owner, name, text)
+}
+
+// addOwner replaces a name by OWNER/NAME in the commands of a text.
+func addOwner(owner, name, text string) string {
+	argument := regexp.MustCompile(`\b(berth (?:(?:instance |job |volume )?[a-z]+(?: -f)?|job ls --array) )(` + regexp.QuoteMeta(name) + `(?:[-_]\d+)?)($|[^\w/-])`)
+	return argument.ReplaceAllStringFunc(text, func(command string) string {
+		m := argument.FindStringSubmatch(command)
+		return m[1] + LocalQuote(model.OwnedRef(owner, m[2])) + m[3]
 	})
 }
 

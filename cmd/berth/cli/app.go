@@ -36,6 +36,15 @@ type App struct {
 	request      *input.Document // the file that ReadRequest has read; nil: none
 	root         *cobra.Command
 	args         []string // the command line, without the name of the program
+	arguments    []string // of the command, if they are names of instances
+}
+
+// WithOutputAsNotes returns an App that writes its results to standard error, for a step before the result of a command.
+func (a *App) WithOutputAsNotes() *App {
+	notes, printer := *a, *a.Printer
+	printer.Stdout, printer.Format = a.Stderr, "table"
+	notes.Printer = &printer
+	return &notes
 }
 
 // client connects to the daemon that the flags name, or else the environment, or else the current context (a saved

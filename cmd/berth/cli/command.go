@@ -70,6 +70,8 @@ func helpOrUnknown(c *cobra.Command, args []string) error {
 	c.SuggestionsMinimumDistance = 2
 	if usual := cmp.Or(foreignCommands[args[0]], SlurmCommands[args[0]]); usual != "" && !c.HasParent() {
 		hint = "use " + usual
+	} else if usual := formerCommands[c.Name()+" "+args[0]]; usual != "" {
+		hint = "use " + usual
 	} else if near := c.SuggestionsFor(args[0]); len(near) > 0 {
 		hint = "did you mean " + strings.Join(near, " or ") + "?"
 	}

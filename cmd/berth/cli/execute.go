@@ -35,7 +35,12 @@ func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args
 	root.Args, root.RunE = cobra.ArbitraryArgs, helpOrUnknown
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.CompletionOptions = cobra.CompletionOptions{DisableDefaultCmd: true}
-	root.PersistentPreRunE = func(c *cobra.Command, _ []string) error { return a.checkOutputFormat(c) }
+	root.PersistentPreRunE = func(c *cobra.Command, arguments []string) error {
+		if names := argumentsOf(c); len(names) > 0 && (strings.HasPrefix(names[0], "NAME") || strings.HasPrefix(names[0], "INSTANCE")) {
+			a.arguments = arguments
+		}
+		return a.checkOutputFormat(c)
+	}
 	root.SetFlagErrorFunc(flagError)
 	a.addOutputFlags(root)
 	root.SetGlobalNormalizationFunc(normalizeFlag)
@@ -56,8 +61,8 @@ func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args
 	return exitCode(err)
 }
 
-// endSignals returns the signals that cancel a command. SIGHUP means that the terminal was closed: berth run -it must
-// then stop its instance, which costs money. Under nohup, SIGHUP stays ignored.
+// endSignals returns the signals that cancel a command. SIGHUP means that the terminal was closed.
+// Under nohup, SIGHUP stays ignored.
 func endSignals() []os.Signal {
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) {

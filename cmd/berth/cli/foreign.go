@@ -11,20 +11,38 @@ import (
 // foreignCommands maps commands of docker, kubectl and similar programs to the commands of
 // berth with the same purpose. SlurmCommands has the commands of Slurm.
 var foreignCommands = map[string]string{
-	"apply": "berth instance create -f FILE", "attach": "berth logs -f NAME", "build": "berth image import FILE, after docker build and docker save",
+	"again": againHint, "rerun": againHint, "retry": againHint, "down": "berth stop NAME", "apply": "berth up -f FILE",
+	"attach": "berth logs -f NAME", "build": "setup: in berth.yaml (see berth up --help), or berth image save NAME IMAGE",
 	"cancel": "berth job cancel NAME", "commit": "berth image save NAME IMAGE", "connect": "berth shell NAME",
-	"cost": "berth usage", "create": "berth instance create NAME", "delete": "berth rm NAME", "describe": "berth instance get NAME",
+	"cost": "berth usage", "create": "berth up NAME", "delete": "berth rm NAME", "describe": "berth instance get NAME",
 	"enter": "berth shell NAME", "env": "berth instance get NAME", "forward": "berth port-forward NAME PORT", "get": "berth instance get NAME",
 	"history": "berth runs ls", "images": "berth image ls", "import": "berth image import FILE", "info": "berth status",
-	"inspect": "berth instance get NAME", "kill": "berth stop NAME", "launch": "berth instance create NAME", "list": "berth ps",
+	"inspect": "berth instance get NAME", "kill": "berth stop NAME", "launch": "berth up NAME", "list": "berth ps",
 	"load": "berth image import FILE", "nodes": "berth node ls", "nvidia-smi": "berth top",
 	"open": "berth instance access NAME", "pause": "berth stop NAME", "port": "berth instance access NAME", "pull": "berth image pull NAME",
 	"push": "berth image import FILE, on a host with the image's archive", "quota": "berth workspace usage",
-	"resume": "berth start NAME", "rmi": "berth image rm NAME", "stats": "berth top", "submit": "berth job submit NAME",
+	"resume": "berth start NAME", "rmi": "berth image rm NAME", "stats": "berth top", "submit": "berth run NAME -- COMMAND",
 	"give": giveHint, "transfer": giveHint, "handover": giveHint, "hand-over": giveHint, "chown": giveHint,
 	"update": "berth set NAME --memory SIZE", "rename": "berth set NAME --name NEW",
 	"wait": "berth instance wait NAME, or berth job wait NAME", "why": "berth explain NAME",
 }
+
+// formerCommands maps subcommands that people guess to the commands with their purpose.
+var formerCommands = map[string]string{
+	"job submit": "berth run -d NAME -- COMMAND", "job create": "berth run -d NAME -- COMMAND", "job run": "berth run NAME -- COMMAND",
+	"job again": againHint, "job start": "berth start NAME", "instance create": "berth up NAME", "instance new": "berth up NAME",
+}
+
+const againHint = "berth start NAME to repeat a job with its files, or berth run --like NAME for a new job with its code"
+
+// commandFlags maps the flags that people guess for berth run and berth up to hints.
+var commandFlags = map[string]string{
+	"i": shellHint, "interactive": shellHint, "tty": shellHint, "again": "use " + againHint,
+	"rm":   "a job that has ended holds no GPU and doesn't block its name; --lifetime deletes it after a time",
+	"wait": "the command waits unless you add -d", "logs": "berth run shows the output unless you add -d",
+}
+
+const shellHint = "for a shell, use berth up NAME --image IMAGE, and then berth shell NAME"
 
 // foreignFlags maps flags of docker and similar programs, without the hyphens, to hints about the equivalent in berth.
 var foreignFlags = map[string]string{
@@ -43,8 +61,11 @@ const volumeHint = "the disk of an instance keeps its files; berth cp FILE INSTA
 // flagSynonyms maps short or singular names of flags to the names in the help.
 var flagSynonyms = map[string]string{"gpu": "gpus", "cpu": "cpus", "mem": "memory", "disk": "storage", "port": "ports", "publish": "ports"}
 
+// FlagName returns the name in the help for a flag or one of its synonyms.
+func FlagName(name string) string { return cmp.Or(flagSynonyms[name], name) }
+
 func normalizeFlag(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-	return pflag.NormalizedName(cmp.Or(flagSynonyms[name], name))
+	return pflag.NormalizedName(FlagName(name))
 }
 
 // flagAliasGroups are groups of names that different commands, or other programs, use for the same thing.

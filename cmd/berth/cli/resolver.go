@@ -25,6 +25,7 @@ type NameResolver struct {
 	owners     map[string]string  // by id of the latest run of an instance
 	queue      []model.QueueEntry // nil: not requested yet
 	current    string             // slug or id of the workspace of the call; empty: not requested yet
+	user       string             // of the call; empty: not requested yet
 
 	mayLackJobs    bool // instances has only the newest jobs
 	singleRequests int  // number of calls of findOlderJob

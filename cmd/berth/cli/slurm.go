@@ -12,9 +12,9 @@ import (
 
 // SlurmCommands maps Slurm's commands to the commands of berth with the same purpose.
 var SlurmCommands = map[string]string{
-	"sacct": "berth job ls", "salloc": "berth run -it IMAGE", "sattach": "berth logs -f NAME", "sbatch": "berth job submit NAME --upload . -- bash SCRIPT",
+	"sacct": "berth job ls", "salloc": "berth up NAME --image IMAGE", "sattach": "berth logs -f NAME", "sbatch": "berth run -d NAME --upload . -- bash SCRIPT",
 	"sbcast": "berth cp FILE NAME:", "scancel": "berth job cancel NAME", "scontrol": "berth job get NAME", "sinfo": "berth node ls",
-	"sprio": "berth explain NAME", "squeue": "berth ps", "sreport": "berth usage", "srun": "berth run IMAGE COMMAND",
+	"sprio": "berth explain NAME", "squeue": "berth ps", "sreport": "berth usage", "srun": "berth run --image IMAGE -- COMMAND",
 	"sshare": "berth usage --fair", "sstat": "berth top --instances",
 }
 
@@ -28,16 +28,16 @@ type SlurmOption struct {
 var SlurmOptions = []SlurmOption{
 	{"--time -t", "use --max-duration 90m for Slurm's 90 or 1:30:00, and --max-duration 36h for 1-12:00:00"},
 	{"--gres --gpus -G --gpus-per-node --gpus-per-task", "use --gpus 2 --gpu-type a100 for Slurm's gpu:a100:2"},
-	{"--job-name -J", "use --name train, or the first argument of berth job submit NAME"},
+	{"--job-name -J", "use --name train, or the first argument of berth run NAME"},
 	{"--output -o --error -e", "berth logs NAME shows the output and the errors"},
 	{"--mem --mem-per-cpu --mem-per-gpu", "use --memory 32GiB for the whole job"},
 	{"--cpus-per-task -c --cpus-per-gpu", "use --cpus 8 for the whole job"},
 	{"--partition -p --constraint -C", "use --on pool=teaching for a partition, and --gpu-type A100,H100 or --gpu-memory 40GiB for GPUs"},
-	{"--nodes -N", "use berth job submit NAME --members 2; GPUs, cores and memory count for each member"},
+	{"--nodes -N", "use berth run NAME --members 2; GPUs, cores and memory count for each member"},
 	{"--ntasks -n --ntasks-per-node", "the command runs once in each member and starts its own processes, such as with torchrun; for mpirun add --launcher"},
 	{"--account -A", "use --workspace TEAM, and --project TITLE for the costs of a project"},
 	{"--mail-type --mail-user", "set a target once for all your jobs: berth notify add mailto:anna@example.org --on ended,failed"},
-	{"--array -a", "use berth job submit NAME --array 0-99%10, with Slurm's syntax; {index} in the command is the index; berth set NAME --max-parallel 4 changes the %10"},
+	{"--array -a", "use berth run NAME --array 0-99%10, with Slurm's syntax; {index} in the command is the index; berth set NAME --max-parallel 4 changes the %10"},
 	{"--dependency -d", "use --after JOB for Slurm's afterok:JOB, and --after JOB:any for afterany:JOB"},
 	{"--qos -q --nice", "use --priority -10 to let others go first, and --preemptible to make way for them"},
 	{"--requeue --no-requeue", "use --failover-after 15m after the loss of a host (gangs have this default), or --retries 3 after any failure"},
@@ -49,9 +49,9 @@ var SlurmOptions = []SlurmOption{
 	{"--begin -b", "a job can't wait for a time, only for another job with --after JOB"},
 	{"--reservation", "no flag is needed: your jobs use your reservation by themselves, and berth reservation ls shows it"},
 	{"--tmp", "use --storage 200GiB"},
-	{"--wrap", "put the command after two hyphens: berth job submit NAME -- COMMAND"},
+	{"--wrap", "put the command after two hyphens: berth run NAME -- COMMAND"},
 	{"--test-only", "use --dry-run"},
-	{"--pty", "use berth run -it IMAGE for a new container, or berth shell NAME for a running job"},
+	{"--pty", "use berth shell NAME, for a new container after berth up NAME --image IMAGE"},
 	{"--container-image", "use --image IMAGE"},
 }
 

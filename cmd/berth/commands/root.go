@@ -41,7 +41,7 @@ Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 4 permission denied, 5 conflict or limit reached, 6 berthd or the cluster is unavailable.`,
 		Example: `  berth status
   berth image import demo.tar
-  berth instance create demo --template demo --gpus 1 --wait
+  berth up demo --template demo --gpus 1
   berth exec demo
   berth instance ls`,
 	}

@@ -2,56 +2,122 @@ package input
 
 import (
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
 
 // Setting is a key of a file with settings, such as "gpus: 1".
 type Setting struct {
-	Name   string
-	Values []string // a single value, the items of a list, or NAME=VALUE for each key of an object
-	Place  string   // for errors, such as berth.yaml:3
+	Name  string
+	Place string // for errors, such as berth.yaml:3
+
+	in    *Document
+	value *yaml.Node
 }
 
-// ReadSettings reads a YAML file whose keys have simple values, lists or objects of simple values.
+// ReadSettings reads the keys of a YAML file.
 func ReadSettings(name string, text []byte) ([]Setting, error) {
 	d := &Document{name: name}
 	if err := d.parse(text); err != nil {
 		return nil, err
 	}
-	if d.root.Kind != yaml.MappingNode {
-		return nil, d.errorf(d.root, "", "here must be settings, such as gpus: 1")
+	return Setting{in: d, value: d.root}.Settings()
+}
+
+// IsObject reports whether the value has keys.
+func (s Setting) IsObject() bool { return s.value.Kind == yaml.MappingNode }
+
+// IsList reports whether the value is a list.
+func (s Setting) IsList() bool { return s.value.Kind == yaml.SequenceNode }
+
+// Settings returns the keys of an object. The keys that "<<: *other" brings come first, unless the object has them too.
+func (s Setting) Settings() ([]Setting, error) {
+	if s.in.nodes += len(s.value.Content); s.in.nodes > maxNodes {
+		return nil, s.in.errorf(s.value, s.Name, "the file is too large, or its aliases contain each other")
 	}
-	var settings []Setting
-	for i := 0; i+1 < len(d.root.Content); i += 2 {
-		key, value := d.root.Content[i], d.root.Content[i+1]
-		texts, err := d.textsOf(key.Value, value)
+	if !s.IsObject() {
+		return nil, s.in.errorf(s.value, s.Name, "here must be settings, such as gpus: 1")
+	}
+	var own, merged []Setting
+	for pair := range slices.Chunk(s.value.Content, 2) {
+		key := Setting{pair[0].Value, fmt.Sprintf("%s:%d", s.in.name, pair[0].Line), s.in, resolveAlias(pair[1])}
+		var err error
+		switch {
+		case pair[0].Tag == "!!merge":
+			merged, err = key.Settings()
+		case slices.ContainsFunc(own, key.hasSameName):
+			err = s.in.errorf(pair[0], key.Name, "is there twice: leave one out")
+		default:
+			own = append(own, key)
+		}
 		if err != nil {
 			return nil, err
 		}
-		settings = append(settings, Setting{key.Value, texts, fmt.Sprintf("%s:%d", name, key.Line)})
 	}
-	return settings, nil
+	return append(slices.DeleteFunc(merged, func(key Setting) bool { return slices.ContainsFunc(own, key.hasSameName) }), own...), nil
 }
 
-// textsOf returns the values of a key as written in the file.
-func (d *Document) textsOf(key string, n *yaml.Node) (texts []string, err error) {
+func (s Setting) hasSameName(other Setting) bool { return s.Name == other.Name }
+
+func resolveAlias(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
-		n = n.Alias
+		return n.Alias
 	}
-	if n.Kind == yaml.ScalarNode {
-		return []string{n.Value}, nil
+	return n
+}
+
+// Values returns a single value, the items of a list, or NAME=VALUE for each key of an object, as written in the file.
+func (s Setting) Values() (texts []string, err error) {
+	if s.value.Kind == yaml.ScalarNode {
+		return []string{s.value.Value}, nil
 	}
-	for i, item := range n.Content {
-		if item.Kind != yaml.ScalarNode {
-			return nil, d.errorf(item, key, "here must be a simple value, such as a text or a number")
-		}
-		switch {
-		case n.Kind == yaml.SequenceNode:
+	for i, item := range s.value.Content {
+		switch item = resolveAlias(item); {
+		case item.Kind != yaml.ScalarNode:
+			return nil, s.in.errorf(item, s.Name, "here must be a simple value, such as a text or a number; put a text with braces in quotes")
+		case s.IsList():
 			texts = append(texts, item.Value)
 		case i%2 == 1: // in a mapping, keys and values alternate
-			texts = append(texts, n.Content[i-1].Value+"="+item.Value)
+			texts = append(texts, s.value.Content[i-1].Value+"="+item.Value)
 		}
 	}
 	return texts, nil
+}
+
+// Items returns the items of a list as written in the file. An item that is a list or an object becomes JSON.
+func (s Setting) Items() (texts []string) {
+	for _, item := range s.value.Content {
+		if item = resolveAlias(item); item.Kind == yaml.ScalarNode {
+			texts = append(texts, item.Value)
+		} else {
+			texts = append(texts, jsonText(item))
+		}
+	}
+	return texts
+}
+
+// jsonText returns a value as JSON without blanks. Numbers stay as they are written.
+func jsonText(n *yaml.Node) string {
+	var items []string
+	for i, item := range n.Content {
+		if n.Kind == yaml.SequenceNode {
+			items = append(items, jsonText(item))
+		} else if i%2 == 1 {
+			items = append(items, strconv.Quote(n.Content[i-1].Value)+":"+jsonText(item))
+		}
+	}
+	switch {
+	case n.Kind == yaml.SequenceNode:
+		return "[" + strings.Join(items, ",") + "]"
+	case n.Kind == yaml.MappingNode:
+		return "{" + strings.Join(items, ",") + "}"
+	case n.Kind == yaml.AliasNode && n.Alias.Kind == yaml.ScalarNode:
+		return jsonText(n.Alias)
+	case n.Tag == "!!str":
+		return strconv.Quote(n.Value)
+	}
+	return n.Value
 }

@@ -112,7 +112,7 @@ func projectCreateCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create TITLE",
 		Short: "Create a project",
-		Long: `Creates a project. To add an instance to a project, use berth instance create
+		Long: `Creates a project. To add an instance to a project, use berth up
 --project. berth usage --by project shows the costs of each project.`,
 		Example:           `  berth project create speech --description "all that listens" -w vision`,
 		ValidArgsFunction: cobra.NoFileCompletions,

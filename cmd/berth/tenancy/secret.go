@@ -61,7 +61,7 @@ all members can.`,
 		Example: `  berth secret set HF_TOKEN
   berth secret set WANDB_API_KEY <key.txt
   berth secret set S3_KEY --from-file s3.key --shared
-  berth instance create nb -t jupyter-notebook --secret HF_TOKEN`,
+  berth up nb -t jupyter-notebook --secret HF_TOKEN`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 			if name, _, hasValue := strings.Cut(args[0], "="); hasValue {
 				return cli.Usagef("other users can see a value on the command line: "+

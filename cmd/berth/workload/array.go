@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -24,19 +25,16 @@ type arrayFlags struct {
 	budget  model.Optional[int64]
 }
 
-const arrayHelp = `--array and --sweep create an array: one job with many members, NAME_0, NAME_1, ….
---array takes indexes as in Slurm: 0-99, 1,3,7 or 0-20:5, and %10 at the end lets at
-most 10 members run at a time. --sweep makes a member for each combination of values;
-with --array too, each combination runs for each index. {index} and the names of the
-sweep, such as {lr}, are replaced in the command and the environment. Members also get
-$BERTH_ARRAY_INDEX and variables such as $BERTH_SWEEP_LR. --dry-run shows the price,
-and --budget is the sum at which the array ends. The exit code of an array is the
-highest exit code of its failed members.`
+const arrayHelp = `--sweep and --array create an array: one job with many members, NAME_0, NAME_1, ….
+--sweep makes a member for each combination of values, which can be ranges: 1..5,
+0..1:0.25, 1e-5..1e-2:x10. --array takes indexes as in Slurm: 0-99, 1,3,7 or 0-20:5, and
+%10 at the end lets at most 10 members run at a time. {index} and the names of the sweep,
+such as {lr}, are replaced in the command and the environment.`
 
 func (f *arrayFlags) addFlags(c *cobra.Command) {
 	c.Flags().Var(quantity.TextFlag(&f.indexes), "array", "create an array with a member for each index, such as 0-99%10")
 	c.Flags().Var(quantity.ListFlag(&f.sweep, parseSweep), "sweep",
-		`create an array with a member for each value, such as lr=0.1,0.01 (\, is a comma in a value); can be repeated`)
+		`create an array with a member for each value, such as lr=0.1,0.01 or seed=1..5 (\, is a comma in a value); can be repeated`)
 	addBudgetFlag(c, &f.budget)
 }
 
@@ -44,35 +42,44 @@ func addBudgetFlag(c *cobra.Command, budget *model.Optional[int64]) {
 	c.Flags().Var(quantity.MoneyLimitFlag(budget), "budget", "of an array: the most that all members together may cost, in USD")
 }
 
-// parseSweep parses NAME=VALUE,VALUE.
-func parseSweep(text string) ([]model.SweepParameter, error) {
-	const comma = "\x00" // no argument contains a zero byte
-	name, list, _ := strings.Cut(text, "=")
-	values := strings.Split(strings.ReplaceAll(list, `\,`, comma), ",")
-	if slices.Contains(values, "") {
-		return nil, errors.New("must be a name and values that aren't empty, such as lr=0.1,0.01")
-	}
-	return []model.SweepParameter{{Name: name, Values: output.Map(values, func(v string) string { return strings.ReplaceAll(v, comma, ",") })}}, nil
-}
-
-// mergeInto adds the flags to a request. An invalid array is refused here, before files are uploaded.
-func (f *arrayFlags) mergeInto(r *model.CreateInstanceRequest, followsLogs bool) error {
+// mergeInto adds the flags to a request.
+func (f *arrayFlags) mergeInto(r *model.CreateInstanceRequest) {
 	if f.budget.Set {
 		r.Budget = f.budget.Value
 	}
-	if f.indexes != nil || f.sweep != nil {
-		r.JobArray = &model.ArraySpec{Indexes: model.TextOf(f.indexes), Sweep: f.sweep}
-	}
-	if r.JobArray == nil {
+	r.JobArray = cmp.Or(f.applyTo(r.JobArray), r.JobArray)
+}
+
+// applyTo returns the spec of an array, changed by the flags; nil: the flags change nothing. old is nil for a single job.
+// A parameter of the flags replaces the old parameter with its name.
+func (f *arrayFlags) applyTo(old *model.ArraySpec) *model.ArraySpec {
+	if f.indexes == nil && f.sweep == nil {
 		return nil
 	}
-	l, err := r.JobArray.Layout()
+	old = cmp.Or(old, &model.ArraySpec{})
+	spec := &model.ArraySpec{Indexes: *cmp.Or(f.indexes, &old.Indexes), Sweep: slices.Clone(old.Sweep)}
+	for _, p := range f.sweep {
+		if at := slices.IndexFunc(old.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name }); at >= 0 {
+			spec.Sweep[at] = p
+		} else {
+			spec.Sweep = append(spec.Sweep, p)
+		}
+	}
+	return spec
+}
+
+// checkArray refuses an invalid array with the names of the flags. spec may be nil.
+func checkArray(spec *model.ArraySpec) error {
+	if spec == nil {
+		return nil
+	}
+	spec, err := spec.WithoutRanges()
+	if err == nil {
+		_, err = spec.Layout()
+	}
 	if err != nil {
 		fieldsToFlags := strings.NewReplacer("job_array.indexes", "--array", "job_array.sweep", "--sweep", "job_array", "the array")
 		return cli.Usagef("%s", fieldsToFlags.Replace(cli.ErrorText(err)))
-	}
-	if followsLogs {
-		return cli.Usagef("--logs can't show all members of an array: use --wait, and berth logs -f %s for one member", model.MemberRef(r.Name, l.Number(0)))
 	}
 	return nil
 }
@@ -142,7 +149,7 @@ func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		return []output.Section{{Label: "Values", IsVerbatim: true, Text: valuesText(i)}}
 	}
 	return []output.Section{
-		{Label: "Members", Text: n.InWorkspace(i.Workspace, fmt.Sprintf("%d: berth job ls --array %s", a.Counts.Total, i.Name))},
+		{Label: "Members", Text: n.About(i, fmt.Sprintf("%d: berth job ls --array %s", a.Counts.Total, i.Name))},
 		{Label: "Indexes", Text: a.Indexes},
 		{Label: "Sweep", IsVerbatim: true, Rows: output.Map(a.Sweep, func(p model.SweepParameter) []string { return []string{p.Name, strings.Join(p.Values, ",")} })},
 		{Label: "Price", Text: arrayPriceText(i)},

@@ -146,10 +146,17 @@ func parseCopyPath(text string) copyPath {
 	}
 	instance, inside, ok := strings.Cut(text, ":")
 	isDrive := platform.IsWindows && len(instance) == 1
-	if !ok || instance == "" || isDrive || strings.ContainsAny(instance, `/.\`) {
+	if !ok || instance == "" || isDrive || strings.ContainsAny(instance, `/.\`) && !isOwnedRef(instance) {
 		return copyPath{path: text}
 	}
 	return copyPath{instance, filepath.ToSlash(inside)}
+}
+
+// isOwnedRef reports whether a text is OWNER/NAME, and no path of this machine.
+func isOwnedRef(text string) bool {
+	owner, name := model.SplitOwnedRef(text)
+	_, err := os.Lstat(owner)
+	return owner != "" && name != "" && err != nil && !strings.ContainsAny(owner, `/\`) && !strings.ContainsAny(name, `.\`)
 }
 
 // expandWildcards replaces local sources such as *.py by their files. The shells of Windows leave that to each program.

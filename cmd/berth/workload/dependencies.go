@@ -11,8 +11,7 @@ import (
 	"berth/model"
 )
 
-// addAfterFlag adds --after. Without the flag *after stays nil, and with the value "none" the list is empty. berth.yaml
-// can't have this option, because the jobs differ from start to start.
+// addAfterFlag adds --after. Without the flag *after stays nil, and with the value "none" the list is empty.
 func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 	hasNone := false
 	c.Flags().Var(quantity.ListFlag(after, func(text string) (more []model.Dependency, err error) {

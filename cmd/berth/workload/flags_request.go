@@ -1,6 +1,9 @@
 package workload
 
 import (
+	"errors"
+	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,28 +13,23 @@ import (
 	"berth/model"
 )
 
-// requestFlags are the flags that describe an instance or a job. They are also the settings of berth.yaml. A request is
-// built from layers: the flags override a file, which overrides the template.
+// requestFlags are the flags that describe an instance or a job. They are also the settings of berth.yaml.
 type requestFlags struct {
 	request   model.CreateInstanceRequest
 	variables variableFlags
 	env       envFlags
 	lifetime  *time.Duration
 	upload    uploadFlags
+	array     arrayFlags
 }
 
+// addFlags adds the flags that instances and jobs share.
 func (r *requestFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&r.request.Name, "name", "", "name, instead of NAME")
+	f.StringVar(&r.request.Name, "name", "", "name of the instance or the job")
 	f.StringVarP(&r.request.Template.Name, "template", "t", "", "template (see berth template ls)")
 	r.variables.addFlags(c)
-	r.addOptions(c)
-}
-
-// addOptions adds all flags but those for the name, the template and its variables.
-func (r *requestFlags) addOptions(c *cobra.Command, except ...string) {
-	f := c.Flags()
-	addOptionFlags(c, &r.request, except...)
+	addOptionFlags(c, &r.request)
 	r.env.addFlags(c)
 	f.Var(quantity.ListFlag(&r.request.Ports, parsePublished), "ports-without-login",
 		"ports that everybody in the network can open at the instance's host, without berth's login: "+
@@ -40,6 +38,33 @@ func (r *requestFlags) addOptions(c *cobra.Command, except ...string) {
 	f.StringVar(&r.request.Description, "description", "", "description")
 	f.Var(quantity.DurationFlag(&r.lifetime), "lifetime", "delete the instance after this time, such as 8h or 7d (see berth instance extend)")
 	r.upload.addFlags(c)
+}
+
+// addJobFlags adds the flags that only jobs have.
+func (r *requestFlags) addJobFlags(c *cobra.Command) {
+	addRetriesFlag(c, &r.request.RestartPolicy)
+	c.Flags().Func("members", "train on several hosts: the `number` of jobs, NAME-0, NAME-1, …, that start and end together", func(text string) (err error) {
+		if r.request.Members, err = strconv.Atoi(text); err != nil || r.request.Members < model.MinGangSize || r.request.Members > model.MaxGangSize {
+			return fmt.Errorf("%q is invalid: a gang has %d to %d members", text, model.MinGangSize, model.MaxGangSize)
+		}
+		return nil
+	})
+	c.Flags().BoolVar(&r.request.HasLauncher, "launcher", false, "with --members: run the command only in NAME-0, which reaches the other members by ssh")
+	r.array.addFlags(c)
+}
+
+func addRetriesFlag(c *cobra.Command, policy *model.RestartRequest) {
+	c.Flags().Func("retries", "largest `number` of restarts after failures, in total; 0: no restart at all", func(text string) error {
+		switch n, err := strconv.Atoi(text); {
+		case err != nil || n < 0:
+			return errors.New(strconv.Quote(text) + " is invalid: use 0 or more")
+		case n == 0:
+			policy.Mode = model.RestartNever
+		default:
+			*policy = model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: &n}
+		}
+		return nil
+	})
 }
 
 // complete adds to the request what depends on this machine: variables, and the time of the deletion.

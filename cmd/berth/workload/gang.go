@@ -14,15 +14,9 @@ import (
 	"berth/model"
 )
 
-const gangHelp = `--members creates a gang for distributed training: the jobs NAME-0, NAME-1, …, which start
-together, and stop together when one fails or is stopped. Each member finds its number in
-$BERTH_RANK (from 0; also $RANK) and the number of members in $BERTH_SIZE (also
-$WORLD_SIZE). --retries restarts all members. In other commands, such as logs, job wait
-and job cancel, NAME stands for the whole gang.
-
-torchrun and accelerate find the other members without flags, and ssh NAME-1 works in
-each member. With --launcher, only NAME-0 runs the command, such as mpirun or deepspeed;
-the other members serve SSH, and end with NAME-0.`
+const gangHelp = `--members trains on several hosts, with a gang: the jobs NAME-0, NAME-1, … start together,
+and stop together when one fails. torchrun and accelerate find the other members without
+flags. With --launcher, only NAME-0 runs the command, such as mpirun or deepspeed.`
 
 // wholeJob returns the whole gang for a member of a gang. An instance without a gang is returned unchanged.
 func wholeJob(ctx context.Context, cl *client.Client, inst *model.Instance) (*model.Instance, error) {

@@ -66,9 +66,9 @@ func followGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.
 	if _, err := cl.InstanceAccess(ctx, gang.ID); model.CodeOf(err) == model.CodeDenied { // refuse now, not once for each member after the wait
 		return err
 	}
-	out := newJobOutput(a, cl, gang, true /* skipsEarlierRuns */)
+	out := newJobOutput(a, cl, gang)
 	defer out.close()
-	out.firstRange = o
+	out.firstAttempt, out.firstRange = gang.Attempts, o
 	out.lines.ShowsTimes = o.Timestamps
 	p := output.NewProgress(a.Stderr)
 	show := followProgress(ctx, a, cl, p)

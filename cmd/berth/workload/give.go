@@ -36,7 +36,7 @@ func volumeGiveCommand(a *cli.App) *cobra.Command {
 	return giveCommand(a, cobra.Command{
 		Short: "Hand the files of a deleted instance over to a colleague",
 		Long: `Hands a detached volume over to another member of the workspace, who can use it with
-berth instance create --volume. Your access ends. The time for which the volume is kept
+berth up --volume. Your access ends. The time for which the volume is kept
 begins again.
 
 All files go along, also logins and tokens in the home directory.`,

@@ -9,8 +9,8 @@ import (
 )
 
 func InstanceCommand(a *cli.App) *cobra.Command {
-	return a.Group("instance", "Manage instances: create, start, stop, inspect", []string{"instances", "inst", "i"}, nil,
-		instanceListCommand(a), instanceGetCommand(a), instanceCreateCommand(a),
+	return a.Group("instance", "Manage instances: list, inspect, hand over", []string{"instances", "inst", "i"}, nil,
+		instanceListCommand(a), instanceGetCommand(a),
 		instanceStartCommand(a), instanceStopCommand(a), instanceRestartCommand(a),
 		instanceRemoveCommand(a), instanceSetCommand(a), instanceGiveCommand(a), instanceExtendCommand(a),
 		instanceKeepCommand(a), instanceAskCommand(a), instanceWaitCommand(a), instanceExplainCommand(a),

@@ -67,32 +67,6 @@ func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cob
 	return &c
 }
 
-func instanceStartCommand(a *cli.App) *cobra.Command {
-	var options client.StartOptions
-	cmd := instanceActionCommand(a, cobra.Command{
-		Use:   "start NAME...",
-		Short: "Start stopped or failed instances",
-		Long: `Starts stopped or failed instances. Running instances are unchanged. If no GPU is
-free, the instance waits in the queue; berth instance explain shows why. If another node
-lets it start much sooner, its volume moves there; --wait shows the progress.
-
---fresh-volume starts with an empty volume. A job gets its uploaded files again. The old
-volume is detached; berth volume ls shows it until its storage policy deletes it. If the
-volume is lost or its node is unreachable, see berth volume restore first.
-
---fresh-root starts with the files of the image, for example after a broken upgrade of
-packages. Everything below the data directory stays. Jobs and gangs always start with the
-files of the image.`,
-		Example: `  berth instance start demo
-  berth instance start demo --wait --timeout 2m`,
-	}, instanceAction{apply: func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
-		return cl.StartInstanceWith(ctx, ref, options)
-	}, targetPhase: "running"})
-	cmd.Flags().BoolVar(&options.FreshVolume, "fresh-volume", false, "start with an empty volume; the old volume is detached")
-	cmd.Flags().BoolVar(&options.FreshRoot, "fresh-root", false, "start with the image's files; the data directory stays")
-	return cmd
-}
-
 func instanceStopCommand(a *cli.App) *cobra.Command {
 	return instanceActionCommand(a, cobra.Command{
 		Use:   "stop NAME...",

@@ -35,23 +35,24 @@ what keeps the run from being stopped. It also shows what will stop a run.`,
 }
 
 func explanationDetail(n *cli.NameResolver, e *model.Explanation) []output.Section {
+	complete := func(text string) string { return n.InWorkspace(e.Workspace, n.WithOwner(e.Owner, e.Name, text)) }
 	sections := []output.Section{
 		{Label: "Name", Text: e.Name},
 		{Label: "Status", Text: string(e.Status)},
 		{Label: "Reason", Text: words.Reason(e.Reason)},
-		{Label: "Message", Text: n.InWorkspace(e.Workspace, e.Message)},
+		{Label: "Message", Text: complete(e.Message)},
 		{Label: "Since", Text: output.Time(e.Since)},
 		{Label: "After", Rows: dependencyRows(e.After)},
 		{Label: "Run", Text: e.Run},
 		{Label: "Phase", Text: string(e.Phase)},
 		{Label: "Rate", Text: priceText(e.Price)},
 		{Label: "Idle", Text: e.Idle},
-		{Label: "Others wait", Text: e.InTheWay},
+		{Label: "Others wait", Text: complete(e.InTheWay)},
 	}
 	if e.Lent {
 		sections = append(sections, output.Section{Label: "Lent", Text: lentText})
 	}
-	sections = slices.Concat(sections, warningSections(n, e.Warnings, e.Workspace), networkSections(e.Network), queueSections(n, e.Queue))
+	sections = slices.Concat(sections, warningSections(e.Warnings, complete), networkSections(e.Network), queueSections(n, e.Queue))
 	if e.Placement != nil {
 		sections = append(sections, output.Section{Label: "Placement", Text: placementText(n, e.Placement)})
 	}

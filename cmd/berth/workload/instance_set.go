@@ -20,10 +20,7 @@ import (
 )
 
 func instanceSetCommand(a *cli.App) *cobra.Command {
-	var change model.UpdateInstanceRequest
-	var description, project *string
-	var after []model.Dependency
-	var env envFlags
+	var flags changeFlags
 	c := &cobra.Command{
 		Use:   "set NAME [flags]",
 		Short: "Change the resources, the time limits or other settings of an instance or a job",
@@ -44,19 +41,14 @@ deletion.`,
   berth instance set train --max-duration 12h
   berth instance set sweep --max-parallel 4
   berth instance set nb --page members --name paper --visitors bob,carl`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
-			change.Description = model.Optional[string]{Set: description != nil, Value: description}
-			change.Project = model.Optional[string]{Set: project != nil, Value: project}
-			if after != nil {
-				change.After = &after
-			}
-			if change.Env, err = env.read(a); err != nil {
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			change, err := flags.request(a)
+			if err != nil {
 				return err
 			}
-			if reflect.ValueOf(change).IsZero() {
+			if reflect.ValueOf(*change).IsZero() {
 				return cli.Usagef("nothing to change: berth instance set --help lists the flags")
 			}
-			implyOneGPU(&change.Resources)
 			inst, err := cl.Instances.Update(c.Context(), args[0], change, 0)
 			if err != nil {
 				return err
@@ -67,17 +59,43 @@ deletion.`,
 			return printChange(a, c, cli.NewNameResolver(c.Context(), cl), inst)
 		}),
 	}
-	f := c.Flags()
+	flags.addFlags(c)
+	return c
+}
+
+// changeFlags are the flags that change an instance.
+type changeFlags struct {
+	change               model.UpdateInstanceRequest
+	description, project *string
+	after                []model.Dependency
+	env                  envFlags
+}
+
+func (s *changeFlags) addFlags(c *cobra.Command) {
+	f, change := c.Flags(), &s.change
 	f.Var(quantity.TextFlag(&change.Name), "name", "new name; the addresses of the instance's pages change with the name")
-	f.Var(quantity.TextFlag(&description), "description", "description")
-	f.Var(quantity.TextFlag(&project), "project", "title or id of the project, or an empty text for none")
+	f.Var(quantity.TextFlag(&s.description), "description", "description")
+	f.Var(quantity.TextFlag(&s.project), "project", "title or id of the project, or an empty text for none")
 	addMaxParallelFlag(c, &change.MaxParallel)
 	addVisitorsFlag(c, &change.Visitors)
-	addAfterFlag(c, &after)
+	addAfterFlag(c, &s.after)
 	addBudgetFlag(c, &change.Budget)
-	env.addFlags(c)
-	addChangeableFlags(c, &change)
-	return c
+	addRetriesFlag(c, &change.RestartPolicy)
+	s.env.addFlags(c)
+	addChangeableFlags(c, change)
+}
+
+// request returns the change that the flags ask for; without flags, the zero value.
+func (s *changeFlags) request(a *cli.App) (_ *model.UpdateInstanceRequest, err error) {
+	change := s.change
+	change.Description = model.Optional[string]{Set: s.description != nil, Value: s.description}
+	change.Project = model.Optional[string]{Set: s.project != nil, Value: s.project}
+	if s.after != nil {
+		change.After = &s.after
+	}
+	implyOneGPU(&change.Resources)
+	change.Env, err = s.env.read(a)
+	return &change, err
 }
 
 func addMaxParallelFlag(c *cobra.Command, members **int) {
@@ -143,7 +161,7 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 		a.PrintLine("  now: %s", strings.Join(now, ", "))
 	}
 	if later := nextStartText(inst); later != "" {
-		a.PrintLine("  at the next start: %s", n.InWorkspace(inst.Workspace, later))
+		a.PrintLine("  at the next start: %s", n.About(inst, later))
 	}
 	return nil
 }

@@ -13,18 +13,18 @@ import (
 func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	inst = awaitScheduler(ctx, cl, inst)
 	n := cli.NewNameResolver(ctx, cl)
-	if err := a.PrintResult(inst, inst.Name, "%s", n.InWorkspace(inst.Workspace, stateText(inst))); err != nil || !a.IsForPeople() {
+	if err := a.PrintResult(inst, inst.Name, "%s", n.About(inst, stateText(inst))); err != nil || !a.IsForPeople() {
 		return err
 	}
 	if price := priceText(inst.Price); price != "" && inst.Desired == model.DesiredRunning {
 		a.PrintLine("  %s", price)
 	}
 	if changes := nextStartText(inst); changes != "" && inst.Desired == model.DesiredRunning && inst.NextRun == "" {
-		a.PrintLine("  at the next start: %s", n.InWorkspace(inst.Workspace, changes))
+		a.PrintLine("  at the next start: %s", n.About(inst, changes))
 	}
 	printQueueLines(ctx, a, cl, inst)
 	for _, line := range accessLines(ctx, cl, inst) {
-		a.PrintLine("  %s", n.InWorkspace(inst.Workspace, line))
+		a.PrintLine("  %s", n.About(inst, line))
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 			{Title: "REASON", Cell: reasonText},
 		}, own, []output.Column[model.Instance]{
 			{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
-			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string { return n.InWorkspace(i.Workspace, i.Message) }},
+			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string { return n.About(i, i.Message) }},
 		}),
 		Detail: func(i *model.Instance) []output.Section { return instanceDetail(n, i) },
 		Notes: func(i *model.Instance) []string {
@@ -132,12 +132,12 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Directory", IsVerbatim: true, Text: i.LocalFolder.Path},
 		{Label: "Status", Text: i.JobStatus()},
 		{Label: "Reason", Text: words.Reason(i.Reason)},
-		{Label: "Message", Text: n.InWorkspace(i.Workspace, i.Message)},
-		{Label: "Others wait", Text: n.InWorkspace(i.Workspace, i.InTheWay)},
+		{Label: "Message", Text: n.About(i, i.Message)},
+		{Label: "Others wait", Text: n.About(i, i.InTheWay)},
 		{Label: "Asked for by", Text: askText(i.Asked)},
 		{Label: "Since", Text: output.Time(i.Since)},
 		{Label: "Desired state", Text: string(i.Desired)},
-		{Label: "Gang", Text: n.InWorkspace(i.Workspace, gangText(i))},
+		{Label: "Gang", Text: n.About(i, gangText(i))},
 		{Label: "After", Rows: dependencyRows(i.After)},
 	}
 	request := []output.Section{
@@ -145,7 +145,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Template", Text: i.Template.Name},
 		{Label: "Variables", IsVerbatim: true, Rows: variableRows(i.Template.Variables)},
 		{Label: "Resources", Text: resourcesText(i.ResourcesInUse())},
-		{Label: "At next start", Text: n.InWorkspace(i.Workspace, nextStartText(i))},
+		{Label: "At next start", Text: n.About(i, nextStartText(i))},
 		{Label: "Idle timeout", Text: idleTimeoutText(i)},
 		{Label: "Storage policy", Text: i.StoragePolicy},
 		{Label: "Restart policy", Text: restartText(i.RestartPolicy)},
@@ -162,7 +162,8 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 	if i.IsGang() {
 		runs = gangSections
 	}
-	return slices.Concat(state, warningSections(n, i.Warnings, i.Workspace), arraySections(n, i), runs(n, i), request, volumeSections(n, i), lifetime)
+	warnings := warningSections(i.Warnings, func(text string) string { return n.About(i, text) })
+	return slices.Concat(state, warnings, arraySections(n, i), runs(n, i), request, volumeSections(n, i), lifetime)
 }
 
 // runSections describe the latest run of an instance.

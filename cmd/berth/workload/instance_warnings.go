@@ -10,12 +10,12 @@ import (
 // berth ends a run or an instance by itself for reasons such as its max duration, its lifetime, a budget or idle GPUs.
 // Some time before, the server adds a model.Warning with the time of the end, and with a fix that prevents the end.
 
-// warningSections describe what ends soon, each with a command that prevents the end.
-func warningSections(n *cli.NameResolver, warnings []model.Warning, workspaceID string) []output.Section {
+// warningSections describe what ends soon, each with a command that prevents the end. complete completes the commands.
+func warningSections(warnings []model.Warning, complete func(text string) string) []output.Section {
 	var sections []output.Section
 	for _, w := range warnings {
-		sections = append(sections, output.Section{Label: "Warning", Text: n.InWorkspace(workspaceID, output.Ending(w.EndsAt, w.Message))},
-			output.Section{Label: "Fix", Text: n.InWorkspace(workspaceID, w.Fix.String())})
+		sections = append(sections, output.Section{Label: "Warning", Text: complete(output.Ending(w.EndsAt, w.Message))},
+			output.Section{Label: "Fix", Text: complete(w.Fix.String())})
 	}
 	return sections
 }
@@ -29,11 +29,11 @@ func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 			text += "; to keep it running: " + w.Fix.String()
 		}
 		if w.Fix.Command != "" {
-			notes = append(notes, n.InWorkspace(i.Workspace, text))
+			notes = append(notes, n.About(i, text))
 		}
 	}
 	if i.InTheWay != "" {
-		notes = append(notes, n.InWorkspace(i.Workspace, i.InTheWay))
+		notes = append(notes, n.About(i, i.InTheWay))
 	}
 	return notes
 }

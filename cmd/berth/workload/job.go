@@ -11,9 +11,9 @@ import (
 )
 
 func JobCommand(a *cli.App) *cobra.Command {
-	return a.Group("job", "Manage batch jobs: submit, wait, inspect", []string{"jobs"}, jobNames,
-		jobSubmitCommand(a), jobListCommand(a), jobGetCommand(a), jobWaitCommand(a), jobLogsCommand(a),
-		jobResultsCommand(a), jobMetricsCommand(a), jobAgainCommand(a), jobCancelCommand(a), jobRemoveCommand(a),
+	return a.Group("job", "Manage jobs: list, wait, get results", []string{"jobs"}, jobNames,
+		jobListCommand(a), jobGetCommand(a), jobWaitCommand(a), jobLogsCommand(a),
+		jobResultsCommand(a), jobMetricsCommand(a), jobCancelCommand(a), jobRemoveCommand(a),
 		jobKeepCommand(a), jobPruneCommand(a))
 }
 

@@ -30,11 +30,8 @@ type jobOutput struct {
 	lines         *output.RankedLines // nil: the job is no gang
 }
 
-func newJobOutput(a *cli.App, cl *client.Client, job *model.Instance, skipsEarlierRuns bool) *jobOutput {
+func newJobOutput(a *cli.App, cl *client.Client, job *model.Instance) *jobOutput {
 	o := &jobOutput{a: a, cl: cl, job: job, stopFollowing: map[string]context.CancelFunc{}}
-	if skipsEarlierRuns {
-		o.firstAttempt = job.Attempts
-	}
 	if job.IsGang() {
 		o.lines = &output.RankedLines{W: a.Stdout, Size: job.Size}
 	}

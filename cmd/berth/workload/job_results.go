@@ -38,7 +38,7 @@ gang, name a member, such as train-0.`,
   berth job results train out/monday
   berth job results train - | tar tv`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			to := strings.TrimSuffix(args[0], "/") + "-results"
+			to := strings.ReplaceAll(strings.TrimSuffix(args[0], "/"), "/", "-") + "-results"
 			if len(args) > 1 {
 				to = args[1]
 			}

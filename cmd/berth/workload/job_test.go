@@ -4,15 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
-
-	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/model"
 )
@@ -44,44 +39,8 @@ func TestJobExitError(t *testing.T) {
 
 func TestGangSizes(t *testing.T) {
 	for size, isValid := range map[int]bool{model.MinGangSize - 1: false, model.MinGangSize: true, model.MaxGangSize: true, model.MaxGangSize + 1: false} {
-		s, c := &submitFlags{}, &cobra.Command{}
-		s.addJobFlags(c)
-		if err := errors.Join(c.Flags().Set("members", fmt.Sprint(size)), s.mergeMembers(c)); (err == nil) != isValid {
+		if err := taskLevel.flags(&requestFlags{}).Set("members", fmt.Sprint(size)); (err == nil) != isValid {
 			t.Errorf("%d members: %v", size, err)
-		}
-	}
-}
-
-// TestHasJobEnded checks that berth run --rm deletes no job that still works.
-func TestHasJobEnded(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_ = json.NewEncoder(w).Encode(map[string]string{"status": r.URL.Path[strings.LastIndex(r.URL.Path, "/")+1:]})
-	}))
-	defer server.Close()
-	cl, err := client.New(client.Options{Addr: server.URL})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for status, want := range map[string]bool{"PENDING": false, "RUNNING": false, "STOPPED": true, "FAILED": true} {
-		if hasJobEnded(t.Context(), cl, status) != want {
-			t.Errorf("%s: want %v", status, want)
-		}
-	}
-}
-
-func TestDetachedRun(t *testing.T) {
-	for _, c := range []struct {
-		flags   runFlags
-		isValid bool
-	}{
-		{runFlags{detach: true}, true},
-		{runFlags{remove: true}, true},
-		{runFlags{detach: true, remove: true}, false},
-		{runFlags{detach: true, terminal: execFlags{sendStdin: true}}, false},
-		{runFlags{terminal: execFlags{allocateTTY: true}}, false}, // there is no terminal
-	} {
-		if err := c.flags.checkArguments(&cli.App{}, []string{"image"}); (err == nil) != c.isValid {
-			t.Errorf("%+v: %v", c.flags, err)
 		}
 	}
 }

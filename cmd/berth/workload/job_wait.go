@@ -19,15 +19,8 @@ import (
 
 // jobWaitFlags are the flags of commands that wait for the end of a job.
 type jobWaitFlags struct {
-	enabled, logs bool
-	timeout       time.Duration
-	// skipsEarlierRuns leaves out the output of the runs before the latest run.
-	skipsEarlierRuns bool
-}
-
-func (w *jobWaitFlags) addFlags(c *cobra.Command) {
-	c.Flags().BoolVar(&w.enabled, "wait", false, "wait until the job has ended, and show the progress on standard error")
-	c.Flags().DurationVar(&w.timeout, "timeout", 0, "how long to wait (0: without end)")
+	logs    bool
+	timeout time.Duration
 }
 
 func jobWaitCommand(a *cli.App) *cobra.Command {
@@ -36,7 +29,7 @@ func jobWaitCommand(a *cli.App) *cobra.Command {
 		Use:   "wait NAME",
 		Short: "Wait until a job has ended, and exit with its exit code",
 		Long: `Waits until a job has ended, including its retries, and shows the progress on standard
-error. The exit code is the same as that of berth job submit --wait. A gang has ended when
+error. The exit code is the same as that of berth run. A gang has ended when
 all members have, and its exit code is that of the member that has ended the gang.`,
 		Example: `  berth job wait train
   berth job wait train --logs --timeout 1h`,
@@ -65,7 +58,7 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	again := "berth job wait " + job.Name
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
 	defer cancel()
-	out := newJobOutput(a, cl, job, w.skipsEarlierRuns)
+	out := newJobOutput(a, cl, job)
 	defer out.close()
 	p := output.NewProgress(a.Stderr)
 	hasNotedPrice, hasNotedEnd := false, false // the price, and the time at which a budget ends the job, are printed once

@@ -47,7 +47,8 @@ func blockerCells(b model.Blocker) []string {
 // adviceLines say what would make a run start sooner, each with a command.
 func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
 	add := func(text, flags string) {
-		lines = append(lines, n.InWorkspace(e.Workspace, fmt.Sprintf("%s: berth set %s %s", text, cmp.Or(e.Array, e.Name), flags)))
+		name := cmp.Or(e.Array, e.Name)
+		lines = append(lines, n.InWorkspace(e.Workspace, n.WithOwner(e.User, name, fmt.Sprintf("%s: berth set %s %s", text, name, flags))))
 	}
 	for _, advice := range e.Advice {
 		when := "now"

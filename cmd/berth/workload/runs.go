@@ -75,7 +75,10 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "Exit code", Text: exitText(r.Summary())},
 		{Label: "Replaces", Text: r.Replaces},
 	}
-	return slices.Concat(about, warningSections(n, r.Warnings, r.Workspace), moneySections(r), logSections(r),
+	warnings := warningSections(r.Warnings, func(text string) string {
+		return n.InWorkspace(r.Workspace, n.WithOwner(r.User, n.Instance(r.Instance), text))
+	})
+	return slices.Concat(about, warnings, moneySections(r), logSections(r),
 		[]output.Section{{Label: "Times", Rows: timeRows(&r.Times)}})
 }
 

@@ -9,12 +9,15 @@ import (
 	"strings"
 
 	"berth/cmd/berth/cli"
+	"berth/model"
 )
 
 var (
 	// sbatchLine matches a line with options for Slurm's sbatch, up to a comment.
-	sbatchLine   = regexp.MustCompile(`(?m)^#SBATCH(\s[^#\n]*)`)
-	sbatchOption = regexp.MustCompile(`\s(--[a-z][a-z-]{0,30}|-[a-zA-Z])`)
+	sbatchLine = regexp.MustCompile(`(?m)^#SBATCH(\s[^#\n]*)`)
+	// slurmVariable matches the use of a variable of Slurm in a script for a shell.
+	slurmVariable = regexp.MustCompile(`\$\{?(SLURM_[A-Z_]{1,40})`)
+	sbatchOption  = regexp.MustCompile(`\s(--[a-z][a-z-]{0,30}|-[a-zA-Z])`)
 )
 
 // Limits of the search for #SBATCH lines.
@@ -23,16 +26,35 @@ const (
 	maxScriptHead  = 16 << 10 // bytes at the beginning of a script
 )
 
-// noteSbatchLines tells the user that the #SBATCH lines in a command, or in the local scripts that the command names,
-// have no effect, and what to use instead. dir is the directory in whose copy the command starts; empty: none.
-func noteSbatchLines(a *cli.App, dir string, command []string) {
+// noteSlurmScripts tells the user what has no effect in a command, or in the local scripts that the command names:
+// #SBATCH lines and variables of Slurm. dir is the directory in whose copy the command starts; empty: none.
+func noteSlurmScripts(a *cli.App, dir string, command []string, isArray bool) {
+	note := func(source, text string) {
+		noteSbatchOptions(a, source, text)
+		noteSlurmVariables(a, source, text, isArray)
+	}
 	line := strings.Join(command, "\n")
-	noteSbatchOptions(a, "the command", line)
+	note("the command", line)
 	words := strings.Fields(line)
 	for _, word := range words[:min(len(words), maxScriptWords)] {
 		if filepath.IsLocal(word) {
-			noteSbatchOptions(a, word, readScriptHead(filepath.Join(dir, word)))
+			note(word, readScriptHead(filepath.Join(dir, word)))
 		}
+	}
+}
+
+// noteSlurmVariables names the variables of Slurm that a text uses, and that are empty in the job.
+func noteSlurmVariables(a *cli.App, source, text string, isArray bool) {
+	var names []string
+	for _, m := range slurmVariable.FindAllStringSubmatch(text, -1) {
+		isSet := isArray && (m[1] == model.SlurmIndexVariable || m[1] == model.SlurmSizeVariable)
+		if !isSet && !slices.Contains(names, m[1]) {
+			names = append(names, m[1])
+		}
+	}
+	if len(names) > 0 {
+		a.PrintNote("%s uses variables of Slurm that are empty in this job: %s. With --array, %s and %s are set; docs/slurm.md has the others",
+			source, strings.Join(names, ", "), model.SlurmIndexVariable, model.SlurmSizeVariable)
 	}
 }
 
@@ -66,7 +88,7 @@ func noteSbatchOptions(a *cli.App, source, text string) {
 		if hint := cli.SlurmHint(option); hint != "" {
 			a.PrintNote("  %s: %s", option, hint)
 		} else {
-			a.PrintNote("  %s: see berth job submit --help", option)
+			a.PrintNote("  %s: see berth run --help", option)
 		}
 	}
 }

@@ -59,7 +59,7 @@ func shareListCommand(a *cli.App) *cobra.Command {
 as datasets. An instance or a job uses them with --share NAME, and finds the files in
 /shares/NAME. -o wide also shows notes and, to cluster admins, paths and workspaces.`,
 		Example: `  berth share ls
-  berth job submit train --share imagenet -- python train.py /shares/imagenet`,
+  berth run train --share imagenet -- python train.py /shares/imagenet`,
 	}, cli.Shares.Where(&o), shareView)
 	c.Flags().StringVar(&o.Node, "node", "", "only shares of this node")
 	return c

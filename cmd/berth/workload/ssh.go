@@ -102,7 +102,11 @@ func sshProxyCommand(a *cli.App) *cobra.Command {
 		Hidden: true,
 		RunE: func(c *cobra.Command, args []string) error {
 			host := strings.Trim(args[0], "'") // the ssh of Windows uses no shell, which would remove the quotes
-			name, workspace, _ := strings.Cut(strings.TrimSuffix(host, sshDomain), ".")
+			owner, name := model.SplitOwnedRef(strings.TrimSuffix(host, sshDomain))
+			name, workspace, _ := strings.Cut(name, ".")
+			if owner != "" {
+				name = model.OwnedRef(owner, name)
+			}
 			if workspace != "" {
 				a.UseWorkspace(workspace)
 			}

@@ -13,25 +13,20 @@ import (
 
 // Messages of berth up suggest a next command, such as the same call with --recreate.
 
-// upLine returns the command line of this call with additional flags. The flags that the user has entered (typedFlags)
+// upLine returns the command line of this call with a name and additional flags. The typed flags and the typed command
 // are repeated, because without them the suggested command would request an instance with other settings.
 func (u *upFlags) upLine(name string, flags ...string) string {
-	words := append([]string{"up"}, flags...)
+	words := slices.Concat([]string{"up"}, strings.Fields(name), flags)
 	for _, typed := range u.typedFlags {
 		if !slices.Contains(flags, typed[0]) {
 			words = append(words, typed...)
 		}
 	}
-	return u.commandLine(name, words...)
-}
-
-// commandLine returns a berth command line to suggest in a message, with the -f of this call. A name adds --name.
-func (u *upFlags) commandLine(name string, words ...string) string {
 	if u.typedFile != "" {
 		words = append(words, "-f", u.typedFile)
 	}
-	if name != "" {
-		words = append(words, "--name", name)
+	if len(u.command) > 0 {
+		words = append(append(words, "--"), u.command...)
 	}
 	return "berth " + strings.Join(output.Map(words, cli.LocalQuote), " ")
 }
@@ -44,7 +39,7 @@ func typedFlags(a *cli.App, c *cobra.Command) (flags [][]string) {
 			value = variableName(value)
 		}
 		switch {
-		case slices.Contains([]string{"file", "from-file", "name", "recreate"}, flag.Name): // upLine and its callers add these flags
+		case slices.Contains([]string{"file", "from-file", "name", "recreate", "dry-run"}, flag.Name): // upLine and its callers choose these flags
 		case flag.NoOptDefVal == "":
 			flags = append(flags, []string{"--" + flag.Name, value})
 		case flag.NoOptDefVal == value:

@@ -11,42 +11,25 @@ import (
 	"berth/model"
 )
 
-// berth up creates the instance of a local folder from berth.yaml. With --recreate, it deletes the old instance and gives
-// its volume to the new one. Checks, the user's confirmation and the upload come before the deletion, so that their
-// failure leaves the old instance as it is.
+// With --recreate, berth up deletes the old instance and gives its volume to the new one. Checks, the user's confirmation,
+// the set-up and the upload come before the deletion, so that their failure leaves the old instance as it is.
 
-// create shows the price and the placement, asks on a terminal, creates the instance and waits until it runs. If old
-// isn't nil, the new instance replaces old and gets its volume.
+// create creates the instance and waits until it runs. If old isn't nil, the new instance replaces old and gets its volume.
 func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
-	u.upload.isNameChecked, u.upload.isRecorded = true, true
-	u.request.LocalFolder = model.LocalFolder{ID: u.folder.ID, Name: u.name, Path: u.folder.Name}
-	if old != nil {
-		if old.LocalFolder.ID == u.folder.ID {
-			u.request.LocalFolder.Name = old.LocalFolder.Name
+	if err := u.takeOver(ctx, cl, old); err != nil {
+		return err
+	}
+	if u.dryRun || u.file != nil || old != nil || u.upload.dir != "" {
+		planned, err := u.plan(ctx, cl, old, u.dryRun)
+		if err != nil {
+			return err
 		}
-		u.request.Name, u.request.Volume = old.Name, volumeToKeep(ctx, cl, old)
-		if old.StoragePolicy == "delete" {
-			return cli.Usagef(
-				"%s can't be replaced: its storage policy is delete, so its files would be lost. Save them, then run berth rm %s and %s",
-				old.Name, old.Name, u.upLine(u.typed.Name))
+		if u.dryRun {
+			return u.printPlan(ctx, a, cl, planned)
 		}
-	}
-	plan, err := u.plan(ctx, cl, u.request.Name)
-	if err != nil {
-		return err
-	}
-	if old != nil && plan.Placement.Impossible { // the old instance must not be deleted for an instance that is then refused
-		return model.Errorf(model.CodeConflict, "%s stays as it is: %s", old.Name, plan.Placement.Message)
-	}
-	if _, err := u.keepVolumeSize(ctx, a, cl, u.request.Volume, plan.Changes); err != nil {
-		return err
-	}
-	a.PrintNote("%s: %s", u.request.Name, placementText(cli.NewNameResolver(ctx, cl), &plan.Placement))
-	if err := u.confirm(ctx, a, cl, old, plan.Spec.Image); err != nil {
-		return err
-	}
-	if err := u.sendFiles(ctx, a, cl, old); err != nil {
-		return err
+		if err := u.prepare(ctx, a, cl, old, planned); err != nil {
+			return err
+		}
 	}
 	if old != nil {
 		// Somebody may have deleted the instance since the user has confirmed. Its files are still in the volume.
@@ -63,12 +46,61 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 		return err
 	}
 	// For a new instance without an upload, saving nil erases the record of an earlier instance with the same name.
-	if u.upload.sent != nil || old == nil {
-		if err := u.folder.SaveUpload(uploadKey(inst), u.upload.sent); err != nil {
+	if u.file != nil && (u.upload.sent != nil || old == nil) {
+		if err := u.file.folder.SaveUpload(uploadKey(inst), u.upload.sent); err != nil {
 			a.PrintNote("%v", err)
 		}
 	}
-	return u.start(ctx, a, cl, inst, nil)
+	return u.await(ctx, a, cl, inst)
+}
+
+// takeOver gives the request its folder, and the name and the volume of old, which may be nil.
+func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.Instance) error {
+	if u.file != nil {
+		u.upload.isRecorded = true
+		u.request.LocalFolder = model.LocalFolder{ID: u.file.folder.ID, Name: u.name, Path: u.file.folder.Name}
+	}
+	if old == nil {
+		return nil
+	}
+	if old.LocalFolder.ID == u.request.LocalFolder.ID {
+		u.request.LocalFolder.Name = old.LocalFolder.Name
+	}
+	u.request.Name, u.request.Volume = old.Name, volumeToKeep(ctx, cl, old)
+	if old.StoragePolicy == "delete" {
+		return cli.Usagef("%s can't be replaced: its storage policy is delete, so its files would be lost. Save them, then run berth rm %s and %s",
+			old.Name, old.Name, u.upLine(u.typed.Name))
+	}
+	return nil
+}
+
+// prepare asks the user, runs the set-up and uploads the files.
+func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, old, planned *model.Instance) error {
+	plan := planned.Plan
+	if err := refuseImpossible(planned); err != nil && old != nil {
+		return fmt.Errorf("%s stays as it is: %w", old.Name, err)
+	} else if err != nil && !u.noStart {
+		return err
+	}
+	if _, err := u.keepVolumeSize(ctx, a, cl, u.request.Volume, plan.Changes); err != nil {
+		return err
+	}
+	if u.file != nil || old != nil {
+		a.PrintNote("%s: %s", u.request.Name, placementText(cli.NewNameResolver(ctx, cl), &plan.Placement))
+		if err := u.confirm(ctx, a, cl, old, plan.Spec.Image); err != nil {
+			return err
+		}
+	}
+	if u.hasSetup() || old != nil {
+		planned, err := u.plan(ctx, cl, old, true /* findsImage */)
+		if err == nil {
+			err = u.useSetup(ctx, a, cl, &planned.Plan.Spec)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return u.sendFiles(ctx, a, cl, old)
 }
 
 // confirm asks one question for two things: whether to create the instance, and whether the image may get the local
@@ -78,8 +110,8 @@ func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, ol
 	var others []grant
 	if old != nil {
 		question = "Replace the container of %s? Its files stay."
-		others = grantsOfDisk(ctx, cl, old, image)
-		if u.upload.dir != "" && !u.upload.isFromUpFile() {
+		others = u.grantsOfDisk(ctx, cl, old, image)
+		if u.upload.dir != "" && !u.upload.isFromFile() {
 			question = "Replace the container of %s, and its files by those of the uploaded directory? Files with other names stay."
 		}
 	}
@@ -91,31 +123,29 @@ func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, ol
 	return a.ConfirmOnTerminal("%s", question)
 }
 
-// createWithFreeName creates the instance. Somebody may have taken the name since pickFreeName chose it, for example when many
-// students start from the same repository; createWithFreeName then takes the next free name. If berth up in another terminal
-// has created the instance of the folder, createWithFreeName returns this instance.
-func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client.Client) (inst *model.Instance, err error) {
-	for attempt := range maxNameAttempts {
-		var own []model.Instance
-		if own, err = ownInstances(ctx, cl); err != nil {
+// createWithFreeName creates the instance. If the name that pickFreeName has chosen is taken by now, it takes the next
+// free name. If berth up in another terminal has created the instance of the folder, the result is that instance.
+func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client.Client) (*model.Instance, error) {
+	if u.file == nil || u.request.Volume != "" {
+		return cl.Instances.Create(ctx, u.request)
+	}
+	for attempt := 0; ; attempt++ {
+		if inst, err := u.findInstance(ctx, cl); err != nil {
 			return nil, err
-		}
-		if inst := u.findInstance(own); inst != nil && u.request.Volume == "" {
+		} else if inst != nil {
 			a.PrintNote("Another berth up has created %s for this directory meanwhile", inst.Name)
 			return inst, nil
 		}
 		if attempt > 0 {
-			if _, err := u.pickFreeName(ctx, a, cl, own); err != nil {
+			if _, err := u.pickFreeName(ctx, a, cl); err != nil {
 				return nil, err
 			}
 		}
-		inst, err = cl.Instances.Create(ctx, u.request)
-		isNameFixed := u.request.Volume != "" || u.typed.Name != ""
-		if model.CodeOf(err) != model.CodeExists || isNameFixed {
+		inst, err := cl.Instances.Create(ctx, u.request)
+		if model.CodeOf(err) != model.CodeExists || u.typed.Name != "" || attempt == maxNameAttempts {
 			return inst, err
 		}
 	}
-	return inst, err
 }
 
 // maxNameAttempts limits the attempts to create an instance under a free name.

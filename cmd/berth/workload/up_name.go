@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"path/filepath"
-	"slices"
 	"strconv"
 
 	"berth/api/client"
@@ -12,31 +11,68 @@ import (
 	"berth/model"
 )
 
-// berth up names an instance after its local folder. Names are unique in a workspace, so the wanted name may be taken, for
-// example by a colleague with the same repository. u.typed has the settings from the command line.
+// With a berth.yaml, berth up names an instance after its local folder. The name may be taken by an instance of the
+// user's other folder.
 
-// setWantedName sets u.name, the wanted name of the instance: from --name, or else berth.yaml, or else the directory.
+// folderName returns the name in berth.yaml, or else the name of its directory as a name for instances.
+func (n *createFlags) folderName() string {
+	return cmp.Or(n.fromFile.request.Name, model.Slugify(filepath.Base(n.file.folder.Path)))
+}
+
+// setWantedName sets u.name, and the name of the request: the typed name, or else folderName.
 func (u *upFlags) setWantedName() error {
-	u.name = cmp.Or(u.typed.Name, u.fromFile.request.Name, model.Slugify(filepath.Base(u.folder.Path)))
-	if u.name == "" {
+	switch u.name = u.typed.Name; {
+	case u.name != "":
+	case u.file == nil:
+		return cli.Usagef("berth up needs a NAME, or a file %s in this directory or above: see berth up --help", berthFileName)
+	case u.folderName() == "":
 		return cli.Usagef("the directory %s can't give the instance its name, which needs letters from a to z or digits: "+
-			"add a line such as name: lab to %s, or use --name", filepath.Base(u.folder.Path), upFileName)
+			"add a line such as name: lab to %s, or use berth up NAME", filepath.Base(u.file.folder.Path), berthFileName)
+	default:
+		u.name = u.folderName()
 	}
+	u.request.Name = u.name
 	return nil
 }
 
-// ownInstances returns the instances and recent jobs of the caller in the workspace, without those that are being deleted.
-var ownInstances = cli.Instances.Where(&client.ListOptions{Mine: true, MaxWaiting: cli.PageSize, MaxEnded: cli.PageSize}).
+// findOwn returns the caller's instance or job with a name, or nil.
+func findOwn(ctx context.Context, cl *client.Client, name string) (*model.Instance, error) {
+	me, err := cl.Identity(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inst, err := cl.Instances.Get(ctx, model.OwnedRef(me.User, name))
+	if model.CodeOf(err) == model.CodeNotFound {
+		return nil, nil
+	}
+	return inst, err
+}
+
+// ownInstances returns the interactive instances of the caller in the workspace, without those that are being deleted.
+var ownInstances = cli.Instances.Where(&client.ListOptions{Mine: true, Kind: string(model.KindInteractive)}).
 	Only(func(i *model.Instance) bool { return i.Desired != model.DesiredDeleted })
 
-// findInstance returns the folder's instance among the caller's instances, or nil. The folder id must match, because
+// findInstance returns the instance that berth up starts, or nil.
+func (u *upFlags) findInstance(ctx context.Context, cl *client.Client) (*model.Instance, error) {
+	if u.file != nil {
+		own, err := ownInstances(ctx, cl)
+		return u.instanceOfFolder(own), err
+	}
+	inst, err := findOwn(ctx, cl, u.name)
+	if inst != nil && inst.Kind != model.KindInteractive {
+		return nil, nil
+	}
+	return inst, err
+}
+
+// instanceOfFolder returns the folder's instance among the caller's instances, or nil. The folder id must match, because
 // other directories may use the same name. If the wanted name was taken at the creation, the instance has another name,
-// and LocalFolder.Name has the wanted name. A name from --name matches only the instance's real name.
-func (u *upFlags) findInstance(own []model.Instance) *model.Instance {
+// and LocalFolder.Name has the wanted name. A typed name matches only the instance's real name.
+func (u *upFlags) instanceOfFolder(own []model.Instance) *model.Instance {
 	var renamed *model.Instance
 	for i := range own {
 		switch inst := &own[i]; {
-		case inst.LocalFolder.ID != u.folder.ID:
+		case inst.LocalFolder.ID != u.file.folder.ID:
 			continue
 		case inst.Name == u.name:
 			return inst
@@ -47,43 +83,38 @@ func (u *upFlags) findInstance(own []model.Instance) *model.Instance {
 	return renamed
 }
 
-// pickFreeName puts a free name into the request, for a folder without an instance, and returns nil. If --name names
-// another instance of the caller and --recreate is set, pickFreeName returns this instance, to be replaced.
-func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Client, own []model.Instance) (*model.Instance, error) {
+// pickFreeName puts a free name into the request, for a folder without an instance, and returns nil. If the typed name
+// is that of another instance of the caller and --recreate is set, pickFreeName returns this instance, to be replaced.
+func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Client) (*model.Instance, error) {
 	u.request.Name = u.name
-	taken, err := findByName(ctx, cl, u.name)
-	if taken == nil || err != nil {
+	taken, err := findOwn(ctx, cl, u.name)
+	isOfTask := u.typed.Name == "" && u.file.findTask(u.name) != nil
+	if err != nil || taken == nil && !isOfTask {
 		return nil, err
 	}
-	isOwn := slices.ContainsFunc(own, func(i model.Instance) bool { return i.ID == taken.ID && i.Kind == model.KindInteractive })
-	holder, advice := taken.Owner, ""
-	if isOwn {
-		holder = cmp.Or(taken.LocalFolder.Path, "an instance that berth up hasn't created")
+	holder, advice := "a job", ""
+	if taken != nil && taken.Kind == model.KindInteractive {
+		holder = cmp.Or(taken.LocalFolder.Path, "an instance without a "+berthFileName)
 		advice = ". To continue with its files in this directory: " + u.upLine(taken.Name, "--recreate")
 	}
 	switch {
-	case u.typed.Name != "" && isOwn && u.recreate:
+	case u.typed.Name == "":
+	case taken.Kind != model.KindInteractive: // the server renames an ended job
+		return nil, nil
+	case u.recreate:
 		a.PrintNote("%s has belonged to %s", taken.Name, holder)
 		return taken, nil
-	case u.typed.Name != "":
-		return nil, model.Errorf(model.CodeExists, "the name %s belongs to %s: choose another name%s", taken.Name, holder, advice)
+	default:
+		return nil, model.Errorf(model.CodeExists, "the name %s belongs to %s: choose another name, or start it as it is with berth start %[1]s%[3]s",
+			taken.Name, holder, advice)
 	}
-	for n := 2; taken != nil; n++ {
+	for n := 2; n == 2 || taken != nil; n++ {
 		suffix := "-" + strconv.Itoa(n)
 		u.request.Name = u.name[:min(len(u.name), model.MaxInstanceName-len(suffix))] + suffix
-		if taken, err = findByName(ctx, cl, u.request.Name); err != nil {
+		if taken, err = findOwn(ctx, cl, u.request.Name); err != nil {
 			return nil, err
 		}
 	}
 	a.PrintNote("The instance of this directory gets the name %s, because %s belongs to %s%s", u.request.Name, u.name, holder, advice)
 	return nil, nil
-}
-
-// findByName returns an instance or a job of the workspace, of any owner, or nil.
-func findByName(ctx context.Context, cl *client.Client, name string) (*model.Instance, error) {
-	inst, err := cl.Instances.Get(ctx, name)
-	if model.CodeOf(err) == model.CodeNotFound {
-		return nil, nil
-	}
-	return inst, err
 }

@@ -17,7 +17,7 @@ import (
 // (old), the volume may have the directory already, with changes that people have made there. An upload would overwrite
 // these changes, so in this case sendFiles uploads only if --upload is on the command line.
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
-	if old == nil || !u.upload.isFromUpFile() {
+	if old == nil || !u.upload.isFromFile() {
 		return u.upload.send(ctx, a, cl, &u.request)
 	}
 	dirName, err := u.upload.nameOnDisk()
@@ -44,7 +44,10 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 // noteChangedFiles says which files have changed on this machine since their upload to an instance. berth up records the
 // hashes of each upload on this machine, and never uploads again by itself.
 func (u *upFlags) noteChangedFiles(a *cli.App, inst *model.Instance) {
-	last := u.folder.LastUpload(uploadKey(inst))
+	if u.file == nil {
+		return
+	}
+	last := u.file.folder.LastUpload(uploadKey(inst))
 	// git pull can replace a directory by a link to ~/.ssh, and the suggested command would follow this link.
 	isReplaced := func(dir string) bool {
 		resolved, err := resolvePath(dir)

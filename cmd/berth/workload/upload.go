@@ -28,8 +28,6 @@ import (
 type uploadFlags struct {
 	dir        string
 	confinedTo *folder.Folder // directory of berth.yaml, which must contain dir; nil: dir was typed and may be any path
-	// isNameChecked means that the command has chosen a free name, or replaces the instance with the name.
-	isNameChecked bool
 
 	// The targets of links are copied if the targets are in these directories.
 	followed       []string // from the command line
@@ -47,8 +45,8 @@ func (u *uploadFlags) addFlags(c *cobra.Command) {
 	cli.Must(c.MarkFlagDirname("follow-links"))
 }
 
-// isFromUpFile reports whether berth.yaml, and not the command line, names a directory to upload.
-func (u *uploadFlags) isFromUpFile() bool { return u.dir != "" && u.confinedTo != nil }
+// isFromFile reports whether berth.yaml, and not the command line, names a directory to upload.
+func (u *uploadFlags) isFromFile() bool { return u.dir != "" && u.confinedTo != nil }
 
 // send uploads the directory without the files that git or a .berthignore ignores, and adds the upload to the request.
 func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r *model.CreateInstanceRequest) error {
@@ -61,11 +59,6 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 	}
 	source := files.Sources[0]
 	defer source.Root.Close()
-	if !u.isNameChecked {
-		if err := checkNameIsFree(ctx, cl, r); err != nil {
-			return err
-		}
-	}
 	if u.isRecorded { // before the upload, so that a change during the upload counts as a change
 		u.sent = &folder.Upload{Dir: source.Path, Followed: followed, Files: files.Manifest()}
 	}
@@ -123,7 +116,7 @@ func checkFollowed(root *folder.Folder, dirs []string) (resolved []string, err e
 		if !root.Contains(dir) {
 			return nil, cli.Usagef("%s can follow only links into its own directory, and %s is outside of %s. "+
 				"If you want to upload the files, name the directory on the command line: --follow-links DIRECTORY",
-				upFileName, dir, root.Path)
+				berthFileName, dir, root.Path)
 		}
 		resolved = append(resolved, dir)
 	}
@@ -157,7 +150,7 @@ func (u *uploadFlags) open() (*archive.Source, error) {
 	}
 	root, err := open(dir)
 	if errors.Is(err, folder.ErrOutside) {
-		return nil, cli.Usagef("%s can upload only what is in its own directory: %v. If you want to upload it, name it: --upload DIRECTORY", upFileName, err)
+		return nil, cli.Usagef("%s can upload only what is in its own directory: %v. If you want to upload it, name it: --upload DIRECTORY", berthFileName, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--upload: %w", err)
@@ -172,24 +165,4 @@ func (u *uploadFlags) nameOnDisk() (string, error) {
 		return "", err
 	}
 	return source.Name, source.Root.Close()
-}
-
-// checkNameIsFree returns an error before a long upload if an instance has the name of the request.
-// The server checks the name again.
-func checkNameIsFree(ctx context.Context, cl *client.Client, r *model.CreateInstanceRequest) error {
-	if r.Workspace != "" || r.Members > 0 {
-		return nil
-	}
-	inst, _ := findByName(ctx, cl, r.Name) // error ignored: the server checks the name again
-	if inst == nil || inst.Name != r.Name {
-		return nil
-	}
-	remedy := "choose another name"
-	if me, err := cl.Identity(ctx); err == nil && me.User == inst.Owner {
-		if inst.Kind == model.KindJob && inst.Status == model.StatusFailed {
-			remedy += ", run it again (berth job submit " + inst.Name + " --again)"
-		}
-		remedy += ", or delete the instance (berth rm " + inst.Name + ")"
-	}
-	return model.Errorf(model.CodeExists, "%s has an instance %s already: %s", inst.Owner, inst.Name, remedy)
 }

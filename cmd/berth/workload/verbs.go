@@ -15,8 +15,8 @@ import (
 // for commands of berth instance.
 func VerbCommands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
-		runImageCommand(a), psCommand(a), queueCommand(a), shellCommand(a), sshCommand(a), sshConfigCommand(a), sshProxyCommand(a), upCommand(a), downCommand(a),
-		shortCommand(instanceStartCommand(a), "berth start demo"),
+		runCommand(a), psCommand(a), queueCommand(a), shellCommand(a), sshCommand(a), sshConfigCommand(a), sshProxyCommand(a), upCommand(a),
+		instanceStartCommand(a),
 		shortCommand(instanceStopCommand(a), "berth stop demo --wait"),
 		shortCommand(instanceRestartCommand(a), "berth restart demo"),
 		shortCommand(instanceSetCommand(a), "berth set nb --gpus 2 --memory 32GiB --idle-timeout 2h"),

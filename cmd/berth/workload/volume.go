@@ -161,7 +161,7 @@ volume, otherwise only the space for its files.
 
 States: attached (used by an instance); detached (its instance was deleted; the volume
 is deleted at the time shown, unless you keep it with berth volume keep or use it with
-berth instance create --volume); lost (its node no longer has the data); moving;
+berth up --volume); lost (its node no longer has the data); moving;
 restoring; opened copy (berth cp or berth ls has read a copy; deleted after a day).`,
 		Example: `  berth volume ls
   berth volume ls -A -o wide`,

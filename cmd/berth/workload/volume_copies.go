@@ -50,7 +50,7 @@ newest copy as long as its volume.
 ` + whenHelp,
 		Example: `  berth volume copies nb
   berth cp nb@tuesday:train.py .
-  berth instance create nb2 --template jupyter-notebook --volume nb@3h`,
+  berth up nb2 --template jupyter-notebook --volume nb@3h`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			all, err := cli.ListAll(c.Context(), cl.VolumeCopies(args[0]), client.ListOptions{})
 			if err != nil {
@@ -141,7 +141,7 @@ func restoreVolume(ctx context.Context, cl *client.Client, ref string) (*model.I
 	inst, err := cl.RestoreVolume(ctx, instance, from.ID)
 	if model.CodeOf(err) == model.CodeNotFound {
 		err = model.Errorf(model.CodeNotFound, "the instance of this copy was deleted").
-			Advise("`berth instance create NAME --template TEMPLATE --volume %s@%s` starts a new one from the copy", name, from.ID)
+			Advise("`berth up NAME --template TEMPLATE --volume %s@%s` starts a new one from the copy", name, from.ID)
 	}
 	return inst, err
 }

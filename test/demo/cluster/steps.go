@@ -122,8 +122,8 @@ func joinWorker(ctx context.Context, s *show) error {
 }
 
 func create(ctx context.Context, h *hosts.Host, name string, args ...string) error {
-	return at(ctx, h, append([]string{"instance", "create", name, "--template", "demo",
-		"--cpus", "0.2", "--memory", "64MiB", "--storage", "16MiB", "--wait"}, args...)...)
+	return at(ctx, h, append([]string{"up", name, "--template", "demo",
+		"--cpus", "0.2", "--memory", "64MiB", "--storage", "16MiB"}, args...)...)
 }
 
 // latest returns the current run of an instance.

@@ -58,12 +58,12 @@ func (s *script) fillWorkspace(name string) {
 
 	s.client.Key = s.run("key create " + name + " --user " + releases.User + in)
 	s.runWithInput(releases.SecretValue, "secret set "+releases.SecretName+in)
-	s.run("instance create " + releases.Instance + " -t box --gpus 1 --project thesis -e MODE=test --secret " + releases.SecretName + releases.Small + in)
-	s.run("instance create old -t box --gpus 0 --storage-policy retain --wait" + releases.Small + in)
+	s.run("up -d " + releases.Instance + " -t box --gpus 1 --project thesis -e MODE=test --secret " + releases.SecretName + releases.Small + in)
+	s.run("up old -t box --gpus 0 --storage-policy retain" + releases.Small + in)
 	job := " --image demo:latest" + releases.Small + in
-	s.run("job submit train --gpus 1"+job+" -- sh -c", `echo trained; echo '{"loss": 0.25}' >$BERTH_RESULTS/metrics.json`)
-	s.run("job submit broken --gpus 0 --after train" + job + " -- exit 3")
-	s.run("job submit sweep --gpus 0 --array 0-1 --budget 5" + job + " -- echo member {index}")
+	s.run("run -d train --gpus 1"+job+" -- sh -c", `echo trained; echo '{"loss": 0.25}' >$BERTH_RESULTS/metrics.json`)
+	s.run("run -d broken --gpus 0 --after train" + job + " -- exit 3")
+	s.run("run -d sweep --gpus 0 --array 0-1 --budget 5" + job + " -- echo member {index}")
 	s.run("instance rm old --yes --wait" + in)
 	s.do(func() error {
 		return hosts.Eventually(s.ctx, func(ctx context.Context) error {

@@ -1,6 +1,6 @@
 // How a user connects to an instance: its pages, a terminal, ssh, and editors.
 import { api, bodyOf } from "../api";
-import { berth, quote, withWorkspace } from "../commands";
+import { about, refOf, berth, quote } from "../commands";
 import { readStartDirectory } from "../data";
 import { useResource } from "../live";
 import { findWorkspace, mayChange, mayVisit, openWorkspaces } from "../me";
@@ -119,7 +119,7 @@ export function EndpointLink({ instance, endpoint }: { instance: Instance; endpo
   }
   return (
     <p>
-      <Command text={withWorkspace(instance.workspace, command) || `${host}:${port}`} />
+      <Command text={about(instance, command) || `${host}:${port}`} />
     </p>
   );
 }
@@ -131,8 +131,10 @@ export const isLoopback = (host: string) =>
 const isReachable = (host: string) => !isLoopback(host) || isLoopback(location.hostname);
 
 /** Returns the name of an instance for ssh, as "berth ssh-config" defines it. A whole gang is entered at its first member. */
-export function sshHost({ workspace, gang_members, name: own }: Instance): string {
-  const name = gang_members?.[0].name ?? own;
+export function sshHost(instance: Instance): string {
+  const { workspace, gang_members } = instance;
+  const entered = gang_members?.[0] ?? instance;
+  const name = refOf(instance) === instance.name ? entered.name : entered.id; // editors take no slash in the name of a host
   const found = findWorkspace(workspace);
   return !found || (found.default && openWorkspaces().length === 1) ? `${name}.berth` : `${name}.${found.slug}.berth`;
 }

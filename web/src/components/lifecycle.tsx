@@ -3,7 +3,7 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { api, bodyOf } from "../api";
-import { berth, withWorkspace } from "../commands";
+import { about, berth } from "../commands";
 import { mayChange, me } from "../me";
 import type { Instance } from "../model";
 import { Confirm } from "./confirm";
@@ -98,7 +98,7 @@ export function GiveMore({ instance, onChange }: LifecycleProps) {
     <Confirm
       text={`Restart with ${remedy.amount}`}
       title={`Restart ${instance.name}?`}
-      command={withWorkspace(instance.workspace, remedy.command)}
+      command={about(instance, remedy.command)}
       run={run}
     >
       The programs of {instance.name} are stopped. All files stay.

@@ -1,5 +1,5 @@
 // The status and the end of instances and jobs.
-import { withWorkspace } from "../commands";
+import { about } from "../commands";
 import type { Instance } from "../model";
 import { State, type StateKind } from "./badges";
 import { Command } from "./copy";
@@ -60,12 +60,12 @@ export function Status({ instance }: { instance: Instance }) {
 export const resourcesInUse = ({ latest_run: run, resources }: Instance) => (run?.node && !run.ended_at ? run.resources : resources);
 
 /** The command that prevents the end of a run, after the words that say whom to ask. */
-export function Fix({ workspace, fix }: { workspace?: string; fix: { command: string; ask?: string } | undefined }) {
+export function Fix({ instance, fix }: { instance?: Instance; fix: { command: string; ask?: string } | undefined }) {
   if (!fix) return null;
   return (
     <>
       To keep it running: {fix.ask && `ask ${fix.ask} to run `}
-      <Command text={withWorkspace(workspace, fix.command)} />
+      <Command text={instance ? about(instance, fix.command) : fix.command} />
     </>
   );
 }

@@ -14,7 +14,7 @@ export function commandLine(draft: Draft, template: Template | undefined): strin
   const secret = new Set((template?.variables ?? []).filter(({ type }) => type === "secret").map(({ name }) => name));
   const line = lineOf(draft, template);
   const words: string[] = [
-    `berth ${isJob ? "job submit" : "instance create"} ${quote(flags.name?.trim() || "NAME")}`,
+    `berth ${isJob ? "run -d" : "up -d"} ${quote(flags.name?.trim() || "NAME")}`,
     ...flag("workspace", flags.workspace),
     ...(isJob && flags.template === "job" ? [] : flag("template", flags.template)),
     ...Object.entries(enteredVariables(draft, template)).flatMap(([name, value]) =>

@@ -91,6 +91,7 @@ export function usePlacement(draft: Draft, template: Template | undefined) {
     name: draft.flags.name || "new",
     to_be_deleted_at: undefined,
     dry_run: true,
+    skip_registry: true,
   };
   const text = isComplete(draft, template) ? JSON.stringify(request) : "";
   const question = useSignal(text);

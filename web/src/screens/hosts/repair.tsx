@@ -93,7 +93,7 @@ function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps)
       <p>
         {needsReboot(device)
           ? `Only a reboot repairs this fault. berth waits until no run is on ${node.name}, reboots the host, and tests the GPU.`
-          : "berth waits until no run uses the GPU, resets the GPU, and tests it. A reset removes the MIG slices of the GPU."}
+          : "The repair waits until no run uses the GPU, resets the GPU, and tests it. A reset removes the MIG slices of the GPU."}
         {services.length > 0 && ` During the reset, berth stops ${listOf(services)}.`}
         {reboot && isOnlyServer && ` ${node.name} is the only server: during its reboot, the cluster doesn't answer.`}
       </p>

@@ -1,7 +1,7 @@
 // The files of an instance, which may be stopped.
 import { useEffect } from "preact/hooks";
 import { api, bodyOf } from "../../api";
-import { quote, workspaceOption } from "../../commands";
+import { quote, refOf, workspaceOption } from "../../commands";
 import { Empty, Problem } from "../../components/placeholders";
 import { type Column, Table } from "../../components/table";
 import { readStartDirectory } from "../../data";
@@ -22,8 +22,8 @@ const folderAddress = (path: string) => tabAddress({ tab: "files", path });
 const join = (folder: string, name: string) => `${folder === "/" ? "" : folder}/${name}`;
 
 /** Returns the command that copies the shown folder to the current directory. */
-export const copyCommand = ({ name, workspace }: Instance) =>
-  ["berth cp", quote(`${name}:${query("path") || "/"}`), ".", workspaceOption(workspace)].filter(Boolean).join(" ");
+export const copyCommand = (instance: Instance) =>
+  ["berth cp", quote(`${refOf(instance)}:${query("path") || "/"}`), ".", workspaceOption(instance.workspace)].filter(Boolean).join(" ");
 
 /** The tab first shows the start directory. Uploads continue while the user looks at another tab. */
 export function Files({ instance, isShown }: TabProps) {

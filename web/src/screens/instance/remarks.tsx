@@ -1,6 +1,6 @@
 // The warnings and the advice below the headline of an instance. The server suggests two kinds of commands: a remedy gives the instance
 // more of a resource that was too small, and a fix prevents an end that is near.
-import { berth, withWorkspace } from "../../commands";
+import { about, berth } from "../../commands";
 import { Asked } from "../../components/ask-owner";
 import { Command } from "../../components/copy";
 import { GiveMore } from "../../components/lifecycle";
@@ -22,7 +22,7 @@ interface RemarksProps {
 
 /** What the user should know or can do, beyond the sentence. */
 export function Remarks({ instance, queue, onChange }: RemarksProps) {
-  const { price, remedy, warnings = [], workspace } = instance;
+  const { price, remedy, warnings = [] } = instance;
   const told = warnings?.filter(({ reason }) => !["idle_timeout", "max_duration", "lifetime"].includes(reason)) ?? [];
   const hasProblem =
     instance.status === "RUNNING" &&
@@ -33,17 +33,17 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
       {hasProblem && <p class="warn">{sentence(instance.cause ?? instance.message, instance)}</p>}
       {remedy && mayChange(instance) && (
         <div class="buttons">
-          <GiveMore instance={instance} onChange={onChange} /> <Command text={withWorkspace(workspace, remedy.command)} />
+          <GiveMore instance={instance} onChange={onChange} /> <Command text={about(instance, remedy.command)} />
         </div>
       )}
       {told.map(({ reason, message, command, ends_at, fix }) => (
         <p key={reason} class="warn">
-          It ends at {when(ends_at)}: {clause(message, instance)} {!command && <Fix workspace={workspace} fix={fix} />}
+          It ends at {when(ends_at)}: {clause(message, instance)} {!command && <Fix instance={instance} fix={fix} />}
         </p>
       ))}
       {price?.paid_until && !told.some(({ reason }) => isBudget(reason)) && (
         <p>
-          At about {when(price.paid_until)}, {price.budget} is used up. <Fix workspace={workspace} fix={price.fix} />
+          At about {when(price.paid_until)}, {price.budget} is used up. <Fix instance={instance} fix={price.fix} />
         </p>
       )}
       {price?.note && <p>{sentence(price.note, instance)}</p>}

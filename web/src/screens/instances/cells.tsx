@@ -1,5 +1,5 @@
 // The cells of the lists of instances and jobs.
-import { withWorkspace } from "../../commands";
+import { about } from "../../commands";
 import { LiveAmount } from "../../components/amount";
 import { State, Avatar } from "../../components/badges";
 import { Meter } from "../../components/small-charts";
@@ -43,7 +43,7 @@ export function NameCell({ instance }: CellProps) {
 /** The status with its reason, or with the time since the last change of the status. */
 export function StatusCell({ instance, activity }: CellProps & { activity?: Activity }) {
   const { warnings, status, since, lent, job_array, latest_run: run } = instance;
-  const readable = (text: string | undefined) => inLocalTime(withWorkspace(instance.workspace, text));
+  const readable = (text: string | undefined) => inLocalTime(about(instance, text));
   const warning = readable(warnings?.[0]?.message ?? instance.in_the_way);
   const loaded = instance.reason === "volume_arriving" ? "the disk has arrived" : "the image is loaded";
   const pulled = run?.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of ${loaded}` : "";

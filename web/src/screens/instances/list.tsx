@@ -36,15 +36,15 @@ const texts = {
 
 const beginnings = {
   interactive: [
-    ["Open a notebook", "Jupyter with a GPU, in your browser.", "berth instance create nb -t jupyter-notebook --gpus 1"],
-    ["Get a shell", "Any image, with a terminal.", "berth run -it --gpus 1 debian:12"],
+    ["Open a notebook", "Jupyter with a GPU, in your browser.", "berth up nb -t jupyter-notebook --gpus 1"],
+    ["Get a shell", "Any image, with a terminal.", "berth up dev --gpus 1 && berth shell dev"],
   ],
   job: [
-    ["Run a command", "The output and the results stay.", "berth job submit check --gpus 1 --image debian:12 -- nvidia-smi"],
+    ["Run a command", "The output and the results stay.", "berth run check --gpus 1 --image debian:12 -- nvidia-smi"],
     [
       "Try many parameters",
       "One run for each value, side by side.",
-      "berth job submit lr --sweep lr=0.1,0.01 --image debian:12 -- echo {lr}",
+      "berth run lr --sweep lr=0.1,0.01 --image debian:12 -- echo {lr}",
     ],
   ],
 };

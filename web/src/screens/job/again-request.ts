@@ -1,5 +1,5 @@
 // Converts between a job and the texts of the form "Again with…", which submits a changed copy of the job.
-import { quote, workspaceOption } from "../../commands";
+import { quote, refOf, workspaceOption } from "../../commands";
 import { flagSize, withDecimalPoint } from "../../format";
 import type { Instance } from "../../model";
 import type { components } from "../../native.gen";
@@ -70,6 +70,6 @@ export function requestOf(job: Instance, command: string[], changed: Record<stri
   }
   const isShellLine = request.command?.[0] === "/.berth/helper" && lineOf(request.command) === changed.command;
   const words = request.command && ["--", ...(isShellLine ? [changed.command] : request.command).map(quote)];
-  const line = ["berth job again", quote(job.name), workspaceOption(job.workspace), ...flags, ...(words ?? [])].filter(Boolean).join(" ");
+  const line = ["berth run -d --like", quote(refOf(job)), workspaceOption(job.workspace), ...flags, ...(words ?? [])].filter(Boolean).join(" ");
   return { request, line, mistake };
 }

@@ -86,6 +86,7 @@ test("an edited command keeps its meaning", () => {
   for (const line of ["a | b", "echo $X", "X=1 a", "a\nb", "ls *.py"])
     assert.deepEqual(commandOf(line, ["a"]), ["/.berth/helper", "sh", "-c", line]);
   assert.deepEqual(splitValues(joinValues(["1,2", "3"])), ["1,2", "3"]);
+  assert.deepEqual(splitValues(", [64,64], sad :(, 1..5,"), ["", "[64,64]", "sad :(", "1..5"]);
 });
 
 test("no run is called the best while the metrics of another run are missing", () => {

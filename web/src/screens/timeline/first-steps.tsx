@@ -17,7 +17,7 @@ export function FirstSteps({ hasGpus }: { hasGpus: boolean }) {
       <li>
         <h2>Run a command</h2>
         <p>A job waits for room, and keeps its results.</p>
-        <CopyLine text={`berth job submit hello --image python:3 --gpus ${hasGpus ? 1 : 0} --logs -- python -V`} />
+        <CopyLine text={`berth run hello --image python:3 --gpus ${hasGpus ? 1 : 0} -- python -V`} />
       </li>
       {mayManageCluster() && (
         <li>

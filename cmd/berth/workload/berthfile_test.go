@@ -16,7 +16,7 @@ import (
 func requestOf(t *testing.T, settings string) model.CreateInstanceRequest {
 	t.Helper()
 	r := &requestFlags{}
-	flags := upFileSettings(r)
+	flags := taskLevel.flags(r)
 	for _, setting := range strings.Fields(settings) {
 		name, value, _ := strings.Cut(setting, "=")
 		if err := flags.Set(name, value); err != nil {
@@ -43,13 +43,17 @@ func TestGrantsOfFile(t *testing.T) {
 		{"priority=1", "", "priority over the runs of others: 1"},
 		{"priority=0", "", ""},
 		{"priority=1", "priority=2", ""},
+		{"entrypoint=evil", "image=mine secret=MINE", "what you have typed, although the file chooses: entrypoint evil; secrets: OF_TEMPLATE"},
+		{"gpus=1", "secret=MINE", ""},
+		{"after=prep", "", "results of the jobs: prep"},
+		{"after=prep", "after=none", ""},
 		{"image=other", "", "secrets: OF_TEMPLATE"},
 		{"image=other", "image=mine", ""},
 		{"var=key=ssh-ed25519 var=text=x", "", "SSH keys that can log in: ssh-ed25519"},
 		{"template=t", "", "ports open to everybody in the network: open"},
 		{"template=t", "template=t", ""},
 	} {
-		u := &upFlags{fromFile: requestFlags{request: requestOf(t, c.file)}, typed: requestOf(t, c.typed)}
+		u := &createFlags{file: &berthFile{}, fromFile: fileSettings{requestFlags: requestFlags{request: requestOf(t, c.file)}}, typed: requestOf(t, c.typed)}
 		var got []string
 		for _, g := range u.grantsOfFile(template) {
 			got = append(got, g.entry(strings.Join(g.names, ",")))
@@ -63,7 +67,7 @@ func TestGrantsOfFile(t *testing.T) {
 func TestLongestGrant(t *testing.T) {
 	a := &cli.App{Console: prompt.Console{Stderr: io.Discard}}
 	for length, isShown := range map[int]bool{maxGrantText: true, maxGrantText + 1: false} {
-		err := new(upFlags).showGrants(a, "image", []grant{{"secrets", []string{strings.Repeat("x", length)}}}, false)
+		err := (&createFlags{file: &berthFile{}}).showGrants(a, "image", []grant{{"secrets", []string{strings.Repeat("x", length)}}}, false)
 		if (err == nil) != isShown {
 			t.Errorf("%d bytes: %v", length, err)
 		}
@@ -88,18 +92,18 @@ func TestUploadOfFileSystem(t *testing.T) {
 	}
 }
 
-// TestFindInstance checks which instance berth up starts and berth down stops.
-func TestFindInstance(t *testing.T) {
+// TestInstanceOfFolder checks which instance berth up starts.
+func TestInstanceOfFolder(t *testing.T) {
 	instance := func(name, folderID, asked string) model.Instance {
 		return model.Instance{Name: name, LocalFolder: model.LocalFolder{ID: folderID, Name: asked}}
 	}
 	own := []model.Instance{instance("lab", "other", "lab"), instance("x", "here", "x"), instance("lab-2", "here", "lab"), instance("lab-3", "here", "lab")}
-	u := &upFlags{folder: &folder.Folder{ID: "here"}, name: "lab"}
-	if got := u.findInstance(own); got != &own[2] {
+	u := &upFlags{createFlags: createFlags{file: &berthFile{folder: &folder.Folder{ID: "here"}}}, name: "lab"}
+	if got := u.instanceOfFolder(own); got != &own[2] {
 		t.Errorf("with the name of the file: %+v", got)
 	}
 	u.typed.Name = "lab"
-	if got := u.findInstance(own); got != nil {
+	if got := u.instanceOfFolder(own); got != nil {
 		t.Errorf("with --name: %+v", got)
 	}
 }

@@ -1,0 +1,188 @@
+package workload
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/folder"
+	"berth/cmd/berth/input"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+const (
+	// berthFileName is the name of the file that describes the work of a folder: its settings, its set-up and its tasks.
+	berthFileName = "berth.yaml"
+	// noFile is the value of --file with which no file is read.
+	noFile = "none"
+)
+
+// The keys of berth.yaml that are no flags.
+const (
+	setupKey   = "setup"
+	tasksKey   = "tasks"
+	commandKey = "command"
+)
+
+// berthFile is a berth.yaml whose settings are all valid.
+type berthFile struct {
+	path   string
+	folder *folder.Folder
+	shared task  // the settings for the instance and all tasks
+	setup  *task // nil: none
+	tasks  []task
+}
+
+// task is a named command with settings.
+type task struct {
+	name     string
+	command  []string // a program and its arguments, or a single line for a shell
+	settings []input.Setting
+	level    level
+}
+
+// readBerthFile reads the file that the command line names, or else berth.yaml in the working directory or in the
+// nearest directory above. The result is nil if there is no file.
+func readBerthFile(typedPath string) (*berthFile, error) {
+	path, text, err := findBerthFile(typedPath)
+	if path == "" || err != nil {
+		return nil, err
+	}
+	f := &berthFile{path: path}
+	if f.folder, err = folder.Find(filepath.Dir(path)); err != nil {
+		return nil, err
+	}
+	settings, err := input.ReadSettings(path, text)
+	for i := 0; i < len(settings) && err == nil; i++ {
+		switch s := settings[i]; s.Name {
+		case setupKey:
+			f.setup, err = f.readTask(s, setupLevel)
+		case tasksKey:
+			err = f.readTasks(s)
+		default:
+			f.shared.settings = append(f.shared.settings, s)
+		}
+	}
+	if err == nil {
+		err = f.apply(&f.shared, &requestFlags{})
+	}
+	if err != nil {
+		return nil, cli.Usagef("%v", err)
+	}
+	return f, nil
+}
+
+func (f *berthFile) readTasks(all input.Setting) error {
+	settings, err := all.Settings()
+	if !all.IsObject() {
+		return errors.New(all.Place + ": tasks: here must be names with commands, such as train: python train.py")
+	} else if err != nil {
+		return err
+	}
+	for _, s := range settings {
+		if model.Slugify(s.Name) == "" {
+			return errors.New(s.Place + ": the name of a task needs letters from a to z, or digits")
+		}
+		t, err := f.readTask(s, taskLevel)
+		if err != nil {
+			return err
+		}
+		f.tasks = append(f.tasks, *t)
+	}
+	return nil
+}
+
+// readTask reads a command, or an object with a command and settings.
+func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
+	t, command := &task{name: s.Name, level: at}, s
+	if s.IsObject() {
+		if t.settings, err = s.Settings(); err != nil {
+			return nil, err
+		}
+		i := slices.IndexFunc(t.settings, func(s input.Setting) bool { return s.Name == commandKey })
+		if i < 0 {
+			return nil, errors.New(s.Place + ": " + s.Name + " needs a line such as command: python train.py")
+		}
+		command, t.settings = t.settings[i], slices.Delete(slices.Clone(t.settings), i, i+1)
+	}
+	if t.command, err = command.Values(); err != nil {
+		return nil, err
+	}
+	if command.IsObject() || strings.TrimSpace(strings.Join(t.command, "")) == "" {
+		return nil, errors.New(command.Place + ": " + s.Name + ": here must be a command, such as python train.py")
+	}
+	if at == setupLevel || !command.IsList() {
+		t.command = []string{stopAtFirstError(strings.Join(t.command, "\n"))}
+	}
+	return t, f.apply(t, &requestFlags{})
+}
+
+// stopAtFirstError makes a script with several lines fail when one of its commands fails.
+func stopAtFirstError(script string) string {
+	if script = strings.TrimSpace(script); strings.Contains(script, "\n") {
+		return "set -e\n" + script
+	}
+	return script
+}
+
+// findTask returns nil if there is no file or no such task.
+func (f *berthFile) findTask(name string) *task {
+	if at := slices.Index(f.taskNames(), name); at >= 0 {
+		return &f.tasks[at]
+	}
+	return nil
+}
+
+func (f *berthFile) taskNames() []string {
+	if f == nil {
+		return nil
+	}
+	return output.Map(f.tasks, func(t task) string { return t.name })
+}
+
+// findBerthFile returns the path and the content of the file for readBerthFile. The path is empty if there is no file.
+func findBerthFile(typedPath string) (path string, text []byte, err error) {
+	if typedPath == noFile {
+		return "", nil, nil
+	}
+	if typedPath != "" {
+		text, err = os.ReadFile(typedPath)
+		return typedPath, text, err
+	}
+	dir, err := os.Getwd()
+	if err != nil {
+		return "", nil, nil // a deleted directory has no file
+	}
+	for at := dir; ; at = filepath.Dir(at) {
+		path = filepath.Join(at, berthFileName)
+		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
+			text, err = readFound(path, at != dir)
+			return path, text, err
+		}
+		if at == filepath.Dir(at) {
+			return "", nil, nil
+		}
+	}
+}
+
+// readFound reads a berth.yaml that the search has found. isAbove means that the file is in a parent of the working
+// directory. There, a file of another user is refused: anybody can create files in a parent such as /tmp.
+func readFound(file string, isAbove bool) ([]byte, error) {
+	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() { // reading a pipe or /dev/zero has no end
+		return nil, cli.Usagef("%s isn't a regular file", file)
+	}
+	if !isAbove {
+		return os.ReadFile(file)
+	}
+	text, err := folder.ReadOwnFile(file)
+	if errors.Is(err, folder.ErrOtherOwner) {
+		return nil, cli.Usagef("%v, so the settings in %s aren't used. If you trust this user, name the file: -f %s. To use no file: -f %s",
+			err, file, cli.LocalQuote(file), noFile)
+	}
+	return text, err
+}

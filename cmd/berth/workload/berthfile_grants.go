@@ -1,0 +1,267 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// grant is a permission that berth.yaml asks for, such as access of the image to secrets or local files. The file
+// may come from somebody else, for example in a cloned repository, so the user must agree once.
+type grant struct {
+	kind  string // such as secrets
+	names []string
+}
+
+// entry returns how one name of the grant is stored after the user has agreed.
+func (g grant) entry(name string) string { return g.kind + ": " + name }
+
+const (
+	grantOfFiles   = "files"
+	grantOfSetup   = "the commands of the set-up"
+	grantOfTask    = "the command of the task"
+	grantOfEnvFile = "variables of env-file"
+
+	// maxGrantText is the longest list of names in a question, in bytes.
+	maxGrantText = 800
+)
+
+// obtainGrants shows the grants that the image doesn't have yet, asks question, and stores the grants. isAnswered
+// reports whether the user was asked: not without new grants, and not with --trust. others are further grants that
+// don't come from grantsOfFile.
+func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string, others ...grant) (isAnswered bool, err error) {
+	if n.file == nil {
+		return false, nil
+	}
+	t, err := cl.Templates.Get(ctx, n.request.Template.Name)
+	if err != nil {
+		return false, err
+	}
+	wanted := n.grantsOfFile(t)
+	granted := n.file.folder.Granted(image)
+	var fresh []grant
+	for _, g := range append(wanted, others...) {
+		g.names = slices.DeleteFunc(slices.Clone(g.names), func(name string) bool { return slices.Contains(granted, g.entry(name)) })
+		if len(g.names) > 0 {
+			fresh = append(fresh, g)
+		}
+	}
+	if len(fresh) == 0 {
+		return false, nil
+	}
+	if err := n.showGrants(a, image, fresh, len(granted) > 0); err != nil {
+		return false, err
+	}
+	switch {
+	case n.trust:
+	case !a.IsInteractive():
+		return false, cli.Usagef("nobody has agreed to this yet, so nothing was sent or created: if you trust %s, add --trust", n.file.folder.Path)
+	default:
+		if err := a.Confirm("%s", question); err != nil {
+			return false, err
+		}
+	}
+	for _, g := range fresh {
+		granted = append(granted, output.Map(g.names, g.entry)...)
+	}
+	return !n.trust, n.file.folder.Grant(image, granted)
+}
+
+func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChange bool) error {
+	verb := "gets"
+	if isChange {
+		verb = "now also gets"
+	}
+	a.PrintNote("Because of %s, the image %s %s:", filepath.Base(n.file.path), image, verb)
+	for _, g := range fresh {
+		text := strings.Join(g.names, ", ")
+		switch {
+		case g.kind == grantOfFiles:
+			var err error
+			if text, err = n.upload.summarize(); err != nil {
+				return err
+			}
+		case g.kind == grantOfSetup || g.kind == grantOfTask: // these come first, so a long text moves no other line out of the window
+			a.PrintNote("  %s:", g.kind)
+			for line := range strings.SplitSeq(text, "\n") {
+				a.PrintNote("    | %s", line)
+			}
+			continue
+		case g.kind == grantOfEnvFile:
+			text = summarizeNames(g.names)
+		case len(text) > maxGrantText: // would move the other lines out of the window
+			return cli.Usagef("%s asks for too many %s to show them: remove some, or name them on the command line", n.file.path, g.kind)
+		}
+		a.PrintNote("  %s: %s", g.kind, text)
+	}
+	return nil
+}
+
+// grantsOfDisk returns the grant to read the volume of old, or nil if the latest run of old had the same image, or its set-up.
+func (n *createFlags) grantsOfDisk(ctx context.Context, cl *client.Client, old *model.Instance, image string) []grant {
+	if run, err := cl.Runs.Get(ctx, old.Run); n.file == nil || err == nil && (run.Spec.Image == image || strings.HasPrefix(run.Spec.Image, n.setupImage(image))) {
+		return nil
+	}
+	return []grant{{"files on the disk of", []string{old.Name}}}
+}
+
+// grantsOfFile returns what berth.yaml gives to the image, and to other people. Settings from the command line
+// need no grant.
+func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
+	file, typed := &n.fromFile.request, &n.typed
+	add := func(kind string, names ...string) {
+		if i := slices.IndexFunc(grants, func(g grant) bool { return g.kind == kind }); i >= 0 {
+			names = slices.Concat(grants[i].names, names)
+			grants = slices.Delete(grants, i, i+1)
+		}
+		if len(names) > 0 {
+			grants = append(grants, grant{kind, names})
+		}
+	}
+	if n.file.setup != nil {
+		add(grantOfSetup, n.file.setup.command...)
+	}
+	if command := n.fromFile.command; command != nil {
+		add(grantOfTask, shellLine(command))
+	}
+	if n.upload.isFromFile() {
+		dir, err := filepath.Rel(n.file.folder.Path, n.upload.dir)
+		add(grantOfFiles, cmp.Or(dir, fmt.Sprint(err)))
+	}
+	add("targets of links into", n.upload.followedByFile...)
+	env := &n.fromFile.env
+	add(grantOfEnvFile, without(env.ofFiles, env.ofHost)...)
+	const ofHost = "variables of this machine"
+	add(ofHost, env.ofHost...)
+	// A template variable without "=value" takes its value from the environment of this machine.
+	add(ofHost, slices.DeleteFunc(slices.Clone(n.fromFile.variables), func(text string) bool { return strings.Contains(text, "=") })...)
+	secretName, shareName := func(r model.SecretRef) string { return r.Name }, func(m model.ShareMount) string { return m.Name }
+	add("secrets", without(output.Map(file.Secrets, secretName), output.Map(typed.Secrets, secretName))...)
+	add("shares", without(output.Map(file.Shares, shareName), output.Map(typed.Shares, shareName))...)
+	if typed.After == nil {
+		add("results of the jobs", output.Map(file.After, func(d model.Dependency) string { return d.Job })...)
+	}
+	choices := n.choicesOfProgram()
+	if n.givesTypedValuables() {
+		add("what you have typed, although the file chooses", choices...)
+	}
+	// The file's program would get what was meant for the program of the template.
+	if n.file.setup != nil || n.fromFile.command != nil || slices.ContainsFunc(choices, func(c string) bool { return !strings.HasPrefix(c, "template ") }) {
+		add("secrets", output.Map(t.Secrets, secretName)...)
+		add("shares", output.Map(t.Shares, shareName)...)
+	}
+	n.addAccessAndTimes(t, add)
+	return grants
+}
+
+// addAccessAndTimes adds the grants for the settings of the file that concern other people, and the deletion.
+func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string, names ...string)) {
+	file, typed := &n.fromFile.request, &n.typed
+	if typed.Page == "" && (file.Page == model.PageMembers || file.Page == model.PagePublic) {
+		add("pages open to", string(file.Page))
+	}
+	if typed.Readers == "" && file.Readers == model.ReadersWorkspace {
+		add("log and results open to", string(file.Readers))
+	}
+	add("SSH keys that can log in", publicKeys(t, file.Template.Variables)...)
+	if p := file.Priority; p != nil && *p > 0 && typed.Priority == nil { // only a cluster admin has this right, and the runs of others may stop
+		add("priority over the runs of others", strconv.Itoa(*p))
+	}
+	add("ports open to everybody in the network", n.openPorts(t)...)
+	if n.fromFile.lifetime != nil && n.lifetime == nil {
+		add("a lifetime, after which the instance is deleted", words.FlagSeconds(int64(n.fromFile.lifetime.Seconds())))
+	}
+	if file.StoragePolicy != "" && typed.StoragePolicy == "" {
+		add("a storage-policy for its files after the deletion", file.StoragePolicy)
+	}
+}
+
+// choicesOfProgram returns the settings of the file that can decide which program runs. A variable such as LD_PRELOAD can.
+func (n *createFlags) choicesOfProgram() (choices []string) {
+	file, typed := &n.fromFile.request, &n.typed
+	add := func(setting, value string, isOverridden bool) {
+		if value != "" && !isOverridden {
+			choices = append(choices, setting+" "+value)
+		}
+	}
+	add("image", file.Image, typed.Image != "")
+	add("template", file.Template.Name, typed.Template.Name != "")
+	add("entrypoint", shellLine(file.Entrypoint), typed.Entrypoint != nil)
+	for _, text := range n.fromFile.variables {
+		add("var", variableName(text), false)
+	}
+	for _, text := range n.fromFile.env.variables {
+		add("env", variableName(text), false)
+	}
+	return choices
+}
+
+// givesTypedValuables reports whether the command line gives the container something that may be private.
+func (n *createFlags) givesTypedValuables() bool {
+	typed := &n.typed
+	return len(typed.Secrets)+len(typed.Shares)+len(typed.After)+len(n.env.ofHost)+len(n.env.files) > 0 || typed.Volume != "" ||
+		n.upload.dir != "" && !n.upload.isFromFile()
+}
+
+func without(names, excluded []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(excluded, name) })
+}
+
+// publicKeys returns the SSH keys among the values of a template's variables.
+func publicKeys(t *model.Template, values map[string]string) (keys []string) {
+	for _, v := range t.Variables {
+		if v.Type == model.VarPublicKey && values[v.Name] != "" {
+			keys = append(keys, values[v.Name])
+		}
+	}
+	return keys
+}
+
+// openPorts returns the ports that berth.yaml, or the template in the file, opens without a login at berth. The SSH
+// port of a template isn't among these ports, because the SSH server there asks for a key.
+func (n *createFlags) openPorts(t *model.Template) (ports []string) {
+	for _, p := range n.fromFile.request.Ports {
+		if p.IsPublished() {
+			ports = append(ports, cmp.Or(p.Number, p.Name))
+		}
+	}
+	for _, p := range t.Ports {
+		if p.Publish && n.fromFile.request.Template.Name != "" && n.typed.Template.Name == "" {
+			ports = append(ports, p.Name)
+		}
+	}
+	return ports
+}
+
+// costsOfJob returns the settings of berth.yaml that make a job expensive, as one grant: a job starts without a question
+// about its price, so a person must agree once to these numbers together.
+func (n *createFlags) costsOfJob(a *cli.App, planned *model.Instance) []grant {
+	file, typed := &n.fromFile, &n.typed
+	var parts []string
+	if gpus := planned.Resources.GPUCount; gpus > 0 && typed.Resources.GPUCount == nil {
+		parts = append(parts, strings.TrimSpace(words.Count(gpus, "GPU")+" "+planned.Resources.GPUType))
+	}
+	if file.request.Members > 0 && typed.Members == 0 {
+		parts = append(parts, "a gang of "+strconv.Itoa(file.request.Members))
+	}
+	if file.array.applyTo(nil) != nil {
+		parts = append(parts, "an array of "+strconv.Itoa(planned.JobArray.Counts.Total))
+	}
+	if p := planned.RestartPolicy; file.request.RestartPolicy.Mode != "" && p.ShouldRestart(model.PhaseFailed) {
+		parts = append(parts, fmt.Sprintf("restarts (%s, at most %s)", p.Mode, cmp.Or(strings.TrimPrefix(strconv.Itoa(p.MaxRestarts), "0"), "any number")))
+	}
+	if len(parts) == 0 || a.Yes || !a.IsInteractive() {
+		return nil
+	}
+	return []grant{{"jobs with", []string{strings.Join(parts, " and ")}}}
+}

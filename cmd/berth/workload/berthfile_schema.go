@@ -1,0 +1,48 @@
+package workload
+
+import (
+	"github.com/spf13/pflag"
+)
+
+type schema = map[string]any
+
+// berthFileSchema returns the JSON schema of berth.yaml, with which editors complete and check the file.
+func berthFileSchema() schema {
+	root := sharedLevel.schema(schema{
+		setupKey: setupLevel.commandSchema("commands that install programs; they run once, without a GPU, and the result is kept as an image"),
+		tasksKey: schema{
+			"description": "jobs that berth run NAME starts", "type": "object",
+			"additionalProperties": taskLevel.commandSchema("a line for a shell, or a list with a program and its arguments"),
+		},
+	})
+	root["$schema"], root["title"] = "http://json-schema.org/draft-07/schema#", berthFileName
+	return root
+}
+
+// commandSchema returns the schema of a command, or of an object with a command and the settings of a level.
+func (at level) commandSchema(description string) schema {
+	command := schema{"description": description, "type": []string{"string", "array"}}
+	object := at.schema(schema{commandKey: command})
+	object["required"] = []string{commandKey}
+	return schema{"description": description, "anyOf": []schema{command, object}}
+}
+
+// schema returns the schema of an object with the settings of a level, and with further keys.
+func (at level) schema(properties schema) schema {
+	at.flags(&requestFlags{}).VisitAll(func(f *pflag.Flag) { properties[f.Name] = flagSchema(f) })
+	return schema{"type": "object", "properties": properties, "additionalProperties": false}
+}
+
+func flagSchema(f *pflag.Flag) schema {
+	_, description := pflag.UnquoteUsage(f)
+	s := schema{"description": description, "type": []string{"string", "number", "array"}}
+	switch choice, _ := f.Value.(interface{ Words() []string }); {
+	case f.Value.Type() == "bool":
+		s["type"] = "boolean"
+	case choice != nil && len(choice.Words()) > 0:
+		s["type"], s["enum"] = "string", choice.Words()
+	case isList(f):
+		s["type"] = []string{"string", "number", "array", "object"}
+	}
+	return s
+}

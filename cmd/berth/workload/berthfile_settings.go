@@ -1,0 +1,176 @@
+package workload
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/input"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+// The settings of berth.yaml have the names of flags, and the flags parse their values.
+
+// level is a part of berth.yaml.
+type level int
+
+const (
+	sharedLevel level = iota
+	taskLevel
+	setupLevel
+)
+
+// setupSettings are the settings that the set-up can have. It gets the image, the variables and the shares of its job.
+var setupSettings = []string{"cpus", "memory", "storage", "max-duration"}
+
+// flags returns the flags whose names are the settings of a level. The flags write to r.
+func (at level) flags(r *requestFlags) *pflag.FlagSet {
+	c := &cobra.Command{}
+	r.addFlags(c)
+	if at == taskLevel {
+		r.addJobFlags(c)
+		addAfterFlag(c, &r.request.After)
+	}
+	allowed := pflag.NewFlagSet("", pflag.ContinueOnError)
+	c.Flags().VisitAll(func(f *pflag.Flag) {
+		if at == sharedLevel || at == taskLevel && f.Name != "name" || slices.Contains(setupSettings, f.Name) {
+			allowed.AddFlag(f)
+		}
+	})
+	return allowed
+}
+
+// apply sets the settings of a task in r.
+func (f *berthFile) apply(t *task, r *requestFlags) error {
+	flags := t.level.flags(r)
+	for _, s := range t.settings {
+		flag := flags.Lookup(cli.FlagName(s.Name))
+		if flag == nil {
+			return fmt.Errorf("%s: there is no setting %q here: %s", s.Place, s.Name, t.level.hintFor(s.Name))
+		}
+		if flag.Name == "sweep" && s.IsObject() {
+			if err := r.array.readSweep(s); err != nil {
+				return err
+			}
+		} else if err := f.setFlag(flag, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hintFor says what to write in place of an unknown setting.
+func (at level) hintFor(name string) string {
+	if at == sharedLevel && (name == commandKey || taskLevel.flags(&requestFlags{}).Lookup(name) != nil) {
+		return "it belongs to a task, below a line tasks: and a name"
+	}
+	names := []string{commandKey}
+	if at == sharedLevel {
+		names = []string{setupKey, tasksKey}
+	}
+	at.flags(&requestFlags{}).VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+	return "it can be " + strings.Join(names, ", ")
+}
+
+func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
+	values, err := s.Values()
+	if err != nil {
+		return err
+	}
+	if slices.Contains([]string{"upload", "env-file", "follow-links"}, flag.Name) {
+		values = output.Map(values, func(path string) string { return absolutePath(f.folder.Path, path) })
+		if slices.ContainsFunc(values, f.folder.IsOnOtherDrive) {
+			return fmt.Errorf("%s: %s names another drive or a server: name a path inside of %s", s.Place, s.Name, f.folder.Path)
+		}
+	}
+	if !isList(flag) {
+		values = []string{strings.Join(values, ",")} // such as gpu-type: [A100, H100]
+	}
+	for _, value := range values {
+		if err := flag.Value.Set(value); err != nil {
+			return fmt.Errorf("%s: %s: %w", s.Place, s.Name, err)
+		}
+	}
+	return nil
+}
+
+// absolutePath returns the absolute path for a path in berth.yaml in dir.
+func absolutePath(dir, path string) string {
+	if filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(dir, path)
+}
+
+// fileSettings is what berth.yaml sets for one instance or job.
+type fileSettings struct {
+	requestFlags
+	command []string // of the task; nil: the command is typed, or there is none
+}
+
+// useFile sets n.fromFile to the settings of the file and of a task, which may be nil.
+func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err error) {
+	from, dir := &n.fromFile.requestFlags, n.file.folder
+	if err := n.file.apply(&n.file.shared, from); err != nil {
+		return err
+	}
+	if kind == model.KindJob { // the lifetime of a notebook must not delete a long job
+		from.lifetime = nil
+	}
+	if of != nil {
+		var own requestFlags
+		if err := n.file.apply(of, &own); err != nil {
+			return err
+		}
+		from.override(&own)
+	}
+	if n.file.setup != nil || len(n.file.tasks) > 0 { // commands of the file need its code
+		from.upload.dir = cmp.Or(from.upload.dir, dir.Path)
+	}
+	// Drop the file's variables that the command line overrides, so that their values aren't looked up on this machine.
+	from.variables = withoutNames(from.variables, n.variables)
+	from.env.variables = withoutNames(from.env.variables, n.env.variables)
+	// The upload and the environment files that berth.yaml names must be inside its own folder.
+	from.env.confinedTo = dir
+	if err := from.complete(a); err != nil {
+		return err
+	}
+	if n.upload.dir == "" {
+		n.upload.dir, n.upload.confinedTo = from.upload.dir, dir
+	}
+	n.upload.followedByFile, err = checkFollowed(dir, from.upload.followed)
+	return err
+}
+
+// override puts the settings of a task on top of the shared settings of the file.
+func (r *requestFlags) override(own *requestFlags) {
+	if gpus := own.request.Resources.GPUCount; gpus != nil && *gpus == 0 { // these settings need GPUs
+		r.request.IdleTimeout, r.request.IdleWarn, r.request.Resources.GPUShare = nil, nil, nil
+	}
+	model.Overlay(&r.request, &own.request)
+	r.variables = append(withoutNames(r.variables, own.variables), own.variables...)
+	r.env.variables = append(withoutNames(r.env.variables, own.env.variables), own.env.variables...)
+	r.env.files = append(r.env.files, own.env.files...)
+	r.lifetime, r.array = cmp.Or(own.lifetime, r.lifetime), own.array
+	r.upload.dir, r.upload.followed = cmp.Or(own.upload.dir, r.upload.dir), append(r.upload.followed, own.upload.followed...)
+}
+
+// withoutNames removes variables, NAME=VALUE or NAME, whose names are also in others.
+func withoutNames(texts, others []string) []string {
+	return slices.DeleteFunc(texts, func(text string) bool {
+		return slices.ContainsFunc(others, func(other string) bool { return variableName(other) == variableName(text) })
+	})
+}
+
+// variableName returns the name in NAME=VALUE or NAME.
+func variableName(text string) string {
+	name, _, _ := strings.Cut(text, "=")
+	return name
+}

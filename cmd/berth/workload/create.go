@@ -1,0 +1,136 @@
+package workload
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+)
+
+// createFlags has what berth run and berth up share. Their request has layers: the command line overrides a task of
+// berth.yaml, which overrides the other settings of the file, which override the template. "Typed" means given on the
+// command line.
+type createFlags struct {
+	requestFlags // typed; after buildRequest, the request has all layers
+	typedFile    string
+	dryRun       bool
+	detach       bool
+	trust        bool
+	timeout      time.Duration
+
+	typed    model.CreateInstanceRequest // the request of the flags alone
+	file     *berthFile                  // nil: there is none
+	fromFile fileSettings
+}
+
+func (n *createFlags) addFlags(a *cli.App, c *cobra.Command) {
+	n.requestFlags.addFlags(c)
+	addAfterFlag(c, &n.request.After)
+	f := c.Flags()
+	// berth.yaml can't have a volume: a file from somebody else could give its image the data of another instance.
+	f.StringVar(&n.request.Volume, "volume", "", "use the volume of this deleted instance (name or id, see berth volume ls), or a copy (NAME@WHEN)")
+	f.StringVarP(&n.typedFile, "file", "f", "", "file with the settings, or "+noFile+" (default: the nearest "+berthFileName+")")
+	f.BoolVar(&n.dryRun, "dry-run", false, "create nothing, only check the request and show its place and its price")
+	f.BoolVarP(&n.detach, "detach", "d", false, "don't wait")
+	f.DurationVar(&n.timeout, "timeout", 0, "how long to wait (default: 5 minutes for an instance, no end for a job)")
+	f.BoolVarP(&a.Yes, "yes", "y", false, "don't ask for confirmation of the price and the place")
+	f.BoolVar(&n.trust, "trust", false, "let the image have what "+berthFileName+" gives it, such as files and secrets, without a question")
+}
+
+func nameTwiceError(argument, flag string) error {
+	return cli.Usagef("the name is set twice: %s and --name %s", argument, flag)
+}
+
+// readFile reads berth.yaml if there is one, and keeps the typed request apart.
+func (n *createFlags) readFile() (err error) {
+	n.typed = n.request
+	n.file, err = readBerthFile(n.typedFile)
+	return err
+}
+
+// buildRequest merges the settings of the file and of a task, which may be nil, with the flags. kind replaces
+// that of the template.
+func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) error {
+	merged := model.CreateInstanceRequest{Kind: kind}
+	if n.file != nil {
+		if err := n.useFile(a, kind, of); err != nil {
+			return err
+		}
+		model.Overlay(&merged, &n.fromFile.request)
+	}
+	if err := n.complete(a); err != nil {
+		return err
+	}
+	if n.typed.Template.Name != "" && n.typed.Template.Name != merged.Template.Name {
+		merged.Template.Variables = nil // the variables of the file belong to another template
+	}
+	if gpus := n.typed.Resources.GPUCount; gpus != nil && *gpus == 0 { // an idle timeout needs GPUs
+		merged.IdleTimeout, merged.IdleWarn = nil, nil
+	}
+	if n.typed.After != nil {
+		merged.After = nil
+	}
+	model.Overlay(&merged, &n.request)
+	n.request = merged
+	return nil
+}
+
+// completeRequest adds what needs the daemon to the request: the id of a copy, and the command.
+func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *client.Client, command []string) (err error) {
+	if namesCopy(n.request.Volume) {
+		if n.request.Volume, err = takeCopy(ctx, a, cl, n.request.Volume); err != nil {
+			return err
+		}
+	}
+	if err := n.variables.refuseSecrets(ctx, cl, n.request.Template.Name); err != nil {
+		return err
+	}
+	return setCommand(ctx, cl, &n.request, command)
+}
+
+// hasSetup reports whether the image of the request may have to be replaced by that of a set-up.
+func (n *createFlags) hasSetup() bool { return n.file != nil && n.file.setup != nil }
+
+// planInstance returns the instance that a request would create, or the refusal that the request would get. Without
+// findsImage, no registry is asked: the user may not have agreed to the image of berth.yaml yet.
+func planInstance(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest, findsImage bool) (*model.Instance, error) {
+	r.DryRun, r.SkipsRegistry = true, !findsImage
+	return cl.Instances.Create(ctx, r)
+}
+
+// refuseImpossible returns the error that the creation of a planned instance would get because no node could ever run it.
+func refuseImpossible(planned *model.Instance) error {
+	if p := &planned.Plan.Placement; p.Impossible {
+		return model.Errorf(model.CodeConflict, "%s", p.Message)
+	}
+	return nil
+}
+
+// printPlan prints the answer to a dry run, and says whether the set-up would run.
+func (n *createFlags) printPlan(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
+	if s, err := n.findSetup(ctx, cl, &inst.Plan.Spec); err != nil {
+		return err
+	} else if s != nil && !s.isSaved {
+		a.PrintNote("The set-up of %s would run first, as the job %s", berthFileName, s.job)
+	}
+	return printPlacementPlan(ctx, a, cl, inst)
+}
+
+// printPlacementPlan prints the answer to a dry run, and fails if the instance can't be placed now.
+func printPlacementPlan(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
+	p := &inst.Plan.Placement
+	if inst.JobArray != nil {
+		return printArrayPlan(a, cli.NewNameResolver(ctx, cl), inst)
+	}
+	if err := a.PrintResult(p, p.Node, "%s: %s", inst.Name, placementText(cli.NewNameResolver(ctx, cl), p)); err != nil {
+		return err
+	}
+	if !p.Fits {
+		return model.Errorf(model.CodeConflict, "%s can't be placed now", inst.Name)
+	}
+	return nil
+}

@@ -1,0 +1,291 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+// runFlags are the flags of berth run, which starts a job.
+type runFlags struct {
+	createFlags
+	like string
+}
+
+// The templates of a job without --template.
+const (
+	defaultJobTemplate = "job"
+	imageJobTemplate   = "run" // runs the command of the image
+)
+
+const runHelp = `Starts a job: a command that runs to its end, as soon as GPUs are free. berth shows the
+output and exits with the job's exit code. After ^C, and with -d, the job goes on alone.
+
+NAME is a task of berth.yaml, or a name for the job. If an ended job of yours has the
+name, that job is renamed to NAME-v1 and keeps its results. The settings of berth.yaml
+apply to every job that starts in its directory, and flags override them. After the name
+of a task, words such as -- --epochs 3 are added to its command.
+
+A command in quotes is a line for a shell. An image's entrypoint gets the command as
+arguments, as with docker run.
+
+` + arrayHelp + `
+
+` + gangHelp + `
+
+--after JOB waits until JOB has succeeded, and JOB:any until it has ended in any way. What
+JOB has written to $BERTH_RESULTS is then in $BERTH_INPUTS/JOB.
+
+Without an exit code of the job, the code is 5 if the job was refused, cancelled or
+never started, 6 if its node was lost or after --timeout, and otherwise 1.`
+
+func runCommand(a *cli.App) *cobra.Command {
+	r := &runFlags{}
+	c := &cobra.Command{
+		Use:   "run [NAME] [-- COMMAND [ARGUMENT...]]",
+		Short: "Start a job: a command, or a task of berth.yaml",
+		Long:  runHelp,
+		Example: `  berth run --gpus 1 --image pytorch/pytorch -- nvidia-smi
+  berth run train
+  berth run -d train --gpus 2 --upload . --image pytorch/pytorch -- python train.py
+  berth run -d grid --sweep lr=0.1,0.01 --sweep seed=1..3 -- python train.py --lr {lr} --seed {seed}
+  berth run -d ddp --members 2 --gpus 8 -- torchrun train.py
+  berth run -d --like grid --sweep lr=0.02,0.03`,
+		ValidArgsFunction: r.completeTasks,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			names, command := splitCommand(c, args)
+			if err := checkJobName(names, command); err != nil {
+				return err
+			}
+			if len(names) > 0 && r.request.Name != "" && r.like != "" {
+				return nameTwiceError(names[0], r.request.Name)
+			} else if r.like != "" {
+				return r.runLike(a, c, cl, strings.Join(names, ""), command)
+			}
+			return r.run(c.Context(), a, cl, strings.Join(names, ""), command)
+		}),
+	}
+	r.addFlags(a, c)
+	r.addJobFlags(c)
+	c.Flags().StringVar(&r.like, "like", "", "take the image, the uploaded code and the settings from this job, array or member of an array")
+	return c
+}
+
+func (r *runFlags) completeTasks(_ *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveDefault
+	}
+	file, _ := readBerthFile(r.typedFile) // error ignored: an invalid file has no tasks
+	return file.taskNames(), cobra.ShellCompDirectiveNoFileComp
+}
+
+// checkJobName refuses the arguments of docker run and of sbatch in place of a name.
+func checkJobName(names, command []string) error {
+	if err := refuseScriptAsName(names, command); err != nil || len(names) == 0 {
+		return err
+	}
+	if slices.ContainsFunc(names, func(name string) bool {
+		return strings.HasPrefix(name, "afterok:") || strings.HasPrefix(name, "afterany:")
+	}) {
+		return cli.Usagef("-d means --detach: %s", cli.SlurmHint("--dependency"))
+	}
+	rest := strings.Join(output.Map(slices.Concat(names[1:], command), cli.LocalQuote), " ")
+	switch {
+	case strings.ContainsAny(names[0], ":/"):
+		return cli.Usagef("the argument is a name, and no image: use berth run --image %s -- %s", cli.LocalQuote(names[0]), cmp.Or(rest, "COMMAND"))
+	case len(names) > 1:
+		return cli.Usagef("berth run takes one NAME: put -- before the job's command, and name an image with --image")
+	}
+	return nil
+}
+
+func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name string, command []string) error {
+	if err := r.readFile(); err != nil {
+		return err
+	}
+	of := r.file.findTask(name)
+	if of == nil && name != "" && r.typed.Name != "" {
+		return nameTwiceError(name, r.typed.Name)
+	}
+	if err := r.buildRequest(a, model.KindJob, of); err != nil {
+		return err
+	}
+	if r.file != nil {
+		r.request.LocalFolder = model.LocalFolder{ID: r.file.folder.ID, Path: r.file.folder.Name}
+	}
+	if r.file != nil && of == nil {
+		a.PrintNote("with the settings of %s; -f %s leaves them out", r.file.path, noFile)
+	}
+	if of != nil {
+		name, command = model.Slugify(of.name), r.commandOfTask(of, command)
+	}
+	r.request.Name = cmp.Or(r.typed.Name, name, r.randomName())
+	if err := cmp.Or(r.chooseTemplate(name, command), r.mergeGroups()); err != nil {
+		return err
+	}
+	noteSlurmScripts(a, r.upload.dir, command, r.request.JobArray != nil)
+	noteUnusedValues(a, &r.request, command)
+	if err := cmp.Or(r.checkTemplate(ctx, cl, command), r.checkAwaitedTasks(ctx, cl)); err != nil {
+		return err
+	}
+	if err := r.completeRequest(ctx, a, cl, command); err != nil {
+		return err
+	}
+	return r.submit(ctx, a, cl)
+}
+
+// addedArgument matches a first word after -- that can't be a program, such as --epochs or lr=0.1.
+var addedArgument = regexp.MustCompile(`^-|^[^\s=]+=\S*$`)
+
+// commandOfTask returns the command of a task with the typed words. A typed program replaces the command.
+func (r *runFlags) commandOfTask(of *task, typed []string) []string {
+	if len(typed) > 0 && !addedArgument.MatchString(typed[0]) {
+		return typed
+	}
+	r.fromFile.command = of.command
+	if len(of.command) > 1 {
+		return slices.Concat(of.command, typed)
+	}
+	return []string{strings.Join(slices.Concat(of.command, output.Map(typed, cli.ShellQuote)), " ")}
+}
+
+// randomName returns a new name for a job, such as python-k3tq for the image python:3.12.
+func (r *runFlags) randomName() string {
+	base, _, _ := strings.Cut(path.Base(cmp.Or(r.request.Image, "job")), "@")
+	base, _, _ = strings.Cut(base, ":")
+	if r.file != nil {
+		base = r.folderName()
+	}
+	base = model.Slugify(base)
+	return model.Slugify(base[:min(len(base), model.MaxInstanceName-10)] + "-" + rand.Text()[:4])
+}
+
+// chooseTemplate sets the template of a request without one, and refuses a job that has nothing to run.
+func (r *runFlags) chooseTemplate(name string, command []string) error {
+	request := &r.request
+	switch {
+	case len(command)+len(request.Entrypoint)+len(r.variables) > 0 || r.typed.Template.Name != "":
+		request.Template.Name = cmp.Or(request.Template.Name, defaultJobTemplate)
+	case r.typed.Image != "":
+		request.Template.Name = cmp.Or(request.Template.Name, imageJobTemplate)
+	case len(r.file.taskNames()) > 0:
+		return cli.Usagef("berth run needs a command after --, or a task of %s: %s", r.file.path, strings.Join(r.file.taskNames(), ", "))
+	default:
+		return cli.Usagef("berth run needs a command after --, or a task of a %s. To repeat a job that has ended: berth start %s",
+			berthFileName, cmp.Or(name, "NAME"))
+	}
+	return nil
+}
+
+// mergeGroups adds the array of the task and of the flags to the request, and checks the array and the gang.
+func (r *runFlags) mergeGroups() error {
+	if r.request.HasLauncher && r.request.Members == 0 {
+		return cli.Usagef("--launcher needs --members N: only a gang has a launcher")
+	}
+	r.fromFile.array.mergeInto(&r.request)
+	r.array.mergeInto(&r.request)
+	return checkArray(r.request.JobArray)
+}
+
+// checkTemplate refuses to run the program of an interactive template, such as a notebook, as a job.
+func (r *runFlags) checkTemplate(ctx context.Context, cl *client.Client, command []string) error {
+	if len(command) > 0 {
+		return nil
+	}
+	t, err := cl.Templates.Get(ctx, r.request.Template.Name)
+	if err == nil && t.Kind != model.KindJob {
+		return cli.Usagef("template %s is for interactive instances: use berth up, or add a command after --", t.Name)
+	}
+	return err
+}
+
+// checkAwaitedTasks refuses a task that waits for another task which hasn't run from this folder. The job of another
+// project may have the same name.
+func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) error {
+	for i, d := range r.request.After {
+		if r.file.findTask(d.Job) == nil {
+			continue
+		}
+		r.request.After[i].Job = model.Slugify(d.Job)
+		job, err := findOwn(ctx, cl, model.Slugify(d.Job))
+		if err != nil {
+			return err
+		}
+		if job == nil || r.typed.After == nil && job.LocalFolder.ID != r.file.folder.ID {
+			return model.Errorf(model.CodeConflict, "%s waits for the task %s, which hasn't run from this directory: start it first with berth run -d %[2]s",
+				r.request.Name, d.Job)
+		}
+	}
+	return nil
+}
+
+// submit creates and follows the job. A dry run comes before a question, a set-up or an upload that would be in vain.
+func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) error {
+	if r.dryRun || r.file != nil || r.upload.dir != "" {
+		planned, err := planInstance(ctx, cl, r.request, r.dryRun)
+		if err != nil {
+			return err
+		}
+		if r.dryRun {
+			return r.printPlan(ctx, a, cl, planned)
+		}
+		if err := refuseImpossible(planned); err != nil {
+			return err
+		}
+		if _, err := r.obtainGrants(ctx, a, cl, planned.Plan.Spec.Image, "Start the job?", r.costsOfJob(a, planned)...); err != nil {
+			return err
+		}
+	}
+	if r.hasSetup() {
+		planned, err := planInstance(ctx, cl, r.request, true /* findsImage */)
+		if err == nil {
+			err = r.useSetup(ctx, a, cl, &planned.Plan.Spec)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := r.upload.send(ctx, a, cl, &r.request); err != nil {
+		return err
+	}
+	job, err := cl.Instances.Create(ctx, r.request)
+	if err != nil {
+		return err
+	}
+	return r.follow(ctx, a, cl, job)
+}
+
+// follow waits for a new job, or with --detach prints its status and its price.
+func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance) error {
+	job, err := wholeJob(ctx, cl, job)
+	if err != nil {
+		return err
+	}
+	if !r.detach {
+		if price := arrayPriceText(job); price != "" {
+			a.PrintNote("%s", price)
+		}
+		return waitForJob(ctx, a, cl, job, jobWaitFlags{logs: a.IsForPeople() && job.JobArray == nil, timeout: r.timeout})
+	}
+	if a.IsForPeople() && job.JobArray == nil { // only a placed run has a price
+		job = awaitScheduler(ctx, cl, job)
+	}
+	err = a.PrintResult(job, job.Name, "%s", stateText(job))
+	if price := cmp.Or(arrayPriceText(job), priceText(job.Price)); price != "" && a.IsForPeople() {
+		a.PrintLine("  %s", price)
+	}
+	printQueueLines(ctx, a, cl, job)
+	printGangLines(a, job)
+	return err
+}

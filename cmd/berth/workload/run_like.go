@@ -1,0 +1,54 @@
+package workload
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+)
+
+// runLike is berth run --like: the server makes the new job from an existing job, and berth.yaml isn't read.
+func (r *runFlags) runLike(a *cli.App, c *cobra.Command, cl *client.Client, name string, command []string) error {
+	allowed := []string{"like", "name", "dry-run", "detach", "timeout", "array", "sweep", "budget"}
+	for _, o := range model.OptionsOf(&model.ResourceRequest{}) {
+		allowed = append(allowed, o.Flag)
+	}
+	var others []string
+	a.VisitTypedFlags(c, func(flag *pflag.Flag, _ string) {
+		if !slices.Contains(allowed, flag.Name) {
+			others = append(others, "--"+flag.Name)
+		}
+	})
+	if len(others) > 0 {
+		return cli.Usagef("--like can change only the command, the resources and the values of an array: leave out %s", strings.Join(others, " and "))
+	}
+	old, err := findJob(c.Context(), cl, r.like)
+	if err != nil {
+		return err
+	}
+	implyOneGPU(&r.request.Resources)
+	request := model.AgainRequest{
+		Name: cmp.Or(name, r.request.Name), Command: programArguments(command), Resources: r.request.Resources, Budget: r.array.budget, DryRun: r.dryRun,
+	}
+	spec := &cmp.Or(old.JobArray, &model.Array{}).ArraySpec
+	request.JobArray = r.array.applyTo(spec)
+	for _, p := range r.array.sweep {
+		if len(command) == 0 && !slices.ContainsFunc(spec.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name }) {
+			a.PrintNote("%s has no parameter %s: unless its program reads $%s, members do the same work", old.Name, p.Name, model.SweepVariable(p.Name))
+		}
+	}
+	job, err := cl.Instances.DoWith(c.Context(), old.ID, "again", request)
+	if err != nil {
+		return err
+	}
+	if r.dryRun {
+		return printPlacementPlan(c.Context(), a, cl, job)
+	}
+	return r.follow(c.Context(), a, cl, job)
+}
