@@ -261,7 +261,7 @@ func (a *Agent) VerifyGPUs(ctx context.Context, request model.VerifyNodeRequest)
 
 func (a *Agent) runtimeUnavailable(err error) error {
 	return model.Errorf(model.CodeUnavailable,
-		"the container runtime of node %s doesn't answer; try again when `berth node ls` shows it ready: %v", a.cfg.Facts.Name, err)
+		"the container runtime of node %s doesn't answer; try again when `berth admin node ls` shows it ready: %v", a.cfg.Facts.Name, err)
 }
 
 // stamp returns the current time of the boot clock.

@@ -170,7 +170,7 @@ func TestWhenGPUsAreTested(t *testing.T) {
 
 		h.cluster.clearDevice(uuid(2))
 		advance(2 * testTime)
-		h.expectTests("after berth device clear", "2", "")
+		h.expectTests("after berth admin device clear", "2", "")
 	})
 }
 
@@ -265,7 +265,7 @@ func TestSlowGPU(t *testing.T) {
 		h.expectTests("in a test alone", "2 2", "2:slow")
 		h.cluster.clearDevice(uuid(2))
 		advance(time.Hour)
-		h.expectTests("after berth device clear", "2", "")
+		h.expectTests("after berth admin device clear", "2", "")
 
 		inventory, _ := h.gpus.Inventory(t.Context())
 		inventory.Devices = slices.Clone(inventory.Devices)
@@ -352,7 +352,7 @@ func TestFailureUnderLoadStays(t *testing.T) {
 		h.expectTests("after a boot", "0123 123", "0:verification_failed")
 		h.cluster.clearDevice(uuid(0))
 		advance(2 * testTime)
-		h.expectTests("after berth device clear", "0", "")
+		h.expectTests("after berth admin device clear", "0", "")
 	})
 }
 

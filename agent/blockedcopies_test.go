@@ -108,7 +108,7 @@ func TestWhoIsBlamedForFailedCopies(t *testing.T) {
 				}
 				h.cluster.clearDevice(uuid(1))
 				advance(2 * testTime)
-				h.expectTests("after berth device clear", retested, "")
+				h.expectTests("after berth admin device clear", retested, "")
 				h.rewire(test.gpus, test.wiring)
 				h.expectTests("after another boot", "0123"[:test.gpus], "")
 				h.expectRun(strings.Contains(test.failing, "01"), 0, 1)
@@ -141,6 +141,6 @@ func TestCardThatCannotCopyIsNeverAccepted(t *testing.T) {
 		h.expectTests("after a test of the only pair of its kind", "0123 10 102", fault)
 		h.cluster.clearDevice(uuid(1))
 		advance(2 * testTime)
-		h.expectTests("after berth device clear", "012", fault)
+		h.expectTests("after berth admin device clear", "012", fault)
 	})
 }

@@ -85,7 +85,7 @@ func (p *preparer) unpackInputs(ctx context.Context, image string, disk *contain
 	} else if len(answer) == 0 { // the cluster isn't the cause
 		cancel()
 		_ = reader.Close() // never fails
-		<-answer
+		<-answer           //nolint:errcheck // it only reports the cancellation
 		return err
 	}
 	if cause := <-answer; received.Load() > limited.limit {

@@ -123,7 +123,7 @@ func TestServiceErrors(t *testing.T) {
 			{"unknown command", nil, func() error { return exec("run-1", "nonesuch") }, model.CodeInvalid, "nonesuch"},
 			{"ended meanwhile", func() { h.FailNext("Exec", runtime.ErrNotRunning) },
 				func() error { return exec("run-1", "sh") }, model.CodeConflict, "start its instance again"},
-			{"runtime away", quoting("Exec", runtime.ErrUnavailable), func() error { return exec("run-1", "sh") }, model.CodeUnavailable, "berth node ls"},
+			{"runtime away", quoting("Exec", runtime.ErrUnavailable), func() error { return exec("run-1", "sh") }, model.CodeUnavailable, "berth admin node ls"},
 			{"other failure", quoting("Exec", errors.New("odd")), func() error { return exec("run-1", "sh") }, model.CodeInternal, "odd"},
 			{"nothing listens", nil, func() error { _, err := d.Dial(t.Context(), "run-1", 1234); return err }, model.CodeUnavailable, "port 1234"},
 			{"dial of no run", nil, func() error { _, err := d.Dial(t.Context(), "run-9", 1234); return err }, model.CodeNotFound, "run-9"},

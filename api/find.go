@@ -60,7 +60,7 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 		}
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no instance %q in workspace %s", ref, w.Slug).
-		Advise("`berth instance ls` shows them")
+		Advise("`berth ps -a` shows them")
 }
 
 // findByName returns the instance with the name OWNER/NAME, or the caller's instance with a name alone, or nil.
@@ -128,7 +128,7 @@ func (v *View) FindNode(ref string) (*model.Node, error) {
 	if n != nil || err != nil {
 		return n, err
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no node %q", ref).Advise("`berth node ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "there is no node %q", ref).Advise("`berth admin node ls` shows them")
 }
 
 // The following methods find objects by ids in lower and upper case, since some clients write

@@ -124,7 +124,7 @@ func (s *savedMembership) update(change func(*Membership)) error {
 
 // restoreAdvice is the advice after damage on a server without other servers.
 const restoreAdvice = "restore a copy of the folder raft in the data directory; or move that folder away, start an empty cluster, " +
-	"and restore a snapshot there (berth cluster snapshot restore FILE)"
+	"and restore a snapshot there (berth admin cluster snapshot restore FILE)"
 
 // rejoinAdvice returns how a host with outdated data becomes a server again. server is the address of a server with the
 // present data; empty: unknown.
@@ -143,7 +143,7 @@ func (s *savedMembership) withAdvice(err error) error {
 	return fmt.Errorf("%w. The other servers have the state of the cluster: run berthd rejoin on this host. "+
 		"The host keeps its volumes, and its containers go on. "+
 		"Only if the cluster has no other server: "+
-		"move raft and %s out of %s, start an empty cluster, and restore a snapshot there (berth cluster snapshot restore FILE)",
+		"move raft and %s out of %s, start an empty cluster, and restore a snapshot there (berth admin cluster snapshot restore FILE)",
 		err, membershipFile, s.dir)
 }
 

@@ -45,7 +45,7 @@ func (c *Cluster) Node(id string) (model.NodeService, error) {
 	}
 	node := c.View().Node(id)
 	if node == nil {
-		return nil, model.Errorf(model.CodeNotFound, "there is no node %q", id).Advise("`berth node ls` lists them")
+		return nil, model.Errorf(model.CodeNotFound, "there is no node %q", id).Advise("`berth admin node ls` lists them")
 	}
 	return nil, model.Errorf(model.CodeUnavailable, "node %s isn't connected: is berthd running there?", node.Name)
 }

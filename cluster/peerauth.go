@@ -42,7 +42,7 @@ func (c *Cluster) hasLostLeader() bool {
 
 func errOtherKey(p trust.Peer, node *model.Node) error {
 	return model.Errorf(model.CodeDenied, "%s uses another key than when it joined, or its key was reset", p).
-		Advise("to get a new key, run '`berth node reset-key %s`' on a server, and on the host delete "+
+		Advise("to get a new key, run '`berth admin node reset-key %s`' on a server, and on the host delete "+
 			"node.pem and run berthd join", node.Name)
 }
 

@@ -222,7 +222,7 @@ func isOutcomeLost(err error) bool {
 func errLeaderless() error {
 	return model.Errorf(model.CodeUnavailable,
 		"nothing was done, because no leader answered within %s", words.Duration(leaderTimeout)).
-		Advise("try again, or see `berth cluster status`")
+		Advise("try again, or see `berth admin cluster status`")
 }
 
 func errCanceled(ctx context.Context) error {

@@ -25,7 +25,7 @@ import (
 // successor is a Raft group that has replaced the group of this server.
 type successor struct {
 	Group  model.RaftGroup `json:"group"`
-	Reason string          `json:"reason,omitempty"` // why this server must never start again, and what to do; berth doctor shows it
+	Reason string          `json:"reason,omitempty"` // why this server must never start again, and what to do; berth admin doctor shows it
 }
 
 // latestRaftGroup returns the group of a server. A recovery writes the next group into the snapshot with the recovered

@@ -196,6 +196,6 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 	}
 	return fmt.Errorf("berthd still runs on %s, and its data may be newer: nothing was changed. "+
 		"If a majority of the servers can run, start those servers instead. "+
-		"Otherwise compare INDEX in berth cluster status, stop berthd on all other servers, and repeat the recovery",
+		"Otherwise compare INDEX in berth admin cluster status, stop berthd on all other servers, and repeat the recovery",
 		strings.Join(slices.Sorted(maps.Keys(running)), " and "))
 }

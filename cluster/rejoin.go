@@ -55,7 +55,7 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 	}
 	keys := filepath.Join(j.Dir, keysFile)
 	if _, missing := os.Stat(keys); missing != nil {
-		return nil, fmt.Errorf("%w. Without that file, the host needs a new key: run berth node reset-key NODE on a server, and berthd join here", err)
+		return nil, fmt.Errorf("%w. Without that file, the host needs a new key: run berth admin node reset-key NODE on a server, and berthd join here", err)
 	}
 	ring, err := keyring.Open(keys)
 	if err != nil {

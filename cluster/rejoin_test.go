@@ -342,7 +342,7 @@ func TestWorkerJoinsWithNewKey(t *testing.T) {
 		if err := errors.Join(err, os.Remove(filepath.Join(dir, identityFile))); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := joinWithLeader(j); err == nil || !strings.Contains(err.Error(), "berth node reset-key gpu-1") {
+		if _, err := joinWithLeader(j); err == nil || !strings.Contains(err.Error(), "berth admin node reset-key gpu-1") {
 			t.Errorf("without a reset: %v", err)
 		}
 		c.propose(&state.ResetNodeKey{Node: node}, admin)

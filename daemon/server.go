@@ -20,7 +20,7 @@ import (
 	"berth/state/backup"
 )
 
-// newClusterName is the name of a cluster until berth cluster set changes the name.
+// newClusterName is the name of a cluster until berth admin cluster set changes the name.
 const newClusterName = "berth"
 
 // ServerSettings are the settings of a server that can change while the server runs.

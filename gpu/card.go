@@ -126,5 +126,5 @@ func (c *Card) Notices() []Notice {
 		return nil
 	}
 	return []Notice{{Reason: ReasonReplace, Text: message.New("%s, replace the card", c.Replace).
-		Advise("`berth device export %s` writes a report for the warranty", c.UUID)}}
+		Advise("`berth admin device export %s` writes a report for the warranty", c.UUID)}}
 }

@@ -27,7 +27,7 @@ type Device struct {
 	// ReplacedBy is the UUID of the GPU that was found at the PCI address of this device when the host booted.
 	// The device is deleted when no run holds the device any more.
 	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty" doc:"UUID of the GPU that is at the same PCI address now"`
-	// Cleared is the position in the Raft log of the latest "berth device clear", with which an operator ends the
+	// Cleared is the position in the Raft log of the latest "berth admin device clear", with which an operator ends the
 	// faults of the device.
 	Cleared Epoch `json:"-" cbor:"13,keyasint,omitzero"`
 	// Severity belongs to the fault that Reason and Message describe. FaultySince is the time since which the device
@@ -35,7 +35,7 @@ type Device struct {
 	Severity    Severity  `json:"severity,omitempty" cbor:"14,keyasint,omitempty"`
 	FaultySince time.Time `json:"faulty_since,omitzero" cbor:"15,keyasint,omitzero"`
 	Repair      Repair    `json:"repair,omitempty" cbor:"26,keyasint,omitempty" doc:"the least action that ends the fault; absent: none is known"`
-	CanClear    bool      `json:"can_clear,omitempty" cbor:"480,keyasint,omitempty" doc:"berth device clear ends the fault"`
+	CanClear    bool      `json:"can_clear,omitempty" cbor:"480,keyasint,omitempty" doc:"berth admin device clear ends the fault"`
 	Notices     []Notice  `json:"notices,omitempty" cbor:"27,keyasint,omitempty" doc:"findings that keep no run away"`
 	Tolerated   []string  `json:"tolerated,omitempty" cbor:"490,keyasint,omitempty" doc:"names of up to 8 processes of the host that use the GPU beside runs"`
 	// ReviewAt is the time at which the notice that the card should be replaced changes or ends; zero: never.

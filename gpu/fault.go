@@ -15,7 +15,7 @@ type Fault struct {
 	Severity Severity `json:"severity,omitempty"`
 	// Repair is empty if neither a reset nor a reboot is known to end the fault.
 	Repair Repair `json:"repair,omitempty"`
-	// CanClear reports that "berth device clear" ends the fault.
+	// CanClear reports that "berth admin device clear" ends the fault.
 	CanClear bool `json:"can_clear,omitempty"`
 }
 
@@ -32,10 +32,10 @@ const (
 // for sure, so the state fills it in.
 const NodePlaceholder = "NODE"
 
-// WithClearCommand appends the command "berth device clear" to the message. An operator needs the command after a
+// WithClearCommand appends the command "berth admin device clear" to the message. An operator needs the command after a
 // repair that berth hasn't made and can't detect.
 func (f Fault) WithClearCommand(uuid string) Fault {
-	f.Text, f.CanClear = f.Also("after a repair by other means: `berth device clear %s`", uuid), true
+	f.Text, f.CanClear = f.Also("after a repair by other means: `berth admin device clear %s`", uuid), true
 	return f
 }
 

@@ -196,7 +196,7 @@ func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 
 // nextAction says what an operator can do after a failure of the repair of a GPU.
 func (o *RepairOrder) nextAction(uuid string, mayNeedReboot bool) string {
-	command := "berth device repair " + uuid
+	command := "berth admin device repair " + uuid
 	switch {
 	case len(o.NeededServices) > 0:
 		return "to allow that, run " + command + " --stop " + strings.Join(o.NeededServices, ",")
@@ -249,5 +249,5 @@ func (d *Device) repairProblem() Fault {
 		return Fault{Reason: ReasonDrained, Text: message.New("the GPU is being repaired").Advise("%s", o.Message)}
 	}
 	return Fault{Reason: ReasonDrained, Text: message.New("a repair keeps runs off the device").
-		Advise("`berth device get %s` shows the repair", d.RepairDrain())}
+		Advise("`berth admin device get %s` shows the repair", d.RepairDrain())}
 }

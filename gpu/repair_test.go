@@ -14,7 +14,7 @@ func TestResetGroup(t *testing.T) {
 	}
 }
 
-// An operator's "berth device clear" during the test of a repair requests another test, which is no fault.
+// An operator's "berth admin device clear" during the test of a repair requests another test, which is no fault.
 func TestAwaitedTestCausesNoReboot(t *testing.T) {
 	for reason, want := range map[string]RepairStep{ReasonVerifying: RepairSucceeded, "xid_119": RepairDraining} {
 		d := Device{Health: Unhealthy, Reason: reason, RepairOrder: &RepairOrder{Step: RepairTesting, MayReboot: true}}

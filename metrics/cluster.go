@@ -17,7 +17,7 @@ var (
 	nodeFenced = gauge("node_fenced",
 		"1 after an operator has declared the host to be off, until the host boots again, else absent; sent by the leader.", "node")
 	nodeHardwareWaiting = gauge("node_hardware_waiting",
-		"1 while new or changed hardware of the worker waits for berth node accept, else absent; sent by the leader.", "node")
+		"1 while new or changed hardware of the worker waits for berth admin node accept, else absent; sent by the leader.", "node")
 	nodeNotReadyInfo   = gauge("node_not_ready_info", "Why the node isn't ready; absent for a ready node; sent by the leader.", "node", "reason")
 	nodeReachable      = gauge("node_reachable", "Whether the leader receives heartbeats of the node: 1 or 0; sent by the leader.", "node", "host")
 	deviceCount        = gauge("devices", "Devices by type and state; sent by the leader.", "type", "state")

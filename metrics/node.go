@@ -19,7 +19,7 @@ var (
 	nodeCordoned      = gauge("node_cordoned", "Whether an operator has cordoned this host, so that it gets no new runs: 1 or 0.", "node")
 	nodeDraining      = gauge("node_draining", "Whether this host's runs are being moved away: 1 or 0.", "node")
 	nodeWeakIsolation = gauge("node_weak_isolation", "Whether containers of this host are isolated less than possible, "+
-		"such as by a runtime with known vulnerabilities: 1 or 0. berth node get says why.", "node")
+		"such as by a runtime with known vulnerabilities: 1 or 0. berth admin node get says why.", "node")
 	nodeLastReport = gauge("node_last_report_timestamp_seconds",
 		"Time of this host's latest recorded report. A host without changes sends no reports.", "node")
 	nodeCPUAllocatable     = gauge("node_cpu_allocatable_cores", "Cores that this host offers to runs.", "node")

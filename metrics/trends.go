@@ -40,7 +40,7 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 		warn("driver_restarts",
 			message.New("the process that calls the GPU driver has crashed or hung %d times in the last hour",
 				now.driverRestarts-hour.driverRestarts).
-				Advise("see dmesg and sudo berth doctor there"))
+				Advise("see dmesg and sudo berth admin doctor there"))
 	}
 	if s := m.GPU.Status(); !s.LastSuccess.IsZero() && now.at.Sub(s.LastSuccess) > maxDriverSilence {
 		warn("driver_silent",

@@ -7,7 +7,7 @@ import (
 )
 
 var hostWarning = gauge("host_warning",
-	"A problem that only this host knows, such as a failed check of berth doctor; always 1. berth status has the text.",
+	"A problem that only this host knows, such as a failed check of berth admin doctor; always 1. berth status has the text.",
 	"code", "reason", "severity")
 
 func (m *Metrics) collectWarnings(ch chan<- prometheus.Metric) {

@@ -50,7 +50,7 @@ type Blocker struct {
 
 // Advice is a change of a waiting run that makes the run start sooner.
 type Advice struct {
-	Flags    string    `json:"flags" doc:"of berth instance set, such as: --max-duration 2h"`
+	Flags    string    `json:"flags" doc:"of berth set, such as: --max-duration 2h"`
 	StartsAt time.Time `json:"starts_at,omitzero" doc:"expected start after the change; absent: now"`
 }
 

@@ -118,7 +118,7 @@ type DeviceHealth struct {
 	Verification *gpu.Verification `json:"verification,omitempty" cbor:"6,keyasint,omitempty"`
 	// Repair ends the fault with Reason.
 	Repair gpu.Repair `json:"repair,omitempty" cbor:"7,keyasint,omitempty"`
-	// CanClear reports that "berth device clear" ends the fault with Reason.
+	// CanClear reports that "berth admin device clear" ends the fault with Reason.
 	CanClear bool `json:"can_clear,omitempty" cbor:"9,keyasint,omitempty"`
 	// Notices is the complete list.
 	Notices []gpu.Notice `json:"notices,omitempty" cbor:"8,keyasint,omitempty" max:"notices"`

@@ -17,7 +17,7 @@ const (
 type StatusWarning struct {
 	Severity Severity `json:"severity"`
 	Code     string   `json:"code" doc:"kind of the problem, such as node_unreachable; later versions add codes"`
-	Reason   string   `json:"reason,omitempty" doc:"distinguishes problems with the same code, such as the name of a check of berth doctor"`
+	Reason   string   `json:"reason,omitempty" doc:"distinguishes problems with the same code, such as the name of a check of berth admin doctor"`
 	Nodes    []string `json:"nodes,omitempty" doc:"names of the nodes that have the problem; with several nodes, the other fields describe the first"`
 	Kind     string   `json:"kind" enum:"cluster,node,device,workspace,share,price,reservation" doc:"kind of the object"`
 	ID       string   `json:"id,omitempty" doc:"id of the object; of a GPU the UUID, of a price the GPU type"`
@@ -31,7 +31,7 @@ const (
 	WarningNoServer        = "no_server"        // a worker reaches no server
 	WarningHardwareWaiting = "hardware_waiting" // a worker has hardware that no cluster admin has accepted yet
 	WarningGangNetwork     = "gang_network"     // see NodeFacts.GangNetworkProblem
-	WarningHostCheck       = "host_check"       // of berth doctor; the reason is the name of the check
+	WarningHostCheck       = "host_check"       // of berth admin doctor; the reason is the name of the check
 	WarningSnapshotsOff    = "snapshots_off"
 	WarningSnapshotsUnsafe = "snapshots_unsafe" // the snapshots would be lost together with the data directory
 )

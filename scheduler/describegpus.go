@@ -29,7 +29,7 @@ func (c candidate) describeGPUs() string {
 	kind, free, reserved := kindText(d, c.matching), len(c.freeDevices), c.countReservedGPUs()
 	if free == 0 && c.offersNewSlice {
 		if !c.canMakeSlices() {
-			return fmt.Sprintf("%s makes a %s for the run, but its GPUs can't be used now: berth device ls", h.node.Name, kind) + drained
+			return fmt.Sprintf("%s makes a %s for the run, but its GPUs can't be used now: berth admin device ls", h.node.Name, kind) + drained
 		}
 		return fmt.Sprintf("%s has no free %s, and no GPU there has room for another", h.node.Name, kind) + drained
 	}
@@ -49,7 +49,7 @@ func (c candidate) describeGPUs() string {
 	}
 	text := fmt.Sprintf("%s has %d of %d %s%s free, and the run needs %d", h.node.Name, free, c.matching, kind, gpuShare, d.count)
 	if reserved > 0 {
-		text += fmt.Sprintf(" (%d more would be free without reservations: berth reservation ls)", reserved)
+		text += fmt.Sprintf(" (%d more would be free without reservations: berth admin reservation ls)", reserved)
 	}
 	if tested > 0 {
 		text += fmt.Sprintf(" (%d more after a test of the GPUs)", tested)
@@ -58,10 +58,10 @@ func (c candidate) describeGPUs() string {
 		text += fmt.Sprintf(" (on %d, a run uses more GPU memory than its share)", overused)
 	}
 	if broken > 0 {
-		text += fmt.Sprintf(" (%d can't be used now: berth device ls)", broken)
+		text += fmt.Sprintf(" (%d can't be used now: berth admin device ls)", broken)
 	}
 	if c.multiGPUFaults > 0 {
-		text += fmt.Sprintf(" (%d with a fault that allows only runs with one GPU: berth device ls)", c.multiGPUFaults)
+		text += fmt.Sprintf(" (%d with a fault that allows only runs with one GPU: berth admin device ls)", c.multiGPUFaults)
 	}
 	return text + drained
 }
@@ -103,6 +103,6 @@ func (c candidate) describeDrains() string {
 	case 1:
 		return fmt.Sprintf(" (%s/%d is %s)", c.host.node.Name, drained[0].Index, drained[0].DescribeDrains())
 	}
-	return fmt.Sprintf(" (%s/%d is %s, and berth device ls shows %d more with a drain)",
+	return fmt.Sprintf(" (%s/%d is %s, and berth admin device ls shows %d more with a drain)",
 		c.host.node.Name, drained[0].Index, drained[0].DescribeDrains(), len(drained)-1)
 }

@@ -78,7 +78,7 @@ func summaryOf(f *filter, d *demand) string {
 	switch f.code {
 	case CodeWaitingForGPU:
 		if f == multiGPUFilter {
-			return "it waits for a repair, because too many GPUs have a fault that allows only runs with one GPU: berth device ls"
+			return "it waits for a repair, because too many GPUs have a fault that allows only runs with one GPU: berth admin device ls"
 		}
 		if !d.wantsWholeDevices() {
 			return fmt.Sprintf("it waits for %s of %d %s", words.Percent(int64(d.milli)), d.count, kindText(d, d.count))

@@ -89,7 +89,7 @@ var kindFilter = &filter{
 	code:      CodeWaitingForGPU,
 	requested: func(c candidate) int64 { return int64(c.demand.count) },
 	available: func(c candidate) int64 { return int64(c.matching) },
-	// Missing GPUs count: the driver may list them again, or `berth device forget` removes them.
+	// Missing GPUs count: the driver may list them again, or `berth admin device forget` removes them.
 	capacity: func(c candidate) int64 { return int64(c.matching + c.missing) },
 	describe: func(c candidate) string {
 		switch {
@@ -123,7 +123,7 @@ var multiGPUFilter = &filter{
 	available: func(c candidate) int64 { return int64(c.matching - c.multiGPUFaults) },
 	capacity:  kindFilter.capacity,
 	describe: func(c candidate) string {
-		return fmt.Sprintf("has %d of %d %s with a fault that allows only runs with one GPU (berth device ls)",
+		return fmt.Sprintf("has %d of %d %s with a fault that allows only runs with one GPU (berth admin device ls)",
 			c.multiGPUFaults, c.matching, kindText(c.demand, c.matching))
 	},
 }

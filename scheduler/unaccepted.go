@@ -55,7 +55,7 @@ func describeUnaccepted(hosts []host, d *demand) string {
 }
 
 func unacceptedText(n *NodeInfo) string {
-	return "node " + n.Name + " reports new hardware that the run could use, but a cluster admin must accept the hardware first: berth node accept " + n.Name
+	return "node " + n.Name + " reports new hardware that the run could use, but a cluster admin must accept the hardware first: berth admin node accept " + n.Name
 }
 
 // explainUnacceptedGang returns the reason for a gang that fits only with waiting hardware; nil: the gang doesn't fit with

@@ -37,7 +37,7 @@ func (u *arrayUpdate) resume() error {
 	}
 	if u.inst.Desired != model.DesiredRunning && u.Counts.Running > 0 {
 		return model.Errorf(model.CodeConflict, "members of array %s are still stopping", u.inst.Name).
-			Advise("try again after `berth job wait %s`", u.inst.Name)
+			Advise("try again after `berth wait %s`", u.inst.Name)
 	}
 	if err := u.dependencies.holdArray(u.inst); err != nil {
 		return err
@@ -95,7 +95,7 @@ func (t arrayRules) refuseMember(id string) error {
 	arrayID, _, ok := model.SplitMemberRef(id)
 	if array := instances.Get(t, "id", arrayID); ok && array != nil && array.JobArray != nil && t.isMemberOf(array.Workspace) {
 		return model.Errorf(model.CodeConflict,
-			"%s is a member of array %s, and can only be cancelled (berth job cancel %[1]s) or started again (berth start %[1]s): "+
+			"%s is a member of array %s, and can only be cancelled (berth stop %[1]s) or started again (berth start %[1]s): "+
 				"to change or delete the members, name the array",
 			array.Name+id[len(arrayID):], array.Name)
 	}
@@ -110,7 +110,7 @@ func refuseRestart(inst *model.Instance) error {
 	}
 	return model.Errorf(model.CodeConflict, "%s is an array", inst.Name).
 		Advise("`berth start %s` runs the failed and cancelled members again, and "+
-			"`berth job cancel %s` stops all members", inst.Name, inst.Name)
+			"`berth stop %s` stops all members", inst.Name, inst.Name)
 }
 
 // checkBudgetChange refuses a budget below the money that the members have spent or reserved.
@@ -120,7 +120,7 @@ func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 	}
 	if a := t.books().ArrayAccount(n.ID); *n.Budget < a.Spent+a.Reserved {
 		return model.InvalidField("budget_micro_usd",
-			"%s is less than the %s that are spent and the %s that running members have reserved: berth job cancel %s stops all members",
+			"%s is less than the %s that are spent and the %s that running members have reserved: berth stop %s stops all members",
 			words.ExactMoney(*n.Budget), words.ExactMoney(a.Spent), words.ExactMoney(a.Reserved), n.Name)
 	}
 	return nil

@@ -61,7 +61,7 @@ func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 			amount = min(amount, *ceiling)
 		}
 		if flag := " --" + l.Flag + " " + words.FlagMoney(amount); s.Level == billing.ClusterLevel {
-			ofCluster = "berth cluster set" + flag
+			ofCluster = "berth admin cluster set" + flag
 		} else {
 			ofWorkspace = cmp.Or(ofWorkspace, "berth workspace set "+w.Slug) + flag
 		}

@@ -41,7 +41,7 @@ func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (all []act
 
 // describe returns the holder of the limit, and the command that changes the limit.
 func (l activeLimit) describe(w *model.Workspace) (holder, command string) {
-	holder, command = "the cluster", "berth cluster set"
+	holder, command = "the cluster", "berth admin cluster set"
 	if l.scope.Workspace != "" {
 		holder, command = "workspace "+w.Slug, "berth workspace set "+w.Slug
 	}

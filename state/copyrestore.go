@@ -81,7 +81,7 @@ func whyCopyIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message s
 	c := copies.Get(in, "id", inst.FromCopy)
 	if c == nil || !isComplete(c) {
 		return model.ReasonVolumeLost, fmt.Sprintf("the copy that it starts from is lost: choose another one (berth volume copies %s), "+
-			"or start with an empty volume (berth instance start %[1]s --fresh-volume)", inst.Name)
+			"or start with an empty volume (berth start %[1]s --fresh-volume)", inst.Name)
 	}
 	if keeper := nodes.Get(in, "id", c.Keeper); keeper != nil && !keeper.Reachable {
 		return reasonVolume, "the copy that it starts from is on node " + keeper.Name + ", which is unreachable"
@@ -93,7 +93,7 @@ func whyCopyIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message s
 func AdviseRestore(in memdb.Reader, v *model.Volume) string {
 	c := newestCopy(in, v.ID, func(c *model.Copy) bool { return c.IsUsable() && (c.Keeper != v.Node || v.IsLost()) })
 	if c == nil || v.Array != "" {
-		return "start the instance with an empty one (berth instance start " + v.Name + " --fresh-volume)"
+		return "start the instance with an empty one (berth start " + v.Name + " --fresh-volume)"
 	}
 	return fmt.Sprintf("go on from its copy of %s (berth volume restore %s --start)", words.Time(c.CreatedAt), v.Name)
 }

@@ -54,7 +54,7 @@ func keeperAfterFailures(keepers []string, failure *model.TransferFailure) strin
 func chooseKeeper(in memdb.Reader, v *model.Volume) (keeper, why string) {
 	keepers := slices.DeleteFunc(keepersByRoom(in), func(keeper string) bool { return keeper == v.Node || CopyRoom(in, keeper) == 0 })
 	if len(keepers) == 0 {
-		return "", "no other node has room for copies, and the cluster has no bucket (berth cluster set --bucket URL)"
+		return "", "no other node has room for copies, and the cluster has no bucket (berth admin cluster set --bucket URL)"
 	}
 	if last := newestCopy(in, v.ID, isComplete); last != nil {
 		if i := slices.Index(keepers, last.Keeper); i > 0 {

@@ -201,7 +201,7 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 	if reason, _ := explainDependencies(t, inst); reason != "" && memdb.First(storedMembers(t, inst.ID)) != nil {
 		return model.Errorf(model.CodeConflict,
 			"array %s has members in the queue or on nodes, so it is too late to wait", inst.Name).
-			Advise("run `berth job cancel %s --wait`, repeat this command, then run `berth start %s`",
+			Advise("run `berth stop %s --wait`, repeat this command, then run `berth start %s`",
 				inst.Name, inst.Name)
 	}
 	run := t.latestRun(inst)

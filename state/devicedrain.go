@@ -49,7 +49,7 @@ func (c *DrainDevice) apply(t *entryTx) error {
 	}
 	if len(d.Drains) >= limit && !slices.ContainsFunc(d.Drains, isOwn) {
 		return model.Errorf(model.CodeConflict, "%s has %d drains already, and gets no more", t.devices.name(d), len(d.Drains)).
-			Advise("`berth device get %s` shows them", d.UUID)
+			Advise("`berth admin device get %s` shows them", d.UUID)
 	}
 	t.devices.drain(d, drain)
 	return nil
@@ -204,7 +204,7 @@ func (c *EnableDevice) apply(t *entryTx) error {
 	}
 	if repaired := d.RepairDrain(); repaired != "" && c.All {
 		return model.Errorf(model.CodeConflict, "a repair keeps runs off %s", t.devices.name(d)).
-			Advise("a cluster admin ends that with `berth device repair %s --cancel`", repaired)
+			Advise("a cluster admin ends that with `berth admin device repair %s --cancel`", repaired)
 	}
 	t.devices.endDrains(d, func(o gpu.Drain) bool { return c.All || o.HasOwner(t.env.Principal, c.Source) }, "was ended by "+t.env.Principal)
 	return nil

@@ -59,7 +59,7 @@ func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
 	owner := nodeName(t, devices.Get(t, "id", uuids[0]).Node)
 	t.addEvent(model.Event{Type: "device.conflict", Object: uuids[0], Node: node.ID, Reason: "on_another_node",
 		Message: fmt.Sprintf("node %s lists %s of node %s: nothing was changed. "+
-			"If the hardware was moved: boot %s with at least one other GPU, or run berth node remove %s. Then restart berthd on %s",
+			"If the hardware was moved: boot %s with at least one other GPU, or run berth admin node remove %s. Then restart berthd on %s",
 			node.Name, shortList(uuids), owner, owner, owner, node.Name)})
 }
 
@@ -128,10 +128,10 @@ func (c *ForgetDevice) apply(t *entryTx) error {
 			"%s is still there: take it out of the host first, or exclude it with [gpu] exclude in the configuration of the host", name)
 	case len(d.Holders) > 0 || t.devices.isParentOrSliceHeld(d):
 		return model.Errorf(model.CodeConflict, "a run still holds %s", name).
-			Advise("stop the run, or reboot the host; `berth device get %s` shows the run", d.UUID)
+			Advise("stop the run, or reboot the host; `berth admin device get %s` shows the run", d.UUID)
 	case d.Blocked != "":
 		return model.Errorf(model.CodeConflict, "the quarantined container %s still holds %s", d.Blocked, name).
-			Advise("`berth node reap %s %s`", nodeName(t, d.Node), d.Blocked)
+			Advise("`berth admin node reap %s %s`", nodeName(t, d.Node), d.Blocked)
 	}
 	devices.Delete(t, d)
 	t.nodes.revokeGPU(d)

@@ -51,7 +51,7 @@ func (c *RepairDevice) apply(t *entryTx) error {
 			"add a third server, or leave out --reboot and reboot the host yourself", node.Name)
 	case isNew && d.NeedsReboot() && !c.Reboot:
 		return model.Errorf(model.CodeConflict, "only a reboot of the host can repair %s", name).
-			Advise("`berth device repair %s --reboot` drains and reboots the host", d.UUID)
+			Advise("`berth admin device repair %s --reboot` drains and reboots the host", d.UUID)
 	case isNew:
 		t.addEventOf("device.repair_started", d, "", "the repair of "+name+" was ordered by "+o.By)
 	}
@@ -177,7 +177,7 @@ func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 			continue
 		}
 		if d.Blocked != "" {
-			return "a quarantined container: berth node orphans " + node.Name
+			return "a quarantined container: berth admin node orphans " + node.Name
 		}
 		for _, h := range d.Holders {
 			if !h.Stuck && !slices.Contains(holders, h.Run) {
@@ -200,7 +200,7 @@ func (t deviceRules) stopRunsForReboot(node *model.Node, o *gpu.RepairOrder) {
 // whyNoReboot returns what a reboot waits for; empty: nothing.
 func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 	if len(node.Orphans) > 0 {
-		return "a quarantined container: berth node orphans " + node.Name
+		return "a quarantined container: berth admin node orphans " + node.Name
 	}
 	live, _ := countActiveAndReleasing(t, node.ID)
 	if wait := describeWait(node, o, live); wait != "" || !isServer(node) {

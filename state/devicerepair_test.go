@@ -174,11 +174,11 @@ func TestRepairRefusesBadServiceNames(t *testing.T) {
 }
 
 func TestAdviceGetsTheNameOfTheNode(t *testing.T) {
-	w, advice := newWorld(t), message.New("lost").Advise("`berth device repair %s/0`", gpu.NodePlaceholder)
+	w, advice := newWorld(t), message.New("lost").Advise("`berth admin device repair %s/0`", gpu.NodePlaceholder)
 	w.play("init\nreport n1 facts ready gpus=GPU-0")
 	health := model.DeviceHealth{Device: "GPU-0", Health: gpu.Unhealthy, Text: advice, Notices: []gpu.Notice{{Reason: "r", Text: advice}}}
 	w.propose(&Report{model.Report{Node: "n1", Stamp: w.boots["n1"], Health: []model.DeviceHealth{health}}}, Caller{Principal: "n1", Role: model.RoleNode})
-	if d := w.store.View().Device("GPU-0"); d.Message != "lost: berth device repair host-n1/0" || len(d.Notices) != 1 || d.Notices[0].Message != d.Message {
+	if d := w.store.View().Device("GPU-0"); d.Message != "lost: berth admin device repair host-n1/0" || len(d.Notices) != 1 || d.Notices[0].Message != d.Message {
 		t.Errorf("message %q, notices %v", d.Message, d.Notices)
 	}
 }

@@ -98,7 +98,7 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 		return "device_unhealthy", fmt.Sprintf("%s takes only runs with one GPU: %s", t.name(d), d.Message)
 	case problems&fit.DeviceUnaccepted != 0:
 		return model.ReasonWaitingForAcceptance, fmt.Sprintf(
-			"%s is new or has changed, and a cluster admin must accept it first: berth node accept %s", t.name(d), nodeName(t, d.Node))
+			"%s is new or has changed, and a cluster admin must accept it first: berth admin node accept %s", t.name(d), nodeName(t, d.Node))
 	case problems&fit.DeviceBlocked != 0:
 		return "device_blocked", fmt.Sprintf("%s is held by the quarantined container %s", t.name(d), d.Blocked)
 	case problems&fit.DeviceRemoved != 0:
@@ -220,7 +220,7 @@ func (t deviceRules) name(d *gpu.Device) string { return d.NameOn(nodeName(t, d.
 func (t deviceRules) require(uuid string) (*gpu.Device, error) {
 	d := devices.Get(t, "id", uuid)
 	if d == nil {
-		return nil, model.Errorf(model.CodeNotFound, "there is no GPU %.60q", uuid).Advise("`berth device ls` lists them")
+		return nil, model.Errorf(model.CodeNotFound, "there is no GPU %.60q", uuid).Advise("`berth admin device ls` lists them")
 	}
 	t.result.Object = d.UUID
 	return d, nil

@@ -71,7 +71,7 @@ func (c *RevokeToken) apply(t *entryTx) error {
 	old := tokens.Get(t, "id", c.ID)
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "there is no join token %.40q", c.ID).
-			Advise("`berth cluster token ls` lists them")
+			Advise("`berth admin cluster token ls` lists them")
 	}
 	t.result.Object = old.ID
 	if old.RevokedAt.IsZero() {

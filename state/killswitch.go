@@ -11,7 +11,7 @@ func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
 	switch {
 	case clusters.Get(in, "id", "cluster").KillSwitch:
 		return model.Errorf(model.CodeKillSwitch, "the cluster's kill switch is on").
-			Advise("ask a cluster admin to switch it off: `berth cluster kill-switch off`")
+			Advise("ask a cluster admin to switch it off: `berth admin cluster kill-switch off`")
 	case w.KillSwitch:
 		return model.Errorf(model.CodeKillSwitch, "the kill switch of workspace %s is on", w.Slug).
 			Advise("ask an owner or admin to switch it off: `berth workspace kill-switch off %s`", w.Slug)

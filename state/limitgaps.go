@@ -61,7 +61,7 @@ func (m Money) limitGap(run *model.Run) string {
 	case run.Rate > 0 && hasBudget && meter != nil && !meter.DeadlineConfirmed && node != nil && !node.Reachable:
 		return fmt.Sprintf("node %s was unreachable when the budget was set: the run may go on there after the money is used up", node.Name)
 	case run.Rate == 0 && now.UnpricedType != "" && hasBudget:
-		return fmt.Sprintf("GPU type %s has no price, so no budget ends the run: berth price set gpu %s AMOUNT, then restart the instance",
+		return fmt.Sprintf("GPU type %s has no price, so no budget ends the run: berth admin price set gpu %s AMOUNT, then restart the instance",
 			now.UnpricedType, model.ShellWord(now.UnpricedType))
 	}
 	return ""

@@ -221,9 +221,9 @@ func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLog
 	case t.env.isClusterAdmin() && validKeys > 0 && isNewLogin:
 		return model.Errorf(model.CodeConflict, "%s is an existing user with %s", user, words.Count(validKeys, "API key")).
 			Then("Add the same person without a new key. For another person, choose another name, or "+
-				"first run `berth user rm %s`", name)
+				"first run `berth admin user rm %s`", name)
 	case t.env.isClusterAdmin() && validKeys > 0:
-		t.result.Notice = fmt.Sprintf("%s is an existing user with %s. For another person, choose another name, or first run berth user rm %s",
+		t.result.Notice = fmt.Sprintf("%s is an existing user with %s. For another person, choose another name, or first run berth admin user rm %s",
 			user, words.Count(validKeys, "API key"), name)
 	case !t.env.isClusterAdmin() && validKeys == 0 && len(t.workspacesOf(user)) == 0:
 		return model.Errorf(model.CodeNotFound, "there is no user %q, and only cluster admins add new users: "+

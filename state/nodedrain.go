@@ -22,7 +22,7 @@ func (c *CordonNode) apply(t *entryTx) error {
 	}
 	if !c.On && old.Draining {
 		return model.Errorf(model.CodeConflict, "node %s is being drained", old.Name).
-			Advise("`berth node undrain %s` ends that", old.Name)
+			Advise("`berth admin node undrain %s` ends that", old.Name)
 	}
 	isSuspended := old.CordonReason != "" // the cluster has cordoned the node, because runs fail there
 	liftsOtherBlocks := !c.On && (!old.FencedAt.IsZero() || len(old.FailedPaths) > 0)
@@ -61,7 +61,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	}
 	if c.Off && old.IsDrainedForRepair {
 		return model.Errorf(model.CodeConflict, "node %s is drained for the repair of a GPU", old.Name).
-			Advise("`berth device ls --node %s` shows the GPU, and `berth device repair GPU --cancel` ends the drain",
+			Advise("`berth admin device ls --node %s` shows the GPU, and `berth admin device repair GPU --cancel` ends the drain",
 				old.Name)
 	}
 	n := *old

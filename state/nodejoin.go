@@ -96,14 +96,14 @@ func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 		last = ". The last host was " + token.Hosts[len(token.Hosts)-1].String() + ": if you don't know this host, somebody has stolen the token"
 	}
 	return model.Errorf(model.CodeDenied, "join token %s is used up", token.ID).
-		Advise("create another (`berth cluster token create`)%s", last)
+		Advise("create another (`berth admin cluster token create`)%s", last)
 }
 
 // findJoinToken returns the join token of a host if the token is valid at a time. Callers
 // without the secret get no information about the token.
 func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToken, error) {
 	token := tokens.Get(in, "id", c.Token)
-	const createAnother = "create another (berth cluster token create)"
+	const createAnother = "create another (berth admin cluster token create)"
 	switch {
 	case token == nil || c.Secret == "" || token.Hash != c.Secret:
 		return nil, model.Errorf(model.CodeDenied, "this cluster has no such join token: check that it is complete and of this cluster, or "+createAnother)
@@ -143,11 +143,11 @@ func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 	case old != nil && old.Key != c.Key && old.Key != resetKey:
 		return model.Errorf(model.CodeConflict, "node %s (%s) is in the cluster already, with another key", old.Name, old.ID).
 			Then("If this host has a copy of its disk, run berthd clear --move-files here and join again. If "+
-				"this host is the node itself and has lost its key, run '`berth node reset-key %s`' on a server, and join again",
+				"this host is the node itself and has lost its key, run '`berth admin node reset-key %s`' on a server, and join again",
 				old.Name)
 	case old != nil && old.Role != c.Role:
 		return model.Errorf(model.CodeConflict, "node %s is a %s of this cluster already", old.Name, old.Role).
-			Advise("to make it a %s, run '`berth node set %s --role %s`' on a server", c.Role, old.Name, c.Role)
+			Advise("to make it a %s, run '`berth admin node set %s --role %s`' on a server", c.Role, old.Name, c.Role)
 	}
 	return checkNodeName(in, c.Node, c.Name)
 }
@@ -182,7 +182,7 @@ func checkNodeName(in memdb.Reader, node, name string) error {
 	for n := range nodes.Scan(in, "id") {
 		if n.ID != node && (strings.EqualFold(n.Name, name) || strings.EqualFold(n.ID, name) || strings.EqualFold(n.Name, node)) {
 			return model.Errorf(model.CodeExists, "another node is called %s (%s)", n.Name, n.ID).
-				Advise("give this host another name, or remove that node if this host took its place (`berth node remove %s`)",
+				Advise("give this host another name, or remove that node if this host took its place (`berth admin node remove %s`)",
 					n.ID)
 		}
 	}

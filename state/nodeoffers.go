@@ -29,7 +29,7 @@ func (c *AcceptNode) apply(t *entryTx) error {
 	if c.IfIndex != 0 && c.IfIndex != n.Offers.WaitingIndex {
 		return model.Errorf(model.CodeConflict,
 			"node %s has reported other hardware meanwhile, so nothing was accepted", n.Name).
-			Advise("`berth node get %s` shows the hardware", n.Name)
+			Advise("`berth admin node get %s` shows the hardware", n.Name)
 	}
 	t.nodes.acceptOffers(n, "by "+t.env.Principal)
 	return nil
@@ -81,7 +81,7 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		t.acceptOffers(n, "automatically")
 	case len(added) > 0:
 		t.addEventOf("node.hardware_waiting", n, gpu.ReasonUnaccepted, fmt.Sprintf(
-			"node %s reports new or changed hardware, which gets no runs yet: %s. If the host has this hardware: berth node accept %s",
+			"node %s reports new or changed hardware, which gets no runs yet: %s. If the host has this hardware: berth admin node accept %s",
 			n.Name, shortList(model.DescribeOffers(added)), n.Name))
 	}
 }

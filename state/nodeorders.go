@@ -10,7 +10,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 	orders := model.NodeOrders{ClearedDevices: map[string]gpu.Epoch{}, TestOrders: map[string]gpu.TestOrder{}, SliceOrders: map[string]gpu.SliceOrder{}}
 	orders.RepairOrders = map[string]gpu.RepairOrder{}
 	for d := range v.NodeDevices(node) {
-		// Cleared is the log position of the latest "berth device clear", which ends the past faults of a device.
+		// Cleared is the log position of the latest "berth admin device clear", which ends the past faults of a device.
 		if d.Cleared != (gpu.Epoch{}) {
 			orders.ClearedDevices[d.UUID] = d.Cleared
 		}
@@ -26,7 +26,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 	}
 	v.addVolumeOrders(&orders, node)
 	orders.DeleteLogs = logOrders(v, node)
-	// Orphans are containers that belong to no run. An operator orders their end with "berth node reap".
+	// Orphans are containers that belong to no run. An operator orders their end with "berth admin node reap".
 	for r := range reapOrders.Scan(v, "id", node) {
 		orders.KillOrphans = append(orders.KillOrphans, r.Container)
 	}
@@ -39,7 +39,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		}
 		// New or changed hardware gets no runs until a cluster admin runs this command.
 		if n.HasWaitingHardware() {
-			orders.AcceptCommand = "berth node accept " + n.Name
+			orders.AcceptCommand = "berth admin node accept " + n.Name
 		}
 		for _, image := range n.Images {
 			if v.isObsolete(image) {

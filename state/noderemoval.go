@@ -61,12 +61,12 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	if isStayingServer(n) && memdb.Count(nodes.Scan(t, "id"), isStayingServer) == 1 {
 		return model.Errorf(model.CodeConflict, "node %s is the last server", n.Name).
 			Advise("the cluster's state is there. Let another server join first " +
-				"(`berth cluster token create --role server`)")
+				"(`berth admin cluster token create --role server`)")
 	}
 	live, releasing := countActiveAndReleasing(t, n.ID)
-	empty := fmt.Sprintf(": berth node drain %s --now --wait empties it", n.Name)
+	empty := fmt.Sprintf(": berth admin node drain %s --now --wait empties it", n.Name)
 	if !n.Reachable {
-		empty = fmt.Sprintf(" and is unreachable: if the host is off, run berth node fence %s", n.Name)
+		empty = fmt.Sprintf(" and is unreachable: if the host is off, run berth admin node fence %s", n.Name)
 	}
 	switch {
 	case live > 0:
@@ -74,19 +74,19 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	case releasing > 0:
 		return model.Errorf(model.CodeConflict,
 			"node %s hasn't released the GPUs of %s", n.Name, words.Count(releasing, "ended run")).
-			Advise("wait for that (`berth device ls`), or switch the host off and fence the node")
+			Advise("wait for that (`berth admin device ls`), or switch the host off and fence the node")
 	}
 	if lost := append(t.volumes.describeOn(n.ID), describeOnlyCopies(t, n.ID)...); len(lost) > 0 && !loseVolumes {
 		return model.Errorf(model.CodeConflict, "node %s has %s with data, which would be lost: %s",
 			n.Name, words.Count(len(lost), "volume"), shortList(lost)).
-			Then("If the host works, `berth node drain %s --volumes --wait` moves them. "+
+			Then("If the host works, `berth admin node drain %s --volumes --wait` moves them. "+
 				"If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host repairs it, and the volumes stay. "+
-				"Only if the host is gone for good, run `berth node remove %[1]s --lose-volumes`; copies of the volumes stay", n.Name)
+				"Only if the host is gone for good, run `berth admin node remove %[1]s --lose-volumes`; copies of the volumes stay", n.Name)
 	}
 	if jobs := jobsWithUncopiedLogs(t, n.ID, t.at); len(jobs) > 0 && !loseVolumes {
 		return model.Errorf(model.CodeConflict, "node %s has logs and metrics of jobs without a copy, which would be lost: %s", n.Name, shortList(jobs)).
-			Then("`berth node drain %s --volumes --wait` copies them, and a failed copy is repeated after 10 minutes or more. "+
-				"To give them up, run `berth node remove %[1]s --lose-volumes`", n.Name)
+			Then("`berth admin node drain %s --volumes --wait` copies them, and a failed copy is repeated after 10 minutes or more. "+
+				"To give them up, run `berth admin node remove %[1]s --lose-volumes`", n.Name)
 	}
 	return nil
 }

@@ -66,10 +66,10 @@ func (t nodeRules) checkDemotion(leaving *model.Node) error {
 	switch {
 	case staying == 0:
 		return model.Errorf(model.CodeConflict, "node %s is the last server", leaving.Name).
-			Advise("the cluster's state is there. Make another node a server first (`berth node set NODE --role server`)")
+			Advise("the cluster's state is there. Make another node a server first (`berth admin node set NODE --role server`)")
 	case 2*len(unreachable) >= staying:
 		return model.Errorf(model.CodeConflict, "without node %s, the reachable servers would be no majority", leaving.Name).
-			Advise("first start berthd on %s, or make another node a server (`berth node set NODE --role server`)",
+			Advise("first start berthd on %s, or make another node a server (`berth admin node set NODE --role server`)",
 				shortList(unreachable))
 	}
 	return nil

@@ -77,7 +77,7 @@ func (c *UpdateNode) changeLabels(old map[string]string) (map[string]string, err
 func describeExcluded(in memdb.Reader, n *model.Node) string {
 	var parts, names []string
 	if count := memdb.Count(runs.Scan(in, "node", n.ID), func(r *model.Run) bool { return r.Phase.IsActive() && !mayRunOn(in, r, n) }); count > 0 {
-		parts = append(parts, fmt.Sprintf("%s on, but couldn't start there now (berth node drain %s stops all its runs)",
+		parts = append(parts, fmt.Sprintf("%s on, but couldn't start there now (berth admin node drain %s stops all its runs)",
 			countedForm(count, "run goes", "runs go"), n.Name))
 	}
 	for v := range memdb.Filter(volumes.Scan(in, "lasting"), func(v *model.Volume) bool { return v.Node == n.ID }) {
@@ -168,7 +168,7 @@ func (t nodeRules) require(id string) (*model.Node, error) {
 		if err := checkNotRemoved(t, id); err != nil {
 			return nil, err
 		}
-		return nil, model.Errorf(model.CodeNotFound, "there is no node %.40q", id).Advise("`berth node ls` lists them")
+		return nil, model.Errorf(model.CodeNotFound, "there is no node %.40q", id).Advise("`berth admin node ls` lists them")
 	}
 	t.result.Object = n.ID
 	return n, nil

@@ -95,7 +95,7 @@ func (v View) drainOutlook(n *model.Node) string {
 // is reachable.
 func unreachableOutlook(n *model.Node) string {
 	if !n.FencedAt.IsZero() {
-		return fmt.Sprintf("fenced at %s: it takes new runs after its next boot, or after berth node uncordon %s", words.Time(n.FencedAt), n.Name)
+		return fmt.Sprintf("fenced at %s: it takes new runs after its next boot, or after berth admin node uncordon %s", words.Time(n.FencedAt), n.Name)
 	}
 	if n.Reachable {
 		return ""
@@ -121,7 +121,7 @@ func unreachableOutlook(n *model.Node) string {
 	}
 	if lasting > 0 {
 		fate = append(fate,
-			fmt.Sprintf("%s on until the node is reachable again, or is fenced because the host is off (berth node fence %s)",
+			fmt.Sprintf("%s on until the node is reachable again, or is fenced because the host is off (berth admin node fence %s)",
 				countedForm(lasting, "run goes", "runs go"), n.Name))
 	}
 	return since + ": " + cmp.Or(strings.Join(fate, ", "), "no run is there")
@@ -152,7 +152,7 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 		return ""
 	}
 	fate := fmt.Sprintf("it goes on there; if the host is off, "+
-		"a cluster admin can fence the node (berth node fence %s), and the instance can start elsewhere", n.Name)
+		"a cluster admin can fence the node (berth admin node fence %s), and the instance can start elsewhere", n.Name)
 	if m := v.Meter(run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
 		fate = fmt.Sprintf("it ends there with its lease, by %s", words.Time(m.Lease.PaidUntil))
 	}

@@ -85,7 +85,7 @@ func TestFasterInterfaceIsAnnouncedOnce(t *testing.T) {
 	}
 	expectEqual(t, "messages", strings.Join(got, "\n"), "gangs use eth0 (10.0.0.5, 1 Gbit/s, MTU 1500), but ib0 (10.1.0.5, 100 Gbit/s, MTU 4092) is faster; "+
 		`if the other hosts are in that network too, set gang_address = "10.1.0.5" in [network] of berthd.toml on host-n1, `+
-		`and restart berthd. Details: berth node get host-n1`)
+		`and restart berthd. Details: berth admin node get host-n1`)
 }
 
 // wantTitles checks the notifications that the target "all" hasn't received.

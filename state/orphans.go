@@ -70,7 +70,7 @@ func (t orphanRules) require(n *model.Node, container string) (*model.Orphan, er
 	i := slices.IndexFunc(n.Orphans, func(o model.Orphan) bool { return o.Container == container })
 	if i < 0 {
 		return nil, model.Errorf(model.CodeNotFound, "node %s has no quarantined container %.80q", n.Name, container).
-			Advise("`berth node orphans %s` lists them", n.Name)
+			Advise("`berth admin node orphans %s` lists them", n.Name)
 	}
 	return &n.Orphans[i], nil
 }
@@ -81,7 +81,7 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	refuse := func(code model.Code, format string, args ...any) (*model.Instance, error) {
 		return nil, model.Errorf(code, "container %s can't be adopted: %s", o.Container, fmt.Sprintf(format, args...))
 	}
-	inst, advice := instances.Get(t, "id", o.Instance), fmt.Sprintf("let it finish, or run berth node reap %s %s", n.Name, o.Container)
+	inst, advice := instances.Get(t, "id", o.Instance), fmt.Sprintf("let it finish, or run berth admin node reap %s %s", n.Name, o.Container)
 	if v := volumeOfFile(t, o.Volume); v != nil && v.Detached {
 		advice += ". Its files stay on a detached volume, which berth up NAME --volume " + v.ID + " opens afterwards"
 	}
@@ -97,7 +97,7 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	case inst.Group != "":
 		return refuse(model.CodeConflict, "instance %s is a member of a gang, which can only start as a whole: %s", inst.Name, advice)
 	case runs.Get(t, "id", o.Container) != nil:
-		return refuse(model.CodeConflict, "its run has already ended in the cluster: berth instance start %s starts another", inst.Name)
+		return refuse(model.CodeConflict, "its run has already ended in the cluster: berth start %s starts another", inst.Name)
 	}
 	run := t.latestRun(inst)
 	if run != nil && run.Phase.IsActive() {

@@ -37,7 +37,7 @@ func (c *RemovePrice) apply(t *entryTx) error {
 	if old == nil {
 		missing := &model.Price{Resource: c.Resource, GPUType: c.GPUType, Node: c.Node}
 		return model.Errorf(model.CodeNotFound, "there is no price for %s", missing.Label()).
-			Advise("`berth price ls` lists all prices")
+			Advise("`berth admin price ls` lists all prices")
 	}
 	billing.Prices.Delete(t, old)
 	t.addEvent(model.Event{Type: "price.removed", Object: old.Label(), Node: old.Node, Message: "an hour of " + old.Label() + " has no price from now on"})

@@ -95,9 +95,9 @@ func (t calendarRules) setPeriod(r *model.Reservation, from, until time.Time, se
 
 // commandLine returns the command of berth that makes the reservation.
 func (c *CreateReservation) commandLine(t *entryTx, r *model.Reservation, w *model.Workspace) string {
-	line := fmt.Sprintf("berth reserve %s --from %s --until %s", model.ShellWord(r.Size()), r.From.Format(time.RFC3339), r.Until.Format(time.RFC3339))
+	line := fmt.Sprintf("berth admin reserve %s --from %s --until %s", model.ShellWord(r.Size()), r.From.Format(time.RFC3339), r.Until.Format(time.RFC3339))
 	if c.From.IsZero() {
-		line = fmt.Sprintf("berth reserve %s --from now --for %s", model.ShellWord(r.Size()), words.FlagSeconds(int64(r.Until.Sub(r.From)/time.Second)))
+		line = fmt.Sprintf("berth admin reserve %s --from now --for %s", model.ShellWord(r.Size()), words.FlagSeconds(int64(r.Until.Sub(r.From)/time.Second)))
 	}
 	if c.Node != "" {
 		line += " --node " + model.ShellWord(nodeName(t, c.Node))
@@ -133,10 +133,10 @@ func (t calendarRules) checkNew(r *model.Reservation) error {
 	switch {
 	case reservations.Get(t, "name", r.Name) != nil:
 		return model.Errorf(model.CodeExists, "a reservation with the name %s exists", r.Name).
-			Advise("choose another name, or delete it with `berth reservation rm %s`", r.Name)
+			Advise("choose another name, or delete it with `berth admin reservation rm %s`", r.Name)
 	case countRows(Reservations(t)) >= model.MaxReservations:
 		return model.Errorf(model.CodeConflict, "the cluster has %d reservations, and stores no more", model.MaxReservations).
-			Advise("`berth reservation ls` shows them")
+			Advise("`berth admin reservation ls` shows them")
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func (t calendarRules) explainShortage(r *model.Reservation, free int) error {
 	text := fmt.Sprintf("%s can't be reserved %s, the most is %d", countedGPUs(r.GPUCount, r.GPUType), r.Period(), free)
 	if len(others) > 0 {
 		return model.Errorf(model.CodeConflict, "%s, because of other reservations (%s)", text, shortList(others)).
-			Advise("ask for fewer GPUs or another time; `berth reservation ls` shows all reservations")
+			Advise("ask for fewer GPUs or another time; `berth admin reservation ls` shows all reservations")
 	}
 	switch existing := memdb.Count(devices.Scan(t, "id"), isWanted); {
 	case existing == 0 && r.Node == "":
@@ -165,7 +165,7 @@ func (t calendarRules) explainShortage(r *model.Reservation, free int) error {
 	case existing > free:
 		text += ", because other GPUs are broken or drained, have MIG slices that can change, or are on nodes that take no runs of the workspace"
 	}
-	return model.Errorf(model.CodeConflict, "%s", text).Advise("`berth device ls` shows the GPUs")
+	return model.Errorf(model.CodeConflict, "%s", text).Advise("`berth admin device ls` shows the GPUs")
 }
 
 // UpdateReservation changes a reservation, which may be active. Zero fields stay as they are.
@@ -220,7 +220,7 @@ func (c *UpdateReservation) merge(t *entryTx, old *model.Reservation) *model.Res
 func (t calendarRules) require(id string) (*model.Reservation, error) {
 	r := reservations.Get(t, "id", id)
 	if r == nil {
-		return nil, model.Errorf(model.CodeNotFound, "there is no reservation %.40q", id).Advise("`berth reservation ls` shows them")
+		return nil, model.Errorf(model.CodeNotFound, "there is no reservation %.40q", id).Advise("`berth admin reservation ls` shows them")
 	}
 	return r, nil
 }

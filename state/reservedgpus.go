@@ -210,7 +210,7 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 	}
 	if usable < r.GPUCount {
 		r.Problem = fmt.Sprintf(
-			"%s of %d can't be used, and no equal replacement is free: berth device ls and berth node ls show the faults",
+			"%s of %d can't be used, and no equal replacement is free: berth admin device ls and berth admin node ls show the faults",
 			words.Count(r.GPUCount-usable, "GPU"), r.GPUCount)
 	}
 	return usable

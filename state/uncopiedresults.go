@@ -50,7 +50,7 @@ func whyResultsAreLate(in memdb.Reader, v *model.Volume, now time.Time) string {
 	if !lacksCopyOfResults(in, v) || !areResultsDue(in, v, now) {
 		return ""
 	}
-	return "its results have no copy: " + cmp.Or(whySourceIsUnusable(in, v), "no other node takes copies, or its own node is behind (berth node ls)")
+	return "its results have no copy: " + cmp.Or(whySourceIsUnusable(in, v), "no other node takes copies, or its own node is behind (berth admin node ls)")
 }
 
 // CopiedVolumes returns the volumes that get regular copies. CountCopy counts no others.

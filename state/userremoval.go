@@ -77,7 +77,7 @@ func (c *RemoveMember) apply(t *entryTx) error {
 		r.removeTargetsOf(c.User, func(n *model.NotificationTarget) bool { return !n.IsAdmin })
 	}
 	if validKeys := t.keys.countValid(c.User); t.env.isClusterAdmin() && len(others)+validKeys > 0 {
-		r.notes = append(r.notes, fmt.Sprintf("%s still has %s and %s; to end all access, run berth user rm %s",
+		r.notes = append(r.notes, fmt.Sprintf("%s still has %s and %s; to end all access, run berth admin user rm %s",
 			c.User, words.Count(len(others), "workspace"), words.Count(validKeys, "API key"), model.ShellWord(c.User)))
 	}
 	r.finish(c.User)
@@ -113,7 +113,7 @@ func (c *RemoveUser) apply(t *entryTx) error {
 		r.endIssuedBy(removed)
 	}
 	if len(r.kinds)+r.keptVolumes == 0 { // no error: the state doesn't know a cluster admin of the identity provider
-		r.notes = append(r.notes, "The cluster had nothing else of "+c.User+": check the name with berth user ls")
+		r.notes = append(r.notes, "The cluster had nothing else of "+c.User+": check the name with berth admin user ls")
 	}
 	r.finish(c.User)
 	return nil

@@ -68,7 +68,7 @@ func (v View) VersionObstacles(version uint64) string {
 		steps = append(steps, "start or remove "+listNodes(unreachable))
 	}
 	if v.Cluster().HoldsVersion {
-		steps = append(steps, "end the hold with `berth cluster set --hold-version=false`")
+		steps = append(steps, "end the hold with `berth admin cluster set --hold-version=false`")
 	}
 	return strings.Join(steps, "; ")
 }

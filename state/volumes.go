@@ -128,7 +128,7 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 			user.Phase, node)
 	case orphan != nil:
 		return reasonVolume, fmt.Sprintf("its volume is in use by a quarantined container: wait for the end of the container, "+
-			"or ask a cluster admin to run berth node reap %s %s", node, orphan.Container)
+			"or ask a cluster admin to run berth admin node reap %s %s", node, orphan.Container)
 	}
 	return "", ""
 }

@@ -32,7 +32,7 @@ func (h *DeviceHealth) SetType(name string) {
 	}
 }
 
-// markLowValuesRepaired is called after a reset of the GPU or an operator's `berth device clear`. With isAccepted, a
+// markLowValuesRepaired is called after a reset of the GPU or an operator's `berth admin device clear`. With isAccepted, a
 // value that is still low becomes the normal value.
 func (h *DeviceHealth) markLowValuesRepaired(isAccepted bool) {
 	for property, e := range h.Expected {

@@ -66,7 +66,7 @@ func (h *DeviceHealth) SetNotices(source string, notices ...gpu.Notice) {
 	}
 }
 
-// Clear executes an operator's `berth device clear`: Clear removes the faults Event and Verification, and accepts the
+// Clear executes an operator's `berth admin device clear`: Clear removes the faults Event and Verification, and accepts the
 // memory in use and the differences from the expected state as normal.
 // order is the log position of the command. If the order was already carried out, Clear does
 // nothing and returns false.

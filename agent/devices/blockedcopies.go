@@ -157,13 +157,13 @@ func (m *Manager) setBlockedNotice(device string) {
 			notices = append(notices, gpu.Notice{Reason: gpu.ReasonDirectCopiesBlocked,
 				Text: message.New("direct copies between GPUs fail on this host").
 					Advise("runs get %s=1, but programs that copy without NCCL may hang or get wrong data", gpu.NoDirectCopiesVariable).
-					Also("turn off PCIe ACS or the IOMMU in the firmware, or accept this for good: `berth device clear %s`", uuid)})
+					Also("turn off PCIe ACS or the IOMMU in the firmware, or accept this for good: `berth admin device clear %s`", uuid)})
 		}
 		m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) { h.SetNotices(checkpoint.PeerNotices, notices...) })
 	}
 }
 
-// acceptFailedCopies is the part of `berth device clear` that concerns other GPUs. before is the health of the device
+// acceptFailedCopies is the part of `berth admin device clear` that concerns other GPUs. before is the health of the device
 // before the command. If the test has found one card of a pair at fault, the pair can't be accepted.
 func (m *Manager) acceptFailedCopies(device string, before checkpoint.DeviceHealth) {
 	switch before.WorstFault().Reason {

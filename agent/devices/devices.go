@@ -134,7 +134,7 @@ func (m *Manager) Reset() {
 }
 
 // SetOrders executes the cluster's latest orders for devices. cleared has, by device, the log position of the latest
-// `berth device clear`. orders has, by GPU, the latest order to create a MIG slice.
+// `berth admin device clear`. orders has, by GPU, the latest order to create a MIG slice.
 func (m *Manager) SetOrders(cleared map[string]gpu.Epoch, orders map[string]gpu.SliceOrder) {
 	hasNewOrder := false
 	for device, at := range cleared {

@@ -83,7 +83,7 @@ func (s *setting) notice(device string, e checkpoint.Expectation) gpu.Notice {
 	return gpu.Notice{Reason: s.reason, Text: cause.AdviseFromTable(s.advice).Also(acceptAdvice, device)}
 }
 
-const acceptAdvice = "if this is intended: `berth device clear %s`"
+const acceptAdvice = "if this is intended: `berth admin device clear %s`"
 
 // checkSettings learns the settings of the GPUs, and stores notices about differences and about errors on links.
 // readings is by UUID.

@@ -35,7 +35,7 @@ type judge struct {
 	gpus map[string]judgedGPU // by UUID
 }
 
-// judgedGPU has the findings of a GPU since the latest load of the driver and the latest `berth device clear`.
+// judgedGPU has the findings of a GPU since the latest load of the driver and the latest `berth admin device clear`.
 type judgedGPU struct {
 	findings
 	load    string

@@ -76,15 +76,15 @@ func (t *tester) faultOf(device string, results map[string]gpu.Verification) gpu
 			Also("runs with one GPU can still use the GPU")
 	}
 	if t.isAutomatic() && r.LoadSeconds == 0 {
-		f.Text = f.Also("the node repeats the test by itself, or at once with `berth node verify %s`", t.m.host.Name)
+		f.Text = f.Also("the node repeats the test by itself, or at once with `berth admin node verify %s`", t.m.host.Name)
 	} else {
-		f.Text = f.Also("to test the GPU again: `berth node verify %s`", t.m.host.Name)
+		f.Text = f.Also("to test the GPU again: `berth admin node verify %s`", t.m.host.Name)
 	}
 	if slices.ContainsFunc(r.FailedPeers, func(peer string) bool { return slices.Contains(results[peer].FailedPeers, device) }) {
-		f.Text = f.Also("to use the GPUs together with %s=1: `berth device clear %s`", gpu.NoDirectCopiesVariable, device)
+		f.Text = f.Also("to use the GPUs together with %s=1: `berth admin device clear %s`", gpu.NoDirectCopiesVariable, device)
 	} else if f.CanClear {
 		f.Text = f.Also("if the test is wrong and programs work, set verify = false in [gpu], restart berthd, "+
-			"and run `berth device clear %s`", device)
+			"and run `berth admin device clear %s`", device)
 	}
 	return f
 }

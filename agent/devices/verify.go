@@ -8,14 +8,14 @@ import (
 	"berth/model"
 )
 
-// Verify tests the free devices, for `berth node verify`. Its errors go to the client of the API.
+// Verify tests the free devices, for `berth admin node verify`. Its errors go to the client of the API.
 func (m *Manager) Verify(ctx context.Context, request model.VerifyNodeRequest) ([]model.DeviceVerification, error) {
 	if err := m.host.Runs.WaitUntilSynced(ctx); err != nil {
 		return nil, err
 	}
 	inventory := m.inventory.Load()
 	if m.cfg.Verifier == nil || inventory == nil {
-		return nil, model.Errorf(model.CodeUnavailable, "the GPUs of node %s aren't known yet: try again when `berth node ls` shows it ready", m.host.Name)
+		return nil, model.Errorf(model.CodeUnavailable, "the GPUs of node %s aren't known yet: try again when `berth admin node ls` shows it ready", m.host.Name)
 	}
 	if m.tester.isManual.Swap(true) {
 		return nil, model.Errorf(model.CodeConflict, "another test of the GPUs of node %s is running: try again when that has ended", m.host.Name)

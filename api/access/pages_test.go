@@ -318,7 +318,7 @@ func TestPageRightsEnd(t *testing.T) {
 		t.Fatalf("before: %d %s", a.Status, a.Body)
 	}
 	p.SetPhase(p.nb.Run, model.PhaseFailed, "exited")
-	if a := page.send("GET", "/", "", navigation...); a.Status != http.StatusConflict || !strings.Contains(string(a.Body), "berth instance start nb") {
+	if a := page.send("GET", "/", "", navigation...); a.Status != http.StatusConflict || !strings.Contains(string(a.Body), "berth start nb") {
 		t.Errorf("an instance that has ended: %d %s", a.Status, a.Body)
 	}
 	if a := page.send("GET", "//evil.example/x", "", append(navigation, "Sec-Fetch-Site", "none")...); strings.Contains(string(a.Body), "url=//") {

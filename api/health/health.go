@@ -42,7 +42,7 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 			message.New("changes have waited for %s: %s", words.Duration(server.Age), server.LeaderProblem))
 	}
 	if v.Cluster().KillSwitch {
-		about := aboutCluster(model.SeverityWarning, "kill_switch", "berth cluster kill-switch off")
+		about := aboutCluster(model.SeverityWarning, "kill_switch", "berth admin cluster kill-switch off")
 		all.add(about, message.New("the kill switch of the cluster is on, so no run starts").
 			Then("To turn it off: `%s`", about.More))
 	}

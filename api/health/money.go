@@ -37,7 +37,7 @@ func (f *findings) checkMoney(v *api.View) {
 			}
 		}
 	}
-	checkBudgets("", "the cluster", aboutCluster(model.SeverityWarning, "budget_nearly_used", "berth cluster get"))
+	checkBudgets("", "the cluster", aboutCluster(model.SeverityWarning, "budget_nearly_used", "berth admin cluster get"))
 	for w := range v.VisibleWorkspaces() {
 		if w.IsArchived() {
 			continue

@@ -89,7 +89,7 @@ func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run
 		}
 		f.add(about, message.New("starts fail on node %s (%s), %d in the last half hour, the latest at %s: %s",
 			n.Name, reason, len(runs), words.Time(failedAt(latest)), latest.Message).
-			Then("Run sudo berth doctor there; to keep runs away: `berth node cordon %s`", n.Name))
+			Then("Run sudo berth admin doctor there; to keep runs away: `berth admin node cordon %s`", n.Name))
 	}
 }
 
@@ -101,7 +101,7 @@ func (f *findings) checkReleases(v *api.View, n *model.Node) {
 			hasEndedLongAgo := run != nil && run.Phase.IsTerminal() && v.Now().Sub(run.Times.Ended) > maxReleaseTime
 			if d.State == gpu.Releasing && hasEndedLongAgo {
 				about := aboutNode(n, model.SeverityWarning, codeDeviceReleasing, "")
-				about.More = "berth device get " + d.UUID
+				about.More = "berth admin device get " + d.UUID
 				f.add(about, message.New("%s isn't free, though its run ended at %s",
 					d.NameOn(n.Name), words.Time(run.Times.Ended)).
 					Advise("check containerd there"))

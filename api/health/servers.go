@@ -18,7 +18,7 @@ const (
 	maxClockOffset    = time.Second
 )
 
-const serversCommand = "berth cluster status"
+const serversCommand = "berth admin cluster status"
 
 // checkServers asks the leader about the servers.
 func (f *findings) checkServers(ctx context.Context, v *api.View) {

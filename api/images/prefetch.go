@@ -85,7 +85,7 @@ func prefetchNodes(v *api.View, refs []string) (nodes []*model.Node, err error) 
 		nodes = slices.Collect(api.Filter(v.Nodes(), func(n *model.Node) bool { return n.Ready && n.Reachable && !n.Cordoned && !n.Draining && !n.NoRuns }))
 	}
 	if len(nodes) == 0 {
-		return nil, model.Errorf(model.CodeConflict, "no node accepts runs now").Advise("`berth node ls` shows why")
+		return nil, model.Errorf(model.CodeConflict, "no node accepts runs now").Advise("`berth admin node ls` shows why")
 	}
 	slices.SortStableFunc(nodes, func(a, b *model.Node) int { return strings.Compare(string(a.Role), string(b.Role)) }) // "server" < "worker"
 	return nodes, nil

@@ -44,7 +44,7 @@ func getRegistry(_ context.Context, v *api.View, in *registryInput) (*model.Regi
 		return login, nil
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no login to registry %q", in.Host).
-		Advise("`berth registry ls` shows them")
+		Advise("`berth admin registry ls` shows them")
 }
 
 // setRegistry seals the password. No response and no log entry contains the password in clear.

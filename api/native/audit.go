@@ -61,7 +61,7 @@ func getAuditRecord(_ context.Context, v *api.View, in *auditRecordInput) (*mode
 		}
 		break
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no audit record %d: berth audit shows them", in.Number)
+	return nil, model.Errorf(model.CodeNotFound, "there is no audit record %d: berth admin audit shows them", in.Number)
 }
 
 // auditVisibility returns a function that reports whether the caller may see a record.

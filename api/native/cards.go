@@ -43,7 +43,7 @@ func getCard(_ context.Context, v *api.View, in *deviceInput) (*gpu.Card, error)
 	d, err := in.Find(v)
 	if err != nil && model.ErrorOf(err).Code == model.CodeNotFound {
 		return nil, model.Errorf(model.CodeNotFound, "there is no history of a GPU %.80q", in.Ref).
-			Advise("`berth device cards` lists all cards")
+			Advise("`berth admin device cards` lists all cards")
 	} else if err != nil {
 		return nil, err
 	}
@@ -52,5 +52,5 @@ func getCard(_ context.Context, v *api.View, in *deviceInput) (*gpu.Card, error)
 	}
 	node := v.Node(d.Node).Name
 	return nil, model.Errorf(model.CodeNotFound, "%s has no history, which begins when a GPU is accepted", d.NameOn(node)).
-		Advise("`berth node get %s` shows what waits", node)
+		Advise("`berth admin node get %s` shows what waits", node)
 }

@@ -71,7 +71,7 @@ func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, 
 		return &all[i], nil
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no server %q", in.ID).
-		Advise("`berth cluster status` shows them")
+		Advise("`berth admin cluster status` shows them")
 }
 
 func resetClock(ctx context.Context, v *api.View, _ *struct{}) (*model.ClockReset, error) {

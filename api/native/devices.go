@@ -25,7 +25,7 @@ type DeviceTarget struct {
 // Find returns the GPU.
 func (t DeviceTarget) Find(v *api.View) (*gpu.Device, error) {
 	lookUp := func() *gpu.Device { return v.Device(t.Ref) }
-	listCommand := "berth device ls"
+	listCommand := "berth admin device ls"
 	if node, place, hasNode := strings.Cut(t.Ref, "/"); hasNode && lookUp() == nil {
 		n, err := v.FindNode(node)
 		if err != nil {

@@ -92,7 +92,7 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 		return findStoredFiles(v, volume, runToShow(v, inst, volume))
 	case inst.FromCopy != "":
 		return nil, model.Errorf(model.CodeConflict, "instance %s gets its files from a copy when it starts", inst.Name).
-			Advise("`berth instance start %s --wait`", inst.Name)
+			Advise("`berth start %s --wait`", inst.Name)
 	case inst.JobArray != nil:
 		return nil, inst.NoContainerError("berth ls %s:")
 	case inst.Status == model.StatusPending:
@@ -105,7 +105,7 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 	return nil, model.Errorf(model.CodeConflict,
 		"instance %s has no files, it is %s", inst.Name, strings.ToLower(string(inst.Status))).
 		Advise("only the disk of a template with a data directory is kept when a run ends. "+
-			"`berth instance start %s` starts it", inst.Name)
+			"`berth start %s` starts it", inst.Name)
 }
 
 // findDetachedFiles finds the files of a volume without an instance, such as a volume that shows a copy.

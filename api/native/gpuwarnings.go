@@ -81,10 +81,10 @@ func warnAboutDrains(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.Dev
 func warnAboutGPUs(s *model.Overview, about model.StatusWarning, n *model.Node, gpus []*gpu.Device, text message.Text) {
 	subject := gpus[0].NameOn(n.Name)
 	about.Kind, about.ID, about.Name, about.Nodes = "device", gpus[0].UUID, subject, []string{n.Name}
-	about.More = "berth device get " + gpus[0].UUID
+	about.More = "berth admin device get " + gpus[0].UUID
 	if more := len(gpus) - 1; more > 0 {
 		subject = fmt.Sprintf("%s and %d more GPUs there", subject, more)
-		about.More = "berth device ls --node " + n.Name
+		about.More = "berth admin device ls --node " + n.Name
 		text = text.Also("all GPUs: %s", about.More)
 		text.Command = about.More // not the command for the first GPU
 	}
@@ -97,7 +97,7 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 	if plan.Waiting == 0 {
 		return
 	}
-	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "evictions_wait", Kind: "cluster", More: "berth device ls"}
+	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "evictions_wait", Kind: "cluster", More: "berth admin device ls"}
 	warn(to, about, message.New("runs that wait to leave their broken GPUs: %d; the next may leave at %s, because %s",
 		plan.Waiting, words.Time(plan.Next), state.EvictionLimitMessage).
 		Then("If the GPUs work, check the driver: `%s`", about.More))
@@ -113,7 +113,7 @@ func warnAboutGuarantees(v *api.View, to *model.Overview) {
 		}
 	}
 	if guaranteed > working {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "guarantees_exceed_gpus", Kind: "cluster", More: "berth device ls"}
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "guarantees_exceed_gpus", Kind: "cluster", More: "berth admin device ls"}
 		warn(to, about, message.New("GPUs that are guaranteed to workspaces: %d; GPUs that work: %d", guaranteed, working).
 			Then("So runs may wait within their guarantee. To see the GPUs: `%s`", about.More))
 	}

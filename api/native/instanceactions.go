@@ -163,7 +163,7 @@ func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instanc
 		inst = asDeleted(lastKnown)
 	case !v.CanSee(inst.Workspace):
 		return nil, model.Errorf(model.CodeNotFound, "there is no instance %q", old.Object).
-			Advise("`berth instance ls` shows them")
+			Advise("`berth ps -a` shows them")
 	}
 	return PresentInstance(v, inst), nil
 }

@@ -39,7 +39,7 @@ func getToken(_ context.Context, v *api.View, in *getByIDInput) (*model.JoinToke
 		return token, nil
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no join token %q", in.ID).
-		Advise("`berth cluster token ls` shows them")
+		Advise("`berth admin cluster token ls` shows them")
 }
 
 func revokeToken(ctx context.Context, v *api.View, in *idInput) (*struct{}, error) {

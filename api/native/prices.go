@@ -45,7 +45,7 @@ func getPrice(_ context.Context, v *api.View, in *priceInput) (*model.Price, err
 		}
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no price for %s", want.Label()).
-		Advise("`berth price ls` lists all prices")
+		Advise("`berth admin price ls` lists all prices")
 }
 
 // nodeOfPrice returns the id of a node. An unknown ref stays as it is, since the node may have been removed from the cluster.

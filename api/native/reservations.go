@@ -55,7 +55,7 @@ func (t ReservationTarget) Find(v *api.View) (*model.Reservation, error) {
 		return r, err
 	}
 	return nil, model.Errorf(model.CodeNotFound, "there is no reservation %q, or it has ended", t.ID).
-		Advise("`berth reservation ls` shows them")
+		Advise("`berth admin reservation ls` shows them")
 }
 
 func listReservations(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Reservation], error) {
@@ -95,7 +95,7 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 func warnAboutReservations(v *api.View, s *model.Overview) {
 	for r := range state.Reservations(v.View) {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "reservation", Reason: r.Name,
-			Kind: "reservation", ID: r.ID, Name: r.Name, More: "berth reservation get " + r.Name}
+			Kind: "reservation", ID: r.ID, Name: r.Name, More: "berth admin reservation get " + r.Name}
 		switch problem := cmp.Or(r.Problem, presentReservation(v, r).Note); {
 		case problem != "":
 			warn(s, about, message.New("reservation %s, %s: %s", r.Name, r.Period(), problem))

@@ -38,7 +38,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 		Runs: map[string]int{}, Instances: map[string]int{}, Warnings: []model.StatusWarning{},
 	}
 	if ahead := v.At().Sub(v.Now()); ahead > clockWarning {
-		about := model.StatusWarning{Severity: model.SeverityError, Code: "clock_ahead", Kind: "cluster", More: "berth cluster clock reset"}
+		about := model.StatusWarning{Severity: model.SeverityError, Code: "clock_ahead", Kind: "cluster", More: "berth admin cluster clock reset"}
 		warn(s, about, message.New("the cluster's time is %s, %s ahead of this server's clock, and stands still "+
 			"until the clock has caught up",
 			words.ExactTime(v.At()), words.Duration(ahead)).

@@ -18,7 +18,7 @@ func warn(s *model.Overview, about model.StatusWarning, text message.Text) {
 
 func aboutNode(n *model.Node, severity model.Severity, code, reason string) model.StatusWarning {
 	return model.StatusWarning{Severity: severity, Code: code, Reason: reason, Kind: "node", ID: n.ID, Name: n.Name,
-		More: "berth node get " + n.Name}
+		More: "berth admin node get " + n.Name}
 }
 
 func warnAboutNode(s *model.Overview, n *model.Node) {
@@ -42,11 +42,11 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 	if n.NextRole != "" {
 		warn(s, aboutNode(n, model.SeverityInfo, "role_changing", ""),
 			message.New("node %s is still a %s, and becomes a %s", n.Name, n.Role, n.NextRole).
-				Then("If that takes minutes, see `berth cluster status` and the log of berthd there"))
+				Then("If that takes minutes, see `berth admin cluster status` and the log of berthd there"))
 	}
 	if n.Waiting != nil {
 		accept := aboutNode(n, model.SeverityWarning, model.WarningHardwareWaiting, "")
-		accept.More = "berth node accept " + n.Name
+		accept.More = "berth admin node accept " + n.Name
 		warn(s, accept,
 			message.New("node %s reports new or changed hardware, which gets no runs until a cluster admin accepts it", n.Name).
 				Advise("`%s`", accept.More))
@@ -79,9 +79,9 @@ func warnAboutHost(s *model.Overview, n *model.Node) {
 	}
 	if len(n.Orphans) > 0 {
 		orphans := aboutNode(n, model.SeverityWarning, "quarantined_containers", "")
-		orphans.More = "berth node orphans " + n.Name
+		orphans.More = "berth admin node orphans " + n.Name
 		warn(s, orphans, message.New("node %s has %d quarantined containers", n.Name, len(n.Orphans)).
-			Advise("`berth node orphans %s` shows them", n.Name))
+			Advise("`berth admin node orphans %s` shows them", n.Name))
 	}
 }
 
@@ -95,7 +95,7 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 		return
 	}
 	about := model.StatusWarning{Severity: model.SeverityInfo, Code: "server_joined",
-		Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, More: "berth cluster token ls"}
+		Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, More: "berth admin cluster token ls"}
 	warn(s, about, message.New("node %s joined from %s on %s, and as a server has the keys for all secrets",
 		n.Name, n.JoinedFrom, words.Time(n.CreatedAt)).
 		Then("If you don't know this host, a join token was stolen: `%s`", about.More))
@@ -133,7 +133,7 @@ func warnAboutPrices(v *api.View, s *model.Overview) {
 	}
 	for _, name := range unpricedGPUTypes(v, prices) {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "no_price", Reason: name, Kind: "price", ID: name, Name: name,
-			More: fmt.Sprintf("berth price set gpu %s AMOUNT", model.ShellWord(name))}
+			More: fmt.Sprintf("berth admin price set gpu %s AMOUNT", model.ShellWord(name))}
 		warn(s, about,
 			message.New("GPU type %s has no price, so workspaces with a budget or a spending limit can't use it", name).
 				Advise("`%s`", about.More))

@@ -90,7 +90,7 @@ func checkPhase(inst *model.Instance, phase string) (bool, error) {
 	}
 	switch inst.Status {
 	case model.StatusFailed:
-		return false, unreachablePhase(inst, "berth instance explain "+inst.Name+" says more")
+		return false, unreachablePhase(inst, "berth explain "+inst.Name+" says more")
 	case model.StatusDeleted:
 		return false, unreachablePhase(inst, "it can't start again")
 	}
@@ -127,7 +127,7 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 			return now, nil
 		case !now.Draining:
 			return nil, model.Errorf(model.CodeConflict, "node %s isn't drained, so its runs continue", now.Name).
-				Advise("to drain it, run `berth node drain %s`", now.Name)
+				Advise("to drain it, run `berth admin node drain %s`", now.Name)
 		}
 		if v.Wait(ctx, state.TopicRuns, state.TopicNodes) != nil {
 			return now, nil

@@ -154,7 +154,7 @@ func TestExecRefusals(t *testing.T) {
 		}
 	}
 	r.SetPhase(inst.Run, model.PhaseFailed, "exit_1")
-	wantProblem(t, r.request("GET", "instances/one/exec", "", upgrade...), 409, model.CodeConflict, "has failed", "berth instance start one")
+	wantProblem(t, r.request("GET", "instances/one/exec", "", upgrade...), 409, model.CodeConflict, "has failed", "berth start one")
 }
 
 // A page of another website must not use the rights of the browser's user.

@@ -104,8 +104,8 @@ func TestGPUsWithTheSameFaultShareAWarning(t *testing.T) {
 			got = append(got, subject+" | "+w.More)
 		}
 	}
-	want := []string{"GPU 1 of host1 (T4) and 1 more GPUs there can't be used | berth device ls --node host1",
-		"GPU 3 of host1 (T4) can't be used | berth device get GPU-3"}
+	want := []string{"GPU 1 of host1 (T4) and 1 more GPUs there can't be used | berth admin device ls --node host1",
+		"GPU 3 of host1 (T4) can't be used | berth admin device get GPU-3"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
@@ -127,7 +127,7 @@ func TestDrainByAProgram(t *testing.T) {
 			t.Errorf("%s: %+v", name, d)
 		}
 	}
-	wantProblem(t, post("host1/1/drain", `{}`), 404, model.CodeNotFound, "berth device ls --node host1")
+	wantProblem(t, post("host1/1/drain", `{}`), 404, model.CodeNotFound, "berth admin device ls --node host1")
 	wantProblem(t, post("host1/0/drain", `{"reason":"two\nlines"}`), 422, model.CodeInvalid, "control character")
 	wantProblem(t, post("host1/0/clear", ``), 403, model.CodeDenied, "can only list, drain and enable")
 	if got := decode[model.Instance](t, r.request("GET", "instances/nb", ""), 200); got.Reason != model.ReasonGPUDrained ||

@@ -59,7 +59,7 @@ func TestInstanceLife(t *testing.T) {
 	if gone.ID != made.ID || gone.Status != model.StatusDeleted || gone.Desired != model.DesiredDeleted {
 		t.Errorf("deleted %+v", gone)
 	}
-	wantProblem(t, r.request("GET", "instances/"+made.ID, ""), 404, model.CodeNotFound, "berth instance ls")
+	wantProblem(t, r.request("GET", "instances/"+made.ID, ""), 404, model.CodeNotFound, "berth ps -a")
 }
 
 func TestCreateInstance(t *testing.T) {

@@ -392,7 +392,7 @@ func TestBudgetEndIsAnnounced(t *testing.T) {
 		{"workspaces/default", "daily_budget_micro_usd", "ask leader or olga to run ", "berth workspace set default --daily-budget "},
 		{"workspaces/default", "user_daily_budget_micro_usd", "ask leader or olga to run ", "berth workspace set default --user-daily-budget "},
 		{"workspaces/default", "spending_limit_micro_usd", "ask a cluster admin to run ", "berth workspace set default --spending-limit "},
-		{"cluster", "daily_budget_micro_usd", "ask a cluster admin to run ", "berth cluster set --daily-budget "},
+		{"cluster", "daily_budget_micro_usd", "ask a cluster admin to run ", "berth admin cluster set --daily-budget "},
 	} {
 		r := newRig(t)
 		r.now = func() time.Time { return r.At }

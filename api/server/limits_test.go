@@ -61,7 +61,7 @@ func TestBadLimits(t *testing.T) {
 		{"PUT", "prices", `{"resource":"gpu","gpu_type":"*","amount_micro_usd_per_hour":-1}`, "amount_micro_usd_per_hour", ">= 0"},
 		{"PUT", "prices", `{"resource":"gpu","gpu_type":"*","amount_micro_usd_per_hour":0.5}`, "amount_micro_usd_per_hour", "integer"},
 		{"PUT", "prices", `{"resource":"disk","amount_micro_usd_per_hour":1}`, "resource", "gpu"},
-		{"PUT", "prices", `{"resource":"cpu","node":"nowhere","amount_micro_usd_per_hour":1}`, "node", "berth node ls"},
+		{"PUT", "prices", `{"resource":"cpu","node":"nowhere","amount_micro_usd_per_hour":1}`, "node", "berth admin node ls"},
 		{"PUT", "prices", `{"resource":"cpu"}`, "body", "required property amount_micro_usd_per_hour"},
 		{"PUT", "prices", `{"resource":"cpu","amount_micro_usd_per_hour":1000000000001}`, "amount_micro_usd_per_hour", "<="},
 		{"PUT", "prices", `{"amount_micro_usd_per_hour":1}`, "body", "required property resource"},

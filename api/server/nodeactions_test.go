@@ -41,8 +41,8 @@ func TestNodeOrders(t *testing.T) {
 	}
 	wantProblem(t, r.request("GET", "nodes/host1/wait?timeout=0s", ""), 409, model.CodeConflict, "isn't drained")
 	wantProblem(t, r.request("GET", "nodes/host1/wait?timeout=1h", ""), 422, model.CodeInvalid, "to 10m0s")
-	wantProblem(t, r.request("POST", "nodes/host1/orphans/stray/reap", ""), 404, model.CodeNotFound, "berth node orphans host1")
-	wantProblem(t, r.request("POST", "nodes/host9/cordon", ""), 404, model.CodeNotFound, "berth node ls")
+	wantProblem(t, r.request("POST", "nodes/host1/orphans/stray/reap", ""), 404, model.CodeNotFound, "berth admin node orphans host1")
+	wantProblem(t, r.request("POST", "nodes/host9/cordon", ""), 404, model.CodeNotFound, "berth admin node ls")
 }
 
 // A removal that is repeated with the same Idempotency-Key succeeds, although the node is gone.
@@ -91,7 +91,7 @@ func TestTokens(t *testing.T) {
 	if a := r.request("DELETE", "cluster/tokens/token-node-2", ""); a.Status != http.StatusNoContent {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
-	wantProblem(t, r.request("DELETE", "cluster/tokens/none", ""), 404, model.CodeNotFound, "berth cluster token ls")
+	wantProblem(t, r.request("DELETE", "cluster/tokens/none", ""), 404, model.CodeNotFound, "berth admin cluster token ls")
 }
 
 // TestDrainPreview compares the preview of a drain with the real drain.

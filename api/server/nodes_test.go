@@ -19,7 +19,7 @@ func TestNodesAndDevices(t *testing.T) {
 			t.Errorf("%s: %+v", ref, n)
 		}
 	}
-	wantProblem(t, r.request("GET", "nodes/host2", ""), 404, model.CodeNotFound, "berth node ls")
+	wantProblem(t, r.request("GET", "nodes/host2", ""), 404, model.CodeNotFound, "berth admin node ls")
 	inst := r.instance("one")
 	r.Place(inst.Run)
 	for query, want := range map[string]int{"": 1, "?state=held": 1, "?state=free": 0, "?node=host1": 1} {

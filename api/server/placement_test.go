@@ -45,7 +45,7 @@ func TestExplainAndDryRun(t *testing.T) {
 			t.Errorf("%s (-want +got):\n%s", body, diff)
 		}
 	}
-	wantProblem(t, dry(`{"excluded_nodes":["nowhere"]}`), 422, model.CodeInvalid, "excluded_nodes", "berth node ls")
+	wantProblem(t, dry(`{"excluded_nodes":["nowhere"]}`), 422, model.CodeInvalid, "excluded_nodes", "berth admin node ls")
 	wantProblem(t, dry(`{"count":0}`), 422, model.CodeInvalid, "count")
 	wantProblem(t, dry(`{"count":1001}`), 422, model.CodeInvalid, "count")
 	wantProblem(t, dry(`{"template":"nope"}`), 422, model.CodeInvalid, "berth template ls")

@@ -54,7 +54,7 @@ func TestRunReadings(t *testing.T) {
 	if h := decode[model.ReadingHistory](t, r.request("GET", "devices/"+gpuUUID+"/readings", ""), 200); h.GPUs[0].UUID != gpuUUID {
 		t.Errorf("history of the GPU: %+v", h)
 	}
-	wantProblem(t, r.request("GET", "devices/none/readings", ""), 404, model.CodeNotFound, "berth device ls")
+	wantProblem(t, r.request("GET", "devices/none/readings", ""), 404, model.CodeNotFound, "berth admin device ls")
 
 	zoe := access.Principal{User: "zoe", Role: model.RoleMember}
 	wantProblem(t, r.requestAs(zoe, "GET", "runs/readings?workspace=default", ""), 404, model.CodeNotFound)

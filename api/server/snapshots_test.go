@@ -55,7 +55,7 @@ func TestClockAhead(t *testing.T) {
 	r.now = func() time.Time { return r.View().At().Add(-time.Minute) }
 	warned := func() bool {
 		s := decode[model.Overview](t, r.request("GET", "status", ""), 200)
-		return strings.Contains(fmt.Sprint(s.Warnings), "berth cluster clock reset")
+		return strings.Contains(fmt.Sprint(s.Warnings), "berth admin cluster clock reset")
 	}
 	if warned() {
 		t.Error("a minute is too much")

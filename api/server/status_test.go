@@ -264,13 +264,13 @@ func TestNodeSuggestsOnlyCommandsAboutItself(t *testing.T) {
 	r := newRig(t)
 	r.Agent = &testAgent{}
 	for command, want := range map[string]int{
-		"berth device repair host1/0 --reboot":       4,
-		"berth device clear " + gpuUUID:              4,
-		"berth node verify host1":                    4,
-		"berth device repair host2/0 --reboot":       0,
-		"berth device clear GPU-other":               0,
-		"berth node verify host1 --addr http://evil": 0,
-		"berth member add evil --role admin":         0,
+		"berth admin device repair host1/0 --reboot":       4,
+		"berth admin device clear " + gpuUUID:              4,
+		"berth admin node verify host1":                    4,
+		"berth admin device repair host2/0 --reboot":       0,
+		"berth admin device clear GPU-other":               0,
+		"berth admin node verify host1 --addr http://evil": 0,
+		"berth member add evil --role admin":               0,
 	} {
 		text := message.New("broken").Advise("`%s`", command)
 		facts := r.View().Node(nodeID).Facts
@@ -300,9 +300,9 @@ func TestStatus(t *testing.T) {
 		Runs: map[string]int{"pending": 2, "assigned": 1}, Instances: map[string]int{"PENDING": 3}, Workspaces: 1,
 		Warnings: []model.StatusWarning{
 			{Severity: model.SeverityError, Code: "device_unusable", Reason: "xid_79", Nodes: []string{"host1"},
-				Kind: "device", ID: gpuUUID, Name: "GPU 0 of host1 (A100-SXM4-80GB)", More: "berth device get " + gpuUUID,
+				Kind: "device", ID: gpuUUID, Name: "GPU 0 of host1 (A100-SXM4-80GB)", More: "berth admin device get " + gpuUUID,
 				Text: message.Plain("GPU 0 of host1 (A100-SXM4-80GB) can't be used since " + since + " (xid 79): fell off the bus")},
-			{Severity: model.SeverityInfo, Code: "gpus_simulated", Nodes: []string{"host1"}, Kind: "node", ID: nodeID, Name: "host1", More: "berth node get host1",
+			{Severity: model.SeverityInfo, Code: "gpus_simulated", Nodes: []string{"host1"}, Kind: "node", ID: nodeID, Name: "host1", More: "berth admin node get host1",
 				Text: message.New("node host1: its GPUs are SIMULATED, there is no hardware behind them")},
 		},
 		LongestWaiting: &model.WaitingRun{Run: waiting.Run, Instance: waiting.ID, Name: "two", Workspace: waiting.Workspace, User: admin,

@@ -56,7 +56,7 @@ func TestTimelineHidesOtherWorkspaces(t *testing.T) {
 	if got := decode[timeline.Timeline](t, r.requestAs(eve, "GET", "timeline?instance=root%2Fsecret&node=host1", ""), 200); len(got.Hosts[0].Runs) != 1 {
 		t.Errorf("the runs of an instance: %+v", got)
 	}
-	wantProblem(t, r.request("GET", "timeline?node=none", ""), 404, model.CodeNotFound, "berth node ls")
+	wantProblem(t, r.request("GET", "timeline?node=none", ""), 404, model.CodeNotFound, "berth admin node ls")
 	for query, want := range map[string]string{"from=yesterday": "from", "step=0": "step", "step=1m": "step", "from=2030-01-01T00:00:00Z": "in the future",
 		"from=2026-01-02T00:00:00Z&to=2026-01-01T00:00:00Z": "after the start"} {
 		wantProblem(t, r.request("GET", "timeline?"+query, ""), 422, model.CodeInvalid, want)

@@ -79,10 +79,10 @@ func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 		return timeline.Outage{Kind: timeline.Down, From: view.At(), Cause: gpu.RunsFailCause, Advice: n.CordonReason}
 	case n.NoRuns:
 		return timeline.Outage{Kind: timeline.Maintenance, From: view.At(), Cause: "the host is set to take no runs",
-			Advice: "a cluster admin can change that with berth node set " + n.Name + " --runs on"}
+			Advice: "a cluster admin can change that with berth admin node set " + n.Name + " --runs on"}
 	case n.Cordoned || n.Draining:
 		return timeline.Outage{Kind: timeline.Maintenance, From: view.At(), Cause: "the host takes no new runs",
-			Advice: "a cluster admin ends the maintenance with berth node uncordon " + n.Name}
+			Advice: "a cluster admin ends the maintenance with berth admin node uncordon " + n.Name}
 	}
 	return timeline.Outage{}
 }

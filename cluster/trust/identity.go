@@ -92,7 +92,7 @@ func ReadKeyFile(path, afterLeak string) ([]byte, error) {
 // LoadIdentity reads the file from Save, or returns fs.ErrNotExist. Errors never contain the
 // key.
 func LoadIdentity(path string) (*Identity, error) {
-	text, err := ReadKeyFile(path, "replace the key of the node (berth node reset-key NODE)")
+	text, err := ReadKeyFile(path, "replace the key of the node (berth admin node reset-key NODE)")
 	if err != nil {
 		return nil, fmt.Errorf("read this node's identity: %w", err)
 	}

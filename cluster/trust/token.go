@@ -58,7 +58,7 @@ var (
 // tokenLength is the length of a token's text, the same for both roles.
 const tokenLength = len("berth-server-") + 10 + len("-") + 26 + len("-") + 64 + len("-") + 8
 
-const copyHint = "copy the complete token from the output of berth cluster token create"
+const copyHint = "copy the complete token from the output of berth admin cluster token create"
 
 // TokenID returns the id of the join token in a text that has the secret of the token; "" for any other text, also
 // for the name of a host such as berth-server-1.

@@ -53,7 +53,7 @@ func TestTokenErrors(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), c.want) || got != (Token{}) {
 				t.Fatalf("ParseToken gives %v, %v; want %q", got, err, c.want)
 			}
-			if strings.Contains(err.Error(), someToken.Secret[:8]) || !strings.Contains(err.Error(), "berth cluster token create") {
+			if strings.Contains(err.Error(), someToken.Secret[:8]) || !strings.Contains(err.Error(), "berth admin cluster token create") {
 				t.Errorf("%q shows the secret, or doesn't say what to do", err)
 			}
 		})

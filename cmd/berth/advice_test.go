@@ -90,12 +90,18 @@ var (
 // TestWorkspaceCommands checks that notifications and the web page add -w to the same commands as the client does.
 func TestWorkspaceCommands(t *testing.T) {
 	var names []string
-	for _, c := range newRootCommand(&cli.App{}).Commands() {
-		if cli.ScopeOf(c) == cli.ScopeWorkspace && !c.Hidden {
-			names = append(names, c.Name())
+	var visit func(*cobra.Command)
+	visit = func(c *cobra.Command) {
+		if c.HasParent() && cli.ScopeOf(c) == cli.ScopeWorkspace && !c.Hidden {
+			names = append(names, strings.TrimPrefix(c.CommandPath(), "berth "))
+			return
+		}
+		for _, sub := range c.Commands() {
+			visit(sub)
 		}
 	}
-	list := strings.Join(names, " ")
+	visit(newRootCommand(&cli.App{}))
+	list := strings.Join(names, "|")
 	if message.WorkspaceCommands != list {
 		t.Errorf("message.WorkspaceCommands must be %q", list)
 	}

@@ -27,7 +27,7 @@ func TestDoctorOnATerminal(t *testing.T) {
 	}
 	t.Setenv("BERTH_SOCKET", socket)
 	t.Setenv("BERTH_ADDR", "http://host2:7180") // isn't asked
-	args := []string{"doctor", "--data-dir", dir, "--subnet", "198.51.100.0/24"}
+	args := []string{"admin", "doctor", "--data-dir", dir, "--subnet", "198.51.100.0/24"}
 	if got := runOnTerminal(t, args...); !strings.Contains(got, "\x1b[32mok\x1b[0m  ") {
 		t.Errorf("it shows\n%q", got)
 	}

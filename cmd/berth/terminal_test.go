@@ -95,10 +95,10 @@ func TestOnATerminal(t *testing.T) {
 	if err := server.ReportPhase(context.Background(), "demo", model.PhaseRunning, "ready", strings.Repeat("it is ready ", 9)); err != nil {
 		t.Fatal(err)
 	}
-	if got := runOnTerminal(t, "instance", "wait", "demo"); !strings.HasPrefix(got, "demo is running: it is ready it") || strings.Count(got, "is running") != 1 {
+	if got := runOnTerminal(t, "wait", "demo", "--for", "running"); !strings.HasPrefix(got, "demo is running: it is ready it") || strings.Count(got, "is running") != 1 {
 		t.Errorf("a wait shows\n%q", got)
 	}
-	if got := runOnTerminal(t, "instance", "ls"); !strings.Contains(got, "demo  root   \x1b[32mRUNNING\x1b[0m  ") {
+	if got := runOnTerminal(t, "ps", "-a"); !strings.Contains(got, "demo  root   \x1b[32mRUNNING\x1b[0m  ") {
 		t.Errorf("a list shows\n%q", got)
 	}
 	if got := runOnTerminal(t, "key", "create", "--user", "root",
@@ -106,11 +106,11 @@ func TestOnATerminal(t *testing.T) {
 		!strings.HasSuffix(got, " berth login\n") {
 		t.Errorf("a new API key shows\n%q", got)
 	}
-	if got := runOnTerminal(t, "cluster", "token", "create"); !regexp.MustCompile(`(?m)^\nberthd join \S+:7181 <<END\n\S+\nEND\n\n`).MatchString(got) {
+	if got := runOnTerminal(t, "admin", "cluster", "token", "create"); !regexp.MustCompile(`(?m)^\nberthd join \S+:7181 <<END\n\S+\nEND\n\n`).MatchString(got) {
 		t.Errorf("a new join token shows\n%q", got)
 	}
 	t.Setenv("NO_COLOR", "1")
-	if got := runOnTerminal(t, "instance", "ls"); strings.Contains(got, "\x1b") {
+	if got := runOnTerminal(t, "ps", "-a"); strings.Contains(got, "\x1b") {
 		t.Errorf("with NO_COLOR a list shows\n%q", got)
 	}
 }
@@ -137,7 +137,7 @@ func TestPullsOnATerminal(t *testing.T) {
 	t.Setenv("TERM", "xterm")
 	terminal, end := openTerminal(t)
 	code := make(chan int, 1)
-	go func() { code <- run([]string{"instance", "wait", "nb"}, os.Stdin, terminal, terminal) }()
+	go func() { code <- run([]string{"wait", "nb"}, os.Stdin, terminal, terminal) }()
 	ctx, cancel := context.WithTimeout(context.Background(), scriptTime)
 	defer cancel()
 	if err := server.AwaitWaiter(ctx, "nb"); err != nil {

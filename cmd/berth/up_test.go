@@ -42,12 +42,12 @@ func TestUpNameTakenMeanwhile(t *testing.T) {
 // person reads the question.
 func TestUpDeletedMeanwhile(t *testing.T) {
 	volumeLine := func() string {
-		for line := range strings.Lines(runOnTerminal(t, "instance", "get", "train", "-o", "yaml")) {
+		for line := range strings.Lines(runOnTerminal(t, "get", "train", "-o", "yaml")) {
 			if strings.HasPrefix(line, "volume: ") {
 				return line
 			}
 		}
-		t.Fatal("the instance has no volume\n" + runOnTerminal(t, "instance", "get", "train", "-o", "yaml"))
+		t.Fatal("the instance has no volume\n" + runOnTerminal(t, "get", "train", "-o", "yaml"))
 		return ""
 	}
 	var volume string
@@ -61,7 +61,7 @@ func TestUpDeletedMeanwhile(t *testing.T) {
 			volume = volumeLine()
 		},
 		meanwhile: func(s *fakecluster.Server, _ string) {
-			runOnTerminal(t, "instance", "rm", "train")
+			runOnTerminal(t, "rm", "train")
 			if err := s.ReportPhase(t.Context(), "train", model.PhaseStopped, "stopped", ""); err != nil {
 				t.Fatal(err)
 			}

@@ -20,10 +20,10 @@ import (
 	"berth/model/message"
 )
 
-// checkGPUsCommand prints the checks of the GPUs for `berth doctor` as JSON. The command isn't for users.
+// checkGPUsCommand prints the checks of the GPUs for `berth admin doctor` as JSON. The command isn't for users.
 func checkGPUsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "check-gpus", Short: "Read the health of the GPUs for berth doctor", Hidden: true, Args: cobra.NoArgs,
+		Use: "check-gpus", Short: "Read the health of the GPUs for berth admin doctor", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			driver := nvml.NewDriver(nvml.Config{Command: []string{"/proc/self/exe", nvmlChild}, Log: slog.New(slog.DiscardHandler)})
 			checks, err := checkGPUs(cmd.Context(), driver)
@@ -39,7 +39,7 @@ func checkGPUsCommand() *cobra.Command {
 // such GPU. A fault that a single reading can't prove is only a warning.
 func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 	inventory, err := driver.Inventory(ctx)
-	for errors.Is(err, gpu.ErrStarting) && retry.Sleep(ctx, time.Second, nil) { // berth doctor limits the time
+	for errors.Is(err, gpu.ErrStarting) && retry.Sleep(ctx, time.Second, nil) { // berth admin doctor limits the time
 		inventory, err = driver.Inventory(ctx)
 	}
 	if err != nil {

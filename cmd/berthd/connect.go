@@ -18,7 +18,7 @@ the host knows have changed. ADDRESS is a DNS name or an IP address, by default 
 7181. The host learns the other addresses from that server. berthd and the containers
 go on, and the host keeps all its data.
 
-With a DNS name for the servers (berth cluster set --server-addresses), hosts don't need
+With a DNS name for the servers (berth admin cluster set --server-addresses), hosts don't need
 this command.`,
 		Example: "  berthd connect 10.1.0.1\n  berthd connect berth.example.org:7181",
 	}

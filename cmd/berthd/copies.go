@@ -187,7 +187,7 @@ func (r storeReader) extractSnapshot(args []string) error {
 	}
 	err = writeNewFile(args[0], func(f *os.File) error { return copystore.OpenSnapshots(r.store, r.keys).Load(r.cmd.Context(), s, f) })
 	if err == nil {
-		r.cmd.Printf("%s has cluster %s of %s. Restore it with: berth cluster snapshot restore %[1]s\n", args[0], s.Header.Name, words.ExactTime(s.Header.TakenAt))
+		r.cmd.Printf("%s has cluster %s of %s. Restore it with: berth admin cluster snapshot restore %[1]s\n", args[0], s.Header.Name, words.ExactTime(s.Header.TakenAt))
 	}
 	return err
 }

@@ -32,7 +32,7 @@ func joinCommand() *cobra.Command {
 cluster. If berthd runs as a systemd unit, it is stopped and started again; else stop
 berthd first and start it afterwards.
 
-The join token is from 'berth cluster token create' on that cluster. It is typed on the
+The join token is from 'berth admin cluster token create' on that cluster. It is typed on the
 terminal, or read from standard input or --token-file, not from an argument, because all
 users of this host can see command lines.
 
@@ -77,7 +77,7 @@ func checkCommandLine(cmd *cobra.Command) error {
 		return nil
 	}
 	return fmt.Errorf("all users of this host can read the join token on the command line, and join with it: "+
-		"run `berth cluster token revoke %s` on a server of the cluster, create another token, "+
+		"run `berth admin cluster token revoke %s` on a server of the cluster, create another token, "+
 		"and run `%s ADDRESS`, which asks for the token", id, cmd.CommandPath())
 }
 
@@ -109,7 +109,7 @@ func reportMembership(cmd *cobra.Command, c config.Config, token string) (isMemb
 	}
 	if parsed, _ := trust.ParseToken(token); parsed.Role != member.Role { // readJoinToken has checked the token
 		return true, fmt.Errorf("this host is already a %s of the cluster, but the token is for a %s: nothing was changed. "+
-			"To change the role, run `berth node set %s --role %s` on a server", member.Role, parsed.Role, cmp.Or(member.Node, nodeName(c)), parsed.Role)
+			"To change the role, run `berth admin node set %s --role %s` on a server", member.Role, parsed.Role, cmp.Or(member.Node, nodeName(c)), parsed.Role)
 	}
 	if member.Unconfirmed != nil {
 		fmt.Fprintf(cmd.OutOrStdout(), "This host is already a %s of the cluster of this token: nothing was changed.\n", member.Role)
@@ -167,7 +167,7 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 }
 
 // checkMayJoin returns an error for a host that is in a cluster with other hosts. The exception is a host without its
-// key, which joins again as the same node: see berth node reset-key.
+// key, which joins again as the same node: see berth admin node reset-key.
 func checkMayJoin(c config.Config) (isSameNode bool, err error) {
 	m, err := cluster.LoadMembership(c.DataDir)
 	if err != nil || m.IsAlone() {
@@ -179,7 +179,7 @@ func checkMayJoin(c config.Config) (isSameNode bool, err error) {
 	return false, fmt.Errorf("this host is already in a cluster with other hosts, "+
 		"and either the token is from another cluster, or files of berthd are damaged: nothing was changed. "+
 		"After damage, run berthd rejoin: the host keeps its volumes. "+
-		"For another cluster, move its instances away and run berth node remove %s in the old cluster. "+
+		"For another cluster, move its instances away and run berth admin node remove %s in the old cluster. "+
 		"Then stop berthd here, run berthd clear --move-files, start berthd, and join again",
 		nodeName(c))
 }

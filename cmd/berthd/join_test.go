@@ -89,7 +89,7 @@ func TestTokenOnTheCommandLine(t *testing.T) {
 		var stderr strings.Builder
 		os.Args = append([]string{"berthd", "join", "--data-dir", t.TempDir()}, args...)
 		code := run(t.Context(), os.Args[1:], io.Discard, &stderr)
-		if said := stderr.String(); code == 0 || !strings.Contains(said, "berth cluster token revoke "+token.ID+"`") || strings.Contains(said, token.Secret) {
+		if said := stderr.String(); code == 0 || !strings.Contains(said, "berth admin cluster token revoke "+token.ID+"`") || strings.Contains(said, token.Secret) {
 			t.Errorf("berthd join %q ends with %d: %s", args, code, said)
 		}
 	}

@@ -50,7 +50,7 @@
         state: "{{ 'restarted' if config.changed and not install.changed else 'started' }}"
 
     - name: Look for the host in the cluster
-      ansible.builtin.command: berth node get {{ inventory_hostname }}
+      ansible.builtin.command: berth admin node get {{ inventory_hostname }}
       delegate_to: "{{ first }}"
       register: known
       until: known.rc != 6 # the cluster is unavailable
@@ -60,12 +60,12 @@
     - name: Join
       when: known.rc == 3 and inventory_hostname != first
       block:
-        - name: Trust the hardware that workers have at their join # otherwise each worker needs "berth node accept"
-          ansible.builtin.command: berth cluster set --auto-accept joining
+        - name: Trust the hardware that workers have at their join # otherwise each worker needs "berth admin node accept"
+          ansible.builtin.command: berth admin cluster set --auto-accept joining
           delegate_to: "{{ first }}"
           when: role == 'worker'
         - name: Create a join token for this host alone
-          ansible.builtin.command: berth cluster token create --role {{ role }} --ttl 10m -o json
+          ansible.builtin.command: berth admin cluster token create --role {{ role }} --ttl 10m -o json
           delegate_to: "{{ first }}"
           register: invitation
           no_log: true # keeps the token out of the system log and the output
@@ -79,14 +79,14 @@
           ansible.builtin.file: {path: /run/berth-token, state: absent}
 
     - name: Wait until the cluster sees the host with its version
-      ansible.builtin.command: berth node get {{ inventory_hostname }} -o json
+      ansible.builtin.command: berth admin node get {{ inventory_hostname }} -o json
       delegate_to: "{{ first }}"
       register: node
       until: node.rc == 0 and (node.stdout | from_json).reachable and (node.stdout | from_json).facts.version == programs.stdout.split()[1]
       retries: 120
       changed_when: false
     - name: Wait until all servers are healthy
-      ansible.builtin.command: berth cluster status -o json
+      ansible.builtin.command: berth admin cluster status -o json
       when: role == 'server'
       register: servers
       until: servers.rc == 0 and not servers.stdout | from_json | rejectattr('healthy') | list

@@ -135,7 +135,7 @@ func (t *gpuTest) compare(expected linearFunction, offset int, verb string) erro
 	for i, word := range t.block {
 		if want := expected.apply(uint32(i)); word != want { // #nosec G115 -- less than 2^32 words
 			return fmt.Errorf("the GPU has %s a wrong value: word %d of its memory is %d instead of %d: "+
-				"reset the GPU with berth device repair GPU, and replace the GPU if that happens again",
+				"reset the GPU with berth admin device repair GPU, and replace the GPU if that happens again",
 				verb, offset/wordSize+i, word, want)
 		}
 	}

@@ -8,10 +8,10 @@ var remedies = map[int]string{
 	cudaErrorInvalidDevice:     "the container can't open the GPU: restart berthd on the host",
 	cudaErrorDeviceNotLicensed: "the virtual GPU has no license: check the service nvidia-gridd",
 	cudaErrorECCUncorrectable: "its memory has an uncorrectable error: " +
-		"reset the GPU with berth device repair GPU, and replace the GPU if the error returns",
+		"reset the GPU with berth admin device repair GPU, and replace the GPU if the error returns",
 	cudaErrorJITCompilerNotFound:   "libnvidia-ptxjitcompiler is missing on the host: install all libraries of the driver",
 	cudaErrorUnsupportedPTXVersion: "the driver doesn't know the version of the test's code: install a driver from 2018 or later",
-	cudaErrorLaunchFailed:          "look for \"NVRM\" in the kernel log of the host, and reset the GPU with berth device repair GPU",
+	cudaErrorLaunchFailed:          "look for \"NVRM\" in the kernel log of the host, and reset the GPU with berth admin device repair GPU",
 	cudaErrorSystemNotReady:        "start the fabric manager of the host (systemctl enable --now nvidia-fabricmanager); its version must be that of the driver",
 	cudaErrorSystemDriverMismatch:  "the libraries and the kernel module of the driver have different versions: reboot the host",
 	cudaErrorUnknown:               "check that /dev/nvidia-uvm exists on the host (nvidia-modprobe -c 0 -u), and look for \"NVRM\" in the kernel log",

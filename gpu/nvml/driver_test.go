@@ -307,7 +307,7 @@ func TestOneGPUFails(t *testing.T) {
 				fault = inventory.Faults[gpuUUID(1)]
 				return err == nil && fault != gpu.Fault{}
 			})
-			if !strings.Contains(fault.Message, test.want) || !strings.Contains(fault.Message, "berth device repair NODE/1") {
+			if !strings.Contains(fault.Message, test.want) || !strings.Contains(fault.Message, "berth admin device repair NODE/1") {
 				t.Errorf("%+v", fault)
 			}
 			if e := nextEvent(t, events); e.Kind != gpu.EventLost || e.UUID != gpuUUID(1) {

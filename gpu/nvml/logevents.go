@@ -43,7 +43,7 @@ func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
 	if err != nil {
 		s.isDisabled = true
 		s.warnOnce("the kernel's log can't be read, so errors of NVSwitches and errors of GPUs during a restart of berthd are missed: "+
-			"berth doctor says what to do", "error", err)
+			"berth admin doctor says what to do", "error", err)
 		s.warnIfNotStored(logPosition(&s.driver.cfg).SkipExisting()) // NVML reports the errors from now on
 		return nil
 	}

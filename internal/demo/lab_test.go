@@ -75,8 +75,8 @@ func TestLab(t *testing.T) {
 		v := openLab(t, time.Date(2027, 12, 31, 23, 59, 30, 0, time.UTC))
 		v.checkSituation()
 		v.pass(2 * day) // as if the computer had slept
-		if sweep := v.instance("lr-sweep").JobArray.Counts; sweep.Succeeded != 29 || v.instance("pretrain-13b").Reason != model.ReasonExited {
-			t.Errorf("after two days the work of the script isn't done: sweep %s, pretrain-13b %s", sweep, v.instance("pretrain-13b").Message)
+		if sweep := v.instance("plover/lr-sweep").JobArray.Counts; sweep.Succeeded != 29 || v.instance("heron/pretrain-13b").Reason != model.ReasonExited {
+			t.Errorf("after two days the work of the script isn't done: sweep %s, pretrain-13b %s", sweep, v.instance("heron/pretrain-13b").Message)
 		}
 		v.checkHistory()
 	})
@@ -91,7 +91,7 @@ func TestLab(t *testing.T) {
 
 func (v *visit) checkSituation() {
 	v.t.Helper()
-	if got := v.instance("lr-sweep").JobArray.Counts; got.Running != 4 || got.Failed != 1 || got.Succeeded < 15 || got.Waiting < 3 {
+	if got := v.instance("plover/lr-sweep").JobArray.Counts; got.Running != 4 || got.Failed != 1 || got.Succeeded < 15 || got.Waiting < 3 {
 		v.t.Errorf("the sweep: %s", got)
 	}
 	queue, err := v.client.Queue.List(v.t.Context(), client.ListOptions{})

@@ -119,11 +119,11 @@ func (e *checker) checkDaemon(ctx context.Context) {
 		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server",
 			"berthd %s answers, but new or changed hardware of this host gets no runs until a cluster admin accepts it", d.Version)
 	case d.IsWorker:
-		e.ok("berthd", "berthd %s answers, and this worker is connected to a server; there, berth node ls shows whether the node is ready", d.Version)
+		e.ok("berthd", "berthd %s answers, and this worker is connected to a server; there, berth admin node ls shows whether the node is ready", d.Version)
 	case d.Node == "":
 		e.warn("berthd", "berth events", "berthd %s answers, but its node isn't in the cluster yet", d.Version)
 	case !d.Ready:
-		e.fail("berthd", "berth node get "+d.Node, "berthd %s answers, but node %s isn't ready: %s: %s", d.Version, d.Node, words.Reason(d.Reason), d.Message)
+		e.fail("berthd", "berth admin node get "+d.Node, "berthd %s answers, but node %s isn't ready: %s: %s", d.Version, d.Node, words.Reason(d.Reason), d.Message)
 	default:
 		e.ok("berthd", "berthd %s answers, and node %s is ready", d.Version, d.Node)
 	}

@@ -66,7 +66,7 @@ type Cost int
 const (
 	Cheap     Cost = iota // reads a few small files
 	Expensive             // runs programs, reads large files, or writes to the disk
-	// notInDaemon marks checks that berthd never runs: those about the process berth doctor, and those that ask berthd.
+	// notInDaemon marks checks that berthd never runs: those about the process berth admin doctor, and those that ask berthd.
 	notInDaemon
 )
 
@@ -157,12 +157,12 @@ func (e *checker) skipUnlessRoot(name string) bool {
 	return true
 }
 
-const runAsRoot = "sudo berth doctor"
+const runAsRoot = "sudo berth admin doctor"
 
 func (e *checker) checkUser(context.Context) {
 	if e.UID == 0 {
-		e.ok("root", "berth doctor runs as root")
+		e.ok("root", "berth admin doctor runs as root")
 		return
 	}
-	e.warn("root", runAsRoot, "berth doctor runs as uid %d: checks that require root are skipped", e.UID)
+	e.warn("root", runAsRoot, "berth admin doctor runs as uid %d: checks that require root are skipped", e.UID)
 }

@@ -344,12 +344,12 @@ var knownToCluster = map[string]string{
 	"gang-network": "gang_network", "share": "share_unavailable", "nvidia-health": "gpu_driver", "gpu": "device_unusable, device_notice",
 }
 
-// wantInStatus checks that berth status gets each finding of berth doctor with its fix, and nothing else.
+// wantInStatus checks that berth status gets each finding of berth admin doctor with its fix, and nothing else.
 func wantInStatus(t *testing.T, checks map[string]model.Check, warnings []model.StatusWarning) {
 	t.Helper()
 	for _, w := range warnings {
 		if c := checks[w.Reason]; c.Status == model.CheckOK || !strings.HasPrefix(w.Message, c.Message) || !strings.HasSuffix(w.Message, c.Fix) {
-			t.Errorf("berth status says %+v, and berth doctor %+v", w, c)
+			t.Errorf("berth status says %+v, and berth admin doctor %+v", w, c)
 		}
 	}
 	has := func(name string) bool {

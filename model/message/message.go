@@ -1,6 +1,6 @@
 // Package message builds messages for people from their parts, so that no program needs to cut a sentence apart.
 //
-//	message.New("node %s has new hardware", name).Advise("a cluster admin can run `berth node accept %s`", name)
+//	message.New("node %s has new hardware", name).Advise("a cluster admin can run `berth admin node accept %s`", name)
 //
 // In the format of an advice, backquotes mark a command of berth. They don't appear in the result.
 package message

@@ -62,7 +62,7 @@ groups:
           summary: "the server {{ $labels.instance }} is {{ $value }} log entries behind"
           description: >-
             Its answers are old, and it is of no help if another server fails. Check its disk, its network
-            and its log; `berth cluster status` shows all servers.
+            and its log; `berth admin cluster status` shows all servers.
 
       - alert: BerthLeaderChangesOften
         expr: sum by (job) (increase(berth_raft_terms_led_total[1h])) > 5
@@ -82,7 +82,7 @@ groups:
           status: node_not_ready
           summary: "node {{ $labels.host }} accepts no runs"
           description: >-
-            `berth node get {{ $labels.host }}` says why; berth_node_not_ready_info has the reason.
+            `berth admin node get {{ $labels.host }}` says why; berth_node_not_ready_info has the reason.
             runtime_unavailable: look at containerd there; gpu_unavailable: look at the driver
             with nvidia-smi. Its runs go on.
 
@@ -155,7 +155,7 @@ groups:
           summary: "GPU {{ $labels.device }} ({{ $labels.type }}) of node {{ $labels.host }} is unhealthy"
           description: >-
             No new run gets this GPU, or no run with several GPUs.
-            `berth device get {{ $labels.device }}` shows the fault and what to do.
+            `berth admin device get {{ $labels.device }}` shows the fault and what to do.
 
       # The reasons too_hot and memory_errors have alerts of their own.
       - alert: BerthDeviceNotice
@@ -168,7 +168,7 @@ groups:
           status: device_notice
           summary: "GPU {{ $labels.device }} on {{ $labels.host }} needs attention ({{ $labels.reason }})"
           description: >-
-            Runs still get this GPU. `berth device get {{ $labels.device }}` shows the finding and
+            Runs still get this GPU. `berth admin device get {{ $labels.device }}` shows the finding and
             what to do.
 
       - alert: BerthDeviceStuck
@@ -179,7 +179,7 @@ groups:
           status: device_unusable
           summary: "GPU {{ $labels.device }} on {{ $labels.host }} isn't released by an ended run"
           description: >-
-            A process of the run can't be killed, or the GPU's memory isn't freed. `berth device get
+            A process of the run can't be killed, or the GPU's memory isn't freed. `berth admin device get
             {{ $labels.device }}` names the process. A process in state D ends only with a reboot
             of the host.
 
@@ -194,7 +194,7 @@ groups:
           summary: "the release of GPU {{ $labels.device }} on {{ $labels.host }} takes long"
           description: >-
             The node hasn't confirmed that all processes of the ended run are gone. See
-            `berth device get {{ $labels.device }}`, and check containerd and the node's connection.
+            `berth admin device get {{ $labels.device }}`, and check containerd and the node's connection.
 
       - alert: BerthDeviceHot
         expr: berth_device_throttled{reason=~"thermal|hardware_thermal"} == 1
@@ -214,7 +214,7 @@ groups:
           summary: "GPU {{ $labels.device }} on {{ $labels.instance }} has uncorrected memory errors"
           description: >-
             The affected application has ended or computes with wrong data. Reset the GPU with
-            berth device repair. If the errors return, have the GPU replaced.
+            berth admin device repair. If the errors return, have the GPU replaced.
 
       # The limit is that of DCGM for 16 lanes of PCIe 5: 31 replays in a minute.
       - alert: BerthDevicePCIeErrors
@@ -285,7 +285,7 @@ groups:
           status: runs_pending_long
           summary: "a run has been pending for more than an hour"
           description: >-
-            berth_runs_pending_reason has the reasons, and `berth instance explain NAME` explains one
+            berth_runs_pending_reason has the reasons, and `berth explain NAME` explains one
             run. If all GPUs are in use, there is nothing to repair.
 
       - alert: BerthStartsFail
@@ -364,7 +364,7 @@ groups:
           summary: "the lease of a run ends in {{ $value | humanizeDuration }} and isn't renewed"
           description: >-
             The run ends with its lease. Either a budget can't pay for more time (berth_run_warnings
-            has the reason, `berth events` the run), or the node is unreachable (`berth node ls`).
+            has the reason, `berth events` the run), or the node is unreachable (`berth admin node ls`).
 
       - alert: BerthGuardDown
         expr: berth_guard_up == 0
@@ -388,7 +388,7 @@ groups:
           status: host_check
           summary: "{{ $value }} hosts report the problem {{ $labels.code }} {{ $labels.reason }}"
           description: >-
-            `berth status` names the hosts and says what to do. This alert has the findings of `berth doctor`
+            `berth status` names the hosts and says what to do. This alert has the findings of `berth admin doctor`
             and of berthd that have no alert of their own.
 
       - alert: BerthStartsDenied
@@ -425,7 +425,7 @@ groups:
           summary: "a kill switch ({{ $labels.scope }}) has been on for a day"
           description: >-
             No run starts in {{ if $labels.slug }}workspace {{ $labels.slug }}{{ else }}the whole cluster{{ end }}.
-            To switch it off: `berth workspace kill-switch off` or `berth cluster kill-switch off`.
+            To switch it off: `berth workspace kill-switch off` or `berth admin cluster kill-switch off`.
 
       - alert: BerthHistoryKept
         expr: >-

@@ -255,7 +255,7 @@ func ofNode(title string, kinds ...model.NotificationKind) rule {
 		if node == nil {
 			return nil
 		}
-		details := "Details: berth node get " + node.Name
+		details := "Details: berth admin node get " + node.Name
 		if e.Message != "" {
 			details = e.Message + ". " + details
 		}

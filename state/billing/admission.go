@@ -55,7 +55,7 @@ func (b *Books) CheckPeriod(workspace, user string, q Quote, from, until time.Ti
 }
 
 func missingPrice(q Quote, budgets []budget, w *model.Workspace) *model.Error {
-	remedy := "ask a cluster admin to set a price: berth price set gpu " + model.ShellWord(q.UnpricedType) + " USD-PER-HOUR"
+	remedy := "ask a cluster admin to set a price: berth admin price set gpu " + model.ShellWord(q.UnpricedType) + " USD-PER-HOUR"
 	if array := budgets[0].array; array != nil { // no other budget applies
 		remedy += "; or run without a budget: berth set " + array.Name + " --budget " + model.NoLimit
 	}
@@ -125,7 +125,7 @@ func (l *budget) adviseRaise(w *model.Workspace) string {
 	case l.period == forever:
 		return "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + flag
 	case l.level == ClusterLevel:
-		return "ask a cluster admin to raise the budget: berth cluster set" + flag
+		return "ask a cluster admin to raise the budget: berth admin cluster set" + flag
 	}
 	return "raise the budget: berth workspace set " + w.Slug + flag
 }

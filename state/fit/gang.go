@@ -71,7 +71,7 @@ func checkGangPath(a, b *GangHost, now time.Time) string {
 			"a cluster admin must set [network] gang_address there", a.Name, b.Name, a.Address)
 	case until.After(now) && b.failedUntil(a).After(now):
 		return fmt.Sprintf("%s (%s) and %s (%s) couldn't exchange the packets of a gang, so gangs avoid this pair of nodes until %s: "+
-			"a cluster admin can open the UDP port of [network] gang_port between them, and end the wait with berth node uncordon %[1]s",
+			"a cluster admin can open the UDP port of [network] gang_port between them, and end the wait with berth admin node uncordon %[1]s",
 			a.Name, a.Address, b.Name, b.Address, words.Time(until))
 	}
 	return ""

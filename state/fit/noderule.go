@@ -123,7 +123,7 @@ func (r NodeRule) ExplainNoNode(nodes []NodeSettings) string {
 	case len(selected) == 0:
 		return fmt.Sprintf("no node matches --on %s; %s", r.selector, r.describeValues(nodes))
 	case len(taking) == 0:
-		return fmt.Sprintf("each %s is set to take no runs: a cluster admin can add a node, or run berth node set NODE --runs on", which)
+		return fmt.Sprintf("each %s is set to take no runs: a cluster admin can add a node, or run berth admin node set NODE --runs on", which)
 	case r.pools == "":
 		return fmt.Sprintf("each %s is in a pool that is only for other workspaces (%s): "+
 			"a cluster admin can allow a pool with berth workspace set WORKSPACE --pools %s,POOL",
@@ -154,7 +154,7 @@ func (r NodeRule) describeValues(nodes []NodeSettings) string {
 			parts = append(parts, part)
 		}
 	}
-	return strings.Join(parts, "; ") + ": berth node ls shows the labels"
+	return strings.Join(parts, "; ") + ": berth admin node ls shows the labels"
 }
 
 func describeKeys(nodes []NodeSettings) string {

@@ -21,7 +21,7 @@ func TestOfText(t *testing.T) {
 	for _, line := range []string{
 		"BERTH_TOKEN=berth_… berth login", "berthd join 10.0.0.1:7181 <<END",
 		"berthd join 10.0.0.1:7181 --token-file token.txt",
-		"berth registry login ghcr.io -u anna --password-stdin <token.txt",
+		"berth admin registry login ghcr.io -u anna --password-stdin <token.txt",
 		"berth run -d train --secret HF_TOKEN -e HF_HOME=/data", "berth up -d nb --var password", "marimo edit --token-password-file - <<END",
 	} {
 		if found := OfText(line); len(found) > 0 {

@@ -26,7 +26,7 @@ func TestSecretsInArguments(t *testing.T) {
 	address := ports.Reserve(t)
 	d := daemon.New(t, "--tls-listen", address)
 	d.Up()
-	token := strings.TrimSpace(d.Run("cluster", "token", "create"))
+	token := strings.TrimSpace(d.Run("admin", "cluster", "token", "create"))
 	key := strings.TrimSpace(d.Run("key", "create", "--admin"))
 	api := filepath.Join(filepath.Dir(d.Socket()), "api.sock")
 	join := []string{"join", "--config", "/dev/null", "--data-dir", t.TempDir(), "--name", "host-2"}
@@ -38,7 +38,7 @@ func TestSecretsInArguments(t *testing.T) {
 		{program: "berthd", secret: token, args: append(slices.Clone(join), address)},
 		{program: "berth", secret: key, args: []string{"login", "--socket", api}},
 		{program: "berth", secret: "hf_secret", args: []string{"secret", "set", "HF_TOKEN"}},
-		{program: "berth", secret: "registry_secret", args: []string{"registry", "login", "ghcr.io", "-u", "anna", "--password-stdin"}},
+		{program: "berth", secret: "registry_secret", args: []string{"admin", "registry", "login", "ghcr.io", "-u", "anna", "--password-stdin"}},
 		{program: "berth", secret: key, args: []string{"secret", "set", "WITH_KEY", "--socket", api}, env: "BERTH_TOKEN=" + key},
 	} {
 		cmd := exec.CommandContext(t.Context(), daemon.Binary(c.program), c.args...)
@@ -77,12 +77,12 @@ func readAsNobody(ctx context.Context, pid int, file string) (string, error) {
 	return string(text), err
 }
 
-// TestJoinLines pastes the lines that berth cluster token create prints on a terminal into a shell.
+// TestJoinLines pastes the lines that berth admin cluster token create prints on a terminal into a shell.
 func TestJoinLines(t *testing.T) {
 	t.Parallel()
 	d := daemon.New(t, "--tls-listen", ports.Reserve(t))
 	d.Up()
-	create := d.BerthCommand(t.Context(), "cluster", "token", "create")
+	create := d.BerthCommand(t.Context(), "admin", "cluster", "token", "create")
 	terminal := exec.CommandContext(t.Context(), "script", "-qec", strings.Join(create.Args, " "), "/dev/null")
 	terminal.Env = create.Env
 	printed, err := terminal.Output()
@@ -100,8 +100,8 @@ func TestJoinLines(t *testing.T) {
 	if out, err := shell.CombinedOutput(); err != nil || !strings.Contains(string(out), "This host is now a worker") {
 		t.Errorf("the shell says %s: %v", out, err)
 	}
-	if said := d.Run("cluster", "token", "ls"); !strings.Contains(said, "host-2 from 127.0.0.1") {
-		t.Errorf("berth cluster token ls doesn't say from where the host joined:\n%s", said)
+	if said := d.Run("admin", "cluster", "token", "ls"); !strings.Contains(said, "host-2 from 127.0.0.1") {
+		t.Errorf("berth admin cluster token ls doesn't say from where the host joined:\n%s", said)
 	}
 }
 

@@ -113,10 +113,10 @@ func keyOfNeighbour(t *testing.T, d *daemon.Daemon) {
 		t.Fatal(err)
 	}
 	socket := filepath.Join(d.Dir, "api.sock")
-	if said, code := n.run("berth instance ls --socket " + socket); code != 4 || !strings.Contains(said, "berth login") {
+	if said, code := n.run("berth ps -a --socket " + socket); code != 4 || !strings.Contains(said, "berth login") {
 		t.Errorf("without a key: exit code %d: %s", code, said)
 	}
-	if said, code := n.run("berth instance ls --socket " + d.Socket()); code != 4 || !strings.Contains(said, "berth member add nobody --key") {
+	if said, code := n.run("berth ps -a --socket " + d.Socket()); code != 4 || !strings.Contains(said, "berth member add nobody --key") {
 		t.Errorf("on the control socket: exit code %d: %s", code, said)
 	}
 	// The last line that the administrator sees is what the neighbour runs.
@@ -134,7 +134,7 @@ func keyOfNeighbour(t *testing.T, d *daemon.Daemon) {
 			t.Fatalf("%s: exit code %d: %s", step.line, code, said)
 		}
 	}
-	if said, code := n.run("berth node drain " + d.Name); code == 0 {
+	if said, code := n.run("berth admin node drain " + d.Name); code == 0 {
 		t.Errorf("a member drained a node: %s", said)
 	}
 	n.forward()

@@ -19,7 +19,7 @@ func TestReportedCosts(t *testing.T) {
 	d := daemon.New(t)
 	d.Up()
 	d.Prepare()
-	d.Run("price", "set", "cpu", "1")
+	d.Run("admin", "price", "set", "cpu", "1")
 	d.Run("workspace", "set", "default", "--daily-budget", "20", "--max-concurrent-runs", "8")
 	ann, eve := policyapi.New("http://"+d.HTTP, d.Key("ann", model.RoleMember)), policyapi.New("http://"+d.HTTP, d.Key("eve", model.RoleMember))
 	createJob(d, "first")
@@ -40,7 +40,7 @@ func TestReportedCosts(t *testing.T) {
 
 	endExternalRuns(d)
 	d.Run("workspace", "set", "default", "--daily-budget", "none")
-	d.Run("cluster", "set", "--daily-budget", "40")
+	d.Run("admin", "cluster", "set", "--daily-budget", "40")
 	claimMoney(t, eve)
 	checkJobs(d, "second", "third")
 	endExternalRuns(d)

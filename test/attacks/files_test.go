@@ -77,7 +77,7 @@ func attackMountPoints(t *testing.T, d *daemon.Daemon) {
 	volume := d.WaitFor("first", "running").Volume
 	d.Execute("first", "ln -s /proc/sys /workspace")
 	d.StopInstance("first")
-	d.Run("instance", "rm", "first")
+	d.Run("rm", "first")
 	d.CreateInstance("second", "workspace", func(r *model.CreateInstanceRequest) { r.Volume = volume })
 	if inst := d.WaitStatus("second", model.StatusFailed, "create_failed"); !strings.Contains(inst.Message, "/proc is reserved") {
 		t.Errorf("a volume with a link: %s", inst.Message)
@@ -115,13 +115,13 @@ func attackDeepDirectories(t *testing.T, d *daemon.Daemon) {
 		`ls /deep; p=$(printf 'd/%.0s' $(seq 1000)); mkdir /deep; for i in 1 2 3; do mkdir -p /next/$p; mv /deep /next/$p; mv /next /deep; done; echo nested`)}})
 	d.CreateInstance("deep", "deep", nil)
 	for range 2 {
-		d.Run("job", "wait", "deep")
+		d.Run("wait", "deep")
 		if got := d.Run("logs", "deep"); !strings.Contains(got, "No such file") || !strings.HasSuffix(got, "nested\n") {
 			t.Errorf("the job wrote %q", got)
 		}
-		d.Run("instance", "start", "deep")
+		d.Run("start", "deep")
 	}
-	d.Run("job", "wait", "deep")
+	d.Run("wait", "deep")
 }
 
 // attackWithCommands runs more commands in a container than an instance may have at the same time.

@@ -101,8 +101,8 @@ func TestManyLogs(t *testing.T) {
 	submit := func(workspace string) string {
 		t.Helper()
 		d.Run("run", "fills", "-t", "fills", "-w", workspace)
-		run := daemon.RunJSON[model.Instance](d, "instance", "get", "fills", "-w", workspace).Run
-		d.Run("job", "rm", "fills", "-w", workspace)
+		run := daemon.RunJSON[model.Instance](d, "get", "fills", "-w", workspace).Run
+		d.Run("rm", "fills", "-w", workspace)
 		return run
 	}
 	hasLog := func(run string) bool {

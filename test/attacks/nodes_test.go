@@ -138,8 +138,8 @@ func TestInventedHardware(t *testing.T) {
 	d.Run("up", "-d", "victim", "--template", "demo", "--gpus", "1", "--gpu-type", "B900")
 	victim := d.WaitStatus("victim", model.StatusPending, model.ReasonWaitingForAcceptance)
 	for command, want := range map[string]string{
-		"status": "berth node accept eve", "explain victim": "berth node accept eve", "node get eve": "NVIDIA B900 with 1 TiB (GPU-invented)",
-		"device ls": "isn't accepted yet", "device get GPU-invented": "berth node accept " + eve, "events": "node.hardware_waiting",
+		"status": "berth admin node accept eve", "explain victim": "berth admin node accept eve", "admin node get eve": "NVIDIA B900 with 1 TiB (GPU-invented)",
+		"admin device ls": "isn't accepted yet", "admin device get GPU-invented": "berth admin node accept " + eve, "events": "node.hardware_waiting",
 	} {
 		if out := d.Run(strings.Fields(command)...); !strings.Contains(out, want) {
 			t.Errorf("berth %s doesn't say %q:\n%s", command, want, out)
@@ -167,8 +167,8 @@ func TestInventedHardware(t *testing.T) {
 		}
 	}
 	d.Eventually("the worker has no run", hasRuns(0))
-	if r := d.RunWithInput("", "node", "accept", "eve"); r.Code != 0 || !strings.Contains(r.Stderr, "GPU-invented") {
-		t.Errorf("berth node accept: %+v", r)
+	if r := d.RunWithInput("", "admin", "node", "accept", "eve"); r.Code != 0 || !strings.Contains(r.Stderr, "GPU-invented") {
+		t.Errorf("berth admin node accept: %+v", r)
 	}
 	d.Eventually("the worker has the run", hasRuns(1))
 

@@ -147,7 +147,7 @@ func TestNotifications(t *testing.T) {
 		t.Errorf("the messages have a secret, or the wrong receivers:\n%s", sent)
 	}
 
-	shown += d.Run("notify", "ls", "-o", "json") + d.Run("events", "-o", "json") + d.Run("audit", "-o", "json") + d.Log()
+	shown += d.Run("notify", "ls", "-o", "json") + d.Run("events", "-o", "json") + d.Run("admin", "audit", "-o", "json") + d.Log()
 	if strings.Contains(shown, hidden) || strings.Count(shown, signingSecret) != 1 {
 		t.Errorf("a secret is shown:\n%s", shown)
 	}

@@ -18,28 +18,30 @@ import (
 // waysIn are all ways to the contents of the instance nb.
 var waysIn = map[string]func(context.Context, *client.Client) error{
 	"exec": func(ctx context.Context, c *client.Client) error {
-		code, err := c.Exec(ctx, "nb", process.ExecSpec{Command: []string{"cat", "/data/secret"}}, process.ExecStreams{Stdout: io.Discard})
+		code, err := c.Exec(ctx, "anna/nb", process.ExecSpec{Command: []string{"cat", "/data/secret"}}, process.ExecStreams{Stdout: io.Discard})
 		if err == nil && code != 0 {
 			err = fmt.Errorf("exit code %d", code)
 		}
 		return err
 	},
 	"logs": func(ctx context.Context, c *client.Client) error {
-		return c.Logs(ctx, "nb", client.LogOptions{}, io.Discard)
+		return c.Logs(ctx, "anna/nb", client.LogOptions{}, io.Discard)
 	},
-	"copy from": func(ctx context.Context, c *client.Client) error { return c.CopyFrom(ctx, "nb", "/data", io.Discard) },
+	"copy from": func(ctx context.Context, c *client.Client) error {
+		return c.CopyFrom(ctx, "anna/nb", "/data", io.Discard)
+	},
 	"copy to": func(ctx context.Context, c *client.Client) error {
-		return c.CopyTo(ctx, "nb", "/data", bytes.NewReader(make([]byte, 1024))) // an empty archive
+		return c.CopyTo(ctx, "anna/nb", "/data", bytes.NewReader(make([]byte, 1024))) // an empty archive
 	},
 	"forward": func(ctx context.Context, c *client.Client) error {
-		conn, err := c.Forward(ctx, "nb", 8080)
+		conn, err := c.Forward(ctx, "anna/nb", 8080)
 		if err == nil {
 			err = conn.Close()
 		}
 		return err
 	},
 	"access": func(ctx context.Context, c *client.Client) error {
-		_, err := c.InstanceAccess(ctx, "nb")
+		_, err := c.InstanceAccess(ctx, "anna/nb")
 		return err
 	},
 }
@@ -77,7 +79,7 @@ func TestOwnerDecides(t *testing.T) {
 	for what, change := range map[string]func(context.Context, string) (*model.Instance, error){
 		"stop": eve.StopInstance, "start": eve.StartInstance, "restart": eve.RestartInstance, "delete": eve.DeleteInstance,
 	} {
-		_, err := change(ctx, "nb")
+		_, err := change(ctx, "anna/nb")
 		wantDenied(t, what, err)
 	}
 	inst, err := anna.DeleteInstance(ctx, "nb")

@@ -93,11 +93,11 @@ func (b *volumeBench) startInstance(ctx context.Context, mib int) error {
 	_, err := b.server.Client().PutTemplate(ctx, model.Template{Name: "lab", Kind: model.KindInteractive,
 		Spec: model.Spec{Image: "demo:latest", VolumePath: "/data"}, Resources: model.Resources{StorageMiB: int64(mib*9/8 + 256)}})
 	b.err = errors.Join(writeErr, importErr, err)
-	b.berth(ctx, "cluster set --copy-interval off")
-	b.berth(ctx, "node cordon "+b.server.Name)
-	b.berth(ctx, "node cordon "+b.target.Name)
+	b.berth(ctx, "admin cluster set --copy-interval off")
+	b.berth(ctx, "admin node cordon "+b.server.Name)
+	b.berth(ctx, "admin node cordon "+b.target.Name)
 	b.berth(ctx, "up nb --template lab")
-	b.berth(ctx, "node uncordon "+b.target.Name)
+	b.berth(ctx, "admin node uncordon "+b.target.Name)
 	return b.err
 }
 

@@ -119,8 +119,8 @@ func TestEndedJobsCostNothing(t *testing.T) {
 				l.get(path)
 			}
 		},
-		"the audit log": func(l *lab) { l.get("audit?limit=5"); l.get("audit/1") },
-		"berth node ls": func(l *lab) { l.get("nodes") },
+		"the audit log":       func(l *lab) { l.get("audit?limit=5"); l.get("audit/1") },
+		"berth admin node ls": func(l *lab) { l.get("nodes") },
 	}
 	const ended = 200
 	young, old := newLab(t), newLab(t)

@@ -59,8 +59,8 @@ clean_up() {
     daemon_ready || true
   fi
   if [[ -n $daemon ]] && kill -0 "$daemon" 2>/dev/null; then
-    for i in $("$BERTH" instance ls -o name 2>/dev/null || true); do
-      "$BERTH" instance rm "$i" --yes --wait --timeout 20s >/dev/null 2>&1 || true
+    for i in $("$BERTH" ps -a -o name 2>/dev/null || true); do
+      "$BERTH" rm "$i" --yes --wait --timeout 20s >/dev/null 2>&1 || true
     done
     "$BERTH" image rm "$IMAGE" >/dev/null 2>&1 || true
     kill "$daemon" 2>/dev/null || true
@@ -137,7 +137,7 @@ cgroup_file() {
 
 # look sets run to the instance's current run, and pid to the first process of the container.
 look() {
-  "$BERTH" instance get gpu-box -o json >"$dir/instance.json"
+  "$BERTH" get gpu-box -o json >"$dir/instance.json"
   run=$(field "$dir/instance.json" run)
   pid=$(sort -n "$(cgroup_file pids cgroup.procs cgroup.procs)" | head -n 1)
 }
@@ -150,7 +150,7 @@ equals() {
 
 # free_gpus prints the number of free GPUs.
 free_gpus() {
-  "$BERTH" device ls -o json >"$dir/devices.json"
+  "$BERTH" admin device ls -o json >"$dir/devices.json"
   grep -c '"state": "free"' "$dir/devices.json" || true
 }
 
@@ -158,7 +158,7 @@ say "start berthd with $which"
 start_daemon
 ok "ready, $(($(up_ms) - began)) ms after the demo began"
 gpus=$(free_gpus)
-((gpus > 0)) || die "no GPU is free on this host: $("$BERTH" device ls)"
+((gpus > 0)) || die "no GPU is free on this host: $("$BERTH" admin device ls)"
 
 say "build and import a small workspace image"
 go run ./test/image -o "$dir/demo.tar" -name "$IMAGE"
@@ -219,7 +219,7 @@ mknod -m 666 "$dir/foreign" c 195 "$foreign"
 said=$(LC_ALL=C sh -c 'echo $$ >"$1" && exec 3<>"$2"' sh "$(cgroup_file devices cgroup.procs cgroup.procs)" "$dir/foreign" 2>&1 || true)
 [[ $said == *"Operation not permitted"* ]] || die "opening another GPU said '$said'"
 ok "GPU $foreign of another user is refused by the kernel (${said##*: })"
-show "$BERTH" device ls
+show "$BERTH" admin device ls
 if [[ -n $real ]] && command -v nvidia-smi >/dev/null; then show nvidia-smi -L; fi
 
 say "a file on its volume, read through its published port"
@@ -263,7 +263,7 @@ after=$(awk -v since="$killed" '$2 > since {n++} END {print n + 0}' "$counter")
 ok "berthd adopted the container; the longest gap in the counter is $gap ms"
 
 say "stop, start, delete"
-show "$BERTH" instance stop gpu-box --wait --timeout 20s
+show "$BERTH" stop gpu-box --wait --timeout 20s
 [[ ! -d /proc/$pid ]] || die "the process lives on after stop"
 ok "its process is gone"
 # A GPU becomes free when the node has confirmed the cleanup of the run.
@@ -272,7 +272,7 @@ for _ in $(seq 100); do
   sleep 0.05
 done
 equals "free GPUs" "$gpus" "$(free_gpus)"
-show "$BERTH" instance start gpu-box --wait --timeout 20s
+show "$BERTH" start gpu-box --wait --timeout 20s
 look
 [[ $run != "$old_run" ]] || die "the second start is still run $run"
 ok "a new run, PID $pid"
@@ -280,9 +280,9 @@ where
 said=$(fetch) || die "$url says '$said'"
 equals "the address of the page" "$first_url" "$url"
 equals "what the volume kept" "written before the stop" "$said"
-show "$BERTH" instance rm gpu-box --yes --wait --timeout 20s
+show "$BERTH" rm gpu-box --yes --wait --timeout 20s
 [[ ! -d /proc/$pid ]] || die "the process lives on after the delete"
-"$BERTH" instance get gpu-box >/dev/null 2>&1 && die "the instance is still there after the delete"
+"$BERTH" get gpu-box >/dev/null 2>&1 && die "the instance is still there after the delete"
 ok "instance and container are gone"
 
 say "budgets: one GPU costs 1 USD per second, and the workspace may spend 15 USD per day"
@@ -296,24 +296,24 @@ stoppable: true
 stop_grace_seconds: 1
 YAML
 show "$BERTH" template create -f "$dir/job.yaml"
-show "$BERTH" price set gpu '*' 3600
+show "$BERTH" admin price set gpu '*' 3600
 show "$BERTH" workspace set demo --daily-budget 15
 submit() { "$BERTH" run "$1" --template demo-job --gpus 1 "${kind[@]}" --max-duration 8s "${@:2}"; }
 code=0
 submit first --timeout 60s || code=$?
 ok "the first job ran until its max duration (exit code of berth: $code)"
-"$BERTH" job get first -o json >"$dir/job.json"
+"$BERTH" get first -o json >"$dir/job.json"
 equals "why it ended" max_duration "$(field "$dir/job.json" reason)"
 submit second -d
-"$BERTH" job get second -o json >"$dir/job.json"
+"$BERTH" get second -o json >"$dir/job.json"
 equals "why the second waits" WORKSPACE_DAILY_BUDGET_EXCEEDED "$(field "$dir/job.json" reason)"
 show "$BERTH" workspace usage demo
 show "$BERTH" usage --by workspace,gpu-type
 "$BERTH" workspace usage demo -o json >"$dir/usage.json"
 spent=$(field "$dir/usage.json" spent_micro_usd)
 ((spent > 6000000 && spent <= 8000000)) || die "the workspace has spent $spent micro-USD for a run of 8 s"
-"$BERTH" ledger export -o json >"$dir/ledger.json"
+"$BERTH" admin ledger export -o json >"$dir/ledger.json"
 equals "the sum of the ledger" "$spent" "$(sed -n 's/.*"amount_micro_usd": *\([0-9]*\).*/\1/p' "$dir/ledger.json" | awk '{s += $1} END {print s + 0}')"
-show "$BERTH" job rm second --yes
+show "$BERTH" rm second --yes
 show "$BERTH" events
 has_finished=yes

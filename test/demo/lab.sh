@@ -21,7 +21,7 @@ said=""
 while read -r -u $output line && [[ $line != "export BERTH_ADDR="* ]]; do said+=$line$'\n'; done
 [[ -n $line ]] || { printf '%sdemo: FAILED: the made-up lab has not started\n' "$said" >&2; exit 1; }
 eval "$line"
-printf '\n== a made-up lab with three simulated hosts\n   $ berth node ls; berth queue\n'
-{ bin/berth node ls && bin/berth queue; } | sed 's/^/   /'
+printf '\n== a made-up lab with three simulated hosts\n   $ berth admin node ls; berth queue\n'
+{ bin/berth admin node ls && bin/berth queue; } | sed 's/^/   /'
 tell_left_out
 echo "demo: to see the web page of the made-up lab, run: bin/berthd run --demo"

@@ -38,14 +38,14 @@ printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/m
 	}
 	d.Kill()
 	d.Up()
-	equal(t, "the exit code of the array", d.RunWithInput("", "job", "wait", "sweep").Code, 7)
+	equal(t, "the exit code of the array", d.RunWithInput("", "wait", "sweep").Code, 7)
 	equal(t, "the output of a member", d.Run("logs", "sweep_1"), "1 0.01 0.01\n")
 	d.Run("start", "sweep", "--storage", "128MiB")
-	wantText(t, d.Run("job", "wait", "sweep"), "3 of 3 succeeded")
+	wantText(t, d.Run("wait", "sweep"), "3 of 3 succeeded")
 	wantText(t, d.Run("logs", "sweep_1"), "continued")
 
 	volumeOf := func(member string) (*model.Volume, error) {
-		return d.Client.Volumes.Get(t.Context(), testdaemon.RunJSON[model.Instance](d.Daemon, "job", "get", member).Run)
+		return d.Client.Volumes.Get(t.Context(), testdaemon.RunJSON[model.Instance](d.Daemon, "get", member).Run)
 	}
 	d.Eventually("only the results are on the disks", func(context.Context) error {
 		kept, err := volumeOf("sweep_0")

@@ -40,10 +40,10 @@ func TestBucketAndKeyBringLabBack(t *testing.T) {
 
 	d.Up()
 	d.runOnHost(berthd, "copies", "snapshot", bucket, "lab.snapshot", "--key-file", key)
-	d.Run("cluster", "snapshot", "restore", filepath.Join(d.Dir, "lab.snapshot"), "--yes")
-	d.awaitBerthOutput("unreachable", "node", "ls")
-	d.Run("node", "fence", volume.Node)
-	d.Run("node", "remove", volume.Node, "--lose-volumes")
+	d.Run("admin", "cluster", "snapshot", "restore", filepath.Join(d.Dir, "lab.snapshot"), "--yes")
+	d.awaitBerthOutput("unreachable", "admin", "node", "ls")
+	d.Run("admin", "node", "fence", volume.Node)
+	d.Run("admin", "node", "remove", volume.Node, "--lose-volumes")
 	d.WaitReady()
 	equal(t, "the log of the job", strings.TrimSpace(d.RunWithInput("", "logs", "train").Stdout), "weights")
 	d.awaitBerthOutput("weights", "job", "results", "train", "-")
@@ -71,7 +71,7 @@ func (d *daemon) copyThesisTo(bucket string) model.Volume {
 	}
 	d.Up()
 	d.Prepare()
-	d.Run("cluster", "set", "--bucket", bucket)
+	d.Run("admin", "cluster", "set", "--bucket", bucket)
 	awaitSnapshots(1)
 	d.CreateTemplate(model.Template{Name: "lab", Spec: model.Spec{VolumePath: "/data"}})
 	d.CreateInstance("nb", "lab", nil)
@@ -81,8 +81,8 @@ func (d *daemon) copyThesisTo(bucket string) model.Volume {
 	awaitSnapshots(2)
 	volume := d.volumes()[0]
 	d.Run("run", "train", "--image", "demo:latest", "--storage", "128MiB", "--", "sh", "-c", "echo weights | tee $BERTH_RESULTS/model.pt")
-	d.awaitBerthOutput("of the results", "job", "get", "train")
-	d.Run("cluster", "set", "--bucket", bucket) // otherwise the next snapshot would follow after ten minutes
+	d.awaitBerthOutput("of the results", "get", "train")
+	d.Run("admin", "cluster", "set", "--bucket", bucket) // otherwise the next snapshot would follow after ten minutes
 	awaitSnapshots(3)
 	return volume
 }

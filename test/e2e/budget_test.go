@@ -60,7 +60,7 @@ func TestBudgetRunsOut(t *testing.T) {
 			d.Prepare()
 			d.Template("stubborn", "ignore-term")
 			d.CreateTemplate(model.Template{Name: "polite", Spec: model.Spec{Command: testdaemon.Shell(readsNotice)}})
-			d.Run("price", "set", "gpu", "*", usdPerHour)
+			d.Run("admin", "price", "set", "gpu", "*", usdPerHour)
 			d.Run("workspace", "set", "default", "--daily-budget", c.budget)
 			polite, stubborn := d.createLeased("polite", "polite"), d.createLeased("stubborn", "stubborn")
 			soon := d.waitForWarning(polite)
@@ -217,7 +217,7 @@ func (d *daemon) checkMoney(polite, stubborn string) {
 		d.T.Errorf("the workspace has spent %d and reserved %d micro-USD, but the runs cost %d micro-USD: %+v", u.Spent, u.Reserved, cost, u.Budgets)
 	}
 	var ledger int64
-	for _, line := range strings.Split(strings.TrimSpace(d.Run("ledger", "export", "-o", "json")), "\n") {
+	for _, line := range strings.Split(strings.TrimSpace(d.Run("admin", "ledger", "export", "-o", "json")), "\n") {
 		e := decodeEntry(d.T, line)
 		ledger += e.Amount
 	}

@@ -224,13 +224,13 @@ func checkCopy(t *testing.T, d *daemon) {
 // checkReadings checks that an allocated GPU reports metrics.
 func checkReadings(t *testing.T, d *daemon) {
 	var uuid string
-	for _, dev := range testdaemon.RunJSON[[]gpu.Device](d.Daemon, "device", "ls") {
+	for _, dev := range testdaemon.RunJSON[[]gpu.Device](d.Daemon, "admin", "device", "ls") {
 		if dev.State == gpu.Held {
 			uuid = dev.UUID
 		}
 	}
 	d.Eventually("the GPU reports metrics", func(context.Context) error {
-		said := d.Run("device", "get", uuid)
+		said := d.Run("admin", "device", "get", uuid)
 		for _, want := range []string{"Readings", "temperature", "power", "utilization", "box"} {
 			if !strings.Contains(said, want) {
 				return fmt.Errorf("no %q in:\n%s", want, said)
@@ -257,14 +257,14 @@ func checkJob(t *testing.T, d *daemon) {
 	equal(t, "a broken job", inst.Status, model.StatusFailed)
 	wantText(t, inst.Message, "9")
 	equal(t, "its output", d.Run("logs", "breaks"), "oh no\n")
-	d.Run("instance", "rm", "counts", "breaks", "--yes", "--wait")
+	d.Run("rm", "counts", "breaks", "--yes", "--wait")
 }
 
 // waitForJob waits until the run of an instance has ended.
 func (d *daemon) waitForJob(name string) (inst model.Instance) {
 	d.T.Helper()
 	d.Eventually(name+" ends", func(context.Context) error {
-		inst = testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", name)
+		inst = testdaemon.RunJSON[model.Instance](d.Daemon, "get", name)
 		if inst.Status == model.StatusPending || inst.Status == model.StatusRunning {
 			return fmt.Errorf("it is %s: %s", inst.Status, inst.Message)
 		}
@@ -321,8 +321,8 @@ func checkSSH(t *testing.T, d *daemon) {
 		t.Errorf("the copied file differs from the original: %v %s", err, out)
 	}
 	// The SSH host key and the files are on the volume, so both survive a restart.
-	d.Run("instance", "stop", "dev", "--wait")
-	d.Run("instance", "start", "dev", "--wait")
+	d.Run("stop", "dev", "--wait")
+	d.Run("start", "dev", "--wait")
 	if out, code := run("ssh", at, "wc -c </workspace/sent"); code != 0 || strings.TrimSpace(out) != strconv.Itoa(4<<18) {
 		t.Errorf("after stop and start: exit code %d, %q", code, out)
 	}
@@ -333,7 +333,7 @@ func checkSSH(t *testing.T, d *daemon) {
 	if _, code := run("ssh", "-o", "StrictHostKeyChecking=no", at, "true"); code != 255 {
 		t.Errorf("ssh with an unknown key: exit code %d", code)
 	}
-	d.Run("instance", "rm", "dev", "--yes", "--wait")
+	d.Run("rm", "dev", "--yes", "--wait")
 }
 
 // TestPullFromRegistry checks that berth pulls an image from a registry with a login and shows
@@ -352,9 +352,9 @@ func TestPullFromRegistry(t *testing.T) {
 	d.Args = []string{"--config", l.config(d)}
 	d.Up()
 	r := d.RunWithInput("", "image", "pull", reference)
-	wantText(t, r.Stderr, l.host, "berth registry login "+l.host)
+	wantText(t, r.Stderr, l.host, "berth admin registry login "+l.host)
 	equal(t, "the exit code of a pull without a login", r.Code, 4)
-	r = d.RunWithInput(labPassword, "registry", "login", l.host, "--username", "ada", "--password-stdin")
+	r = d.RunWithInput(labPassword, "admin", "registry", "login", l.host, "--username", "ada", "--password-stdin")
 	equal(t, "the exit code of the login", r.Code, 0)
 	r = d.RunWithInput("", "image", "pull", reference)
 	wantText(t, r.Stderr, reference+" ", " %, ", "of 2 layers")

@@ -20,12 +20,12 @@ func TestEnvironment(t *testing.T) {
 	equal(t, "the environment", r.Stdout, "hf_old|${command} $HOME|0\n")
 
 	d.secret("hf_new")
-	d.Run("instance", "start", "show")
-	r = d.RunWithInput("", "job", "wait", "show", "--logs")
+	d.Run("start", "show")
+	r = d.RunWithInput("", "wait", "show", "--logs")
 	equal(t, "the environment after a change of the secret", r.Stdout, "hf_old|${command} $HOME|0\nhf_new|${command} $HOME|0\n")
 
 	d.Run("secret", "rm", "HF_TOKEN")
-	out, _ := d.Berth("instance", "start", "show")
+	out, _ := d.Berth("start", "show")
 	wantText(t, out, "needs the secret HF_TOKEN")
 }
 

@@ -63,10 +63,10 @@ func TestExec(t *testing.T) {
 	if model.CodeOf(err) != model.CodeConflict {
 		t.Fatalf("exec into a stopped instance: %v", err)
 	}
-	wantText(t, err.Error(), "box", "is stopped", "berth instance start box")
+	wantText(t, err.Error(), "box", "is stopped", "berth start box")
 	out, err := d.Berth("exec", "box", "--", "true")
 	if code := exitCode(err); code != 5 {
 		t.Errorf("berth exec into a stopped instance: exit code %d", code)
 	}
-	wantText(t, out, "is stopped", "berth instance start box")
+	wantText(t, out, "is stopped", "berth start box")
 }

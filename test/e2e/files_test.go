@@ -51,5 +51,5 @@ func TestFilesOfStoppedInstances(t *testing.T) {
 	equal(t, "a file in the other instance", d.Execute("other", "cat /data/moved/file"), "kept")
 	d.StartInstance("box") // ends the file container
 	equal(t, "the files after the next start", d.Execute("box", "cat /data/a /data/b /etc/tool; stat -c %u /data/a; ls -A /data | wc -l"), "12tool\n0\n3")
-	d.Run("instance", "rm", "box", "other", "--yes", "--wait")
+	d.Run("rm", "box", "other", "--yes", "--wait")
 }

@@ -58,11 +58,11 @@ func TestSSHBetweenMembers(t *testing.T) {
 	}
 	submit("train", `ssh train-1 'hostname; echo $PET_NODE_RANK; id -u; grep CapEff /proc/self/status; ssh $MASTER_ADDR hostname' &&
 		cat /job/hostfile && echo "secret: $BERTH_GANG_SECRET"`)
-	d.RunWithInput("", "job", "wait", "train-0")
+	d.RunWithInput("", "wait", "train-0")
 	equal(t, "the output of the launcher", d.Run("logs", "train-0"),
 		"train-1\n1\n4321\nCapEff:\t0000000000000000\ntrain-0\ntrain-0 slots=1\ntrain-1 slots=1\nsecret: \n")
-	d.Run("job", "wait", "train-1")
-	other := testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "train-1")
+	d.Run("wait", "train-1")
+	other := testdaemon.RunJSON[model.Instance](d.Daemon, "get", "train-1")
 	equal(t, "the end of the other member", other.JobStatus()+" "+other.Reason, "SUCCEEDED launcher_ended")
 	equal(t, "the output of the other member", d.Run("logs", "train-1"), "berth: this member serves SSH until the command in train-0 has ended\n")
 
@@ -71,7 +71,7 @@ func TestSSHBetweenMembers(t *testing.T) {
 	plain.Init = new(false)
 	d.CreateTemplate(plain)
 	submit("own", `ssh own-1 'netstat -ltn | grep -o ":2[0-9] "'; echo $$; grep CapEff /proc/self/status; exit 3`, "-t", "plain", "--ports", "ssh:22/tcp")
-	equal(t, "the exit code of the launcher", d.RunWithInput("", "job", "wait", "own-0").Code, 3)
+	equal(t, "the exit code of the launcher", d.RunWithInput("", "wait", "own-0").Code, 3)
 	equal(t, "the ports of the other member, and the launcher's process", d.Run("logs", "own-0"), ":23 \n1\nCapEff:\t0000000000000000\n")
 	d.WaitStatus("own-1", model.StatusStopped, model.ReasonGangMemberEnded)
 
@@ -82,6 +82,6 @@ func TestSSHBetweenMembers(t *testing.T) {
 	}
 	equal(t, "the exit code of the import", d.RunWithInput(string(archive), "image", "import", "-").Code, 0)
 	submit("init", "netstat -ltn | grep -o ':22 '", "--image", images.OwnInit)
-	d.Run("job", "wait", "init")
+	d.Run("wait", "init")
 	equal(t, "the output below the init of the image", d.Run("logs", "init-0"), "init runs\n:22 \n")
 }

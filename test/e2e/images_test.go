@@ -70,16 +70,16 @@ func TestSavedImage(t *testing.T) {
 	wantText(t, said, "the packages in /workspace/venv aren't in the image")
 	wantText(t, said, "were left out: /root/.netrc")
 	const show = `cat /bin/tool; ls -A /bin/yes /root /workspace 2>/dev/null; echo "[$TOKEN]"; echo job >>/bin/tool`
-	d.submitSmall("first", "env", "--logs", "--", show)
+	d.submitSmall("first", "env", "--detach=false", "--", show)
 	equal(t, "the first job", d.Run("logs", "first"), "tool\n/root:\n\n/workspace:\n[]\n")
 
 	d.Run("image", "save", "first", "env")
-	d.submitSmall("second", "env", "--logs", "--", "cat /bin/tool")
+	d.submitSmall("second", "env", "--detach=false", "--", "cat /bin/tool")
 	equal(t, "the second job", d.Run("logs", "second"), "tool\njob\n")
 
 	d.Execute("dev", "echo stopped >/bin/tool")
 	d.StopInstance("dev")
 	d.Run("image", "save", "dev", "env")
-	d.submitSmall("third", "env", "--logs", "--", "cat /bin/tool")
+	d.submitSmall("third", "env", "--detach=false", "--", "cat /bin/tool")
 	equal(t, "the third job", d.Run("logs", "third"), "stopped\n")
 }

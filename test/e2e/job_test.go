@@ -37,7 +37,7 @@ func TestJob(t *testing.T) {
 	equal(t, "exit code of a job that fails", r.Code, 7)
 	equal(t, "output of its attempts", r.Stdout, "attempt\nattempt\n")
 	wantText(t, r.Stderr, "restart 1 of 1", "bad has failed: exit code 7")
-	equal(t, "its attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "bad").Attempts, 2)
+	equal(t, "its attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "bad").Attempts, 2)
 
 	d.checkLogs()
 	d.checkContainerLimits()
@@ -56,10 +56,10 @@ func TestJob(t *testing.T) {
 	r = d.submitJob("other", "cat /opt/note", "--image", "saved:1")
 	equal(t, "output of a job with another image", r.Stdout, "from docker save")
 
-	if left := d.RunWithInput("", "job", "wait", "good"); left.Code != 0 || strings.Contains(left.Stderr, "is running") {
+	if left := d.RunWithInput("", "wait", "good"); left.Code != 0 || strings.Contains(left.Stderr, "is running") {
 		t.Errorf("a second wait: %+v", left)
 	}
-	d.Run("job", "rm", "good", "bad", "shared", "forks", "other", "silent", "--yes", "--wait")
+	d.Run("rm", "good", "bad", "shared", "forks", "other", "silent", "--yes", "--wait")
 	equal(t, "jobs left", d.Run("job", "ls", "-o", "name"), "")
 	d.allFree()
 }
@@ -77,7 +77,7 @@ func TestJobOfAMaxDuration(t *testing.T) {
 	}
 	equal(t, "its output", r.Stdout, "begun\n")
 	wantText(t, r.Stderr, "long has failed", "max duration of 3 s")
-	equal(t, "its attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "long").Attempts, 1)
+	equal(t, "its attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "long").Attempts, 1)
 }
 
 // TestChangeOfARunningInstance checks that new resources apply only after a restart, and that the restart keeps the files.

@@ -64,7 +64,7 @@ func checkKeyOfInstance(t *testing.T, d *daemon) {
 	key = storeKey("48h", string(client))
 	d.Eventually("the stored SSH key opens the instance", login)
 	d.Run("key", "revoke", key.ID)
-	d.Run("instance", "rm", "bounded", "--yes", "--wait")
+	d.Run("rm", "bounded", "--yes", "--wait")
 }
 
 // checkRemovalEndsSSH checks that the removal of a user ends the user's SSH connections and logins: at the user's own
@@ -108,7 +108,7 @@ func checkRemovalEndsSSH(t *testing.T, d *daemon) {
 		must(bufio.NewReader(output).ReadString('\n'))
 	}
 	d.Run("key", "rotate", eve.ID)
-	d.Run("user", "rm", "olga", "--yes")
+	d.Run("admin", "user", "rm", "olga", "--yes")
 	for name, connection := range open {
 		if err := connection.Wait(); ctx.Err() != nil {
 			t.Fatalf("the connection to %s has stayed open: %v", name, err)
@@ -119,5 +119,5 @@ func checkRemovalEndsSSH(t *testing.T, d *daemon) {
 	}
 	d.WaitFor("of-olga", "stopped")
 	d.Run("exec", "of-eve", "--", "true")
-	d.Run("instance", "rm", "of-olga", "of-eve", "--yes", "--wait")
+	d.Run("rm", "of-olga", "of-eve", "--yes", "--wait")
 }

@@ -219,7 +219,7 @@ func TestTheNinthWaits(t *testing.T) {
 	d := newDaemon(t, "--node-cpu-milli", "16000")
 	d.Up()
 	d.Prepare()
-	asked := d.RunWithInput("", "placement", "dry-run", "-t", "demo", "--gpus", "1", "--storage", "16MiB", "--count", "9")
+	asked := d.RunWithInput("", "admin", "placement", "dry-run", "-t", "demo", "--gpus", "1", "--storage", "16MiB", "--count", "9")
 	if asked.Code != 5 || !strings.Contains(asked.Stdout, "8 of 9 fit now; the next: ") || !strings.Contains(asked.Stdout, " has no free GPU") {
 		t.Errorf("a dry run with nine GPUs: exit code %d\n%s%s", asked.Code, asked.Stdout, asked.Stderr)
 	}

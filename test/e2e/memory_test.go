@@ -107,7 +107,7 @@ func TestProbeAndJob(t *testing.T) {
 		t.Errorf("the failing job: %s: %s", run.Phase, run.Message)
 	} else {
 		wantText(t, run.Message, "exit code 9")
-		wantText(t, d.Run("instance", "get", "bad-batch"), "Last output:\n  why\n", "berth logs bad-batch")
+		wantText(t, d.Run("get", "bad-batch"), "Last output:\n  why\n", "berth logs bad-batch")
 	}
 	for _, name := range []string{"batch", "bad-batch"} {
 		inst, err := d.Client.Instances.Get(t.Context(), name)

@@ -124,9 +124,9 @@ func (d *daemon) openAtPort(t *testing.T) {
 		t.Error(err)
 	}
 
-	d.Run("instance", "stop", nb, "--wait")
+	d.Run("stop", nb, "--wait")
 	d.wantRefused(first.Host)
-	d.Run("instance", "start", nb, "--wait")
+	d.Run("start", nb, "--wait")
 	again := d.endpoint()
 	equal(t, "the page after stop and start", again.String(), first.String())
 	wantAnswer(t, again)
@@ -191,7 +191,7 @@ func (d *daemon) notebookLimits() {
 	said := d.Run("exec", nb, "--", "sh", "-c",
 		`id -un; id -u; echo $HOME; stat -c %U "$HOME"; grep " $HOME " /proc/self/mountinfo | grep -c ext4; ls /dev | grep -c '^nvidia[0-9]'`)
 	equal(d.T, "user, home and GPUs", strings.Join(strings.Fields(said), " "), "jovyan 1000 /home/jovyan jovyan 1 1")
-	run := testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", nb).Run
+	run := testdaemon.RunJSON[model.Instance](d.Daemon, "get", nb).Run
 	var quota, period int
 	cgroup := testdaemon.CgroupOf(d.T, "cpu", run)
 	if raw, err := os.ReadFile(cgroup + "/cpu.max"); err == nil {

@@ -90,12 +90,12 @@ func TestNotice(t *testing.T) {
 		return nil
 	})
 	parseURL(t, d.Execute("box", "cat /run/berth/notice.json")).warns(t, "lifetime",
-		testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "box").ToBeDeletedAt)
+		testdaemon.RunJSON[model.Instance](d.Daemon, "get", "box").ToBeDeletedAt)
 
 	if r := d.submitJob("long", readsNotice, "--max-duration", "16s"); r.Code == 0 {
 		t.Error("a job that exceeded its maximum duration has succeeded")
 	}
-	run := testdaemon.RunJSON[model.Run](d.Daemon, "runs", "get", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "long").Run)
+	run := testdaemon.RunJSON[model.Run](d.Daemon, "runs", "get", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "long").Run)
 	equal(t, "why the job has ended", run.Reason, model.ReasonMaxDuration)
 	warned, stopping := d.notices(run.ID)
 	warned.warns(t, model.ReasonMaxDuration, run.LatestEnd())

@@ -102,14 +102,15 @@ func TestPastedCommands(t *testing.T) {
 	followLinks, _, _ = strings.Cut(followLinks, "\n")
 
 	// The colleague finds the page and its owner.
-	wantText(t, ben.typeLine("berth instance access train -w vision", false), "https://train--vision.gpu.lab:")
-	wantText(t, ben.typeLine("berth ui train -w vision", false), "page=train--vision")
+	wantText(t, ben.typeLine("berth instance access anna/train -w vision", false), "https://train--vision.gpu.lab:")
+	wantText(t, ben.typeLine("berth ui anna/train -w vision", false), "page=train--vision")
 	if top := ben.typeLine("berth top", false); !regexp.MustCompile(` anna +train\n`).MatchString(top) {
 		t.Errorf("berth top doesn't say who has the GPU:\n%s", top)
 	}
 
 	_, running, _ := strings.Cut(out, "train is running")
-	anna.pasteAll(running, 4) // ui, exec, ssh, down
+	anna.pasteAll(running, 4) // ui, exec, ssh, stop
+	anna.typeLine("berth wait -w vision train --for stopped", false)
 	anna.pasteAll(anna.typeLine("berth exec -w vision train true", true), 1)
 	anna.write("train/code", "second")
 	changed, _, _ := strings.Cut(anna.typeLine("berth up -w vision --gpus 1 "+followLinks, false), "\n")
@@ -120,12 +121,15 @@ func TestPastedCommands(t *testing.T) {
 		t.Errorf("after the suggested command, the instance still differs:\n%s", out)
 	}
 
-	for _, line := range []string{"instance get none", "volume get none", "project get none",
-		"secret rm none", "runs get none", "node get none", "template get none", "logs train --run none"} {
+	for _, line := range []string{"get none", "volume get none", "project get none",
+		"secret rm none", "runs get none", "admin node get none", "template get none", "logs train --run none"} {
 		anna.pasteAll(anna.typeLine("BERTH_WORKSPACE=vision berth "+line, true), 1)
 	}
-	create := "berth up train --no-start -w vision --image " + testdaemon.ImageName
-	ben.pasteAll(ben.typeLine(create+" --upload .", true), 0) // ben may not delete the instance
-	anna.pasteAll(anna.typeLine(create, true), 1)
-	anna.typeLine(create, false)
+	create := "berth up train --no-start -f none -w vision --image " + testdaemon.ImageName
+	ben.typeLine(create, false) // names are personal
+	differs, _, _ := strings.Cut(anna.typeLine(create, false), "\n")
+	anna.pasteAll(differs, 1)
+	if out := anna.typeLine(create, false); strings.Contains(out, "other settings") {
+		t.Errorf("after the suggested command, the instance still differs:\n%s", out)
+	}
 }

@@ -256,7 +256,7 @@ func TestRegistry(t *testing.T) {
 	d.Up()
 
 	err = d.fromLab("none", good)
-	wantText(t, fmt.Sprint(err), l.host, good, "login", "berth registry login "+l.host)
+	wantText(t, fmt.Sprint(err), l.host, good, "login", "berth admin registry login "+l.host)
 	if model.CodeOf(err) != model.CodeDenied && model.CodeOf(err) != model.CodeInvalid {
 		t.Errorf("without a login: %v", err)
 	}

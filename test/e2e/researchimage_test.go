@@ -43,7 +43,7 @@ func TestHabits(t *testing.T) {
 
 	d.importResearchImage("typo:1", "nobody-has-this-name")
 	wantText(t, d.submitJob("typo", "true", "--image", "typo:1").Stderr, "typo has failed: ", "nobody-has-this-name")
-	equal(t, "the volume of a job that has never started", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "typo").Volume, "")
+	equal(t, "the volume of a job that has never started", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "typo").Volume, "")
 }
 
 // importResearchImage imports an image with the bash of this host.

@@ -28,9 +28,9 @@ func TestRestoreASnapshot(t *testing.T) {
 	known := d.WaitFor("known", "running")
 	d.Create("stopped", "demo")
 	d.WaitFor("stopped", "running")
-	d.Run("instance", "stop", "stopped", "--wait")
+	d.Run("stop", "stopped", "--wait")
 	file := filepath.Join(d.Dir, "state.snapshot")
-	if out := d.Run("cluster", "snapshot", "save", file); !strings.Contains(out, "2 instances, 1 live run") {
+	if out := d.Run("admin", "cluster", "snapshot", "save", file); !strings.Contains(out, "2 instances, 1 live run") {
 		t.Errorf("save: %s", out)
 	}
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
@@ -38,19 +38,19 @@ func TestRestoreASnapshot(t *testing.T) {
 	}
 	d.Create("later", "demo")
 	later := d.WaitFor("later", "running")
-	d.Run("instance", "start", "stopped")
+	d.Run("start", "stopped")
 	started := d.WaitFor("stopped", "running")
 	pids := []int{pid(t, known.Run), pid(t, later.Run), pid(t, started.Run)}
 
-	if r := d.RunWithInput("", "cluster", "snapshot", "restore", file); r.Code != 2 ||
+	if r := d.RunWithInput("", "admin", "cluster", "snapshot", "restore", file); r.Code != 2 ||
 		!strings.Contains(r.Stderr, "later on ") || !strings.Contains(r.Stderr, "add --yes") {
 		t.Errorf("without a terminal: code %d, %s", r.Code, r.Stderr)
 	}
-	plan := testdaemon.RunJSON[model.RestoreResult](d.Daemon, "cluster", "snapshot", "restore", file, "--dry-run")
+	plan := testdaemon.RunJSON[model.RestoreResult](d.Daemon, "admin", "cluster", "snapshot", "restore", file, "--dry-run")
 	if plan.Applied || fmt.Sprint(plan.LostInstances) != "[default/later]" || len(plan.Quarantined) != 2 {
 		t.Errorf("the plan: %+v", plan)
 	}
-	d.Run("cluster", "snapshot", "restore", file, "--yes")
+	d.Run("admin", "cluster", "snapshot", "restore", file, "--yes")
 
 	left := func(ctx context.Context) error {
 		nodes, err := d.Client.Nodes.List(ctx, client.ListOptions{})
@@ -77,17 +77,17 @@ func TestRestoreASnapshot(t *testing.T) {
 			d.Up()
 		}
 	}
-	node := d.Run("node", "ls", "-o", "name")
-	if out := d.RunWithInput("", "node", "adopt", strings.TrimSpace(node), later.Run); out.Code != 5 ||
+	node := d.Run("admin", "node", "ls", "-o", "name")
+	if out := d.RunWithInput("", "admin", "node", "adopt", strings.TrimSpace(node), later.Run); out.Code != 5 ||
 		!strings.Contains(out.Stderr, "the cluster doesn't know its instance") {
 		t.Errorf("the adoption of an unknown instance's container: %+v", out)
 	}
-	d.Run("node", "adopt", strings.TrimSpace(node), started.Run)
+	d.Run("admin", "node", "adopt", strings.TrimSpace(node), started.Run)
 	if now := d.WaitFor("stopped", "running"); now.Run != started.Run || pid(t, now.Run) != pids[2] {
 		t.Errorf("the adopted run is %s with process %d, want %s with process %d", now.Run, pid(t, now.Run), started.Run, pids[2])
 	}
 	d.Run("exec", "stopped", "--", "true")
-	d.Run("instance", "rm", "stopped", "--yes", "--wait")
+	d.Run("rm", "stopped", "--yes", "--wait")
 	if status := d.Run("status"); !strings.Contains(status, "1 quarantined container") {
 		t.Errorf("status: %s", status)
 	}
@@ -96,7 +96,7 @@ func TestRestoreASnapshot(t *testing.T) {
 		"--memory", "128MiB", "--storage", "64MiB"); out.Code != 0 || !strings.Contains(out.Stdout, "all is waiting") {
 		t.Errorf("a request for 7 of 8 GPUs, with 1 allocated and 1 in quarantine: %+v", out)
 	}
-	d.Run("instance", "rm", "all", "--yes")
+	d.Run("rm", "all", "--yes")
 	for _, args := range [][]string{{"tasks", "kill", "-s", "KILL", later.Run}, {"tasks", "rm", "-f", later.Run}, {"containers", "rm", later.Run}} {
 		if out, err := d.Ctr(args...).CombinedOutput(); err != nil && args[1] != "rm" {
 			t.Errorf("ctr %q: %v\n%s", args, err, out)

@@ -32,9 +32,9 @@ func (d *daemon) startDelayed(ahead string) {
 // restart runs a job again and returns the new run and its output.
 func (d *daemon) restart(name string) (run, said string) {
 	d.T.Helper()
-	d.Run("instance", "start", name)
-	d.Run("job", "wait", name)
-	return testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", name).Run, d.Run("logs", name)
+	d.Run("start", name)
+	d.Run("wait", name)
+	return testdaemon.RunJSON[model.Instance](d.Daemon, "get", name).Run, d.Run("logs", name)
 }
 
 // TestResultsAreDeleted checks that the attempts of a job share the results, and that the job, its disk and all its logs
@@ -47,7 +47,7 @@ func TestResultsAreDeleted(t *testing.T) {
 	d.Run("workspace", "set", "default", "--retention", "1h")
 	r := d.submitJob("train", keeps)
 	equal(t, "exit code of the first run", r.Code, 0)
-	first := testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "train").Run
+	first := testdaemon.RunJSON[model.Instance](d.Daemon, "get", "train").Run
 	const missing = "cat: can't open '/etc/written': No such file or directory\n"
 	equal(t, "what it found", r.Stdout, missing)
 	wantText(t, d.Run("runs", "get", first), "kept as long as its job")
@@ -72,7 +72,7 @@ func TestResultsAreDeleted(t *testing.T) {
 	d.Up("BERTH_CLOCK_AHEAD=120m")
 	d.resultsGone(first)
 	d.resultsGone(second)
-	equal(t, "exit code of berth job get", d.RunWithInput("", "job", "get", "train").Code, 3)
+	equal(t, "exit code of berth get", d.RunWithInput("", "get", "train").Code, 3)
 	equal(t, "disks", len(testdaemon.Paths(t, filepath.Join(d.Data(), "volumes", "images", "*.img"))), 0)
 }
 
@@ -121,15 +121,15 @@ func TestJobResults(t *testing.T) {
 	}
 	d.Run("run", "-d", "train", "--var", "image="+testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB",
 		"--", "mkdir $BERTH_RESULTS/deep && echo weights >$BERTH_RESULTS/deep/model && echo written && sleep 600")
-	d.waitForOutput(testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "train").Run, "written")
+	d.waitForOutput(testdaemon.RunJSON[model.Instance](d.Daemon, "get", "train").Run, "written")
 	d.WaitFor("train", "running") // the output may be there before the cluster knows that the run has started
 	fetch("running")
-	d.Run("job", "cancel", "train", "--wait")
+	d.Run("stop", "train", "--wait")
 	r := fetch("ended")
 	wantText(t, r.Stdout, "1 file (8 B) copied to "+filepath.Join(dir, "ended"))
 	wantText(t, r.Stderr, "berth keeps the results until 2")
 	d.checkInputs()
-	wantText(t, d.RunWithInput("", "job", "rm", "train", "--yes", "--wait").Stderr, "The files of train are kept until 2", "--volume train")
+	wantText(t, d.RunWithInput("", "rm", "train", "--yes", "--wait").Stderr, "The files of train are kept until 2", "--volume train")
 	fetch("deleted")
 	equal(t, "the exit code for an unknown job", d.RunWithInput("", "job", "results", "none").Code, 3)
 }
@@ -172,7 +172,7 @@ func TestImageIsImportedAgain(t *testing.T) {
 	d.Run("workspace", "kill-switch", "off", "default")
 	wantResult := func(job, version string) {
 		t.Helper()
-		d.Run("job", "wait", job)
+		d.Run("wait", job)
 		d.Eventually("the old image is deleted", func(context.Context) error {
 			if out := d.Run("image", "ls"); strings.Contains(out, "replaced") {
 				return errors.New(out)

@@ -79,10 +79,11 @@ func TestSSHGateway(t *testing.T) {
 		!strings.Contains(u.run("", "ssh-keygen", "-l", "-f", filepath.Join(u.home, "known")), status.SSH.HostKey) {
 		t.Errorf("the status has another host key than the gateway: %+v, %v", status.SSH, err)
 	}
-	u.refused(`there is no instance "none"`, "none@x")
+	u.refused(`you have no instance "none"`, "none@x")
 	anna := d.newGatewayUser(gateway)
 	anna.storeKey(d.As("anna", model.RoleMember))
-	anna.refused("belongs to root", "box.berth")
+	anna.refused("OWNER/INSTANCE", "box.berth")
+	anna.refused("belongs to root", "root/box@x")
 
 	u.copyFiles()
 	u.connectEditor()

@@ -33,7 +33,7 @@ func (d *daemon) submitSmall(name, image string, more ...string) *model.Instance
 	d.T.Helper()
 	args := []string{"run", "-d", name, "--var", "image=" + image, "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB"}
 	d.Run(append(args, more...)...)
-	job := testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", name)
+	job := testdaemon.RunJSON[model.Instance](d.Daemon, "get", name)
 	return &job
 }
 
@@ -70,7 +70,7 @@ func TestWorkIsSaved(t *testing.T) {
 		}
 		return nil
 	})
-	d.Run("job", "cancel", "cancelled", "--wait")
+	d.Run("stop", "cancelled", "--wait")
 	d.checkSaved(cancelled)
 	equal(t, "the exit code of the cancelled job", *testdaemon.RunJSON[model.Run](d.Daemon, "runs", "get", cancelled.Run).ExitCode, 5)
 	r := <-entered
@@ -84,10 +84,10 @@ func TestWorkIsSaved(t *testing.T) {
 	d.checkSaved(preempted)
 	drained := d.submitSmall("drained", images.NoHome, "--", line)
 	d.waitForOutput(drained.Run, "working")
-	node := testdaemon.RunJSON[[]model.Node](d.Daemon, "node", "ls")[0].Name
-	d.Run("node", "drain", node, "--now", "--wait")
+	node := testdaemon.RunJSON[[]model.Node](d.Daemon, "admin", "node", "ls")[0].Name
+	d.Run("admin", "node", "drain", node, "--now", "--wait")
 	d.checkSaved(drained)
-	d.Run("node", "undrain", node)
+	d.Run("admin", "node", "undrain", node)
 
 	last := d.submitSmall("last", images.NoHome, "--", line)
 	d.waitForOutput(last.Run, "working")

@@ -28,13 +28,13 @@ func TestProjectFile(t *testing.T) {
 	d.Run("up", "-f", file, "--trust")
 	d.Run("exec", "lab", "--", "sh", "-c", "echo mine >~/note; echo edited >berth.yaml")
 	d.StopInstance("lab")
-	d.Run("instance", "set", "lab", "--storage", "200MiB") // more than the file asks for
+	d.Run("set", "lab", "--storage", "200MiB") // more than the file asks for
 	d.StartInstance("lab")
 	d.Run("up", "-f", file, "--gpus", "2", "--recreate")
-	equal(t, "the storage", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "lab").Resources.StorageMiB, 200)
+	equal(t, "the storage", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "lab").Resources.StorageMiB, 200)
 	equal(t, "the file after the change", d.Run("exec", "lab", "--", "sh", "-c", "cat ~/note"), "mine\n")
 	equal(t, "the uploaded file after the change", d.Run("exec", "lab", "--", "cat", "berth.yaml"), "edited\n")
-	equal(t, "the number of GPUs", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "lab").Resources.GPUCount, 2)
+	equal(t, "the number of GPUs", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "lab").Resources.GPUCount, 2)
 	equal(t, "the output of a job", d.Run("run", "-f", file, "--gpus", "0", "--", "cat", "berth.yaml"), settings)
 	d.Run("stop", "lab")
 	d.WaitFor("lab", "stopped")

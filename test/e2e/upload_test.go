@@ -41,15 +41,15 @@ func TestUpload(t *testing.T) {
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
-	d.Run("instance", "rm", "first", "--yes", "--wait")
-	d.Run("job", "wait", "gang")
+	d.Run("rm", "first", "--yes", "--wait")
+	d.Run("wait", "gang")
 	wantText(t, d.Run("logs", "gang"), "[0] /workspace/project\n", "[1] second\n")
 	equal(t, "the output of the second attempt", d.Run("logs", "gang-1"), "/workspace/project\n.gitignore\nlib\nsecond\ntrain.sh\nstep\n")
-	equal(t, "the attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "instance", "get", "gang-0").Attempts, 2)
+	equal(t, "the attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "gang-0").Attempts, 2)
 
-	r = d.RunWithInput("", "job", "wait", "last")
+	r = d.RunWithInput("", "wait", "last")
 	equal(t, "the exit code of a job that can never start", r.Code, 5)
 	wantText(t, r.Stderr, "last waits for flaky, which has failed with exit code 4: run berth start flaky")
 	d.Run("start", "flaky")
-	equal(t, "the output of the last job of the chain", d.Run("job", "wait", "last", "--logs"), "step\n")
+	equal(t, "the output of the last job of the chain", d.Run("wait", "last", "--logs"), "step\n")
 }

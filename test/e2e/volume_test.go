@@ -69,9 +69,9 @@ func TestVolumeKeepsData(t *testing.T) {
 		t.Errorf("after a stop and a start:\n%s\nbefore:\n%s", again, sum)
 	}
 	d.StopInstance("box")
-	d.Run("instance", "set", "box", "--storage", "160MiB", "--name", "large")
+	d.Run("set", "box", "--storage", "160MiB", "--name", "large")
 	d.StartInstance("large")
-	d.Run("instance", "set", "large", "--page", "members") // doesn't disturb the container
+	d.Run("set", "large", "--page", "members") // doesn't disturb the container
 	equal(t, "after the volume has grown", d.Execute("large", "md5sum /data/kept /data/fill"), sum)
 	d.Execute("large", "dd if=/dev/zero of=/data/second bs=1M count=60 && rm /data/fill && echo more >/data/more")
 }
@@ -94,7 +94,7 @@ func TestDiskOfAnInstance(t *testing.T) {
 		t.Errorf("200 MiB were written to /tmp of an instance with 64 MiB: %s", said)
 	}
 	d.StopInstance("box")
-	d.Run("instance", "start", "box", "--fresh-root", "--wait")
+	d.Run("start", "box", "--fresh-root", "--wait")
 	equal(t, "after a fresh start", d.Execute("box", "ls /etc/tool /tmp/fill 2>/dev/null; cat /data/file"), "data")
 	wantText(t, d.Run("events", "--last", "0"), "set aside")
 }
@@ -115,7 +115,7 @@ func TestVolumePolicies(t *testing.T) {
 	if n := d.images(); n != 2 {
 		t.Fatalf("the disk has %d volumes, want 2", n)
 	}
-	out, err := d.Berth("instance", "rm", "short", "--yes", "--wait")
+	out, err := d.Berth("rm", "short", "--yes", "--wait")
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -54,12 +54,12 @@ func (l *laptop) checkLogin(address string) {
 func (l *laptop) checkJob() {
 	l.run(0, "run", "-d", "train", "--image", testdaemon.ImageName, "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB",
 		"--upload", `c:\my project`, "--", "./run.sh")
-	l.run(0, "job", "wait", "train")
+	l.run(0, "wait", "train")
 	l.run(0, "job", "results", "train", `C:\Results`)
 	l.run(0, "job", "results", "train", `..\results\`)
 	equal(l.T, "the upload", l.read("Results/files"), "644 ./.gitignore\n644 ./berth.yaml\n755 ./run.sh\n644 ./src/.berthignore\n644 ./src/deep/data\n")
 	equal(l.T, "the data after both ways", l.read("Results/data"), "a\r\nb\x1a")
-	wantText(l.T, l.run(0, "job", "get", "train"), " JST")
+	wantText(l.T, l.run(0, "get", "train"), " JST")
 	wantText(l.T, l.run(2, "run", "-d", "all", "--image", testdaemon.ImageName, "--upload", `C:\`, "--", "true"), "whole file system")
 }
 

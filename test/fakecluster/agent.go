@@ -113,7 +113,7 @@ func (c *cluster) ReportLifetime(ctx context.Context, name string, ms int64, unu
 func (c *cluster) ReportFault(uuid string) error {
 	return c.report(model.Report{Health: []model.DeviceHealth{
 		{Device: uuid, Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken,
-			Text: message.New("a double-bit memory error (Xid 48: DRAM)").Advise("`berth device clear %s`", uuid)},
+			Text: message.New("a double-bit memory error (Xid 48: DRAM)").Advise("`berth admin device clear %s`", uuid)},
 		{Device: uuid, Health: gpu.Healthy},
 	}})
 }

@@ -101,10 +101,10 @@ func TestLostServersComeBack(t *testing.T) {
 func (tr *faultTest) removeNode(at, lost *hosts.Host) {
 	tr.Helper()
 	if err := hosts.Eventually(tr.Context(), func(ctx context.Context) error {
-		if _, err := at.Berth(ctx, "node", "fence", lost.Name, "--yes"); err != nil {
+		if _, err := at.Berth(ctx, "admin", "node", "fence", lost.Name, "--yes"); err != nil {
 			return err
 		}
-		_, err := at.Berth(ctx, "node", "remove", lost.Name, "--yes")
+		_, err := at.Berth(ctx, "admin", "node", "remove", lost.Name, "--yes")
 		return err
 	}); err != nil {
 		tr.Fatal(err)
@@ -159,17 +159,17 @@ func (tr *faultTest) awaitEnd(old, recovered *hosts.Host) {
 	}
 }
 
-// checkStatus checks that berth cluster status says on the recovered server what to do with the old servers.
+// checkStatus checks that berth admin cluster status says on the recovered server what to do with the old servers.
 func (tr *faultTest) checkStatus(recovered *hosts.Host, gone []*hosts.Host) {
 	tr.Helper()
-	out, err := recovered.Berth(tr.Context(), "cluster", "status")
+	out, err := recovered.Berth(tr.Context(), "admin", "cluster", "status")
 	if err != nil {
 		tr.Fatal(err)
 	}
 	tr.Log(out)
 	for _, h := range gone {
 		if !strings.Contains(out, "on "+h.Name+", run berthd rejoin") {
-			tr.Errorf("berth cluster status doesn't say what to do with %s:\n%s", h.Name, out)
+			tr.Errorf("berth admin cluster status doesn't say what to do with %s:\n%s", h.Name, out)
 		}
 	}
 }

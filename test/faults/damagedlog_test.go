@@ -68,7 +68,7 @@ func TestDamagedLogKeepsVolumes(t *testing.T) {
 	if err := tr.rack.WaitVoters(ctx, servers); err != nil {
 		t.Error(err)
 	}
-	status, err := first.Berth(ctx, "cluster", "status")
+	status, err := first.Berth(ctx, "admin", "cluster", "status")
 	if err != nil || strings.Count(status, " ok ") != servers {
 		t.Errorf("%v\n%s", err, status)
 	}
@@ -119,16 +119,16 @@ func TestRemovedHostJoinsAgain(t *testing.T) {
 	tr.startLab(removed)
 	removed.Kill()
 	if err := hosts.Eventually(ctx, func(ctx context.Context) error {
-		_, err := first.Berth(ctx, "node", "fence", removed.Name, "--yes")
+		_, err := first.Berth(ctx, "admin", "node", "fence", removed.Name, "--yes")
 		return err
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := first.Berth(ctx, "node", "remove", removed.Name, "--yes"); err == nil ||
+	if _, err := first.Berth(ctx, "admin", "node", "remove", removed.Name, "--yes"); err == nil ||
 		!strings.Contains(err.Error(), "lab (16 MiB)") || !strings.Contains(err.Error(), "berthd rejoin") {
 		t.Errorf("the refusal doesn't say what would be lost, and how to keep it: %v", err)
 	}
-	if out, err := first.Berth(ctx, "node", "remove", removed.Name, "--yes", "--lose-volumes"); err != nil ||
+	if out, err := first.Berth(ctx, "admin", "node", "remove", removed.Name, "--yes", "--lose-volumes"); err != nil ||
 		!strings.HasSuffix(out, "removed, with the data of lab (16 MiB)") {
 		t.Errorf("%q, %v", out, err)
 	}

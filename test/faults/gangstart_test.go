@@ -38,7 +38,7 @@ func TestGangStartsTogether(t *testing.T) {
 	wantStartAfter := func(name string, attempt int, earliest time.Time) {
 		t.Helper()
 		for _, member := range []string{name + "-0", name + "-1"} {
-			berth("job", "wait", member)
+			berth("wait", member)
 			run := tr.latestRun(member)
 			if out := berth("logs", member); out != "trained" || run.Attempt != attempt || run.Restarts != 0 || run.Rate == 0 ||
 				run.Times.Starting.Before(earliest) || run.ChargedMS > time.Since(earliest).Milliseconds() {
@@ -46,7 +46,7 @@ func TestGangStartsTogether(t *testing.T) {
 			}
 		}
 	}
-	berth("price", "set", "gpu", "a100", "2")
+	berth("admin", "price", "set", "gpu", "a100", "2")
 
 	release := registry.HoldBlobs()
 	defer release()
@@ -74,7 +74,7 @@ func TestGangStartsTogether(t *testing.T) {
 	nft("delete table ip closed")
 	opened := time.Now()
 	waitingAttempt := tr.latestRun("blocked-0").Attempt // above 2 if a slow node has missed heartbeats during the pings
-	berth("node", "uncordon", second.Name)
+	berth("admin", "node", "uncordon", second.Name)
 	wantStartAfter("blocked", waitingAttempt, opened)
 }
 

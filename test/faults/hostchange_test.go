@@ -52,7 +52,7 @@ func TestHostsChange(t *testing.T) {
 	tr.setRole(all[0], model.NodeServer, tr.worker)
 	tr.setRole(tr.worker, model.NodeWorker, all[:servers]...)
 	tr.awaitLab(all[servers:], before)
-	if _, err := tr.worker.Berth(ctx, "node", "set", tr.worker.Name, "--role", "worker"); err == nil || !strings.Contains(err.Error(), "last server") {
+	if _, err := tr.worker.Berth(ctx, "admin", "node", "set", tr.worker.Name, "--role", "worker"); err == nil || !strings.Contains(err.Error(), "last server") {
 		t.Errorf("the demotion of the last server: %v", err)
 	}
 	tr.setRole(tr.worker, model.NodeServer, all[0])
@@ -86,12 +86,12 @@ func (tr *faultTest) connect(h *hosts.Host, to ...*hosts.Host) {
 	})
 }
 
-// setRole runs berth node set on a server, once the cluster reaches the nodes.
+// setRole runs berth admin node set on a server, once the cluster reaches the nodes.
 func (tr *faultTest) setRole(on *hosts.Host, role string, nodes ...*hosts.Host) {
 	tr.Helper()
 	for _, h := range nodes {
 		for {
-			out, err := on.Berth(tr.Context(), "node", "set", h.Name, "--role", role)
+			out, err := on.Berth(tr.Context(), "admin", "node", "set", h.Name, "--role", role)
 			if err != nil && strings.Contains(err.Error(), "reachable") { // a node that starts again misses heartbeats
 				continue
 			}

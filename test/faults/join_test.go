@@ -54,7 +54,7 @@ func TestJoinTwice(t *testing.T) {
 	for _, file := range []string{first, second} { // used up, and unused
 		join(worker, server, file, true, "already a worker of cluster berth, as node host-2")
 	}
-	if out, err := server.Berth(ctx, "cluster", "token", "ls"); err != nil || strings.Count(out, "used up") != 1 {
+	if out, err := server.Berth(ctx, "admin", "cluster", "token", "ls"); err != nil || strings.Count(out, "used up") != 1 {
 		t.Errorf("the second token is used: %s, %v", out, err)
 	}
 	forServer := newToken(server, model.NodeServer)
@@ -65,6 +65,6 @@ func TestJoinTwice(t *testing.T) {
 	tr.must(nil, stranger.Stop())
 	join(worker, stranger, first, true, "already a worker of the cluster of this token") // no server answers
 	tr.must(nil, worker.Stop())
-	tr.must(server.Berth(ctx, "node", "remove", worker.Name, "--yes"))
+	tr.must(server.Berth(ctx, "admin", "node", "remove", worker.Name, "--yes"))
 	join(worker, server, second, false, "it was removed")
 }

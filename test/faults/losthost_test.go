@@ -41,24 +41,24 @@ func TestJobsSurviveLostHost(t *testing.T) {
 			"--storage", "64MiB", "--failover-after", cmp.Or(*failover, time.Hour).String()}, flags, []string{"--", "sh go.sh"})...))
 	}
 	for _, h := range []*hosts.Host{survivor, spare} {
-		tr.must(lost.Berth(t.Context(), "node", "cordon", h.Name))
+		tr.must(lost.Berth(t.Context(), "admin", "node", "cordon", h.Name))
 	}
 	submit("single")
 	submit("sweep", "--array", "0")
 	tr.awaitWork(lost, "single", 1)
 	tr.awaitWork(lost, "sweep_0", 1)
-	tr.must(lost.Berth(t.Context(), "node", "uncordon", survivor.Name))
+	tr.must(lost.Berth(t.Context(), "admin", "node", "uncordon", survivor.Name))
 	submit("train", "--members", "2", "--gpus", "2")
 	tr.awaitWork(lost, "train-0", 1)
 	tr.awaitWork(lost, "train-1", 1)
-	tr.must(lost.Berth(t.Context(), "node", "uncordon", spare.Name))
+	tr.must(lost.Berth(t.Context(), "admin", "node", "uncordon", spare.Name))
 	tr.must(nil, hosts.Eventually(t.Context(), func(context.Context) error { return hasUpload(survivor) }))
 
 	tr.must(nil, lost.PowerOff(t.Context()))
 	began := time.Now()
 	if *failover == 0 {
 		tr.must(nil, hosts.Eventually(t.Context(), func(ctx context.Context) error {
-			_, err := survivor.Berth(ctx, "node", "fence", lost.Name)
+			_, err := survivor.Berth(ctx, "admin", "node", "fence", lost.Name)
 			return err
 		}))
 	}

@@ -45,7 +45,7 @@ func TestRollingUpgrade(t *testing.T) {
 	defer stop()
 	tr.upgradeWorkerFirst()
 	snapshot := filepath.Join(t.TempDir(), "before-upgrade.snapshot")
-	tr.berth(tr.leader(), "cluster", "snapshot", "save", snapshot)
+	tr.berth(tr.leader(), "admin", "cluster", "snapshot", "save", snapshot)
 	tr.upgradeLeaderFirst()
 	stop()
 	tr.traffic.Check()
@@ -101,12 +101,12 @@ func (tr *upgradeTest) upgradeLeaderFirst() {
 	tr.install(tr.next, leader)
 	tr.install(tr.next, slices.DeleteFunc(tr.servers(), func(h *hosts.Host) bool { return h == leader })...)
 	tr.checkFeaturesOff(leader, tr.worker.Name)
-	tr.berth(leader, "cluster", "set", "--hold-version")
+	tr.berth(leader, "admin", "cluster", "set", "--hold-version")
 	tr.install(tr.next, tr.worker)
 	tr.checkFeaturesOff(leader, "--hold-version=false")
 	tr.install(tr.old, leader)
 	tr.install(tr.next, leader)
-	tr.berth(leader, "cluster", "set", "--hold-version=false")
+	tr.berth(leader, "admin", "cluster", "set", "--hold-version=false")
 	tr.waitForClusterVersion(tr.next)
 	if tr.isMadeUp {
 		for _, feature := range madeUpFeatures {
@@ -159,11 +159,11 @@ func (tr *upgradeTest) berth(h *hosts.Host, args ...string) (out string) {
 
 // hasMadeUpFact asks an upgraded server whether the worker has the fact that the made-up version adds.
 func (tr *upgradeTest) hasMadeUpFact(h *hosts.Host) bool {
-	return strings.Contains(tr.berth(h, "node", "get", tr.worker.Name, "-o", "json"), `"color": "green"`)
+	return strings.Contains(tr.berth(h, "admin", "node", "get", tr.worker.Name, "-o", "json"), `"color": "green"`)
 }
 
 // madeUpFeatures are the setting and the command that the made-up version adds.
-var madeUpFeatures = [][]string{{"cluster", "set", "--motto", "onward"}, {"cluster", "greet", "hello"}}
+var madeUpFeatures = [][]string{{"admin", "cluster", "set", "--motto", "onward"}, {"admin", "cluster", "greet", "hello"}}
 
 // checkFeaturesOff checks that the cluster has the old version, and that an upgraded server refuses new features with
 // a message that names an obstacle.
@@ -236,7 +236,7 @@ func (tr *upgradeTest) rollBackTo(snapshot string) {
 	}
 	tr.must(nil, first.Start())
 	tr.must(nil, first.WaitReady(tr.Context()))
-	tr.must(first.Berth(tr.Context(), "cluster", "snapshot", "restore", snapshot, "--yes"))
+	tr.must(first.Berth(tr.Context(), "admin", "cluster", "snapshot", "restore", snapshot, "--yes"))
 	for _, h := range tr.servers()[1:] {
 		tr.must(nil, hosts.Eventually(tr.Context(), func(ctx context.Context) error {
 			_, err := h.Berthd(ctx, "rejoin", first.Address()+":7181")

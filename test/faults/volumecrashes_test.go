@@ -90,8 +90,8 @@ func (v *volumeTest) crashDuring(c transferCrash, source, target *hosts.Host, ar
 func startSlowNotebook(tr *faultTest) (v *volumeTest, source, target *hosts.Host) {
 	source, target = tr.rack.Hosts[1], tr.rack.Hosts[2]
 	v = startNotebook(tr, source)
-	v.berth("node cordon", v.server.Name)
-	v.berth("cluster set --copy-interval off")
+	v.berth("admin node cordon", v.server.Name)
+	v.berth("admin cluster set --copy-interval off")
 	v.must(nil, v.rack.LimitSpeed(v.Context(), slowMbit))
 	return v, source, target
 }

@@ -39,7 +39,7 @@ func startNotebook(tr *faultTest, home *hosts.Host) *volumeTest {
 	onOthers := func(action string) {
 		for _, h := range v.rack.Hosts {
 			if h != home {
-				v.berth("node", action, h.Name)
+				v.berth("admin node", action, h.Name)
 			}
 		}
 	}
@@ -141,7 +141,7 @@ func TestCopiesAndDrain(t *testing.T) {
 	if tool, err := os.ReadFile(filepath.Join(dir, "tool")); string(tool) != "tool\n" || !strings.HasPrefix(v.sums, fmt.Sprintf("%x", md5.Sum(data))) {
 		t.Errorf("the files of the copy are wrong: %q, %v", tool, err)
 	}
-	v.berth("node drain --now --volumes --wait --timeout 5m", v.server.Name)
+	v.berth("admin node drain --now --volumes --wait --timeout 5m", v.server.Name)
 	v.awaitImages(v.server, 0)
 	v.berth("start nb --wait")
 	v.wantFiles("nb", v.sums)
@@ -165,7 +165,7 @@ func TestNotebookOutlivesItsHost(t *testing.T) {
 	old, copied := v.volume().ID, v.sums
 	v.write(3)
 	lost.Kill()
-	v.await(`"reachable": false`, "node", "get", lost.Name, "-o", "json")
+	v.await(`"reachable": false`, "admin", "node", "get", lost.Name, "-o", "json")
 	v.berth("volume restore nb --start")
 	v.wantFiles("nb", copied)
 	v.must(nil, lost.Start())
@@ -182,7 +182,7 @@ func TestJobOutlivesItsHost(t *testing.T) {
 	v.must(v.server.Berth(v.Context(), "run", "train", "--image", "demo:latest", "--on", lost.Name, "--storage", "128MiB", "--", "sh", "-c",
 		`cd $BERTH_RESULTS; head -c 3000000 /dev/urandom >model.pt; echo '{"loss":0.125}' >metrics.json; md5sum model.pt`))
 	log, results := v.berth("logs train --timestamps"), v.berth("job results train -")
-	v.await("of the results", "job", "get", "train")
+	v.await("of the results", "get", "train")
 	v.eventually(func(context.Context) error {
 		if heads := volumeFiles(v.server, "copies/outputs/*/*/head"); len(heads) != 2 {
 			return fmt.Errorf("want the log and the results: %q", heads)

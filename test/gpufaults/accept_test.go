@@ -15,7 +15,7 @@ import (
 func TestOperatorChangesWorker(t *testing.T) {
 	c := newHosts(t, 2, "--gpu-mig-on-demand=true")
 	worker := c.rack.Hosts[1]
-	const h100, accept = "model=NVIDIA H100", "node accept host-2"
+	const h100, accept = "model=NVIDIA H100", "admin node accept host-2"
 	waiting := func() string { return c.waitingHardware(worker) }
 	isTold := func() string {
 		out, err := worker.Berth(t.Context(), "status")
@@ -30,7 +30,7 @@ func TestOperatorChangesWorker(t *testing.T) {
 	c.restart(worker)
 	c.eventually("NVIDIA H100, NVIDIA H100", waiting)
 	c.eventually("true", isTold)
-	doctor, _ := worker.Berth(t.Context(), "doctor") // other checks fail on a test host
+	doctor, _ := worker.Berth(t.Context(), "admin", "doctor") // other checks fail on a test host
 	for _, out := range []string{doctor, c.berth("status"), c.berth("events")} {
 		if !strings.Contains(out, accept) {
 			t.Errorf("the command is missing:\n%s", out)
@@ -73,7 +73,9 @@ func TestOperatorChangesWorker(t *testing.T) {
 	// A memory size that jumps is no new hardware. The impossible size of the other GPU shows that the node has read both.
 	c.must(worker.Driver().Control(h100, "card@1=77", "mig@0=0", "memory@1=163840", "memory_bytes@0=18446744073709551615"))
 	c.must(worker.Driver().SendXid(t.Context(), 0, 154))
-	c.eventually("true", func() string { return fmt.Sprint(strings.Contains(c.berth("device", "ls"), "impossible memory size")) })
+	c.eventually("true", func() string {
+		return fmt.Sprint(strings.Contains(c.berth("admin", "device", "ls"), "impossible memory size"))
+	})
 	if got := waiting(); got != "" {
 		t.Errorf("after a jump of the memory size, this hardware waits: %s", got)
 	}

@@ -59,7 +59,7 @@ var otherNotices = regexp.MustCompile(`(; )?(\d+ faults in 30 days, replace the 
 func (c *testCluster) list() string {
 	c.Helper()
 	var lines []string
-	for line := range strings.Lines(c.berth("device", "ls", "--no-headers")) {
+	for line := range strings.Lines(c.berth("admin", "device", "ls", "--no-headers")) {
 		f := strings.Fields(otherNotices.ReplaceAllString(line, ""))
 		if len(f) == 6 { // these notices were the only problems
 			f = append(f, "-")
@@ -89,7 +89,7 @@ func testOneGPUFails(c *testCluster) {
 		}
 		c.delete("other")
 		c.must(c.first().Driver().Control("gpus=2"))
-		c.berth("device", "clear", uuid(0))
+		c.berth("admin", "device", "clear", uuid(0))
 		c.eventually("healthy", func() string { return c.health(0) })
 	}
 }
@@ -169,10 +169,10 @@ func testReboot(c *testCluster) {
 	}
 	all := c.devices(c.first())
 	if all[uuid(0)].Index != 1 || all[uuid(1)].Index != 0 || all[uuid(2)] != nil ||
-		!strings.Contains(all[uuid(3)].Problem().Message, "berth device forget "+uuid(3)) {
-		c.Errorf("after the boot:\n%s", c.berth("device", "ls", "-o", "wide"))
+		!strings.Contains(all[uuid(3)].Problem().Message, "berth admin device forget "+uuid(3)) {
+		c.Errorf("after the boot:\n%s", c.berth("admin", "device", "ls", "-o", "wide"))
 	}
-	c.berth("device", "forget", uuid(3))
+	c.berth("admin", "device", "forget", uuid(3))
 	c.checkCards()
 }
 
@@ -185,7 +185,7 @@ func (c *testCluster) checkCards() {
 		"1320000000002": {uuid(2), "left " + c.first().Name + "/2"}, // replaced
 		"1320000000003": {uuid(3), "left " + c.first().Name + "/3"}, // forgotten
 	} {
-		report := c.berth("device", "export", serial)
+		report := c.berth("admin", "device", "export", serial)
 		c.Log(report)
 		for _, want := range wanted {
 			if !strings.Contains(report, want) {

@@ -29,7 +29,7 @@ func TestJobMovesToAnotherHost(t *testing.T) {
 	c.Logf("an operator sees the lost GPUs after %s", time.Since(began).Round(time.Millisecond))
 	c.eventually("RUNNING on "+other.Name, func() string { return string(c.instance("train").Status) + " on " + c.hostOf("train") })
 	c.Logf("the job goes on elsewhere after %s", time.Since(began).Round(time.Millisecond))
-	c.berth("instance", "rm", "train", "--yes")
+	c.berth("rm", "train", "--yes")
 }
 
 // hostOf returns the name of the host on which the latest run of an instance is, or was.

@@ -42,6 +42,6 @@ func testEviction(c *testCluster) {
 		c.Errorf("explain lacks %q:\n%s", want, text)
 	}
 	for _, name := range []string{"nb", "train"} {
-		c.berth("instance", "rm", name, "--yes")
+		c.berth("rm", name, "--yes")
 	}
 }

@@ -52,12 +52,12 @@ func TestWorkstation(t *testing.T) {
 	c.must(c.first().Driver().SendXid(c.Context(), 0, 109))
 	c.control(append(lines, "memory_used@0=3000", "memory_used@1=12288", fmt.Sprintf("process@0=%d,900", c.startProcess("chromium")))...)
 	c.eventually("true", func() string {
-		return fmt.Sprint(strings.Contains(c.berth("device", "get", uuid(0)), "Xorg, chromium"))
+		return fmt.Sprint(strings.Contains(c.berth("admin", "device", "get", uuid(0)), "Xorg, chromium"))
 	})
 	c.runJob("second", 2, "true")
 	c.checkNoAlarm()
-	if list := c.berth("device", "ls"); !strings.Contains(list, "(host: Xorg, …)") {
-		t.Errorf("device ls:\n%s", list)
+	if list := c.berth("admin", "device", "ls"); !strings.Contains(list, "(host: Xorg, …)") {
+		t.Errorf("admin device ls:\n%s", list)
 	}
 }
 

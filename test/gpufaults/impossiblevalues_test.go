@@ -30,13 +30,13 @@ func testImpossibleValue(c *testCluster) {
 	}
 	c.delete("beside")
 	c.must(c.first().Driver().Control("gpus=2"))
-	c.berth("device", "clear", uuid(0))
+	c.berth("admin", "device", "clear", uuid(0))
 	c.eventually("healthy", func() string { return c.health(0) })
 }
 
 // testDriverHangs lets all functions of the driver hang while a workspace and a job cost money.
 func testDriverHangs(c *testCluster) {
-	c.berth("price", "set", "gpu", "*", "3600")
+	c.berth("admin", "price", "set", "gpu", "*", "3600")
 	_, err := c.client().PutTemplate(c.Context(),
 		model.Template{Name: "train", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindJob,
 			PolicyRequest: model.PolicyRequest{RestartPolicy: model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: new(1)}}})
@@ -55,7 +55,7 @@ func testDriverHangs(c *testCluster) {
 	}{
 		{"doesn't answer since", []string{"explain", "hung"}},
 		{"because no other place could hold it", []string{"explain", "train"}}, // or else the job would be evicted
-		{"not charged: the driver of its GPU", []string{"instance", "get", "hung"}},
+		{"not charged: the driver of its GPU", []string{"get", "hung"}},
 		{"the GPU driver has stopped working", []string{"events"}},
 	} {
 		if text := strings.Join(strings.Fields(c.berth(shown.args...)), " "); !strings.Contains(text, shown.want) {

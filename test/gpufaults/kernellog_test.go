@@ -27,7 +27,7 @@ func TestKernelLog(t *testing.T) {
 	}
 	restart(xidRecord(0, 119), xidRecord(1, 31))
 	c.eventually("unhealthy broken xid_119", func() string { return c.health(0) })
-	c.berth("device", "clear", uuid(0))
+	c.berth("admin", "device", "clear", uuid(0))
 	c.eventually("healthy", func() string { return c.health(0) })
 
 	restart()

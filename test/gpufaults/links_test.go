@@ -54,7 +54,7 @@ func TestLinksAndExpectedState(t *testing.T) {
 	c.waitStatus("alone", model.StatusRunning)
 	_, err := c.client().DeleteInstance(c.Context(), "alone")
 	c.must(err)
-	c.berth("device", "clear", uuid(0), uuid(1), uuid(3))
+	c.berth("admin", "device", "clear", uuid(0), uuid(1), uuid(3))
 	c.waitStatus("second", model.StatusRunning)
 	isSlowDriver := func(n gpu.Notice) bool { return n.Reason == "driver_slow" } // on a busy machine
 	c.eventually("[]", func() string {

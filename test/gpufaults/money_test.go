@@ -9,14 +9,14 @@ import (
 
 // testFreeTime breaks the GPU of a run that costs money, and stops the run.
 func testFreeTime(c *testCluster, healthy []string) {
-	c.berth("price", "set", "gpu", "*", "3600")
+	c.berth("admin", "price", "set", "gpu", "*", "3600")
 	c.create("paid")
 	c.waitStatus("paid", model.StatusRunning)
 	d := c.gpuOf("paid")
 	name := fmt.Sprintf("GPU %d of ", d.Index)
 	c.must(c.first().Driver().Control(append(healthy, fmt.Sprintf("recovery_action@%d=2", d.Index))...))
 	c.eventually("true", func() string {
-		text := c.berth("instance", "get", "paid")
+		text := c.berth("get", "paid")
 		return fmt.Sprint(strings.Contains(text, "$3,600.00/h; not charged: its ") && strings.Contains(text, name))
 	})
 	c.berth("stop", "paid")
@@ -27,6 +27,6 @@ func testFreeTime(c *testCluster, healthy []string) {
 		c.Errorf("the run costs %d for %d ms, and was free for %d ms: %s", run.Cost, run.ChargedMS, run.Unused.BrokenMS, run.BrokenReason)
 	}
 	c.must(c.first().Driver().Control(healthy...))
-	c.berth("instance", "rm", "paid", "--yes")
-	c.berth("price", "rm", "gpu", "*")
+	c.berth("rm", "paid", "--yes")
+	c.berth("admin", "price", "rm", "gpu", "*")
 }

@@ -27,11 +27,11 @@ func TestRepair(t *testing.T) {
 	}
 
 	breakGPU()
-	if message := device().Message; !strings.Contains(message, "berth device repair "+name) {
+	if message := device().Message; !strings.Contains(message, "berth admin device repair "+name) {
 		t.Errorf("the advice doesn't name the command: %s", message)
 	}
 	c.must(driver.InstallRepairPrograms(""))
-	if out := c.berth("device", "repair", name); !strings.Contains(out, "is repaired: it has passed berth's test after the reset") {
+	if out := c.berth("admin", "device", "repair", name); !strings.Contains(out, "is repaired: it has passed berth's test after the reset") {
 		t.Errorf("output: %s", out)
 	}
 	if d := device(); d.State != gpu.Free || d.Verification == nil {
@@ -43,13 +43,13 @@ func TestRepair(t *testing.T) {
 
 	breakGPU()
 	c.must(driver.InstallRepairPrograms("echo Unknown Error; exit 255"))
-	if _, err := host.Berth(c.Context(), "device", "repair", name); err == nil || !strings.Contains(err.Error(), "a reboot of the host may help") {
+	if _, err := host.Berth(c.Context(), "admin", "device", "repair", name); err == nil || !strings.Contains(err.Error(), "a reboot of the host may help") {
 		t.Fatalf("a refused reset: %v", err)
 	}
 
 	// The client runs outside of the host, and so outlives the reboot of the only server.
 	var output strings.Builder
-	command := exec.CommandContext(c.Context(), filepath.Join(programs, "berth"), "device", "repair", name, "--reboot", "--now")
+	command := exec.CommandContext(c.Context(), filepath.Join(programs, "berth"), "admin", "device", "repair", name, "--reboot", "--now")
 	command.Env, command.Stdout, command.Stderr = append(os.Environ(),
 		"BERTH_SOCKET="+filepath.Join(host.Data(), "..", "berth.sock"), "BERTH_TOKEN="), &output, &output
 	c.must(command.Start())

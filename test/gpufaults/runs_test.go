@@ -75,7 +75,7 @@ func testProgramError(c *testCluster) {
 	if got := c.health(d.Index); got != "healthy" {
 		c.Errorf("the GPU is %s", got)
 	}
-	c.berth("instance", "rm", "bad", "--yes")
+	c.berth("rm", "bad", "--yes")
 }
 
 // testStrangerAtStart starts an instance while a process of the host has begun to use all GPUs, which berthd hasn't
@@ -87,8 +87,8 @@ func testStrangerAtStart(c *testCluster, healthy []string) {
 	c.must(c.first().Driver().Control(append(healthy, fmt.Sprintf("compute_process=%d,500", process.Process.Pid))...))
 	c.create("waits")
 	c.eventually("PENDING unhealthy  held_by_other", func() string { return fmt.Sprint(c.instance("waits").Status, " ", c.health(0)) })
-	if text := c.berth("device", "get", uuid(0)); !strings.Contains(text, "(sleep) uses GPU 0") {
-		c.Errorf("device get:\n%s", text)
+	if text := c.berth("admin", "device", "get", uuid(0)); !strings.Contains(text, "(sleep) uses GPU 0") {
+		c.Errorf("admin device get:\n%s", text)
 	}
 	c.control(healthy...)
 	c.waitStatus("waits", model.StatusRunning)
@@ -98,7 +98,7 @@ func testStrangerAtStart(c *testCluster, healthy []string) {
 	})
 	c.control(healthy...)
 	c.eventually("healthy", func() string { return c.health(c.gpuOf("waits").Index) })
-	c.berth("instance", "rm", "waits", "--yes")
+	c.berth("rm", "waits", "--yes")
 }
 
 // wasDriverLate reports whether the first host's berthd has logged a late or missing answer of the driver since its start.
@@ -128,10 +128,10 @@ func testMemoryLeft(c *testCluster, healthy []string) {
 		}
 		return got
 	})
-	if text := c.berth("device", "get", d.UUID); !strings.Contains(text, "40 GiB of the memory of GPU") {
-		c.Errorf("device get:\n%s", text)
+	if text := c.berth("admin", "device", "get", d.UUID); !strings.Contains(text, "40 GiB of the memory of GPU") {
+		c.Errorf("admin device get:\n%s", text)
 	}
 	c.must(c.first().Driver().Control(healthy...))
 	c.eventually(string(gpu.Free), state)
-	c.berth("instance", "rm", "leaks", "--yes")
+	c.berth("rm", "leaks", "--yes")
 }

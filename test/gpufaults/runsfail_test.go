@@ -66,13 +66,13 @@ func TestProgramsFailOnOneGPU(t *testing.T) {
 	if d.State != gpu.Unavailable || d.Reason != gpu.ReasonRunsFail {
 		t.Errorf("GPU 0 is %s (%s)", d.State, d.Reason)
 	}
-	for _, command := range [][]string{{"status"}, {"events", "--object", uuid(0)}, {"device", "get", uuid(0)}} {
+	for _, command := range [][]string{{"status"}, {"events", "--object", uuid(0)}, {"admin", "device", "get", uuid(0)}} {
 		if text := strings.Join(strings.Fields(c.berth(command...)), " "); !strings.Contains(text,
 			"several runs failed there soon after their start, and worked elsewhere") {
 			t.Errorf("berth %v:\n%s", command, text)
 		}
 	}
-	c.berth("device", "clear", uuid(0))
+	c.berth("admin", "device", "clear", uuid(0))
 	if d, err = c.client().Devices.Get(t.Context(), uuid(0)); err != nil || d.Reason != "" {
 		t.Errorf("after the repair: %+v, %v", d, err)
 	}
@@ -97,9 +97,9 @@ func TestHostWithoutContainerNetwork(t *testing.T) {
 		return fmt.Sprintf("%v %s", n.Reachable && n.Ready, n.Reason)
 	}
 	c.eventually("false network_failed", node)
-	if text := strings.Join(strings.Fields(c.berth("node", "get", other.Name)), " "); !strings.Contains(text,
+	if text := strings.Join(strings.Fields(c.berth("admin", "node", "get", other.Name)), " "); !strings.Contains(text,
 		"docker9: set network.subnet to one that nothing uses") {
-		t.Errorf("node get:\n%s", text)
+		t.Errorf("admin node get:\n%s", text)
 	}
 	for i := range 2 { // as many as the first host has GPUs
 		name := fmt.Sprint("nb-", i)

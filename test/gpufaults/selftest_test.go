@@ -54,14 +54,14 @@ func TestBrokenGPUFailsItsTest(t *testing.T) {
 	if runs != jobs+1 || restarts != 0 {
 		t.Errorf("%d jobs have needed %d runs, and have used %d retries", jobs, runs, restarts)
 	}
-	for _, command := range [][]string{{"status"}, {"events", "--object", uuid(0)}, {"device", "ls"}} {
+	for _, command := range [][]string{{"status"}, {"events", "--object", uuid(0)}, {"admin", "device", "ls"}} {
 		if text := strings.Join(strings.Fields(c.berth(command...)), " "); !strings.Contains(text, "berth's test has failed, can't initialise CUDA") {
 			t.Errorf("berth %v:\n%s", command, text)
 		}
 	}
 
 	c.must(c.first().Driver().BreakCUDA(t.Context(), ""))
-	c.berth("device", "clear", uuid(0))
+	c.berth("admin", "device", "clear", uuid(0))
 	c.eventually("healthy", func() string { return c.health(0) })
 	if events := c.berth("events", "--object", uuid(0)); !strings.Contains(events, "works again") {
 		t.Errorf("events:\n%s", events)
@@ -103,16 +103,16 @@ func checkSlowGPUAndPairs(c *testCluster) {
 			return slow
 		}
 		// On a busy machine the stub is slow for all GPUs, so the test is repeated. The command fails because of GPU 2.
-		_, _ = c.first().Berth(c.Context(), "node", "verify", c.first().Name)
+		_, _ = c.first().Berth(c.Context(), "admin", "node", "verify", c.first().Name)
 		return status
 	})
 }
 
 // checkTestAfterDrain breaks GPU 3 during its drain. The GPU must not come back.
 func checkTestAfterDrain(c *testCluster) {
-	c.berth("device", "drain", uuid(3), "--now", "--wait")
+	c.berth("admin", "device", "drain", uuid(3), "--now", "--wait")
 	c.must(c.first().Driver().BreakCUDA(c.Context(), "cuInit@"+uuid(3)+"=802"))
-	c.berth("device", "enable", uuid(3))
+	c.berth("admin", "device", "enable", uuid(3))
 	c.eventually("true", func() string {
 		return fmt.Sprint(strings.Contains(c.berth("events", "--object", uuid(3)), "berth's test has failed"))
 	})
@@ -127,14 +127,14 @@ func TestPCIeCardsBehindACS(t *testing.T) {
 	runJob := func(name, value string, flags ...string) {
 		c.berth(slices.Concat([]string{"run", "-d", name, "--image", "demo:latest", "--gpus", "4", "--cpus", "0.1", "--memory", "64MiB", "--storage", "0"},
 			flags, []string{"--", "sh", "-c", `[ "$NCCL_P2P_DISABLE" = ` + value + ` ]`})...)
-		c.berth("job", "wait", name)
+		c.berth("wait", name)
 	}
 	findings := func() string {
 		return fmt.Sprint(strings.Count(strings.Join(strings.Fields(c.berth("status")), " "), "copies between"))
 	}
 	runJob("first", "1")
 	c.eventually("1", findings)
-	c.berth("device", "clear", uuid(0))
+	c.berth("admin", "device", "clear", uuid(0))
 	c.eventually("0", findings)
 
 	c.must(c.first().Driver().BreakCUDA(t.Context(), "cuMemcpyPeer=wrong"))
@@ -145,7 +145,7 @@ func TestPCIeCardsBehindACS(t *testing.T) {
 		return fmt.Sprint(err)
 	})
 	runJob("own-value", "0", "--env", "NCCL_P2P_DISABLE=0")
-	c.berth("node", "verify", "--load", "20s")
+	c.berth("admin", "node", "verify", "--load", "20s")
 	if events := c.berth("events", "--last", "0"); findings() != "0" || strings.Contains(events, "unhealthy") {
 		t.Errorf("after a reboot and another test:\n%s\n%s", c.berth("status"), events)
 	}
@@ -154,9 +154,9 @@ func TestPCIeCardsBehindACS(t *testing.T) {
 
 func checkLackOfMemory(c *testCluster) {
 	c.must(c.first().Driver().BreakCUDA(c.Context(), "cuDevicePrimaryCtxRetain=2"))
-	out, err := c.first().Berth(c.Context(), "node", "verify")
+	out, err := c.first().Berth(c.Context(), "admin", "node", "verify")
 	if text := fmt.Sprint(out, err); !strings.Contains(text, "4 of 4 GPUs couldn't be tested") || strings.Contains(text, "failed the test") {
-		c.Errorf("berth node verify: %s", text)
+		c.Errorf("berth admin node verify: %s", text)
 	}
 	c.eventually("healthy", func() string { return c.health(0) })
 }

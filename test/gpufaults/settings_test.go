@@ -34,7 +34,7 @@ func TestHostOnWhichNoProgramCanStart(t *testing.T) {
 		c.eventually("true", func() string { return fmt.Sprint(strings.HasPrefix(c.health(card), "unhealthy  fabric_")) })
 	}
 	c.eventually("told", func() string { // on a busy machine, doctor gives up on the driver
-		out, _ := c.first().Berth(c.Context(), "doctor", "-o", "json") // the exit code says that a check has failed
+		out, _ := c.first().Berth(c.Context(), "admin", "doctor", "-o", "json") // the exit code says that a check has failed
 		if !strings.Contains(out, "GPU 0, 1: the fabric manager hasn't set up") || !strings.Contains(out, "systemctl enable --now nvidia-fabricmanager") {
 			return out
 		}

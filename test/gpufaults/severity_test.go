@@ -74,7 +74,7 @@ func (c *testCluster) checkAndClear(wanted []string) {
 	}
 	for card, want := range wanted {
 		if want != "healthy" {
-			c.berth("device", "clear", uuid(card))
+			c.berth("admin", "device", "clear", uuid(card))
 			c.eventually("healthy", func() string { return c.health(card) })
 		}
 	}

@@ -35,7 +35,7 @@ func (r *Rack) Join(ctx context.Context, of *Host, role string, hosts []*Host, t
 	if len(hosts) == 0 {
 		return nil
 	}
-	tell(of, fmt.Sprintf("berth cluster token create --role %s --uses %d", role, len(hosts)))
+	tell(of, fmt.Sprintf("berth admin cluster token create --role %s --uses %d", role, len(hosts)))
 	invitation, err := of.Client().CreateJoinToken(ctx, model.CreateJoinTokenRequest{Role: role, Uses: len(hosts)})
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (r *Rack) Join(ctx context.Context, of *Host, role string, hosts []*Host, t
 		return nil
 	}
 	for _, h := range hosts {
-		tell(of, "berth node accept "+h.Name)
+		tell(of, "berth admin node accept "+h.Name)
 		if err := Eventually(ctx, func(ctx context.Context) error { return of.acceptHardware(ctx, h) }); err != nil {
 			return fmt.Errorf("accept the hardware of %s: %w", h.Name, err)
 		}
@@ -72,7 +72,7 @@ func (h *Host) acceptHardware(ctx context.Context, worker *Host) error {
 	if !n.Ready && n.Reason != "gpu_unavailable" && (!worker.serverOnly || n.Reason != "runtime_unavailable") {
 		return fmt.Errorf("the node isn't ready: %s", n.Reason)
 	}
-	_, err = h.Berth(ctx, "node", "accept", worker.Name)
+	_, err = h.Berth(ctx, "admin", "node", "accept", worker.Name)
 	return err
 }
 

@@ -1,5 +1,5 @@
 // Package nextversion builds a made-up next version of berth for the tests of upgrades. It has the next cluster version,
-// a setting (berth cluster set --motto), a command with a table and a route (berth cluster greet), and a fact of nodes
+// a setting (berth admin cluster set --motto), a command with a table and a route (berth admin cluster greet), and a fact of nodes
 // (color). The go command reads these changes from an overlay, so the source stays as it is.
 package nextversion
 

@@ -40,7 +40,7 @@ expect aarch64 berth exec box -- sh -c 'echo alive >/dev/shm/mark && echo data >
 expect $'Seccomp:\t2' berth exec box -- grep Seccomp: /proc/self/status
 expect 268435456 berth exec box -- cat /sys/fs/cgroup/memory.max
 passed "a container runs with a simulated GPU, a volume, a memory limit and a seccomp filter"
-berth doctor || true
+berth admin doctor || true
 
 expect Removing dpkg --remove berth
 [[ $(daemon_pid) == 0 ]]

@@ -25,7 +25,7 @@ func TestProvisioning(t *testing.T) {
 	play := newPlaybook(t, machines[:2], machines[2:3])
 	wantNodes := func(want string) {
 		t.Helper()
-		first.waitFor(want, `berth node ls -o json | python3 -c 'import json, sys
+		first.waitFor(want, `berth admin node ls -o json | python3 -c 'import json, sys
 print(sorted(" ".join([n["name"], n["role"], n["facts"]["version"]]) for n in json.load(sys.stdin) if n["reachable"]))'`)
 	}
 	const processes = "systemctl show -p MainPID berthd berth-guard"
@@ -39,7 +39,7 @@ print(sorted(" ".join([n["name"], n["role"], n["facts"]["version"]]) for n in js
 	}
 	play("berth_release=" + newer)
 	wantNodes("['gpu-1 server dev', 'gpu-2 server dev', 'gpu-3 worker dev']")
-	first.run("berth node set gpu-3 --role server") // the inventory still has a worker
+	first.run("berth admin node set gpu-3 --role server") // the inventory still has a worker
 	play(fmt.Sprintf(`{"berth_release": %q, "berth_config": "log_format = 'json'"}`, newer), "--limit", worker.name)
 	worker.waitFor(`"msg":"berthd runs"`, "cat /run/units.log")
 	checkReload(worker)
@@ -70,7 +70,7 @@ func checkReload(m *machine) {
 // which must continue with the earlier configuration.
 func checkRestartWithWrongFile(first, server *machine) {
 	server.run("echo nonsense >>/etc/berth/berthd.toml && : >/run/units.log")
-	first.run("berth node set " + server.name + " --role worker")
+	first.run("berth admin node set " + server.name + " --role worker")
 	server.waitFor(`"msg":"berthd runs"`, "cat /run/units.log")
 	server.waitFor("continues with the earlier one", "berth status || true")
 	server.run("sed -i '$d' /etc/berth/berthd.toml && systemctl reload berthd")
@@ -125,7 +125,7 @@ func runCloudInit(server, m *machine, release string) {
 	example, err := os.ReadFile("../../docs/examples/cloud-init.yaml")
 	must(t, err)
 	userData := strings.NewReplacer("https://files.example.org/berth", "http://"+server.host.Address()+":8000",
-		"gpu-1:7181", server.host.Address()+":7181", "JOIN-TOKEN", server.run("berth cluster token create 2>/dev/null")).Replace(string(example))
+		"gpu-1:7181", server.host.Address()+":7181", "JOIN-TOKEN", server.run("berth admin cluster token create 2>/dev/null")).Replace(string(example))
 	// packaging/prepare.sh unpacks cloud-init, which would configure this machine at its next boot if it were installed.
 	unpack := "tar -C ../../build/tools/cloud-init -c usr | " + strings.Join(m.shell(), " ") + " 'tar -C / -x'"
 	if out, err := exec.Command("bash", "-o", "pipefail", "-c", unpack).CombinedOutput(); err != nil {

@@ -30,7 +30,7 @@ var steps = []step{
 	{"berth lists all GPUs of the driver", (*host).checkList},
 	{"a container has exactly one GPU, which computes", (*host).checkOneGPU},
 	{"a container without a GPU has no driver", (*host).checkNoGPU},
-	{"berth node verify", (*host).checkVerify},
+	{"berth admin node verify", (*host).checkVerify},
 	{"measurements show a load", (*host).checkLoad},
 	{"a stopped run releases its GPU", (*host).checkRelease},
 	{"a process outside of berth keeps runs off", (*host).checkStranger},
@@ -76,13 +76,13 @@ func TestHost(t *testing.T) {
 }
 
 func (h *host) devices() (all []gpu.Device, err error) {
-	err = json.Unmarshal([]byte(h.berth("device", "ls", "-o", "json")), &all)
+	err = json.Unmarshal([]byte(h.berth("admin", "device", "ls", "-o", "json")), &all)
 	return all, err
 }
 
 // checkList also checks that berth tests new GPUs before the first run.
 func (h *host) checkList() (string, error) {
-	if _, err := h.await(func(out string) bool { return !strings.Contains(out, gpu.ReasonVerifying) }, "device", "ls", "-o", "json"); err != nil {
+	if _, err := h.await(func(out string) bool { return !strings.Contains(out, gpu.ReasonVerifying) }, "admin", "device", "ls", "-o", "json"); err != nil {
 		return "", err
 	}
 	devices, err := h.devices()
@@ -102,7 +102,7 @@ func (h *host) checkList() (string, error) {
 			return "", fmt.Errorf("ask nvidia-smi for the GPUs: %w", err)
 		}
 		for uuid := range strings.FieldsSeq(string(list)) {
-			if !strings.Contains(h.berth("device", "ls", "-o", "name"), uuid) {
+			if !strings.Contains(h.berth("admin", "device", "ls", "-o", "name"), uuid) {
 				return "", fmt.Errorf("berth doesn't list %s", uuid)
 			}
 		}
@@ -135,7 +135,7 @@ func (h *host) checkNoGPU() (string, error) {
 
 func (h *host) checkVerify() (string, error) {
 	var all []model.DeviceVerification
-	out := h.berth("node", "verify", h.Name, "-o", "json")
+	out := h.berth("admin", "node", "verify", h.Name, "-o", "json")
 	if err := json.Unmarshal([]byte(out), &all); err != nil {
 		return "", errors.New(out)
 	}
@@ -185,11 +185,11 @@ func (h *host) checkRelease() (string, error) {
 			return "", err
 		}
 	}
-	out := h.berth("instance", "stop", "load")
-	took, err := h.await(func(out string) bool { return out == "" }, "device", "ls", "--state", "held", "-o", "name")
+	out := h.berth("stop", "load")
+	took, err := h.await(func(out string) bool { return out == "" }, "admin", "device", "ls", "--state", "held", "-o", "name")
 	if err == nil {
 		var more time.Duration
-		more, err = h.await(func(out string) bool { return out == "" }, "device", "ls", "--state", "releasing", "-o", "name")
+		more, err = h.await(func(out string) bool { return out == "" }, "admin", "device", "ls", "--state", "releasing", "-o", "name")
 		took += more
 	}
 	if err != nil {
@@ -231,7 +231,7 @@ func (h *host) checkStranger() (string, error) {
 	if err := h.checkNow(); err != nil {
 		return "", err
 	}
-	noticed, err := h.await(func(out string) bool { return strings.Contains(out, "held by other") }, "device", "get", devices[0].UUID)
+	noticed, err := h.await(func(out string) bool { return strings.Contains(out, "held by other") }, "admin", "device", "get", devices[0].UUID)
 	if err != nil {
 		return "", err
 	}
@@ -244,7 +244,7 @@ func (h *host) checkStranger() (string, error) {
 	if err := h.checkNow(); err != nil {
 		return "", err
 	}
-	back, err := h.await(func(out string) bool { return !strings.Contains(out, "held by other") }, "device", "get", devices[0].UUID)
+	back, err := h.await(func(out string) bool { return !strings.Contains(out, "held by other") }, "admin", "device", "get", devices[0].UUID)
 	return fmt.Sprintf("noticed after %s, free again after %s", noticed, back), err
 }
 
@@ -280,17 +280,17 @@ func (h *host) checkUnsoundGPU() (string, error) {
 	if err := h.Driver().BreakCUDA(h.t.Context(), "cuLaunchKernel@"+devices[1].UUID+"=wrong"); err != nil {
 		return "", err
 	}
-	if out := h.berth("node", "verify", h.Name); !strings.Contains(out, "1 of 2 GPUs failed") || !strings.Contains(out, "computed a wrong value") {
-		return "", fmt.Errorf("berth node verify says: %s", out)
+	if out := h.berth("admin", "node", "verify", h.Name); !strings.Contains(out, "1 of 2 GPUs failed") || !strings.Contains(out, "computed a wrong value") {
+		return "", fmt.Errorf("berth admin node verify says: %s", out)
 	}
-	if out := h.berth("placement", "dry-run", "--gpus", "2"); !strings.Contains(out, "can't be placed now") {
+	if out := h.berth("admin", "placement", "dry-run", "--gpus", "2"); !strings.Contains(out, "can't be placed now") {
 		return "", fmt.Errorf("berth would start a run on both GPUs: %s", out)
 	}
 	if err := h.Driver().BreakCUDA(h.t.Context(), ""); err != nil {
 		return "", err
 	}
-	if out := h.berth("node", "verify", h.Name); strings.Contains(out, "failed") {
-		return "", fmt.Errorf("after the repair, berth node verify says: %s", out)
+	if out := h.berth("admin", "node", "verify", h.Name); strings.Contains(out, "failed") {
+		return "", fmt.Errorf("after the repair, berth admin node verify says: %s", out)
 	}
 	devices, err = h.devices()
 	if err != nil || devices[1].Health != gpu.Healthy {
@@ -309,8 +309,8 @@ func (h *host) record() error {
 	}
 	var errs []error
 	for name, args := range map[string][]string{
-		"devices.json": {"device", "ls", "-o", "json"}, "readings.json": {"top", "--once", "-o", "json"}, "node.txt": {"node", "get", h.Name},
-		"events.txt": {"events"}, "doctor.txt": {"doctor"}, "status.txt": {"status"},
+		"devices.json": {"admin", "device", "ls", "-o", "json"}, "readings.json": {"top", "--once", "-o", "json"}, "node.txt": {"admin", "node", "get", h.Name},
+		"events.txt": {"events"}, "doctor.txt": {"admin", "doctor"}, "status.txt": {"status"},
 	} {
 		errs = append(errs, os.WriteFile(filepath.Join(*folder, name), []byte(h.berth(args...)+"\n"), 0o644))
 	}

@@ -156,7 +156,7 @@ func TestDataDirectory(t *testing.T) {
 		tr.must(tr.host.Stop())
 		tr.startAfter(400 * 24 * time.Hour)
 		tr.useInstances()
-		tr.run(tr.client, "audit --verify")
+		tr.run(tr.client, "admin audit --verify")
 	})
 }
 
@@ -182,8 +182,8 @@ func TestSnapshot(t *testing.T) {
 		tr.unpack("./secret.key", "./node-id", "./volumes")
 		tr.startAfter(0)
 		file := filepath.Join(tr.release.Dir, SnapshotFile)
-		tr.run(tr.client, "cluster snapshot inspect", file)
-		tr.run(tr.client, "cluster snapshot restore --yes", file)
+		tr.run(tr.client, "admin cluster snapshot inspect", file)
+		tr.run(tr.client, "admin cluster snapshot restore --yes", file)
 		want = slices.DeleteFunc(want, func(a Answer) bool { return a.NotRestored })
 		tr.wantAnswers(tr.client, want, "cluster_version", "modify_index", "incarnation")
 		tr.useInstances()
@@ -204,7 +204,7 @@ func TestRunningContainers(t *testing.T) {
 		tr.run(tr.client, "up box -t box --gpus 1 --stop-grace 10m"+Small)
 		tr.run(tr.client, "run -d job --image demo:latest --gpus 1"+Small+" -- sh -c",
 			`echo waiting; until [ -e /tmp/end ]; do sleep 0.2; done; echo '{"loss": 0.5}' >$BERTH_RESULTS/metrics.json; exit 7`)
-		tr.waitForOutput(tr.client, "waiting", "job logs job")
+		tr.waitForOutput(tr.client, "waiting", "logs job")
 		tr.useContainer(tr.client, "before")
 		before := tr.firstProcesses()
 
@@ -212,7 +212,7 @@ func TestRunningContainers(t *testing.T) {
 		tr.host.Install(bin)
 		tr.must(os.RemoveAll(old.Bin + "/berth-helper")) // as the installation of a package does
 		tr.must(StartHost(ctx, tr.host))
-		tr.waitForOutput(old, `"version": "dev"`, "node get -o json "+tr.host.Name)
+		tr.waitForOutput(old, `"version": "dev"`, "admin node get -o json "+tr.host.Name)
 		for _, c := range []Client{tr.client, old} {
 			tr.useContainer(c, "after")
 			tr.waitForOutput(c, "before", "exec box -- cat /data/before")
@@ -224,7 +224,7 @@ func TestRunningContainers(t *testing.T) {
 		tr.waitForOutput(old, "asked to stop", "logs box") // the helper has passed the signal on
 		// The end of the job may end the command too.
 		_, _ = old.Run(ctx, "", "exec job -- touch /tmp/end")
-		tr.waitForOutput(old, `"exit_code": 7`, "job get job -o json")
+		tr.waitForOutput(old, `"exit_code": 7`, "get job -o json")
 		tr.waitForOutput(old, "0.5", "job metrics job")
 		tr.run(old, "start box --wait")
 		tr.waitForOutput(old, "after", "exec box -- cat /data/after")
@@ -241,7 +241,7 @@ func (tr *trial) useContainer(c Client, word string) {
 	tr.run(c, "cp", file, "box:/data/"+word)
 	tr.waitForOutput(c, word, "ls box:/data")
 	for _, line := range []string{"status", "ps", "top", "queue", "events",
-		"explain box", "node ls", "device ls", "image ls", "cluster status", "usage", "whoami"} {
+		"explain box", "admin node ls", "admin device ls", "image ls", "admin cluster status", "usage", "whoami"} {
 		tr.run(c, line)
 	}
 }

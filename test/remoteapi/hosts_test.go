@@ -66,7 +66,7 @@ func TestAccessFromOtherHosts(t *testing.T) {
 		return out
 	}
 	says(worker, "a worker", "status")
-	if out, err := worker.Berth(ctx, "node", "ls"); err == nil || !strings.Contains(err.Error(), "BERTH_TOKEN") {
+	if out, err := worker.Berth(ctx, "admin", "node", "ls"); err == nil || !strings.Contains(err.Error(), "BERTH_TOKEN") {
 		t.Errorf("a worker without a key says %s, %v", out, err)
 	}
 	status := says(server, "berth login "+server.Address()+":7181 --ca-hash ", "status")
@@ -74,6 +74,6 @@ func TestAccessFromOtherHosts(t *testing.T) {
 	hash, _, _ = strings.Cut(hash, "\n")
 
 	key = says(server, "berth_", "key", "create", "--admin")
-	says(worker, server.Name, "node", "ls")
+	says(worker, server.Name, "admin", "node", "ls")
 	says(worker, "https://"+server.Address()+":7181", "login", server.Address(), "--ca-hash", hash)
 }

@@ -89,7 +89,7 @@ func injectFault(t *testing.T, r *Rack, clients *traffic.Traffic, f fault, lasts
 
 func cordon(at *Host, hosts ...*Host) {
 	for _, h := range hosts {
-		at.Berth("node", "cordon", h.Name)
+		at.Berth("admin", "node", "cordon", h.Name)
 	}
 }
 
@@ -133,7 +133,7 @@ func TestFleet(t *testing.T) {
 			}
 		})
 		for _, id := range jobs {
-			first.Berth("job", "wait", id)
+			first.Berth("wait", id)
 		}
 		for _, id := range notebooks {
 			first.AwaitRunning(id, 1)

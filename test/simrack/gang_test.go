@@ -18,7 +18,7 @@ func TestGangStartsTogether(t *testing.T) {
 		for _, h := range r.Hosts {
 			h.Containers.Offer(runtimetest.Remote{Reference: image})
 		}
-		first.Berth("price", "set", "gpu", "a100", "2")
+		first.Berth("admin", "price", "set", "gpu", "a100", "2")
 		submitGang := func(name string) { // each member needs all GPUs of a host
 			submit(first.User, name, "--image", image, "--members", "2", "--gpus", "2", "--", "sleep", "5")
 		}
@@ -28,7 +28,7 @@ func TestGangStartsTogether(t *testing.T) {
 			earliest := time.Now().Truncate(time.Second)
 			repair()
 			for _, member := range []string{name + "-0", name + "-1"} {
-				first.Berth("job", "wait", member)
+				first.Berth("wait", member)
 				inst, err := first.Client().Instances.Get(t.Context(), member)
 				r.Must(err)
 				run, err := first.LatestRun(t.Context(), member)
@@ -42,7 +42,7 @@ func TestGangStartsTogether(t *testing.T) {
 
 		release := second.Containers.Block("Unpack")
 		submitGang("pull")
-		first.Await(`1 of 2 members is ready; pull-\d pulls its image`, "instance", "ls", "-o", "json")
+		first.Await(`1 of 2 members is ready; pull-\d pulls its image`, "ps", "-a", "-o", "json")
 		r.Kill(first) // the leader, and the agent of the ready member
 		first.Start()
 		wantStartAfter("pull", release)
@@ -50,11 +50,11 @@ func TestGangStartsTogether(t *testing.T) {
 		first.Networks.SetUnreachable(0, 1)
 		second.Networks.SetUnreachable(0, 1)
 		submitGang("blocked")
-		first.Await("gangs avoid this pair of nodes until ", "instance", "ls", "-o", "json")
+		first.Await("gangs avoid this pair of nodes until ", "ps", "-a", "-o", "json")
 		wantStartAfter("blocked", func() {
 			first.Networks.SetUnreachable()
 			second.Networks.SetUnreachable()
-			first.Berth("node", "uncordon", second.Name)
+			first.Berth("admin", "node", "uncordon", second.Name)
 		})
 	})
 }

@@ -16,10 +16,10 @@ func wantSize(t *testing.T, u *User, instance string, attempt int, cores, gib in
 
 func TestGPUsBringTheirPartOfTheHost(t *testing.T) {
 	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
-		r.Hosts[0].Berth("price", "set", "gpu", "a100", "2")
-		r.Hosts[0].Berth("price", "set", "cpu", "0.10")
+		r.Hosts[0].Berth("admin", "price", "set", "gpu", "a100", "2")
+		r.Hosts[0].Berth("admin", "price", "set", "cpu", "0.10")
 		anna := r.Hosts[0].AddMember("anna")
-		anna.Await(`Each GPU brings:? 12 cores, 48 GiB memory`, "node", "get", r.Hosts[0].Name)
+		anna.Await(`Each GPU brings:? 12 cores, 48 GiB memory`, "admin", "node", "get", r.Hosts[0].Name)
 		anna.Await(`it gets 24 cores, 96 GiB memory.*\$6.40/h`, "run", "plan", "--dry-run", "--image", Image, "--gpus", "2", "--", "true")
 
 		anna.Berth("up", "-d", "box", "-t", "shell", "--image", Image)
@@ -32,7 +32,7 @@ func TestGPUsBringTheirPartOfTheHost(t *testing.T) {
 			anna.Berth("restart", "box")
 			wantSize(t, anna, "box", i+2, step.cores, step.gib)
 		}
-		if text := anna.Berth("instance", "get", "box"); !strings.Contains(text, "$6.40/h") || strings.Contains(text, "→") {
+		if text := anna.Berth("get", "box"); !strings.Contains(text, "$6.40/h") || strings.Contains(text, "→") {
 			t.Errorf("want the announced price, and no change for the next start:\n%s", text)
 		}
 
@@ -49,7 +49,7 @@ func TestGPUsBringTheirPartOfTheHost(t *testing.T) {
 func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
 		guest, owner := r.Hosts[0].AddMember("guest"), r.Hosts[0].AddMember("owner")
-		owner.Await("fits", "placement", "dry-run", "--gpus", "4", "-o", "json")
+		owner.Await("fits", "admin", "placement", "dry-run", "--gpus", "4", "-o", "json")
 		for _, flag := range []string{"--cpus=16.001", "--memory=65GiB", "--storage=3687GiB"} {
 			if text, err := guest.TryBerth(t.Context(), "run", "-d", "huge", "--image", Image, flag, "--", "true"); err == nil ||
 				!strings.Contains(text, "the rest belongs to the GPUs") {
@@ -94,7 +94,7 @@ func TestRestartBesideLargeRun(t *testing.T) {
 func TestReservationHoldsThePartOfItsGPUs(t *testing.T) {
 	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
 		root, guest := r.Hosts[0].User, r.Hosts[0].AddMember("guest")
-		root.Await("", "reserve", "2", "--for", "4h")
+		root.Await("", "admin", "reserve", "2", "--for", "4h")
 		submit(guest, "prepare", "--cpus", "16", "--", "work")
 		submit(guest, "train", "--gpus", "2", "--", "train")
 		wantSize(t, guest, "prepare", 1, 16, 2)
@@ -137,6 +137,6 @@ func TestRemedyStaysWithinTheRest(t *testing.T) {
 		submit(anna, "prepare", "--memory", "48GiB", "--", "work")
 		run, host := anna.AwaitRunning("prepare", 1)
 		host.Containers.OOMKill(run.ID)
-		anna.Await("berth start prepare --memory 64GiB", "job", "get", "prepare")
+		anna.Await("berth start prepare --memory 64GiB", "get", "prepare")
 	})
 }

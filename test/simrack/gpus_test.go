@@ -18,7 +18,7 @@ import (
 func breakGPU(h *Host, uuid string) {
 	h.rack.t.Helper()
 	h.Driver.Emit(gpu.Event{UUID: uuid, Kind: gpu.EventError, Code: 119, At: time.Now()})
-	h.rack.Hosts[0].Await("berth device repair "+h.Name, "device", "get", uuid)
+	h.rack.Hosts[0].Await("berth admin device repair "+h.Name, "admin", "device", "get", uuid)
 }
 
 // The driver loses the only GPU of a job's host. The job starts again on the other host.
@@ -45,7 +45,7 @@ func TestGPUWaitsForHangingProcess(t *testing.T) {
 		run, _ := h.AwaitRunning("hanging", 1)
 		submit(h.User, "next", "--gpus", "1", "--", "sleep", "3600")
 		h.Containers.Stick(run.ID, true)
-		h.Berth("job", "cancel", "hanging")
+		h.Berth("stop", "hanging")
 		time.Sleep(2 * time.Minute) // the rack notices a second holder
 		h.Containers.Stick(run.ID, false)
 		h.Containers.Exit(run.ID, 137)
@@ -60,19 +60,19 @@ func TestRepair(t *testing.T) {
 		file := startLab(r, h)
 		free := h.GPUs[1-slices.Index(h.GPUs, h.Containers.Started()[0].Devices[0])]
 		breakGPU(h, free)
-		if out := h.Berth("device", "repair", free); !strings.Contains(out, "it has passed berth's test after the reset") {
+		if out := h.Berth("admin", "device", "repair", free); !strings.Contains(out, "it has passed berth's test after the reset") {
 			t.Error(out)
 		}
 		checkLabUndisturbed(h, file)
 
 		breakGPU(h, free)
 		h.Driver.OnReset(func(context.Context, []gpu.Info) error { return errors.New("unknown error") })
-		_, err := h.TryBerth(t.Context(), "device", "repair", free)
+		_, err := h.TryBerth(t.Context(), "admin", "device", "repair", free)
 		wantError(t, err, "a reboot of the host may help")
 
 		repaired := make(chan string, 1)
 		go func() {
-			repaired <- fmt.Sprint(h.TryBerth(t.Context(), "device", "repair", free, "--reboot", "--now"))
+			repaired <- fmt.Sprint(h.TryBerth(t.Context(), "admin", "device", "repair", free, "--reboot", "--now"))
 		}()
 		r.Within(2*time.Minute, func(context.Context) error {
 			if h.RequestedReboots() == 0 {
@@ -111,21 +111,21 @@ func TestProgramsFailOnOneGPU(t *testing.T) {
 				submit(people[i%len(people)], fmt.Sprint(program, i), "--gpus", "1", "--retries", "2", "--", program, "5")
 			}
 			for i := range jobs {
-				if _, err := h.TryBerth(t.Context(), "job", "wait", fmt.Sprint(program, i)); err == nil {
+				if _, err := h.TryBerth(t.Context(), "wait", fmt.Sprint(program, i)); err == nil {
 					n++
 				}
 			}
 			return n
 		}
-		if n, all := countSuccesses("broken"), h.Berth("device", "ls", "-o", "json"); n != 0 || strings.Contains(all, gpu.ReasonRunsFail) {
+		if n, all := countSuccesses("broken"), h.Berth("admin", "device", "ls", "-o", "json"); n != 0 || strings.Contains(all, gpu.ReasonRunsFail) {
 			t.Errorf("%d jobs with a broken program have succeeded:\n%s", n, all)
 		}
 		if n := countSuccesses("good"); n != jobs {
 			t.Errorf("%d of %d jobs have succeeded", n, jobs)
 		}
 		h.Await(warning, "status")
-		h.Await(warning, "device", "get", bad)
-		h.Berth("device", "clear", bad)
+		h.Await(warning, "admin", "device", "get", bad)
+		h.Berth("admin", "device", "clear", bad)
 		submit(h.User, "all", "--gpus", "4", "--", "sleep", "100")
 		h.AwaitRunning("all", 1)
 	})

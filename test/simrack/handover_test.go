@@ -36,31 +36,31 @@ func TestMembersAreHandedOver(t *testing.T) {
 			Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
 				host, code := r.Hosts[0], t.TempDir()
 				anna, bob := host.AddMember("anna"), host.AddMember("bob")
-				host.Berth("price", "set", "gpu", "A100-PCIE-40GB", "1")
+				host.Berth("admin", "price", "set", "gpu", "A100-PCIE-40GB", "1")
 				r.Must(os.WriteFile(filepath.Join(code, "checkpoint"), []byte("uploaded"), 0o600))
 				submit(bob, "job", append(strings.Fields(c.flags), "--gpus=1", "-e", "TOKEN=of-bob", "--upload", code, "--", "train")...)
 				bob.AwaitRunning(c.member+"0", 1)
 				bob.AwaitRunning(c.member+"1", 1)
 				time.Sleep(10 * time.Second)
 				wantRefusal(t, bob, "berth stop job --wait", "instance", "give", "job", "--to", "anna")
-				host.Berth("user", "rm", "bob")
+				host.Berth("admin", "user", "rm", "bob")
 				time.Sleep(time.Minute)
 				wantRefusal(t, host.User, "is a member of", "instance", "give", c.member+"1", "--to", "anna")
 				if text := followAdvice(t, host.User, "start", "job"); !strings.Contains(text, "settings of former:bob: env TOKEN") {
 					t.Errorf("the variable isn't named: %s", text)
 				}
 				time.Sleep(time.Minute)
-				for _, command := range []string{"job ls", "job ls --array job", "job get job", "explain job", "set job -e A=b", "stop job", "status"} {
+				for _, command := range []string{"job ls", "job ls --array job", "get job", "explain job", "set job -e A=b", "stop job", "status"} {
 					anna.Berth(strings.Fields(command)...)
 				}
 				wantRefusal(t, anna, "isn't running", "instance", "keep", "job")
-				anna.Await(c.setting, "job", "get", "job", "-o", "json")
+				anna.Await(c.setting, "get", "job", "-o", "json")
 				wantResults(t, anna, "job", "0/best.pt", "1/best.pt")
 				wantDownload(t, anna, "job", "best.pt")
 
 				started := len(host.Containers.Started())
 				anna.Berth("start", "job")
-				anna.Berth("job", "wait", "job")
+				anna.Berth("wait", "job")
 				wantResults(t, anna, "job", "0/best.pt", "0/last.pt", "1/best.pt", "1/last.pt")
 				if specs := fmt.Sprint(host.Containers.Started()[started:]); strings.Contains(specs, "of-bob") || !strings.Contains(specs, c.variable) {
 					t.Errorf("want %s and no token in the containers: %s", c.variable, specs)
@@ -76,17 +76,17 @@ func TestDependenciesAreHandedOver(t *testing.T) {
 		host := r.Hosts[0]
 		anna, bob := host.AddMember("anna"), host.AddMember("bob")
 		submit(bob, "done", "--storage=0", "--", "sleep", "1")
-		bob.Berth("job", "wait", "done")
+		bob.Berth("wait", "done")
 		submit(bob, "first", "--", "sleep", "60")
 		submit(bob, "early", "--after=done,first", "--", "sleep", "1")
 		submit(bob, "late", "--after=first:any", "--", "sleep", "1")
-		host.Berth("user", "rm", "bob")
+		host.Berth("admin", "user", "rm", "bob")
 		time.Sleep(30 * time.Second)
 		host.Berth("instance", "give", "early", "done", "first", "late", "--to", "anna")
 		anna.Berth("start", "first", "early", "late")
-		anna.Await("waits until first has succeeded", "job", "get", "early")
-		anna.Await("waits until first has ended", "job", "get", "late")
-		anna.Berth("job", "wait", "early")
+		anna.Await("waits until first has succeeded", "get", "early")
+		anna.Await("waits until first has ended", "get", "late")
+		anna.Berth("wait", "early")
 	})
 }
 
@@ -102,7 +102,7 @@ func TestAdviceForAPrivateImage(t *testing.T) {
 		submit(bob, "used", "--image=own:1", "--storage-policy=delete", "--", "train")
 		submit(bob, "unused", "--image=own:1", "--after=used", "--", "train")
 		bob.AwaitRunning("used", 1)
-		host.Berth("user", "rm", "bob")
+		host.Berth("admin", "user", "rm", "bob")
 		time.Sleep(30 * time.Second)
 		followAdvice(t, host.User, "instance", "give", "used", "--to", "anna")
 		time.Sleep(30 * time.Second)

@@ -36,7 +36,7 @@ var pipeline = map[string]Program{"score": scoring["score"], "collect": func(_ c
 // wantInputs waits for a job of the program "collect", and checks that the job has seen some texts.
 func wantInputs(u *User, job string, texts ...string) {
 	u.rack.t.Helper()
-	u.Berth("job", "wait", job)
+	u.Berth("wait", job)
 	seen := u.Berth("job", "results", job, "-")
 	for _, text := range texts {
 		if !strings.Contains(seen, text) {
@@ -78,31 +78,31 @@ func TestNoJobStartsWithoutItsInputs(t *testing.T) {
 	tier.Gate(t)
 	Run(t, Config{Servers: 1, Workers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
 		root, worker, anna := r.Hosts[0], r.Hosts[1], r.Hosts[0].AddMember("anna")
-		root.Berth("cluster", "set", "--copy-interval", "off")
+		root.Berth("admin", "cluster", "set", "--copy-interval", "off")
 		submit(anna, "prep", "--on", worker.Name, waits, "--", "score", "0.5")
 		big := filepath.Join(t.TempDir(), "big")
 		r.Must(os.WriteFile(big, nil, 0o600))
 		r.Must(os.Truncate(big, 33<<20))
 		anna.Berth("cp", big, "prep:"+runtime.ResultsPath)
 		submit(anna, "small", "--after", "prep", "--storage", "16MiB", "--", "collect")
-		anna.Await(`don't fit on its disk of 16 MiB: start it again with --storage \dGiB`, "job", "get", "small")
+		anna.Await(`don't fit on its disk of 16 MiB: start it again with --storage \dGiB`, "get", "small")
 		r.Must(os.Truncate(big, 0))
 		anna.Berth("cp", big, "prep:"+runtime.ResultsPath)
 
 		// The host is away for a moment.
 		r.Kill(worker)
 		submit(anna, "patient", "--after", "prep", "--on", root.Name, "--", "collect")
-		anna.Await("the results of prep can't be read.*--after none.*tried again", "job", "get", "patient")
+		anna.Await("the results of prep can't be read.*--after none.*tried again", "get", "patient")
 		worker.Start()
 		wantInputs(anna, "patient", "prep/model.pt")
 
 		// The job runs again while its dependent is in the queue.
-		root.Berth("node", "cordon", root.Name)
+		root.Berth("admin", "node", "cordon", root.Name)
 		anna.Berth("start", "patient")
-		root.Berth("node", "cordon", worker.Name)
+		root.Berth("admin", "node", "cordon", worker.Name)
 		anna.Berth("start", "prep")
-		root.Berth("node", "uncordon", root.Name)
-		anna.Await("FAILED.*prep was started again", "job", "get", "patient")
+		root.Berth("admin", "node", "uncordon", root.Name)
+		anna.Await("FAILED.*prep was started again", "get", "patient")
 	})
 }
 
@@ -121,17 +121,17 @@ func TestInputsOfAColleague(t *testing.T) {
 
 		submit(anna, "slow", "--", "sleep", "infinity")
 		submit(bob, "late", "--after", "anna/prep,anna/slow", "--", "collect")
-		bob.Await(`results in \$BERTH_INPUTS/prep .* no inputs`, "job", "get", "late")
+		bob.Await(`results in \$BERTH_INPUTS/prep .* no inputs`, "get", "late")
 		restore := saveSnapshot(t, root)
 		anna.Berth("set", "prep", "--readers", "owner")
 		restore()
-		bob.Await("can never start.*ask anna to run berth set prep --readers workspace", "job", "get", "late")
+		bob.Await("can never start.*ask anna to run berth set prep --readers workspace", "get", "late")
 		anna.Berth("set", "prep", "--readers", "workspace")
-		bob.Await("it waits until slow has succeeded", "job", "get", "late")
+		bob.Await("it waits until slow has succeeded", "get", "late")
 		if out := anna.Berth("rm", "prep", "--yes"); !strings.Contains(out, "late needs the results of prep") {
 			t.Errorf("anna isn't told: %s", out)
 		}
-		bob.Await("can never start.*deleted or handed over with its results", "job", "get", "late")
+		bob.Await("can never start.*deleted or handed over with its results", "get", "late")
 	})
 }
 
@@ -142,12 +142,12 @@ func TestAColleagueReadsASweep(t *testing.T) {
 		root.Berth("workspace", "set", "default", "--readers", "workspace")
 		runSweep(anna)
 		submit(anna, "pair", "--members", "2", "--readers", "owner", waits, "--", "score", "0.7")
-		if out, err := bob.TryBerth(t.Context(), "job", "results", "pair", t.TempDir()); err == nil || !strings.Contains(out, "berth set pair --readers workspace") {
+		if out, err := bob.TryBerth(t.Context(), "job", "results", "anna/pair", t.TempDir()); err == nil || !strings.Contains(out, "berth set anna/pair --readers workspace") {
 			t.Errorf("%v: %s", err, out)
 		}
 		anna.Berth("set", "pair", "--readers", "workspace")
-		bob.Await("loss 0.7", "logs", "pair-1")
-		bob.Await("2 of 2 members", "job", "results", "pair", t.TempDir())
+		bob.Await("loss 0.7", "logs", "anna/pair-1")
+		bob.Await("2 of 2 members", "job", "results", "anna/pair", t.TempDir())
 		time.Sleep(30 * time.Second)
 		want := readSweep(anna)
 		wantSweep(bob, "from the hosts", want)

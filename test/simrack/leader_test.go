@@ -41,7 +41,7 @@ func TestNotificationsSurviveLeaderFailure(t *testing.T) {
 		r.Must(err)
 		notifyAnna := func(name string) {
 			submit(anna, name, "--", "sleep", "100")
-			other.Berth("instance", "rm", name, "--yes")
+			other.Berth("rm", name, "--yes")
 		}
 		await := func(want ...string) {
 			t.Helper()
@@ -86,7 +86,7 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 		}
 		startLab(r, worker)
 		await(other, hasRun)
-		other.Berth("instance", "rm", "lab", "--yes")
+		other.Berth("rm", "lab", "--yes")
 		await(other, hasEndedRun)
 
 		r.Kill(leader, worker)

@@ -22,7 +22,7 @@ func TestRunsMakeRoom(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		anna.AwaitRunning("first", 1)
-		anna.Berth("job", "cancel", "sweep")
+		anna.Berth("stop", "sweep")
 
 		time.Sleep(3 * time.Minute)
 		submit(root, "urgent", "--gpus", "2", "--priority", "100", "--", "sleep", "5")
@@ -32,10 +32,10 @@ func TestRunsMakeRoom(t *testing.T) {
 		anna.Await(`Lent: .*may be stopped`, "explain", "later")
 		anna.Berth("stop", "first")
 		time.Sleep(time.Minute)
-		root.Berth("job", "wait", "urgent")
+		root.Berth("wait", "urgent")
 		anna.AwaitRunning("later", 2)
 
-		root.Berth("reserve", "2", "--from", "+2m", "--for", "10s", "--name", "class")
+		root.Berth("admin", "reserve", "2", "--from", "+2m", "--for", "10s", "--name", "class")
 		if text := anna.Berth("start", "first"); !strings.Contains(text, "reservation class needs") {
 			t.Errorf("the start doesn't say when the run has to make room:\n%s", text)
 		}

@@ -29,7 +29,7 @@ func (r *Rack) Join(server *Host, role string, hosts ...*Host) {
 	for _, h := range hosts {
 		r.Within(time.Minute, server.checkReady(h))
 		if role == model.NodeWorker {
-			server.Berth("node", "accept", h.Name)
+			server.Berth("admin", "node", "accept", h.Name)
 		}
 	}
 }

@@ -14,7 +14,7 @@ func TestLostRunIsCharged(t *testing.T) {
 	tier.Invariant(t)
 	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
 		server, worker := r.Hosts[0], r.Hosts[1]
-		server.Berth("price", "set", "gpu", "a100", "2")
+		server.Berth("admin", "price", "set", "gpu", "a100", "2")
 		runs := map[*Host]*model.Run{}
 		for _, name := range []string{"a", "b"} {
 			submit(server.User, name, "--gpus", "2", "--", "sleep", "infinity")
@@ -26,7 +26,7 @@ func TestLostRunIsCharged(t *testing.T) {
 			worked := time.Since(runs[h].Times.Running)
 			r.PowerOff(h)
 			end()
-			server.Await(`"phase": "lost"`, "job", "get", runs[h].Instance, "-o", "json")
+			server.Await(`"phase": "lost"`, "get", runs[h].Instance, "-o", "json")
 			run, err := server.Client().Runs.Get(t.Context(), runs[h].ID)
 			r.Must(err)
 			if run.ChargedMS < (worked-unpaid).Milliseconds() || run.ChargedMS > (worked+time.Second).Milliseconds() {
@@ -34,7 +34,7 @@ func TestLostRunIsCharged(t *testing.T) {
 			}
 		}
 		time.Sleep(80 * time.Second)
-		wantCharged(worker, 3*time.Second, func() { server.Await("", "node", "fence", worker.Name, "--yes") })
+		wantCharged(worker, 3*time.Second, func() { server.Await("", "admin", "node", "fence", worker.Name, "--yes") })
 		wantCharged(server, 65*time.Second, server.Start)
 	})
 }
@@ -49,14 +49,14 @@ func TestStalledPullIsChargedAndEnds(t *testing.T) {
 			h.Containers.Offer(runtimetest.Remote{Reference: image})
 		}
 		defer server.Containers.Block("Unpack")()
-		server.Berth("price", "set", "gpu", "a100", "2")
+		server.Berth("admin", "price", "set", "gpu", "a100", "2")
 		server.Berth("workspace", "set", "default", "--daily-budget", "100")
 		mallory := server.AddMember("mallory")
 		submit(mallory, "hog", "--image", image, "--members", "2", "--gpus", "2", "--max-duration", "30s", "--", "sleep", "1")
 		time.Sleep(11 * time.Minute)
 		submit(server.User, "next", "--members", "2", "--gpus", "2", "--", "sleep", "infinity")
 		server.AwaitRunning("next-0", 1)
-		mallory.Await("too long for a max duration of 30 s", "job", "get", "hog")
+		mallory.Await("too long for a max duration of 30 s", "get", "hog")
 		for _, name := range []string{"hog-0", "hog-1"} {
 			run, err := mallory.LatestRun(t.Context(), name)
 			r.Must(err)
@@ -71,18 +71,18 @@ func TestStalledPullIsChargedAndEnds(t *testing.T) {
 func TestSweepStartsWhatCanFinish(t *testing.T) {
 	Run(t, Config{Servers: 1, GPUs: 8}, func(t *testing.T, r *Rack) {
 		server := r.Hosts[0]
-		server.Berth("price", "set", "gpu", "a100", "2.50")
-		server.Berth("price", "set", "cpu", "0.01")
+		server.Berth("admin", "price", "set", "gpu", "a100", "2.50")
+		server.Berth("admin", "price", "set", "cpu", "0.01")
 		server.Berth("workspace", "set", "default", "--daily-budget", "100", "--user-daily-budget", "20", "--spending-limit", "1000")
 		anna := server.AddMember("anna")
 		submit(anna, "sweep", "--array", "0-7", "--gpus", "1", "--max-duration", "2h", "--", "sleep", "30")
 		submit(anna, "short", "--gpus", "1", "--max-duration", "1h", waits, "--", "sleep", "5")
-		anna.Await("3 running, 5 waiting", "job", "get", "sweep")
-		anna.Await(`can't pay for this job to its end: .* may need \$5.12 for 2 h`, "job", "get", "sweep_3")
-		anna.Berth("job", "wait", "sweep") // members that end early give their money back
+		anna.Await("3 running, 5 waiting", "get", "sweep")
+		anna.Await(`can't pay for this job to its end: .* may need \$5.12 for 2 h`, "get", "sweep_3")
+		anna.Berth("wait", "sweep") // members that end early give their money back
 
 		submit(anna, "unknown", "--array", "0-7", "--gpus", "1", "--", "sleep", "5")
-		anna.Await(`may need \$10.24 for 4 h.* say so with --max-duration`, "job", "get", "unknown_1")
-		anna.Berth("job", "wait", "unknown")
+		anna.Await(`may need \$10.24 for 4 h.* say so with --max-duration`, "get", "unknown_1")
+		anna.Berth("wait", "unknown")
 	})
 }

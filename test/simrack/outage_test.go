@@ -16,7 +16,7 @@ func TestTrainingSurvivesOutage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			Run(t, Config{Servers: 1, Workers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
 				h := r.Hosts[0]
-				h.Berth("price", "set", "gpu", "a100", "2")
+				h.Berth("admin", "price", "set", "gpu", "a100", "2")
 				h.Berth("workspace", "set", "default", "--daily-budget", "1000")
 				submit(h.User, "plain", "--members", "2", "--gpus", "3", "--", "train", "long")
 				submit(h.User, "slow", "--members", "2", "--gpus", "1", "--stop-grace", "10m", "--", "train", "long")
@@ -59,7 +59,7 @@ func TestPaidJobOutlastsSlowStart(t *testing.T) {
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		h := r.Hosts[0]
 		h.Containers.Offer(runtimetest.Remote{Reference: image})
-		h.Berth("price", "set", "gpu", "a100", "2")
+		h.Berth("admin", "price", "set", "gpu", "a100", "2")
 		h.Berth("workspace", "set", "default", "--daily-budget", "1000")
 		release := h.Containers.Block("Unpack")
 		submit(h.User, "train", "--image", image, "--gpus", "1", "--max-duration", "5m", "--", "sleep", "260")
@@ -71,6 +71,6 @@ func TestPaidJobOutlastsSlowStart(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		h.Start()
 		r.Within(time.Minute, h.checkReady(h))
-		h.Berth("job", "wait", "train")
+		h.Berth("wait", "train")
 	})
 }

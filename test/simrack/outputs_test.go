@@ -13,6 +13,7 @@ import (
 
 	"berth/agent"
 	"berth/api/client"
+	"berth/model"
 	"berth/runtime"
 	"berth/runtime/crilog"
 	"berth/test/tier"
@@ -34,20 +35,23 @@ var scoring = map[string]Program{"score": func(_ context.Context, spec runtime.S
 // runSweep runs the array "sweep", with two members on each of two hosts.
 func runSweep(u *User) {
 	submit(u, "sweep", "--sweep", "loss=0.4,0.1,0.3,0.2", "--gpus", "1", "--", "score", "{loss}")
-	u.Berth("job", "wait", "sweep")
+	u.Berth("wait", "sweep")
 }
 
-// readSweep returns everything that the owner can read of the array.
+// readSweep returns everything that a user can read of the array.
 func readSweep(u *User) string {
+	list, err := u.Client().Instances.List(u.rack.t.Context(), client.ListOptions{})
+	u.rack.Must(err)
+	sweep := list.Items[slices.IndexFunc(list.Items, func(i model.Instance) bool { return i.Name == "sweep" })].Owner + "/sweep"
 	dir, all := u.rack.t.TempDir(), ""
-	u.Berth("job", "results", "sweep", dir)
+	u.Berth("job", "results", sweep, dir)
 	for i := range 4 {
-		name := fmt.Sprint("sweep_", i)
+		name := fmt.Sprint(sweep, "_", i)
 		model, err := os.ReadFile(filepath.Join(dir, fmt.Sprint(i), "model.pt"))
 		u.rack.Must(err)
 		all += string(model) + u.Berth("logs", name) + u.Berth("logs", name, "--tail", "2", "--timestamps")
 	}
-	reports, err := u.Client().Metrics("sweep").List(u.rack.t.Context(), client.ListOptions{})
+	reports, err := u.Client().Metrics(sweep).List(u.rack.t.Context(), client.ListOptions{})
 	u.rack.Must(err)
 	for _, report := range reports.Items {
 		all += fmt.Sprintln(report.Name, report.Format("loss", -1), report.Problem, report.IsMissing)
@@ -69,8 +73,8 @@ func keptOutputs(h *Host) []string {
 
 func loseForGood(r *Rack, h *Host) {
 	r.PowerOff(h)
-	r.Hosts[0].Await(`"reachable": false`, "node", "get", h.Name, "-o", "json")
-	r.Hosts[0].Berth("node", "remove", h.Name, "--lose-volumes")
+	r.Hosts[0].Await(`"reachable": false`, "admin", "node", "get", h.Name, "-o", "json")
+	r.Hosts[0].Berth("admin", "node", "remove", h.Name, "--lose-volumes")
 }
 
 func TestSweepOutlivesItsHost(t *testing.T) {
@@ -81,8 +85,8 @@ func TestSweepOutlivesItsHost(t *testing.T) {
 		want := readSweep(anna)
 		r.PowerOff(r.Hosts[1])
 		wantSweep(anna, "before the cluster knows of the loss", want)
-		root.Await(`"reachable": false`, "node", "get", r.Hosts[1].Name, "-o", "json")
-		root.Berth("node", "remove", r.Hosts[1].Name, "--lose-volumes")
+		root.Await(`"reachable": false`, "admin", "node", "get", r.Hosts[1].Name, "-o", "json")
+		root.Berth("admin", "node", "remove", r.Hosts[1].Name, "--lose-volumes")
 		time.Sleep(30 * time.Second)
 		wantSweep(anna, "after the removal", want)
 		for i := range 4 {
@@ -105,15 +109,15 @@ func TestOutputsFollowTheDrainOfTheirKeeper(t *testing.T) {
 	tier.Full(t, "hosts")
 	Run(t, Config{Servers: 1, Workers: 2, Programs: scoring}, func(t *testing.T, r *Rack) {
 		root, keeper := r.Hosts[0], r.Hosts[2]
-		root.Berth("cluster", "set", "--trust-worker-disks")
-		root.Berth("node", "cordon", root.Name)
+		root.Berth("admin", "cluster", "set", "--trust-worker-disks")
+		root.Berth("admin", "node", "cordon", root.Name)
 		runSweep(root.User)
 		time.Sleep(30 * time.Second)
 		want := readSweep(root.User)
 		loseForGood(r, r.Hosts[1])
-		root.Berth("node", "uncordon", root.Name)
-		root.Berth("node", "drain", keeper.Name, "--now", "--volumes", "--wait")
-		root.Berth("node", "remove", keeper.Name)
+		root.Berth("admin", "node", "uncordon", root.Name)
+		root.Berth("admin", "node", "drain", keeper.Name, "--now", "--volumes", "--wait")
+		root.Berth("admin", "node", "remove", keeper.Name)
 		wantSweep(root.User, "without both hosts", want)
 	})
 }
@@ -142,10 +146,10 @@ func TestIncompleteOutputsSaySo(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		root, worker, dir := r.Hosts[0], r.Hosts[1], t.TempDir()
 		submit(root.User, "train", "--on", worker.Name, "--", "score", "0.5")
-		root.Await("of the results", "job", "get", "train")
+		root.Await("of the results", "get", "train")
 		root.Berth("start", "train", "--wait")
 		r.PowerOff(worker)
-		root.Await(`"reachable": false`, "node", "get", worker.Name, "-o", "json")
+		root.Await(`"reachable": false`, "admin", "node", "get", worker.Name, "-o", "json")
 		out, err := root.TryBerth(t.Context(), "job", "results", "train", dir)
 		if _, missing := os.Stat(filepath.Join(dir, "model.pt")); missing != nil || !strings.Contains(fmt.Sprint(out, err), "newer results") {
 			t.Errorf("%v, %v: %s", missing, err, out)
@@ -166,7 +170,7 @@ func TestIncompleteOutputsSaySo(t *testing.T) {
 func TestLostResultsWithoutACopyAreNamed(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		root := r.Hosts[0]
-		root.Berth("cluster", "set", "--copy-interval", "off")
+		root.Berth("admin", "cluster", "set", "--copy-interval", "off")
 		runSweep(root.User)
 		time.Sleep(15 * time.Second)
 		loseForGood(r, r.Hosts[1])
@@ -181,7 +185,7 @@ func TestChangedResultsAreCopiedAgain(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		worker, anna, bob, file := r.Hosts[1], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob"), t.TempDir()+"/model.pt"
 		submit(anna, "train", "--on", worker.Name, "--", "score", "0.5")
-		anna.Await("of the results", "job", "get", "train")
+		anna.Await("of the results", "get", "train")
 		run, err := anna.LatestRun(t.Context(), "train")
 		r.Must(errors.Join(err, os.WriteFile(file, []byte("cleaned"), 0o600)))
 		wasReserved := worker.Volumes.IsReserved(run.Volume)

@@ -24,7 +24,7 @@ func TestPanicRefusesRequest(t *testing.T) {
 			t.Fatalf("%v: %s", err, text)
 		}
 		follower.Await(`"rule_failed".*create_instance has failed`, "status", "-o", "json")
-		follower.Await(`create_instance.*rule_failed`, "audit", "-o", "json")
+		follower.Await(`create_instance.*rule_failed`, "admin", "audit", "-o", "json")
 
 		r.Kill(r.Hosts...)
 		for _, h := range r.Hosts {

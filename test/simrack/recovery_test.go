@@ -33,7 +33,7 @@ func startLab(r *Rack, h *Host) (file string) {
 func checkLabUndisturbed(at *Host, file string) {
 	r := at.rack
 	r.t.Helper()
-	at.Await(`"reason": "running"`, "instance", "get", "lab", "-o", "json")
+	at.Await(`"reason": "running"`, "get", "lab", "-o", "json")
 	_, h := at.AwaitRunning("lab", 1)
 	if _, err := os.Stat(file); err != nil || len(h.Containers.Started()) != 1 {
 		r.t.Errorf("%d containers have started; the file on the volume: %v", len(h.Containers.Started()), err)
@@ -120,13 +120,13 @@ func TestLostServersComeBack(t *testing.T) {
 			if all := left.Berth("workspace", "ls"); !strings.Contains(all, "after-recovery") || strings.Contains(all, "lost") {
 				t.Errorf("the workspaces after order %d:\n%s", i, all)
 			}
-			left.Await("on host-2, run berthd rejoin", "cluster", "status")
-			left.Await("on host-3, run berthd rejoin", "cluster", "status")
+			left.Await("on host-2, run berthd rejoin", "admin", "cluster", "status")
+			left.Await("on host-3, run berthd rejoin", "admin", "cluster", "status")
 		}
 
 		for _, h := range []*Host{a, b} {
-			left.Await("", "node", "fence", h.Name, "--yes")
-			left.Berth("node", "remove", h.Name, "--yes")
+			left.Await("", "admin", "node", "fence", h.Name, "--yes")
+			left.Berth("admin", "node", "remove", h.Name, "--yes")
 		}
 		startOld()
 		awaitRefusal(t, left, a, b)
@@ -167,10 +167,10 @@ func TestRemovedHostJoinsAgain(t *testing.T) {
 		first, removed := r.Hosts[0], r.Hosts[1]
 		startLab(r, removed)
 		r.PowerOff(removed)
-		first.Await("", "node", "fence", removed.Name, "--yes")
-		_, err := first.TryBerth(t.Context(), "node", "remove", removed.Name, "--yes")
+		first.Await("", "admin", "node", "fence", removed.Name, "--yes")
+		_, err := first.TryBerth(t.Context(), "admin", "node", "remove", removed.Name, "--yes")
 		wantError(t, err, "lab (16 MiB)", "berthd rejoin")
-		first.Berth("node", "remove", removed.Name, "--yes", "--lose-volumes")
+		first.Berth("admin", "node", "remove", removed.Name, "--yes", "--lose-volumes")
 
 		removed.Dir = t.TempDir()
 		r.Join(first, model.NodeWorker, removed)
@@ -183,9 +183,9 @@ func TestRolesSwap(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
 		first, second := r.Hosts[0], r.Hosts[1]
 		file := startLab(r, second)
-		first.Berth("node", "set", second.Name, "--role", "server")
+		first.Berth("admin", "node", "set", second.Name, "--role", "server")
 		second.Await(`"leader": "\w`, "status", "-o", "json")
-		second.Berth("node", "set", first.Name, "--role", "worker")
+		second.Berth("admin", "node", "set", first.Name, "--role", "worker")
 		first.Await(`"role": "worker"`, "status", "-o", "json")
 		checkLabUndisturbed(second, file)
 	})

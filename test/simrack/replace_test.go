@@ -28,8 +28,8 @@ func TestReplacedServerVotesUntilSuccessorDoes(t *testing.T) {
 				}
 			}
 		})
-		stays.Berth("node", "set", r.Workers()[0].Name, "--role", "server")
-		stays.Berth("node", "set", old.Name, "--role", "worker")
+		stays.Berth("admin", "node", "set", r.Workers()[0].Name, "--role", "server")
+		stays.Berth("admin", "node", "set", old.Name, "--role", "worker")
 		stays.AwaitVoters(3)
 	})
 }

@@ -24,20 +24,20 @@ func TestRestoreKeepsNewDisks(t *testing.T) {
 			Run(t, Config{Servers: 1, Programs: programs}, func(t *testing.T, r *Rack) {
 				server, file := r.Hosts[0], filepath.Join(t.TempDir(), "snapshot")
 				anna := server.AddMember("anna")
-				server.Berth("cluster", "snapshot", "save", file)
+				server.Berth("admin", "cluster", "snapshot", "save", file)
 				submit(anna, "first", "--", "count", "runs")
-				anna.Await("exit code 1", "job", "get", "first")
+				anna.Await("exit code 1", "get", "first")
 				run, err := anna.LatestRun(t.Context(), "first")
 				r.Must(err)
 				server.Berth("workspace", "create", "lab")
 				submit(server.User, "other", "--workspace", "lab", "--", "count", "runs")
-				server.Await("exit code 1", "job", "get", "other", "--workspace", "lab")
+				server.Await("exit code 1", "get", "other", "--workspace", "lab")
 				if isStateLost {
 					server.Stop()
 					r.Must(os.RemoveAll(filepath.Join(server.Dir, "raft")))
 					server.Start()
 				}
-				server.Await("was restored", "cluster", "snapshot", "restore", file, "--yes")
+				server.Await("was restored", "admin", "cluster", "snapshot", "restore", file, "--yes")
 				anna.Await(run.Volume+`.*"detached": true.*"owner": "anna"`, "volume", "ls", "-o", "json")
 				if !isStateLost {
 					anna.Await(`"job": "`+run.Instance, "volume", "ls", "-o", "json") // so the disk counts as history
@@ -60,7 +60,7 @@ func TestVanishedContainerBlocksNoGPU(t *testing.T) {
 			Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
 				server, worker, file := r.Hosts[0], r.Hosts[1], filepath.Join(t.TempDir(), "snapshot")
 				cordon(server, server)
-				server.Berth("cluster", "snapshot", "save", file)
+				server.Berth("admin", "cluster", "snapshot", "save", file)
 				submit(server.User, "gone", "--gpus", "2", "--", "sleep", "infinity")
 				run, _ := server.AwaitRunning("gone", 1)
 				r.Kill(worker)
@@ -68,7 +68,7 @@ func TestVanishedContainerBlocksNoGPU(t *testing.T) {
 				if isDeleted {
 					r.Must(worker.Containers.Delete(t.Context(), run.ID))
 				}
-				server.Berth("cluster", "snapshot", "restore", file, "--yes")
+				server.Berth("admin", "cluster", "snapshot", "restore", file, "--yes")
 				worker.Start()
 				submit(server.User, "next", "--gpus", "2", "--", "sleep", "infinity")
 				server.AwaitRunning("next", 1)
@@ -83,14 +83,14 @@ func TestRestoreKeepsDiskOfJobThatWaited(t *testing.T) {
 		cordon(root, root)
 		submit(root.User, "late", "--", "train", "on")
 		restore := saveSnapshot(t, root)
-		root.Berth("node", "uncordon", root.Name)
+		root.Berth("admin", "node", "uncordon", root.Name)
 		root.AwaitRunning("late", 1)
 		root.Berth("stop", "late", "--wait")
 		restore()
 		time.Sleep(5 * time.Second)
 		wantResults(t, root.User, "late", "best.pt")
 		root.Berth("start", "late")
-		root.Berth("job", "wait", "late") // succeeds only with its checkpoint
+		root.Berth("wait", "late") // succeeds only with its checkpoint
 	})
 }
 
@@ -105,21 +105,21 @@ func TestQuarantinedJobOfRemovedUser(t *testing.T) {
 		second, _ := eve.AwaitRunning("second", 1)
 		restore()
 		time.Sleep(10 * time.Second)
-		wantRefusal(t, root.User, "--volume "+first.Volume, "node", "adopt", root.Name, first.ID)
+		wantRefusal(t, root.User, "--volume "+first.Volume, "admin", "node", "adopt", root.Name, first.ID)
 		submit(root.User, "next", "--gpus", "1", "--volume", "first", "--", "train", "on")
 		time.Sleep(5 * time.Second)
-		wantOutput(t, root.User, "queue -o json", "berth node reap "+root.Name+" "+first.ID, true)
-		wantOutput(t, root.User, "user rm eve --yes", "1 quarantined container ("+second.ID, true)
+		wantOutput(t, root.User, "queue -o json", "berth admin node reap "+root.Name+" "+first.ID, true)
+		wantOutput(t, root.User, "admin user rm eve --yes", "1 quarantined container ("+second.ID, true)
 		exited := make(chan runtime.Exit)
 		go func() {
 			exit, _ := root.Containers.Wait(t.Context(), first.ID)
 			exited <- exit
 		}()
-		root.Berth("node", "reap", root.Name, first.ID)
+		root.Berth("admin", "node", "reap", root.Name, first.ID)
 		if exit := <-exited; exit.Code != 143 {
 			t.Errorf("exit code %d, want that of SIGTERM", exit.Code)
 		}
-		root.Berth("job", "wait", "next")
+		root.Berth("wait", "next")
 		if left := root.Containers.Running(); len(left) > 0 {
 			t.Errorf("still running: %v", left)
 		}

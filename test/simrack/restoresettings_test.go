@@ -11,8 +11,8 @@ import (
 // saveSnapshot saves a snapshot, and returns a function that restores it.
 func saveSnapshot(t *testing.T, root *Host) (restore func()) {
 	file := filepath.Join(t.TempDir(), "snapshot")
-	root.Berth("cluster", "snapshot", "save", file)
-	return func() { root.Berth("cluster", "snapshot", "restore", file, "--yes") }
+	root.Berth("admin", "cluster", "snapshot", "save", file)
+	return func() { root.Berth("admin", "cluster", "snapshot", "restore", file, "--yes") }
 }
 
 // wantOutput checks whether the output of a command has a text.
@@ -33,9 +33,9 @@ func TestRestoreBringsNoEarlierEnd(t *testing.T) {
 		submit(root.User, "train", "--gpus", "1", "--max-duration", "20s", "--stop-grace", "3s", "--idle-timeout", "1h", "--lifetime", "2h",
 			"--storage-policy", "delete", "--", "sleep", "900")
 		run, _ := root.AwaitRunning("train", 1)
-		root.Berth("node", "drain", root.Name, "--deadline", "20s")
+		root.Berth("admin", "node", "drain", root.Name, "--deadline", "20s")
 		restore := saveSnapshot(t, root)
-		root.Berth("node", "undrain", root.Name)
+		root.Berth("admin", "node", "undrain", root.Name)
 		root.Berth("set", "train", "--max-duration", "1h", "--idle-timeout", "2h", "--storage-policy", "retain")
 		root.Berth("job", "keep", "train")
 		root.Berth("instance", "extend", "train", "--by", "9h")
@@ -51,9 +51,9 @@ func TestRestoreBringsNoEarlierEnd(t *testing.T) {
 			t.Error("the restore has ended the job")
 		}
 		for _, text := range []string{`"idle_timeout_seconds": 7200`, `"keep": true`, `"retain"`, before.ToBeDeletedAt.Format("T15:04:05")} {
-			wantOutput(t, root.User, "instance get train -o json", text, true)
+			wantOutput(t, root.User, "get train -o json", text, true)
 		}
-		wantOutput(t, root.User, "instance get train -o json", "drained", false)
+		wantOutput(t, root.User, "get train -o json", "drained", false)
 		wantOutput(t, root.User, "volume ls -o json", "purge_at", false)
 		wantOutput(t, root.User, "workspace get default -o json", `"value": 177`, true)
 	})
@@ -76,12 +76,12 @@ func TestRestoreReopensNothing(t *testing.T) {
 		root.Berth("set", "nb", "--page", "owner", "--visitors", "fay")
 		root.Berth("member", "set", "fay", "member")
 		root.Berth("workspace", "block", "bob")
-		root.Berth("cluster", "set", "--require-login")
+		root.Berth("admin", "cluster", "set", "--require-login")
 		root.Berth("secret", "rm", "GONE", "--shared")
 		setSecret("TOKEN", "replaced")
 		restore()
 		for text, want := range map[string]bool{`"public"`: false, `"bob"`: false, `"fay"`: true} {
-			wantOutput(t, root.User, "instance get nb -o json", text, want)
+			wantOutput(t, root.User, "get nb -o json", text, want)
 		}
 		wantOutput(t, root.User, "secret ls", "GONE", true)
 		wantRefusal(t, fay, "belongs to", "stop", "root/nb")

@@ -15,7 +15,7 @@ func TestSavedImageReachesHostsAndColleagues(t *testing.T) {
 		runOn := func(u *User, host *Host, job, image string) {
 			t.Helper()
 			u.Berth("run", "-d", job, "--image", image, "--on", host.Name, "--", "sleep", "1")
-			u.Berth("job", "wait", job)
+			u.Berth("wait", job)
 		}
 		wantImages := func(name string, want int) {
 			t.Helper()

@@ -35,10 +35,10 @@ func TestOwnerHearsOfStopFirst(t *testing.T) {
 			}
 		}
 
-		h.Berth("node", "drain", h.Name, "--deadline", "1h")
+		h.Berth("admin", "node", "drain", h.Name, "--deadline", "1h")
 		wantTitles("array sweep has members that end soon (node drained)", "gang train ends soon", "job single ends soon")
-		anna.Await("ends at .* is drained", "instance", "get", "single")
-		h.Berth("node", "undrain", h.Name)
+		anna.Await("ends at .* is drained", "get", "single")
+		h.Berth("admin", "node", "undrain", h.Name)
 		if run, _ := anna.AwaitRunning("single", 1); len(run.Warnings) > 0 {
 			t.Errorf("after the end of the drain: %+v", run.Warnings)
 		}

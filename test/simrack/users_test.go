@@ -33,7 +33,7 @@ func TestRemovedMemberIsGone(t *testing.T) {
 		for name, flag := range map[string]string{"single": "--retries=1", "sweep": "--array=1-20", "gang": "--members=2", "next": "--after=active"} {
 			submit(bob, name, flag, "--gpus", "1", "--", "sleep", "9999")
 		}
-		root.Berth("cluster", "snapshot", "save", snapshot)
+		root.Berth("admin", "cluster", "snapshot", "save", snapshot)
 		started, sent := len(root.Containers.Started()), messages.Load()
 
 		list := root.Berth("member", "rm", "bob")
@@ -53,7 +53,7 @@ func TestRemovedMemberIsGone(t *testing.T) {
 			wantRefusal(t, root.User, "was removed", "start", "sweep")
 		}
 		wantGone()
-		root.Berth("cluster", "snapshot", "restore", snapshot, "--yes")
+		root.Berth("admin", "cluster", "snapshot", "restore", snapshot, "--yes")
 		wantGone()
 
 		newBob := root.AddMember("bob")
@@ -82,13 +82,13 @@ func TestNameReturnsInAnotherWorkspace(t *testing.T) {
 		root.Berth("up", "-d", "nb", "--image", Image, "-p", "8888", "--", "sleep", "9999")
 		anna.Berth("set", "root/nb", "--page", "public")
 		anna.Berth("notify", "add", "https://chat.example.org/anna")
-		root.Berth("cluster", "snapshot", "save", snapshot)
+		root.Berth("admin", "cluster", "snapshot", "save", snapshot)
 		sent := messages.Load()
 		if list := root.Berth("member", "rm", "anna"); !strings.Contains(list, "1 public page (nb)") {
 			t.Errorf("the list lacks the page: %s", list)
 		}
-		root.Berth("cluster", "snapshot", "restore", snapshot, "--yes")
-		if text := root.Berth("instance", "ls", "-o", "json"); strings.Contains(text, `"public"`) {
+		root.Berth("admin", "cluster", "snapshot", "restore", snapshot, "--yes")
+		if text := root.Berth("ps", "-a", "-o", "json"); strings.Contains(text, `"public"`) {
 			t.Errorf("the page isn't closed: %s", text)
 		}
 
@@ -96,7 +96,7 @@ func TestNameReturnsInAnotherWorkspace(t *testing.T) {
 		login := root.Berth("member", "add", "anna", "--key", "-w", "vision")
 		newAnna := root.newUser(apiPort, regexp.MustCompile(`berth_\w+`).FindString(login))
 		submit(newAnna, "own", "--", "sleep", "1")
-		newAnna.Berth("job", "wait", "own")
+		newAnna.Berth("wait", "own")
 		time.Sleep(3 * time.Minute)
 		wantRefusal(t, anna, "revoked", "secret", "ls", "-w", "vision")
 		if messages.Load() != sent {
@@ -124,7 +124,7 @@ func TestRequireLogin(t *testing.T) {
 		}
 		bob.Berth(create("nb", "-p 8888/ssh --ports-without-login 6006")...)
 		wantPublished(1, 2)
-		if text := root.Berth("cluster", "set", "--require-login"); !strings.Contains(text, "default/nb") {
+		if text := root.Berth("admin", "cluster", "set", "--require-login"); !strings.Contains(text, "default/nb") {
 			t.Errorf("the open ports aren't named: %s", text)
 		}
 		wantRefusal(t, bob, "forbids ports", create("second", "--ports-without-login 6006")...)

@@ -79,7 +79,7 @@ func awaitVolumeCount(r *Rack, want int, hosts ...*Host) {
 // A script that stops a notebook and moves its volume is faster than the host, which has yet to unmount the volume.
 func TestMoveRightAfterAStop(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
-		r.Hosts[0].Berth("cluster", "set", "--trust-worker-disks")
+		r.Hosts[0].Berth("admin", "cluster", "set", "--trust-worker-disks")
 		n := newNotebook(r.Hosts[0].User, "nb")
 		time.AfterFunc(3*time.Second, n.host.Volumes.Block("Unmount"))
 		for range 2 {
@@ -130,7 +130,7 @@ func TestCrashAtEachStepOfATransfer(t *testing.T) {
 		t.Run(party, func(t *testing.T) {
 			Run(t, Config{Servers: 3, Workers: 2}, func(t *testing.T, r *Rack) {
 				for _, h := range r.Servers() {
-					h.Berth("node", "cordon", h.Name)
+					h.Berth("admin", "node", "cordon", h.Name)
 				}
 				n := newNotebook(r.Hosts[0].User, "nb")
 				for _, step := range []string{"ListReceived", "Send", "Receive", "Finish", "Remove"} {
@@ -155,7 +155,7 @@ func TestAnotherServerTakesOverAMove(t *testing.T) {
 	tier.Full(t, "hosts")
 	Run(t, Config{Servers: 3, Workers: 2}, func(t *testing.T, r *Rack) {
 		for _, h := range r.Servers() {
-			h.Berth("node", "cordon", h.Name)
+			h.Berth("admin", "node", "cordon", h.Name)
 		}
 		n := newNotebook(r.Hosts[0].User, "nb")
 		for _, server := range r.Servers() {
@@ -182,7 +182,7 @@ func TestChurnOfVolumes(t *testing.T) {
 	tier.Full(t, "hosts")
 	Run(t, Config{Servers: 1, Workers: 2}, func(t *testing.T, r *Rack) {
 		root, random := r.Hosts[0].User, mathrand.New(mathrand.NewPCG(r.Net.Seed, 1))
-		root.Berth("cluster", "set", "--trust-worker-disks")
+		root.Berth("admin", "cluster", "set", "--trust-worker-disks")
 		var all []*notebook
 		for i := range 8 {
 			all = append(all, newNotebook(root, fmt.Sprint("nb", i)))
@@ -205,17 +205,17 @@ func TestChurnOfVolumes(t *testing.T) {
 		}
 		for _, h := range r.Hosts {
 			workFor(*churn/8, func() {
-				root.Berth("node", "drain", h.Name, "--now", "--volumes", "--wait")
+				root.Berth("admin", "node", "drain", h.Name, "--now", "--volumes", "--wait")
 				awaitVolumeCount(r, 0, h)
 			})
-			root.Berth("node", "undrain", h.Name)
+			root.Berth("admin", "node", "undrain", h.Name)
 			workFor(*churn/8, func() {})
 		}
 		lost := r.Hosts[1]
 		root.Berth("volume", "move", "nb0", lost.Name)
 		time.Sleep(time.Minute)
 		r.PowerOff(lost)
-		root.Await(`"reachable": false`, "node", "get", lost.Name, "-o", "json")
+		root.Await(`"reachable": false`, "admin", "node", "get", lost.Name, "-o", "json")
 		node, err := root.Client().Nodes.Get(t.Context(), lost.Name)
 		r.Must(err)
 		for _, n := range all {

@@ -55,7 +55,7 @@ func (l *lab) submit(name, dir, code string, flags ...string) {
 	l.berth(append([]string{"run", "-d", name}, args...)...)
 	l.Cleanup(func() { // a job that hangs would keep its GPUs from the next test
 		if l.Failed() {
-			_, _ = l.server().Berth(context.Background(), "job", "cancel", name)
+			_, _ = l.server().Berth(context.Background(), "stop", name)
 		}
 	})
 }

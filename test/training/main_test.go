@@ -90,7 +90,7 @@ func (l *lab) acceptShares(ctx context.Context) error {
 		return err
 	}
 	for _, h := range l.rack.Hosts[1:] {
-		if _, err := l.server().Berth(ctx, "node", "accept", h.Name); err != nil {
+		if _, err := l.server().Berth(ctx, "admin", "node", "accept", h.Name); err != nil {
 			return err
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"berth/model"
 )
 
-// cluster has three hosts, which are all servers of one berth cluster.
+// cluster has three hosts, which are all servers of one berth admin cluster.
 type cluster struct {
 	hosts []*server
 	load  *load

@@ -41,7 +41,7 @@ func bootHosts(ctx context.Context, c *cluster) error {
 }
 
 func joinHosts(ctx context.Context, c *cluster) error {
-	token, err := c.hosts[0].sh(ctx, "berth cluster token create --role server --uses 2")
+	token, err := c.hosts[0].sh(ctx, "berth admin cluster token create --role server --uses 2")
 	if err != nil {
 		return err
 	}
@@ -217,7 +217,7 @@ func (c *cluster) waitForOffset(ctx context.Context, h *server, want time.Durati
 	return c.waitForServers(ctx, minute, func(all []model.Server) error {
 		for _, s := range all {
 			if off := time.Duration(s.ClockOffsetMS) * time.Millisecond; s.Name == h.name && (off-want).Abs() < 2*time.Second {
-				logf("berth cluster status: %s %+d ms %s", s.Name, s.ClockOffsetMS, s.Message)
+				logf("berth admin cluster status: %s %+d ms %s", s.Name, s.ClockOffsetMS, s.Message)
 				return nil
 			}
 		}

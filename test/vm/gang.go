@@ -46,7 +46,7 @@ func configureSharesAndRDMA(ctx context.Context, h *hostTest) error {
 	if err := h.eventually(ctx, gangTimeout, "rw,all_squash,anonuid=4242,anongid=4242", "berth share ls -o json"); err != nil {
 		return err
 	}
-	return h.eventually(ctx, gangTimeout, "RoCE (rxe0)", "berth node get berth-vm")
+	return h.eventually(ctx, gangTimeout, "RoCE (rxe0)", "berth admin node get berth-vm")
 }
 
 // startGang checks the network of a gang on the kernel of the host, and within the restrictions of berthd's unit.
@@ -55,7 +55,7 @@ func startGang(ctx context.Context, h *hostTest) error {
 		return err
 	}
 	for rank := range 2 {
-		if err := h.eventually(ctx, gangTimeout, `"status": "RUNNING"`, "berth instance get pair-%d -o json", rank); err != nil {
+		if err := h.eventually(ctx, gangTimeout, `"status": "RUNNING"`, "berth get pair-%d -o json", rank); err != nil {
 			return err
 		}
 	}
@@ -108,7 +108,7 @@ echo $(grep -l 'devices rdma_cm uverbs0 memlock unlimited' /root/rdma-? | xargs 
 	if err := h.expect(ctx, "/root/rdma-0 /root/rdma-1 passed", both, quote(pingPong)); err != nil {
 		return err
 	}
-	_, err := h.sh(ctx, "berth instance rm pair-0 pair-1 --yes --wait --timeout 300s")
+	_, err := h.sh(ctx, "berth rm pair-0 pair-1 --yes --wait --timeout 300s")
 	return err
 }
 

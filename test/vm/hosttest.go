@@ -31,13 +31,13 @@ func (h *hostTest) printDiagnostics(ctx context.Context) {
 }
 
 func (h *hostTest) instanceField(ctx context.Context, name, field string) (string, error) {
-	out, err := h.sh(ctx, "berth instance get %s -o json", name)
+	out, err := h.sh(ctx, "berth get %s -o json", name)
 	if err != nil {
 		return "", err
 	}
 	var fields map[string]any
 	if err := json.Unmarshal([]byte(out), &fields); err != nil {
-		return "", fmt.Errorf("berth instance get: %w\n%s", err, out)
+		return "", fmt.Errorf("berth get: %w\n%s", err, out)
 	}
 	return fmt.Sprint(fields[field]), nil
 }
@@ -45,7 +45,7 @@ func (h *hostTest) instanceField(ctx context.Context, name, field string) (strin
 // waitForNewRun waits until an instance has a new running run. A daemon that has just started may
 // still report the run from before the boot.
 func (h *hostTest) waitForNewRun(ctx context.Context, name, before string) error {
-	const script = `case $(berth instance get %s -o json) in *'"run": "%s"'*) ;; *'"status": "RUNNING"'*) echo has a new run ;; esac`
+	const script = `case $(berth get %s -o json) in *'"run": "%s"'*) ;; *'"status": "RUNNING"'*) echo has a new run ;; esac`
 	return h.eventually(ctx, 2*time.Minute, "has a new run", script, name, before)
 }
 
@@ -60,7 +60,7 @@ func (h *hostTest) containerPID(ctx context.Context, name string) (string, error
 
 // checkSameContainer checks that the instance box is running in the same container as before.
 func (h *hostTest) checkSameContainer(ctx context.Context) error {
-	if err := h.eventually(ctx, time.Minute, `"status": "RUNNING"`, "berth instance get box -o json"); err != nil {
+	if err := h.eventually(ctx, time.Minute, `"status": "RUNNING"`, "berth get box -o json"); err != nil {
 		return err
 	}
 	pid, err := h.containerPID(ctx, "box")

@@ -39,7 +39,7 @@ nsenter -t %[1]s --net curl -s -o /dev/null --unix-socket /run/berth/berth.sock 
 	if err := h.expect(ctx, "Operation not permitted", "berth exec reader -- timeout 20 cat /shares/data/pipe 2>&1 || true"); err != nil {
 		return err
 	}
-	_, err = h.sh(ctx, "berth instance rm reader --yes --wait --timeout 60s; cp /root/berthd.toml /etc/berth/berthd.toml; systemctl restart berthd")
+	_, err = h.sh(ctx, "berth rm reader --yes --wait --timeout 60s; cp /root/berthd.toml /etc/berth/berthd.toml; systemctl restart berthd")
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func useStubDriver(ctx context.Context, h *hostTest) (err error) {
 	if err := errors.Join(gputest.BuildNVML(ctx, nvml), gputest.BuildCUDA(ctx, cuda, ""), os.WriteFile(smi, []byte(gputest.SMIStub), 0o600)); err != nil {
 		return err
 	}
-	if _, err := h.sh(ctx, "mkdir -m 755 /opt/stub; berth instance stop box --wait --timeout 120s"); err != nil {
+	if _, err := h.sh(ctx, "mkdir -m 755 /opt/stub; berth stop box --wait --timeout 120s"); err != nil {
 		return err
 	}
 	for _, file := range []string{nvml, cuda, smi} {
@@ -65,10 +65,10 @@ func useStubDriver(ctx context.Context, h *hostTest) (err error) {
 	if _, err := h.sh(ctx, "%s", installDriver); err != nil {
 		return err
 	}
-	if err := h.eventually(ctx, 3*minute, `"state": "free"`, "berth device get %s -o json", gpu1); err != nil {
+	if err := h.eventually(ctx, 3*minute, `"state": "free"`, "berth admin device get %s -o json", gpu1); err != nil {
 		return err
 	}
-	if _, err := h.sh(ctx, "berth device drain %[1]s; berth instance start box --wait --timeout 180s; berth device enable %[1]s", gpu1); err != nil {
+	if _, err := h.sh(ctx, "berth admin device drain %[1]s; berth start box --wait --timeout 180s; berth admin device enable %[1]s", gpu1); err != nil {
 		return err
 	}
 	h.pid, err = h.containerPID(ctx, "box")
@@ -80,7 +80,7 @@ func (h *hostTest) breakGPU(ctx context.Context, uuid string, index, xid int) er
 	if _, err := h.sh(ctx, "cd /opt/stub; echo 8 %d %d 4294967295 4294967295 > next; mv next event", xid, index); err != nil {
 		return err
 	}
-	return h.eventually(ctx, 2*minute, `"reason": "xid_`, "berth device get %s -o json", uuid)
+	return h.eventually(ctx, 2*minute, `"reason": "xid_`, "berth admin device get %s -o json", uuid)
 }
 
 // resetGPU resets GPU 1 from inside the sandbox of berthd's unit. A service holds the GPU, and another service depends on
@@ -95,12 +95,12 @@ echo 'if systemctl is-active --quiet holder; then echo In use by another client;
 		return err
 	}
 	const refused = `before=$(systemctl show -p MainPID --value holder)
-if berth device repair berth-vm/1 2>&1; then exit 1; fi
+if berth admin device repair berth-vm/1 2>&1; then exit 1; fi
 [ $before = $(systemctl show -p MainPID --value holder) ]`
 	if err := h.expect(ctx, "--stop holder.service,exporter.service", "%s", refused); err != nil {
 		return err
 	}
-	if err := h.expect(ctx, "has passed berth's test after the reset", "berth device repair berth-vm/1 --stop holder,exporter"); err != nil {
+	if err := h.expect(ctx, "has passed berth's test after the reset", "berth admin device repair berth-vm/1 --stop holder,exporter"); err != nil {
 		return err
 	}
 	if err := h.expect(ctx, "active active 1",
@@ -116,11 +116,11 @@ func (h *hostTest) rebootForRepair(ctx context.Context) error {
 		return err
 	}
 	// The reboot may end the connection before the command has ended. Only an exit status is an error.
-	if _, err := h.sh(ctx, "berth device repair berth-vm/0 --reboot --now --detach"); errors.As(err, new(*ssh.ExitError)) {
+	if _, err := h.sh(ctx, "berth admin device repair berth-vm/0 --reboot --now --detach"); errors.As(err, new(*ssh.ExitError)) {
 		return err
 	}
 	if err := errors.Join(h.waitForShutdown(ctx), h.boot(ctx)); err != nil {
 		return err
 	}
-	return h.eventually(ctx, 6*minute, "has passed berth's test after the reboot", "berth device get %s", gpu0)
+	return h.eventually(ctx, 6*minute, "has passed berth's test after the reboot", "berth admin device get %s", gpu0)
 }

@@ -19,7 +19,7 @@ var steps = []step[*hostTest]{
 	{"apt installs the package; berthd is ready", install},
 	{"the units have no unknown keys", verifyUnits},
 	{"berth has started its own containerd, and names all versions", ownContainerd},
-	{"berth doctor finds no problem", doctor},
+	{"berth admin doctor finds no problem", doctor},
 	{"an instance with 1 GPU, 1 core and 256 MiB runs", startBox},
 	{"the cgroup (v2) has the limits of the instance", checkLimits},
 	{"programs in the container see these limits, and can't change them", checkLimitsInside},
@@ -83,10 +83,10 @@ func verifyUnits(ctx context.Context, h *hostTest) error {
 	return err
 }
 
-// doctor checks that "berth doctor" exits with 0. The exit code is 0 despite warnings, and the
+// doctor checks that "berth admin doctor" exits with 0. The exit code is 0 despite warnings, and the
 // versions on this host cause some warnings.
 func doctor(ctx context.Context, h *hostTest) error {
-	return h.expect(ctx, "berthd", "berth doctor")
+	return h.expect(ctx, "berthd", "berth admin doctor")
 }
 
 // simulateGPUs is a script that configures simulated GPUs with a systemd drop-in, as an operator
@@ -182,10 +182,10 @@ func outOfMemory(ctx context.Context, h *hostTest) error {
 	if _, err := h.sh(ctx, "berth run -d hog --template hog --memory 64MiB --storage 64MiB"); err != nil {
 		return err
 	}
-	if err := h.eventually(ctx, minute, "oom_killed", "berth instance get hog -o json"); err != nil {
+	if err := h.eventually(ctx, minute, "oom_killed", "berth get hog -o json"); err != nil {
 		return err
 	}
-	_, err := h.sh(ctx, "berth instance rm hog --yes --wait --timeout 60s")
+	_, err := h.sh(ctx, "berth rm hog --yes --wait --timeout 60s")
 	return err
 }
 
@@ -196,7 +196,7 @@ berth stop hurt --wait
 timeout 60 bash -c "while losetup -j $image | grep -q .; do sleep 0.3; done"
 debugfs -w -R 'ssv state 2' $image
 berth start hurt --wait --timeout 60s
-berth instance rm hurt --yes --wait --timeout 60s
+berth rm hurt --yes --wait --timeout 60s
 journalctl -u berthd | grep -o 'repaired a volume'`
 	return h.expect(ctx, "repaired a volume", script)
 }
@@ -439,7 +439,7 @@ kill -0 %[1]s && echo alive`
 	if err := h.expect(ctx, want, both, pid); err != nil {
 		return fmt.Errorf("after a restart of Docker: %w", err)
 	}
-	if _, err := h.sh(ctx, "berth instance rm page --yes --wait --timeout 60s; docker rm -f web"); err != nil {
+	if _, err := h.sh(ctx, "berth rm page --yes --wait --timeout 60s; docker rm -f web"); err != nil {
 		return err
 	}
 	return h.checkSameContainer(ctx)

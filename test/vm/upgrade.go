@@ -39,7 +39,7 @@ const askJupyter = "sleep 5; berth exec %s -- curl -fsS -X %s http://127.0.0.1:8
 
 func startNotebooks(ctx context.Context, c *cluster) error {
 	h := c.hosts[0]
-	if err := h.eventually(ctx, recoveryTimeout, `"ready": true`, `berth node get %s -o json | grep '"ready": true'`, h.name); err != nil {
+	if err := h.eventually(ctx, recoveryTimeout, `"ready": true`, `berth admin node get %s -o json | grep '"ready": true'`, h.name); err != nil {
 		return err
 	}
 	image, err := os.Open("build/jupyter.tar")
@@ -145,6 +145,6 @@ sync
 
 // deleteNotebooks also frees the processor for the later steps.
 func deleteNotebooks(ctx context.Context, c *cluster) error {
-	_, err := c.hosts[0].sh(ctx, "berth instance rm %s --yes --wait", strings.Join(notebooks, " "))
+	_, err := c.hosts[0].sh(ctx, "berth rm %s --yes --wait", strings.Join(notebooks, " "))
 	return err
 }

@@ -73,7 +73,7 @@ func repairGPU(p *page, demo *lab.Lab) {
 		browser.Click(`dialog [aria-label="Close"]`), browser.ClickText("Hosts"), browser.See(".host-row "+offer), browser.ClickText("h100-b"))
 	p.do("what the repair stops", browser.Click("td "+offer), browser.SeeText("the repair stops no run"),
 		browser.Click(`dialog input[type="checkbox"]`), setValue("dialog select", "0"), browser.SeeText("Stops now"),
-		browser.SeeText("berth device repair h100-b/7 --reboot --now"), browser.Click(`dialog input[type="checkbox"]`), browser.SeeText("the repair stops no run"))
+		browser.SeeText("berth admin device repair h100-b/7 --reboot --now"), browser.Click(`dialog input[type="checkbox"]`), browser.SeeText("the repair stops no run"))
 	p.do("the repair", browser.ClickText("Repair h100-b/7"), browser.SeeText("has begun"), browser.WaitFor(`!document.body.innerText.match(/broken|being repaired/)`))
 	if d, err := demo.Client.Devices.Get(p.t.Context(), "h100-b/7"); err != nil || d.RepairOrder == nil || d.RepairOrder.MayReboot || !d.RepairOrder.Deadline.IsZero() {
 		p.t.Errorf("want a repair without a reboot and a deadline, got %+v: %v", d, err)
@@ -127,12 +127,12 @@ func useDemoClient(t *testing.T, demo *lab.Lab) {
 		{"ps", "lr-sweep"},
 		{"queue", "pretrain-13b"},
 		{"status", "GPU 7 of h100-b"},
-		{"reservation ls", "gpu-course"},
-		{"logs pretrain-7b --tail 20", "loss"},
+		{"admin reservation ls", "gpu-course"},
+		{"logs curlew/pretrain-7b --tail 20", "loss"},
 		{"exec scratch nvidia-smi", "H100"},
-		{"job results pretrain-7b " + dir, ""},
-		{"job metrics lr-sweep", "2.1"},
-		{"run python:3.12 touch " + dir + "/touched", "no program runs"},
+		{"job results curlew/pretrain-7b " + dir, ""},
+		{"job metrics plover/lr-sweep", "2.1"},
+		{"run --image python:3.12 -- touch " + dir + "/touched", "no program runs"},
 	} {
 		berth := exec.Command(daemon.Binary("berth"), strings.Fields(c.args)...)
 		berth.Env = append([]string{"HOME=" + t.TempDir()}, demo.Env...)

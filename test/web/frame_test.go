@@ -94,7 +94,7 @@ func (p *page) changeUser() {
 	p.do("the dark theme", browser.Open(p.address("people")), browser.Click(`button[aria-label^="Menu of"]`), browser.ClickText("Dark"),
 		browser.Open(p.address("people?tab=members")), browser.SeeText("1 person works here"),
 		browser.WaitFor(`getComputedStyle(document.documentElement).colorScheme === "dark"`))
-	p.do("the first member has the first colour", browser.WaitFor(`/ 50\)$/.test(document.querySelector('.who[title="anna"]')?.style.getPropertyValue("--c"))`))
+	p.do("the first member has the first colour", browser.WaitFor(`/ 75\)$/.test(document.querySelector('.who[title="anna"]')?.style.getPropertyValue("--c"))`))
 	key, err := p.d.Client.CreateKey(p.t.Context(), model.CreateKeyRequest{Kind: model.KeyUser, User: "anna"})
 	if err != nil {
 		p.t.Fatal(err)

@@ -34,7 +34,7 @@ func TestLentGPUs(t *testing.T) {
 	if !strings.Contains(stopped.Message, "berth start nb starts it again") {
 		t.Errorf("the message of the notebook: %s", stopped.Message)
 	}
-	d.Run("instance", "wait", "paper", "-w", "vision")
+	d.Run("wait", "paper", "--for", "running", "-w", "vision")
 
 	d.Run("stop", "paper", "-w", "vision", "--wait")
 	d.StartInstance("nb")

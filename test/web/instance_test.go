@@ -121,7 +121,7 @@ func TestMoreMemory(t *testing.T) {
 	d := daemon.New(t)
 	d.Up()
 	d.Prepare()
-	d.Run("price", "set", "cpu", "10")
+	d.Run("admin", "price", "set", "cpu", "10")
 	d.Run("workspace", "set", "default", "--spending-limit", "15")
 	d.Run("run", "-d", "train", "--image", daemon.ImageName, "--cpus", "1", "--memory", "128MiB", "--storage", "16MiB", "--",
 		"echo started >>/workspace/log; dd if=/dev/zero of=/dev/null bs=170M count=1 || exit 3; echo done after $(wc -l </workspace/log) starts; sleep 1000")

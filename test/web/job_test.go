@@ -85,7 +85,7 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 // checkAgain submits the ended sweep "grid" again, and then a run of the new sweep. A colleague can't.
 func (p *page) checkAgain(mary *client.Client, rules string) {
 	q := newPage(p.t, p.d)
-	q.signIn(mary, "jobs/grid")
+	q.signIn(mary, "jobs/"+daemon.RunJSON[model.Instance](p.d, "get", "grid").ID)
 	q.do("the sweep of a colleague", browser.SeeText("3 of 4 runs are done; 1 was cancelled"), browser.SeeText(daemon.ImageName),
 		browser.WaitFor(`!document.body.innerText.match(/t\.sh|val loss|Again with|Download/)`))
 

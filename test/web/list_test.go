@@ -48,7 +48,7 @@ func TestLists(t *testing.T) {
 	d.Run("run", "-d", "second", "--after", "first", "--image", daemon.ImageName, "--", "true")
 	p.do("jobs that wait for others", browser.Open(p.address("jobs")), browser.SeeText("it waits until other has ended"),
 		browser.ClickText("second"), browser.SeeText("(must succeed; waiting)"))
-	d.Run("job", "cancel", "first")
+	d.Run("stop", "first")
 	p.do("a job that never starts", browser.SeeText("second waits for first, which was cancelled"), browser.SeeText("(must succeed; failed)"))
 
 	sweep := daemon.NewInstance("sweep", "demo", 8) // waits for the GPU of "other"
@@ -72,7 +72,7 @@ func TestLists(t *testing.T) {
 	}
 	p.do("a new gang is one row", browser.SeeText("gang of 2 members"), rowsOf("table", "ddp", 1), browser.ClickText("Timeline"),
 		rowsOf(".beside", "ddp", 1), browser.WaitFor(`/ddp\s+(you, )?8 GPUs/.test(document.querySelector(".beside").innerText)`))
-	d.Run("job", "cancel", "ddp")
+	d.Run("stop", "ddp")
 
 	q := newPage(t, d)
 	q.signIn(mary, "instances")
@@ -116,7 +116,7 @@ func TestRefusedForm(t *testing.T) {
 	p.do("an invalid name", browser.Fill(`input[name="name"]`, "My Notebook"),
 		browser.ClickText("Create instance"), browser.SeeText(`"My Notebook" may hold a-z, 0-9 and hyphens only`))
 	p.do("a name in use", browser.Script(`document.querySelector('input[name="name"]').select()`), browser.Type("nb"),
-		browser.ClickText("Create instance"), browser.SeeText(`instance "nb" exists in workspace default`))
+		browser.ClickText("Create instance"), browser.SeeText("have an instance nb already"))
 	p.do("the name after a reload", browser.Open(p.address("create")),
 		browser.WaitFor(`location.search === "" && document.querySelector('input[name="name"]')?.value === "nb"`))
 }

@@ -33,7 +33,7 @@ func TestMoney(t *testing.T) {
 	d := daemon.New(t)
 	d.Up()
 	d.Prepare()
-	d.Run("price", "set", "gpu", "*", "3600") // a dollar a second
+	d.Run("admin", "price", "set", "gpu", "*", "3600") // a dollar a second
 	mary, bob := d.As("mary", model.RoleMember), d.As("bob", model.RoleOwner)
 	if _, err := mary.Instances.Create(t.Context(), daemon.NewInstance("nb", "demo", 1)); err != nil {
 		t.Fatal(err)

@@ -58,7 +58,7 @@ func TestInstanceScreen(t *testing.T) {
 	d := daemon.New(t)
 	d.Up()
 	d.Prepare()
-	d.Run("price", "set", "gpu", daemon.RunJSON[[]struct{ Type string }](d, "gpu", "ls")[0].Type, "36")
+	d.Run("admin", "price", "set", "gpu", daemon.RunJSON[[]struct{ Type string }](d, "admin", "device", "ls")[0].Type, "36")
 	d.Run("workspace", "set", "default", "--spending-limit", "90000")
 	d.CreateTemplate(model.Template{Name: "notebook", Kind: model.KindInteractive, Spec: model.Spec{
 		Image: daemon.ImageName, VolumePath: "/data", StopGrace: new(int64(1)), Ports: []model.Port{{Name: "web", Number: "8080", Protocol: "HTTP"}},

@@ -48,7 +48,7 @@ func TestNotifications(t *testing.T) {
 	d.Kill()
 	d.Wait()
 	d.Up()
-	d.Run("instance", "rm", "other", "--yes")
+	d.Run("rm", "other", "--yes")
 	d.StopInstance("mine")
 	p.do("the missed end", browser.Script(`Object.defineProperty(document, "hidden", { value: true }); window.fetch = realFetch; undefined`),
 		hasShown("job mine is being stopped,job mine was stopped"),

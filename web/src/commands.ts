@@ -23,14 +23,13 @@ export const berth = (verb: string, instance: Instance, rest = "") =>
 export const shellCommand = (...args: string[]) => ["/.berth/helper", "sh", ...args];
 
 /** The commands that depend on a workspace. A test of the command line compares the list with the real commands. */
-const workspaceCommands = "audit cp events exec explain image instance job key ledger logs ls member placement port-forward project ps restart rm run runs secret set share shell ssh ssh-config ssh-key start stop top ui up usage volume workspace".split(" ");
+const workspaceCommands = "admin audit|admin ledger|admin placement|cp|events|exec|explain|get|image|instance|job|key|logs|ls|member|port-forward|project|ps|restart|rm|run|runs|secret|set|share|shell|ssh|ssh-config|ssh-key|start|stop|top|ui|up|usage|volume|wait|workspace";
+const workspaceCommand = new RegExp("(?<=^|[ (`])berth (?=(?:" + workspaceCommands + ")(?![a-z-]))", "g");
 
 /** Adds the workspace of an object to the commands in a message of the server about this object. */
 export function withWorkspace(workspace: string | undefined, message: string | undefined): string {
   const option = workspace && workspaceOption(workspace);
-  return (message ?? "").replace(/(?<=^|[ (`])berth (?=([a-z-]+))/g, (program, word: string) =>
-    option && workspaceCommands.includes(word) ? `berth ${option} ` : program,
-  );
+  return (message ?? "").replace(workspaceCommand, (program) => (option ? `berth ${option} ` : program));
 }
 
 /** Completes the commands in a message of the server about an instance: with its workspace, and with the owner of a colleague's instance. */

@@ -11,6 +11,6 @@ test("the page agrees with package words", () => {
 });
 
 test("only calls of berth are offered for copying", () => {
-  assert.ok(format.isPlainCommand("berth -w lab device repair gpu-1/0 --reboot"));
+  assert.ok(format.isPlainCommand("berth -w lab admin device repair gpu-1/0 --reboot"));
   for (const line of [undefined, "rm -rf /", "berth ps | sh", "berth $(id)", "berth ps\nid"]) assert.ok(!format.isPlainCommand(line), line);
 });

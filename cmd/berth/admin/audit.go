@@ -27,9 +27,9 @@ func AuditCommand(a *cli.App) *cobra.Command {
 user has requested, including denied requests. The records form a hash chain: --verify
 checks the chain, and with --file also the records that history.audit_export has
 written, and finds changed, missing and inserted records.`,
-		Example: `  berth audit --actor anna
-  berth audit --action delete_instance --last 0
-  berth audit --verify --file /var/lib/berth/audit.jsonl`,
+		Example: `  berth admin audit --actor anna
+  berth admin audit --action delete_instance --last 0
+  berth admin audit --verify --file /var/lib/berth/audit.jsonl`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if verify {
 				return verifyAudit(c.Context(), a, cl, file)

@@ -17,7 +17,7 @@ import (
 	"berth/model"
 )
 
-// verifyAudit is berth audit --verify. Audit records form a hash chain, so a changed, missing or inserted record is found.
+// verifyAudit is berth admin audit --verify. Audit records form a hash chain, so a changed, missing or inserted record is found.
 // The chain is checked through the exported file, if there is one, and then through the cluster's records. The two may
 // overlap.
 func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string) error {

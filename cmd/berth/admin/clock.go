@@ -20,7 +20,7 @@ the leader's clock.
 
 No run is ended. Costs already charged to future days stay there, and deletion times
 that were set in the meantime aren't corrected.`,
-		Example: `  berth cluster clock reset`,
+		Example: `  berth admin cluster clock reset`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			r, err := cl.ResetClock(c.Context())
 			if err != nil {

@@ -33,8 +33,8 @@ node and PCI address, such as gpu-1/0000:3b:00.0, or by its UUID. An index can c
 when the host boots.
 
 -o wide also shows the UUIDs, and what to do about a problem.`,
-		Example: `  berth device ls
-  berth device ls --node gpu-1 --state free`,
+		Example: `  berth admin device ls
+  berth admin device ls --node gpu-1 --state free`,
 	}, func(ctx context.Context, cl *client.Client) ([]gpu.Device, error) { return cli.AllDevices(ctx, cl, o) }, deviceView)
 	c.Flags().StringVar(&o.Node, "node", "", "only GPUs of this node")
 	c.Flags().Var(quantity.WordFlag(&o.State, "free", "reserved", "held", "releasing", "stuck", "unavailable"), "state",
@@ -46,7 +46,7 @@ func deviceGetCommand(a *cli.App) *cobra.Command {
 	return cli.GetCommand(a, cobra.Command{
 		Use:     "get GPU",
 		Short:   "Show one GPU",
-		Example: `  berth device get gpu-1/3`,
+		Example: `  berth admin device get gpu-1/3`,
 	}, cli.Devices.Get, deviceView)
 }
 
@@ -58,7 +58,7 @@ func deviceClearCommand(a *cli.App) *cobra.Command {
 		Short: "Use GPUs again after a repair",
 		Long: `Ends the faults that the driver has reported as events, such as an Xid. The command
 repairs nothing. It is needed after you have reset a GPU by hand if the driver is older
-than R555, because such drivers don't report that a GPU works again. After berth device
+than R555, because such drivers don't report that a GPU works again. After berth admin device
 repair, a reboot or a reload of the driver, the command isn't needed. Faults that the
 driver still reports don't end.
 
@@ -67,7 +67,7 @@ NVLinks, a lower power limit, ECC turned off, or a narrower PCIe slot.
 
 The command also forgets a failed test, and accepts a slow GPU as normal. A host with
 automatic tests then tests the GPU before its next run.`,
-		Example: `  berth device clear gpu-1/3`,
+		Example: `  berth admin device clear gpu-1/3`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			for _, ref := range args {
 				d, err := cl.Devices.Do(c.Context(), ref, "clear")
@@ -88,6 +88,6 @@ func deviceForgetCommand(a *cli.App) *cobra.Command {
 		Short:   "Remove GPUs that were taken out of their hosts from the list",
 		Long: `Removes GPUs that the driver of their host doesn't list any more, and ends the warnings
 about them. A GPU that the driver lists or that a run holds can't be removed.`,
-		Example: `  berth device forget GPU-11111111-2222-3333-4444-555555555555`,
+		Example: `  berth admin device forget GPU-11111111-2222-3333-4444-555555555555`,
 	}, cli.Devices, "GPU %s removed")
 }

@@ -37,13 +37,13 @@ func deviceDrainCommand(a *cli.App) *cobra.Command {
 		Long: `Keeps new runs off a GPU and its MIG slices, and stops its runs after the deadline.
 Until then, runs can end by themselves. Stopped runs start again on another GPU if their
 restart policy is on-loss, on-failure or always. The drain stays through reboots until
-its end, or until berth device enable.
+its end, or until berth admin device enable.
 
 A GPU has one drain for each user and --source. If you repeat the command, you change your
 drain; the same --deadline doesn't postpone the stop. All users can read the reason.`,
-		Example: `  berth device drain gpu-1/3 --reason "fan rattles"
-  berth device drain gpu-1/3 --for 2h --now --wait
-  berth device drain gpu-1/3 --until "Mon 9:00" --deadline 8h`,
+		Example: `  berth admin device drain gpu-1/3 --reason "fan rattles"
+  berth admin device drain gpu-1/3 --for 2h --now --wait
+  berth admin device drain gpu-1/3 --until "Mon 9:00" --deadline 8h`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if err := cmp.Or(cli.RejectBoth(c, "now", "deadline"), cli.RejectBoth(c, "for", "until"), f.completeRequest(time.Now())); err != nil {
 				return err
@@ -163,8 +163,8 @@ func deviceEnableCommand(a *cli.App) *cobra.Command {
 		Long: `Ends your drain of a GPU. The drains of other users and programs stay, unless you add
 --all. Faults of the GPU stay too. After the last drain, the node tests the GPU before
 the next run starts there, unless its configuration has [gpu] verify = false.`,
-		Example: `  berth device enable gpu-1/3
-  berth device enable gpu-1/3 --all`,
+		Example: `  berth admin device enable gpu-1/3
+  berth admin device enable gpu-1/3 --all`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			return cli.ForEach(c.Context(), args, func(ref string) error {
 				d, err := cl.Devices.DoWith(c.Context(), ref, "enable", request)
@@ -188,9 +188,9 @@ the next run starts there, unless its configuration has [gpu] verify = false.`,
 // enableAdvice says how the remaining drains of a GPU end.
 func enableAdvice(d *gpu.Device) string {
 	if repaired := d.RepairDrain(); repaired != "" {
-		return "berth device get " + repaired + " shows the repair that keeps runs away"
+		return "berth admin device get " + repaired + " shows the repair that keeps runs away"
 	}
-	advice := "a cluster admin ends the drains of others with berth device enable " + d.Name + " --all"
+	advice := "a cluster admin ends the drains of others with berth admin device enable " + d.Name + " --all"
 	if i := slices.IndexFunc(d.Drains, func(drain gpu.Drain) bool { return drain.Source != "" }); i >= 0 {
 		return fmt.Sprintf("%s needs --source %q to end that drain, and %s", d.Drains[i].By, d.Drains[i].Source, advice)
 	}

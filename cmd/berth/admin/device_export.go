@@ -32,8 +32,8 @@ runs, and has no texts of operators. GPU is NODE/INDEX, a UUID or a serial numbe
 -o csv, each entry is a row. Only for cluster admins.
 
 ` + warrantySteps,
-		Example: `  berth device export gpu-1/3 > report.txt
-  berth device export 1324021012345 -o csv`,
+		Example: `  berth admin device export gpu-1/3 > report.txt
+  berth admin device export 1324021012345 -o csv`,
 		Annotations: map[string]string{cli.OutputsAnnotation: "table json yaml csv"},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			found, err := findCards(c.Context(), cl, args[0])

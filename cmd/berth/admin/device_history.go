@@ -27,7 +27,7 @@ func cardListCommand(a *cli.App) *cobra.Command {
 		Short: "List all cards with serial number and faults, also cards that have left",
 		Long: `Lists each GPU that is or was in a host of the cluster. FAULTS counts all faults in the
 history of a card, and RECENT those of the last 30 days. Only for cluster admins.`,
-		Example: `  berth device cards`,
+		Example: `  berth admin device cards`,
 	}, cardsByPlace, cardView)
 }
 
@@ -96,8 +96,8 @@ so -o json prints a list. Only for cluster admins.
 
 A fault that returns within an hour is one entry, unless the card was repaired or cleared,
 or its host was rebooted. After 3 faults in 30 days, the card should be replaced.`,
-		Example: `  berth device history gpu-1/3
-  berth device history 1324021012345`,
+		Example: `  berth admin device history gpu-1/3
+  berth admin device history 1324021012345`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			found, err := findCards(c.Context(), cl, args[0])
 			if err != nil {

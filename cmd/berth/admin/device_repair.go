@@ -39,13 +39,13 @@ With --reboot, the host is drained and rebooted once if the fault needs a reboot
 the reset doesn't help. --now and --deadline then apply to all runs of the host. A server
 is rebooted only when the other servers have a quorum.
 
-The repair goes on if this command is interrupted, and berth device get shows it. The
+The repair goes on if this command is interrupted, and berth admin device get shows it. The
 exit code is 0 if the GPU is repaired. After a failure, the GPU gets no runs until another
 repair succeeds, or until --cancel.`,
-		Example: `  berth device repair gpu-1/3
-  berth device repair gpu-1/3 --now --stop nvidia-persistenced,nvidia-dcgm
-  berth device repair gpu-1/3 --reboot --deadline 8h --stop all --detach
-  berth device repair gpu-1/3 --cancel`,
+		Example: `  berth admin device repair gpu-1/3
+  berth admin device repair gpu-1/3 --now --stop nvidia-persistenced,nvidia-dcgm
+  berth admin device repair gpu-1/3 --reboot --deadline 8h --stop all --detach
+  berth admin device repair gpu-1/3 --cancel`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if err := f.completeRequest(c); err != nil {
 				return err
@@ -148,7 +148,7 @@ func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Dev
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("interrupted: the repair of %s goes on, and berth device get %[1]s shows it", d.Name)
+			return nil, fmt.Errorf("interrupted: the repair of %s goes on, and berth admin device get %[1]s shows it", d.Name)
 		case <-tick.C:
 		}
 		now, err := cl.Devices.Get(ctx, d.UUID)

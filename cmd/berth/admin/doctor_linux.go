@@ -37,9 +37,9 @@ have to run.
 
 The status of a check is ok, warn (berth works with a restriction) or fail (fix this
 first). The exit code is 1 if a check failed.`,
-		Example: `  sudo berth doctor
-  sudo berth doctor --data-dir /srv/berth --subnet 10.200.0.0/16
-  berth doctor -o json | jq -r '.[] | select(.status == "fail") | .message'`,
+		Example: `  sudo berth admin doctor
+  sudo berth admin doctor --data-dir /srv/berth --subnet 10.200.0.0/16
+  berth admin doctor -o json | jq -r '.[] | select(.status == "fail") | .message'`,
 	}
 	f := c.Flags()
 	f.StringVar(&o.DataDir, "data-dir", "/var/lib/berth", "data_dir in berthd.toml")
@@ -48,7 +48,7 @@ first). The exit code is 1 if a check failed.`,
 	f.StringVar(&o.Bridge, "bridge", "berth0", "network.bridge in berthd.toml")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if a.Addr != "" {
-			return cli.Usagef("berth doctor checks the host on which it runs: run it there, without --addr")
+			return cli.Usagef("berth admin doctor checks the host on which it runs: run it there, without --addr")
 		}
 		var err error
 		o.Subnet, err = netip.ParsePrefix(subnet)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestDoctorOnWorker checks that berth doctor describes the worker on which it runs, and not the server to which
+// TestDoctorOnWorker checks that berth admin doctor describes the worker on which it runs, and not the server to which
 // the worker passes requests with an API key.
 func TestDoctorOnWorker(t *testing.T) {
 	t.Setenv("BERTH_TOKEN", "berth_x_y")

@@ -22,7 +22,7 @@ func imagePullCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "pull REFERENCE",
 		Short: "Pull an image to a node",
-		Long: `Pulls an image from its registry to a node, with the login saved by berth registry
+		Long: `Pulls an image from its registry to a node, with the login saved by berth admin registry
 login. Instances pull their images themselves; pulling beforehand makes the first
 start faster. An interrupted pull continues where it stopped.`,
 		Example: `  berth image pull quay.io/jupyter/minimal-notebook

@@ -85,7 +85,7 @@ func TestVerifyAudit(t *testing.T) {
 	}
 }
 
-// TestLostVolumes checks which volumes the question of berth node remove names.
+// TestLostVolumes checks which volumes the question of berth admin node remove names.
 func TestLostVolumes(t *testing.T) {
 	cl := clientOf(t, map[string]any{"/nodes/full": model.Node{ID: "n1"}, "/nodes/empty": model.Node{ID: "n3"}, "/volumes": page(
 		model.Volume{Name: "lost", Node: "n1", OnDisk: true, SizeMiB: 1},

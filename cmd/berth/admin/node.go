@@ -23,9 +23,9 @@ func nodeListCommand(a *cli.App) *cobra.Command {
 	var selector label.Selector
 	c := cli.ListCommand(a, cobra.Command{
 		Short: "List nodes with status, free and total capacity, labels, and holders of GPUs",
-		Example: `  berth node ls
-  berth node ls -o wide
-  berth node ls --label pool=teaching -o name`,
+		Example: `  berth admin node ls
+  berth admin node ls -o wide
+  berth admin node ls --label pool=teaching -o name`,
 	}, cli.Nodes.All().Only(func(n *model.Node) bool { return selector.Matches(n.Name, n.Labels) }), nodeView)
 	c.Flags().FuncP("label", "l",
 		"only the nodes that match a `selector` in the form of --on, such as pool=teaching; can be repeated", func(more string) (err error) {
@@ -46,7 +46,7 @@ func nodeGetCommand(a *cli.App) *cobra.Command {
 	return cli.GetCommand(a, cobra.Command{
 		Use:   "get NAME",
 		Short: "Show one node with capacity, GPUs, runs, images and versions",
-		Example: `  berth node get gpu-1
-  berth node get gpu-1 -o json`,
+		Example: `  berth admin node get gpu-1
+  berth admin node get gpu-1 -o json`,
 	}, cli.Nodes.Get, nodeView)
 }

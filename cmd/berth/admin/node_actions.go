@@ -55,8 +55,8 @@ Until then, the worker gets only runs that fit on its accepted hardware.
 
 A run brings its secrets to its host, and an intruder on a worker can invent hardware to
 attract runs. So accept only changes that you know of. To accept all changes without
-this command, run berth cluster set --auto-accept always.`,
-		Example: `  berth node accept gpu-2`,
+this command, run berth admin cluster set --auto-accept always.`,
+		Example: `  berth admin node accept gpu-2`,
 	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		n, err := cl.Nodes.Get(ctx, ref)
 		if err != nil {
@@ -97,7 +97,7 @@ restart policy allows that. An instance whose volume is on the node waits, until
 owner goes on from a copy (berth volume restore). A reachable node can't be fenced.
 
 Only fence a host that is really off. Otherwise the same run can execute twice.`,
-		Example: `  berth node fence gpu-2`,
+		Example: `  berth admin node fence gpu-2`,
 	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		n, err := cl.Nodes.Get(ctx, ref)
 		if err != nil {
@@ -121,11 +121,11 @@ func nodeResetKeyCommand(a *cli.App) *cobra.Command {
 		Short: "Let hosts that have lost node.pem join again as the same nodes, with their volumes",
 		Long: `Refuses the present keys of nodes, and lets their hosts join again as the same nodes. Use
 it if a host has lost the file node.pem, or if somebody else may have read it. Then create
-a join token (berth cluster token create) and run berthd join on the host. The host keeps
+a join token (berth admin cluster token create) and run berthd join on the host. The host keeps
 its volumes, and its containers go on.
 
 Until then, any host with a join token and the id of the node could join in its place.`,
-		Example: `  berth node reset-key gpu-2
-  berth cluster token create`,
+		Example: `  berth admin node reset-key gpu-2
+  berth admin cluster token create`,
 	}, plainAction("reset-key"), func(n *model.Node) string { return "node " + n.Name + " can join again with a new key (berthd join)" })
 }

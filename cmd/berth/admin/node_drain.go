@@ -18,8 +18,8 @@ func nodeCordonCommand(a *cli.App) *cobra.Command {
 	return nodeActionCommand(a, cobra.Command{
 		Use:   "cordon",
 		Short: "Exclude nodes from placement; current runs go on",
-		Example: `  berth node cordon gpu-1
-  berth node uncordon gpu-1`,
+		Example: `  berth admin node cordon gpu-1
+  berth admin node uncordon gpu-1`,
 	}, plainAction("cordon"), func(n *model.Node) string { return nodeMessage(n, "is cordoned") })
 }
 
@@ -30,7 +30,7 @@ func nodeUncordonCommand(a *cli.App) *cobra.Command {
 		Long: `Allows placement on nodes again. A fenced node returns by itself after a reboot.
 Uncordon it before a reboot only if you are sure that no container of the earlier runs
 is left.`,
-		Example: `  berth node uncordon gpu-1`,
+		Example: `  berth admin node uncordon gpu-1`,
 	}, plainAction("uncordon"), func(n *model.Node) string { return nodeMessage(n, "takes new runs again") })
 }
 
@@ -68,15 +68,15 @@ func nodeDrainCommand(a *cli.App) *cobra.Command {
 		Short: "Empty nodes for maintenance or removal",
 		Long: `Excludes a node from placement and stops its runs after the deadline. Until then, runs
 can end by themselves. Stopped runs start again on another node if their restart
-policy is on-loss, on-failure or always. berth node get shows beforehand what a drain
-does to each run, and berth node undrain cancels the drain.
+policy is on-loss, on-failure or always. berth admin node get shows beforehand what a drain
+does to each run, and berth admin node undrain cancels the drain.
 
 Volumes stay, unless their instances start on other nodes. --volumes moves all of them,
 also detached ones, and the copies that the node keeps. --wait then also waits for the
 moves, by default without a timeout, and fails if a volume can't move.`,
-		Example: `  berth node drain gpu-1
-  berth node drain gpu-1 --deadline 8h
-  berth node drain gpu-1 --now --volumes --wait`,
+		Example: `  berth admin node drain gpu-1
+  berth admin node drain gpu-1 --deadline 8h
+  berth admin node drain gpu-1 --now --volumes --wait`,
 	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		return drainNode(ctx, a, cl, ref, f)
 	}, func(n *model.Node) string { return nodeMessage(n, "is drained") + leftVolumesText(n) })
@@ -112,10 +112,10 @@ func nodeUndrainCommand(a *cli.App) *cobra.Command {
 	return nodeActionCommand(a, cobra.Command{
 		Use:     "undrain",
 		Short:   "Cancel the drain of nodes",
-		Example: `  berth node undrain gpu-1`,
+		Example: `  berth admin node undrain gpu-1`,
 	}, plainAction("undrain"), func(n *model.Node) string {
 		if n.Cordoned {
-			return "node " + n.Name + " is no longer drained but still cordoned: to change that, run berth node uncordon " + n.Name
+			return "node " + n.Name + " is no longer drained but still cordoned: to change that, run berth admin node uncordon " + n.Name
 		}
 		return nodeMessage(n, "takes new runs again")
 	})

@@ -42,10 +42,10 @@ func nodeOrphansCommand(a *cli.App) *cobra.Command {
 		Short: "List quarantined containers: running, but without a run in this cluster",
 		Long: `Lists running containers that belong to no run of this cluster. Reasons: unknown_run,
 other_cluster, earlier_incarnation (from before a restore), not_ours. They keep
-running, and their GPUs aren't allocated, until you end them (berth node reap) or
-attach them to their instances again (berth node adopt).`,
-		Example: `  berth node orphans
-  berth node reap gpu-1 01980000-0000-7000-800d-000000000007`,
+running, and their GPUs aren't allocated, until you end them (berth admin node reap) or
+attach them to their instances again (berth admin node adopt).`,
+		Example: `  berth admin node orphans
+  berth admin node reap gpu-1 01980000-0000-7000-800d-000000000007`,
 	}, orphansOf(&node), orphanView)
 	c.PreRun = func(_ *cobra.Command, args []string) { node = strings.Join(args, "") }
 	return c
@@ -75,9 +75,9 @@ func nodeReapCommand(a *cli.App) *cobra.Command {
 	return orphanActionCommand(a, cobra.Command{
 		Use:   "reap NODE CONTAINER...",
 		Short: "Stop and remove quarantined containers",
-		Long: `Stops containers that berth node orphans lists, with SIGTERM and their grace time.
+		Long: `Stops containers that berth admin node orphans lists, with SIGTERM and their grace time.
 Their volumes stay. Their GPUs are free when the node has confirmed the end.`,
-		Example: `  berth node reap gpu-1 01980000-0000-7000-800d-000000000007`,
+		Example: `  berth admin node reap gpu-1 01980000-0000-7000-800d-000000000007`,
 	}, "reap", "is being removed")
 }
 
@@ -90,7 +90,7 @@ quarantined. If the snapshot has the container's instance, this command makes th
 container the instance's current run. The container keeps its processes, GPUs and
 data, and counts against limits and budgets from now on. The settings of the instance
 remain those of the snapshot.`,
-		Example: `  berth node adopt gpu-1 01980000-0000-7000-800d-000000000007`,
+		Example: `  berth admin node adopt gpu-1 01980000-0000-7000-800d-000000000007`,
 	}, "adopt", "is the run of its instance again")
 }
 

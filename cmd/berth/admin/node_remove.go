@@ -21,12 +21,12 @@ func nodeRemoveCommand(a *cli.App) *cobra.Command {
 		Long: `Removes a node from the cluster. Drain the node first, or fence it if the host is
 gone. The host can join again as a new node, after berthd clear --move-files.
 
-berth node drain --volumes moves the volumes to other nodes. If instances still have
+berth admin node drain --volumes moves the volumes to other nodes. If instances still have
 volumes on the node, the command needs --lose-volumes, names the volumes, and only their
 copies elsewhere are left. That is only for a host that is gone for good: if only
 berthd or its files are broken, run berthd rejoin on the host, and the volumes stay.`,
-		Example: `  berth node drain gpu-2 --now --volumes --wait
-  berth node remove gpu-2`,
+		Example: `  berth admin node drain gpu-2 --now --volumes --wait
+  berth admin node remove gpu-2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			lost := ""
 			if loseVolumes {

@@ -30,7 +30,7 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 	for time.Now().Before(deadline) {
 		select {
 		case <-ctx.Done():
-			a.PrintNote("the change goes on; to cancel the change, run berth node set %s --role %s", n.Name, n.Role)
+			a.PrintNote("the change goes on; to cancel the change, run berth admin node set %s --role %s", n.Name, n.Role)
 			return nil, ctx.Err()
 		case <-tick:
 		}
@@ -55,7 +55,7 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 		}
 	}
 	return nil, model.Errorf(model.CodeUnavailable,
-		"node %s isn't working as a %s after %s, and the change goes on: see berth cluster status, and the log of berthd on the host",
+		"node %s isn't working as a %s after %s, and the change goes on: see berth admin cluster status, and the log of berthd on the host",
 		n.Name, role, words.Duration(roleTimeout))
 }
 

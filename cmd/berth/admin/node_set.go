@@ -31,12 +31,12 @@ hardware doesn't count as free.
 --role makes a worker a server, or a server a worker, and waits for that. The node keeps
 its volumes. A server gets the keys for all secrets of the cluster.
 
-Current runs go on after each change; berth node drain ends them. An instance whose
+Current runs go on after each change; berth admin node drain ends them. An instance whose
 volume is on a node that it may no longer use moves at its next start.`,
-		Example: `  berth node set gpu-3 gpu-4 --label pool=teaching --label rack=b
-  berth node set gpu-3 --remove-label pool
-  berth node set server-1 --runs off
-  berth node set gpu-4 --role server`,
+		Example: `  berth admin node set gpu-3 gpu-4 --label pool=teaching --label rack=b
+  berth admin node set gpu-3 --remove-label pool
+  berth admin node set server-1 --runs off
+  berth admin node set gpu-4 --role server`,
 	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		if role == "" {
 			return cl.Nodes.DoWith(ctx, ref, "update", change)
@@ -71,7 +71,7 @@ func addNodeSettingFlags(c *cobra.Command, labels *map[string]string, runs *stri
 		for pair := range strings.SplitSeq(text, ",") {
 			key, value, _ := strings.Cut(pair, "=")
 			if value == "" {
-				return fmt.Errorf("%q must be KEY=VALUE, as in pool=teaching; berth node set NODE --remove-label KEY removes a label", pair)
+				return fmt.Errorf("%q must be KEY=VALUE, as in pool=teaching; berth admin node set NODE --remove-label KEY removes a label", pair)
 			}
 			if old, exists := (*labels)[key]; exists && old != value {
 				return fmt.Errorf("a node has one value for %s: choose %s or %s", key, old, value)

@@ -37,9 +37,9 @@ With --with, the command tests no GPUs, but the path that the packets of gangs t
 that node and each of the given nodes, or all other nodes: whether full-size packets get
 through, the round-trip time, and the bandwidth. The test fills the link for 2 seconds in
 each direction. The exit code is 1 if gangs can't use a path.`,
-		Example: `  berth node verify gpu-1
-  berth node verify --load 60s
-  berth node verify gpu-1 --with gpu-2`,
+		Example: `  berth admin node verify gpu-1
+  berth admin node verify --load 60s
+  berth admin node verify gpu-1 --with gpu-2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, nodes []string) (err error) {
 			if c.Flags().Changed("with") {
 				if with == "" || load != 0 {

@@ -13,7 +13,7 @@ import (
 	"berth/model"
 )
 
-// verifyPaths is berth node verify --with. It measures the network paths between the node "with" and the given nodes, or
+// verifyPaths is berth admin node verify --with. It measures the network paths between the node "with" and the given nodes, or
 // all other nodes that answer. The paths are measured one after the other, because they share the link of that node.
 func verifyPaths(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, with string) error {
 	peer, err := cl.Nodes.Get(ctx, with)
@@ -26,7 +26,7 @@ func verifyPaths(ctx context.Context, a *cli.App, cl *client.Client, nodes []str
 		}
 		nodes = slices.DeleteFunc(nodes, func(name string) bool { return name == peer.Name })
 		if len(nodes) == 0 {
-			return fmt.Errorf("a path needs two nodes, and no node other than %s is reachable: berth node ls lists the nodes", peer.Name)
+			return fmt.Errorf("a path needs two nodes, and no node other than %s is reachable: berth admin node ls lists the nodes", peer.Name)
 		}
 	}
 	var directions []model.PathDirection

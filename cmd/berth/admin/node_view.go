@@ -84,7 +84,7 @@ func nodeStatus(w *model.Node) string {
 func waitingHardwareSection(w *model.Node) output.Section {
 	s := output.Section{Label: "Not accepted"}
 	if w.Waiting != nil {
-		s.Text = "new or changed hardware gets no runs until a cluster admin accepts it: berth node accept " + w.Name
+		s.Text = "new or changed hardware gets no runs until a cluster admin accepts it: berth admin node accept " + w.Name
 		s.Rows = output.Map(w.Waiting.Items, func(item string) []string { return []string{item} })
 	}
 	return s

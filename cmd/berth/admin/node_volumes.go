@@ -28,9 +28,9 @@ func leftVolumesText(n *model.Node) string {
 	case len(names) == 0:
 		return ""
 	case n.DrainsVolumes:
-		return "; volumes to move: " + strings.Join(names, ", ") + "; to see the progress: berth node get " + n.Name
+		return "; volumes to move: " + strings.Join(names, ", ") + "; to see the progress: berth admin node get " + n.Name
 	}
-	return "; volumes that stay there: " + strings.Join(names, ", ") + "; to move them: berth node drain " + n.Name + " --volumes"
+	return "; volumes that stay there: " + strings.Join(names, ", ") + "; to move them: berth admin node drain " + n.Name + " --volumes"
 }
 
 func nodeVolumeCells(v model.NodeVolume) []string {
@@ -52,7 +52,7 @@ func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p 
 		p.Show(n.Name + ": " + words.Count(len(n.Volumes), "volume") + " left" + example)
 	})
 	if ctx.Err() != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "node %s still has volumes or copies, which move in the background (berth node get %[1]s)", node.Name)
+		return nil, model.Errorf(model.CodeUnavailable, "node %s still has volumes or copies, which move in the background (berth admin node get %[1]s)", node.Name)
 	} else if err != nil {
 		return nil, err
 	}

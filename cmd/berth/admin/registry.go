@@ -29,7 +29,7 @@ func registryView(*cli.NameResolver) output.View[model.Registry] {
 func registryListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
 		Short:   "List registries with a saved login",
-		Example: `  berth registry ls`,
+		Example: `  berth admin registry ls`,
 	}, cli.Registries.All(), registryView)
 }
 
@@ -44,8 +44,8 @@ state. All nodes use this login for their pulls. The login isn't tested.
 
 The password is read from standard input or from the terminal, not from a flag,
 because other users can see command lines.`,
-		Example: `  berth registry login ghcr.io -u alice --password-stdin <token.txt
-  berth registry login registry.lab:5000 -u alice`,
+		Example: `  berth admin registry login ghcr.io -u alice --password-stdin <token.txt
+  berth admin registry login registry.lab:5000 -u alice`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if user == "" {
@@ -88,7 +88,7 @@ func registryLogoutCommand(a *cli.App) *cobra.Command {
 		Use:     "logout HOST...",
 		Aliases: []string{"rm"},
 		Short:   "Delete registry logins",
-		Example: `  berth registry logout ghcr.io`,
+		Example: `  berth admin registry logout ghcr.io`,
 	}, cli.Registries, "login to %s deleted")
 }
 

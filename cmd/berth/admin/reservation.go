@@ -26,12 +26,12 @@ func ReservationCommand(a *cli.App) *cobra.Command {
 		cli.Reservations.All().Names(func(r *model.Reservation) string { return r.Name }),
 		cli.ListCommand(a, cobra.Command{
 			Short:   "List the reservations that haven't ended, the earliest first",
-			Example: `  berth reservation ls`,
+			Example: `  berth admin reservation ls`,
 		}, byStart, reservationView),
 		cli.GetCommand(a, cobra.Command{
 			Use:     "get NAME",
 			Short:   "Show one reservation, its GPUs, and the runs in its way",
-			Example: `  berth reservation get lab-1`,
+			Example: `  berth admin reservation get lab-1`,
 		}, cli.Reservations.Get, reservationView),
 		reservationSetCommand(a),
 		cli.DeleteCommand(a, cobra.Command{
@@ -39,7 +39,7 @@ func ReservationCommand(a *cli.App) *cobra.Command {
 			Short: "Cancel or end reservations",
 			Long: `Gives the GPUs of reservations back to everybody. The runs of the holder go on. The user of
 a reservation, owners and admins of its workspace, and cluster admins may delete it.`,
-			Example: `  berth reservation rm lab-1`,
+			Example: `  berth admin reservation rm lab-1`,
 		}, cli.Reservations, "reservation %s deleted"))
 }
 

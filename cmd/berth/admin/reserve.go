@@ -18,7 +18,7 @@ import (
 	"berth/model"
 )
 
-// reserveFlags are the flags of berth reserve.
+// reserveFlags are the flags of berth admin reserve.
 type reserveFlags struct {
 	request model.CreateReservationRequest
 	periodFlags
@@ -74,9 +74,9 @@ on after the end.
 Times are in your time zone (TZ): now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00",
 "2026-12-31 9:00", also with UTC or an offset at the end. A weekday or a time of day means
 the next such time; for --until, the next after the start.`,
-		Example: `  berth reserve 8xH100 --from "Thu 9:00" --for 4h --for-user anna
-  berth reserve 12 --from "2027-01-11 14:00" --until 16:00 --for-workspace course --name lab-1
-  berth reserve 2 --from now --for 30m --for-user anna --dry-run`,
+		Example: `  berth admin reserve 8xH100 --from "Thu 9:00" --for 4h --for-user anna
+  berth admin reserve 12 --from "2027-01-11 14:00" --until 16:00 --for-workspace course --name lab-1
+  berth admin reserve 2 --from now --for 30m --for-user anna --dry-run`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if err := cmp.Or(flags.setGPUs(args[0]), cli.RejectBoth(c, "for", "until"), flags.setPeriod(time.Now())); err != nil {
@@ -103,7 +103,7 @@ var gpusPattern = regexp.MustCompile(`^(\d{1,6})(?: ?[xX×*] ?(\S.*))?$`)
 func (f *reserveFlags) setGPUs(text string) (err error) {
 	m := gpusPattern.FindStringSubmatch(text)
 	if m == nil {
-		return cli.Usagef("%q is not a number of GPUs such as 8 or 8xH100; berth reservation ls shows the reservations", text)
+		return cli.Usagef("%q is not a number of GPUs such as 8 or 8xH100; berth admin reservation ls shows the reservations", text)
 	}
 	f.request.GPUType = m[2]
 	f.request.GPUCount, err = strconv.Atoi(m[1])

@@ -21,7 +21,7 @@ func ClusterStatusCommand(a *cli.App) *cobra.Command {
 number of servers are voters. The others are candidates: they have a full copy of the
 state but don't vote. A write is confirmed when a majority of the voters has stored
 it.`,
-		Example: "  berth cluster status\n  berth cluster status -o wide",
+		Example: "  berth admin cluster status\n  berth admin cluster status -o wide",
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			all, err := cl.Servers(c.Context())
 			if err != nil {

@@ -36,8 +36,8 @@ cluster don't connect to a server that was restored on a new disk.
 
 The default file name has the cluster's name and the time. An existing file is
 replaced when the new one is complete. The file - is standard output.`,
-		Example: `  berth cluster snapshot save
-  berth cluster snapshot save /mnt/backup/berth.snapshot`,
+		Example: `  berth admin cluster snapshot save
+  berth admin cluster snapshot save /mnt/backup/berth.snapshot`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			save := func(w io.Writer) error { return cl.SaveSnapshot(c.Context(), w) }
 			file := strings.Join(args, "")
@@ -107,7 +107,7 @@ func snapshotInspectCommand(a *cli.App) *cobra.Command {
 		Short: "Verify a snapshot and show its contents",
 		Long: `Verifies the checksums of a snapshot and shows its contents. This works without a
 daemon. The exit code is 1 if the file is damaged.`,
-		Example: `  berth cluster snapshot inspect /var/lib/berth/snapshots/berth-20260131T000000Z.snapshot`,
+		Example: `  berth admin cluster snapshot inspect /var/lib/berth/snapshots/berth-20260131T000000Z.snapshot`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			f, err := openSnapshot(args[0])
 			if err != nil {

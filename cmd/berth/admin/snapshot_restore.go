@@ -24,13 +24,13 @@ confirmation.
 
 Containers keep running. A container whose run is in the snapshot belongs to this run
 again. All others are quarantined, and their GPUs aren't allocated until you end the
-containers (berth node orphans). The data of volumes isn't changed.
+containers (berth admin node orphans). The data of volumes isn't changed.
 
 An empty cluster accepts any snapshot and takes over the snapshot's identity. Other
 clusters accept only their own snapshots. secret.key must contain the keys that
 decrypt the snapshot's secrets.`,
-		Example: `  berth cluster snapshot restore berth.snapshot --dry-run
-  berth cluster snapshot restore berth.snapshot --yes`,
+		Example: `  berth admin cluster snapshot restore berth.snapshot --dry-run
+  berth admin cluster snapshot restore berth.snapshot --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if dryRun || !a.Yes {
 				plan, err := sendSnapshot(c, cl, args[0], true) // dry run

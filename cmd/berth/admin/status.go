@@ -28,7 +28,7 @@ func StatusCommand(a *cli.App) *cobra.Command {
 		Short: "Show an overview of the cluster: nodes, GPUs, runs, warnings",
 		Long: `Shows the state of the cluster as seen by one server: the leader, the nodes, the GPUs
 by state, the runs by phase, and all known problems with what to do, the worst first.
-Cluster admins also see what berth doctor finds on each host, and the state of the
+Cluster admins also see what berth admin doctor finds on each host, and the state of the
 servers. The command works while the cluster has no leader.
 
 A problem of three or more nodes takes one line, and the table of nodes is left out
@@ -89,7 +89,7 @@ func nodeCountsText(n model.NodeCounts) string {
 	if n.Cordoned > 0 {
 		text += fmt.Sprintf("; %d closed for new runs", n.Cordoned)
 	}
-	return text + "; berth node ls shows them"
+	return text + "; berth admin node ls shows them"
 }
 
 // showWorker shows the status of a worker, which doesn't know the cluster's state.
@@ -152,7 +152,7 @@ func copiesText(s *model.Overview) string {
 	case total == 0:
 		return ""
 	case s.Nodes.Total == 1 && s.Cluster.Bucket == nil:
-		return "none, because copies of volumes need a second host or a bucket (berth cluster set --bucket URL)"
+		return "none, because copies of volumes need a second host or a bucket (berth admin cluster set --bucket URL)"
 	}
 	text := fmt.Sprintf("of %d of %s", total-c.Missing, words.Count(total, "volume"))
 	if c.Changed > 0 {
@@ -175,7 +175,7 @@ func versionsText(nodes []model.Node) string {
 	if len(counts) < 2 {
 		return ""
 	}
-	return countsText(counts, nil) + "; berth node ls -o wide shows which"
+	return countsText(counts, nil) + "; berth admin node ls -o wide shows which"
 }
 
 // sshGatewayText returns "" for a server without an SSH gateway.

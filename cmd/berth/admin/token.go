@@ -56,7 +56,7 @@ func tokenListCommand(a *cli.App) *cobra.Command {
 		Short: "List join tokens, and the hosts that have joined with them",
 		Long: `Lists join tokens, also expired and revoked ones, and the hosts that have joined with each
 token. The address of a host is the one that the server saw during the join.`,
-		Example: `  berth cluster token ls`,
+		Example: `  berth admin cluster token ls`,
 	}, cli.Tokens.All(), tokenView)
 }
 
@@ -65,7 +65,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		Use:     "revoke ID...",
 		Aliases: []string{"rm", "delete"},
 		Short:   "Revoke join tokens; nodes that have joined stay",
-		Example: `  berth cluster token revoke 01980000-0000-7000-8000-00000000000b`,
+		Example: `  berth admin cluster token revoke 01980000-0000-7000-8000-00000000000b`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			for i, text := range args {
 				// The argument may be a whole token: berth-ROLE-ID-SECRET-…. Send only its id, or the audit log would
@@ -95,10 +95,10 @@ survives the loss of one.
 The token is secret and shown only once: whoever has it can add a host, and a server can
 read all secrets of the cluster. Don't put it into the arguments of a command, which all
 users of a host can read: berthd join reads it from standard input.`,
-		Example: `  berth cluster token create
-  berth cluster token create --role server --uses 2 --runs off
-  berth cluster token create --uses 20 --label pool=teaching
-  berth cluster token create | ssh root@gpu-2 berthd join gpu-1:7181`,
+		Example: `  berth admin cluster token create
+  berth admin cluster token create --role server --uses 2 --runs off
+  berth admin cluster token create --uses 20 --label pool=teaching
+  berth admin cluster token create | ssh root@gpu-2 berthd join gpu-1:7181`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			token.TTLSeconds, token.NoRuns = int64(lasts.Seconds()), runs == "off"
 			made, err := cl.CreateJoinToken(c.Context(), token)
@@ -129,7 +129,7 @@ func printJoinLines(a *cli.App, made *model.IssuedJoinToken) {
 	if made.Role == model.NodeWorker {
 		a.PrintLine("Then run berth status here: it shows the command that accepts the hardware of the worker.")
 	}
-	a.PrintLine("berth cluster token ls shows which hosts have joined with the token, and from where.")
+	a.PrintLine("berth admin cluster token ls shows which hosts have joined with the token, and from where.")
 }
 
 var tokenIDs = cli.Tokens.All().Only(func(j *model.JoinToken) bool { return j.Status(time.Now()) == "valid" }).

@@ -72,10 +72,27 @@ func helpOrUnknown(c *cobra.Command, args []string) error {
 		hint = "use " + usual
 	} else if usual := formerCommands[c.Name()+" "+args[0]]; usual != "" {
 		hint = "use " + usual
+	} else if other := findElsewhere(c, args[0]); other != nil {
+		hint = "use " + other.CommandPath()
 	} else if near := c.SuggestionsFor(args[0]); len(near) > 0 {
 		hint = "did you mean " + strings.Join(near, " or ") + "?"
 	}
 	return Usagef("%s has no command %q: %s", c.CommandPath(), args[0], hint)
+}
+
+// findElsewhere returns the command with a name that c lacks, if berth or berth admin has it.
+func findElsewhere(c *cobra.Command, name string) *cobra.Command {
+	for _, path := range [][]string{{name}, {"admin", name}} {
+		if other, rest, _ := c.Root().Find(path); len(rest) == 0 && other.IsAvailableCommand() && (!c.HasParent() || isAboutWork(c)) {
+			return other
+		}
+	}
+	return nil
+}
+
+// isAboutWork reports whether the commands without a noun, such as berth stop, apply to the objects of a group.
+func isAboutWork(group *cobra.Command) bool {
+	return group.Name() == "instance" || group.Name() == "job"
 }
 
 // Must panics with an error that only a bug in this program can cause.

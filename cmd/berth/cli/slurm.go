@@ -13,7 +13,7 @@ import (
 // SlurmCommands maps Slurm's commands to the commands of berth with the same purpose.
 var SlurmCommands = map[string]string{
 	"sacct": "berth job ls", "salloc": "berth up NAME --image IMAGE", "sattach": "berth logs -f NAME", "sbatch": "berth run -d NAME --upload . -- bash SCRIPT",
-	"sbcast": "berth cp FILE NAME:", "scancel": "berth job cancel NAME", "scontrol": "berth job get NAME", "sinfo": "berth node ls",
+	"sbcast": "berth cp FILE NAME:", "scancel": "berth stop NAME", "scontrol": "berth get NAME", "sinfo": "berth admin node ls",
 	"sprio": "berth explain NAME", "squeue": "berth ps", "sreport": "berth usage", "srun": "berth run --image IMAGE -- COMMAND",
 	"sshare": "berth usage --fair", "sstat": "berth top --instances",
 }
@@ -47,7 +47,7 @@ var SlurmOptions = []SlurmOption{
 	{"--exclusive", "GPUs are exclusive already: ask for all cores of a host with --cpus 64 to have the host alone"},
 	{"--nodelist -w --exclude -x", "use --on gpu-1,gpu-2 to choose hosts, and --on node!=gpu-3 to exclude a host"},
 	{"--begin -b", "a job can't wait for a time, only for another job with --after JOB"},
-	{"--reservation", "no flag is needed: your jobs use your reservation by themselves, and berth reservation ls shows it"},
+	{"--reservation", "no flag is needed: your jobs use your reservation by themselves, and berth admin reservation ls shows it"},
 	{"--tmp", "use --storage 200GiB"},
 	{"--wrap", "put the command after two hyphens: berth run NAME -- COMMAND"},
 	{"--test-only", "use --dry-run"},

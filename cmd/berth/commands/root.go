@@ -15,15 +15,6 @@ import (
 	"berth/model"
 )
 
-// The groups of commands in berth --help.
-const (
-	groupDaily   = "daily"
-	groupWork    = "work"
-	groupInside  = "inside"
-	groupCluster = "cluster"
-	groupOther   = "other"
-)
-
 // NewRoot returns the command berth with all its subcommands.
 func NewRoot(a *cli.App, version string) *cobra.Command {
 	root := &cobra.Command{
@@ -39,50 +30,41 @@ default of --workspace, and BERTH_TOKEN replaces the API key of the login.
 
 Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 4 permission denied, 5 conflict or limit reached, 6 berthd or the cluster is unavailable.`,
-		Example: `  berth status
-  berth image import demo.tar
-  berth up demo --template demo --gpus 1
-  berth exec demo
-  berth instance ls`,
 	}
 	a.AddConnectionFlags(root)
-	root.AddGroup(
-		&cobra.Group{ID: groupDaily, Title: "Every day:"},
-		&cobra.Group{ID: groupWork, Title: "Workloads and workspaces:"},
-		&cobra.Group{ID: groupInside, Title: "Inside an instance:"},
-		&cobra.Group{ID: groupCluster, Title: "Cluster and costs:"},
-		&cobra.Group{ID: groupOther, Title: "Other:"})
-	root.SetHelpCommandGroupID(groupOther)
-	addToGroup(root, groupDaily, workload.VerbCommands(a)...)
-	addToGroup(root, groupDaily, admin.TopCommand(a), cli.UICommand(a))
-	addToGroup(root, groupWork, workload.InstanceCommand(a), workload.JobCommand(a),
-		workload.RunsCommand(a), workload.TemplateCommand(a), admin.ImageCommand(a),
-		workload.VolumeCommand(a), workload.ShareCommand(a), tenancy.WorkspaceCommand(a), tenancy.ProjectCommand(a),
-		tenancy.MemberCommand(a), tenancy.UserCommand(a), tenancy.SecretCommand(a), tenancy.SSHKeyCommand(a))
-	addToGroup(root, groupWork, tenancy.NotifyCommand(a))
-	addToGroup(root, groupInside, workload.ExecCommand(a), workload.LogsCommand(a),
-		workload.PortForwardCommand(a), workload.CopyCommand(a), workload.ListFilesCommand(a))
-	addToGroup(root, groupCluster, admin.StatusCommand(a), admin.NodeCommand(a), admin.DeviceCommand(a),
-		workload.PlacementCommand(a), clusterCommand(a), tenancy.PriceCommand(a), tenancy.UsageCommand(a), tenancy.LedgerCommand(a),
-		admin.RegistryCommand(a), tenancy.KeyCommand(a), admin.AuditCommand(a), admin.EventsCommand(a), admin.DoctorCommand(a))
-	addToGroup(root, groupCluster, admin.ReserveCommand(a), admin.ReservationCommand(a))
-	addToGroup(root, groupOther, cli.LoginCommand(a), cli.ContextCommand(a),
-		tenancy.WhoamiCommand(a), versionCommand(a, version), completionCommand(), manCommand())
+	everyDay, inside := workload.VerbCommands(a)
+	sections := []section{
+		{"Every day", append(everyDay, admin.TopCommand(a), cli.UICommand(a))},
+		{"Work", workload.ManagingCommands(a)},
+		{"Inside", inside},
+		{"Data", []*cobra.Command{admin.ImageCommand(a), workload.TemplateCommand(a), workload.VolumeCommand(a),
+			workload.ShareCommand(a), tenancy.SecretCommand(a)}},
+		{"Team", []*cobra.Command{admin.StatusCommand(a), tenancy.UsageCommand(a), admin.EventsCommand(a),
+			tenancy.WorkspaceCommand(a), tenancy.MemberCommand(a), tenancy.ProjectCommand(a)}},
+		{"You", []*cobra.Command{cli.LoginCommand(a), tenancy.WhoamiCommand(a), cli.ContextCommand(a), tenancy.KeyCommand(a),
+			tenancy.SSHKeyCommand(a), tenancy.NotifyCommand(a), completionCommand(), versionCommand(a, version)}},
+		{"Operators", []*cobra.Command{adminCommand(a), manCommand()}},
+	}
+	for _, s := range sections {
+		root.AddCommand(s.commands...)
+	}
+	root.AddCommand(&cobra.Command{Use: "basics", Short: "How the cluster is found, and the exit codes", Long: root.Long})
+	setHelp(root, sections)
 	// When a message suggests a command, berth adds the flags that select the daemon and the workspace. Commands with
 	// ScopeHost get neither, and commands with ScopeCluster get only the flags for the daemon.
-	cli.SetScope(root, cli.ScopeHost, "login", "context", "doctor", "completion")
-	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "node", "device", "cluster",
-		"price", "registry", "reserve", "reservation", "template", "user", "whoami", "version",
+	cli.SetScope(root, cli.ScopeHost, "login", "context", "admin doctor", "completion", "basics")
+	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "admin", "template", "whoami", "version",
 		"workspace ls", "workspace create", "workspace set", "workspace kill-switch", "key ls", "key rotate", "key revoke", "notify")
+	cli.SetScope(root, cli.ScopeWorkspace, "admin audit", "admin ledger", "admin placement")
 	a.AddDefaults(root, workload.FlagCompletions(a))
 	return root
 }
 
-func addToGroup(root *cobra.Command, id string, commands ...*cobra.Command) {
-	for _, c := range commands {
-		c.GroupID = id
-		root.AddCommand(c)
-	}
+func adminCommand(a *cli.App) *cobra.Command {
+	return a.Group("admin", "Operate the cluster: hosts, GPUs, prices, reservations, users", nil, nil,
+		admin.NodeCommand(a), admin.DeviceCommand(a), clusterCommand(a), admin.DoctorCommand(a), workload.PlacementCommand(a),
+		admin.ReserveCommand(a), admin.ReservationCommand(a), tenancy.PriceCommand(a), tenancy.LedgerCommand(a),
+		admin.RegistryCommand(a), tenancy.UserCommand(a), admin.AuditCommand(a))
 }
 
 func clusterCommand(a *cli.App) *cobra.Command {

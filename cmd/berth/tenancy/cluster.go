@@ -20,7 +20,7 @@ func ClusterGetCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "get",
 		Short:   "Show the cluster's settings, its limits and the defaults of new workspaces",
-		Example: `  berth cluster get -o json`,
+		Example: `  berth admin cluster get -o json`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			cluster, err := cl.Cluster(c.Context())
 			if err != nil {
@@ -38,7 +38,7 @@ func clusterDetail(c *model.Cluster) []output.Section {
 	}
 	version := strconv.FormatUint(c.Version, 10)
 	if c.HoldsVersion {
-		version += ", held until berth cluster set --hold-version=false"
+		version += ", held until berth admin cluster set --hold-version=false"
 	}
 	sections := []output.Section{{Label: "Name", Text: c.Name}, {Label: "ID", Text: c.ID},
 		{Label: "Cluster version", Text: version}, {Label: "Kill switch", Text: killSwitch},
@@ -70,11 +70,11 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 The limits apply to all workspaces together. The defaults apply to workspaces created
 later. Their owners can't raise or remove a default limit, unless --default-ceiling-…
 is higher, or a cluster admin changes the workspace.`,
-		Example: `  berth cluster set --daily-budget 500 --max-concurrent-runs 40
-  berth cluster set --default-plan pro --default-daily-budget 50
-  berth cluster set --server-addresses berth.lab.example
-  berth cluster set --bucket https://s3.lab.example/berth --copy-interval 6h
-  berth cluster set --hold-version`,
+		Example: `  berth admin cluster set --daily-budget 500 --max-concurrent-runs 40
+  berth admin cluster set --default-plan pro --default-daily-budget 50
+  berth admin cluster set --server-addresses berth.lab.example
+  berth admin cluster set --bucket https://s3.lab.example/berth --copy-interval 6h
+  berth admin cluster set --hold-version`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if c.Flags().Changed("hold-version") {
 				change.HoldsVersion = &holdsVersion
@@ -100,7 +100,7 @@ is higher, or a cluster admin changes the workspace.`,
 	addLimitFlags(f, "", "all workspaces together: ", &change.LimitTable, func(l *model.Limit) bool { return l.IsForCluster })
 	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation", "who may create workspaces: admin (cluster admins) or anyone")
 	f.Var(quantity.TextFlag(&change.AutoAccept, "joining", "always", "never"), "auto-accept",
-		"which hardware of workers gets runs without berth node accept: never (as in a new cluster), joining (what a worker has at its join) or always")
+		"which hardware of workers gets runs without berth admin node accept: never (as in a new cluster), joining (what a worker has at its join) or always")
 	addCopyFlags(f, &change)
 	f.BoolVar(&requiresLogin, "require-login", false,
 		"forbid public pages and published ports, also for SSH; --require-login=false allows them again")

@@ -21,8 +21,8 @@ func workspaceKillSwitchCommand(a *cli.App) *cobra.Command {
 }
 
 func ClusterKillSwitchCommand(a *cli.App) *cobra.Command {
-	return killSwitchCommand(a, "cluster", "the cluster, in all workspaces", `  berth cluster kill-switch on --yes
-  berth cluster kill-switch off`)
+	return killSwitchCommand(a, "cluster", "the cluster, in all workspaces", `  berth admin cluster kill-switch on --yes
+  berth admin cluster kill-switch off`)
 }
 
 // killSwitchCommand makes the command for the scope "workspace" or "cluster". scopeText names the scope in the help.

@@ -34,8 +34,8 @@ cluster admins get all workspaces, other users their default workspace. Amounts 
 millionths of a USD. Rows that aren't final belong to running runs and still grow. The
 total is printed at the end, on standard error if the rows go to standard output.
 --file replaces the file only after a complete export.`,
-		Example: `  berth ledger export --since 2026-01-01 --until 2026-01-31 -o csv --file january.csv
-  berth ledger export --workspace vision | jq .amount_micro_usd`,
+		Example: `  berth admin ledger export --since 2026-01-01 --until 2026-01-31 -o csv --file january.csv
+  berth admin ledger export --workspace vision | jq .amount_micro_usd`,
 		Annotations: map[string]string{cli.OutputsAnnotation: "json csv"},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			e := &ledgerExporter{csv: a.Format == "csv", headers: !a.NoHeaders, progress: output.NewProgress(a.Stderr)}

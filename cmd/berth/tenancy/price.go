@@ -45,7 +45,7 @@ func priceListCommand(a *cli.App) *cobra.Command {
 longest matching GPU type applies; * matches all types. A price with a node applies
 only to this node. A resource without a price is free, but a GPU without a price can't
 be started in a workspace with a budget or spending limit.`,
-		Example: `  berth price ls`,
+		Example: `  berth admin price ls`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			book, err := readPriceBook(c.Context(), a, cl)
 			if err != nil {
@@ -65,7 +65,7 @@ func readPriceBook(ctx context.Context, a *cli.App, cl *client.Client) (*model.P
 	for _, gpuType := range book.Unpriced {
 		a.PrintNote(
 			"WARNING: GPU type %s has no price, so workspaces with a budget or spending limit can't use it: "+
-				"set one with berth price set gpu %s AMOUNT",
+				"set one with berth admin price set gpu %s AMOUNT",
 			gpuType, model.ShellWord(gpuType))
 	}
 	return book, nil
@@ -113,11 +113,11 @@ applies to runs that are placed later; current runs keep their rate. A GPU type 
 written as people write it: a100, 'A100 80GB', 'RTX 4090', rtx4090 or 4090. '*' matches
 all types. The longest match applies, and the price of a node overrides the general
 price.`,
-		Example: `  berth price set gpu a100 2.50
-  berth price set gpu 'RTX 4090' 0.40
-  berth price set gpu '*' 1
-  berth price set cpu 0.01
-  berth price set memory 0.002 --node gpu-1`,
+		Example: `  berth admin price set gpu a100 2.50
+  berth admin price set gpu 'RTX 4090' 0.40
+  berth admin price set gpu '*' 1
+  berth admin price set cpu 0.01
+  berth admin price set memory 0.002 --node gpu-1`,
 		Args:              cli.Args("gpu|cpu|memory", "AMOUNT", "[AMOUNT]"),
 		ValidArgsFunction: completeResource(a),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -166,8 +166,8 @@ func priceRemoveCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rm gpu TYPE|cpu|memory",
 		Short: "Remove a price",
-		Example: `  berth price rm gpu a100
-  berth price rm memory --node gpu-1`,
+		Example: `  berth admin price rm gpu a100
+  berth admin price rm memory --node gpu-1`,
 		Args:              cli.Args("gpu|cpu|memory", "[TYPE]"),
 		ValidArgsFunction: completeResource(a),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

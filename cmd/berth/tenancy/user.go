@@ -31,8 +31,8 @@ none of this.
 
 Also block the person at your identity provider, and take the person out of the group berth
 on the hosts.`,
-		Example: `  berth user rm anna
-  berth user rm olga --keep-issued`,
+		Example: `  berth admin user rm anna
+  berth admin user rm olga --keep-issued`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			question := "End the access and the runs of %s, and the keys that they have issued for others (--keep-issued spares these)?"
 			if keepIssued {
@@ -76,7 +76,7 @@ func membershipText(m model.Member) string {
 func userListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
 		Short: "List users with their workspaces and the number of their API keys",
-		Example: `  berth user ls
-  berth user ls -o json`,
+		Example: `  berth admin user ls
+  berth admin user ls -o json`,
 	}, cli.Users.All(), userView)
 }

@@ -95,9 +95,9 @@ func arrayPriceText(i *model.Instance) string {
 		return ""
 	case p == nil && i.Resources.GPUCount > 0:
 		return "its resources have no price, and a GPU without a price starts no member under a budget: " +
-			"berth price ls shows the prices, and berth set " + i.Name + " --budget none removes the budget"
+			"berth admin price ls shows the prices, and berth set " + i.Name + " --budget none removes the budget"
 	case p == nil:
-		return "its resources have no price, so the budget can't end it: berth price ls shows the prices"
+		return "its resources have no price, so the budget can't end it: berth admin price ls shows the prices"
 	}
 	text := fmt.Sprintf("%s at up to %s/h each: ", members, words.Money(p.MemberRate))
 	if p.MaxCost > 0 {

@@ -134,8 +134,8 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	if command := n.fromFile.command; command != nil {
 		add(grantOfTask, shellLine(command))
 	}
-	if n.upload.isFromFile() {
-		dir, err := filepath.Rel(n.file.folder.Path, n.upload.dir)
+	if n.uploadsWhatFileNames() {
+		dir, err := filepath.Rel(n.file.folder.Path, n.fromFile.upload.dir)
 		add(grantOfFiles, cmp.Or(dir, fmt.Sprint(err)))
 	}
 	add("targets of links into", n.upload.followedByFile...)
@@ -210,7 +210,13 @@ func (n *createFlags) choicesOfProgram() (choices []string) {
 func (n *createFlags) givesTypedValuables() bool {
 	typed := &n.typed
 	return len(typed.Secrets)+len(typed.Shares)+len(typed.After)+len(n.env.ofHost)+len(n.env.files) > 0 || typed.Volume != "" ||
-		n.upload.dir != "" && !n.upload.isFromFile()
+		n.upload.dir != "" && !n.uploadsWhatFileNames()
+}
+
+// uploadsWhatFileNames reports whether the directory of the upload is that of berth.yaml. The command line may repeat it, as
+// the command for a new upload does.
+func (n *createFlags) uploadsWhatFileNames() bool {
+	return n.upload.dir != "" && n.upload.dir == n.fromFile.upload.dir
 }
 
 func without(names, excluded []string) []string {

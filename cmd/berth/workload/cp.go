@@ -23,7 +23,7 @@ import (
 	"berth/runtime/archive"
 )
 
-func CopyCommand(a *cli.App) *cobra.Command {
+func copyCommand(a *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cp SOURCE... DESTINATION",
 		Short: "Copy files to, from and between instances",

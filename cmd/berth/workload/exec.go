@@ -26,7 +26,7 @@ func (e *execFlags) addUserFlag(c *cobra.Command) {
 	c.Flags().StringVarP(&e.user, "user", "u", "", "USER or USER:GROUP, each a name in the container or a number (default: the user of the image)")
 }
 
-func ExecCommand(a *cli.App) *cobra.Command {
+func execCommand(a *cli.App) *cobra.Command {
 	e := &execFlags{}
 	c := &cobra.Command{
 		Use:   "exec [-i] [-t] INSTANCE [--] [COMMAND [ARGUMENT...]]",

@@ -21,7 +21,7 @@ import (
 	"berth/model"
 )
 
-func PortForwardCommand(a *cli.App) *cobra.Command {
+func portForwardCommand(a *cli.App) *cobra.Command {
 	var address string
 	c := &cobra.Command{
 		Use:   "port-forward INSTANCE [LOCAL:]PORT...",

@@ -31,7 +31,7 @@ func printGangLines(a *cli.App, gang *model.Instance) {
 	if members := gang.GangMembers; gang.IsGang() && a.IsForPeople() {
 		a.PrintLine("  a gang of %d members, %s to %s, which start and end together", len(members), members[0].Name, members[len(members)-1].Name)
 		a.PrintLine("  output of all members: berth logs -f %s", gang.Name)
-		a.PrintLine("  hosts and costs: berth job get %s", gang.Name)
+		a.PrintLine("  hosts and costs: berth get %s", gang.Name)
 	}
 }
 
@@ -41,7 +41,7 @@ func gangText(i *model.Instance) string {
 	case i.Group == "":
 		return ""
 	case !i.IsGang():
-		return fmt.Sprintf("member %d of %d (from 0), which start and end together: berth job get %s", i.Rank, i.Size, i.JobName())
+		return fmt.Sprintf("member %d of %d (from 0), which start and end together: berth get %s", i.Rank, i.Size, i.JobName())
 	case len(i.GangMembers) < i.Size:
 		return fmt.Sprintf("%d of %d members are left, so the gang can't start again", len(i.GangMembers), i.Size)
 	}

@@ -8,22 +8,18 @@ import (
 	"berth/cmd/berth/cli"
 )
 
-func InstanceCommand(a *cli.App) *cobra.Command {
-	return a.Group("instance", "Manage instances: list, inspect, hand over", []string{"instances", "inst", "i"}, nil,
-		instanceListCommand(a), instanceGetCommand(a),
-		instanceStartCommand(a), instanceStopCommand(a), instanceRestartCommand(a),
-		instanceRemoveCommand(a), instanceSetCommand(a), instanceGiveCommand(a), instanceExtendCommand(a),
-		instanceKeepCommand(a), instanceAskCommand(a), instanceWaitCommand(a), instanceExplainCommand(a),
-		instanceAccessCommand(a), ExecCommand(a), LogsCommand(a), PortForwardCommand(a), CopyCommand(a))
+func instanceCommand(a *cli.App) *cobra.Command {
+	return a.Group("instance", "Show the addresses of an instance, keep it longer, or hand it over", []string{"instances"}, nil,
+		instanceAccessCommand(a), instanceGiveCommand(a), instanceExtendCommand(a), instanceKeepCommand(a), instanceAskCommand(a))
 }
 
 func instanceGetCommand(a *cli.App) *cobra.Command {
 	return cli.GetCommand(a, cobra.Command{
 		Use:   "get NAME",
-		Short: "Show one instance with its latest run and its addresses",
-		Long: `Shows all details of an instance: status, reason and message, the requested resources,
-the latest run with its node and GPUs, and the addresses.`,
-		Example: `  berth instance get demo
-  berth instance get demo -o yaml`,
+		Short: "Show an instance or a job with its latest run",
+		Long: `Shows all details of an instance or a job: status, reason and message, the requested
+resources, the latest run with its node and GPUs, the addresses, and the cost.`,
+		Example: `  berth get demo
+  berth get train -o json | jq .latest_run.exit_code`,
 	}, cli.Instances.Get, new(listFlags).instanceView)
 }

@@ -70,10 +70,10 @@ func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cob
 func instanceStopCommand(a *cli.App) *cobra.Command {
 	return instanceActionCommand(a, cobra.Command{
 		Use:   "stop NAME...",
-		Short: "Stop instances and keep their volumes",
+		Short: "Stop instances and keep their volumes, or cancel jobs",
 		Long: `Stops instances: their processes get SIGTERM and, after the template's grace period,
-SIGKILL. Volumes are kept for the next start.`,
-		Example: `  berth instance stop demo --wait`,
+SIGKILL. Volumes are kept for the next start. A job leaves the queue and isn't retried.`,
+		Example: `  berth stop demo --wait`,
 	}, instanceAction{apply: (*client.Client).StopInstance, targetPhase: "stopped", confirmVerb: "Stop"})
 }
 
@@ -83,7 +83,7 @@ func instanceRestartCommand(a *cli.App) *cobra.Command {
 		Short: "Restart instances",
 		Long: `Stops instances, and starts a new run of each when its container has ended. The new run
 keeps the host and the GPUs, unless it needs more GPUs or doesn't fit there.`,
-		Example: `  berth instance restart demo --wait`,
+		Example: `  berth restart demo --wait`,
 	}, instanceAction{apply: (*client.Client).RestartInstance, targetPhase: "running", confirmVerb: "Restart"})
 }
 

@@ -21,7 +21,7 @@ what each node lacks, and shows the position in the queue, the expected start, w
 the way, and what would make the instance start sooner. For a gang on its hosts, the
 command shows which network the members use. For a run with idle GPUs, the command says
 what keeps the run from being stopped. It also shows what will stop a run.`,
-		Example: `  berth instance explain demo`,
+		Example: `  berth explain demo`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			e, err := cl.ExplainInstance(c.Context(), args[0])
 			if err != nil {

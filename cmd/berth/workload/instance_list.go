@@ -45,22 +45,6 @@ func (l *listFlags) fetch(ctx context.Context, cl *client.Client) ([]model.Insta
 	return cli.ListAll(ctx, cl.Instances, o)
 }
 
-func instanceListCommand(a *cli.App) *cobra.Command {
-	var l listFlags
-	c := cli.ListCommand(a, cobra.Command{
-		Short: "List instances",
-		Long: `Lists the instances and jobs of a workspace, oldest first. With --watch the command
-keeps running and prints each instance that changes.`,
-		Example: `  berth instance ls
-  berth instance ls --mine
-  berth instance ls --status FAILED -o wide
-  berth instance ls --watch --timeout 1m
-  berth instance ls -o json | jq '.[].name'`,
-	}, l.withMetrics(l.fetch), l.instanceView)
-	l.addFlags(c, "PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED")
-	return c
-}
-
 func jobListCommand(a *cli.App) *cobra.Command {
 	l := listFlags{ListOptions: client.ListOptions{Kind: string(model.KindJob)}}
 	c := cli.ListCommand(a, cobra.Command{

@@ -15,13 +15,13 @@ import (
 func instanceRemoveCommand(a *cli.App) *cobra.Command {
 	return instanceActionCommand(a, cobra.Command{
 		Use:   "rm NAME...",
-		Short: "Delete instances",
+		Short: "Delete instances or jobs",
 		Long: `Deletes instances and their containers. Volumes are kept or deleted by their storage
 policy; the command says until when, and how to use them again. The files of an array
 are deleted at once, whatever its storage policy. On a terminal the command asks before
 it deletes a running instance or an array.`,
-		Example: `  berth instance rm demo
-  berth instance rm demo --yes --wait`,
+		Example: `  berth rm demo
+  berth rm demo --yes --wait`,
 	}, instanceAction{apply: deleteInstance(a), targetPhase: "deleted", confirmVerb: "Delete"})
 }
 

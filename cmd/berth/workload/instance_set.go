@@ -37,17 +37,17 @@ volume, so this node must have the new resources.
 The image, the command, the ports and the shares can't be changed: berth up --recreate
 replaces the instance and keeps the files. berth instance extend changes the time of the
 deletion.`,
-		Example: `  berth instance set nb --gpus 2 --memory 32GiB --idle-timeout 2h
-  berth instance set train --max-duration 12h
-  berth instance set sweep --max-parallel 4
-  berth instance set nb --page members --name paper --visitors bob,carl`,
+		Example: `  berth set nb --gpus 2 --memory 32GiB --idle-timeout 2h
+  berth set train --max-duration 12h
+  berth set sweep --max-parallel 4
+  berth set nb --page members --name paper --visitors bob,carl`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			change, err := flags.request(a)
 			if err != nil {
 				return err
 			}
 			if reflect.ValueOf(*change).IsZero() {
-				return cli.Usagef("nothing to change: berth instance set --help lists the flags")
+				return cli.Usagef("nothing to change: berth set --help lists the flags")
 			}
 			inst, err := cl.Instances.Update(c.Context(), args[0], change, 0)
 			if err != nil {

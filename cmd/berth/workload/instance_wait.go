@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -14,34 +15,58 @@ import (
 	"berth/model"
 )
 
-func instanceWaitCommand(a *cli.App) *cobra.Command {
-	phase := "running"
-	var timeout time.Duration
+func waitCommand(a *cli.App) *cobra.Command {
+	var phase string
+	var w jobWaitFlags
 	c := &cobra.Command{
 		Use:   "wait NAME",
-		Short: "Wait until an instance is running, stopped or deleted",
-		Long: `Waits until an instance is running, stopped or deleted, and shows the progress on
-standard error. The exit code is 5 if the instance can't reach this state, for example
-because it has failed, and 6 after the timeout.`,
-		Example: `  berth instance wait demo
-  berth instance wait demo --for stopped --timeout 30s`,
+		Short: "Wait until a job has ended, or until an instance runs",
+		Long: `Waits until a job has ended, including its retries. The exit code is then the same as that
+of berth run. A gang has ended when all members have, and its exit code is that of the
+member that has ended the gang.
+
+For an instance, and with --for, the command waits for a state. The exit code is 5 if the
+instance can't reach this state, for example because it has failed, and 6 after the timeout.`,
+		Example: `  berth wait train --logs --timeout 1h
+  berth wait nb --for stopped`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			inst, err := waitForInstance(c.Context(), a, cl, args[0], phase, timeout)
-			switch {
-			case err != nil:
-				return err
-			case inst == nil:
-				a.PrintLine("%s deleted", args[0])
-				return nil
-			case phase == "deleted":
-				return a.PrintResult(inst, inst.Name, "%s deleted", inst.Name)
+			if phase == "" {
+				inst, err := cl.Instances.Get(c.Context(), args[0])
+				if err != nil {
+					return err
+				}
+				if inst.Kind == model.KindJob {
+					return waitForJob(c.Context(), a, cl, inst, w)
+				}
 			}
-			return printState(c.Context(), a, cl, inst)
+			if w.logs {
+				return cli.Usagef("--logs shows the output of a job until its end: use berth logs -f %s", args[0])
+			}
+			if !c.Flags().Changed("timeout") {
+				w.timeout = defaultWait
+			}
+			return waitForState(c.Context(), a, cl, args[0], cmp.Or(phase, "running"), w.timeout)
 		}),
 	}
 	c.Flags().Var(quantity.WordFlag(&phase, "running", "stopped", "deleted"), "for", "state to wait for: running, stopped, deleted")
-	c.Flags().DurationVar(&timeout, "timeout", defaultWait, "timeout")
+	c.Flags().DurationVar(&w.timeout, "timeout", 0, "how long to wait (default: 5 minutes for a state, no end for a job)")
+	c.Flags().BoolVarP(&w.logs, "logs", "f", false, "show the job's output")
 	return c
+}
+
+// waitForState waits until an instance reaches a phase, and prints the result.
+func waitForState(ctx context.Context, a *cli.App, cl *client.Client, ref, phase string, timeout time.Duration) error {
+	inst, err := waitForInstance(ctx, a, cl, ref, phase, timeout)
+	switch {
+	case err != nil:
+		return err
+	case inst == nil:
+		a.PrintLine("%s deleted", ref)
+		return nil
+	case phase == "deleted":
+		return a.PrintResult(inst, inst.Name, "%s deleted", inst.Name)
+	}
+	return printState(ctx, a, cl, inst)
 }
 
 // waitFlags are the flags of commands that can wait for an instance.

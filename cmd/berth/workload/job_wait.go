@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
@@ -23,29 +21,6 @@ type jobWaitFlags struct {
 	timeout time.Duration
 }
 
-func jobWaitCommand(a *cli.App) *cobra.Command {
-	var w jobWaitFlags
-	c := &cobra.Command{
-		Use:   "wait NAME",
-		Short: "Wait until a job has ended, and exit with its exit code",
-		Long: `Waits until a job has ended, including its retries, and shows the progress on standard
-error. The exit code is the same as that of berth run. A gang has ended when
-all members have, and its exit code is that of the member that has ended the gang.`,
-		Example: `  berth job wait train
-  berth job wait train --logs --timeout 1h`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			j, err := findJob(c.Context(), cl, args[0])
-			if err != nil {
-				return err
-			}
-			return waitForJob(c.Context(), a, cl, j, w)
-		}),
-	}
-	c.Flags().DurationVar(&w.timeout, "timeout", 0, "how long to wait (0: without end)")
-	c.Flags().BoolVarP(&w.logs, "logs", "f", false, "show the job's output")
-	return c
-}
-
 // maxJobWait stands for no timeout: only the context ends the wait.
 const maxJobWait = 10 * 365 * 24 * time.Hour
 
@@ -55,7 +30,7 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	if w.logs && job.JobArray != nil {
 		return cli.Usagef("--logs can't show all members of an array: name one member (berth job ls --array %s shows the members)", job.Name)
 	}
-	again := "berth job wait " + job.Name
+	again := "berth wait " + job.Name
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	out := newJobOutput(a, cl, job)
@@ -130,7 +105,7 @@ func jobExitError(j *model.Instance) error {
 	case isArrayMember && (r == nil || j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped):
 		return model.Errorf(model.CodeConflict, "%s", stateText(j))
 	case r == nil:
-		return model.Errorf(model.CodeConflict, "job %s was never started: start it with berth instance start %s", j.Name, j.Name)
+		return model.Errorf(model.CodeConflict, "job %s was never started: start it with berth start %s", j.Name, j.Name)
 	}
 	text := "job " + stateText(j)
 	switch {

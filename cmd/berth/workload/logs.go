@@ -11,12 +11,12 @@ import (
 	"berth/cmd/berth/quantity"
 )
 
-func LogsCommand(a *cli.App) *cobra.Command {
+func logsCommand(a *cli.App) *cobra.Command {
 	var o client.LogOptions
 	var tail int
 	c := &cobra.Command{
 		Use:   "logs INSTANCE",
-		Short: "Show the output of an instance",
+		Short: "Show the output of an instance or a job",
 		Long: `Shows the output of an instance's latest run, of the run before (--previous), or of the
 run given by --run. The output of an ended run is available as long as its node keeps
 it. -f follows the output until the run ends.

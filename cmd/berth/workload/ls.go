@@ -10,7 +10,7 @@ import (
 	"berth/model/listing"
 )
 
-func ListFilesCommand(a *cli.App) *cobra.Command {
+func listFilesCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls INSTANCE:PATH",
 		Short: "List the files of an instance",

@@ -18,7 +18,7 @@ import (
 	"berth/model"
 )
 
-func RunsCommand(a *cli.App) *cobra.Command {
+func runsCommand(a *cli.App) *cobra.Command {
 	return a.Group("runs", "Show earlier and current runs of instances", nil, runIDs, runListCommand(a), runGetCommand(a))
 }
 

@@ -166,7 +166,7 @@ func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) 
 	return inst.Volume
 }
 
-// keepVolumeSize raises the storage of the request to the size of an instance's volume, which berth instance set may have
+// keepVolumeSize raises the storage of the request to the size of an instance's volume, which berth set may have
 // enlarged. changes are the differences between the instance and the request; the result has the differences that remain.
 func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Client, volume string, changes []model.Change) ([]model.Change, error) {
 	at := slices.IndexFunc(changes, func(c model.Change) bool { return c.Flag == "storage" })

@@ -11,24 +11,18 @@ import (
 	"berth/model/process"
 )
 
-// VerbCommands returns the everyday commands that need no noun, such as berth ps and berth stop. Many are shorter names
-// for commands of berth instance.
-func VerbCommands(a *cli.App) []*cobra.Command {
-	return []*cobra.Command{
-		runCommand(a), psCommand(a), queueCommand(a), shellCommand(a), sshCommand(a), sshConfigCommand(a), sshProxyCommand(a), upCommand(a),
-		instanceStartCommand(a),
-		shortCommand(instanceStopCommand(a), "berth stop demo --wait"),
-		shortCommand(instanceRestartCommand(a), "berth restart demo"),
-		shortCommand(instanceSetCommand(a), "berth set nb --gpus 2 --memory 32GiB --idle-timeout 2h"),
-		shortCommand(instanceRemoveCommand(a), "berth rm demo"),
-		shortCommand(instanceExplainCommand(a), "berth explain demo"),
-	}
+// VerbCommands returns the commands that people use every day, and the commands that act inside of an instance.
+func VerbCommands(a *cli.App) (everyDay, inside []*cobra.Command) {
+	return []*cobra.Command{upCommand(a), runCommand(a), psCommand(a), logsCommand(a), shellCommand(a),
+			instanceStopCommand(a), instanceStartCommand(a), instanceRemoveCommand(a), queueCommand(a)},
+		[]*cobra.Command{execCommand(a), copyCommand(a), listFilesCommand(a), portForwardCommand(a),
+			sshCommand(a), sshConfigCommand(a), sshProxyCommand(a)}
 }
 
-// shortCommand replaces the examples of a command of berth instance, which contain the long name.
-func shortCommand(c *cobra.Command, example string) *cobra.Command {
-	c.Example = "  " + example
-	return c
+// ManagingCommands returns the other commands for instances and jobs.
+func ManagingCommands(a *cli.App) []*cobra.Command {
+	return []*cobra.Command{instanceGetCommand(a), instanceExplainCommand(a), instanceSetCommand(a), instanceRestartCommand(a),
+		waitCommand(a), instanceCommand(a), jobCommand(a), runsCommand(a)}
 }
 
 func psCommand(a *cli.App) *cobra.Command {
@@ -46,11 +40,14 @@ func psCommand(a *cli.App) *cobra.Command {
 		Short: "List instances and jobs that run, wait or need attention",
 		Long: `Lists the instances and jobs of a workspace that run or wait, and failed instances.
 The table has the newest 100 of the waiting jobs; --status PENDING and -o json have all.
--a also lists stopped instances and ended jobs, as berth instance ls does.`,
+-a also lists stopped instances and ended jobs. With --watch the command keeps running
+and prints each instance that changes.`,
 		Example: `  berth ps
-  berth ps -a --mine`,
-	}, fetch, l.instanceView)
-	l.addFlags(c, "PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED")
+  berth ps -a --mine
+  berth ps --status FAILED -o wide
+  berth ps -a -o json | jq '.[].name'`,
+	}, l.withMetrics(fetch), l.instanceView)
+	l.addFlags(c, "PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED")
 	c.Flags().BoolVarP(&all, "all", "a", false, "also stopped instances and ended jobs")
 	return c
 }

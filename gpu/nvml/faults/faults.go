@@ -50,8 +50,8 @@ func withIndex(text string, index int) string {
 
 // The commands that repair and test a GPU.
 const (
-	repairCommand = "`berth device repair " + gpu.NodePlaceholder + "/INDEX`"
-	rebootCommand = "`berth device repair " + gpu.NodePlaceholder + "/INDEX --reboot`"
+	repairCommand = "`berth admin device repair " + gpu.NodePlaceholder + "/INDEX`"
+	rebootCommand = "`berth admin device repair " + gpu.NodePlaceholder + "/INDEX --reboot`"
 )
 
 // Advice for operators.

@@ -15,10 +15,10 @@ func TestJudgeEvent(t *testing.T) {
 		say      string
 		severity gpu.Severity
 	}{
-		{gpu.Event{Kind: gpu.EventDoubleBitECC}, "ecc_double_bit", "berth device repair NODE/3", gpu.Broken},
+		{gpu.Event{Kind: gpu.EventDoubleBitECC}, "ecc_double_bit", "berth admin device repair NODE/3", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventSingleBitECC}, "", "", ""},
 		{gpu.Event{UUID: "GPU-7", Kind: gpu.EventError, Code: 48}, "xid_48",
-			"a double-bit memory error (Xid 48): reset the GPU with berth device repair NODE/3", gpu.Broken},
+			"a double-bit memory error (Xid 48): reset the GPU with berth admin device repair NODE/3", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventError, Code: 63}, "", "", ""},
 		{gpu.Event{Kind: gpu.EventError, Code: 64}, "xid_64", "replace the GPU", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventError, Code: 74}, "xid_74", "nvidia-smi nvlink", gpu.Worn},
@@ -99,10 +99,10 @@ func TestFaultsOfReadings(t *testing.T) {
 		{"row pending", map[gpu.Quantity]float64{gpu.RemapPending: 1}, "row_remap_pending", "convenient", gpu.Worn},
 		{"row pending, nothing recommended", map[gpu.Quantity]float64{gpu.RemapPending: 1, gpu.RecoveryAction: 0}, "row_remap_pending", "convenient", gpu.Worn},
 		{"nothing recommended", map[gpu.Quantity]float64{gpu.RecoveryAction: 0}, "", "", ""},
-		{"reset", map[gpu.Quantity]float64{gpu.RecoveryAction: 1}, "recovery_action", "berth device repair NODE/3", gpu.Broken},
+		{"reset", map[gpu.Quantity]float64{gpu.RecoveryAction: 1}, "recovery_action", "berth admin device repair NODE/3", gpu.Broken},
 		{"reboot", map[gpu.Quantity]float64{gpu.RecoveryAction: 2}, "recovery_action", "reboot the host", gpu.Broken},
 		{"drain of peers", map[gpu.Quantity]float64{gpu.RecoveryAction: 3}, "recovery_action", "NVLink", gpu.Worn},
-		{"drain and reset", map[gpu.Quantity]float64{gpu.RecoveryAction: 4}, "recovery_action", "berth device repair NODE/3", gpu.Broken},
+		{"drain and reset", map[gpu.Quantity]float64{gpu.RecoveryAction: 4}, "recovery_action", "berth admin device repair NODE/3", gpu.Broken},
 		{"a new action", map[gpu.Quantity]float64{gpu.RecoveryAction: 42}, "recovery_action", "action 42", gpu.Broken},
 	} {
 		fault := OfReading(test.values, 3)

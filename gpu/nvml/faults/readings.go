@@ -163,7 +163,7 @@ func noticesOf(v values, index int) (notices []gpu.Notice) {
 	add(v[gpu.ECCUncorrected] > 0, gpu.ReasonMemoryErrors, "the memory has had uncorrected errors since the driver was loaded", adviceResetLater.text)
 	add(v[gpu.RetiredPagesUncorrected] > maxUncorrectedPages || v[gpu.RemappedRowsUncorrected] >= maxUncorrectedRows, gpu.ReasonMemoryWear,
 		"much memory was taken out of use after uncorrected errors", "ask the vendor for a field diagnostic")
-	// The advice doesn't name berth device repair: that command reboots only for a fault, and this is a notice.
+	// The advice doesn't name berth admin device repair: that command reboots only for a fault, and this is a notice.
 	add(v[gpu.RepairPending] == 1, "spare_pending", "a faulty memory channel or compute unit waits for its spare",
 		"at a convenient time, drain and reboot the host")
 	return notices

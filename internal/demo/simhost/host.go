@@ -125,7 +125,7 @@ func (h *Host) BreakGPU(ctx context.Context, index int) error {
 	uuid := h.inventory.Devices[index].UUID
 	return h.report(ctx, &model.Report{Health: []model.DeviceHealth{{Device: uuid, Health: gpu.Unhealthy, Reason: gpu.ReasonDoubleBitECC, Severity: gpu.Broken,
 		CanClear: true, Text: message.New("memory errors").
-				Advise("reset the GPU with `berth device repair %s/%d`; after a repair by other means: `berth device clear %s`",
+				Advise("reset the GPU with `berth admin device repair %s/%d`; after a repair by other means: `berth admin device clear %s`",
 				gpu.NodePlaceholder, index, uuid)}}})
 }
 

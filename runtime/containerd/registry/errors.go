@@ -85,7 +85,7 @@ func newMissingError(message string) *runtime.PullError {
 // explainDenial describes a refused access. Registries give the same answer for an image that doesn't
 // exist and for a private image. message is as for newMissingError.
 func (e *endpoint) explainDenial(message string) *runtime.PullError {
-	login := "berth registry login " + e.registry + " -u USER"
+	login := "berth admin registry login " + e.registry + " -u USER"
 	if e.password != "" {
 		return &runtime.PullError{Kind: runtime.ErrDenied, Reason: "has no such image, or refuses it to the saved login" + message,
 			Advice: "check the name, or save another login (" + login + ")"}
@@ -108,7 +108,7 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 		return newMissingError(message)
 	case status.StatusCode == http.StatusTooManyRequests:
 		return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "allows no more pulls for now (rate limit)",
-			Advice: "try again later, or save a login, which has a higher limit (berth registry login " + e.registry + " -u USER)"}
+			Advice: "try again later, or save a login, which has a higher limit (berth admin registry login " + e.registry + " -u USER)"}
 	}
 	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: fmt.Sprintf("answers %.50s%s", status.Status, message), Advice: "try again later"}
 }
@@ -125,7 +125,7 @@ func (e *endpoint) explainConnection(err error) *runtime.PullError {
 		reason, advice = "its name can't be resolved", "check the network and the DNS of the node, or "+adviceImport
 	case hasType[*net.DNSError](err), errors.Is(err, errForbidden):
 		reason, advice = "its name has no public address", "check the name and the node's DNS. A registry in a private network needs a login "+
-			"(berth registry login HOST -u USER), or a [[registry]] with its host and port in the daemon's configuration"
+			"(berth admin registry login HOST -u USER), or a [[registry]] with its host and port in the daemon's configuration"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		reason, advice = "nothing listens there", "check the port, and that the registry runs"
 	case hasType[x509.UnknownAuthorityError](err):

@@ -67,7 +67,7 @@ func joinServers(ctx context.Context, s *show) error {
 		return err
 	}
 	say("all three servers vote and accept runs, %s after the first token", since(began))
-	return at(ctx, first, "cluster", "status")
+	return at(ctx, first, "admin", "cluster", "status")
 }
 
 func since(t time.Time) time.Duration { return time.Since(t).Round(10 * time.Millisecond) }
@@ -118,7 +118,7 @@ func joinWorker(ctx context.Context, s *show) error {
 	if s.stays, err = pid(ctx, s, "stays"); err != nil {
 		return err
 	}
-	return errors.Join(at(ctx, first, "node", "ls"), at(ctx, first, "instance", "ls"))
+	return errors.Join(at(ctx, first, "admin", "node", "ls"), at(ctx, first, "ps", "-a"))
 }
 
 func create(ctx context.Context, h *hosts.Host, name string, args ...string) error {
@@ -184,7 +184,7 @@ func killLeader(ctx context.Context, s *show) error {
 		return err
 	}
 	say("the leader %s is dead; the next write took %s, including the election", leader.Name, since(killed))
-	if err := at(ctx, other, "cluster", "status"); err != nil {
+	if err := at(ctx, other, "admin", "cluster", "status"); err != nil {
 		return err
 	}
 	if err := leader.Start(); err != nil {
@@ -202,7 +202,7 @@ func killLeader(ctx context.Context, s *show) error {
 
 func cutWorker(ctx context.Context, s *show) error {
 	first := s.rack.Hosts[0]
-	if err := at(ctx, first, "instance", "rm", "box-1", "--yes", "--wait"); err != nil { // frees resources for a replacement
+	if err := at(ctx, first, "rm", "box-1", "--yes", "--wait"); err != nil { // frees resources for a replacement
 		return err
 	}
 	old, err := latest(ctx, first.Client(), "moves")
@@ -238,7 +238,7 @@ func cutWorker(ctx context.Context, s *show) error {
 		return fmt.Errorf("the worker should run one container, it has %v", now)
 	}
 	say("the instance stays has no --failover-after, so its run continues although no server can reach the worker")
-	return errors.Join(at(ctx, first, "node", "ls"), at(ctx, first, "instance", "ls"))
+	return errors.Join(at(ctx, first, "admin", "node", "ls"), at(ctx, first, "ps", "-a"))
 }
 
 func heal(ctx context.Context, s *show) error {
@@ -255,12 +255,12 @@ func heal(ctx context.Context, s *show) error {
 		return fmt.Errorf("the process of the instance stays was %d and is now %d", s.stays, now)
 	}
 	say("the instance stays has the same process as before (PID %d)", now)
-	return at(ctx, s.rack.Hosts[0], "instance", "ls")
+	return at(ctx, s.rack.Hosts[0], "ps", "-a")
 }
 
 func drain(ctx context.Context, s *show) error {
 	first, began := s.rack.Hosts[0], time.Now()
-	if err := at(ctx, first, "node", "drain", s.worker.Name, "--now", "--wait"); err != nil {
+	if err := at(ctx, first, "admin", "node", "drain", s.worker.Name, "--now", "--wait"); err != nil {
 		return err
 	}
 	if left := s.worker.Containers(); len(left) > 0 {
@@ -270,5 +270,5 @@ func drain(ctx context.Context, s *show) error {
 		return err
 	}
 	say("the worker is empty, and the instance stays runs on another host after %s", since(began))
-	return errors.Join(at(ctx, first, "node", "ls"), at(ctx, first, "instance", "ls"))
+	return errors.Join(at(ctx, first, "admin", "node", "ls"), at(ctx, first, "ps", "-a"))
 }

@@ -34,12 +34,12 @@ func (s *script) runWithInput(stdin, line string, more ...string) (out string) {
 
 // fillCluster creates the objects that belong to no workspace.
 func (s *script) fillCluster() {
-	s.run("cluster set --name lab --daily-budget 500 --max-concurrent-runs 40")
-	s.run("price set gpu a100 2.50")
-	s.run("price set cpu 0.01")
+	s.run("admin cluster set --name lab --daily-budget 500 --max-concurrent-runs 40")
+	s.run("admin price set gpu a100 2.50")
+	s.run("admin price set cpu 0.01")
 	s.runWithInput(releases.Template, "template create -f -")
 	s.run("key create monitoring --metrics --ttl 30d")
-	s.run("cluster token create --uses 3")
+	s.run("admin cluster token create --uses 3")
 	s.runWithInput("https://hooks.example.org/berth", "notify add --name operators --on gpus")
 }
 
@@ -53,8 +53,8 @@ func (s *script) fillWorkspace(name string) {
 	s.run("key create deploy-" + name + " --service --allowed-ips 192.0.2.7" + in)
 	s.run("project create thesis --description chapters" + in)
 	s.runWithInput("shared", "secret set S3_KEY --shared"+in)
-	s.runWithInput("password", "registry login registry.example.org -u robot --password-stdin"+in)
-	s.run("reserve 1 --from", time.Now().AddDate(0, 0, 300).Format("2006-01-02 09:00"), "--for", "4h", "--for-workspace", name, "--name", "course-"+name, "--yes")
+	s.runWithInput("password", "admin registry login registry.example.org -u robot --password-stdin"+in)
+	s.run("admin reserve 1 --from", time.Now().AddDate(0, 0, 300).Format("2006-01-02 09:00"), "--for", "4h", "--for-workspace", name, "--name", "course-"+name, "--yes")
 
 	s.client.Key = s.run("key create " + name + " --user " + releases.User + in)
 	s.runWithInput(releases.SecretValue, "secret set "+releases.SecretName+in)
@@ -64,7 +64,7 @@ func (s *script) fillWorkspace(name string) {
 	s.run("run -d train --gpus 1"+job+" -- sh -c", `echo trained; echo '{"loss": 0.25}' >$BERTH_RESULTS/metrics.json`)
 	s.run("run -d broken --gpus 0 --after train" + job + " -- exit 3")
 	s.run("run -d sweep --gpus 0 --array 0-1 --budget 5" + job + " -- echo member {index}")
-	s.run("instance rm old --yes --wait" + in)
+	s.run("rm old --yes --wait" + in)
 	s.do(func() error {
 		return hosts.Eventually(s.ctx, func(ctx context.Context) error {
 			_, err := s.client.Run(ctx, "", "exec"+in+" "+releases.Instance+" -- sh -c", "echo "+releases.VolumeText+" >"+releases.VolumeFile)
@@ -93,18 +93,18 @@ func waitUntilIdle(ctx context.Context, h *hosts.Host) error {
 
 // questions returns the commands whose answers are kept.
 func questions() []releases.Answer {
-	all := []releases.Answer{{Command: "audit -n 0 -o json", Grows: true}, {Command: "cluster token ls -o json", NotRestored: true}}
+	all := []releases.Answer{{Command: "admin audit -n 0 -o json", Grows: true}, {Command: "admin cluster token ls -o json", NotRestored: true}}
 	for _, command := range []string{
-		"cluster get", "template get box", "workspace ls", "user ls", "key ls", "price ls", "notify ls", "reservation ls",
-		"instance ls -A", "job ls -A", "runs ls -A", "ledger export --since 2020-01-01", "usage --by workspace,user --since 2020-01-01",
+		"admin cluster get", "template get box", "workspace ls", "admin user ls", "key ls", "admin price ls", "notify ls", "admin reservation ls",
+		"ps -a -A", "job ls -A", "runs ls -A", "admin ledger export --since 2020-01-01", "usage --by workspace,user --since 2020-01-01",
 	} {
 		all = append(all, releases.Answer{Command: command + " -o json"})
 	}
 	for _, w := range releases.Workspaces {
-		for _, command := range []string{"member ls", "project ls", "secret ls", "registry ls", "volume ls", "job ls --array sweep"} {
+		for _, command := range []string{"member ls", "project ls", "secret ls", "admin registry ls", "volume ls", "job ls --array sweep"} {
 			all = append(all, releases.Answer{Command: command + " -o json -w " + w})
 		}
-		for _, command := range []string{"job logs train", "job metrics train -o json"} {
+		for _, command := range []string{"logs train", "job metrics train -o json"} {
 			all = append(all, releases.Answer{Command: command + " -w " + w, NotRestored: true})
 		}
 	}

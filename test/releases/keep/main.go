@@ -101,7 +101,7 @@ func record(ctx context.Context, r *releases.Release, c releases.Client, dir str
 	s.fillWorkspace(releases.Workspaces[1])
 	r.APIKey = s.run("key create laptop --all --user " + releases.User)
 	s.do(func() error { return waitUntilIdle(ctx, h) })
-	s.run("cluster snapshot save", filepath.Join(dir, releases.SnapshotFile))
+	s.run("admin cluster snapshot save", filepath.Join(dir, releases.SnapshotFile))
 	if s.err != nil {
 		return fmt.Errorf("%w\nlog of berthd:\n%s", s.err, h.Log())
 	}

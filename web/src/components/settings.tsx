@@ -84,7 +84,7 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
           </Field>
         ))}
         <footer>
-          <Command text={berth("instance set", instance, flags.join(" ") || "--help")} />
+          <Command text={berth("set", instance, flags.join(" ") || "--help")} />
           <Action kind="primary" disabled={flags.length === 0} run={save}>
             Save
           </Action>

@@ -36,7 +36,7 @@ const tabs: Tab[] = [
     name: "audit",
     title: "Audit log",
     view: Audit,
-    command: () => "berth audit",
+    command: () => "berth admin audit",
     isHidden: () => !openWorkspaces().some(({ role }) => role !== "member"),
   },
 ];

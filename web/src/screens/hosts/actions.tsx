@@ -36,7 +36,7 @@ function Fence({ node: { id, name } }: { node: Node }) {
     <Confirm
       text="Fence…"
       title={`Fence ${name}?`}
-      command={`berth node fence ${quote(name)}`}
+      command={`berth admin node fence ${quote(name)}`}
       run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/fence", { params: { path: { id } } }))}
     >
       Fence a host only if it is really switched off: the cluster can't tell a host that is off from a broken network. The runs of the host
@@ -51,7 +51,7 @@ function Remove({ node: { id, name } }: { node: Node }) {
     navigate("hosts");
   };
   return (
-    <Confirm text="Remove…" title={`Remove ${name}?`} command={`berth node remove ${quote(name)}`} run={remove}>
+    <Confirm text="Remove…" title={`Remove ${name}?`} command={`berth admin node remove ${quote(name)}`} run={remove}>
       The host leaves the cluster for good. It can join again as a new host (berthd clear --move-files on the host, then berthd join).
     </Confirm>
   );

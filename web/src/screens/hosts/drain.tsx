@@ -49,7 +49,7 @@ export function Drain({ node, onClose }: { node: Node; onClose: () => void }) {
           <Empty>Nothing runs on this host, so that the drain stops no run.</Empty>
         )}
         <footer>
-          <Command text={`berth node drain ${quote(node.name)} ${deadlineFlag(seconds.value)}`} />
+          <Command text={`berth admin node drain ${quote(node.name)} ${deadlineFlag(seconds.value)}`} />
           <Action kind="danger" run={drain}>
             Drain {node.name}
           </Action>

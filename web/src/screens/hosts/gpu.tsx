@@ -33,7 +33,7 @@ export function GpuDetails({ device, index, refresh }: { device: Device; index: 
       <CancelRepair device={device} />
       {mayManageCluster() && !device.parent && <GpuDrainActions device={device} refresh={refresh} />}
       {device.can_clear && mayManageCluster() && (
-        <Confirm text="Clear the fault…" title="Clear the fault?" command={`berth device clear ${uuid}`} run={clear}>
+        <Confirm text="Clear the fault…" title="Clear the fault?" command={`berth admin device clear ${uuid}`} run={clear}>
           New runs can use the GPU again. Clear the fault after a reset or a repair, if the driver hasn't reported by itself that the GPU
           works.
         </Confirm>

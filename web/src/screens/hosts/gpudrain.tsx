@@ -26,7 +26,7 @@ export function GpuDrainActions({ device, refresh }: Props) {
         Drain this GPU…
       </button>
       {owners.length > 0 && (
-        <Confirm text="Enable…" title={`Enable ${device.name}?`} command={`berth device enable ${quote(device.name)} --all`} run={enable}>
+        <Confirm text="Enable…" title={`Enable ${device.name}?`} command={`berth admin device enable ${quote(device.name)} --all`} run={enable}>
           This ends each drain by {listOf(owners)}. New runs can use the GPU again, unless it has a fault or fails the host's test.
         </Confirm>
       )}
@@ -69,7 +69,7 @@ function DrainDialog({ device, refresh, onClose }: Props & { onClose: () => void
           </select>
         </Field>
         <footer>
-          <Command text={`berth device drain ${quote(device.name)} ${flags.filter(Boolean).join(" ")}`} />
+          <Command text={`berth admin device drain ${quote(device.name)} ${flags.filter(Boolean).join(" ")}`} />
           <Action kind="danger" run={drain}>
             Drain {device.name}
           </Action>

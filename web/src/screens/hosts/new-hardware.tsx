@@ -13,7 +13,7 @@ export function WaitingHardware({ node: { id, name, waiting_hardware: waiting } 
       key={waiting.index}
       text="Accept…"
       title={`Accept the hardware of ${name}?`}
-      command={`berth node accept ${quote(name)}`}
+      command={`berth admin node accept ${quote(name)}`}
       run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/accept", { params: { path: { id } }, body: { index: waiting.index } }))}
     >
       Accept only changes that you know of. A run brings its secrets to its host, and an intruder on a host can invent hardware to attract

@@ -108,7 +108,7 @@ function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps)
       {runs.length > 0 && <Deadline seconds={seconds} mayWait />}
       {runs.length > 0 && <Affected runs={runs} deadline={now.value + seconds.value * 1000} />}
       <footer>
-        <Command text={["berth device repair", quote(device.name ?? device.uuid), ...flags].filter(Boolean).join(" ")} />
+        <Command text={["berth admin device repair", quote(device.name ?? device.uuid), ...flags].filter(Boolean).join(" ")} />
         <Action kind="danger" run={repair}>
           Repair {device.name}
         </Action>
@@ -124,7 +124,7 @@ export function CancelRepair({ device }: { device: Device }) {
     <Confirm
       text="Cancel the repair…"
       title="Cancel the repair?"
-      command={`berth device repair ${quote(device.name ?? device.uuid)} --cancel`}
+      command={`berth admin device repair ${quote(device.name ?? device.uuid)} --cancel`}
       run={() => bodyOf(api.POST("/berth/v1/devices/{uuid}/cancel-repair", paramsOf(device)))}
     >
       New runs can use the GPU again, unless it still has a fault.

@@ -4,7 +4,7 @@ import type { LedgerEntry } from "../../model";
 /** An entry with the times of the member "unused" beside the others. */
 type Row = LedgerEntry & { idle_ms?: number; broken_ms?: number };
 
-/** The columns of "berth ledger export -o csv". */
+/** The columns of "berth admin ledger export -o csv". */
 export const columns = [
   "run",
   "instance",

@@ -76,7 +76,7 @@ function KillSwitchDialog({ workspace, name, refresh, onClose }: SwitchProps & {
           <input value={typed} autocomplete="off" spellcheck={false} onInput={(event) => (typed.value = event.currentTarget.value)} />
         </Field>
         <footer>
-          <CopyLine text={workspace ? `berth workspace kill-switch on ${quote(name)}` : "berth cluster kill-switch on"} />
+          <CopyLine text={workspace ? `berth workspace kill-switch on ${quote(name)}` : "berth admin cluster kill-switch on"} />
           <Action kind="danger" disabled={typed.value.trim() !== name} run={stop}>
             Stop everything
           </Action>

@@ -89,7 +89,7 @@ export function ClusterLimits({ cluster, onClose, onSaved }: LimitsProps & { clu
   };
   return (
     <Dialog title="Limits of the cluster" onClose={onClose}>
-      <Form limits={clusterLimits} values={cluster.limits} command="berth cluster set" save={save} onClose={onClose} />
+      <Form limits={clusterLimits} values={cluster.limits} command="berth admin cluster set" save={save} onClose={onClose} />
     </Dialog>
   );
 }

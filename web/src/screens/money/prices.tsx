@@ -133,7 +133,7 @@ function PriceDialog({ price, onClose, refresh }: PriceDialogProps) {
         </Field>
         <footer>
           <CopyLine
-            text={`berth price set ${what} ${quote(amount.value.trim() || "2.50")}${price.node ? ` --node ${quote(price.node)}` : ""}`}
+            text={`berth admin price set ${what} ${quote(amount.value.trim() || "2.50")}${price.node ? ` --node ${quote(price.node)}` : ""}`}
           />
           {!isNew && (
             <Action kind="danger" run={remove}>
