@@ -129,7 +129,7 @@ func launchersEndGangs(_, v View, _ Command) error {
 	return nil
 }
 
-// gangNamesKept: the name of a gang stands for no other instance or gang.
+// gangNamesKept: the name of a gang stands for no other instance or gang of its owner.
 func gangNamesKept(_, v View, _ Command) error {
 	for i := range instances.Scan(v.txn, "gang") {
 		if i.Desired == model.DesiredDeleted {
@@ -137,7 +137,8 @@ func gangNamesKept(_, v View, _ Command) error {
 		}
 		for other := range v.Instances(i.Workspace, "") {
 			isOtherGang := other.Group != i.Group && other.Group != "" && other.JobName() == i.JobName()
-			if other.Desired != model.DesiredDeleted && (other.Name == i.JobName() || isOtherGang) {
+			isOwn := other.Owner == i.Owner && !strings.HasPrefix(i.Owner, model.FormerUserPrefix) // removed users can share a name
+			if isOwn && other.Desired != model.DesiredDeleted && (other.Name == i.JobName() || isOtherGang) {
 				return fmt.Errorf("instance %s has the name of the gang of %s", other.ID, i.ID)
 			}
 		}
