@@ -35,7 +35,7 @@ type NodeFacts struct {
 	// GPUHostPercent is [gpu] host_percent.
 	GPUHostPercent int64 `json:"gpu_host_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"part of the cores and the memory that belongs to the GPUs"`
 	// OnFault is the fault policy for runs without their own policy.
-	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"what a fault of a GPU means for runs without an own on_fault; absent: only jobs with retries leave a lost GPU"`
+	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"what a fault of a GPU means for runs without an own on_fault; absent: only jobs that restart leave a lost GPU"`
 	// RefusesMemberImages is set if images.workspace_gib is 0.
 	RefusesMemberImages bool `json:"refuses_member_images,omitempty" cbor:"33,keyasint,omitempty" doc:"whether the node can't store images that members have imported"`
 	// MaxStorageMiB is the value of StorageMiB while no other files fill the disk.

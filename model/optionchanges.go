@@ -59,6 +59,7 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 	have.GPUShare, want.GPUShare = have.MilliPerGPU(), want.MilliPerGPU() // both 0 and 1000 mean a whole GPU
 	all = slices.Concat(all, ChangesTo(&have, &want, &ResourceRequest{}),
 		ChangesTo(&i.Spec, &next.Spec, &i.Spec), ChangesTo(&i.Policies, &next.Policies, &i.Policies), []Change{
+			{Flag: "restart", Has: i.DescribeRestart(), Wants: next.DescribeRestart()},
 			{Flag: "upload", Has: path.Base(i.Spec.WorkDir), Wants: path.Base(next.Spec.WorkDir)},
 			{Flag: "lifetime", Has: i.lifetime(), Wants: next.lifetime()},
 			{Flag: "project", Has: i.Project, Wants: next.Project},

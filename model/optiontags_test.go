@@ -100,10 +100,10 @@ func TestChangesTo(t *testing.T) {
 	have := RunSpec{Env: []process.EnvVar{{Name: "A", Value: "1"}, {Name: "B", Value: "1"}}, IdleTimeout: 600, Page: PageMembers, ImageDigest: "sha256:1"}
 	want := RunSpec{Env: []process.EnvVar{{Name: "A", Value: "1"}, {Name: "C", Value: "1"}}, ShmMiB: 64, Entrypoint: []string{}}
 	got := ChangesTo(&have, &want, &RunSpec{})
-	got = append(got, ChangesTo(&Policies{RestartPolicy: RestartPolicy{MaxRestarts: 1}}, &Policies{}, &Policies{})...)
+	got = append(got, ChangesTo(&Policies{Priority: 1}, &Policies{}, &Policies{})...)
 	got = append(got, ChangesTo(&Resources{GPUCount: 1}, &Resources{GPUCount: 2}, &ResourceRequest{})...)
 	if diff := cmp.Diff(
-		"[{env B <nil> <nil>} {env C <nil> <nil>} {page  members owner} {shm-size  0 64} {idle-timeout  600 none} {max-restarts  1 0} {gpus  1 2}]",
+		"[{env B <nil> <nil>} {env C <nil> <nil>} {page  members owner} {shm-size  0 64} {idle-timeout  600 none} {priority  1 0} {gpus  1 2}]",
 		fmt.Sprint(got)); diff != "" {
 		t.Error(diff)
 	}

@@ -59,6 +59,7 @@ type ExpiringObject struct {
 	Workspace string `json:"workspace"`
 	Instance  string `json:"instance,omitempty"`
 	Name      string `json:"name,omitempty" doc:"of the instance"`
+	Owner     string `json:"owner,omitempty" doc:"of the instance"`
 	Run       string `json:"run,omitempty"`
 	Warning
 }

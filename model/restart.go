@@ -2,7 +2,10 @@ package model
 
 import (
 	"cmp"
+	"fmt"
 	"time"
+
+	"berth/internal/words"
 )
 
 // RestartMode says after which ends of a run a new run is started. An instance that its owner
@@ -19,9 +22,9 @@ const (
 
 // RestartOptions say whether an instance starts again after the end of a run. The tags are those of Options.
 type RestartOptions[N any] struct {
-	Mode RestartMode `json:"mode,omitempty" cbor:"1,keyasint,omitempty" flag:"restart" enum:"never,on-loss,on-failure,always" doc:"after which ends of a run the instance starts again: never, on-loss (of the node), on-failure or always; default: never for jobs without a failover time, otherwise on-loss"`
+	Mode RestartMode `json:"mode,omitempty" cbor:"1,keyasint,omitempty" enum:"never,on-loss,on-failure,always" doc:"after which ends of a run the instance starts again: never, on-loss (of the node), on-failure or always; default: never for jobs without a failover time, otherwise on-loss"`
 	// A run that lived for RestartCountResetAfter resets the count, except for a job.
-	MaxRestarts N `json:"max_restarts,omitempty" cbor:"2,keyasint,omitempty" flag:"max-restarts" minimum:"0" most:"1000000" doc:"largest number of restarts: of a job in total, otherwise in a row; 0: no limit"`
+	MaxRestarts N `json:"max_restarts,omitempty" cbor:"2,keyasint,omitempty" minimum:"0" most:"1000000" doc:"largest number of restarts: of a job in total, otherwise in a row; 0: no limit"`
 }
 
 // RestartPolicy is the policy of an instance. An empty Mode means on-loss for interactive instances and never for jobs.
@@ -29,6 +32,32 @@ type RestartPolicy RestartOptions[int]
 
 // RestartRequest is the restart policy of a request or a template, in which each field may be unset.
 type RestartRequest RestartOptions[*int]
+
+// The parts of a description of restarts that follow the mode.
+const (
+	RestartOnUnreachable = "on-unreachable" // with the failover time
+	RestartOnGPUFault    = "on-gpu-fault"   // the fault policy
+)
+
+// DescribeRestart returns all settings that say when the instance starts again, as the value of the flag --restart, such
+// as "on-failure:3,on-unreachable:15m,on-gpu-fault".
+func (i *Instance) DescribeRestart() string {
+	text := string(i.RestartPolicy.WithDefault(i.Kind).Mode)
+	if limit := i.RestartPolicy.MaxRestarts; limit > 0 && text != string(RestartNever) {
+		text += fmt.Sprintf(":%d", limit)
+	}
+	if i.FailoverAfter > 0 {
+		text += "," + RestartOnUnreachable + ":" + words.FlagSeconds(int64(i.FailoverAfter))
+	}
+	onFault := i.Spec.OnFault
+	if i.ChangeableOptions != nil { // an answer of the API has no Spec
+		onFault = i.OnFault
+	}
+	if onFault != "" {
+		text += "," + RestartOnGPUFault + map[FaultPolicy]string{FaultExclude: ":never", FaultObserve: ":observe"}[onFault]
+	}
+	return text
+}
 
 // The delay before a restart doubles with each restart in a row.
 const (

@@ -142,7 +142,7 @@ func endingSoon(v *api.View) []model.ExpiringObject {
 	for _, id := range slices.Sorted(maps.Keys(candidates)) {
 		if inst := candidates[id]; inst != nil && v.CanSee(inst.Workspace) {
 			for _, warning := range instanceWarnings(v, inst) {
-				all = append(all, model.ExpiringObject{Workspace: inst.Workspace, Instance: id, Name: inst.Name, Run: inst.Run, Warning: warning})
+				all = append(all, model.ExpiringObject{Workspace: inst.Workspace, Instance: id, Name: inst.Name, Owner: inst.Owner, Run: inst.Run, Warning: warning})
 			}
 		}
 	}

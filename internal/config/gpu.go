@@ -18,7 +18,7 @@ type GPU struct {
 	// The names are those of ps -o comm.
 	Tolerate []string `toml:"tolerate" reload:"true" help:"names of processes of the host that may compute on GPUs beside runs, such as ollama; a desktop needs no entry"`
 	// The policies are those of model.FaultPolicy.
-	OnFault     string `toml:"on_fault" help:"what a fault of a GPU means: observe (runs go on, new runs start), exclude (runs go on) or evict (runs start again on other GPUs); a run's own on_fault goes first; empty: exclude, but jobs with retries leave a lost GPU"`
+	OnFault     string `toml:"on_fault" help:"what a fault of a GPU means: observe (runs go on, new runs start), exclude (runs go on) or evict (runs start again on other GPUs); a run's own on_fault goes first; empty: exclude, but jobs that restart leave a lost GPU"`
 	HostPercent int64  `toml:"host_percent" help:"percentage of the cores and the memory that belongs to the GPUs: each GPU brings an equal part to its run, and runs without GPUs share the rest; 0: none"`
 	MIGOnDemand bool   `toml:"mig_on_demand" help:"make MIG slices when runs ask for them, and remove unused slices that are in the way; only on GPUs in MIG mode"`
 	Graphics    bool   `toml:"graphics" help:"containers with a GPU can draw with OpenGL (EGL) and Vulkan, without a screen"`

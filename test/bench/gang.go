@@ -72,7 +72,7 @@ func measureGang(ctx context.Context) (results []result, err error) {
 func (g *gang) measureStart(ctx context.Context) ([]result, error) {
 	began := time.Now()
 	if _, err := g.rack.Hosts[0].Berth(ctx, "run", "-d", "train", "--members", "2", "--gpus", "2", "--cpus", "2", "--storage", "1GiB",
-		"--failover-after", gangFailover.String(), "--stop-grace", "1s", "--upload", "docs/examples/training", "--image", torch.Name,
+		"--restart", "on-unreachable:"+gangFailover.String(), "--stop-grace", "1s", "--upload", "docs/examples/training", "--image", torch.Name,
 		"--", "sh", "-c", "date +%s%N; exec sleep infinity"); err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (g *gang) measureLoss(ctx context.Context) ([]result, error) {
 	if err := g.waitForMembers(ctx, 2); err != nil {
 		return nil, err
 	}
-	return []result{newResult("gang: power failure until all members run again, beside --failover-after", g.lastStart().Sub(began).Seconds(), "s").
+	return []result{newResult("gang: power failure until all members run again, beside the failover time", g.lastStart().Sub(began).Seconds(), "s").
 		beside(gangFailover.Seconds()).atMost(gangFailover.Seconds() + 25)}, nil
 }
 

@@ -33,7 +33,7 @@ func TestJob(t *testing.T) {
 	equal(t, "its output", r.Stdout, "kept\n")
 	wantText(t, r.Stderr, "good has succeeded: exit code 0")
 
-	r = d.submitJob("bad", "echo attempt; exit 7", "--retries", "1")
+	r = d.submitJob("bad", "echo attempt; exit 7", "--restart", "on-failure:1")
 	equal(t, "exit code of a job that fails", r.Code, 7)
 	equal(t, "output of its attempts", r.Stdout, "attempt\nattempt\n")
 	wantText(t, r.Stderr, "restart 1 of 1", "bad has failed: exit code 7")
@@ -71,7 +71,7 @@ func TestJobOfAMaxDuration(t *testing.T) {
 	d := newDaemon(t)
 	d.Up()
 	d.Prepare()
-	r := d.submitJob("long", "echo begun; sleep 300", "--max-duration", "3s", "--retries", "3")
+	r := d.submitJob("long", "echo begun; sleep 300", "--max-duration", "3s", "--restart", "on-failure:3")
 	if r.Code == 0 {
 		t.Error("the job that exceeded its maximum duration has succeeded")
 	}

@@ -33,7 +33,7 @@ func TestGangStartsTogether(t *testing.T) {
 	tr.must(nil, os.WriteFile(filepath.Join(upload, "train.sh"), []byte("echo trained\n"), 0o600))
 	submit := func(name string) { // each member needs all GPUs of a host
 		berth("run", "-d", name, "--members", "2", "--gpus", "2", "--cpus", "0.1", "--memory", "128MiB", "--storage", "64MiB",
-			"--failover-after", "1h", "--image", registry.Reference, "--upload", upload, "--", "sh train.sh")
+			"--restart", "on-unreachable:1h", "--image", registry.Reference, "--upload", upload, "--", "sh train.sh")
 	}
 	wantStartAfter := func(name string, attempt int, earliest time.Time) {
 		t.Helper()

@@ -38,7 +38,7 @@ func TestJobsSurviveLostHost(t *testing.T) {
 	tr.must(nil, os.WriteFile(filepath.Join(dir, "go.sh"), []byte("echo files: *; touch written; sync; echo working; exec sleep 100000\n"), 0o600))
 	submit := func(name string, flags ...string) {
 		tr.must(lost.Berth(t.Context(), slices.Concat([]string{"run", "-d", name, "--upload", dir, "--image", "demo:latest", "--cpus", "0.1", "--memory", "64MiB",
-			"--storage", "64MiB", "--failover-after", cmp.Or(*failover, time.Hour).String()}, flags, []string{"--", "sh go.sh"})...))
+			"--storage", "64MiB", "--restart", "on-unreachable:" + cmp.Or(*failover, time.Hour).String()}, flags, []string{"--", "sh go.sh"})...))
 	}
 	for _, h := range []*hosts.Host{survivor, spare} {
 		tr.must(lost.Berth(t.Context(), "admin", "node", "cordon", h.Name))

@@ -25,7 +25,7 @@ func breakGPU(h *Host, uuid string) {
 func TestJobLeavesLostGPU(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, GPUs: 1}, func(t *testing.T, r *Rack) {
 		first := r.Hosts[0]
-		submit(first.User, "train", "--gpus", "1", "--retries", "1", "--failover-after", "1h", "--", "sleep", "3600")
+		submit(first.User, "train", "--gpus", "1", "--restart", "on-failure:1", "--restart", "on-unreachable:1h", "--", "sleep", "3600")
 		_, from := first.AwaitRunning("train", 1)
 		inventory, err := from.Driver.Inventory(t.Context())
 		r.Must(err)
@@ -108,7 +108,7 @@ func TestProgramsFailOnOneGPU(t *testing.T) {
 		const jobs, warning = 14, "several runs failed there soon after their start, and worked elsewhere"
 		countSuccesses := func(program string) (n int) {
 			for i := range jobs {
-				submit(people[i%len(people)], fmt.Sprint(program, i), "--gpus", "1", "--retries", "2", "--", program, "5")
+				submit(people[i%len(people)], fmt.Sprint(program, i), "--gpus", "1", "--restart", "on-failure:2", "--", program, "5")
 			}
 			for i := range jobs {
 				if _, err := h.TryBerth(t.Context(), "wait", fmt.Sprint(program, i)); err == nil {

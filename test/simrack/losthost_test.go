@@ -44,7 +44,7 @@ func TestJobLeavesSilentHost(t *testing.T) {
 			Run(t, Config{Servers: 1, Workers: 2}, func(t *testing.T, r *Rack) {
 				server := r.Hosts[0]
 				cordon(server, server)
-				submit(server.User, "train", "--gpus", "1", "--failover-after", failover.String(), "--", "/bin/workload", "ignore-term")
+				submit(server.User, "train", "--gpus", "1", "--restart", "on-unreachable:"+failover.String(), "--", "/bin/workload", "ignore-term")
 				first, lost := server.AwaitRunning("train", 1)
 				other := Without(r.Workers(), lost)[0]
 				end := time.Now().Add(lease)
@@ -84,7 +84,7 @@ func TestJobsSurviveLostHost(t *testing.T) {
 	Run(t, Config{Servers: 3, Programs: map[string]Program{"train": train}}, func(t *testing.T, r *Rack) {
 		lost, survivor, spare, dir := r.Hosts[0], r.Hosts[1], r.Hosts[2], t.TempDir()
 		r.Must(os.WriteFile(filepath.Join(dir, "code"), nil, 0o600))
-		command := []string{"--upload", dir, "--failover-after", failover.String(), "--", "train", "long"}
+		command := []string{"--upload", dir, "--restart", "on-unreachable:" + failover.String(), "--", "train", "long"}
 		awaitAll := func(attempt int, names ...string) {
 			t.Helper()
 			for _, name := range names {

@@ -207,8 +207,8 @@ func TestCheckpointsFollowDrainedJobs(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
 		server, worker := r.Hosts[0], r.Hosts[1]
 		cordon(server, worker)
-		submit(server.User, "train", "--failover-after", "1m", "--", "train")
-		submit(server.User, "sweep", "--retries", "1", "--array", "0", "--", "train")
+		submit(server.User, "train", "--restart", "on-unreachable:1m", "--", "train")
+		submit(server.User, "sweep", "--restart", "on-failure:1", "--array", "0", "--", "train")
 		server.AwaitRunning("train", 1)
 		server.AwaitRunning("sweep_0", 1)
 		server.Berth("admin", "node", "uncordon", worker.Name)
@@ -226,8 +226,8 @@ func TestResultsOfEarlierDisks(t *testing.T) {
 		server, next, worker := r.Hosts[0], r.Hosts[1], r.Hosts[3]
 		anna, bob := server.AddMember("anna"), server.AddMember("bob")
 		cordon(server, r.Servers()...)
-		submit(bob, "train", "--failover-after", "1m", "--", "train")
-		submit(bob, "sweep", "--failover-after", "1m", "--array", "0", "--", "train")
+		submit(bob, "train", "--restart", "on-unreachable:1m", "--", "train")
+		submit(bob, "sweep", "--restart", "on-unreachable:1m", "--array", "0", "--", "train")
 		first, _ := bob.AwaitRunning("train", 1)
 		bob.AwaitRunning("sweep_0", 1)
 		server.Berth("admin", "node", "uncordon", next.Name)

@@ -39,7 +39,7 @@ func testLostHost(l *lab) {
 	want := l.lastLoss(l.waitForSuccess("alone"))
 
 	pipe := l.blockCheckpoint("train/epoch-3.partial")
-	l.submit("train", examples, l.guideCode("--share scratch"), "--failover-after", "30s", "--stop-grace", "5s")
+	l.submit("train", examples, l.guideCode("--share scratch"), "--restart", "on-unreachable:30s", "--stop-grace", "5s")
 	l.waitForOutput("train-0", "epoch 2 saved")
 	l.wantText(l.waitForOutput("train-1", "rank 3 of 4"), "rank 3 of 4 on train-1 begins with epoch 1")
 	l.waitForWriter(pipe)

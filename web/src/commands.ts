@@ -32,11 +32,15 @@ export function withWorkspace(workspace: string | undefined, message: string | u
   return (message ?? "").replace(workspaceCommand, (program) => (option ? `berth ${option} ` : program));
 }
 
-/** Completes the commands in a message of the server about an instance: with its workspace, and with the owner of a colleague's instance. */
-export const about = (instance: Pick<Instance, "name" | "owner"> & { workspace?: string }, text: string | undefined) =>
-  withWorkspace(
-    instance.workspace,
-    text?.replace(/\b(berth (?:instance |job )?[a-z-]+ )([\w-]+)(?![\w/-])/g, (command, words: string, name: string) =>
-      name === instance.name ? words + quote(refOf(instance)) : command,
-    ),
+/** Matches a command and its first argument. cmd/berth/cli/advice.go has the same pattern, and the same tests. */
+const namedArgument = /\b(berth (?:-w \S+ )?(?:(?:instance|job|volume) )?[a-z-]+ (?:-f |--array )?)([\w/-]+)/g;
+
+/** Adds the owner of a colleague's instance to the commands in a text, also to the names of the jobs of an array or a gang. */
+export const withOwner = ({ name, owner }: Pick<Instance, "name" | "owner">, text: string) =>
+  text.replace(namedArgument, (command, words: string, argument: string) =>
+    [argument, argument.replace(/[-_]\d+$/, "")].includes(name) ? words + quote(refOf({ name: argument, owner })) : command,
   );
+
+/** Completes the commands in a message of the server about an instance: with its workspace, and with the owner of a colleague's instance. */
+export const about = (instance: Pick<Instance, "name" | "owner"> & { workspace?: string }, text = "") =>
+  withWorkspace(instance.workspace, withOwner(instance, text));

@@ -139,7 +139,7 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		}
 	}
 	for _, e := range s.EndingSoon {
-		a.PrintLine("ENDS SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, output.Ending(e.EndsAt, e.Message)))
+		a.PrintLine("ENDS SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, n.WithOwner(e.Owner, e.Name, output.Ending(e.EndsAt, e.Message))))
 	}
 	return nil
 }

@@ -182,12 +182,17 @@ func (n *NameResolver) WithOwner(owner, name, text string) string {
 	return addOwner(owner, name, text)
 }
 
-// addOwner replaces a name by OWNER/NAME in the commands of a text.
+// namedArgument matches a command and its first argument. web/src/commands.ts has the same pattern, and the same tests.
+var namedArgument = regexp.MustCompile(`\b(berth (?:-w \S+ )?(?:(?:instance|job|volume) )?[a-z-]+ (?:-f |--array )?)([\w/-]+)`)
+
+// addOwner replaces a name by OWNER/NAME in the commands of a text, also in the names of the jobs of an array or a gang.
 func addOwner(owner, name, text string) string {
-	argument := regexp.MustCompile(`\b(berth (?:(?:instance |job |volume )?[a-z]+(?: -f)?|job ls --array) )(` + regexp.QuoteMeta(name) + `(?:[-_]\d+)?)($|[^\w/-])`)
-	return argument.ReplaceAllStringFunc(text, func(command string) string {
-		m := argument.FindStringSubmatch(command)
-		return m[1] + LocalQuote(model.OwnedRef(owner, m[2])) + m[3]
+	isName := regexp.MustCompile(`^` + regexp.QuoteMeta(name) + `([-_]\d+)?$`).MatchString
+	return namedArgument.ReplaceAllStringFunc(text, func(command string) string {
+		if m := namedArgument.FindStringSubmatch(command); isName(m[2]) {
+			return m[1] + LocalQuote(model.OwnedRef(owner, m[2]))
+		}
+		return command
 	})
 }
 

@@ -48,12 +48,18 @@ const shellHint = "for a shell, use berth up NAME --image IMAGE, and then berth 
 // foreignFlags maps flags of docker and similar programs, without the hyphens, to hints about the equivalent in berth.
 var foreignFlags = map[string]string{
 	"v": volumeHint, "volumes": volumeHint, "mount": volumeHint, "user": "the image decides the user",
-	"depends-on": "use --after JOB",
+	"depends-on": "use --after JOB", "retries": retriesHint, "retry": retriesHint, "max-restarts": retriesHint, "max-retries": retriesHint,
+	"failover-after": "use --restart on-unreachable:15m", "on-fault": "use --restart on-gpu-fault",
 	"token": "all users of this host can read a key on the command line: " +
 		"set BERTH_TOKEN, or log in with berth login, and replace this key (berth key rotate ID)",
 	"password": "all users of this host can read a password on the command line: pass it on standard input or type it when asked, and replace this one",
 	"network":  "each instance has a network of its own", "privileged": "containers are never privileged; root in a container may install packages",
 }
+
+// FlagHint returns what to use in place of a flag that berth doesn't have, or an empty text.
+func FlagHint(name string) string { return foreignFlags[name] }
+
+const retriesHint = "use --restart on-failure:3"
 
 const giveHint = "berth instance give NAME --to USER"
 

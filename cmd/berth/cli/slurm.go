@@ -40,7 +40,7 @@ var SlurmOptions = []SlurmOption{
 	{"--array -a", "use berth run NAME --array 0-99%10, with Slurm's syntax; {index} in the command is the index; berth set NAME --max-parallel 4 changes the %10"},
 	{"--dependency -d", "use --after JOB for Slurm's afterok:JOB, and --after JOB:any for afterany:JOB"},
 	{"--qos -q --nice", "use --priority -10 to let others go first, and --preemptible to make way for them"},
-	{"--requeue --no-requeue", "use --failover-after 15m after the loss of a host (gangs have this default), or --retries 3 after any failure"},
+	{"--requeue --no-requeue", "use --restart on-unreachable:15m after the loss of a host (gangs have this default), or --restart on-failure:3 after any failure"},
 	{"--export", "a job gets no variables of your shell: pass each with --env NAME, or use --env-file FILE"},
 	{"--chdir -D", "use --upload DIRECTORY, in whose copy the command starts"},
 	{"--signal", "use --stop-grace 2m to get SIGTERM two minutes before the end"},

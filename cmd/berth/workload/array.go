@@ -101,7 +101,7 @@ func arrayPriceText(i *model.Instance) string {
 	}
 	text := fmt.Sprintf("%s at up to %s/h each: ", members, words.Money(p.MemberRate))
 	if p.MaxCost > 0 {
-		text += "at most " + words.Money(p.MaxCost) + " without retries"
+		text += "at most " + words.Money(p.MaxCost) + " without restarts"
 	} else {
 		text += words.Money(p.HourOfAll) + " if each runs for an hour"
 	}

@@ -264,7 +264,7 @@ func (n *createFlags) costsOfJob(a *cli.App, planned *model.Instance) []grant {
 		parts = append(parts, "an array of "+strconv.Itoa(planned.JobArray.Counts.Total))
 	}
 	if p := planned.RestartPolicy; file.request.RestartPolicy.Mode != "" && p.ShouldRestart(model.PhaseFailed) {
-		parts = append(parts, fmt.Sprintf("restarts (%s, at most %s)", p.Mode, cmp.Or(strings.TrimPrefix(strconv.Itoa(p.MaxRestarts), "0"), "any number")))
+		parts = append(parts, "restarts "+planned.DescribeRestart())
 	}
 	if len(parts) == 0 || a.Yes || !a.IsInteractive() {
 		return nil

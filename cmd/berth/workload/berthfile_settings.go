@@ -71,6 +71,9 @@ func (at level) hintFor(name string) string {
 	if at == sharedLevel && (name == commandKey || taskLevel.flags(&requestFlags{}).Lookup(name) != nil) {
 		return "it belongs to a task, below a line tasks: and a name"
 	}
+	if hint := cli.FlagHint(name); hint != "" {
+		return strings.Replace(hint, "use --restart ", "write restart: ", 1)
+	}
 	names := []string{commandKey}
 	if at == sharedLevel {
 		names = []string{setupKey, tasksKey}

@@ -38,13 +38,9 @@ func optionFlag(o model.Option) pflag.Value {
 		return quantity.WordFlag(field, o.Words...)
 	case *model.PageAccess:
 		return quantity.WordFlag(field, o.Words...)
-	case *model.FaultPolicy:
-		return quantity.WordFlag(field, o.Words...)
 	case *model.WaitPolicy:
 		return quantity.WordFlag(field, o.Words...)
 	case *model.Readers:
-		return quantity.WordFlag(field, o.Words...)
-	case *model.RestartMode:
 		return quantity.WordFlag(field, o.Words...)
 	case **string:
 		if o.Flag == "on" {

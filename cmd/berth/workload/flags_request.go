@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -30,6 +29,7 @@ func (r *requestFlags) addFlags(c *cobra.Command) {
 	f.StringVarP(&r.request.Template.Name, "template", "t", "", "template (see berth template ls)")
 	r.variables.addFlags(c)
 	addOptionFlags(c, &r.request)
+	addRestartFlag(c, &r.request.Spec, &r.request.PolicyRequest)
 	r.env.addFlags(c)
 	f.Var(quantity.ListFlag(&r.request.Ports, parsePublished), "ports-without-login",
 		"ports that everybody in the network can open at the instance's host, without berth's login: "+
@@ -42,7 +42,6 @@ func (r *requestFlags) addFlags(c *cobra.Command) {
 
 // addJobFlags adds the flags that only jobs have.
 func (r *requestFlags) addJobFlags(c *cobra.Command) {
-	addRetriesFlag(c, &r.request.RestartPolicy)
 	c.Flags().Func("members", "train on several hosts: the `number` of jobs, NAME-0, NAME-1, …, that start and end together", func(text string) (err error) {
 		if r.request.Members, err = strconv.Atoi(text); err != nil || r.request.Members < model.MinGangSize || r.request.Members > model.MaxGangSize {
 			return fmt.Errorf("%q is invalid: a gang has %d to %d members", text, model.MinGangSize, model.MaxGangSize)
@@ -51,20 +50,6 @@ func (r *requestFlags) addJobFlags(c *cobra.Command) {
 	})
 	c.Flags().BoolVar(&r.request.HasLauncher, "launcher", false, "with --members: run the command only in NAME-0, which reaches the other members by ssh")
 	r.array.addFlags(c)
-}
-
-func addRetriesFlag(c *cobra.Command, policy *model.RestartRequest) {
-	c.Flags().Func("retries", "largest `number` of restarts after failures, in total; 0: no restart at all", func(text string) error {
-		switch n, err := strconv.Atoi(text); {
-		case err != nil || n < 0:
-			return errors.New(strconv.Quote(text) + " is invalid: use 0 or more")
-		case n == 0:
-			policy.Mode = model.RestartNever
-		default:
-			*policy = model.RestartRequest{Mode: model.RestartOnFailure, MaxRestarts: &n}
-		}
-		return nil
-	})
 }
 
 // complete adds to the request what depends on this machine: variables, and the time of the deletion.

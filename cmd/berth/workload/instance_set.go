@@ -80,7 +80,7 @@ func (s *changeFlags) addFlags(c *cobra.Command) {
 	addVisitorsFlag(c, &change.Visitors)
 	addAfterFlag(c, &s.after)
 	addBudgetFlag(c, &change.Budget)
-	addRetriesFlag(c, &change.RestartPolicy)
+	addRestartFlag(c, &change.Spec, &change.PolicyRequest)
 	s.env.addFlags(c)
 	addChangeableFlags(c, change)
 }

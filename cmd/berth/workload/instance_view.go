@@ -148,7 +148,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "At next start", Text: n.About(i, nextStartText(i))},
 		{Label: "Idle timeout", Text: idleTimeoutText(i)},
 		{Label: "Storage policy", Text: i.StoragePolicy},
-		{Label: "Restart policy", Text: restartText(i.RestartPolicy)},
+		{Label: "Restart", Text: i.DescribeRestart()},
 		{Label: "Priority", Text: priorityText(i)},
 		{Label: "On wait", Text: string(i.OnWait)},
 		{Label: "Readers", Text: string(i.Readers)},
@@ -248,13 +248,6 @@ func priorityText(i *model.Instance) string {
 		return strconv.Itoa(i.Priority)
 	}
 	return ""
-}
-
-func restartText(p model.RestartPolicy) string {
-	if p.MaxRestarts == 0 {
-		return string(p.Mode)
-	}
-	return fmt.Sprintf("%s, at most %d times in a row", p.Mode, p.MaxRestarts)
 }
 
 func accessCells(i model.AccessInfo) []string {

@@ -62,7 +62,7 @@ func retriesLeft(j *model.Instance) int {
 func retriesText(j *model.Instance) string {
 	switch {
 	case !j.RestartPolicy.ShouldRestart(model.PhaseFailed):
-		return "none: " + restartText(j.RestartPolicy)
+		return "none"
 	case j.RestartPolicy.MaxRestarts == 0:
 		return "without end"
 	}
@@ -81,7 +81,7 @@ func totalCostText(i *model.Instance) string {
 func jobSections(j *model.Instance, r *model.Run) []output.Section {
 	return []output.Section{
 		{Label: "Attempt", Text: strconv.Itoa(r.Attempt)},
-		{Label: "Retries left", Text: retriesText(j)},
+		{Label: "Restarts left", Text: retriesText(j)},
 		{Label: "Not before", Text: notBeforeText(r)},
 		{Label: "Started", Text: output.Time(r.Times.Running)},
 		{Label: "Ended", Text: output.Time(r.Times.Ended)},

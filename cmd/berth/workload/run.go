@@ -60,7 +60,7 @@ func runCommand(a *cli.App) *cobra.Command {
   berth run train
   berth run -d train --gpus 2 --upload . --image pytorch/pytorch -- python train.py
   berth run -d grid --sweep lr=0.1,0.01 --sweep seed=1..3 -- python train.py --lr {lr} --seed {seed}
-  berth run -d ddp --members 2 --gpus 8 -- torchrun train.py
+  berth run -d ddp --members 2 --gpus 8 --restart on-failure:3 -- torchrun train.py
   berth run -d eval --after train --memory 32GiB -e SPLIT=test --secret HF_TOKEN -- python eval.py
   berth run -d --like grid --sweep lr=0.02,0.03`,
 		ValidArgsFunction: r.completeTasks,

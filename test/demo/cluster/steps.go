@@ -112,7 +112,7 @@ func joinWorker(ctx context.Context, s *show) error {
 		return err
 	}
 	if err := errors.Join(create(ctx, first, "stays", "--gpus", "1"),
-		create(ctx, first, "moves", "--gpus", "1", "--failover-after", "30s", "--stop-grace", "1s")); err != nil {
+		create(ctx, first, "moves", "--gpus", "1", "--restart", "on-unreachable:30s", "--stop-grace", "1s")); err != nil {
 		return err
 	}
 	if s.stays, err = pid(ctx, s, "stays"); err != nil {
@@ -232,12 +232,12 @@ func cutWorker(ctx context.Context, s *show) error {
 	if ended == 0 {
 		return errors.New("the replacement runs while the first run still runs")
 	}
-	say("moves (--failover-after 30s): the lease ended the run on the worker %s after the cut; "+
+	say("moves (--restart on-unreachable:30s): the lease ended the run on the worker %s after the cut; "+
 		"the replacement was running on another host %s after the cut", ended, since(cut))
 	if now := s.worker.Containers(); len(now) != 1 {
 		return fmt.Errorf("the worker should run one container, it has %v", now)
 	}
-	say("the instance stays has no --failover-after, so its run continues although no server can reach the worker")
+	say("the instance stays has no --restart on-unreachable, so its run continues although no server can reach the worker")
 	return errors.Join(at(ctx, first, "admin", "node", "ls"), at(ctx, first, "ps", "-a"))
 }
 

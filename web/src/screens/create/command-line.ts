@@ -22,7 +22,7 @@ export function commandLine(draft: Draft, template: Template | undefined): strin
     ),
     ...enteredOptions(draft).flatMap((option) => optionWords(option, flags[option.flag])),
     ...sweepOf(draft).flatMap(({ name, values }) => flag("sweep", `${name}=${joinValues(values, ",")}`)),
-    ...["lifetime", "retries", "volume"].flatMap((name) => flag(name, flags[name])),
+    ...["lifetime", "restart", "volume"].flatMap((name) => flag(name, flags[name])),
     ...(line ? [`-- ${quote(line)}`] : []),
   ];
   const command = words.join(" ");

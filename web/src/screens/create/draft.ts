@@ -128,9 +128,22 @@ export const isComplete = (draft: Draft, template: Template | undefined) =>
       (name === "command" && draft.flags.command),
   );
 
+const threeRestarts = { restart_policy: { mode: "on-failure", max_restarts: 3 } } as const;
+
+/** The values of --restart that the form offers. */
+export const restarts: Record<string, { label: string; request: Partial<CreateInstanceRequest> }> = {
+  never: { label: "never", request: { restart_policy: { mode: "never", max_restarts: 0 }, on_fault: "host" } },
+  "on-failure:3": { label: "after a failure, up to 3 times", request: threeRestarts },
+  "on-failure:3,on-unreachable:15m,on-gpu-fault": {
+    label: "also elsewhere, if its host or GPU fails",
+    request: { ...threeRestarts, failover_after_seconds: 900, on_fault: "evict" },
+  },
+  always: { label: "after each end", request: { restart_policy: { mode: "always", max_restarts: 0 } } },
+};
+
 /** Returns the request that creates the instance at the given time in ms. */
 export function requestOf(draft: Draft, template: Template | undefined, now: number): CreateInstanceRequest {
-  const [line, lifetime, retries] = [lineOf(draft, template), textOf(draft, "lifetime"), textOf(draft, "retries")];
+  const [line, lifetime] = [lineOf(draft, template), textOf(draft, "lifetime")];
   const request: Record<string, unknown> = {
     name: textOf(draft, "name"),
     workspace: draft.flags.workspace,
@@ -139,12 +152,12 @@ export function requestOf(draft: Draft, template: Template | undefined, now: num
     to_be_deleted_at: lifetime && new Date(now + numbers.seconds(lifetime) * 1000).toISOString().replace(/\.\d+/, ""),
     volume: draft.flags.volume,
     job_array: omitEmpty({ sweep: sweepOf(draft) }),
+    ...restarts[draft.flags.restart]?.request,
   };
   for (const option of enteredOptions(draft)) {
     const [name, inner] = option.path.split(".");
     request[name] = inner ? { ...(request[name] as object), [inner]: valueOf(option, draft) } : valueOf(option, draft);
   }
-  if (retries) request.restart_policy = Number(retries) ? { mode: "on-failure", max_restarts: Number(retries) } : { mode: "never" };
   return omitEmpty(request) as CreateInstanceRequest;
 }
 

@@ -6,8 +6,8 @@ import { Field } from "../../components/controls";
 import { useResource } from "../../live";
 import { openWorkspaces } from "../../me";
 import type { NamedSecret, ShareOnNode, Variable as TemplateVariable, Volume } from "../../model";
-import { allOptions, linesOf, variablesOf } from "./draft";
-import { Choice, type FormProps, Lines, NumberInput, OptionInput } from "./input";
+import { allOptions, linesOf, restarts, variablesOf } from "./draft";
+import { Choice, type FormProps, Lines, OptionInput } from "./input";
 
 const readers: [string, string][] = [
   ["", "you and the admins"],
@@ -30,24 +30,24 @@ export function Extras(form: FormProps) {
   const shares = useResource(() => listAll<ShareOnNode>((page) => api.GET("/berth/v1/shares", { params: { query: page } })), []).value
     .value;
   const optional = variablesOf(template).filter(({ required }) => !required);
-  const alsoPlaced = isJob ? ["max-duration", "restart", "max-restarts"] : ["page"];
+  const alsoPlaced = [isJob ? "max-duration" : "page"];
+  const restartChoices = Object.entries(restarts)
+    .filter(([value]) => !isJob || value !== "always")
+    .map(([value, { label }]): [string, string] => [value, label]);
   const others = allOptions.filter(({ flag }) => !placed.includes(flag) && !alsoPlaced.includes(flag));
   return (
     <>
       <Fold
         title="More options: environment, secrets, shared data, files"
-        isUsed={["env", "secret", "share", "volume", "retries", "page"].some((flag) => draft.flags[flag])}
+        isUsed={["env", "secret", "share", "volume", "restart", "page"].some((flag) => draft.flags[flag])}
         problem={problem("env", "secrets", "shares", "volume", "restart_policy", "page", "template.variables")}
       >
         <fieldset>
           {optional.map((variable) => (
             <Variable key={variable.name} form={form} variable={variable} />
           ))}
-          {isJob ? (
-            <NumberInput form={form} name="retries" label="Restarts after a failure" path={["restart_policy"]} step="1" placeholder="0" />
-          ) : (
-            <Choice form={form} name="page" label="Who may open the page" options={readers} />
-          )}
+          <Choice form={form} name="restart" label="Start again" options={[["", "default"], ...restartChoices]} />
+          {!isJob && <Choice form={form} name="page" label="Who may open the page" options={readers} />}
           <Volumes {...form} />
         </fieldset>
         <Lines

@@ -102,7 +102,6 @@ const formats: Record<string, (value: number) => string> = {
   "idle-timeout": seconds,
   "idle-warn": seconds,
   "stop-grace": seconds,
-  "failover-after": seconds,
 };
 
 /** The settings that the active run doesn't have yet. */

@@ -1,5 +1,5 @@
 // What needs a person: idle runs, broken GPUs, the warnings of the cluster, and runs that end soon.
-import { withWorkspace } from "../../commands";
+import { about } from "../../commands";
 import { State } from "../../components/badges";
 import { when } from "../../format";
 import { mayManage } from "../../me";
@@ -52,7 +52,7 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
         {ending.map((one) => (
           <li key={one.instance ?? one.run}>
             <p>{ends(one)}</p>
-            <Advice message={withWorkspace(one.workspace, one.message)} command={withWorkspace(one.workspace, one.command)} />
+            <Advice message={about({ name: "", owner: "", ...one }, one.message)} command={about({ name: "", owner: "", ...one }, one.command)} />
           </li>
         ))}
       </ul>
