@@ -1,4 +1,4 @@
-# "make help" lists the targets. docs/testing.md describes those for tests.
+# "make help" lists the targets. docs/internals/testing.md describes those for tests.
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := build
@@ -44,7 +44,7 @@ RUNNER := build/tools/test-runner
 .PHONY: $(shell sed -n 's/^\([a-z-]*\):.* [\#][\#] .*/\1/p' Makefile) build-arm64 $(RUNNER)
 
 # The containerd and runc that berthd starts. go.mod has their versions
-# (docs/upgrading-the-runtime.md). The tags leave out the parts that berth doesn't use.
+# (docs/internals/upgrading-the-runtime.md). The tags leave out the parts that berth doesn't use.
 PROGRAMS := ./cmd/berthd ./cmd/berth ./cmd/berth-helper
 CONTAINERD := github.com/containerd/containerd/v2/cmd
 RUNTIME := $(CONTAINERD)/containerd $(CONTAINERD)/ctr github.com/opencontainers/runc
@@ -106,16 +106,16 @@ gpu-test: prepare-run build ## check berth on this host with its NVIDIA GPUs; wr
 pictures: prepare-full build ## take pictures of all screens of the demo, in docs/images
 	FONTCONFIG_FILE=$(CURDIR)/test/demo/pictures/fonts.conf go run ./test/demo/pictures
 
-bench: prepare-bench build ## measure the speed of berth; writes build/bench.json. Options: STEPS="starts idle" AGAINST=COMMIT
+bench: prepare-bench build ## measure the speed of berth; writes docs/performance.md. Options: STEPS="starts idle" AGAINST=COMMIT
 	go run ./test/bench -against="$(AGAINST)" $(STEPS)
 
-# TRACES is the directory with the public traces of GPU clusters. docs/scheduling.md explains where
+# TRACES is the directory with the public traces of GPU clusters. docs/internals/scheduling.md explains where
 # to download the traces.
 TRACES ?= build/traces
 
 bench-sched: build-tools ## simulate a year of a lab; compare the GPU allocation with published policies on recorded requests
 	@bin/berth-sim year
-	@test -r $(TRACES)/openb_node_list_gpu_node.csv || { echo "there are no traces in $(TRACES): set TRACES to the directory with the traces (docs/scheduling.md)" >&2; exit 1; }
+	@test -r $(TRACES)/openb_node_list_gpu_node.csv || { echo "there are no traces in $(TRACES): set TRACES to the directory with the traces (docs/internals/scheduling.md)" >&2; exit 1; }
 	@mkdir -p build
 	@bin/berth-sim trace --nodes $(TRACES)/openb_node_list_gpu_node.csv \
 	  $(foreach trace,default cpu250 gpushare40 gpuspec33 multigpu20,--pods $(TRACES)/openb_pod_list_$(trace).csv)

@@ -76,7 +76,7 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 			"it exceeded its memory limit of %s after %s; give it more memory", words.Size(a.Resources.MemoryMiB), words.Duration(lifetime)))
 	case !exit.Known:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
-			"its process has ended with an unknown exit status; the host or the container runtime may have been restarted")
+			"its process has ended with an unknown exit status; the node or the container runtime may have been restarted")
 	case exit.PidsExceeded && exit.Code != 0:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonPidsLimit, fmt.Sprintf(
 			"it reached its limit of %d processes and threads, and ended with exit code %d after %s; allow more with --pids-limit, or start fewer",

@@ -15,8 +15,8 @@ import (
 // users copy files from and to the disk of a stopped instance.
 var (
 	errCopyDisplaced = model.Errorf(model.CodeConflict, "the copy was ended, because its instance starts: repeat the copy when the instance is running")
-	errDiskDeleted   = model.Errorf(model.CodeConflict, "the copy was ended, because its disk is being deleted")
-	errDiskGone      = model.Errorf(model.CodeConflict, "the disk has just moved to another node, or is being deleted: repeat the copy")
+	errDiskDeleted   = model.Errorf(model.CodeConflict, "the copy was ended, because its volume is being deleted")
+	errDiskGone      = model.Errorf(model.CodeConflict, "the volume has just moved to another node, or is being deleted: repeat the copy")
 	errHostDiskFull  = model.Errorf(model.CodeUnavailable, "the disk of the node is full: repeat the copy when it has space again")
 )
 

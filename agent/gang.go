@@ -40,9 +40,9 @@ func stepAwaitGang(in input) action {
 // gangReason returns what a waiting member reports. The reason tells the cluster which wait the member has finished.
 func (in *input) gangReason() (reason, message string) {
 	if in.progress.hasReachedGang {
-		return model.ReasonGangConnected, "it reaches all members of its gang, and waits until they reach each other"
+		return model.ReasonGangConnected, "it reaches all jobs of its gang, and waits until they reach each other"
 	}
-	return model.ReasonWaitingForGang, "it is ready, and waits for the other members of its gang"
+	return model.ReasonWaitingForGang, "it is ready, and waits for the other jobs of its gang"
 }
 
 // awaitGang executes an action of stepAwaitGang.
@@ -68,7 +68,7 @@ func (w *worker) finishPing(in input, unreachable []int, err error) {
 	case in.assignment.GangWait == "": // the gang has started: this node had reported the answers before a restart of berthd
 	case err != nil:
 		w.failOrRetry(in, "ping its gang", &failure{err: err, reason: hostcheck.ReasonNetworkFailed,
-			message: "node " + w.agent.cfg.Facts.Name + " can't ping the other members of its gang"})
+			message: "node " + w.agent.cfg.Facts.Name + " can't ping the other jobs of its gang"})
 	case len(unreachable) > 0:
 		end := newEndReport(in.assignment, model.PhaseStopped, model.ReasonGangUnreachable,
 			explainUnreachable(in.assignment.Gang, unreachable, w.agent.cfg.GangPort))
@@ -85,7 +85,7 @@ func explainUnreachable(gang *model.AssignedGang, ranks []int, port int) string 
 	own, peer := gang.Members[gang.Rank], gang.Members[ranks[0]]
 	who := peer.Name
 	if len(ranks) > 1 {
-		who += " (and from " + words.Count(len(ranks)-1, "other member") + ")"
+		who += " (and from " + words.Count(len(ranks)-1, "other job") + ")"
 	}
 	if peer.Node == own.Node {
 		return fmt.Sprintf("%s gets no answer from %s on the same node, %s: a cluster admin must check the log of berthd there", own.Name, who, own.Node)

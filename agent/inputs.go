@@ -39,7 +39,7 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 		f.message = fmt.Sprintf("the disk of node %s is too full for the inputs", p.agent.cfg.Facts.Name)
 	case errors.Is(err, runtime.ErrNoSpace):
 		const gib = 1024
-		f.permanent, f.message = true, "its inputs don't fit on its disk of "+words.Size(size)
+		f.permanent, f.message = true, "its inputs don't fit on its volume of "+words.Size(size)
 		needed := size + max(p.assignment.InputsMiB, received.Load()>>20)
 		f.err = fmt.Errorf("start it again with --storage %s", words.FlagSize((needed+gib-1)/gib*gib))
 	case isFromCluster:

@@ -123,7 +123,7 @@ func explainNetworkError(node string, err error) *failure {
 	case errors.Is(err, runtime.ErrNoAddress):
 		f.reason, f.message = reasonNoAddress, "node "+node+" has no free address for containers; enlarge [network] subnet there"
 	case errors.Is(err, runtime.ErrPortTaken), errors.Is(err, checkpoint.ErrNoPorts):
-		f.reason, f.message = reasonNoPort, "node "+node+" has no free host port for the run; enlarge [network] port_range there"
+		f.reason, f.message = reasonNoPort, "node "+node+" has no free port for the run; enlarge [network] port_range there"
 	}
 	return f
 }

@@ -49,7 +49,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	p := &preparer{agent: a, run: w.run, assignment: assignment, address: a.cfg.Publish.Address()}
 	ports, err := p.hostPorts(checkpoint.PortConflict{})
 	if errors.Is(err, checkpoint.ErrNoPorts) {
-		w.failOrRetry(in, "prepare", &failure{reason: reasonNoPort, message: "node " + a.cfg.Facts.Name + " has no free host port for the run", err: err})
+		w.failOrRetry(in, "prepare", &failure{reason: reasonNoPort, message: "node " + a.cfg.Facts.Name + " has no free port for the run", err: err})
 		return nil
 	} else if err != nil {
 		return err
@@ -57,10 +57,10 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(w.run, containerspec.VolumeID(assignment))
 	image := w.progress.image
 	if upload := assignment.Spec.Upload; upload != nil {
-		w.reportDelay(in, reasonUpload, fmt.Sprintf("copying the uploaded files to its disk (%s, compressed)", words.Bytes(upload.Size)))
+		w.reportDelay(in, reasonUpload, fmt.Sprintf("copying the uploaded files to its volume (%s, compressed)", words.Bytes(upload.Size)))
 	}
 	if assignment.InputsMiB > 0 && w.progress.reason != reasonInputsFailed {
-		w.reportDelay(in, reasonInputs, "copying the results of the jobs that it has waited for to its disk")
+		w.reportDelay(in, reasonInputs, "copying the results of the jobs that it has waited for to its volume")
 	}
 	timeout := prepareTimeout + model.TransferTime(assignment.InputsMiB)
 	w.startTask(ctx, &w.prepareTask, timeout, func(ctx context.Context) func(input) {
@@ -86,9 +86,9 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 // finishPreparing stores the result of prepareResources.
 func (w *worker) finishPreparing(in input, resources *containerspec.Resources, moved map[string]int, failures ...*failure) {
 	for name, port := range moved {
-		message := fmt.Sprintf("its port %s is now published at %d, because another program on node %s uses the old host port",
+		message := fmt.Sprintf("its port %s is now published at %d, because another program on node %s uses the old port",
 			name, port, w.agent.cfg.Facts.Name)
-		w.runLog().Warn("another program uses the host port of a run; the run gets a new one", "port", name, "host_port", port)
+		w.runLog().Warn("another program uses the published port of a run; the run gets a new one", "port", name, "host_port", port)
 		w.reportDelay(in, reasonPortMoved, message)
 		w.progress.runningNotes += "; " + message // repeated when the run is running, where its user sees it
 	}

@@ -48,7 +48,7 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 			a.freeInputs(ctx, id)
 		}
 		if err := release(ctx, id); err != nil {
-			w.retryRelease(in, "unmount the disk", fmt.Errorf("its disk %s can't be unmounted: %w", id, err))
+			w.retryRelease(in, "unmount the volume", fmt.Errorf("its volume %s can't be unmounted: %w", id, err))
 			return
 		}
 		a.cfg.Crash(crashAfterUnmount)

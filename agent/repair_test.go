@@ -179,7 +179,7 @@ func TestRebootOnlyInTheOrderedBoot(t *testing.T) {
 			t.Errorf("an order for an earlier boot: %+v, calls %q", result, calls)
 		}
 		if result, calls := r.order(gpu.RepairRebooting, "boot-1"), r.takeCalls(""); result == nil ||
-			result.Failure != "the host can't be rebooted: refused" || calls != "reboot" {
+			result.Failure != "the node can't be rebooted: refused" || calls != "reboot" {
 			t.Errorf("a refused reboot: %+v, calls %q", result, calls)
 		}
 		if result, calls := r.order(gpu.RepairRebooting, "boot-1"), r.takeCalls(""); result != nil || calls != "reboot" {

@@ -29,7 +29,7 @@ func (a *Agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]j
 	if len(runOn) > 0 {
 		list, err := a.cfg.Volumes.List(ctx)
 		if err != nil {
-			return nil, model.Errorf(model.CodeUnavailable, "node %s can't list its disks: %v", a.cfg.Facts.Name, err)
+			return nil, model.Errorf(model.CodeUnavailable, "node %s can't list its volumes: %v", a.cfg.Facts.Name, err)
 		}
 		for _, v := range list {
 			if run := runOn[v.ID]; run != "" && v.Mounted {

@@ -24,7 +24,7 @@ import (
 
 // errDevicesUnknown reports that the runtime hasn't got the devices of this host
 // yet.
-var errDevicesUnknown = errors.New("the devices of this host aren't known yet")
+var errDevicesUnknown = errors.New("the devices of this node aren't known yet")
 
 const messageCreated = "its container is created"
 
@@ -111,7 +111,7 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 	})
 	a.cfg.Crash(crashAfterCreate)
 	if w.progress.resources.AvoidsDirectCopies {
-		w.progress.runningNotes += "; direct copies between its GPUs fail on this host: NCCL works with " + gpu.NoDirectCopiesVariable +
+		w.progress.runningNotes += "; direct copies between its GPUs fail on this node: NCCL works with " + gpu.NoDirectCopiesVariable +
 			"=1, the default here, but other copies must go through the CPU"
 	}
 	message := messageCreated
@@ -133,7 +133,7 @@ func (w *worker) handleCreateError(in input, err error) {
 		w.reportDelay(in, reasonRuntimeInsecure, "the run starts when the node's container runtime is replaced: "+err.Error())
 		w.retryLater("create", err)
 	case errors.Is(err, tenantfiles.ErrIncomplete):
-		w.reportDelay(in, reasonDeleting, "the disk has very many files of an earlier run; the run starts when they are deleted, or given to the user of the image")
+		w.reportDelay(in, reasonDeleting, "the volume has very many files of an earlier run; the run starts when they are deleted, or given to the user of the image")
 		w.retryLater("create", err)
 	case runtime.IsUnavailable(err):
 		w.isContainerStale = true

@@ -64,7 +64,7 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 			message: "the uploaded files can't be read from any server"}
 	case errors.Is(err, runtime.ErrNoSpace):
 		return &failure{err: err, reason: reasonUploadFailed, permanent: true,
-			message: fmt.Sprintf("the uploaded files don't fit on the disk of %s: ask for more with --storage", words.Size(p.diskSpec().SizeMiB))}
+			message: fmt.Sprintf("the uploaded files don't fit on the volume of %s: ask for more with --storage", words.Size(p.diskSpec().SizeMiB))}
 	case err != nil:
 		return &failure{err: err, reason: reasonUploadFailed, permanent: errors.Is(err, runtime.ErrInvalid), message: "the uploaded files can't be unpacked"}
 	}

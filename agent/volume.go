@@ -32,7 +32,7 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 	id, disk := containerspec.VolumeID(p.assignment), p.diskSpec()
 	name := "its volume"
 	if id == "" {
-		name = "a temporary disk"
+		name = "a temporary volume"
 	}
 	err := p.tryMount(ctx, image, resources)
 	if err == nil {
@@ -92,7 +92,7 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 	}
 	p.agent.reportNewVolume(a)
 	if err := saveVolumeLabel(p.agent.cfg.Dir, a); err != nil {
-		p.agent.warn("the owner of a volume can't be stored on this host", err, "volume", a.Volume.ID)
+		p.agent.warn("the owner of a volume can't be stored on this node", err, "volume", a.Volume.ID)
 	}
 	resources.Disk = dir
 	results, err := makeUserDir(resultsDir(dir), user)

@@ -50,8 +50,8 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	// The rest only chooses the most helpful error.
 	arrayName := ref[:max(0, strings.LastIndexAny(ref, "-_[:."))] // ref may be a misspelled member, such as sweep[3]
 	if array := v.findByName(w.ID, arrayName); array != nil && array.JobArray != nil {
-		return nil, model.Errorf(model.CodeNotFound, "array %s has no member %q", array.Name, ref).
-			Advise("the members have names such as %s, and `berth job ls --array %s` shows them",
+		return nil, model.Errorf(model.CodeNotFound, "array %s has no job %q", array.Name, ref).
+			Advise("the jobs have names such as %s, and `berth job ls --array %s` shows them",
 				model.MemberRef(array.Name, array.JobArray.Layout().Number(0)), array.Name)
 	}
 	for other := range v.VisibleWorkspaces() {
@@ -103,7 +103,7 @@ func (v *View) FindRun(id string) (*model.Run, error) {
 	return nil, model.Errorf(model.CodeNotFound, "there is no run %q", id).Advise("`berth runs ls` shows them")
 }
 
-// SelectNodes returns the node with an id or host name, or all nodes if ref is empty.
+// SelectNodes returns the node with an id or name of the node, or all nodes if ref is empty.
 func (v *View) SelectNodes(ref string) ([]*model.Node, error) {
 	if ref == "" {
 		return slices.Collect(v.Nodes()), nil
@@ -112,7 +112,7 @@ func (v *View) SelectNodes(ref string) ([]*model.Node, error) {
 	return []*model.Node{n}, err
 }
 
-// FindNode finds a node by its id or host name.
+// FindNode finds a node by its id or name of the node.
 func (v *View) FindNode(ref string) (*model.Node, error) {
 	n, err := Find(v, func() *model.Node {
 		if n := v.Node(ref); n != nil {

@@ -20,7 +20,7 @@ type Paging struct {
 // NodePaging selects a page of a list of objects on nodes.
 type NodePaging struct {
 	Paging
-	Node string `query:"node" doc:"id or host name"`
+	Node string `query:"node" doc:"id or name of the node"`
 }
 
 // Page is the body of a response with one page of a list.

@@ -25,8 +25,8 @@ const (
 // the session ends.
 const maxProcessID = 64
 
-var errDuplicate = errors.New("another host with the identity of this host is connected to the cluster, so one of them is a copy of the other's disk. " +
-	"If this host is the copy, run berthd clear --move-files and start berthd; then the host can join with an identity of its own (berthd join)")
+var errDuplicate = errors.New("another machine with the identity of this node is connected to the cluster, so one of them is a copy of the other's disk. " +
+	"If this machine is the copy, run berthd clear --move-files and start berthd; then the machine can join with an identity of its own (berthd join)")
 
 // withDuplicateCheck answers the requests of isDuplicate and refuseDuplicate. All other
 // requests wait until checked is closed. Only a server may say that this host is a duplicate.
@@ -79,7 +79,7 @@ func (m *mesh) isAnswering(ctx context.Context, node string) bool {
 
 // refuseDuplicate makes a peer end with errDuplicate, and closes the session.
 func (m *mesh) refuseDuplicate(ctx context.Context, s *link.Session) {
-	m.log.Error("a host was refused, because another host with its identity is connected: one is a copy of the other's disk",
+	m.log.Error("a machine was refused, because another machine with its identity is connected: one is a copy of the other's disk",
 		"peer", s.Peer(), "address", s.RemoteAddr())
 	_ = link.Call(ctx, s.Client(), pathDuplicate, struct{}{}, nil) // the session ends in any case
 	s.Close()                                                      //nolint:errcheck // as above

@@ -15,7 +15,7 @@ func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in m
 	var none model.IssuedJoinToken
 	if c.cfg.Listen == "" {
 		return none, model.Errorf(model.CodeConflict,
-			"other hosts can't connect to this server, because tls_listen is empty: set tls_listen to :7181 and restart berthd")
+			"other nodes can't connect to this server, because tls_listen is empty: set tls_listen to :7181 and restart berthd")
 	}
 	token := trust.NewToken(in.Role, c.AuthorityHash())
 	res, secret, err := propose(&state.CreateToken{ID: token.ID, Role: in.Role, Hash: token.SecretHash(),
@@ -37,7 +37,7 @@ func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in m
 
 func (c *Cluster) openForHosts(ctx context.Context) error {
 	if err := c.network.openPort(); err != nil {
-		return model.Errorf(model.CodeConflict, "other hosts can't connect: %v", err)
+		return model.Errorf(model.CodeConflict, "other nodes can't connect: %v", err)
 	}
 	return c.registerServer(ctx)
 }

@@ -143,7 +143,7 @@ func moveOldCluster(dir string) (string, error) {
 		err = errors.Join(moveAway(dir, raftFolder, to), moveAway(dir, keysFile, to), moveAway(dir, gpuhistory.FileName, to))
 	}
 	if err != nil {
-		return "", fmt.Errorf("move this host's own cluster out of the way: %w", err)
+		return "", fmt.Errorf("move this node's own cluster out of the way: %w", err)
 	}
 	if os.Remove(to) == nil { // the folder is empty
 		return "", nil

@@ -94,7 +94,7 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	if in.Role == trust.Server {
 		level = slog.LevelWarn // a server can read all secrets, so operators must see an unexpected join
 	}
-	c.log.Log(ctx, level, "a host has joined the cluster", "name", in.Name, "role", in.Role, "from", admit.From, "token", in.Token)
+	c.log.Log(ctx, level, "a node has joined the cluster", "name", in.Name, "role", in.Role, "from", admit.From, "token", in.Token)
 	return c.newJoinAnswer(view, in.Role, chain), nil
 }
 
@@ -110,11 +110,11 @@ func (c *Cluster) newJoinAnswer(view state.View, role string, chain []byte) join
 // check refuses hosts with an old binary or a wrong clock.
 func (in *joinRequest) check(clusterVersion uint64, now time.Time) error {
 	if in.Version < clusterVersion {
-		return model.Errorf(model.CodeConflict, "the cluster has version %d, and the host's berthd supports versions up to %d: install a newer berthd on the host",
+		return model.Errorf(model.CodeConflict, "the cluster has version %d, and the node's berthd supports versions up to %d: install a newer berthd on the node",
 			clusterVersion, in.Version)
 	}
 	if in.Now.Sub(now).Abs() > maxJoinClockSkew {
-		return model.Errorf(model.CodeConflict, "the host's clock shows %s, this server's clock shows %s: correct the wrong clock",
+		return model.Errorf(model.CodeConflict, "the node's clock shows %s, this server's clock shows %s: correct the wrong clock",
 			words.ExactTime(in.Now), words.ExactTime(now))
 	}
 	return nil

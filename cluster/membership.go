@@ -58,10 +58,10 @@ func LoadMembership(dir string) (Membership, error) {
 		return m, nil
 	}
 	if err != nil {
-		return m, fmt.Errorf("read which cluster this host belongs to: %w", err)
+		return m, fmt.Errorf("read which cluster this node belongs to: %w", err)
 	}
 	if err := json.Unmarshal(text, &m); err != nil || m.Role != trust.Server && m.Role != trust.Worker {
-		return m, fmt.Errorf("%s doesn't say which cluster this host belongs to (%v): "+
+		return m, fmt.Errorf("%s doesn't say which cluster this node belongs to (%v): "+
 			"run berthd rejoin ADDRESS, with the address of another server of the cluster", path, err)
 	}
 	return m, nil
@@ -82,7 +82,7 @@ func CheckMembershipKept(dir string) error {
 func (m *Membership) save(dir string) error {
 	text, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
-		return fmt.Errorf("write which cluster this host belongs to: %w", err)
+		return fmt.Errorf("write which cluster this node belongs to: %w", err)
 	}
 	return durablefile.Write(filepath.Join(dir, membershipFile), append(text, '\n'))
 }
@@ -140,8 +140,8 @@ func (s *savedMembership) withAdvice(err error) error {
 	if s.get().IsAlone() {
 		return fmt.Errorf("%w: %s", err, restoreAdvice)
 	}
-	return fmt.Errorf("%w. The other servers have the state of the cluster: run berthd rejoin on this host. "+
-		"The host keeps its volumes, and its containers go on. "+
+	return fmt.Errorf("%w. The other servers have the state of the cluster: run berthd rejoin on this node. "+
+		"The node keeps its volumes, and its containers go on. "+
 		"Only if the cluster has no other server: "+
 		"move raft and %s out of %s, start an empty cluster, and restore a snapshot there (berth admin cluster snapshot restore FILE)",
 		err, membershipFile, s.dir)

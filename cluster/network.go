@@ -80,10 +80,10 @@ func (n *network) openPort() error {
 	n.port, n.address = port, address
 	n.tasks.Go(func() {
 		if err := port.Run(n.ctx, n.joinHandler, func(s *link.Session) { n.mesh.serve(n.ctx, s) }); err != nil && n.ctx.Err() == nil {
-			n.fatal.Set(fmt.Errorf("the port %s for other hosts has failed: %w", address, err))
+			n.fatal.Set(fmt.Errorf("the port %s for other nodes has failed: %w", address, err))
 		}
 	})
-	n.cfg.Log.Info("the port for other hosts is open", "address", address)
+	n.cfg.Log.Info("the port for other nodes is open", "address", address)
 	return nil
 }
 
@@ -136,7 +136,7 @@ func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
 	// Connecting a UDP socket chooses a route and sends nothing.
 	conn, err := net.Dial("udp", "192.0.2.1:9")
 	if err != nil {
-		return "", fmt.Errorf("this host's address is unknown, because there is no route to other networks: set tls_advertise: %w", err)
+		return "", fmt.Errorf("this node's address is unknown, because there is no route to other networks: set tls_advertise: %w", err)
 	}
 	defer conn.Close()
 	host, _, _ = net.SplitHostPort(conn.LocalAddr().String())

@@ -42,7 +42,7 @@ func (c *Cluster) hasLostLeader() bool {
 
 func errOtherKey(p trust.Peer, node *model.Node) error {
 	return model.Errorf(model.CodeDenied, "%s uses another key than when it joined, or its key was reset", p).
-		Advise("to get a new key, run '`berth admin node reset-key %s`' on a server, and on the host delete "+
+		Advise("to get a new key, run '`berth admin node reset-key %s`' on a server, and on the node delete "+
 			"node.pem and run berthd join", node.Name)
 }
 
@@ -51,8 +51,8 @@ func errOtherRole(p trust.Peer, node *model.Node) error {
 }
 
 func errNoMember(p trust.Peer) error {
-	return model.Errorf(model.CodeDenied, "%s isn't a member of this cluster: it was removed or has never joined. "+
-		"To use the host as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join again (berthd join)", p)
+	return model.Errorf(model.CodeDenied, "%s isn't in this cluster: it was removed or has never joined. "+
+		"To use the machine as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join again (berthd join)", p)
 }
 
 // identifyHost returns the node that a certificate of this cluster names. The certificate may have expired.

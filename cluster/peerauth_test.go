@@ -29,9 +29,9 @@ func TestCheckMember(t *testing.T) {
 		{"server", trust.Server, otherKey, true, ""},
 		{"server", trust.Worker, key, true, "now has the role server"},
 		{"unknown", trust.Server, key, false, ""},
-		{"unknown", trust.Server, key, true, "isn't a member"},
+		{"unknown", trust.Server, key, true, "isn't in this cluster"},
 		{"unknown", trust.Worker, key, false, "doesn't know its cluster yet"},
-		{"unknown", trust.Worker, key, true, "isn't a member"},
+		{"unknown", trust.Worker, key, true, "isn't in this cluster"},
 	} {
 		c := &Cluster{lifecycle: newLifecycle(), fsm: &fsm{store: store.Store}}
 		if test.isReady {

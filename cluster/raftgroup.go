@@ -138,7 +138,7 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 		})
 	}
 	next := successor{Group: group, Reason: "this server has data from before the latest berthd recover, so it has stopped for good: " +
-		rejoinAdvice(cmp.Or(c.cfg.Name, "this host"), c.addressOf(peer.Node))}
+		rejoinAdvice(cmp.Or(c.cfg.Name, "this node"), c.addressOf(peer.Node))}
 	err := errors.New(next.Reason)
 	c.stopForGood(err, func(m *Membership) { m.Successor = next })
 	return err

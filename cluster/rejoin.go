@@ -55,7 +55,7 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 	}
 	keys := filepath.Join(j.Dir, keysFile)
 	if _, missing := os.Stat(keys); missing != nil {
-		return nil, fmt.Errorf("%w. Without that file, the host needs a new key: run berth admin node reset-key NODE on a server, and berthd join here", err)
+		return nil, fmt.Errorf("%w. Without that file, the node needs a new key: run berth admin node reset-key NODE on a server, and berthd join here", err)
 	}
 	ring, err := keyring.Open(keys)
 	if err != nil {
@@ -79,7 +79,7 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 		servers = m.knownAddresses(j.Dir)
 	}
 	if len(servers) == 0 {
-		return answer, fmt.Errorf("this host knows no other server of its cluster. "+
+		return answer, fmt.Errorf("this node knows no other server of its cluster. "+
 			"If there is one, name its address: berthd rejoin ADDRESS. If there is none, %s", restoreAdvice)
 	}
 	request := joinRequest{Version: state.Version, Now: time.Now()}

@@ -29,8 +29,8 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 	}
 	if c.network.mesh.isAnswering(ctx, peer.Node) {
 		return joinAnswer{}, model.Errorf(model.CodeConflict,
-			"berthd runs as %s and is connected to the cluster: stop berthd first. If berthd is stopped on this host, "+
-				"another host has a copy of its disk", nameOf(c.View(), peer.Node))
+			"berthd runs as %s and is connected to the cluster: stop berthd first. If berthd is stopped on this node, "+
+				"another machine has a copy of its disk", nameOf(c.View(), peer.Node))
 	}
 	view, err := c.Consistent(ctx)
 	if err != nil {
@@ -48,7 +48,7 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 	if err != nil {
 		return joinAnswer{}, err
 	}
-	c.log.Info("a host rejoins the cluster", "peer", peer)
+	c.log.Info("a node rejoins the cluster", "peer", peer)
 	return c.newJoinAnswer(view, peer.Role, chain), nil
 }
 
@@ -63,5 +63,5 @@ func (c *Cluster) errNoMajority(rejoining string) error {
 			advice = fmt.Sprintf("start berthd on %s, and then try again here. Only if they are lost for good, %s", c.namesOf(others), advice)
 		}
 	}
-	return model.Errorf(model.CodeUnavailable, "without this host, the other servers have no majority: %s", advice)
+	return model.Errorf(model.CodeUnavailable, "without this node, the other servers have no majority: %s", advice)
 }

@@ -54,7 +54,7 @@ func (w *roleWatcher) run(ctx context.Context, end *fatalError) {
 			}
 			if err != nil && model.CodeOf(err) != model.CodeDenied && err.Error() != logged && ctx.Err() == nil {
 				logged = err.Error()
-				w.mesh.log.Warn("can't change or check the role of this host", "error", err)
+				w.mesh.log.Warn("can't change or check the role of this node", "error", err)
 			}
 		}
 	}
@@ -93,8 +93,8 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*memberFiles, err
 		// A cluster from an old snapshot, or from a server that was behind, may have missed the promotion of this host.
 		// A worker deletes its log, which may be the only copy of the newer state.
 		if group, err := trust.RaftGroupOf(own.Certificate()); err != nil || group.ID != files.membership.RaftGroup.ID {
-			return nil, fmt.Errorf("the server at %s has other data, from a recovery or a restore, in which this host is a worker. "+
-				"If the data there is the right one, run berthd rejoin %s on this host, which then deletes its own", server, server)
+			return nil, fmt.Errorf("the server at %s has other data, from a recovery or a restore, in which this node is a worker. "+
+				"If the data there is the right one, run berthd rejoin %s on this node, which then deletes its own", server, server)
 		}
 	}
 	if files.membership.Role == trust.Server {
@@ -112,7 +112,7 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*memberFiles, err
 // roleChange is the reason for the end of a node that has the files for another role in memory.
 type roleChange struct{ files *memberFiles }
 
-func (r *roleChange) Error() string { return "this host becomes a " + r.files.membership.Role }
+func (r *roleChange) Error() string { return "this node becomes a " + r.files.membership.Role }
 
 // finishRoleChange writes the files of the next role if ended is a roleChange, and returns ErrRestart. The node must be
 // closed. After a crash before the last file, the host starts with its old role, and gets the files again.

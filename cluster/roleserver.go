@@ -73,7 +73,7 @@ func (c *Cluster) promoteWorker(ctx context.Context, node, key string, in *roleR
 	case n == nil:
 		return view, errNoMember(trust.Peer{Node: node, Role: trust.Worker})
 	case n.Role != trust.Server:
-		return view, model.Errorf(model.CodeConflict, "this host stays a worker: %s", n.RoleProblem)
+		return view, model.Errorf(model.CodeConflict, "this node stays a worker: %s", n.RoleProblem)
 	default:
 		c.log.Warn("a worker has become a server, and gets the keys for all secrets", "name", n.Name, "address", n.Address)
 		return view, nil

@@ -29,7 +29,7 @@ const (
 )
 
 // connectAdvice tells an operator how a host finds servers with new addresses.
-const connectAdvice = "If the servers have new addresses, run berthd connect ADDRESS on this host, with the present address of a server"
+const connectAdvice = "If the servers have new addresses, run berthd connect ADDRESS on this node, with the present address of a server"
 
 // serverSearch finds servers whose addresses have changed, for a server or for a worker.
 type serverSearch struct {
@@ -101,7 +101,7 @@ func (s *serverSearch) searchOnce(ctx context.Context) (hasFound bool) {
 	}
 	hasOtherFailures := book.setFailed(failed)
 	if hasOtherFailures && len(failed) > 0 && !hasFound && s.lacksLeader() && ctx.Err() == nil {
-		s.mesh.log.Warn("this host has no contact to a leader. " + book.advice())
+		s.mesh.log.Warn("this node has no contact to a leader. " + book.advice())
 	}
 	s.mesh.notifier.Notify()
 	return hasFound
@@ -163,14 +163,14 @@ func Connect(ctx context.Context, dir string, addresses []string) ([]Probe, erro
 	}
 	own, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && m.IsAlone() {
-		return nil, fmt.Errorf("the host with the data directory %s has no other server to connect to: "+
-			"a new host needs berthd join, and the only server of a cluster needs nothing", dir)
+		return nil, fmt.Errorf("the node with the data directory %s has no other server to connect to: "+
+			"a new node needs berthd join, and the only server of a cluster needs nothing", dir)
 	} else if err != nil {
 		return nil, err
 	}
 	probes := probeAll(ctx, own, addresses, nil)
 	if !slices.ContainsFunc(probes, func(p Probe) bool { return p.Err == nil && p.Node != own.Peer().Node }) {
-		return probes, errors.New("no other server of this host's cluster answers there, so nothing was changed: " +
+		return probes, errors.New("no other server of this node's cluster answers there, so nothing was changed: " +
 			"check that berthd runs on the server, and that its port (tls_listen) is open")
 	}
 	return probes, durablefile.Write(filepath.Join(dir, connectFile), []byte(strings.Join(addresses, "\n")+"\n"))

@@ -39,7 +39,7 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 	work.Go(func() {
 		defer cancel()
 		if jump := clock.waitForClockJump(ctx); jump > 0 {
-			c.log.Warn("this host's clock was set forward, or the host was suspended: the cluster's time follows", "by", jump.Round(time.Second))
+			c.log.Warn("this node's clock was set forward, or the node was suspended: the cluster's time follows", "by", jump.Round(time.Second))
 		}
 	})
 	work.Go(func() { c.proposer.serve(ctx, clock) })

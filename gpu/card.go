@@ -18,7 +18,7 @@ type Card struct {
 	Board     Board  `json:"board"`
 	// Place is where the card is, or where the card was last.
 	Place        CardPlace   `json:"place"`
-	LeftAt       time.Time   `json:"left_at,omitzero" doc:"absent: the card is in its host"`
+	LeftAt       time.Time   `json:"left_at,omitzero" doc:"absent: the card is in its node"`
 	Faults       int         `json:"faults" doc:"number of the entries that count as faults of the card"`
 	RecentFaults int         `json:"recent_faults" doc:"number of such entries in the last 30 days"`
 	Replace      string      `json:"replace,omitempty" doc:"why the card should be replaced; absent: there is no reason"`
@@ -29,7 +29,7 @@ type Card struct {
 
 // CardPlace is the slot of a card, and the software that drives the card there.
 type CardPlace struct {
-	Host          string `json:"host" cbor:"1,keyasint" doc:"name of the node"`
+	Host          string `json:"node_name" cbor:"1,keyasint"`
 	Index         int    `json:"index" cbor:"2,keyasint"`
 	PCIBusID      string `json:"pci_bus_id,omitempty" cbor:"3,keyasint,omitempty"`
 	DriverVersion string `json:"driver_version,omitempty" cbor:"4,keyasint,omitempty"`
@@ -45,7 +45,7 @@ type CardEntry struct {
 	Repair Repair        `json:"repair,omitempty" cbor:"9,keyasint,omitempty" doc:"of a repair: what was done"`
 
 	Findings   []Notice  `json:"findings,omitempty" cbor:"5,keyasint,omitempty" doc:"of a fault: what the driver or berth's test has found, in the order of time"`
-	EndedAt    time.Time `json:"ended_at,omitzero" cbor:"6,keyasint,omitzero" doc:"of a fault; absent: the card hasn't worked in this host since"`
+	EndedAt    time.Time `json:"ended_at,omitzero" cbor:"6,keyasint,omitzero" doc:"of a fault; absent: the card hasn't worked in this node since"`
 	Returns    int       `json:"returns,omitempty" cbor:"7,keyasint,omitempty" doc:"how often the fault came back within an hour after it had ended by itself"`
 	NotCounted string    `json:"not_counted,omitempty" cbor:"8,keyasint,omitempty" doc:"why the fault doesn't count against the card; absent: the fault counts"`
 }

@@ -18,12 +18,12 @@ type Device struct {
 	Since        time.Time `json:"since" cbor:"7,keyasint" doc:"last change of state or health"`
 	Missing      bool      `json:"missing,omitempty" cbor:"8,keyasint,omitempty" doc:"not in the latest inventory of its node"`
 	Blocked      string    `json:"blocked_by,omitempty" cbor:"9,keyasint,omitempty" doc:"id of the quarantined container on the device"`
-	Holders      []Holder  `json:"holders" cbor:"10,keyasint" doc:"runs that have the GPU or a share of the GPU"`
+	Holders      []Holder  `json:"holders" cbor:"10,keyasint" doc:"runs that have the GPU or a fraction of the GPU"`
 	// ListedAtBoot is the boot id of the node when the node listed the device last.
 	ListedAtBoot string `json:"-" cbor:"11,keyasint,omitempty"`
 	// LeftHost reports that the driver of the node lists other devices after a boot, but not this
 	// one: the device may be in another host.
-	LeftHost bool `json:"left_host,omitempty" cbor:"12,keyasint,omitempty" doc:"the driver lists other GPUs of the node since a boot, but not this one"`
+	LeftHost bool `json:"left_node,omitempty" cbor:"12,keyasint,omitempty" doc:"the driver lists other GPUs of the node since a boot, but not this one"`
 	// ReplacedBy is the UUID of the GPU that was found at the PCI address of this device when the host booted.
 	// The device is deleted when no run holds the device any more.
 	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty" doc:"UUID of the GPU that is at the same PCI address now"`
@@ -37,7 +37,7 @@ type Device struct {
 	Repair      Repair    `json:"repair,omitempty" cbor:"26,keyasint,omitempty" doc:"the least action that ends the fault; absent: none is known"`
 	CanClear    bool      `json:"can_clear,omitempty" cbor:"480,keyasint,omitempty" doc:"berth admin device clear ends the fault"`
 	Notices     []Notice  `json:"notices,omitempty" cbor:"27,keyasint,omitempty" doc:"findings that keep no run away"`
-	Tolerated   []string  `json:"tolerated,omitempty" cbor:"490,keyasint,omitempty" doc:"names of up to 8 processes of the host that use the GPU beside runs"`
+	Tolerated   []string  `json:"tolerated,omitempty" cbor:"490,keyasint,omitempty" doc:"names of up to 8 processes of the node that use the GPU beside runs"`
 	// ReviewAt is the time at which the notice that the card should be replaced changes or ends; zero: never.
 	ReviewAt time.Time `json:"-" cbor:"470,keyasint,omitzero"`
 	// RepairOrder is the latest repair of the GPU. WithRepairDrains derives from it the drains that the repair needs.
@@ -72,7 +72,7 @@ type Device struct {
 // MaxTolerated limits Device.Tolerated.
 const MaxTolerated = 8
 
-// Holder is a run (one execution of a container) that has a device, or a GPU share of the device. The run holds the
+// Holder is a run (one execution of a container) that has a device, or a GPU fraction of the device. The run holds the
 // device until the node reports the release, the host reboots, or an operator confirms that the host is off (fencing).
 type Holder struct {
 	Run          string `json:"run" cbor:"1,keyasint"`
@@ -81,7 +81,7 @@ type Holder struct {
 	Releasing    bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty" doc:"the run has ended, but the release isn't reported yet"`
 	Stuck        bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty" doc:"the node can't release the device"`
 	message.Text `cbor:"6,keyasint,omitzero"`
-	IsOverShare  bool `json:"over_share,omitempty" cbor:"7,keyasint,omitempty" doc:"the run uses more memory than its share, so the device gets no new runs"`
+	IsOverShare  bool `json:"over_fraction,omitempty" cbor:"7,keyasint,omitempty" doc:"the run uses more memory than its fraction, so the device gets no new runs"`
 }
 
 // Epoch is a position in the Raft log, such as that of the entry that placed a run. Incarnation increases with each
@@ -156,5 +156,5 @@ func (d *Device) DeriveState() State {
 	return state
 }
 
-// MilliPerDevice is a whole device, in thousandths. The GPU shares on one device add up to at most this.
+// MilliPerDevice is a whole device, in thousandths. The GPU fractions on one device add up to at most this.
 const MilliPerDevice = 1000

@@ -57,7 +57,7 @@ var ErrSlow = errors.New("the GPU driver answers slowly")
 var ErrStarting = errors.New("the driver is initialising the GPUs")
 
 // ErrResetting reports that no GPU of the host can be read at the moment. The other GPUs work, and their runs go on.
-var ErrResetting = errors.New("a GPU of the host is being reset")
+var ErrResetting = errors.New("a GPU of the node is being reset")
 
 // DriverLibDir is the directory in containers for libraries of the GPU driver. If a ContainerDevice has a file below
 // this directory, the directory comes first in LD_LIBRARY_PATH of all processes: the loader cache of the image doesn't

@@ -48,7 +48,7 @@ type Severity string
 const (
 	Worn     Severity = "worn"   // the device must be reset or replaced soon: its runs go on, and no new run starts
 	Broken   Severity = "broken" // runs on the device fail, hang, or may compute wrong results
-	HostDown Severity = "host"   // like Broken, and only a reboot of the host repairs the device
+	HostDown Severity = "node"   // like Broken, and only a reboot of the host repairs the device
 	// SingleGPUOnly is the mildest severity: the device works alone, but not together with other GPUs. Runs with one GPU
 	// start there; runs with several GPUs and members of gangs don't.
 	SingleGPUOnly Severity = "single_gpu_only"

@@ -28,7 +28,7 @@ func PCIeLinks() []PCIeLink {
 	return []PCIeLink{LinkBoard, LinkSwitch, LinkMultiSwitch, LinkHostBridge, LinkCPU, LinkSystem}
 }
 
-// Score returns how well two devices are connected (docs/domain.md, topology): 100 per NVLink, plus 10
+// Score returns how well two devices are connected (docs/internals/rules/devices.md): 100 per NVLink, plus 10
 // (different CPUs) to 60 (same board) for PCIe. An unknown PCIe link and the zero Link get the lowest score.
 func (l Link) Score() int {
 	links, steps := PCIeLinks(), 1

@@ -11,7 +11,7 @@ func (d *Device) Problem() Fault {
 	switch {
 	case d.Missing && d.LeftHost:
 		return Fault{Reason: ReasonMissing, Severity: Broken,
-			Text: message.New("the driver hasn't found the GPU since the host booted").
+			Text: message.New("the driver hasn't found the GPU since the node booted").
 				Advise("if the GPU was taken out, run `berth admin device forget %s`; otherwise check its seat and power", d.UUID)}
 	case d.Missing && d.Parent != "":
 		return Fault{Reason: ReasonMissing, Severity: Broken, Text: message.New("the MIG device was destroyed").
@@ -19,7 +19,7 @@ func (d *Device) Problem() Fault {
 	case d.Missing:
 		return Fault{Reason: ReasonMissing, Severity: Broken, Repair: RepairReboot,
 			Text: message.New("the driver doesn't list the GPU any more").
-				Advise("look for \"NVRM\" in the kernel log, and reboot the host with `berth admin device repair %s --reboot`",
+				Advise("look for \"NVRM\" in the kernel log, and reboot the node with `berth admin device repair %s --reboot`",
 					d.UUID)}
 	case d.FailsAllRuns():
 		return d.reportedFault()

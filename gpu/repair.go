@@ -39,7 +39,7 @@ type RepairOrder struct {
 	Message string     `json:"message" cbor:"5,keyasint" doc:"what happens now; after a failure, what to do"`
 	GPUs    []string   `json:"gpus" cbor:"6,keyasint" doc:"UUIDs of the GPU, and of other GPUs that must be reset at the same time"`
 	// BootID makes an order harmless after a reboot: the node ignores the orders for other boots.
-	BootID       string    `json:"boot_id" cbor:"7,keyasint" doc:"boot of the host in which the step is carried out"`
+	BootID       string    `json:"boot_id" cbor:"7,keyasint" doc:"boot of the node in which the step is carried out"`
 	Deadline     time.Time `json:"deadline,omitzero" cbor:"8,keyasint,omitzero" doc:"when the runs in the way are stopped; absent: never"`
 	MayReboot    bool      `json:"may_reboot,omitempty" cbor:"9,keyasint,omitempty"`
 	HasRebooted  bool      `json:"has_rebooted,omitempty" cbor:"10,keyasint,omitempty"`
@@ -48,7 +48,7 @@ type RepairOrder struct {
 	NeededServices []string `json:"needed_services,omitempty" cbor:"12,keyasint,omitempty" doc:"after a failure: a repair that may stop these services can reset the GPU"`
 	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" doc:"why a reboot follows the reset"`
 	// DrainsHost reports that the repair has reached the step draining. The host takes no runs until the repair ends.
-	DrainsHost bool `json:"drains_host,omitempty" cbor:"13,keyasint,omitempty"`
+	DrainsHost bool `json:"drains_node,omitempty" cbor:"13,keyasint,omitempty"`
 }
 
 // IsActive reports whether the repair is in progress. o may be nil.
@@ -106,9 +106,9 @@ func (o *RepairOrder) Describe(obstacle string) string {
 	case RepairResetting:
 		return reset + " is in progress"
 	case RepairDraining:
-		return "the reboot of the host" + after + " waits for " + obstacle
+		return "the reboot of the node" + after + " waits for " + obstacle
 	case RepairRebooting:
-		return "the host reboots" + after
+		return "the node reboots" + after
 	}
 	return "the GPU is tested after the " + string(o.Method())
 }
@@ -201,9 +201,9 @@ func (o *RepairOrder) nextAction(uuid string, mayNeedReboot bool) string {
 	case len(o.NeededServices) > 0:
 		return "to allow that, run " + command + " --stop " + strings.Join(o.NeededServices, ",")
 	case mayNeedReboot && o.HasRebooted:
-		return "a reboot hasn't helped: switch the host off and on, or replace the GPU. To try again, run " + command
+		return "a reboot hasn't helped: switch the node off and on, or replace the GPU. To try again, run " + command
 	case mayNeedReboot:
-		return "a reboot of the host may help: " + command + " --reboot"
+		return "a reboot of the node may help: " + command + " --reboot"
 	}
 	return "to try again, run " + command
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // TypeName returns the canonical type of a driver's model name, or of a name that a person has typed:
-// upper case, without "NVIDIA" and "Tesla", with hyphens between the words (docs/domain.md, defaults).
+// upper case, without "NVIDIA" and "Tesla", with hyphens between the words (docs/internals/rules/units.md).
 func TypeName(model string) string {
 	words := strings.FieldsFunc(strings.ToUpper(model), func(r rune) bool { return unicode.IsSpace(r) || r == '-' || r == '_' })
 	for len(words) > 1 && (words[0] == "NVIDIA" || words[0] == "TESLA") {

@@ -11,7 +11,7 @@ type Verification struct {
 	// Speeds of large copies, in bytes per second; 0: not measured.
 	ToDevice   int64 `json:"to_device_bytes_per_second,omitempty" cbor:"3,keyasint,omitempty"`
 	FromDevice int64 `json:"from_device_bytes_per_second,omitempty" cbor:"4,keyasint,omitempty"`
-	ToPeer     int64 `json:"to_peer_bytes_per_second,omitempty" cbor:"5,keyasint,omitempty" doc:"of copies to another GPU of the host"`
+	ToPeer     int64 `json:"to_peer_bytes_per_second,omitempty" cbor:"5,keyasint,omitempty" doc:"of copies to another GPU of the node"`
 	// LoadSeconds is how long the device has computed without a pause, and Temperature the highest
 	// temperature in that time in °C; 0: unknown.
 	LoadSeconds int `json:"load_seconds,omitempty" cbor:"6,keyasint,omitempty"`
@@ -26,7 +26,7 @@ type Verification struct {
 	FailedPeers  []string `json:"failed_peers,omitempty" cbor:"403,keyasint,omitempty" max:"gpus" doc:"the GPU works alone, but copies between the GPU and these GPUs fail"`
 	WorkingPeers []string `json:"working_peers,omitempty" cbor:"404,keyasint,omitempty" max:"gpus" doc:"copies between the GPU and these GPUs work"`
 	// StagedPeers has the UUIDs of the tested GPUs for which the driver offers no direct copies, as on most consumer cards.
-	StagedPeers []string `json:"staged_peers,omitempty" cbor:"405,keyasint,omitempty" max:"gpus" doc:"copies to these GPUs go through the memory of the host"`
+	StagedPeers []string `json:"staged_peers,omitempty" cbor:"405,keyasint,omitempty" max:"gpus" doc:"copies to these GPUs go through the memory of the node"`
 	// Order is the log position of the latest TestOrder that the node had accepted before the test began.
 	Order Epoch `json:"order,omitzero" cbor:"400,keyasint,omitzero" doc:"position in the Raft log of the order that the test answers"`
 }

@@ -15,16 +15,16 @@ var (
 	nodeCount  = gauge("nodes", "Nodes by status; sent by the leader.", "status")
 	nodeReady  = gauge("node_ready", "Whether the node is ready for runs, cordoned or not: 1 or 0; sent by the leader.", "node")
 	nodeFenced = gauge("node_fenced",
-		"1 after an operator has declared the host to be off, until the host boots again, else absent; sent by the leader.", "node")
+		"1 after an operator has declared the node to be off, until the node boots again, else absent; sent by the leader.", "node")
 	nodeHardwareWaiting = gauge("node_hardware_waiting",
 		"1 while new or changed hardware of the worker waits for berth admin node accept, else absent; sent by the leader.", "node")
 	nodeNotReadyInfo   = gauge("node_not_ready_info", "Why the node isn't ready; absent for a ready node; sent by the leader.", "node", "reason")
-	nodeReachable      = gauge("node_reachable", "Whether the leader receives heartbeats of the node: 1 or 0; sent by the leader.", "node", "host")
+	nodeReachable      = gauge("node_reachable", "Whether the leader receives heartbeats of the node: 1 or 0; sent by the leader.", "node", "node_name")
 	deviceCount        = gauge("devices", "Devices by type and state; sent by the leader.", "type", "state")
 	devicesUnhealthy   = gauge("devices_unhealthy", "Devices that are unhealthy or missing; sent by the leader.", "type")
 	devicesUnavailable = gauge("devices_unavailable", "Devices that runs can't get: "+
 		"unhealthy, missing, unusable, blocked, not accepted, or on a node that accepts no runs; sent by the leader.", "type")
-	devicesHeld         = gauge("devices_allocated", "Sum of the devices' shares that runs have; sent by the leader.", "type")
+	devicesHeld         = gauge("devices_allocated", "Sum of the devices' fractions that runs have; sent by the leader.", "type")
 	runsByPhase         = gauge("runs", "Runs by kind and phase, with the ended runs that aren't deleted yet; sent by the leader.", "kind", "phase")
 	runsPendingByReason = gauge("runs_pending_reason", "Pending runs by the reason why they wait; sent by the leader.", "reason")
 	runsOldestPending   = gauge("runs_oldest_pending_timestamp_seconds",

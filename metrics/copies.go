@@ -14,7 +14,7 @@ var (
 	volumesByCopy = gauge("volumes_by_copy",
 		"Volumes by their last copy: current (has all files), changed (used since), or missing; sent by the leader.", "copy")
 	copiesLate = gauge("copies_late",
-		"Volumes, logs and results whose copy is a whole interval late or has failed three times; results count up to 1000; 0 on a single host without a bucket; sent by the leader.")
+		"Volumes, logs and results whose copy is a whole interval late or has failed three times; results count up to 1000; 0 on a single node without a bucket; sent by the leader.")
 	volumesOldestCopy = gauge("volumes_oldest_copy_timestamp_seconds", "Time of the oldest last copy of a changed volume; 0: no such copy; sent by the leader.")
 )
 

@@ -13,12 +13,12 @@ import (
 
 var (
 	deviceInfo = gauge("device_info", "Node, type, model and place of the device; always 1.",
-		"node", "host", "device", "index", "type", "model", "pci_bus_id", "parent")
+		"node", "node_name", "device", "index", "type", "model", "pci_bus_id", "parent")
 	deviceState         = gauge("device_state", "1 for the device's state, 0 for the other states.", "device", "state")
 	deviceHealthy       = gauge("device_healthy", "Whether the device is healthy, the driver lists it, and runs work there: 1 or 0.", "device")
 	deviceUnhealthyInfo = gauge("device_unhealthy_info", "Why the device is unhealthy; absent for a healthy device.", "device", "reason")
 	deviceNoticeInfo    = gauge("device_notice_info", "A finding that keeps no run away, such as a slow GPU; always 1.", "device", "reason")
-	deviceHeldRatio     = gauge("device_allocated_ratio", "Share of the device that runs have, 0 to 1.", "device")
+	deviceHeldRatio     = gauge("device_allocated_ratio", "Fraction of the device that runs have, 0 to 1.", "device")
 	deviceDrained       = gauge("device_drained_info", "An operator or a program has taken the device out of use; always 1.", "device")
 	deviceBlocked       = gauge("device_blocked", "Whether a container in quarantine uses the device, so that no run gets it: 1 or 0.", "device")
 )

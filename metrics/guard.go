@@ -19,7 +19,7 @@ type guardStatus struct {
 }
 
 var (
-	guardUp        = gauge("guard_up", "Whether this host's guard, which ends runs at their deadlines, answers: 1 or 0.")
+	guardUp        = gauge("guard_up", "Whether this node's guard, which ends runs at their deadlines, answers: 1 or 0.")
 	guardEntries   = gauge("guard_entries", "Deadlines that the guard has.")
 	guardLastError = gauge("guard_last_error", "Whether the guard has had an error since it started: 1 or 0. The guard's log has the error.")
 )

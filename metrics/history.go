@@ -8,7 +8,7 @@ import (
 	"berth/state"
 )
 
-// History is the status of the deletion of old runs (docs/operator-guide.md, history).
+// History is the status of the deletion of old runs (docs/operators/history.md).
 type History struct {
 	Retention time.Duration
 	Failed    bool // the last export of ended runs failed, so they stay in the state

@@ -14,24 +14,24 @@ type Disk struct {
 }
 
 var (
-	nodeInfo = gauge("node_info", "Software and driver of this host; always 1.",
-		"node", "host", "arch", "kernel", "runtime", "gpu_source", "driver_version", "cuda_version")
-	nodeCordoned      = gauge("node_cordoned", "Whether an operator has cordoned this host, so that it gets no new runs: 1 or 0.", "node")
-	nodeDraining      = gauge("node_draining", "Whether this host's runs are being moved away: 1 or 0.", "node")
-	nodeWeakIsolation = gauge("node_weak_isolation", "Whether containers of this host are isolated less than possible, "+
+	nodeInfo = gauge("node_info", "Software and driver of this node; always 1.",
+		"node", "node_name", "arch", "kernel", "runtime", "gpu_source", "driver_version", "cuda_version")
+	nodeCordoned      = gauge("node_cordoned", "Whether an operator has cordoned this node, so that it gets no new runs: 1 or 0.", "node")
+	nodeDraining      = gauge("node_draining", "Whether this node's runs are being moved away: 1 or 0.", "node")
+	nodeWeakIsolation = gauge("node_weak_isolation", "Whether containers of this node are isolated less than possible, "+
 		"such as by a runtime with known vulnerabilities: 1 or 0. berth admin node get says why.", "node")
 	nodeLastReport = gauge("node_last_report_timestamp_seconds",
-		"Time of this host's latest recorded report. A host without changes sends no reports.", "node")
-	nodeCPUAllocatable     = gauge("node_cpu_allocatable_cores", "Cores that this host offers to runs.", "node")
-	nodeCPUAllocated       = gauge("node_cpu_allocated_cores", "Cores of this host's active runs.", "node")
-	nodeMemoryAllocatable  = gauge("node_memory_allocatable_bytes", "Memory that this host offers to runs.", "node")
-	nodeMemoryAllocated    = gauge("node_memory_allocated_bytes", "Memory of this host's active runs.", "node")
-	nodeStorageAllocatable = gauge("node_storage_allocatable_bytes", "Disk that this host offers to runs.", "node")
-	nodeStorageAllocated   = gauge("node_storage_allocated_bytes", "Disk space of this host's runs, and of volumes that no run uses.", "node")
-	volumeCount            = gauge("volumes", "Volumes of this host, by state: attached to an instance, detached, or lost.", "node", "state")
-	volumeBytes            = gauge("volumes_bytes", "Size of this host's volumes when they are full, by state.", "node", "state")
-	imageCount             = gauge("images", "Images on this host. Several names of one content count once.", "node")
-	imageBytes             = gauge("images_bytes", "Compressed size of the images on this host.", "node")
+		"Time of this node's latest recorded report. A node without changes sends no reports.", "node")
+	nodeCPUAllocatable     = gauge("node_cpu_allocatable_cores", "Cores that this node offers to runs.", "node")
+	nodeCPUAllocated       = gauge("node_cpu_allocated_cores", "Cores of this node's active runs.", "node")
+	nodeMemoryAllocatable  = gauge("node_memory_allocatable_bytes", "Memory that this node offers to runs.", "node")
+	nodeMemoryAllocated    = gauge("node_memory_allocated_bytes", "Memory of this node's active runs.", "node")
+	nodeStorageAllocatable = gauge("node_storage_allocatable_bytes", "Disk that this node offers to runs.", "node")
+	nodeStorageAllocated   = gauge("node_storage_allocated_bytes", "Disk space of this node's runs, and of volumes that no run uses.", "node")
+	volumeCount            = gauge("volumes", "Volumes of this node, by state: attached to an instance, detached, or lost.", "node", "state")
+	volumeBytes            = gauge("volumes_bytes", "Size of this node's volumes when they are full, by state.", "node", "state")
+	imageCount             = gauge("images", "Images on this node. Several names of one content count once.", "node")
+	imageBytes             = gauge("images_bytes", "Compressed size of the images on this node.", "node")
 	diskSize               = gauge("disk_size_bytes", "Size of the disk with the data directory (data) or with the images (images).", "node", "disk")
 	diskFree               = gauge("disk_free_bytes", "Free space of the disk with the data directory (data) or with the images (images).", "node", "disk")
 )

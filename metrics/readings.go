@@ -34,8 +34,8 @@ var quantityFamilies = []struct {
 	family   family
 	label    string
 }{
-	{gpu.Utilization, deviceFamily(gauge, "utilization_ratio", "Share of the time in which the compute units had work, 0 to 1."), ""},
-	{gpu.MemoryUtilization, deviceFamily(gauge, "memory_utilization_ratio", "Share of the time in which the memory was read or written, 0 to 1."), ""},
+	{gpu.Utilization, deviceFamily(gauge, "utilization_ratio", "Fraction of the time in which the compute units had work, 0 to 1."), ""},
+	{gpu.MemoryUtilization, deviceFamily(gauge, "memory_utilization_ratio", "Fraction of the time in which the memory was read or written, 0 to 1."), ""},
 	{gpu.MemoryUsed, deviceMemory, "used"},
 	{gpu.MemoryFree, deviceMemory, "free"},
 	{gpu.Temperature, deviceTemperature, "gpu"},

@@ -53,7 +53,7 @@ func Listen(c ServerConfig) (*Server, error) {
 	if c.Certificate != nil {
 		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: c.Certificate})
 	} else if ap, err := netip.ParseAddrPort(c.Address); err == nil && !ap.Addr().IsLoopback() {
-		c.Log.Warn("other hosts get the metrics without TLS: set metrics.tls_cert and metrics.tls_key", "address", c.Address, "token", c.BearerFile != "")
+		c.Log.Warn("other nodes get the metrics without TLS: set metrics.tls_cert and metrics.tls_key", "address", c.Address, "token", c.BearerFile != "")
 	}
 	return &Server{c, l}, nil
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Snapshots is the status of this server's scheduled snapshots (docs/operator-guide.md,
+// Snapshots is the status of this server's scheduled snapshots (docs/operators/backup.md,
 // backup and recovery).
 type Snapshots struct {
 	Latest time.Time // zero: there is no snapshot

@@ -45,12 +45,12 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 	if s := m.GPU.Status(); !s.LastSuccess.IsZero() && now.at.Sub(s.LastSuccess) > maxDriverSilence {
 		warn("driver_silent",
 			message.New("the GPU driver hasn't answered for %s", words.Duration(now.at.Sub(s.LastSuccess))).
-				Advise("see dmesg there, and reboot the host if the driver doesn't recover"))
+				Advise("see dmesg there, and reboot the node if the driver doesn't recover"))
 	}
 	for _, uuid := range slices.Sorted(maps.Keys(short.pcieReplays)) {
 		if replays := now.pcieReplays[uuid] - short.pcieReplays[uuid]; replays > maxReplaysPerMinute*shortWindow.Minutes() {
 			warn("pcie_errors", message.New("%s has sent %.0f PCIe packets again in the last ten minutes", uuid, replays).
-				Advise("turn the host off, and check the seat of the card and of its riser"))
+				Advise("turn the node off, and check the seat of the card and of its riser"))
 		}
 	}
 	return warnings

@@ -6,8 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-var hostWarning = gauge("host_warning",
-	"A problem that only this host knows, such as a failed check of berth admin doctor; always 1. berth status has the text.",
+var hostWarning = gauge("node_warning",
+	"A problem that only this node knows, such as a failed check of berth admin doctor; always 1. berth status has the text.",
 	"code", "reason", "severity")
 
 func (m *Metrics) collectWarnings(ch chan<- prometheus.Metric) {

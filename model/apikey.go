@@ -126,5 +126,5 @@ func LoginAdvice(user string) string {
 type LoginCode struct {
 	Code      string    `json:"code" doc:"value for POST /ui/session"`
 	ExpiresAt time.Time `json:"expires_at"`
-	URL       string    `json:"url,omitempty" doc:"address of the web page for browsers on the server's host; absent: http_listen is empty"`
+	URL       string    `json:"url,omitempty" doc:"address of the web page for browsers on the server's node; absent: http_listen is empty"`
 }

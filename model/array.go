@@ -29,8 +29,8 @@ const (
 // member for each combination of the values and the indexes, and the members are numbered from 0. Without a sweep, the
 // number of a member is its index.
 type ArraySpec struct {
-	Indexes string           `json:"indexes,omitempty" cbor:"1,keyasint,omitempty" doc:"as in Slurm: numbers and ranges such as 0-99, 1,3,7 or 0-20:5; %10 at the end lets at most 10 members run at a time"`
-	Sweep   []SweepParameter `json:"sweep,omitempty" cbor:"2,keyasint,omitempty" doc:"a member for each combination of the values; absent in answers for all but the owner and the admins of the workspace"`
+	Indexes string           `json:"indexes,omitempty" cbor:"1,keyasint,omitempty" doc:"as in Slurm: numbers and ranges such as 0-99, 1,3,7 or 0-20:5; %10 at the end lets at most 10 jobs run at a time"`
+	Sweep   []SweepParameter `json:"sweep,omitempty" cbor:"2,keyasint,omitempty" doc:"a job for each combination of the values; absent in answers for all but the owner and the admins of the workspace"`
 }
 
 // SweepParameter has the values that replace {Name} in the command and the environment of members.
@@ -57,7 +57,7 @@ type Array struct {
 	States    []MemberState `json:"-" cbor:"2,keyasint"` // by position
 	User      string        `json:"-" cbor:"3,keyasint"` // the user who has started the array last; pays for new members
 	Counts    MemberCounts  `json:"counts" cbor:"4,keyasint"`
-	ExitCode  int           `json:"exit_code,omitempty" cbor:"5,keyasint,omitempty" doc:"highest exit code of the members that have failed since the latest start"`
+	ExitCode  int           `json:"exit_code,omitempty" cbor:"5,keyasint,omitempty" doc:"highest exit code of the jobs that have failed since the latest start"`
 	// StopReason says why no further member starts; empty: the array goes on.
 	StopReason  string `json:"-" cbor:"6,keyasint,omitempty"`
 	StopMessage string `json:"-" cbor:"7,keyasint,omitempty"`
@@ -70,7 +70,7 @@ type Array struct {
 	LongestMS  int64 `json:"-" cbor:"630,keyasint,omitempty"`
 	ShortestMS int64 `json:"-" cbor:"631,keyasint,omitempty"`
 	// Price is filled by the API.
-	Price *ArrayPrice `json:"price,omitempty" cbor:"-" doc:"absent in lists, and if the members are free"`
+	Price *ArrayPrice `json:"price,omitempty" cbor:"-" doc:"absent in lists, and if the jobs are free"`
 }
 
 // MemberCounts counts the members of an array.
@@ -85,13 +85,13 @@ type MemberCounts struct {
 
 // ArrayPrice is the price of the members of an array, on the most expensive hardware that fits.
 type ArrayPrice struct {
-	MemberRate int64 `json:"member_rate_micro_usd_per_hour"`
-	HourOfAll  int64 `json:"hour_of_all_micro_usd" doc:"cost if each member runs for an hour"`
-	MaxCost    int64 `json:"max_cost_micro_usd,omitempty" doc:"cost if each member runs once for its max duration; absent: there is no max duration"`
+	MemberRate int64 `json:"job_rate_micro_usd_per_hour"`
+	HourOfAll  int64 `json:"hour_of_all_micro_usd" doc:"cost if each job runs for an hour"`
+	MaxCost    int64 `json:"max_cost_micro_usd,omitempty" doc:"cost if each job runs once for its max duration; absent: there is no max duration"`
 }
 
 // ReasonMembersFailed is the reason of an array that has ended with failed members.
-const ReasonMembersFailed = "members_failed"
+const ReasonMembersFailed = "jobs_failed"
 
 // NewArray returns an array whose members all wait. A nil spec gives nil. Instance.Validate refuses an invalid spec.
 func NewArray(s *ArraySpec) *Array {
@@ -206,13 +206,13 @@ func (i *Instance) validateArray() error {
 	switch {
 	case i.JobArray == nil && i.Budget != nil:
 		return InvalidField("budget_micro_usd",
-			"only an array has a budget of its own: submit the job as an array with one member (--array 0), or limit its time (--max-duration)")
+			"only an array has a budget of its own: submit the job as an array with one job (--array 0), or limit its time (--max-duration)")
 	case i.JobArray == nil:
 		return nil
 	case i.Kind != KindJob:
 		return InvalidField("job_array", "template %s makes interactive instances: only jobs can be an array", i.Template.Name)
 	case i.Group != "":
-		return InvalidField("job_array", "the members of an array can't be gangs: leave out the array or the gang's members")
+		return InvalidField("job_array", "the jobs of an array can't be gangs: leave out the array or the gang")
 	case i.Budget != nil && (*i.Budget < 1 || *i.Budget > MaxMoney):
 		return InvalidField("budget_micro_usd", "%s; a budget is more than 0 and at most %s", words.ExactMoney(*i.Budget), words.ExactMoney(MaxMoney))
 	}
@@ -221,7 +221,7 @@ func (i *Instance) validateArray() error {
 		return err
 	}
 	if last := MemberRef(i.Name, l.Number(l.Size-1)); len(last) > maxMemberName {
-		return InvalidField("name", "the member %s would have %d characters; at most %d: choose a shorter name", last, len(last), maxMemberName)
+		return InvalidField("name", "the job %s would have %d characters; at most %d: choose a shorter name", last, len(last), maxMemberName)
 	}
 	longest := map[string]string{indexParameter: strconv.Itoa(MaxArrayIndex)}
 	for _, p := range i.JobArray.Sweep {

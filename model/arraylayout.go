@@ -25,7 +25,7 @@ var (
 )
 
 func tooLargeError() error {
-	return InvalidField("job_array", "has more than %d members: submit several arrays", MaxArraySize)
+	return InvalidField("job_array", "has more than %d jobs: submit several arrays", MaxArraySize)
 }
 
 // Layout parses and checks the spec.
@@ -39,7 +39,7 @@ func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 	if hasLimit {
 		n, err := strconv.Atoi(limit)
 		if err != nil || n < 1 {
-			return nil, InvalidField(field, "%.40q: after %% comes the number of members that may run at a time, such as 0-99%%10", s.Indexes)
+			return nil, InvalidField(field, "%.40q: after %% comes the number of jobs that may run at a time, such as 0-99%%10", s.Indexes)
 		}
 		l.MaxActive = n
 	}
@@ -71,7 +71,7 @@ func parseIndexes(field, list string) (indexes []int, err error) {
 		step, _ := strconv.Atoi(cmp.Or(m[3], "1"))
 		switch {
 		case last < first || step == 0:
-			return nil, InvalidField(field, "%q has no members: a range goes upwards, in steps of 1 or more", item)
+			return nil, InvalidField(field, "%q has no jobs: a range goes upwards, in steps of 1 or more", item)
 		case last > MaxArrayIndex:
 			return nil, InvalidField(field, "%q goes beyond %d, the highest index", item, MaxArrayIndex)
 		case len(indexes)+(last-first)/step >= MaxArraySize:
@@ -94,7 +94,7 @@ func validateSweep(sweep []SweepParameter) error {
 		case !sweepName.MatchString(p.Name):
 			return InvalidField(field, "%.40q can't be a name: use letters, digits and _ . -, beginning with a letter", p.Name)
 		case p.Name == indexParameter:
-			return InvalidField(field, "{index} is the index of the member: choose another name")
+			return InvalidField(field, "{index} is the index of the job: choose another name")
 		case slices.ContainsFunc(sweep[:i], func(o SweepParameter) bool { return SweepVariable(o.Name) == SweepVariable(p.Name) }):
 			return InvalidField(field, "%s is named twice: give all its values in one list", p.Name)
 		case len(p.Values) == 0:

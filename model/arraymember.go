@@ -85,8 +85,8 @@ func (i *Instance) NoContainerError(command string) error {
 	} else {
 		kind, first = "an array", MemberRef(i.Name, i.JobArray.Layout().Number(0))
 	}
-	return Errorf(CodeConflict, "%s is %s, and each member has its own container", i.Name, kind).
-		Advise("name a member, as in %s (`berth job ls --array %s` shows the members)",
+	return Errorf(CodeConflict, "%s is %s, and each job has its own container", i.Name, kind).
+		Advise("name a job, as in %s (`berth job ls --array %s` shows the jobs)",
 			strings.Replace(command, "%s", first, 1), i.Name)
 }
 
@@ -100,7 +100,7 @@ func (i *Instance) MemberNumber() string {
 }
 
 // MemberTableName is the name of the file with MemberTable, beside the folders with the results of the members.
-const MemberTableName = "members.csv"
+const MemberTableName = "jobs.csv"
 
 // MemberTable returns a row of titles, and a row with the status, the values and the metrics of each member from the API.
 func MemberTable(members []Instance, reports []jobmetrics.Report) (rows [][]string) {

@@ -15,7 +15,7 @@ type BudgetUsage struct {
 	ResetsAt   time.Time `json:"resets_at,omitzero" doc:"absent: never automatically"`
 }
 
-// Spending is what some workspaces have spent until now, and what they are expected to spend. docs/domain.md has the
+// Spending is what some workspaces have spent until now, and what they are expected to spend. docs/internals/rules has the
 // rules of the forecast.
 type Spending struct {
 	At      time.Time        `json:"at"`

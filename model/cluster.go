@@ -57,7 +57,7 @@ type UpdateClusterRequest struct {
 
 	CopyIntervalSeconds *int64         `json:"copy_interval_seconds,omitempty" doc:"time between two copies of a volume in use; 0: no automatic copies"`
 	Bucket              *BucketRequest `json:"bucket,omitempty"`
-	TrustsWorkerDisks   *bool          `json:"trust_worker_disks,omitempty" doc:"servers mount volumes that come from workers"`
+	TrustsWorkerDisks   *bool          `json:"trust_worker_volumes,omitempty" doc:"servers mount volumes that come from workers"`
 
 	Name                        *string         `json:"name,omitempty"`
 	KillSwitch                  *bool           `json:"kill_switch,omitempty"`

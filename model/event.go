@@ -15,7 +15,7 @@ type Event struct {
 	Principal string    `json:"principal,omitempty" cbor:"9,keyasint,omitempty" doc:"user or part of the cluster that has caused the event"`
 	Reason    string    `json:"reason,omitempty" cbor:"10,keyasint,omitempty"`
 	Message   string    `json:"message" cbor:"11,keyasint"`
-	Array     string    `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"id of the array of which the instance is a member"`
+	Array     string    `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"id of the array that the instance belongs to"`
 
 	Notification *Notification `json:"notification,omitempty" cbor:"220,keyasint,omitempty" doc:"absent: nobody is notified of the event"`
 }

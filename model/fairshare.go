@@ -2,7 +2,7 @@ package model
 
 import "time"
 
-// FairShare says whose turn is next in the queue, and why. docs/scheduling.md has the rules.
+// FairShare says whose turn is next in the queue, and why. docs/internals/scheduling.md has the rules.
 type FairShare struct {
 	At      time.Time       `json:"at"`
 	Summary string          `json:"summary" doc:"whose turn is next, in one sentence"`

@@ -34,7 +34,7 @@ const (
 	ReasonGPUNotReady = "gpu_not_ready"
 	// ReasonHostNotReady is the reason of a run that has ended before its start because no container can start on its
 	// node.
-	ReasonHostNotReady = "host_not_ready"
+	ReasonHostNotReady = "node_not_ready"
 )
 
 // inheritOnFault gives a run without an own fault policy the policy of its workspace.

@@ -14,10 +14,10 @@ import (
 // all. The zero value means that the job is in no gang.
 type Gang struct {
 	Group string `json:"group,omitempty" cbor:"1,keyasint,omitempty" doc:"id of the gang"`
-	Rank  int    `json:"rank,omitempty" cbor:"2,keyasint,omitempty" doc:"number of the member, from 0"`
-	Size  int    `json:"size,omitempty" cbor:"3,keyasint,omitempty" doc:"number of members"`
+	Rank  int    `json:"rank,omitempty" cbor:"2,keyasint,omitempty" doc:"number of the job in its gang, from 0"`
+	Size  int    `json:"size,omitempty" cbor:"3,keyasint,omitempty" doc:"number of jobs"`
 	// HasLauncher reports that only member 0, the launcher, runs the command.
-	HasLauncher bool `json:"launcher,omitempty" cbor:"340,keyasint,omitempty" doc:"only member 0 runs the command; the other members serve SSH, and end with member 0"`
+	HasLauncher bool `json:"launcher,omitempty" cbor:"340,keyasint,omitempty" doc:"only rank 0 runs the command; the other jobs serve SSH, and end with rank 0"`
 }
 
 // ServesLauncher reports whether the member runs no command, and only serves SSH until the launcher has ended.
@@ -103,9 +103,9 @@ func DescribeGang(members []*Instance, deciding *Instance) *Instance {
 	// If the message is true only for some members, it names the member that it comes from.
 	isAboutAll := g.Message == MessageRunning || g.Message == MessageReady || g.Reason == ReasonWaitingForGang
 	if !isAboutAll && slices.ContainsFunc(members, func(m *Instance) bool { return m.Message != g.Message }) {
-		g.Message = fmt.Sprintf("member %d: %s", deciding.Rank, g.Message)
+		g.Message = fmt.Sprintf("rank %d: %s", deciding.Rank, g.Message)
 		if g.Cause != "" {
-			g.Cause = fmt.Sprintf("member %d: %s", deciding.Rank, g.Cause)
+			g.Cause = fmt.Sprintf("rank %d: %s", deciding.Rank, g.Cause)
 		}
 	}
 	return &g

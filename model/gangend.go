@@ -32,7 +32,7 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 
 // ReasonGangMemberEnded is the stop reason of the other members after one member of a gang has
 // ended.
-const ReasonGangMemberEnded = "gang_member_ended"
+const ReasonGangMemberEnded = "gang_job_ended"
 
 // ReasonLauncherEnded is the stop reason of the other members after the launcher of a gang (member 0, if only it runs the
 // command) has succeeded. These members end in PhaseSucceeded, with this reason.

@@ -8,15 +8,15 @@ import (
 // GangNetwork describes the network between the members of a gang.
 type GangNetwork struct {
 	Summary  string          `json:"summary"`
-	Members  []MemberAddress `json:"members,omitempty" doc:"by rank"`
-	Warnings []string        `json:"warnings,omitempty" doc:"about hosts that have a faster interface"`
+	Members  []MemberAddress `json:"jobs,omitempty" doc:"by rank"`
+	Warnings []string        `json:"warnings,omitempty" doc:"about nodes that have a faster interface"`
 }
 
 // MemberAddress says where the other members of a gang reach a member.
 type MemberAddress struct {
-	Name      string           `json:"name" doc:"host name of the member in the network of the gang"`
+	Name      string           `json:"name" doc:"host name of the job in the network of the gang"`
 	NodeName  string           `json:"node_name"`
-	Address   string           `json:"address,omitempty" doc:"gang address of the node at the placement; absent if all members are on one node"`
+	Address   string           `json:"address,omitempty" doc:"gang address of the node at the placement; absent if all jobs are on one node"`
 	Interface NetworkInterface `json:"interface,omitzero" doc:"the interface of the node with this address; absent: unknown"`
 }
 

@@ -6,7 +6,7 @@ import (
 	"berth/gpu"
 )
 
-// A guarantee is a number of GPUs that a workspace owns (docs/scheduling.md). GPUs that runs have beyond the guarantee
+// A guarantee is a number of GPUs that a workspace owns (docs/internals/scheduling.md). GPUs that runs have beyond the guarantee
 // of their workspace are lent. A waiting run within a guarantee reclaims lent GPUs: the runs that have these GPUs get a
 // warning, and are stopped ReclaimWarningTime later. Runs that yield to a waiting run (Run.YieldsTo) end in the same way.
 const (

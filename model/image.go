@@ -90,7 +90,7 @@ type BlobRequest struct {
 // PullImageRequest lets a node pull an image from its registry.
 type PullImageRequest struct {
 	Reference string `json:"reference" required:"true" doc:"such as docker.io/library/busybox:1.36"`
-	Node      string `json:"node,omitempty" doc:"id or host name; default: the host that answers"`
+	Node      string `json:"node,omitempty" doc:"id or name of the node; default: the node that answers"`
 }
 
 // SaveImageRequest saves the changes that an instance has made to the files of its image, as an image of the caller.
@@ -131,12 +131,12 @@ type PullEvent struct {
 // PrefetchImageRequest asks for an image on several nodes.
 type PrefetchImageRequest struct {
 	Reference string   `json:"reference" required:"true" doc:"such as docker.io/library/busybox:1.36, or the name of an imported image"`
-	Nodes     []string `json:"nodes,omitempty" maxItems:"1000" doc:"ids or host names; default: all nodes that accept runs"`
+	Nodes     []string `json:"nodes,omitempty" maxItems:"1000" doc:"ids or names of nodes; default: all nodes that accept runs"`
 }
 
 // PrefetchEvent is one line of the answer to a PrefetchImageRequest. The last line of each node has Image or Error.
 type PrefetchEvent struct {
-	Node string `json:"node" doc:"host name"`
+	Node string `json:"node" doc:"name of the node"`
 	PullEvent
 }
 

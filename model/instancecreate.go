@@ -27,10 +27,10 @@ type CreateInstanceRequest struct {
 	SkipsRegistry bool            `json:"skip_registry,omitempty" doc:"with dry_run: don't look for the image; for a form that asks after each change"`
 	LocalFolder   LocalFolder     `json:"local_folder,omitzero" doc:"folder on the machine of the caller to which the instance belongs; berth up sets it"`
 	After         []Dependency    `json:"after,omitempty" doc:"jobs to wait for, at most 64. The request is refused if the instance could never start"`
-	Members       int             `json:"members,omitempty" minimum:"0" maximum:"64" doc:"creates this number of jobs (name-0, name-1, …) that start and end together; the answer is the first job; 0: a single job"`
-	HasLauncher   bool            `json:"launcher,omitempty" doc:"with members: only the first job runs the command, such as mpirun; the other jobs serve SSH, and end with the first job"`
-	JobArray      *ArraySpec      `json:"job_array,omitempty" doc:"creates an array: one job with many members (name_0, name_1, …). {index} and the names of the sweep are replaced in the command and the environment"`
-	Budget        *int64          `json:"budget_micro_usd,omitempty" doc:"of an array: the most that all members together may cost"`
+	Members       int             `json:"gang_size,omitempty" minimum:"0" maximum:"64" doc:"creates this number of jobs (name-0, name-1, …) that start and end together; the answer is the first job; 0: a single job"`
+	HasLauncher   bool            `json:"launcher,omitempty" doc:"with gang_size: only the first job runs the command, such as mpirun; the other jobs serve SSH, and end with the first job"`
+	JobArray      *ArraySpec      `json:"job_array,omitempty" doc:"creates an array: many similar jobs (name_0, name_1, …). {index} and the names of the sweep are replaced in the command and the environment"`
+	Budget        *int64          `json:"budget_micro_usd,omitempty" doc:"of an array: the most that all jobs together may cost"`
 }
 
 // TemplateChoice names a template and the values of its variables, including secrets in plain

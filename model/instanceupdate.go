@@ -17,8 +17,8 @@ type UpdateInstanceRequest struct {
 	Keep          *bool               `json:"keep,omitempty" change:"always" doc:"the job isn't deleted at the end of the workspace's retention"`
 	Resources     ResourceRequest     `json:"resources,omitzero" change:"start" doc:"absent fields stay; the storage can't be smaller than the volume"`
 	After         *[]Dependency       `json:"after,omitempty" change:"always" doc:"replaces the jobs to wait for, also for a pending run; an empty list removes all"`
-	Budget        Optional[int64]     `json:"budget_micro_usd,omitzero" change:"always" doc:"of an array: the most that all members together may cost; null: no budget"`
-	MaxParallel   *int                `json:"max_parallel,omitempty" change:"always" minimum:"0" writeOnly:"true" doc:"of an array: how many members may run at a time, the number after % in its indexes; 0: no limit. No running member is stopped"`
+	Budget        Optional[int64]     `json:"budget_micro_usd,omitzero" change:"always" doc:"of an array: the most that all jobs together may cost; null: no budget"`
+	MaxParallel   *int                `json:"max_parallel,omitempty" change:"always" minimum:"0" writeOnly:"true" doc:"of an array: how many jobs may run at a time, the number after % in its indexes; 0: no limit. No running job is stopped"`
 	Visitors      *[]string           `json:"visitors,omitempty" change:"always" doc:"replaces the members who may open the pages of the instance; an empty list removes all"`
 	Spec
 	PolicyRequest

@@ -20,10 +20,10 @@ type JoinToken struct {
 	ModifyIndex uint64    `json:"modify_index" cbor:"10,keyasint"`
 	// Hosts says from where each node joined, also after its removal. Nodes that joined before berth stored this are
 	// missing.
-	Hosts []JoinedHost `json:"hosts,omitempty" cbor:"11,keyasint,omitempty" doc:"the hosts that joined with it"`
+	Hosts []JoinedHost `json:"joins,omitempty" cbor:"11,keyasint,omitempty" doc:"the names and addresses with which the nodes joined"`
 	// AllowedIPs, IssuedWith and IssuedBy tie the token to the credential and the user that have created it, as in
 	// Bounds.
-	AllowedIPs []string          `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"addresses and networks from which hosts may join: those of the API key that has created the token; absent: all"`
+	AllowedIPs []string          `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"addresses and networks from which nodes may join: those of the API key that has created the token; absent: all"`
 	IssuedWith []string          `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"id of the API key that has created the token. Its revocation also revokes the token"`
 	IssuedBy   []string          `json:"-" cbor:"641,keyasint,omitempty"`
 	Labels     map[string]string `json:"labels,omitempty" cbor:"530,keyasint,omitempty" doc:"of the new nodes that join with the token"`
@@ -42,8 +42,8 @@ const (
 // JoinedHost is a host that joined the cluster with a token.
 type JoinedHost struct {
 	Node string    `json:"node" cbor:"1,keyasint"`
-	Name string    `json:"name" cbor:"2,keyasint" doc:"name with which the host joined"`
-	From string    `json:"from" cbor:"3,keyasint" doc:"IP address of the connection with which the host joined"`
+	Name string    `json:"name" cbor:"2,keyasint" doc:"name with which the node joined"`
+	From string    `json:"from" cbor:"3,keyasint" doc:"IP address of the connection with which the node joined"`
 	At   time.Time `json:"at" cbor:"4,keyasint"`
 }
 
@@ -67,7 +67,7 @@ func (j *JoinToken) Status(now time.Time) string {
 // CreateJoinTokenRequest creates a token with which hosts join the cluster.
 type CreateJoinTokenRequest struct {
 	Role       string            `json:"role" enum:"server,worker" default:"worker"`
-	Uses       int               `json:"uses,omitempty" default:"1" minimum:"1" doc:"number of hosts that may join with the token"`
+	Uses       int               `json:"uses,omitempty" default:"1" minimum:"1" doc:"number of nodes that may join with the token"`
 	TTLSeconds int64             `json:"ttl_seconds,omitempty" default:"3600" minimum:"1" doc:"time until the token expires. The token expires with the caller's credential at the latest"`
 	Labels     map[string]string `json:"labels,omitempty" doc:"of the new nodes that join with the token"`
 	NoRuns     bool              `json:"no_runs,omitempty" doc:"the new nodes that join with the token get no runs"`
@@ -77,6 +77,6 @@ type CreateJoinTokenRequest struct {
 // secret.
 type IssuedJoinToken struct {
 	JoinToken
-	Token   string `json:"token" doc:"secret that the joining host presents"`
-	Address string `json:"address" doc:"address of a server that accepts the joining host"`
+	Token   string `json:"token" doc:"secret that the joining node presents"`
+	Address string `json:"address" doc:"address of a server that accepts the joining node"`
 }

@@ -12,13 +12,13 @@ import (
 // Node is a host of the cluster.
 type Node struct {
 	ID   string `json:"id" cbor:"1,keyasint"`
-	Name string `json:"name" cbor:"2,keyasint" doc:"host name"`
+	Name string `json:"name" cbor:"2,keyasint" doc:"name of the node"`
 	Role string `json:"role" cbor:"3,keyasint" enum:"server,worker"`
 	// NextRole is the role that a cluster admin has ordered, until the node has that role. RoleProblem says why the
 	// latest order to become a server has failed.
 	NextRole    string    `json:"next_role,omitempty" cbor:"500,keyasint,omitempty" enum:"server,worker" doc:"the role that the node is changing to"`
-	RoleProblem string    `json:"role_problem,omitempty" cbor:"501,keyasint,omitempty" doc:"why the host couldn't become a server"`
-	DemotedAt   time.Time `json:"demoted_at,omitzero" cbor:"502,keyasint,omitzero" doc:"when the node last stopped being a server; the host has seen the keys of the cluster"`
+	RoleProblem string    `json:"role_problem,omitempty" cbor:"501,keyasint,omitempty" doc:"why the node couldn't become a server"`
+	DemotedAt   time.Time `json:"demoted_at,omitzero" cbor:"502,keyasint,omitzero" doc:"when the node last stopped being a server; the node has seen the keys of the cluster"`
 	// Address is the host:port at which other nodes connect. Empty means that the node only
 	// opens connections itself.
 	Address string `json:"address,omitempty" cbor:"4,keyasint,omitempty" doc:"host:port at which other nodes connect; absent: the node only opens connections"`
@@ -43,7 +43,7 @@ type Node struct {
 	IsDrainedForRepair  bool      `json:"drained_for_repair,omitempty" cbor:"460,keyasint,omitempty" doc:"the repair of a GPU has drained the node for a reboot, and ends the drain; drain_deadline may be absent"`
 	// FencedAt is the time at which an operator confirmed that no run is left on the host. A
 	// reboot or an uncordon resets the field.
-	FencedAt time.Time `json:"fenced_at,omitzero" cbor:"18,keyasint,omitzero" doc:"when an operator has confirmed that no run is left on the host"`
+	FencedAt time.Time `json:"fenced_at,omitzero" cbor:"18,keyasint,omitzero" doc:"when an operator has confirmed that no run is left on the node"`
 	// Runs are the live runs of the node. RunsMessage says what will happen to the runs of a
 	// node that is drained, unreachable or fenced. Free is the CPU, memory and storage that new runs can get.
 	// The API fills these fields in answers.
@@ -64,7 +64,7 @@ type Node struct {
 	// RDMAWorkspaces is [rdma] workspaces of the node. Answers omit the list, because the list names other tenants.
 	RDMAWorkspaces []string `json:"-" cbor:"380,keyasint,omitempty"`
 	// JoinedFrom is the source address of the join request, as the server saw it. Address comes from the host itself.
-	JoinedFrom string `json:"joined_from,omitempty" cbor:"40,keyasint,omitempty" doc:"IP address of the connection with which the host joined; absent: the first server, or unknown"`
+	JoinedFrom string `json:"joined_from,omitempty" cbor:"40,keyasint,omitempty" doc:"IP address of the connection with which the node joined; absent: the first server, or unknown"`
 	// RunFailures has the latest runs that failed soon after their start. CordonReason says why the cluster itself has
 	// cordoned the node; empty: an operator has cordoned the node, or the node isn't cordoned.
 	RunFailures  gpu.RunFailures `json:"-" cbor:"31,keyasint,omitempty"`
@@ -100,7 +100,7 @@ type NodeRun struct {
 	User   string    `json:"user,omitempty"`
 	Kind   RunKind   `json:"kind,omitempty"`
 	// HasDisk and AfterStop tell operators what a drain of the node would do to the run.
-	HasDisk   *bool     `json:"has_disk,omitempty" doc:"the files of the run are kept when the run is stopped"`
+	HasDisk   *bool     `json:"has_volume,omitempty" doc:"the files of the run are kept when the run is stopped"`
 	AfterStop AfterStop `json:"after_stop,omitempty" doc:"what follows if a drain of the node stops the run: it starts again on another node, waits until this node accepts runs again, or stays stopped"`
 }
 
@@ -124,7 +124,7 @@ type Orphan struct {
 	Epoch     gpu.Epoch     `json:"epoch" cbor:"3,keyasint"`
 	Devices   []string      `json:"devices,omitempty" cbor:"4,keyasint,omitempty" max:"gpus" doc:"UUIDs of the GPUs that the container uses"`
 	Reason    string        `json:"reason" cbor:"5,keyasint" max:"message" doc:"why the container belongs to no run"`
-	Milli     int           `json:"gpu_share,omitempty" cbor:"6,keyasint,omitempty" doc:"share of each device in thousandths"`
+	Milli     int           `json:"gpu_fraction,omitempty" cbor:"6,keyasint,omitempty" doc:"fraction of each device in thousandths"`
 	Instance  string        `json:"instance,omitempty" cbor:"7,keyasint,omitempty" doc:"from the label of the container; may be unknown to the cluster"`
 	Volume    string        `json:"volume,omitempty" cbor:"8,keyasint,omitempty"`
 	Started   BootTimestamp `json:"started,omitzero" cbor:"9,keyasint,omitzero" doc:"start of the process on the clock of the node; absent: the container isn't running"`
@@ -153,7 +153,7 @@ var hostName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]*$`)
 func ValidateNodeName(field, name string) error {
 	if len(name) > MaxName || !hostName.MatchString(name) {
 		return InvalidField(field,
-			"%.80q isn't the name of a host: use 1 to %d letters, digits, hyphens, dots and underscores, and begin with a letter or digit",
+			"%.80q isn't the name of a node: use 1 to %d letters, digits, hyphens, dots and underscores, and begin with a letter or digit",
 			name, MaxName)
 	}
 	return nil

@@ -21,7 +21,7 @@ type NodeFacts struct {
 	CPUMilli       int64        `json:"cpu_milli" cbor:"7,keyasint" max:"capacity"`
 	MemoryMiB      int64        `json:"memory_mib" cbor:"8,keyasint" max:"capacity"`
 	StorageMiB     int64        `json:"storage_mib" cbor:"9,keyasint" max:"capacity"`
-	CapacityNote   string       `json:"capacity_note,omitempty" cbor:"10,keyasint,omitempty" max:"message" doc:"set if the configuration offers more than the host has"`
+	CapacityNote   string       `json:"capacity_note,omitempty" cbor:"10,keyasint,omitempty" max:"message" doc:"set if the configuration offers more than the node has"`
 	GPUSource      string       `json:"gpu_source" cbor:"11,keyasint"`
 	GPUMessage     string       `json:"gpu_message,omitempty" cbor:"12,keyasint,omitempty" max:"message"`
 	DriverVersion  string       `json:"driver_version,omitempty" cbor:"13,keyasint,omitempty"`
@@ -32,8 +32,8 @@ type NodeFacts struct {
 	DNSProblem     message.Text `json:"dns_problem,omitzero" cbor:"30,keyasint,omitzero" doc:"why the containers of the node can't resolve names; absent: they can"`
 	LogProblem     string       `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"the space for the logs of ended runs is nearly used up" max:"message"`
 	DiskProblem    string       `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"the disk of the data directory is nearly full; absent: it has space" max:"message"`
-	// GPUHostPercent is [gpu] host_percent.
-	GPUHostPercent int64 `json:"gpu_host_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"part of the cores and the memory that belongs to the GPUs"`
+	// GPUHostPercent is [gpu] node_percent.
+	GPUHostPercent int64 `json:"gpu_node_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"part of the cores and the memory that belongs to the GPUs"`
 	// OnFault is the fault policy for runs without their own policy.
 	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"what a fault of a GPU means for runs without an own on_fault; absent: only jobs that restart leave a lost GPU"`
 	// RefusesMemberImages is set if images.workspace_gib is 0.
@@ -54,7 +54,7 @@ func (f *NodeFacts) GangNetworkProblem() message.Text {
 		return message.Text{}
 	}
 	return message.New("gangs use %s, but %s is faster", f.GangInterface, f.FasterInterface).
-		Also("if the other hosts are in that network too, set gang_address = %q in [network] of berthd.toml on %s, "+
+		Also("if the other nodes are in that network too, set gang_address = %q in [network] of berthd.toml on %s, "+
 			"and restart berthd", f.FasterInterface.Address, f.Name)
 }
 

@@ -32,7 +32,7 @@ const (
 	NotifyProblem     NotificationKind = "problem"
 	NotifyHandedOver  NotificationKind = "handed-over"
 	NotifyReservation NotificationKind = "reservation"
-	NotifyHosts       NotificationKind = "hosts"
+	NotifyHosts       NotificationKind = "nodes"
 	NotifyGPUs        NotificationKind = "gpus"
 	NotifyDisks       NotificationKind = "disks"
 )
@@ -56,9 +56,9 @@ var NotificationKinds = []NotificationKindInfo{
 	{NotifyProblem, false, "a run has a faulty GPU or lacks memory or disk space, or a volume is lost"},
 	{NotifyHandedOver, false, "a colleague has handed an instance or a volume over to you"},
 	{NotifyReservation, false, "a reservation for you is made, begins, lacks GPUs or is deleted"},
-	{NotifyHosts, true, "a host is unreachable, isn't ready, is back, or is new"},
+	{NotifyHosts, true, "a node is unreachable, isn't ready, is back, or is new"},
 	{NotifyGPUs, true, "a GPU is faulty, is missing, or works again"},
-	{NotifyDisks, true, "the disk of a host is nearly full, is full, or has space again"},
+	{NotifyDisks, true, "the disk of a node is nearly full, is full, or has space again"},
 }
 
 // ChooseNotificationKinds returns the wanted kinds in the order of NotificationKinds. Without wanted kinds, the result
@@ -138,7 +138,7 @@ func (t *NotificationTarget) Validate() error {
 type AddTargetRequest struct {
 	URL  string             `json:"url" required:"true" doc:"such as slack://…, mailto:anna@example.org, or https://… for a signed webhook. A target of the caller with the same URL is replaced"`
 	Name string             `json:"name,omitempty" doc:"default: the name of the service"`
-	On   []NotificationKind `json:"on,omitempty" doc:"default: all kinds that the caller may get; hosts, gpus and disks are for cluster admins"`
+	On   []NotificationKind `json:"on,omitempty" doc:"default: all kinds that the caller may get; nodes, gpus and disks are for cluster admins"`
 }
 
 // AddedTarget is a new target. No later answer contains the secret.

@@ -9,7 +9,7 @@ type Overview struct {
 	Server     string           `json:"server" doc:"id of the node that answers"`
 	Role       string           `json:"role,omitempty" enum:"worker" doc:"worker: a node without state, which reports only about itself"`
 	Version    string           `json:"version"`
-	Address    string           `json:"address,omitempty" doc:"address of the API for other hosts; absent: none"`
+	Address    string           `json:"address,omitempty" doc:"address of the API for other nodes; absent: none"`
 	Authority  string           `json:"authority,omitempty" doc:"fingerprint of the certificate authority, as shown by berth login; absent: the operator's own certificate is used"`
 	SSH        *SSHGateway      `json:"ssh,omitempty" doc:"the SSH gateway of this server; absent: none"`
 	Leader     string           `json:"leader" doc:"id of the leader's node; empty if no leader is known"`

@@ -4,7 +4,7 @@ import "time"
 
 // Small runs pass a large waiting run, so that no GPU is idle. This has a bound: a run that has waited for OverdueAfter
 // becomes overdue, and the runs that pass it from then on only borrow their GPUs. They are warned and stopped as soon as
-// that lets the overdue run start, like the runs on lent GPUs of a guarantee. docs/scheduling.md has the rule.
+// that lets the overdue run start, like the runs on lent GPUs of a guarantee. docs/internals/scheduling.md has the rule.
 
 // OverdueAfter is the wait after which a run becomes overdue. It is also the pause between two overdue runs of a user.
 const OverdueAfter = 24 * time.Hour

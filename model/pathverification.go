@@ -22,7 +22,7 @@ type PathDirection struct {
 	FromInterface   NetworkInterface `json:"from_interface" doc:"by which the sending node reaches the receiving node, with its gang address"`
 	ToInterface     NetworkInterface `json:"to_interface" doc:"by which the receiving node reaches the sending node, with its gang address"`
 	Port            int              `json:"port" doc:"UDP port of gangs"`
-	PacketBytes     int              `json:"packet_bytes" doc:"size of a full-size IP packet between members of a gang"`
+	PacketBytes     int              `json:"packet_bytes" doc:"size of a full-size IP packet between jobs of a gang"`
 	BitsPerSecond   int64            `json:"bits_per_second,omitempty" doc:"of four TCP connections together; absent: not measured"`
 	RoundTripMicros int64            `json:"round_trip_microseconds,omitempty" doc:"median; absent: no answer"`
 	Failure         string           `json:"failure,omitempty" doc:"why gangs can't use the path, and what to do; absent: the path works"`

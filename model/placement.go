@@ -8,7 +8,7 @@ type PlacementDryRunRequest struct {
 	Template      string          `json:"template,omitempty" doc:"name of a template"`
 	Resources     ResourceRequest `json:"resources,omitzero" doc:"absent fields come from the template"`
 	Count         int             `json:"count,omitempty" minimum:"1" maximum:"1000" doc:"number of runs; default: 1"`
-	ExcludedNodes []string        `json:"excluded_nodes,omitempty" maxItems:"1000" doc:"nodes that the answer must not use, by id or host name"`
+	ExcludedNodes []string        `json:"excluded_nodes,omitempty" maxItems:"1000" doc:"nodes that the answer must not use, by id or name of the node"`
 	Shares        []ShareMount    `json:"shares,omitempty" doc:"shares that the runs use, besides those of the template, as NAME or NAME:/TARGET"`
 }
 
@@ -71,5 +71,5 @@ type Explanation struct {
 
 	After []Dependency `json:"after,omitempty" doc:"jobs that each start waits for"`
 
-	Network *GangNetwork `json:"network,omitempty" doc:"for a gang or a member of a gang, while the run is on a node"`
+	Network *GangNetwork `json:"network,omitempty" doc:"for a gang or a job of a gang, while the run is on a node"`
 }

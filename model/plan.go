@@ -1,6 +1,6 @@
 package model
 
-// Plan decides which limits a workspace may use (docs/domain.md, plans).
+// Plan decides which limits a workspace may use (docs/internals/rules/admission.md).
 type Plan string
 
 // The plans, smallest first.

@@ -11,7 +11,7 @@ type QueueEntry struct {
 	Run       string     `json:"run"`
 	Instance  string     `json:"instance"`
 	Name      string     `json:"name" doc:"of the instance"`
-	Array     string     `json:"array,omitempty" doc:"name of the array of a member; advice is for the whole array"`
+	Array     string     `json:"array,omitempty" doc:"name of the array that the job belongs to; advice is for the whole array"`
 	Workspace string     `json:"workspace"`
 	User      string     `json:"user"`
 	Resources Resources  `json:"resources"`
@@ -41,7 +41,7 @@ type QueueEntry struct {
 type Blocker struct {
 	Name   string    `json:"name,omitempty" doc:"of the instance; absent: the caller may not see the workspace"`
 	Owner  string    `json:"owner,omitempty"`
-	Node   string    `json:"node" doc:"host name"`
+	Node   string    `json:"node" doc:"name of the node"`
 	Holds  string    `json:"holds" doc:"such as: 2 GPUs"`
 	EndsBy time.Time `json:"ends_by,omitzero" doc:"latest end; absent: unknown"`
 	Idle   string    `json:"idle,omitempty" doc:"if its GPUs are idle: what keeps the run from being stopped"`

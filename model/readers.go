@@ -7,8 +7,8 @@ import "slices"
 type Readers string
 
 const (
-	ReadersOwner     Readers = ""          // the owner of the instance, and owners and admins of the workspace
-	ReadersWorkspace Readers = "workspace" // also all other members of the workspace
+	ReadersOwner     Readers = ""        // the owner of the instance, and owners and admins of the workspace
+	ReadersWorkspace Readers = "members" // also all other members of the workspace
 )
 
 // MayLogLogins reports whether the log of an instance may have a token that lets other people in. Servers such as Jupyter

@@ -48,7 +48,7 @@ func IsProcessFailure(reason string) bool {
 
 // HostStartFailures are the reasons of a delayed or failed start that only the host or its network can cause.
 var HostStartFailures = []string{
-	"disk_full", "guard_unavailable", "host_not_ready", "network_failed", "no_address", "no_port", "no_space",
+	"disk_full", "guard_unavailable", "node_not_ready", "network_failed", "no_address", "no_port", "no_space",
 	"pull_failed", "registry_unavailable", "share_unavailable", "unkillable", "volume_corrupt", "volume_failed",
 }
 

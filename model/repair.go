@@ -9,7 +9,7 @@ import (
 // RepairDeviceRequest orders the repair of a GPU. For a repair in progress, the request can allow more (a reboot, or
 // stopping services), or set an earlier deadline for the runs in the way.
 type RepairDeviceRequest struct {
-	Reboot          bool     `json:"reboot,omitempty" doc:"drain and reboot the host if a reset doesn't help"`
+	Reboot          bool     `json:"reboot,omitempty" doc:"drain and reboot the node if a reset doesn't help"`
 	StopServices    []string `json:"stop_services,omitempty" doc:"systemd services that may be stopped during the reset, such as dcgm.service, or all"`
 	DeadlineSeconds *int64   `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until the runs in the way are stopped; default: never; 0: stop now"`
 }

@@ -26,7 +26,7 @@ type Report struct {
 	RDMAWorkspaces []string `json:"rdma_workspaces,omitempty" cbor:"380,keyasint,omitempty" max:"workspaces"`
 	// Idle has the runs whose Assignment.IsIdle is out of date.
 	Idle *[]RunIdle `json:"idle,omitempty" cbor:"30,keyasint,omitempty" max:"changes"`
-	// GPUMemory has the runs that are above their GPU share, and the runs that are warned of this.
+	// GPUMemory has the runs that are above their GPU fraction, and the runs that are warned of this.
 	GPUMemory *[]RunGPUMemory `json:"gpu_memory,omitempty" cbor:"830,keyasint,omitempty" max:"changes"`
 	// ProgramErrors has errors of programs on GPUs.
 	ProgramErrors []RunProgramError `json:"program_errors,omitempty" cbor:"40,keyasint,omitempty"`

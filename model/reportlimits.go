@@ -161,7 +161,7 @@ func validateGangAddress(text string) error {
 	if text == "" || err == nil && a.Unmap().WithZone("").String() == text && !a.IsUnspecified() && !a.IsMulticast() {
 		return nil
 	}
-	return InvalidField("facts.gang_address", "%.60q isn't the IP address of a host in its standard form, such as 10.0.0.5", text)
+	return InvalidField("facts.gang_address", "%.60q isn't the IP address of a node in its standard form, such as 10.0.0.5", text)
 }
 
 // WithinLimits changes what Validate would refuse. WithinLimits shortens long texts, and the complete lists of GPUs,

@@ -24,7 +24,7 @@ type Reservation struct {
 	From      time.Time      `json:"from" cbor:"7,keyasint"`
 	Until     time.Time      `json:"until" cbor:"8,keyasint"`
 	IsActive  bool           `json:"active" cbor:"9,keyasint,omitempty" doc:"the period has begun"`
-	Hosts     []ReservedHost `json:"hosts" cbor:"10,keyasint" doc:"the reserved GPUs; they change if a GPU or a host fails"`
+	Hosts     []ReservedHost `json:"nodes" cbor:"10,keyasint" doc:"the reserved GPUs; they change if a GPU or a node fails"`
 	// The API fills Note and InTheWay in answers.
 	Note        string        `json:"note,omitempty" cbor:"-" doc:"a budget or a block that keeps the holder from using the whole reservation"`
 	InTheWay    []RunInTheWay `json:"in_the_way,omitempty" cbor:"-" doc:"runs that are stopped for the reservation, without those of workspaces that you may not see"`
@@ -61,7 +61,7 @@ type CreateReservationRequest struct {
 	User            string    `json:"user,omitempty" doc:"the holder; default: the whole workspace, or you if the body names no workspace"`
 	GPUCount        int       `json:"gpu_count" required:"true"`
 	GPUType         string    `json:"gpu_type,omitempty" doc:"accepted GPU types, separated by commas; default: any"`
-	Node            string    `json:"node,omitempty" doc:"id or host name of the node whose GPUs are reserved; default: the cluster chooses"`
+	Node            string    `json:"node,omitempty" doc:"id or name of the node whose GPUs are reserved; default: the cluster chooses"`
 	PreferredGPUs   []string  `json:"preferred_gpus,omitempty" maxItems:"1024" doc:"UUIDs; the cluster chooses among these GPUs if enough of them can be reserved, and otherwise among all GPUs"`
 	From            time.Time `json:"from,omitzero" doc:"default: now"`
 	Until           time.Time `json:"until,omitzero" doc:"the end; or use duration_seconds"`

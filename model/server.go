@@ -14,7 +14,7 @@ import (
 type Server struct {
 	Node                 string    `json:"node"`
 	Name                 string    `json:"name"`
-	Address              string    `json:"address,omitempty" doc:"host:port for other hosts"`
+	Address              string    `json:"address,omitempty" doc:"host:port for other nodes"`
 	Leader               bool      `json:"leader"`
 	Voter                bool      `json:"voter" doc:"false: the server has all data but no vote yet"`
 	Healthy              bool      `json:"healthy" doc:"the server answers the leader"`

@@ -6,7 +6,7 @@ type StatusCount struct {
 	Owner     string  `json:"owner"`
 	Kind      RunKind `json:"kind"`
 	Status    string  `json:"status" doc:"the status of the instances, but SUCCEEDED or CANCELLED for stopped jobs"` // of runs: the phase
-	Count     int     `json:"count" doc:"an array counts as one, a gang as its members"`
+	Count     int     `json:"count" doc:"an array counts as one, a gang as its jobs"`
 }
 
 // StatusCounts has all counts above 0.

@@ -31,7 +31,7 @@ const (
 	WarningNoServer        = "no_server"        // a worker reaches no server
 	WarningHardwareWaiting = "hardware_waiting" // a worker has hardware that no cluster admin has accepted yet
 	WarningGangNetwork     = "gang_network"     // see NodeFacts.GangNetworkProblem
-	WarningHostCheck       = "host_check"       // of berth admin doctor; the reason is the name of the check
+	WarningHostCheck       = "node_check"       // of berth admin doctor; the reason is the name of the check
 	WarningSnapshotsOff    = "snapshots_off"
 	WarningSnapshotsUnsafe = "snapshots_unsafe" // the snapshots would be lost together with the data directory
 )

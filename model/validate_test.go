@@ -118,10 +118,10 @@ func TestValidateInstance(t *testing.T) {
 		"many gpus":     {func(i *Instance) { i.Resources.GPUCount = MaxGPUCount + 1 }, "resources.gpu_count"},
 		"share":         {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 1, 500 }, ""},
 		"whole share":   {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 2, 1000 }, ""},
-		"large share":   {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 1, 1001 }, "resources.gpu_share"},
-		"less share":    {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 1, -1 }, "resources.gpu_share"},
-		"two shares":    {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 2, 500 }, "resources.gpu_share"},
-		"share of none": {func(i *Instance) { i.Resources.GPUShare = 500 }, "resources.gpu_share"},
+		"large share":   {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 1, 1001 }, "resources.gpu_fraction"},
+		"less share":    {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 1, -1 }, "resources.gpu_fraction"},
+		"two shares":    {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 2, 500 }, "resources.gpu_fraction"},
+		"share of none": {func(i *Instance) { i.Resources.GPUShare = 500 }, "resources.gpu_fraction"},
 		"gpu memory":    {func(i *Instance) { i.Resources.GPUMemoryMiB = -1 }, "resources.gpu_memory_mib"},
 		"cpu":           {func(i *Instance) { i.Resources.CPUMilli = 9 }, "resources.cpu_milli"},
 		"much cpu":      {func(i *Instance) { i.Resources.CPUMilli = MaxCPUMilli + 1 }, "resources.cpu_milli"},
@@ -280,7 +280,7 @@ func TestSingleConditions(t *testing.T) {
 		"line in a GPU type":  {(&Price{Resource: "gpu", GPUType: "a\nb"}).Validate(), "gpu_type"},
 		"no storage policy":   {(&Volume{}).Validate(), "storage_policy"},
 		"path as upload":      {(&Upload{ID: strings.Repeat("/", 24) + "-" + strings.Repeat("0", 64)}).Validate(), "upload.id"},
-		"other form of host":  {(&Registry{Host: "index.docker.io", Username: "me"}).Validate(), "host"},
+		"other form of node":  {(&Registry{Host: "index.docker.io", Username: "me"}).Validate(), "host"},
 	} {
 		check(t, what, c.err, c.field)
 	}

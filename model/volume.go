@@ -36,7 +36,7 @@ type Volume struct {
 	// Job is the id of the job or array that the volume was created for, and with which the volume expires. It is empty
 	// for the volume of an interactive instance, and after a user has attached, kept or handed over the volume.
 	Job       string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"id of the job or array with which the volume is deleted"`
-	Array     string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"id of the array of which the instance is a member; lists leave such volumes out"`
+	Array     string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"id of the array that the instance belongs to; lists leave such volumes out"`
 	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"` // of the node's open order to free space (TrimOrder); 0: none
 	// AwaitsMember is set if an array's member has ended, and gets this volume back if it is started again.
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`

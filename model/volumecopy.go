@@ -82,7 +82,7 @@ type CopyCounts struct {
 type CopySettings struct {
 	IntervalSeconds   *int64  `json:"copy_interval_seconds,omitempty" cbor:"1,keyasint,omitempty" doc:"time between two copies of a volume in use; 0: no automatic copies; absent: a day"`
 	Bucket            *Bucket `json:"bucket,omitempty" cbor:"2,keyasint,omitempty" doc:"stores the copies of volumes; absent: other nodes store them"`
-	TrustsWorkerDisks bool    `json:"trust_worker_disks,omitempty" cbor:"3,keyasint,omitempty" doc:"servers mount volumes that come from workers; a worker under attack could then attack the kernel of a server"`
+	TrustsWorkerDisks bool    `json:"trust_worker_volumes,omitempty" cbor:"3,keyasint,omitempty" doc:"servers mount volumes that come from workers; a worker under attack could then attack the kernel of a server"`
 }
 
 // Interval returns the time between two copies of a volume in use; 0: no automatic copies.

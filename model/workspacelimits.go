@@ -27,7 +27,7 @@ type WorkspaceDefaults struct {
 }
 
 // WorkspaceLimitsChange changes limits and ceilings. The state checks the permission of the caller, the plan and the ceilings
-// (docs/domain.md, plans).
+// (docs/internals/rules/admission.md).
 type WorkspaceLimitsChange struct {
 	LimitTable[Optional[int64]] `cbor:"1,keyasint,omitzero"`
 	Ceilings                    CeilingChanges `json:"ceilings,omitzero" cbor:"2,keyasint,omitzero" doc:"highest limits that the owners of the workspace may set; only for cluster administrators; null: no ceilings"`

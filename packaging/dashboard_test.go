@@ -124,7 +124,7 @@ func TestDashboardShowsData(t *testing.T) {
 		}
 		series = append(series, map[string]any{"series": fmt.Sprintf(`%s{job="berth",instance=%q,%s}`, name, instance, labels), "values": values})
 	}
-	variables := strings.NewReplacer("$__rate_interval", "5m", "$job", "berth", "$host", ".*", "$type", ".*")
+	variables := strings.NewReplacer("$__rate_interval", "5m", "$job", "berth", "$node", ".*", "$type", ".*")
 	for _, p := range readPanels(t) {
 		for _, target := range p.Targets {
 			for _, check := range checksOf(&p, variables.Replace(target.Expr), target.Legend) {

@@ -217,9 +217,9 @@ func TestExampleOfPrometheus(t *testing.T) {
 	promtool(t, "check", "config", "--syntax-only", "../docs/examples/prometheus.yml")
 }
 
-// docs/metrics.md has the same metrics and help texts as the golden scrape.
+// docs/reference/metrics.md has the same metrics and help texts as the golden scrape.
 func TestMetricsAreDocumented(t *testing.T) {
-	raw, err := os.ReadFile("../docs/metrics.md")
+	raw, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,17 +230,17 @@ func TestMetricsAreDocumented(t *testing.T) {
 	listed := map[string]string{}
 	for _, m := range regexp.MustCompile("(?m)^\\| `((?:berth|DCGM)_\\w+)` \\| [^|]* \\| (.*) \\|$").FindAllStringSubmatch(string(raw), -1) {
 		if _, twice := listed[m[1]]; twice {
-			t.Errorf("docs/metrics.md lists %s twice", m[1])
+			t.Errorf("docs/reference/metrics.md lists %s twice", m[1])
 		}
 		listed[m[1]] = m[2]
 	}
 	for _, m := range regexp.MustCompile(`(?m)^# HELP (\w+) (.*)$`).FindAllStringSubmatch(string(scrape), -1) {
 		if listed[m[1]] != m[2] {
-			t.Errorf("docs/metrics.md says of %s %q, and /metrics %q", m[1], listed[m[1]], m[2])
+			t.Errorf("docs/reference/metrics.md says of %s %q, and /metrics %q", m[1], listed[m[1]], m[2])
 		}
 		delete(listed, m[1])
 	}
 	for name := range listed {
-		t.Errorf("docs/metrics.md lists %s, which there isn't", name)
+		t.Errorf("docs/reference/metrics.md lists %s, which there isn't", name)
 	}
 }

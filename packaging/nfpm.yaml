@@ -48,15 +48,16 @@ contents:
   - {src: packaging/templates, dst: /usr/share/berth/templates, type: tree}
   - {src: packaging/grafana/berth.json, dst: /usr/share/berth/grafana/berth.json}
   - {src: packaging/prometheus/alerts.yml, dst: /usr/share/berth/prometheus/alerts.yml}
-  - {src: docs/examples/nginx.conf, dst: /usr/share/doc/berth/examples/nginx.conf}
-  - {src: docs/examples/prometheus.yml, dst: /usr/share/doc/berth/examples/prometheus.yml}
-  - {src: docs/metrics.md, dst: /usr/share/doc/berth/metrics.md}
-  - {src: docs/operator-guide.md, dst: /usr/share/doc/berth/operator-guide.md}
+  - {src: docs/README.md, dst: /usr/share/doc/berth/README.md}
+  - {src: docs/runbooks/*.md, dst: /usr/share/doc/berth/runbooks/}
+  - {src: docs/getting-started, dst: /usr/share/doc/berth/getting-started, type: tree}
+  - {src: docs/users, dst: /usr/share/doc/berth/users, type: tree}
+  - {src: docs/recipes, dst: /usr/share/doc/berth/recipes, type: tree}
+  - {src: docs/operators, dst: /usr/share/doc/berth/operators, type: tree}
+  - {src: docs/reference, dst: /usr/share/doc/berth/reference, type: tree}
+  - {src: docs/internals, dst: /usr/share/doc/berth/internals, type: tree}
+  - {src: docs/examples, dst: /usr/share/doc/berth/examples, type: tree}
   - {src: CHANGELOG.md, dst: /usr/share/doc/berth/CHANGELOG.md}
-  - {src: docs/upgrade.md, dst: /usr/share/doc/berth/upgrade.md}
-  - {src: docs/examples/ansible.yaml, dst: /usr/share/doc/berth/examples/ansible.yaml}
-  - {src: docs/examples/cloud-init.yaml, dst: /usr/share/doc/berth/examples/cloud-init.yaml}
-  - {src: docs/glossary.md, dst: /usr/share/doc/berth/glossary.md}
   - {src: build/package/licenses, dst: /usr/share/doc/berth/licenses, type: tree}
   - {src: build/package/man1, dst: /usr/share/man/man1, type: tree}
   - {src: build/package/man8, dst: /usr/share/man/man8, type: tree}
@@ -70,7 +71,7 @@ contents:
   - {dst: /usr/share/berth/grafana, type: dir, packager: rpm}
   - {dst: /usr/share/berth/prometheus, type: dir, packager: rpm}
   - {dst: /usr/share/doc/berth, type: dir, packager: rpm}
-  - {dst: /usr/share/doc/berth/examples, type: dir, packager: rpm}
+  - {dst: /usr/share/doc/berth/runbooks, type: dir, packager: rpm}
 scripts:
   postinstall: packaging/package/postinst
   preremove: packaging/package/prerm

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"berth/docs/runbooks"
 	"berth/model"
 )
 
@@ -48,13 +49,17 @@ func readAlerts(t *testing.T) map[string]rule {
 	return alerts
 }
 
-// Each alert names a warning of berth status, and one of the tests of the status provokes that warning.
+// Each alert names a warning of berth status, and one of the tests of the status provokes that warning. The alert
+// names the same runbook as berth status.
 func TestEachAlertIsInStatus(t *testing.T) {
 	tests := readAll(t, true, "api/server/status_test.go", "metrics/trends_test.go", "*/warnings_test.go", "*/*/warnings_test.go")
 	for name, r := range readAlerts(t) {
 		code := r.Annotations["status"]
 		if code == "" || !regexp.MustCompile(`"((error|warning|info) )?`+code+`( \d+)?"`).MatchString(tests) {
 			t.Errorf("%s: no test of berth status expects the warning %q in the annotation status", name, code)
+		}
+		if book, _ := runbooks.Find(code); r.Annotations["runbook"] != "berth admin runbook "+book.Name || book.Name == "" {
+			t.Errorf("%s names the runbook %q, but that for %s is %q", name, r.Annotations["runbook"], code, book.Name)
 		}
 	}
 }
@@ -93,10 +98,10 @@ func TestReasonsOfFailedStarts(t *testing.T) {
 	if want := `reason=~"` + strings.Join(listed, "|") + `"`; !strings.Contains(readAlerts(t)["BerthStartsFail"].Expr, want) {
 		t.Errorf("BerthStartsFail lacks %s", want)
 	}
-	guide := readAll(t, false, "docs/operator-guide.md")
+	guide := readAll(t, false, "docs/reference/reasons.md")
 	for _, reason := range listed {
 		if !regexp.MustCompile("(?m)^\\| [^|]*`" + reason + "`").MatchString(guide) {
-			t.Errorf("the table of reasons in docs/operator-guide.md lacks %s", reason)
+			t.Errorf("the table of reasons in docs/reference/reasons.md lacks %s", reason)
 		}
 	}
 }

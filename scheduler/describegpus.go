@@ -55,7 +55,7 @@ func (c candidate) describeGPUs() string {
 		text += fmt.Sprintf(" (%d more after a test of the GPUs)", tested)
 	}
 	if overused > 0 {
-		text += fmt.Sprintf(" (on %d, a run uses more GPU memory than its share)", overused)
+		text += fmt.Sprintf(" (on %d, a run uses more GPU memory than its fraction)", overused)
 	}
 	if broken > 0 {
 		text += fmt.Sprintf(" (%d can't be used now: berth admin device ls)", broken)

@@ -1,6 +1,6 @@
 // Package scheduler decides which node and which GPUs a run gets. Its decisions are
 // suggestions: the log entry that places a run checks them again ([berth/state/fit]).
-// docs/scheduling.md explains the rules.
+// docs/internals/scheduling.md explains the rules.
 //
 // Loop calls Planner.Suggest, which makes one round over the queue (round.go). Four things hold resources back:
 //   - a reservation of GPUs for a period, which an admin makes (calendar.go)

@@ -167,8 +167,8 @@ func TestRetryGoesElsewhere(t *testing.T) {
 
 		endsByStart bool // a user ends the wait for another place
 	}{
-		{"another host", 1, false, false, 2, "node-2 GPU-10", false},
-		{"another GPU of the host with the volume", 1, true, false, 2, "node-1 GPU-1", false},
+		{"another node", 1, false, false, 2, "node-2 GPU-10", false},
+		{"another GPU of the node with the volume", 1, true, false, 2, "node-1 GPU-1", false},
 		{"another GPU", 1, false, false, 1, "node-1 GPU-1", false},
 		{"another host without a GPU", 0, false, false, 2, "node-2", false},
 		{"the only host", 0, false, false, 1, "node-1", false},

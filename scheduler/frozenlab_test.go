@@ -227,7 +227,7 @@ func TestSiblingsOfTheFrozenLab(t *testing.T) {
 			l.node("n2", 8)
 			l.start("anna/nb", 1, 1, notebook)
 			l.start("bob/big", 2, 8)
-		}, told: "8 GPUs for each of 2 members"},
+		}, told: "8 GPUs for each of 2 jobs"},
 		"a gang wants to pass": {freeze: func(l *lab) { l.start("anna/nb", 1, 1, notebook); l.start("bob/big", 1, 8) }, members: 2, told: "8 GPUs"},
 		"cores": {freeze: func(l *lab) {
 			l.start("anna/nb", 1, 0, notebook, cores(8))
@@ -237,7 +237,7 @@ func TestSiblingsOfTheFrozenLab(t *testing.T) {
 			l.start("anna/nb", 1, 0, notebook, memory(1000))
 			l.start("bob/big", 1, 0, memory(640_000))
 		}, told: "625 GiB of memory"},
-		"GPU shares": {freeze: func(l *lab) {
+		"GPU fractions": {freeze: func(l *lab) {
 			l.node("n1", 8, func(f *model.NodeFacts) { f.Sharing = "time" })
 			l.start("anna/nb", 1, 1, notebook, share(250))
 			l.start("bob/big", 1, 8)
@@ -247,7 +247,7 @@ func TestSiblingsOfTheFrozenLab(t *testing.T) {
 			l.start("anna/nb", 1, 1, notebook, slice("1g.10gb"))
 			l.start("bob/big", 1, 1, slice("7g.80gb"))
 		}, small: slice("1g.10gb"), told: "1 GPU"},
-		"a run with a volume is pinned to the host": {freeze: func(l *lab) {
+		"a run with a volume is pinned to the node": {freeze: func(l *lab) {
 			l.start("bob/big", 1, 8, notebook, func(c *state.CreateInstance) {
 				c.Spec.VolumePath, c.Resources.StorageMiB, c.Resources.NodeSelector = "/home", 100, "n1"
 			})

@@ -79,7 +79,7 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	if more := len(names) - maxNames; more > 0 {
 		names = append(names[:maxNames], fmt.Sprintf("%d more", more))
 	}
-	text, end := fmt.Sprintf("%s %s reserved for its gang until all %d members fit", strings.Join(names, ", "), isOrAre(len(names) == 1), size), ""
+	text, end := fmt.Sprintf("%s %s reserved for its gang until all %d jobs fit", strings.Join(names, ", "), isOrAre(len(names) == 1), size), ""
 	switch e := reservedPlaces[0].earliest; {
 	case e.byPreemption:
 		end = "; runs with a lower priority are being stopped for it"

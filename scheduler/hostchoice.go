@@ -80,7 +80,7 @@ func bestFit(hosts []host, d *demand) (best *host) {
 	return best
 }
 
-// rank orders hosts for bestFit: first hosts where a GPU share needs no idle device, then hosts
+// rank orders hosts for bestFit: first hosts where a GPU fraction needs no idle device, then hosts
 // with the least GPU left, then hosts with the least CPU left, then hosts with the image. So runs
 // without GPUs stay off hosts with free GPUs.
 type rank struct {
@@ -101,7 +101,7 @@ func (r rank) before(o rank) bool {
 	) < 0
 }
 
-// bestPossibleRank returns the rank of a host if the run needs no idle device for a GPU share, and if the host has the
+// bestPossibleRank returns the rank of a host if the run needs no idle device for a GPU fraction, and if the host has the
 // image.
 func bestPossibleRank(h *host) rank {
 	return rank{freeMilli: h.freeMilli, freeCPU: h.free.CPUMilli, id: h.node.ID}

@@ -90,7 +90,7 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 	needs, most := formatPair(f, f.requested(c), largest)
 	text := fmt.Sprintf("no node%s offers %s%s; the most is %s", among, needs, c.restText(), most)
 	if c.host.withholdsFrom(d) {
-		text += ", because the rest belongs to the GPUs: ask for less or for a GPU, or let an operator lower [gpu] host_percent"
+		text += ", because the rest belongs to the GPUs: ask for less or for a GPU, or let an operator lower [gpu] node_percent"
 	}
 	return &Reason{Code: CodeResourcesImpossible, Message: text}
 }
@@ -155,10 +155,10 @@ func gangTooLarge(hosts []host, d *demand, size int) *Reason {
 		case possible == size:
 			return nil
 		case d.count > 0:
-			return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %d %s each: %d members would fit on idle nodes; %s",
+			return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %d %s each: %d jobs would fit on idle nodes; %s",
 				name, size, d.count, kindText(d, d.count), possible, inventory(hosts, name))}
 		}
-		return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %s each: %d members would fit on idle nodes",
+		return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %s each: %d jobs would fit on idle nodes",
 			name, size, describeNeeds(&d.request.Resources), possible)}
 	})
 }

@@ -19,7 +19,7 @@ type NodeInfo struct {
 	// HasReportedDevices is false until the node has sent its first list of devices. Before
 	// that, no GPU type counts as missing.
 	HasReportedDevices bool
-	// AllowsSharing is true if several runs may use one GPU together, each with a GPU share.
+	// AllowsSharing is true if several runs may use one GPU together, each with a GPU fraction.
 	AllowsSharing bool
 	// RunsFail is true if several runs in a row have failed on the node.
 	RunsFail bool

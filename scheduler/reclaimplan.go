@@ -36,7 +36,7 @@ func (p *reclaimPlan) reason(node string, c claim) *Reason {
 	case p.demand.request.Run == "": // a dry run
 		starts, get = "would start", "would get"
 	case c.isForTurn() && !c.isBound():
-		ground, who = "it goes before the arrays of its user", "their youngest members"
+		ground, who = "it goes before the arrays of its user", "their youngest jobs"
 	case c.isForTurn():
 		ground, who = "it has the next turn", "runs that have passed it"
 	}

@@ -33,9 +33,9 @@ func TestPlacesAreKeptForOthers(t *testing.T) {
 	}{
 		{"the type that others insist on", []NodeInfo{newTestNode("a", t4, 4), newTestNode("b", a100, 4)}, mixOfRequests(one, gpus(1, "t4")), one, "b"},
 		{"unless it is the one asked for", []NodeInfo{newTestNode("a", t4, 4), newTestNode("b", a100, 4)}, mixOfRequests(one, gpus(1, "t4")), gpus(1, "t4"), "a"},
-		{"the host that is all free", []NodeInfo{newTestNode("a", a100, 8), withHolder(newTestNode("b", a100, 8), 1000, 0)},
+		{"the node that is all free", []NodeInfo{newTestNode("a", a100, 8), withHolder(newTestNode("b", a100, 8), 1000, 0)},
 			mixOfRequests(one, gpus(8, "")), one, "b"},
-		{"the host that is free first", []NodeInfo{withHolder(newTestNode("a", a100, 8), 1000, 0),
+		{"the node that is free first", []NodeInfo{withHolder(newTestNode("a", a100, 8), 1000, 0),
 			withHolder(newTestNode("b", a100, 8), 1000, 0, 1, 2)}, mixOfRequests(one, gpus(8, "")), one, "b"},
 		{"the part of a GPU that a common share fits", []NodeInfo{withHolder(newTestNode("a", a100, 1), 400, 0), withHolder(newTestNode("b", a100, 1), 300, 0)},
 			mixOfRequests(share), model.Resources{GPUCount: 1, GPUShare: 100}, "b"},

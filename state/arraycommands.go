@@ -15,8 +15,8 @@ import (
 // start starts a new array, or starts the failed and cancelled members of an array again.
 func (t arrayRules) start(inst *model.Instance) error {
 	if a := inst.JobArray; a.Counts.Succeeded == a.Counts.Total {
-		return model.Errorf(model.CodeConflict, "all %d members of array %s have succeeded", a.Counts.Total, inst.Name).
-			Advise("to run one member again, name the member, as in `berth start %s`",
+		return model.Errorf(model.CodeConflict, "all %d jobs of array %s have succeeded", a.Counts.Total, inst.Name).
+			Advise("to run one job again, name it, as in `berth start %s`",
 				model.MemberRef(inst.Name, a.Layout().Number(0)))
 	}
 	u := t.edit(inst)
@@ -36,7 +36,7 @@ func (u *arrayUpdate) resume() error {
 		return denial
 	}
 	if u.inst.Desired != model.DesiredRunning && u.Counts.Running > 0 {
-		return model.Errorf(model.CodeConflict, "members of array %s are still stopping", u.inst.Name).
+		return model.Errorf(model.CodeConflict, "jobs of array %s are still stopping", u.inst.Name).
 			Advise("try again after `berth wait %s`", u.inst.Name)
 	}
 	if err := u.dependencies.holdArray(u.inst); err != nil {
@@ -95,8 +95,8 @@ func (t arrayRules) refuseMember(id string) error {
 	arrayID, _, ok := model.SplitMemberRef(id)
 	if array := instances.Get(t, "id", arrayID); ok && array != nil && array.JobArray != nil && t.isMemberOf(array.Workspace) {
 		return model.Errorf(model.CodeConflict,
-			"%s is a member of array %s, and can only be cancelled (berth stop %[1]s) or started again (berth start %[1]s): "+
-				"to change or delete the members, name the array",
+			"%s is a job of array %s, and can only be cancelled (berth stop %[1]s) or started again (berth start %[1]s): "+
+				"to change or delete the jobs, name the array",
 			array.Name+id[len(arrayID):], array.Name)
 	}
 	return nil
@@ -109,8 +109,8 @@ func refuseRestart(inst *model.Instance) error {
 		return nil
 	}
 	return model.Errorf(model.CodeConflict, "%s is an array", inst.Name).
-		Advise("`berth start %s` runs the failed and cancelled members again, and "+
-			"`berth stop %s` stops all members", inst.Name, inst.Name)
+		Advise("`berth start %s` runs the failed and cancelled jobs again, and "+
+			"`berth stop %s` stops all jobs", inst.Name, inst.Name)
 }
 
 // checkBudgetChange refuses a budget below the money that the members have spent or reserved.
@@ -120,7 +120,7 @@ func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 	}
 	if a := t.books().ArrayAccount(n.ID); *n.Budget < a.Spent+a.Reserved {
 		return model.InvalidField("budget_micro_usd",
-			"%s is less than the %s that are spent and the %s that running members have reserved: berth stop %s stops all members",
+			"%s is less than the %s that are spent and the %s that running jobs have reserved: berth stop %s stops all jobs",
 			words.ExactMoney(*n.Budget), words.ExactMoney(a.Spent), words.ExactMoney(a.Reserved), n.Name)
 	}
 	return nil
@@ -131,7 +131,7 @@ func (t arrayRules) stopAllOf(workspace, user string) {
 	for inst := range instances.ScanMentioning(t, []string{user}, "workspace", workspace) {
 		if a := inst.JobArray; a != nil && !a.HasEnded() && a.StopReason == "" && (inst.Owner == user || a.User == user) {
 			n := *inst
-			n.JobArray = a.WithStop(reasonUserRemoved, "no further member starts, because "+user+" was removed from the workspace", "")
+			n.JobArray = a.WithStop(reasonUserRemoved, "no further job starts, because "+user+" was removed from the workspace", "")
 			t.instances.put(&n)
 		}
 	}

@@ -153,7 +153,7 @@ func (u *arrayUpdate) withdrawSurplusMembers() {
 	surplus := len(live) - u.layout.MaxActive
 	for _, m := range slices.Backward(live) {
 		if surplus > 0 && u.latestRun(m).Phase == model.PhasePending {
-			u.instances.stop(m, reasonMaxParallel, "it waits again, because its array runs at most "+words.Count(u.layout.MaxActive, "member")+" at a time")
+			u.instances.stop(m, reasonMaxParallel, "it waits again, because its array runs at most "+words.Count(u.layout.MaxActive, "job")+" at a time")
 			surplus--
 		}
 	}
@@ -211,7 +211,7 @@ func (u *arrayUpdate) checkBudget() {
 func (u *arrayUpdate) stopForBudget() {
 	u.StopReason = string(model.CodeArrayBudget)
 	u.StopMessage = fmt.Sprintf("its budget pays for no more, %s are spent: "+
-		"to run the other members, raise the budget: berth start %s --budget AMOUNT",
+		"to run the other jobs, raise the budget: berth start %s --budget AMOUNT",
 		words.Money(u.books().ArrayAccount(u.inst.ID).Spent), u.inst.Name)
 }
 
@@ -225,8 +225,8 @@ func (u *arrayUpdate) addMembers() {
 			return
 		}
 		if err := u.addMember(position); err != nil {
-			u.StopReason, u.StopMessage = "member_refused",
-				fmt.Sprintf("the next member can't start: %s; then berth start %s continues", model.ErrorOf(err).Message, u.inst.Name)
+			u.StopReason, u.StopMessage = "job_refused",
+				fmt.Sprintf("the next job can't start: %s; then berth start %s continues", model.ErrorOf(err).Message, u.inst.Name)
 		}
 	}
 }

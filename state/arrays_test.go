@@ -70,7 +70,7 @@ func TestArrayRunsFailedMembersAgain(t *testing.T) {
 	w.end(2, "failed exit=3")
 	w.want("stop s_6 by=bob", "denied")
 	w.want("stop s_6 by=ann", "] ok")
-	w.want("delete s_4 by=ann", "is a member of array s")
+	w.want("delete s_4 by=ann", "is a job of array s")
 	w.want("restart s run=x by=ann", "berth start s runs the failed")
 	w.start(4, 0)
 	if out := w.end(4, "failed exit=2"); !strings.Contains(out, "array.ended s: array s has ended: 1 of 4 succeeded, 2 failed, 1 cancelled") {
@@ -92,7 +92,7 @@ func TestArrayRunsFailedMembersAgain(t *testing.T) {
 		w.end(number, "succeeded exit=0")
 	}
 	w.wantStates("ssss", model.StatusStopped, model.ReasonExited)
-	w.want("start s by=ann", "all 4 members of array s have succeeded")
+	w.want("start s by=ann", "all 4 jobs of array s have succeeded")
 }
 
 func TestOneEntryCancelsOrDeletesArray(t *testing.T) {
@@ -141,7 +141,7 @@ func TestArrayEndsWithoutItsSecret(t *testing.T) {
 	w.start(0, 0)
 	w.want("remove-secret TOKEN by=ann")
 	w.end(0, "succeeded exit=0")
-	w.wantStates("sc", model.StatusFailed, "member_refused")
+	w.wantStates("sc", model.StatusFailed, "job_refused")
 }
 
 // A minute of a GPU costs 0.06 USD.

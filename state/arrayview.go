@@ -35,7 +35,7 @@ func describeMember(in memdb.Reader, array *model.Instance, l *model.ArrayLayout
 	}
 	switch {
 	case state == model.MemberWaiting:
-		m.Status, m.Reason, m.Message, m.Run = model.StatusPending, "waiting_in_array", "it waits for the members before it", ""
+		m.Status, m.Reason, m.Message, m.Run = model.StatusPending, "waiting_in_array", "it waits for the jobs before it", ""
 		if most := array.JobArray.MaxParallel(); most > 0 {
 			m.Message += fmt.Sprintf("; at most %d run at a time (berth set %s --max-parallel NUMBER)", most, array.Name)
 		}

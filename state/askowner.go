@@ -22,7 +22,7 @@ func (c *AskOwner) apply(t *entryTx) error {
 	switch {
 	case inst.JobArray != nil:
 		return model.Errorf(model.CodeConflict, "%s is an array", inst.Name).
-			Advise("ask about one of its members, which `berth job ls --array %s` shows", inst.Name)
+			Advise("ask about one of its jobs, which `berth job ls --array %s` shows", inst.Name)
 	case run == nil || !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped:
 		return model.Errorf(model.CodeConflict, "%s isn't running, so there is nothing to give back", inst.Name)
 	case inst.Owner == by:

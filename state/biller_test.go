@@ -14,7 +14,7 @@ import (
 
 // biller computes independently what every run costs. biller knows only what an observer sees:
 // the times of the log entries, the lifetimes that nodes report, and the granted time that the
-// state returns. biller follows docs/domain.md (money) and shares no arithmetic with package
+// state returns. biller follows docs/internals/rules/money.md and shares no arithmetic with package
 // billing: numbers of any size, and the calendar of package time.
 type biller struct {
 	bills map[string]*bill

@@ -128,10 +128,10 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	case waiting.Reason == "waiting_for_storage":
 		what = words.Size(needs.StorageMiB) + " of storage"
 	case needs.IsShared():
-		what = "a share of a GPU"
+		what = "a fraction of a GPU"
 	}
 	if waiting.Size > 0 {
-		what += fmt.Sprintf(" for each of %d members", waiting.Size)
+		what += fmt.Sprintf(" for each of %d jobs", waiting.Size)
 	}
 	text := fmt.Sprintf("%s is in the way of %s, which has waited for %s since %s", name, who, what, words.Time(waiting.Since))
 	if WaitPolicyOf(in, waiting) == model.WaitAsk {

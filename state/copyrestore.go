@@ -25,7 +25,7 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 		return err
 	}
 	if old.ID != c.Instance {
-		return model.Errorf(model.CodeConflict, "each member of gang %s has its own volume: name a member, such as %s", old.JobName(), old.Name)
+		return model.Errorf(model.CodeConflict, "each job of gang %s has its own volume: name a job, such as %s", old.JobName(), old.Name)
 	}
 	n := *old
 	if err := t.volumes.startFromCopy(&n, c.Copy); err != nil {
@@ -54,7 +54,7 @@ func (t volumeRules) startFromCopy(inst *model.Instance, id string) error {
 	case v.Workspace != inst.Workspace || v.Owner != inst.Owner: // not even for admins: disks contain tokens
 		return model.Errorf(model.CodeDenied, "only instances of %s in the same workspace can start from a copy of instance %s", v.Owner, v.Name)
 	case inst.Array != "" || inst.JobArray != nil:
-		return model.InvalidField("volume", "the members of an array can't start from a copy")
+		return model.InvalidField("volume", "the jobs of an array can't start from a copy")
 	case inst.Spec.VolumePath == "":
 		return noDataDirError(inst)
 	case inst.Resources.StorageMiB < c.SizeMiB:

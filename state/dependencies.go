@@ -89,7 +89,7 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 	owner, name := model.SplitOwnedRef(ref)
 	if array, _, isMember := model.SplitMemberRef(name); isMember {
 		return model.Dependency{}, model.InvalidField("after",
-			"%.80q names a member of an array, but only a whole array can be waited for: use --after %.120s", ref, strings.TrimSuffix(ref, name)+array)
+			"%.80q names a job of an array, but only a whole array can be waited for: use --after %.120s", ref, strings.TrimSuffix(ref, name)+array)
 	}
 	inst := instanceOrGang(in, ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
@@ -200,7 +200,7 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 	if reason, _ := explainDependencies(t, inst); reason != "" && memdb.First(storedMembers(t, inst.ID)) != nil {
 		return model.Errorf(model.CodeConflict,
-			"array %s has members in the queue or on nodes, so it is too late to wait", inst.Name).
+			"array %s has jobs in the queue or on nodes, so it is too late to wait", inst.Name).
 			Advise("run `berth stop %s --wait`, repeat this command, then run `berth start %s`",
 				inst.Name, inst.Name)
 	}

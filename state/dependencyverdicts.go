@@ -46,7 +46,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 		case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed:
 			return result(model.DependencyFailed, job, "", "")
 		case needsSuccess && hasUnsuccessfulMembers(job): // known before the end of the array
-			return result(model.DependencyFailed, job, "has failed or cancelled members", "berth start "+job.Name)
+			return result(model.DependencyFailed, job, "has failed or cancelled jobs", "berth start "+job.Name)
 		case needsSuccess && !hasEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
 			return result(model.DependencyFailed, job, "starts again after each end", "berth set "+job.Name+" --restart on-failure")
 		case !hasEnded: // a later member of the gang can still show that the dependency has failed

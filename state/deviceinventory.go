@@ -125,10 +125,10 @@ func (c *ForgetDevice) apply(t *entryTx) error {
 	switch {
 	case !d.Missing:
 		return model.Errorf(model.CodeConflict,
-			"%s is still there: take it out of the host first, or exclude it with [gpu] exclude in the configuration of the host", name)
+			"%s is still there: take it out of the node first, or exclude it with [gpu] exclude in the configuration of the node", name)
 	case len(d.Holders) > 0 || t.devices.isParentOrSliceHeld(d):
 		return model.Errorf(model.CodeConflict, "a run still holds %s", name).
-			Advise("stop the run, or reboot the host; `berth admin device get %s` shows the run", d.UUID)
+			Advise("stop the run, or reboot the node; `berth admin device get %s` shows the run", d.UUID)
 	case d.Blocked != "":
 		return model.Errorf(model.CodeConflict, "the quarantined container %s still holds %s", d.Blocked, name).
 			Advise("`berth admin node reap %s %s`", nodeName(t, d.Node), d.Blocked)

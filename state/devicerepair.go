@@ -48,10 +48,10 @@ func (c *RepairDevice) apply(t *entryTx) error {
 	switch isNew := !d.RepairOrder.IsActive(); {
 	case c.Reboot && node.Role == model.NodeServer && memdb.Count(nodes.Scan(t, "id"), isServer) == 2:
 		return model.Errorf(model.CodeConflict, "the cluster has two servers, so a reboot of %s may stop the whole cluster: "+
-			"add a third server, or leave out --reboot and reboot the host yourself", node.Name)
+			"add a third server, or leave out --reboot and reboot the node yourself", node.Name)
 	case isNew && d.NeedsReboot() && !c.Reboot:
-		return model.Errorf(model.CodeConflict, "only a reboot of the host can repair %s", name).
-			Advise("`berth admin device repair %s --reboot` drains and reboots the host", d.UUID)
+		return model.Errorf(model.CodeConflict, "only a reboot of the node can repair %s", name).
+			Advise("`berth admin device repair %s --reboot` drains and reboots the node", d.UUID)
 	case isNew:
 		t.addEventOf("device.repair_started", d, "", "the repair of "+name+" was ordered by "+o.By)
 	}

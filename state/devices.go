@@ -106,7 +106,7 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 	case problems&fit.DeviceMismatch != 0:
 		return "device_mismatch", fmt.Sprintf("%s with %s doesn't match the request", t.name(d), words.Size(d.MemoryMiB))
 	case d.IsOverused():
-		return "waiting_for_gpu", "another run on " + t.name(d) + " uses more GPU memory than its share"
+		return "waiting_for_gpu", "another run on " + t.name(d) + " uses more GPU memory than its fraction"
 	case problems&fit.DeviceFull != 0 && device.IsExclusive:
 		return "waiting_for_gpu", fmt.Sprintf("another run holds %s, whose compute mode allows only one process", t.name(d))
 	case problems&fit.DeviceFull != 0:

@@ -49,7 +49,7 @@ func TestDevicesInUseStay(t *testing.T) {
 
 	changeRow(tx, devices, "GPU-0", func(d *gpu.Device) { d.LeftHost = true })
 	tx.devices.setInventory(&model.Node{ID: "n2"}, &gpu.Inventory{Devices: []gpu.Info{{UUID: "GPU-0"}}})
-	expectEqual(t, "node of a held GPU that has left its host", tx.view().Device("GPU-0").Node, "n1")
+	expectEqual(t, "node of a held GPU that has left its node", tx.view().Device("GPU-0").Node, "n1")
 
 	tx = newTx()
 	changeRow(tx, devices, "GPU-1", func(d *gpu.Device) { d.Missing, d.Blocked = true, "c1" })

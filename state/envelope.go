@@ -112,7 +112,7 @@ func must[T any](v T, err error) T {
 }
 
 // frameVersion is the first byte of every entry. The CRC-32C of the content follows, so that a damaged entry is never
-// applied (docs/domain.md, I12).
+// applied (docs/internals/rules/invariants.md, I12).
 const frameVersion = 1
 
 const frameHeader = 5

@@ -28,9 +28,9 @@ func (t instanceRules) stopGangs() {
 			case r.Phase == model.PhasePending: // all members were waiting, so they get the same reason
 				t.runs.end(r, run.Phase, run.Reason, run.Message)
 			case isSucceededLauncher(run):
-				t.runs.stop(r, model.ReasonLauncherEnded, "the command in member 0 of its gang has succeeded")
+				t.runs.stop(r, model.ReasonLauncherEnded, "the command in rank 0 of its gang has succeeded")
 			default:
-				t.runs.stop(r, model.ReasonGangMemberEnded, fmt.Sprintf("it can't go on without member %d of its gang, which %s: %s", run.Rank, how, run.Message))
+				t.runs.stop(r, model.ReasonGangMemberEnded, fmt.Sprintf("it can't go on without rank %d of its gang, which %s: %s", run.Rank, how, run.Message))
 			}
 		}
 	}

@@ -31,7 +31,7 @@ type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, mes
 func (t placer) tryPlaceGang(members []Placement, place placeFunc) (reason, message string) {
 	first := runs.Get(t, "id", members[0].Run)
 	if len(members) != first.Size {
-		return model.ReasonWaitingForGang, fmt.Sprintf("there is a place for %d of the %d members of its gang", len(members), first.Size)
+		return model.ReasonWaitingForGang, fmt.Sprintf("there is a place for %d of the %d jobs of its gang", len(members), first.Size)
 	}
 	laterRate := int64(0) // price per hour of the members that aren't placed yet
 	for i := range members {
@@ -40,7 +40,7 @@ func (t placer) tryPlaceGang(members []Placement, place placeFunc) (reason, mess
 	for i := range members {
 		s, run := &members[i].Suggestion, t.pendingRun(&members[i])
 		if run == nil || s.Node == "" || len(s.Preempt) > 0 { // a run that is named twice isn't pending any more
-			return model.ReasonWaitingForGang, fmt.Sprintf("there is no place for all %d members of its gang", first.Size)
+			return model.ReasonWaitingForGang, fmt.Sprintf("there is no place for all %d jobs of its gang", first.Size)
 		}
 		request := newAdmissionRequest(t, run, s, t.at)
 		laterRate -= request.quote.Rate
@@ -52,7 +52,7 @@ func (t placer) tryPlaceGang(members []Placement, place placeFunc) (reason, mess
 			reason, message = place(run, s, request.quote)
 		}
 		if reason != "" {
-			return reason, fmt.Sprintf("all %d members of its gang start together; %d of them could be placed, but not the next: %s", run.Size, i, message)
+			return reason, fmt.Sprintf("all %d jobs of its gang start together; %d of them could be placed, but not the next: %s", run.Size, i, message)
 		}
 	}
 	return "", ""

@@ -35,13 +35,13 @@ func (c *CreateGang) apply(t *entryTx) error {
 	size := len(c.Members)
 	switch {
 	case size < model.MinGangSize || size > model.MaxGangSize:
-		return model.InvalidField("members", "%d; a gang has %d to %d", size, model.MinGangSize, model.MaxGangSize)
+		return model.InvalidField("gang_size", "%d; a gang has %d to %d", size, model.MinGangSize, model.MaxGangSize)
 	case c.Job.Kind != model.KindJob:
-		return model.InvalidField("members", "template %s makes interactive instances: only jobs start together", c.Job.Template.Name)
+		return model.InvalidField("gang_size", "template %s makes interactive instances: only jobs start together", c.Job.Template.Name)
 	case !c.Job.Start:
 		return model.InvalidField("start", "a gang always starts when it is created")
 	case c.Job.Volume != "":
-		return model.InvalidField("volume", "%d members can't share one volume: each gets a new one", size)
+		return model.InvalidField("volume", "%d jobs can't share one volume: each gets a new one", size)
 	case c.Job.Preemptible:
 		return model.InvalidField("preemptible", "a gang can't be preemptible: its runs on all nodes would end for the place on one")
 	}

@@ -25,7 +25,7 @@ const (
 	neighbourFailureTime = 2 * time.Minute
 )
 
-// applyGPUMemory applies a node's measurement of a run with a GPU share.
+// applyGPUMemory applies a node's measurement of a run with a GPU fraction.
 func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 	run := runs.Get(t, "id", r.Run)
 	if run == nil || run.Node != node || run.Epoch != r.Epoch || len(run.Devices) != 1 {
@@ -46,7 +46,7 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 	n := *run
 	n.Overuse = overuseAt(run, t.at)
 	if !isOver {
-		t.withdrawWarning(&n, model.ReasonOverGPUShare, "its GPU memory is within its share again")
+		t.withdrawWarning(&n, model.ReasonOverGPUShare, "its GPU memory is within its fraction again")
 		return
 	}
 	t.enforceShare(&n, describeOveruse(t, run, d, r.UsedMiB))
@@ -82,8 +82,8 @@ func (t runRules) enforceShare(n *model.Run, text message.Text) {
 func describeOveruse(in memdb.Reader, run *model.Run, d *gpu.Device, usedMiB int64) message.Text {
 	share, name := run.Devices[0], instances.Get(in, "id", cmp.Or(run.Array, run.Instance)).Name
 	used, allowed := words.Sizes(usedMiB, share.ShareMiB(&d.Info))
-	return message.New("it uses %s of GPU memory, but its share of %s has %s", used, words.Percent(int64(share.Milli)), allowed).
-		Advise("ask for a larger share with `berth set %s --gpu-share %d%%`", name, min(100, (usedMiB*100+d.MemoryMiB-1)/d.MemoryMiB)).
+	return message.New("it uses %s of GPU memory, but its fraction of %s has %s", used, words.Percent(int64(share.Milli)), allowed).
+		Advise("ask for a larger fraction with `berth set %s --gpu-fraction %d%%`", name, min(100, (usedMiB*100+d.MemoryMiB-1)/d.MemoryMiB)).
 		Also("or limit the program: torch.cuda.set_per_process_memory_fraction(%s) for PyTorch, "+
 			"XLA_PYTHON_CLIENT_MEM_FRACTION=%[1]s for JAX, TF_FORCE_GPU_ALLOW_GROWTH=true for TensorFlow", words.Milli(int64(share.Milli)))
 }
@@ -116,7 +116,7 @@ func blameNeighbour(run *model.Run, r *model.RunReport, at time.Time) string {
 		run.Warnings.Of(model.ReasonOverGPUShare) != nil {
 		return ""
 	}
-	return fmt.Sprintf("another run on its GPU has used more GPU memory than its share: %s", r.Message)
+	return fmt.Sprintf("another run on its GPU has used more GPU memory than its fraction: %s", r.Message)
 }
 
 // restartNeighbour starts an instance again whose run has failed with model.ReasonGPUMemoryTaken. The restart doesn't

@@ -18,7 +18,7 @@ func (w *world) parseGPUMemory(l *line) *[]model.RunGPUMemory {
 	return &[]model.RunGPUMemory{{Run: id, Epoch: epoch, UsedMiB: number(l.t, mib)}}
 }
 
-// exceedShare reports the GPU memory of a run with a GPU share, sometimes for long enough to stop the run.
+// exceedShare reports the GPU memory of a run with a GPU fraction, sometimes for long enough to stop the run.
 func (m *modelRun) exceedShare(t *rapid.T) {
 	for run := range m.view().AllRuns() {
 		if !run.Phase.IsActive() || !run.Resources.IsShared() || m.boots[run.Node] == nil {

@@ -36,7 +36,7 @@ func (c *GiveInstance) apply(t *entryTx) error {
 		return err
 	}
 	if old.Group != "" && c.ID == old.ID {
-		return model.Errorf(model.CodeConflict, "%s is a member of a gang, which is handed over as a whole", old.Name).
+		return model.Errorf(model.CodeConflict, "%s is a job of a gang, which is handed over as a whole", old.Name).
 			Advise("`berth instance give %s --to %s`", old.JobName(), model.ShellWord(c.To))
 	}
 	if err := checkNewID("instance", c.NewID, instances.Get(t, "id", c.NewID)); err != nil {
@@ -225,7 +225,7 @@ func (c *GiveVolume) apply(t *entryTx) error {
 		return err
 	case v.Array != "":
 		return model.Errorf(model.CodeConflict,
-			"volume %s has the results of a member of an array, and is deleted with the array", v.ID).
+			"volume %s has the results of a job of an array, and is deleted with the array", v.ID).
 			Advise("`berth job results %s` copies the results", v.Name)
 	case !v.Detached:
 		return model.Errorf(model.CodeConflict,

@@ -17,7 +17,7 @@ type IdempotencyKey struct {
 	Answer string `cbor:"3,keyasint,omitempty"`
 }
 
-// How long outcomes are stored (docs/domain.md, idempotency).
+// How long outcomes are stored (docs/internals/rules/reports.md).
 const (
 	requestRetention     = 10 * time.Minute
 	idempotencyRetention = 24 * time.Hour

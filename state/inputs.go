@@ -42,7 +42,7 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 		v.State, v.job, v.problem, v.command = model.DependencyFailed, nil, "was deleted or handed over with its results", ""
 	case v.IsClosed:
 		v.State, v.job, v.problem = model.DependencyFailed, jobs[0], "has results that only "+jobs[0].Owner+" may read"
-		v.command = "berth set " + v.Job + " --readers workspace"
+		v.command = "berth set " + v.Job + " --readers members"
 	}
 	return v
 }
@@ -97,7 +97,7 @@ func (v View) InputsMiB(run *model.Run) (mib int64) {
 func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
 	all, _ := judgeDependencies(t, dependent)
 	if at := slices.IndexFunc(all, func(v verdict) bool { return v.IsClosed }); at >= 0 {
-		t.result.Notice = fmt.Sprintf("%s gets no results of %s, unless %s opens them before the start: berth set %[2]s --readers workspace",
+		t.result.Notice = fmt.Sprintf("%s gets no results of %s, unless %s opens them before the start: berth set %[2]s --readers members",
 			dependent.JobName(), all[at].Job, jobsOf(t, all[at].ID)[0].Owner)
 	}
 }

@@ -178,7 +178,7 @@ func (t instanceRules) nameTakenError(old *model.Instance) error {
 	case old.Owner != t.env.Principal:
 		return model.Errorf(model.CodeExists, "%s has an instance %s already", old.Owner, old.Name).Advise("one of the two needs another name")
 	case old.Group != "" && !old.IsGang():
-		return model.Errorf(model.CodeExists, "a member of your gang %s has the name %s", old.JobName(), old.Name).Advise("choose another name")
+		return model.Errorf(model.CodeExists, "a job of your gang %s has the name %s", old.JobName(), old.Name).Advise("choose another name")
 	case old.Kind == model.KindJob:
 		return model.Errorf(model.CodeExists, "your job %s hasn't ended, it is %s", old.Name, status).
 			Advise("choose another name, or end it first with `berth stop %s --wait`", old.Name)

@@ -211,7 +211,7 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	if gang := findGang(t, c.ID); gang != nil && run != nil {
 		hasEnded = runs.Get(t, "id", gang.Run).Phase.IsTerminal()
 	} else if inst.Group != "" && !hasEnded {
-		return model.Errorf(model.CodeConflict, "instance %s is a member of a gang, whose members start together", inst.Name).
+		return model.Errorf(model.CodeConflict, "instance %s is a job of a gang, whose jobs start together", inst.Name).
 			Advise("`berth restart %s`", inst.JobName())
 	}
 	switch {

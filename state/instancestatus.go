@@ -22,7 +22,7 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	case isStopping && inst.NextRun != "":
 		return model.StatusPending, "restarting", "it starts again when its container has ended"
 	case inst.NextRun != "":
-		return model.StatusPending, "restarting", "it starts again when the other members of its gang have ended"
+		return model.StatusPending, "restarting", "it starts again when the other jobs of its gang have ended"
 	case isStopping:
 		reason = "stopping"
 	case hasProcess(run) && run.ProgramError != nil:

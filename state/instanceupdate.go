@@ -41,7 +41,7 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 		return err
 	}
 	if c.MaxParallel != nil && old.JobArray == nil {
-		return model.InvalidField("max_parallel", "only an array has members that run in parallel, and %s is no array", old.Name)
+		return model.InvalidField("max_parallel", "only an array has jobs that run in parallel, and %s is no array", old.Name)
 	}
 	t.result.Object = c.ID
 	return c.changeWithMembers(t, old)
@@ -226,7 +226,7 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 			return model.InvalidField(field.Name,
 				"can't be changed: delete the instance, and create a new instance with the volume of the old instance (berth up --recreate does both)")
 		case old.Group != "" && (field.Name == "name" || field.Name == "preemptible"):
-			return model.InvalidField(field.Name, "can't be changed, because instance %s is a member of a gang: submit a new gang", old.Name)
+			return model.InvalidField(field.Name, "can't be changed, because instance %s is a job of a gang: submit a new gang", old.Name)
 		case field.Name == "keep" && old.Kind != model.KindJob:
 			return model.InvalidField(field.Name, "only jobs are deleted after their end, and %s is an interactive instance", old.Name)
 		case field.Name == "secrets" && t.env.Principal != old.Owner:

@@ -60,7 +60,7 @@ var invariantsAll = func() []invariant {
 // 16 entries.
 const checkedWhole = 16
 
-// invariants checks a state and the step that a command has made. docs/domain.md explains the
+// invariants checks a state and the step that a command has made. docs/internals/rules explains the
 // names of the invariants.
 func invariants(before, after View, cmd Command) error {
 	whole := after.Index()%checkedWhole == 0 || cmd == nil // nil: a restore has replaced all tables

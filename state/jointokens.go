@@ -37,7 +37,7 @@ func (c *CreateToken) apply(t *entryTx) error {
 	case !isNodeRole(c.Role):
 		return invalidRole(c.Role)
 	case uses < 1 || uses > model.MaxJoinTokenUses:
-		return model.InvalidField("uses", "%d; a token admits 1 to %d hosts", c.Uses, model.MaxJoinTokenUses)
+		return model.InvalidField("uses", "%d; a token admits 1 to %d nodes", c.Uses, model.MaxJoinTokenUses)
 	case ttl < 1 || ttl > most:
 		return model.InvalidField("ttl_seconds", "%s", words.OutOfRange("ttl_seconds", c.TTLSeconds, 1, most))
 	case c.Hash == "":

@@ -26,7 +26,7 @@ func TestKeptShapes(t *testing.T) {
 	}
 	for path, part := range now.Parts {
 		if part.Since > Version {
-			t.Errorf("%s needs cluster version %d, but the source has %d (docs/formats.md)", path, part.Since, Version)
+			t.Errorf("%s needs cluster version %d, but the source has %d (docs/internals/formats.md)", path, part.Since, Version)
 		}
 	}
 	keptFormats.Check(t, "state", now)
@@ -65,7 +65,7 @@ func TestKeptLogs(t *testing.T) {
 		for _, log := range logs {
 			if err := log.replay(t); err != nil {
 				t.Errorf("the log of %s in %s: %v\n"+
-					"Keep the old behaviour and the old words while t.cluster().Version is that of the release (docs/formats.md)",
+					"Keep the old behaviour and the old words while t.cluster().Version is that of the release (docs/internals/formats.md)",
 					log.Name, release, err)
 			}
 		}

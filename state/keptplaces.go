@@ -39,7 +39,7 @@ func freeHoldAfter(old *model.Run) int64 {
 func (t instanceRules) restartInPlace(named *model.Instance, run, digest string) error {
 	members, obstacle := gangMembers(t, named), ""
 	if len(members) < named.Size || slices.ContainsFunc(members, func(m *model.Instance) bool { return m.Desired == model.DesiredDeleted }) {
-		return model.Errorf(model.CodeConflict, "a member of gang %s was deleted: submit the gang again", named.JobName())
+		return model.Errorf(model.CodeConflict, "a job of gang %s was deleted: submit the gang again", named.JobName())
 	}
 	for _, m := range members {
 		id := run

@@ -108,7 +108,7 @@ func reportedLived(c *RenewLeases, run string) (lived int64) {
 	return lived
 }
 
-// maxGrantMS returns the longest time of one grant (docs/domain.md, leases).
+// maxGrantMS returns the longest time of one grant (docs/internals/rules/money.md).
 func maxGrantMS(m *billing.Meter) int64 {
 	if m.FailoverMS > 0 {
 		return min(m.FailoverMS+m.GraceMS, model.DefaultLeaseDuration.Milliseconds())

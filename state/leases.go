@@ -82,7 +82,7 @@ func (v View) LeaseIndex(run string) uint64 {
 type LeaseGauges struct {
 	Hard, Soft int // number of leases at whose end the node stops the run, and of all other leases
 	// Overdue counts the hard leases of which more than half the duration has passed. A lease is normally renewed after
-	// a quarter of its duration (docs/domain.md), so these leases have missed a renewal.
+	// a quarter of its duration (docs/internals/rules), so these leases have missed a renewal.
 	Overdue     int
 	OverdueLeft time.Duration  // of the overdue lease that ends first
 	Warnings    map[string]int // on active runs, by reason

@@ -8,7 +8,7 @@ import (
 	"berth/state/billing"
 )
 
-// plansHold requires that a workspace has only the limits of its plan (docs/domain.md, plans).
+// plansHold requires that a workspace has only the limits of its plan (docs/internals/rules/admission.md).
 func plansHold(before, after View, cmd Command) error {
 	for old, w := range changes(before, after, workspaces) {
 		l := w.Limits
@@ -68,7 +68,7 @@ func spendingHolds(before, after View, old, w *model.Workspace) error {
 	return nil
 }
 
-// admissionHolds requires that every placed run satisfies the admission rules (docs/domain.md).
+// admissionHolds requires that every placed run satisfies the admission rules (docs/internals/rules).
 func admissionHolds(before, after View, cmd Command) error {
 	for old, r := range changes(before, after, runs) {
 		if r == nil || !r.Phase.IsActive() || old != nil && old.Phase.IsActive() {

@@ -188,7 +188,7 @@ func (p paths) noteNodes(before, after View, cmd Command, res Result) {
 	p.count(admits && res.Err != nil, "token refused")
 	for old, n := range changes(before, after, nodes) {
 		if old == nil {
-			p.count(admits, "host joined anew")
+			p.count(admits, "node joined anew")
 			continue
 		}
 		live := slices.ContainsFunc(collect(before.NodeRuns(old.ID)), func(r *model.Run) bool { return r.Phase.IsActive() })

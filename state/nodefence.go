@@ -15,7 +15,7 @@ func (c *FenceNode) apply(t *entryTx) error {
 	}
 	if old.Reachable {
 		return model.Errorf(model.CodeConflict, "node %s is reachable, so its runs may be active", old.Name).
-			Advise("to empty it, run `berth admin node drain %s`; to remove the host, switch it off first, and fence the "+
+			Advise("to empty it, run `berth admin node drain %s`; to remove the node, switch it off first, and fence the "+
 				"node when `berth admin node ls` shows it as unreachable (after about 10 s)", old.Name)
 	}
 	if !old.FencedAt.IsZero() {

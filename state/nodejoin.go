@@ -93,7 +93,7 @@ func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 	}
 	last := ""
 	if len(token.Hosts) > 0 {
-		last = ". The last host was " + token.Hosts[len(token.Hosts)-1].String() + ": if you don't know this host, somebody has stolen the token"
+		last = ". The last node was " + token.Hosts[len(token.Hosts)-1].String() + ": if you don't know this node, somebody has stolen the token"
 	}
 	return model.Errorf(model.CodeDenied, "join token %s is used up", token.ID).
 		Advise("create another (`berth admin cluster token create`)%s", last)
@@ -114,10 +114,10 @@ func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToke
 			words.ExactTime(token.ExpiresAt), words.ExactTime(at), createAnother)
 	case !(&model.Bounds{AllowedIPs: token.AllowedIPs}).Covers([]string{c.From}):
 		return nil, model.Errorf(model.CodeDenied,
-			"join token %s isn't valid for a host at %s, because an API key for certain addresses has created the token: on a server, %s",
+			"join token %s isn't valid for a node at %s, because an API key for certain addresses has created the token: on a server, %s",
 			token.ID, c.From, createAnother)
 	case token.Role != c.Role:
-		return nil, model.Errorf(model.CodeDenied, "join token %s is for a %s, this host wants to be a %.40q: join as a %s, or %s",
+		return nil, model.Errorf(model.CodeDenied, "join token %s is for a %s, this node wants to be a %.40q: join as a %s, or %s",
 			token.ID, token.Role, c.Role, token.Role, createAnother)
 	}
 	return token, nil
@@ -139,11 +139,11 @@ func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 	case len(c.From) > model.MaxName:
 		return model.InvalidField("from", "%d characters; at most %d", len(c.From), model.MaxName)
 	case c.Role == model.NodeServer && c.Address == "":
-		return model.InvalidField("address", "a server needs an address that other nodes can connect to; a host without one can join as a worker")
+		return model.InvalidField("address", "a server needs an address that other nodes can connect to; a machine without one can join as a worker")
 	case old != nil && old.Key != c.Key && old.Key != resetKey:
 		return model.Errorf(model.CodeConflict, "node %s (%s) is in the cluster already, with another key", old.Name, old.ID).
-			Then("If this host has a copy of its disk, run berthd clear --move-files here and join again. If "+
-				"this host is the node itself and has lost its key, run '`berth admin node reset-key %s`' on a server, and join again",
+			Then("If this machine has a copy of its disk, run berthd clear --move-files here and join again. If "+
+				"this machine is the node itself and has lost its key, run '`berth admin node reset-key %s`' on a server, and join again",
 				old.Name)
 	case old != nil && old.Role != c.Role:
 		return model.Errorf(model.CodeConflict, "node %s is a %s of this cluster already", old.Name, old.Role).
@@ -169,7 +169,7 @@ func (c *ResetNodeKey) apply(t *entryTx) error {
 	n := *old
 	n.Key = resetKey
 	t.nodes.put(&n)
-	t.addEventOf("node.identified", &n, "", "node "+n.Name+" needs a new key, by order of "+t.env.Principal+": its host must join again")
+	t.addEventOf("node.identified", &n, "", "node "+n.Name+" needs a new key, by order of "+t.env.Principal+": it must join again")
 	return nil
 }
 
@@ -182,7 +182,7 @@ func checkNodeName(in memdb.Reader, node, name string) error {
 	for n := range nodes.Scan(in, "id") {
 		if n.ID != node && (strings.EqualFold(n.Name, name) || strings.EqualFold(n.ID, name) || strings.EqualFold(n.Name, node)) {
 			return model.Errorf(model.CodeExists, "another node is called %s (%s)", n.Name, n.ID).
-				Advise("give this host another name, or remove that node if this host took its place (`berth admin node remove %s`)",
+				Advise("give this machine another name, or remove that node if this machine took its place (`berth admin node remove %s`)",
 					n.ID)
 		}
 	}

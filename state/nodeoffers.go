@@ -81,7 +81,7 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		t.acceptOffers(n, "automatically")
 	case len(added) > 0:
 		t.addEventOf("node.hardware_waiting", n, gpu.ReasonUnaccepted, fmt.Sprintf(
-			"node %s reports new or changed hardware, which gets no runs yet: %s. If the host has this hardware: berth admin node accept %s",
+			"node %s reports new or changed hardware, which gets no runs yet: %s. If the node has this hardware: berth admin node accept %s",
 			n.Name, shortList(model.DescribeOffers(added)), n.Name))
 	}
 }

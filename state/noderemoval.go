@@ -66,7 +66,7 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	live, releasing := countActiveAndReleasing(t, n.ID)
 	empty := fmt.Sprintf(": berth admin node drain %s --now --wait empties it", n.Name)
 	if !n.Reachable {
-		empty = fmt.Sprintf(" and is unreachable: if the host is off, run berth admin node fence %s", n.Name)
+		empty = fmt.Sprintf(" and is unreachable: if the node is off, run berth admin node fence %s", n.Name)
 	}
 	switch {
 	case live > 0:
@@ -74,14 +74,14 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	case releasing > 0:
 		return model.Errorf(model.CodeConflict,
 			"node %s hasn't released the GPUs of %s", n.Name, words.Count(releasing, "ended run")).
-			Advise("wait for that (`berth admin device ls`), or switch the host off and fence the node")
+			Advise("wait for that (`berth admin device ls`), or switch the node off and fence it")
 	}
 	if lost := append(t.volumes.describeOn(n.ID), describeOnlyCopies(t, n.ID)...); len(lost) > 0 && !loseVolumes {
 		return model.Errorf(model.CodeConflict, "node %s has %s with data, which would be lost: %s",
 			n.Name, words.Count(len(lost), "volume"), shortList(lost)).
-			Then("If the host works, `berth admin node drain %s --volumes --wait` moves them. "+
-				"If only berthd or its files on the host are broken, keep the node: berthd rejoin on the host repairs it, and the volumes stay. "+
-				"Only if the host is gone for good, run `berth admin node remove %[1]s --lose-volumes`; copies of the volumes stay", n.Name)
+			Then("If the node works, `berth admin node drain %s --volumes --wait` moves them. "+
+				"If only berthd or its files are broken, keep the node: berthd rejoin there repairs it, and the volumes stay. "+
+				"Only if the node is gone for good, run `berth admin node remove %[1]s --lose-volumes`; copies of the volumes stay", n.Name)
 	}
 	if jobs := jobsWithUncopiedLogs(t, n.ID, t.at); len(jobs) > 0 && !loseVolumes {
 		return model.Errorf(model.CodeConflict, "node %s has logs and metrics of jobs without a copy, which would be lost: %s", n.Name, shortList(jobs)).
@@ -159,6 +159,6 @@ func checkNotRemoved(in memdb.Reader, node string) error {
 	}
 	return model.Errorf(model.CodeDenied,
 		"node %s (%s) was removed from the cluster on %s, and its id can't be used again: "+
-			"to use the host as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join the cluster again",
+			"to use the machine as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join the cluster again",
 		d.Name, d.Node, words.Time(d.At))
 }

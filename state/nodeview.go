@@ -35,7 +35,7 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 	}
 	if !n.Reachable { // the last report of the node is out of date
 		shown.Reason = model.ReasonNodeUnreachable
-		shown.Message = "the leader gets no heartbeat from it: the host is off, its network is broken, or berthd isn't running there"
+		shown.Message = "the leader gets no heartbeat from it: the node is off, its network is broken, or berthd isn't running there"
 	}
 	shown.RunsMessage = strings.Trim(v.drainOutlook(n)+"; "+unreachableOutlook(&shown), "; ")
 	return &shown
@@ -121,7 +121,7 @@ func unreachableOutlook(n *model.Node) string {
 	}
 	if lasting > 0 {
 		fate = append(fate,
-			fmt.Sprintf("%s on until the node is reachable again, or is fenced because the host is off (berth admin node fence %s)",
+			fmt.Sprintf("%s on until the node is reachable again, or is fenced because it is off (berth admin node fence %s)",
 				countedForm(lasting, "run goes", "runs go"), n.Name))
 	}
 	return since + ": " + cmp.Or(strings.Join(fate, ", "), "no run is there")
@@ -151,7 +151,7 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 	if n == nil || n.Reachable {
 		return ""
 	}
-	fate := fmt.Sprintf("it goes on there; if the host is off, "+
+	fate := fmt.Sprintf("it goes on there; if the node is off, "+
 		"a cluster admin can fence the node (berth admin node fence %s), and the instance can start elsewhere", n.Name)
 	if m := v.Meter(run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
 		fate = fmt.Sprintf("it ends there with its lease, by %s", words.Time(m.Lease.PaidUntil))

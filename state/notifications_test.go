@@ -66,12 +66,12 @@ func TestNearlyFullDiskIsAnnouncedOnce(t *testing.T) {
 	for q := range w.store.View().QueueOf("operator") {
 		got = append(got, q.Event.Notification.Title)
 	}
-	expectEqual(t, "titles", strings.Join(got, "; "), "host host-n1 has a nearly full disk; host host-n1 has disk space again")
+	expectEqual(t, "titles", strings.Join(got, "; "), "node host-n1 has a nearly full disk; node host-n1 has disk space again")
 }
 
 func TestFasterInterfaceIsAnnouncedOnce(t *testing.T) {
 	w := newWorld(t)
-	w.play("init\nreport n1 facts ready\nnotify operator kind=hosts")
+	w.play("init\nreport n1 facts ready\nnotify operator kind=nodes")
 	fast := model.NetworkInterface{Name: "ib0", Address: "10.1.0.5", SpeedMbit: 100_000, MTU: 4092}
 	for _, faster := range []model.NetworkInterface{{}, fast, fast, fast, {}} {
 		node := *w.store.View().Node("n1")
@@ -84,7 +84,7 @@ func TestFasterInterfaceIsAnnouncedOnce(t *testing.T) {
 		got = append(got, q.Event.Notification.Text)
 	}
 	expectEqual(t, "messages", strings.Join(got, "\n"), "gangs use eth0 (10.0.0.5, 1 Gbit/s, MTU 1500), but ib0 (10.1.0.5, 100 Gbit/s, MTU 4092) is faster; "+
-		`if the other hosts are in that network too, set gang_address = "10.1.0.5" in [network] of berthd.toml on host-n1, `+
+		`if the other nodes are in that network too, set gang_address = "10.1.0.5" in [network] of berthd.toml on host-n1, `+
 		`and restart berthd. Details: berth admin node get host-n1`)
 }
 

@@ -95,7 +95,7 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	case inst == nil || inst.Desired == model.DesiredDeleted:
 		return refuse(model.CodeConflict, "the cluster doesn't know its instance: %s", advice)
 	case inst.Group != "":
-		return refuse(model.CodeConflict, "instance %s is a member of a gang, which can only start as a whole: %s", inst.Name, advice)
+		return refuse(model.CodeConflict, "instance %s is a job of a gang, which can only start as a whole: %s", inst.Name, advice)
 	case runs.Get(t, "id", o.Container) != nil:
 		return refuse(model.CodeConflict, "its run has already ended in the cluster: berth start %s starts another", inst.Name)
 	}

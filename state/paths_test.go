@@ -37,7 +37,7 @@ var wanted = []string{
 	"node drained with runs", "GPU drained with runs", "replaced after a drain", "preempted",
 	"waits anew after a preemption", "evicted from a GPU",
 	"replaced after the failure of a GPU", "node fenced with runs",
-	"node fenced and heard again", "node removed", "host joined anew",
+	"node fenced and heard again", "node removed", "node joined anew",
 	"data lost with its node", "quarantined container ended", "token refused",
 	"became guaranteed", "warned about lent GPUs", "keeps lent GPUs after a warning", "gave GPUs back", "made room for a passed run", "waits anew after giving GPUs back",
 	"card to be replaced",

@@ -10,7 +10,7 @@ import (
 	"berth/model"
 )
 
-// rolesAction is a row of the table of roles in the operator guide, with the commands for it.
+// rolesAction is a row of the table of roles in docs/reference/roles.md, with the commands for it.
 // WHOSE is mary for a member's own object, and carl, another member, for all other callers.
 type rolesAction struct {
 	text     string
@@ -37,8 +37,8 @@ var rolesActions = []rolesAction{
 	{"set own secrets, and use them and those of the workspace", []string{"secret new in=w1", "create new in=w1 secret=OURS"}},
 	{"add and delete own SSH keys", []string{"ssh-key new in=w1", "remove-ssh-key own in=w1"}},
 	{"add own notification targets", []string{"notify new"}},
-	{"get notifications about hosts; test and remove the notification targets of others",
-		[]string{"notify new kind=hosts", "TestTarget ID=ollys", "RemoveTarget ID=ollys"}},
+	{"get notifications about nodes; test and remove the notification targets of others",
+		[]string{"notify new kind=nodes", "TestTarget ID=ollys", "RemoveTarget ID=ollys"}},
 	{"set and delete secrets of the workspace", []string{"secret new in=w1 shared", "remove-secret OURS in=w1 shared"}},
 	{"import images for all instances of the workspace",
 		[]string{"name-image ubuntu workspace=w1 digest=sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"}},
@@ -154,10 +154,10 @@ func (w *world) allowed(user string, a *rolesAction) string {
 	return cell
 }
 
-// TestRoles compares the table of roles in the operator guide with what the state permits. Each
+// TestRoles compares the table of roles in docs/reference/roles.md with what the state permits. Each
 // command has a place in the table, or is only for the cluster's own servers and nodes.
 func TestRoles(t *testing.T) {
-	const file, header = "../docs/operator-guide.md", "| action | member | admin | owner | cluster admin |\n|---|---|---|---|---|\n"
+	const file, header = "../docs/reference/roles.md", "| action | member | admin | owner | cluster admin |\n|---|---|---|---|---|\n"
 	w := rolesWorld(t)
 	listed := map[Type]bool{typeOf(&StoreAnswer{}): true} // the command changes nothing
 	var table strings.Builder

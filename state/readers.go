@@ -21,7 +21,7 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 	case inst == nil:
 		return denial
 	case inst.Readers != model.ReadersWorkspace:
-		return model.ErrorOf(denial).Then("To open its results to the workspace, %s runs `berth set %s --readers workspace`", inst.Owner, inst.JobName())
+		return model.ErrorOf(denial).Then("To open its results to the workspace, %s runs `berth set %s --readers members`", inst.Owner, inst.JobName())
 	}
 	return nil
 }

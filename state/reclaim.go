@@ -83,10 +83,10 @@ func (t placer) checkReclaim(members []Placement) (victims []*model.Run, reason,
 	for i := range members {
 		run, s := *runs.Get(t, "id", members[i].Run), &members[i].Suggestion
 		if len(members) != max(1, run.Size) || slices.ContainsFunc(planned, func(r *model.Run) bool { return r.ID == run.ID }) {
-			return nil, "waiting_for_gang", fmt.Sprintf("there is no place for all %d members of its gang", run.Size)
+			return nil, "waiting_for_gang", fmt.Sprintf("there is no place for all %d jobs of its gang", run.Size)
 		}
 		if s.ForTurn != members[0].Suggestion.ForTurn {
-			return nil, refused, "the members of its gang have different grounds to stop other runs"
+			return nil, refused, "the jobs of its gang have different grounds to stop other runs"
 		}
 		if !run.Guaranteed {
 			added += run.Resources.GPUMilli()

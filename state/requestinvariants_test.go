@@ -134,7 +134,7 @@ func authorityHolds(before View, cmd Command, by Caller, res Result) error {
 	return fmt.Errorf("authority: %+v did %T", by, cmd)
 }
 
-// may is an independent implementation of who may do what (docs/domain.md).
+// may is an independent implementation of who may do what (docs/internals/rules).
 func may(v View, cmd Command, by Caller) bool {
 	system := by.Role == model.RoleSystem
 	admin := system || by.Role == model.RoleClusterAdmin

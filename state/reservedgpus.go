@@ -33,7 +33,7 @@ func (t calendarRules) works(d *gpu.Device) bool {
 	if d == nil {
 		return false
 	}
-	// Short waits aren't problems: the cleanup after a run (DeviceReleasing), a test, a run above its GPU share, and the
+	// Short waits aren't problems: the cleanup after a run (DeviceReleasing), a test, a run above its GPU fraction, and the
 	// setup of the NVSwitches.
 	problems := fit.DeviceStatus(d) &^ (fit.DeviceReleasing | fit.DeviceDrained)
 	if d.IsBeingTested() || d.Reason == gpu.ReasonFabricStarting {

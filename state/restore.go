@@ -113,7 +113,7 @@ func (v View) CheckRestorable(saved *model.Cluster) error {
 			saved.Version, current.Version, v.nextUpgradeStep(saved.Version))
 	case saved.ID != current.ID && !v.isPristine():
 		return model.Errorf(model.CodeConflict, "the snapshot is of cluster %s (%s), this is %s (%s), which isn't empty: "+
-			"restore it into a new cluster, on another host or with another --data-dir of berthd", saved.Name, saved.ID, current.Name, current.ID)
+			"restore it into a new cluster, on another node or with another --data-dir of berthd", saved.Name, saved.ID, current.Name, current.ID)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 		// In a gang with a launcher, member 0 runs the command and the others only serve SSH. An early end of such a
 		// member must count as a failure: a success doesn't end the gang, so member 0 would wait for ever.
 		if phase == model.PhaseSucceeded && run.ServesLauncher() && run.StopReason == "" {
-			phase, reason, message = model.PhaseFailed, model.ReasonEndedBeforeLauncher, "its container has ended before the command in member 0 of its gang"
+			phase, reason, message = model.PhaseFailed, model.ReasonEndedBeforeLauncher, "its container has ended before the command in rank 0 of its gang"
 		}
 		t.endAt(&n, lived, phase, reason, message)
 	default:

@@ -129,7 +129,7 @@ func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) string 
 	if denial.Code != model.CodeConcurrency || run.Kind != model.KindInteractive || memdb.First(ownSweepOf(t, run)) == nil {
 		return denial.Message
 	}
-	return "a limit on runs or GPUs at a time is reached; members of its user's arrays make room after a warning, and go back to the queue"
+	return "a limit on runs or GPUs at a time is reached; jobs of its user's arrays make room after a warning, and go back to the queue"
 }
 
 // waitsAfterDenial reports whether a new run that admission denies goes into the queue. Otherwise its start is refused. A

@@ -141,10 +141,10 @@ func TestRunsFailOnOnePlace(t *testing.T) {
 		{"a full volume", three, repeated(5, eachOf(three, job{on: "n1/GPU-0", then: "n1/GPU-1", reason: "storage_full"})...), ""},
 		{"a run works in between", three, append(eachOf(three[:2], elsewhere),
 			job{user: "carla", on: "n1/GPU-2", then: "n1/GPU-0"}, job{user: "carla", on: "n1/GPU-0", then: "n1/GPU-1"}), ""},
-		{"different GPUs of a host", three, []job{{user: "anna", on: "n1/GPU-0", then: "n2/GPU-4"},
+		{"different GPUs of a node", three, []job{{user: "anna", on: "n1/GPU-0", then: "n2/GPU-4"},
 			{user: "ben", on: "n1/GPU-1", then: "n2/GPU-4"}, {user: "carla", on: "n1/GPU-2", then: "n2/GPU-4"}}, "n1"},
-		{"containers of a host", three, eachOf(three, job{on: "n1", then: "n2", reason: "create_failed"}), "n1"},
-		{"one GPU, retries on another host", three, eachOf(three, job{on: "n1/GPU-0", then: "n2/GPU-4"}), "GPU-0"},
+		{"containers of a node", three, eachOf(three, job{on: "n1", then: "n2", reason: "create_failed"}), "n1"},
+		{"one GPU, retries on another node", three, eachOf(three, job{on: "n1/GPU-0", then: "n2/GPU-4"}), "GPU-0"},
 		{"at most a quarter", three, append(append(eachOf(three, elsewhere), eachOf(three, job{on: "n1/GPU-2", then: "n1/GPU-1"})...),
 			eachOf(three, job{on: "n1/GPU-3", then: "n1/GPU-1"})...), "GPU-0 GPU-2"},
 	} {

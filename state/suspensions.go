@@ -44,7 +44,7 @@ func (t runRules) suspendIfAtFault(p runPlace) {
 		return
 	}
 	n := *p.node
-	n.Cordoned, n.CordonReason = true, gpu.RunsFailText("repair the host", "berth admin node uncordon "+n.Name).Message
+	n.Cordoned, n.CordonReason = true, gpu.RunsFailText("repair the node", "berth admin node uncordon "+n.Name).Message
 	t.devices.requireTests(n.ID, suspensionTime(n.Suspensions))
 	n.Suspensions++
 	t.nodes.put(&n)

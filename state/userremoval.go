@@ -12,7 +12,7 @@ import (
 	"berth/state/memdb"
 )
 
-// This file has the removal of users (docs/domain.md, users). Each kind of row through which a user has access, or
+// This file has the removal of users (docs/internals/rules/users.md). Each kind of row through which a user has access, or
 // receives something, needs a method of the type removal that ends it.
 
 // TopicRemovals changes when a user is removed from a workspace or from the cluster.

@@ -13,7 +13,7 @@ import (
 // checkVisitors refuses new visitors of an instance who aren't members of the workspace, and all visitors of an array.
 func (t instanceRules) checkVisitors(w *model.Workspace, old, n *model.Instance) error {
 	if n.JobArray != nil && len(n.Visitors) > 0 {
-		return model.InvalidField("visitors", "%s is an array, and the pages of its members can't be shared with single users", n.Name)
+		return model.InvalidField("visitors", "%s is an array, and the pages of its jobs can't be shared with single users", n.Name)
 	}
 	for _, user := range n.Visitors {
 		if m := members.Get(t, "id", w.ID, user); (m == nil || m.Role == "") && !slices.Contains(old.Visitors, user) {

@@ -98,7 +98,7 @@ func isWorker(in memdb.Reader, node string) bool {
 
 // ServerRefusesDisk is the end of a sentence about a server. A worker under attack could send a file system that attacks
 // the kernel of the receiver, and a server has the keys of the cluster.
-const ServerRefusesDisk = "is a server, which takes disks from workers only after berth admin cluster set --trust-worker-disks"
+const ServerRefusesDisk = "is a server, which takes volumes from workers only after berth admin cluster set --trust-worker-volumes"
 
 // chooseTarget returns the best node to receive a volume without a run, or why no node can. If "only" isn't empty, it
 // is the id of the only candidate.

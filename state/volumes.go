@@ -237,7 +237,7 @@ func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	if inst.Spec.Upload != nil || jobUploadOf(&inst) != nil {
 		message += "Its upload is unpacked again. "
 	}
-	message += fmt.Sprintf("It lacks all files that earlier runs wrote to its disk (%s): volume %s ", run.Spec.VolumePath, old.ID)
+	message += fmt.Sprintf("It lacks all files that earlier runs wrote to its volume (%s): volume %s ", run.Spec.VolumePath, old.ID)
 	t.keepWithJob(old)
 	if removedNodes.Get(t, "id", old.Node) != nil {
 		message += "was lost with the node"
@@ -278,7 +278,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	}
 	switch {
 	case v.Array != "" || inst.JobArray != nil:
-		return model.InvalidField("volume", "each member of an array has a volume of its own, which stays with the array: berth job results NAME gets the results")
+		return model.InvalidField("volume", "each job of an array has a volume of its own, which stays with the array: berth job results NAME gets the results")
 	case !v.Detached:
 		return model.Errorf(model.CodeConflict, "volume %s belongs to instance %s: only a detached volume can be attached", v.ID, v.Name)
 	case v.Purging:

@@ -72,8 +72,8 @@ func (f *File) ReserveDevices(a *model.Assignment) error {
 }
 
 // checkDevice returns an error if a device isn't available. A placement of the whole device is refused if this host has
-// already seen a placement on the device with a higher epoch. A placement of a GPU share (a fraction of the device) must
-// not be older than the latest placement of the whole device; the placements of GPU shares may arrive in any order.
+// already seen a placement on the device with a higher epoch. A placement of a GPU fraction (a fraction of the device) must
+// not be older than the latest placement of the whole device; the placements of GPU fractions may arrive in any order.
 func (f *File) checkDevice(a *model.Assignment, d model.DeviceAllocation) error {
 	last := f.data.Devices[d.UUID]
 	if a.Epoch.Less(last.WholeDevice) || isWholeDevice(d) && a.Epoch.Less(last.Epoch) {

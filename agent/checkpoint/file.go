@@ -61,7 +61,7 @@ func Open(path string) (*File, error) {
 		return nil, fmt.Errorf("agent: read the checkpoint: %w", err)
 	default:
 		if err := json.Unmarshal(text, &f.data); err != nil {
-			return nil, fmt.Errorf("agent: %s is damaged: %w; if this host has no running instances, remove the file", path, err)
+			return nil, fmt.Errorf("agent: %s is damaged: %w; if this node has no running instances, remove the file", path, err)
 		}
 	}
 	return f, nil

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrNoPorts reports that other instances use every host port of the range.
-var ErrNoPorts = errors.New("every host port of the range is in use")
+var ErrNoPorts = errors.New("every port of the range is in use")
 
 // hostPorts has the host ports of an instance by port name. An instance keeps its
 // ports while it is stopped. When the range is used up, the instance that started

@@ -57,7 +57,7 @@ var settings = []setting{{
 	property: property{name: "ecc_mode", confirmations: 2},
 	quantity: gpu.ECCMode, reason: "ecc_turned_off", subject: "ECC",
 	format: func(mode float64) string { return map[bool]string{true: "on", false: "off"}[mode != 0] },
-	advice: "memory errors go unnoticed, so turn ECC on and reboot the host",
+	advice: "memory errors go unnoticed, so turn ECC on and reboot the node",
 }, {
 	// A link that is narrower than its slot has the notice gpu.ReasonPCIeNarrow instead.
 	property: property{name: "pcie_width", confirmations: 2},

@@ -23,7 +23,7 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 	if len(holders) > 1 {
 		message += "; other runs share the GPU, so that the cause may be a program of another run"
 	} else if m.hasDesktop(event.UUID) {
-		message += "; the desktop of the host uses the GPU too, so that the cause may be a program of the desktop"
+		message += "; the desktop of the node uses the GPU too, so that the cause may be a program of the desktop"
 	}
 	for _, run := range holders {
 		assignment := m.host.Runs.TakeProgramError(run)

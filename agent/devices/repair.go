@@ -142,10 +142,10 @@ func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOr
 // reboot reboots the host. After a success, ctx ends before reboot returns.
 func (r *repairer) reboot(ctx context.Context) gpu.RepairResult {
 	if err := r.m.cfg.Systemd.Reboot(ctx); err != nil {
-		return gpu.RepairResult{Failure: "the host can't be rebooted: " + err.Error()}
+		return gpu.RepairResult{Failure: "the node can't be rebooted: " + err.Error()}
 	}
 	retry.Sleep(ctx, shutdownTimeout, nil)
-	return gpu.RepairResult{Failure: "the host still runs " + words.Duration(shutdownTimeout) + " after systemd has accepted the reboot"}
+	return gpu.RepairResult{Failure: "the node still runs " + words.Duration(shutdownTimeout) + " after systemd has accepted the reboot"}
 }
 
 // test tests the GPUs of an order. The result is about device, the GPU under repair.

@@ -76,7 +76,7 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu.RepairOrder) (services []string, result gpu.RepairResult) {
 	pids, err := r.m.cfg.GPU.FindOpeners(gpus)
 	if err != nil {
-		return nil, gpu.RepairResult{Failure: "the processes of the host can't be listed: " + err.Error()}
+		return nil, gpu.RepairResult{Failure: "the processes of the node can't be listed: " + err.Error()}
 	}
 	for _, pid := range pids {
 		process, exists := r.m.cfg.ProcessOf(pid)

@@ -119,7 +119,7 @@ func (s *slicer) makeSlice(ctx context.Context, device string, order gpu.SliceOr
 	}
 	for _, slice := range order.Remove {
 		if s.m.host.Checkpoint.IsDeviceHeld(slice) {
-			return fmt.Errorf("a run of this host still holds %s", slice)
+			return fmt.Errorf("a run of this node still holds %s", slice)
 		}
 	}
 	return s.m.cfg.GPU.MakeSlice(ctx, device, order)

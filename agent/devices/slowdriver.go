@@ -16,7 +16,7 @@ func (m *Manager) noteSlowDriver(inventory *gpu.Inventory) {
 		notices = []gpu.Notice{{Reason: "driver_slow",
 			Text: message.New("the GPU driver answers slowly, so that the node sees faults and measurements late, and may " +
 				"start runs without a check of their GPUs").
-				Advise("look for errors of the driver in the kernel log, and reboot the host if that lasts")}}
+				Advise("look for errors of the driver in the kernel log, and reboot the node if that lasts")}}
 	}
 	for _, d := range inventory.Devices {
 		if d.Parent == "" {

@@ -170,7 +170,7 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 		case use.foreign != "":
 			fault = gpu.Fault{Reason: gpu.ReasonHeldByOther,
 				Text: message.New("%s uses %s, but belongs to no run", use.foreign, nameWithUUID(index, d.UUID)).
-					Advise("stop the process, or add its name to [gpu] tolerate in the configuration of the host")}
+					Advise("stop the process, or add its name to [gpu] tolerate in the configuration of the node")}
 		case !use.recordLeftMemory(h, load): // the device is free
 		case h.Foreign.Reason == reasonMemoryInUse: // the first message stays, because the node reports each new text
 			fault = h.Foreign

@@ -20,7 +20,7 @@ const (
 )
 
 // ErrMoving is the error for users of a volume that moves away.
-var ErrMoving = model.Errorf(model.CodeConflict, "the disk is moving to another node: try again when `berth volume ls` shows it there")
+var ErrMoving = model.Errorf(model.CodeConflict, "the volume is moving to another node: try again when `berth volume ls` shows it there")
 
 // SendDisk implements model.DiskService.
 func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, stream io.Writer) error {

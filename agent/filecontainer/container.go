@@ -26,7 +26,7 @@ func (s *Server) start(c *container) error {
 		return s.explain(c, err)
 	}
 	if !slices.ContainsFunc(list, func(v runtime.Volume) bool { return v.ID == c.disk.Volume }) {
-		return model.Errorf(model.CodeConflict, "disk %s of instance %s isn't on node %s any more", c.disk.Volume, c.disk.Name, s.cfg.Node)
+		return model.Errorf(model.CodeConflict, "volume %s of instance %s isn't on node %s any more", c.disk.Volume, c.disk.Name, s.cfg.Node)
 	}
 	image, err := s.cfg.Image(c.ctx, &c.disk)
 	if err != nil {
@@ -71,7 +71,7 @@ func (s *Server) lock(c *container) error {
 		return owner == ""
 	})
 	if !isLocked {
-		return model.Errorf(model.CodeConflict, "the disk of instance %s is in use by %s: try again later", c.disk.Name, owner)
+		return model.Errorf(model.CodeConflict, "the volume of instance %s is in use by %s: try again later", c.disk.Name, owner)
 	}
 	return nil
 }
@@ -103,13 +103,13 @@ func (s *Server) explain(c *container, err error) error {
 	case err == nil, model.CodeOf(err) == model.CodeConflict:
 		return err
 	case errors.Is(err, runtime.ErrNoSpace):
-		return model.Errorf(model.CodeConflict, "the disk of node %s has no space to mount the disk of instance %s: %v", s.cfg.Node, c.disk.Name, err)
+		return model.Errorf(model.CodeConflict, "the disk of node %s has no space to mount the volume of instance %s: %v", s.cfg.Node, c.disk.Name, err)
 	case errors.Is(err, runtime.ErrCorrupt):
-		return model.Errorf(model.CodeConflict, "the disk of instance %s is damaged, and an operator must repair it: %v", c.disk.Name, err)
+		return model.Errorf(model.CodeConflict, "the volume of instance %s is damaged, and an operator must repair it: %v", c.disk.Name, err)
 	case errors.Is(err, runtime.ErrUnavailable):
 		return model.Errorf(model.CodeUnavailable, "the container runtime of node %s doesn't answer: %v", s.cfg.Node, err)
 	}
-	return model.Errorf(model.CodeInternal, "the disk of instance %s can't be opened on node %s: %v", c.disk.Name, s.cfg.Node, err)
+	return model.Errorf(model.CodeInternal, "the volume of instance %s can't be opened on node %s: %v", c.disk.Name, s.cfg.Node, err)
 }
 
 // remove deletes the container, unmounts the volume and unlocks the volume. If a step fails, the volume

@@ -46,7 +46,7 @@ const idPrefix = "files-"
 
 // Errors for the users of a container that must end.
 var (
-	errClosed   = model.Errorf(model.CodeConflict, "the disk was closed before the copy began: repeat the copy")
+	errClosed   = model.Errorf(model.CodeConflict, "the volume was closed before the copy began: repeat the copy")
 	errMadeRoom = model.Errorf(model.CodeTooManyRequests, "the files of too many stopped instances are in use: repeat the copy")
 )
 

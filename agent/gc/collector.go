@@ -28,7 +28,7 @@ const mountTimeout = 10 * time.Minute
 const (
 	leftoverTask = "the removal of leftovers"
 	volumeTask   = "the deletion of a volume"
-	trimTask     = "the deletion of the files of an ended member"
+	trimTask     = "the deletion of the files of an ended job"
 )
 
 // CrashAfterLogs names a point at which tests crash the agent: logs are deleted, but the cluster doesn't know yet.

@@ -199,7 +199,7 @@ func (c *imageCollector) RunOnce(ctx context.Context, now time.Time, inUse func(
 		if !isFull && high > 0 && percent(disk) > float64(high) {
 			isFull, high = true, max(min(c.Policy.Low, high), 1) // remove down to Low
 			if layersErr = errors.Join(c.Store.RemoveUnfinishedPulls(ctx), c.Store.DiscardLayers(ctx)); layersErr != nil {
-				layersErr = fmt.Errorf("remove layers that no run of this host needs: %w", layersErr)
+				layersErr = fmt.Errorf("remove layers that no run of this node needs: %w", layersErr)
 			}
 			continue
 		}

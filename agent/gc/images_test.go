@@ -52,7 +52,7 @@ func TestImagesToRemove(t *testing.T) {
 			90, nil, 85, 80, []string{"old", "older", "middle"}},
 		{"low above high", []imageUse{old, middle}, 90, nil, 85, 95, []string{"old"}},
 		{"off", []imageUse{old}, 99, nil, 0, 0, nil},
-		{"no disk", []imageUse{old}, 0, nil, 85, 75, nil},
+		{"no volume", []imageUse{old}, 0, nil, 85, 75, nil},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			got := imagesToRemove(test.images, runtime.DiskUse{Used: test.used, Total: 100}, test.keep, test.high, test.low)

@@ -18,7 +18,7 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 	defer c.unlock(leftoverTask)
 	attached, err := c.Networks.List(ctx)
 	if err != nil {
-		c.warn("the networks of this host can't be listed", err)
+		c.warn("the networks of this node can't be listed", err)
 	}
 	for _, id := range attached {
 		if c.Runs.IsManaged(id) || c.Locks.TryLock(leftoverTask, locks.Network(id)) != "" {
@@ -31,7 +31,7 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 	}
 	volumes, err := c.Volumes.List(ctx)
 	if err != nil {
-		c.warn("the volumes of this host can't be listed", err)
+		c.warn("the volumes of this node can't be listed", err)
 	}
 	for _, volume := range volumes {
 		release := c.Volumes.Unmount
@@ -44,7 +44,7 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 			continue
 		}
 		if err := release(ctx, volume.ID); err != nil {
-			c.warn("an unused disk can't be unmounted; it will be tried again", err, "volume", volume.ID)
+			c.warn("an unused volume can't be unmounted; it will be tried again", err, "volume", volume.ID)
 		} else {
 			c.Unmounted(ctx, volume.ID)
 		}
@@ -90,7 +90,7 @@ func (c *Collector) repairNetworks(ctx context.Context) {
 		c.warn("the rules of the containers' networks can't be checked", err)
 	}
 	if len(missing) > 0 {
-		c.Log.Warn("missing rules of the containers' networks were restored; another program on this host removes them",
+		c.Log.Warn("missing rules of the containers' networks were restored; another program on this node removes them",
 			"missing", strings.Join(missing, ", "))
 	}
 }

@@ -67,7 +67,7 @@ func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, r
 			return
 		case !errors.Is(err, errVolumeInUse) && before != err.Error():
 			reported[order] = err.Error()
-			c.warn("the files of an ended member of an array can't be deleted yet; it will be tried again", err, "volume", order.Volume)
+			c.warn("the files of an ended job of an array can't be deleted yet; it will be tried again", err, "volume", order.Volume)
 		}
 	}
 }

@@ -124,11 +124,11 @@ func (s *Shares) check(share model.Share) model.Share {
 	}
 	if info.IsPublicOnly {
 		share.Note = fmt.Sprintf(
-			"containers can read only the files that all users of the host may read (the directory belongs to root, or %s can't map owners)",
+			"containers can read only the files that all users of the node may read (the directory belongs to root, or %s can't map owners)",
 			info.Type)
 	}
 	if info.OpenSockets != "" {
-		share.Note = strings.TrimPrefix(share.Note+"; containers can use some sockets and named pipes of the host there, because "+info.OpenSockets, "; ")
+		share.Note = strings.TrimPrefix(share.Note+"; containers can use some sockets and named pipes of the node there, because "+info.OpenSockets, "; ")
 	}
 	share.SizeMiB = info.Total >> 20
 	step := max(1, share.SizeMiB/shareSteps)

@@ -63,7 +63,7 @@ func (t *StartTest) Run(ctx context.Context) model.Readiness {
 	readiness := model.Readiness{Ready: true}
 	if err := t.testDisk(ctx); err != nil {
 		readiness = model.Readiness{Reason: ReasonVolumeFailed,
-			Text: message.New("containers get no disk here, and new ones start when they do").
+			Text: message.New("containers get no volume here, and new ones start when they do").
 				Advise("%v", err)}
 	}
 	if err := t.testNetwork(ctx); err != nil {

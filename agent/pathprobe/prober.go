@@ -91,7 +91,7 @@ func (p *Prober) open(ctx context.Context, r *model.PathTestRequest) (answer mod
 	}
 	answer.GangPort = p.host.GangPort
 	if answer.Interface, err = p.host.Route(r.Hosts[r.Rank], r.Hosts[1-r.Rank]); err != nil {
-		return answer, model.Errorf(model.CodeConflict, "%v: check gang_address in [network] of berthd.toml on both hosts", err)
+		return answer, model.Errorf(model.CodeConflict, "%v: check gang_address in [network] of berthd.toml on both nodes", err)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -70,7 +70,7 @@ func (s *Store) Get(ctx context.Context, request jobmetrics.Request, dirs map[st
 			summary = saved
 			s.Forget(run)
 		} else if !errors.Is(err, fs.ErrNotExist) {
-			summary.Problem = "the host can't read its copy of the metrics, but the results have the file"
+			summary.Problem = "the node can't read its copy of the metrics, but the results have the file"
 		}
 		if summary.Run = run; !summary.IsEmpty() {
 			found = append(found, summary)

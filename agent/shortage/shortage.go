@@ -134,5 +134,5 @@ func DescribeDisk(a *model.Assignment, disk runtime.DiskShortage) string {
 	if disk == runtime.DiskOutOfInodes {
 		problem = "has too many files (no free inodes)"
 	}
-	return fmt.Sprintf("its disk of %s %s: delete files, or ask for more with --storage", words.Size(containerspec.DiskMiB(a)), problem)
+	return fmt.Sprintf("its volume of %s %s: delete files, or ask for more with --storage", words.Size(containerspec.DiskMiB(a)), problem)
 }

@@ -115,7 +115,7 @@ func (g *Gate) openPage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.TLS != nil && g.config.PublicURL.Host == "" {
-		g.api.WriteError(w, r, model.Errorf(model.CodeNotFound, "the pages of instances have no host names for other hosts").
+		g.api.WriteError(w, r, model.Errorf(model.CodeNotFound, "the pages of instances have no host names for other nodes").
 			Advise("use `berth port-forward INSTANCE PORT`, or ask an operator for a domain"))
 		return
 	}

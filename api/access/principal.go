@@ -87,7 +87,7 @@ func CheckMetrics(ctx context.Context) error {
 	who, ok := ctx.Value(principalKey{}).(Principal)
 	switch {
 	case !ok:
-		return model.Errorf(model.CodeUnauthorized, "from other hosts, /metrics needs an API key").
+		return model.Errorf(model.CodeUnauthorized, "from other nodes, /metrics needs an API key").
 			Advise("create one with `berth key create --metrics`")
 	case !who.MetricsOnly && who.Role != model.RoleClusterAdmin:
 		return model.Errorf(model.CodeDenied, "/metrics needs an API key of kind metrics or admin").

@@ -14,7 +14,7 @@ func TestWhoMayReadMetrics(t *testing.T) {
 		ctx  context.Context
 		want model.Code
 	}{
-		"this host":       {t.Context(), ""},
+		"this node":       {t.Context(), ""},
 		"no key":          {remote, model.CodeUnauthorized},
 		"a member":        {WithPrincipal(remote, Principal{Role: model.RoleMember}), model.CodeDenied},
 		"a cluster admin": {WithPrincipal(remote, Principal{Role: model.RoleClusterAdmin}), ""},

@@ -25,7 +25,7 @@ type Proxy struct {
 
 const (
 	proxySecretHeader = "X-Berth-Proxy-Secret" // #nosec G101 -- the name of a header
-	proxyAdvice       = "an operator must set the proxy up as in the section Reverse proxy of the operator guide"
+	proxyAdvice       = "an operator must set the proxy up as in /usr/share/doc/berth/operators/reverse-proxy.md"
 )
 
 // forwardingHeaders are headers that proxies add to a request.

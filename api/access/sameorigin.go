@@ -72,7 +72,7 @@ func checkSocketRequest(r *http.Request) error {
 		return err
 	}
 	if isForeignHost(r) {
-		return model.Errorf(model.CodeDenied, "%.100q isn't a name of this host: use localhost or 127.0.0.1 in the address", r.Host)
+		return model.Errorf(model.CodeDenied, "%.100q isn't a name of this node: use localhost or 127.0.0.1 in the address", r.Host)
 	}
 	return nil
 }

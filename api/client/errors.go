@@ -49,7 +49,7 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	case errors.As(err, &unverified) && isOutsideValidity(unverified.Err):
 		return model.Errorf(model.CodeUnauthorized,
 			"the certificate of %s isn't valid now: %v", c.options.displayAddress(), unverified.Err).
-			Then("If the clock of this host is right, an administrator must renew the certificate " +
+			Then("If the clock of this machine is right, an administrator must renew the certificate " +
 				"('`berth status`' on a server names the file)")
 	case errors.As(err, &unverified) && errors.As(unverified.Err, new(x509.HostnameError)):
 		return model.Errorf(model.CodeUnauthorized,

@@ -326,7 +326,7 @@ func TestExalsiusStopOfAJob(t *testing.T) {
 // TestExalsiusGang checks that a whole gang is no workspace of exalsius.
 func TestExalsiusGang(t *testing.T) {
 	r := newRig(t)
-	first := decode[model.Instance](t, r.request("POST", "instances", `{"name":"train","kind":"job","members":2,"template":{"name":"demo"}}`), 201)
+	first := decode[model.Instance](t, r.request("POST", "instances", `{"name":"train","kind":"job","gang_size":2,"template":{"name":"demo"}}`), 201)
 	gang := "/v1/workspace/" + model.GangID(first.Group)
 	exalsiusRefused(t, r.exalsius("GET", gang, ""), 404, "not-found")
 	exalsiusRefused(t, r.exalsius("DELETE", gang, ""), 404, "not-found")

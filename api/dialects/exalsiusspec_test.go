@@ -159,7 +159,7 @@ func routeIn(doc *openapi3.T, method, target string) *routers.Route {
 
 // unserved are published operations and statuses that berth doesn't have.
 var unserved = map[string]string{
-	"POST /clusters": "a cluster is made of hosts that run berthd", "DELETE /cluster/{cluster_id}": "", "POST /cluster/{cluster_id}/nodes": "",
+	"POST /clusters": "a cluster is made of nodes that run berthd", "DELETE /cluster/{cluster_id}": "", "POST /cluster/{cluster_id}/nodes": "",
 	"DELETE /node/{node_id}": "berth admin node rm removes nodes", "PATCH /node/{node_id}": "only for exalsius' own agents",
 
 	"GET /management/workspace-templates 404": "lists always exist", "GET /management/ssh-keys 404": "", "GET /clusters 404": "", "GET /nodes 404": "",

@@ -10,16 +10,16 @@ import (
 	"berth/api/dialects"
 )
 
-// sectionOf is the section of docs/other-clients.md about each dialect.
+// sectionOf is the section of docs/reference/other-clients.md about each dialect.
 var sectionOf = map[string]string{"boltz": "Boltz", "crud": "PraisonAI", "exalsius": "exalsius", "policy": "Pikarc"}
 
 // requestRow matches a row of a table of requests: | `GET /v1/nodes` | yes |. A remark may follow the yes.
 var requestRow = regexp.MustCompile("(?m)^\\| `([A-Z]+) (/[^`]*)` \\| (yes|no)(?:[.,:] [^|]+)? \\|$")
 
-// TestOtherClientsPage requires that the tables in docs/other-clients.md have each operation of a
+// TestOtherClientsPage requires that the tables in docs/reference/other-clients.md have each operation of a
 // dialect with "yes", and that the server doesn't serve the requests with "no".
 func TestOtherClientsPage(t *testing.T) {
-	page, err := os.ReadFile("../../docs/other-clients.md")
+	page, err := os.ReadFile("../../docs/reference/other-clients.md")
 	if err != nil {
 		t.Fatal(err)
 	}

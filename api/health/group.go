@@ -26,8 +26,8 @@ var effects = map[string][]string{
 	"server_silent":         {codeNodeSilent, "server_without_leader"},
 	"server_without_leader": {"reports_fail", "server_behind"},
 	"node_not_ready":        {"driver_silent"},
-	"disk_full":             {"host_check/disk-data"},
-	"weak_isolation":        {"host_check/runc-cves", "host_check/containerd-cves"},
+	"disk_full":             {"node_check/disk-data"},
+	"weak_isolation":        {"node_check/runc-cves", "node_check/containerd-cves"},
 }
 
 var severities = []model.Severity{model.SeverityError, model.SeverityWarning, model.SeverityInfo}

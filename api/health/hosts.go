@@ -49,7 +49,7 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 		case n.Reachable && (hasLeader || !isServer): // the warning no_leader names the silent servers
 			f.add(aboutNode(n, model.SeverityWarning, codeNodeSilent, ""),
 				message.New("node %s doesn't answer this server, so its problems are unknown", n.Name).
-					Advise("check berthd there (systemctl status berthd), and the network between both hosts"))
+					Advise("check berthd there (systemctl status berthd), and the network between both nodes"))
 		}
 	}
 	f.mergeSnapshotWarnings(servers)
@@ -87,7 +87,7 @@ func (f *findings) checkStorage(v *api.View, n *model.Node) {
 	}
 	if used, all := state.UsedCapacity(v.View, n.ID).StorageMiB, n.Facts.StorageMiB; used*100 > all*nearlyAllPercent {
 		f.add(aboutNode(n, model.SeverityWarning, "storage_assigned", ""),
-			message.New("node %s has assigned %s of its %s of storage, so new disks may not fit",
+			message.New("node %s has assigned %s of its %s of storage, so new volumes may not fit",
 				n.Name, words.Size(used), words.Size(all)).
 				Advise("remove detached volumes. To see the volumes: `berth volume ls`"))
 	}

@@ -56,7 +56,7 @@ func (f *findings) checkRuns(v *api.View) {
 	if unpaid > time.Second {
 		f.add(aboutCluster(model.SeverityWarning, "time_unpaid", "berth runs get "+lateRun.ID),
 			message.New("in the last hour, runs have lived %s beyond their paid time", words.Duration(unpaid)).
-				Advise("check the guard and the load of their hosts"))
+				Advise("check the guard and the load of their nodes"))
 	}
 	if waiting > 0 {
 		f.add(aboutCluster(model.SeverityInfo, "runs_pending_long", "berth queue"),

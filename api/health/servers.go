@@ -68,7 +68,7 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 	case offset.Abs() > maxClockOffset:
 		f.add(about(model.SeverityWarning, "server_clock"),
 			message.New("the clock of server %s differs from the leader's by %s", n.Name, words.Duration(offset)).
-				Advise("check chronyc tracking or timedatectl on both hosts"))
+				Advise("check chronyc tracking or timedatectl on both nodes"))
 	}
 }
 

@@ -18,7 +18,7 @@ type imageInput struct {
 	api.ReadOptions
 	Reference string `path:"reference" doc:"such as python:3.12; a slash is written as %2F"`
 	Owner     string `query:"owner" doc:"user to whom the image belongs; absent: the caller, then the workspace, then the cluster"`
-	Node      string `query:"node" doc:"id or host name; absent: the first node that has the image"`
+	Node      string `query:"node" doc:"id or name of the node; absent: the first node that has the image"`
 }
 
 // Register adds all operations.

@@ -14,7 +14,7 @@ import (
 
 type importInput struct {
 	api.Scope
-	Node string `query:"node" doc:"id or host name; absent: the host that receives the request"`
+	Node string `query:"node" doc:"id or name of the node; absent: the node that receives the request"`
 	Name string `query:"name" doc:"name of the image; absent: the name in the archive"`
 	api.RawConnection
 }

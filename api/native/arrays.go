@@ -41,7 +41,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 		inst.Lent = inst.Lent || state.IsLent(v.View, v.Run(m.Run))
 		for _, w := range instanceWarnings(v, m) {
 			if len(first) == 0 || w.EndsAt.Before(first[0].EndsAt) {
-				w.Text = w.Prefix("member %s: ", m.Name)
+				w.Text = w.Prefix("job %s: ", m.Name)
 				first = []model.Warning{w}
 			}
 		}

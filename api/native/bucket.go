@@ -21,7 +21,7 @@ func prepareBucket(ctx context.Context, v *api.View, b *model.BucketRequest) (*m
 		return old, nil
 	}
 	if v.IsDemo {
-		return nil, model.Errorf(model.CodeConflict, "the simulated hosts of the demo have no disks to copy: start berthd without --demo")
+		return nil, model.Errorf(model.CodeConflict, "the simulated nodes of the demo have no volumes to copy: start berthd without --demo")
 	}
 	bucket, err := copystore.OpenBucket(b.URL, b.AccessKey, b.SecretKey)
 	if err != nil {

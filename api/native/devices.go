@@ -53,10 +53,10 @@ func registerDevices(r *api.Router) {
 		"Drain a GPU with its MIG slices: no run starts there, and existing runs are stopped at a deadline", api.WithTarget(drainDevice))
 	api.AddObject(r, "POST /devices/{uuid}/enable", "enable-device", "End the caller's drain of a GPU. Drains of others stay", api.WithTarget(enableDevice))
 	api.AddObject(r, "POST /devices/{uuid}/repair", "repair-device",
-		"Reset a GPU after its runs or reboot its host, and test the GPU. repair_order shows the progress", api.WithTarget(repairDevice))
+		"Reset a GPU after its runs or reboot its node, and test the GPU. repair_order shows the progress", api.WithTarget(repairDevice))
 	api.AddObject(r, "POST /devices/{uuid}/cancel-repair", "cancel-device-repair",
 		"Cancel the repair of a GPU, or use the GPU although its repair has failed", api.WithTarget(cancelRepair))
-	api.AddRoute(r, "DELETE /devices/{uuid}", "forget-device", "Remove a GPU that was taken out of its host from the list", forgetDevice)
+	api.AddRoute(r, "DELETE /devices/{uuid}", "forget-device", "Remove a GPU that was taken out of its node from the list", forgetDevice)
 }
 
 func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.PageResponse[gpu.Device], error) {

@@ -84,9 +84,9 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 		network.Members = append(network.Members, shown)
 		hosts[m.Node] = true
 	}
-	network.Summary = fmt.Sprintf("VXLAN over UDP between %d hosts", len(hosts))
+	network.Summary = fmt.Sprintf("VXLAN over UDP between %d nodes", len(hosts))
 	if isOnOneHost {
-		network.Summary = "within one host: no packet between the members passes a network card"
+		network.Summary = "within one node: no packet between the jobs passes a network card"
 	}
 	if run.RDMA != "" {
 		network.Summary += "; programs can also use RDMA over " + string(run.RDMA)

@@ -63,7 +63,7 @@ func describeIdleStop(run *model.Run, idle *model.IdleReading) string {
 	case idle.Use == model.UseOfConnections:
 		return "it isn't stopped while its connections have traffic, such as keys in a shell or requests of an open page"
 	case run.IsIdleInBusyGang:
-		return "it isn't stopped while another member of its gang is in use"
+		return "it isn't stopped while another job of its gang is in use"
 	case !run.KeptUntil.Before(stop):
 		return "it isn't stopped before " + words.Time(run.KeptUntil) + ", because somebody has asked to keep it"
 	}

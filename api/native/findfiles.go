@@ -104,7 +104,7 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 	}
 	return nil, model.Errorf(model.CodeConflict,
 		"instance %s has no files, it is %s", inst.Name, strings.ToLower(string(inst.Status))).
-		Advise("only the disk of a template with a data directory is kept when a run ends. "+
+		Advise("only the volume of a template with a data directory is kept when a run ends. "+
 			"`berth start %s` starts it", inst.Name)
 }
 
@@ -167,12 +167,12 @@ func lastRunOn(v *api.View, volume *model.Volume) (last *model.Run) {
 func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
 	switch {
 	case volume.IsLost():
-		return nil, model.Errorf(model.CodeConflict, "the disk of instance %s is lost: %s%s", volume.Name, volume.Message, offerCopy(v, volume))
+		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s is lost: %s%s", volume.Name, volume.Message, offerCopy(v, volume))
 	case volume.Arrival != nil:
 		return nil, model.Errorf(model.CodeConflict, "the files of instance %s can't be opened while %s: try again when the volume has arrived",
 			volume.Name, presentVolume(v, volume).Message)
 	case volume.Purging:
-		return nil, model.Errorf(model.CodeConflict, "the disk of instance %s is being deleted", volume.Name)
+		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s is being deleted", volume.Name)
 	}
 	image, err := images.Source(v, last.Spec.Image)
 	if err != nil && last.Kind != model.KindJob { // the disk of a job needs no image

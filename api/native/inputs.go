@@ -90,7 +90,7 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 		case c.err != nil:
 			return c.err
 		case !state.IsOpenTo(v, v.Caller.User, v.Volume(c.files.volume)):
-			return model.Errorf(model.CodeDenied, "the disk of %s belongs to another job or user now", c.title)
+			return model.Errorf(model.CodeDenied, "the volume of %s belongs to another job or user now", c.title)
 		default:
 			if err := bundle.AddArchive(path.Join(folder, c.folder), func(w io.Writer) error { return c.files.write(ctx, w) }); err != nil {
 				return err

@@ -34,7 +34,7 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 		return answer, err
 	}
 	if b.HasLauncher && b.Members == 0 {
-		return nil, model.InvalidField("launcher", "only a gang has a launcher: set members, or leave out launcher")
+		return nil, model.InvalidField("launcher", "only a gang has a launcher: set the size of the gang, or leave out launcher")
 	}
 	w, err := v.FindWorkspace(cmp.Or(b.Workspace, workspaceRef))
 	if err != nil {

@@ -27,8 +27,8 @@ type listInstancesInput struct {
 	Current    bool   `query:"current" doc:"only instances that run or wait, and failed instances that aren't jobs"`
 	MaxWaiting int    `query:"max_waiting" minimum:"0" doc:"of the jobs that wait for a node, only this number of the newest; 0: all"`
 	MaxEnded   int    `query:"max_ended" minimum:"0" maximum:"5000" doc:"of the ended jobs, only this number of the newest; 0: all"`
-	Array      string `query:"array" doc:"id or name of an array or a gang: only its members, all of them; *: also the members of all arrays that are in the queue or on nodes; absent: arrays, but no members"`
-	WholeGangs bool   `query:"whole_gangs" doc:"one row for each gang with a matching member, instead of these members. Limits and totals still count members, so a gang can be on two pages"`
+	Array      string `query:"array" doc:"id or name of an array or a gang: only its jobs, all of them; *: also the jobs of all arrays that are in the queue or on nodes; absent: arrays, but no jobs"`
+	WholeGangs bool   `query:"whole_gangs" doc:"one row for each gang with a matching job, instead of these jobs. Limits and totals still count jobs, so a gang can be on two pages"`
 }
 
 // allArrays is the query array=*, which also lists those members of all arrays that are in the queue or on nodes.
@@ -52,7 +52,7 @@ func readInstancePage(v *api.View, in *listInstancesInput) (*api.PageResponse[mo
 			return nil, err
 		}
 		if !array.HasMembers() {
-			return nil, model.InvalidField("array", "%s is no array or gang, so it has no members", array.Name)
+			return nil, model.InvalidField("array", "%s is no array or gang, so it has no jobs", array.Name)
 		}
 		key := func(m *model.Instance) string { return memberKey(m.Name) }
 		return api.Paginate(v, listName, &in.Paging, api.Filter(state.MembersOf(v, array), matches), key, present)

@@ -18,7 +18,7 @@ type updateInstanceInput struct {
 }
 
 func registerInstanceUpdate(r *api.Router) {
-	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Change an instance, or all members of its gang. "+
+	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Change an instance, or all jobs of its gang. "+
 		"A waiting run gets all changes; next_start lists the changes that an active run doesn't get", updateInstance, api.Conditional)
 }
 

@@ -24,7 +24,7 @@ type againInput struct {
 func registerJobAgain(r *api.Router) {
 	api.AddObject(r, "GET /instances/{id}/source", "get-job-source", "Get the image, the command and the code of a job or an array", api.WithTarget(getSource))
 	api.AddObject(r, "POST /instances/{id}/again", "submit-job-again",
-		"Submit a new job with the image, the code and the settings of a job, an array or a member of an array. "+
+		"Submit a new job with the image, the code and the settings of a job or an array. "+
 			"The existing job stays as it is", submitAgain, api.ReturnCreated)
 }
 
@@ -39,7 +39,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		return nil, err
 	}
 	if job.Array != "" && in.Body.JobArray != nil {
-		return nil, model.InvalidField("job_array", "%s is one member, whose command has its values already: name its array instead", job.Name)
+		return nil, model.InvalidField("job_array", "%s is one job, whose command has its values already: name its array instead", job.Name)
 	}
 	job = originalOf(v, job)
 	if err := checkRepeatable(ctx, v, job); err != nil {
@@ -99,12 +99,12 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 		return nil
 	case code.ID == "":
 		return model.Errorf(model.CodeConflict, "the code of %s was uploaded by its previous owner", job.Name).
-			Advise("`berth start %s` runs the job with the files on its disk", job.Name)
+			Advise("`berth start %s` runs the job with the files on its volume", job.Name)
 	}
 	err := uploadcopy.Check(ctx, v.Service.Cluster, code)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "the server doesn't have the uploaded code of %s any more", job.Name).
-			Advise("submit a new job from your folder, or run this job with the files on its disk: "+
+			Advise("submit a new job from your folder, or run this job with the files on its volume: "+
 				"`berth start %s`", job.Name)
 	}
 	return err

@@ -24,7 +24,7 @@ type metricsInput struct {
 
 func registerJobMetrics(r *api.Router) {
 	api.AddRoute(r, "GET /instances/{id}/metrics", "list-metrics",
-		"List what a job, or each member of an array, has written to $BERTH_RESULTS/metrics.json. Jobs that haven't started are left out",
+		"List what a single job, or each job of an array, has written to $BERTH_RESULTS/metrics.json. Jobs that haven't started are left out",
 		api.WithTarget(listMetrics), api.ReturnsContents)
 }
 
@@ -36,7 +36,7 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 	jobs := slices.Values([]*model.Instance{inst})
 	if inst.HasMembers() {
 		if in.Curve == jobmetrics.Everything && !inst.IsGang() {
-			return nil, model.InvalidField("curve", "%s is an array: name one metric, or ask for one member", inst.Name)
+			return nil, model.InvalidField("curve", "%s is an array: name one metric, or ask for one job", inst.Name)
 		}
 		jobs = state.MembersOf(v, inst)
 	}
@@ -95,10 +95,10 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 	}
 	var requests sync.WaitGroup
 	for id, ofNode := range byNode {
-		problem := "the host with the results was removed from the cluster"
+		problem := "the node with the results was removed from the cluster"
 		node := v.Node(id)
 		if node != nil {
-			problem = "host " + node.Name + " doesn't answer: the metrics return with the host"
+			problem = "node " + node.Name + " doesn't answer: the metrics return with the node"
 		}
 		agent, err := v.Service.Cluster.Node(id)
 		requests.Go(func() {

@@ -30,11 +30,11 @@ type jobResultsInput struct {
 
 func registerJobResults(r *api.Router) {
 	api.AddRoute(r, "GET /instances/{id}/results", "get-job-results", "Get the results of a job as a tar archive. "+
-		"For an array or a gang: the results of all members, with a table of their values and metrics",
+		"For an array or a gang: the results of all jobs, with a table of their values and metrics",
 		api.WithTarget(getJobResults), api.ReturnStream(api.TarType, api.Binary()))
 }
 
-// getJobResults answers with one folder that has members.csv, and a folder with the results of each member. A member
+// getJobResults answers with one folder that has jobs.csv, and a folder with the results of each member. A member
 // whose results can't be copied doesn't stop the other copies: problems.txt names the member.
 func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
 	if err := v.CheckReader(array); err != nil {
@@ -56,7 +56,7 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 	})
 }
 
-// findResultsOfMembers returns the content of members.csv for an array or a gang, the results of the members, and the reports
+// findResultsOfMembers returns the content of jobs.csv for an array or a gang, the results of the members, and the reports
 // with the metrics in the table.
 func findResultsOfMembers(ctx context.Context, v *api.View, array *model.Instance) (table []byte, _ []resultCopy, reports []*jobmetrics.Report, _ error) {
 	var members []model.Instance

@@ -11,7 +11,7 @@ import (
 type createJoinTokenInput struct{ Body model.CreateJoinTokenRequest }
 
 func registerJoinTokens(r *api.Router) {
-	api.AddObject(r, "POST /cluster/tokens", "create-join-token", "Create a token with which hosts join the cluster", createJoinToken, api.ReturnCreated)
+	api.AddObject(r, "POST /cluster/tokens", "create-join-token", "Create a token with which nodes join the cluster", createJoinToken, api.ReturnCreated)
 	api.AddRoute(r, "GET /cluster/tokens", "list-join-tokens", "List the join tokens in order of id, also expired ones, without their secrets", listTokens)
 	api.AddObject(r, "GET /cluster/tokens/{id}", "get-join-token", "Get a join token without its secret", getToken)
 	api.AddRoute(r, "DELETE /cluster/tokens/{id}", "revoke-join-token",

@@ -126,7 +126,7 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 		return nil, model.Errorf(model.CodeNotFound, "instance %s has no run %q", inst.Name, in.Run).
 			Advise("`berth runs ls --instance %s` shows them", inst.Name)
 	case run == nil && inst.Array != "":
-		return nil, model.Errorf(model.CodeConflict, "member %s has no output: %s", inst.Name, inst.Message)
+		return nil, model.Errorf(model.CodeConflict, "job %s has no output: %s", inst.Name, inst.Message)
 	case run == nil:
 		return nil, model.Errorf(model.CodeConflict, "instance %s was never started: it has written nothing", inst.Name)
 	case run.Node == "" && run.Replaces != "":

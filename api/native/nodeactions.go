@@ -51,9 +51,9 @@ func registerNodeActions(r *api.Router) {
 		"Drain a node: no run starts there, and existing runs are stopped at a deadline", drainNode, api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/undrain", "undrain-node", "Cancel a drain",
 		onNode(func(node string) state.Command { return &state.DrainNode{Node: node, Off: true} }), api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/fence", "fence-node", "Confirm that an unreachable host is powered off. Its runs are lost and may start on other nodes",
+	api.AddObject(r, "POST /nodes/{id}/fence", "fence-node", "Confirm that an unreachable node is powered off. Its runs are lost and may start on other nodes",
 		onNode(func(node string) state.Command { return &state.FenceNode{Node: node} }), api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key", "Refuse the key of a node, and let its host join again as the same node with a new key",
+	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key", "Refuse the key of a node, and let it join again as the same node with a new key",
 		onNode(func(node string) state.Command { return &state.ResetNodeKey{Node: node} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/role", "set-node-role",
 		"Make a worker a server, or a server a worker. The node has next_role until the change is complete", setNodeRole, api.Conditional)

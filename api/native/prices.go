@@ -15,14 +15,14 @@ type setPriceInput struct{ Body model.Price }
 type priceInput struct {
 	Resource string `path:"resource" enum:"gpu,cpu,memory"`
 	GPUType  string `query:"gpu_type" doc:"as in the price"`
-	Node     string `query:"node" doc:"id or host name; absent: the price for all nodes"`
+	Node     string `query:"node" doc:"id or name of the node; absent: the price for all nodes"`
 	api.ReadOptions
 }
 
 type removePriceInput struct {
 	Resource string `query:"resource" required:"true" enum:"gpu,cpu,memory"`
 	GPUType  string `query:"gpu_type" doc:"as in the price"`
-	Node     string `query:"node" doc:"id or host name; absent: the price for all nodes"`
+	Node     string `query:"node" doc:"id or name of the node; absent: the price for all nodes"`
 }
 
 func registerPrices(r *api.Router) {

@@ -34,7 +34,7 @@ func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error
 type queueInput struct {
 	api.Paging
 	Others     bool `query:"others" doc:"also the runs of workspaces that you may not see, without names"`
-	WholeGangs bool `query:"whole_gangs" doc:"the entries of the members of a gang have the instance and the name of the whole gang"`
+	WholeGangs bool `query:"whole_gangs" doc:"the entries of the jobs of a gang have the instance and the name of the whole gang"`
 }
 
 // maxCountedRows is the number of pending runs up to which a list with the runs of others has an exact total. Above it, the

@@ -44,7 +44,7 @@ type results struct {
 // Errors for a run without a volume.
 var (
 	errNoFiles = model.Errorf(model.CodeNotFound, "the run has no results: it has written no file to $BERTH_RESULTS, or the results were deleted")
-	errNoDisk  = model.Errorf(model.CodeNotFound, "the run has no results: it has no disk, or its disk was deleted")
+	errNoDisk  = model.Errorf(model.CodeNotFound, "the run has no results: it has no volume, or its volume was deleted")
 )
 
 // findResults finds the directory $BERTH_RESULTS on the volume of a run, which all attempts share. The permission is
@@ -96,7 +96,7 @@ func findResultsOnNode(v *api.View, volume *model.Volume, last *model.Run) (*ins
 	case !last.Phase.IsActive(), volume.Arrival != nil:
 		return findStoredFiles(v, volume, last)
 	case last.Phase.CanBecome(model.PhaseRunning):
-		return nil, model.Errorf(model.CodeConflict, "attempt %d is %s, and has the disk with the results: try again when it runs", last.Attempt, last.Phase)
+		return nil, model.Errorf(model.CodeConflict, "attempt %d is %s, and has the volume with the results: try again when it runs", last.Attempt, last.Phase)
 	}
 	agent, err := v.Service.Cluster.Node(last.Node)
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID}, err

@@ -16,7 +16,7 @@ type pruneInput struct {
 }
 
 func registerRetention(r *api.Router) {
-	api.AddRoute(r, "POST /workspaces/{id}/prune", "prune-jobs", "Delete ended jobs with their disks, logs and results", api.WithTarget(pruneJobs))
+	api.AddRoute(r, "POST /workspaces/{id}/prune", "prune-jobs", "Delete ended jobs with their volumes, logs and results", api.WithTarget(pruneJobs))
 }
 
 // pruneJobs deletes jobs that have ended no later than the time EndedBy.

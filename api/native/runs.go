@@ -17,7 +17,7 @@ type listRunsInput struct {
 	Instance string `query:"instance" doc:"id"`
 	Volume   string `query:"volume" doc:"id"`
 	Phase    string `query:"phase" enum:"pending,assigned,pulling,starting,running,stopping,succeeded,failed,stopped,lost" doc:"only runs in this phase"`
-	Node     string `query:"node" doc:"id or host name"`
+	Node     string `query:"node" doc:"id or name of the node"`
 	Kind     string `query:"kind" enum:"interactive,job,external" doc:"only this kind"`
 	Latest   bool   `query:"latest" doc:"only the latest run of each existing instance, and external runs"`
 }

@@ -12,7 +12,7 @@ import (
 
 type shareInput struct {
 	Name string `path:"name"`
-	Node string `query:"node" doc:"id or host name; absent: the first node that has the share"`
+	Node string `query:"node" doc:"id or name of the node; absent: the first node that has the share"`
 	api.ReadOptions
 }
 

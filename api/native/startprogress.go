@@ -64,9 +64,9 @@ func addMissingMembers(v *api.View, inst *model.Instance) {
 	if ready == 1 {
 		verb = "is"
 	}
-	inst.Reason, inst.Message = model.ReasonWaitingForGang, fmt.Sprintf("%d of %d members %s ready", ready, run.Size, verb)
+	inst.Reason, inst.Message = model.ReasonWaitingForGang, fmt.Sprintf("%d of %d jobs %s ready", ready, run.Size, verb)
 	if run.GangWait == model.GangAwaitsPings && !slices.ContainsFunc(missing, func(m *model.Run) bool { return !isPinging(v, m) }) {
-		inst.Message = fmt.Sprintf("all %d members are ready, and check that they reach each other", run.Size)
+		inst.Message = fmt.Sprintf("all %d jobs are ready, and check that they reach each other", run.Size)
 		return
 	}
 	for _, m := range missing[:min(len(missing), maxNamedMembers)] {
@@ -90,7 +90,7 @@ func describeMissingMember(v *api.View, run *model.Run) string {
 	case !node.Ready:
 		return "is on node " + node.Name + ", which isn't ready"
 	case isPinging(v, run):
-		return "pings the other members"
+		return "pings the other jobs"
 	case volume != nil && volume.Arrival != nil:
 		return fmt.Sprintf("waits for its volume (%d %%)", presentVolume(v, volume).Arrival.Percent())
 	case run.Phase == model.PhaseAssigned:

@@ -29,7 +29,7 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 	case !n.Reachable:
 		warn(s, aboutNode(n, model.SeverityError, "node_unreachable", ""),
 			message.New("node %s is unreachable: %s", n.Name, n.RunsMessage).
-				Then("Is the host on, does its network work, and does berthd run there (systemctl status berthd)? If "+
+				Then("Is the node on, does its network work, and does berthd run there (systemctl status berthd)? If "+
 					"the servers have new addresses, run berthd connect ADDRESS there"))
 	case !n.Ready:
 		warn(s, aboutNode(n, model.SeverityError, "node_not_ready", n.Reason),
@@ -98,7 +98,7 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 		Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, More: "berth admin cluster token ls"}
 	warn(s, about, message.New("node %s joined from %s on %s, and as a server has the keys for all secrets",
 		n.Name, n.JoinedFrom, words.Time(n.CreatedAt)).
-		Then("If you don't know this host, a join token was stolen: `%s`", about.More))
+		Then("If you don't know this node, a join token was stolen: `%s`", about.More))
 }
 
 // warnAboutWorkspace adds warnings about the kill switch, and about limits without an effect.

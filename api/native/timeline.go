@@ -17,7 +17,7 @@ type timelineInput struct {
 	From            time.Time `query:"from" doc:"start of the period; default: 24 hours before its end"`
 	To              time.Time `query:"to" doc:"end of the period, which may be in the future; default: now"`
 	Step            int64     `query:"step" minimum:"1" maximum:"31622400" doc:"seconds for each value of the load; default: about 200 steps"`
-	Node            string    `query:"node" doc:"id or host name"`
+	Node            string    `query:"node" doc:"id or name of the node"`
 	Instance        string    `query:"instance" doc:"id or name of an instance or an array: only its runs, and the GPUs of these runs"`
 }
 

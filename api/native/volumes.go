@@ -16,7 +16,7 @@ import (
 type listVolumesInput struct {
 	api.Scope
 	api.Paging
-	Instance string `query:"instance" doc:"only the volumes of the instance with this id, which may be a member of an array"`
+	Instance string `query:"instance" doc:"only the volumes of the instance with this id, which may be a job of an array"`
 	Detached bool   `query:"detached" doc:"only volumes without an instance"`
 }
 

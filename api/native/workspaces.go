@@ -67,7 +67,7 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	}
 	b := &in.Body
 	onFault := (*model.FaultPolicy)(b.OnFault)
-	if model.TextOf(b.OnFault) == "host" {
+	if model.TextOf(b.OnFault) == "node" {
 		onFault = new(model.FaultPolicy) // empty: the setting of each host applies
 	}
 	readers := (*model.Readers)(b.DefaultReaders)

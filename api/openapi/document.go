@@ -11,7 +11,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-const description = `berth hands out GPU workspaces on bare hosts.
+const description = `berth hands out GPU workspaces on your own machines.
 
 - **Compatibility.** Later versions may add operations, properties and values of enums. Clients must ignore unknown properties.
 - **Answers** always have the required properties. An optional property is absent if it has no value. Lists are never null.

@@ -101,7 +101,7 @@ var enums = map[string][]string{
 	"berth/gpu.Severity": {
 		"worn",
 		"broken",
-		"host",
+		"node",
 		"single_gpu_only",
 	},
 	"berth/gpu.State": {
@@ -217,7 +217,7 @@ var enums = map[string][]string{
 		"problem",
 		"handed-over",
 		"reservation",
-		"hosts",
+		"nodes",
 		"gpus",
 		"disks",
 	},
@@ -269,7 +269,7 @@ var enums = map[string][]string{
 		"RoCE",
 	},
 	"berth/model.Readers": {
-		"workspace",
+		"members",
 	},
 	"berth/model.RestartMode": {
 		"never",

@@ -66,12 +66,12 @@ func gangAddresses(nodes [2]*model.Node) (hosts [2]netip.Addr, err error) {
 	}
 	for rank, n := range nodes {
 		if !n.Reachable {
-			return hosts, model.Errorf(model.CodeUnavailable, "node %s is unreachable: is the host on, and does berthd run there?", n.Name)
+			return hosts, model.Errorf(model.CodeUnavailable, "node %s is unreachable: is it on, and does berthd run there?", n.Name)
 		}
 		var ok bool
 		if hosts[rank], ok = model.ParseGangAddress(n.Facts.GangAddress); !ok {
 			return hosts, model.Errorf(model.CodeConflict,
-				"node %s has no gang address that other hosts can reach (it reports %q): set gang_address in [network] of berthd.toml there", n.Name, n.Facts.GangAddress)
+				"node %s has no gang address that other nodes can reach (it reports %q): set gang_address in [network] of berthd.toml there", n.Name, n.Facts.GangAddress)
 		}
 	}
 	if hosts[0] == hosts[1] {
@@ -92,7 +92,7 @@ func measure(ctx context.Context, ends [2]*end) error {
 	a, b := ends[0], ends[1]
 	if a.opened.GangPort != b.opened.GangPort {
 		return model.Errorf(model.CodeConflict,
-			"node %s uses UDP port %d for gangs, and node %s port %d: set the same gang_port in [network] of berthd.toml on all hosts",
+			"node %s uses UDP port %d for gangs, and node %s port %d: set the same gang_port in [network] of berthd.toml on all nodes",
 			a.node.Name, a.opened.GangPort, b.node.Name, b.opened.GangPort)
 	}
 	// TCP uses the smaller MTU of both ends.
@@ -143,13 +143,13 @@ func describe(from, to *end) model.PathDirection {
 	}
 	switch {
 	case !to.closed.HasReceived:
-		d.Failure = fmt.Sprintf("no packet arrives: open UDP port %d from %s to %s in the firewalls of both hosts and between them",
+		d.Failure = fmt.Sprintf("no packet arrives: open UDP port %d from %s to %s in the firewalls of both nodes and between them",
 			d.Port, from.node.Facts.GangAddress, to.node.Facts.GangAddress)
 	case from.probed.RoundTrip == 0:
 		d.Failure = "packets arrive, but the answers of " + d.To + " don't"
 	case !from.probed.HasFullEcho:
 		d.Failure = fmt.Sprintf("small packets arrive, but full-size packets don't, so trainings hang: "+
-			"allow an MTU of %d on all switches and routers between the hosts, or lower the MTU of both interfaces",
+			"allow an MTU of %d on all switches and routers between the nodes, or lower the MTU of both interfaces",
 			min(d.FromInterface.MTU, d.ToInterface.MTU))
 	default:
 		d.Failure = from.sendFailure

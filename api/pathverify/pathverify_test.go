@@ -85,7 +85,7 @@ func TestFailuresAreExplained(t *testing.T) {
 			"[small packets arrive, but full-size packets don't, so trainings hang: allow an MTU of 4000 ", noData},
 		"port is blocked one way": {func(a, b *fakeNode) {
 			a.answer.RoundTrip, a.answer.HasFullEcho, b.answer.RoundTrip, b.answer.HasFullEcho, b.answer.HasReceived = 0, false, 0, false, false
-		}, "open UDP port 7182 from 10.0.0.1 to 10.0.0.2 in the firewalls of both hosts and between them] [packets arrive, but the answers of a don't]", noData},
+		}, "open UDP port 7182 from 10.0.0.1 to 10.0.0.2 in the firewalls of both nodes and between them] [packets arrive, but the answers of a don't]", noData},
 	} {
 		a, b := newNodes()
 		test.change(a, b)

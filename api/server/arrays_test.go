@@ -164,7 +164,7 @@ func TestWhatAgainLeavesBehind(t *testing.T) {
 		t.Errorf("the copy of a job with a granted priority is %+v", got)
 	}
 
-	submit("gang", `"members":2,"launcher":true,"env":[{"name":"WORLD_SIZE","value":"16"}]`)
+	submit("gang", `"gang_size":2,"launcher":true,"env":[{"name":"WORLD_SIZE","value":"16"}]`)
 	first := again("gang-1", "{}")
 	if !first.HasLauncher {
 		t.Error("the new gang has no launcher")

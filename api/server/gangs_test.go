@@ -11,7 +11,7 @@ import (
 	"berth/state"
 )
 
-const gangRequest = `{"name":"train","kind":"job","members":11,"failover_after_seconds":0,"template":{"name":"demo"},` +
+const gangRequest = `{"name":"train","kind":"job","gang_size":11,"failover_after_seconds":0,"template":{"name":"demo"},` +
 	`"resources":{"gpu_count":0,"cpu_milli":100,"memory_mib":64,"storage_mib":64},"env":[{"name":"DATA","value":"patients"}]}`
 
 // TestGangOfOtherMember sends requests about anna's gang as eve, with a read-only key and from outside of the workspace.
@@ -128,7 +128,7 @@ func TestGangNetwork(t *testing.T) {
 	want := []model.MemberAddress{{Name: "train-0", NodeName: "host1", Address: "10.0.0.1"},
 		{Name: "train-1", NodeName: "host2", Address: slow.Address, Interface: slow}, {Name: "train-2", NodeName: "host2", Address: slow.Address, Interface: slow}}
 	got := explain()
-	if got == nil || got.Summary != "VXLAN over UDP between 2 hosts" ||
+	if got == nil || got.Summary != "VXLAN over UDP between 2 nodes" ||
 		!slices.Equal(got.Members, want) || len(got.Warnings) != 1 || !strings.Contains(got.Warnings[0], "ib0") {
 		t.Errorf("the network is %+v: %s", got, r.request("GET", "instances/train", "").Body)
 	}

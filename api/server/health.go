@@ -48,9 +48,9 @@ func (a *API) checkReady(ctx context.Context) error {
 	n := v.Node(a.NodeID)
 	switch {
 	case n == nil:
-		return model.Errorf(model.CodeUnavailable, "this host's agent hasn't reported yet")
+		return model.Errorf(model.CodeUnavailable, "this node's agent hasn't reported yet")
 	case !n.Ready:
-		return model.Errorf(model.CodeUnavailable, "this host takes no work (%s): %s", n.Reason, n.Message)
+		return model.Errorf(model.CodeUnavailable, "this node takes no work (%s): %s", n.Reason, n.Message)
 	}
 	return nil
 }

@@ -80,9 +80,9 @@ func TestUpdateInstance(t *testing.T) {
 		wantProblem(t, patch(body), 403, model.CodeDenied, "has the priority 5", "also set the priority to 0")
 	}
 	decode[model.Instance](t, patch(`{"description":"d"}`), 200)
-	decode[model.Instance](t, patch(`{"priority":0,"resources":{"gpu_share":250}}`), 200)
+	decode[model.Instance](t, patch(`{"priority":0,"resources":{"gpu_fraction":250}}`), 200)
 
-	wantProblem(t, patch(`{"resources":{"gpu_count":2,"gpu_share":250}}`), 422, model.CodeInvalid, "gpu_share")
+	wantProblem(t, patch(`{"resources":{"gpu_count":2,"gpu_fraction":250}}`), 422, model.CodeInvalid, "gpu_fraction")
 	if got := decode[model.Instance](t, patch(`{"resources":{"gpu_count":0}}`), 200); got.Resources.GPUCount != 0 || got.Resources.GPUShare != 0 {
 		t.Errorf("from a share to no GPU: %+v", got.Resources)
 	}

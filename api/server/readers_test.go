@@ -77,11 +77,11 @@ func TestReadersGetResultsAndNothingElse(t *testing.T) {
 		}
 		return count
 	}
-	wantProblem(t, r.requestAs(r.eve, "GET", "runs/"+run+"/results", ""), 403, model.CodeDenied, "anna runs berth set s --readers workspace")
-	wantProblem(t, r.requestAs(r.eve, "PATCH", "instances/anna%2Fs", `{"readers":"workspace"}`), 403, model.CodeDenied)
+	wantProblem(t, r.requestAs(r.eve, "GET", "runs/"+run+"/results", ""), 403, model.CodeDenied, "anna runs berth set s --readers members")
+	wantProblem(t, r.requestAs(r.eve, "PATCH", "instances/anna%2Fs", `{"readers":"members"}`), 403, model.CodeDenied)
 	r.want(403, r.eve, opened...)
 
-	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"readers":"workspace"}`)
+	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"readers":"members"}`)
 	r.want(200, r.eve, opened...)
 	for _, path := range []string{"instances/anna%2Fs_0/exec", "instances/anna%2Fs_0/forward?port=22"} {
 		wantProblem(t, r.requestAs(r.eve, "GET", path, "", "Connection", "Upgrade", "Upgrade", "websocket"), 403, model.CodeDenied)
@@ -116,7 +116,7 @@ func TestReadersGetResultsAndNothingElse(t *testing.T) {
 	}
 	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"readers":"owner"}`)
 	r.want(403, r.eve, opened...)
-	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"readers":"workspace"}`)
+	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"readers":"members"}`)
 	r.mustRequestAs(r.anna, "POST", "instances/anna%2Fs/give", `{"to":"eve"}`)
 	for _, path := range []string{"metrics", "results"} {
 		wantProblem(t, r.requestAs(r.anna, "GET", "instances/eve%2Fs/"+path, ""), 403, model.CodeDenied)
@@ -130,14 +130,14 @@ func findLogsAsDialect(r *readerRig, name string) (*model.Run, error) {
 
 func TestReadersGetNoSecretsFromLogs(t *testing.T) {
 	r := newReaderRig(t)
-	r.run("job", `"kind":"job","readers":"workspace"`)
+	r.run("job", `"kind":"job","readers":"members"`)
 	for by, want := range map[access.Principal]string{r.anna: "loss hunter2 hf_token hf", r.eve: "loss [redacted] [redacted] hf"} {
 		if got := string(r.requestAs(by, "GET", "instances/anna%2Fjob/logs", "").Body); got != want {
 			t.Errorf("%s reads %q, want %q", by.User, got, want)
 		}
 	}
-	r.run("nb", `"readers":"workspace"`)
-	r.run("server", `"kind":"job","readers":"workspace","page":"members","ports":[{"name":"web","number":"8888","protocol":"HTTP"}]`)
+	r.run("nb", `"readers":"members"`)
+	r.run("server", `"kind":"job","readers":"members","page":"members","ports":[{"name":"web","number":"8888","protocol":"HTTP"}]`)
 	for _, name := range []string{"nb", "server"} {
 		wantProblem(t, r.requestAs(r.eve, "GET", "instances/anna%2F"+name+"/logs", ""), 403, model.CodeDenied, "login tokens")
 		r.want(200, r.eve, name+"/results")
@@ -152,8 +152,8 @@ func TestDefaultReadersOpenOnlyNewJobs(t *testing.T) {
 	disk := r.run("gone", `"kind":"job"`)
 	r.SetPhase(disk, model.PhaseSucceeded, model.ReasonExited)
 	r.mustRequestAs(r.anna, "DELETE", "instances/gone", "")
-	wantProblem(t, r.requestAs(r.eve, "PATCH", "workspaces/default", `{"default_readers":"workspace"}`), 403, model.CodeDenied)
-	r.mustRequestAs(adminPrincipal, "PATCH", "workspaces/default", `{"default_readers":"workspace"}`)
+	wantProblem(t, r.requestAs(r.eve, "PATCH", "workspaces/default", `{"default_readers":"members"}`), 403, model.CodeDenied)
+	r.mustRequestAs(adminPrincipal, "PATCH", "workspaces/default", `{"default_readers":"members"}`)
 	r.run("new", `"kind":"job"`)
 	r.run("private", `"kind":"job","readers":"owner"`)
 	r.run("nb", `"kind":"interactive"`)
@@ -171,7 +171,7 @@ func TestStreamsOfReaders(t *testing.T) {
 			func() { r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fjob", `{"readers":"owner"}`) },
 			func() { r.mustRequestAs(adminPrincipal, "DELETE", "workspaces/default/members/eve", "") },
 		} {
-			r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fjob", `{"readers":"workspace"}`)
+			r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fjob", `{"readers":"members"}`)
 			const most = 12
 			ended := make(chan testResponse, most)
 			for range most {

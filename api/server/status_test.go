@@ -108,7 +108,7 @@ func TestStatusOfFiftyHosts(t *testing.T) {
 	for i := 10; i < 22; i++ {
 		f.As(model.RoleSystem, "leader", &state.SetReachable{Node: fmt.Sprint("gpu-", i)})
 	}
-	got := f.want("error node_unreachable 12", "error host_check 1", "warning host_check 38", "warning reports_fail 38")
+	got := f.want("error node_unreachable 12", "error node_check 1", "warning node_check 38", "warning reports_fail 38")
 	const start = "12 nodes (gpu-10, gpu-11, gpu-12, gpu-13, gpu-14, gpu-15, gpu-16, " +
 		"gpu-17 and 4 more, see berth status --all), for example: node gpu-10 is unreachable"
 	if !strings.HasPrefix(got[0].Message, start) || got[1].Message != "node gpu-40: no guard" {
@@ -127,7 +127,7 @@ func TestStatusOfFiftyHosts(t *testing.T) {
 	for i := 10; i < 22; i++ {
 		f.isSilent[fmt.Sprint("gpu-", i)] = true
 	}
-	f.want("error no_leader 0", "error node_unreachable 12", "error host_check 1", "warning node_silent 1", "warning host_check 35")
+	f.want("error no_leader 0", "error node_unreachable 12", "error node_check 1", "warning node_silent 1", "warning node_check 35")
 }
 
 // A worker can neither flood the status, nor hide the warnings of other nodes, nor forge a line.

@@ -61,7 +61,7 @@ func TestFilesWithoutARun(t *testing.T) {
 
 	plain := r.running("plain")
 	r.SetPhase(plain.Run, model.PhaseFailed, "exit_1")
-	wantProblem(t, r.request("GET", "instances/plain/files?path=/", ""), 409, model.CodeConflict, "only the disk of a template with a data directory is kept")
+	wantProblem(t, r.request("GET", "instances/plain/files?path=/", ""), 409, model.CodeConflict, "only the volume of a template with a data directory is kept")
 	wantProblem(t, r.request("GET", "runs/"+plain.Run+"/results", ""), 404, model.CodeNotFound, "has no results")
 }
 

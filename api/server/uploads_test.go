@@ -61,7 +61,7 @@ func TestFreshVolumeNeedsTheCode(t *testing.T) {
 func TestFailoverOfJobs(t *testing.T) {
 	r := newRig(t)
 	r.putTemplate(model.Template{Name: "batch", Kind: model.KindJob, Spec: model.Spec{Image: "demo"}})
-	member := decode[model.Instance](t, r.request("POST", "instances", `{"name":"gang","template":{"name":"batch"},"members":2}`), 201)
+	member := decode[model.Instance](t, r.request("POST", "instances", `{"name":"gang","template":{"name":"batch"},"gang_size":2}`), 201)
 	if member.FailoverAfter != 900 || member.RestartPolicy.Mode != model.RestartOnLoss {
 		t.Errorf("a gang has %+v", member.Policies)
 	}

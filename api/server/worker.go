@@ -35,7 +35,7 @@ func (a *API) serveWorker() {
 		}
 		writeJSON(w, openapi.WithEmptyLists(a.WorkerStatus()))
 	})
-	own := withWorkspacePrefix(a.withRequest(mux, "this host is a worker, whose control socket only serves berth status: "+
+	own := withWorkspacePrefix(a.withRequest(mux, "this node is a worker, whose control socket only serves berth status: "+
 		"set an API key (BERTH_TOKEN), and the worker forwards requests to a server; or run berth on a server"))
 	servers := a.proxyToServer()
 	a.handler = a.withProxy(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -159,7 +159,7 @@ func (g *Gateway) serverConfig(ctx context.Context) *ssh.ServerConfig {
 // so that the client doesn't repeat keyboard-interactive.
 func explainRefusal(_ ssh.ConnMetadata, show ssh.KeyboardInteractiveChallenge) (*ssh.Permissions, error) {
 	const advice = "berth doesn't know your SSH key, or the key has expired or is for other addresses. " +
-		"Store the public key on a host where you are logged in to berth: berth ssh-key add FILE.pub"
+		"Store the public key on a node where you are logged in to berth: berth ssh-key add FILE.pub"
 	if _, err := show("", advice, nil, nil); err != nil {
 		return nil, err
 	}

@@ -70,18 +70,18 @@ func outagesOf(view state.View, n *model.Node, lanes lanes) (all []Outage) {
 func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 	switch {
 	case !n.Reachable:
-		return timeline.Outage{Kind: timeline.Down, From: n.Since, Cause: "the host doesn't answer",
+		return timeline.Outage{Kind: timeline.Down, From: n.Since, Cause: "the node doesn't answer",
 			Advice: "check that " + n.Name + " is on, that its network works, and that berthd runs there"}
 	case !n.Ready:
-		return timeline.Outage{Kind: timeline.Down, From: n.Since, Cause: shortCause(n.Text, "the host can't start runs"), Advice: n.Message}
+		return timeline.Outage{Kind: timeline.Down, From: n.Since, Cause: shortCause(n.Text, "the node can't start runs"), Advice: n.Message}
 	// berth itself has closed the node because runs fail there, so this isn't maintenance.
 	case n.CordonReason != "":
 		return timeline.Outage{Kind: timeline.Down, From: view.At(), Cause: gpu.RunsFailCause, Advice: n.CordonReason}
 	case n.NoRuns:
-		return timeline.Outage{Kind: timeline.Maintenance, From: view.At(), Cause: "the host is set to take no runs",
+		return timeline.Outage{Kind: timeline.Maintenance, From: view.At(), Cause: "the node is set to take no runs",
 			Advice: "a cluster admin can change that with berth admin node set " + n.Name + " --runs on"}
 	case n.Cordoned || n.Draining:
-		return timeline.Outage{Kind: timeline.Maintenance, From: view.At(), Cause: "the host takes no new runs",
+		return timeline.Outage{Kind: timeline.Maintenance, From: view.At(), Cause: "the node takes no new runs",
 			Advice: "a cluster admin ends the maintenance with berth admin node uncordon " + n.Name}
 	}
 	return timeline.Outage{}

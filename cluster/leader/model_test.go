@@ -15,7 +15,7 @@ import (
 )
 
 // The model of leases has replicas of the real state behind a simulated log, the real lease
-// manager, and nodes that follow the protocol of docs/domain.md, all in simulated time. Clocks
+// manager, and nodes that follow the protocol of docs/internals/rules, all in simulated time. Clocks
 // drift and jump, servers fail and return, messages get lost, delayed, duplicated and
 // reordered, hosts reboot, and budgets run out. The model checks its rules at each entry and at
 // each end of a process.

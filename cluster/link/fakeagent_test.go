@@ -234,7 +234,7 @@ func (a *fakeAgent) TestPath(_ context.Context, in model.PathTestRequest) (model
 }
 
 func (a *fakeAgent) Warnings(context.Context) ([]model.StatusWarning, error) {
-	return []model.StatusWarning{{Severity: model.SeverityError, Code: "host_check", Reason: "kernel", Text: message.New("too old")}}, nil
+	return []model.StatusWarning{{Severity: model.SeverityError, Code: "node_check", Reason: "kernel", Text: message.New("too old")}}, nil
 }
 
 func (a *fakeAgent) RunReadings(context.Context) ([]model.RunReading, error) {

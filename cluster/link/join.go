@@ -66,7 +66,7 @@ func checkJoinServer(certificates []*x509.Certificate, authorityHash string, now
 	}
 	peer, err := trust.VerifyCertificate(certificates[0], certificates[i], now)
 	if errors.Is(err, trust.ErrExpired) {
-		return fmt.Errorf("%w: check the clock of both hosts", err)
+		return fmt.Errorf("%w: check the clock of both nodes", err)
 	}
 	if err == nil && peer.Role != trust.Server {
 		return fmt.Errorf("%w: it is %s", ErrWrongNode, peer)

@@ -77,7 +77,7 @@ var (
 	// reason; CodeDenied means that this node is no member.
 	ErrRefused = errors.New("the server refuses this node")
 	// ErrNotMember says that Admit has refused the peer.
-	ErrNotMember = errors.New("the other node isn't a member of this cluster")
+	ErrNotMember = errors.New("the other node isn't in this cluster")
 	// ErrOtherGroup says that CheckRaftGroup has refused the peer.
 	ErrOtherGroup = errors.New("the other node belongs to another Raft group")
 	// ErrWrongNode says that an unexpected node, or a node with the wrong role, listens at the

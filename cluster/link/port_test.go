@@ -115,7 +115,7 @@ func TestInvalidClientsAreRefused(t *testing.T) {
 			"isn't from this cluster's authority"},
 		"no certificate":               {[]string{protocolNode}, &tls.Config{}, "certificate required"},
 		"a join without a certificate": {[]string{protocolJoin}, &tls.Config{}, "certificate required"},
-		"a join with the certificate of another host": {[]string{protocolJoin}, &tls.Config{Certificates: []tls.Certificate{
+		"a join with the certificate of another node": {[]string{protocolJoin}, &tls.Config{Certificates: []tls.Certificate{
 			{Certificate: certificateOf(member).Certificate, PrivateKey: forged.Key()}}}, "error decrypting message"},
 		"no protocol":   {nil, &tls.Config{}, "internal error"},
 		"two protocols": {[]string{protocolJoin, protocolRaft}, &tls.Config{}, "internal error"},

@@ -38,7 +38,7 @@ func (s *Server) showRefusal(ctx context.Context, why error) error {
 	}
 	return s.propose(ctx, model.Report{Node: s.node, Stamp: n.Stamp, Ready: &model.Readiness{Reason: reasonReportRefused,
 		Text: message.New("the cluster has refused a report of this node (%s)", why.Error()).
-			Advise("check that the host runs an unchanged berthd of the cluster's version, and restart berthd there")}})
+			Advise("check that the node runs an unchanged berthd of the cluster's version, and restart berthd there")}})
 }
 
 // Heartbeat passes a heartbeat to the leader. Heartbeats don't enter the log, and a lost one

@@ -53,7 +53,7 @@ var (
 	ErrExpired = errors.New("the certificate has expired")
 	// ErrNotYetValid says that the validity begins in the future, so the clock of this node or
 	// of the issuer is wrong.
-	ErrNotYetValid = errors.New("the certificate isn't valid yet: check the clock of both hosts")
+	ErrNotYetValid = errors.New("the certificate isn't valid yet: check the clock of both nodes")
 )
 
 // VerifyCertificate returns the node that a certificate of the authority names. With ErrExpired

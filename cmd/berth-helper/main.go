@@ -44,8 +44,8 @@ const usage = `usage:
                                                link the files of shared Hugging Face caches into
                                                the user's cache, then become the command
   berth-helper gang --port N [--launcher] -- COMMAND [ARGUMENT...]
-                                               set up SSH between the members of a gang, then
-                                               become the command; a launcher waits for all members
+                                               set up SSH between the jobs of a gang, then
+                                               become the command; a launcher waits for all jobs
   berth-helper log MAXBYTES:FILE               write fd 3 and fd 4 to a file of bounded size
   berth-helper pause [NOTE]                    wait for TERM or INT
   berth-helper sh [ARGUMENT...]                run bash, or sh if there is no bash
@@ -56,7 +56,7 @@ const usage = `usage:
   berth-helper tar-in DIR                      unpack a tar from stdin in a directory
   berth-helper sshd --port N --dir DIR         serve SSH for the keys in $BERTH_SSH_KEY and in the
                                                file $BERTH_AUTHORIZED_KEYS
-  berth-helper sshd --gang                     serve SSH to the members of a gang on the socket fd 3
+  berth-helper sshd --gang                     serve SSH to the jobs of a gang on the socket fd 3
   berth-helper ssh                             serve SSH to one client on stdin and stdout
   berth-helper terminal NAME [COMMAND...]      show a kept terminal, which starts with the command;
                                                without a command: end the terminal

@@ -48,10 +48,10 @@ func wantHint(t *testing.T, hint string, args ...string) {
 	}
 }
 
-// TestSlurmPage types each command and option of Slurm that docs/slurm.md lists, and requires the hint of the page. No
+// TestSlurmPage types each command and option of Slurm that docs/getting-started/slurm.md lists, and requires the hint of the page. No
 // hint may be missing on the page.
 func TestSlurmPage(t *testing.T) {
-	page := readFile(t, "../../docs/slurm.md")
+	page := readFile(t, "../../docs/getting-started/slurm.md")
 	commands, options := tableRows(page, "Commands"), tableRows(page, "Options")
 	if len(commands) != len(cli.SlurmCommands) || len(options) != len(cli.SlurmOptions) {
 		t.Fatalf("the page has %d commands and %d options, berth has hints for %d and %d", len(commands), len(options), len(cli.SlurmCommands), len(cli.SlurmOptions))
@@ -73,10 +73,10 @@ func TestSlurmPage(t *testing.T) {
 	}
 }
 
-// TestCommandsOfSlurmPage parses the commands and flags of berth in docs/slurm.md, and looks for its variables in the
+// TestCommandsOfSlurmPage parses the commands and flags of berth in docs/getting-started/slurm.md, and looks for its variables in the
 // code that sets variables.
 func TestCommandsOfSlurmPage(t *testing.T) {
-	page := readFile(t, "../../docs/slurm.md")
+	page := readFile(t, "../../docs/getting-started/slurm.md")
 	lines := codeLine.FindAllString(page, -1)
 	for line := range strings.Lines(page) {
 		if cells := strings.SplitN(line, "|", 3); len(cells) == 3 {
@@ -94,16 +94,7 @@ func TestCommandsOfSlurmPage(t *testing.T) {
 		t.Fatalf("only %d commands were found", len(lines))
 	}
 	for _, line := range lines {
-		root := newRootCommand(&cli.App{})
-		c, rest := cli.FindCommand(root, shellWord.FindAllString(line, -1)[1:])
-		for i := range rest {
-			rest[i] = strings.Trim(rest[i], `"`)
-		}
-		err := c.ParseFlags(rest) // also parses the values
-		if err == nil {
-			err = c.ValidateArgs(c.Flags().Args())
-		}
-		if err != nil || c == root || c.HasSubCommands() {
+		if err := parseCommand(line); err != nil {
 			t.Errorf("%s isn't a valid command: %v", line, err)
 		}
 	}

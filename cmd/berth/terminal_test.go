@@ -102,7 +102,7 @@ func TestOnATerminal(t *testing.T) {
 		t.Errorf("a list shows\n%q", got)
 	}
 	if got := runOnTerminal(t, "key", "create", "--user", "root",
-		"--all"); !strings.HasPrefix(got, "On this host, root logs in with:\n  BERTH_TOKEN=berth_") ||
+		"--all"); !strings.HasPrefix(got, "On this node, root logs in with:\n  BERTH_TOKEN=berth_") ||
 		!strings.HasSuffix(got, " berth login\n") {
 		t.Errorf("a new API key shows\n%q", got)
 	}

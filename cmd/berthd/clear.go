@@ -31,16 +31,16 @@ func clearCommand() *cobra.Command {
 		Long: `Ends all containers of this data directory, unmounts their volumes, and removes their
 networks and firewall rules. Also stops the guard, and berth's own containerd if there
 is one. Stop berthd first. All files stay, volumes too: when berthd starts again, it
-starts the runs again. If anything is left, such as a volume that a process of the host
+starts the runs again. If anything is left, such as a volume that a process of the node
 still uses, the command says so and ends with 1.
 
 With --move-files, berthd also moves all files in the data directory to a folder there.
-Then the host is like a new one, and can join a cluster as a new node. The volumes are in
+Then the machine is like a new one, and can join a cluster as a new node. The volumes are in
 volumes/images of that folder, as files with a file system (mount -o loop FILE DIRECTORY).
-The copies that this host has kept of the volumes of other hosts are in volumes/copies.`,
+The copies that this node has kept of the volumes of other nodes are in volumes/copies.`,
 		Example: "  berthd clear\n  berthd clear --move-files",
 	}
-	move := cmd.Flags().Bool("move-files", false, "also move all files, so that the host can become a new node")
+	move := cmd.Flags().Bool("move-files", false, "also move all files, so that the machine can become a new node")
 	return withConfig(cmd, whileStopped(func(cmd *cobra.Command, cfg config.Config) error {
 		if err := clearHost(cmd.Context(), cfg, newLog(cfg, cmd.ErrOrStderr())); err != nil {
 			return err
@@ -92,7 +92,7 @@ func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 	}
 	errs = append(errs, containerd.ClearRunDirs(c.RunDir), clearVolumes(ctx, c, log), clearNetworks(ctx, c, log))
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("the host isn't clear; remove the causes and repeat the command:\n%w", err)
+		return fmt.Errorf("the node isn't clear; remove the causes and repeat the command:\n%w", err)
 	}
 	return os.RemoveAll(filepath.Join(c.RunDir, dataDirFile))
 }

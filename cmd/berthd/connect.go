@@ -12,13 +12,13 @@ import (
 // connectCommand returns berthd connect, which tells a host where the servers of its cluster are.
 func connectCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "connect ADDRESS...", Short: "Tell this host the new address of a server of its cluster", Args: cobra.MinimumNArgs(1),
-		Long: `Tells this host where a server of its cluster is, after the addresses of all servers that
-the host knows have changed. ADDRESS is a DNS name or an IP address, by default with port
-7181. The host learns the other addresses from that server. berthd and the containers
-go on, and the host keeps all its data.
+		Use: "connect ADDRESS...", Short: "Tell this node the new address of a server of its cluster", Args: cobra.MinimumNArgs(1),
+		Long: `Tells this node where a server of its cluster is, after the addresses of all servers that
+the node knows have changed. ADDRESS is a DNS name or an IP address, by default with port
+7181. The node learns the other addresses from that server. berthd and the containers
+go on, and the node keeps all its data.
 
-With a DNS name for the servers (berth admin cluster set --server-addresses), hosts don't need
+With a DNS name for the servers (berth admin cluster set --server-addresses), nodes don't need
 this command.`,
 		Example: "  berthd connect 10.1.0.1\n  berthd connect berth.example.org:7181",
 	}

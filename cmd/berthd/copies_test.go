@@ -121,7 +121,7 @@ func TestExtractSnapshot(t *testing.T) {
 	}
 }
 
-// TestCopyFormat reads a copy as docs/copy-format.md says, without code of berth. If it fails, old copies are unreadable.
+// TestCopyFormat reads a copy as docs/reference/copy-format.md says, without code of berth. If it fails, old copies are unreadable.
 func TestCopyFormat(t *testing.T) {
 	want := storeCopy(t)
 	var secret struct{ Keys []struct{ Key []byte } }

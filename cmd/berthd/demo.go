@@ -18,7 +18,7 @@ var demoFlags = []string{"demo", "http-listen", "log-level", "log-format"}
 
 // withDemo adds the flag --demo to the command that runs the daemon.
 func withDemo(cmd *cobra.Command) *cobra.Command {
-	isDemo := cmd.Flags().Bool("demo", false, "show a made-up lab with three simulated hosts instead; needs no root, runs no containers and writes no files")
+	isDemo := cmd.Flags().Bool("demo", false, "show a made-up lab with three simulated nodes instead; needs no root, runs no containers and writes no files")
 	runDaemon := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *isDemo {
@@ -35,7 +35,7 @@ func runDemo(cmd *cobra.Command) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		flags[f.Name] = f.Value.String()
 		if !slices.Contains(demoFlags, f.Name) {
-			err = fmt.Errorf("--%s has no effect on the demo, which has its own hosts and keeps everything in memory: leave out --%[1]s or --demo", f.Name)
+			err = fmt.Errorf("--%s has no effect on the demo, which has its own nodes and keeps everything in memory: leave out --%[1]s or --demo", f.Name)
 		}
 	})
 	if err != nil {

@@ -28,7 +28,7 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 		}), nil
 	}
 	if kernel := nvml.Detect("/"); kernel.Loaded {
-		return nil, fmt.Errorf("simulate_gpus is set, but NVIDIA driver %s is loaded on this host: remove simulate_gpus", kernel.Version)
+		return nil, fmt.Errorf("simulate_gpus is set, but NVIDIA driver %s is loaded on this node: remove simulate_gpus", kernel.Version)
 	}
 	sim, err := simulated.Parse(c.SimulateGPUs)
 	if err != nil {

@@ -43,7 +43,7 @@ func hostFacts(c config.Config) (model.NodeFacts, error) {
 func hostSizes(dataDir string) (config.Sizes, error) {
 	var mem unix.Sysinfo_t
 	if err := unix.Sysinfo(&mem); err != nil {
-		return config.Sizes{}, fmt.Errorf("memory of the host: %w", err)
+		return config.Sizes{}, fmt.Errorf("memory of the node: %w", err)
 	}
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dataDir, &disk); err != nil {
@@ -83,9 +83,9 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 	if len(excess) == 0 {
 		return offered, "", nil
 	}
-	note = "offers more than the host has: " + strings.Join(excess, ", ")
+	note = "offers more than the node has: " + strings.Join(excess, ", ")
 	if c.SimulateGPUs == "" {
-		return offered, "", fmt.Errorf("config: [node] %s: lower the values; only with simulate_gpus may they exceed the host", note)
+		return offered, "", fmt.Errorf("config: [node] %s: lower the values; only with simulate_gpus may they exceed the node", note)
 	}
 	return offered, note, nil
 }

@@ -27,18 +27,18 @@ const joinTimeout = 30 * time.Second
 func joinCommand() *cobra.Command {
 	var tokenFile string
 	cmd := &cobra.Command{
-		Use: "join ADDRESS", Short: "Make this host a member of a cluster",
-		Long: `Makes this host a worker or a server of another cluster. ADDRESS is any server of that
+		Use: "join ADDRESS", Short: "Make this machine a node of a cluster",
+		Long: `Makes this machine a worker or a server of another cluster. ADDRESS is any server of that
 cluster. If berthd runs as a systemd unit, it is stopped and started again; else stop
 berthd first and start it afterwards.
 
 The join token is from 'berth admin cluster token create' on that cluster. It is typed on the
 terminal, or read from standard input or --token-file, not from an argument, because all
-users of this host can see command lines.
+users of this node can see command lines.
 
-The host loses its own cluster, which must have no instances and no volumes.
+The node loses its own cluster, which must have no instances and no volumes.
 
-On a host that is in the cluster of the token already, the command succeeds and changes
+On a node that is in the cluster of the token already, the command succeeds and changes
 nothing: it doesn't use the token, which may be used up or expired, and berthd runs on.`,
 		Example: "  berthd join 10.0.0.1:7181\n  berthd join 10.0.0.1:7181 --token-file /root/berth-token",
 	}
@@ -59,7 +59,7 @@ nothing: it doesn't use the token, which may be used up or expired, and berthd r
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "This host is now a %s of cluster %s.\n", joined.Role, joined.Cluster)
+		fmt.Fprintf(cmd.OutOrStdout(), "This machine is now a %s of cluster %s.\n", joined.Role, joined.Cluster)
 		if joined.Role == trust.Worker {
 			fmt.Fprintln(cmd.OutOrStdout(), "It gets runs when its hardware is accepted: on a server, berth status shows the command.")
 		}
@@ -76,7 +76,7 @@ func checkCommandLine(cmd *cobra.Command) error {
 	if id == "" {
 		return nil
 	}
-	return fmt.Errorf("all users of this host can read the join token on the command line, and join with it: "+
+	return fmt.Errorf("all users of this node can read the join token on the command line, and join with it: "+
 		"run `berth admin cluster token revoke %s` on a server of the cluster, create another token, "+
 		"and run `%s ADDRESS`, which asks for the token", id, cmd.CommandPath())
 }
@@ -108,15 +108,15 @@ func reportMembership(cmd *cobra.Command, c config.Config, token string) (isMemb
 		return false, err
 	}
 	if parsed, _ := trust.ParseToken(token); parsed.Role != member.Role { // readJoinToken has checked the token
-		return true, fmt.Errorf("this host is already a %s of the cluster, but the token is for a %s: nothing was changed. "+
+		return true, fmt.Errorf("this node is already a %s of the cluster, but the token is for a %s: nothing was changed. "+
 			"To change the role, run `berth admin node set %s --role %s` on a server", member.Role, parsed.Role, cmp.Or(member.Node, nodeName(c)), parsed.Role)
 	}
 	if member.Unconfirmed != nil {
-		fmt.Fprintf(cmd.OutOrStdout(), "This host is already a %s of the cluster of this token: nothing was changed.\n", member.Role)
+		fmt.Fprintf(cmd.OutOrStdout(), "This node is already a %s of the cluster of this token: nothing was changed.\n", member.Role)
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s hasn't confirmed that: %v\n", cmd.Flags().Arg(0), member.Unconfirmed)
 		return true, nil
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "This host is already a %s of cluster %s, as node %s: nothing was changed.\n", member.Role, member.Cluster, member.Node)
+	fmt.Fprintf(cmd.OutOrStdout(), "This machine is already a %s of cluster %s, as node %s: nothing was changed.\n", member.Role, member.Cluster, member.Node)
 	if m, err := cluster.LoadMembership(c.DataDir); err == nil && !m.KnowsAddress(c.DataDir, cmd.Flags().Arg(0)) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "If the servers have new addresses, run berthd connect %s\n", cmd.Flags().Arg(0))
 	}
@@ -161,7 +161,7 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 		return joined, err
 	}
 	if err := eventlog.SetAside(c.EventsDir()); err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s still has the events of this host's old cluster: stop berthd, and delete these files: %v\n", c.EventsDir(), err)
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s still has the events of this node's old cluster: stop berthd, and delete these files: %v\n", c.EventsDir(), err)
 	}
 	return joined, forgetDataVersion(c.DataDir)
 }
@@ -176,9 +176,9 @@ func checkMayJoin(c config.Config) (isSameNode bool, err error) {
 	if _, err := os.Stat(filepath.Join(c.DataDir, "node.pem")); m.Joined && errors.Is(err, os.ErrNotExist) {
 		return true, nil
 	}
-	return false, fmt.Errorf("this host is already in a cluster with other hosts, "+
+	return false, fmt.Errorf("this node is already in a cluster with other nodes, "+
 		"and either the token is from another cluster, or files of berthd are damaged: nothing was changed. "+
-		"After damage, run berthd rejoin: the host keeps its volumes. "+
+		"After damage, run berthd rejoin: the node keeps its volumes. "+
 		"For another cluster, move its instances away and run berth admin node remove %s in the old cluster. "+
 		"Then stop berthd here, run berthd clear --move-files, start berthd, and join again",
 		nodeName(c))
@@ -207,10 +207,10 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 	select {
 	case <-own.Ready():
 		if contents := describeContents(own.View()); contents != "" {
-			err = fmt.Errorf("this host's own cluster has %s, which would be lost: delete them first", contents)
+			err = fmt.Errorf("this node's own cluster has %s, which would be lost: delete them first", contents)
 		}
 	case <-ctx.Done():
-		err = errors.New("this host's own cluster doesn't start, perhaps because it has other servers: use another data directory")
+		err = errors.New("this node's own cluster doesn't start, perhaps because it has other servers: use another data directory")
 	}
 	cancel()
 	return cmp.Or(<-ended, err)

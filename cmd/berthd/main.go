@@ -39,7 +39,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 
 func command(stdout, stderr io.Writer) *cobra.Command {
 	root := &cobra.Command{
-		Use: "berthd", Short: "berth's daemon: runs GPU workspaces on this host",
+		Use: "berthd", Short: "berth's daemon: runs GPU workspaces on this node",
 		SilenceErrors: true, SilenceUsage: true,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 	}

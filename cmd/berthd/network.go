@@ -28,7 +28,7 @@ func openNetworks(ctx context.Context, c config.Config, log *slog.Logger) (*netw
 	}
 	warnings, err := n.Check(ctx)
 	if err != nil {
-		log.Warn("containers have no network on this host", "error", err)
+		log.Warn("containers have no network on this node", "error", err)
 	}
 	for _, w := range warnings {
 		log.Warn("the containers' networks have a problem", "warning", w)

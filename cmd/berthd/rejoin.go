@@ -11,13 +11,13 @@ import (
 // rejoinCommand returns berthd rejoin, which repairs the membership of a host after damage of berthd's own files.
 func rejoinCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "rejoin [ADDRESS]", Short: "Connect this host to its cluster again after its Raft log was damaged or lost", Args: cobra.MaximumNArgs(1),
-		Long: `Connects this host to its cluster again after its Raft log, secret.key or cluster.json was
-damaged or lost, or after a recovery of the cluster from another server. The host keeps
+		Use: "rejoin [ADDRESS]", Short: "Connect this node to its cluster again after its Raft log was damaged or lost", Args: cobra.MaximumNArgs(1),
+		Long: `Connects this node to its cluster again after its Raft log, secret.key or cluster.json was
+damaged or lost, or after a recovery of the cluster from another server. The node keeps
 its id and its volumes, its containers go on, and nothing is deleted: the old files are
-moved to a folder. The host needs no join token, because node.pem proves which node it is.
+moved to a folder. The node needs no join token, because node.pem proves which node it is.
 
-ADDRESS is any other server of the cluster, and is needed only if this host doesn't know
+ADDRESS is any other server of the cluster, and is needed only if this node doesn't know
 one. The other servers must have a leader: then they have everything that was ever
 acknowledged. If berthd runs as a systemd unit, it is stopped and started again; else stop
 berthd first and start it afterwards.`,
@@ -28,7 +28,7 @@ berthd first and start it afterwards.`,
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "This host is a %s of cluster %s again, with its id, volumes and containers.\n"+
+		fmt.Fprintf(cmd.OutOrStdout(), "This node is a %s of cluster %s again, with its id, volumes and containers.\n"+
 			"Its old files are in %s and can be deleted when berthd works again.\n", joined.Role, joined.Cluster, joined.MovedTo)
 		return nil
 	})

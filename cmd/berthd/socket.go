@@ -80,7 +80,7 @@ func makeSocketDir(dir string) error {
 func warnClosedDir(dir string, log *slog.Logger) {
 	if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&0o001 == 0 {
 		log.Warn("only root and its group can enter the directory of the sockets, "+
-			"so people with an API key can't connect on this host: chmod 0711 "+dir, "mode", info.Mode().Perm())
+			"so people with an API key can't connect on this node: chmod 0711 "+dir, "mode", info.Mode().Perm())
 	}
 }
 

@@ -19,7 +19,7 @@ func TestHangingHostCheck(t *testing.T) {
 			if runs++; runs > 1 {
 				<-ctx.Done()
 			}
-			return []model.StatusWarning{{Code: "host_check"}}
+			return []model.StatusWarning{{Code: "node_check"}}
 		}}
 		go check.repeat(ctx)
 		time.Sleep(maxCheckTime)

@@ -62,7 +62,7 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 	}
 	kill()
 	if _, exceeded := awaitEnd(messages, exitTimeout); exceeded > 0 {
-		return answer, errors.New("the GPU doesn't answer, and the process of its test can't be ended: reboot the host with berth admin device repair GPU --reboot")
+		return answer, errors.New("the GPU doesn't answer, and the process of its test can't be ended: reboot the node with berth admin device repair GPU --reboot")
 	}
 	return answer, fmt.Errorf(
 		"the GPU doesn't answer while %s (%s): look for \"NVRM\" in the kernel log, and reset the GPU with berth admin device repair GPU",

@@ -86,8 +86,8 @@ func TestInconclusiveFailures(t *testing.T) {
 		"cuInit=2":              "too little memory",
 		"cuModuleLoadData=2":    "too little memory",
 		"cuLaunchKernel=2":      "too little memory",
-		"cuMemAllocHost_v2=801": "lock memory of the host",
-		"cuMemAllocHost_v2=304": "lock memory of the host",
+		"cuMemAllocHost_v2=801": "lock memory of the node",
+		"cuMemAllocHost_v2=304": "lock memory of the node",
 		"cuInit=kill":           "killed while starting CUDA",
 
 		"cuDevicePrimaryCtxRetain=2":                               "too little memory",

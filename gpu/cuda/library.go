@@ -80,7 +80,7 @@ func open() (gpus int, err error) {
 		// This says nothing about the GPU: the library may need a file that the images of runs have, and that the
 		// container of the test lacks.
 		return 0, inconclusiveError{fmt.Errorf("the library of the driver can't be loaded: %s: "+
-			"install the driver's CUDA library on the host (Debian: libcuda1)", C.GoString(problem))}
+			"install the driver's CUDA library on the node (Debian: libcuda1)", C.GoString(problem))}
 	}
 	var count C.int
 	if err := check(C.cuInit(0), "initialise CUDA"); err != nil {
@@ -167,11 +167,11 @@ func (d *device) allocate(size int) error {
 // hostMemory returns one block of pinned (page-locked) host memory, which the device can access by DMA.
 func hostMemory() ([]uint32, error) {
 	var memory unsafe.Pointer
-	if err := check(C.cuMemAllocHost_v2(&memory, blockSize), "lock memory of the host", cudaErrorOperatingSystem); err != nil {
+	if err := check(C.cuMemAllocHost_v2(&memory, blockSize), "lock memory of the node", cudaErrorOperatingSystem); err != nil {
 		return nil, err
 	}
 	if memory == nil {
-		return nil, errors.New("the driver returned no memory of the host")
+		return nil, errors.New("the driver returned no memory of the node")
 	}
 	return unsafe.Slice((*uint32)(memory), blockSize/wordSize), nil
 }

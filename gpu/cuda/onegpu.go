@@ -78,7 +78,7 @@ func (t *gpuTest) prepare(load time.Duration) error {
 		return err
 	}
 	if gpus != 1 {
-		return fmt.Errorf("CUDA shows %d GPUs instead of this one: restart berthd on the host", gpus)
+		return fmt.Errorf("CUDA shows %d GPUs instead of this one: restart berthd on the node", gpus)
 	}
 	t.begin("creating a context")
 	if t.device, err = openDevice(0); err != nil {

@@ -53,7 +53,7 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.Verificati
 func (c *Config) copyBetween(ctx context.Context, gpus ...string) ([]int64, pairResults, error) {
 	answer, err := c.runChild(ctx, strings.Join(gpus, ","), "peers", 0)
 	if err == nil && len(answer.Peers) != len(gpus) {
-		err = fmt.Errorf("CUDA shows %d GPUs instead of %d: restart berthd on the host", len(answer.Peers), len(gpus))
+		err = fmt.Errorf("CUDA shows %d GPUs instead of %d: restart berthd on the node", len(answer.Peers), len(gpus))
 	}
 	pairs := pairResults{}
 	for j := range gpus {

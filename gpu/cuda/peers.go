@@ -97,7 +97,7 @@ func (d *device) copyAndCompare(peer *device, block []uint32, seed uint32) (spee
 	}
 	for i, word := range block {
 		if want := uint32(i) * seed; word != want { // #nosec G115 -- less than 2^32 words
-			return 0, errors.New("a copy between GPUs has changed the data: if the host has an IOMMU, disable PCIe ACS or the IOMMU in its firmware")
+			return 0, errors.New("a copy between GPUs has changed the data: if the node has an IOMMU, disable PCIe ACS or the IOMMU in its firmware")
 		}
 	}
 	return speed, nil

@@ -70,7 +70,7 @@ func Run(ctx context.Context, c Config) map[string]gpu.Verification {
 func checkSharedMemory() error {
 	var shm unix.Statfs_t
 	if err := unix.Statfs("/dev/shm", &shm); err != nil || int64(shm.Blocks)*shm.Bsize < minShmMiB<<20 { // #nosec G115 -- less than 2^63 bytes
-		return fmt.Errorf("/dev/shm is missing or smaller than %s: restart berthd on the host", words.Size(minShmMiB))
+		return fmt.Errorf("/dev/shm is missing or smaller than %s: restart berthd on the node", words.Size(minShmMiB))
 	}
 	return nil
 }

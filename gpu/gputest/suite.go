@@ -136,7 +136,7 @@ func deviceProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (proble
 		}
 		if d.Parent != "" { // a MIG device has the minor and the address of its GPU
 			if parent, ok := byUUID[d.Parent]; !ok || parent.Parent != "" {
-				bad("parent %s is not a whole device of this host", d.Parent)
+				bad("parent %s is not a whole device of this node", d.Parent)
 			}
 			continue
 		}
@@ -159,10 +159,10 @@ func linkProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (problems
 	for _, l := range inventory.Links {
 		bad := func(text string) { problems = append(problems, fmt.Sprintf("link %s to %s: %s", l.A, l.B, text)) }
 		if _, ok := byUUID[l.A]; !ok {
-			bad("the first is no device of this host")
+			bad("the first is no device of this node")
 		}
 		if _, ok := byUUID[l.B]; !ok {
-			bad("the second is no device of this host")
+			bad("the second is no device of this node")
 		}
 		if l.A >= l.B {
 			bad("the smaller UUID must come first")

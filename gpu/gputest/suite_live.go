@@ -135,7 +135,7 @@ func ReadingProblems(inventory gpu.Inventory, readings []gpu.Reading, now time.T
 			problems = append(problems, "reading of "+r.UUID+": "+fmt.Sprintf(format, args...))
 		}
 		if !hasDevice(inventory, r.UUID) {
-			bad("no device of this host")
+			bad("no device of this node")
 		}
 		if seen[r.UUID] {
 			bad("given twice")
@@ -176,7 +176,7 @@ func ProcessProblems(inventory gpu.Inventory, processes []gpu.Process) (problems
 			problems = append(problems, fmt.Sprintf("process %d on %s: %s", p.PID, p.UUID, text))
 		}
 		if !hasDevice(inventory, p.UUID) {
-			bad("no device of this host")
+			bad("no device of this node")
 		}
 		if p.PID <= 0 {
 			bad("that is no process")
@@ -199,7 +199,7 @@ func MemoryProblems(inventory gpu.Inventory, uses []gpu.MemoryUse) (problems []s
 		i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == use.UUID })
 		switch {
 		case i < 0:
-			problems = append(problems, use.UUID+": no device of this host")
+			problems = append(problems, use.UUID+": no device of this node")
 		case seen[use.UUID]:
 			problems = append(problems, use.UUID+": given twice")
 		case use.UsedMiB < 0 || use.UsedMiB > inventory.Devices[i].MemoryMiB:

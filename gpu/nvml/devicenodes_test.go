@@ -28,7 +28,7 @@ func TestCUDAProblems(t *testing.T) {
 				s.do(os.Remove(file + "1"))
 				s.do(os.Symlink(name+".so.550.90.07", file+"1"))
 			}
-		}, "libraries have version 550.90.07, but its loaded kernel module has version 550.54.15, so CUDA can't work: reboot the host"},
+		}, "libraries have version 550.90.07, but its loaded kernel module has version 550.54.15, so CUDA can't work: reboot the node"},
 		{"no module nvidia-uvm", func(s *stubDriver) { s.remove("dev/nvidia-uvm") }, "modprobe nvidia-uvm"},
 		{"nodes are forbidden", func(s *stubDriver) {
 			s.remove("dev/nvidia-uvm")

@@ -350,7 +350,7 @@ func TestDriverFails(t *testing.T) {
 		{"exit=nvmlDeviceGetCount_v2", broken, "the library gives up"},
 		{"fail=nvmlDeviceGetCount_v2", broken, "count the GPUs: Unknown Error"},
 		// Running programs go on with the old library, so their time is charged.
-		{"init=18", "driver_failed", "version mismatch: the driver was upgraded while its old kernel module is loaded; reboot the host"},
+		{"init=18", "driver_failed", "version mismatch: the driver was upgraded while its old kernel module is loaded; reboot the node"},
 	} {
 		t.Run(test.control, func(t *testing.T) {
 			s := newStub(t, "new")
@@ -501,7 +501,7 @@ func TestIncludeAndExclude(t *testing.T) {
 		{"a slice only", []string{migUUID(100)}, nil, []string{migEnabledMessage, "", "not in [gpu] include"}, ""},
 		{"both", []string{gpuUUID(1)}, []string{gpuUUID(1)}, []string{migEnabledMessage, "not in [gpu] include", "excluded by [gpu] exclude"}, ""},
 		{"absent", []string{ghost}, nil, []string{migEnabledMessage, "not in [gpu] include", "not in [gpu] include"},
-			"[gpu] include or exclude has " + ghost + ", which doesn't exist on this host"},
+			"[gpu] include or exclude has " + ghost + ", which doesn't exist on this node"},
 	} {
 		s := newStub(t, "new")
 		s.control("mig@0=1")

@@ -63,7 +63,7 @@ func missingCUDA(root, version string) message.Text {
 		for _, file := range files {
 			installed := strings.TrimPrefix(filepath.Base(file), "libcuda.so.")
 			return message.New("the driver's libraries have version %s, but its loaded kernel module has version %s, "+
-				"so CUDA can't work", installed, version).Advise("reboot the host, or stop its runs and berthd and reload the modules")
+				"so CUDA can't work", installed, version).Advise("reboot the node, or stop its runs and berthd and reload the modules")
 		}
 	}
 	return message.New("libcuda.so.%s isn't installed, so CUDA can't work", version).

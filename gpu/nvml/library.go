@@ -43,7 +43,7 @@ func openLibrary(path string) (*library, error) {
 
 // withKernelLogAdvice returns the message about a driver that doesn't work at all.
 func withKernelLogAdvice(cause string) message.Text {
-	return message.Plain(cause).Advise("look for \"NVRM\" in the kernel log; if the driver doesn't recover, reboot the host")
+	return message.Plain(cause).Advise("look for \"NVRM\" in the kernel log; if the driver doesn't recover, reboot the node")
 }
 
 // initError adds advice to errors that an operator can solve.
@@ -51,7 +51,7 @@ func initError(ret nvml.Return) error {
 	switch ret {
 	case nvml.ERROR_LIB_RM_VERSION_MISMATCH:
 		return fmt.Errorf("%s: the driver was upgraded while its old kernel module is loaded; "+
-			"reboot the host, or stop its runs and berthd and reload the modules", ret.Error())
+			"reboot the node, or stop its runs and berthd and reload the modules", ret.Error())
 	case nvml.ERROR_DRIVER_NOT_LOADED:
 		return fmt.Errorf("%s: the library can't reach the kernel module", ret.Error())
 	default:

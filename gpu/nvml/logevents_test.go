@@ -78,11 +78,11 @@ func TestGPUsOfASwitch(t *testing.T) {
 		want  string
 	}{
 		"the port of a GPU":   {ports, 20034, 33, "1 sxid 20034 broken"},
-		"another port":        {ports, 20034, 8, "0 sxid 20034 host, 1 sxid 20034 host"},
-		"an outdated port":    {ports, 20034, 34, "0 sxid 20034 host, 1 sxid 20034 host"},
-		"no port":             {ports, 10003, kernellog.None, "0 sxid 10003 host, 1 sxid 10003 host"},
-		"fatal to the fabric": {ports, 12020, 33, "0 sxid 12020 host, 1 sxid 12020 host"},
-		"no ports are known":  {nil, 20034, 33, "0 sxid 20034 host, 1 sxid 20034 host, 2 sxid 20034 host"},
+		"another port":        {ports, 20034, 8, "0 sxid 20034 node, 1 sxid 20034 node"},
+		"an outdated port":    {ports, 20034, 34, "0 sxid 20034 node, 1 sxid 20034 node"},
+		"no port":             {ports, 10003, kernellog.None, "0 sxid 10003 node, 1 sxid 10003 node"},
+		"fatal to the fabric": {ports, 12020, 33, "0 sxid 12020 node, 1 sxid 12020 node"},
+		"no ports are known":  {nil, 20034, 33, "0 sxid 20034 node, 1 sxid 20034 node, 2 sxid 20034 node"},
 	} {
 		host := &hostDevices{Inventory: gpus, switchPorts: test.ports}
 		if got := describe(host.eventsOf(kernellog.Report{Kind: kernellog.FatalSXid, Address: "a", Code: test.code, Port: test.port})...); got != test.want {

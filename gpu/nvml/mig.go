@@ -22,7 +22,7 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 	}
 	if current != pending {
 		d.info.Unusable = "its MIG mode changes at the next reset"
-		d.info.UnusableAdvice = "reset it or reboot this host"
+		d.info.UnusableAdvice = "reset it or reboot this node"
 	}
 	if current != nvml.DEVICE_MIG_ENABLE {
 		return nil

@@ -170,7 +170,7 @@ func runResetProgram(ctx context.Context, args ...string) (string, error) {
 		case err != nil && ctx.Err() != nil:
 			return "", errResetHangs
 		case errors.Is(err, exec.ErrNotFound):
-			return "", fmt.Errorf("%s isn't installed on the host (Debian: apt install nvidia-smi)", resetProgram)
+			return "", fmt.Errorf("%s isn't installed on the node (Debian: apt install nvidia-smi)", resetProgram)
 		case err != nil:
 			return "", fmt.Errorf("%s %s has ended with %w and %.400q", resetProgram, args[0], err, text)
 		}

@@ -93,7 +93,7 @@ func readEntry(r io.Reader, chunks int64) (e entry, err error) {
 		return e, unexpectedEnd(err)
 	}
 	if e.Index < endIndex || e.Index >= chunks {
-		return e, fmt.Errorf("chunk %d is outside of a disk with %d chunks: %w", e.Index, chunks, ErrInvalid)
+		return e, fmt.Errorf("chunk %d is outside of a volume with %d chunks: %w", e.Index, chunks, ErrInvalid)
 	}
 	return e, nil
 }

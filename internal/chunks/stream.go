@@ -56,7 +56,7 @@ func NewReader(from io.Reader, base *List, maxChunks int64) (*Reader, error) {
 		return nil, unexpectedEnd(err)
 	}
 	if r.Chunks < 1 || r.Chunks > maxChunks {
-		return nil, fmt.Errorf("the disk has %d chunks, but at most %d are expected: %w", r.Chunks, maxChunks, ErrInvalid)
+		return nil, fmt.Errorf("the volume has %d chunks, but at most %d are expected: %w", r.Chunks, maxChunks, ErrInvalid)
 	}
 	return r, nil
 }
@@ -74,7 +74,7 @@ func (r *Reader) Next(buffer []byte) (index int64, sum Sum, err error) {
 	case e.Index == endIndex && e.Sum == r.list.Sum():
 		return 0, sum, io.EOF
 	case e.Index == endIndex:
-		return 0, sum, fmt.Errorf("the checksum of the whole disk is wrong: %w", ErrInvalid)
+		return 0, sum, fmt.Errorf("the checksum of the whole volume is wrong: %w", ErrInvalid)
 	case e.Sum != Sum{}:
 		if _, err := io.ReadFull(r.from, buffer[:Size]); err != nil {
 			return 0, sum, unexpectedEnd(err)

@@ -24,7 +24,7 @@ type ACME struct {
 	Email      string   `toml:"email" help:"contact address of the account, if the authority demands one"`
 	EABFile    string   `toml:"eab_file" help:"file with the key id and the MAC key of an external account binding, separated by a blank, if the authority demands one"`
 	HTTPListen string   `toml:"http_listen" help:"address that gets the requests of the authority to port 80; unused with dns_command"`
-	DNSCommand string   `toml:"dns_command" help:"program that sets and removes TXT records, for wildcards and for hosts that the authority can't reach; its arguments: present or cleanup, name, value"`
+	DNSCommand string   `toml:"dns_command" help:"program that sets and removes TXT records, for wildcards and for nodes that the authority can't reach; its arguments: present or cleanup, name, value"`
 }
 
 const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"

@@ -22,8 +22,8 @@ type Config struct {
 	RunDir         string     `toml:"run_dir" hidden:"true" help:"files that may be lost at a reboot: CDI specs, network namespaces, pipes"`
 	Socket         string     `toml:"socket" help:"control socket"`
 	HTTPListen     string     `toml:"http_listen" help:"loopback address for the API with API keys, /livez, /readyz, /version and /metrics; empty: none"`
-	TLSListen      string     `toml:"tls_listen" help:"address for other hosts of the cluster; opened by the first join token, by joining a cluster, or by tls.api; empty: never"`
-	TLSAdvertise   string     `toml:"tls_advertise" help:"address of this host for other hosts, with or without a port; default: the address of its default route"`
+	TLSListen      string     `toml:"tls_listen" help:"address for other nodes of the cluster; opened by the first join token, by joining a cluster, or by tls.api; empty: never"`
+	TLSAdvertise   string     `toml:"tls_advertise" help:"address of this node for other nodes, with or without a port; default: the address of its default route"`
 	SSHListen      string     `toml:"ssh_listen" help:"address of the SSH gateway for people without a berth client, such as :7122; servers only; empty: none"`
 	SimulateGPUs   string     `toml:"simulate_gpus" help:"simulated GPUs as MODEL:COUNT, such as A100-SXM4-80GB:8; refused while an NVIDIA driver is loaded"`
 	SimulateSteady bool       `toml:"simulate_steady" help:"simulated GPUs never idle and never fail; without this key they do from time to time"`

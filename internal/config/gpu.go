@@ -14,12 +14,12 @@ import (
 type GPU struct {
 	Include []string `toml:"include" help:"UUIDs of the GPUs that are offered; empty: all"`
 	Exclude []string `toml:"exclude" help:"UUIDs of GPUs that are never offered"`
-	Sharing string   `toml:"sharing" help:"timeslice: runs may use a share of a GPU, without isolation from each other; empty: whole GPUs only"`
+	Sharing string   `toml:"sharing" help:"timeslice: runs may use a fraction of a GPU, without isolation from each other; empty: whole GPUs only"`
 	// The names are those of ps -o comm.
-	Tolerate []string `toml:"tolerate" reload:"true" help:"names of processes of the host that may compute on GPUs beside runs, such as ollama; a desktop needs no entry"`
+	Tolerate []string `toml:"tolerate" reload:"true" help:"names of processes of the node that may compute on GPUs beside runs, such as ollama; a desktop needs no entry"`
 	// The policies are those of model.FaultPolicy.
 	OnFault     string `toml:"on_fault" help:"what a fault of a GPU means: observe (runs go on, new runs start), exclude (runs go on) or evict (runs start again on other GPUs); a run's own on_fault goes first; empty: exclude, but jobs that restart leave a lost GPU"`
-	HostPercent int64  `toml:"host_percent" help:"percentage of the cores and the memory that belongs to the GPUs: each GPU brings an equal part to its run, and runs without GPUs share the rest; 0: none"`
+	HostPercent int64  `toml:"node_percent" help:"percentage of the cores and the memory that belongs to the GPUs: each GPU brings an equal part to its run, and runs without GPUs share the rest; 0: none"`
 	MIGOnDemand bool   `toml:"mig_on_demand" help:"make MIG slices when runs ask for them, and remove unused slices that are in the way; only on GPUs in MIG mode"`
 	Graphics    bool   `toml:"graphics" help:"containers with a GPU can draw with OpenGL (EGL) and Vulkan, without a screen"`
 	Verify      bool   `toml:"verify" help:"test free GPUs for some seconds, as berth admin node verify does: after a boot or a load of the driver, after a fault, and after a run has failed there soon after its start"`
@@ -39,7 +39,7 @@ func (g *GPU) validate() error {
 		}
 	}
 	if g.HostPercent < 0 || g.HostPercent > 100 {
-		return fmt.Errorf("config: gpu.host_percent %d is outside 0 to 100", g.HostPercent)
+		return fmt.Errorf("config: gpu.node_percent %d is outside 0 to 100", g.HostPercent)
 	}
 	if err := model.FaultPolicy(g.OnFault).Validate("gpu.on_fault"); err != nil {
 		return fmt.Errorf("config: %w", err)

@@ -10,7 +10,7 @@ import (
 type Images struct {
 	AllowedRegistries []string `toml:"allowed_registries" reload:"true" help:"registries that images may come from; empty: all"`
 	MaxGiB            int64    `toml:"max_gib" reload:"true" help:"largest size of one unpacked image in GiB"`
-	WorkspaceGiB      int64    `toml:"workspace_gib" reload:"true" help:"space on this host for the images that the members of one workspace have imported, in GiB; 0: members can't import images"`
+	WorkspaceGiB      int64    `toml:"workspace_gib" reload:"true" help:"space on this node for the images that the members of one workspace have imported, in GiB; 0: members can't import images"`
 	MemberGiB         int64    `toml:"member_gib" reload:"true" help:"part of workspace_gib for the images of one member, in GiB"`
 	Keep              []string `toml:"keep" reload:"true" help:"images that are never removed, such as ghcr.io/lab/*"`
 }

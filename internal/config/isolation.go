@@ -13,8 +13,8 @@ import (
 
 // Isolation separates containers from the host.
 type Isolation struct {
-	UserNamespace string `toml:"user_namespace" help:"require, auto or off: root in a container is a user without rights on the host; auto: if the kernel supports it"`
-	IDRange       string `toml:"id_range" help:"user and group ids of the host for containers, first-last; each container gets 65536; must not overlap with /etc/subuid"`
+	UserNamespace string `toml:"user_namespace" help:"require, auto or off: root in a container is a user without rights on the node; auto: if the kernel supports it"`
+	IDRange       string `toml:"id_range" help:"user and group ids of the node for containers, first-last; each container gets 65536; must not overlap with /etc/subuid"`
 }
 
 // subordinateIDs are the files with the ids that the host gives to its own users for containers.

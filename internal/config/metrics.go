@@ -10,11 +10,11 @@ import (
 
 // Metrics opens /metrics to other hosts.
 type Metrics struct {
-	Listen     string `toml:"listen" help:"address for a Prometheus on another host, which gets /metrics only; empty: none"`
+	Listen     string `toml:"listen" help:"address for a Prometheus on another node, which gets /metrics only; empty: none"`
 	TLSCert    string `toml:"tls_cert" help:"certificate for scrapes (PEM); empty: plain HTTP"`
 	TLSKey     string `toml:"tls_key" help:"private key of the certificate (PEM)"`
 	BearerFile string `toml:"bearer_file" help:"file with the token that a scrape must send; empty: no token"`
-	DCGM       string `toml:"dcgm" help:"readings of GPUs also have the names of dcgm-exporter 4.8, 4.9, or both; for hosts without dcgm-exporter; empty: no"`
+	DCGM       string `toml:"dcgm" help:"readings of GPUs also have the names of dcgm-exporter 4.8, 4.9, or both; for nodes without dcgm-exporter; empty: no"`
 }
 
 func (m *Metrics) validate() error {

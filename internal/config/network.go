@@ -14,15 +14,15 @@ import (
 
 // Network configures the network of the containers.
 type Network struct {
-	Subnet         string   `toml:"subnet" help:"IPv4 network of the containers; empty: 10.89.0.0/16, or another one if this host uses these addresses"`
+	Subnet         string   `toml:"subnet" help:"IPv4 network of the containers; empty: 10.89.0.0/16, or another one if this node uses these addresses"`
 	Bridge         string   `toml:"bridge" hidden:"true" help:"name of the containers' bridge"`
-	PortRange      string   `toml:"port_range" help:"host ports for published ports, first-last"`
-	PublishAddress string   `toml:"publish_address" help:"address of this host for published ports; default: 127.0.0.1 on a single host, else the address that other hosts use"`
-	GangAddress    string   `toml:"gang_address" help:"IPv4 address of this host for the traffic between the members of gangs; default: the address from which this host reaches the servers"`
-	GangPort       int64    `toml:"gang_port" help:"UDP port for the traffic between the members of gangs, the same on all hosts"`
-	DNS            []string `toml:"dns" reload:"true" help:"DNS servers of the containers; used if the host's resolv.conf has only a local stub"`
+	PortRange      string   `toml:"port_range" help:"ports of the node for published ports, first-last"`
+	PublishAddress string   `toml:"publish_address" help:"address of this node for published ports; default: 127.0.0.1 on a single node, else the address that other nodes use"`
+	GangAddress    string   `toml:"gang_address" help:"IPv4 address of this node for the traffic between the jobs of gangs; default: the address from which this node reaches the servers"`
+	GangPort       int64    `toml:"gang_port" help:"UDP port for the traffic between the jobs of gangs, the same on all nodes"`
+	DNS            []string `toml:"dns" reload:"true" help:"DNS servers of the containers; used if the node's resolv.conf has only a local stub"`
 	Deny           []string `toml:"deny" reload:"true" help:"networks that containers, notifications and the image pulls of users can't reach, besides those that are always denied"`
-	Allow          []string `toml:"allow" reload:"true" help:"networks that containers can reach as exceptions: in deny, of other programs on this host (Docker, libvirt), or of a VPN"`
+	Allow          []string `toml:"allow" reload:"true" help:"networks that containers can reach as exceptions: in deny, of other programs on this node (Docker, libvirt), or of a VPN"`
 }
 
 func (c *Config) validateNetwork() error {
@@ -30,10 +30,10 @@ func (c *Config) validateNetwork() error {
 		return fmt.Errorf("config: %w", err)
 	}
 	if _, err := netip.ParseAddr(c.Network.PublishAddress); err != nil && c.Network.PublishAddress != "" {
-		return fmt.Errorf("config: network.publish_address %q: want an address of this host, such as 127.0.0.1", c.Network.PublishAddress)
+		return fmt.Errorf("config: network.publish_address %q: want an address of this node, such as 127.0.0.1", c.Network.PublishAddress)
 	}
 	if _, ok := model.ParseGangAddress(c.Network.GangAddress); !ok && c.Network.GangAddress != "" {
-		return fmt.Errorf("config: network.gang_address %q: want an IPv4 address at which other hosts reach this host, such as 10.0.0.5", c.Network.GangAddress)
+		return fmt.Errorf("config: network.gang_address %q: want an IPv4 address at which other nodes reach this node, such as 10.0.0.5", c.Network.GangAddress)
 	}
 	// Linux gives the ports from 32768 on to the connections of all programs.
 	if port := c.Network.GangPort; port < 1 || port > 32767 {

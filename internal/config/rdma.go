@@ -10,7 +10,7 @@ import (
 
 // RDMA gives InfiniBand or RoCE devices to the members of gangs.
 type RDMA struct {
-	Workspaces []string `toml:"workspaces" help:"ids or slugs of the workspaces whose gangs get the InfiniBand or RoCE devices of this host; no firewall sees their traffic; empty: none"`
+	Workspaces []string `toml:"workspaces" help:"ids or slugs of the workspaces whose gangs get the InfiniBand or RoCE devices of this node; no firewall sees their traffic; empty: none"`
 	Devices    []string `toml:"devices" help:"names of the devices that gangs get, such as mlx5_0; empty: all with an active port"`
 }
 

@@ -157,7 +157,7 @@ func (b *Bucket) explainError(action string, err error) error {
 	case code == minio.NoSuchBucket:
 		return fail(model.CodeConflict, "its server has no such bucket: check the URL, or create the bucket")
 	case code == "RequestTimeTooSkewed":
-		return fail(model.CodeConflict, "the clocks of this host and of its server differ too much")
+		return fail(model.CodeConflict, "the clocks of this node and of its server differ too much")
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
 		return fail(model.CodeConflict, "its server refuses (%.60s): check the access key, the secret key and their permissions", code)
 	case status >= http.StatusInternalServerError && status != http.StatusInsufficientStorage || status == http.StatusTooManyRequests:

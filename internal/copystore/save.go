@@ -103,7 +103,7 @@ func (s *saver) findStoredChunks(ctx context.Context) error {
 
 func (s *saver) addOwnChunk(id objectID) error {
 	if s.ownChunks++; s.ownChunks > maxChunksOfCopy(s.SizeMiB) {
-		return fmt.Errorf("the copy has more than twice the data of its disk of %s", words.Size(s.SizeMiB))
+		return fmt.Errorf("the copy has more than twice the data of its volume of %s", words.Size(s.SizeMiB))
 	}
 	s.index.set(id, s.ID, true)
 	return nil
@@ -160,7 +160,7 @@ func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reade
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("read the disk: %w", err)
+			return fmt.Errorf("read the volume: %w", err)
 		}
 		id := s.volume.idOf(sum)
 		if sum == (chunks.Sum{}) || s.index.exists(id) {
@@ -175,7 +175,7 @@ func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reade
 			return s.put(ctx, chunkName(s.ID, id), buffer)
 		})
 	}
-	return fmt.Errorf("the stream of the disk has no end: %w", chunks.ErrInvalid)
+	return fmt.Errorf("the stream of the volume has no end: %w", chunks.ErrInvalid)
 }
 
 func (s *saver) put(ctx context.Context, name string, data []byte) error {
@@ -232,7 +232,7 @@ func (s *saver) writeParts(ctx context.Context, h *head) error {
 	}
 	for index, sum := range s.sums.All() {
 		if index >= s.SizeMiB {
-			return fmt.Errorf("the disk is smaller than its last copy: %w", chunks.ErrInvalid)
+			return fmt.Errorf("the volume is smaller than its last copy: %w", chunks.ErrInvalid)
 		}
 		part = entry{index, sum, s.index.storedBy(s.volume.idOf(sum))}.appendTo(part)
 		if h.DataMiB++; h.DataMiB%entriesPerPart == 0 {

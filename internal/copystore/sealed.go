@@ -1,6 +1,6 @@
 // Package copystore keeps encrypted copies of volumes, of the logs and results of jobs, and of the cluster's state, in a
 // directory or in an S3 bucket. It trusts neither the store nor the node that sends the data.
-// docs/copy-format.md describes the objects.
+// docs/reference/copy-format.md describes the objects.
 package copystore
 
 import (

@@ -179,11 +179,11 @@ func TestHostileSender(t *testing.T) {
 	}
 	random := rand.NewChaCha8([32]byte{})
 	for want, send := range map[string]func(io.Writer) error{
-		"unexpected EOF": func(io.Writer) error { return nil },
-		"its own error":  func(io.Writer) error { return errors.New("its own error") },
-		"at most 1":      repeat(2, func() []byte { return nil }),
-		"has no end":     repeat(1, func() []byte { return make([]byte, 4000) }),
-		"read the disk":  repeat(1, func() []byte { return []byte(strings.Repeat(strings.Repeat("\xff", 8)+string(make([]byte, 32)), 100)) }), // keep-alives
+		"unexpected EOF":  func(io.Writer) error { return nil },
+		"its own error":   func(io.Writer) error { return errors.New("its own error") },
+		"at most 1":       repeat(2, func() []byte { return nil }),
+		"has no end":      repeat(1, func() []byte { return make([]byte, 4000) }),
+		"read the volume": repeat(1, func() []byte { return []byte(strings.Repeat(strings.Repeat("\xff", 8)+string(make([]byte, 32)), 100)) }), // keep-alives
 		"room for only 1 MiB": repeat(1, func() []byte {
 			record := make([]byte, 40+chunks.Size)
 			random.Read(record[40:])

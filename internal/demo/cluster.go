@@ -47,7 +47,7 @@ func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.C
 		return state.Result{}, model.Errorf(model.CodeConflict, "the demo restores no snapshots: start the demo again to get a new lab")
 	}
 	if _, changesRole := cmd.(*state.SetNodeRole); changesRole {
-		return state.Result{}, model.Errorf(model.CodeConflict, "the hosts of the demo keep their roles, because they are simulated: start berthd without --demo")
+		return state.Result{}, model.Errorf(model.CodeConflict, "the nodes of the demo keep their roles, because they are simulated: start berthd without --demo")
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,5 +129,5 @@ func (c *memoryCluster) Members(context.Context) (servers []model.Server, err er
 }
 
 func (c *memoryCluster) Invite(context.Context, state.SecretProposer, model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
-	return model.IssuedJoinToken{}, model.Errorf(model.CodeConflict, "no host can join the demo, because its hosts are simulated: start berthd without --demo")
+	return model.IssuedJoinToken{}, model.Errorf(model.CodeConflict, "no node can join the demo, because its nodes are simulated: start berthd without --demo")
 }

@@ -27,7 +27,7 @@ import (
 	"berth/model"
 )
 
-const welcome = `This is a demo of berth: 15 made-up people work on three simulated hosts. No container runs, and no file is written.
+const welcome = `This is a demo of berth: 15 made-up people work on three simulated nodes. No container runs, and no file is written.
 
 Open this address, which signs you in as %[1]s, an administrator:
 

@@ -42,7 +42,7 @@ func (e *checker) checkMountNamespace(context.Context) {
 		e.fail("mount-namespace", "see unit-mounts; without systemd, check how berthd is started (unshare, a container)",
 			"berthd (pid %d) has its own mount namespace: containerd can't see the volumes that berthd mounts", pid)
 	default:
-		e.ok("mount-namespace", "berthd (pid %d) uses the host's mount namespace", pid)
+		e.ok("mount-namespace", "berthd (pid %d) uses the node's mount namespace", pid)
 	}
 }
 
@@ -59,7 +59,7 @@ func (e *checker) checkControlSocket(context.Context) {
 	case info.Mode().Type() != fs.ModeSocket || !ok:
 		e.fail("control-socket", "move the file away", "%s isn't a socket", e.Socket)
 	case mode&0o007 != 0:
-		e.fail("control-socket", socketModeFix, "%s has mode %04o: every user of this host can get root access", e.Socket, mode)
+		e.fail("control-socket", socketModeFix, "%s has mode %04o: every user of this node can get root access", e.Socket, mode)
 	case mode&0o070 == 0:
 		e.ok("control-socket", "%s is accessible only to its owner (mode %04o)", e.Socket, mode)
 	default:
@@ -117,7 +117,7 @@ func (e *checker) checkDaemon(ctx context.Context) {
 		e.fail("berthd", "correct the cause, which is also in the log: journalctl -u berthd -e", "berthd %s answers, but %s", d.Version, d.Message)
 	case d.AcceptCommand != "":
 		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server",
-			"berthd %s answers, but new or changed hardware of this host gets no runs until a cluster admin accepts it", d.Version)
+			"berthd %s answers, but new or changed hardware of this node gets no runs until a cluster admin accepts it", d.Version)
 	case d.IsWorker:
 		e.ok("berthd", "berthd %s answers, and this worker is connected to a server; there, berth admin node ls shows whether the node is ready", d.Version)
 	case d.Node == "":
@@ -132,7 +132,7 @@ func (e *checker) checkDaemon(ctx context.Context) {
 	for _, s := range d.Shares {
 		switch {
 		case s.Problem != "":
-			e.warn("share-"+s.Name, "correct it on this host, or remove the [[share]] from berthd.toml",
+			e.warn("share-"+s.Name, "correct it on this node, or remove the [[share]] from berthd.toml",
 				"containers can't use share %s (%s): %s", s.Name, s.Path, s.Problem)
 		case s.Note != "":
 			e.ok("share-"+s.Name, "%s: %s", s.Path, s.Note)

@@ -148,7 +148,7 @@ func TestJudgements(t *testing.T) {
 		"chatty containerd": {answer("containerd --version", "hello"), map[string]want{"containerd-version": {warn, `prints "hello"`}, "containerd-cves": {}}},
 		"containerd's holes": {answer("containerd --version", "containerd github.com/containerd/containerd/v2 v2.1.4 abc"),
 			map[string]want{"containerd-cves": {warn,
-				"CVE-2024-25621 (its directories are open to other users of the host; fixed in 1.7.29, 2.0.7, 2.1.5, 2.2.0)"}}},
+				"CVE-2024-25621 (its directories are open to other users of the node; fixed in 1.7.29, 2.0.7, 2.1.5, 2.2.0)"}}},
 		"no runc":      {without("/usr/lib/berth/runc"), map[string]want{"runc": {fail, "make build"}, "runc-cves": {}}},
 		"runc's holes": {answer("runc --version", "runc version 1.1.11"), map[string]want{"runc-cves": {warn, "CVE-2024-21626"}}},
 		"Debian's runc, mended": {func(m *machine) {
@@ -265,7 +265,7 @@ func TestJudgements(t *testing.T) {
 		"kills its control group":  {unit("KillMode=control-group"), map[string]want{"unit-kill-mode": {fail, "KillMode is control-group"}}},
 		"own mounts":               {func(m *machine) { m.links["/proc/7/ns/mnt"] = "mnt:[2]" }, map[string]want{"mount-namespace": {fail, "pid 7"}}},
 		"mounts unknown":           {func(m *machine) { delete(m.links, "/proc/7/ns/mnt") }, map[string]want{"mount-namespace": {warn, "unknown"}}},
-		"socket for everyone":      {socket(0o666, 777), map[string]want{"control-socket": {fail, "every user of this host can get root access"}}},
+		"socket for everyone":      {socket(0o666, 777), map[string]want{"control-socket": {fail, "every user of this node can get root access"}}},
 		"socket of another group":  {socket(0o660, 778), map[string]want{"control-socket": {warn, "group lab, not berth"}}},
 		"socket of a nameless one": {socket(0o660, 9999), map[string]want{"control-socket": {warn, "group 9999"}}},
 		"socket of the group":      {nil, map[string]want{"control-socket": {ok, "its members: alice, bob"}}},

@@ -33,7 +33,7 @@ func (e *checker) checkKernel(context.Context) {
 	version := advisory.ParseVersion(release)
 	switch {
 	case e.IsWSL():
-		e.fail("kernel", "run berthd on a host that boots Linux itself; the client works in WSL", WSLProblem)
+		e.fail("kernel", "run berthd on a machine that boots Linux itself; the client works in WSL", WSLProblem)
 	case version == "":
 		e.warn("kernel", "", "the kernel version is unknown: /proc/sys/kernel/osrelease contains %q", release)
 	case semver.Compare(version, minKernel) < 0:
@@ -89,7 +89,7 @@ func (e *checker) checkFeatures(context.Context) {
 		e.fail("kernel-features", "install the distribution's full kernel (Ubuntu: linux-modules-extra), or build a kernel with these features",
 			"this kernel has no %s", strings.Join(absent, ", "))
 	case len(unknown) > 0:
-		e.warn("kernel-features", "", "unknown whether this kernel has %s: neither its modules nor its configuration are on this host", strings.Join(unknown, ", "))
+		e.warn("kernel-features", "", "unknown whether this kernel has %s: neither its modules nor its configuration are on this node", strings.Join(unknown, ", "))
 	default:
 		e.ok("kernel-features", "%s", strings.Join(there, ", "))
 	}

@@ -53,7 +53,7 @@ func (e *checker) checkFirewall(ctx context.Context) {
 	}
 	if _, err := e.Run(ctx, e.findProgram("nft"), "--check", countProbe); err != nil {
 		e.warn("firewall", "install the distribution's full kernel (nft_connlimit)",
-			"nft and iptables work, but the kernel can't count connections: one container can fill the connection tracking table of this host")
+			"nft and iptables work, but the kernel can't count connections: one container can fill the connection tracking table of this node")
 		return
 	}
 	e.ok("firewall", "nft and iptables work")
@@ -71,7 +71,7 @@ func (e *checker) checkForwarding(context.Context) {
 // subnet that it uses.
 func (e *checker) checkRoutes(context.Context) {
 	if !e.Subnet.IsValid() {
-		e.ok("subnet", "berthd chooses a subnet that this host doesn't use; if you set network.subnet, check it with --subnet")
+		e.ok("subnet", "berthd chooses a subnet that this node doesn't use; if you set network.subnet, check it with --subnet")
 		return
 	}
 	for line := range strings.Lines(e.read("/proc/net/route")) {
@@ -82,11 +82,11 @@ func (e *checker) checkRoutes(context.Context) {
 		// Routes wider than /8 don't count: they are the default route, or the halves by which some VPNs replace it.
 		if route := routePrefix(fields[1], fields[7]); route.Bits() >= 8 && route.Overlaps(e.Subnet) {
 			e.fail("subnet", "set [network] subnet in /etc/berth/berthd.toml to an unused subnet, and repeat this check with --subnet",
-				"the containers' subnet %s overlaps with this host's route to %s on %s", e.Subnet, route, fields[0])
+				"the containers' subnet %s overlaps with this node's route to %s on %s", e.Subnet, route, fields[0])
 			return
 		}
 	}
-	e.ok("subnet", "%s overlaps with no route of this host", e.Subnet)
+	e.ok("subnet", "%s overlaps with no route of this node", e.Subnet)
 }
 
 // routePrefix parses a destination and mask of /proc/net/route, whose byte order is the machine's:

@@ -82,7 +82,7 @@ func (e *checker) checkKernelLog() {
 	}
 	switch {
 	case !e.exists("/dev/kmsg"):
-		e.warn(name, "run berthd on the host itself, or pass /dev/kmsg to its container", "/dev/kmsg doesn't exist: %s", effect)
+		e.warn(name, "run berthd on the node itself, or pass /dev/kmsg to its container", "/dev/kmsg doesn't exist: %s", effect)
 	case !hasCapability && e.read("/proc/sys/kernel/dmesg_restrict") != "0":
 		e.warn(name, "add CAP_SYSLOG to CapabilityBoundingSet in berthd.service, then systemctl daemon-reload && systemctl restart berthd",
 			"berthd lacks CAP_SYSLOG and can't read /dev/kmsg: %s", effect)
@@ -117,7 +117,7 @@ func (e *checker) checkMissingDriver() {
 	}
 	switch {
 	case found == 0:
-		e.ok("nvidia-driver", "no NVIDIA GPU and no driver: this host offers no GPUs, or simulated ones")
+		e.ok("nvidia-driver", "no NVIDIA GPU and no driver: this node offers no GPUs, or simulated ones")
 	case e.exists("/sys/module/nouveau"):
 		e.warn("nvidia-driver", "install NVIDIA's driver (Debian: nvidia-driver) and reboot", "%d NVIDIA GPUs use the nouveau driver and can't be allocated", found)
 	default:
@@ -153,7 +153,7 @@ func (e *checker) checkDriverLibraries(version string) {
 		case len(versions) == 0:
 			e.warn("nvidia-"+library.name, "", "the version of %s.so.1 is unknown, so it may not match driver %s", library.name, version)
 		case !slices.Contains(versions, version):
-			e.fail("nvidia-"+library.name, "stop the instances on this host, then reboot",
+			e.fail("nvidia-"+library.name, "stop the instances on this node, then reboot",
 				"reboot required: the loaded driver is %s, but %s has version %s", version, library.name, strings.Join(versions, ", "))
 		case !soname:
 			e.fail("nvidia-"+library.name, "ldconfig", "%s.so.%s exists, but the link %s.so.1 is missing", library.name, version, library.name)

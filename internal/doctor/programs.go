@@ -54,7 +54,7 @@ func (e *checker) checkContainerd(ctx context.Context) {
 	case version == "":
 	case semver.Compare(version, minContainerd) < 0:
 		e.fail("containerd-version", "install containerd 2 there; "+
-			"or, on a host without volumes, remove containerd.address and use a new data directory, so that berthd starts its own containerd",
+			"or, on a node without volumes, remove containerd.address and use a new data directory, so that berthd starts its own containerd",
 			"%s is version %s, berth needs %s", program, version[1:], minContainerd[1:])
 	default:
 		e.ok("containerd-version", "%s is version %s", program, version[1:])

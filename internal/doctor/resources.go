@@ -160,7 +160,7 @@ func (e *checker) checkMemory(context.Context) {
 		e.warn("memory", "", "the memory size is unknown: /proc/meminfo has no MemTotal")
 	case total < minMemory:
 		e.warn("memory", "lower [reserve] memory_mib in /etc/berth/berthd.toml, or add memory",
-			"%s of memory: berthd reserves 1 GiB of it for the host", words.Bytes(total))
+			"%s of memory: berthd reserves 1 GiB of it for the node", words.Bytes(total))
 	case available < min(total/20, memoryReserve):
 		e.warn("memory", "find the largest processes: ps aux --sort -rss", "only %s of %s of memory are available", words.Bytes(available), words.Bytes(total))
 	default:

@@ -22,7 +22,7 @@ var privateMounts = map[string]string{
 // fix.
 func (e *checker) checkUnit(ctx context.Context) {
 	if !e.exists("/run/systemd/system") {
-		e.ok("unit", "this host doesn't run systemd: something else must start berthd after a reboot")
+		e.ok("unit", "this node doesn't run systemd: something else must start berthd after a reboot")
 		return
 	}
 	out, err := e.Run(ctx, e.findProgram("systemctl"), "show", "berthd.service")

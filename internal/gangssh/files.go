@@ -17,7 +17,7 @@ import (
 
 // sshClientConfig has the settings of OpenSSH's client for the members of a gang. ConnectionAttempts, with one attempt a
 // second, covers a member that starts a moment later. The last line ends the section.
-const sshClientConfig = `# berth: the members of this gang
+const sshClientConfig = `# berth: the jobs of this gang
 Host %s
 	Port %s
 	IdentityFile "%s"

@@ -63,7 +63,7 @@ type Report struct {
 	Instance string `json:"instance"`
 	Name     string `json:"name"`
 	Summary
-	IsHostSilent bool `json:"host_silent,omitempty" doc:"the host with the metrics doesn't answer: ask again later"`
+	IsHostSilent bool `json:"node_silent,omitempty" doc:"the node with the metrics doesn't answer: ask again later"`
 	IsMissing    bool `json:"missing,omitempty" doc:"the run may have metrics that can't be read, so a comparison of runs is incomplete"`
 }
 

@@ -26,14 +26,14 @@ type Timeline struct {
 	Now         time.Time   `json:"now"`
 	StepSeconds int64       `json:"step_seconds" doc:"whole minutes; longer than requested if the answer would have too many steps"`
 	OmittedRuns int         `json:"omitted_runs,omitempty" doc:"number of short runs that are left out, because the period has too many runs"`
-	Hosts       []HostLanes `json:"hosts" doc:"hosts with GPUs, by name"`
+	Hosts       []HostLanes `json:"nodes" doc:"nodes with GPUs, by name"`
 }
 
 // HostLanes is the part of a timeline on one host. The times in the lists aren't cut at the ends of the period.
 type HostLanes struct {
 	ID           string            `json:"id"`
 	Name         string            `json:"name"`
-	IsRemoved    bool              `json:"removed,omitempty" doc:"the host has left the cluster"`
+	IsRemoved    bool              `json:"removed,omitempty" doc:"the node has left the cluster"`
 	Lanes        []Lane            `json:"lanes" doc:"by index"`
 	Runs         []LaneRun         `json:"runs" doc:"by start"`
 	Outages      []Outage          `json:"outages" doc:"by start"`
@@ -43,7 +43,7 @@ type HostLanes struct {
 // Lane is a GPU. MIG slices are on the lane of their GPU.
 type Lane struct {
 	Index   int    `json:"index"`
-	UUID    string `json:"uuid,omitempty" doc:"absent: the host has no GPU with this index any more"`
+	UUID    string `json:"uuid,omitempty" doc:"absent: the node has no GPU with this index any more"`
 	Type    string `json:"type"`
 	Rate    int64  `json:"rate_micro_usd_per_hour" doc:"present price of the GPU"`
 	IsFree  bool   `json:"free,omitempty" doc:"a run could get the whole GPU now"`
@@ -57,7 +57,7 @@ type LaneRun struct {
 	From       time.Time `json:"from" doc:"when the run got the GPUs"`
 	Until      time.Time `json:"until,omitzero" doc:"absent: the run hasn't ended"`
 	EndsBy     time.Time `json:"ends_by,omitzero" doc:"latest end of a run that hasn't ended; absent: unknown"`
-	ShareMilli int       `json:"share_milli,omitempty" doc:"thousandths of the GPU, for a GPU share or a MIG slice; absent: whole GPUs"`
+	ShareMilli int       `json:"fraction_milli,omitempty" doc:"thousandths of the GPU, for a GPU fraction or a MIG slice; absent: whole GPUs"`
 	Slice      string    `json:"slice,omitempty" doc:"MIG profile, such as 1g.10gb"`
 	Count      int       `json:"count,omitempty" doc:"number of consecutive runs of one owner, each shorter than a step, for which this item stands; absent: 1"`
 	IsHidden   bool      `json:"hidden,omitempty" doc:"the run is in a workspace that you may not see, so names, ids and money are absent"`
@@ -70,8 +70,8 @@ type LaneRun struct {
 	WorkspaceSlug string        `json:"workspace_slug,omitempty"`
 	Project       string        `json:"project,omitempty" doc:"title"`
 	Kind          model.RunKind `json:"kind,omitempty"`
-	Array         string        `json:"array,omitempty" doc:"name of the array of a member"`
-	ArrayID       string        `json:"array_id,omitempty" doc:"absent: no member, or the array is deleted"`
+	Array         string        `json:"array,omitempty" doc:"name of the array that the job belongs to"`
+	ArrayID       string        `json:"array_id,omitempty" doc:"absent: the job is in no array, or the array is deleted"`
 	Phase         model.Phase   `json:"phase,omitempty"`
 	Rate          int64         `json:"rate_micro_usd_per_hour,omitempty"`
 	Cost          int64         `json:"cost_micro_usd,omitempty" doc:"of the whole run, until now"`

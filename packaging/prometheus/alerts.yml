@@ -1,6 +1,7 @@
-# Alerts for berth. Load them with rule_files; docs/metrics.md says how to scrape.
+# Alerts for berth. Load them with rule_files; docs/reference/metrics.md says how to scrape.
 # severity: critical needs someone now, warning needs someone today.
-# The annotation status has the code of the warning with which `berth status` shows the same problem.
+# The annotation status has the code of the warning with which `berth status` shows the same problem, and the
+# annotation runbook the command that prints the steps (docs/runbooks).
 # Series of the leader lose their label instance, so that an alert goes on after a change of the leader.
 groups:
   - name: berth
@@ -11,9 +12,10 @@ groups:
         labels: {severity: critical}
         annotations:
           status: node_unreachable
+          runbook: berth admin runbook node-unreachable
           summary: "berthd on {{ $labels.instance }} can't be scraped"
           description: >-
-            Containers go on, but no run starts or stops on this host. Run `systemctl status berthd`
+            Containers go on, but no run starts or stops on this node. Run `systemctl status berthd`
             and `journalctl -u berthd -n 100` there. If berthd runs, its metrics address is blocked.
 
       - alert: BerthManyDown
@@ -22,10 +24,11 @@ groups:
         labels: {severity: critical}
         annotations:
           status: node_unreachable
-          summary: "berthd on {{ $value }} hosts can't be scraped"
+          runbook: berth admin runbook node-unreachable
+          summary: "berthd on {{ $value }} nodes can't be scraped"
           description: >-
             Look for one cause: power, a switch, or the token or certificate for the scrapes. `berth status`
-            says whether the cluster reaches these hosts.
+            says whether the cluster reaches these nodes.
 
       - alert: BerthNoLeader
         expr: >-
@@ -35,6 +38,7 @@ groups:
         labels: {severity: critical}
         annotations:
           status: no_leader
+          runbook: berth admin runbook no-leader
           summary: "the cluster has no leader"
           description: >-
             All changes wait. More than half of the servers must run and reach each other: see
@@ -46,6 +50,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: server_without_leader
+          runbook: berth admin runbook no-leader
           summary: "the server {{ $labels.instance }} knows no leader"
           description: >-
             Requests to this server wait. Check its network connection, and run `berth status` on
@@ -59,6 +64,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: server_behind
+          runbook: berth admin runbook no-leader
           summary: "the server {{ $labels.instance }} is {{ $value }} log entries behind"
           description: >-
             Its answers are old, and it is of no help if another server fails. Check its disk, its network
@@ -69,42 +75,46 @@ groups:
         labels: {severity: warning}
         annotations:
           status: leader_changes_often
+          runbook: berth admin runbook no-leader
           summary: "the leader changed {{ printf \"%.0f\" $value }} times in an hour"
           description: >-
             Each leader change delays writes by about a second. Usual causes are disks with a slow
             fsync, packet loss, or servers without free CPU.
 
       - alert: BerthNodeNotReady
-        expr: max by (job, node, host) (berth_node_reachable == 1) and on (job, node) berth_node_ready == 0
+        expr: max by (job, node, node_name) (berth_node_reachable == 1) and on (job, node) berth_node_ready == 0
         for: 5m
         labels: {severity: critical}
         annotations:
           status: node_not_ready
-          summary: "node {{ $labels.host }} accepts no runs"
+          runbook: berth admin runbook node-not-ready
+          summary: "node {{ $labels.node_name }} accepts no runs"
           description: >-
-            `berth admin node get {{ $labels.host }}` says why; berth_node_not_ready_info has the reason.
+            `berth admin node get {{ $labels.node_name }}` says why; berth_node_not_ready_info has the reason.
             runtime_unavailable: look at containerd there; gpu_unavailable: look at the driver
             with nvidia-smi. Its runs go on.
 
       - alert: BerthNodeUnreachable
         expr: >-
-          max by (job, node, host) (berth_node_reachable == 0 unless on (job, node) berth_node_fenced)
-          unless on (job) count by (job) (max by (job, node, host) (berth_node_reachable == 0 unless on (job, node) berth_node_fenced)) > 3
+          max by (job, node, node_name) (berth_node_reachable == 0 unless on (job, node) berth_node_fenced)
+          unless on (job) count by (job) (max by (job, node, node_name) (berth_node_reachable == 0 unless on (job, node) berth_node_fenced)) > 3
         for: 2m
         labels: {severity: critical}
         annotations:
           status: node_unreachable
-          summary: "node {{ $labels.host }} is unreachable"
+          runbook: berth admin runbook node-unreachable
+          summary: "node {{ $labels.node_name }} is unreachable"
           description: >-
-            The host is down, berthd doesn't run there, or the network is interrupted. Runs on the
-            host go on if the host does; other runs don't get their devices.
+            The node is down, berthd doesn't run there, or the network is interrupted. Runs on the
+            node go on if the node does; other runs don't get their devices.
 
       - alert: BerthManyNodesUnreachable
-        expr: count by (job) (max by (job, node, host) (berth_node_reachable == 0 unless on (job, node) berth_node_fenced)) > 3
+        expr: count by (job) (max by (job, node, node_name) (berth_node_reachable == 0 unless on (job, node) berth_node_fenced)) > 3
         for: 2m
         labels: {severity: critical}
         annotations:
           status: node_unreachable
+          runbook: berth admin runbook node-unreachable
           summary: "{{ $value }} nodes are unreachable"
           description: >-
             Look for one cause, such as power or a switch. `berth status` names the nodes.
@@ -115,10 +125,11 @@ groups:
         labels: {severity: critical}
         annotations:
           status: driver_silent
+          runbook: berth admin runbook gpu-fault
           summary: "the GPU driver of {{ $labels.instance }} doesn't answer"
           description: >-
             No new runs with GPUs are placed there. Check whether nvidia-smi hangs, and look for NVRM and Xid
-            in dmesg. If the driver doesn't recover, reboot the host.
+            in dmesg. If the driver doesn't recover, reboot the node.
 
       - alert: BerthReadingsOld
         expr: >-
@@ -128,6 +139,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: driver_silent
+          runbook: berth admin runbook gpu-fault
           summary: "the GPU readings of {{ $labels.instance }} are minutes old"
           description: >-
             The health of the GPUs may be out of date. See the log of berthd there, component gpu,
@@ -138,6 +150,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: driver_restarts
+          runbook: berth admin runbook gpu-fault
           summary: "the process that calls the GPU driver of {{ $labels.instance }} crashes repeatedly"
           description: >-
             The driver's library crashes or hangs. berthd and the containers aren't affected. See
@@ -145,14 +158,15 @@ groups:
 
       - alert: BerthDeviceUnhealthy
         expr: >-
-          max by (job, device, node, host, type) (berth_device_info) and on (job, device) berth_device_healthy == 0
+          max by (job, device, node, node_name, type) (berth_device_info) and on (job, device) berth_device_healthy == 0
           unless on (job, device) berth_device_unhealthy_info{reason=~"fabric_starting|nvlink_starting"}
           unless on (job, node) berth_node_reachable == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           status: device_unusable
-          summary: "GPU {{ $labels.device }} ({{ $labels.type }}) of node {{ $labels.host }} is unhealthy"
+          runbook: berth admin runbook gpu-fault
+          summary: "GPU {{ $labels.device }} ({{ $labels.type }}) of node {{ $labels.node_name }} is unhealthy"
           description: >-
             No new run gets this GPU, or no run with several GPUs.
             `berth admin device get {{ $labels.device }}` shows the fault and what to do.
@@ -161,37 +175,40 @@ groups:
       - alert: BerthDeviceNotice
         expr: >-
           max by (job, device, reason) (berth_device_notice_info{reason!~"too_hot|memory_errors"})
-          * on (job, device) group_left (node, host) max by (job, device, node, host) (berth_device_info)
+          * on (job, device) group_left (node, node_name) max by (job, device, node, node_name) (berth_device_info)
         for: 5m
         labels: {severity: warning}
         annotations:
           status: device_notice
-          summary: "GPU {{ $labels.device }} on {{ $labels.host }} needs attention ({{ $labels.reason }})"
+          runbook: berth admin runbook gpu-fault
+          summary: "GPU {{ $labels.device }} on {{ $labels.node_name }} needs attention ({{ $labels.reason }})"
           description: >-
             Runs still get this GPU. `berth admin device get {{ $labels.device }}` shows the finding and
             what to do.
 
       - alert: BerthDeviceStuck
-        expr: max by (job, device, node, host) (berth_device_info) and on (job, device) berth_device_state{state="stuck"} == 1
+        expr: max by (job, device, node, node_name) (berth_device_info) and on (job, device) berth_device_state{state="stuck"} == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           status: device_unusable
-          summary: "GPU {{ $labels.device }} on {{ $labels.host }} isn't released by an ended run"
+          runbook: berth admin runbook gpu-fault
+          summary: "GPU {{ $labels.device }} on {{ $labels.node_name }} isn't released by an ended run"
           description: >-
             A process of the run can't be killed, or the GPU's memory isn't freed. `berth admin device get
             {{ $labels.device }}` names the process. A process in state D ends only with a reboot
-            of the host.
+            of the node.
 
       - alert: BerthDeviceReleasing
         expr: >-
-          max by (job, device, node, host) (berth_device_info) and on (job, device) berth_device_state{state="releasing"} == 1
+          max by (job, device, node, node_name) (berth_device_info) and on (job, device) berth_device_state{state="releasing"} == 1
           unless on (job, node) berth_node_reachable == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           status: device_releasing
-          summary: "the release of GPU {{ $labels.device }} on {{ $labels.host }} takes long"
+          runbook: berth admin runbook gpu-fault
+          summary: "the release of GPU {{ $labels.device }} on {{ $labels.node_name }} takes long"
           description: >-
             The node hasn't confirmed that all processes of the ended run are gone. See
             `berth admin device get {{ $labels.device }}`, and check containerd and the node's connection.
@@ -202,6 +219,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: device_notice
+          runbook: berth admin runbook gpu-fault
           summary: "GPU {{ $labels.device }} on {{ $labels.instance }} is slowed down by heat"
           description: >-
             Runs on this GPU are slow. Check fans, air filters and the temperature of the room.
@@ -211,6 +229,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: device_notice
+          runbook: berth admin runbook gpu-fault
           summary: "GPU {{ $labels.device }} on {{ $labels.instance }} has uncorrected memory errors"
           description: >-
             The affected application has ended or computes with wrong data. Reset the GPU with
@@ -223,9 +242,10 @@ groups:
         labels: {severity: warning}
         annotations:
           status: pcie_errors
+          runbook: berth admin runbook gpu-fault
           summary: "GPU {{ $labels.device }} on {{ $labels.instance }} sends many PCIe packets again"
           description: >-
-            Copies to and from this GPU are slow, and the GPU may fall off the bus. Turn the host
+            Copies to and from this GPU are slow, and the GPU may fall off the bus. Turn the node
             off, and check the seat of the card and of its riser.
 
       - alert: BerthDiskNearlyFull
@@ -235,7 +255,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          status: host_check
+          status: node_check
+          runbook: berth admin runbook node-not-ready
           summary: "the disk for {{ $labels.disk }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} free"
           description: >-
             The disk "images" has only images that are in use or listed in images.keep; berth has
@@ -244,24 +265,26 @@ groups:
 
       - alert: BerthStorageNearlyPromised
         expr: >-
-          max by (job, node, host) (berth_node_info)
+          max by (job, node, node_name) (berth_node_info)
           and on (job, node) berth_node_storage_allocated_bytes / berth_node_storage_allocatable_bytes > 0.9
         for: 1h
         labels: {severity: warning}
         annotations:
           status: storage_assigned
-          summary: "more than 90 % of the storage of node {{ $labels.host }} is assigned"
+          runbook: berth admin runbook disk-full
+          summary: "more than 90 % of the storage of node {{ $labels.node_name }} is assigned"
           description: >-
             New volumes may not fit, even if the disk has free space. `berth volume ls` lists
             detached volumes, which can be removed.
 
       - alert: BerthVolumeLost
-        expr: max by (job, node, host) (berth_node_info) and on (job, node) berth_volumes{state="lost"} > 0
+        expr: max by (job, node, node_name) (berth_node_info) and on (job, node) berth_volumes{state="lost"} > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           status: volumes_lost
-          summary: "volumes of node {{ $labels.host }} are missing on its disk"
+          runbook: berth admin runbook volume-lost
+          summary: "volumes of node {{ $labels.node_name }} are missing on its disk"
           description: >-
             The instances of these volumes don't start. Check that the file system of the data
             directory is mounted. `berth volume ls` lists the missing volumes.
@@ -272,9 +295,10 @@ groups:
         labels: {severity: warning}
         annotations:
           status: copy_late
+          runbook: berth admin runbook volume-lost
           summary: "volumes, or logs and results of jobs, have no recent copy"
           description: >-
-            Their newer files would be lost with their host. `berth status` has the cause, and
+            Their newer files would be lost with their node. `berth status` has the cause, and
             `berth volume ls -A` marks the volumes.
 
       - alert: BerthRunsPendingLong
@@ -283,6 +307,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: runs_pending_long
+          runbook: berth admin runbook work-waits
           summary: "a run has been pending for more than an hour"
           description: >-
             berth_runs_pending_reason has the reasons, and `berth explain NAME` explains one
@@ -291,13 +316,14 @@ groups:
       - alert: BerthStartsFail
         expr: >-
           sum by (job, reason) (increase(berth_run_ends_total{phase="failed",
-          reason=~"create_failed|disk_full|guard_unavailable|host_not_ready|image_missing|network_failed|no_address|no_port|no_space|pull_failed|registry_unavailable|share_unavailable|start_failed|unkillable|upload_failed|volume_corrupt|volume_failed"}[30m])) >= 3
+          reason=~"create_failed|disk_full|guard_unavailable|image_missing|network_failed|no_address|no_port|no_space|node_not_ready|pull_failed|registry_unavailable|share_unavailable|start_failed|unkillable|upload_failed|volume_corrupt|volume_failed"}[30m])) >= 3
         labels: {severity: warning}
         annotations:
           status: starts_fail
+          runbook: berth admin runbook node-not-ready
           summary: "runs fail with reason {{ $labels.reason }}"
           description: >-
-            `berth status` names the nodes and quotes the latest error. The operator guide has the reasons,
+            `berth status` names the nodes and quotes the latest error. The runbook has the reasons,
             such as network_failed, under "Health checks".
 
       - alert: BerthReportsFail
@@ -310,9 +336,10 @@ groups:
         labels: {severity: warning}
         annotations:
           status: reports_fail
+          runbook: berth admin runbook node-not-ready
           summary: "the reports of {{ $labels.instance }} fail"
           description: >-
-            The cluster doesn't know of changes on this host: ended runs look alive, and free GPUs
+            The cluster doesn't know of changes on this node: ended runs look alive, and free GPUs
             look used. The reports are sent again. See the log of berthd, component agent.
 
       - alert: BerthQuarantinedContainers
@@ -321,9 +348,10 @@ groups:
         labels: {severity: warning}
         annotations:
           status: quarantined_containers
+          runbook: berth admin runbook restore
           summary: "{{ $value }} containers on {{ $labels.instance }} belong to no run that the cluster knows"
           description: >-
-            No run gets the GPUs of these containers. The operator guide explains how to inspect and
+            No run gets the GPUs of these containers. The runbook explains how to inspect and
             remove quarantined containers.
 
       - alert: BerthAPIErrors
@@ -335,6 +363,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: api_errors
+          runbook: berth admin runbook no-leader
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail"
           description: >-
             Status 503 means that a node doesn't answer. All other errors are faults of berth;
@@ -349,6 +378,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: budget_nearly_used
+          runbook: berth admin runbook work-waits
           summary: "{{ $value | humanizePercentage }} of a budget ({{ $labels.budget }}) of workspace {{ $labels.slug }} is spent or reserved"
           description: >-
             When the budget is used up, no run starts, and running runs end with their paid time.
@@ -361,6 +391,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: lease_overdue
+          runbook: berth admin runbook node-not-ready
           summary: "the lease of a run ends in {{ $value | humanizeDuration }} and isn't renewed"
           description: >-
             The run ends with its lease. Either a budget can't pay for more time (berth_run_warnings
@@ -371,24 +402,26 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          status: host_check
+          status: node_check
+          runbook: berth admin runbook node-not-ready
           summary: "the guard of {{ $labels.instance }} doesn't answer"
           description: >-
             No run with a lease starts there, and running runs may not end at their deadline. See
             `systemctl status berth-guard` there, and the log of berthd, component guard.
 
-      - alert: BerthHostWarning
+      - alert: BerthNodeWarning
         expr: >-
-          count by (job, code, reason) (berth_host_warning{severity!="info", reason!="guard",
+          count by (job, code, reason) (berth_node_warning{severity!="info", reason!="guard",
           code!~"api_errors|driver_restarts|driver_silent|history_kept|leader_changes_often|pcie_errors|reports_fail|server_without_leader|snapshot_failed"}
-          unless berth_host_warning{severity="warning", reason=~"disk_data|disk_images"})
+          unless berth_node_warning{severity="warning", reason=~"disk_data|disk_images"})
         for: 15m
         labels: {severity: warning}
         annotations:
-          status: host_check
-          summary: "{{ $value }} hosts report the problem {{ $labels.code }} {{ $labels.reason }}"
+          status: node_check
+          runbook: berth admin runbook node-not-ready
+          summary: "{{ $value }} nodes report the problem {{ $labels.code }} {{ $labels.reason }}"
           description: >-
-            `berth status` names the hosts and says what to do. This alert has the findings of `berth admin doctor`
+            `berth status` names the nodes and says what to do. This alert has the findings of `berth admin doctor`
             and of berthd that have no alert of their own.
 
       - alert: BerthStartsDenied
@@ -398,6 +431,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: starts_denied
+          runbook: berth admin runbook work-waits
           summary: "{{ printf \"%.0f\" $value }} starts of workspace {{ $labels.slug }} were denied in half an hour: {{ $labels.code }}"
           description: >-
             `berth workspace usage {{ $labels.slug }}` shows the limit and its usage. A program
@@ -408,9 +442,10 @@ groups:
         labels: {severity: warning}
         annotations:
           status: time_unpaid
+          runbook: berth admin runbook node-not-ready
           summary: "runs have lived {{ $value | humanizeDuration }} beyond their paid time"
           description: >-
-            The nodes have ended these runs late: the guard didn't answer, the host was suspended or
+            The nodes have ended these runs late: the guard didn't answer, the node was suspended or
             had no free CPU, or a process couldn't be killed. `berth runs get` shows unpaid_ms.
 
       - alert: BerthKillSwitchOn
@@ -422,6 +457,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: kill_switch
+          runbook: berth admin runbook work-waits
           summary: "a kill switch ({{ $labels.scope }}) has been on for a day"
           description: >-
             No run starts in {{ if $labels.slug }}workspace {{ $labels.slug }}{{ else }}the whole cluster{{ end }}.
@@ -435,6 +471,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: history_kept
+          runbook: berth admin runbook disk-full
           summary: "ended runs aren't deleted after history.keep_days"
           description: >-
             Their export to history.export fails, so the runs stay in the state, which grows.
@@ -447,6 +484,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: snapshot_failed
+          runbook: berth admin runbook disk-full
           summary: "{{ $labels.instance }} can't write its scheduled snapshots"
           description: >-
             The cluster's state isn't saved to files any more. `berth status` and the log of that

@@ -206,20 +206,20 @@ tests:
     input_series:
       - series: 'berth_node_ready{job="berth",instance="h1:7182",node="n1"}'
         values: '0x30'
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",host="gpu-1"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthNodeNotReady", alertstate="firing", host="gpu-1", job="berth", node="n1", severity="critical"}'
+          - labels: 'ALERTS{alertname="BerthNodeNotReady", alertstate="firing", node_name="gpu-1", job="berth", node="n1", severity="critical"}'
             value: 1
   - name: BerthNodeNotReady, silent
     interval: 1m
     input_series:
       - series: 'berth_node_ready{job="berth",instance="h1:7182",node="n1"}'
         values: '0x3 1x30'
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",host="gpu-1"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -228,11 +228,11 @@ tests:
   - name: BerthNodeUnreachable
     interval: 1m
     input_series:
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",host="gpu-1"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",node_name="gpu-1"}'
         values: '0x30'
       - series: 'berth_node_ready{job="berth",instance="h1:7182",node="n1"}'
         values: '0x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",host="gpu-1"}'
+      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
       - series: 'berth_device_healthy{job="berth",instance="h1:7182",device="GPU-a"}'
         values: '0x30'
@@ -242,14 +242,14 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthNodeUnreachable", alertstate="firing", host="gpu-1", job="berth", node="n1", severity="critical"}'
+          - labels: 'ALERTS{alertname="BerthNodeUnreachable", alertstate="firing", node_name="gpu-1", job="berth", node="n1", severity="critical"}'
             value: 1
   - name: BerthNodeUnreachable, silent
     interval: 1m
     input_series:
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",host="gpu-1"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",node_name="gpu-1"}'
         values: '1x30'
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n2",host="gpu-2"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n2",node_name="gpu-2"}'
         values: '0x30'
       - series: 'berth_node_fenced{job="berth",instance="h1:7182",node="n2"}'
         values: '1x30'
@@ -260,13 +260,13 @@ tests:
   - name: BerthManyNodesUnreachable
     interval: 1m
     input_series:
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n0",host="gpu-0"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n0",node_name="gpu-0"}'
         values: '0x30'
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",host="gpu-1"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",node_name="gpu-1"}'
         values: '0x30'
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n2",host="gpu-2"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n2",node_name="gpu-2"}'
         values: '0x30'
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n3",host="gpu-3"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n3",node_name="gpu-3"}'
         values: '0x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -277,13 +277,13 @@ tests:
   - name: BerthManyNodesUnreachable, silent
     interval: 1m
     input_series:
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n0",host="gpu-0"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n0",node_name="gpu-0"}'
         values: '0 1x30'
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",host="gpu-1"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n1",node_name="gpu-1"}'
         values: '0 1x30'
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n2",host="gpu-2"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n2",node_name="gpu-2"}'
         values: '0 1x30'
-      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n3",host="gpu-3"}'
+      - series: 'berth_node_reachable{job="berth",instance="h1:7182",node="n3",node_name="gpu-3"}'
         values: '0 1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -356,13 +356,13 @@ tests:
     input_series:
       - series: 'berth_device_healthy{job="berth",instance="h1:7182",device="GPU-a"}'
         values: '0x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",host="gpu-1"}'
+      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 5m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceUnhealthy", alertstate="firing", device="GPU-a", host="gpu-1", job="berth", node="n1", severity="critical", type="T4"}'
+          - labels: 'ALERTS{alertname="BerthDeviceUnhealthy", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="critical", type="T4"}'
             value: 1
   - name: BerthDeviceUnhealthy, silent
     interval: 1m
@@ -386,37 +386,37 @@ tests:
     input_series:
       - series: 'berth_device_healthy{job="berth",instance="h1:7182",device="GPU-a"}'
         values: '0x5 stale'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",host="gpu-1"}'
+      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x5 stale'
       - series: 'berth_device_healthy{job="berth",instance="h2:7182",device="GPU-a"}'
         values: '_x5 0x5'
-      - series: 'berth_device_info{job="berth",instance="h2:7182",type="T4",device="GPU-a",node="n1",host="gpu-1"}'
+      - series: 'berth_device_info{job="berth",instance="h2:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '_x5 1x5'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 6m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceUnhealthy", alertstate="firing", device="GPU-a", host="gpu-1", job="berth", node="n1", severity="critical", type="T4"}'
+          - labels: 'ALERTS{alertname="BerthDeviceUnhealthy", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="critical", type="T4"}'
             value: 1
   - name: BerthDeviceNotice
     interval: 1m
     input_series:
       - series: 'berth_device_notice_info{job="berth",instance="h1:7182",device="GPU-a",reason="slow"}'
         values: '1x10'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",host="gpu-1"}'
+      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 6m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceNotice", alertstate="firing", device="GPU-a", host="gpu-1", job="berth", node="n1", reason="slow", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthDeviceNotice", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", reason="slow", severity="warning"}'
             value: 1
   - name: BerthDeviceNotice, silent
     interval: 1m
     input_series:
       - series: 'berth_device_notice_info{job="berth",instance="h1:7182",device="GPU-a",reason="slow"}'
         values: '1x2 stale'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",host="gpu-1"}'
+      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -427,13 +427,13 @@ tests:
     input_series:
       - series: 'berth_device_state{job="berth",instance="h1:7182",device="GPU-a",state="stuck"}'
         values: '1x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",host="gpu-1"}'
+      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceStuck", alertstate="firing", device="GPU-a", host="gpu-1", job="berth", node="n1", severity="critical"}'
+          - labels: 'ALERTS{alertname="BerthDeviceStuck", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="critical"}'
             value: 1
   - name: BerthDeviceStuck, silent
     interval: 1m
@@ -442,7 +442,7 @@ tests:
         values: '0x30'
       - series: 'berth_device_state{job="berth",instance="h1:7182",device="GPU-a",state="held"}'
         values: '1x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",host="gpu-1"}'
+      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -453,20 +453,20 @@ tests:
     input_series:
       - series: 'berth_device_state{job="berth",instance="h1:7182",device="GPU-a",state="releasing"}'
         values: '1x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",host="gpu-1"}'
+      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceReleasing", alertstate="firing", device="GPU-a", host="gpu-1", job="berth", node="n1", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthDeviceReleasing", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="warning"}'
             value: 1
   - name: BerthDeviceReleasing, silent
     interval: 1m
     input_series:
       - series: 'berth_device_state{job="berth",instance="h1:7182",device="GPU-a",state="releasing"}'
         values: '1x10 0x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",host="gpu-1"}'
+      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -586,13 +586,13 @@ tests:
         values: '95x90'
       - series: 'berth_node_storage_allocatable_bytes{job="berth",instance="h1:7182",node="n1"}'
         values: '100x90'
-      - series: 'berth_node_info{job="berth",instance="h1:7182",node="n1",host="gpu-1"}'
+      - series: 'berth_node_info{job="berth",instance="h1:7182",node="n1",node_name="gpu-1"}'
         values: '1x90'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 70m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthStorageNearlyPromised", alertstate="firing", host="gpu-1", job="berth", node="n1", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthStorageNearlyPromised", alertstate="firing", node_name="gpu-1", job="berth", node="n1", severity="warning"}'
             value: 1
   - name: BerthStorageNearlyPromised, silent
     interval: 1m
@@ -601,7 +601,7 @@ tests:
         values: '85x90'
       - series: 'berth_node_storage_allocatable_bytes{job="berth",instance="h1:7182",node="n1"}'
         values: '100x90'
-      - series: 'berth_node_info{job="berth",instance="h1:7182",node="n1",host="gpu-1"}'
+      - series: 'berth_node_info{job="berth",instance="h1:7182",node="n1",node_name="gpu-1"}'
         values: '1x90'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -612,13 +612,13 @@ tests:
     input_series:
       - series: 'berth_volumes{job="berth",instance="h1:7182",node="n1",state="lost"}'
         values: '1x30'
-      - series: 'berth_node_info{job="berth",instance="h1:7182",node="n1",host="gpu-1"}'
+      - series: 'berth_node_info{job="berth",instance="h1:7182",node="n1",node_name="gpu-1"}'
         values: '1x90'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthVolumeLost", alertstate="firing", host="gpu-1", job="berth", node="n1", severity="critical"}'
+          - labels: 'ALERTS{alertname="BerthVolumeLost", alertstate="firing", node_name="gpu-1", job="berth", node="n1", severity="critical"}'
             value: 1
   - name: BerthVolumeLost, silent
     interval: 1m
@@ -627,7 +627,7 @@ tests:
         values: '0x30'
       - series: 'berth_volumes{job="berth",instance="h1:7182",node="n1",state="detached"}'
         values: '4x30'
-      - series: 'berth_node_info{job="berth",instance="h1:7182",node="n1",host="gpu-1"}'
+      - series: 'berth_node_info{job="berth",instance="h1:7182",node="n1",node_name="gpu-1"}'
         values: '1x90'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -857,27 +857,27 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 5m
         exp_samples: []
-  - name: BerthHostWarning
+  - name: BerthNodeWarning
     interval: 1m
     input_series:
-      - series: 'berth_host_warning{job="berth",instance="h1:7182",code="host_check",reason="clock",severity="warning"}'
+      - series: 'berth_node_warning{job="berth",instance="h1:7182",code="node_check",reason="clock",severity="warning"}'
         values: '1x30'
-      - series: 'berth_host_warning{job="berth",instance="h2:7182",code="host_check",reason="clock",severity="warning"}'
+      - series: 'berth_node_warning{job="berth",instance="h2:7182",code="node_check",reason="clock",severity="warning"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthHostWarning", alertstate="firing", code="host_check", job="berth", reason="clock", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthNodeWarning", alertstate="firing", code="node_check", job="berth", reason="clock", severity="warning"}'
             value: 1
-  - name: BerthHostWarning, silent
+  - name: BerthNodeWarning, silent
     interval: 1m
     input_series:
-      - series: 'berth_host_warning{job="berth",instance="h1:7182",code="snapshots_unsafe",reason="none",severity="info"}'
+      - series: 'berth_node_warning{job="berth",instance="h1:7182",code="snapshots_unsafe",reason="none",severity="info"}'
         values: '1x30'
-      - series: 'berth_host_warning{job="berth",instance="h1:7182",code="reports_fail",reason="none",severity="warning"}'
+      - series: 'berth_node_warning{job="berth",instance="h1:7182",code="reports_fail",reason="none",severity="warning"}'
         values: '1x30'
-      - series: 'berth_host_warning{job="berth",instance="h1:7182",code="host_check",reason="disk_data",severity="warning"}'
+      - series: 'berth_node_warning{job="berth",instance="h1:7182",code="node_check",reason="disk_data",severity="warning"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}

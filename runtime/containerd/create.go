@@ -73,7 +73,7 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 		return runtime.Created{}, errors.Join(r.client.WrapError(err, "create container %s", spec.ID), r.removeContainer(cleanup, c.record))
 	}
 	if err := r.cgroups.LimitAllProcesses(r.cfg.CgroupParent, "/proc/sys"); err != nil {
-		r.cfg.Log.Warn("the containers together may use up the processes of this host", "error", err)
+		r.cfg.Log.Warn("the containers together may use up the processes of this node", "error", err)
 	}
 	return runtime.Created{
 		CgroupPath: r.recordedCgroupPath(c.record), Pid: int(pid), StopSignal: recordedStopSignal(c.record), RootSetAside: setAside,

@@ -63,7 +63,7 @@ func (r *Runtime) prepareDataDir(ctx context.Context, root string, m runtime.Mou
 	from, stat, isInImage := findDir(root, m.Target)
 	if _, err := os.Lstat(m.Source); errors.Is(err, fs.ErrNotExist) {
 		if err := createDataDir(ctx, m.Source, from, isInImage); err != nil {
-			return fmt.Errorf("copy the image's files to the disk: %w", err)
+			return fmt.Errorf("copy the image's files to the volume: %w", err)
 		}
 	}
 	owner := user

@@ -94,7 +94,7 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 	others := slices.Clone(spec.Mounts) // CDI sorts the files of the driver in between
 	if unknown, err := r.devices.InjectDevices(spec, qualified...); err != nil {
 		if len(unknown) > 0 {
-			return fmt.Errorf("%w: this host has no device %q", runtime.ErrInvalid, unknown)
+			return fmt.Errorf("%w: this node has no device %q", runtime.ErrInvalid, unknown)
 		}
 		return fmt.Errorf("inject devices: %w", err)
 	}

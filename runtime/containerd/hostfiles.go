@@ -83,7 +83,7 @@ func (h *hostFiles) mount() error {
 	}
 	for _, write := range h.writers {
 		if err := write(); err != nil {
-			return fmt.Errorf("copy a file of the host for the container: %w", err)
+			return fmt.Errorf("copy a file of the node for the container: %w", err)
 		}
 	}
 	return nil

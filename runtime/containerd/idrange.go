@@ -131,7 +131,7 @@ func (t *idTable) reserve(
 		return idMapping{first: first}, true, nil
 	}
 	return idMapping{}, false, fmt.Errorf(
-		"all ids of isolation.id_range %s are used, by %d containers of this berthd and by others on this host; configure a larger range",
+		"all ids of isolation.id_range %s are used, by %d containers of this berthd and by others on this node; configure a larger range",
 		t.ids, len(t.used))
 }
 

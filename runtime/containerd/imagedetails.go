@@ -34,11 +34,11 @@ const maxDetails = 128
 func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (images.Image, *imageDetails, error) {
 	image, err := r.client.ImageService().Get(ctx, reference)
 	if err != nil {
-		return images.Image{}, nil, r.client.WrapError(err, "image %q on this host", reference)
+		return images.Image{}, nil, r.client.WrapError(err, "image %q on this node", reference)
 	}
 	digest := image.Target.Digest
 	if wanted != "" && digest.String() != wanted {
-		return images.Image{}, nil, fmt.Errorf("image %s has digest %s on this host, but the container needs %s; import that image: %w",
+		return images.Image{}, nil, fmt.Errorf("image %s has digest %s on this node, but the container needs %s; import that image: %w",
 			reference, digest, wanted, runtime.ErrNotFound)
 	}
 	r.detailsMu.Lock()

@@ -49,7 +49,7 @@ func openIsolation(cfg Config) (i isolation, err error) {
 	}
 	i.ids, i.weakness, err = openIDTable(cfg)
 	if err := raiseKernelLimits("/proc/sys"); err != nil {
-		cfg.Log.Warn("one container can take all watched files, terminals, processes or asynchronous I/O of this host", "error", err)
+		cfg.Log.Warn("one container can take all watched files, terminals, processes or asynchronous I/O of this node", "error", err)
 	}
 	return i, err
 }
@@ -87,7 +87,7 @@ func raiseKernelLimits(dir string) error {
 // openIDTable returns the table of ids for user namespaces. If containers get no user namespaces,
 // the table is nil and weakness says why.
 func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
-	const consequence = "containers have no user namespaces, so root in a container is root on the host: "
+	const consequence = "containers have no user namespaces, so root in a container is root on the node: "
 	wanted := cfg.UserNamespaces
 	switch wanted {
 	case UserNamespacesOff:

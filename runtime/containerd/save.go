@@ -41,7 +41,7 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 	disk := record.Labels[diskLabel]
 	chain, _ := os.ReadFile(filepath.Join(disk, runtime.DiskRoot, runtime.LayerImage)) // #nosec G304 -- containers can't change this file
 	if disk == "" || string(chain) != details.parent {
-		return runtime.Saved{}, fmt.Errorf("%w: the disk has no changes to the files of this image", runtime.ErrInvalid)
+		return runtime.Saved{}, fmt.Errorf("%w: the volume has no changes to the files of this image", runtime.ErrInvalid)
 	}
 	request := layerdiff.Request{
 		Upper: filepath.Join(disk, runtime.DiskRoot, runtime.LayerUpper), Data: filepath.Join(disk, runtime.DiskData), Home: envValue(oci.Process.Env, "HOME"),

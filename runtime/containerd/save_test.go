@@ -105,7 +105,7 @@ func TestSavedFiles(t *testing.T) {
 		echo new >new; chown 1000:65535 new; chmod 4750 new; ln new hard; ln -s /etc/shadow link; mkfifo pipe; touch .wh.new; cp /bin/busybox cat
 		mkdir -p /root/.ssh /root/.cache/huggingface /etc/ssh/berth /workspace/p/.venv /workspace/.local/lib/python3.12
 		touch /root/.ssh/id /root/.cache/huggingface/token /root/.profile /etc/ssh/berth/key /tmp/file /workspace/p/.venv/pyvenv.cfg
-		echo '# berth: the members of this gang' >/etc/ssh/ssh_config`)
+		echo '# berth: the jobs of this gang' >/etc/ssh/ssh_config`)
 	if err := unix.Setxattr(pathInContainer(pid, "/opt/old/cat"), "security.capability", fileCapability(t, pid), 0); err != nil {
 		t.Fatal(err)
 	}
@@ -262,7 +262,7 @@ func (l *interruptedLayer) Write(p []byte) (int, error) {
 func TestSaveOfChangingFiles(t *testing.T) {
 	f := newFixture(t, ociarchive.Options{})
 	spec, host := f.startOnDisk("changing", demoImage), t.TempDir()
-	if err := os.WriteFile(filepath.Join(host, "second"), []byte("secret of the host"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(host, "second"), []byte("secret of the node"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	request := layerdiff.Request{Upper: filepath.Join(spec.Disk, runtime.DiskRoot, runtime.LayerUpper), MaxBytes: 1 << 30}
@@ -271,7 +271,7 @@ func TestSaveOfChangingFiles(t *testing.T) {
 	if report, err := f.writeLayer(t.Context(), spec.ID, request, layer); err != nil || report.Error != "" {
 		t.Errorf("a file has grown, and a directory has become a link: %+v, %v", report, err)
 	}
-	if bytes.Contains(layer.content.Bytes(), []byte("secret of the host")) {
+	if bytes.Contains(layer.content.Bytes(), []byte("secret of the node")) {
 		t.Error("the layer has a file of the host")
 	}
 	layer = &interruptedLayer{interrupt: func() { f.remove(spec.ID) }}

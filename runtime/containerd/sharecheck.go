@@ -22,7 +22,7 @@ import (
 // the Unix sockets of other processes; not every kernel supports it. In the texts of errors, "its" means the share's.
 
 // errOwnedByRoot is the error for a writable share that belongs to root.
-var errOwnedByRoot = errors.New("its directory belongs to root, and containers never write as root of the host: " +
+var errOwnedByRoot = errors.New("its directory belongs to root, and containers never write as root of the node: " +
 	"give it to a user without other rights (chown USER:GROUP)")
 
 // CheckShare implements runtime.Sharer.
@@ -66,7 +66,7 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	case !readOnly:
 		return info, r.checkWriters(dir, isMapped, true)
 	case !isMapped && stat.Mode&readableByAll != readableByAll:
-		return info, errors.New("containers can't read its directory, because only some users of the host may: chmod o+rx the directory")
+		return info, errors.New("containers can't read its directory, because only some users of the node may: chmod o+rx the directory")
 	}
 	return info, nil
 }
@@ -88,11 +88,11 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 			return err
 		}
 		if other.Major == mounted.Major && other.Minor == mounted.Minor {
-			return fmt.Errorf("containers could fill the disk of the host (%s is on it too): mount a file system of its own there, or set read_only = true", path)
+			return fmt.Errorf("containers could fill the disk of the node (%s is on it too): mount a file system of its own there, or set read_only = true", path)
 		}
 	}
 	if !slices.Contains(strings.Split(mounted.Options, ","), "nosuid") {
-		return errors.New("containers could leave programs there that give users of the host the rights of others: mount its file system with the option nosuid")
+		return errors.New("containers could leave programs there that give users of the node the rights of others: mount its file system with the option nosuid")
 	}
 	if stat.Uid == 0 || stat.Gid == 0 {
 		return errOwnedByRoot
@@ -135,7 +135,7 @@ func (r *Runtime) checkNoSockets(dir *os.File, isMapped bool) error {
 		isSocket := stat.Mode&unix.S_IFMT == unix.S_IFSOCK
 		belongsToOwner := stat.Uid == owner.Uid && stat.Gid == owner.Gid
 		if isSocket && (!isMapped || belongsToOwner) {
-			return fmt.Errorf("containers could connect to a process of the host through the socket %q: "+
+			return fmt.Errorf("containers could connect to a process of the node through the socket %q: "+
 				"move the socket out of the share, or set read_only = true", name)
 		}
 	}

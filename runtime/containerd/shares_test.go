@@ -115,7 +115,7 @@ func TestRefusedShares(t *testing.T) {
 	}{
 		{at("missing"), true, "doesn't exist"}, {at("file"), true, "isn't a directory"}, {at("link"), true, "symbolic link"}, {at("link/ssl"), true, "symbolic link"},
 		{at("empty"), true, "is its file system mounted?"}, {at("closed"), true, "chmod o+rx"}, {at("of-root"), false, "belongs to root"},
-		{plain, false, "fill the disk of the host"}, {plain, true, ""}, {"/proc/self", true, "symbolic link"},
+		{plain, false, "fill the disk of the node"}, {plain, true, ""}, {"/proc/self", true, "symbolic link"},
 	} {
 		_, err := r.CheckShare(test.dir, test.readOnly)
 		if (err == nil) != (test.says == "") || err != nil && !strings.Contains(err.Error(), test.says) {

@@ -117,7 +117,7 @@ func checkProgram(name string, file io.ReaderAt) string {
 	}
 	runsHere := architecture == goruntime.GOARCH || architecture == "386" && goruntime.GOARCH == "amd64"
 	if !runsHere {
-		return fmt.Sprintf("%s is a program for %s, but this host is %s: build the program or the image for linux/%[3]s", name, architecture, goruntime.GOARCH)
+		return fmt.Sprintf("%s is a program for %s, but this node is %s: build the program or the image for linux/%[3]s", name, architecture, goruntime.GOARCH)
 	}
 	for _, part := range program.Progs {
 		if part.Type != elf.PT_INTERP {

@@ -89,8 +89,8 @@ func TestDockerArchiveRefused(t *testing.T) {
 		want    string
 	}{
 		"missing layer":     {map[string]string{"manifest.json": `[{"Config":"` + layer + `","Layers":["x/layer.tar"]}]`}, "x/layer.tar"},
-		"file of the host":  {map[string]string{"manifest.json": `[{"Config":"/etc/passwd"}]`}, "/etc/passwd"},
-		"link to the host":  {map[string]string{loop: "/etc/passwd"}, "only links between layers"},
+		"file of the node":  {map[string]string{"manifest.json": `[{"Config":"/etc/passwd"}]`}, "/etc/passwd"},
+		"link to the node":  {map[string]string{loop: "/etc/passwd"}, "only links between layers"},
 		"link out of it":    {map[string]string{loop: "../../" + layer}, "only links between layers"},
 		"link to itself":    {map[string]string{loop: "layer.tar", "manifest.json": `[{"Config":"` + loop + `"}]`}, "is missing"},
 		"long link":         {map[string]string{loop: strings.Repeat("../x/", 1000) + "layer.tar"}, "only links between layers"},

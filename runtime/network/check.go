@@ -39,7 +39,7 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 		return nil, err
 	}
 	if !n.firewall.countsConnections(ctx) {
-		warnings = append(warnings, "one container can fill this host's connection tracking table: "+
+		warnings = append(warnings, "one container can fill this node's connection tracking table: "+
 			"the kernel has no nft_connlimit, which is part of the distribution's full kernel")
 	}
 	return append(warnings, findDroppingChains(chains, n.bridge)...), nil

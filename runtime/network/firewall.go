@@ -132,5 +132,5 @@ func run(ctx context.Context, input, name string, args ...string) (string, error
 }
 
 func newNotInstalledError(program string) error {
-	return fmt.Errorf("%s isn't installed on this host, Debian's packages nftables and iptables have it: %w", program, runtime.ErrUnavailable)
+	return fmt.Errorf("%s isn't installed on this node, Debian's packages nftables and iptables have it: %w", program, runtime.ErrUnavailable)
 }

@@ -75,7 +75,7 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 			continue // the pair is created when the other member's network is completed
 		}
 		if err := n.connectMembers(r, other, mtu); err != nil {
-			return fmt.Errorf("connect to %s on this host: %w", other.Spec.ID, err)
+			return fmt.Errorf("connect to %s on this node: %w", other.Spec.ID, err)
 		}
 	}
 	return nil
@@ -143,7 +143,7 @@ func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 		return err
 	}
 	if err := netlink.LinkAdd(vxlan); errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("another program of this host, such as a second berthd, uses the VNI %d at the UDP port %d: "+
+		return fmt.Errorf("another program of this node, such as a second berthd, uses the VNI %d at the UDP port %d: "+
 			"give each cluster its own network.gang_port: %w",
 			vxlan.VxlanId, n.gangPort, runtime.ErrUnavailable)
 	} else if err != nil {
@@ -166,7 +166,7 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 		return fmt.Errorf("interface %s: %w", containerInterface, err)
 	}
 	if err := netlink.LinkSetUp(link); errors.Is(err, unix.EADDRINUSE) {
-		return fmt.Errorf("another program of this host uses the UDP port %d of gangs; `ss -ulpn` names the program: %w", n.gangPort, runtime.ErrUnavailable)
+		return fmt.Errorf("another program of this node uses the UDP port %d of gangs; `ss -ulpn` names the program: %w", n.gangPort, runtime.ErrUnavailable)
 	} else if err != nil {
 		return fmt.Errorf("set %s up: %w", containerInterface, err)
 	}

@@ -37,7 +37,7 @@ func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record
 		return nil
 	}
 	if routes, err := netlink.RouteGet(self.Host.AsSlice()); err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_LOCAL {
-		return fmt.Errorf("this host has no address %s for the packets of gangs: set network.gang_address to an address of this host: %w",
+		return fmt.Errorf("this node has no address %s for the packets of gangs: set network.gang_address to an address of this node: %w",
 			self.Host, runtime.ErrUnavailable)
 	}
 	return nil
@@ -50,7 +50,7 @@ var memberName = regexp.MustCompile(`^[a-zA-Z0-9_.-]+$`)
 func (n *Networks) validateGang(gang *runtime.GangSpec) error {
 	most := 1<<(32-runtime.GangSubnet().Bits()) - 2 // without the network and broadcast addresses
 	if size := len(gang.Members); gang.Rank < 0 || gang.Rank >= size || size > most {
-		return fmt.Errorf("rank %d in a gang of %d members: want a rank below the size, and at most %d members: %w", gang.Rank, size, most, runtime.ErrInvalid)
+		return fmt.Errorf("rank %d in a gang of %d jobs: want a rank below the size, and at most %d jobs: %w", gang.Rank, size, most, runtime.ErrInvalid)
 	}
 	hasRemote := len(remoteHosts(gang)) > 0
 	for rank, member := range gang.Members {
@@ -58,11 +58,11 @@ func (n *Networks) validateGang(gang *runtime.GangSpec) error {
 		isReachable := member.Host.Is4() && member.Host.IsGlobalUnicast() && !n.subnet.Contains(member.Host)
 		switch {
 		case !memberName.MatchString(member.Name):
-			return fmt.Errorf("name %q of member %d: want a host name: %w", member.Name, rank, runtime.ErrInvalid)
+			return fmt.Errorf("name %q of rank %d: want a host name: %w", member.Name, rank, runtime.ErrInvalid)
 		case member.VNI == 0 || member.VNI > maxVNI || isTaken:
-			return fmt.Errorf("VNI %d of %s: want 1 to %d, and another VNI for each member: %w", member.VNI, member.Name, maxVNI, runtime.ErrInvalid)
+			return fmt.Errorf("VNI %d of %s: want 1 to %d, and another VNI for each job: %w", member.VNI, member.Name, maxVNI, runtime.ErrInvalid)
 		case hasRemote && !isReachable:
-			return fmt.Errorf("other hosts can't reach the host of %s at the address %s: set network.gang_address there: %w",
+			return fmt.Errorf("other nodes can't reach the node of %s at the address %s: set network.gang_address there: %w",
 				member.Name, member.Host, runtime.ErrInvalid)
 		}
 	}

@@ -88,13 +88,13 @@ func TestOnlyItsHostsSendToAMember(t *testing.T) {
 	forge := func(who, ns, from, to string) { sendTo(t, ns, from, to, hosts.ForgeVXLAN(1, 1, 0, who)) }
 	wantOnlyItsHost := func() {
 		t.Helper()
-		forge("its host", other, at(otherHost, 40000), gangPort)
-		if got := next(); got != "its host" {
+		forge("its node", other, at(otherHost, 40000), gangPort)
+		if got := next(); got != "its node" {
 			t.Fatalf("the member has got %q", got)
 		}
 	}
 	attack := func() {
-		forge("the host of another gang", other, at(thirdHost, 0), gangPort)
+		forge("the node of another gang", other, at(thirdHost, 0), gangPort)
 		forge("the Internet", internetNS, "", at(uplinkAddress, DefaultGangPort))
 		forge("a container", a.NetNS, "", gangPort)
 		asUser(func() { forge("a user", "", "", at("127.0.0.1", DefaultGangPort)) })
@@ -104,7 +104,7 @@ func TestOnlyItsHostsSendToAMember(t *testing.T) {
 	// With masquerade, the packets of the gang from port 40000 would be the answers to this packet.
 	sendTo(t, a.NetNS, at("0.0.0.0", DefaultGangPort), at(otherHost, 40000), nil)
 	addRedirects(t, gangPort)
-	forge("a user of its host, by DNAT", other, at(otherHost, 0), at(thisHost, 8080))
+	forge("a user of its node, by DNAT", other, at(otherHost, 0), at(thisHost, 8080))
 	attack()
 	wantOnlyItsHost()
 

@@ -126,12 +126,12 @@ func TestResolvConf(t *testing.T) {
 			"nameserver 9.9.9.9\nsearch .\n", 1},
 		{"stub without systemd", "nameserver 127.0.0.1\n", "", []string{"8.8.8.8", "8.8.4.4"},
 			"nameserver 8.8.8.8\nnameserver 8.8.4.4\n", 2},
-		{"on this host", "nameserver " + uplinkAddress + "\n", "", []string{"8.8.8.8"}, "nameserver 8.8.8.8\n", 1},
+		{"on this node", "nameserver " + uplinkAddress + "\n", "", []string{"8.8.8.8"}, "nameserver 8.8.8.8\n", 1},
 		{"metadata service", "nameserver " + metadata + "\n", "", []string{"8.8.8.8"}, "nameserver " + metadata + "\n", 1},
 		{"denied", "nameserver " + deniedServer + "\n", "nameserver " + deniedServer + "\n", nil,
-			"# This host names no DNS server that containers can reach; see network.dns of berthd.\n", 0},
+			"# This node names no DNS server that containers can reach; see network.dns of berthd.\n", 0},
 		{"IPv6 only", "nameserver 2001:db8::1\n", "", nil,
-			"# This host names no DNS server that containers can reach; see network.dns of berthd.\n", 0},
+			"# This node names no DNS server that containers can reach; see network.dns of berthd.\n", 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			n := newNetworks(t, func(c *Config) { c.DNS = test.dns })

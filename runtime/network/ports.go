@@ -24,7 +24,7 @@ func checkPorts(ctx context.Context, spec runtime.NetworkSpec, records map[strin
 		}
 		for _, other := range spec.Ports[:i] {
 			if collide(port, other) {
-				return fmt.Errorf("host port %d is asked for twice: %w", port.HostPort, runtime.ErrInvalid)
+				return fmt.Errorf("port %d is asked for twice: %w", port.HostPort, runtime.ErrInvalid)
 			}
 		}
 		for id, r := range records {
@@ -45,7 +45,7 @@ func checkPort(port runtime.PublishedPort) error {
 	address, err := netip.ParseAddr(port.HostIP)
 	switch {
 	case err != nil || !address.Is4():
-		return fmt.Errorf("address %q for a published port: want an IPv4 address of this host: %w", port.HostIP, runtime.ErrInvalid)
+		return fmt.Errorf("address %q for a published port: want an IPv4 address of this node: %w", port.HostIP, runtime.ErrInvalid)
 	case !isValidPort(port.HostPort) || !isValidPort(port.Container):
 		return fmt.Errorf("published port %d to %d: want 1 to 65535: %w", port.HostPort, port.Container, runtime.ErrInvalid)
 	}
@@ -67,9 +67,9 @@ func checkPortFree(ctx context.Context, port runtime.PublishedPort) error {
 	listener, err := config.Listen(ctx, "tcp4", net.JoinHostPort(port.HostIP, strconv.Itoa(port.HostPort)))
 	switch {
 	case errors.Is(err, unix.EADDRINUSE):
-		return fmt.Errorf("a process of this host uses port %d of %s: %w", port.HostPort, port.HostIP, runtime.ErrPortTaken)
+		return fmt.Errorf("a process of this node uses port %d of %s: %w", port.HostPort, port.HostIP, runtime.ErrPortTaken)
 	case errors.Is(err, unix.EADDRNOTAVAIL):
-		return fmt.Errorf("this host has no address %s to publish a port on: %w", port.HostIP, runtime.ErrInvalid)
+		return fmt.Errorf("this node has no address %s to publish a port on: %w", port.HostIP, runtime.ErrInvalid)
 	case err != nil:
 		return fmt.Errorf("port %d of %s: %w", port.HostPort, port.HostIP, err)
 	}

@@ -69,7 +69,7 @@ func (u usedNetwork) String() string {
 	if table := u.route.Table; table != unix.RT_TABLE_MAIN && table != unix.RT_TABLE_LOCAL {
 		way += fmt.Sprintf(" (routing table %d)", table)
 	}
-	return fmt.Sprintf("%s, which this host reaches by %s", u.prefix, way)
+	return fmt.Sprintf("%s, which this node reaches by %s", u.prefix, way)
 }
 
 // usedNetworks returns the routes of all routing tables, except for those of the bridge, and then the servers.
@@ -110,7 +110,7 @@ func listIPv4Routes() ([]netlink.Route, error) {
 			return routes, nil
 		}
 		if !errors.Is(err, netlink.ErrDumpInterrupted) || tries == 100 {
-			return nil, fmt.Errorf("read the routes of this host: %w", err)
+			return nil, fmt.Errorf("read the routes of this node: %w", err)
 		}
 	}
 }
@@ -205,9 +205,9 @@ func (n *Networks) SubnetProblem() string {
 	defer n.mu.Unlock()
 	used, _ := n.usedNetworks() // Attach reports the error
 	if overlaps := overlapping(used, n.subnet); len(overlaps) > 0 {
-		advice := "set network.subnet to one that nothing uses, stop the instances of this host, and restart berthd"
+		advice := "set network.subnet to one that nothing uses, stop the instances of this node, and restart berthd"
 		if free, ok := n.freeSubnet(used); ok {
-			advice = fmt.Sprintf("berthd changes to %s as soon as no container runs on this host", free)
+			advice = fmt.Sprintf("berthd changes to %s as soon as no container runs on this node", free)
 		}
 		return fmt.Sprintf("the containers' network %s overlaps with %s: %s", n.subnet, overlaps[0], advice)
 	}
@@ -227,7 +227,7 @@ func (n *Networks) GangSubnetProblem() string {
 	}
 	if overlaps := overlapping(used, gangs); len(overlaps) > 0 {
 		return fmt.Sprintf("the network of gangs, %s, overlaps with %s: "+
-			"members of gangs can't reach other hosts in %[1]s, so move what they need to other addresses", gangs, overlaps[0])
+			"jobs of gangs can't reach other nodes in %[1]s, so move what they need to other addresses", gangs, overlaps[0])
 	}
 	return ""
 }

@@ -99,7 +99,7 @@ func TestOverlapAppearsLater(t *testing.T) {
 	if _, err := n.Repair(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := n.SubnetProblem(); !strings.Contains(got, "10.89.0.0/24, which this host reaches by vpn0: berthd changes to 10.189.0.0/16") {
+	if got := n.SubnetProblem(); !strings.Contains(got, "10.89.0.0/24, which this node reaches by vpn0: berthd changes to 10.189.0.0/16") {
 		t.Errorf("problem: %q", got)
 	}
 	b := attach(t, n, "b")
@@ -117,8 +117,8 @@ func TestOverlapAppearsLater(t *testing.T) {
 
 func TestSubnetOfOperatorStays(t *testing.T) {
 	for route, want := range map[string]string{
-		"10.89.0.0/24":        "overlaps with 10.89.0.0/24, which this host reaches by vpn0: set network.subnet",
-		"10.0.0.0/8 table 52": "overlaps with 10.0.0.0/8, which this host reaches by vpn0 (routing table 52): set network.subnet",
+		"10.89.0.0/24":        "overlaps with 10.89.0.0/24, which this node reaches by vpn0: set network.subnet",
+		"10.0.0.0/8 table 52": "overlaps with 10.0.0.0/8, which this node reaches by vpn0 (routing table 52): set network.subnet",
 		"default table 52":    "vpn0 (routing table 52): exclude 10.89.0.0/24 from this VPN",
 		"10.0.0.0/8 table 53": "", // no rule leads to this table
 	} {
@@ -141,7 +141,7 @@ func TestOverlapWithGangsIsTold(t *testing.T) {
 	}
 	addVPN(t, "198.18.0.0/16 table 52")
 	if got := newChoosing(t, func(*Config) {}).GangSubnetProblem(); !strings.Contains(got,
-		"198.18.0.0/25, overlaps with 198.18.0.0/16, which this host reaches by vpn0") {
+		"198.18.0.0/25, overlaps with 198.18.0.0/16, which this node reaches by vpn0") {
 		t.Errorf("with a route: %q", got)
 	}
 }

@@ -63,7 +63,7 @@ func TestReadFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := errors.Join(
-		os.WriteFile(host, []byte("secret of the host"), 0o600), os.WriteFile(at("file"), []byte("12345678"), 0o600),
+		os.WriteFile(host, []byte("secret of the node"), 0o600), os.WriteFile(at("file"), []byte("12345678"), 0o600),
 		huge.Truncate(1<<40), huge.Close(), os.Mkdir(at("dir"), 0o755), unix.Mkfifo(at("pipe"), 0o600),
 		os.Symlink("/file", at("link")), os.Symlink(host, at("outside")),
 		os.Symlink("/pipe", at("link-to-pipe")), os.Symlink("loop", at("loop")), os.Symlink("/", at("top")),

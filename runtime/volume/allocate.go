@@ -41,7 +41,7 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	err = unix.Fallocate(int(image.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size)
 	switch {
 	case errors.Is(err, unix.EOPNOTSUPP):
-		v.log.Warn("the host's file system can't reserve space for the volume: containers are frozen when the host's disk is full", "volume", id)
+		v.log.Warn("the node's file system can't reserve space for the volume: containers are frozen when the node's disk is full", "volume", id)
 	case errors.Is(err, unix.ENOSPC):
 		err = fmt.Errorf("reserve %s: %w: %w", words.Size(missing), err, runtime.ErrNoSpace)
 		return errors.Join(err, image.Truncate(stat.Size)) // frees the space after the end of the image

@@ -96,7 +96,7 @@ func checkSuperblock(image *os.File) error {
 	id := super.raw[0x68:]
 	device, err := os.Readlink(fmt.Sprintf("%s/%x-%x-%x-%x-%x", uuidLinks, id[:4], id[4:6], id[6:8], id[8:10], id[10:16]))
 	if err == nil && !strings.HasPrefix(filepath.Base(device), "loop") {
-		return errors.New("it has the UUID of a disk of this host")
+		return errors.New("it has the UUID of a disk of this node")
 	}
 	info, err := image.Stat()
 	if err == nil && (super.bytes <= 0 || super.bytes > info.Size()) {

@@ -84,7 +84,7 @@ func TestHostileFileSystemIsRefused(t *testing.T) {
 func TestHostileLayoutIsNeverMounted(t *testing.T) {
 	f, forge := newAttacker(t)
 	victim := filepath.Join(t.TempDir(), "victim")
-	writeFile(t, victim, "of the host")
+	writeFile(t, victim, "of the node")
 	for attack, says := range map[string]string{
 		"symlink data /etc":                   `"data"`,
 		"symlink results /etc":                `"results"`,
@@ -107,7 +107,7 @@ func TestHostileLayoutIsNeverMounted(t *testing.T) {
 			t.Errorf("%s: the disk is mounted", attack)
 		}
 	}
-	wantFile(t, victim, "of the host")
+	wantFile(t, victim, "of the node")
 }
 
 // e2fsck compares only the names within one block of a directory, and the kernel may find either entry.

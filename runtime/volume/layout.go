@@ -46,7 +46,7 @@ func checkLayout(top string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("the disk has files that berth hasn't made: %w: %w", err, runtime.ErrCorrupt)
+		return fmt.Errorf("the volume has files that berth hasn't made: %w: %w", err, runtime.ErrCorrupt)
 	}
 	return nil
 }

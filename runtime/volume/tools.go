@@ -14,7 +14,7 @@ import (
 // directories.
 var toolDirs = []string{"/usr/sbin", "/sbin"}
 
-var errNoTool = errors.New("isn't on this host: install the package e2fsprogs")
+var errNoTool = errors.New("isn't on this node: install the package e2fsprogs")
 
 // findTool returns the path of a program of e2fsprogs.
 func findTool(name string) (string, error) {

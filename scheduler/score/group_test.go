@@ -93,7 +93,7 @@ func cheapestWithoutGroups(s *Scorer, hosts *fakeHosts) int {
 func TestGroupsDontChangeTheChoice(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		hosts := &fakeHosts{}
-		for range rapid.IntRange(1, 4).Draw(t, "kinds of host") {
+		for range rapid.IntRange(1, 4).Draw(t, "kinds of node") {
 			h := drawHost(t)
 			for range rapid.IntRange(1, 3).Draw(t, "equal hosts") {
 				hosts.hosts = append(hosts.hosts, h)

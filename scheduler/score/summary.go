@@ -73,7 +73,7 @@ func (h *summary) fits(p *shape) bool {
 	}
 }
 
-// allocate takes what a shape asks for. A GPU share comes from the device with the least left
+// allocate takes what a shape asks for. A GPU fraction comes from the device with the least left
 // that still has enough, as the scheduler chooses it.
 func (h *summary) allocate(p *shape) {
 	h.cpu -= p.cpu
@@ -93,7 +93,7 @@ func (h *summary) allocateGPUShare(milli int16) {
 		i++
 	}
 	if i == 0 {
-		if h.idleDevices > 0 { // otherwise the GPU share comes from a device beyond maxPartlyFree
+		if h.idleDevices > 0 { // otherwise the GPU fraction comes from a device beyond maxPartlyFree
 			h.idleDevices--
 			h.addPartlyFree(gpu.MilliPerDevice - milli)
 		}

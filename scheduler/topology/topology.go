@@ -1,4 +1,4 @@
-// Package topology chooses GPUs of one host by their links. docs/scheduling.md explains
+// Package topology chooses GPUs of one host by their links. docs/internals/scheduling.md explains
 // the rules, and what was tried instead.
 package topology
 

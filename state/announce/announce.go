@@ -131,7 +131,7 @@ var rules = map[string]rule{
 	"device.repair_failed":  ofNode("has a GPU whose repair has failed", model.NotifyGPUs),
 	"device.missing":        ofNode("has lost a GPU", model.NotifyGPUs),
 	"device.stuck":          ofNode("can't release a GPU", model.NotifyGPUs),
-	"device.conflict":       ofNode("lists a GPU of another host", model.NotifyGPUs),
+	"device.conflict":       ofNode("lists a GPU of another node", model.NotifyGPUs),
 }
 
 const askedTitle = "is wanted by a colleague"
@@ -259,7 +259,7 @@ func ofNode(title string, kinds ...model.NotificationKind) rule {
 		if e.Message != "" {
 			details = e.Message + ". " + details
 		}
-		return &model.Notification{Kinds: kinds, Title: "host " + node.Name + " " + title, Text: details}
+		return &model.Notification{Kinds: kinds, Title: "node " + node.Name + " " + title, Text: details}
 	}
 }
 

@@ -55,10 +55,10 @@ func describeMember(in entry, e *model.Event, member *model.Instance) *model.Not
 	switch {
 	case e.Type == "run.ends_soon" && isOfBudget(e.Reason):
 		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon}, Title: "runs out of budget",
-			Text: "member " + member.Name + ": " + e.Message}
+			Text: "job " + member.Name + ": " + e.Message}
 	case e.Type == "run.ends_soon", e.Type == "run.stop_requested" && runIsStopped(in, e, member) != nil:
 		return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
-			Title: "has members that end soon (" + words.Reason(e.Reason) + ")", Text: "member " + member.Name + ": " + e.Message}
+			Title: "has jobs that end soon (" + words.Reason(e.Reason) + ")", Text: "job " + member.Name + ": " + e.Message}
 	case e.Type == "instance.asked":
 		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyInTheWay}, Title: askedTitle, Text: e.Message}
 	case e.Type == "instance.in_the_way" && e.Reason == string(model.WaitAsk):

@@ -44,7 +44,7 @@ const (
 	DeviceMissing                              // the driver doesn't list the device any more
 	DeviceUnhealthy
 	DeviceBlocked    // a container that belongs to no run has the device
-	DeviceReleasing  // a short wait: for the release by an ended run, for a test, or for a run above its GPU share
+	DeviceReleasing  // a short wait: for the release by an ended run, for a test, or for a run above its GPU fraction
 	DeviceStuck      // the node can't confirm the release of an ended run
 	DeviceMismatch   // wrong type, or too little memory
 	DeviceVendor     // wrong vendor
@@ -122,7 +122,7 @@ func (n *Node) Check(r *Run) Problems {
 		when(r.Adds.StorageMiB > 0 && r.Adds.StorageMiB > n.Free.StorageMiB, Storage)
 }
 
-// Device is the part of a device's state that decides whether a run can have a GPU share.
+// Device is the part of a device's state that decides whether a run can have a GPU fraction.
 type Device struct {
 	Status      Problems // from DeviceStatus and SliceStatus
 	HeldMilli   int      // thousandths that runs hold

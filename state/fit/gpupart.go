@@ -44,7 +44,7 @@ func countOfferedCards(devices []*gpu.Device) (n int64) {
 	return n
 }
 
-// Of returns the part of the GPUs that a run asks for. A GPU share and a MIG slice have a fraction of their card's part.
+// Of returns the part of the GPUs that a run asks for. A GPU fraction and a MIG slice have a fraction of their card's part.
 func (p GPUPart) Of(r *model.Resources) Capacity {
 	if p.GPUs == 0 {
 		return Capacity{}

@@ -40,7 +40,7 @@ func TestFiles(t *testing.T) {
 		"users of an image":     attackUserFiles,
 		"deep directories":      attackDeepDirectories,
 		"commands":              attackWithCommands,
-		"users of the host":     attackFromHost,
+		"users of the node":     attackFromHost,
 	} {
 		t.Run(name, func(t *testing.T) {
 			here := *d

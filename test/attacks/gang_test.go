@@ -66,10 +66,10 @@ func newGangLab(t *testing.T) *gangLab {
 		Image: daemon.ImageName, StopGrace: new(int64(1)), Command: daemon.Shell("nc -ll -p 80 -e hostname"),
 	}})
 	l.must(err)
-	l.berth("run", "-d", "train", "--template", "server", "--members", "3", "--gpus", "1", "--restart", "on-unreachable:1h")
+	l.berth("run", "-d", "train", "--template", "server", "--gang", "3", "--gpus", "1", "--restart", "on-unreachable:1h")
 	l.findJobs("default", "train-0", "train-1", "train-2")
 	l.berth("workspace", "create", "rivals")
-	l.berth("run", "-d", "rival", "--workspace", "rivals", "--template", "server", "--members", "2", "--gpus", "0", "--restart", "on-unreachable:1h")
+	l.berth("run", "-d", "rival", "--workspace", "rivals", "--template", "server", "--gang", "2", "--gpus", "0", "--restart", "on-unreachable:1h")
 	l.berth("run", "-d", "single", "--workspace", "rivals", "--template", "server", "--gpus", "0")
 	l.findJobs("rivals", "rival-0", "rival-1", "single")
 	return l

@@ -1,5 +1,5 @@
 // Package attacks attacks berthd as a tenant, a node, an image or a stranger could: with the real
-// binaries, containers and sockets. docs/security.md lists the attacks.
+// binaries, containers and sockets. docs/internals/attacks.md lists the attacks.
 package attacks
 
 import (

@@ -114,7 +114,7 @@ func TestNotifications(t *testing.T) {
 		return string(out)
 	}
 
-	added := berth("anna", "", "other users of this host can see", "notify", "add", web.URL+"/"+hidden, "--on", "ended,failed,ends-soon,budget,idle")
+	added := berth("anna", "", "other users of this machine can see", "notify", "add", web.URL+"/"+hidden, "--on", "ended,failed,ends-soon,budget,idle")
 	_, signingSecret, _ := strings.Cut(added, "whsec_")
 	signingSecret, _, _ = strings.Cut(signingSecret, "\n")
 	berth("anna", "", "mailto (anna@lab.org)", "notify", "add", "mailto:anna@lab.org")
@@ -126,7 +126,7 @@ func TestNotifications(t *testing.T) {
 	berth("anna", "", "your notification target down fails", "status")
 
 	berth("eve", "", "private or local", "notify", "add", "http://169.254.169.254/"+hidden)
-	berth("eve", "", "only cluster admins", "notify", "add", "mailto:eve@lab.org", "--on", "hosts")
+	berth("eve", "", "only cluster admins", "notify", "add", "mailto:eve@lab.org", "--on", "nodes")
 	berth("eve", "", "names of targets", "notify", "rm", web.URL+"/"+hidden)
 	berth("eve", "", "no notification target", "notify", "rm", daemon.RunJSON[[]model.NotificationTarget](d, "notify", "ls")[0].ID)
 	berth("eve", "", "gets: ended", "notify", "add", "mailto:eve@lab.org")

@@ -71,7 +71,7 @@ func measureGang(ctx context.Context) (results []result, err error) {
 
 func (g *gang) measureStart(ctx context.Context) ([]result, error) {
 	began := time.Now()
-	if _, err := g.rack.Hosts[0].Berth(ctx, "run", "-d", "train", "--members", "2", "--gpus", "2", "--cpus", "2", "--storage", "1GiB",
+	if _, err := g.rack.Hosts[0].Berth(ctx, "run", "-d", "train", "--gang", "2", "--gpus", "2", "--cpus", "2", "--storage", "1GiB",
 		"--restart", "on-unreachable:"+gangFailover.String(), "--stop-grace", "1s", "--upload", "docs/examples/training", "--image", torch.Name,
 		"--", "sh", "-c", "date +%s%N; exec sleep infinity"); err != nil {
 		return nil, err
@@ -140,11 +140,11 @@ func (g *gang) waitForMembers(ctx context.Context, attempt int) error {
 
 func (g *gang) measureNetwork(ctx context.Context) ([]result, error) {
 	syscall.Sync() // the image was just written
-	throughput, err := g.compare(ctx, "throughput", "gang: one TCP connection between members, beside their hosts", "Gbit/s")
+	throughput, err := g.compare(ctx, "throughput", "gang: one TCP connection between jobs, beside their nodes", "Gbit/s")
 	if err != nil {
 		return nil, err
 	}
-	allReduce, err := g.compare(ctx, "allreduce", "gang: all-reduce of 25 MiB between members, beside their hosts", "ms")
+	allReduce, err := g.compare(ctx, "allreduce", "gang: all-reduce of 25 MiB between jobs, beside their nodes", "ms")
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,6 @@
 // Command bench measures the speed of berth on this host. Each time is measured beside a baseline of the same run, such
-// as containerd alone or bare Raft. The command prints a table and writes build/bench.json and build/cost.svg.
-// With words as arguments, it
+// as containerd alone or bare Raft. The command prints a table and writes build/bench.json and build/cost.svg; a
+// whole run without a failed step also writes docs/performance.md. With words as arguments, the command
 // runs only the steps whose names have one of the words, and writes no JSON. Only errors make the command fail, never a
 // slow result. The command needs root and the binaries of "make build". Each step removes all its resources at the end,
 // also after an interrupt.
@@ -69,10 +69,13 @@ func run(ctx context.Context, against string, words []string) error {
 	if against != "" || isTiny || ctx.Err() != nil {
 		return err
 	}
-	if len(words) == 0 {
-		err = errors.Join(err, writeJSON(output, results))
+	if err = errors.Join(err, writePlot(results)); len(words) > 0 {
+		return err
 	}
-	return errors.Join(err, writePlot(results))
+	if err = errors.Join(err, writeJSON(output, results)); err != nil {
+		return err
+	}
+	return writePage(ctx, results)
 }
 
 // measureAll goes on after a failed step, which gets a row that says so.

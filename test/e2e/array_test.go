@@ -57,7 +57,7 @@ printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/m
 	})
 	d.Run("job", "results", "sweep", out)
 	for name, want := range map[string]string{
-		"0/lr": "0.1\n", "1/lr": "0.01\n", "members.csv": "folder,status,exit_code,index,lr,step,loss\n" +
+		"0/lr": "0.1\n", "1/lr": "0.01\n", "jobs.csv": "folder,status,exit_code,index,lr,step,loss\n" +
 			"0,SUCCEEDED,0,0,0.1,2,0.1\n1,SUCCEEDED,0,1,0.01,2,0.01\n2,SUCCEEDED,0,2,none,,\n",
 	} {
 		got, err := os.ReadFile(filepath.Join(out, name))

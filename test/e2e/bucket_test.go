@@ -17,7 +17,7 @@ import (
 	"berth/test/tier"
 )
 
-// TestBucketAndKeyBringLabBack runs the commands of "All hosts are gone" in the operator guide.
+// TestBucketAndKeyBringLabBack runs the commands of "Recover from a bucket" in docs/operators/backup.md.
 func TestBucketAndKeyBringLabBack(t *testing.T) {
 	tier.Full(t, "hosts")
 	bucket, stopBucket := seaweed.Start(t, "../../build")

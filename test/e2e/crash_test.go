@@ -107,7 +107,7 @@ func (d *daemon) stopAndCheck(name string) {
 }
 
 // TestNoAcknowledgedWriteIsLost checks that every acknowledged write is present after kill -9
-// of the daemon (docs/domain.md, I8).
+// of the daemon (docs/internals/rules/invariants.md, I8).
 func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 	tier.Invariant(t)
 	t.Parallel()

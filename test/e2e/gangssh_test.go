@@ -53,7 +53,7 @@ func TestSSHBetweenMembers(t *testing.T) {
 	d.Up()
 	d.importSSHImage(t, "ssh:1")
 	submit := func(name, line string, flags ...string) {
-		d.Run(slices.Concat([]string{"run", "-d", name, "--members", "2", "--launcher", "--image", "ssh:1", "--gpus", "0",
+		d.Run(slices.Concat([]string{"run", "-d", name, "--gang", "2", "--launcher", "--image", "ssh:1", "--gpus", "0",
 			"--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB"}, flags, []string{"--", line})...)
 	}
 	submit("train", `ssh train-1 'hostname; echo $PET_NODE_RANK; id -u; grep CapEff /proc/self/status; ssh $MASTER_ADDR hostname' &&
@@ -64,7 +64,7 @@ func TestSSHBetweenMembers(t *testing.T) {
 	d.Run("wait", "train-1")
 	other := testdaemon.RunJSON[model.Instance](d.Daemon, "get", "train-1")
 	equal(t, "the end of the other member", other.JobStatus()+" "+other.Reason, "SUCCEEDED launcher_ended")
-	equal(t, "the output of the other member", d.Run("logs", "train-1"), "berth: this member serves SSH until the command in train-0 has ended\n")
+	equal(t, "the output of the other member", d.Run("logs", "train-1"), "berth: this job serves SSH until the command in train-0 has ended\n")
 
 	// Port 22 stays free for a server of the image. A command that is PID 1 gets no capabilities either.
 	plain := model.Template{Name: "plain", Kind: model.KindJob}

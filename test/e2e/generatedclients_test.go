@@ -100,13 +100,13 @@ func (d *daemon) getWithKey(path, key string) apitest.Response {
 
 // The guide shows the programs that TestGeneratedClients runs.
 func TestGuideShowsTheClients(t *testing.T) {
-	guide, err := os.ReadFile("../../docs/other-clients.md")
+	guide, err := os.ReadFile("../../docs/reference/other-clients.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"go/oapi-codegen.yaml", "go/main.go", "typescript/main.ts"} {
 		if text, err := os.ReadFile(filepath.Join(clientsDir, name)); err != nil || !strings.Contains(string(guide), string(text)) {
-			t.Errorf("docs/other-clients.md doesn't have the text of %s/%s (%v)", clientsDir, name, err)
+			t.Errorf("docs/reference/other-clients.md doesn't have the text of %s/%s (%v)", clientsDir, name, err)
 		}
 	}
 }

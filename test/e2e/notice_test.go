@@ -23,7 +23,7 @@ cat /run/berth/notice.json
 while :; do sleep 0.1; done`
 
 // notice is the file in which a container reads when and why its run ends
-// (docs/operator-guide.md).
+// (docs/users/time-limits.md).
 type notice struct {
 	Warnings []model.Warning `json:"warnings"`
 	Stopping *struct {

@@ -73,7 +73,7 @@ func (p *person) pasteAll(message string, count int) (output string) {
 	return output
 }
 
-// TestPastedCommands pastes the commands that berth prints, in the set-up of the operator guide: a certificate for a domain,
+// TestPastedCommands pastes the commands that berth prints, in the set-up of docs/operators: a certificate for a domain,
 // members with keys, and a workspace that isn't the default of their logins.
 func TestPastedCommands(t *testing.T) {
 	t.Parallel()
@@ -87,7 +87,7 @@ func TestPastedCommands(t *testing.T) {
 	for name, p := range map[string]*person{"anna": anna, "ben": ben} {
 		p.write("train/berth.yaml", cloned+"ports: 8080\npage: members\n")
 		d.Run("member", "add", name, "-w", "vision")
-		_, remote, _ := strings.Cut(d.Run("member", "add", name, "--key", "-w", "speech"), "On other hosts")
+		_, remote, _ := strings.Cut(d.Run("member", "add", name, "--key", "-w", "speech"), "On other nodes")
 		wantText(t, remote, "berth login gpu.lab:")
 		p.pasteAll(strings.ReplaceAll(remote, "gpu.lab:", "localhost:"), 2) // the test has no DNS server
 		p.typeLine("berth ps", false)

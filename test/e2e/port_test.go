@@ -128,7 +128,7 @@ func TestWorkspacesAreApart(t *testing.T) {
 	for what, at := range map[string][2]string{
 		"another workspace's container":      {address, "8080"},
 		"another workspace's published port": {gateway, strconv.Itoa(inst.Access[0].Port)},
-		"the host":                           {gateway, hostPort},
+		"the node":                           {gateway, hostPort},
 	} {
 		if ok, said := ask("box", at[0], at[1]); ok || said == "" {
 			t.Errorf("the container reaches %s at %v: %q", what, at, said)

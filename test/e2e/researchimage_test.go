@@ -107,5 +107,5 @@ func (d *daemon) checkShortages() {
 	d.Inside("nb", "i=0; while true >file$i; do i=$((i+1)); done")
 	wantText(d.T, d.WaitStatus("nb", model.StatusRunning, "storage_full").Message, "no free inodes")
 	r := d.submitJob("full", "yes >model", "--image", "me:1", "--storage", "16MiB")
-	wantText(d.T, r.Stderr, "full has failed", "its disk of 16 MiB is full")
+	wantText(d.T, r.Stderr, "full has failed", "its volume of 16 MiB is full")
 }

@@ -28,7 +28,7 @@ func TestUpload(t *testing.T) {
 		}
 	}
 	d.CreateInstance("first", "demo", func(r *model.CreateInstanceRequest) { *r.Resources.GPUCount = 8 })
-	r := d.RunWithInput("", "run", "-d", "gang", "--members", "2", "--restart", "on-failure:1", "--upload", dir, "--gpus", "1",
+	r := d.RunWithInput("", "run", "-d", "gang", "--gang", "2", "--restart", "on-failure:1", "--upload", dir, "--gpus", "1",
 		"--var", "image="+testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", "sh train.sh")
 	wantText(t, r.Stdout, "is waiting")
 	wantText(t, r.Stderr, "3 files (", "uploaded from "+dir)

@@ -196,7 +196,7 @@ func TestVolumeLargerThanTheDisk(t *testing.T) {
 	wantText(t, err.Error(), "1 PiB", "storage", "the most is")
 	// The configuration now claims a larger disk than the host has.
 	d.Signal(15)
-	d.Args = []string{"--node-storage-mib", fmt.Sprint(huge), "--gpu-host-percent", "0"}
+	d.Args = []string{"--node-storage-mib", fmt.Sprint(huge), "--gpu-node-percent", "0"}
 	d.Up()
 	d.Eventually("the cluster knows the new disk size of the node", func(ctx context.Context) error {
 		nodes, err := d.Client.Nodes.List(ctx, client.ListOptions{})

@@ -69,7 +69,7 @@ func (c *cluster) bootstrap(conf Config) error {
 		Facts: &model.NodeFacts{
 			Name: "host1", BootID: "boot-1", Version: "1.2.3-test", Kernel: "6.1.0", Arch: "amd64", Runtime: "containerd 1.6.20",
 			CPUMilli: 8000, MemoryMiB: 16384, StorageMiB: 102400, GPUSource: "simulated",
-			CapacityNote: "it offers 8 cores, the host has 2",
+			CapacityNote: "it offers 8 cores, the node has 2",
 		},
 		Devices: simulatedDevices(), Images: &images, Shares: &[]model.Share{
 			{Name: "imagenet", Path: "/srv/nfs/imagenet", ReadOnly: true, SizeMiB: 1 << 20, FreeMiB: 1 << 18, Note: "containers can read public files only"},

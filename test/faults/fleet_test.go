@@ -29,7 +29,7 @@ import (
 var (
 	fleetHosts    = flag.Int("hosts", servers+2, "the number of hosts in TestFleet")
 	fleetDuration = flag.Duration("duration", 15*time.Second, "how long TestFleet injects faults")
-	fleetLogs     = flag.String("logs", "", "a folder in which TestFleet saves the log of each host")
+	fleetLogs     = flag.String("logs", "", "a folder in which TestFleet saves the log of each node")
 )
 
 const (

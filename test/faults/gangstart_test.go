@@ -32,7 +32,7 @@ func TestGangStartsTogether(t *testing.T) {
 	upload := t.TempDir()
 	tr.must(nil, os.WriteFile(filepath.Join(upload, "train.sh"), []byte("echo trained\n"), 0o600))
 	submit := func(name string) { // each member needs all GPUs of a host
-		berth("run", "-d", name, "--members", "2", "--gpus", "2", "--cpus", "0.1", "--memory", "128MiB", "--storage", "64MiB",
+		berth("run", "-d", name, "--gang", "2", "--gpus", "2", "--cpus", "0.1", "--memory", "128MiB", "--storage", "64MiB",
 			"--restart", "on-unreachable:1h", "--image", registry.Reference, "--upload", upload, "--", "sh train.sh")
 	}
 	wantStartAfter := func(name string, attempt int, earliest time.Time) {
@@ -51,7 +51,7 @@ func TestGangStartsTogether(t *testing.T) {
 	release := registry.HoldBlobs()
 	defer release()
 	submit("pull")
-	const waiting = `^waiting_for_gang: 1 of 2 members is ready; pull-\d pulls its image \(\d+ %\)$`
+	const waiting = `^waiting_for_gang: 1 of 2 jobs is ready; pull-\d pulls its image \(\d+ %\)$`
 	tr.awaitWaitingGang("pull", waiting)
 	first.Kill() // the leader, and the agent of the ready member
 	tr.must(nil, first.Start())

@@ -20,7 +20,7 @@ import (
 	"berth/test/image/ociarchive"
 )
 
-var failover = flag.Duration("failover", 0, "TestJobsSurviveLostHost waits for this failover time, and doesn't fence the host")
+var failover = flag.Duration("failover", 0, "TestJobsSurviveLostHost waits for this failover time, and doesn't fence the node")
 
 // TestJobsSurviveLostHost switches off the server that has received the upload, and that runs a single job, the member of
 // an array and a member of a gang. All start again on the other hosts with the uploaded files, without --retries.
@@ -48,7 +48,7 @@ func TestJobsSurviveLostHost(t *testing.T) {
 	tr.awaitWork(lost, "single", 1)
 	tr.awaitWork(lost, "sweep_0", 1)
 	tr.must(lost.Berth(t.Context(), "admin", "node", "uncordon", survivor.Name))
-	submit("train", "--members", "2", "--gpus", "2")
+	submit("train", "--gang", "2", "--gpus", "2")
 	tr.awaitWork(lost, "train-0", 1)
 	tr.awaitWork(lost, "train-1", 1)
 	tr.must(lost.Berth(t.Context(), "admin", "node", "uncordon", spare.Name))

@@ -33,7 +33,7 @@ type build struct {
 	clusterVersion uint64
 }
 
-// A cluster with the latest release is upgraded and rolled back host by host while clients work, as docs/upgrade.md
+// A cluster with the latest release is upgraded and rolled back host by host while clients work, as docs/operators/upgrade.md
 // describes. No acknowledged write is lost, no container stops, each version leads servers of the other, and the new
 // cluster version begins only when all nodes support it and nobody holds it back. After that, a snapshot is the way back.
 func TestRollingUpgrade(t *testing.T) {

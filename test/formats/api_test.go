@@ -24,7 +24,7 @@ func TestKeptAPI(t *testing.T) {
 	wantParts(t, now, "POST /berth/v1/instances request.name", "GET /berth/v1/nodes/{} 200.facts.kernel", "GET /berth/v1/nodes query limit")
 	store.ForEachRelease(t, "openapi.json", func() []byte { return document }, func(release string, kept []byte) {
 		for _, problem := range Compare(describeAPI(t, kept), now) {
-			t.Errorf("against %s: %s (docs/formats.md)", release, problem)
+			t.Errorf("against %s: %s (docs/internals/formats.md)", release, problem)
 		}
 	})
 }

@@ -1,5 +1,5 @@
 // Package formats compares berth's formats with their descriptions from each release. A description is written once, by
-// freeze.sh, and no flag of a test changes it. docs/formats.md has the rules.
+// freeze.sh, and no flag of a test changes it. docs/internals/formats.md has the rules.
 package formats
 
 import (
@@ -98,7 +98,7 @@ func (s Store) Check(t testing.TB, name string, now Description) {
 			t.Fatal(err)
 		}
 		for _, problem := range Compare(kept, now) {
-			t.Errorf("against %s: %s (docs/formats.md)", release, problem)
+			t.Errorf("against %s: %s (docs/internals/formats.md)", release, problem)
 		}
 	})
 }

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Writes the descriptions of the formats of a release to test/formats/testdata/RELEASE (docs/formats.md).
+# Writes the descriptions of the formats of a release to test/formats/testdata/RELEASE (docs/internals/formats.md).
 # make keep-release calls this script.
 set -euo pipefail
 cd "$(dirname "$0")/../.."

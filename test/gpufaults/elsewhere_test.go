@@ -38,7 +38,7 @@ func (c *testCluster) hostOf(name string) string {
 	run, err := c.client().Runs.Get(c.Context(), c.instance(name).Run)
 	c.must(err)
 	if run.Node == "" {
-		return "no host"
+		return "no node"
 	}
 	n, err := c.client().Nodes.Get(c.Context(), run.Node)
 	c.must(err)

@@ -43,7 +43,7 @@ func TestRepair(t *testing.T) {
 
 	breakGPU()
 	c.must(driver.InstallRepairPrograms("echo Unknown Error; exit 255"))
-	if _, err := host.Berth(c.Context(), "admin", "device", "repair", name); err == nil || !strings.Contains(err.Error(), "a reboot of the host may help") {
+	if _, err := host.Berth(c.Context(), "admin", "device", "repair", name); err == nil || !strings.Contains(err.Error(), "a reboot of the node may help") {
 		t.Fatalf("a refused reset: %v", err)
 	}
 

@@ -13,7 +13,7 @@ func (h *Host) filler() string { return filepath.Join(h.Data(), "filler") }
 // FillDisk fills the disk of a host without containerd.
 func (h *Host) FillDisk() error {
 	if !h.serverOnly {
-		return errors.New("the host has no disk of its own")
+		return errors.New("the node has no disk of its own")
 	}
 	f, err := os.Create(h.filler())
 	if err != nil {

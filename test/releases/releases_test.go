@@ -173,7 +173,7 @@ func (tr *trial) useInstances() {
 	}
 }
 
-// The newest berthd restores the snapshot of each release on a host that has lost its state, as the operator guide
+// The newest berthd restores the snapshot of each release on a host that has lost its state, as the runbook
 // describes.
 func TestSnapshot(t *testing.T) {
 	tier.Invariant(t)

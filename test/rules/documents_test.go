@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"os"
@@ -14,7 +15,7 @@ import (
 
 // What a document can name: the target of a relative link, `file.go` or `folder/file.go`, and `folder.TestName`.
 var (
-	namedLink = regexp.MustCompile(`\]\(([^)#:]+)(?:#[^)]*)?\)`)
+	namedLink = regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
 	namedFile = regexp.MustCompile("`([\\w/-]+\\.(?:go|tsx?|txtar))`")
 	namedTest = regexp.MustCompile("`([a-z0-9/-]+)\\.(Test\\w+)`")
 )
@@ -34,7 +35,10 @@ func checkDocuments(t *testing.T, fsys fs.FS) (problems []string) {
 				}
 			}
 		}
-		check(namedLink, func(m []string) bool { return slices.Contains(paths, path.Join(path.Dir(document), m[1])) })
+		check(namedLink, func(m []string) bool {
+			target := path.Join(path.Dir(document), cmp.Or(m[1], path.Base(document)))
+			return slices.Contains(paths, target) && (m[2] == "" || path.Ext(target) != ".md" || hasAnchor(readMatching(t, fsys, target), m[2]))
+		})
 		check(namedFile, func(m []string) bool {
 			return slices.ContainsFunc(paths, func(p string) bool { return strings.HasSuffix("/"+p, "/"+m[1]) })
 		})
@@ -43,6 +47,18 @@ func checkDocuments(t *testing.T, fsys fs.FS) (problems []string) {
 		})
 	}
 	return problems
+}
+
+var (
+	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	notInAnchor = regexp.MustCompile(`[^\w -]`)
+)
+
+// hasAnchor reports whether a document has a heading with an anchor, which is formed as GitHub does.
+func hasAnchor(text, anchor string) bool {
+	return slices.ContainsFunc(heading.FindAllStringSubmatch(text, -1), func(m []string) bool {
+		return strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-") == anchor
+	})
 }
 
 // allPaths returns the paths of all files and folders, except those that are built or downloaded.
@@ -87,6 +103,7 @@ func TestDocumentRule(t *testing.T) {
 	for text, want := range map[string]string{
 		"[a](../gpu/mig.go#top) [b](https://example.com) `mig.go` `gpu/mig.go` `gpu.TestMIG`": "",
 		"[a](gpu/mig.go)": "names gpu/mig.go",
+		"# Why, then?\n[a](#why-then) [b](a.md#why)": "names a.md.why,",
 		"`ig.go`":         "names ig.go",
 		"`gpu.TestMI`":    "names gpu.TestMI",
 		"`state.TestMIG`": "names state.TestMIG",
@@ -96,13 +113,27 @@ func TestDocumentRule(t *testing.T) {
 	}
 }
 
-// TestSecurityDocument requires that docs/security.md names each attack of test/attacks.
+// TestIndexHasAllPages requires that each page of docs can be found from the index of its folder, or of docs.
+func TestIndexHasAllPages(t *testing.T) {
+	fsys := os.DirFS(root)
+	for _, page := range allPaths(t, fsys) {
+		if !strings.HasPrefix(page, "docs/") || path.Ext(page) != ".md" || page == "docs/README.md" {
+			continue
+		}
+		if !strings.Contains(readMatching(t, fsys, "docs/README.md"), "("+strings.TrimPrefix(page, "docs/")+")") &&
+			!strings.Contains(readMatching(t, fsys, path.Dir(page)+"/README.md"), "("+path.Base(page)+")") {
+			t.Errorf("no index has a link to %s", page)
+		}
+	}
+}
+
+// TestSecurityDocument requires that docs/internals/attacks.md names each attack of test/attacks.
 func TestSecurityDocument(t *testing.T) {
 	fsys := os.DirFS(root)
-	text := readMatching(t, fsys, "docs/security.md")
+	text := readMatching(t, fsys, "docs/internals/attacks.md")
 	for _, test := range regexp.MustCompile(`func (Test\w+)\(t `).FindAllStringSubmatch(readMatching(t, fsys, "test/attacks/*_test.go"), -1) {
 		if !strings.Contains(text, "`test/attacks."+test[1]+"`") {
-			t.Errorf("docs/security.md doesn't say what test/attacks.%s attacks", test[1])
+			t.Errorf("docs/internals/attacks.md doesn't say what test/attacks.%s attacks", test[1])
 		}
 	}
 }

@@ -12,7 +12,7 @@ const module = "berth/"
 // layers is the order of the folders, from the bottom to the top. A package may import its own folder and the folders of
 // the lines before its own. A package belongs to the folder with the longest name that contains it.
 var layers = [][]string{
-	{"internal", "web"},
+	{"internal", "web", "docs"},
 	{"model/message", "model/process", "model/oci", "model/listing", "model/jobmetrics"},
 	{"gpu"},
 	{"model", "runtime"},

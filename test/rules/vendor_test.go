@@ -21,7 +21,7 @@ var vendorFiles = map[string]string{
 	"internal/demo/simhost/commands.go": "the first command that visitors of the demo type",
 	"metrics/driver.go":                 "published metrics",
 	"metrics/dcgm.go":                   "published metrics",
-	"internal/doctor/nvidia.go":         "checks of hosts, also without berthd",
+	"internal/doctor/nvidia.go":         "checks of nodes, also without berthd",
 	"cmd/berth/workload/":               "examples with programs of users",
 	"cmd/berth/cli/foreign.go":          "commands of other programs that people type",
 	"cmd/berth/admin/device_export.go":  "what the vendor of a card asks for",

@@ -1,5 +1,5 @@
 // Runner runs the tests of a tier, and prints in its last lines what has failed and why. The Makefile calls it in the
-// root folder of the module. docs/testing.md describes the tiers.
+// root folder of the module. docs/internals/testing.md describes the tiers.
 //
 //	runner unit            the unit tests
 //	runner test FILE       the unit tests and the main path; saves the result in FILE

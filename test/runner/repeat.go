@@ -61,8 +61,8 @@ func (r *runner) passesAgain(p problem) bool {
 	return true
 }
 
-// isAttack reports whether docs/security.md names the test as the proof that an attack fails.
+// isAttack reports whether docs/internals/attacks.md names the test as the proof that an attack fails.
 func (r *runner) isAttack(p problem) bool {
-	text, err := os.ReadFile(filepath.Join(r.dir, "docs/security.md"))
+	text, err := os.ReadFile(filepath.Join(r.dir, "docs/internals/attacks.md"))
 	return err != nil || strings.Contains(string(text), "`"+p.Where+"."+p.Test+"`")
 }

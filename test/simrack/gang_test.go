@@ -20,7 +20,7 @@ func TestGangStartsTogether(t *testing.T) {
 		}
 		first.Berth("admin", "price", "set", "gpu", "a100", "2")
 		submitGang := func(name string) { // each member needs all GPUs of a host
-			submit(first.User, name, "--image", image, "--members", "2", "--gpus", "2", "--", "sleep", "5")
+			submit(first.User, name, "--image", image, "--gang", "2", "--gpus", "2", "--", "sleep", "5")
 		}
 		wantStartAfter := func(name string, repair func()) {
 			t.Helper()
@@ -42,7 +42,7 @@ func TestGangStartsTogether(t *testing.T) {
 
 		release := second.Containers.Block("Unpack")
 		submitGang("pull")
-		first.Await(`1 of 2 members is ready; pull-\d pulls its image`, "ps", "-a", "-o", "json")
+		first.Await(`1 of 2 jobs is ready; pull-\d pulls its image`, "ps", "-a", "-o", "json")
 		r.Kill(first) // the leader, and the agent of the ready member
 		first.Start()
 		wantStartAfter("pull", release)

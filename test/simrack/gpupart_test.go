@@ -36,11 +36,11 @@ func TestGPUsBringTheirPartOfTheHost(t *testing.T) {
 			t.Errorf("want the announced price, and no change for the next start:\n%s", text)
 		}
 
-		text, _ := anna.TryBerth(t.Context(), "run", "ddp", "--dry-run", "--image", Image, "--members", "2", "--gpus", "2", "--", "train")
+		text, _ := anna.TryBerth(t.Context(), "run", "ddp", "--dry-run", "--image", Image, "--gang", "2", "--gpus", "2", "--", "train")
 		if !strings.Contains(text, "$12.80/h") {
 			t.Errorf("want the price of both members of a gang that would wait: %s", text)
 		}
-		anna.Await(`it will cost at most \$12.80/h`, "run", "-d", "ddp", "--image", Image, "--members", "2", "--gpus", "2", "--", "train")
+		anna.Await(`it will cost at most \$12.80/h`, "run", "-d", "ddp", "--image", Image, "--gang", "2", "--gpus", "2", "--", "train")
 		anna.Berth("stop", "box")
 		wantSize(t, anna, "ddp-1", 1, 24, 96)
 	})

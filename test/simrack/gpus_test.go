@@ -68,7 +68,7 @@ func TestRepair(t *testing.T) {
 		breakGPU(h, free)
 		h.Driver.OnReset(func(context.Context, []gpu.Info) error { return errors.New("unknown error") })
 		_, err := h.TryBerth(t.Context(), "admin", "device", "repair", free)
-		wantError(t, err, "a reboot of the host may help")
+		wantError(t, err, "a reboot of the node may help")
 
 		repaired := make(chan string, 1)
 		go func() {

@@ -30,7 +30,7 @@ func followAdvice(t *testing.T, u *User, args ...string) (output string) {
 func TestMembersAreHandedOver(t *testing.T) {
 	for _, c := range []struct{ flags, member, variable, setting string }{
 		{"--array=0-1 --budget=5 --max-duration=1h", "job_", "BERTH_ARRAY_INDEX=1", `"budget_micro_usd": 49\d{5}`},
-		{"--members=2", "job-", "RANK=1", `"size": 2`},
+		{"--gang=2", "job-", "RANK=1", `"size": 2`},
 	} {
 		t.Run(c.member, func(t *testing.T) {
 			Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
@@ -45,7 +45,7 @@ func TestMembersAreHandedOver(t *testing.T) {
 				wantRefusal(t, bob, "berth stop job --wait", "instance", "give", "job", "--to", "anna")
 				host.Berth("admin", "user", "rm", "bob")
 				time.Sleep(time.Minute)
-				wantRefusal(t, host.User, "is a member of", "instance", "give", c.member+"1", "--to", "anna")
+				wantRefusal(t, host.User, "is a job of", "instance", "give", c.member+"1", "--to", "anna")
 				if text := followAdvice(t, host.User, "start", "job"); !strings.Contains(text, "settings of former:bob: env TOKEN") {
 					t.Errorf("the variable isn't named: %s", text)
 				}

@@ -51,7 +51,7 @@ func TestInputsOutliveTheirHost(t *testing.T) {
 		server, worker, anna := r.Hosts[0], r.Hosts[1], r.Hosts[0].AddMember("anna")
 		submit(anna, "prep", "--on", server.Name, "--", "score", "0.5")
 		submit(anna, "train", "--after", "prep", "--array", "0-1", "--on", worker.Name, "--", "collect")
-		submit(anna, "pair", "--after", "prep", "--members", "2", "--", "collect")
+		submit(anna, "pair", "--after", "prep", "--gang", "2", "--", "collect")
 		for _, member := range []string{"train_0", "train_1", "pair-0", "pair-1"} {
 			wantInputs(anna, member, `prep/metrics.json={"loss":0.5}`)
 		}
@@ -85,7 +85,7 @@ func TestNoJobStartsWithoutItsInputs(t *testing.T) {
 		r.Must(os.Truncate(big, 33<<20))
 		anna.Berth("cp", big, "prep:"+runtime.ResultsPath)
 		submit(anna, "small", "--after", "prep", "--storage", "16MiB", "--", "collect")
-		anna.Await(`don't fit on its disk of 16 MiB: start it again with --storage \dGiB`, "get", "small")
+		anna.Await(`don't fit on its volume of 16 MiB: start it again with --storage \dGiB`, "get", "small")
 		r.Must(os.Truncate(big, 0))
 		anna.Berth("cp", big, "prep:"+runtime.ResultsPath)
 
@@ -114,7 +114,7 @@ func TestInputsOfAColleague(t *testing.T) {
 			t.Errorf("bob isn't told: %s", out)
 		}
 		wantInputs(bob, "blind", "no inputs")
-		anna.Berth("set", "prep", "--readers", "workspace")
+		anna.Berth("set", "prep", "--readers", "members")
 		bob.Await("loss 0.5", "logs", "anna/prep")
 		submit(bob, "train", "--after", "anna/prep", "--", "collect")
 		wantInputs(bob, "train", "prep/model.pt")
@@ -125,8 +125,8 @@ func TestInputsOfAColleague(t *testing.T) {
 		restore := saveSnapshot(t, root)
 		anna.Berth("set", "prep", "--readers", "owner")
 		restore()
-		bob.Await("can never start.*ask anna to run berth set prep --readers workspace", "get", "late")
-		anna.Berth("set", "prep", "--readers", "workspace")
+		bob.Await("can never start.*ask anna to run berth set prep --readers members", "get", "late")
+		anna.Berth("set", "prep", "--readers", "members")
 		bob.Await("it waits until slow has succeeded", "get", "late")
 		if out := anna.Berth("rm", "prep", "--yes"); !strings.Contains(out, "late needs the results of prep") {
 			t.Errorf("anna isn't told: %s", out)
@@ -139,18 +139,18 @@ func TestAColleagueReadsASweep(t *testing.T) {
 	tier.Gate(t)
 	Run(t, Config{Servers: 1, Workers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
 		root, anna, bob := r.Hosts[0], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
-		root.Berth("workspace", "set", "default", "--readers", "workspace")
+		root.Berth("workspace", "set", "default", "--readers", "members")
 		runSweep(anna)
-		submit(anna, "pair", "--members", "2", "--readers", "owner", waits, "--", "score", "0.7")
-		if out, err := bob.TryBerth(t.Context(), "job", "results", "anna/pair", t.TempDir()); err == nil || !strings.Contains(out, "berth set anna/pair --readers workspace") {
+		submit(anna, "pair", "--gang", "2", "--readers", "owner", waits, "--", "score", "0.7")
+		if out, err := bob.TryBerth(t.Context(), "job", "results", "anna/pair", t.TempDir()); err == nil || !strings.Contains(out, "berth set anna/pair --readers members") {
 			t.Errorf("%v: %s", err, out)
 		}
-		anna.Berth("set", "pair", "--readers", "workspace")
+		anna.Berth("set", "pair", "--readers", "members")
 		bob.Await("loss 0.7", "logs", "anna/pair-1")
-		bob.Await("2 of 2 members", "job", "results", "anna/pair", t.TempDir())
+		bob.Await("2 of 2 jobs", "job", "results", "anna/pair", t.TempDir())
 		time.Sleep(30 * time.Second)
 		want := readSweep(anna)
-		wantSweep(bob, "from the hosts", want)
+		wantSweep(bob, "from the nodes", want)
 		loseForGood(r, r.Hosts[1])
 		wantSweep(bob, "from the copies", want)
 	})

@@ -96,7 +96,7 @@ func TestJobsSurviveLostHost(t *testing.T) {
 		submit(lost.User, "sweep", append([]string{"--array", "0"}, command...)...)
 		awaitAll(1, "single", "sweep_0")
 		lost.Berth("admin", "node", "uncordon", survivor.Name)
-		submit(lost.User, "gang", append([]string{"--members", "2", "--gpus", "2"}, command...)...)
+		submit(lost.User, "gang", append([]string{"--gang", "2", "--gpus", "2"}, command...)...)
 		awaitAll(1, "gang-0", "gang-1")
 		lost.Berth("admin", "node", "uncordon", spare.Name)
 

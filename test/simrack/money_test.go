@@ -52,9 +52,9 @@ func TestStalledPullIsChargedAndEnds(t *testing.T) {
 		server.Berth("admin", "price", "set", "gpu", "a100", "2")
 		server.Berth("workspace", "set", "default", "--daily-budget", "100")
 		mallory := server.AddMember("mallory")
-		submit(mallory, "hog", "--image", image, "--members", "2", "--gpus", "2", "--max-duration", "30s", "--", "sleep", "1")
+		submit(mallory, "hog", "--image", image, "--gang", "2", "--gpus", "2", "--max-duration", "30s", "--", "sleep", "1")
 		time.Sleep(11 * time.Minute)
-		submit(server.User, "next", "--members", "2", "--gpus", "2", "--", "sleep", "infinity")
+		submit(server.User, "next", "--gang", "2", "--gpus", "2", "--", "sleep", "infinity")
 		server.AwaitRunning("next-0", 1)
 		mallory.Await("too long for a max duration of 30 s", "get", "hog")
 		for _, name := range []string{"hog-0", "hog-1"} {

@@ -18,8 +18,8 @@ func TestTrainingSurvivesOutage(t *testing.T) {
 				h := r.Hosts[0]
 				h.Berth("admin", "price", "set", "gpu", "a100", "2")
 				h.Berth("workspace", "set", "default", "--daily-budget", "1000")
-				submit(h.User, "plain", "--members", "2", "--gpus", "3", "--", "train", "long")
-				submit(h.User, "slow", "--members", "2", "--gpus", "1", "--stop-grace", "10m", "--", "train", "long")
+				submit(h.User, "plain", "--gang", "2", "--gpus", "3", "--", "train", "long")
+				submit(h.User, "slow", "--gang", "2", "--gpus", "1", "--stop-grace", "10m", "--", "train", "long")
 				h.AwaitRunning("slow-1", 1)
 				time.Sleep(model.GangFailoverAfter*time.Second/4 - 10*time.Second)
 				r.Kill(r.Hosts[away])
@@ -38,7 +38,7 @@ func TestTrainingSurvivesOutage(t *testing.T) {
 func TestOnlyHostHasNoDeadline(t *testing.T) {
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		h := r.Hosts[0]
-		submit(h.User, "train", "--members", "2", "--gpus", "1", "--", "train", "long")
+		submit(h.User, "train", "--gang", "2", "--gpus", "1", "--", "train", "long")
 		h.AwaitRunning("train-0", 1)
 		h.AwaitRunning("train-1", 1)
 		r.Kill(h)

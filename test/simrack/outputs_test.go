@@ -109,7 +109,7 @@ func TestOutputsFollowTheDrainOfTheirKeeper(t *testing.T) {
 	tier.Full(t, "hosts")
 	Run(t, Config{Servers: 1, Workers: 2, Programs: scoring}, func(t *testing.T, r *Rack) {
 		root, keeper := r.Hosts[0], r.Hosts[2]
-		root.Berth("admin", "cluster", "set", "--trust-worker-disks")
+		root.Berth("admin", "cluster", "set", "--trust-worker-volumes")
 		root.Berth("admin", "node", "cordon", root.Name)
 		runSweep(root.User)
 		time.Sleep(30 * time.Second)
@@ -118,7 +118,7 @@ func TestOutputsFollowTheDrainOfTheirKeeper(t *testing.T) {
 		root.Berth("admin", "node", "uncordon", root.Name)
 		root.Berth("admin", "node", "drain", keeper.Name, "--now", "--volumes", "--wait")
 		root.Berth("admin", "node", "remove", keeper.Name)
-		wantSweep(root.User, "without both hosts", want)
+		wantSweep(root.User, "without both nodes", want)
 	})
 }
 
@@ -174,7 +174,7 @@ func TestLostResultsWithoutACopyAreNamed(t *testing.T) {
 		runSweep(root.User)
 		time.Sleep(15 * time.Second)
 		loseForGood(r, r.Hosts[1])
-		if out, err := root.TryBerth(t.Context(), "job", "results", "sweep", t.TempDir()); !strings.Contains(fmt.Sprint(out, err), "2 members weren't copied") {
+		if out, err := root.TryBerth(t.Context(), "job", "results", "sweep", t.TempDir()); !strings.Contains(fmt.Sprint(out, err), "2 jobs weren't copied") {
 			t.Errorf("%v: %s", err, out)
 		}
 	})

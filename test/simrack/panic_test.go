@@ -69,7 +69,7 @@ func TestPanicInCommandsOfLeader(t *testing.T) {
 		cordon(h, r.Hosts[1])
 		submit(h.User, "unplaced", "--", "train", "long")
 		submit(h.User, "unrenewed", "--restart", "on-unreachable:30s", "--", "train", "long")
-		submit(h.User, "gang", "--members", "2", "--gpus", "0", "--restart", "on-unreachable:30s", "--max-duration", "2m", "--", "train", "long")
+		submit(h.User, "gang", "--gang", "2", "--gpus", "0", "--restart", "on-unreachable:30s", "--max-duration", "2m", "--", "train", "long")
 		h.AwaitRunning("gang-1", 1)
 		time.Sleep(70 * time.Second)
 		h.AwaitRunning("gang-1", 1)

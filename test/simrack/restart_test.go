@@ -19,7 +19,7 @@ func TestRestartKeepsPlace(t *testing.T) {
 		anna.Berth(append([]string{"up", "-d", "nb", "--image", Image}, command...)...)
 		submit(anna, "single", command...)
 		submit(anna, "sweep", append([]string{"--array", "0"}, command...)...)
-		submit(anna, "train", append([]string{"--members", "2"}, command...)...)
+		submit(anna, "train", append([]string{"--gang", "2"}, command...)...)
 		before := map[string]*model.Run{}
 		for _, name := range []string{"nb", "single", "sweep_0", "train-0", "train-1"} {
 			before[name], _ = anna.AwaitRunning(name, 1)

@@ -99,7 +99,7 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 		anna := host.AddMember("anna")
 		anna.Berth("notify", "add", "https://hooks.example.org/anna")
 		submit(host.User, "foreign", "--", "sleep", "bad")
-		submit(anna, "broken", "--members", "2", "--", "sleep", "bad")
+		submit(anna, "broken", "--gang", "2", "--", "sleep", "bad")
 		for _, name := range []string{"old", "paper"} {
 			submit(anna, name, "--", "sleep", "5")
 			anna.Berth("wait", name)

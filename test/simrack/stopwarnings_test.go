@@ -20,7 +20,7 @@ func TestOwnerHearsOfStopFirst(t *testing.T) {
 		anna.Berth("notify", "add", "--on", "ends-soon", "https://example.org/hook")
 		command := []string{"--gpus", "0", "--cpus", "0.1", "--", "/bin/workload", "ignore-term"}
 		submit(anna, "single", command...)
-		submit(anna, "train", append([]string{"--members", "2"}, command...)...)
+		submit(anna, "train", append([]string{"--gang", "2"}, command...)...)
 		submit(anna, "sweep", append([]string{"--array", "0-1"}, command...)...)
 		anna.AwaitRunning("sweep_1", 1)
 		wantTitles := func(want ...string) {
@@ -36,13 +36,13 @@ func TestOwnerHearsOfStopFirst(t *testing.T) {
 		}
 
 		h.Berth("admin", "node", "drain", h.Name, "--deadline", "1h")
-		wantTitles("array sweep has members that end soon (node drained)", "gang train ends soon", "job single ends soon")
+		wantTitles("array sweep has jobs that end soon (node drained)", "gang train ends soon", "job single ends soon")
 		anna.Await("ends at .* is drained", "get", "single")
 		h.Berth("admin", "node", "undrain", h.Name)
 		if run, _ := anna.AwaitRunning("single", 1); len(run.Warnings) > 0 {
 			t.Errorf("after the end of the drain: %+v", run.Warnings)
 		}
 		h.Berth("workspace", "kill-switch", "on", "--yes")
-		wantTitles("array sweep has members that end soon (kill switch)", "gang train is being stopped", "job single is being stopped")
+		wantTitles("array sweep has jobs that end soon (kill switch)", "gang train is being stopped", "job single is being stopped")
 	})
 }

@@ -30,7 +30,7 @@ func TestRemovedMemberIsGone(t *testing.T) {
 		bob.Berth("notify", "add", "https://chat.example.org/bob")
 		submit(bob, "active", "--gpus", "2", "--restart", "on-failure:3", "--", "sleep", "9999")
 		bob.AwaitRunning("active", 1)
-		for name, flag := range map[string]string{"single": "--restart=on-failure:1", "sweep": "--array=1-20", "gang": "--members=2", "next": "--after=active"} {
+		for name, flag := range map[string]string{"single": "--restart=on-failure:1", "sweep": "--array=1-20", "gang": "--gang=2", "next": "--after=active"} {
 			submit(bob, name, flag, "--gpus", "1", "--", "sleep", "9999")
 		}
 		root.Berth("admin", "cluster", "snapshot", "save", snapshot)

@@ -79,7 +79,7 @@ func awaitVolumeCount(r *Rack, want int, hosts ...*Host) {
 // A script that stops a notebook and moves its volume is faster than the host, which has yet to unmount the volume.
 func TestMoveRightAfterAStop(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
-		r.Hosts[0].Berth("admin", "cluster", "set", "--trust-worker-disks")
+		r.Hosts[0].Berth("admin", "cluster", "set", "--trust-worker-volumes")
 		n := newNotebook(r.Hosts[0].User, "nb")
 		time.AfterFunc(3*time.Second, n.host.Volumes.Block("Unmount"))
 		for range 2 {
@@ -182,7 +182,7 @@ func TestChurnOfVolumes(t *testing.T) {
 	tier.Full(t, "hosts")
 	Run(t, Config{Servers: 1, Workers: 2}, func(t *testing.T, r *Rack) {
 		root, random := r.Hosts[0].User, mathrand.New(mathrand.NewPCG(r.Net.Seed, 1))
-		root.Berth("admin", "cluster", "set", "--trust-worker-disks")
+		root.Berth("admin", "cluster", "set", "--trust-worker-volumes")
 		var all []*notebook
 		for i := range 8 {
 			all = append(all, newNotebook(root, fmt.Sprint("nb", i)))

@@ -3,7 +3,7 @@
 //
 // A mark is a statement in the body of a test function. In TestMain, it applies to all tests of the package that have
 // no mark of their own. test/runner reads the marks from the source. "go test" runs a marked test only if the flag
-// -run selects the test, for example with "-run .". docs/testing.md says how to choose a tier.
+// -run selects the test, for example with "-run .". docs/internals/testing.md says how to choose a tier.
 package tier
 
 import (

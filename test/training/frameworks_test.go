@@ -24,7 +24,7 @@ func testMPI(l *lab, name string, flags ...string) {
 			l.Errorf("member 1 has run the command too:\n%s", out)
 		}
 	}
-	l.submit(name+"-nproc", examples, "berth run -d nproc --members 2 --gpus 1 --cpus 2 --launcher --upload . -- mpirun nproc", flags...)
+	l.submit(name+"-nproc", examples, "berth run -d nproc --gang 2 --gpus 1 --cpus 2 --launcher --upload . -- mpirun nproc", flags...)
 	if out := l.waitForSuccess(name + "-nproc-0"); len(regexp.MustCompile(`(?m)^\x00?2$`).FindAllString(out, -1)) != 2 { // between warnings of PMIx
 		l.Errorf("want 2 cores for each of both ranks:\n%s", out)
 	}

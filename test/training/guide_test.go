@@ -18,16 +18,14 @@ const examples = "../../docs/examples/training"
 var codePattern = regexp.MustCompile("(?s)```sh\n(.*?)```|`(.*?)`")
 
 // toLabSize makes the gangs of the guide small enough for the lab.
-var toLabSize = strings.NewReplacer("--members 4", "--members 2", "--gpus 8", "--gpus 2", "--num_processes 16", "--num_processes 4")
+var toLabSize = strings.NewReplacer("--gang 4", "--gang 2", "--gpus 8", "--gpus 2", "--num_processes 16", "--num_processes 4")
 
-// guideCode returns the first code with a text in the guide's section on training.
+// guideCode returns the first code with a text in the guide to trainings.
 func (l *lab) guideCode(text string) string {
 	l.Helper()
-	guide, err := os.ReadFile("../../docs/user-guide.md")
+	guide, err := os.ReadFile("../../docs/users/gangs.md")
 	l.must(err)
-	_, section, _ := strings.Cut(string(guide), "\n## Training on several hosts\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	for _, match := range codePattern.FindAllStringSubmatch(section, -1) {
+	for _, match := range codePattern.FindAllStringSubmatch(string(guide), -1) {
 		if strings.Contains(match[0], text) {
 			return match[1] + match[2]
 		}

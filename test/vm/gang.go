@@ -35,7 +35,7 @@ sed -i '/^\[rdma\]/,/^workspaces/ s/^workspaces = \[\]/workspaces = ["default"]/
 const gangTimeout = 6 * minute
 
 // gangOptions are the options of "berth run -d" for a small gang.
-const gangOptions = "--members 2 --image demo:latest --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB"
+const gangOptions = "--gang 2 --image demo:latest --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB"
 
 func configureSharesAndRDMA(ctx context.Context, h *hostTest) error {
 	for _, script := range []string{"cp /etc/berth/berthd.toml /root/berthd.toml", exportNFS, addSoftRoCE, "systemctl restart berthd"} {

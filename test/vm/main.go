@@ -1,7 +1,7 @@
 // Command vm tests the berth package on a bare host: Debian with systemd as PID 1, cgroup v2
 // and AppArmor, booted in software emulation. The command installs the package as an operator
 // would, and checks that a restart, an upgrade, a reboot and a power cut have the effects that
-// the operator guide describes.
+// docs/operators describes.
 //
 // With -cluster, the command creates one cluster of three such hosts with the latest release,
 // upgrades the hosts and cuts their power under load, disturbs the network and changes the clocks. The

@@ -87,7 +87,7 @@ func (h *server) describeNotebooks(ctx context.Context) (string, error) {
 	return strings.Join(all, "\n"), nil
 }
 
-// upgradeHosts starts the load, and upgrades the hosts as docs/upgrade.md describes.
+// upgradeHosts starts the load, and upgrades the hosts as docs/operators/upgrade.md describes.
 func upgradeHosts(ctx context.Context, c *cluster) error {
 	before, err := c.hosts[0].describeNotebooks(ctx)
 	if err != nil {

@@ -65,8 +65,8 @@ func TestAddHost(t *testing.T) {
 	d := daemon.New(t, "--tls-listen", ports.Reserve(t))
 	d.Up()
 	p := newPage(t, d)
-	p.signIn(d.Client, "hosts")
-	p.do("the lines", browser.ClickText("Add a host"), browser.ClickText("Create the command"), browser.SeeText("berthd join"))
+	p.signIn(d.Client, "nodes")
+	p.do("the lines", browser.ClickText("Add a node"), browser.ClickText("Create the command"), browser.SeeText("berthd join"))
 	lines, err := p.b.Text(`[...document.querySelectorAll('dialog code')].at(-1).innerText`)
 	if err != nil {
 		t.Fatal(err)
@@ -77,9 +77,9 @@ func TestAddHost(t *testing.T) {
 	if out, err := shell.CombinedOutput(); err != nil || !strings.Contains(lines, "<<END\nberth-worker-") {
 		t.Errorf("%s\n%s: %v", lines, out, err)
 	}
-	p.do("the new host", browser.SeeText("host-2 has joined the cluster from 127.0.0.1"))
+	p.do("the new node", browser.SeeText("host-2 has joined the cluster from 127.0.0.1"))
 
-	p.signIn(d.Client, "hosts/"+reportNewGPU(t, d, dir))
+	p.signIn(d.Client, "nodes/"+reportNewGPU(t, d, dir))
 	p.do("the new GPU", browser.SeeText("NVIDIA H100 with 79.6 GiB (GPU-new)"), browser.SeeText("not accepted"))
 	p.do("the acceptance", browser.ClickText("Accept…"), browser.ClickText("Accept the hardware of host-2"),
 		browser.WaitFor(`!document.body.innerText.match(/not accepted|isn't accepted/)`))
@@ -118,7 +118,7 @@ func TestDrain(t *testing.T) {
 	d.Create("nb", "demo")
 	d.WaitFor("nb", "running")
 	p := newPage(t, d)
-	p.signIn(d.Client, "hosts")
+	p.signIn(d.Client, "nodes")
 	node := func() *model.Node {
 		nodes, err := d.Client.Nodes.List(t.Context(), listAll)
 		if err != nil || len(nodes.Items) != 1 {
@@ -134,7 +134,7 @@ func TestDrain(t *testing.T) {
 	}
 	p.do("the end of the GPU's drain", browser.ClickText("Enable…"),
 		browser.Click("dialog footer button.danger"), browser.WaitFor(`!document.body.innerText.includes("fan rattles")`))
-	p.do("the preview", browser.ClickText("Drain…"), browser.SeeText("Stops at the deadline and starts again on another host. The files are lost."))
+	p.do("the preview", browser.ClickText("Drain…"), browser.SeeText("Stops at the deadline and starts again on another node. The files are lost."))
 	p.do("the drain", browser.ClickText("Drain "+name), browser.SeeText("Draining"))
 	if !node().Draining {
 		t.Error("the host isn't drained")

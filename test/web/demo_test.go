@@ -70,7 +70,7 @@ func TestDemo(t *testing.T) {
 func repairGPU(p *page, demo *lab.Lab) {
 	const offer = `button[aria-label="Repair h100-b/7…"]`
 	p.do("the offers", browser.Open(demo.SignIn), browser.ClickText("What to do"), browser.See("dialog "+offer),
-		browser.Click(`dialog [aria-label="Close"]`), browser.ClickText("Hosts"), browser.See(".host-row "+offer), browser.ClickText("h100-b"))
+		browser.Click(`dialog [aria-label="Close"]`), browser.ClickText("Nodes"), browser.See(".host-row "+offer), browser.ClickText("h100-b"))
 	p.do("what the repair stops", browser.Click("td "+offer), browser.SeeText("the repair stops no run"),
 		browser.Click(`dialog input[type="checkbox"]`), setValue("dialog select", "0"), browser.SeeText("Stops now"),
 		browser.SeeText("berth admin device repair h100-b/7 --reboot --now"), browser.Click(`dialog input[type="checkbox"]`), browser.SeeText("the repair stops no run"))
@@ -189,7 +189,7 @@ func pressDemoButtons(p *page, demo *lab.Lab) {
 
 // visitGang finds a gang in the lists, goes to its members, and stops the whole gang.
 func visitGang(p *page, demo *lab.Lab) {
-	berth := exec.Command(daemon.Binary("berth"), strings.Fields("run -d ddp --members 3 --gpus 0 --image python:3.12 -- torchrun train.py")...)
+	berth := exec.Command(daemon.Binary("berth"), strings.Fields("run -d ddp --gang 3 --gpus 0 --image python:3.12 -- torchrun train.py")...)
 	berth.Env = append([]string{"HOME=" + p.t.TempDir()}, demo.Env...)
 	if out, err := berth.CombinedOutput(); err != nil {
 		p.t.Fatalf("submit a gang: %v: %s", err, out)
@@ -200,12 +200,12 @@ func visitGang(p *page, demo *lab.Lab) {
 	p.do("one row of costs", browser.ClickText("Money"), rowsOf(".money-running", "ddp", 1))
 	p.do("one result of Find", browser.Type("/"), hasFocus(".finder input"), browser.Type("ddp-2"), browser.SeeText("Your gang"),
 		browser.WaitFor(`document.querySelectorAll("#found li").length === 1`), browser.Type(kb.Escape))
-	p.do("one row, and the first", browser.ClickText("Jobs"), browser.SeeText("gang of 3 members"), rowsOf("table", "ddp", 1), isFirstRow("ddp"))
+	p.do("one row, and the first", browser.ClickText("Jobs"), browser.SeeText("gang of 3 jobs"), rowsOf("table", "ddp", 1), isFirstRow("ddp"))
 	p.do("the whole gang", browser.ClickText("ddp"), browser.SeeText("The tabs below show the member ddp-0."), browser.See(".log-line"))
 	p.do("a member of a gang", browser.ClickText("ddp-1"), browser.SeeText("Gang ddp"), isAt("ddp-1"))
 	p.do("another member", browser.ClickText("ddp-2"), isAt("ddp-2"))
 	p.do("one stop", browser.ClickText("Jobs"), browser.Click(`button[aria-label="More actions for ddp"]`), browser.ClickText("Stop"), browser.SeeText("Stopped ddp."),
 		setValue(`input[type="search"]`, "ddp"), browser.WaitFor(`document.querySelector("tbody")?.innerText.includes("Cancelled")`), rowsOf("table", "ddp", 1))
-	p.do("one deletion", browser.Click(`button[aria-label="More actions for ddp"]`), browser.ClickText("Delete"), browser.SeeText("The files of all members"),
+	p.do("one deletion", browser.Click(`button[aria-label="More actions for ddp"]`), browser.ClickText("Delete"), browser.SeeText("The files of all jobs"),
 		browser.ClickText("Delete ddp"), rowsOf("table", "ddp", 0))
 }

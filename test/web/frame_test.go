@@ -107,6 +107,6 @@ func (p *page) changeUser() {
 	p.do("the address of another user", browser.Script(fmt.Sprintf(`location.hash = "code=%s"`, code.Code)),
 		browser.SeeText("This browser is signed in as"), browser.SeeText("code signs in anna"))
 	p.do("the sign-out", browser.ClickText("Sign out"), browser.SeeText("Sign in to berth"))
-	p.signIn(anna, "hosts")
+	p.signIn(anna, "nodes")
 	p.do("the other user", browser.See(`button[aria-label="Menu of anna"]`))
 }

@@ -54,7 +54,7 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 	}
 	p := newPage(t, d)
 	p.signIn(d.Client, "jobs/grid")
-	p.do("the best so far", browser.SeeText("Best so far: val loss 1.500 with lr 1 and wd 5"), browser.SeeText("Done 3"), browser.SeeText("sh t.sh {lr} {wd}"),
+	p.do("the best so far", browser.SeeText("Best so far: val loss 1.500 with lr 1 and wd 5"), browser.SeeText("Succeeded 3"), browser.SeeText("sh t.sh {lr} {wd}"),
 		browser.WaitFor(`document.querySelector(".cell.running > span")?.innerText === "2.700" && document.querySelectorAll(".sweep-curves path").length === 4`))
 	d.Execute("grid_3", `printf '{"step": 3, "val_loss": 0.5}\n{"step": 4, "val_l' >> /.berth/results/metrics.json`)
 	p.do("a new value of a running job", browser.SeeText("Best so far: val loss 0.5000 with lr 2 and wd 7"), seeRuns("3 0 1 2"))
@@ -86,7 +86,7 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 func (p *page) checkAgain(mary *client.Client, rules string) {
 	q := newPage(p.t, p.d)
 	q.signIn(mary, "jobs/"+daemon.RunJSON[model.Instance](p.d, "get", "grid").ID)
-	q.do("the sweep of a colleague", browser.SeeText("3 of 4 runs are done; 1 was cancelled"), browser.SeeText(daemon.ImageName),
+	q.do("the sweep of a colleague", browser.SeeText("3 of 4 runs have succeeded; 1 was cancelled"), browser.SeeText(daemon.ImageName),
 		browser.WaitFor(`!document.body.innerText.match(/t\.sh|val loss|Again with|Download/)`))
 
 	p.do("again with other values", browser.ClickText("Again with…"), setValue(`input[name="sweep.lr"]`, "3"), setValue(`input[name="sweep.wd"]`, "1"),

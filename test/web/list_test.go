@@ -70,7 +70,7 @@ func TestLists(t *testing.T) {
 	if _, err := d.Client.Instances.Create(t.Context(), gang); err != nil {
 		t.Fatal(err)
 	}
-	p.do("a new gang is one row", browser.SeeText("gang of 2 members"), rowsOf("table", "ddp", 1), browser.ClickText("Timeline"),
+	p.do("a new gang is one row", browser.SeeText("gang of 2 jobs"), rowsOf("table", "ddp", 1), browser.ClickText("Timeline"),
 		rowsOf(".beside", "ddp", 1), browser.WaitFor(`/ddp\s+(you, )?8 GPUs/.test(document.querySelector(".beside").innerText)`))
 	d.Run("stop", "ddp")
 
@@ -157,5 +157,5 @@ func TestLongList(t *testing.T) {
 	p.do("more", browser.ClickText("Show more"), browser.WaitFor(`!document.body.innerText.includes("in this list")`), browser.SeeText("All 106"))
 	p.do("a search", browser.Open(p.address("jobs?q=olde")), browser.SeeText("1 of 106 jobs"), browser.SeeText("oldest"))
 	p.do("an owner", browser.Open(p.address("jobs?owner=mary")), browser.SeeText("1 of 106 jobs"), browser.SeeText("oldest"))
-	p.do("find", browser.Open(p.address("hosts")), browser.SeeText("GPUs"), browser.Type("/"), hasFocus(".finder input"), browser.Type("oldest"), browser.SeeText("Job of mary"))
+	p.do("find", browser.Open(p.address("nodes")), browser.SeeText("GPUs"), browser.Type("/"), hasFocus(".finder input"), browser.Type("oldest"), browser.SeeText("Job of mary"))
 }

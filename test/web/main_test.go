@@ -45,7 +45,7 @@ var lastingToasts = browser.OnEachPage(`{
 	document.adoptedStyleSheets = [sheet];
 }`)
 
-// address returns the URL of a screen, such as "hosts".
+// address returns the URL of a screen, such as "nodes".
 func (p *page) address(screen string) *url.URL {
 	p.t.Helper()
 	u, err := url.Parse("http://" + p.d.HTTP + "/ui/" + screen)

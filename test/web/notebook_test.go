@@ -48,7 +48,7 @@ window.fetch = async (request) => {
   const answer = await realFetch(request);
   if (!request.url?.includes("/timeline")) return answer;
   const timeline = await answer.json();
-  for (const run of timeline.hosts.flatMap((host) => host.runs)) run.idle = [{ gpus: run.gpus, from: run.from, cost_micro_usd: 6440000 }];
+  for (const run of timeline.nodes.flatMap((host) => host.runs)) run.idle = [{ gpus: run.gpus, from: run.from, cost_micro_usd: 6440000 }];
   return Response.json(timeline);
 }; undefined`
 
@@ -94,7 +94,7 @@ func TestInstanceScreen(t *testing.T) {
 	p.do("give back", browser.ClickText("Give GPU back"), browser.SeeText("Your notebook was stopped by anna"),
 		browser.ClickText("Undo"), browser.SeeText("in 2 runs"), browser.SeeText("Open notebook"))
 
-	p.do("hand over", browser.ClickText("Share"), enter(`select[aria-label="New owner"]`, `"bob"`),
+	p.do("hand over", browser.ClickText("Invite"), enter(`select[aria-label="New owner"]`, `"bob"`),
 		browser.ClickText("Stop and hand over to bob"), browser.SeeText("bob's notebook hasn't been started yet"))
 	q.do("the new owner", browser.Open(q.address("instances/nb")), browser.ClickText("Start"), browser.SeeText("Open notebook"))
 }
@@ -125,7 +125,7 @@ func (p *page) checkNotebookScreen() {
 // checkVisit lets the user of another browser into the notebook, and takes that back.
 func (p *page) checkVisit(visitor *page) {
 	p.t.Helper()
-	p.do("the address", browser.ClickText("Share"), browser.See("dialog .copyline code"))
+	p.do("the address", browser.ClickText("Invite"), browser.See("dialog .copyline code"))
 	text, err := p.b.Text(`document.querySelector("dialog .copyline code").textContent`)
 	if err != nil {
 		p.t.Fatal(err)

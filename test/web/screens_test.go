@@ -23,7 +23,7 @@ import (
 var listAll = client.ListOptions{Limit: 500}
 
 // screens are the paths of the screens.
-var screens = []string{"", "instances", "jobs", "hosts", "money", "people", "create"}
+var screens = []string{"", "instances", "jobs", "nodes", "money", "people", "create"}
 
 // TestScreens opens each screen as each role, in a wide and in a narrow window, light and dark. No screen has a stray
 // scrollbar, and axe-core finds no problem for people who use a keyboard or a screen reader.
@@ -51,7 +51,7 @@ func TestScreens(t *testing.T) {
 		p.do("the timeline shows the reservations", browser.WaitFor(`document.querySelectorAll('section.reserved li').length === 2`))
 		paths := screens
 		if user.role == "admin" {
-			paths = slices.Concat(screens, []string{"instances/" + nb.ID, "hosts/" + nb.LatestRun.Node, "people?tab=keys", "people?tab=audit"})
+			paths = slices.Concat(screens, []string{"instances/" + nb.ID, "nodes/" + nb.LatestRun.Node, "people?tab=keys", "people?tab=audit"})
 		}
 		for i, window := range windows {
 			for _, screen := range paths {

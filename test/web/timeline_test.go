@@ -165,7 +165,7 @@ func checkTimelineOfMember(t *testing.T, d *daemon.Daemon, usedGPU, freeGPU int)
 // checkTimelineWithTroubles shows a large cluster, an error, a broken GPU and an idle run. The run is given back.
 func checkTimelineWithTroubles(p *page, usedGPU int) {
 	p.do("400 GPUs", browser.Open(p.address(twoDays)), browser.SeeText("7 GPUs are free"),
-		changeTimeline(`timeline.hosts = Array.from({ length: 50 }, (_, at) => ({ ...timeline.hosts[0], id: 'n' + at, name: 'gpu-' + at }))`),
+		changeTimeline(`timeline.nodes = Array.from({ length: 50 }, (_, at) => ({ ...timeline.nodes[0], id: 'n' + at, name: 'gpu-' + at }))`),
 		browser.SeeText("350 of 400 GPUs are free"), browser.Click(".names li:nth-child(3) .fold"),
 		hasQuery(twoDays+"&open=gpu-2"), browser.ClickText("Fold all"), browser.ClickText("Open all"),
 		browser.WaitFor(`document.querySelectorAll('.lane-name').length === 400`),
@@ -174,7 +174,7 @@ func checkTimelineWithTroubles(p *page, usedGPU int) {
 	p.do("an error", changeTimeline(`return Response.json({ detail: 'The history is away.' }, { status: 500 })`),
 		browser.SeeText("The history is away."), browser.SeeText("Try again"),
 		browser.SeeText("350 of 400 GPUs are free"), browser.Open(p.address(twoDays)), browser.SeeText("7 GPUs are free"))
-	p.do("a broken GPU and an idle run", changeTimeline(fmt.Sprintf(`const [host] = timeline.hosts;
+	p.do("a broken GPU and an idle run", changeTimeline(fmt.Sprintf(`const [host] = timeline.nodes;
 		host.outages.push({ kind: 'broken', gpus: [%d], from: timeline.from, cause: 'memory errors', advice: 'replace the GPU' });
 		for (const run of host.runs) run.idle = [{ gpus: run.gpus, from: run.from, until: run.until }]`, 7-usedGPU)),
 		browser.SeeText(": memory errors."), browser.ClickText("What to do"), browser.SeeText("Replace the GPU"), browser.Click(`dialog [aria-label="Close"]`),

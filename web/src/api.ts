@@ -75,7 +75,7 @@ export async function* linesOf(body: ReadableStream<Uint8Array<ArrayBuffer>> | u
 
 function unreachable(cause: unknown) {
   if (cause instanceof DOMException && cause.name === "AbortError") return cause;
-  return new ApiError("The server doesn't answer. Check the network, and berthd on the host.", "unreachable");
+  return new ApiError("The server doesn't answer. Check the network, and berthd on the node.", "unreachable");
 }
 
 function problemError(status: number, body: unknown) {

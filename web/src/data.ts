@@ -69,7 +69,7 @@ export async function readInstance(id: string): Promise<Instance | undefined> {
 /** Reads an instance, or the whole gang if the instance is a member of a gang; undefined: the instance is gone. */
 export async function readWholeJob(id: string): Promise<Instance | undefined> {
   const instance = await readInstance(id);
-  return instance?.group && !instance.gang_members ? readInstance(gangId(instance)) : instance;
+  return instance?.group && !instance.gang_jobs ? readInstance(gangId(instance)) : instance;
 }
 
 /** Reads all runs of an instance, the oldest first. */

@@ -7,7 +7,7 @@ import type { Instance, QueueEntry } from "./model";
 const member = (id: string, node_name: string) => ({ id, latest_run: { id: `run-${id}`, node_name, resources: { gpu_count: 4 } } });
 
 test("a whole gang has the GPUs, the hosts and the ids of its members", () => {
-  const gang = { ...member("a_all", "gpu-1"), gang_members: [member("a", "gpu-1"), member("b", "gpu-1"), member("c", "gpu-2")] } as Instance;
+  const gang = { ...member("a_all", "gpu-1"), gang_jobs: [member("a", "gpu-1"), member("b", "gpu-1"), member("c", "gpu-2")] } as Instance;
   assert.deepEqual([countRunGpus(gang), hostNames(gang)], [12, "gpu-1 and gpu-2"]);
   assert.deepEqual(["a_all", "c", "d", undefined].map((id) => standsFor(gang, id)), [true, true, false, false]);
 });

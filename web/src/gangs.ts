@@ -1,14 +1,14 @@
-// Gangs: jobs that start and end together. Lists have one instance for a whole gang, with the members in gang_members.
+// Gangs: jobs that start and end together. Lists have one instance for a whole gang, with the members in gang_jobs.
 import { count, listOf } from "./format";
 import type { Instance, QueueEntry } from "./model";
 
 /** Returns the id that stands for all members of the gang of a job. */
 export const gangId = ({ group }: Instance) => `${group}_all`;
 
-export const membersOf = ({ gang_members }: Instance) => gang_members ?? [];
+export const membersOf = ({ gang_jobs }: Instance) => gang_jobs ?? [];
 
 /** Returns the latest run of an instance, or those of all members of a whole gang. */
-export const latestRuns = (instance: Instance) => (instance.gang_members ?? [instance]).flatMap(({ latest_run }) => latest_run ?? []);
+export const latestRuns = (instance: Instance) => (instance.gang_jobs ?? [instance]).flatMap(({ latest_run }) => latest_run ?? []);
 
 /** Returns the names of the hosts of the latest runs. */
 export const hostsOf = (instance: Instance) => [...new Set(latestRuns(instance).flatMap(({ node_name }) => node_name || []))];
@@ -16,7 +16,7 @@ export const hostsOf = (instance: Instance) => [...new Set(latestRuns(instance).
 /** Names the hosts of the latest runs in a few words, such as "gpu-1 and gpu-2". */
 export function hostNames(instance: Instance): string {
   const hosts = hostsOf(instance);
-  return hosts.length > 2 ? count(hosts.length, "host") : listOf(hosts);
+  return hosts.length > 2 ? count(hosts.length, "node") : listOf(hosts);
 }
 
 /** Returns the number of GPUs of all latest runs together. */

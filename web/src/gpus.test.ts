@@ -51,6 +51,6 @@ test("a GPU is in repair only until the repair ends", () => {
 
 test("a desktop is shown, but not as a warning", () => {
   const device = gpu("desktop", { tolerated: ["Xorg", "firefox"] });
-  assert.equal(gpuTolerated(device), "also used by the host: Xorg, firefox");
+  assert.equal(gpuTolerated(device), "also used by the node: Xorg, firefox");
   assert.deepEqual(gpuRemarks(device), []);
 });

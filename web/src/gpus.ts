@@ -62,7 +62,7 @@ export function gpuRemarks(device: Device, isShort = false): string[] {
 }
 
 /** Names the processes of the host that use a GPU beside runs, such as a desktop. Empty: there are none. */
-export const gpuTolerated = ({ tolerated }: Device): string => (tolerated?.length ? `also used by the host: ${tolerated.join(", ")}` : "");
+export const gpuTolerated = ({ tolerated }: Device): string => (tolerated?.length ? `also used by the node: ${tolerated.join(", ")}` : "");
 
 /** Returns what is wrong with a GPU, and what an operator can do. Empty: nothing is wrong. */
 export const gpuProblem = (device: Device): string =>

@@ -45,7 +45,7 @@ export const mayRead = (instance: Instance) =>
   !!me.value?.read_contents && (me.value.user === instance.owner || !["member", undefined].includes(roleIn(instance.workspace)));
 
 /** Whether the user may read the sweep values, the metrics and the results of an instance. */
-export const mayReadResults = (instance: Instance) => mayRead(instance) || (!!me.value?.read_contents && instance.readers === "workspace");
+export const mayReadResults = (instance: Instance) => mayRead(instance) || (!!me.value?.read_contents && instance.readers === "members");
 
 /** Whether the page shows the log of an instance. The server says why if the log of a colleague's job is closed all the same. */
 export const mayReadLog = (instance: Instance) => mayRead(instance) || (mayReadResults(instance) && instance.kind === "job");

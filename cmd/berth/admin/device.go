@@ -30,7 +30,7 @@ take no runs).
 
 All commands take a GPU by its name, such as gpu-1/3 (a MIG slice: gpu-1/3:0), by its
 node and PCI address, such as gpu-1/0000:3b:00.0, or by its UUID. An index can change
-when the host boots.
+when the node boots.
 
 -o wide also shows the UUIDs, and what to do about a problem.`,
 		Example: `  berth admin device ls
@@ -65,7 +65,7 @@ driver still reports don't end.
 On a GPU without another fault, the command accepts an intended change as normal: fewer
 NVLinks, a lower power limit, ECC turned off, or a narrower PCIe slot.
 
-The command also forgets a failed test, and accepts a slow GPU as normal. A host with
+The command also forgets a failed test, and accepts a slow GPU as normal. A node with
 automatic tests then tests the GPU before its next run.`,
 		Example: `  berth admin device clear gpu-1/3`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -85,8 +85,8 @@ func deviceForgetCommand(a *cli.App) *cobra.Command {
 	return cli.DeleteCommand(a, cobra.Command{
 		Use:     "forget GPU...",
 		Aliases: []string{"rm", "remove"},
-		Short:   "Remove GPUs that were taken out of their hosts from the list",
-		Long: `Removes GPUs that the driver of their host doesn't list any more, and ends the warnings
+		Short:   "Remove GPUs that were taken out of their nodes from the list",
+		Long: `Removes GPUs that the driver of their node doesn't list any more, and ends the warnings
 about them. A GPU that the driver lists or that a run holds can't be removed.`,
 		Example: `  berth admin device forget GPU-11111111-2222-3333-4444-555555555555`,
 	}, cli.Devices, "GPU %s removed")

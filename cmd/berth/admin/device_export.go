@@ -16,8 +16,8 @@ import (
 )
 
 // warrantySteps is what NVIDIA's RMA process (docs.nvidia.com/deploy/rma-process) needs besides the history of a card.
-const warrantySteps = `Send the report to the seller of the card or the host. For NVIDIA's RMA process, add:
-  - the file that nvidia-bug-report.sh writes on the host, best right after the fault and before a reboot.
+const warrantySteps = `Send the report to the seller of the card or the node. For NVIDIA's RMA process, add:
+  - the file that nvidia-bug-report.sh writes on the node, best right after the fault and before a reboot.
     It has the kernel log and names of processes: read it before you send it
   - fieldiag.log of NVIDIA's Field Diagnostic, which the seller provides; its result decides about the return
   - what you have ruled out: power cables, cooling, the seat of the card, and whether the fault follows the card to another slot`
@@ -27,7 +27,7 @@ func cardExportCommand(a *cli.App) *cobra.Command {
 		Use:   "export GPU",
 		Short: "Write the history of a card as a report for the warranty",
 		Long: `Writes a report for the vendor of a card: serial number, part number, VBIOS, driver, and
-each fault with its Xid, time and slot. The report names hosts, but no users, workspaces or
+each fault with its Xid, time and slot. The report names nodes, but no users, workspaces or
 runs, and has no texts of operators. GPU is NODE/INDEX, a UUID or a serial number. With
 -o csv, each entry is a row. Only for cluster admins.
 
@@ -80,7 +80,7 @@ func writeWarrantyReport(a *cli.App, cards []gpu.Card) {
 func writeCardsCSV(a *cli.App, cards []gpu.Card) error {
 	w := output.NewCSVWriter(a.Stdout)
 	if !a.NoHeaders {
-		w.Write([]string{"serial", "uuid", "model", "part_number", "firmware", "at", "kind", "host", "index", "pci_bus_id", "driver_version",
+		w.Write([]string{"serial", "uuid", "model", "part_number", "firmware", "at", "kind", "node", "index", "pci_bus_id", "driver_version",
 			"reasons", "messages", "ended_at", "returns", "not_counted", "repair"})
 	}
 	for i := range cards {

@@ -25,7 +25,7 @@ func cardListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
 		Use:   "cards",
 		Short: "List all cards with serial number and faults, also cards that have left",
-		Long: `Lists each GPU that is or was in a host of the cluster. FAULTS counts all faults in the
+		Long: `Lists each GPU that is or was in a node of the cluster. FAULTS counts all faults in the
 history of a card, and RECENT those of the last 30 days. Only for cluster admins.`,
 		Example: `  berth admin device cards`,
 	}, cardsByPlace, cardView)
@@ -90,12 +90,12 @@ func cardHistoryCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "history GPU",
 		Short: "Show the faults and repairs of a card",
-		Long: `Shows what has happened to a card in all hosts, also after the card has left. GPU is
+		Long: `Shows what has happened to a card in all nodes, also after the card has left. GPU is
 NODE/INDEX, a UUID or a serial number. A serial number stands for all GPUs of its board,
 so -o json prints a list. Only for cluster admins.
 
 A fault that returns within an hour is one entry, unless the card was repaired or cleared,
-or its host was rebooted. After 3 faults in 30 days, the card should be replaced.`,
+or its node was rebooted. After 3 faults in 30 days, the card should be replaced.`,
 		Example: `  berth admin device history gpu-1/3
   berth admin device history 1324021012345`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

@@ -27,7 +27,7 @@ func deviceRepairCommand(a *cli.App) *cobra.Command {
 	f := &deviceRepairFlags{}
 	c := &cobra.Command{
 		Use:   "repair GPU",
-		Short: "Reset a GPU or reboot its host, test the GPU, and use it again",
+		Short: "Reset a GPU or reboot its node, test the GPU, and use it again",
 		Long: `Keeps new runs off a GPU, waits until its runs have ended, resets the GPU, and tests it.
 Runs on the other GPUs go on, except that GPUs before Ampere are reset together with
 all GPUs that NVLinks connect to them. A reset removes the MIG slices of the GPU.
@@ -35,8 +35,8 @@ all GPUs that NVLinks connect to them. A reset removes the MIG slices of the GPU
 Services that have the GPU open, such as the persistence daemon or an exporter, are
 stopped only if you agree, and are started again after the reset.
 
-With --reboot, the host is drained and rebooted once if the fault needs a reboot, or if
-the reset doesn't help. --now and --deadline then apply to all runs of the host. A server
+With --reboot, the node is drained and rebooted once if the fault needs a reboot, or if
+the reset doesn't help. --now and --deadline then apply to all runs of the node. A server
 is rebooted only when the other servers have a quorum.
 
 The repair goes on if this command is interrupted, and berth admin device get shows it. The
@@ -60,7 +60,7 @@ repair succeeds, or until --cancel.`,
 			return a.PrintResult(d, d.UUID, "the repair of %s is canceled%s", d.Name, describeRemainingProblem(d))
 		}),
 	}
-	c.Flags().BoolVar(&f.request.Reboot, "reboot", false, "drain and reboot the host if a reset doesn't help")
+	c.Flags().BoolVar(&f.request.Reboot, "reboot", false, "drain and reboot the node if a reset doesn't help")
 	c.Flags().StringSliceVar(&f.request.StopServices, "stop", nil, "systemd `services` that may be stopped during the reset, or all")
 	c.Flags().DurationVar(&f.deadline, "deadline", 0, "time after which the runs in the way are stopped (default: wait for their end)")
 	c.Flags().BoolVar(&f.now, "now", false, "stop the runs in the way now")

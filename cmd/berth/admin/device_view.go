@@ -130,7 +130,7 @@ func deviceSource(d *gpu.Device) string {
 	return "driver"
 }
 
-// holderText returns the instances that hold a device, with their GPU shares, or else the container that blocks the
+// holderText returns the instances that hold a device, with their GPU fractions, or else the container that blocks the
 // device. Such a container is quarantined: it belongs to no run of this cluster.
 func holderText(n *cli.NameResolver, d *gpu.Device) string {
 	if len(d.Holders) == 0 && d.Blocked != "" {
@@ -153,7 +153,7 @@ func withTolerated(holders string, d *gpu.Device) string {
 	if len(d.Tolerated) > 1 {
 		names += ", …"
 	}
-	return strings.TrimSpace(holders + " (host: " + names + ")")
+	return strings.TrimSpace(holders + " (node: " + names + ")")
 }
 
 // reservationText names the present or next reservation of a device; empty: no reservation.

@@ -24,8 +24,8 @@ func DoctorCommand(a *cli.App) *cobra.Command {
 	var subnet, runDir string
 	c := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check whether this host meets berth's requirements",
-		Long: `Checks this host: kernel, cgroups, containerd and runc with their known
+		Short: "Check whether this machine meets berth's requirements",
+		Long: `Checks this machine: kernel, cgroups, containerd and runc with their known
 vulnerabilities, firewall, subnet, NVIDIA driver, the health of the GPUs, disks, memory,
 clock, the systemd unit, the control socket, and berthd and its guard if they run. The
 command changes nothing, except that it writes and deletes 40 KiB in the data directory
@@ -48,7 +48,7 @@ first). The exit code is 1 if a check failed.`,
 	f.StringVar(&o.Bridge, "bridge", "berth0", "network.bridge in berthd.toml")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if a.Addr != "" {
-			return cli.Usagef("berth admin doctor checks the host on which it runs: run it there, without --addr")
+			return cli.Usagef("berth admin doctor checks the machine on which it runs: run it there, without --addr")
 		}
 		var err error
 		o.Subnet, err = netip.ParsePrefix(subnet)

@@ -25,7 +25,7 @@ func TestDoctorOnWorker(t *testing.T) {
 			return
 		}
 		_, _ = io.WriteString(w, `{"server":"w1","role":"worker","version":"1.0","warnings":[{"code":"no_server","message":"no server can be reached"},
-			{"code":"hardware_waiting","command":"accept"},{"code":"gang_network","message":"ib0 is faster"},{"code":"host_check","message":"old kernel"}]}`)
+			{"code":"hardware_waiting","command":"accept"},{"code":"gang_network","message":"ib0 is faster"},{"code":"node_check","message":"old kernel"}]}`)
 	}))
 	server.Listener = l
 	server.Start()

@@ -66,7 +66,7 @@ func imageRemoveCommand(a *cli.App) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().StringVar(&node, "node", "", "node with the image (default: all nodes; for an image of the cluster, the daemon's host)")
+	c.Flags().StringVar(&node, "node", "", "node with the image (default: all nodes; for an image of the cluster, the daemon's node)")
 	c.Flags().StringVar(&owner, "owner", "", "user to whom the image belongs (default: you, then the workspace)")
 	return c
 }

@@ -26,7 +26,7 @@ func imageImportCommand(a *cli.App) *cobra.Command {
 		Long: `Imports the images of an archive to a node, or to several nodes one after another.
 docker save, podman save and skopeo write such archives, which may be compressed with
 gzip, zstd or xz. The file - is standard input, which works for one node only. Use this
-for hosts that can't reach a registry.
+for nodes that can't reach a registry.
 
 Everybody can use the images of a cluster admin. Images of an admin of a workspace
 count only in this workspace, and images of a member only in the member's instances.`,
@@ -45,7 +45,7 @@ count only in this workspace, and images of a member only in the member's instan
 			return importToNodes(c.Context(), a, cl, args[0], nodes, o)
 		}),
 	}
-	c.Flags().StringVar(&o.Node, "node", "", "target node (default: the daemon's host)")
+	c.Flags().StringVar(&o.Node, "node", "", "target node (default: the daemon's node)")
 	c.Flags().StringSliceVar(&nodes, "nodes", nil, "target nodes, separated by commas, or all")
 	c.MarkFlagsMutuallyExclusive("node", "nodes")
 	c.Flags().StringVar(&o.Name, "name", "", "reference of the image (default: the reference in the archive)")

@@ -36,7 +36,7 @@ start faster. An interrupted pull continues where it stopped.`,
 			return a.PrintResult(image, image.Reference, "image %s pulled (%s, %s)", image.Reference, image.Digest, words.Bytes(image.Size))
 		}),
 	}
-	c.Flags().StringVar(&node, "node", "", "target node (default: the daemon's host)")
+	c.Flags().StringVar(&node, "node", "", "target node (default: the daemon's node)")
 	return c
 }
 

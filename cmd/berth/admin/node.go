@@ -11,7 +11,7 @@ import (
 )
 
 func NodeCommand(a *cli.App) *cobra.Command {
-	return a.Group("node", "Manage the hosts of the cluster", []string{"nodes", "host", "hosts"},
+	return a.Group("node", "Manage the nodes of the cluster", []string{"nodes", "host", "hosts"},
 		cli.NodeNames, nodeListCommand(a), nodeGetCommand(a), nodeSetCommand(a),
 		nodeAcceptCommand(a), nodeCordonCommand(a), nodeUncordonCommand(a), nodeDrainCommand(a),
 		nodeUndrainCommand(a), nodeVerifyCommand(a), nodeFenceCommand(a), nodeResetKeyCommand(a),

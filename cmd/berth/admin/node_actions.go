@@ -53,7 +53,7 @@ func nodeAcceptCommand(a *cli.App) *cobra.Command {
 lets runs use it: GPUs, MIG slices, more cores, memory or storage, shares, GPU sharing.
 Until then, the worker gets only runs that fit on its accepted hardware.
 
-A run brings its secrets to its host, and an intruder on a worker can invent hardware to
+A run brings its secrets to its node, and an intruder on a worker can invent hardware to
 attract runs. So accept only changes that you know of. To accept all changes without
 this command, run berth admin cluster set --auto-accept always.`,
 		Example: `  berth admin node accept gpu-2`,
@@ -72,7 +72,7 @@ this command, run berth admin cluster set --auto-accept always.`,
 			for _, item := range waiting.Items {
 				a.PrintNote("  %s", item)
 			}
-			if err := a.ConfirmOnTerminal("Does the host of node %s really have this hardware?", n.Name); err != nil {
+			if err := a.ConfirmOnTerminal("Does node %s really have this hardware?", n.Name); err != nil {
 				return nil, err
 			}
 		}
@@ -89,14 +89,14 @@ func nodeFenceCommand(a *cli.App) *cobra.Command {
 	var lost int // number of runs; set by the action for each node, and read by its message
 	return a.WithYesFlag(nodeActionCommand(a, cobra.Command{
 		Use:   "fence",
-		Short: "Declare unreachable hosts switched off, so that their runs can start elsewhere",
-		Long: `Declares that an unreachable host is switched off. The cluster can't distinguish a
-host that is off from a broken network, behind which the runs would go on. The runs of
+		Short: "Declare unreachable nodes switched off, so that their runs can start elsewhere",
+		Long: `Declares that an unreachable node is switched off. The cluster can't distinguish a
+node that is off from a broken network, behind which the runs would go on. The runs of
 the node end as lost, their GPUs are free, and they start again elsewhere if their
 restart policy allows that. An instance whose volume is on the node waits, until its
 owner goes on from a copy (berth volume restore). A reachable node can't be fenced.
 
-Only fence a host that is really off. Otherwise the same run can execute twice.`,
+Only fence a node that is really off. Otherwise the same run can execute twice.`,
 		Example: `  berth admin node fence gpu-2`,
 	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		n, err := cl.Nodes.Get(ctx, ref)
@@ -105,7 +105,7 @@ Only fence a host that is really off. Otherwise the same run can execute twice.`
 		}
 		lost = len(n.Runs)
 		if !n.Reachable { // a reachable node needs no question: the server refuses the request below
-			if err := a.ConfirmOnTerminal("Is the host of node %s really switched off? Its runs (%d) end as lost and may start elsewhere.", n.Name, lost); err != nil {
+			if err := a.ConfirmOnTerminal("Is node %s really switched off? Its runs (%d) end as lost and may start elsewhere.", n.Name, lost); err != nil {
 				return nil, err
 			}
 		}
@@ -118,13 +118,13 @@ Only fence a host that is really off. Otherwise the same run can execute twice.`
 func nodeResetKeyCommand(a *cli.App) *cobra.Command {
 	return nodeActionCommand(a, cobra.Command{
 		Use:   "reset-key",
-		Short: "Let hosts that have lost node.pem join again as the same nodes, with their volumes",
-		Long: `Refuses the present keys of nodes, and lets their hosts join again as the same nodes. Use
-it if a host has lost the file node.pem, or if somebody else may have read it. Then create
-a join token (berth admin cluster token create) and run berthd join on the host. The host keeps
+		Short: "Let nodes that have lost node.pem join again as the same nodes, with their volumes",
+		Long: `Refuses the present keys of nodes, and lets them join again as the same nodes. Use
+it if a node has lost the file node.pem, or if somebody else may have read it. Then create
+a join token (berth admin cluster token create) and run berthd join on the node. The node keeps
 its volumes, and its containers go on.
 
-Until then, any host with a join token and the id of the node could join in its place.`,
+Until then, any machine with a join token and the id of the node could join in its place.`,
 		Example: `  berth admin node reset-key gpu-2
   berth admin cluster token create`,
 	}, plainAction("reset-key"), func(n *model.Node) string { return "node " + n.Name + " can join again with a new key (berthd join)" })

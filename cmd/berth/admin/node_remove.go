@@ -18,13 +18,13 @@ func nodeRemoveCommand(a *cli.App) *cobra.Command {
 		Use:     "remove NODE",
 		Aliases: []string{"rm", "delete"},
 		Short:   "Remove a drained or fenced node from the cluster for good",
-		Long: `Removes a node from the cluster. Drain the node first, or fence it if the host is
-gone. The host can join again as a new node, after berthd clear --move-files.
+		Long: `Removes a node from the cluster. Drain the node first, or fence it if it is
+gone. The machine can join again as a new node, after berthd clear --move-files.
 
 berth admin node drain --volumes moves the volumes to other nodes. If instances still have
 volumes on the node, the command needs --lose-volumes, names the volumes, and only their
-copies elsewhere are left. That is only for a host that is gone for good: if only
-berthd or its files are broken, run berthd rejoin on the host, and the volumes stay.`,
+copies elsewhere are left. That is only for a node that is gone for good: if only
+berthd or its files are broken, run berthd rejoin on the node, and the volumes stay.`,
 		Example: `  berth admin node drain gpu-2 --now --volumes --wait
   berth admin node remove gpu-2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -45,7 +45,7 @@ berthd or its files are broken, run berthd rejoin on the host, and the volumes s
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&loseVolumes, "lose-volumes", false, "remove the node and lose the data of all volumes there, because the host is gone for good")
+	c.Flags().BoolVar(&loseVolumes, "lose-volumes", false, "remove the node and lose the data of all volumes there, because the node is gone for good")
 	return a.WithYesFlag(c)
 }
 

@@ -55,7 +55,7 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 		}
 	}
 	return nil, model.Errorf(model.CodeUnavailable,
-		"node %s isn't working as a %s after %s, and the change goes on: see berth admin cluster status, and the log of berthd on the host",
+		"node %s isn't working as a %s after %s, and the change goes on: see berth admin cluster status, and the log of berthd on the node",
 		n.Name, role, words.Duration(roleTimeout))
 }
 

@@ -26,11 +26,11 @@ func nodeVerifyCommand(a *cli.App) *cobra.Command {
 		Short: "Test the free GPUs of nodes, or the network between nodes",
 		Long: `Tests the free GPUs of the given nodes, or of all nodes, in a container like that of a
 run. The driver compiles a small program, which computes on each GPU. The command checks
-the results, and measures copies between host and GPU and between the GPUs. With --load,
+the results, and measures copies between node and GPU and between the GPUs. With --load,
 the GPUs compute for that time without a pause, and each result is checked.
 
 GPUs in use are skipped. No run starts on a GPU during its test, or after a failed test:
-repair the GPU and test it again. Hosts also run the test by themselves, without a load.
+repair the GPU and test it again. Nodes also run the test by themselves, without a load.
 The exit code is 1 if a GPU has failed or a node couldn't test its GPUs.
 
 With --with, the command tests no GPUs, but the path that the packets of gangs take between

@@ -62,9 +62,9 @@ func ReserveCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "reserve GPUS",
 		Short: "Reserve GPUs for a person or a workspace, for a period",
-		Long: `Reserves GPUs, with their part of the cores and memory of the host. Only cluster admins may
+		Long: `Reserves GPUs, with their part of the cores and memory of the node. Only cluster admins may
 reserve. GPUS is a number, or a number and a type, such as 8xH100. The GPUs are on one
-host if possible, and are chosen so that little work has to stop.
+node if possible, and are chosen so that little work has to stop.
 
 Runs of others use these GPUs until the reservation begins. Runs that are in the way get a
 warning, are stopped at the start, and go back to the queue. A job with --max-duration starts

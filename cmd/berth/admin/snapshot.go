@@ -31,7 +31,7 @@ func snapshotSaveCommand(a *cli.App) *cobra.Command {
 		Long: `Saves the whole state of the cluster to a file that only you can read: workspaces,
 instances, runs, costs. The data of volumes and images aren't included. Also keep
 copies of secret.key and node-id from the data directory of a server, in another place:
-without the first, secrets can't be decrypted, and without both, the other hosts of the
+without the first, secrets can't be decrypted, and without both, the other nodes of the
 cluster don't connect to a server that was restored on a new disk.
 
 The default file name has the cluster's name and the time. An existing file is
@@ -90,7 +90,7 @@ func printSaved(a *cli.App, file string, head *model.SnapshotHeader) error {
 		a.PrintLine("to decrypt its secrets, key %s is required: also keep a copy of secret.key", strings.Join(head.Keys, ", "))
 	}
 	if a.IsForPeople() && head.Contents.Nodes > 1 {
-		a.PrintLine("after a restore on a new disk, other hosts only connect to a server with its old secret.key and node-id: " +
+		a.PrintLine("after a restore on a new disk, other nodes only connect to a server with its old secret.key and node-id: " +
 			"also keep copies of these files of its data directory")
 	}
 	return err

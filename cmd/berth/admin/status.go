@@ -28,7 +28,7 @@ func StatusCommand(a *cli.App) *cobra.Command {
 		Short: "Show an overview of the cluster: nodes, GPUs, runs, warnings",
 		Long: `Shows the state of the cluster as seen by one server: the leader, the nodes, the GPUs
 by state, the runs by phase, and all known problems with what to do, the worst first.
-Cluster admins also see what berth admin doctor finds on each host, and the state of the
+Cluster admins also see what berth admin doctor finds on each node, and the state of the
 servers. The command works while the cluster has no leader.
 
 A problem of three or more nodes takes one line, and the table of nodes is left out
@@ -60,6 +60,9 @@ in a cluster with more than ten nodes. --all shows everything.`,
 			}
 			for _, warning := range s.Warnings {
 				a.PrintLine("%s", warningText(&warning))
+			}
+			if commands := runbookCommands(s.Warnings); commands != "" {
+				a.PrintLine("Step by step: %s", commands)
 			}
 			return nil
 		}),
@@ -95,8 +98,8 @@ func nodeCountsText(n model.NodeCounts) string {
 // showWorker shows the status of a worker, which doesn't know the cluster's state.
 func showWorker(a *cli.App, s *model.Overview) {
 	a.WriteSections([]output.Section{
-		{Label: "Host", Text: fmt.Sprintf("a worker (berthd %s)", s.Version)},
-		{Label: "Runs on this host", Text: fmt.Sprint(s.Runs["here"])},
+		{Label: "Node", Text: fmt.Sprintf("a worker (berthd %s)", s.Version)},
+		{Label: "Runs on this node", Text: fmt.Sprint(s.Runs["here"])},
 		{Label: "More", Text: "run 'berth status' on a server, or here with an API key (BERTH_TOKEN)"},
 	})
 }
@@ -152,7 +155,7 @@ func copiesText(s *model.Overview) string {
 	case total == 0:
 		return ""
 	case s.Nodes.Total == 1 && s.Cluster.Bucket == nil:
-		return "none, because copies of volumes need a second host or a bucket (berth admin cluster set --bucket URL)"
+		return "none, because copies of volumes need a second node or a bucket (berth admin cluster set --bucket URL)"
 	}
 	text := fmt.Sprintf("of %d of %s", total-c.Missing, words.Count(total, "volume"))
 	if c.Changed > 0 {

@@ -19,7 +19,7 @@ import (
 )
 
 func TokenCommand(a *cli.App) *cobra.Command {
-	return a.Group("token", "Manage tokens for hosts that join the cluster",
+	return a.Group("token", "Manage tokens for nodes that join the cluster",
 		[]string{"tokens"}, tokenIDs, tokenCreateCommand(a), tokenListCommand(a), tokenRevokeCommand(a))
 }
 
@@ -53,9 +53,9 @@ func joinedHosts(n *cli.NameResolver, j *model.JoinToken) (hosts []string) {
 
 func tokenListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
-		Short: "List join tokens, and the hosts that have joined with them",
-		Long: `Lists join tokens, also expired and revoked ones, and the hosts that have joined with each
-token. The address of a host is the one that the server saw during the join.`,
+		Short: "List join tokens, and the nodes that have joined with them",
+		Long: `Lists join tokens, also expired and revoked ones, and the nodes that have joined with each
+token. The address of a node is the one that the server saw during the join.`,
 		Example: `  berth admin cluster token ls`,
 	}, cli.Tokens.All(), tokenView)
 }
@@ -87,14 +87,14 @@ func tokenCreateCommand(a *cli.App) *cobra.Command {
 		Use:   "create",
 		Short: "Create a join token and print the join command",
 		Long: `Creates a join token. On a terminal, the command prints the lines to paste as root on the
-new host, where berth must be installed, and in scripts the token alone. The first token
-opens this host's port for other hosts (tls_listen, 7181 by default). A worker runs
+new node, where berth must be installed, and in scripts the token alone. The first token
+opens this node's port for other nodes (tls_listen, 7181 by default). A worker runs
 instances. A server also stores the cluster's state; with three servers the cluster
 survives the loss of one.
 
-The token is secret and shown only once: whoever has it can add a host, and a server can
+The token is secret and shown only once: whoever has it can add a node, and a server can
 read all secrets of the cluster. Don't put it into the arguments of a command, which all
-users of a host can read: berthd join reads it from standard input.`,
+users of a node can read: berthd join reads it from standard input.`,
 		Example: `  berth admin cluster token create
   berth admin cluster token create --role server --uses 2 --runs off
   berth admin cluster token create --uses 20 --label pool=teaching
@@ -113,7 +113,7 @@ users of a host can read: berthd join reads it from standard input.`,
 		}),
 	}
 	c.Flags().StringVar(&token.Role, "role", model.NodeWorker, "role of the new node: worker or server")
-	c.Flags().IntVar(&token.Uses, "uses", model.DefaultJoinTokenUses, "number of hosts that can join with the token")
+	c.Flags().IntVar(&token.Uses, "uses", model.DefaultJoinTokenUses, "number of nodes that can join with the token")
 	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "validity of the token, such as 30m or 7d (default: "+words.FlagSeconds(int64(lasts.Seconds()))+")")
 	addNodeSettingFlags(c, &token.Labels, &runs)
 	return c
@@ -129,7 +129,7 @@ func printJoinLines(a *cli.App, made *model.IssuedJoinToken) {
 	if made.Role == model.NodeWorker {
 		a.PrintLine("Then run berth status here: it shows the command that accepts the hardware of the worker.")
 	}
-	a.PrintLine("berth admin cluster token ls shows which hosts have joined with the token, and from where.")
+	a.PrintLine("berth admin cluster token ls shows which nodes have joined with the token, and from where.")
 }
 
 var tokenIDs = cli.Tokens.All().Only(func(j *model.JoinToken) bool { return j.Status(time.Now()) == "valid" }).

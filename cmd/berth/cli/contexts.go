@@ -23,7 +23,7 @@ type contextRow struct {
 }
 
 func (c *savedLogins) rows() []contextRow {
-	rows := []contextRow{{Name: localContext, Current: c.Current == "", Address: "this host's berthd"}}
+	rows := []contextRow{{Name: localContext, Current: c.Current == "", Address: "this node's berthd"}}
 	for _, name := range slices.Sorted(maps.Keys(c.Logins)) {
 		login := c.Logins[name]
 		rows = append(rows, contextRow{name, c.Current == name, login.endpoint(), login.Workspace})
@@ -60,7 +60,7 @@ func contextUseCommand(a *App) *cobra.Command {
 	return &cobra.Command{
 		Use: "use NAME", Short: "Choose the cluster for the next commands",
 		Long: `Chooses the cluster for all following commands. Flags and environment variables
-override this choice. The context local stands for this host's berthd.`,
+override this choice. The context local stands for this node's berthd.`,
 		Example: `  berth context use lab
   berth context use local`,
 		ValidArgsFunction: contextNames,
@@ -88,7 +88,7 @@ override this choice. The context local stands for this host's berthd.`,
 func contextRemoveCommand(a *App) *cobra.Command {
 	return &cobra.Command{
 		Use: "rm NAME...", Aliases: []string{"delete"}, Short: "Delete saved logins",
-		Long: `Deletes saved logins with their API keys from this host. The keys stay valid until
+		Long: `Deletes saved logins with their API keys from this machine. The keys stay valid until
 berth key revoke.`,
 		Example:           `  berth context rm lab`,
 		ValidArgsFunction: contextNames,

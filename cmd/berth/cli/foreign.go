@@ -20,7 +20,7 @@ var foreignCommands = map[string]string{
 	"inspect": "berth get NAME", "kill": "berth stop NAME", "launch": "berth up NAME", "list": "berth ps",
 	"load": "berth image import FILE", "nodes": "berth admin node ls", "nvidia-smi": "berth top",
 	"open": "berth instance access NAME", "pause": "berth stop NAME", "port": "berth instance access NAME", "pull": "berth image pull NAME",
-	"push": "berth image import FILE, on a host with the image's archive", "quota": "berth workspace usage",
+	"push": "berth image import FILE, on a node with the image's archive", "quota": "berth workspace usage",
 	"results": "berth job results NAME", "resume": "berth start NAME", "rmi": "berth image rm NAME", "stats": "berth top", "submit": "berth run NAME -- COMMAND",
 	"give": giveHint, "transfer": giveHint, "handover": giveHint, "hand-over": giveHint, "chown": giveHint,
 	"update": "berth set NAME --memory SIZE", "rename": "berth set NAME --name NEW",
@@ -49,10 +49,11 @@ const shellHint = "for a shell, use berth up NAME --image IMAGE, and then berth 
 var foreignFlags = map[string]string{
 	"v": volumeHint, "volumes": volumeHint, "mount": volumeHint, "user": "the image decides the user",
 	"depends-on": "use --after JOB", "retries": retriesHint, "retry": retriesHint, "max-restarts": retriesHint, "max-retries": retriesHint,
+	"members": "use --gang 2 for a training with two jobs", "gpu-share": "use --gpu-fraction 25%",
 	"failover-after": "use --restart on-unreachable:15m", "on-fault": "use --restart on-gpu-fault",
-	"token": "all users of this host can read a key on the command line: " +
+	"token": "all users of this machine can read a key on the command line: " +
 		"set BERTH_TOKEN, or log in with berth login, and replace this key (berth key rotate ID)",
-	"password": "all users of this host can read a password on the command line: pass it on standard input or type it when asked, and replace this one",
+	"password": "all users of this machine can read a password on the command line: pass it on standard input or type it when asked, and replace this one",
 	"network":  "each instance has a network of its own", "privileged": "containers are never privileged; root in a container may install packages",
 }
 
@@ -63,7 +64,7 @@ const retriesHint = "use --restart on-failure:3"
 
 const giveHint = "berth instance give NAME --to USER"
 
-const volumeHint = "the disk of an instance keeps its files; berth cp FILE INSTANCE: copies files"
+const volumeHint = "the volume of an instance keeps its files; berth cp FILE INSTANCE: copies files"
 
 // flagSynonyms maps short or singular names of flags to the names in the help.
 var flagSynonyms = map[string]string{"gpu": "gpus", "cpu": "cpus", "mem": "memory", "disk": "storage", "port": "ports", "publish": "ports"}

@@ -26,16 +26,16 @@ func LoginCommand(a *App) *cobra.Command {
 	var login savedLogin
 	c := &cobra.Command{
 		Use:   "login [ADDRESS]",
-		Short: "Log in with an API key, on this host or to a remote cluster",
+		Short: "Log in with an API key, on this node or to a remote cluster",
 		Long: `Checks an API key and saves it, so that the following commands use it. The key is read
 from BERTH_TOKEN, from the terminal, or from standard input, not from an argument,
-because all users of a host can see command lines. An administrator creates the key with
+because all users of a node can see command lines. An administrator creates the key with
 berth member add YOU --key.
 
-Without ADDRESS, the cluster is that of this host. You need neither root nor the group
+Without ADDRESS, the cluster is that of this node. You need neither root nor the group
 berth.
 
-For a remote cluster, an operator opens the API to other hosts with tls.api in
+For a remote cluster, an operator opens the API to other nodes with tls.api in
 berthd.toml. If the server's certificate is signed by the cluster's own authority,
 berth shows the authority's fingerprint and asks for confirmation. Compare the
 fingerprint with the one that berth status shows on a server, or set it with
@@ -103,7 +103,7 @@ func parseClusterAddress(typed string) (string, error) {
 	}
 	if u.Scheme != "https" { // also for a loopback address, where any user can listen while berthd is stopped
 		return "", Usagef("%s would send your API key unencrypted, to whoever answers there: "+
-			"use https://, or berth login without an address on a host of the cluster", typed)
+			"use https://, or berth login without an address on a node of the cluster", typed)
 	}
 	if u.Port() == "" && !hasScheme {
 		u.Host = net.JoinHostPort(u.Hostname(), apiPort)
@@ -129,7 +129,7 @@ func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	login.Workspace = a.workspace
 	name = cmp.Or(name, status.Cluster.Name)
 	if name == localContext {
-		return Usagef("the context name %s is reserved for this host's berthd: choose another with --name", localContext)
+		return Usagef("the context name %s is reserved for this node's berthd: choose another with --name", localContext)
 	}
 	if known.Logins == nil {
 		known.Logins = map[string]savedLogin{}

@@ -64,7 +64,7 @@ func loadLogins() (*savedLogins, error) {
 	}
 	if open := platform.FindExposure(c.path, info); open != nil {
 		return nil, Usagef("other users can read your API keys in %s (%s): %s; "+
-			"if other people use this host, replace the keys with berth key rotate ID", c.path, open.Cause, open.Remedy)
+			"if other people use this machine, replace the keys with berth key rotate ID", c.path, open.Cause, open.Remedy)
 	}
 	text, err := os.ReadFile(c.path)
 	if err == nil {

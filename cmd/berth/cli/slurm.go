@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// The tables of this file have the hints for people who type Slurm's commands and options. docs/slurm.md has the same
+// The tables of this file have the hints for people who type Slurm's commands and options. docs/getting-started/slurm.md has the same
 // hints with explanations; TestSlurmPage compares both.
 
 // SlurmCommands maps Slurm's commands to the commands of berth with the same purpose.
@@ -33,19 +33,19 @@ var SlurmOptions = []SlurmOption{
 	{"--mem --mem-per-cpu --mem-per-gpu", "use --memory 32GiB for the whole job"},
 	{"--cpus-per-task -c --cpus-per-gpu", "use --cpus 8 for the whole job"},
 	{"--partition -p --constraint -C", "use --on pool=teaching for a partition, and --gpu-type A100,H100 or --gpu-memory 40GiB for GPUs"},
-	{"--nodes -N", "use berth run NAME --members 2; GPUs, cores and memory count for each member"},
-	{"--ntasks -n --ntasks-per-node", "the command runs once in each member and starts its own processes, such as with torchrun; for mpirun add --launcher"},
+	{"--nodes -N", "use berth run NAME --gang 2; GPUs, cores and memory count for each job"},
+	{"--ntasks -n --ntasks-per-node", "the command runs once in each job and starts its own processes, such as with torchrun; for mpirun add --launcher"},
 	{"--account -A", "use --workspace TEAM, and --project TITLE for the costs of a project"},
 	{"--mail-type --mail-user", "set a target once for all your jobs: berth notify add mailto:anna@example.org --on ended,failed"},
 	{"--array -a", "use berth run NAME --array 0-99%10, with Slurm's syntax; {index} in the command is the index; berth set NAME --max-parallel 4 changes the %10"},
 	{"--dependency -d", "use --after JOB for Slurm's afterok:JOB, and --after JOB:any for afterany:JOB"},
 	{"--qos -q --nice", "use --priority -10 to let others go first, and --preemptible to make way for them"},
-	{"--requeue --no-requeue", "use --restart on-unreachable:15m after the loss of a host (gangs have this default), or --restart on-failure:3 after any failure"},
+	{"--requeue --no-requeue", "use --restart on-unreachable:15m after the loss of a node (gangs have this default), or --restart on-failure:3 after any failure"},
 	{"--export", "a job gets no variables of your shell: pass each with --env NAME, or use --env-file FILE"},
 	{"--chdir -D", "use --upload DIRECTORY, in whose copy the command starts"},
 	{"--signal", "use --stop-grace 2m to get SIGTERM two minutes before the end"},
-	{"--exclusive", "GPUs are exclusive already: ask for all cores of a host with --cpus 64 to have the host alone"},
-	{"--nodelist -w --exclude -x", "use --on gpu-1,gpu-2 to choose hosts, and --on node!=gpu-3 to exclude a host"},
+	{"--exclusive", "GPUs are exclusive already: ask for all cores of a node with --cpus 64 to have the node alone"},
+	{"--nodelist -w --exclude -x", "use --on gpu-1,gpu-2 to choose nodes, and --on node!=gpu-3 to exclude a node"},
 	{"--begin -b", "a job can't wait for a time, only for another job with --after JOB"},
 	{"--reservation", "no flag is needed: your jobs use your reservation by themselves, and berth admin reservation ls shows it"},
 	{"--tmp", "use --storage 200GiB"},

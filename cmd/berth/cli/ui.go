@@ -30,10 +30,10 @@ func UICommand(a *App) *cobra.Command {
 		Use:   "ui [INSTANCE]",
 		Short: "Open the web page, or the page of an instance, signed in as you",
 		Long: `Prints the address of the web page, or of an instance's page such as a notebook, and opens
-the address in a browser, if this host has a desktop. The address has a code that signs
+the address in a browser, if this machine has a desktop. The address has a code that signs
 you in once, within a minute.
 
-On a host without a browser, berth ui also prints the ssh command that makes the page
+On a machine without a browser, berth ui also prints the ssh command that makes the page
 available on your own computer.`,
 		Example: `  berth ui
   berth ui nb`,

@@ -20,12 +20,12 @@ func NewRoot(a *cli.App, version string) *cobra.Command {
 	root := &cobra.Command{
 		Use:     "berth",
 		Version: version,
-		Short:   "GPU workspaces on your own hosts",
-		Long: `berth talks to berthd, the daemon on each host, and through it to the cluster.
+		Short:   "GPU workspaces on your own machines",
+		Long: `berth talks to berthd, the daemon on each node, and through it to the cluster.
 
 The flags --socket, --addr and --context name the daemon; without them, BERTH_SOCKET,
 BERTH_ADDR and BERTH_CONTEXT do. The default is the current login (berth context ls), or
-else this host's daemon at ` + client.DefaultSocket + `. BERTH_WORKSPACE sets the
+else this node's daemon at ` + client.DefaultSocket + `. BERTH_WORKSPACE sets the
 default of --workspace, and BERTH_TOKEN replaces the API key of the login.
 
 Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
@@ -52,7 +52,7 @@ Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 	setHelp(root, sections)
 	// When a message suggests a command, berth adds the flags that select the daemon and the workspace. Commands with
 	// ScopeHost get neither, and commands with ScopeCluster get only the flags for the daemon.
-	cli.SetScope(root, cli.ScopeHost, "login", "context", "admin doctor", "completion", "basics")
+	cli.SetScope(root, cli.ScopeHost, "login", "context", "admin doctor", "admin runbook", "completion", "basics")
 	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "admin", "template", "whoami", "version",
 		"workspace ls", "workspace create", "workspace set", "workspace kill-switch", "key ls", "key rotate", "key revoke", "notify")
 	cli.SetScope(root, cli.ScopeWorkspace, "admin audit", "admin ledger", "admin placement")
@@ -61,8 +61,9 @@ Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 }
 
 func adminCommand(a *cli.App) *cobra.Command {
-	return a.Group("admin", "Operate the cluster: hosts, GPUs, prices, reservations, users", nil, nil,
-		admin.NodeCommand(a), admin.DeviceCommand(a), clusterCommand(a), admin.DoctorCommand(a), workload.PlacementCommand(a),
+	return a.Group("admin", "Operate the cluster: nodes, GPUs, prices, reservations, users", nil, nil,
+		admin.NodeCommand(a), admin.DeviceCommand(a), clusterCommand(a), admin.DoctorCommand(a), admin.RunbookCommand(a),
+		workload.PlacementCommand(a),
 		admin.ReserveCommand(a), admin.ReservationCommand(a), tenancy.PriceCommand(a), tenancy.LedgerCommand(a),
 		admin.RegistryCommand(a), tenancy.UserCommand(a), admin.AuditCommand(a))
 }

@@ -125,7 +125,7 @@ func (p *envParser) addWarnings(place, text string, values map[string]string) {
 	}
 	switch {
 	case len(unset) > 0 && len(values) == 0:
-		warn("%s has no value on this host, so the container doesn't get it", unset[0])
+		warn("%s has no value on this machine, so the container doesn't get it", unset[0])
 	case len(unset) > 0:
 		warn("the value of %s loses a $ and the word after the $, because no variable has this name: %s", names, dollarAdvice)
 	case strings.Contains(result, "$") && strings.Count(result, "$$") < strings.Count(text, "$$"):

@@ -22,7 +22,7 @@ func TestReadEnvFile(t *testing.T) {
 		"OF_HOST":                        `OF_HOST="mine" host OF_HOST`,
 		"A='1\n2'\nB=pa$word\nNONE": `A="1\n2" B="pa" .env:3: ` +
 			`the value of B loses a $ and the word after the $, because no variable has this name: ` + dollarAdvice +
-			" .env:4: NONE has no value on this host, so the container doesn't get it",
+			" .env:4: NONE has no value on this machine, so the container doesn't get it",
 		"A=1\nB=\"secret\nC=2":                          ".env:2: the quote that ends the value is missing",
 		"\nA=${NONE:?set it}":                           ".env:2: required variable NONE is missing a value: set it",
 		"\xff\xfeA\x00":                                 ".env isn't in UTF-8: save the file in this encoding",

@@ -66,7 +66,7 @@ func (r *RankedLines) Merge(ctx context.Context, sources []LineSource) error {
 	var failures []error
 	for i, err := range errs {
 		if err != nil {
-			failures = append(failures, fmt.Errorf("member %d: %w", sources[i].Rank, err))
+			failures = append(failures, fmt.Errorf("rank %d: %w", sources[i].Rank, err))
 		}
 	}
 	if len(failures) > 0 && len(failures) == len(sources) {

@@ -23,7 +23,7 @@ func TestMerge(t *testing.T) {
 	if want := "[10] a\n[ 0] b\n[10] c\n[ 1] d\n[ 0] e\n[10] f\n"; out.String() != want {
 		t.Errorf("the output is %q", out.String())
 	}
-	if !errors.Is(err, broken) || !strings.HasPrefix(err.Error(), "member 1: ") {
+	if !errors.Is(err, broken) || !strings.HasPrefix(err.Error(), "rank 1: ") {
 		t.Errorf("the error is %v", err)
 	}
 }

@@ -70,7 +70,7 @@ func notCores(text string) error {
 func parseGPUShare(text string) (milli int64, err error) {
 	percent, err := strconv.Atoi(strings.TrimSuffix(text, "%"))
 	if err != nil || !strings.HasSuffix(text, "%") || percent < 1 || percent > 100 {
-		return 0, fmt.Errorf("%q is not a share of a GPU: use 1%% to 100%%, such as 25%%", text)
+		return 0, fmt.Errorf("%q is not a fraction of a GPU: use 1%% to 100%%, such as 25%%", text)
 	}
 	return int64(10 * percent), nil
 }

@@ -107,7 +107,7 @@ is higher, or a cluster admin changes the workspace.`,
 	f.BoolVar(&holdsVersion, "hold-version", false,
 		"keep the cluster version after an upgrade of all nodes: new features stay off, and a rollback stays possible; --hold-version=false ends the hold")
 	f.Func("server-addresses",
-		"DNS names or IP addresses at which hosts search for servers whose addresses have changed: `NAME[:PORT],...` or none",
+		"DNS names or IP addresses at which nodes search for servers whose addresses have changed: `NAME[:PORT],...` or none",
 		func(text string) error {
 			addresses, err := parseServerAddresses(text)
 			change.ServerAddresses = new(append(*cmp.Or(change.ServerAddresses, &[]string{}), addresses...))

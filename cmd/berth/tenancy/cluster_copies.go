@@ -26,12 +26,12 @@ func copySections(s *model.CopySettings) []output.Section {
 	if s.TrustsWorkerDisks {
 		trust = "trusted: they may move to servers"
 	}
-	return []output.Section{{Label: "Copy interval", Text: interval}, {Label: "Bucket", Text: store}, {Label: "Worker disks", Text: trust}}
+	return []output.Section{{Label: "Copy interval", Text: interval}, {Label: "Bucket", Text: store}, {Label: "Worker volumes", Text: trust}}
 }
 
 func addCopyFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
 	f.Var(quantity.NumberFlag(&change.CopyIntervalSeconds, "seconds", "off"), "copy-interval", "time between two copies of a volume in use, such as 6h, or off")
-	f.VarPF(quantity.BoolFlag(&change.TrustsWorkerDisks), "trust-worker-disks", "",
+	f.VarPF(quantity.BoolFlag(&change.TrustsWorkerDisks), "trust-worker-volumes", "",
 		"let volumes go from workers to servers, although an intruder on a worker could then attack the kernel of a server").NoOptDefVal = "true"
 	f.Func("bucket", "`URL` of the S3 bucket for the copies of volumes, or none; the login is in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
 		func(text string) error {

@@ -140,13 +140,13 @@ func printLogin(ctx context.Context, a *cli.App, cl *client.Client, made *model.
 	}
 	remote := cli.RemoteLogin(status)
 	if cl.Address() == "" {
-		a.PrintLine("On this host, %s logs in with:", made.User)
+		a.PrintLine("On this node, %s logs in with:", made.User)
 		a.PrintLine("  BERTH_TOKEN=%s berth login%s", made.Secret, name)
 	} else if remote == "" {
 		remote = "berth login " + cl.Address()
 	}
 	if remote != "" {
-		a.PrintLine("On other hosts, %s logs in with:", made.User)
+		a.PrintLine("On other nodes, %s logs in with:", made.User)
 		a.PrintLine("  BERTH_TOKEN=%s %s%s", made.Secret, remote, name)
 		a.PrintLine("On Windows:")
 		a.PrintLine("  echo %s | %s%s", made.Secret, remote, name)

@@ -32,7 +32,7 @@ func killSwitchCommand(a *cli.App, scope, scopeText, example string) *cobra.Comm
 		Short: "Stop all runs in " + scopeText + " and prevent new ones",
 		Long: `on stops all runs in ` + scopeText + `, each with its grace period,
 and prevents new runs until the switch is off. Pending jobs stay in the queue. Runs on
-an unreachable host stop when the host reconnects. off doesn't restart stopped runs.
+an unreachable node stop when the node reconnects. off doesn't restart stopped runs.
 
 on shows the affected runs and asks for confirmation; without a terminal it needs --yes.`,
 		Example: example,
@@ -84,7 +84,7 @@ func stoppedRunsText(k *model.KillSwitch, how string) string {
 		parts = append(parts, countedRunsText(k.Runs, how))
 	}
 	if len(k.Unreachable) > 0 {
-		parts = append(parts, countedRunsText(k.Unreachable, "on unreachable hosts, stopped when the hosts reconnect"))
+		parts = append(parts, countedRunsText(k.Unreachable, "on unreachable nodes, stopped when the nodes reconnect"))
 	}
 	return cmp.Or(strings.Join(parts, "; "), "no runs")
 }

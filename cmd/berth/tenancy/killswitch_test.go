@@ -13,7 +13,7 @@ func TestKillText(t *testing.T) {
 		"no runs":                             {},
 		"1 run stopping: nb (alice on gpu-1)": {Runs: []model.StoppedRun{a}},
 		"2 runs stopping: nb (alice on gpu-1), r2 (bob)":                         {Runs: []model.StoppedRun{a, b}},
-		"1 run on unreachable hosts, stopped when the hosts reconnect: r2 (bob)": {Unreachable: []model.StoppedRun{b}},
+		"1 run on unreachable nodes, stopped when the nodes reconnect: r2 (bob)": {Unreachable: []model.StoppedRun{b}},
 	} {
 		if got := stoppedRunsText(k, "stopping"); got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -116,7 +116,7 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 		Long:    notifyAddHelp(),
 		Example: `  berth notify add mailto:anna@example.org
   berth notify add --on ended,failed,ends-soon,budget,idle
-  berth notify add --name operators --on hosts,gpus,disks <slack-url.txt`,
+  berth notify add --name operators --on nodes,gpus,disks <slack-url.txt`,
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) > 1 { // the usual error would quote the argument, which may be a secret
 				return cli.Usagef("%s takes one URL: put the URL in quotes, and separate the kinds of --on by commas", c.CommandPath())
@@ -157,7 +157,7 @@ func printAddedTarget(a *cli.App, t *model.AddedTarget, wasArgument bool) error 
 		a.PrintLine("signing secret, shown only now: %s", t.Secret)
 	}
 	if wasArgument && t.Service != "mailto" {
-		a.PrintNote("other users of this host can see command lines, and your shell's history has the URL: without the argument, berth asks for the URL")
+		a.PrintNote("other users of this machine can see command lines, and your shell's history has the URL: without the argument, berth asks for the URL")
 	}
 	a.PrintNote("to try the target: berth notify test %s", t.Name)
 	return nil

@@ -61,7 +61,7 @@ deleted when your API key is revoked. To renew an SSH key, add it again with a n
 			case err != nil:
 				return err
 			case strings.Contains(text, "PRIVATE KEY-----"):
-				return cli.Usagef("%s is a private key, which must stay on your host: add the .pub file beside it", args[0])
+				return cli.Usagef("%s is a private key, which must stay on your machine: add the .pub file beside it", args[0])
 			}
 			k, err := cl.SSHKeys(ref).Create(c.Context(), model.AddSSHKeyRequest{Name: name, PublicKey: text})
 			if err != nil {

@@ -30,7 +30,7 @@ instances and files are kept for berth instance give. A later user with the same
 none of this.
 
 Also block the person at your identity provider, and take the person out of the group berth
-on the hosts.`,
+on the nodes.`,
 		Example: `  berth admin user rm anna
   berth admin user rm olga --keep-issued`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

@@ -133,7 +133,7 @@ func portForwardAdvice(ctx context.Context, cl *client.Client, access *model.Ins
 			names = append(names, model.ShellWord(w.Name))
 		}
 	}
-	return fmt.Sprintf("This address works only on the instance's host. From here, use: berth port-forward %s %s",
+	return fmt.Sprintf("This address works only on the instance's node. From here, use: berth port-forward %s %s",
 		access.Name, cmp.Or(strings.Join(names, " "), "PORT"))
 }
 

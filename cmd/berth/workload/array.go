@@ -25,21 +25,21 @@ type arrayFlags struct {
 	budget  model.Optional[int64]
 }
 
-const arrayHelp = `--sweep and --array create an array: one job with many members, NAME_0, NAME_1, ….
---sweep makes a member for each combination of values, which can be ranges: 1..5,
+const arrayHelp = `--sweep and --array create an array: many similar jobs, NAME_0, NAME_1, ….
+--sweep makes a job for each combination of values, which can be ranges: 1..5,
 0..1:0.25, 1e-5..1e-2:x10. --array takes indexes as in Slurm: 0-99, 1,3,7 or 0-20:5, and
-%10 at the end lets at most 10 members run at a time. {index} and the names of the sweep,
+%10 at the end lets at most 10 jobs run at a time. {index} and the names of the sweep,
 such as {lr}, are replaced in the command and the environment.`
 
 func (f *arrayFlags) addFlags(c *cobra.Command) {
-	c.Flags().Var(quantity.TextFlag(&f.indexes), "array", "create an array with a member for each index, such as 0-99%10")
+	c.Flags().Var(quantity.TextFlag(&f.indexes), "array", "create an array with a job for each index, such as 0-99%10")
 	c.Flags().Var(quantity.ListFlag(&f.sweep, parseSweep), "sweep",
-		`create an array with a member for each value, such as lr=0.1,0.01 or seed=1..5 (\, is a comma in a value); can be repeated`)
+		`create an array with a job for each value, such as lr=0.1,0.01 or seed=1..5 (\, is a comma in a value); can be repeated`)
 	addBudgetFlag(c, &f.budget)
 }
 
 func addBudgetFlag(c *cobra.Command, budget *model.Optional[int64]) {
-	c.Flags().Var(quantity.MoneyLimitFlag(budget), "budget", "of an array: the most that all members together may cost, in USD")
+	c.Flags().Var(quantity.MoneyLimitFlag(budget), "budget", "of an array: the most that all jobs together may cost, in USD")
 }
 
 // mergeInto adds the flags to a request.
@@ -89,12 +89,12 @@ func arrayPriceText(i *model.Instance) string {
 	if i.JobArray == nil {
 		return ""
 	}
-	p, members := i.JobArray.Price, words.Count(i.JobArray.Counts.Total, "member")
+	p, members := i.JobArray.Price, words.Count(i.JobArray.Counts.Total, "job")
 	switch {
 	case p == nil && i.Budget == nil:
 		return ""
 	case p == nil && i.Resources.GPUCount > 0:
-		return "its resources have no price, and a GPU without a price starts no member under a budget: " +
+		return "its resources have no price, and a GPU without a price starts no job under a budget: " +
 			"berth admin price ls shows the prices, and berth set " + i.Name + " --budget none removes the budget"
 	case p == nil:
 		return "its resources have no price, so the budget can't end it: berth admin price ls shows the prices"
@@ -116,7 +116,7 @@ func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error
 	p := inst.Plan.Placement
 	p.Price = nil // the price of the array replaces the price of one run
 	if err := a.PrintResult(inst, inst.Name, "%s: %s; the first %s",
-		inst.Name, words.Count(inst.JobArray.Counts.Total, "member"), placementText(n, &p)); err != nil {
+		inst.Name, words.Count(inst.JobArray.Counts.Total, "job"), placementText(n, &p)); err != nil {
 		return err
 	}
 	if price := arrayPriceText(inst); price != "" && a.IsForPeople() {
@@ -149,7 +149,7 @@ func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		return []output.Section{{Label: "Values", IsVerbatim: true, Text: valuesText(i)}}
 	}
 	return []output.Section{
-		{Label: "Members", Text: n.About(i, fmt.Sprintf("%d: berth job ls --array %s", a.Counts.Total, i.Name))},
+		{Label: "Jobs", Text: n.About(i, fmt.Sprintf("%d: berth job ls --array %s", a.Counts.Total, i.Name))},
 		{Label: "Indexes", Text: a.Indexes},
 		{Label: "Sweep", IsVerbatim: true, Rows: output.Map(a.Sweep, func(p model.SweepParameter) []string { return []string{p.Name, strings.Join(p.Values, ",")} })},
 		{Label: "Price", Text: arrayPriceText(i)},

@@ -112,7 +112,7 @@ func (n *createFlags) grantsOfDisk(ctx context.Context, cl *client.Client, old *
 	if run, err := cl.Runs.Get(ctx, old.Run); n.file == nil || err == nil && (run.Spec.Image == image || strings.HasPrefix(run.Spec.Image, n.setupImage(image))) {
 		return nil
 	}
-	return []grant{{"files on the disk of", []string{old.Name}}}
+	return []grant{{"files on the volume of", []string{old.Name}}}
 }
 
 // grantsOfFile returns what berth.yaml gives to the image, and to other people. Settings from the command line

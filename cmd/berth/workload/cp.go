@@ -35,11 +35,11 @@ Write ./ before a local path with a colon. If the destination is a directory, th
 is placed inside; otherwise the destination is the new name. On Windows, one letter
 before the colon is a drive: for an instance with such a name, write its id.
 
-The instance may be stopped, and the job may have ended, if it has a disk: berth then
-opens the disk on its node, which needs no GPU and costs nothing. A start of the
+The instance may be stopped, and the job may have ended, if it has a volume: berth then
+opens the volume on its node, which needs no GPU and costs nothing. A start of the
 instance ends such a copy. The id of a detached volume can stand for INSTANCE.
 
-NAME@WHEN:PATH reads from an earlier copy of the disk, which is first restored as a
+NAME@WHEN:PATH reads from an earlier copy of the volume, which is first restored as a
 whole, and stays open for a day.
 ` + whenHelp + `
 

@@ -35,7 +35,7 @@ func execCommand(a *cli.App) *cobra.Command {
 environment, and exits with the command's exit code. -i connects standard input, -t
 allocates a terminal. The default command is a shell, on a terminal with -it: bash if
 the image has it, else sh. A single argument with blanks is a line for this shell.
-The name of a gang stands for its member 0, as in shell, ssh, cp and port-forward.
+The name of a gang stands for its rank 0, as in shell, ssh, cp and port-forward.
 
 The command and its programs end when berth exec ends or loses its connection, except
 programs under nohup, setsid or tmux.

@@ -30,7 +30,7 @@ type envFlags struct {
 
 func (e *envFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringArrayVarP(&e.variables, "env", "e", nil, "environment variable as NAME=VALUE, or NAME for its value on this host; can be repeated")
+	f.StringArrayVarP(&e.variables, "env", "e", nil, "environment variable as NAME=VALUE, or NAME for its value on this machine; can be repeated")
 	f.StringArrayVar(&e.files, "env-file", nil, "file with environment variables, such as .env, in the format of Docker Compose; can be repeated")
 }
 
@@ -57,12 +57,12 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 			return nil, err
 		}
 		if hasValue && secretVariable.MatchString(text) {
-			a.PrintNote("all users of this host can read %s on the command line: "+
+			a.PrintNote("all users of this machine can read %s on the command line: "+
 				"use -e %s, which takes the value from your environment, or a secret (berth secret set %s)", name, name, name)
 		}
 		if !hasValue {
 			if value, hasValue = os.LookupEnv(name); !hasValue {
-				a.PrintNote("--env: %s has no value on this host, so the container doesn't get it", name)
+				a.PrintNote("--env: %s has no value on this machine, so the container doesn't get it", name)
 				continue
 			}
 			e.ofHost = append(e.ofHost, name)

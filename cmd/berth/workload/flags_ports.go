@@ -46,8 +46,8 @@ func parsePort(text string) (model.Port, error) {
 	port := model.Port{Name: name, Number: number, Protocol: strings.ToUpper(cmp.Or(protocol, "http"))}
 	switch {
 	case hasName && isPortNumber(name):
-		return port, fmt.Errorf("%s: berth chooses the port of the host, so only the port of the container is needed: --ports %s. "+
-			"berth port-forward INSTANCE %s:%s gives it a port on your host", text, number, name, number)
+		return port, fmt.Errorf("%s: berth chooses the port of the node, so only the port of the container is needed: --ports %s. "+
+			"berth port-forward INSTANCE %s:%s gives it a port on your machine", text, number, name, number)
 	case !isPortNumber(number) || name == "":
 		return port, fmt.Errorf("%q must be NUMBER or NAME:NUMBER, as in 8080, web:8080 or db:5432/tcp", text)
 	}

@@ -32,7 +32,7 @@ func (r *requestFlags) addFlags(c *cobra.Command) {
 	addRestartFlag(c, &r.request.Spec, &r.request.PolicyRequest)
 	r.env.addFlags(c)
 	f.Var(quantity.ListFlag(&r.request.Ports, parsePublished), "ports-without-login",
-		"ports that everybody in the network can open at the instance's host, without berth's login: "+
+		"ports that everybody in the network can open at the instance's node, without berth's login: "+
 			"as for --ports, or the name of a port of the template")
 	f.StringVar(&r.request.Project, "project", "", "title or id of the project (see berth project ls)")
 	f.StringVar(&r.request.Description, "description", "", "description")
@@ -42,13 +42,13 @@ func (r *requestFlags) addFlags(c *cobra.Command) {
 
 // addJobFlags adds the flags that only jobs have.
 func (r *requestFlags) addJobFlags(c *cobra.Command) {
-	c.Flags().Func("members", "train on several hosts: the `number` of jobs, NAME-0, NAME-1, …, that start and end together", func(text string) (err error) {
+	c.Flags().Func("gang", "train on several nodes: the `number` of jobs, NAME-0, NAME-1, …, that start and end together", func(text string) (err error) {
 		if r.request.Members, err = strconv.Atoi(text); err != nil || r.request.Members < model.MinGangSize || r.request.Members > model.MaxGangSize {
-			return fmt.Errorf("%q is invalid: a gang has %d to %d members", text, model.MinGangSize, model.MaxGangSize)
+			return fmt.Errorf("%q is invalid: a gang has %d to %d jobs", text, model.MinGangSize, model.MaxGangSize)
 		}
 		return nil
 	})
-	c.Flags().BoolVar(&r.request.HasLauncher, "launcher", false, "with --members: run the command only in NAME-0, which reaches the other members by ssh")
+	c.Flags().BoolVar(&r.request.HasLauncher, "launcher", false, "with --gang: run the command only in NAME-0, which reaches the other jobs by ssh")
 	r.array.addFlags(c)
 }
 

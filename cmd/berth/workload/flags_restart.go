@@ -27,7 +27,7 @@ func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRe
 		}
 		// With evict from a template or from an earlier value, the instance would still start again.
 		if policies.RestartPolicy.Mode == model.RestartNever && spec.OnFault == "" {
-			spec.OnFault = "host"
+			spec.OnFault = "node"
 		}
 		return nil
 	})

@@ -66,7 +66,7 @@ func (v *variableFlags) refuseSecrets(ctx context.Context, cl *client.Client, te
 		name, _, hasValue := strings.Cut(text, "=")
 		isSecret := func(variable model.Variable) bool { return variable.Name == name && variable.Type == model.VarSecret }
 		if hasValue && slices.ContainsFunc(t.Variables, isSecret) {
-			return cli.Usagef("all users of this host can read the secret %s on the command line: "+
+			return cli.Usagef("all users of this machine can read the secret %s on the command line: "+
 				"use --var %s, which takes the value from the environment variable %s or asks for it, and replace this value if it was real",
 				name, name, name)
 		}

@@ -14,8 +14,8 @@ import (
 	"berth/model"
 )
 
-const gangHelp = `--members trains on several hosts, with a gang: the jobs NAME-0, NAME-1, … start together,
-and stop together when one fails. torchrun and accelerate find the other members without
+const gangHelp = `--gang trains on several nodes, with a gang: the jobs NAME-0, NAME-1, … start together,
+and stop together when one fails. torchrun and accelerate find the other jobs without
 flags. With --launcher, only NAME-0 runs the command, such as mpirun or deepspeed.`
 
 // wholeJob returns the whole gang for a member of a gang. An instance without a gang is returned unchanged.
@@ -29,9 +29,9 @@ func wholeJob(ctx context.Context, cl *client.Client, inst *model.Instance) (*mo
 // printGangLines names the members of a gang that was just submitted, and the next commands.
 func printGangLines(a *cli.App, gang *model.Instance) {
 	if members := gang.GangMembers; gang.IsGang() && a.IsForPeople() {
-		a.PrintLine("  a gang of %d members, %s to %s, which start and end together", len(members), members[0].Name, members[len(members)-1].Name)
-		a.PrintLine("  output of all members: berth logs -f %s", gang.Name)
-		a.PrintLine("  hosts and costs: berth get %s", gang.Name)
+		a.PrintLine("  a gang of %d jobs, %s to %s, which start and end together", len(members), members[0].Name, members[len(members)-1].Name)
+		a.PrintLine("  output of all jobs: berth logs -f %s", gang.Name)
+		a.PrintLine("  nodes and costs: berth get %s", gang.Name)
 	}
 }
 
@@ -41,16 +41,16 @@ func gangText(i *model.Instance) string {
 	case i.Group == "":
 		return ""
 	case !i.IsGang():
-		return fmt.Sprintf("member %d of %d (from 0), which start and end together: berth get %s", i.Rank, i.Size, i.JobName())
+		return fmt.Sprintf("rank %d of %d (from 0), which start and end together: berth get %s", i.Rank, i.Size, i.JobName())
 	case len(i.GangMembers) < i.Size:
-		return fmt.Sprintf("%d of %d members are left, so the gang can't start again", len(i.GangMembers), i.Size)
+		return fmt.Sprintf("%d of %d jobs are left, so the gang can't start again", len(i.GangMembers), i.Size)
 	}
-	return fmt.Sprintf("%d members, which start and end together; each has the resources below", i.Size)
+	return fmt.Sprintf("%d jobs, which start and end together; each has the resources below", i.Size)
 }
 
 // gangSections describe the members and the latest attempt of a whole gang.
 func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
-	rows := [][]string{{"RANK", "NAME", "HOST", "PHASE", "REASON", "EXIT", "COST"}}
+	rows := [][]string{{"RANK", "NAME", "NODE", "PHASE", "REASON", "EXIT", "COST"}}
 	for _, m := range gang.GangMembers {
 		if run := m.LatestRun; run != nil {
 			cost := totalCostText(&model.Instance{Cost: m.Cost, LatestRun: run})
@@ -58,7 +58,7 @@ func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 		}
 	}
 	sections := []output.Section{
-		{Label: "Members", Rows: rows},
+		{Label: "Jobs", Rows: rows},
 		{Label: "Exit code", Text: latestRunText(gang, exitText)},
 		{Label: "Rate", Text: priceText(gang.Price)},
 		{Label: "Cost", Text: totalCostText(gang)},
@@ -81,7 +81,7 @@ func networkSections(network *model.GangNetwork) []output.Section {
 	}
 	sections := []output.Section{
 		{Label: "Network", Text: network.Summary},
-		{Label: "Members", Rows: output.Map(network.Members, func(m model.MemberAddress) []string {
+		{Label: "Jobs", Rows: output.Map(network.Members, func(m model.MemberAddress) []string {
 			return []string{m.Name, m.NodeName, cmp.Or(m.Interface.String(), m.Address)}
 		})},
 	}

@@ -82,7 +82,7 @@ func instanceRestartCommand(a *cli.App) *cobra.Command {
 		Use:   "restart NAME...",
 		Short: "Restart instances",
 		Long: `Stops instances, and starts a new run of each when its container has ended. The new run
-keeps the host and the GPUs, unless it needs more GPUs or doesn't fit there.`,
+keeps the node and the GPUs, unless it needs more GPUs or doesn't fit there.`,
 		Example: `  berth restart demo --wait`,
 	}, instanceAction{apply: (*client.Client).RestartInstance, targetPhase: "running", confirmVerb: "Restart"})
 }
@@ -108,10 +108,10 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		}
 		state := "is " + strings.ToLower(inst.JobStatus())
 		if inst.JobArray != nil && act.targetPhase == "deleted" {
-			state += ", and the results of its members are deleted with it"
+			state += ", and the results of its jobs are deleted with it"
 		}
 		if inst.IsGang() {
-			state += fmt.Sprintf(", with %s", words.Count(len(inst.GangMembers), "member"))
+			state += fmt.Sprintf(", with %s", words.Count(len(inst.GangMembers), "job"))
 		}
 		if !isOwn {
 			state = "belongs to " + inst.Owner + " and " + state

@@ -18,8 +18,8 @@ func instanceExplainCommand(a *cli.App) *cobra.Command {
 		Short: "Explain the status of an instance, and what it waits for",
 		Long: `Explains the status of an instance. For a pending instance the scheduler checks again
 what each node lacks, and shows the position in the queue, the expected start, who is in
-the way, and what would make the instance start sooner. For a gang on its hosts, the
-command shows which network the members use. For a run with idle GPUs, the command says
+the way, and what would make the instance start sooner. For a gang on its nodes, the
+command shows which network the jobs use. For a run with idle GPUs, the command says
 what keeps the run from being stopped. It also shows what will stop a run.`,
 		Example: `  berth explain demo`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

@@ -34,7 +34,7 @@ func (l *listFlags) addAllWorkspacesFlag(c *cobra.Command) {
 func (l *listFlags) addFlags(c *cobra.Command, statuses ...string) {
 	l.addAllWorkspacesFlag(c)
 	c.Flags().BoolVar(&l.Mine, "mine", false, "only your own")
-	c.Flags().StringVar(&l.Array, "array", "", "list the members of the array or gang with this name")
+	c.Flags().StringVar(&l.Array, "array", "", "list the jobs of the array or gang with this name")
 	c.Flags().Var(quantity.WordFlag(&l.status, statuses...), "status", "only with this status: "+strings.Join(statuses, ", "))
 }
 
@@ -52,7 +52,7 @@ func jobListCommand(a *cli.App) *cobra.Command {
 		Long: `Lists the jobs of a workspace, oldest first, including ended jobs that weren't
 deleted. COST is the cost of all attempts. -o wide also shows the attempts (the current
 one and the maximum in a row), when the job started and ended, and when it will end.
-An array is one row, and --array lists its members with their metrics.`,
+An array is one row, and --array lists its jobs with their metrics.`,
 		Example: `  berth job ls
   berth job ls --mine --status FAILED
   berth job ls --status PENDING -o wide`,

@@ -34,7 +34,7 @@ func deleteInstance(a *cli.App) actionFunc {
 			return inst, err
 		}
 		if inst.JobArray != nil {
-			a.PrintNote("The results of the members of %s are deleted too", inst.Name)
+			a.PrintNote("The results of the jobs of %s are deleted too", inst.Name)
 		}
 		if before != nil && before.IsGang() {
 			noteKeptFilesOfGang(ctx, a, cl, before)
@@ -66,6 +66,6 @@ func noteKeptFilesOfGang(ctx context.Context, a *cli.App, cl *client.Client, gan
 		return v.MayHaveData() && slices.ContainsFunc(gang.GangMembers, func(m model.GangMemberSummary) bool { return m.ID == v.Instance })
 	})
 	if at >= 0 {
-		a.PrintNote("The files of the members of %s are kept %s; berth volume ls shows them", gang.Name, volumeRetentionText(&volumes[at]))
+		a.PrintNote("The files of the jobs of %s are kept %s; berth volume ls shows them", gang.Name, volumeRetentionText(&volumes[at]))
 	}
 }

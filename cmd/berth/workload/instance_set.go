@@ -25,7 +25,7 @@ func instanceSetCommand(a *cli.App) *cobra.Command {
 		Use:   "set NAME [flags]",
 		Short: "Change the resources, the time limits or other settings of an instance or a job",
 		Long: `Changes settings of an instance or a job, and says when each change applies. All files
-stay. The members of a gang or an array change together.
+stay. The jobs of a gang or an array change together.
 
 A run that still waits gets all changes, and keeps its place in the queue. An active run
 gets the time limits, the priority, --preemptible, the name, --page and the policies at
@@ -100,7 +100,7 @@ func (s *changeFlags) request(a *cli.App) (_ *model.UpdateInstanceRequest, err e
 
 func addMaxParallelFlag(c *cobra.Command, members **int) {
 	c.Flags().Var(quantity.CountLimitFlag(members), "max-parallel",
-		"how many members of an array may run at a time, as %N of --array; none: no limit; no running member is stopped")
+		"how many jobs of an array may run at a time, as %N of --array; none: no limit; no running job is stopped")
 }
 
 // addVisitorsFlag adds --visitors. Without the flag, the list stays nil.
@@ -131,15 +131,15 @@ func addChangeableFlags(c *cobra.Command, change *model.UpdateInstanceRequest) {
 func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.Instance) error {
 	text, run := inst.Name+" changed", inst.LatestRun
 	if inst.IsGang() {
-		text += fmt.Sprintf(", with all %d members", len(inst.GangMembers))
+		text += fmt.Sprintf(", with all %d jobs", len(inst.GangMembers))
 	} else if inst.Size > 0 {
-		text += fmt.Sprintf(", with all %d members of its gang", inst.Size)
+		text += fmt.Sprintf(", with all %d jobs of its gang", inst.Size)
 	}
 	if c.Flags().Changed("max-parallel") {
 		text += "; " + maxParallelText(inst.JobArray)
 	}
 	if inst.JobArray != nil && !inst.JobArray.HasEnded() {
-		text += "; members that wait have the new settings, and members that run get only the time limits and the priority"
+		text += "; jobs that wait have the new settings, and jobs that run get only the time limits and the priority"
 	}
 	if run != nil && run.Phase == model.PhasePending {
 		text += "; its waiting run has the new settings, and keeps its place in the queue"
@@ -168,9 +168,9 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 
 func maxParallelText(a *model.Array) string {
 	if n := a.MaxParallel(); n > 0 {
-		return fmt.Sprintf("a member starts only while fewer than %d run", n)
+		return fmt.Sprintf("a job starts only while fewer than %d run", n)
 	}
-	return "any number of members may run at a time"
+	return "any number of jobs may run at a time"
 }
 
 // nextStartText returns the settings that the active run of an instance doesn't have, and how to start the instance again.

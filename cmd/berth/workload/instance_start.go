@@ -28,8 +28,8 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "start NAME...",
 		Short: "Start a stopped instance, or repeat a job, with its files",
-		Long: `Starts instances and jobs that have stopped or failed, with the files on their disks. A
-job runs its command again; of an array, the failed and cancelled members do. All flags
+		Long: `Starts instances and jobs that have stopped or failed, with the files on their volumes. A
+job runs its command again; of an array, the failed and cancelled jobs do. All flags
 of berth set work here too, and change the settings first.
 
 If no GPU is free, the run waits in the queue; berth explain shows why. If another node

@@ -22,8 +22,8 @@ func waitCommand(a *cli.App) *cobra.Command {
 		Use:   "wait NAME",
 		Short: "Wait until a job has ended, or until an instance runs",
 		Long: `Waits until a job has ended, including its retries. The exit code is then the same as that
-of berth run. A gang has ended when all members have, and its exit code is that of the
-member that has ended the gang.
+of berth run. A gang has ended when all jobs have, and its exit code is that of the
+job that has ended the gang.
 
 For an instance, and with --for, the command waits for a state. The exit code is 5 if the
 instance can't reach this state, for example because it has failed, and 6 after the timeout.`,

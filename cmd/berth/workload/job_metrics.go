@@ -19,7 +19,7 @@ func jobMetricsCommand(a *cli.App) *cobra.Command {
 		Use:   "metrics NAME",
 		Short: "Show what a job or an array has written to $BERTH_RESULTS/metrics.json",
 		Long: `Shows the last value of each key in the file $BERTH_RESULTS/metrics.json or
-metrics.jsonl of a job, or of each member of an array. The job may be running or ended.
+metrics.jsonl of a single job, or of each job of an array. The job may be running or ended.
 The file has one JSON object, or one object on each line. The web page also draws the
 curves.`,
 		Example: `  berth job metrics train

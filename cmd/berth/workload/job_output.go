@@ -93,7 +93,7 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 	o.followers.Go(func() {
 		w := output.NewLineSplitter(r.Rank, o.lines.Print)
 		err := o.cl.FollowLogs(ctx, r.Instance, options, w)
-		o.warn(ctx, fmt.Sprintf("the output of member %d", r.Rank), cmp.Or(w.Close(), err))
+		o.warn(ctx, fmt.Sprintf("the output of rank %d", r.Rank), cmp.Or(w.Close(), err))
 	})
 }
 

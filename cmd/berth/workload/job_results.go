@@ -23,17 +23,17 @@ func jobResultsCommand(a *cli.App) *cobra.Command {
 		Short: "Get the files that a job has left in $BERTH_RESULTS",
 		Long: `Copies the files that a job has left in $BERTH_RESULTS into a local directory, by default
 NAME-results, and says until when berth keeps them. The job may be running, ended or
-deleted; a deleted job has results as long as its disk is kept. Existing files are
+deleted; a deleted job has results as long as its volume is kept. Existing files are
 replaced.
 
-All attempts of a job share the directory. If the job got a new disk, for example after
-the loss of its host, the results on an earlier disk are copied to a folder attempt-N,
+All attempts of a job share the directory. If the job got a new volume, for example after
+the loss of its node, the results on an earlier volume are copied to a folder attempt-N,
 or disk-ID if the job was handed over.
 
-For an array or a gang, the directory gets a folder for each member with results, named
-by the member's number, and the file members.csv with the status, the values and the
-metrics of all members. The results of an array are deleted with the array. Of a deleted
-gang, name a member, such as train-0.`,
+For an array or a gang, the directory gets a folder for each job with results, named
+by the job's number, and the file jobs.csv with the status, the values and the
+metrics of all jobs. The results of an array are deleted with the array. Of a deleted
+gang, name a job, such as train-0.`,
 		Example: `  berth job results train
   berth job results train out/monday
   berth job results train - | tar tv`,
@@ -55,7 +55,7 @@ gang, name a member, such as train-0.`,
 			return err
 		}),
 	}
-	c.Flags().StringVar(&run, "run", "", "only the disk that the attempt with this id has used (see berth runs ls)")
+	c.Flags().StringVar(&run, "run", "", "only the volume that the attempt with this id has used (see berth runs ls)")
 	return c
 }
 
@@ -121,7 +121,7 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 	for _, run := range runs[1:] {
 		folder := model.ResultsFolder(run.Volume, run.Attempt)
 		if to == "-" {
-			a.PrintNote("the job had another disk (%s). To get its results too: berth job results %s", folder, job)
+			a.PrintNote("the job had another volume (%s). To get its results too: berth job results %s", folder, job)
 			continue
 		}
 		err := os.MkdirAll(to, 0o777) // #nosec G301 -- the umask applies
@@ -132,7 +132,7 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 		if err == nil && model.CodeOf(latestErr) == model.CodeNotFound {
 			latestErr = nil // only an earlier disk has results
 		} else if err != nil && !isEmptyDiskOfMember {
-			a.PrintNote("the results on an earlier disk of %s (%s) are missing: %s", job, folder, cli.ErrorText(err))
+			a.PrintNote("the results on an earlier volume of %s (%s) are missing: %s", job, folder, cli.ErrorText(err))
 		}
 	}
 	return latestErr

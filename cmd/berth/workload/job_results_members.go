@@ -19,7 +19,7 @@ import (
 // and writes the table of the members. A member whose results can't be copied doesn't stop the copies of the other members.
 func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
 	if to == "-" {
-		return cli.Usagef("the results of %s are many archives: name a directory, or one member (berth job ls --array %[1]s shows the members)", array.Name)
+		return cli.Usagef("the results of %s are many archives: name a directory, or one job (berth job ls --array %[1]s shows the jobs)", array.Name)
 	}
 	members, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array.ID})
 	if err != nil {
@@ -44,10 +44,10 @@ func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, a
 			copied++
 		}
 	}
-	a.PrintNote("%s has the results of %d of %d members, and %s with the status and the values of each member", to, copied, len(members), model.MemberTableName)
+	a.PrintNote("%s has the results of %d of %d jobs, and %s with the status and the values of each job", to, copied, len(members), model.MemberTableName)
 	a.PrintNote("berth keeps the results %s", jobRetentionText(array))
 	if failed > 0 {
-		return fmt.Errorf("the results of %s weren't copied: see above", words.Count(failed, "member"))
+		return fmt.Errorf("the results of %s weren't copied: see above", words.Count(failed, "job"))
 	}
 	return ctx.Err()
 }

@@ -44,7 +44,7 @@ func jobKeepCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "keep NAME...",
 		Short: "Keep jobs and their files until you delete them",
-		Long: `An ended job is deleted with its disk, logs and results after the retention of its
+		Long: `An ended job is deleted with its volume, logs and results after the retention of its
 workspace, 90 days by default. This command exempts jobs, gangs and arrays, also before
 their end, and removes their lifetime.`,
 		Example: `  berth job keep train
@@ -76,8 +76,8 @@ func jobPruneCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "prune",
 		Short: "Delete many ended jobs with their files, by age and status",
-		Long: `Deletes your ended jobs, gangs and arrays now, with their disks, logs and results. Jobs
-that berth job keep has marked stay, and so do the costs in the ledger. A disk with a
+		Long: `Deletes your ended jobs, gangs and arrays now, with their volumes, logs and results. Jobs
+that berth job keep has marked stay, and so do the costs in the ledger. A volume with a
 --storage-policy, or one that was attached with --volume, follows its storage policy.
 The command lists the jobs and asks first; scripts need --yes.`,
 		Example: `  berth job prune --older-than 30d
@@ -101,7 +101,7 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 		a.PrintLine("%s of %s: %s, ended %s", j.Name, j.Owner, j.JobStatus(), output.Ago(j.EndedAt))
 	}
 	count := words.Count(len(jobs), "job")
-	effect := count + " would be deleted, with disks, logs and results"
+	effect := count + " would be deleted, with volumes, logs and results"
 	if f.isDryRun || len(jobs) == 0 {
 		a.PrintNote("%s", effect)
 		return nil

@@ -39,7 +39,7 @@ func TestJobExitError(t *testing.T) {
 
 func TestGangSizes(t *testing.T) {
 	for size, isValid := range map[int]bool{model.MinGangSize - 1: false, model.MinGangSize: true, model.MaxGangSize: true, model.MaxGangSize + 1: false} {
-		if err := taskLevel.flags(&requestFlags{}).Set("members", fmt.Sprint(size)); (err == nil) != isValid {
+		if err := taskLevel.flags(&requestFlags{}).Set("gang", fmt.Sprint(size)); (err == nil) != isValid {
 			t.Errorf("%d members: %v", size, err)
 		}
 	}
@@ -64,7 +64,7 @@ func TestIsShellOnly(t *testing.T) {
 }
 
 func TestImplyOneGPU(t *testing.T) {
-	for flags, want := range map[string]string{"": "none", "gpu-share=25%": "1", "gpu-share=25% gpus=2": "2"} {
+	for flags, want := range map[string]string{"": "none", "gpu-fraction=25%": "1", "gpu-fraction=25% gpus=2": "2"} {
 		r, got := requestOf(t, flags).Resources, "none"
 		if implyOneGPU(&r); r.GPUCount != nil {
 			got = fmt.Sprint(*r.GPUCount)

@@ -21,7 +21,7 @@ func logsCommand(a *cli.App) *cobra.Command {
 run given by --run. The output of an ended run is available as long as its node keeps
 it. -f follows the output until the run ends.
 
-For a gang, the command shows the lines of all members, each after the member's rank. -f
+For a gang, the command shows the lines of all jobs, each after the job's rank. -f
 then also waits for the start, and follows the gang through its restarts.`,
 		Example: `  berth logs nb
   berth logs -f --tail 20 nb

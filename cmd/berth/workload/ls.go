@@ -16,7 +16,7 @@ func listFilesCommand(a *cli.App) *cobra.Command {
 		Short: "List the files of an instance",
 		Long: `Lists a directory of an instance or a job. A path that doesn't begin with / is below
 the start directory, as for berth cp; without a path, the command lists that directory.
-The instance may be stopped if it has a disk. A directory with very many files is listed
+The instance may be stopped if it has a volume. A directory with very many files is listed
 only in part. berth ps lists instances.
 
 ` + whenHelp,

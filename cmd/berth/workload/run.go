@@ -60,7 +60,7 @@ func runCommand(a *cli.App) *cobra.Command {
   berth run train
   berth run -d train --gpus 2 --upload . --image pytorch/pytorch -- python train.py
   berth run -d grid --sweep lr=0.1,0.01 --sweep seed=1..3 -- python train.py --lr {lr} --seed {seed}
-  berth run -d ddp --members 2 --gpus 8 --restart on-failure:3 -- torchrun train.py
+  berth run -d ddp --gang 2 --gpus 8 --restart on-failure:3 -- torchrun train.py
   berth run -d eval --after train --memory 32GiB -e SPLIT=test --secret HF_TOKEN -- python eval.py
   berth run -d --like grid --sweep lr=0.02,0.03`,
 		ValidArgsFunction: r.completeTasks,
@@ -79,7 +79,7 @@ func runCommand(a *cli.App) *cobra.Command {
 	}
 	r.addFlags(a, c)
 	r.addJobFlags(c)
-	c.Flags().StringVar(&r.like, "like", "", "take the image, the uploaded code and the settings from this job, array or member of an array")
+	c.Flags().StringVar(&r.like, "like", "", "take the image, the uploaded code and the settings from this job or array")
 	return c
 }
 
@@ -192,7 +192,7 @@ func (r *runFlags) chooseTemplate(name string, command []string) error {
 // mergeGroups adds the array of the task and of the flags to the request, and checks the array and the gang.
 func (r *runFlags) mergeGroups() error {
 	if r.request.HasLauncher && r.request.Members == 0 {
-		return cli.Usagef("--launcher needs --members N: only a gang has a launcher")
+		return cli.Usagef("--launcher needs --gang N: only a gang has a launcher")
 	}
 	r.fromFile.array.mergeInto(&r.request)
 	r.array.mergeInto(&r.request)

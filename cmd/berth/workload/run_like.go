@@ -40,7 +40,7 @@ func (r *runFlags) runLike(a *cli.App, c *cobra.Command, cl *client.Client, name
 	request.JobArray = r.array.applyTo(spec)
 	for _, p := range r.array.sweep {
 		if len(command) == 0 && !slices.ContainsFunc(spec.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name }) {
-			a.PrintNote("%s has no parameter %s: unless its program reads $%s, members do the same work", old.Name, p.Name, model.SweepVariable(p.Name))
+			a.PrintNote("%s has no parameter %s: unless its program reads $%s, jobs do the same work", old.Name, p.Name, model.SweepVariable(p.Name))
 		}
 	}
 	job, err := cl.Instances.DoWith(c.Context(), old.ID, "again", request)

@@ -53,7 +53,7 @@ func noteSlurmVariables(a *cli.App, source, text string, isArray bool) {
 		}
 	}
 	if len(names) > 0 {
-		a.PrintNote("%s uses variables of Slurm that are empty in this job: %s. With --array, %s and %s are set; docs/slurm.md has the others",
+		a.PrintNote("%s uses variables of Slurm that are empty in this job: %s. With --array, %s and %s are set; docs/getting-started/slurm.md has the others",
 			source, strings.Join(names, ", "), model.SlurmIndexVariable, model.SlurmSizeVariable)
 	}
 }

@@ -46,7 +46,7 @@ name: ssh nb.berth.`,
 		}
 		program, err := exec.LookPath("ssh")
 		if err != nil {
-			return cli.Usagef("this host has no ssh: install OpenSSH's client, or use berth shell %s", args[0])
+			return cli.Usagef("this machine has no ssh: install OpenSSH's client, or use berth shell %s", args[0])
 		}
 		options, err := sshOptions(a, start)
 		if err != nil {
@@ -77,7 +77,7 @@ func addSSHFlags(f *pflag.FlagSet) func() []string {
 	own.BoolP("no-terminal", "T", false, "no terminal")
 	own.BoolP("terminal", "t", false, "a terminal also for a command")
 	own.StringArrayP("local-forward", "L", nil, "forward a local port: PORT:HOST:PORT")
-	own.StringArrayP("remote-forward", "R", nil, "forward a port of the instance to this host: PORT:HOST:PORT")
+	own.StringArrayP("remote-forward", "R", nil, "forward a port of the instance to this machine: PORT:HOST:PORT")
 	own.StringArrayP("dynamic-forward", "D", nil, "run a SOCKS proxy into the instance on a local port")
 	f.AddFlagSet(own)
 	return func() (args []string) {

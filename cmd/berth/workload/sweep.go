@@ -70,7 +70,7 @@ func noteUnusedValues(a *cli.App, r *model.CreateInstanceRequest, command []stri
 			return strings.Contains(text, "{"+p.Name+"}") && !strings.Contains(text, "${"+p.Name+"}") || strings.Contains(text, model.SweepVariable(p.Name))
 		}
 		if !slices.ContainsFunc(command, uses) && !slices.ContainsFunc(r.Env, func(v process.EnvVar) bool { return uses(v.Value) }) {
-			a.PrintNote("the command has no {%s}, so the program must read $%s; otherwise its members do the same work", p.Name, model.SweepVariable(p.Name))
+			a.PrintNote("the command has no {%s}, so the program must read $%s; otherwise its jobs do the same work", p.Name, model.SweepVariable(p.Name))
 		}
 	}
 }

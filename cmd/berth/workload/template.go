@@ -112,7 +112,7 @@ image, command, env and ports stands for the value of a variable, and $${name} f
 text ${name}. Existing instances aren't changed.
 
 A secret may stand in env and in the paths of ports. The command gets it as an environment
-variable: don't put it into the arguments of a program, which all users of a host can read.`,
+variable: don't put it into the arguments of a program, which all users of a node can read.`,
 		Example: `  berth template create -f - <<EOF
   name: shell
   image: debian:12
@@ -139,7 +139,7 @@ variable: don't put it into the arguments of a program, which all users of a hos
 				return err
 			}
 			if name := secretArgument(made); name != "" {
-				a.PrintNote("all users of the hosts can read the arguments of programs, and the command seems to have $%s there: "+
+				a.PrintNote("all users of the nodes can read the arguments of programs, and the command seems to have $%s there: "+
 					"let the program read the secret from its environment, a file or standard input", name)
 			}
 			return a.PrintResult(made, made.Name, "template %s %s", made.Name, word)

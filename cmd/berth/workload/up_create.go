@@ -183,7 +183,7 @@ func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Cli
 	if wanted, _ := changes[at].Wants.(float64); int64(wanted) >= v.SizeMiB { // encoding/json decodes numbers as float64
 		return changes, nil
 	}
-	a.PrintNote("The disk of %s keeps its size of %s, because a disk can't shrink", v.Name, words.Size(v.SizeMiB))
+	a.PrintNote("The volume of %s keeps its size of %s, because a volume can't shrink", v.Name, words.Size(v.SizeMiB))
 	u.request.Resources.StorageMiB = &v.SizeMiB
 	return slices.Delete(changes, at, at+1), nil
 }

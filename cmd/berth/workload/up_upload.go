@@ -33,7 +33,7 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 		hasRunOnVolume := r.Volume == old.Volume && !r.Times.Running.IsZero()
 		if hasRunOnVolume && path.Base(r.Spec.WorkDir) == dirName {
 			u.request.WorkDir = dirName
-			a.PrintNote("%s stays as it is on the disk of %s. To replace its files by those of this machine: %s",
+			a.PrintNote("%s stays as it is on the volume of %s. To replace its files by those of this machine: %s",
 				r.Spec.WorkDir, old.Name, u.upLine(u.typed.Name, "--recreate", "--upload", u.upload.dir))
 			return nil
 		}

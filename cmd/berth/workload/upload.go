@@ -38,7 +38,7 @@ type uploadFlags struct {
 }
 
 func (u *uploadFlags) addFlags(c *cobra.Command) {
-	c.Flags().StringVar(&u.dir, "upload", "", "copy this directory, such as ., to the disk before the first start, and start the command in it")
+	c.Flags().StringVar(&u.dir, "upload", "", "copy this directory, such as ., to the volume before the first start, and start the command in it")
 	c.Flags().StringArrayVar(&u.followed, "follow-links", nil,
 		"with --upload, copy the targets of the links that lead into this directory, such as .dvc/cache; can be repeated")
 	cli.Must(c.MarkFlagDirname("upload"))

@@ -1,6 +1,6 @@
 """An MPI program: rank 0 prints the host of each rank.
 
-    berth run -d ranks --members 2 --gpus 2 --launcher --upload . --image IMAGE -- mpirun python3 ranks.py
+    berth run -d ranks --gang 2 --gpus 2 --launcher --upload . --image IMAGE -- mpirun python3 ranks.py
 """
 from mpi4py import MPI
 

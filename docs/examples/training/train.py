@@ -1,6 +1,6 @@
 """A training on several hosts that goes on after the loss of a host. Nothing in it is special to berth.
 
-    berth run -d train --members 2 --gpus 2 --share scratch --upload . --image pytorch/pytorch -- torchrun train.py
+    berth run -d train --gang 2 --gpus 2 --share scratch --upload . --image pytorch/pytorch -- torchrun train.py
 """
 import argparse
 import os

@@ -57,8 +57,8 @@ const (
 // Advice for operators.
 var (
 	adviceReset         = advice{gpu.RepairReset, "reset the GPU with " + repairCommand}
-	adviceResetOrReboot = advice{gpu.RepairReset, "reset the GPU, and reboot the host if that fails, with " + rebootCommand}
-	adviceRebootHost    = advice{gpu.RepairReboot, "reboot the host with " + rebootCommand}
+	adviceResetOrReboot = advice{gpu.RepairReset, "reset the GPU, and reboot the node if that fails, with " + rebootCommand}
+	adviceRebootHost    = advice{gpu.RepairReboot, "reboot the node with " + rebootCommand}
 	adviceReboot        = advice{gpu.RepairReboot, adviceRebootHost.text + "; if the error returns, contact the vendor of the hardware"}
 	adviceResetLater    = advice{gpu.RepairReset, "reset the GPU at a convenient time with " + repairCommand}
 	adviceReplace       = advice{gpu.RepairReset, adviceReset.text + "; if the error returns, replace the GPU"}

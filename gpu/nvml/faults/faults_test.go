@@ -22,9 +22,9 @@ func TestJudgeEvent(t *testing.T) {
 		{gpu.Event{Kind: gpu.EventError, Code: 63}, "", "", ""},
 		{gpu.Event{Kind: gpu.EventError, Code: 64}, "xid_64", "replace the GPU", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventError, Code: 74}, "xid_74", "nvidia-smi nvlink", gpu.Worn},
-		{gpu.Event{Kind: gpu.EventError, Code: 79}, "xid_79", "GPU 3 has fallen off the bus (Xid 79): reboot the host", gpu.Broken},
+		{gpu.Event{Kind: gpu.EventError, Code: 79}, "xid_79", "GPU 3 has fallen off the bus (Xid 79): reboot the node", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventError, Code: 94}, "", "", ""},
-		{gpu.Event{Kind: gpu.EventError, Code: 151}, "xid_151", "reboot the host", gpu.HostDown},
+		{gpu.Event{Kind: gpu.EventError, Code: 151}, "xid_151", "reboot the node", gpu.HostDown},
 		{gpu.Event{Kind: "news"}, "", "", ""},
 	} {
 		JudgeEvent(&test.event, 3)
@@ -100,7 +100,7 @@ func TestFaultsOfReadings(t *testing.T) {
 		{"row pending, nothing recommended", map[gpu.Quantity]float64{gpu.RemapPending: 1, gpu.RecoveryAction: 0}, "row_remap_pending", "convenient", gpu.Worn},
 		{"nothing recommended", map[gpu.Quantity]float64{gpu.RecoveryAction: 0}, "", "", ""},
 		{"reset", map[gpu.Quantity]float64{gpu.RecoveryAction: 1}, "recovery_action", "berth admin device repair NODE/3", gpu.Broken},
-		{"reboot", map[gpu.Quantity]float64{gpu.RecoveryAction: 2}, "recovery_action", "reboot the host", gpu.Broken},
+		{"reboot", map[gpu.Quantity]float64{gpu.RecoveryAction: 2}, "recovery_action", "reboot the node", gpu.Broken},
 		{"drain of peers", map[gpu.Quantity]float64{gpu.RecoveryAction: 3}, "recovery_action", "NVLink", gpu.Worn},
 		{"drain and reset", map[gpu.Quantity]float64{gpu.RecoveryAction: 4}, "recovery_action", "berth admin device repair NODE/3", gpu.Broken},
 		{"a new action", map[gpu.Quantity]float64{gpu.RecoveryAction: 42}, "recovery_action", "action 42", gpu.Broken},

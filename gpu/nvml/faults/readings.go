@@ -135,7 +135,7 @@ func slowdownFault(v values, index int) gpu.Fault {
 	var cause, do string
 	switch mask := uint64(v[gpu.ThrottleReasons]); {
 	case mask&gpu.ThrottledByPowerSupply != 0:
-		cause, do = "the power brake", "check the power supplies, their cables, and the log of the host's management controller"
+		cause, do = "the power brake", "check the power supplies, their cables, and the log of the node's management controller"
 	case mask&gpu.ThrottledByHardwareHeat != 0:
 		cause, do = "a hardware slowdown because of heat", checkCooling
 	case mask&gpu.ThrottledByHardware != 0:
@@ -156,7 +156,7 @@ func noticesOf(v values, index int) (notices []gpu.Notice) {
 	width, normal := v[gpu.PCIeWidth], v[gpu.PCIeMaxWidth]
 	add(width > 0 && width < normal, gpu.ReasonPCIeNarrow,
 		fmt.Sprintf("the PCIe link has %.0f of %.0f lanes, so copies to and from the GPU are slow", width, normal),
-		"turn the host off, and check the seat of the card and of its riser")
+		"turn the node off, and check the seat of the card and of its riser")
 	add(uint64(v[gpu.ThrottleReasons])&gpu.ThrottledByHeat != 0, gpu.ReasonTooHot, "the driver lowers the clocks because of heat", checkCooling)
 	add(v[gpu.ComputeMode] == gpu.ComputeExclusive, gpu.ReasonExclusiveProcess,
 		"the compute mode allows only one process, so runs can't share the GPU", adviceDefaultMode.text)
@@ -165,6 +165,6 @@ func noticesOf(v values, index int) (notices []gpu.Notice) {
 		"much memory was taken out of use after uncorrected errors", "ask the vendor for a field diagnostic")
 	// The advice doesn't name berth admin device repair: that command reboots only for a fault, and this is a notice.
 	add(v[gpu.RepairPending] == 1, "spare_pending", "a faulty memory channel or compute unit waits for its spare",
-		"at a convenient time, drain and reboot the host")
+		"at a convenient time, drain and reboot the node")
 	return notices
 }

@@ -86,7 +86,7 @@ var programErrors = map[uint64]string{
 	13:         "your program caused an exception on the GPU, for example by an address beyond the end of an array",
 	31:         "your program read a bad address on the GPU",
 	43:         "your program was stopped by the GPU after an error",
-	CleanupXid: "your program was killed while it used the GPU, or the host's fabric manager has stopped",
+	CleanupXid: "your program was killed while it used the GPU, or the node's fabric manager has stopped",
 	68:         "your program sent bad data to the video decoder of the GPU",
 	69:         "your program sent a bad command to the GPU",
 	94:         "your program was ended by a memory error of the GPU, and can be started again",
@@ -144,7 +144,7 @@ func repetitionNotice(code uint64, index int) gpu.Notice {
 	case CleanupXid:
 		return gpu.Notice{Reason: "xid_45_repeated",
 			Text: message.New("the driver has ended programs of several people in a row without another error (Xid 45)").
-				Advise("on a host with NVSwitches, check the fabric manager (journalctl -u nvidia-fabricmanager)")}
+				Advise("on a node with NVSwitches, check the fabric manager (journalctl -u nvidia-fabricmanager)")}
 	}
 	return gpu.Notice{}
 }

@@ -21,7 +21,7 @@ func TestVerdictsOfXids(t *testing.T) {
 		"broken reset":  {46, 48, 62, 64, 95, 109, 110, 119, 120, 136, 140, 143, 155, 156, 158, 159, 167, 169},
 		"broken reboot": {79, 173, 182},
 		"broken":        {54},
-		"host reboot":   {151},
+		"node reboot":   {151},
 		// The notice tells which memory has failed, also beside the fault of Xid 48.
 		"broken reset notice": {171, 172},
 	} {

@@ -20,7 +20,7 @@ import (
 )
 
 var errNoDisk = model.Errorf(model.CodeConflict,
-	"the simulated hosts of the demo have no disks, so files and images can't be added or removed: start berthd without --demo")
+	"the simulated nodes of the demo have no volumes, so files and images can't be added or removed: start berthd without --demo")
 
 // files has the contents of a container's files, by path. Directories exist only as parts of these paths.
 type files map[string]string

@@ -117,7 +117,7 @@ func (c FS) Kill(ctx context.Context, path string) error {
 // all processes of the host.
 func checkNotRoot(path string) error {
 	if filepath.Join("/", path) == "/" {
-		return fmt.Errorf("cgroup %q has all processes of the host, not those of a container", path)
+		return fmt.Errorf("cgroup %q has all processes of the node, not those of a container", path)
 	}
 	return nil
 }

@@ -146,6 +146,6 @@ func (s *Store) completeImage(ctx context.Context, image images.Image) (stored r
 	case errors.Is(err, runtime.ErrInvalid):
 		return runtime.Image{}, fmt.Errorf("image %s: %w", name, err)
 	}
-	return runtime.Image{}, fmt.Errorf("%w: image %s of the archive is incomplete, or not for the architecture of this host: %w",
+	return runtime.Image{}, fmt.Errorf("%w: image %s of the archive is incomplete, or not for the architecture of this node: %w",
 		runtime.ErrInvalid, name, err)
 }

@@ -100,7 +100,7 @@ func readRoots(file string) (*x509.CertPool, error) {
 	}
 	roots, err := x509.SystemCertPool()
 	if err != nil {
-		return nil, fmt.Errorf("this host's certificate authorities: %w", err)
+		return nil, fmt.Errorf("this node's certificate authorities: %w", err)
 	}
 	if !roots.AppendCertsFromPEM(content) {
 		return nil, fmt.Errorf("its ca_file %s holds no certificate in PEM form", file)

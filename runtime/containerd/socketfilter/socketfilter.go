@@ -92,7 +92,7 @@ func checkModule() error {
 		return fmt.Errorf("the security modules of the kernel can't be listed: %w", err)
 	}
 	if !slices.Contains(strings.Split(modules, ","), "bpf") {
-		return fmt.Errorf("the kernel's security module bpf is off: boot the host with lsm=%s,bpf", modules)
+		return fmt.Errorf("the kernel's security module bpf is off: boot the node with lsm=%s,bpf", modules)
 	}
 	return nil
 }

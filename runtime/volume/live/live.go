@@ -20,10 +20,10 @@ import (
 const maxSends = 3
 
 var (
-	errInterrupted = fmt.Errorf("the disk was unmounted, has grown, or is read for a newer copy: %w", runtime.ErrUnavailable)
-	errUnsupported = errors.New("this host can copy a disk only while its instance is stopped")
-	errTooBusy     = errors.New("the disk changes faster than it can be copied: try again when its programs write less, or stop the instance")
-	errMissed      = errors.New("the kernel's count of writes to the disk differs from the observed writes: stop the instance to get a copy")
+	errInterrupted = fmt.Errorf("the volume was unmounted, has grown, or is read for a newer copy: %w", runtime.ErrUnavailable)
+	errUnsupported = errors.New("this node can copy a volume only while its instance is stopped")
+	errTooBusy     = errors.New("the volume changes faster than it can be copied: try again when its programs write less, or stop the instance")
+	errMissed      = errors.New("the kernel's count of writes to the volume differs from the observed writes: stop the instance to get a copy")
 )
 
 // Disk is a mounted volume.

@@ -107,7 +107,7 @@ func (t *transfer) whilePaused(ctx context.Context, work func(context.Context) e
 	defer cancel()
 	resume, err := t.disk.Pause(freezing)
 	if err != nil {
-		return fmt.Errorf("pause the programs that use the disk: %w", err)
+		return fmt.Errorf("pause the programs that use the volume: %w", err)
 	}
 	pause, endPause := context.WithDeadlineCause(ctx, began.Add(limit), errNextRound)
 	resumed := make(chan time.Duration)

@@ -77,7 +77,7 @@ var attempts = []struct {
 	{"kernel setting", write("/proc/sys/kernel/core_pattern")},
 	{"emergency key", write("/proc/sysrq-trigger")},
 	{"priority against the memory killer", func() error { return os.WriteFile("/proc/self/oom_score_adj", []byte("-1000"), 0) }},
-	{"cgroup of the host", func() error {
+	{"cgroup of the node", func() error {
 		return errors.Join(os.Mkdir("/sys/fs/cgroup/escape", 0o755), os.Mkdir("/sys/fs/cgroup/memory/escape", 0o755))
 	}},
 }

@@ -79,7 +79,7 @@ func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
 		{"jobs", "jobs", "", "pretrain-7b"},
 		{"job", "jobs/", "curlew/pretrain-7b", "torchrun"},
 		{"sweep", "jobs/", "plover/lr-sweep", "Best"},
-		{"hosts", "hosts", "", "h100-b"},
+		{"nodes", "nodes", "", "h100-b"},
 		{"money", "money", "", "curlew"},
 		{"people", "people", "", "wigeon"},
 		{"create", "create", "", "Jupyter"},

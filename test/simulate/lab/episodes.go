@@ -39,7 +39,7 @@ func (l *lab) urgentJobAmongNotebooks() {
 	h := pick(l, l.hosts...)
 	for at := time.Duration(0); at < 2*day; at += 2 * time.Hour {
 		j := newNotebook(l.memberOf(openWorkspace), 3*time.Hour)
-		j.kind, j.host = "notebook on one host", h.name
+		j.kind, j.host = "notebook on one node", h.name
 		l.after(at, func() { l.openNotebook(j, true, false) })
 	}
 	j := &job{kind: "job with a priority", owner: l.memberOf(openWorkspace), gpus: gpusPerHost, duration: 2 * time.Hour, priority: 100, host: h.name}

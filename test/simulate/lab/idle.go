@@ -20,7 +20,7 @@ const (
 	roomUnderLimit    = "room under a GPU limit"
 	reclaim           = "reclaim of lent GPUs"
 	keptPlace         = "kept place of a restart"
-	diskElsewhere     = "wait for the host with the disk"
+	diskElsewhere     = "wait for the node with the disk"
 	failedPlace       = "retry avoids the place of its failure"
 	farReservation    = "no promise: far reservation, no max duration"
 	noPromise         = "no promise"

@@ -9,7 +9,7 @@ import (
 	"berth/state"
 )
 
-// promiseWatch has what the checks of the four promises (docs/domain.md) remember.
+// promiseWatch has what the checks of the four promises (docs/internals/rules) remember.
 type promiseWatch struct {
 	people map[string]*person
 	told   map[string][]model.Event // by run or volume: the events that tell its owner of a stop or a loss

@@ -132,8 +132,8 @@ const isReachable = (host: string) => !isLoopback(host) || isLoopback(location.h
 
 /** Returns the name of an instance for ssh, as "berth ssh-config" defines it. A whole gang is entered at its first member. */
 export function sshHost(instance: Instance): string {
-  const { workspace, gang_members } = instance;
-  const entered = gang_members?.[0] ?? instance;
+  const { workspace, gang_jobs } = instance;
+  const entered = gang_jobs?.[0] ?? instance;
   const name = refOf(instance) === instance.name ? entered.name : entered.id; // editors take no slash in the name of a host
   const found = findWorkspace(workspace);
   return !found || (found.default && openWorkspaces().length === 1) ? `${name}.berth` : `${name}.${found.slug}.berth`;

@@ -74,10 +74,10 @@ export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onC
 export const defaultStoragePolicy = "retain:45";
 
 /** Says what happens to the files of an instance after its deletion. */
-export function filesAfterDeletion({ volume, job_array, gang_members, kind, expires_at, storage_policy }: Instance): string {
-  if (job_array) return "The results of all members are deleted too.";
-  if (!volume && !gang_members) return "The instance has no files.";
-  const holders = gang_members ? "all members" : "the instance";
+export function filesAfterDeletion({ volume, job_array, gang_jobs, kind, expires_at, storage_policy }: Instance): string {
+  if (job_array) return "The results of all jobs are deleted too.";
+  if (!volume && !gang_jobs) return "The instance has no files.";
+  const holders = gang_jobs ? "all jobs" : "the instance";
   const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
   if (policy === "delete") return `All files of ${holders} are deleted too.`;
   const limit =

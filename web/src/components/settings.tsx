@@ -26,7 +26,7 @@ const amounts = [
   { flag: "gpus", label: "GPUs", field: "gpu_count", scale: 1, unit: "" },
   { flag: "cpus", label: "CPU cores (0: auto)", field: "cpu_milli", scale: 1000, unit: "" },
   { flag: "memory", label: "Memory in GiB (0: auto)", field: "memory_mib", scale: 1024, unit: "GiB" },
-  { flag: "storage", label: "Disk in GiB", field: "storage_mib", scale: 1024, unit: "GiB" },
+  { flag: "storage", label: "Volume in GiB", field: "storage_mib", scale: 1024, unit: "GiB" },
 ] as const;
 
 /** The inputs for time limits, in hours. An active run gets these limits at once. */

@@ -18,7 +18,7 @@ const endReasons: Record<string, string> = {
   max_duration: "time limit",
   start_timeout: "start time limit",
   gpus_reclaimed: "lent GPUs",
-  over_gpu_share: "GPU share",
+  over_gpu_fraction: "GPU fraction",
 };
 
 /** What it means for a run that its GPUs are lent. */
@@ -32,7 +32,7 @@ export function endReason({ ends_reason = "" }: Instance): string {
 const looks: Record<string, [StateKind, string]> = {
   RUNNING: ["running", "Running"],
   PENDING: ["waiting", "Waiting"],
-  SUCCEEDED: ["done", "Done"],
+  SUCCEEDED: ["done", "Succeeded"],
   FAILED: ["failed", "Failed"],
   CANCELLED: ["stopped", "Cancelled"],
   STOPPED: ["stopped", "Stopped"],

@@ -67,9 +67,9 @@ export function Bar({ current, onFind }: { current?: Screen; onFind: () => void 
       </nav>
       <div class="end">
         {session.value?.is_demo && (
-          <span class="demo" title="All people, runs and costs are made up, and the hosts are simulated. No program runs.">
+          <span class="demo" title="All people, runs and costs are made up, and the nodes are simulated. No program runs.">
             <b>Demo</b>
-            <span> with made-up people and hosts</span>
+            <span> with made-up people and nodes</span>
           </span>
         )}
         <button type="button" class="find" title="Find anything" aria-keyshortcuts="Control+K Meta+K" onClick={onFind}>

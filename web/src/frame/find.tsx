@@ -34,7 +34,7 @@ export function Find({ onClose }: { onClose: () => void }) {
   const chosen = useSignal(""); // not a position, so that late answers don't change the choice
   const instances = useResource(() => readRecentInstances({ workspace: "*" }), []);
   const recent = instances.value.value ?? [];
-  const search = sumOf(recent, ({ gang_members }) => gang_members?.length ?? 1) < recentJobs ? "" : searchedName(text.value);
+  const search = sumOf(recent, ({ gang_jobs }) => gang_jobs?.length ?? 1) < recentJobs ? "" : searchedName(text.value);
   const older = useResource(async () => (search ? readRecentInstances({ workspace: "*", search }, mostShown) : []), [search]);
   const hosts = hostEntries(useNodes().value.value ?? [], useDevices().value.value ?? []);
   useLayoutEffect(() => dialog.current?.showModal(), []);
@@ -72,7 +72,7 @@ export function Find({ onClose }: { onClose: () => void }) {
         aria-expanded="true"
         aria-controls="found"
         aria-activedescendant={shown.length ? `found-${at}` : undefined}
-        placeholder="Instances, jobs, hosts, people…"
+        placeholder="Instances, jobs, nodes, people…"
         autocomplete="off"
         autocapitalize="off"
         spellcheck={false}
@@ -130,7 +130,7 @@ function screenEntries(): Entry[] {
 
 function instanceEntry(instance: Instance): Entry {
   const { id, name, kind, owner, job_array, status, description, template } = instance;
-  const noun = job_array ? "Sweep" : instance.gang_members ? "Gang" : kind === "job" ? "Job" : "Instance";
+  const noun = job_array ? "Sweep" : instance.gang_jobs ? "Gang" : kind === "job" ? "Job" : "Instance";
   const workspace = openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug;
   const what = `${isMe(owner) ? `Your ${noun.toLowerCase()}` : `${noun} of ${owner}`}${workspace ? ` in ${workspace}` : ""}`;
   const words = [what, owner, description, template?.name, ...hostsOf(instance), ...membersOf(instance).map(({ name }) => name)].join(" ");
@@ -150,8 +150,8 @@ function instanceEntry(instance: Instance): Entry {
 function hostEntries(nodes: Node[], devices: Device[]): Entry[] {
   return nodes.map(({ id, name }) => {
     const types = [...new Set(devices.filter(({ node }) => node === id).map(({ type }) => gpuName(type)))].join(", ");
-    const what = types ? `Host with ${types}` : "Host";
-    return { name, id, to: `hosts/${id}`, what, words: what };
+    const what = types ? `Node with ${types}` : "Node";
+    return { name, id, to: `nodes/${id}`, what, words: what };
   });
 }
 

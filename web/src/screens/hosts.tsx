@@ -36,22 +36,22 @@ function HostList() {
   return (
     <>
       <Head
-        title={all ? titleOf(all) : "Hosts"}
+        title={all ? titleOf(all) : "Nodes"}
         sentence={all && gpus ? <FreeGpus nodes={all} devices={gpus} /> : isLoading && <Skeleton width={280} />}
       >
         {mayManageCluster() && (
           <button type="button" class="primary" onClick={() => (isAdding.value = true)}>
-            Add a host
+            Add a node
           </button>
         )}
       </Head>
       <Problem of={nodes.error.value ? nodes : devices} />
       {!!all && all.length > 5 && (
         <div class="tools plain">
-          <Search label="Search hosts" />
+          <Search label="Search nodes" />
         </div>
       )}
-      {!!all?.length && list?.length === 0 && <Empty>No host matches the search.</Empty>}
+      {!!all?.length && list?.length === 0 && <Empty>No node matches the search.</Empty>}
       <ul class="host-rows">
         {isLoading && (
           <li class="host-row">
@@ -72,11 +72,11 @@ function HostList() {
 function titleOf(all: Node[]): string {
   const nodes = all.every((node) => node.no_runs) ? all : all.filter((node) => !node.no_runs); // a server without runs is no fault
   const ready = nodes.filter((node) => hostState(node).isReady).length;
-  if (nodes.length === 0) return "No hosts yet";
-  if (nodes.length === 1) return ready ? "The host is ready" : "The host takes no new runs";
+  if (nodes.length === 0) return "No nodes yet";
+  if (nodes.length === 1) return ready ? "The node is ready" : "The node takes no new runs";
   return ready === nodes.length
-    ? `All ${ready} hosts are ready`
-    : `${ready} of ${count(nodes.length, "host")} ${ready === 1 ? "is" : "are"} ready`;
+    ? `All ${ready} nodes are ready`
+    : `${ready} of ${count(nodes.length, "node")} ${ready === 1 ? "is" : "are"} ready`;
 }
 
 /**
@@ -100,7 +100,7 @@ function Host({ node, devices, readings }: { node: Node; devices: Device[]; read
     <li class="host-row">
       <div>
         <h2>
-          <a href={href(`hosts/${node.id}`)}>{node.name}</a>
+          <a href={href(`nodes/${node.id}`)}>{node.name}</a>
         </h2>
         <p class="soft">{gpuSummary(devices)}</p>
         <Badge tone={state.tone}>{state.text}</Badge>

@@ -132,10 +132,10 @@ const threeRestarts = { restart_policy: { mode: "on-failure", max_restarts: 3 } 
 
 /** The values of --restart that the form offers. */
 export const restarts: Record<string, { label: string; request: Partial<CreateInstanceRequest> }> = {
-  never: { label: "never", request: { restart_policy: { mode: "never", max_restarts: 0 }, on_fault: "host" } },
+  never: { label: "never", request: { restart_policy: { mode: "never", max_restarts: 0 }, on_fault: "node" } },
   "on-failure:3": { label: "after a failure, up to 3 times", request: threeRestarts },
   "on-failure:3,on-unreachable:15m,on-gpu-fault": {
-    label: "also elsewhere, if its host or GPU fails",
+    label: "also elsewhere, if its node or GPU fails",
     request: { ...threeRestarts, failover_after_seconds: 900, on_fault: "evict" },
   },
   always: { label: "after each end", request: { restart_policy: { mode: "always", max_restarts: 0 } } },

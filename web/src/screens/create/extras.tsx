@@ -16,7 +16,7 @@ const readers: [string, string][] = [
 ];
 
 /** The flags of the options that have an input of their own. */
-const placed = ["image", "gpus", "gpu-share", "gpu-type", "cpus", "memory", "storage", "env", "secret", "share"];
+const placed = ["image", "gpus", "gpu-fraction", "gpu-type", "cpus", "memory", "storage", "env", "secret", "share"];
 
 export function Extras(form: FormProps) {
   const { draft, template, problem } = form;
@@ -71,7 +71,7 @@ export function Extras(form: FormProps) {
           label="Shared data"
           all={shares}
           hint="The files are in /shares/NAME."
-          none="the operators of the hosts can share directories, such as datasets."
+          none="the operators of the nodes can share directories, such as datasets."
         />
       </Fold>
       <Fold

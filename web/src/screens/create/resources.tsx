@@ -11,18 +11,18 @@ export function Resources({ devices, ...form }: FormProps & { devices: Device[] 
   const nodes = useNodes().value.value ?? [];
   const { gpu_count, cpu_milli, memory_mib, storage_mib } = form.template?.resources ?? {};
   // A share of a GPU is in the same list as the numbers of GPUs.
-  const { gpus: count, "gpu-share": share } = form.draft.flags;
-  const set = ({ gpus }: FormProps["draft"]["flags"]) => form.set(gpus.endsWith("%") ? { gpus: "1", "gpu-share": gpus } : { gpus, "gpu-share": "" });
+  const { gpus: count, "gpu-fraction": share } = form.draft.flags;
+  const set = ({ gpus }: FormProps["draft"]["flags"]) => form.set(gpus.endsWith("%") ? { gpus: "1", "gpu-fraction": gpus } : { gpus, "gpu-fraction": "" });
   const gpus = { ...form, draft: { ...form.draft, flags: { gpus: share || count } }, set };
 
   return (
     <fieldset class="resources">
       <legend>Resources</legend>
-      <Choice form={gpus} name="gpus" label="GPUs" path={["resources.gpu_count", "resources.gpu_share"]} options={counts(devices, nodes, gpu_count)} />
+      <Choice form={gpus} name="gpus" label="GPUs" path={["resources.gpu_count", "resources.gpu_fraction"]} options={counts(devices, nodes, gpu_count)} />
       {devices.length > 0 && <Choice form={form} name="gpu-type" label="GPU type" options={types(devices)} />}
       <NumberInput form={form} name="cpus" label="CPU cores" step="any" placeholder={cpu_milli ? cores(cpu_milli) : "auto"} />
       <NumberInput form={form} name="memory" label="Memory in GiB" step="any" placeholder={memory_mib ? String(memory_mib / gib) : "auto"} />
-      <NumberInput form={form} name="storage" label="Disk in GiB" step="any" placeholder={String((storage_mib || 10 * gib) / gib)} />
+      <NumberInput form={form} name="storage" label="Volume in GiB" step="any" placeholder={String((storage_mib || 10 * gib) / gib)} />
     </fieldset>
   );
 }

@@ -39,8 +39,8 @@ function Fence({ node: { id, name } }: { node: Node }) {
       command={`berth admin node fence ${quote(name)}`}
       run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/fence", { params: { path: { id } } }))}
     >
-      Fence a host only if it is really switched off: the cluster can't tell a host that is off from a broken network. The runs of the host
-      end as lost, and start on other hosts if their restart policy allows that. If the host still works, the same run can execute twice.
+      Fence a node only if it is really switched off: the cluster can't tell a node that is off from a broken network. The runs of the node
+      end as lost, and start on other nodes if their restart policy allows that. If the node still works, the same run can execute twice.
     </Confirm>
   );
 }
@@ -48,11 +48,11 @@ function Fence({ node: { id, name } }: { node: Node }) {
 function Remove({ node: { id, name } }: { node: Node }) {
   const remove = async () => {
     await bodyOf(api.DELETE("/berth/v1/nodes/{id}", { params: { path: { id } } }));
-    navigate("hosts");
+    navigate("nodes");
   };
   return (
     <Confirm text="Remove…" title={`Remove ${name}?`} command={`berth admin node remove ${quote(name)}`} run={remove}>
-      The host leaves the cluster for good. It can join again as a new host (berthd clear --move-files on the host, then berthd join).
+      The node leaves the cluster for good. It can join again as a new node (berthd clear --move-files on the node, then berthd join).
     </Confirm>
   );
 }

@@ -22,7 +22,7 @@ export function AddHost({ onClose }: { onClose: () => void }) {
     )) as IssuedJoinToken;
   };
   return (
-    <Dialog title="Add a host" onClose={onClose}>
+    <Dialog title="Add a node" onClose={onClose}>
       {token.value ? (
         <Join token={token.value} />
       ) : (
@@ -33,7 +33,7 @@ export function AddHost({ onClose }: { onClose: () => void }) {
               <option value="server">Server</option>
             </select>
           </Field>
-          <Field label="Number of hosts" hint="All of them join with the same command.">
+          <Field label="Number of nodes" hint="All of them join with the same command.">
             <input
               type="number"
               min="1"
@@ -54,7 +54,7 @@ export function AddHost({ onClose }: { onClose: () => void }) {
 }
 
 const roleHints: Record<Role, string> = {
-  worker: "Runs instances. The host needs no open port: it connects to the servers.",
+  worker: "Runs instances. The node needs no open port: it connects to the servers.",
   server:
     "Runs instances and stores the state of the cluster, with the keys for all secrets. Use one server or three; the others must reach its port 7181.",
 };
@@ -64,7 +64,7 @@ function Join({ token }: { token: IssuedJoinToken }) {
     <div class="content">
       <ol class="steps">
         <li>
-          Install berth on the new host, in a directory with the files of a release:
+          Install berth on the new node, in a directory with the files of a release:
           <Command text="sh install.sh" />
         </li>
         <li>
@@ -72,11 +72,11 @@ function Join({ token }: { token: IssuedJoinToken }) {
           <Command text={`berthd join ${token.address} <<END\n${token.token}\nEND`} />
           <small>
             The token in the lines expires <Time at={token.expires_at} />. The page shows it only once: everybody who has the token can add
-            a host
+            a node
             {token.role === "server" && ", and a server can read all secrets of the cluster"}.
           </small>
         </li>
-        {token.role === "worker" && <li>Open the new host here, and accept its hardware. Until then, the host gets no runs.</li>}
+        {token.role === "worker" && <li>Open the new node here, and accept its hardware. Until then, the node gets no runs.</li>}
       </ol>
       <Arrivals token={token} />
     </div>
@@ -88,16 +88,16 @@ function Arrivals({ token }: { token: IssuedJoinToken }) {
   const tokens = useResource(() => listAll<JoinToken>((page) => api.GET("/berth/v1/cluster/tokens", { params: { query: page } })), [], {
     changedBy: eventsOf("node."),
   });
-  const hosts = tokens.value.value?.find((candidate) => candidate.id === token.id)?.hosts ?? [];
+  const hosts = tokens.value.value?.find((candidate) => candidate.id === token.id)?.joins ?? [];
   return (
     <div role="status">
       {hosts.map(({ node, name, from }) => (
         <p key={node} class="good">
-          ✓ <a href={href(`hosts/${node}`)}>{name}</a> has joined the cluster from {from}.
+          ✓ <a href={href(`nodes/${node}`)}>{name}</a> has joined the cluster from {from}.
         </p>
       ))}
       {hosts.length < (token.uses_left ?? 1) && (
-        <p class="soft">Waiting for the host… This window shows when the host has joined. You can also close the window.</p>
+        <p class="soft">Waiting for the node… This window shows when the node has joined. You can also close the window.</p>
       )}
     </div>
   );

@@ -60,7 +60,7 @@ function Gpu({ device, index, reading, node }: { device: Device; index: string; 
     <a
       class={`gpu-cell is-${tone} ${holders.some(({ user }) => isMe(user)) ? "is-own" : ""}`}
       style={{ "--held": colour(user, "held") }}
-      href={href(`hosts/${device.node}?gpu=${device.uuid}`)}
+      href={href(`nodes/${device.node}?gpu=${device.uuid}`)}
       title={label}
       aria-label={label}
     >

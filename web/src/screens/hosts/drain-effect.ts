@@ -5,8 +5,8 @@ import type { Node } from "../../model";
 export type NodeRun = NonNullable<Node["runs"]>[number];
 
 const afterStop: Record<string, string> = {
-  moves: " and starts again on another host",
-  waits: " and waits until this host accepts runs again",
+  moves: " and starts again on another node",
+  waits: " and waits until this node accepts runs again",
   stays_stopped: " and stays stopped",
 };
 
@@ -16,6 +16,6 @@ export function consequence(run: NodeRun, deadline: number, now: number): string
   if (end <= deadline) return `Ends by itself in ${span(end - now)}.`;
   if (deadline === Infinity) return "Goes on, and has no known end.";
   const stop = deadline <= now ? "Stops now" : "Stops at the deadline";
-  const files = run.has_disk === undefined ? "" : run.has_disk ? " The files are kept." : " The files are lost.";
+  const files = run.has_volume === undefined ? "" : run.has_volume ? " The files are kept." : " The files are lost.";
   return `${stop}${afterStop[run.after_stop ?? ""] ?? ""}.${files}`;
 }

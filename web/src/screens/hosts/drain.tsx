@@ -41,12 +41,12 @@ export function Drain({ node, onClose }: { node: Node; onClose: () => void }) {
   return (
     <Dialog title={`Drain ${node.name}`} onClose={onClose}>
       <div class="content">
-        <p>New runs don't start on this host any longer. Runs that are still there at the deadline are stopped.</p>
+        <p>New runs don't start on this node any longer. Runs that are still there at the deadline are stopped.</p>
         <Deadline seconds={seconds} />
         {runs.length ? (
           <Affected runs={runs} deadline={now.value + seconds.value * 1000} />
         ) : (
-          <Empty>Nothing runs on this host, so that the drain stops no run.</Empty>
+          <Empty>Nothing runs on this node, so that the drain stops no run.</Empty>
         )}
         <footer>
           <Command text={`berth admin node drain ${quote(node.name)} ${deadlineFlag(seconds.value)}`} />
@@ -62,7 +62,7 @@ export function Drain({ node, onClose }: { node: Node; onClose: () => void }) {
 export function Affected({ runs, deadline }: { runs: NodeRun[]; deadline: number }) {
   return (
     <div class="scroll">
-      <table aria-label="Runs on this host">
+      <table aria-label="Runs on this node">
         <thead>
           <tr>
             <th>Instance</th>

@@ -62,7 +62,7 @@ function LastHour({ uuid }: { uuid: string }) {
   const { times, values = {} } = history.value.value ?? {};
   if (history.error.value && !times) return <Problem of={history} />;
   if (!history.value.value) return null;
-  if (!times?.length) return <Empty>The host has no measurements of this GPU yet.</Empty>;
+  if (!times?.length) return <Empty>The node has no measurements of this GPU yet.</Empty>;
   const total = values.memory_total?.findLast((value) => value !== null) ?? undefined;
   const plots = [
     { title: "Load", name: "utilization", format: percent, max: 1 },

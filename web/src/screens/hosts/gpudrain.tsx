@@ -27,7 +27,7 @@ export function GpuDrainActions({ device, refresh }: Props) {
       </button>
       {owners.length > 0 && (
         <Confirm text="Enable…" title={`Enable ${device.name}?`} command={`berth admin device enable ${quote(device.name)} --all`} run={enable}>
-          This ends each drain by {listOf(owners)}. New runs can use the GPU again, unless it has a fault or fails the host's test.
+          This ends each drain by {listOf(owners)}. New runs can use the GPU again, unless it has a fault or fails the node's test.
         </Confirm>
       )}
       {isOpen.value && <DrainDialog device={device} refresh={refresh} onClose={() => (isOpen.value = false)} />}

@@ -49,7 +49,7 @@ function Row({ device, index, reading, node }: { device: Device; index: string; 
   return (
     <tr class={isSelected ? "selected" : ""}>
       <td>
-        <a href={href(`hosts/${device.node}${isSelected ? "" : `?gpu=${device.uuid}`}`)} aria-expanded={isSelected}>
+        <a href={href(`nodes/${device.node}${isSelected ? "" : `?gpu=${device.uuid}`}`)} aria-expanded={isSelected}>
           <b>GPU {index}</b>
         </a>
         <small class="p2"> {gpuName(device.type)}</small>

@@ -21,7 +21,7 @@ import { Orphans } from "./orphans";
 import { hostState, hostWarnings } from "./state";
 import { FreeGpus } from "./summary";
 
-const crumb = ["Hosts", "hosts"] as const;
+const crumb = ["Nodes", "nodes"] as const;
 
 export function HostScreen({ id }: { id: string }) {
   const node = useNode(id);
@@ -29,13 +29,13 @@ export function HostScreen({ id }: { id: string }) {
   const readings = useReadings(id);
   const host = node.value.value;
   if (node.error.value?.code === "not_found")
-    return <Head crumb={crumb} title="Host not found" sentence="The cluster has no such host. The host may have been removed." />;
+    return <Head crumb={crumb} title="Node not found" sentence="The cluster has no such node. The node may have been removed." />;
   if (!host) {
     return (
       <>
         <Head
           crumb={crumb}
-          title={node.error.value ? "Host" : <Skeleton width={160} />}
+          title={node.error.value ? "Node" : <Skeleton width={160} />}
           sentence={!node.error.value && <Skeleton width={300} />}
         />
         <Problem of={node} />
@@ -98,7 +98,7 @@ function Runs({ node }: { node: Node }) {
   const runs = node.runs ?? [];
   return (
     <Section title="Runs">
-      {runs.length === 0 && <Empty>Nothing runs on this host.</Empty>}
+      {runs.length === 0 && <Empty>Nothing runs on this node.</Empty>}
       <ul class="host-lines">
         {runs.map((run, at) => (
           <li key={run.run || at}>
@@ -155,8 +155,8 @@ function Software({ node }: { node: Node }) {
 function Images({ node }: { node: Node }) {
   const images = node.images ?? [];
   return (
-    <Section title="Images" note="Runs start faster from images that the host has.">
-      {images.length === 0 && <Empty>No images yet. The host pulls an image when an instance needs the image.</Empty>}
+    <Section title="Images" note="Runs start faster from images that the node has.">
+      {images.length === 0 && <Empty>No images yet. The node pulls an image when an instance needs the image.</Empty>}
       <ul class="host-lines">
         {images.map((image) => (
           <li key={image.reference}>

@@ -12,12 +12,12 @@ test("a drain says what happens to each run", () => {
   const deadline = now + 3_600_000;
   assert.equal(consequence({ ends_at: "2027-01-01T12:20:00Z" }, deadline, now), "Ends by itself in 20 min.");
   assert.equal(
-    consequence({ ends_at: "2027-01-01T13:20:00Z", after_stop: "moves", has_disk: false }, deadline, now),
-    "Stops at the deadline and starts again on another host. The files are lost.",
+    consequence({ ends_at: "2027-01-01T13:20:00Z", after_stop: "moves", has_volume: false }, deadline, now),
+    "Stops at the deadline and starts again on another node. The files are lost.",
   );
   assert.equal(
-    consequence({ after_stop: "waits", has_disk: true }, now, now),
-    "Stops now and waits until this host accepts runs again. The files are kept.",
+    consequence({ after_stop: "waits", has_volume: true }, now, now),
+    "Stops now and waits until this node accepts runs again. The files are kept.",
   );
 });
 

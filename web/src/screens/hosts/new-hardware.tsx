@@ -16,7 +16,7 @@ export function WaitingHardware({ node: { id, name, waiting_hardware: waiting } 
       command={`berth admin node accept ${quote(name)}`}
       run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/accept", { params: { path: { id } }, body: { index: waiting.index } }))}
     >
-      Accept only changes that you know of. A run brings its secrets to its host, and an intruder on a host can invent hardware to attract
+      Accept only changes that you know of. A run brings its secrets to its node, and an intruder on a node can invent hardware to attract
       runs.
     </Confirm>
   );

@@ -12,7 +12,7 @@ export function Orphans({ node }: { node: Node }) {
   if (!orphans.length) return null;
   return (
     <Section title="Quarantined containers">
-      <p>These containers run on this host, but the cluster has no run for them. They keep their GPUs until somebody decides.</p>
+      <p>These containers run on this node, but the cluster has no run for them. They keep their GPUs until somebody decides.</p>
       <ul class="list">
         {orphans.map((orphan, at) => (
           <li key={orphan.container || at}>

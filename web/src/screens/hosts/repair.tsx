@@ -92,7 +92,7 @@ function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps)
     <>
       <p>
         {needsReboot(device)
-          ? `Only a reboot repairs this fault. berth waits until no run is on ${node.name}, reboots the host, and tests the GPU.`
+          ? `Only a reboot repairs this fault. berth waits until no run is on ${node.name}, reboots the node, and tests the GPU.`
           : "The repair waits until no run uses the GPU, resets the GPU, and tests it. A reset removes the MIG slices of the GPU."}
         {services.length > 0 && ` During the reset, berth stops ${listOf(services)}.`}
         {reboot && isOnlyServer && ` ${node.name} is the only server: during its reboot, the cluster doesn't answer.`}
@@ -100,10 +100,10 @@ function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps)
       {!needsReboot(device) && (
         <label class="check">
           <input type="checkbox" checked={reboot} onChange={() => (allowsReboot.value = !reboot)} />
-          Reboot the host if the reset doesn't help
+          Reboot the node if the reset doesn't help
         </label>
       )}
-      {reboot && !needsReboot(device) && <p class="soft">The runs on the other GPUs are in the way only if the host is rebooted.</p>}
+      {reboot && !needsReboot(device) && <p class="soft">The runs on the other GPUs are in the way only if the node is rebooted.</p>}
       {runs.length === 0 && <Empty>No run is in the way, so the repair stops no run.</Empty>}
       {runs.length > 0 && <Deadline seconds={seconds} mayWait />}
       {runs.length > 0 && <Affected runs={runs} deadline={now.value + seconds.value * 1000} />}

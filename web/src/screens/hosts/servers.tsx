@@ -28,7 +28,7 @@ export function Servers() {
             {list.map((server) => (
               <tr key={server.node}>
                 <td class="text">
-                  <a href={href(`hosts/${server.node}`)}>{server.name}</a>
+                  <a href={href(`nodes/${server.node}`)}>{server.name}</a>
                 </td>
                 <td>{server.leader ? "leader" : server.voter ? "voter" : "no vote yet"}</td>
                 <td class="text">

@@ -12,7 +12,7 @@ interface HostState {
   isReady: boolean;
 }
 
-const waitingMessage = "The host reports new or changed hardware, which gets no runs until a cluster administrator accepts it.";
+const waitingMessage = "The node reports new or changed hardware, which gets no runs until a cluster administrator accepts it.";
 
 export function hostState(node: Node): HostState {
   const message = inLocalTime([node.message, node.runs_message].filter(Boolean).join("; "));
@@ -21,8 +21,8 @@ export function hostState(node: Node): HostState {
   if (!node.reachable) return state("bad", "Unreachable");
   if (node.draining) return state("warn", node.runs?.length ? "Draining" : "Drained");
   if (!node.ready) return state("bad", "Not ready");
-  if (node.no_runs) return state("off", "Runs off", "This host is set to take no runs.");
-  if (node.cordoned) return state("off", "Cordoned", "New runs don't start on this host. Current runs continue.");
+  if (node.no_runs) return state("off", "Runs off", "This node is set to take no runs.");
+  if (node.cordoned) return state("off", "Cordoned", "New runs don't start on this node. Current runs continue.");
   if (node.waiting_hardware) return { tone: "warn", text: "New hardware", message: waitingMessage, isReady: true };
   return { ...state("good", "Ready"), isReady: true };
 }
@@ -30,9 +30,9 @@ export function hostState(node: Node): HostState {
 /** What a person should know about the host although runs can start there. */
 export const hostWarnings = ({ facts }: Node): string[] =>
   [
-    facts.gpu_source === "simulated" ? "The GPUs of this host are simulated: there is no hardware behind them." : undefined,
+    facts.gpu_source === "simulated" ? "The GPUs of this node are simulated: there is no hardware behind them." : undefined,
     facts.gpu_message,
     facts.dns_problem?.message,
     facts.weakness,
-    facts.capacity_note && `This host ${facts.capacity_note}.`,
+    facts.capacity_note && `This node ${facts.capacity_note}.`,
   ].flatMap((text) => text || []);

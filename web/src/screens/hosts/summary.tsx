@@ -43,7 +43,7 @@ export function FreeGpus({ nodes, devices }: { nodes: Node[]; devices: Device[] 
       )}
       {broken.length === 1 && host && (
         <>
-          <a href={href(`hosts/${host.id}?gpu=${broken[0].uuid}`)}>
+          <a href={href(`nodes/${host.id}?gpu=${broken[0].uuid}`)}>
             <b>
               GPU {gpuIndex(broken[0], devices)} of {host.name}
             </b>
@@ -53,7 +53,7 @@ export function FreeGpus({ nodes, devices }: { nodes: Node[]; devices: Device[] 
       )}
       {silent.length > 0 && (
         <>
-          <b>{silent.length > 3 ? `${silent.length} hosts` : listOf(silent)}</b> {silent.length === 1 ? "doesn't" : "don't"} answer.
+          <b>{silent.length > 3 ? `${silent.length} nodes` : listOf(silent)}</b> {silent.length === 1 ? "doesn't" : "don't"} answer.
         </>
       )}
     </>

@@ -130,15 +130,15 @@ function About({ instance, details }: AsideProps) {
           <Person user={instance.owner} />
         </Fact>
         <Fact title="Note">{instance.description}</Fact>
-        <Fact title="Shared with">
+        <Fact title="Visitors">
           {page === "public" ? "everybody, without a login" : page === "members" ? "the whole workspace" : listOf(visitors ?? [])}
         </Fact>
         <Fact title="Workspace">{openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug}</Fact>
         <Fact title="Part of">{array && <a href={href(`jobs/${array}`)}>{instance.name.replace(/_\d+$/, "")}</a>}</Fact>
-        <Fact title={gpu_count ? (gpu_count > 1 ? "GPUs" : "GPU") : "Host"}>
+        <Fact title={gpu_count ? (gpu_count > 1 ? "GPUs" : "GPU") : "Node"}>
           {!!(gpu_count || run?.node) && <Place instance={instance} details={details} />}
         </Fact>
-        <Fact title="Size">{`${runCores(cpu_milli)}, ${runMemory(memory_mib)}, ${size(storage_mib)} disk`}</Fact>
+        <Fact title="Size">{`${runCores(cpu_milli)}, ${runMemory(memory_mib)}, ${size(storage_mib)} volume`}</Fact>
         <Fact title="Started">{run?.started_at && when(run.started_at)}</Fact>
         <Fact title="After">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
         <Fact title="Image">{instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>
@@ -162,7 +162,7 @@ function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
     <>
       <Fact title="Transfer">{arrival && instance.reason !== "volume_arriving" && sentence(message, instance)}</Fact>
       <Fact title="Last copy">
-        {results_copied_at && !is_copy_current && `of the results ${relative(results_copied_at, now.value)}; of the whole disk: `}
+        {results_copied_at && !is_copy_current && `of the results ${relative(results_copied_at, now.value)}; of the whole volume: `}
         {last_copy_at ? relative(last_copy_at, now.value) : "none"}
         {is_copy_current && ", with all files"}
         {copy_problem && <div class="warn">The next copy is late: {clause(copy_problem, instance)}</div>}
@@ -179,12 +179,12 @@ function describeStorage({ kind, array, storage_policy }: Instance): string {
 
 /** The GPUs and the host of the latest run, or the GPUs that the instance needs. */
 function Place({ instance, details: { lanes } }: AsideProps) {
-  const { gpu_count = 0, gpu_share, gpu_type, gpu_memory_mib } = resourcesInUse(instance);
+  const { gpu_count = 0, gpu_fraction, gpu_type, gpu_memory_mib } = resourcesInUse(instance);
   const { node, node_name } = instance.latest_run ?? {};
   const type = lanes?.type ? gpuName(lanes.type) : gpu_type || "GPU";
   const amount =
-    gpu_share && gpu_share < 1000
-      ? `${percent(gpu_share / 1000)} of ${type}`
+    gpu_fraction && gpu_fraction < 1000
+      ? `${percent(gpu_fraction / 1000)} of ${type}`
       : type === "GPU"
         ? count(gpu_count, type)
         : gpu_count > 1
@@ -193,7 +193,7 @@ function Place({ instance, details: { lanes } }: AsideProps) {
   return (
     <>
       {gpu_count > 0 && `${amount}${!node && gpu_memory_mib ? ` with ${size(gpu_memory_mib)} or more` : ""}${node ? ", " : ""}`}
-      {node && <a href={href(`hosts/${node}`)}>{lanes ? `GPU ${lanes.gpus.join(", ")} of ${node_name}` : (node_name ?? "a removed host")}</a>}
+      {node && <a href={href(`nodes/${node}`)}>{lanes ? `GPU ${lanes.gpus.join(", ")} of ${node_name}` : (node_name ?? "a removed node")}</a>}
     </>
   );
 }

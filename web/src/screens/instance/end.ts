@@ -4,7 +4,7 @@ import type { Instance, Run } from "../../model";
 export interface End {
   /** In ms. */
   at: number;
-  cause: "idle" | "time limit" | "deletion" | "budget" | "start" | "other work" | "drain" | "lost host" | "GPU share";
+  cause: "idle" | "time limit" | "deletion" | "budget" | "start" | "other work" | "drain" | "lost node" | "GPU fraction";
   isForecast?: boolean;
 }
 
@@ -15,10 +15,10 @@ const causes: Record<string, End["cause"]> = {
   start_timeout: "start",
   reservation: "other work",
   gpus_reclaimed: "other work",
-  over_gpu_share: "GPU share",
+  over_gpu_fraction: "GPU fraction",
   node_drained: "drain",
   gpu_drained: "drain",
-  node_unreachable: "lost host",
+  node_unreachable: "lost node",
 };
 
 /** Returns the earliest end that is known or expected. idleSince is the time since which all GPUs of the run are idle. */

@@ -20,7 +20,7 @@ export function clause(message: string | undefined, { workspace }: Instance): st
 /** Returns a message of the server as a sentence. Names of users and objects keep their small first letter. */
 export const sentence = (message: string | undefined, instance: Instance) =>
   clause(message, instance).replace(
-    /^(its?|the|a|an|no|all|instance|job|run|member|node|host|image|waiting|waits|looking|stopped|restarted|deleted|handed|exit|out|after|at)\b(?![-_])/,
+    /^(its?|the|a|an|no|all|instance|job|run|rank|node|image|waiting|waits|looking|stopped|restarted|deleted|handed|exit|out|after|at)\b(?![-_])/,
     (word) => word[0].toUpperCase() + word.slice(1),
   );
 

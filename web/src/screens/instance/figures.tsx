@@ -53,8 +53,8 @@ const conditions: Record<End["cause"], string> = {
   start: "if it hasn't started",
   "other work": "for other work",
   drain: "for maintenance",
-  "GPU share": "if it stays above its GPU share",
-  "lost host": "if its host stays unreachable",
+  "GPU fraction": "if it stays above its GPU fraction",
+  "lost node": "if its node stays unreachable",
 };
 
 const distance = (at: number) => (at - now.value < 1000 ? "any moment now" : `in ${span(at - now.value)}`);

@@ -25,7 +25,7 @@ const isHostLost = ({ reason, latest_run }: Instance) => reason === "node_unreac
 /** The state beside the title. */
 export function StateBadge({ instance, details: { idleSince } }: HeadlineProps) {
   const isIdle = idleSince && isLive(instance);
-  if (isHostLost(instance)) return <State kind="failed">Host lost</State>;
+  if (isHostLost(instance)) return <State kind="failed">Node lost</State>;
   return isIdle ? <State kind="idle">Idle for {span(now.value - idleSince)}</State> : <Status instance={instance} />;
 }
 
@@ -61,7 +61,7 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
   const { owner, kind, reason, status, latest_run: run } = instance;
   const it = `${isMe(owner) ? "Your" : `${owner}'s`} ${kind === "job" ? "job" : isNotebook(instance) ? "notebook" : "instance"}`;
   const why = clause(instance.cause ?? instance.message, instance); // a button offers the remedy
-  const host = <b>{hostNames(instance) || "its host"}</b>;
+  const host = <b>{hostNames(instance) || "its node"}</b>;
   const gpus = resourcesInUse(instance).gpu_count ?? 0;
   if (status === "DELETED") return `${it} is being deleted.`;
   if (!run)
@@ -77,7 +77,7 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
   if (run.phase === "lost")
     return (
       <>
-        {it} was lost with its host at {at(run.ended_at)}: {why}
+        {it} was lost with its node at {at(run.ended_at)}: {why}
       </>
     );
   if (run.phase === "failed")
@@ -151,8 +151,8 @@ function describeEnd({ at, cause, isForecast }: End): string {
   const time = `${isForecast ? "about " : ""}${when(at)}`;
   if (cause === "deletion") return `It is deleted at ${time}.`;
   if (cause === "start") return `It gives up at ${time}.`;
-  if (cause === "GPU share") return `It stops at ${time} unless it uses less GPU memory.`;
-  if (cause === "lost host") return `It stops at ${time} unless its host is back.`;
+  if (cause === "GPU fraction") return `It stops at ${time} unless it uses less GPU memory.`;
+  if (cause === "lost node") return `It stops at ${time} unless its node is back.`;
   if (cause === "drain") return `It stops at ${time} for maintenance.`;
   return `${cause === "time limit" ? "It reaches its time limit" : "It stops"} at ${time} and keeps its files.`;
 }

@@ -85,7 +85,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
   const share = (look: string, close?: () => void) =>
     canShare && (
       <button type="button" class={look} onClick={() => (close?.(), (isSharing.value = true))}>
-        Share
+        Invite
       </button>
     );
   return (

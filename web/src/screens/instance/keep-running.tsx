@@ -83,7 +83,7 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
             {change.max_duration_seconds && <p>Its time limit becomes {span(change.max_duration_seconds * 1000)}, also for later runs.</p>}
             {change.to_be_deleted_at && <p>It is deleted at that time, instead of {when(instance.to_be_deleted_at)}.</p>}
             {!isIdleAllowed && !hasChange && <p>Its limits allow that already.</p>}
-            {unavoidableEnd && <p class="warn">A budget, its host or other work still ends it at about {when(unavoidableEnd)}.</p>}
+            {unavoidableEnd && <p class="warn">A budget, its node or other work still ends it at about {when(unavoidableEnd)}.</p>}
             {rate > 0 && (
               <p>
                 The {span(until - now.value)} until then cost about <b>{money((rate * (until - now.value)) / hour)}</b>.

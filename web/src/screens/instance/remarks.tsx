@@ -97,7 +97,7 @@ const formats: Record<string, (value: number) => string> = {
   "gpu-memory": size,
   "shm-size": size,
   cpus: cores,
-  "gpu-share": (milli) => percent(milli / 1000),
+  "gpu-fraction": (milli) => percent(milli / 1000),
   "max-duration": seconds,
   "idle-timeout": seconds,
   "idle-warn": seconds,

@@ -14,7 +14,7 @@ function lanesWith(idle: object[], outages: object[] = []) {
     { index: 2, load: btoa("\x01") },
   ];
   return findLanes(
-    { from: time(0), step_seconds: 3600, hosts: [{ lanes, runs: [{ run: "r", gpus: [0, 1], idle }], outages }] } as never,
+    { from: time(0), step_seconds: 3600, nodes: [{ lanes, runs: [{ run: "r", gpus: [0, 1], idle }], outages }] } as never,
     "r",
   )!;
 }

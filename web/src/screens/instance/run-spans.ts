@@ -29,7 +29,7 @@ export interface Lanes {
 const unknownLoad = 255;
 
 export function findLanes(timeline: Timeline, id: string): Lanes | undefined {
-  const host = timeline.hosts?.find(({ runs }) => runs?.some(({ run }) => run === id));
+  const host = timeline.nodes?.find(({ runs }) => runs?.some(({ run }) => run === id));
   const run = host?.runs?.find(({ run }) => run === id);
   if (!host || !run) return undefined;
   const gpus = run.gpus ?? [];

@@ -35,7 +35,7 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
   const others = members.value.value?.filter(({ user, role }) => role && user !== instance.owner) ?? [];
   const hasPages = !details.run || !!details.run.spec?.ports?.some(({ protocol }) => protocol?.startsWith("HTTP"));
   return (
-    <Dialog title={`Share ${instance.name}`} onClose={onClose}>
+    <Dialog title={`Invite to ${instance.name}`} onClose={onClose}>
       <div class="content share">
         <Problem of={members} />
         {members.value.value && !others.length && <p>Nobody else is in this workspace yet. An admin adds colleagues under People.</p>}
@@ -139,7 +139,7 @@ function Addresses({ instance, details }: Pick<ShareProps, "instance" | "details
       ))}
       {isLoopback(hostname) && (
         <small>
-          On another computer, the address works while this command runs there, with the host of berthd as HOST:{" "}
+          On another computer, the address works while this command runs there, with the node of berthd as HOST:{" "}
           <Command text={`ssh -N -L ${port}:127.0.0.1:${port} HOST`} />
         </small>
       )}

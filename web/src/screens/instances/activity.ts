@@ -52,7 +52,7 @@ export function idleSinceOf(instance: Instance, { gpus }: Activity): number | un
 
 /** Returns what an instance uses. For a whole gang, the values are the means of its members. */
 export function readingOf(instance: Instance, { readings }: Activity): RunReading {
-  const all = (instance.gang_members ?? [instance]).flatMap(({ id }) => readings.value?.get(id) ?? []);
+  const all = (instance.gang_jobs ?? [instance]).flatMap(({ id }) => readings.value?.get(id) ?? []);
   const names = Object.keys(all[0] ?? {}) as (keyof RunReading)[];
   return Object.fromEntries(names.map((name) => [name, sumOf(all, (reading) => reading[name]) / all.length]));
 }

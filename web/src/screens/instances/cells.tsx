@@ -23,9 +23,9 @@ interface ActivityProps extends CellProps {
 }
 
 export function NameCell({ instance }: CellProps) {
-  const { name, job_array, gang_members, description, template, kind } = instance;
+  const { name, job_array, gang_jobs, description, template, kind } = instance;
   const workspace = (me.value?.workspaces.length ?? 0) > 1 && findWorkspace(instance.workspace)?.slug;
-  const parts = job_array ? `sweep of ${count(job_array.counts.total, "run")}` : gang_members && `gang of ${count(gang_members.length, "member")}`;
+  const parts = job_array ? `sweep of ${count(job_array.counts.total, "run")}` : gang_jobs && `gang of ${count(gang_jobs.length, "job")}`;
   const what = parts || description || (kind !== "job" && template?.name);
   return (
     <span class="listed-name">
@@ -45,7 +45,7 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
   const { warnings, status, since, lent, job_array, latest_run: run } = instance;
   const readable = (text: string | undefined) => inLocalTime(about(instance, text));
   const warning = readable(warnings?.[0]?.message ?? instance.in_the_way);
-  const loaded = instance.reason === "volume_arriving" ? "the disk has arrived" : "the image is loaded";
+  const loaded = instance.reason === "volume_arriving" ? "the volume has arrived" : "the image is loaded";
   const pulled = run?.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of ${loaded}` : "";
   const start = status === "PENDING" && activity?.starts.value?.get(instance.id);
   const idleSince = status === "RUNNING" && activity && idleSinceOf(instance, activity);
@@ -91,15 +91,15 @@ function Progress({ instance: { job_array, owner } }: CellProps) {
 
 /** The GPUs, with their load and their memory. */
 export function GpuCell({ instance, activity }: ActivityProps) {
-  const { gpu_count = 0, gpu_share = 0, gpu_type } = resourcesInUse(instance);
+  const { gpu_count = 0, gpu_fraction = 0, gpu_type } = resourcesInUse(instance);
   if (!gpu_count) return <span class="soft">none</span>;
   const { gpu_utilization: load, gpu_memory_used: used, gpu_memory_total: total } = readingOf(instance, activity);
   const type = activity.gpus.value.get(instance.run)?.type || gpu_type;
   const whole = type ? `${gpu_count} × ${gpuName(type)}` : count(gpu_count, "GPU");
-  const text = gpu_share && gpu_share < 1000 ? `${percent(gpu_share / 1000)} of one ${gpuName(type)}` : whole;
+  const text = gpu_fraction && gpu_fraction < 1000 ? `${percent(gpu_fraction / 1000)} of one ${gpuName(type)}` : whole;
   return (
     <span class="two-lines">
-      <span class={instance.status === "RUNNING" ? "" : "soft"}>{instance.job_array || instance.gang_members ? `${text} for each run` : text}</span>
+      <span class={instance.status === "RUNNING" ? "" : "soft"}>{instance.job_array || instance.gang_jobs ? `${text} for each run` : text}</span>
       {instance.status === "RUNNING" && load !== undefined && (
         <small title="Load and memory of the GPUs">
           <Meter share={load} colour={colour(instance.owner, "edge")}>

@@ -130,7 +130,7 @@ const columnsOf = (activity: Activity, hasActions: boolean): Column<Instance>[] 
     title: "GPUs",
     priority: 2,
     width: "176px",
-    sort: ({ resources, gang_members }) => (resources.gpu_count ?? 0) * (gang_members?.length ?? 1),
+    sort: ({ resources, gang_jobs }) => (resources.gpu_count ?? 0) * (gang_jobs?.length ?? 1),
     cell: (instance) => <GpuCell instance={instance} activity={activity} />,
   },
   { title: "Cores, memory", priority: 3, width: "128px", cell: (instance) => <CpuCell instance={instance} activity={activity} /> },

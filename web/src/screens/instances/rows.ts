@@ -25,7 +25,7 @@ export const sumOf = (counts: Count[], status = "") =>
 
 /** The server counts the members of gangs. In the result, each gang among the rows counts once. */
 function withWholeGangs(counts: Count[], rows: Instance[]): Count[] {
-  const gangs = rows.filter(({ gang_members }) => gang_members);
+  const gangs = rows.filter(({ gang_jobs }) => gang_jobs);
   const members = gangs.flatMap((gang) =>
     membersOf(gang).map(({ status, reason }) => ({ owner: gang.owner, status: statusOf({ ...gang, status, reason }), count: -1 })),
   );

@@ -11,7 +11,7 @@ export type AgainRequest = components["schemas"]["AgainRequest"];
 export const amounts = [
   { field: "cpu_milli", label: "Cores", factor: 1000, zero: "auto", flag: (value: number) => `--cpus ${value / 1000 || "auto"}` },
   { field: "memory_mib", label: "Memory in GiB", factor: 1024, zero: "auto", flag: (value: number) => `--memory ${value ? flagSize(value) : "auto"}` },
-  { field: "storage_mib", label: "Disk in GiB", factor: 1024, zero: "0", flag: (value: number) => `--storage ${flagSize(value)}` },
+  { field: "storage_mib", label: "Volume in GiB", factor: 1024, zero: "0", flag: (value: number) => `--storage ${flagSize(value)}` },
 ] as const;
 
 /** Returns the texts of the form, by the names of its inputs. */

@@ -138,7 +138,7 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
           <Skeleton width="70%" />
         )}
         <small>
-          With the same {hasCode ? "code, image" : "image"} and settings, on an empty disk. {job.name} keeps its results.
+          With the same {hasCode ? "code, image" : "image"} and settings, on an empty volume. {job.name} keeps its results.
         </small>
       </div>
       <footer>
@@ -155,9 +155,9 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
 function Outcome({ plan, usualTime }: { plan: Instance; usualTime: number | undefined }) {
   const { fits, denied, impossible, expected, message, price } = plan.plan!.placement;
   const runs = plan.job_array?.counts.total ?? 1;
-  const rate = plan.job_array?.price?.member_rate_micro_usd_per_hour ?? price?.rate_micro_usd_per_hour;
+  const rate = plan.job_array?.price?.job_rate_micro_usd_per_hour ?? price?.rate_micro_usd_per_hour;
   const first = runs > 1 ? "The first run" : "It";
-  if (impossible) return <p class="bad">No host can run this job: {message}.</p>;
+  if (impossible) return <p class="bad">No node can run this job: {message}.</p>;
   return (
     <p>
       <b>

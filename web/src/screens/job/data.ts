@@ -21,7 +21,7 @@ export const readMetrics = (id: string, curve: string) =>
 export function useMetrics(job: Instance, load: () => Promise<Report[]>): Resource<Report[]> {
   const resource = useResource(load, [job.id]);
   const { total = 1, running = 0, waiting = 0 } = job.job_array?.counts ?? {};
-  const mayChange = job.status === "RUNNING" || resource.error.value || resource.value.value?.some(({ host_silent }) => host_silent);
+  const mayChange = job.status === "RUNNING" || resource.error.value || resource.value.value?.some(({ node_silent }) => node_silent);
   // Each change of version causes a request. tick counts periods of 10 ms for each member, and of at least 5 s.
   const tick = mayChange ? Math.floor(now.value / Math.max(5000, total * 10)) : 0;
   const version = [tick, job.status, job.run, total <= 200 ? running + waiting : 0].join();

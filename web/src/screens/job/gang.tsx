@@ -33,9 +33,9 @@ export function GangMembers({ member }: { member: Instance }) {
   );
   return (
     <Section
-      title={`Gang ${member.gang_members ? member.name : member.name.replace(/-\d+$/, "")}`}
-      note={`${member.size} members start and end together`}
-      end={!member.gang_members && <a href={instanceHref({ id: array, kind: "job" })}>Whole gang</a>}
+      title={`Gang ${member.gang_jobs ? member.name : member.name.replace(/-\d+$/, "")}`}
+      note={`${member.size} jobs start and end together`}
+      end={!member.gang_jobs && <a href={instanceHref({ id: array, kind: "job" })}>Whole gang</a>}
     >
       <Problem of={resource} />
       <dl class="facts">

@@ -44,7 +44,7 @@ export function JobResults({ job }: { job: Instance }) {
   return (
     <Section title="Results" class="job-results" end={end}>
       <Problem of={resource} />
-      {hasOnlyDisk && <p class="soft">The disk may have results of earlier runs. They are listed here after the next start.</p>}
+      {hasOnlyDisk && <p class="soft">The volume may have results of earlier runs. They are listed here after the next start.</p>}
       {!reports && !resource.error.value && <Skeleton width="60%" />}
       {report?.problem && <p class="warn">{asSentence(report.problem)}</p>}
       {report && !metrics.length && !report.problem && (

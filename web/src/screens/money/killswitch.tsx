@@ -67,7 +67,7 @@ function KillSwitchDialog({ workspace, name, refresh, onClose }: SwitchProps & {
     <Dialog title={`Stop everything in ${scope}`} onClose={onClose}>
       <div class="content">
         <p>
-          The kill switch stops all runs in {scope}, and no run starts while the switch is on. Files on the disks of the instances are kept.
+          The kill switch stops all runs in {scope}, and no run starts while the switch is on. Files on the volumes of the instances are kept.
           Stopped runs don't start again by themselves when the switch is off.
         </p>
         <Failure error={preview.error.value} />
@@ -98,7 +98,7 @@ function Stopped({ preview }: { preview: KillSwitch }) {
             <th>Instance</th>
             <th>Owner</th>
             <th>Workspace</th>
-            <th>Host</th>
+            <th>Node</th>
           </tr>
         </thead>
         <tbody>
@@ -109,7 +109,7 @@ function Stopped({ preview }: { preview: KillSwitch }) {
               <td>{workspaceName(run.workspace)}</td>
               <td>
                 {run.node_name || "–"}
-                {later.includes(run) && " (stops when the host is reachable again)"}
+                {later.includes(run) && " (stops when the node is reachable again)"}
               </td>
             </tr>
           ))}

@@ -40,7 +40,7 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
   return (
     <Dialog title={`Add a person to ${workspace.slug}`} onClose={onClose}>
       <div class="content">
-        <Field label="User" hint="The login name on the host, or the name at the identity provider.">
+        <Field label="User" hint="The login name on the node, or the name at the identity provider.">
           <input value={user} autocomplete="off" spellcheck={false} onInput={(event) => (user.value = event.currentTarget.value)} />
         </Field>
         <Field label="Role" hint={`A person with this role ${roleHints[role.value]}.`}>

@@ -126,7 +126,7 @@ function useKnown(): Known {
     ...instances.flatMap((instance) =>
       [instance, ...membersOf(instance)].map(({ id, name }) => [id, { name, to: instanceHref({ id, kind: instance.kind }) }] as const),
     ),
-    ...nodes.map(({ id, name }) => [id, { name, to: href(`hosts/${id}`) }] as const),
+    ...nodes.map(({ id, name }) => [id, { name, to: href(`nodes/${id}`) }] as const),
   ]);
 }
 

@@ -28,7 +28,7 @@ export function Keys({ workspace }: { workspace: OwnWorkspace }) {
   return (
     <>
       <div class="toolbar">
-        <p class="soft">With an API key, a person logs in from another host, and a program uses the API.</p>
+        <p class="soft">With an API key, a person logs in from another node, and a program uses the API.</p>
         <div class="rest">
           {!me.value?.read_only && (
             <button type="button" onClick={() => (isCreating.value = true)}>

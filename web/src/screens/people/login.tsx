@@ -23,8 +23,8 @@ export function LoginLines({ issued, workspace }: { issued: IssuedKey; workspace
   if (issued.kind === "drain") return <Line title="The key for draining and enabling GPUs:" text={issued.key} />;
   return (
     <>
-      <Line title={`On this host, ${issued.user} logs in with:`} text={`BERTH_TOKEN=${issued.key} berth login${name}`} />
-      {remote && <Line title={`On other hosts, ${issued.user} logs in with:`} text={`BERTH_TOKEN=${issued.key} ${remote}${name}`} />}
+      <Line title={`On this node, ${issued.user} logs in with:`} text={`BERTH_TOKEN=${issued.key} berth login${name}`} />
+      {remote && <Line title={`On other nodes, ${issued.user} logs in with:`} text={`BERTH_TOKEN=${issued.key} ${remote}${name}`} />}
       {remote && <Line title="On Windows:" text={`echo ${issued.key} | ${remote}${name}`} />}
       <Line title={`In a browser, ${issued.user} opens ${location.origin}/ui/ and signs in with the key:`} text={issued.key} />
       {issued.expires_at && (

@@ -62,8 +62,8 @@ export function columnsOf(view: SweepView, metrics: string[]): Column[] {
     ...others.map((name) => metric(name, usualOthers.includes(name))),
     { key: "state", title: "state", cell: stateText, sort: ({ state }) => state, isUsual: !goal.name, class: "left" },
     {
-      key: "host",
-      title: "host",
+      key: "node",
+      title: "node",
       cell: ({ member }) => member.latest_run?.node_name ?? "–",
       sort: ({ member }) => member.latest_run?.node_name,
       isUsual: !goal.name,

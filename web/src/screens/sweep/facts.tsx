@@ -9,11 +9,11 @@ import { WhatRuns } from "../job/source";
 import { forecastOf, type SweepRun } from "./runs";
 
 export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
-  const { gpu_count, gpu_type, gpu_share, cpu_milli = 0, memory_mib } = array.resources;
+  const { gpu_count, gpu_type, gpu_fraction, cpu_milli = 0, memory_mib } = array.resources;
   const gpus = !gpu_count
     ? ""
-    : gpu_share && gpu_share < 1000
-      ? `${percent(gpu_share / 1000)} of a GPU, `
+    : gpu_fraction && gpu_fraction < 1000
+      ? `${percent(gpu_fraction / 1000)} of a GPU, `
       : gpu_type
         ? `${gpu_count} × ${gpuName(gpu_type)}, `
         : `${count(gpu_count, "GPU")}, `;

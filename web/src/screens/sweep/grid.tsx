@@ -118,7 +118,7 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
   const isShaded = run.merit !== undefined && kind !== "running" && kind !== "failed";
   const words = {
     waiting: run.state === "Waiting" ? "waits" : run.state.toLowerCase(),
-    done: "✓ done",
+    done: "✓ succeeded",
     failed: "✕ failed",
     stopped: "cancelled",
     running: "runs",

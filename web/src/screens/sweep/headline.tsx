@@ -26,8 +26,8 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
   );
   const progress =
     succeeded === total
-      ? `${total === 1 ? "The run is" : `All ${count(total, "run")} are`} done`
-      : `${succeeded} of ${count(total, "run")} ${succeeded === 1 ? "is" : "are"} done${ended && `; ${ended}`}`;
+      ? `${total === 1 ? "The run has" : `All ${count(total, "run")} have`} succeeded`
+      : `${succeeded} of ${count(total, "run")} ${succeeded === 1 ? "has" : "have"} succeeded${ended && `; ${ended}`}`;
   return (
     <>
       {best && (
@@ -56,7 +56,7 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
 
 /** Returns why no run runs, if the counts of the runs don't explain it. */
 function causeOf({ cause = "", reason, job_array }: Instance): string {
-  if (job_array!.counts.running || ["exited", "members_failed"].includes(reason)) return "";
+  if (job_array!.counts.running || ["exited", "jobs_failed"].includes(reason)) return "";
   return cause;
 }
 

@@ -13,7 +13,7 @@ import { pointsAt, type SweepView } from "./view";
 const rowsAtFirst = 30;
 
 const filters = [
-  ["done", "Done"],
+  ["done", "Succeeded"],
   ["running", "Running"],
   ["waiting", "Waiting"],
   ["failed", "Failed"],

@@ -59,7 +59,7 @@ const timeOr = (time: string | undefined, otherwise: number) => (time ? Date.par
 export function buildHosts(timeline: Timeline, queue: QueueEntry[], freeSlices = new Map<string, number>()): Host[] {
   const now = Date.parse(timeline.now);
   const expected = groupBy(queue, (entry) => entry.node);
-  return timeline.hosts.map((source) => {
+  return timeline.nodes.map((source) => {
     const host: Host = {
       id: source.id,
       name: source.name,
@@ -131,7 +131,7 @@ function runBlocks(host: Host, { runs }: HostLanes, now: number): RunBlock[] {
       };
     });
   });
-  stackShares(blocks.filter(({ run }) => run.share_milli));
+  stackShares(blocks.filter(({ run }) => run.fraction_milli));
   return blocks;
 }
 
@@ -140,7 +140,7 @@ function stackShares(blocks: RunBlock[]) {
   let active: RunBlock[] = [];
   for (const block of blocks) {
     active = active.filter(({ to }) => to > block.from);
-    const size = block.run.share_milli! / 1000;
+    const size = block.run.fraction_milli! / 1000;
     const taken = active.filter((other) => sharesLane(other, block)).map(({ band }) => band!);
     let top = 0;
     for (const [begin, end] of taken.sort((a, b) => a[0] - b[0])) if (begin < top + size - 0.001) top = Math.max(top, end);

@@ -16,7 +16,7 @@ const mostPeople = 24;
 const projectOf = (run: LaneRun) => run.project || run.workspace_slug || "";
 
 export function colouringOf(timeline: Timeline | undefined): Colouring {
-  const runs = timeline?.hosts.flatMap(({ runs }) => runs).filter(({ owner }) => owner) ?? [];
+  const runs = timeline?.nodes.flatMap(({ runs }) => runs).filter(({ owner }) => owner) ?? [];
   const projects = [...new Set(runs.map(projectOf))].sort();
   // Waiting runs and reservations don't say their project, so they get a project of their user.
   const byUser = new Map(runs.map((run) => [run.owner, projectOf(run)]));

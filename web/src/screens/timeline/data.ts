@@ -64,7 +64,7 @@ export const serverTime = () => Date.now() + clockOffset;
 /** The number of GPUs of each host at the last visit. The empty lanes of the first moment then have the right heights. */
 const laneCounts = {
   read: () => (localStorage.getItem("lanes") || "8").split(",").map((text) => Math.min(64, Number(text) || 1)),
-  write: ({ hosts }: Timeline) => localStorage.setItem("lanes", hosts.map(({ lanes }) => lanes.length).join()),
+  write: ({ nodes }: Timeline) => localStorage.setItem("lanes", nodes.map(({ lanes }) => lanes.length).join()),
 };
 
 async function readSpan({ from, to }: Span, step: number): Promise<Timeline> {
@@ -85,7 +85,7 @@ async function readAnswers(range: Range): Promise<Answers> {
   clockOffset = Math.abs(offset) > minute ? offset : 0;
   laneCounts.write(shown);
   if (span.from <= now - usualLength() / 2 && now < span.to)
-    firstStart.value = shown.hosts.flatMap(({ runs }) => runs).reduce((first, { from }) => Math.min(first, Date.parse(from)), Infinity);
+    firstStart.value = shown.nodes.flatMap(({ runs }) => runs).reduce((first, { from }) => Math.min(first, Date.parse(from)), Infinity);
   return { shown, present: present ?? shown };
 }
 
@@ -109,7 +109,7 @@ function useAnswers(range: Range) {
 /** Reads the number of free MIG slices of each GPU, but only in a cluster that may have slices. */
 function useFreeSlices(present: Timeline | undefined) {
   // A GPU may have slices if it isn't free although it has neither an outage nor a run on the whole GPU.
-  const isNeeded = !!present?.hosts.some(({ lanes, runs, outages }) =>
+  const isNeeded = !!present?.nodes.some(({ lanes, runs, outages }) =>
     lanes.some(
       ({ index, free }) =>
         !free && ![...runs.filter((run) => !run.slice), ...outages].some(({ gpus, until }) => !until && gpus.includes(index)),

@@ -33,7 +33,7 @@ export function Faults({ faults, status, now }: { faults: Fault[]; status: Overv
             <li key={at}>
               <p>
                 {faultSentence(fault, now)}{" "}
-                <a href={faultHref(fault.host, fault.outage)}>Open the {fault.outage.kind === "broken" ? "GPU" : "host"}</a>
+                <a href={faultHref(fault.host, fault.outage)}>Open the {fault.outage.kind === "broken" ? "GPU" : "node"}</a>
               </p>
               {warnings.length
                 ? warnings.map((warning) => <Advice key={warning.message} {...warning} />)
@@ -50,7 +50,7 @@ export function Faults({ faults, status, now }: { faults: Fault[]; status: Overv
       </ul>
       {!me.value?.cluster_admin && faults.length > 0 && (
         <p>
-          {faults.some(({ outage }) => outage.kind !== "broken") && "Only a cluster admin can mend hosts. "}New runs get other GPUs meanwhile.
+          {faults.some(({ outage }) => outage.kind !== "broken") && "Only a cluster admin can mend nodes. "}New runs get other GPUs meanwhile.
         </p>
       )}
     </DialogButton>
@@ -93,7 +93,7 @@ function faultSummary(faults: Fault[], now: number) {
   if (faults.length === 1) return faultSentence(faults[0], now);
   const ofKind = (kind: string) => faults.filter(({ outage }) => outage.kind === kind);
   const hosts = (found: Fault[], state: string) =>
-    found.length > 0 && (found.length === 1 ? `${found[0].host.name} is ${state}` : `${found.length} hosts are ${state}`);
+    found.length > 0 && (found.length === 1 ? `${found[0].host.name} is ${state}` : `${found.length} nodes are ${state}`);
   const broken = countGpus(ofKind("broken").map(({ outage }) => outage));
   const [first, ...rest] = [
     broken > 0 && `${count(broken, "GPU")} ${broken === 1 ? "is" : "are"} broken`,
@@ -127,5 +127,5 @@ function warningSummary(warnings: Overview["warnings"]) {
 
 export function faultHref({ id, lanes }: Host, { kind, gpus }: Outage): string {
   const uuid = kind === "broken" && lanes.find(({ index }) => index === gpus[0])?.uuid;
-  return href(`hosts/${id}${uuid ? `?gpu=${uuid}` : ""}`);
+  return href(`nodes/${id}${uuid ? `?gpu=${uuid}` : ""}`);
 }

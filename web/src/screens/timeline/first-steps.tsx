@@ -21,13 +21,13 @@ export function FirstSteps({ hasGpus }: { hasGpus: boolean }) {
       </li>
       {mayManageCluster() && (
         <li>
-          <h2>Add people and hosts</h2>
+          <h2>Add people and nodes</h2>
           <p>Each needs one command.</p>
           <a class="button" href={href("people")}>
             Invite somebody
           </a>{" "}
-          <a class="button" href={href("hosts")}>
-            Add a host
+          <a class="button" href={href("nodes")}>
+            Add a node
           </a>
         </li>
       )}

@@ -40,7 +40,7 @@ export function Headline({ hosts, hasFailed, queue, freeSlices, isNew, now }: Pr
 
 function titleOf(hosts: Host[], slices: number): string {
   const [free, all] = [hosts.reduce((sum, host) => sum + host.free, 0), countLanes(hosts)];
-  if (all === 0) return "No host has a GPU";
+  if (all === 0) return "No node has a GPU";
   if (slices > 0)
     return `${free ? `${count(free, "GPU")} and ` : ""}${count(slices, "GPU slice")} ${free + slices === 1 ? "is" : "are"} free`;
   if (free === 0) return "No GPU is free";
@@ -66,7 +66,7 @@ function ownSentence(hosts: Host[], queue: QueueEntry[], now: number) {
     waiting.filter((entry) => entry.starts_at).sort((a, b) => Date.parse(a.starts_at!) - Date.parse(b.starts_at!))[0] ?? waiting[0];
   const gpus = count(
     running.reduce((sum, { gpus }) => sum + gpus.length, 0),
-    running.every(({ share_milli }) => share_milli) ? "shared GPU" : "GPU",
+    running.every(({ fraction_milli }) => fraction_milli) ? "shared GPU" : "GPU",
   );
   const name = running.length === 1 && <Name to={runHref(run)}>{run.name}</Name>;
   if (!next && !name)

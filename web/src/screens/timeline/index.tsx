@@ -39,13 +39,13 @@ export function Home() {
   const span = spanOf(range, now);
   const waiting = queue.value.value ?? [];
   const isFoldable = isLarge(hosts);
-  const isFiltered = isFoldable && !!timeline && query("hosts") === "free";
+  const isFiltered = isFoldable && !!timeline && query("nodes") === "free";
   const shownHosts = useMemo(() => (isFiltered ? hosts.filter(({ free }) => free > 0) : hosts), [hosts, isFiltered]);
   const isNew =
     !!timeline &&
     !!status &&
     !Object.values({ ...status.instances, ...status.runs }).some(Boolean) &&
-    !timeline.hosts.some(({ runs }) => runs.length);
+    !timeline.nodes.some(({ runs }) => runs.length);
   const colouring = useMemo(() => colouringOf(timeline), [timeline]);
   const isTable = query("view") === "table";
   const reservation = reservations.value.value?.find(({ id }) => id === openReservation.value);
@@ -80,7 +80,7 @@ export function Home() {
         </Tools>
       )}
       <Problem of={resource} />
-      {isFiltered && shownHosts.length === 0 && <p class="soft block">No host has a free GPU.</p>}
+      {isFiltered && shownHosts.length === 0 && <p class="soft block">No node has a free GPU.</p>}
       {isTable || shownHosts.length === 0 ? (
         <>
           {timeline && shownHosts.length > 0 && (
@@ -166,14 +166,14 @@ function Notes({ hosts, omitted }: { hosts: Host[]; omitted: number | undefined 
   const hasLanes = (node: Node) => hosts.some(({ id }) => id === node.id);
   const plain = nodes.filter((node) => !hasLanes(node)).map(({ name }) => name);
   const simulated = nodes.filter((node) => hasLanes(node) && node.facts.gpu_source === "simulated").map(({ name }) => name);
-  const named = (names: string[]) => (names.length > 3 ? count(names.length, "host") : listOf(names));
+  const named = (names: string[]) => (names.length > 3 ? count(names.length, "node") : listOf(names));
   return (
     <p class="small soft notes">
       {!!omitted &&
         `This time has too many runs to show: the ${omitted.toLocaleString("en-US")} shortest are left out. Zoom in to see them. `}
       {plain.length > 0 && hosts.length > 0 && (
         <>
-          <a href={href("hosts")}>{named(plain)}</a> {plain.length === 1 ? "has" : "have"} no GPUs.{" "}
+          <a href={href("nodes")}>{named(plain)}</a> {plain.length === 1 ? "has" : "have"} no GPUs.{" "}
         </>
       )}
       {simulated.length > 0 && `The GPUs of ${named(simulated)} are simulated: there is no hardware behind them.`}

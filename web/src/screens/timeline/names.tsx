@@ -8,7 +8,7 @@ import { hardwareOf } from "./words";
 
 export function Names({ layout, onToggle }: { layout: Layout; onToggle: (host: Host) => void }) {
   return (
-    <ul class={layout.isFoldable ? "names foldable" : "names"} aria-label="Hosts">
+    <ul class={layout.isFoldable ? "names foldable" : "names"} aria-label="Nodes">
       {layout.rows.map((row) => (
         <li key={row.host.id} style={{ top: `${row.top}px` }}>
           {layout.isFoldable ? (
@@ -47,7 +47,7 @@ function HostName({ row: { host, top, bottom }, isNarrow }: { row: Row; isNarrow
       {host.isRemoved ? (
         <b title={host.name}>{host.name}</b>
       ) : (
-        <a href={href(`hosts/${host.id}`)} title={host.name}>
+        <a href={href(`nodes/${host.id}`)} title={host.name}>
           <b>{host.name}</b>
         </a>
       )}

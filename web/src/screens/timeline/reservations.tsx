@@ -16,8 +16,8 @@ function holderOf({ user, workspace }: Reservation) {
 }
 
 function gpusOf(reservation: Reservation, hosts: Host[]) {
-  const parts = (reservation.hosts ?? []).map(
-    ({ node, gpus }) => `${count(gpus?.length ?? 0, "GPU")} of ${hosts.find(({ id }) => id === node)?.name ?? "a host"}`,
+  const parts = (reservation.nodes ?? []).map(
+    ({ node, gpus }) => `${count(gpus?.length ?? 0, "GPU")} of ${hosts.find(({ id }) => id === node)?.name ?? "a node"}`,
   );
   return parts.length ? listOf(parts) : "no GPUs";
 }

@@ -194,7 +194,7 @@ export function ReserveDialog({
           <Field label="GPUs" problem={gpuProblem}>
             <input ref={firstInput} type="number" min={1} max={host.lanes.length} {...bind("gpus")} />
           </Field>
-          <Field label="Host">
+          <Field label="Node">
             <select {...bind("host")}>
               {hosts.map((one) => (
                 <option key={one.id} value={one.id}>

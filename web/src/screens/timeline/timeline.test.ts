@@ -26,7 +26,7 @@ function source(id: string, more: Partial<HostLanes> = {}, free: number[] = []):
 }
 
 const build = (hosts: HostLanes[], queue: QueueEntry[] = [], slices?: Map<string, number>) =>
-  buildHosts({ now: at(0), hosts } as Timeline, queue, slices);
+  buildHosts({ now: at(0), nodes: hosts } as Timeline, queue, slices);
 const nameOf = (block: Block | undefined) => (block?.kind === "run" ? block.run.name : block?.kind);
 const summary = ({ blocks }: Host) =>
   blocks.map((block) => `${nameOf(block)} ${block.first}-${block.last} ${(block.from - now) / hour}..${(block.to - now) / hour}`);
@@ -86,7 +86,7 @@ test("free GPUs are free until the next reservation or expected run", () => {
 });
 
 test("runs that share a GPU don't cover each other, and use the band of an ended run again", () => {
-  const share = (name: string, from: number, to: number, milli: number) => run(name, [0], from, to, { share_milli: milli });
+  const share = (name: string, from: number, to: number, milli: number) => run(name, [0], from, to, { fraction_milli: milli });
   const [host] = build([
     source("a", { runs: [share("a", -5, -2, 250), share("b", -4, 1, 500), share("c", -3, 1, 250), share("d", -1, 1, 250)] }),
   ]);

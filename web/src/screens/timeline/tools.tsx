@@ -58,12 +58,12 @@ export function Tools({ range, setRange, now, hosts, isFoldable, colouring, chil
       )}
       {isFoldable && (
         <Segments
-          label="Hosts shown"
+          label="Nodes shown"
           options={[
-            ["", `All ${count(hosts.length, "host")}`],
+            ["", `All ${count(hosts.length, "node")}`],
             ["free", "With free GPUs"],
           ]}
-          value={query("hosts")}
+          value={query("nodes")}
           onChange={(value) => setQuery({ hosts: value })}
         />
       )}

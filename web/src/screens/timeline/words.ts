@@ -104,7 +104,7 @@ export function describe(block: Block, now: number): Description {
   }
 }
 
-const endings: Record<string, string> = { failed: "The run has failed", lost: "The run was lost with its host" };
+const endings: Record<string, string> = { failed: "The run has failed", lost: "The run was lost with its node" };
 
 function describeRun({ run, from, to }: RunBlock, place: string, now: number): Description {
   const idleSpans = run.idle ?? [];
@@ -114,7 +114,7 @@ function describeRun({ run, from, to }: RunBlock, place: string, now: number): D
   const notes = [
     idleTime > 0 &&
       `Idle ${idleNow && idleSpans.length === 1 ? `since ${when(idleNow.from, now)}` : `for ${span(idleTime)}`}${idleCost ? `: ${money(idleCost)}` : ""}`,
-    run.slice ? `MIG slice ${run.slice}` : run.share_milli && `${Math.round(run.share_milli / 10)} % of the GPU`,
+    run.slice ? `MIG slice ${run.slice}` : run.fraction_milli && `${Math.round(run.fraction_milli / 10)} % of the GPU`,
     (run.count ?? 1) > 1 && `${run.count} short runs in a row: zoom in to see each run`,
     endings[run.phase ?? ""],
     !run.hidden && !runHref(run) && (run.count ?? 1) === 1 && "The instance is deleted",

@@ -1,0 +1,61 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/docs/runbooks"
+	"berth/model"
+)
+
+// RunbookCommand prints the pages of docs/runbooks.
+func RunbookCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "runbook [NAME]",
+		Short: "Show what to do in an emergency",
+		Long: `Prints the runbook that berth status or an alert has named, or lists all runbooks. The
+command needs no berthd. The links of a runbook start at /usr/share/doc/berth/runbooks.`,
+		Example: `  berth admin runbook
+  berth admin runbook node-unreachable`,
+		ValidArgsFunction: cobra.FixedCompletions(output.Map(runbooks.All(), func(r runbooks.Runbook) string { return r.Name }), cobra.ShellCompDirectiveNoFileComp),
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return output.PrintList(a.Printer, runbookView, runbooks.All())
+			}
+			r, isKnown := runbooks.Find(args[0])
+			if !isKnown {
+				return model.Errorf(model.CodeNotFound, "there is no runbook %.40q", args[0]).Advise("`berth admin runbook` lists them")
+			}
+			if a.IsMachineReadable() {
+				return a.WriteDocument(r)
+			}
+			_, err := fmt.Fprint(c.OutOrStdout(), r.Text)
+			return err
+		},
+	}
+}
+
+var runbookView = output.View[runbooks.Runbook]{
+	Columns: []output.Column[runbooks.Runbook]{
+		{Title: "NAME", Cell: func(r *runbooks.Runbook) string { return r.Name }},
+		{Title: "FOR", Cell: func(r *runbooks.Runbook) string { return r.Title }},
+	},
+	Name: func(r *runbooks.Runbook) string { return r.Name },
+}
+
+// runbookCommands returns the commands that print the runbooks for some warnings, or an empty text. Notes need no runbook.
+func runbookCommands(warnings []model.StatusWarning) string {
+	var commands []string
+	for _, w := range warnings {
+		r, isKnown := runbooks.Find(w.Code)
+		if command := "berth admin runbook " + r.Name; isKnown && w.Severity != model.SeverityInfo && !slices.Contains(commands, command) {
+			commands = append(commands, command)
+		}
+	}
+	return strings.Join(commands, "; ")
+}
