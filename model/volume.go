@@ -95,7 +95,7 @@ func (v *Volume) MayHaveData() bool { return v.OnDisk || v.IsLost() }
 // attempt of the job on the volume; 0: unknown.
 func ResultsFolder(volume string, attempt int) string {
 	if attempt == 0 {
-		return "disk-" + volume
+		return "volume-" + volume
 	}
 	return "attempt-" + strconv.Itoa(attempt)
 }

@@ -82,7 +82,7 @@ func (o *outlook) describeEnd(ended *endedRun) string {
 	if array := view.Instance(ended.run.Array); name == "" {
 		name = "a run of another workspace"
 	} else if array != nil {
-		name = "a run of " + array.Name
+		name = "a job of " + array.Name
 	}
 	if ended.isStopped {
 		return fmt.Sprintf("when %s is stopped on %s", name, view.Node(ended.run.Node).Name)

@@ -1,5 +1,5 @@
-# Installs, configures and joins the hosts of a cluster. With the files of a newer release, the playbook upgrades the
-# hosts, one after the other. A second run changes nothing.
+# Installs, configures and joins the nodes of a cluster. With the files of a newer release, the playbook upgrades the
+# nodes, one after the other. A second run changes nothing.
 #
 #   ansible-playbook -i inventory.ini ansible.yaml -e berth_release=$PWD/release
 #
@@ -11,10 +11,10 @@
 #   [berth_workers]
 #   gpu-[4:50]
 #
-# The variable berth_config has more lines for berthd.toml, for all hosts or for some.
+# The variable berth_config has more lines for berthd.toml, for all nodes or for some.
 - name: Install berth
   hosts: berth_servers:berth_workers
-  serial: 1 # a host that fails ends the playbook, so the other servers keep their majority
+  serial: 1 # a node that fails ends the playbook, so the other servers keep their majority
   become: true
   gather_subset: ["!all", "!min", platform, pkg_mgr]
   vars:
@@ -49,7 +49,7 @@
         name: berthd
         state: "{{ 'restarted' if config.changed and not install.changed else 'started' }}"
 
-    - name: Look for the host in the cluster
+    - name: Look for the node in the cluster
       ansible.builtin.command: berth admin node get {{ inventory_hostname }}
       delegate_to: "{{ first }}"
       register: known
@@ -64,12 +64,12 @@
           ansible.builtin.command: berth admin cluster set --auto-accept joining
           delegate_to: "{{ first }}"
           when: role == 'worker'
-        - name: Create a join token for this host alone
+        - name: Create a join token for this node alone
           ansible.builtin.command: berth admin cluster token create --role {{ role }} --ttl 10m -o json
           delegate_to: "{{ first }}"
           register: invitation
           no_log: true # keeps the token out of the system log and the output
-        - name: Write the token to a file # all users of a host can read the arguments and the environment of a task
+        - name: Write the token to a file # all users of a node can read the arguments and the environment of a task
           ansible.builtin.copy: {content: "{{ (invitation.stdout | from_json).token }}", dest: /run/berth-token, mode: "0600"}
           no_log: true
         - name: Join the cluster
@@ -78,7 +78,7 @@
         - name: Delete the token
           ansible.builtin.file: {path: /run/berth-token, state: absent}
 
-    - name: Wait until the cluster sees the host with its version
+    - name: Wait until the cluster sees the node with its version
       ansible.builtin.command: berth admin node get {{ inventory_hostname }} -o json
       delegate_to: "{{ first }}"
       register: node

@@ -1,11 +1,11 @@
 #cloud-config
-# Makes a new host a worker of a cluster at its first boot. Replace three things:
+# Makes a new machine a worker of a cluster at its first boot. Replace three things:
 #
 #   https://files.example.org/berth   a web server with the files of a release
 #   gpu-1:7181                        a server of the cluster
 #   JOIN-TOKEN                        the token from: berth admin cluster token create --uses 10 --ttl 2h
 #
-# The token stays in the user data, on the host and at its provider: give the token only the uses and the time that
+# The token stays in the user data, on the node and at its provider: give the token only the uses and the time that
 # you need. The worker gets runs after "berth admin node accept", or at once if "berth admin cluster set --auto-accept joining" came first.
 write_files:
   - path: /etc/berth/berthd.toml

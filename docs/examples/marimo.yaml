@@ -4,7 +4,7 @@
 name: marimo-workspace-template
 description: marimo in the browser; files live in /workspace
 image: ghcr.io/marimo-team/marimo:latest
-command: # the password isn't an argument of marimo, because all users of the host can read the arguments of programs
+command: # the password isn't an argument of marimo, because all users of the node can read the arguments of programs
   - sh
   - -c
   - |

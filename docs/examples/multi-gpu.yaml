@@ -1,4 +1,4 @@
-# A training on several GPUs: torchrun starts one process for each GPU. With --gang, on several hosts.
+# A training on several GPUs: torchrun starts one process for each GPU. With --gang, on several nodes.
 #   berth template create -f multi-gpu.yaml
 #   berth run -d train -t multi-gpu --gpus 4 --upload . -- train.py --epochs 10
 name: multi-gpu

@@ -7,18 +7,18 @@ rule_files:
   - /etc/prometheus/berth/alerts.yml # packaging/prometheus/alerts.yml
 
 scrape_configs:
-  # All hosts of the cluster, at the address in metrics.listen of their berthd.toml.
+  # All nodes of the cluster, at the address in metrics.listen of their berthd.toml.
   - job_name: berth
     scheme: https
     authorization:
-      credentials_file: /etc/prometheus/berth/token # same content as metrics.bearer_file on the hosts
+      credentials_file: /etc/prometheus/berth/token # same content as metrics.bearer_file on the nodes
     tls_config:
-      ca_file: /etc/prometheus/berth/ca.pem # authority that has signed metrics.tls_cert of the hosts
+      ca_file: /etc/prometheus/berth/ca.pem # authority that has signed metrics.tls_cert of the nodes
       min_version: TLS13
     static_configs:
       - targets: ["gpu-1.lab:7182", "gpu-2.lab:7182"]
 
-  # A Prometheus on the same host needs neither token nor certificate: it uses http_listen.
+  # A Prometheus on the same node needs neither token nor certificate: it uses http_listen.
   # - job_name: berth
   #   static_configs:
   #     - targets: ["127.0.0.1:7180"]

@@ -1,7 +1,7 @@
 # A development machine for VS Code (Remote-SSH), PyCharm, rsync and scp.
 #   berth template create -f vscode.yaml
 #   berth up dev -t vscode
-#   berth ssh-config      # once; then connect to the host dev.berth
+#   berth ssh-config      # once; then connect to dev.berth
 name: vscode
 description: PyTorch for editors that connect over SSH
 image: pytorch/pytorch:latest # any image with glibc works

@@ -48,7 +48,7 @@ func (e *checker) checkKernel(context.Context) {
 // checkLiveCopies checks what package runtime/volume/live needs.
 func (e *checker) checkLiveCopies(context.Context) {
 	if e.exists("/sys/kernel/btf/vmlinux") && semver.Compare(advisory.ParseVersion(e.kernelRelease()), "v5.11.0") >= 0 {
-		e.ok("disk-copies", "the kernel allows copies of disks that are in use")
+		e.ok("disk-copies", "the kernel allows copies of volumes that are in use")
 		return
 	}
 	e.warn("disk-copies", "install a kernel of 5.11 or newer with CONFIG_DEBUG_INFO_BTF",

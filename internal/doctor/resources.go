@@ -105,7 +105,7 @@ func (e *checker) checkDataFilesystem(kind string) {
 	case slices.Contains(memoryTypes, kind):
 		e.warn("disk-data-type", local, "%s is on %s: the cluster's state is lost at a reboot", e.DataDir, kind)
 	case slices.Contains(unreservedTypes, kind):
-		e.ok("disk-data-type", "%s is on %s, which can't reserve space for the disks of instances: "+
+		e.ok("disk-data-type", "%s is on %s, which can't reserve space for the volumes of instances: "+
 			"berthd freezes the containers when other files fill the disk", e.DataDir, kind)
 	default:
 		e.ok("disk-data-type", "%s is on %s", e.DataDir, kind)

@@ -72,7 +72,7 @@ printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/m
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.Run("rm", "sweep", "--wait")
+	d.Run("rm", "sweep", "--wait", "--yes")
 	d.Eventually("the results are deleted with the array", func(ctx context.Context) error {
 		if v, err := d.Client.Volumes.Get(ctx, kept.ID); model.CodeOf(err) != model.CodeNotFound {
 			return fmt.Errorf("the disk is %+v (%w)", v, err)

@@ -48,17 +48,16 @@ func TestGettingStarted(t *testing.T) {
 	d := newDaemon(t)
 	d.Up()
 	d.jupyter()
-	d.Run("up", "base", "--image", "jupyter", "--storage", "256MiB", "--cpus", "1", "--memory", "512MiB")
-	d.Run("exec", "--user", "root", "base", "--", "python3 -m venv --system-site-packages /usr/local && chown -R jovyan /usr/local")
-	d.Run("image", "save", "base", "python:3.12")
-	d.Run("rm", "base", "--yes", "--wait")
-
 	anna, bob := d.newPerson("anna"), d.newPerson("bob")
 	const project = "docs/getting-started/project.md"
 	for _, dir := range []string{"train", "readme", "try"} {
 		anna.write(dir+"/train.py", codeOf(t, project, "python"))
 		anna.write(dir+"/berth.yaml", smallSizes)
 	}
+	anna.follow("try", `berth up base --image jupyter
+berth exec --user root base -- 'python3 -m venv --system-site-packages /usr/local && chown -R jovyan /usr/local'
+berth image save base python:3.12
+berth rm base --yes --wait`)
 	bob.write("train/notes", "")
 	archive, _ := filepath.Abs("../../build/jupyter.tar") // d.jupyter has found it
 	wantText(t, anna.follow("try", strings.Replace(codeOf(t, "docs/getting-started/try.md", "sh"), "build/jupyter.tar", archive, 1)), "Python 3", "trained\n")
@@ -72,5 +71,7 @@ func TestGettingStarted(t *testing.T) {
 	out := anna.follow("train", own)
 	wantText(t, out, "Requirement already satisfied: notebook", "jobs.csv", "rank 1 has finished")
 	equal(t, "the number of set-ups", strings.Count(out, "Requirement already satisfied: notebook"), 1)
-	wantText(t, bob.follow("train", "berth job metrics anna/"+colleague), "0.03", "0.135")
+	colleague, cleanUp, _ := strings.Cut(colleague, "berth rm")
+	wantText(t, bob.follow("train", "berth job metrics anna/"+colleague), "lr=0.03", "0.135", "rank 0 has finished")
+	anna.follow("train", "berth rm"+cleanUp)
 }

@@ -139,6 +139,9 @@ func typeLine(r *Rack, line string) {
 		if words[0] != "berth" {
 			r.t.Fatalf("the test can't run %s", line)
 		}
+		if strings.Contains(h.Berth(append(words[1:], "--help")...), "--yes ") { // a person answers the question
+			words = append(words, "--yes")
+		}
 		h.Berth(words[1:]...)
 	}
 	time.Sleep(5 * time.Second) // a person reads the output

@@ -244,7 +244,7 @@ func TestResultsOfEarlierDisks(t *testing.T) {
 		wantResults(t, server.User, "sweep", "0/best.pt", "0/attempt-1/best.pt")
 		server.Await("saved", "cp", "sweep_0:/workspace/checkpoint", "-")
 		server.Berth("instance", "give", "train", "--to", "anna")
-		earlier := "disk-" + first.Volume + "/best.pt"
+		earlier := "volume-" + first.Volume + "/best.pt"
 		wantResults(t, anna, "train", "best.pt", earlier)
 		wantDownload(t, anna, "train", "train-results/best.pt", earlier)
 

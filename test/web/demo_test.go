@@ -177,8 +177,8 @@ func pressDemoButtons(p *page, demo *lab.Lab) {
 	p.do("reserve a GPU", open(""), browser.ClickText("Reserve…"), browser.ClickText("Reserve"),
 		browser.WaitFor(`document.querySelectorAll('section.reserved li').length === 2`))
 	p.do("a new sweep", open("create?kind=job"), browser.Fill(`input[name="name"]`, "tries"), setValue(`textarea[name="command"]`, "echo {lr} {seed}"),
-		setValue(`textarea[name="sweep"]`, "lr = 0.1, 0.01\nseed = 1, 2, 3"), browser.SeeText("The first of 6 runs"), browser.SeeText("--gpus 1"),
-		setValue(`select[name="gpus"]`, ""), browser.ClickText("Submit sweep"), browser.See(`.cell[title^="run 5: lr 0.01, seed 3"]`))
+		setValue(`textarea[name="sweep"]`, "lr = 0.1, 0.01\nseed = 1, 2, 3"), browser.SeeText("The first of 6 jobs"), browser.SeeText("--gpus 1"),
+		setValue(`select[name="gpus"]`, ""), browser.ClickText("Submit sweep"), browser.See(`.cell[title^="job 5: lr 0.01, seed 3"]`))
 	p.do("a new run", open("create?template=jupyter-notebook"), browser.Fill(`input[name="name"]`, "visit"), browser.ClickText("Create instance"),
 		browser.WaitFor(`location.pathname.startsWith("/ui/instances/")`))
 	wait("visit", "running")

@@ -58,13 +58,13 @@ func TestLists(t *testing.T) {
 	}
 	p.do("an array is one row", browser.Open(p.address("jobs")), browser.SeeText("0 of 20 succeeded, 20 waiting"),
 		browser.WaitFor(`document.querySelectorAll('a[title^="sweep"]').length === 1`))
-	p.do("the members", browser.ClickText("sweep"), browser.SeeText("20 runs wait"), browser.See(`.cell[title^="run 19: lr 0.01, index 9"]`))
+	p.do("the members", browser.ClickText("sweep"), browser.SeeText("20 jobs wait"), browser.See(`.cell[title^="job 19: lr 0.01, index 9"]`))
 	if err := p.b.Screenshot("../../build/web/array.png"); err != nil {
 		t.Error(err)
 	}
 	p.do("one cancel", browser.ClickText("Stop"), browser.SeeText("Repeat 20 unfinished"), browser.WaitFor(`!document.body.innerText.includes("Waiting")`))
 
-	p.do("the list before a gang", browser.ClickText("Jobs"), browser.SeeText("sweep of 20 runs"))
+	p.do("the list before a gang", browser.ClickText("Jobs"), browser.SeeText("sweep of 20 jobs"))
 	gang := daemon.NewInstance("ddp", "demo", 4) // waits for the GPU of "other"
 	gang.Kind, gang.Members = model.KindJob, 2
 	if _, err := d.Client.Instances.Create(t.Context(), gang); err != nil {

@@ -134,7 +134,7 @@ func noteEndOfInstance(ctx context.Context, a *cli.App, cl *client.Client, ref s
 func execOnTerminal(ctx context.Context, a *cli.App, cl *client.Client, instance string,
 	spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	if !a.IsInteractive() {
-		return 0, cli.Usagef("-t requires a terminal on standard input: use only -i")
+		return 0, cli.Usagef("this requires a terminal on standard input: in a script, use berth exec -i NAME -- COMMAND")
 	}
 	keys, restore, err := prompt.MakeRaw(a.Stdin, a.Stdout)
 	if err != nil {

@@ -19,7 +19,7 @@ func instanceRemoveCommand(a *cli.App) *cobra.Command {
 		Long: `Deletes instances and their containers. Volumes are kept or deleted by their storage
 policy; the command says until when, and how to use them again. The files of an array
 are deleted at once, whatever its storage policy. On a terminal the command asks before
-it deletes a running instance or an array.`,
+it deletes a running instance or an array; in a script, an array needs --yes.`,
 		Example: `  berth rm demo
   berth rm demo --yes --wait`,
 	}, instanceAction{apply: deleteInstance(a), targetPhase: "deleted", confirmVerb: "Delete"})
@@ -28,7 +28,11 @@ it deletes a running instance or an array.`,
 // deleteInstance returns an action that deletes an instance and prints how to get its files back.
 func deleteInstance(a *cli.App) actionFunc {
 	return func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
-		before, _ := cl.Instances.Get(ctx, ref) // error ignored: only the note below needs before
+		before, _ := cl.Instances.Get(ctx, ref) // error ignored: the deletion returns it too
+		// On a terminal, confirmAction has asked. Other deletions keep the files, so scripts need --yes only here.
+		if before != nil && before.JobArray != nil && !a.Yes && !a.IsInteractive() {
+			return nil, a.ConfirmEffects([]string{"the results of all jobs of " + before.Name + " would be deleted for good"}, "Delete?")
+		}
 		inst, err := cl.DeleteInstance(ctx, ref)
 		if err != nil {
 			return inst, err

@@ -32,6 +32,10 @@ curves.`,
 			names := jobmetrics.Names(reports)
 			view := output.View[jobmetrics.Report]{
 				Columns: []output.Column[jobmetrics.Report]{{Title: "NAME", Cell: func(r *jobmetrics.Report) string { return r.Name }}}}
+			if values := readSweepValues(c.Context(), cl, args[0]); len(values) > 0 {
+				view.Columns = append(view.Columns, output.Column[jobmetrics.Report]{Title: "VALUES",
+					Cell: func(r *jobmetrics.Report) string { return values[r.Instance] }})
+			}
 			for _, name := range names {
 				view.Columns = append(view.Columns, output.Column[jobmetrics.Report]{Title: metricTitle(name),
 					Cell: func(r *jobmetrics.Report) string { return r.Format(name, shownDigits) }})
@@ -62,6 +66,19 @@ const (
 // readMetrics returns the metrics of a job, or of all members of an array.
 func readMetrics(ctx context.Context, cl *client.Client, job string) ([]jobmetrics.Report, error) {
 	return cli.ListAll(ctx, cl.Metrics(job), client.ListOptions{})
+}
+
+// readSweepValues returns the values of each job of an array by the job's id, such as "lr=0.1 seed=2". For other jobs the
+// result is empty.
+func readSweepValues(ctx context.Context, cl *client.Client, array string) map[string]string {
+	jobs, _ := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array}) // an error means a single job
+	values := map[string]string{}
+	for i := range jobs {
+		if text := valuesText(&jobs[i]); text != "" {
+			values[jobs[i].ID] = text
+		}
+	}
+	return values
 }
 
 func metricTitle(name string) string { return words.Sanitize(strings.ToUpper(name)) }

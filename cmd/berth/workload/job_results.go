@@ -28,7 +28,7 @@ replaced.
 
 All attempts of a job share the directory. If the job got a new volume, for example after
 the loss of its node, the results on an earlier volume are copied to a folder attempt-N,
-or disk-ID if the job was handed over.
+or volume-ID if the job was handed over.
 
 For an array or a gang, the directory gets a folder for each job with results, named
 by the job's number, and the file jobs.csv with the status, the values and the

@@ -105,7 +105,7 @@ func (n *createFlags) useSetup(ctx context.Context, a *cli.App, cl *client.Clien
 
 // runSetup shows the output of the set-up, and saves its image. The job of a failed set-up stays, with its log.
 func (n *createFlags) runSetup(ctx context.Context, a *cli.App, cl *client.Client, s *setup, base *model.RunSpec) error {
-	a.PrintNote("The set-up of %s runs now, on %s. It runs again after a change of %s",
+	a.PrintNote("The set-up of %s runs now, on %s. A change of one of these repeats it: %s",
 		berthFileName, base.Image, summarizeNames(append([]string{"that image", "its commands"}, s.files...)))
 	job, err := n.startSetup(ctx, a, cl, s, base)
 	if err != nil {

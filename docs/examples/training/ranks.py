@@ -1,4 +1,4 @@
-"""An MPI program: rank 0 prints the host of each rank.
+"""An MPI program: rank 0 prints the node of each rank.
 
     berth run -d ranks --gang 2 --gpus 2 --launcher --upload . --image IMAGE -- mpirun python3 ranks.py
 """

@@ -1,4 +1,4 @@
-"""A training on several hosts that goes on after the loss of a host. Nothing in it is special to berth.
+"""A training on several nodes that goes on after the loss of a node. Nothing in it is special to berth.
 
     berth run -d train --gang 2 --gpus 2 --share scratch --upload . --image pytorch/pytorch -- torchrun train.py
 """
@@ -10,7 +10,7 @@ import torch.distributed as dist
 from torch import nn
 
 parser = argparse.ArgumentParser()
-parser.add_argument("--checkpoints", default="/shares/scratch/train", help="the same directory for all members")
+parser.add_argument("--checkpoints", default="/shares/scratch/train", help="the same directory for all jobs")
 parser.add_argument("--epochs", type=int, default=6)
 args = parser.parse_args()
 
@@ -48,7 +48,7 @@ for epoch in range(first, args.epochs + 1):
     total = loss.detach()
     dist.all_reduce(total)
 
-    # The file gets its name only when it is complete: the host may fail while rank 0 writes.
+    # The file gets its name only when it is complete: the node may fail while rank 0 writes.
     if rank == 0:
         os.makedirs(args.checkpoints, exist_ok=True)
         partial = os.path.join(args.checkpoints, f"epoch-{epoch}.partial")

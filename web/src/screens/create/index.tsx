@@ -186,7 +186,7 @@ function Basics(form: FormProps) {
             path={["job_array"]}
             rows={2}
             placeholder={"lr = 0.1, 0.01\nseed = 1..3"}
-            hint="Optional: one parameter a line. Each combination of values is a run, in whose command the value replaces {lr}."
+            hint="Optional: one parameter a line. Each combination of values is a job, in whose command the value replaces {lr}."
           />
         </div>
       )}

@@ -17,7 +17,7 @@ type Plan = Placement & { runs?: number };
 export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Plan | undefined }) {
   if (!answer) return <>{kind === "job" ? "A job runs a command to its end." : "An instance keeps its files when it stops."}</>;
   const { fits, impossible, denied, price, expected, runs = 1 } = answer;
-  const subject = runs > 1 ? `The first of ${count(runs, "run")}` : kind === "job" ? "This job" : "This instance";
+  const subject = runs > 1 ? `The first of ${count(runs, "job")}` : kind === "job" ? "This job" : "This instance";
   const rate = price?.rate_micro_usd_per_hour;
   if (denied || impossible)
     return (
@@ -58,7 +58,7 @@ export function Answer({ answer }: { answer: Plan }) {
     <>
       {!!rate && (
         <p class="price">
-          {money(rate)} <span class="unit">an hour{runs > 1 && ` for each of ${count(runs, "run")}`}</span>
+          {money(rate)} <span class="unit">an hour{runs > 1 && ` for each of ${count(runs, "job")}`}</span>
         </p>
       )}
       {fits && !rate && <p class="price">No charge</p>}
@@ -69,7 +69,7 @@ export function Answer({ answer }: { answer: Plan }) {
       {!fits && <p class="reason">{inLocalTime(message)}</p>}
       {resources && (
         <p class="soft">
-          {runs > 1 ? "Each run" : "It"} gets {runCores(resources.cpu_milli)} and {size(resources.memory_mib)} of memory.
+          {runs > 1 ? "Each job" : "It"} gets {runCores(resources.cpu_milli)} and {size(resources.memory_mib)} of memory.
         </p>
       )}
       {price?.paid_until && (

@@ -107,12 +107,12 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
     .sort((a, b) => a - b)
     .map((gpus) => [String(gpus), gpus || "None"] as const);
   const runs = plan?.job_array?.counts.total;
-  const ofEach = job.job_array ? " for each run" : "";
+  const ofEach = job.job_array ? " for each job" : "";
   return (
     <form class="again" onSubmit={(event) => event.preventDefault()}>
       <div class="fields">
         {job.job_array?.sweep?.map(({ name }) => row(`sweep.${name}`, name))}
-        {job.job_array && row("indexes", "Indexes", <input {...bind("indexes")} placeholder="such as 0-4, to repeat each run" />)}
+        {job.job_array && row("indexes", "Indexes", <input {...bind("indexes")} placeholder="such as 0-4, to repeat each job" />)}
         {row(
           "command",
           "Command",
@@ -144,7 +144,7 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
       <footer>
         <CopyLine text={line} />
         <Action kind="primary" run={start} disabled={!!mistake}>
-          {runs ? `Start ${count(runs, "run")}` : "Start"}
+          {runs ? `Start ${count(runs, "job")}` : "Start"}
         </Action>
       </footer>
     </form>
@@ -156,12 +156,12 @@ function Outcome({ plan, usualTime }: { plan: Instance; usualTime: number | unde
   const { fits, denied, impossible, expected, message, price } = plan.plan!.placement;
   const runs = plan.job_array?.counts.total ?? 1;
   const rate = plan.job_array?.price?.job_rate_micro_usd_per_hour ?? price?.rate_micro_usd_per_hour;
-  const first = runs > 1 ? "The first run" : "It";
+  const first = runs > 1 ? "The first job" : "It";
   if (impossible) return <p class="bad">No node can run this job: {message}.</p>;
   return (
     <p>
       <b>
-        {count(runs, "run")}
+        {count(runs, "job")}
         {!rate
           ? ""
           : usualTime

@@ -128,7 +128,7 @@ function RunningRow({ instance, showsAsk }: { instance: Instance; showsAsk: bool
         <Name instance={instance} />
       </span>
       <span class="soft hide">
-        {instance.job_array ? count(instance.job_array.counts.running, "run") : gpus ? count(gpus, "GPU") : "no GPU"}
+        {instance.job_array ? count(instance.job_array.counts.running, "job") : gpus ? count(gpus, "GPU") : "no GPU"}
       </span>
       <span class="soft right">{rateOf(instance) ? hourly(rateOf(instance)) : "not charged"}</span>
       <b class="right fades">

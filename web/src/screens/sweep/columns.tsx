@@ -25,7 +25,7 @@ export interface Column {
 
 export const numberColumn: Column = {
   key: "run",
-  title: "Run",
+  title: "Job",
   cell: () => null,
   sort: ({ number }) => number,
   isUsual: true,

@@ -26,9 +26,9 @@ export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
       <dd>
         <Person user={array.owner} />
       </dd>
-      {fixed.length > 0 && <dt>All runs</dt>}
+      {fixed.length > 0 && <dt>All jobs</dt>}
       {fixed.length > 0 && <dd>{fixed.map(({ name, values }) => `${titleOf(name)} ${values[0]}`).join(", ")}</dd>}
-      <dt>Each run</dt>
+      <dt>Each job</dt>
       <dd>
         {gpus}
         {runCores(cpu_milli)}, {runMemory(memory_mib)}

@@ -58,7 +58,7 @@ export function Grid({ view, layout: { cells, axes } }: { view: SweepView; layou
       class={`sweep-grid fades${hasText ? "" : " dense"}`}
       style={style}
       role="group"
-      aria-label="Runs; the arrow keys move between them"
+      aria-label="Jobs; the arrow keys move between them"
       onKeyDown={move}
     >
       {cells.map((runs, at) => (
@@ -137,7 +137,7 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
     describe(run, view.parameters),
     run.state.toLowerCase(),
     metric && `${titleOf(metric.name)} ${formatMetric(metric)}`,
-    runs.length > 1 && `the best of ${count(runs.length, "run")}`,
+    runs.length > 1 && `the best of ${count(runs.length, "job")}`,
   ]
     .filter(Boolean)
     .join("; ");

@@ -26,8 +26,8 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
   );
   const progress =
     succeeded === total
-      ? `${total === 1 ? "The run has" : `All ${count(total, "run")} have`} succeeded`
-      : `${succeeded} of ${count(total, "run")} ${succeeded === 1 ? "has" : "have"} succeeded${ended && `; ${ended}`}`;
+      ? `${total === 1 ? "The job has" : `All ${count(total, "job")} have`} succeeded`
+      : `${succeeded} of ${count(total, "job")} ${succeeded === 1 ? "has" : "have"} succeeded${ended && `; ${ended}`}`;
   return (
     <>
       {best && (
@@ -38,11 +38,11 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
               {at === 0 ? " with" : at === shown.length - 1 ? " and" : ","} {titleOf(name)} <b>{best.values[name]}</b>
             </Fragment>
           ))}{" "}
-          in <a href={instanceHref(best.member)}>run {best.number}</a>.{" "}
+          in <a href={instanceHref(best.member)}>job {best.number}</a>.{" "}
         </>
       )}
       {(!best || !isLive(array) || (!waiting && !forecast)) && `${progress}. `}
-      {waiting > 0 && `${count(waiting, "run")} ${waiting === 1 ? "waits" : "wait"}${forecast ? "; all" : ". "}`}
+      {waiting > 0 && `${count(waiting, "job")} ${waiting === 1 ? "waits" : "wait"}${forecast ? "; all" : ". "}`}
       {forecast && (
         <>
           {waiting ? "" : "All"} end at about <b>{when(now.value + forecast.time)}</b>.{" "}
@@ -69,8 +69,8 @@ export function Problems({ runs }: { runs: SweepRun[] }) {
       {[...causes].slice(0, 3).map(([problem, some]) => (
         <p key={problem} class="warn">
           {some.length > 3
-            ? count(runs.filter((run) => run.problem === problem).length, "run")
-            : `${some.length === 1 ? "Run" : "Runs"} ${listOf(some.map(({ number }) => String(number)))}`}
+            ? count(runs.filter((run) => run.problem === problem).length, "job")
+            : `${some.length === 1 ? "Job" : "Jobs"} ${listOf(some.map(({ number }) => String(number)))}`}
           : {problem}.
         </p>
       ))}

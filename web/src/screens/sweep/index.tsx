@@ -82,7 +82,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
         {isRead ? (
           <RunsTable view={view} metrics={namesOf(reports)} />
         ) : (
-          <Section title="Runs">{<Skeleton width="100%" height={200} />}</Section>
+          <Section title="Jobs">{<Skeleton width="100%" height={200} />}</Section>
         )}
         <aside>
           <Facts array={array} runs={runs} />
@@ -129,7 +129,7 @@ function NoMetrics({ array }: { array: Instance }) {
   return (
     <Section title={isLive(array) ? "No metrics yet" : "No metrics"} class="sweep-hint">
       <p class="soft">
-        What a run writes to <code>$BERTH_RESULTS/metrics.json</code> becomes the colours of the grid, curves and columns. In Python:
+        What a job writes to <code>$BERTH_RESULTS/metrics.json</code> becomes the colours of the grid, curves and columns. In Python:
       </p>
       <pre class="code">{example}</pre>
     </Section>

@@ -128,6 +128,6 @@ export function forecastOf(runs: SweepRun[]): { time: number; cost: number } | u
 /** Returns the words before the best value. They say so if another run may be better. */
 export function titleOfBest(runs: Pick<SweepRun, "isMissing">[], isLive: boolean): string {
   const missing = runs.filter((run) => run.isMissing).length;
-  if (missing) return `Best without ${missing === 1 ? "the run" : `the ${missing} runs`} whose metrics can't be read`;
+  if (missing) return `Best without ${missing === 1 ? "the job" : `the ${missing} jobs`} whose metrics can't be read`;
   return isLive ? "Best so far" : "Best";
 }

@@ -33,7 +33,7 @@ test("the metric that decides, and its direction", () => {
   );
 });
 
-test("a failed run isn't the best, and a run that diverges doesn't flatten the others", () => {
+test("a failed job isn't the best, and a job that diverges doesn't flatten the others", () => {
   assert.equal(bestOf([run(0, { kind: "failed", value: 1, merit: 1 }), run(1, { value: 2, merit: 0.5 }), run(2, {})])?.number, 1);
   assert.equal(
     scaleOf([
@@ -46,7 +46,7 @@ test("a failed run isn't the best, and a run that diverges doesn't flatten the o
   );
 });
 
-test("waiting runs follow the running ones", () => {
+test("waiting jobs follow the running ones", () => {
   const runs = [
     run(0, { time: hour }),
     run(1, { kind: "running", time: hour / 2 }),
@@ -56,7 +56,7 @@ test("waiting runs follow the running ones", () => {
   assert.deepEqual(forecastOf(runs), { time: 2.5 * hour, cost: 45 });
 });
 
-test("the grid has each run once, whatever the number of parameters", () => {
+test("the grid has each job once, whatever the number of parameters", () => {
   const parameters = ["a", "b", "c"].map((name) => ({ name, values: ["0", "1"] }));
   const runs = Array.from({ length: 8 }, (_, at) => run(at, { values: { a: `${at >> 2}`, b: `${(at >> 1) & 1}`, c: `${at & 1}` } }));
   assert.deepEqual(
@@ -89,7 +89,7 @@ test("an edited command keeps its meaning", () => {
   assert.deepEqual(splitValues(", [64,64], sad :(, 1..5,"), ["", "[64,64]", "sad :(", "1..5"]);
 });
 
-test("no run is called the best while the metrics of another run are missing", () => {
+test("no job is called the best while the metrics of another job are missing", () => {
   assert.equal(titleOfBest([{}, {}], false), "Best");
-  assert.equal(titleOfBest([{}, { isMissing: true }], false), "Best without the run whose metrics can't be read");
+  assert.equal(titleOfBest([{}, { isMissing: true }], false), "Best without the job whose metrics can't be read");
 });

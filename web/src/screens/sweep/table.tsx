@@ -48,14 +48,14 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
       {(runs.length > 12 || query("q")) && (
         <input
           type="search"
-          aria-label="Filter the runs"
+          aria-label="Filter the jobs"
           placeholder={view.parameters[0] ? `${view.parameters[0].name}=${view.parameters[0].values[0]}` : "Number"}
           value={query("q")}
           onInput={({ currentTarget }) => setQuery({ q: currentTarget.value })}
         />
       )}
       <Segments
-        label="Runs shown"
+        label="Jobs shown"
         options={[["", `All ${runs.length}`], ...options]}
         value={query("show")}
         onChange={(show) => setQuery({ show })}
@@ -73,9 +73,9 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
     </>
   );
   return (
-    <Section title="Runs" class="sweep-runs" end={tools}>
+    <Section title="Jobs" class="sweep-runs" end={tools}>
       <div class="scroll">
-        <table aria-label="Runs">
+        <table aria-label="Jobs">
           <thead>
             <tr>
               {[numberColumn, ...columns].map((column) => (
@@ -90,14 +90,14 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
           </tbody>
         </table>
       </div>
-      {!found.length && <p class="empty">No run matches the filter.</p>}
+      {!found.length && <p class="empty">No job matches the filter.</p>}
       {found.length > rows.length && (
         <p class="more">
           <button type="button" class="small" onClick={() => setQuery({ rows: String(rows.length + 200) })}>
-            Show {count(Math.min(200, found.length - rows.length), "more run")}
+            Show {count(Math.min(200, found.length - rows.length), "more job")}
           </button>{" "}
           <small>
-            {rows.length} of {count(found.length, "run")}
+            {rows.length} of {count(found.length, "job")}
           </small>
         </p>
       )}
