@@ -95,7 +95,9 @@ func TestOneDownloadForAllHosts(t *testing.T) {
 	before := registry.Sent()
 	images := map[string]bool{}
 	if err := c.PrefetchImage(t.Context(), model.PrefetchImageRequest{Reference: registry.Reference, Nodes: []string{last}}, func(e model.PrefetchEvent) {
-		images[e.Node] = e.Image != nil
+		if images[e.Node] = e.Image != nil; e.Error != nil {
+			t.Errorf("%s: %v", e.Node, e.Error)
+		}
 	}); err != nil || !images[last] || registry.Sent()-before > registry.Size/2 {
 		t.Errorf("prefetched on %v, %v; the registry has sent %d bytes more", images, err, registry.Sent()-before)
 	}
