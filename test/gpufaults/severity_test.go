@@ -17,7 +17,7 @@ var severities = []struct {
 	{"healthy", []int{13, 31, 43, 45, 63, 68, 69, 94, 144, 150}},
 	{"unhealthy worn", []int{74}},
 	{"unhealthy broken", []int{46, 48, 62, 64, 79, 95, 109, 119, 120, 142, 155, 159}},
-	{"unhealthy host", []int{151}},
+	{"unhealthy node", []int{151}},
 }
 
 // TestFaultsOfOneHost changes the GPUs of one host while its berthd runs.
