@@ -137,7 +137,7 @@ func TestRegistryToken(t *testing.T) {
 			}
 		})
 		server.setIntercept(wants(sends.URL))
-		wantResolve(t, r, login, runtime.ErrRegistry, "another node")
+		wantResolve(t, r, login, runtime.ErrRegistry, "another host")
 		led.Range(func(where, _ any) bool {
 			t.Errorf("the login was sent on to %v", where)
 			return true

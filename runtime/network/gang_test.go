@@ -343,7 +343,7 @@ func TestGangRefused(t *testing.T) {
 	for text, change := range map[string]func(*runtime.GangSpec){
 		"rank 2":          func(g *runtime.GangSpec) { g.Rank = 2 },
 		"at most 126":     func(g *runtime.GangSpec) { g.Members = newGang("big", 1, slices.Repeat([]string{thisHost}, 127)...) },
-		"want a node":     func(g *runtime.GangSpec) { g.Members[1].Name = "a\n10.0.0.1 pypi.org" },
+		"want a host":     func(g *runtime.GangSpec) { g.Members[1].Name = "a\n10.0.0.1 pypi.org" },
 		"VNI 0":           func(g *runtime.GangSpec) { g.Members[1].VNI = 0 },
 		"VNI 1 of":        func(g *runtime.GangSpec) { g.Members[1].VNI = 1 },
 		"VNI 16777216":    func(g *runtime.GangSpec) { g.Members[1].VNI = 1 << 24 },
