@@ -80,7 +80,7 @@ func (g *gang) measureStart(ctx context.Context) ([]result, error) {
 		return nil, err
 	}
 	apart := g.members[0].started.Sub(g.members[1].started).Abs()
-	return []result{newResult("gang, one host without the image: first until last start, beside submit until last start", apart.Seconds(), "s").
+	return []result{newResult("gang, one node without the image: first until last start, beside submit until last start", apart.Seconds(), "s").
 		beside(g.lastStart().Sub(began).Seconds()).atMost(2)}, nil
 }
 
@@ -102,7 +102,7 @@ func (g *gang) measureLoss(ctx context.Context) ([]result, error) {
 	if err := g.waitForMembers(ctx, 2); err != nil {
 		return nil, err
 	}
-	return []result{newResult("gang: power failure until all members run again, beside the failover time", g.lastStart().Sub(began).Seconds(), "s").
+	return []result{newResult("gang: power failure until all jobs run again, beside the failover time", g.lastStart().Sub(began).Seconds(), "s").
 		beside(gangFailover.Seconds()).atMost(gangFailover.Seconds() + 25)}, nil
 }
 

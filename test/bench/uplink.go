@@ -53,7 +53,7 @@ func measureUplink(ctx context.Context) (results []result, err error) {
 	}
 	once := time.Duration(registry.Size) * time.Second / uplinkRate
 	return []result{
-		newResult(fmt.Sprintf("%d hosts start an image at once: sent by the registry", uplinkHosts),
+		newResult(fmt.Sprintf("%d nodes start an image at once: sent by the registry", uplinkHosts),
 			float64(registry.Sent())/(1<<20), "MiB").beside(float64(registry.Size) / (1 << 20)).ratioAtMost(1.5),
 		newResult("until the last of them is running, beside one download", float64(took.Milliseconds()), "ms").beside(float64(once.Milliseconds())),
 	}, nil
@@ -63,7 +63,7 @@ func measureUplink(ctx context.Context) (results []result, err error) {
 func startEverywhere(ctx context.Context, rack *hosts.Rack, image string) (time.Duration, error) {
 	c := rack.Hosts[0].Client()
 	if _, err := c.PutTemplate(ctx, model.Template{Name: "train", Spec: model.Spec{Image: image, StopGrace: new(int64(1))}, Kind: model.KindInteractive,
-		Resources: model.Resources{GPUCount: 2}}); err != nil { // all GPUs of a host
+		Resources: model.Resources{GPUCount: 2, StorageMiB: 64}}); err != nil { // all GPUs of a node
 		return 0, err
 	}
 	start, began := true, time.Now()
