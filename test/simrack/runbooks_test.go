@@ -1,7 +1,6 @@
 package simrack
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -20,6 +19,21 @@ type emergency struct {
 	provoke func(*Rack) []string
 	isNamed bool        // berth status names the runbook
 	check   func(*Rack) // after the last command
+}
+
+// beforeLine has the faults that happen in the middle of a runbook.
+var beforeLine = map[string]func(*Rack){"volume-lost: berth stop nb --wait": loseNotebookVolume} // the steps before are for a late copy
+
+// loseNotebookVolume deletes the volume of nb while its node is off.
+func loseNotebookVolume(r *Rack) {
+	root, worker := r.Hosts[0], r.Hosts[1]
+	r.PowerOff(worker)
+	worker.Volumes.Reboot()
+	volumes, err := worker.Volumes.List(r.t.Context())
+	r.Must(err)
+	r.Must(worker.Volumes.Remove(r.t.Context(), volumes[0].ID))
+	worker.Start()
+	root.Await("berth admin runbook volume-lost", "status")
 }
 
 var twoNodes = Config{Servers: 1, Workers: 1}
@@ -46,10 +60,14 @@ var emergencies = map[string]emergency{
 		return nil
 	}, true, await("Status: RUNNING .*Node: host-1", "get", "nb")},
 	"node-not-ready": {twoNodes, func(r *Rack) []string {
-		r.Hosts[1].Networks.FailNext("Attach", errors.New("nft: no such file"))
-		submit(r.Hosts[0].User, "train", "--on", "host-2", "--restart", "on-failure:1", "--", "sleep", "3600")
+		time.AfterFunc(2*time.Minute, r.Hosts[1].Containers.Block("List")) // containerd hangs
+		r.Hosts[0].Await("host-2 is not ready", "status")
+		submit(r.Hosts[0].User, "train", "--on", "host-2", "--", "sleep", "3600")
 		return nil
-	}, false, await("Status: RUNNING .*Node: host-2", "get", "train")},
+	}, true, func(r *Rack) {
+		time.Sleep(2 * time.Minute)
+		r.Hosts[0].Await("Status: RUNNING .*Node: host-2", "get", "train")
+	}},
 	"gpu-fault": {twoNodes, func(r *Rack) []string {
 		breakGPU(r.Hosts[1], r.Hosts[1].GPUs[1])
 		return nil
@@ -72,18 +90,28 @@ var emergencies = map[string]emergency{
 	"disk-full": {twoNodes, func(r *Rack) []string {
 		notebookOnWorker(r)
 		r.Hosts[0].Berth("stop", "nb", "--wait")
+		r.Hosts[0].Berth("up", "-d", "large", "--image", Image, "--on", "host-2", "--gpus", "2", "--storage", "4000GiB", "--", "sleep", "infinity")
 		return nil
-	}, false, await("Node: host-1", "volume", "get", "nb")},
+	}, true, await("Node: host-1", "volume", "get", "nb")},
 	"volume-lost": {twoNodes, func(r *Rack) []string {
 		notebookOnWorker(r)
 		return nil
-	}, false, func(r *Rack) { r.Hosts[0].AwaitRunning("nb", 2) }},
+	}, false, await("Status: RUNNING", "get", "nb")},
 	"work-waits": {Config{Servers: 1}, func(r *Rack) []string {
 		r.Hosts[0].Berth("workspace", "set", "default", "--daily-budget", "1")
 		submit(r.Hosts[0].User, "train", "--gpus", "1", "--", "sleep", "3600")
 		return nil
 	}, true, func(r *Rack) { r.Hosts[0].AwaitRunning("train", 1) }},
-	"wrong-clock": {Config{Servers: 1}, func(*Rack) []string { return nil }, false, await("host-1 leader ok", "admin", "cluster", "status")},
+	"wrong-clock": {Config{Servers: 1}, func(r *Rack) []string {
+		r.Hosts[0].ClockError.Store(int64(24 * time.Hour))
+		r.Hosts[0].AddMember("anna")
+		r.Hosts[0].ClockError.Store(0)
+		return nil
+	}, true, func(r *Rack) {
+		if status := r.Hosts[0].Berth("status"); strings.Contains(status, "wrong-clock") {
+			r.t.Errorf("the cluster's time is still ahead: %s", status)
+		}
+	}},
 	"break-in": {Config{Servers: 1}, func(r *Rack) []string {
 		root := r.Hosts[0]
 		root.AddMember("anna")
@@ -110,6 +138,9 @@ func TestRunbooks(t *testing.T) {
 				}
 				for _, block := range shellBlock.FindAllStringSubmatch(book.Text, -1) {
 					for line := range strings.Lines(strings.TrimSpace(names.Replace(block[1]))) {
+						if happen := beforeLine[book.Name+": "+strings.TrimSpace(line)]; happen != nil {
+							happen(r)
+						}
 						typeLine(r, line)
 					}
 				}

@@ -35,7 +35,8 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 		if err != nil {
 			return err
 		}
-		if w.enabled {
+		hasStopped := act.targetPhase == "stopped" && inst.Status == model.StatusFailed // a wait would report the old failure
+		if w.enabled && !hasStopped {
 			// Wait by id: the name of a deleted instance may belong to a new instance already.
 			last, err := waitForInstance(ctx, a, cl, inst.ID, act.targetPhase, w.timeout)
 			if err != nil {
