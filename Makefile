@@ -109,13 +109,13 @@ pictures: prepare-full build ## take pictures of all screens of the demo, in doc
 bench: prepare-bench build ## measure the speed of berth; writes docs/performance.md. Options: STEPS="starts idle" AGAINST=COMMIT
 	go run ./test/bench -against="$(AGAINST)" $(STEPS)
 
-# TRACES is the directory with the public traces of GPU clusters. docs/internals/scheduling.md explains where
+# TRACES is the directory with the public traces of GPU clusters. scheduler/experiments.md explains where
 # to download the traces.
 TRACES ?= build/traces
 
 bench-sched: build-tools ## simulate a year of a lab; compare the GPU allocation with published policies on recorded requests
 	@bin/berth-sim year
-	@test -r $(TRACES)/openb_node_list_gpu_node.csv || { echo "there are no traces in $(TRACES): set TRACES to the directory with the traces (docs/internals/scheduling.md)" >&2; exit 1; }
+	@test -r $(TRACES)/openb_node_list_gpu_node.csv || { echo "there are no traces in $(TRACES): set TRACES to the directory with the traces (scheduler/experiments.md)" >&2; exit 1; }
 	@mkdir -p build
 	@bin/berth-sim trace --nodes $(TRACES)/openb_node_list_gpu_node.csv \
 	  $(foreach trace,default cpu250 gpushare40 gpuspec33 multigpu20,--pods $(TRACES)/openb_pod_list_$(trace).csv)

@@ -3,7 +3,7 @@ package score
 import "math"
 
 // A place is room on a host for one run of a shape (a kind of request). The price of a place is a score, not money: it
-// says how bad the loss of the place is for future runs. The weights come from experiments (docs/internals/scheduling.md).
+// says how bad the loss of the place is for future runs. The weights come from experiments (scheduler/experiments.md).
 const (
 	scarcity    = 10_000 // weight of the prices relative to unused GPU capacity (Scorer.waste)
 	steepness   = 1.25   // exponent with which a price rises as places get rare

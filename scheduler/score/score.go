@@ -1,5 +1,5 @@
 // Package score chooses the host where a run takes the least usable capacity from future runs. Costs and prices in this
-// package measure GPU capacity, not money. docs/internals/scheduling.md explains the costs, and what else was tried.
+// package measure GPU capacity, not money. docs/internals/scheduling.md explains the costs.
 package score
 
 import (
