@@ -56,10 +56,10 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	}
 	for other := range v.VisibleWorkspaces() {
 		if v.findByName(other.ID, ref) != nil {
-			return nil, model.Errorf(model.CodeNotFound, "there is no instance %q in workspace %s, but in workspace %s: use -w %s", ref, w.Slug, other.Slug, other.Slug)
+			return nil, model.Errorf(model.CodeNotFound, "there is no instance or job %q in workspace %s, but in workspace %s: use -w %s", ref, w.Slug, other.Slug, other.Slug)
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no instance %q in workspace %s", ref, w.Slug).
+	return nil, model.Errorf(model.CodeNotFound, "there is no instance or job %q in workspace %s", ref, w.Slug).
 		Advise("`berth ps -a` shows them")
 }
 

@@ -68,7 +68,7 @@ func ColleagueNameError(name string, named []*model.Instance) *model.Error {
 	for _, inst := range named {
 		refs = append(refs, model.OwnedRef(inst.Owner, name))
 	}
-	return model.Errorf(model.CodeNotFound, "you have no instance %q", name).Advise("for that of a colleague, write %s", shortList(refs))
+	return model.Errorf(model.CodeNotFound, "you have no instance or job %q", name).Advise("for that of a colleague, write %s", shortList(refs))
 }
 
 // claimName gives a name to an instance that gets a new name or a new owner, and that the caller writes afterwards.

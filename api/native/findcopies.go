@@ -56,7 +56,7 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	}
 	if w := v.VisibleWorkspace(workspaceRef); inst == nil && w != nil {
 		if others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref)); len(others) > 0 && v.CheckOwner(others[0]) == nil {
-			err = model.Errorf(model.CodeNotFound, "you have no instance %q, and that of a colleague belongs or belonged to %s", ref, others[0].Owner).
+			err = model.Errorf(model.CodeNotFound, "you have no instance or job %q, and that of a colleague belongs or belonged to %s", ref, others[0].Owner).
 				Advise("write the owner too, as in `berth volume copies %s`", model.ShellWord(model.OwnedRef(others[0].Owner, others[0].Name)))
 		}
 	}

@@ -20,10 +20,15 @@ const restartHelp = "`when` to start again: never, on-loss (reboot or drain of t
 // doesn't name stay unset, so that a template or the existing instance decides them.
 func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRequest) {
 	c.Flags().Func("restart", restartHelp, func(text string) error {
+		earlier := policies.RestartPolicy // of an earlier --restart; the last mode counts
+		policies.RestartPolicy = model.RestartRequest{}
 		for part := range strings.SplitSeq(text, ",") {
 			if advice := setRestartPart(strings.TrimSpace(part), spec, policies); advice != "" {
 				return fmt.Errorf("%q is invalid: %s", part, advice)
 			}
+		}
+		if policies.RestartPolicy.Mode == "" {
+			policies.RestartPolicy = earlier
 		}
 		// With evict from a template or from an earlier value, the instance would still start again.
 		if policies.RestartPolicy.Mode == model.RestartNever && spec.OnFault == "" {
