@@ -437,7 +437,8 @@ kill -0 %[1]s && echo alive`
 		return err
 	}
 	if err := h.expect(ctx, want, both, pid); err != nil {
-		return fmt.Errorf("after a restart of Docker: %w", err)
+		state, _ := h.sh(ctx, "docker ps --all; journalctl --no-pager -n 30 -u docker; iptables -S FORWARD") // an error leaves the text empty
+		return fmt.Errorf("after a restart of Docker: %w\n%s", err, state)
 	}
 	if _, err := h.sh(ctx, "berth rm page --yes --wait --timeout 60s; docker rm -f web"); err != nil {
 		return err
