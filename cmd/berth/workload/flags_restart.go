@@ -16,10 +16,16 @@ const restartHelp = "`when` to start again: never, on-loss (reboot or drain of t
 	"as in on-failure:3. After commas: on-unreachable:15m leaves a node that is unreachable for this time, and on-gpu-fault leaves " +
 	"a broken GPU; :never turns each off. Default: on-loss; for jobs never; for gangs on-unreachable:15m"
 
+// noFaultPolicy removes the fault policy of the template or the instance, so that the workspace or the node decides.
+const noFaultPolicy model.FaultPolicy = "node"
+
 // addRestartFlag adds --restart, whose value has the form of model.Instance.DescribeRestart. The parts that the value
 // doesn't name stay unset, so that a template or the existing instance decides them.
 func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRequest) {
 	c.Flags().Func("restart", restartHelp, func(text string) error {
+		if spec.OnFault == noFaultPolicy { // follows from the mode of an earlier --restart
+			spec.OnFault = ""
+		}
 		earlier := policies.RestartPolicy // of an earlier --restart; the last mode counts
 		policies.RestartPolicy = model.RestartRequest{}
 		for part := range strings.SplitSeq(text, ",") {
@@ -32,7 +38,7 @@ func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRe
 		}
 		// With evict from a template or from an earlier value, the instance would still start again.
 		if policies.RestartPolicy.Mode == model.RestartNever && spec.OnFault == "" {
-			spec.OnFault = "node"
+			spec.OnFault = noFaultPolicy
 		}
 		return nil
 	})
