@@ -35,10 +35,9 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 		if err != nil {
 			return err
 		}
-		hasStopped := act.targetPhase == "stopped" && inst.Status == model.StatusFailed // a wait would report the old failure
-		if w.enabled && !hasStopped {
+		if w.enabled {
 			// Wait by id: the name of a deleted instance may belong to a new instance already.
-			last, err := waitForInstance(ctx, a, cl, inst.ID, act.targetPhase, w.timeout)
+			last, err := waitForAction(ctx, a, cl, inst.ID, act.targetPhase, w.timeout)
 			if err != nil {
 				return err
 			}

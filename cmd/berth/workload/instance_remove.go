@@ -28,9 +28,12 @@ it deletes a running instance or an array; in a script, an array needs --yes.`,
 // deleteInstance returns an action that deletes an instance and prints how to get its files back.
 func deleteInstance(a *cli.App) actionFunc {
 	return func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
-		before, _ := cl.Instances.Get(ctx, ref) // error ignored: the deletion returns it too
+		before, err := cl.Instances.Get(ctx, ref)
+		if err != nil {
+			return nil, err
+		}
 		// On a terminal, confirmAction has asked. Other deletions keep the files, so scripts need --yes only here.
-		if before != nil && before.JobArray != nil && !a.Yes && !a.IsInteractive() {
+		if before.JobArray != nil && !a.Yes && !a.IsInteractive() {
 			return nil, a.ConfirmEffects([]string{"the results of all jobs of " + before.Name + " would be deleted for good"}, "Delete?")
 		}
 		inst, err := cl.DeleteInstance(ctx, ref)
@@ -40,9 +43,9 @@ func deleteInstance(a *cli.App) actionFunc {
 		if inst.JobArray != nil {
 			a.PrintNote("The results of the jobs of %s are deleted too", inst.Name)
 		}
-		if before != nil && before.IsGang() {
+		if before.IsGang() {
 			noteKeptFilesOfGang(ctx, a, cl, before)
-		} else if before != nil && before.Volume != "" {
+		} else if before.Volume != "" {
 			if text := keptFilesText(ctx, cl, before.Volume); text != "" {
 				a.PrintNote("%s", text)
 			}

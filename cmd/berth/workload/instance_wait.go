@@ -98,6 +98,18 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 	return inst, err
 }
 
+// waitForAction is waitForInstance after a request for the phase. A stop is also complete if the instance has failed,
+// before or during the stop, because nothing runs any more.
+func waitForAction(ctx context.Context, a *cli.App, cl *client.Client, id, phase string, timeout time.Duration) (*model.Instance, error) {
+	inst, err := waitForInstance(ctx, a, cl, id, phase, timeout)
+	if phase == "stopped" && model.CodeOf(err) == model.CodeConflict {
+		if ended, getErr := cl.Instances.Get(ctx, id); getErr == nil && ended.Status == model.StatusFailed {
+			return ended, nil
+		}
+	}
+	return inst, err
+}
+
 // waitBeyondArrival is Client.Wait. But the default timeout begins again if a volume was on its way, which can take hours.
 func waitBeyondArrival(ctx context.Context, cl *client.Client, ref, phase string, timeout time.Duration, show func(*model.Instance)) (*model.Instance, error) {
 	for {

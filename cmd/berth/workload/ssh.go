@@ -122,7 +122,7 @@ func sshProxyCommand(a *cli.App) *cobra.Command {
 // startAfterStop starts an instance that has stopped or is stopping.
 func startAfterStop(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) (*model.Instance, error) {
 	if inst.Status == model.StatusRunning {
-		if _, err := waitForInstance(ctx, a, cl, inst.ID, "stopped", defaultWait); err != nil {
+		if _, err := waitForAction(ctx, a, cl, inst.ID, "stopped", defaultWait); err != nil {
 			return nil, err
 		}
 	}
