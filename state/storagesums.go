@@ -14,7 +14,7 @@ type StorageSums struct {
 	IdleMiB     int64  // of the volumes that no run uses
 	CopiesMiB   int64
 
-	Attached, Detached, Lost VolumeSum // a lost volume counts only as lost
+	Attached, Detached, Lost VolumeSum // a lost volume counts only as lost, and only while it is attached
 }
 
 // VolumeSum is a number of volumes with the sum of their full sizes.
@@ -42,6 +42,8 @@ func storageOfRow(row any) (s StorageSums) {
 	case *model.Volume:
 		s = StorageSums{Keeper: r.Node, PromisedMiB: r.PromisedMiB(), IdleMiB: min(r.IdleMiB, r.SizeMiB)}
 		switch one := (VolumeSum{1, r.SizeMiB}); {
+		case r.IsLost() && r.Detached: // its instance has another volume now, or was deleted, so the alarm must end
+			s.PromisedMiB = 0
 		case r.IsLost():
 			s.PromisedMiB, s.Lost = 0, one
 		case r.Detached:

@@ -18,7 +18,9 @@ func storageSumsHold(_, v View, _ Command) error {
 	for x := range volumes.Scan(v, "id") {
 		add(x.Node, func(s *StorageSums) {
 			if s.IdleMiB += min(x.IdleMiB, x.SizeMiB); x.IsLost() {
-				s.Lost.add(VolumeSum{1, x.SizeMiB}, 1)
+				if !x.Detached {
+					s.Lost.add(VolumeSum{1, x.SizeMiB}, 1)
+				}
 			} else if s.PromisedMiB += x.PromisedMiB(); x.Detached {
 				s.DetachedMiB += x.PromisedMiB()
 				s.Detached.add(VolumeSum{1, x.SizeMiB}, 1)

@@ -1,6 +1,7 @@
 package simrack
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,16 +17,20 @@ import (
 type emergency struct {
 	config Config
 	// provoke returns pairs of a word in the runbook and its value in this cluster.
-	provoke func(*Rack) []string
-	isNamed bool        // berth status names the runbook
-	check   func(*Rack) // after the last command
+	provoke func(*drill) []string
+	isNamed bool         // berth status names the runbook
+	check   func(*drill) // after the last command
 }
 
-// beforeLine has the faults that happen in the middle of a runbook.
-var beforeLine = map[string]func(*Rack){"volume-lost: berth stop nb --wait": loseNotebookVolume} // the steps before are for a late copy
+// drill is the cluster in which one runbook is run.
+type drill struct {
+	*Rack
+	notebook   *notebook         // of notebookOnWorker
+	beforeLine map[string]func() // events in the middle of the runbook that haven't happened yet
+}
 
 // loseNotebookVolume deletes the volume of nb while its node is off.
-func loseNotebookVolume(r *Rack) {
+func loseNotebookVolume(r *drill) {
 	root, worker := r.Hosts[0], r.Hosts[1]
 	r.PowerOff(worker)
 	worker.Volumes.Reboot()
@@ -39,80 +44,90 @@ func loseNotebookVolume(r *Rack) {
 var twoNodes = Config{Servers: 1, Workers: 1}
 
 // notebookOnWorker starts the notebook nb on host-2, and copies its volume.
-func notebookOnWorker(r *Rack) {
+func notebookOnWorker(r *drill) {
 	root := r.Hosts[0]
 	root.Berth("admin", "cluster", "set", "--trust-worker-volumes")
 	cordon(root, root)
-	newNotebook(root.User, "nb")
+	r.notebook = newNotebook(root.User, "nb")
 	root.Berth("admin", "node", "uncordon", root.Name)
 	root.Berth("volume", "copy", "nb")
 }
 
-func await(pattern string, args ...string) func(*Rack) {
-	return func(r *Rack) { r.Hosts[0].Await(pattern, args...) }
+func await(pattern string, args ...string) func(*drill) {
+	return func(r *drill) { r.Hosts[0].Await(pattern, args...) }
+}
+
+func wantSolved(r *drill, runbook string) {
+	if status := r.Hosts[0].Berth("status"); strings.Contains(status, "berth admin runbook "+runbook) {
+		r.t.Errorf("berth status still names the runbook: %s", status)
+	}
 }
 
 var emergencies = map[string]emergency{
-	"node-unreachable": {twoNodes, func(r *Rack) []string {
+	"node-unreachable": {twoNodes, func(r *drill) []string {
 		notebookOnWorker(r)
 		r.PowerOff(r.Hosts[1])
 		r.Hosts[0].Await("host-2 is unreachable", "status")
 		return nil
 	}, true, await("Status: RUNNING .*Node: host-1", "get", "nb")},
-	"node-not-ready": {twoNodes, func(r *Rack) []string {
-		time.AfterFunc(2*time.Minute, r.Hosts[1].Containers.Block("List")) // containerd hangs
+	"node-not-ready": {twoNodes, func(r *drill) []string {
+		r.beforeLine["systemctl restart berthd"] = r.Hosts[1].Containers.Block("List") // containerd hangs until the operator repairs it
 		r.Hosts[0].Await("host-2 is not ready", "status")
 		submit(r.Hosts[0].User, "train", "--on", "host-2", "--", "sleep", "3600")
 		return nil
-	}, true, func(r *Rack) {
-		time.Sleep(2 * time.Minute)
-		r.Hosts[0].Await("Status: RUNNING .*Node: host-2", "get", "train")
-	}},
-	"gpu-fault": {twoNodes, func(r *Rack) []string {
+	}, true, await("Status: RUNNING .*Node: host-2", "get", "train")},
+	"gpu-fault": {twoNodes, func(r *drill) []string {
 		breakGPU(r.Hosts[1], r.Hosts[1].GPUs[1])
 		return nil
 	}, true, await("State: free", "admin", "device", "get", "host-2/1")},
-	"no-leader": {Config{Servers: 3}, func(r *Rack) []string {
+	"no-leader": {Config{Servers: 3}, func(r *drill) []string {
 		r.PowerOff(r.Hosts[1:]...)
 		return []string{"gpu-1:7181", r.Hosts[0].Address()}
-	}, true, func(r *Rack) { r.Hosts[0].AwaitVoters(3) }},
-	"damaged-files": {Config{Servers: 3}, func(r *Rack) []string {
+	}, true, func(r *drill) { r.Hosts[0].AwaitVoters(3) }},
+	"damaged-files": {Config{Servers: 3}, func(r *drill) []string {
 		r.Hosts[1].Stop()
 		r.Must(os.RemoveAll(filepath.Join(r.Hosts[1].Dir, "raft")))
 		return nil
-	}, false, func(r *Rack) { r.Hosts[1].AwaitVoters(3) }},
-	"restore": {Config{Servers: 1}, func(r *Rack) []string {
+	}, false, func(r *drill) { r.Hosts[1].AwaitVoters(3) }},
+	"restore": {Config{Servers: 1}, func(r *drill) []string {
 		file := filepath.Join(r.t.TempDir(), "lab.snapshot")
 		r.Hosts[0].Berth("admin", "cluster", "snapshot", "save", file)
 		newNotebook(r.Hosts[0].User, "nb")
 		return []string{"lab.snapshot", file}
 	}, false, await("berth admin runbook restore", "status")},
-	"disk-full": {twoNodes, func(r *Rack) []string {
+	"disk-full": {twoNodes, func(r *drill) []string {
 		notebookOnWorker(r)
 		r.Hosts[0].Berth("stop", "nb", "--wait")
-		r.Hosts[0].Berth("up", "-d", "large", "--image", Image, "--on", "host-2", "--gpus", "2", "--storage", "4000GiB", "--", "sleep", "infinity")
+		node, err := r.Hosts[0].Client().Nodes.Get(r.t.Context(), "host-2")
+		r.Must(err)
+		size := fmt.Sprint(node.Facts.StorageMiB*90/100, "MiB") // the most without a warning
+		r.Hosts[0].Berth("up", "-d", "large", "--image", Image, "--on", "host-2", "--gpus", "2", "--storage", size, "--", "sleep", "infinity")
 		return nil
-	}, true, await("Node: host-1", "volume", "get", "nb")},
-	"volume-lost": {twoNodes, func(r *Rack) []string {
+	}, true, func(r *drill) {
+		r.Hosts[0].Await("Node: host-1", "volume", "get", "nb")
+		wantSolved(r, "disk-full")
+	}},
+	"volume-lost": {twoNodes, func(r *drill) []string {
 		notebookOnWorker(r)
+		r.beforeLine["berth stop nb --wait"] = func() { loseNotebookVolume(r) } // the steps before are for a late copy
 		return nil
-	}, false, await("Status: RUNNING", "get", "nb")},
-	"work-waits": {Config{Servers: 1}, func(r *Rack) []string {
+	}, false, func(r *drill) {
+		r.Hosts[0].AwaitRunning("nb", 3) // run 2 has failed without its volume
+		r.notebook.work()
+		wantSolved(r, "volume-lost")
+	}},
+	"work-waits": {Config{Servers: 1}, func(r *drill) []string {
 		r.Hosts[0].Berth("workspace", "set", "default", "--daily-budget", "1")
 		submit(r.Hosts[0].User, "train", "--gpus", "1", "--", "sleep", "3600")
 		return nil
-	}, true, func(r *Rack) { r.Hosts[0].AwaitRunning("train", 1) }},
-	"wrong-clock": {Config{Servers: 1}, func(r *Rack) []string {
+	}, true, func(r *drill) { r.Hosts[0].AwaitRunning("train", 1) }},
+	"wrong-clock": {Config{Servers: 1}, func(r *drill) []string {
 		r.Hosts[0].ClockError.Store(int64(24 * time.Hour))
 		r.Hosts[0].AddMember("anna")
 		r.Hosts[0].ClockError.Store(0)
 		return nil
-	}, true, func(r *Rack) {
-		if status := r.Hosts[0].Berth("status"); strings.Contains(status, "wrong-clock") {
-			r.t.Errorf("the cluster's time is still ahead: %s", status)
-		}
-	}},
-	"break-in": {Config{Servers: 1}, func(r *Rack) []string {
+	}, true, func(r *drill) { wantSolved(r, "wrong-clock") }},
+	"break-in": {Config{Servers: 1}, func(r *drill) []string {
 		root := r.Hosts[0]
 		root.AddMember("anna")
 		root.Berth("admin", "cluster", "token", "create")
@@ -131,18 +146,19 @@ func TestRunbooks(t *testing.T) {
 			if !isKnown {
 				t.Fatal("the runbook has no emergency")
 			}
-			Run(t, e.config, func(t *testing.T, r *Rack) {
+			Run(t, e.config, func(t *testing.T, rack *Rack) {
+				r := &drill{Rack: rack, beforeLine: map[string]func(){}}
 				names := strings.NewReplacer(append(e.provoke(r), "gpu-", "host-", "'", "")...)
 				if e.isNamed {
 					r.Hosts[0].Await("berth admin runbook "+book.Name, "status")
 				}
 				for _, block := range shellBlock.FindAllStringSubmatch(book.Text, -1) {
 					for line := range strings.Lines(strings.TrimSpace(names.Replace(block[1]))) {
-						if happen := beforeLine[book.Name+": "+strings.TrimSpace(line)]; happen != nil {
-							happen(r)
-						}
 						typeLine(r, line)
 					}
+				}
+				for line := range r.beforeLine {
+					t.Errorf("the runbook has no line %q", line)
 				}
 				e.check(r)
 			})
@@ -151,8 +167,12 @@ func TestRunbooks(t *testing.T) {
 }
 
 // typeLine runs a line of a runbook on the first node, or on the node in a comment such as "# on host-2".
-func typeLine(r *Rack, line string) {
+func typeLine(r *drill, line string) {
 	line, place, _ := strings.Cut(line, "# on ")
+	if line = strings.TrimSpace(line); r.beforeLine[line] != nil {
+		r.beforeLine[line]()
+		delete(r.beforeLine, line)
+	}
 	h, words := r.Hosts[max(0, slices.IndexFunc(r.Hosts, func(h *Host) bool { return h.Name == strings.TrimSpace(place) }))], strings.Fields(line)
 	switch strings.Join(words[:2], " ") {
 	case "systemctl stop":
@@ -176,4 +196,19 @@ func typeLine(r *Rack, line string) {
 		h.Berth(words[1:]...)
 	}
 	time.Sleep(5 * time.Second) // a person reads the output
+}
+
+// The runbook's last block restores a copy. The other ways to go on must end the alarm too.
+func TestAlarmOfLostVolumeEnds(t *testing.T) {
+	for _, line := range []string{"berth start nb --fresh-volume", "berth rm nb"} {
+		t.Run(line, func(t *testing.T) {
+			Run(t, twoNodes, func(_ *testing.T, rack *Rack) {
+				r := &drill{Rack: rack}
+				notebookOnWorker(r)
+				loseNotebookVolume(r)
+				typeLine(r, line)
+				wantSolved(r, "volume-lost")
+			})
+		})
+	}
 }
