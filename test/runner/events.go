@@ -24,7 +24,10 @@ func parseEvents(events string) (pkg *record, tests []*record) {
 		if json.Unmarshal([]byte(line), &event) != nil {
 			event.Output = line
 		}
-		if byName[event.Test] == nil {
+		switch earlier := byName[event.Test]; {
+		case earlier != nil && event.Action == "run" && earlier.end == "pass": // with -count, a test that passes counts once
+			*earlier = record{name: event.Test}
+		case earlier == nil || event.Action == "run":
 			byName[event.Test] = &record{name: event.Test}
 			tests = append(tests, byName[event.Test])
 		}

@@ -43,3 +43,19 @@ func TestReport(t *testing.T) {
 		})
 	}
 }
+
+// With -count, a round that passes must not hide the output of another round.
+func TestRoundsOfOneTest(t *testing.T) {
+	const (
+		run   = `{"Action":"run","Test":"TestA"}` + "\n"
+		cause = `{"Action":"output","Test":"TestA","Output":"the cause"}` + "\n"
+		pass  = `{"Action":"pass","Test":"TestA"}` + "\n"
+		fail  = `{"Action":"fail","Test":"TestA"}` + "\n"
+	)
+	for name, events := range map[string]string{"crash": run + pass + run + cause, "failure": run + cause + fail + run + pass} {
+		_, records := parseEvents(events)
+		if got := judgeTest("TestA", records).failedOutput; !strings.Contains(got, "the cause") {
+			t.Errorf("%s: the output is %q", name, got)
+		}
+	}
+}
