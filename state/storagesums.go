@@ -14,7 +14,7 @@ type StorageSums struct {
 	IdleMiB     int64  // of the volumes that no run uses
 	CopiesMiB   int64
 
-	Attached, Detached, Lost VolumeSum // a lost volume counts only as lost, and only while it is attached
+	Attached, Detached, Lost VolumeSum // a lost volume counts as lost while a next start needs it, and then as detached
 }
 
 // VolumeSum is a number of volumes with the sum of their full sizes.
@@ -42,8 +42,8 @@ func storageOfRow(row any) (s StorageSums) {
 	case *model.Volume:
 		s = StorageSums{Keeper: r.Node, PromisedMiB: r.PromisedMiB(), IdleMiB: min(r.IdleMiB, r.SizeMiB)}
 		switch one := (VolumeSum{1, r.SizeMiB}); {
-		case r.IsLost() && r.Detached: // its instance has another volume now, or was deleted, so the alarm must end
-			s.PromisedMiB = 0
+		case r.IsLost() && r.Detached && !r.AwaitsMember: // its instance has another volume now, or was deleted, so the alarm ends
+			s.PromisedMiB, s.Detached = 0, one
 		case r.IsLost():
 			s.PromisedMiB, s.Lost = 0, one
 		case r.Detached:

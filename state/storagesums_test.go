@@ -3,6 +3,9 @@ package state
 import (
 	"fmt"
 	"maps"
+	"testing"
+
+	"berth/model"
 )
 
 // storageSumsHold requires that the sums of storage agree with the rows.
@@ -17,10 +20,10 @@ func storageSumsHold(_, v View, _ Command) error {
 	}
 	for x := range volumes.Scan(v, "id") {
 		add(x.Node, func(s *StorageSums) {
-			if s.IdleMiB += min(x.IdleMiB, x.SizeMiB); x.IsLost() {
-				if !x.Detached {
-					s.Lost.add(VolumeSum{1, x.SizeMiB}, 1)
-				}
+			if s.IdleMiB += min(x.IdleMiB, x.SizeMiB); x.IsLost() && (!x.Detached || x.AwaitsMember) {
+				s.Lost.add(VolumeSum{1, x.SizeMiB}, 1)
+			} else if x.IsLost() {
+				s.Detached.add(VolumeSum{1, x.SizeMiB}, 1)
 			} else if s.PromisedMiB += x.PromisedMiB(); x.Detached {
 				s.DetachedMiB += x.PromisedMiB()
 				s.Detached.add(VolumeSum{1, x.SizeMiB}, 1)
@@ -43,4 +46,11 @@ func storageSumsHold(_, v View, _ Command) error {
 		return fmt.Errorf("the sums of storage are %+v, the rows have %+v", have, want)
 	}
 	return nil
+}
+
+// A job of an array that fails without its volume is detached from the volume, although nobody has dealt with the loss.
+func TestLostVolumeOfArrayStaysLost(t *testing.T) {
+	if s := storageOfRow(&model.Volume{Reason: model.ReasonVolumeLost, Detached: true, AwaitsMember: true}); s.Lost.Count != 1 {
+		t.Errorf("the sums are %+v", s)
+	}
 }
