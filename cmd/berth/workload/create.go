@@ -75,6 +75,7 @@ func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) err
 		merged.After = nil
 	}
 	model.Overlay(&merged, &n.request)
+	implyFaultPolicy(&merged.Spec, merged.RestartPolicy.Mode)
 	n.request = merged
 	return nil
 }

@@ -23,9 +23,6 @@ const noFaultPolicy model.FaultPolicy = "node"
 // doesn't name stay unset, so that a template or the existing instance decides them.
 func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRequest) {
 	c.Flags().Func("restart", restartHelp, func(text string) error {
-		if spec.OnFault == noFaultPolicy { // follows from the mode of an earlier --restart
-			spec.OnFault = ""
-		}
 		earlier := policies.RestartPolicy // of an earlier --restart; the last mode counts
 		policies.RestartPolicy = model.RestartRequest{}
 		for part := range strings.SplitSeq(text, ",") {
@@ -36,12 +33,20 @@ func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRe
 		if policies.RestartPolicy.Mode == "" {
 			policies.RestartPolicy = earlier
 		}
-		// With evict from a template or from an earlier value, the instance would still start again.
-		if policies.RestartPolicy.Mode == model.RestartNever && spec.OnFault == "" {
-			spec.OnFault = noFaultPolicy
-		}
+		implyFaultPolicy(spec, policies.RestartPolicy.Mode)
 		return nil
 	})
+}
+
+// implyFaultPolicy lets the mode never remove an inherited on-gpu-fault, with which the instance would still start again.
+// If another mode has replaced never, the policy is inherited again.
+func implyFaultPolicy(spec *model.Spec, mode model.RestartMode) {
+	switch {
+	case mode == model.RestartNever && spec.OnFault == "":
+		spec.OnFault = noFaultPolicy
+	case mode != model.RestartNever && spec.OnFault == noFaultPolicy:
+		spec.OnFault = ""
+	}
 }
 
 // setRestartPart sets one part of --restart, such as on-failure:3. For an invalid part it returns what to write.
