@@ -101,6 +101,8 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 	for i, mount := range spec.Mounts {
 		if !slices.ContainsFunc(others, func(other specs.Mount) bool { return other.Source == mount.Source }) {
 			spec.Mounts[i].Source = files.pathForAllUsers(mount.Source)
+			// CDI has asked for an idmapped mount, which overlayfs, NFS and older tmpfs refuse. All users can read the file without one.
+			spec.Mounts[i].Options = bindOptions(runtime.Mount{ReadOnly: true})
 		}
 	}
 	return nil

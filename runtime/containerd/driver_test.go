@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"berth/gpu"
 	"berth/model/process"
 	"berth/runtime"
@@ -49,6 +51,25 @@ func TestRestrictedFilesOfTheHost(t *testing.T) {
 				t.Errorf("all users of the host can open the device (%v)", err)
 			}
 		})
+	}
+}
+
+// TestDriverWithoutIDMappedMounts puts the driver on ramfs, which has no idmapped mounts, like overlayfs and NFS.
+func TestDriverWithoutIDMappedMounts(t *testing.T) {
+	f, dir := newFixture(t, ociarchive.Options{}), t.TempDir()
+	if err := unix.Mount("driver", dir, "ramfs", 0, ""); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = unix.Unmount(dir, unix.MNT_DETACH) }() // after a failure, t.TempDir reports the busy directory
+	library := gpu.DriverFile{Source: filepath.Join(dir, "library"), Target: gpu.DriverLibDir + "/libcuda.so.1"}
+	if err := errors.Join(os.WriteFile(library.Source, []byte("the library"), 0o600), os.Chmod(library.Source, 0o644),
+		f.SetDevices(t.Context(), []gpu.ContainerDevice{{Name: "GPU-1", Files: []gpu.DriverFile{library}}})); err != nil {
+		t.Fatal(err)
+	}
+	spec := shellSpec("gpu", "echo changed >"+library.Target+"; cat "+library.Target)
+	spec.Devices = []string{"GPU-1"}
+	if output := f.output(spec); !strings.Contains(output, "the library") {
+		t.Errorf("the output is %q", output)
 	}
 }
 
