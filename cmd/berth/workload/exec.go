@@ -5,6 +5,7 @@ import (
 	"context"
 	"os"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -162,7 +163,8 @@ func terminalSize(a *cli.App) process.TerminalSize {
 func watchTerminalSize(a *cli.App, last process.TerminalSize) (sizes <-chan process.TerminalSize, stop func()) {
 	out, done := make(chan process.TerminalSize), make(chan struct{})
 	changed, stopWatch := prompt.WatchSize()
-	go func() {
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
 		for {
 			size, ifNew := terminalSize(a), out
 			if size == last {
@@ -176,6 +178,6 @@ func watchTerminalSize(a *cli.App, last process.TerminalSize) (sizes <-chan proc
 				return
 			}
 		}
-	}()
-	return out, func() { stopWatch(); close(done) }
+	})
+	return out, func() { stopWatch(); close(done); watcher.Wait() }
 }
