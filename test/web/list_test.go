@@ -155,7 +155,7 @@ func TestLongList(t *testing.T) {
 		t.Error(err)
 	}
 	p.do("more", browser.ClickText("Show more"), browser.WaitFor(`!document.body.innerText.includes("in this list")`), browser.SeeText("All 106"))
-	p.do("a search", browser.Open(p.address("jobs?q=olde")), browser.SeeText("1 of 106 jobs"), browser.SeeText("oldest"))
-	p.do("an owner", browser.Open(p.address("jobs?owner=mary")), browser.SeeText("1 of 106 jobs"), browser.SeeText("oldest"))
+	p.do("a search", browser.Open(p.address("jobs?q=ldest")), isFirstRow("oldest"), browser.SeeText("1 of 106 jobs"))
+	p.do("an owner", browser.Open(p.address("jobs?owner=mary")), isFirstRow("oldest"), browser.SeeText("1 of 106 jobs"))
 	p.do("find", browser.Open(p.address("nodes")), browser.SeeText("GPUs"), browser.Type("/"), hasFocus(".finder input"), browser.Type("oldest"), browser.SeeText("Job of mary"))
 }
