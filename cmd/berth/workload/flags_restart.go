@@ -38,8 +38,8 @@ func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRe
 	})
 }
 
-// implyFaultPolicy lets the mode never remove an inherited on-gpu-fault, with which the instance would still start again.
-// If another mode has replaced never, the policy is inherited again.
+// implyFaultPolicy removes an inherited on-gpu-fault if the mode is "never", because the instance would still start again.
+// If another mode has replaced "never", the policy is inherited again.
 func implyFaultPolicy(spec *model.Spec, mode model.RestartMode) {
 	switch {
 	case mode == model.RestartNever && spec.OnFault == "":
