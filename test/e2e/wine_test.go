@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 
@@ -74,6 +75,10 @@ func (l *laptop) run(code int, args ...string) string {
 	return l.finish(l.client(args...), "", code)
 }
 
+// wineMessage matches a line that Wine itself sometimes prints on a busy machine, even with WINEDEBUG=-all.
+var wineMessage = regexp.MustCompile(`wine client error:[0-9a-f]+: .*\n`)
+
+// finish runs a command, checks its exit code, and returns its output without the messages of Wine.
 func (l *laptop) finish(cmd *exec.Cmd, input string, code int) string {
 	l.T.Helper()
 	cmd.Stdin = strings.NewReader(input)
@@ -81,7 +86,7 @@ func (l *laptop) finish(cmd *exec.Cmd, input string, code int) string {
 	if cmd.ProcessState.ExitCode() != code {
 		l.T.Errorf("%s: %v, want exit code %d\n%s", cmd, err, code, out)
 	}
-	return string(out)
+	return wineMessage.ReplaceAllString(string(out), "")
 }
 
 // read returns the content of a file on the drive C.
