@@ -35,7 +35,7 @@ import (
 	"berth/agent/runio"
 	"berth/agent/uploads"
 	"berth/gpu"
-	"berth/internal/copystore"
+	"berth/internal/backupstore"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/model/oci"
@@ -107,7 +107,7 @@ type Agent struct {
 	images     *images.Store
 	files      *filecontainer.Server
 	transfers  *disktransfer.Service
-	copies     *copystore.Dir
+	backups    *backupstore.Dir
 	uploads    *uploads.Store
 	results    *results.Store
 	readings   *readings.Store // of runs and GPUs
@@ -156,7 +156,7 @@ func New(cfg Config) (*Agent, error) {
 	}
 	a := &Agent{
 		uploads:      store,
-		copies:       copystore.NewDir(CopiesDir(cfg.Dir)),
+		backups:      backupstore.NewDir(BackupsDir(cfg.Dir)),
 		cfg:          cfg,
 		checkpoint:   file,
 		locks:        locks.New(),

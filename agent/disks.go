@@ -12,15 +12,15 @@ import (
 	"berth/runtime"
 )
 
-// CopiesDir returns the directory below Config.Dir with the copies that a node keeps for other nodes. The copies count as
+// BackupsDir returns the directory below Config.Dir with the backups that a node keeps for other nodes. The backups count as
 // storage, so they are on the disk of the volumes.
-func CopiesDir(dir string) string { return filepath.Join(dir, "volumes", "copies") }
+func BackupsDir(dir string) string { return filepath.Join(dir, "volumes", "backups") }
 
 // Disks implements model.NodeService.
 func (a *Agent) Disks() model.DiskService { return a.transfers }
 
-// KeptCopies implements model.NodeService.
-func (a *Agent) KeptCopies() model.ObjectStore { return a.copies }
+// BackupStore implements model.NodeService.
+func (a *Agent) BackupStore() model.ObjectStore { return a.backups }
 
 func (a *Agent) newTransfers() *disktransfer.Service {
 	return disktransfer.New(disktransfer.Config{

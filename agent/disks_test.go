@@ -143,7 +143,7 @@ func TestNothingChangesAMovingVolume(t *testing.T) {
 		blockCopies(h)
 		d := h.endRun1(t)
 		id, _ := d.OpenDisk(t.Context(), h.storedDisk("volume-1"))
-		copied := beginCall(func() error { return d.CopyFrom(t.Context(), id, "/long", io.Discard) })
+		backedUp := beginCall(func() error { return d.CopyFrom(t.Context(), id, "/long", io.Discard) })
 		release := h.Block("Kill")
 		h.cluster.orderTransfer(true)
 		checkCode(t, "while the file container exists", d.transfer(), model.CodeUnavailable)
@@ -154,7 +154,7 @@ func TestNothingChangesAMovingVolume(t *testing.T) {
 		defer d.stop(t)
 		_, openErr := d.OpenDisk(t.Context(), h.storedDisk("volume-1"))
 		_, trimErr := d.collector.Volumes.Mount(t.Context(), runtime.VolumeSpec{ID: "volume-1", SizeMiB: 64})
-		for what, err := range map[string]error{"the active copy": <-copied, "a new copy": openErr, "a trim": trimErr} {
+		for what, err := range map[string]error{"the active backup": <-backedUp, "a new backup": openErr, "a trim": trimErr} {
 			if !errors.Is(err, disktransfer.ErrMoving) {
 				t.Errorf("%s: %v", what, err)
 			}
@@ -163,12 +163,12 @@ func TestNothingChangesAMovingVolume(t *testing.T) {
 		h.cluster.deleteVolumes("volume-1")
 		h.cluster.endTransfer()
 		if _, err := d.OpenDisk(t.Context(), h.storedDisk("volume-1")); !errors.Is(err, errDiskGone) {
-			t.Errorf("a copy to the old file: %v", err)
+			t.Errorf("a backup to the old file: %v", err)
 		}
 	})
 }
 
-// The report tells the cluster that the volume needs a new copy.
+// The report tells the cluster that the volume needs a new backup.
 func TestVolumeIsReportedAfterItsFileContainer(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		d := h.endRun1(t)
@@ -199,12 +199,12 @@ func TestPauseEnds(t *testing.T) {
 			d := h.startPrepared(t, command("ignore-term"))
 			h.cluster.orderTransfer(false)
 			h.volumes.Block("Pause")
-			copied := beginCall(d.transfer)
+			backedUp := beginCall(d.transfer)
 			h.checkFrozen(t, "in the pause", true)
 			end(h, d)
 			h.checkFrozen(t, name, false)
 			d.stop(t)
-			checkCode(t, name, <-copied, model.CodeUnavailable)
+			checkCode(t, name, <-backedUp, model.CodeUnavailable)
 		})
 	}
 }
@@ -221,7 +221,7 @@ func TestPauseAndFullDisk(t *testing.T) {
 		defer d.stop(t)
 		h.cluster.orderTransfer(false)
 		release := h.volumes.Block("Pause")
-		copied := beginCall(d.transfer)
+		backedUp := beginCall(d.transfer)
 		exec := beginCall(func() error { return hostRuns{d.Agent}.CheckRunning(t.Context(), "run-1") })
 		for _, percent := range []int64{100, 0, 100} {
 			used.Store(percent)
@@ -232,7 +232,7 @@ func TestPauseAndFullDisk(t *testing.T) {
 			t.Error("a command doesn't wait for the end of the pause")
 		}
 		release()
-		checkCode(t, "the copy and the command", errors.Join(<-copied, <-exec), "")
+		checkCode(t, "the backup and the command", errors.Join(<-backedUp, <-exec), "")
 		h.checkFrozen(t, "after the pause", true)
 		advance(guard.ThawDelay)
 		h.checkFrozen(t, "after the guard's thaw", true)

@@ -118,7 +118,7 @@ func (w *worker) observe(ctx context.Context) input {
 	w.startup.isCounting = in.isStartingUp()
 	a.mu.Unlock()
 	if in.isRunning() && (in.assignment == nil || in.mustStop()) {
-		a.transfers.EndCopy(w.progress.mountedDisk) // a paused container couldn't handle its SIGTERM
+		a.transfers.EndBackup(w.progress.mountedDisk) // a paused container couldn't handle its SIGTERM
 	}
 	return in
 }

@@ -24,7 +24,7 @@ import (
 	"berth/metrics"
 	"berth/model"
 	"berth/state"
-	"berth/state/backup"
+	"berth/state/snapshots"
 )
 
 // Config has the settings of a daemon. A worker ignores those for servers.
@@ -76,7 +76,7 @@ type Daemon struct {
 	view         func() state.View // returns the replicated state; on a worker, an empty state
 	agentClient  agent.ClusterClient
 	hostWarnings func() []model.StatusWarning
-	snapshots    *backup.Schedule
+	snapshots    *snapshots.Schedule
 	notifier     notify.Notifier
 	bucketWriter bucketsnapshot.Writer
 

@@ -13,11 +13,11 @@ import (
 	"berth/cluster/notify/send"
 	"berth/cluster/transfer"
 	"berth/cluster/uploadcopy"
-	"berth/internal/copystore"
+	"berth/internal/backupstore"
 	"berth/model"
 	"berth/packaging"
 	"berth/state"
-	"berth/state/backup"
+	"berth/state/snapshots"
 )
 
 // newClusterName is the name of a cluster until berth admin cluster set changes the name.
@@ -26,7 +26,7 @@ const newClusterName = "berth"
 // ServerSettings are the settings of a server that can change while the server runs.
 type ServerSettings struct {
 	History   leader.HistoryConfig
-	Snapshots backup.ScheduleConfig
+	Snapshots snapshots.ScheduleConfig
 	Sender    send.Sender // of notifications
 }
 
@@ -57,7 +57,7 @@ func (d *Daemon) openServer() error {
 	}
 	d.node, d.view, d.Ready = d.Server, d.Server.View, d.Server.Ready()
 	d.agentClient = d.Server.AgentServer(d.config.NodeID)
-	d.snapshots = backup.NewSchedule(settings.Snapshots, d.logOf("snapshots"), d.view, func() uint64 { return d.Server.Status().Term })
+	d.snapshots = snapshots.NewSchedule(settings.Snapshots, d.logOf("snapshots"), d.view, func() uint64 { return d.Server.Status().Term })
 	return nil
 }
 
@@ -86,7 +86,7 @@ func (d *Daemon) openBucket(b *model.Bucket) (model.ObjectStore, error) {
 	if err != nil {
 		return nil, err
 	}
-	return copystore.OpenBucket(b.URL, b.AccessKey, secret.Reveal())
+	return backupstore.OpenBucket(b.URL, b.AccessKey, secret.Reveal())
 }
 
 // serverServices returns the services that only a server runs.

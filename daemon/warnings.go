@@ -8,7 +8,7 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/message"
-	"berth/state/backup"
+	"berth/state/snapshots"
 )
 
 // warnings returns all problems that only this daemon knows, for berth status on any server and for the metrics.
@@ -80,7 +80,7 @@ func (d *Daemon) CheckSnapshotPlace() []model.StatusWarning {
 	if schedule.Interval == 0 {
 		w.Code, w.Text = model.WarningSnapshotsOff, message.New("it writes no snapshots, so the state has no backup here").
 			Advise("set snapshots.every in berthd.toml")
-	} else if problem := backup.PlaceProblem(schedule.Dir, d.config.Dir); problem != "" {
+	} else if problem := snapshots.PlaceProblem(schedule.Dir, d.config.Dir); problem != "" {
 		w.Text = message.Plain(problem).
 			Advise("set snapshots.dir in berthd.toml to another disk or to a mount of another machine, and keep a copy of secret.key")
 	} else {

@@ -9,7 +9,7 @@ import (
 	"berth/cluster"
 	"berth/model"
 	"berth/state"
-	"berth/state/backup"
+	"berth/state/snapshots"
 )
 
 // A single server warns about snapshots that are off, lie on the disk of the data, or fail.
@@ -23,10 +23,10 @@ func TestSnapshotWarnings(t *testing.T) {
 		}
 	}
 	want(d.CheckSnapshotPlace(), model.SeverityWarning, "snapshots_off")
-	d.settings.Store(&ServerSettings{Snapshots: backup.ScheduleConfig{Dir: filepath.Join(d.config.Dir, "snapshots"), Interval: 24 * time.Hour}})
+	d.settings.Store(&ServerSettings{Snapshots: snapshots.ScheduleConfig{Dir: filepath.Join(d.config.Dir, "snapshots"), Interval: 24 * time.Hour}})
 	want(d.CheckSnapshotPlace(), model.SeverityWarning, "snapshots_unsafe")
 	d.Server = nil
-	d.snapshots = backup.NewSchedule(backup.ScheduleConfig{Dir: "/dev/null/snapshots", Interval: time.Hour},
+	d.snapshots = snapshots.NewSchedule(snapshots.ScheduleConfig{Dir: "/dev/null/snapshots", Interval: time.Hour},
 		slog.New(slog.DiscardHandler), d.view, func() uint64 { return 1 })
 	d.snapshots.RunOnce(time.Now())
 	want(d.componentWarnings(), model.SeverityError, "snapshot_failed")

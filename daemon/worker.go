@@ -9,7 +9,7 @@ import (
 	"berth/model"
 	"berth/model/message"
 	"berth/state"
-	"berth/state/backup"
+	"berth/state/snapshots"
 )
 
 func (d *Daemon) openWorker() (err error) {
@@ -22,7 +22,7 @@ func (d *Daemon) openWorker() (err error) {
 	d.Ready = ready           // a worker has no log to replay
 	d.view = state.New().View // stays empty
 	d.node, d.agentClient = d.worker, d.worker
-	d.snapshots = &backup.Schedule{} // a worker has no state to save
+	d.snapshots = &snapshots.Schedule{} // a worker has no state to save
 	return nil
 }
 

@@ -51,7 +51,7 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	view := m.View()
 	sendDevices(ch, view, sendNodes(ch, view))
 	sendRuns(ch, view)
-	sendCopies(ch, view, time.Now())
+	sendBackups(ch, view, time.Now())
 	if view.Cluster() != nil {
 		money := view.Money(time.Now())
 		sendBudgets(ch, view, money, time.Now())

@@ -168,21 +168,21 @@ func TestFollowerTellsOnlyOfItsHost(t *testing.T) {
 	}
 }
 
-func TestAgeOfCopies(t *testing.T) {
+func TestAgeOfBackups(t *testing.T) {
 	w := newWorld(t)
 	w.node("node-1", "T4", "GPU-a")
 	w.node("node-2", "T4", "GPU-b")
 	w.create("run-1", "ws-1", suggestNode("node-1"), 0)
 	w.report("node-1", model.Report{Volumes: []model.VolumeReport{{ID: "run-1", OnDisk: true}}})
 	for _, failure := range []string{"", "full", "full", "full"} {
-		w.applyAsAdmin(&state.CopyVolume{ID: "run-1"})
-		for c := range w.store.View().OpenCopies() {
-			w.mustApply(model.RoleSystem, "", &state.EndCopy{ID: c.ID, Error: failure})
+		w.applyAsAdmin(&state.BackUpVolume{ID: "run-1"})
+		for c := range w.store.View().OpenBackups() {
+			w.mustApply(model.RoleSystem, "", &state.EndBackup{ID: c.ID, Error: failure})
 		}
 	}
 	got := series(t, scrape(t, metrics.New(config(w, "node-1", &reader{Fake: gputest.New("Tesla T4", 1)}))))
-	for name, want := range map[string]int64{`berth_volumes_by_copy{copy="changed"}`: 1, "berth_copies_late": 1,
-		"berth_volumes_oldest_copy_timestamp_seconds": state.LastCopy(w.store.View(), "run-1").CreatedAt.Unix()} {
+	for name, want := range map[string]int64{`berth_volumes_by_backup{backup="changed"}`: 1, "berth_backups_late": 1,
+		"berth_volumes_oldest_backup_timestamp_seconds": state.LastBackup(w.store.View(), "run-1").CreatedAt.Unix()} {
 		if int64(got[name]) != want {
 			t.Errorf("%s is %v, want %d", name, got[name], want)
 		}

@@ -18,7 +18,7 @@ type Cluster struct {
 	AutoAccept  AutoAccept        `json:"auto_accept,omitempty" cbor:"50,keyasint,omitempty" doc:"which hardware of workers gets runs without the acceptance of a cluster administrator; a new cluster has never"`
 	CreatedAt   time.Time         `json:"created_at" cbor:"9,keyasint"`
 	ModifyIndex uint64            `json:"modify_index" cbor:"10,keyasint"`
-	// ServerAddresses are host:port. Each node keeps a copy on its disk.
+	// ServerAddresses are host:port. Each node keeps a backup on its disk.
 	ServerAddresses []string `json:"server_addresses,omitempty" cbor:"500,keyasint,omitempty" doc:"DNS names or IP addresses at which nodes search for servers whose addresses have changed"`
 	// RaftGroup identifies the set of servers that share one Raft log. `berthd recover` begins a new group and stores it
 	// here. Without a recovery the field is zero, and each server knows its group only from outside the replicated
@@ -32,7 +32,7 @@ type Cluster struct {
 
 	RequiresLogin bool `json:"require_login,omitempty" cbor:"640,keyasint,omitempty" doc:"no port of an instance is published, not even for SSH, and no page is public"`
 
-	CopySettings `cbor:"650,keyasint,omitzero"`
+	BackupSettings `cbor:"650,keyasint,omitzero"`
 }
 
 // CreationPolicy says which users may create workspaces.
@@ -55,9 +55,9 @@ type UpdateClusterRequest struct {
 	HoldsVersion  *bool `json:"hold_version,omitempty" doc:"keep cluster_version after an upgrade of all nodes, so that a rollback stays possible"`
 	RequiresLogin *bool `json:"require_login,omitempty" doc:"no port of an instance is published, not even for SSH, and no page is public"`
 
-	CopyIntervalSeconds *int64         `json:"copy_interval_seconds,omitempty" doc:"time between two copies of a volume in use; 0: no automatic copies"`
-	Bucket              *BucketRequest `json:"bucket,omitempty"`
-	TrustsWorkerDisks   *bool          `json:"trust_worker_volumes,omitempty" doc:"servers mount volumes that come from workers"`
+	BackupIntervalSeconds *int64         `json:"backup_interval_seconds,omitempty" doc:"time between two backups of a volume in use; 0: no automatic backups"`
+	Bucket                *BucketRequest `json:"bucket,omitempty"`
+	TrustsWorkerDisks     *bool          `json:"trust_worker_volumes,omitempty" doc:"servers mount volumes that come from workers"`
 
 	Name                        *string         `json:"name,omitempty"`
 	KillSwitch                  *bool           `json:"kill_switch,omitempty"`

@@ -64,10 +64,10 @@ type NodeService interface {
 	// RunMetrics returns the summaries of the results of runs, which may have ended. Runs without results are left out.
 	RunMetrics(ctx context.Context, request jobmetrics.Request) ([]jobmetrics.Summary, error)
 
-	// Disks returns the calls that move and copy the volumes of the node.
+	// Disks returns the calls that move and back up the volumes of the node.
 	Disks() DiskService
-	// KeptCopies returns the directory in which the node keeps copies of the volumes of other nodes.
-	KeptCopies() ObjectStore
+	// BackupStore returns the directory in which the node keeps backups of the volumes of other nodes.
+	BackupStore() ObjectStore
 
 	// VerifyGPUs tests the free GPUs of the node.
 	VerifyGPUs(ctx context.Context, request VerifyNodeRequest) ([]DeviceVerification, error)

@@ -20,7 +20,7 @@ type Overview struct {
 	Runs       map[string]int   `json:"runs" doc:"number of runs by phase"`
 	Instances  map[string]int   `json:"instances" doc:"number of instances by status"`
 	Workspaces int              `json:"workspaces"`
-	Copies     CopyCounts       `json:"copies" doc:"of the visible volumes"`
+	Backups    BackupCounts     `json:"backups" doc:"of the visible volumes"`
 	EndingSoon []ExpiringObject `json:"ending_soon,omitempty" doc:"visible instances and runs that end soon"`
 	// LongestWaiting is the run that has been pending longest, among the runs that the caller may see.
 	LongestWaiting *WaitingRun     `json:"longest_waiting,omitempty" doc:"the run that has waited for a place for the longest time; absent: no visible run waits"`

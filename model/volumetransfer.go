@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// Arrival is the transfer of a volume to a node: a move from another node, or the restore of a copy.
+// Arrival is the transfer of a volume to a node: a move from another node, or the restore of a backup.
 type Arrival struct {
 	// File identifies the arrival, and is the volume's FileID afterwards.
 	File    string    `json:"-" cbor:"1,keyasint"`
 	Node    string    `json:"node" cbor:"2,keyasint" doc:"id of the node that receives the volume"`
-	Copy    string    `json:"copy,omitempty" cbor:"3,keyasint,omitempty" doc:"id of the copy that is restored; absent: the volume moves"`
+	Backup  string    `json:"backup,omitempty" cbor:"3,keyasint,omitempty" doc:"id of the backup that is restored; absent: the volume moves"`
 	Run     string    `json:"run,omitempty" cbor:"4,keyasint,omitempty" doc:"id of the run that waits for the volume on that node"`
 	DataMiB int64     `json:"data_mib" cbor:"5,keyasint" doc:"expected amount of data"`
 	Since   time.Time `json:"since" cbor:"6,keyasint"`
@@ -29,7 +29,7 @@ type MoveVolumeRequest struct {
 	Node string `json:"node,omitempty" doc:"id or name; the volume's own node cancels a move; default: the suitable node with the most free storage"`
 }
 
-// TransferFailure describes the latest failure of a move, a restore or a copy. A success removes it.
+// TransferFailure describes the latest failure of a move, a restore or a backup. A success removes it.
 type TransferFailure struct {
 	Message string    `json:"message" cbor:"1,keyasint"`
 	At      time.Time `json:"at" cbor:"2,keyasint"`
@@ -71,13 +71,13 @@ type ReceiveOrder struct {
 
 // SendOrder lets a server read a volume.
 type SendOrder struct {
-	ID   string `json:"id"` // Arrival.File or Copy.ID
+	ID   string `json:"id"` // Arrival.File or Backup.ID
 	File string `json:"file"`
 	// IsMove forbids all changes of the volume while the order exists, because they would be lost.
 	IsMove bool `json:"is_move,omitempty"`
 }
 
-// DiskService is the part of a node's agent with which servers move and copy volumes. Package internal/chunks has the
+// DiskService is the part of a node's agent with which servers move and back up volumes. Package internal/chunks has the
 // formats of lists and streams. A call whose order hasn't reached the node, or that can work later, fails with
 // CodeUnavailable; other errors are final. A call ends when its order ends, or when a newer call has the same order.
 type DiskService interface {
@@ -97,7 +97,7 @@ type ReceiveStatus struct {
 	IsComplete bool  `json:"is_complete,omitempty"`
 }
 
-// ObjectStore stores the encrypted parts of copies: in a directory of a node, or in a bucket. Names consist of letters,
+// ObjectStore stores the encrypted parts of backups: in a directory of a node, or in a bucket. Names consist of letters,
 // digits, '-' and '/'. An error with CodeUnavailable may go away; other errors are final.
 type ObjectStore interface {
 	// Put stores an object of at most MaxObjectBytes. The object is durable after the next Sync.

@@ -40,10 +40,10 @@ func compareChoices(a, b *Request) int {
 		cmp.Compare(boolToInt(b.volume.needsWorker), boolToInt(a.volume.needsWorker)), cmp.Compare(b.Node, a.Node))
 }
 
-// hasFiles reports whether the instance of a run has a volume, or starts from a copy.
+// hasFiles reports whether the instance of a run has a volume, or starts from a backup.
 func (r *round) hasFiles(run *model.Run) bool {
 	inst := r.view.Instance(run.Instance)
-	return inst != nil && (inst.Volume != "" || inst.FromCopy != "")
+	return inst != nil && (inst.Volume != "" || inst.FromBackup != "")
 }
 
 // slotsForMembers returns the earliest slots for all members, with or without moves of their volumes.

@@ -54,7 +54,7 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 		Failed: view.FailedPlaces(run), HasRetry: hasRetry,
 		Gang: run.Group, IsGangMember: run.Group != "", calendarInput: calendarInputOf(view, run, now),
 	}.withSpec(view, &run.Spec, owner)
-	if inst == nil || inst.Volume == "" && inst.FromCopy == "" || run.Spec.VolumePath == "" || run.Resources.StorageMiB == 0 {
+	if inst == nil || inst.Volume == "" && inst.FromBackup == "" || run.Spec.VolumePath == "" || run.Resources.StorageMiB == 0 {
 		return r
 	}
 	r = r.withVolume(view, inst, now)
@@ -104,5 +104,5 @@ func (r *Request) waited(now time.Time) time.Duration {
 func RequestForNewInstance(view state.View, c *state.CreateInstance) Request {
 	return Request{
 		Run: c.Run, Workspace: c.Workspace, Priority: c.Priority, Resources: c.Resources, HasRetry: c.RestartPolicy.AllowsRestart(c.Kind, 0),
-	}.withSpec(view, &c.Spec, "").withVolume(view, &model.Instance{Volume: c.Volume, FromCopy: c.Volume}, view.At())
+	}.withSpec(view, &c.Spec, "").withVolume(view, &model.Instance{Volume: c.Volume, FromBackup: c.Volume}, view.At())
 }

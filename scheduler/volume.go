@@ -14,7 +14,7 @@ import (
 type volumeInput struct {
 	mayMove       bool
 	transferTime  time.Duration // of the move or the restore that comes before a start on another node than Request.Node
-	needsWorker   bool          // servers refuse the volume or the copy
+	needsWorker   bool          // servers refuse the volume or the backup
 	prefersWorker bool          // on a server, the run would get an empty volume
 	retryAt       time.Time     // a move has failed, and the next may begin at this time; zero: no failure prevents a move
 	whyBound      string        // end of the message of a run that waits for Request.Node
@@ -32,11 +32,11 @@ func TransferTime(mib int64) time.Duration {
 	return minTransferTime + time.Duration(mib)*transferTimePerMiB
 }
 
-// withVolume adds the volume of an instance to a request, or the copy that the instance starts from.
+// withVolume adds the volume of an instance to a request, or the backup that the instance starts from.
 func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time) Request {
 	v := view.Volume(inst.Volume)
 	if v == nil {
-		if c := view.Copy(inst.FromCopy); c != nil {
+		if c := view.Backup(inst.FromBackup); c != nil {
 			r.Resources.StorageMiB = max(r.Resources.StorageMiB, c.SizeMiB)
 			r.volume = volumeInput{transferTime: TransferTime(c.DataMiB), needsWorker: !state.MayGoToServers(view, inst)}
 		}

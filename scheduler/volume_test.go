@@ -15,7 +15,7 @@ import (
 // volumeCommand runs a line of a transcript about volumes:
 //
 //	arrive INSTANCE error=TEXT   ends the transfer of the volume
-//	copy INSTANCE restore        makes a copy, and lets the instance go on from it
+//	backup INSTANCE restore        makes a backup, and lets the instance go on from it
 //	resize INSTANCE              to 2 GPUs
 //	move INSTANCE
 //	restart INSTANCE
@@ -33,11 +33,11 @@ func (s *scene) volumeCommand(words []string, args map[string]string) string {
 		if run := s.View().Run(inst.Run); run.Phase.IsTerminal() {
 			s.end(run, run.Phase) // releases the GPUs
 		}
-	case "copy":
-		id := s.apply(model.RoleClusterAdmin, "root", &state.CopyVolume{ID: inst.Volume}).Object
-		s.must(model.RoleSystem, "system", &state.EndCopy{ID: id, Sum: "sum", DataMiB: 10, StoredMiB: 10})
+	case "backup":
+		id := s.apply(model.RoleClusterAdmin, "root", &state.BackUpVolume{ID: inst.Volume}).Object
+		s.must(model.RoleSystem, "system", &state.EndBackup{ID: id, Sum: "sum", DataMiB: 10, StoredMiB: 10})
 		if len(words) > 2 {
-			s.admin(&state.RestoreVolume{Instance: inst.ID, Copy: id})
+			s.admin(&state.RestoreVolume{Instance: inst.ID, Backup: id})
 		}
 	case "move":
 		s.admin(&state.MoveVolume{ID: inst.Volume})

@@ -12,7 +12,7 @@ import (
 
 // wakeTopics are the changes after which a waiting run may get a place.
 var wakeTopics = []state.Topic{
-	state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices, state.TopicVolumes, state.TopicCopies, state.TopicObsoleteFiles,
+	state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices, state.TopicVolumes, state.TopicBackups, state.TopicObsoleteFiles,
 	state.TopicWorkspaces, state.TopicCluster, state.TopicMembers, state.TopicPrices, state.TopicReservations,
 }
 

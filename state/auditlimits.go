@@ -53,7 +53,7 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 		return auditOwnWork
 	case *StopInstance, *DeleteInstance, *RemoveVolume:
 		ofOthers = auditCleanup
-	case *StartInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *KeepVolume, *MoveVolume, *CopyVolume, *RestoreVolume:
+	case *StartInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *KeepVolume, *MoveVolume, *BackUpVolume, *RestoreVolume:
 	default:
 		return auditOther
 	}

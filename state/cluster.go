@@ -71,15 +71,15 @@ type UpdateCluster struct {
 	HoldsVersion    *bool     `cbor:"480,keyasint,omitempty"`
 	RequiresLogin   *bool     `cbor:"640,keyasint,omitempty"`
 
-	CopyIntervalSeconds *int64        `cbor:"650,keyasint,omitempty"`
-	Bucket              *model.Bucket `cbor:"651,keyasint,omitempty"` // with an empty URL: no bucket
-	TrustsWorkerDisks   *bool         `cbor:"652,keyasint,omitempty"`
+	BackupIntervalSeconds *int64        `cbor:"650,keyasint,omitempty"`
+	Bucket                *model.Bucket `cbor:"651,keyasint,omitempty"` // with an empty URL: no bucket
+	TrustsWorkerDisks     *bool         `cbor:"652,keyasint,omitempty"`
 }
 
 func (c *UpdateCluster) apply(t *entryTx) error {
 	old := t.cluster()
 	n := *old
-	if err := cmp.Or(c.merge(&n), c.changeCopySettings(t, &n.CopySettings)); err != nil {
+	if err := cmp.Or(c.merge(&n), c.changeBackupSettings(t, &n.BackupSettings)); err != nil {
 		return err
 	}
 	n.ModifyIndex = t.index

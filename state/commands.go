@@ -161,15 +161,15 @@ var commandKinds = map[Type]commandKind{
 
 	650: forAll(&MoveVolume{}),
 	651: forSystem(&EndArrival{}),
-	652: forAll(&CopyVolume{}),
-	653: forSystem(&EndCopy{}),
-	654: forSystem(&MarkCopyDamaged{}),
-	655: forAll(&RemoveCopy{}),
-	656: forSystem(&ForgetCopy{}),
+	652: forAll(&BackUpVolume{}),
+	653: forSystem(&EndBackup{}),
+	654: forSystem(&MarkBackupDamaged{}),
+	655: forAll(&RemoveBackup{}),
+	656: forSystem(&ForgetBackup{}),
 	657: forAll(&RestoreVolume{}),
-	658: forAll(&ShowCopy{}),
-	659: forSystem(&UpdateOutputCopies{}),
-	660: forSystem(&EndOutputCopy{}),
+	658: forAll(&ShowBackup{}),
+	659: forSystem(&UpdateOutputBackups{}),
+	660: forSystem(&EndOutputBackup{}),
 	661: forSystem(&OutdateResults{}),
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // derivedTables follow from savedTables. Snapshots don't contain them, and commands never write them.
-var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, storageSums, dependencyLinks, statusCounts, uncopiedResults}
+var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, storageSums, dependencyLinks, statusCounts, unsavedResults}
 
 // updateDerived updates derivedTables after a write. was is nil for a new row, and row is nil for a deleted one. The
 // result is that of updateSpace.
@@ -23,11 +23,11 @@ func updateDerived(txn *memdb.Txn, was, row any) (grown spaceUse) {
 	case *model.Instance:
 		updateLinks(txn, written.ID, cmp.Or(rowAs[model.Instance](was), &noInstance).After, cmp.Or(rowAs[model.Instance](row), &noInstance).After)
 	case *model.Volume:
-		updateUncopiedResults(txn, rowAs[model.Volume](was), rowAs[model.Volume](row))
-	case *model.OutputCopy:
+		updateUnsavedResults(txn, rowAs[model.Volume](was), rowAs[model.Volume](row))
+	case *model.OutputBackup:
 		if written.Output.Kind == model.OutputResults {
 			v := volumes.Get(txn, "id", written.Output.Of)
-			updateUncopiedResults(txn, v, v)
+			updateUnsavedResults(txn, v, v)
 		}
 	}
 	return updateSpace(txn, was, row)

@@ -33,7 +33,7 @@ func lateVolumesHold(_, v View, _ Command) error {
 	for years := range 2 {
 		at, want := v.At().AddDate(years, 0, 0), []string(nil)
 		for x := range volumes.Scan(v, "id") {
-			if v.CanStoreCopies() && v.WhyCopyIsLate(x, at) != "" {
+			if v.CanStoreBackups() && v.WhyBackupIsLate(x, at) != "" {
 				want = append(want, x.ID)
 			}
 		}

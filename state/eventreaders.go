@@ -42,7 +42,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "run", "restarts_exhausted running starting stop_requested stopped stopping"},
 		{readByMembers, "run", "shortage shortage_ended succeeded volume_replaced waiting"},
 		{readByMembers, "secret", "removed set"},
-		{readByMembers, "volume", "arrival_failed arrived arriving attached copy_failed created detached given lost"},
+		{readByMembers, "volume", "arrival_failed arrived arriving attached backup_failed created detached given lost"},
 		{readByMembers, "volume", "purge_soon purge_waits purged purging retained returned"},
 		{readByMembers, "instance", "restored"},
 		{readByMembers, "workspace", "archived created deleted updated"},

@@ -70,10 +70,10 @@ func (t volumeRules) addFound(v model.Volume) {
 		return
 	}
 	if nodes.Get(t, "id", v.Node) == nil {
-		if newestCopy(t, v.ID, isComplete) == nil {
+		if newestBackup(t, v.ID, isComplete) == nil {
 			return
 		}
-		v.OnDisk, v.Reason, v.Message = false, model.ReasonVolumeLost, "only its copies are left"
+		v.OnDisk, v.Reason, v.Message = false, model.ReasonVolumeLost, "only its backups are left"
 	}
 	if w == nil {
 		w = t.workspaces.ensureRestored()
@@ -119,13 +119,13 @@ func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.I
 	}
 	attached, n := *v, *inst
 	attached.Detached, attached.PurgeAnnounced, attached.PurgeAt, attached.OnDisk = false, false, time.Time{}, true
-	attached.AwaitsNode, attached.ShowsCopy = false, ""
+	attached.AwaitsNode, attached.ShowsBackup = false, ""
 	attached.Name, attached.Owner, attached.Array, attached.Policy = inst.Name, inst.Owner, inst.Array, storagePolicy(inst)
 	if inst.Kind == model.KindJob {
 		attached.Job = cmp.Or(inst.Array, inst.ID)
 	}
 	t.put(&attached)
-	n.Volume, n.FromCopy = id, ""
+	n.Volume, n.FromBackup = id, ""
 	t.instances.put(&n)
 	return instances.Get(t, "id", inst.ID)
 }

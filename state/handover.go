@@ -81,7 +81,7 @@ func (c *GiveInstance) replace(t *entryTx, old, n *model.Instance) error {
 		given := *v
 		given.Instance, given.Owner, given.Job = n.ID, c.To, ""
 		t.volumes.put(&given)
-		t.volumes.withdrawCopies(&given)
+		t.volumes.withdrawBackups(&given)
 	}
 	t.instances.put(n)
 	return nil
@@ -115,7 +115,7 @@ func (t volumeRules) giveLeftBehind(old, n *model.Instance) {
 				given.Instance, given.Array = model.MemberRef(n.ID, number), n.ID
 			}
 			t.put(&given)
-			t.withdrawCopies(&given)
+			t.withdrawBackups(&given)
 		}
 	}
 }
@@ -125,7 +125,7 @@ func (c *GiveInstance) newInstance(t *entryTx, old *model.Instance, id string) *
 	n := &model.Instance{
 		ID: id, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
 		ClusterID: old.ClusterID, Template: old.Template, Secrets: c.Secrets, Resources: old.Resources, Kind: old.Kind, Spec: old.Spec,
-		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, FromCopy: old.FromCopy, Keep: old.Keep, After: old.After, CreatedAt: t.at,
+		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, FromBackup: old.FromBackup, Keep: old.Keep, After: old.After, CreatedAt: t.at,
 	}
 	if a := old.JobArray; a != nil {
 		n.JobArray = a.Clone()
@@ -235,12 +235,12 @@ func (c *GiveVolume) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
 	}
 	n := *v
-	n.Owner, n.Job, n.ShowsCopy = c.To, "", ""
+	n.Owner, n.Job, n.ShowsBackup = c.To, "", ""
 	if n.Policy == model.PolicyWithJob {
 		n.Policy = model.DefaultStoragePolicy
 	}
 	fate := t.volumes.setPurgeTime(&n)
-	t.volumes.withdrawCopies(&n)
+	t.volumes.withdrawBackups(&n)
 	t.result.Object = n.ID
 	t.addEventOf("volume.given", &n, "",
 		fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth up NAME --volume %s uses it",

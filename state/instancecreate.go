@@ -24,7 +24,7 @@ type CreateInstance struct {
 	ToBeDeletedAt  time.Time                     `cbor:"12,keyasint,omitzero"`
 	Start          bool                          `cbor:"14,keyasint,omitempty"`
 	Run            string                        `cbor:"15,keyasint,omitempty"` // id of the first run
-	Volume         string                        `cbor:"18,keyasint,omitempty"` // id of a detached volume, or of a copy, that the instance gets
+	Volume         string                        `cbor:"18,keyasint,omitempty"` // id of a detached volume, or of a backup, that the instance gets
 	LocalFolder    model.LocalFolder             `cbor:"21,keyasint,omitzero"`
 	Impossible     *model.Error                  `cbor:"23,keyasint,omitempty"`  // why no node could ever run the first run; nil: one could
 	After          []model.Dependency            `cbor:"200,keyasint,omitempty"` // by name or id

@@ -51,8 +51,8 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 		}
 		return memdb.Key(i.SSHKeyBounds.IssuedWith[0], i.ID)
 	}},
-	// copy: instances whose next volume comes from a copy
-	{Name: "copy", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.FromCopy != "", i.FromCopy, i.ID) }},
+	// backup: instances whose next volume comes from a backup
+	{Name: "backup", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.FromBackup != "", i.FromBackup, i.ID) }},
 	// keptplace: instances whose node and GPUs are kept free for a restart
 	{Name: "keptplace", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.KeptPlace != "", i.ID) }},
 	// awaiting: instances that wait for dependencies, by owner

@@ -25,7 +25,7 @@ func (m *modelRun) keepOrPrune(t *rapid.T) {
 }
 
 // savedFilesReturn checks I41: a new run waits for the volume of its instance or member, unless a user has asked for a
-// fresh volume or a copy. volumesReplacedOpenly checks the placement.
+// fresh volume or a backup. volumesReplacedOpenly checks the placement.
 func savedFilesReturn(before, after View, cmd Command) error {
 	_, isRestore := cmd.(*RestoreVolume)
 	if start, ok := cmd.(*StartInstance); cmd == nil || isRestore || ok && start.FreshVolume {
@@ -54,7 +54,7 @@ func savedFilesReturn(before, after View, cmd Command) error {
 // deletionsAnnounced checks I42: files are deleted only at the request of a user, or after a warning that has left time.
 func deletionsAnnounced(before, after View, cmd Command) error {
 	switch cmd.(type) {
-	case nil, *DeleteInstance, *PruneJobs, *DeleteWorkspace, *RemoveVolume, *KeepVolume, *RemoveCopy:
+	case nil, *DeleteInstance, *PruneJobs, *DeleteWorkspace, *RemoveVolume, *KeepVolume, *RemoveBackup:
 		return nil
 	}
 	for old, job := range changes(before, after, instances) {

@@ -93,8 +93,8 @@ func (t *entryTx) noteNodeChange(row any) {
 		if row.Arrival != nil {
 			t.noteNodeChange(&model.Node{ID: row.Arrival.Node})
 		}
-	case *model.Copy:
-		node = row.Keeper
+	case *model.Backup:
+		node = row.Target
 	case *obsoleteFile:
 		node = row.Node
 	case *model.Reservation:

@@ -26,7 +26,7 @@ func (c *FenceNode) apply(t *entryTx) error {
 	t.nodes.put(&n)
 	t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" was fenced by "+t.env.Principal+": its runs have ended")
 	for v := range volumes.Scan(t, "node", n.ID) {
-		t.volumes.offerWithdrawnCopy(v)
+		t.volumes.offerWithdrawnBackup(v)
 	}
 	t.nodes.endRuns(&n, model.ReasonNodeFenced, "its node "+n.Name+" was fenced by "+t.env.Principal)
 	return nil

@@ -76,28 +76,28 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 			"node %s hasn't released the GPUs of %s", n.Name, words.Count(releasing, "ended run")).
 			Advise("wait for that (`berth admin device ls`), or switch the node off and fence it")
 	}
-	if lost := append(t.volumes.describeOn(n.ID), describeOnlyCopies(t, n.ID)...); len(lost) > 0 && !loseVolumes {
+	if lost := append(t.volumes.describeOn(n.ID), describeOnlyBackups(t, n.ID)...); len(lost) > 0 && !loseVolumes {
 		return model.Errorf(model.CodeConflict, "node %s has %s with data, which would be lost: %s",
 			n.Name, words.Count(len(lost), "volume"), shortList(lost)).
 			Then("If the node works, `berth admin node drain %s --volumes --wait` moves them. "+
 				"If only berthd or its files are broken, keep the node: berthd rejoin there repairs it, and the volumes stay. "+
-				"Only if the node is gone for good, run `berth admin node remove %[1]s --lose-volumes`; copies of the volumes stay", n.Name)
+				"Only if the node is gone for good, run `berth admin node remove %[1]s --lose-volumes`; backups of the volumes stay", n.Name)
 	}
-	if jobs := jobsWithUncopiedLogs(t, n.ID, t.at); len(jobs) > 0 && !loseVolumes {
-		return model.Errorf(model.CodeConflict, "node %s has logs and metrics of jobs without a copy, which would be lost: %s", n.Name, shortList(jobs)).
-			Then("`berth admin node drain %s --volumes --wait` copies them, and a failed copy is repeated after 10 minutes or more. "+
+	if jobs := jobsWithUnsavedLogs(t, n.ID, t.at); len(jobs) > 0 && !loseVolumes {
+		return model.Errorf(model.CodeConflict, "node %s has logs and metrics of jobs without a backup, which would be lost: %s", n.Name, shortList(jobs)).
+			Then("`berth admin node drain %s --volumes --wait` backs them up, and a failed backup is repeated after 10 minutes or more. "+
 				"To give them up, run `berth admin node remove %[1]s --lose-volumes`", n.Name)
 	}
 	return nil
 }
 
-// jobsWithUncopiedLogs returns the names of the jobs whose logs a node could still send, and no other store can.
-func jobsWithUncopiedLogs(in memdb.Reader, node string, now time.Time) (names []string) {
-	isGood := func(c *model.OutputCopy) bool {
-		return c.Phase == model.CopyComplete && (!c.HasData() || !c.IsDamaged && isStoreReachable(in, c.Keeper))
+// jobsWithUnsavedLogs returns the names of the jobs whose logs a node could still send, and no other store can.
+func jobsWithUnsavedLogs(in memdb.Reader, node string, now time.Time) (names []string) {
+	isGood := func(c *model.OutputBackup) bool {
+		return c.Phase == model.BackupComplete && (!c.HasData() || !c.IsDamaged && isStoreReachable(in, c.Target))
 	}
 	for run := range memdb.Filter(runs.Scan(in, "held"), func(run *model.Run) bool { return run.Node == node }) {
-		if s := findLogSource(in, run, now); s != nil && s.IsReadable && memdb.Count(copiesOfOutput(in, LogOf(run.ID)), isGood) == 0 {
+		if s := findLogSource(in, run, now); s != nil && s.IsReadable && memdb.Count(backupsOfOutput(in, LogOf(run.ID)), isGood) == 0 {
 			names = append(names, s.Job)
 		}
 	}
@@ -116,12 +116,12 @@ func (t volumeRules) describeOn(node string) (all []string) {
 }
 
 // drop deals with a volume whose node is removed. If an instance has its data on the volume,
-// the volume is marked as lost and the instance waits for a decision of its owner. A volume with copies
-// stays as lost too, because its owner and its storage policy apply to the copies. So does the volume of an array's
+// the volume is marked as lost and the instance waits for a decision of its owner. A volume with backups
+// stays as lost too, because its owner and its storage policy apply to the backups. So does the volume of an array's
 // member, so that a download of the results names the loss. Other volumes are deleted.
 func (t volumeRules) drop(v *model.Volume, node *model.Node) {
-	t.cancelOpenCopy(v.ID)
-	if v.MayHaveData() && (!v.Detached || !v.Purging && (hasCopy(t, v) || v.Array != "")) {
+	t.cancelOpenBackup(v.ID)
+	if v.MayHaveData() && (!v.Detached || !v.Purging && (hasBackup(t, v) || v.Array != "")) {
 		n := *v
 		n.AwaitsMember, n.TrimIndex = false, 0 // a member that starts again gets a new volume
 		if n.AwaitsNode {

@@ -28,7 +28,7 @@ var unannounced = map[string]string{
 	"node": "adopted drained draining fenced hardware_accepted identified reaped reaping removed role_ordered uncordoned undrained updated",
 	"run": "assigned cost_refused pending program_error pulling renewed restarts_exhausted shortage_ended " +
 		"starting stopping",
-	"template": "deleted installed kept updated", "volume": "arrival_failed arrived arriving attached copy_failed created detached purge_waits purged purging retained",
+	"template": "deleted installed kept updated", "volume": "arrival_failed arrived arriving attached backup_failed created detached purge_waits purged purging retained",
 	"workspace": "archived created deleted updated", "reservation": "ended",
 }
 

@@ -12,24 +12,24 @@ import (
 	"berth/state/memdb"
 )
 
-// OutputScan finds the commands that the leader has to propose for the copies of outputs. The zero value is ready for All.
+// OutputScan finds the commands that the leader has to propose for the backups of outputs. The zero value is ready for All.
 type OutputScan struct {
 	scanned View
 	stores  string // at the latest call of All; see describeStores
-	// unsettled has the outputs that lacked a complete copy in scanned, or whose copies had to change.
+	// unsettled has the outputs that lacked a complete backup in scanned, or whose backups had to change.
 	unsettled []model.Output
 }
 
 // All reads all outputs, and so all ended jobs.
 func (s *OutputScan) All(v View, now time.Time) []Command {
 	s.stores = describeStores(v, now)
-	return s.scan(v, now, outputsOf(v, runs.Scan(v, "held"), volumes.Scan(v, "id"), v.OutputCopies()))
+	return s.scan(v, now, outputsOf(v, runs.Scan(v, "held"), volumes.Scan(v, "id"), v.OutputBackups()))
 }
 
 // Changed reads only the outputs that were unsettled at the previous scan, or were written since. All must have been called before.
 func (s *OutputScan) Changed(v View, now time.Time) []Command {
 	return s.scan(v, now, slices.Values(s.unsettled),
-		outputsOf(v, runs.WrittenSince(v, s.scanned), volumes.WrittenSince(v, s.scanned), outputCopies.WrittenSince(v, s.scanned)))
+		outputsOf(v, runs.WrittenSince(v, s.scanned), volumes.WrittenSince(v, s.scanned), outputBackups.WrittenSince(v, s.scanned)))
 }
 
 // HaveStoresChanged reports whether Changed may miss outputs, for example those on a node that is drained since the latest All.
@@ -37,14 +37,14 @@ func (s *OutputScan) HaveStoresChanged(v View, now time.Time) bool {
 	return s.stores != describeStores(v, now)
 }
 
-// describeStores returns a text that changes when settled outputs may need new copies because of the nodes or the bucket.
+// describeStores returns a text that changes when settled outputs may need new backups because of the nodes or the bucket.
 func describeStores(v View, now time.Time) string {
 	var b strings.Builder
-	keepers := keepersByRoom(v)
-	if len(keepers) > 1 { // each output has a keeper that isn't its own node
-		keepers = []string{"several"}
+	targets := targetsByRoom(v)
+	if len(targets) > 1 { // each output has a backup node that isn't its own node
+		targets = []string{"several"}
 	}
-	fmt.Fprintln(&b, copySettings(v).Interval(), cmp.Or(copySettings(v).Bucket, &model.Bucket{}).URL, keepers)
+	fmt.Fprintln(&b, backupSettings(v).Interval(), cmp.Or(backupSettings(v).Bucket, &model.Bucket{}).URL, targets)
 	for n := range v.Nodes() {
 		fmt.Fprintln(&b, n.ID, n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(), isAwayTooLong(v, n, now))
 	}
@@ -53,10 +53,10 @@ func describeStores(v View, now time.Time) string {
 
 func (s *OutputScan) scan(v View, now time.Time, lists ...iter.Seq[model.Output]) []Command {
 	var outputs []model.Output
-	if v.CanStoreCopies() || memdb.First(v.OutputCopies()) != nil {
+	if v.CanStoreBackups() || memdb.First(v.OutputBackups()) != nil {
 		outputs = slices.Collect(eachOnce(lists...))
 	}
-	planner, due := newOutputPlanner(v, now), &UpdateOutputCopies{}
+	planner, due := newOutputPlanner(v, now), &UpdateOutputBackups{}
 	s.scanned = v
 	s.unsettled = slices.DeleteFunc(outputs, func(o model.Output) bool {
 		source := FindOutputSource(v, o, now)
@@ -75,11 +75,11 @@ func (s *OutputScan) scan(v View, now time.Time, lists ...iter.Seq[model.Output]
 	return []Command{due}
 }
 
-// isSettled reports whether an output has all the copies that it can have. source may be nil.
+// isSettled reports whether an output has all the backups that it can have. source may be nil.
 func (p *outputPlanner) isSettled(o model.Output, source *OutputSource) bool {
 	if source == nil {
-		return !hasOutputCopy(p.in, o)
+		return !hasOutputBackup(p.in, o)
 	}
-	next, unfinished := p.findMissingCopy(o, source)
-	return next == nil && unfinished == nil && (hasOutputCopy(p.in, o) || source.IsReadable || source.isAway)
+	next, unfinished := p.findMissingBackup(o, source)
+	return next == nil && unfinished == nil && (hasOutputBackup(p.in, o) || source.IsReadable || source.isAway)
 }

@@ -19,7 +19,7 @@ type OutputSource struct {
 	isAway     bool // the original is lost, or on an unreachable node
 }
 
-// FindOutputSource returns nil if an output was deleted, or needs no copy any more.
+// FindOutputSource returns nil if an output was deleted, or needs no backup any more.
 func FindOutputSource(in memdb.Reader, o model.Output, now time.Time) *OutputSource {
 	if o.Kind == model.OutputLog {
 		return findLogSource(in, runs.Get(in, "id", o.Of), now)
@@ -27,7 +27,7 @@ func FindOutputSource(in memdb.Reader, o model.Output, now time.Time) *OutputSou
 	return findResultsSource(in, volumes.Get(in, "id", o.Of))
 }
 
-// lastLinesDelay is how long the copy of a log waits if the node doesn't confirm that the container is gone.
+// lastLinesDelay is how long the backup of a log waits if the node doesn't confirm that the container is gone.
 const lastLinesDelay = time.Minute
 
 func findLogSource(in memdb.Reader, run *model.Run, now time.Time) *OutputSource {
@@ -57,16 +57,16 @@ func findResultsSource(in memdb.Reader, v *model.Volume) *OutputSource {
 		return nil
 	}
 	isInteractive := !v.Detached && !IsVolumeOfJob(in, v)
-	if isInteractive && !hasOnlyCopyOfResults(in, v) {
+	if isInteractive && !hasOnlyBackupOfResults(in, v) {
 		return nil
 	}
 	return &OutputSource{Workspace: v.Workspace, Owner: v.Owner, Job: v.Name, Node: v.Node, isAway: isOutOfReach(in, v),
 		IsReadable: !isInteractive && v.TrimIndex == 0 && whySourceIsUnusable(in, v) == "" && whyVolumeIsBusy(in, v) == ""}
 }
 
-// hasOnlyCopyOfResults reports whether the results of a volume have a copy, and the whole volume has no newer one.
-func hasOnlyCopyOfResults(in memdb.Reader, v *model.Volume) bool {
-	saved, whole := SavedOutput(in, ResultsOf(v.ID)), LastCopy(in, v.ID)
+// hasOnlyBackupOfResults reports whether the results of a volume have a backup, and the whole volume has no newer one.
+func hasOnlyBackupOfResults(in memdb.Reader, v *model.Volume) bool {
+	saved, whole := SavedOutput(in, ResultsOf(v.ID)), LastBackup(in, v.ID)
 	return saved != nil && (whole == nil || whole.CreatedAt.Before(saved.CreatedAt))
 }
 
@@ -79,12 +79,12 @@ func IsVolumeOfJob(in memdb.Reader, v *model.Volume) bool {
 	return inst != nil && inst.Kind == model.KindJob
 }
 
-// outputsOf returns the outputs that some rows belong to, and that should have a copy or have one. It may repeat an output.
+// outputsOf returns the outputs that some rows belong to, and that should have a backup or have one. It may repeat an output.
 func outputsOf(in memdb.Reader, someRuns iter.Seq[*model.Run], someVolumes iter.Seq[*model.Volume],
-	someCopies iter.Seq[*model.OutputCopy]) iter.Seq[model.Output] {
+	someBackups iter.Seq[*model.OutputBackup]) iter.Seq[model.Output] {
 	return func(yield func(model.Output) bool) {
 		for run := range someRuns {
-			if o := LogOf(run.ID); (isLogHeld(run) || hasOutputCopy(in, o)) && !yield(o) {
+			if o := LogOf(run.ID); (isLogHeld(run) || hasOutputBackup(in, o)) && !yield(o) {
 				return
 			}
 		}
@@ -93,7 +93,7 @@ func outputsOf(in memdb.Reader, someRuns iter.Seq[*model.Run], someVolumes iter.
 				return
 			}
 		}
-		for c := range someCopies {
+		for c := range someBackups {
 			if !yield(c.Output) {
 				return
 			}
@@ -116,11 +116,11 @@ func eachOnce(lists ...iter.Seq[model.Output]) iter.Seq[model.Output] {
 	}
 }
 
-func hasOutputCopy(in memdb.Reader, o model.Output) bool {
-	return memdb.First(copiesOfOutput(in, o)) != nil
+func hasOutputBackup(in memdb.Reader, o model.Output) bool {
+	return memdb.First(backupsOfOutput(in, o)) != nil
 }
 
-// hasResults reports whether the results on a volume should have a copy, or have one.
+// hasResults reports whether the results on a volume should have a backup, or have one.
 func hasResults(in memdb.Reader, v *model.Volume) bool {
-	return v.ShowsCopy == "" && IsVolumeOfJob(in, v) || hasOutputCopy(in, ResultsOf(v.ID))
+	return v.ShowsBackup == "" && IsVolumeOfJob(in, v) || hasOutputBackup(in, ResultsOf(v.ID))
 }

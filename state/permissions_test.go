@@ -26,8 +26,8 @@ var rolesActions = []rolesAction{
 	{"ask the owner of an instance whether it is still needed", []string{"AskOwner ID=i-WHOSE"}},
 	{"attach, keep and delete a detached volume",
 		[]string{"create new in=w1 home=/home volume=v-WHOSE", "keep-volume v-WHOSE policy=retain", "remove-volume v-WHOSE"}},
-	{"move and copy a volume; restore, open and delete its copies", []string{"MoveVolume ID=v-WHOSE", "CopyVolume ID=v-WHOSE",
-		"RestoreVolume Instance=i-WHOSE Copy=copy-of-WHOSE", "ShowCopy ID=copy-of-WHOSE", "RemoveCopy ID=copy-of-WHOSE"}},
+	{"move and back up a volume; restore, open and delete its backups", []string{"MoveVolume ID=v-WHOSE", "BackUpVolume ID=v-WHOSE",
+		"RestoreVolume Instance=i-WHOSE Backup=backup-of-WHOSE", "ShowBackup ID=backup-of-WHOSE", "RemoveBackup ID=backup-of-WHOSE"}},
 	{"hand an instance or a detached volume over to another member", []string{"GiveInstance ID=i-WHOSE To=tom NewID=new", "GiveVolume ID=v-WHOSE To=tom"}},
 	{"renew and end an external run; start and end its steps",
 		[]string{"renew-external x-WHOSE", "end-external x-WHOSE succeeded", "step new of=x-WHOSE", "end-step s-WHOSE of=x-WHOSE"}},
@@ -99,7 +99,7 @@ create old-WHOSE in=w1 home=/home run=v-WHOSE on=n1 by=WHOSE
 report n1 run=v-WHOSE:running volume=v-WHOSE:made
 delete old-WHOSE by=WHOSE
 report n1 run=v-WHOSE:stopped
-CopyVolume ID=v-WHOSE
+BackUpVolume ID=v-WHOSE
 external x-WHOSE in=w1 by=WHOSE
 step s-WHOSE of=x-WHOSE by=WHOSE
 issue k-WHOSE workspace workspace=w1 by=WHOSE`, "WHOSE", user)
@@ -123,8 +123,8 @@ func (w *world) permits(user, text string) bool {
 	saved := *w
 	defer func() { *w = saved }()
 	w.store = restored(w.t, w.store)
-	for c := range w.store.View().AllCopies() {
-		text = strings.ReplaceAll(text, "copy-of-"+w.store.View().Volume(c.Volume).Owner, c.ID)
+	for c := range w.store.View().AllBackups() {
+		text = strings.ReplaceAll(text, "backup-of-"+w.store.View().Volume(c.Volume).Owner, c.ID)
 	}
 	l := parseLine(w.t, text+" by="+user)
 	by := l.caller()

@@ -42,7 +42,7 @@ func instanceOfResults(in memdb.Reader, x model.Owned) (inst *model.Instance) {
 	case *model.Instance:
 		inst = cmp.Or(instances.Get(in, "id", x.Array), x)
 	case *model.Volume:
-		if x.ShowsCopy == "" {
+		if x.ShowsBackup == "" {
 			inst = instances.Get(in, "id", cmp.Or(x.Array, x.Instance))
 		}
 	}

@@ -5,14 +5,14 @@ import (
 	"berth/state/memdb"
 )
 
-// StorageSums has the sums over the volumes and the copies on a node or in a bucket. Each ended job leaves a volume, so
+// StorageSums has the sums over the volumes and the backups on a node or in a bucket. Each ended job leaves a volume, so
 // adding them up for each placement would make starts slower with each month.
 type StorageSums struct {
-	Keeper      string // id of the node, or the bucket
+	Target      string // id of the node, or the bucket
 	PromisedMiB int64  // of the volumes that aren't lost
 	DetachedMiB int64  // the part of PromisedMiB that belongs to detached volumes
 	IdleMiB     int64  // of the volumes that no run uses
-	CopiesMiB   int64
+	BackupsMiB  int64
 
 	Attached, Detached, Lost VolumeSum // a lost volume counts as lost while a next start needs it, and then as detached
 }
@@ -26,21 +26,21 @@ func (s *VolumeSum) add(more VolumeSum, sign int64) {
 }
 
 // storageSums is updated by each write. Snapshots don't contain it.
-var storageSums = memdb.NewTable("storage", func(s *StorageSums) []byte { return memdb.Key(s.Keeper) })
+var storageSums = memdb.NewTable("storage", func(s *StorageSums) []byte { return memdb.Key(s.Target) })
 
 // StorageOn returns the sums of a node or a bucket.
-func StorageOn(in memdb.Reader, keeper string) StorageSums {
-	if sums := storageSums.Get(in, "id", keeper); sums != nil {
+func StorageOn(in memdb.Reader, target string) StorageSums {
+	if sums := storageSums.Get(in, "id", target); sums != nil {
 		return *sums
 	}
-	return StorageSums{Keeper: keeper}
+	return StorageSums{Target: target}
 }
 
 // storageOfRow returns what a row adds to the sums.
 func storageOfRow(row any) (s StorageSums) {
 	switch r := row.(type) {
 	case *model.Volume:
-		s = StorageSums{Keeper: r.Node, PromisedMiB: r.PromisedMiB(), IdleMiB: min(r.IdleMiB, r.SizeMiB)}
+		s = StorageSums{Target: r.Node, PromisedMiB: r.PromisedMiB(), IdleMiB: min(r.IdleMiB, r.SizeMiB)}
 		switch one := (VolumeSum{1, r.SizeMiB}); {
 		case r.IsLost() && r.Detached && !r.AwaitsMember: // its instance has another volume now, or was deleted, so the alarm ends
 			s.PromisedMiB, s.Detached = 0, one
@@ -51,10 +51,10 @@ func storageOfRow(row any) (s StorageSums) {
 		default:
 			s.Attached = one
 		}
-	case *model.Copy:
-		s = StorageSums{Keeper: r.Keeper, CopiesMiB: r.StoredMiB}
-	case *model.OutputCopy:
-		s = StorageSums{Keeper: r.Keeper, CopiesMiB: r.Stored.MiB}
+	case *model.Backup:
+		s = StorageSums{Target: r.Target, BackupsMiB: r.StoredMiB}
+	case *model.OutputBackup:
+		s = StorageSums{Target: r.Target, BackupsMiB: r.Stored.MiB}
 	}
 	return s
 }
@@ -68,18 +68,18 @@ func updateStorageSums(txn *memdb.Txn, before, after any) {
 }
 
 func addStorage(txn *memdb.Txn, more StorageSums, sign int64) {
-	if more == (StorageSums{Keeper: more.Keeper}) {
+	if more == (StorageSums{Target: more.Target}) {
 		return
 	}
-	s := StorageOn(txn, more.Keeper)
+	s := StorageOn(txn, more.Target)
 	s.PromisedMiB += sign * more.PromisedMiB
 	s.DetachedMiB += sign * more.DetachedMiB
 	s.IdleMiB += sign * more.IdleMiB
 	s.Attached.add(more.Attached, sign)
 	s.Detached.add(more.Detached, sign)
 	s.Lost.add(more.Lost, sign)
-	s.CopiesMiB += sign * more.CopiesMiB
-	if storageSums.Put(txn, &s); s == (StorageSums{Keeper: s.Keeper}) {
+	s.BackupsMiB += sign * more.BackupsMiB
+	if storageSums.Put(txn, &s); s == (StorageSums{Target: s.Target}) {
 		storageSums.Delete(txn, &s)
 	}
 }

@@ -11,11 +11,11 @@ import (
 // storageSumsHold requires that the sums of storage agree with the rows.
 func storageSumsHold(_, v View, _ Command) error {
 	want := map[string]StorageSums{}
-	add := func(keeper string, change func(*StorageSums)) {
-		s := want[keeper]
+	add := func(target string, change func(*StorageSums)) {
+		s := want[target]
 		if change(&s); s != (StorageSums{}) {
-			s.Keeper = keeper
-			want[keeper] = s
+			s.Target = target
+			want[target] = s
 		}
 	}
 	for x := range volumes.Scan(v, "id") {
@@ -32,15 +32,15 @@ func storageSumsHold(_, v View, _ Command) error {
 			}
 		})
 	}
-	for c := range copies.Scan(v, "id") {
-		add(c.Keeper, func(s *StorageSums) { s.CopiesMiB += c.StoredMiB })
+	for c := range backups.Scan(v, "id") {
+		add(c.Target, func(s *StorageSums) { s.BackupsMiB += c.StoredMiB })
 	}
-	for c := range outputCopies.Scan(v, "id") {
-		add(c.Keeper, func(s *StorageSums) { s.CopiesMiB += c.Stored.MiB })
+	for c := range outputBackups.Scan(v, "id") {
+		add(c.Target, func(s *StorageSums) { s.BackupsMiB += c.Stored.MiB })
 	}
 	have := map[string]StorageSums{}
 	for s := range storageSums.Scan(v, "id") {
-		have[s.Keeper] = *s
+		have[s.Target] = *s
 	}
 	if !maps.Equal(have, want) {
 		return fmt.Errorf("the sums of storage are %+v, the rows have %+v", have, want)

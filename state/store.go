@@ -86,7 +86,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	cards,
 	billing.CommittedSums,
 	removedUsers,
-	obsoleteFiles, copies, outputCopies,
+	obsoleteFiles, backups, outputBackups,
 })
 
 var schema = memdb.NewSchema(savedTables, derivedTables)

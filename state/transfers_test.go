@@ -46,12 +46,12 @@ func (w transferWorld) endArrival(options string, texts ...string) {
 	w.want(fmt.Sprintf("EndArrival Volume=%s File=%s by=system %s", v.ID, v.Arrival.File, options), texts...)
 }
 
-// copy makes a copy of nb, and returns its id.
-func (w transferWorld) copy(options string) string {
+// backup makes a backup of nb, and returns its id.
+func (w transferWorld) backUp(options string) string {
 	w.t.Helper()
-	w.want("CopyVolume by=ann ID="+w.volume().ID, "] ok")
-	id := openCopyOf(w.store.View(), w.volume().ID).ID
-	w.want(fmt.Sprintf("EndCopy ID=%s Sum=s DataMiB=100 by=system %s", id, cmp.Or(options, "StoredMiB=50")))
+	w.want("BackUpVolume by=ann ID="+w.volume().ID, "] ok")
+	id := openBackupOf(w.store.View(), w.volume().ID).ID
+	w.want(fmt.Sprintf("EndBackup ID=%s Sum=s DataMiB=100 by=system %s", id, cmp.Or(options, "StoredMiB=50")))
 	return id
 }
 
@@ -137,12 +137,12 @@ func TestServersRefuseDisksOfWorkers(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.stop()
 	w.play("SetNodeRole Node=n1 Role=worker\nDemoteNode Node=n1 by=system")
-	id := w.copy("")
+	id := w.backUp("")
 	w.want("MoveVolume ID=v", "--trust-worker-volumes")
 	w.want("start nb run=r2 on=n2", "run.waiting")
 	w.want("create clone home=/home storage=1000 run=c on=n2 by=ann volume="+id, "--trust-worker-volumes")
 	w.want("cordon n1")
-	w.want("ShowCopy ID="+id, "--trust-worker-volumes")
+	w.want("ShowBackup ID="+id, "--trust-worker-volumes")
 	w.apply(&UpdateCluster{TrustsWorkerDisks: new(true)}, boundaryAdmin)
 	w.want("place r2@n2 c@n2", "the move of", "the restore of")
 }
@@ -165,72 +165,72 @@ func TestDrainMovesTwoVolumesAtATime(t *testing.T) {
 	w.wantDue("0s", "")
 }
 
-func TestScheduleOfCopies(t *testing.T) {
+func TestScheduleOfBackups(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.wantDue("50m", "")
-	w.wantDue("10m", "CopyVolume")
-	first := w.copy("")
+	w.wantDue("10m", "BackUpVolume")
+	first := w.backUp("")
 	w.wantDue("23h", "")
-	w.wantDue("1h", "CopyVolume")
-	w.copy("StoredMiB=5")
+	w.wantDue("1h", "BackUpVolume")
+	w.backUp("StoredMiB=5")
 	w.stop()
 	w.wantDue("4m", "")
-	w.wantDue("1m", "CopyVolume")
-	w.copy("Error=refused")
+	w.wantDue("1m", "BackUpVolume")
+	w.backUp("Error=refused")
 	w.wantDue("9m", "")
-	w.wantDue("25h", "CopyVolume")
-	expectEqual(t, "late", w.store.View().WhyCopyIsLate(w.volume(), w.clock), "refused")
-	last := w.copy("StoredMiB=5")
-	w.want("RemoveCopy by=system ID=" + last) // not expired
-	w.apply(w.wantDue("144h", "RemoveCopy")[0], Caller{Role: model.RoleSystem})
-	w.want("ForgetCopy FreedMiB=2 by=system ID=" + first)
+	w.wantDue("25h", "BackUpVolume")
+	expectEqual(t, "late", w.store.View().WhyBackupIsLate(w.volume(), w.clock), "refused")
+	last := w.backUp("StoredMiB=5")
+	w.want("RemoveBackup by=system ID=" + last) // not expired
+	w.apply(w.wantDue("144h", "RemoveBackup")[0], Caller{Role: model.RoleSystem})
+	w.want("ForgetBackup FreedMiB=2 by=system ID=" + first)
 	w.wantStorage(100, 58)
 	w.want("unreachable n1")
 	w.wantDue("1000h", "")
 	w.want("reachable n1")
-	w.apply(w.wantDue("0s", "RemoveCopy")[0], Caller{Role: model.RoleSystem})
-	expectEqual(t, "last copy", LastCopy(w.store.View(), "v").ID, last)
+	w.apply(w.wantDue("0s", "RemoveBackup")[0], Caller{Role: model.RoleSystem})
+	expectEqual(t, "last backup", LastBackup(w.store.View(), "v").ID, last)
 
-	w.want("MoveVolume ID=v Node=n2") // to its keeper
+	w.want("MoveVolume ID=v Node=n2") // to its backup node
 	w.endArrival("")
-	w.wantDue("0s", "CopyVolume")
-	id := w.copy("")
-	expectEqual(t, "keeper", w.store.View().Copy(id).Keeper, "n1")
+	w.wantDue("0s", "BackUpVolume")
+	id := w.backUp("")
+	expectEqual(t, "target", w.store.View().Backup(id).Target, "n1")
 	w.play("delete nb\nremove-volume v")
-	w.wantDue("0s", "RemoveCopy RemoveCopy")
+	w.wantDue("0s", "RemoveBackup RemoveBackup")
 }
 
-func TestCopyNeedsRoomAndAnIntactBase(t *testing.T) {
+func TestBackupNeedsRoomAndAnIntactBase(t *testing.T) {
 	w := newTransferWorld(t, "")
-	w.copy("StoredMiB=2001")
-	expectEqual(t, "failure", w.volume().CopyFailure.Message, "node host-n2 has room for only 2 GiB of further copies")
-	id := w.copy("")
-	w.want("CopyVolume ID=v")
-	w.want("RemoveCopy ID="+id, "is needed")
-	w.want("MarkCopyDamaged Problem=changed by=system ID="+id, "is damaged: changed")
-	w.apply(w.wantDue("10m", "CopyVolume")[0], Caller{Role: model.RoleSystem})
-	expectEqual(t, "base", openCopyOf(w.store.View(), "v").Base, "")
-	for range maxCopies - 3 {
-		w.copy("StoredMiB=1")
+	w.backUp("StoredMiB=2001")
+	expectEqual(t, "failure", w.volume().BackupFailure.Message, "node host-n2 has room for only 2 GiB of further backups")
+	id := w.backUp("")
+	w.want("BackUpVolume ID=v")
+	w.want("RemoveBackup ID="+id, "is needed")
+	w.want("MarkBackupDamaged Problem=changed by=system ID="+id, "is damaged: changed")
+	w.apply(w.wantDue("10m", "BackUpVolume")[0], Caller{Role: model.RoleSystem})
+	expectEqual(t, "base", openBackupOf(w.store.View(), "v").Base, "")
+	for range maxBackups - 3 {
+		w.backUp("StoredMiB=1")
 	}
-	w.want("CopyVolume ID=v", "it has 32 copies")
+	w.want("BackUpVolume ID=v", "it has 32 backups")
 }
 
 func TestOwnerLeavesADeadHost(t *testing.T) {
 	for _, kind := range []string{"", "kind=job restart=never"} {
 		w := newTransferWorld(t, kind)
-		id := w.copy("")
-		restore := "RestoreVolume Instance=nb by=ann Copy=" + id
+		id := w.backUp("")
+		restore := "RestoreVolume Instance=nb by=ann Backup=" + id
 		w.want(restore, "stop the instance first")
 		w.want("unreachable n1")
 		w.want(restore, "lacks what was written since", "run.lost", "run.pending")
-		w.want("RemoveCopy ID="+id, "is needed")
+		w.want("RemoveBackup ID="+id, "is needed")
 		w.want("place "+w.run().ID+"@n3", "the restore of")
 		w.endArrival("Error=refused", "run.failed")
 		w.want("start nb run=r3")
 		w.want("place "+w.run().ID+"@n3", "the restore of")
 		w.endArrival("", "is complete")
-		expectEqual(t, "copy to start from", w.store.View().Instance("nb").FromCopy, "")
+		expectEqual(t, "backup to start from", w.store.View().Instance("nb").FromBackup, "")
 		w.sweepAfter(60, 0)
 		w.want("reachable n1", "volume.returned", "--volume v")
 		w.want("create old home=/home storage=1000 volume=v run=o on=n1 by=ann", "run.assigned")
@@ -247,13 +247,13 @@ func TestStopOnADeadHostTakesEffect(t *testing.T) {
 	}
 }
 
-func TestCopiesOutliveTheirHost(t *testing.T) {
+func TestBackupsOutliveTheirHost(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.stop()
-	id := w.copy("")
+	id := w.backUp("")
 	w.want("remove n1 lose-volumes")
 	w.want("start nb run=r2 on=n2", "berth volume restore nb --start")
-	w.want("remove n2", "nb (its last copy)")
+	w.want("remove n2", "nb (its last backup)")
 	w.want("delete nb")
 	w.wantDue("240h", "")
 	clone := "create clone home=/home run=c on=n3 volume=" + id
@@ -264,24 +264,24 @@ func TestCopiesOutliveTheirHost(t *testing.T) {
 	w.want("remove-volume v")
 	w.wantDue("0s", "")
 	w.endArrival("")
-	w.wantDue("0s", "RemoveCopy")
+	w.wantDue("0s", "RemoveBackup")
 }
 
 func TestReceiverGetsNoDeletedFilesOfTheGiver(t *testing.T) {
 	w := newTransferWorld(t, "")
-	withToken := w.copy("")
+	withToken := w.backUp("")
 	w.stop()
-	clean := w.copy("")
-	w.want("create clone home=/home storage=1000 by=ann volume=" + withToken) // keeps the copy from being deleted
+	clean := w.backUp("")
+	w.want("create clone home=/home storage=1000 by=ann volume=" + withToken) // keeps the backup from being deleted
 	w.want("GiveInstance ID=nb To=bob NewID=given by=ann", "] ok")
-	w.want("ShowCopy by=bob ID="+withToken, "there is no copy")
-	w.want("ShowCopy by=ann ID="+clean, "denied")
-	w.want("ShowCopy by=bob ID="+clean, "the restore of")
-	w.want("ShowCopy by=bob ID="+clean, "] ok")
+	w.want("ShowBackup by=bob ID="+withToken, "there is no backup")
+	w.want("ShowBackup by=ann ID="+clean, "denied")
+	w.want("ShowBackup by=bob ID="+clean, "the restore of")
+	w.want("ShowBackup by=bob ID="+clean, "] ok")
 	expectEqual(t, "arrivals", countRows(w.store.View().Arrivals()), 1)
 	w.wantDue("0s", "")
 	w.want("delete clone")
-	w.wantDue("0s", "RemoveCopy")
+	w.wantDue("0s", "RemoveBackup")
 }
 
 func TestRestoredClusterDeletesNoMovedFile(t *testing.T) {

@@ -10,14 +10,14 @@ import (
 	"berth/model"
 )
 
-// transfersHold checks I54 and I55: no node may delete or change the file that a volume needs, and no needed copy is
+// transfersHold checks I54 and I55: no node may delete or change the file that a volume needs, and no needed backup is
 // deleted.
 func transfersHold(before, v View, _ Command) error {
 	for _, x := range allVolumes(v) {
 		if obsoleteFiles.Get(v, "id", x.Node, x.FileID()) != nil {
 			return fmt.Errorf("I54: the file of a volume is deleted: %+v", x)
 		}
-		if a := x.Arrival; a != nil && (whyArrivalIsUseless(v, x) != "" || x.IsMoving() == (a.Node == x.Node) || openCopyOf(v, x.ID) != nil) {
+		if a := x.Arrival; a != nil && (whyArrivalIsUseless(v, x) != "" || x.IsMoving() == (a.Node == x.Node) || openBackupOf(v, x.ID) != nil) {
 			return fmt.Errorf("I54: volume %+v has the arrival %+v", x, a)
 		}
 		for run := range v.NodeRuns(x.Node) {
@@ -26,16 +26,16 @@ func transfersHold(before, v View, _ Command) error {
 			}
 		}
 	}
-	for c := range v.AllCopies() {
-		old := before.Copy(c.ID)
-		if old != nil && isComplete(old) && !isComplete(c) && isCopyNeeded(v, c) || c.Keeper != "" && v.Node(c.Keeper) == nil {
-			return fmt.Errorf("I55: a needed copy is deleted, or its keeper is gone: %+v", c)
+	for c := range v.AllBackups() {
+		old := before.Backup(c.ID)
+		if old != nil && isComplete(old) && !isComplete(c) && isBackupNeeded(v, c) || c.Target != "" && v.Node(c.Target) == nil {
+			return fmt.Errorf("I55: a needed backup is deleted, or its backup node is gone: %+v", c)
 		}
 	}
 	return nil
 }
 
-// TestRandomTransfers mixes moves, copies and restores with everything that can disturb them, and checks all invariants
+// TestRandomTransfers mixes moves, backups and restores with everything that can disturb them, and checks all invariants
 // after each entry. TestModel has too many other commands to get there often.
 func TestRandomTransfers(t *testing.T) {
 	seeds := uint64(40)
@@ -54,7 +54,7 @@ func TestRandomTransfers(t *testing.T) {
 					w.apply(cmd, Caller{Role: model.RoleSystem})
 				}
 				if w.applyDueOutputs(); step%4 == 0 {
-					w.finishOutputs([]EndOutputCopy{savedData, savedData, {Error: "e"}, savedData, {}}[step%5])
+					w.finishOutputs([]EndOutputBackup{savedData, savedData, {Error: "e"}, savedData, {}}[step%5])
 				}
 			}
 		})
@@ -71,7 +71,7 @@ func drawRow[T any](random *rand.Rand, rows []*T) *T {
 
 func drawTransferLine(random *rand.Rand, view View, newID string) string {
 	pick := func(lines ...string) string { return lines[random.IntN(len(lines))] }
-	node, v, c := pick("n1", "n2", "n3"), drawRow(random, allVolumes(view)), drawRow(random, slices.Collect(view.AllCopies()))
+	node, v, c := pick("n1", "n2", "n3"), drawRow(random, allVolumes(view)), drawRow(random, slices.Collect(view.AllBackups()))
 	inst := drawRow(random, slices.Collect(instances.Scan(view, "id")))
 	run, create := view.Run(inst.Run), "create "+newID+" home=/home storage=1000 by=ann run=r"+newID
 	switch what := random.IntN(20); {
@@ -84,16 +84,16 @@ func drawTransferLine(random *rand.Rand, view View, newID string) string {
 	case what < 13 && v.Arrival != nil:
 		return "EndArrival by=system Volume=" + v.ID + " File=" + v.Arrival.File + pick("", "", " Error=e")
 	case what < 13:
-		return pick("EndCopy Sum=s DataMiB=9 StoredMiB=9", "EndCopy Sum=s", "EndCopy Sum=s", "EndCopy Error=e", "ForgetCopy") + " by=system ID=" + c.ID
+		return pick("EndBackup Sum=s DataMiB=9 StoredMiB=9", "EndBackup Sum=s", "EndBackup Sum=s", "EndBackup Error=e", "ForgetBackup") + " by=system ID=" + c.ID
 	case what < 16:
-		return pick("MoveVolume ID="+v.ID+" Node="+node, "CopyVolume ID="+v.ID, "RestoreVolume Instance="+inst.ID+" Copy="+c.ID)
+		return pick("MoveVolume ID="+v.ID+" Node="+node, "BackUpVolume ID="+v.ID, "RestoreVolume Instance="+inst.ID+" Backup="+c.ID)
 	case what < 18:
 		gone := cmp.Or(append(view.NodeOrders(node).PurgeVolumes, "none")...)
 		return pick("reachable "+node, "undrain "+node, "report "+node+" ready volume="+gone+":gone", "sweep", "clock 11m")
 	}
 	return pick("unreachable "+node, "unreachable "+node, "fence "+node, "DrainNode Volumes=true Node="+node, "remove n1 lose-volumes",
 		"delete "+inst.ID, "start "+inst.ID+" fresh run="+newID, "restart "+inst.ID+" run="+newID, "GiveInstance To=bob ID="+inst.ID+" NewID="+newID,
-		"RemoveVolume ID="+v.ID, "RemoveCopy ID="+c.ID, "ShowCopy ID="+c.ID, "MarkCopyDamaged by=system ID="+c.ID,
+		"RemoveVolume ID="+v.ID, "RemoveBackup ID="+c.ID, "ShowBackup ID="+c.ID, "MarkBackupDamaged by=system ID="+c.ID,
 		"report "+node+" volume="+v.FileID()+":gone", "clock 200h", "save", "restore-saved")
 }
 

@@ -10,7 +10,7 @@ import (
 	"berth/state/memdb"
 )
 
-// An arrival brings a volume to a node, from another node or from a copy. A server transfers the data (cluster/transfer).
+// An arrival brings a volume to a node, from another node or from a backup. A server transfers the data (cluster/transfer).
 // A moving volume belongs to its old node until one entry, EndArrival, changes Node and File together. Each arrival makes
 // a file with a new id, so no node can mount an outdated file.
 
@@ -38,7 +38,7 @@ func (t volumeRules) beginArrival(v *model.Volume) {
 	a.File, a.Since = v.ID, t.at
 	if v.IsMoving() {
 		a.File = t.derivedID()
-		t.cancelOpenCopy(v.ID)
+		t.cancelOpenBackup(v.ID)
 	}
 	t.put(v)
 	t.addEventOf("volume.arriving", v, "", fmt.Sprintf("%s has begun: about %s", describeArrival(t, v), words.Size(a.DataMiB)))
@@ -48,7 +48,7 @@ func describeArrival(in memdb.Reader, v *model.Volume) string {
 	if v.IsMoving() {
 		return fmt.Sprintf("the move of the volume of instance %s from node %s to node %s", v.Name, nodeName(in, v.Node), nodeName(in, v.Arrival.Node))
 	}
-	return fmt.Sprintf("the restore of a copy for instance %s on node %s", v.Name, nodeName(in, v.Node))
+	return fmt.Sprintf("the restore of a backup for instance %s on node %s", v.Name, nodeName(in, v.Node))
 }
 
 // arrivingMiB returns the storage that a moving volume takes on its new node.
@@ -82,13 +82,13 @@ func (c *EndArrival) apply(t *entryTx) error {
 
 func (t volumeRules) finishArrival(v *model.Volume) {
 	n, a := *v, v.Arrival
-	n.Arrival, n.MoveFailure, n.OnDisk, n.IsRestored = nil, nil, true, v.IsRestored || a.Copy != ""
+	n.Arrival, n.MoveFailure, n.OnDisk, n.IsRestored = nil, nil, true, v.IsRestored || a.Backup != ""
 	if v.IsMoving() {
 		n.Node, n.File = a.Node, a.File
 		t.addObsoleteFile(v.Node, v.FileID(), v.PromisedMiB())
 	} else if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
 		restored := *inst
-		restored.FromCopy = ""
+		restored.FromBackup = ""
 		t.instances.put(&restored)
 	}
 	// A run that is stopping won't mount the volume, so its node won't report the volume as idle.
@@ -138,7 +138,7 @@ func (t volumeRules) dropArrival(v *model.Volume, why string) {
 	}
 }
 
-// cancelUselessArrivals follows each command, so that no way to end a run, a volume, a copy or a node can forget the arrivals.
+// cancelUselessArrivals follows each command, so that no way to end a run, a volume, a backup or a node can forget the arrivals.
 func (t volumeRules) cancelUselessArrivals() {
 	for v := range volumes.Scan(t, "arrival") {
 		// The end of an earlier arrival may have changed this volume.
@@ -160,22 +160,22 @@ func whyArrivalIsUseless(in memdb.Reader, v *model.Volume) string {
 		return "the volume is lost"
 	case nodes.Get(in, "id", a.Node) == nil:
 		return "the node was removed from the cluster"
-	case a.Copy != "" && copies.Get(in, "id", a.Copy) == nil:
-		return "the copy is lost"
+	case a.Backup != "" && backups.Get(in, "id", a.Backup) == nil:
+		return "the backup is lost"
 	}
 	return ""
 }
 
-// forgetTransfers ends all arrivals and open copies after a restore or a recovery of the cluster, and deletes no data:
+// forgetTransfers ends all arrivals and open backups after a restore or a recovery of the cluster, and deletes no data:
 // they may have succeeded in entries that are lost. Nodes report complete files as found volumes.
 func (t restorer) forgetTransfers() {
 	for v := memdb.First(volumes.Scan(t, "arrival")); v != nil; v = memdb.First(volumes.Scan(t, "arrival")) {
 		t.volumes.dropArrival(v, "the cluster was restored")
 	}
-	copies.DeleteAll(t, "unfinished", string(model.CopyOpen))
+	backups.DeleteAll(t, "unfinished", string(model.BackupOpen))
 }
 
-// restorePlaces takes the places of volumes, and all copies, from the state before a restore: they are facts about disks.
+// restorePlaces takes the places of volumes, and all backups, from the state before a restore: they are facts about disks.
 func (t restorer) restorePlaces(present View) {
 	if t.cluster().ID != present.Cluster().ID {
 		return
@@ -197,16 +197,16 @@ func (t restorer) restorePlaces(present View) {
 	for f := range obsoleteFiles.Scan(present, "id") {
 		obsoleteFiles.Put(t, f)
 	}
-	copies.DeleteAll(t, "id")
-	for c := range copies.Scan(present, "id") {
-		copies.Put(t, c)
+	backups.DeleteAll(t, "id")
+	for c := range backups.Scan(present, "id") {
+		backups.Put(t, c)
 	}
-	outputCopies.DeleteAll(t, "id")
-	for c := range present.OutputCopies() {
-		outputCopies.Put(t, c)
+	outputBackups.DeleteAll(t, "id")
+	for c := range present.OutputBackups() {
+		outputBackups.Put(t, c)
 	}
 	c := *t.cluster()
-	c.CopySettings = present.Cluster().CopySettings
+	c.BackupSettings = present.Cluster().BackupSettings
 	clusters.Put(t, &c)
 }
 

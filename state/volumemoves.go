@@ -84,11 +84,11 @@ func MayMove(in memdb.Reader, v *model.Volume, now time.Time) bool {
 	return whySourceIsUnusable(in, v) == "" && !now.Before(v.MoveFailure.RetryAt())
 }
 
-// MayGoToServers reports whether a server may receive the volume of an instance, or the copy that the instance starts from.
+// MayGoToServers reports whether a server may receive the volume of an instance, or the backup that the instance starts from.
 func MayGoToServers(in memdb.Reader, inst *model.Instance) bool {
-	v, c := volumes.Get(in, "id", inst.Volume), copies.Get(in, "id", inst.FromCopy)
+	v, c := volumes.Get(in, "id", inst.Volume), backups.Get(in, "id", inst.FromBackup)
 	isFromWorker := v != nil && isWorker(in, v.Node) || c != nil && c.IsFromWorker
-	return !isFromWorker || copySettings(in).TrustsWorkerDisks
+	return !isFromWorker || backupSettings(in).TrustsWorkerDisks
 }
 
 func isWorker(in memdb.Reader, node string) bool {
@@ -159,7 +159,7 @@ func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, isFromWo
 		return rule.Describe(fit.SettingsOf(node))
 	case fit.NodeStatus(node) != 0:
 		return "takes no new work"
-	case isFromWorker && node.Role != model.NodeWorker && !copySettings(in).TrustsWorkerDisks:
+	case isFromWorker && node.Role != model.NodeWorker && !backupSettings(in).TrustsWorkerDisks:
 		return ServerRefusesDisk
 	case free < v.PromisedMiB():
 		has, needs := words.Sizes(max(0, free), v.PromisedMiB())

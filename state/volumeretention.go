@@ -84,8 +84,8 @@ func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 // unreachable node is given up.
 func (t volumeRules) detachForEmptyVolume(inst *model.Instance) error {
 	n := *inst
-	n.FromCopy = ""
-	if v := volumes.Get(t, "id", n.Volume); v != nil && v.Array == "" && isOutOfReach(t, v) && (v.OnDisk || LastCopy(t, v.ID) != nil) {
+	n.FromBackup = ""
+	if v := volumes.Get(t, "id", n.Volume); v != nil && v.Array == "" && isOutOfReach(t, v) && (v.OnDisk || LastBackup(t, v.ID) != nil) {
 		t.setAside(&n)
 	}
 	t.detach(&n)
@@ -179,7 +179,7 @@ func (c *KeepVolume) apply(t *entryTx) error {
 		return err
 	}
 	n := *v
-	n.Policy, n.Job, n.ShowsCopy = c.Policy, "", ""
+	n.Policy, n.Job, n.ShowsBackup = c.Policy, "", ""
 	if err := n.Validate(); err != nil {
 		return err
 	}

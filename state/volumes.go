@@ -23,8 +23,8 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", IsCold: holdsFinalResu
 	{Name: "orders", Key: func(v *model.Volume) []byte {
 		return memdb.KeyIf(v.IsMoving() || v.Purging || v.TrimIndex != 0, v.Node, v.ID)
 	}},
-	// copied: by node, the volumes that get regular copies
-	{Name: "copied", Key: func(v *model.Volume) []byte { return memdb.KeyIf(getsCopies(v), v.Node, v.ID) }},
+	// backed-up: by node, the volumes that get regular backups
+	{Name: "backed-up", Key: func(v *model.Volume) []byte { return memdb.KeyIf(getsBackups(v), v.Node, v.ID) }},
 	{Name: "job", Key: func(v *model.Volume) []byte {
 		return memdb.KeyIf(v.Job != "", v.Job, memberOrEmpty(v.Job, v.Instance), v.ID)
 	}},
@@ -112,7 +112,7 @@ func VolumeBlocker(in memdb.Reader, run *model.Run) (reason, message string) {
 // whyVolumeIsUnusable returns why a run can't use a volume now; empty: it can. v is nil if the run gets a new volume.
 func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reason, message string) {
 	if v == nil {
-		return whyCopyIsUnusable(in, instances.Get(in, "id", run.Instance))
+		return whyBackupIsUnusable(in, instances.Get(in, "id", run.Instance))
 	}
 	switch node, user, orphan := nodeName(in, v.Node), runUsingVolume(in, v), orphanUsingVolume(in, v); {
 	case v.IsLost() && removedNodes.Get(in, "id", v.Node) != nil:
@@ -176,24 +176,24 @@ func isHeldByStuckRun(in memdb.Reader, v *model.Volume) bool {
 	return user != nil && user.Phase.IsTerminal() && !isReleasing(in, user)
 }
 
-// planNew returns a new volume for a run, which is empty or comes from the copy that the instance starts from.
+// planNew returns a new volume for a run, which is empty or comes from the backup that the instance starts from.
 func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.Run, mayArrive bool) (v *model.Volume, reason, message string) {
 	v = &model.Volume{ID: cmp.Or(run.Volume, run.ID), Workspace: run.Workspace, Instance: inst.ID, Name: inst.Name, Node: node.ID,
 		SizeMiB: run.Resources.StorageMiB, Owner: inst.Owner, Policy: storagePolicy(inst), CreatedAt: t.at, OnDisk: run.Volume != "", Array: inst.Array}
 	if inst.Kind == model.KindJob {
 		v.Job = cmp.Or(inst.Array, inst.ID)
 	}
-	if inst.FromCopy == "" || v.OnDisk {
+	if inst.FromBackup == "" || v.OnDisk {
 		return v, "", ""
 	}
-	if reason, message = whyCopyIsUnusable(t, inst); reason != "" {
+	if reason, message = whyBackupIsUnusable(t, inst); reason != "" {
 		return nil, reason, message
 	}
 	if !mayArrive {
 		return nil, reasonVolume, "node " + node.Name + " " + ServerRefusesDisk
 	}
-	c := copies.Get(t, "id", inst.FromCopy)
-	v.SizeMiB, v.Arrival = max(v.SizeMiB, c.SizeMiB), &model.Arrival{Node: node.ID, Copy: c.ID, Run: run.ID, DataMiB: c.DataMiB}
+	c := backups.Get(t, "id", inst.FromBackup)
+	v.SizeMiB, v.Arrival = max(v.SizeMiB, c.SizeMiB), &model.Arrival{Node: node.ID, Backup: c.ID, Run: run.ID, DataMiB: c.DataMiB}
 	return v, "", ""
 }
 
@@ -219,7 +219,7 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 		n := *inst
 		n.Volume = v.ID
 		if v.OnDisk { // of an adopted container
-			n.FromCopy = ""
+			n.FromBackup = ""
 		}
 		if code := jobUploadOf(inst); code != nil && !v.OnDisk && v.Arrival == nil {
 			n.Spec.Upload, run.Spec.Upload = code, code
@@ -263,12 +263,12 @@ func (t volumeRules) keepWithJob(v *model.Volume) {
 	t.addDetachedEvent(&n, "is kept as long as the job")
 }
 
-// attachDetached gives a new instance a detached volume of its workspace, or lets it start from a copy. The instance's owner
+// attachDetached gives a new instance a detached volume of its workspace, or lets it start from a backup. The instance's owner
 // becomes the owner of the volume.
 func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	v := volumes.Get(t, "id", id)
-	if v == nil && copies.Get(t, "id", id) != nil {
-		return t.startFromCopy(inst, id)
+	if v == nil && backups.Get(t, "id", id) != nil {
+		return t.startFromBackup(inst, id)
 	}
 	if v == nil || v.Workspace != inst.Workspace {
 		return model.InvalidField("volume", "there is no volume %.40q in this workspace: berth volume ls lists them", id)
@@ -295,7 +295,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	n := *v
 	n.Instance, n.Name, n.Owner, n.Policy = inst.ID, inst.Name, inst.Owner, storagePolicy(inst)
 	n.Detached, n.PurgeAnnounced, n.PurgeAt, n.Job = false, false, time.Time{}, ""
-	n.AwaitsNode, n.ShowsCopy = false, ""
+	n.AwaitsNode, n.ShowsBackup = false, ""
 	t.put(&n)
 	t.addEventOf("volume.attached", &n, "", fmt.Sprintf("the volume of instance %s was attached to instance %s", v.Name, inst.Name))
 	inst.Volume = v.ID
@@ -319,13 +319,13 @@ func (t volumeRules) put(v *model.Volume) {
 	}
 	volumes.Put(t, v)
 	if v.IsLost() {
-		t.offerWithdrawnCopy(v)
+		t.offerWithdrawnBackup(v)
 	}
 }
 
-// isGone reports whether nothing is left of a volume: its node was removed, and it has no copy.
+// isGone reports whether nothing is left of a volume: its node was removed, and it has no backup.
 func isGone(in memdb.Reader, v *model.Volume) bool {
-	return removedNodes.Get(in, "id", v.Node) != nil && !hasCopy(in, v)
+	return removedNodes.Get(in, "id", v.Node) != nil && !hasBackup(in, v)
 }
 
 func (v View) Volume(id string) *model.Volume { return volumes.Get(v.txn, "id", id) }

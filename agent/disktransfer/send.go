@@ -50,7 +50,7 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 	})
 }
 
-// endWithCall returns a pause that ends with its call, even if the copy hangs in the kernel. For nil the result is nil.
+// endWithCall returns a pause that ends with its call, even if the backup hangs in the kernel. For nil the result is nil.
 func (s *Service) endWithCall(call context.Context, pause runtime.Pause) runtime.Pause {
 	if pause == nil {
 		return nil
@@ -64,7 +64,7 @@ func (s *Service) endWithCall(call context.Context, pause runtime.Pause) runtime
 		resume = sync.OnceFunc(resume)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if call.Err() == nil { // otherwise Run may be waiting already, and the copy ends by itself
+		if call.Err() == nil { // otherwise Run may be waiting already, and the backup ends by itself
 			s.pauses.Go(func() {
 				<-call.Done()
 				resume()
@@ -74,8 +74,8 @@ func (s *Service) endWithCall(call context.Context, pause runtime.Pause) runtime
 	}
 }
 
-// EndCopy ends the calls that copy a volume. The server calls again later.
-func (s *Service) EndCopy(volume string) {
+// EndBackup ends the calls that back up a volume. The server calls again later.
+func (s *Service) EndBackup(volume string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key, o := range s.orders {

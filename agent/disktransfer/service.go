@@ -1,4 +1,4 @@
-// Package disktransfer lets servers read and write the volumes of this host, for moves, copies and restores. A call needs
+// Package disktransfer lets servers read and write the volumes of this host, for moves, backups and restores. A call needs
 // an order of the cluster, and ends with that order.
 package disktransfer
 

@@ -68,7 +68,7 @@ type DiskConfig struct {
 
 // Disk protects the data of containers on a disk that can't reserve space for volumes: before
 // their writes would fail, the node accepts no more runs, and then the containers are frozen. They
-// continue when the disk has space again. Only Disk freezes containers, also for copies (Pause), so that no reason
+// continue when the disk has space again. Only Disk freezes containers, also for backups (Pause), so that no reason
 // to freeze ends the other. All methods are safe for concurrent use.
 type Disk struct {
 	cfg  DiskConfig

@@ -7,12 +7,12 @@ import (
 	"berth/runtime"
 )
 
-// Pause freezes a container for a copy of its disk. resume must be called once; on a full disk the container stays frozen.
+// Pause freezes a container for a backup of its disk. resume must be called once; on a full disk the container stays frozen.
 func (d *Disk) Pause(ctx context.Context, id string) (resume func(), err error) {
 	d.freezeMu.Lock()
 	defer d.freezeMu.Unlock()
 	if d.pauseOf(id) != nil {
-		return nil, fmt.Errorf("the container is paused for another copy: %w", runtime.ErrInUse)
+		return nil, fmt.Errorf("the container is paused for another backup: %w", runtime.ErrInUse)
 	}
 	d.mu.Lock()
 	d.paused[id] = make(chan struct{})

@@ -15,25 +15,25 @@ func (c *Client) MoveVolume(ctx context.Context, ref, node string) (*model.Volum
 	return c.Volumes.DoWith(ctx, ref, "move", model.MoveVolumeRequest{Node: node})
 }
 
-// VolumeCopies returns the copies of a volume, or of all volumes of an instance, oldest first. Get takes an id,
-// model.LatestCopy, or a time in RFC 3339 for the newest copy up to then.
-func (c *Client) VolumeCopies(ref string) Collection[model.Copy] {
-	return collection[model.Copy](c, "volumes", ref, "copies")
+// VolumeBackups returns the backups of a volume, or of all volumes of an instance, oldest first. Get takes an id,
+// model.LatestBackup, or a time in RFC 3339 for the newest backup up to then.
+func (c *Client) VolumeBackups(ref string) Collection[model.Backup] {
+	return collection[model.Backup](c, "volumes", ref, "backups")
 }
 
-// CopyVolume begins a copy of a volume.
-func (c *Client) CopyVolume(ctx context.Context, ref string) (*model.Copy, error) {
-	return c.VolumeCopies(ref).Create(ctx, nil)
+// BackUpVolume begins a backup of a volume.
+func (c *Client) BackUpVolume(ctx context.Context, ref string) (*model.Backup, error) {
+	return c.VolumeBackups(ref).Create(ctx, nil)
 }
 
-// RestoreVolume lets the next run of an instance start from the copy with an id; empty: the latest.
+// RestoreVolume lets the next run of an instance start from the backup with an id; empty: the latest.
 func (c *Client) RestoreVolume(ctx context.Context, instance, id string) (*model.Instance, error) {
-	return c.Instances.DoWith(ctx, instance, "restore", model.RestoreVolumeRequest{Copy: id})
+	return c.Instances.DoWith(ctx, instance, "restore", model.RestoreVolumeRequest{Backup: id})
 }
 
-// ShowCopy begins to restore a copy into a temporary volume. After its arrival, CopyFrom and Files take the volume's id.
-func (c *Client) ShowCopy(ctx context.Context, id string) (*model.Volume, error) {
-	return requestObject[model.Volume](ctx, c, request{method: http.MethodPost, path: path("copies", id, "show")})
+// ShowBackup begins to restore a backup into a temporary volume. After its arrival, CopyFrom and Files take the volume's id.
+func (c *Client) ShowBackup(ctx context.Context, id string) (*model.Volume, error) {
+	return requestObject[model.Volume](ctx, c, request{method: http.MethodPost, path: path("backups", id, "show")})
 }
 
 // WaitArrived waits for the end of the move or the restore of a volume. progress, if not nil, is called with each earlier
@@ -55,9 +55,9 @@ func (c *Client) WaitArrived(ctx context.Context, v *model.Volume, progress func
 	return nil, model.Errorf(model.CodeConflict, "%s", why)
 }
 
-// WaitCopied waits until a copy is complete. The error has CodeConflict if the copy has failed.
-func (c *Client) WaitCopied(ctx context.Context, open *model.Copy) (*model.Copy, error) {
-	last, err := c.Copies.poll(ctx, open.ID, nil, func(x *model.Copy) bool { return x.Phase != model.CopyOpen })
+// WaitForBackup waits until a backup is complete. The error has CodeConflict if the backup has failed.
+func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.Backup, error) {
+	last, err := c.Backups.poll(ctx, open.ID, nil, func(x *model.Backup) bool { return x.Phase != model.BackupOpen })
 	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && !last.IsUsable(); !hasFailed {
 		return last, err
 	}
@@ -65,17 +65,17 @@ func (c *Client) WaitCopied(ctx context.Context, open *model.Copy) (*model.Copy,
 	if err != nil {
 		return nil, err
 	}
-	why := "the copy was canceled, for example by a move of the volume"
-	if f := v.CopyFailure; f != nil && !f.At.Before(open.CreatedAt) {
+	why := "the backup was canceled, for example by a move of the volume"
+	if f := v.BackupFailure; f != nil && !f.At.Before(open.CreatedAt) {
 		why = f.Message
 	}
-	return nil, model.Errorf(model.CodeConflict, "the volume of instance %s has no new copy: %s", v.Name, why)
+	return nil, model.Errorf(model.CodeConflict, "the volume of instance %s has no new backup: %s", v.Name, why)
 }
 
-// WaitVolumesMoved waits until a drain has moved all volumes and copies that can leave a node. The result has the other volumes.
+// WaitVolumesMoved waits until a drain has moved all volumes and backups that can leave a node. The result has the other volumes.
 func (c *Client) WaitVolumesMoved(ctx context.Context, node string, progress func(*model.Node)) (*model.Node, error) {
 	n, err := c.Nodes.poll(ctx, node, progress, func(n *model.Node) bool {
-		return !n.DrainsVolumes || n.CopiesLeft == 0 && !slices.ContainsFunc(n.Volumes, func(v model.NodeVolume) bool { return !v.IsStuck })
+		return !n.DrainsVolumes || n.BackupsLeft == 0 && !slices.ContainsFunc(n.Volumes, func(v model.NodeVolume) bool { return !v.IsStuck })
 	})
 	if err == nil && !n.DrainsVolumes {
 		err = model.Errorf(model.CodeConflict, "the drain of node %s was canceled, so its volumes stay", n.Name)

@@ -73,7 +73,7 @@ func newTenants(t *testing.T) *tenants {
 	w.ids["ssh_key_id"], w.ids["node_id"] = w.ids["key"], apitest.NodeID
 	w.ids["reservations"] = r.As(model.RoleClusterAdmin, "root",
 		&state.CreateReservation{Workspace: ours, User: marker + "-bob", GPUCount: 1, From: r.At.Add(48 * time.Hour), Seconds: 60}).Object
-	w.ids["volumes"], w.ids["copies"] = absent, absent // no volume exists: see TestVolumes and TestOnlyOwnersUseCopies
+	w.ids["volumes"], w.ids["backups"] = absent, absent // no volume exists: see TestVolumes and TestOnlyOwnersUseBackups
 	for who, body := range map[string]string{
 		"bound": `{"kind":"workspace","user":"` + marker + `-bob"}`, "metrics": `{"kind":"metrics"}`,
 		"drain": `{"kind":"drain","user":"` + marker + `-olga"}`, "expired": `{"kind":"admin","ttl_seconds":1}`, "revoked": `{"kind":"admin"}`,

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"berth/api"
-	"berth/internal/copystore"
+	"berth/internal/backupstore"
 	"berth/model"
 )
 
@@ -21,15 +21,15 @@ func prepareBucket(ctx context.Context, v *api.View, b *model.BucketRequest) (*m
 		return old, nil
 	}
 	if v.IsDemo {
-		return nil, model.Errorf(model.CodeConflict, "the simulated nodes of the demo have no volumes to copy: start berthd without --demo")
+		return nil, model.Errorf(model.CodeConflict, "the simulated nodes of the demo have no volumes to back up: start berthd without --demo")
 	}
-	bucket, err := copystore.OpenBucket(b.URL, b.AccessKey, b.SecretKey)
+	bucket, err := backupstore.OpenBucket(b.URL, b.AccessKey, b.SecretKey)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	if err := copystore.Probe(ctx, bucket); err != nil { // not CodeUnavailable, after which clients repeat the request
+	if err := backupstore.Probe(ctx, bucket); err != nil { // not CodeUnavailable, after which clients repeat the request
 		return nil, model.Errorf(model.CodeConflict, "nothing was changed, because the test of the bucket has failed: %v", err)
 	}
 	sealed, err := v.Service.Cluster.Seal(model.NewSecret(b.SecretKey))

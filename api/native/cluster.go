@@ -35,7 +35,7 @@ func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*m
 	change.HoldsVersion = b.HoldsVersion // keeps the present data format after an upgrade, so that a rollback is possible
 	change.RequiresLogin = b.RequiresLogin
 	change.ServerAddresses = b.ServerAddresses
-	change.CopyIntervalSeconds, change.TrustsWorkerDisks = b.CopyIntervalSeconds, b.TrustsWorkerDisks
+	change.BackupIntervalSeconds, change.TrustsWorkerDisks = b.BackupIntervalSeconds, b.TrustsWorkerDisks
 	if b.Bucket != nil {
 		var err error
 		if change.Bucket, err = prepareBucket(ctx, v, b.Bucket); err != nil {

@@ -75,8 +75,8 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	if err != nil {
 		return nil, err
 	}
-	if volume := v.Volume(files.objectID); volume != nil && volume.ShowsCopy != "" {
-		return nil, model.Errorf(model.CodeConflict, "volume %s shows a copy of instance %s, which can only be read", volume.ID, volume.Name)
+	if volume := v.Volume(files.objectID); volume != nil && volume.ShowsBackup != "" {
+		return nil, model.Errorf(model.CodeConflict, "volume %s shows a backup of instance %s, which can only be read", volume.ID, volume.Name)
 	}
 	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToWrite)
 	if err != nil {

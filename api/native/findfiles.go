@@ -90,8 +90,8 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 	switch volume := v.Volume(inst.Volume); {
 	case volume != nil && (volume.MayHaveData() || volume.Arrival != nil):
 		return findStoredFiles(v, volume, runToShow(v, inst, volume))
-	case inst.FromCopy != "":
-		return nil, model.Errorf(model.CodeConflict, "instance %s gets its files from a copy when it starts", inst.Name).
+	case inst.FromBackup != "":
+		return nil, model.Errorf(model.CodeConflict, "instance %s gets its files from a backup when it starts", inst.Name).
 			Advise("`berth start %s --wait`", inst.Name)
 	case inst.JobArray != nil:
 		return nil, inst.NoContainerError("berth ls %s:")
@@ -108,7 +108,7 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 			"`berth start %s` starts it", inst.Name)
 }
 
-// findDetachedFiles finds the files of a volume without an instance, such as a volume that shows a copy.
+// findDetachedFiles finds the files of a volume without an instance, such as a volume that shows a backup.
 func findDetachedFiles(v *api.View, volume *model.Volume) (*instanceFiles, error) {
 	if err := v.CheckOwner(volume); err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func findDetachedFiles(v *api.View, volume *model.Volume) (*instanceFiles, error
 
 // runOfDetached is runToShow for a detached volume. The result is empty if nothing is known about the volume's runs.
 func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
-	c, run := v.Copy(volume.ShowsCopy), model.Run{}
+	c, run := v.Backup(volume.ShowsBackup), model.Run{}
 	if c != nil {
 		volume = cmp.Or(v.Volume(c.Volume), volume)
 	}
@@ -132,7 +132,7 @@ func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
 	} else if inst := v.Instance(volume.Instance); inst != nil {
 		run.Kind, run.Spec = inst.Kind, inst.Spec
 	} else if c == nil {
-		c = state.LastCopy(v.View, volume.ID)
+		c = state.LastBackup(v.View, volume.ID)
 	}
 	if c != nil && c.Origin.VolumePath != "" {
 		run.Kind, run.Spec.Image, run.Spec.ImageDigest, run.Spec.VolumePath = c.Origin.Kind, c.Origin.Image, c.Origin.ImageDigest, c.Origin.VolumePath
@@ -167,7 +167,7 @@ func lastRunOn(v *api.View, volume *model.Volume) (last *model.Run) {
 func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
 	switch {
 	case volume.IsLost():
-		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s is lost: %s%s", volume.Name, volume.Message, offerCopy(v, volume))
+		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s is lost: %s%s", volume.Name, volume.Message, offerBackup(v, volume))
 	case volume.Arrival != nil:
 		return nil, model.Errorf(model.CodeConflict, "the files of instance %s can't be opened while %s: try again when the volume has arrived",
 			volume.Name, presentVolume(v, volume).Message)
@@ -180,7 +180,7 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 	}
 	image.Digest = last.Spec.ImageDigest
 	agent, err := v.Service.Cluster.Node(volume.Node)
-	if offer := offerCopy(v, volume); err != nil && offer != "" {
+	if offer := offerBackup(v, volume); err != nil && offer != "" {
 		return nil, model.Errorf(model.CodeOf(err), "%s%s", model.ErrorOf(err).Message, offer)
 	} else if err != nil {
 		return nil, err
@@ -196,13 +196,13 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &disk}, nil
 }
 
-// offerCopy returns the end of an error about a volume that is out of reach; empty: the volume has no copy.
-func offerCopy(v *api.View, volume *model.Volume) (offer string) {
+// offerBackup returns the end of an error about a volume that is out of reach; empty: the volume has no backup.
+func offerBackup(v *api.View, volume *model.Volume) (offer string) {
 	if v.SavedResults(volume) != nil {
-		offer = "; its results have a copy (berth job results " + volume.Name + ")"
+		offer = "; its results have a backup (berth job results " + volume.Name + ")"
 	}
-	if c := state.LastCopy(v.View, volume.ID); c != nil {
-		offer += "; its copy of " + words.Time(c.CreatedAt) + " can be read (berth ls " + volume.ID + "@latest)"
+	if c := state.LastBackup(v.View, volume.ID); c != nil {
+		offer += "; its backup of " + words.Time(c.CreatedAt) + " can be read (berth ls " + volume.ID + "@latest)"
 	}
 	return offer
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // Inputs sends the results of the jobs that a run has waited for to the run's node (state/inputs.go). The folder of each job
-// has the layout of a download of its results, and the files come from the same nodes and copies.
+// has the layout of a download of its results, and the files come from the same nodes and backups.
 type Inputs struct{ Service *api.Service }
 
 // skippedName is the file beside the folders that lists the entries which the inputs lack, up to maxSkippedBytes.

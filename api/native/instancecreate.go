@@ -130,10 +130,10 @@ func choosePolicies(w *model.Workspace, t *model.Template, b *model.CreateInstan
 	return p
 }
 
-// chooseResources completes the requested resources. An instance that starts from a copy gets the size of the copy by default.
+// chooseResources completes the requested resources. An instance that starts from a backup gets the size of the backup by default.
 func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequest) model.Resources {
 	r := b.Resources
-	if c := visibleCopy(v, b.Volume); c != nil && r.StorageMiB == nil {
+	if c := visibleBackup(v, b.Volume); c != nil && r.StorageMiB == nil {
 		r.StorageMiB = new(c.SizeMiB)
 	}
 	return r.WithDefaults(t.Resources)

@@ -70,7 +70,7 @@ func newMetricsReport(v *api.View, job *model.Instance) *jobmetrics.Report {
 // metricsTimeout limits the wait for all answers of a node.
 const metricsTimeout = 15 * time.Second
 
-// fetchMetrics fills reports from the nodes of their runs, or else from copies. If a summary is unavailable, the report says why.
+// fetchMetrics fills reports from the nodes of their runs, or else from backups. If a summary is unavailable, the report says why.
 func fetchMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	fetchMetricsFromNodes(ctx, v, reports, curve)
 	lacksSummary := func(r *jobmetrics.Report) bool { return r.IsMissing || r.IsEmpty() }

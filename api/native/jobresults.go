@@ -153,7 +153,7 @@ func disksByInstance(v *api.View, job *model.Instance) map[string][]*model.Volum
 		all = append(all, v.VolumesOf(job.Workspace, m.ID)...)
 	}
 	for _, volume := range all {
-		if volume.MayHaveData() && !volume.Purging && volume.ShowsCopy == "" && volume.Owner == job.Owner {
+		if volume.MayHaveData() && !volume.Purging && volume.ShowsBackup == "" && volume.Owner == job.Owner {
 			disks[volume.Instance] = append(disks[volume.Instance], volume)
 		}
 	}

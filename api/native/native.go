@@ -18,7 +18,7 @@ func Register(r *api.Router) {
 		registerTimeline, registerAudit, registerCards, registerJoinTokens, registerUsers, registerIdentity,
 		registerRunResults, registerJobResults, registerJobMetrics, registerDryRun, registerExplain, registerRetention,
 		registerJobAgain, registerEndpoints, registerInstanceCreate, registerInstanceUpdate, registerHandover,
-		registerWait, registerNodeVerify, registerLedger, registerCopies, registerSaveImage,
+		registerWait, registerNodeVerify, registerLedger, registerBackups, registerSaveImage,
 	} {
 		register(r)
 	}

@@ -41,7 +41,7 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 	if n.Draining && v.IsClusterAdmin() {
 		shown.Volumes = describeNodeVolumes(v, n)
 		if n.DrainsVolumes {
-			shown.CopiesLeft = v.CountCopiesLeft(n.ID, v.Now())
+			shown.BackupsLeft = v.CountBackupsLeft(n.ID, v.Now())
 		}
 	}
 	shown.Images = []model.NodeImage{}

@@ -38,7 +38,7 @@ func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma
 type results struct {
 	volume     string
 	write      outputWriter
-	isOutdated bool // write sends an outdated copy, and then fails
+	isOutdated bool // write sends an outdated backup, and then fails
 }
 
 // Errors for a run without a volume.
@@ -70,7 +70,7 @@ func findResults(v *api.View, id string) (*results, error) {
 	return chooseResults(v, volume, cmp.Or(lastRunOn(v, volume), run))
 }
 
-// chooseResults chooses between the node of a volume and the copy of its results. last is the latest run on the volume.
+// chooseResults chooses between the node of a volume and the backup of its results. last is the latest run on the volume.
 func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results, error) {
 	files, err := findResultsOnNode(v, volume, last)
 	if err == nil && files.disk != nil && volume.Owner != v.Caller.User {

@@ -9,24 +9,24 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"berth/api"
-	"berth/internal/copystore"
+	"berth/internal/backupstore"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/state"
 )
 
-// The log, the metrics and the results of a job come from its node. If the node can't send them, they come from their copy.
+// The log, the metrics and the results of a job come from its node. If the node can't send them, they come from their backup.
 
 // outputWriter writes a log, or the tar archive of results.
 type outputWriter func(context.Context, io.Writer) error
 
-// readSavedOutput calls read with the head of a copy. An error names the copy.
-func readSavedOutput(ctx context.Context, v *api.View, c *model.OutputCopy, read func(*copystore.Output) error) error {
-	var saved *copystore.Output
-	store, err := copystore.OpenStore(v.Service.Cluster, v.View.Cluster().Bucket, c.Keeper)
+// readSavedOutput calls read with the head of a backup. An error names the backup.
+func readSavedOutput(ctx context.Context, v *api.View, c *model.OutputBackup, read func(*backupstore.Output) error) error {
+	var saved *backupstore.Output
+	store, err := backupstore.OpenStore(v.Service.Cluster, v.View.Cluster().Bucket, c.Target)
 	if err == nil {
-		saved, err = copystore.OpenOutputs(store, v.Service.Cluster).Open(ctx, c.ID, c.Stored.Folder)
+		saved, err = backupstore.OpenOutputs(store, v.Service.Cluster).Open(ctx, c.ID, c.Stored.Folder)
 	}
 	if err == nil {
 		err = read(saved)
@@ -34,10 +34,10 @@ func readSavedOutput(ctx context.Context, v *api.View, c *model.OutputCopy, read
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	return model.Errorf(model.CodeConflict, "neither the job's node nor the copy can be read: %s", model.ErrorOf(err).Message)
+	return model.Errorf(model.CodeConflict, "neither the job's node nor the backup can be read: %s", model.ErrorOf(err).Message)
 }
 
-// withFallback returns a writer that reads the copy if the node is unreachable, or fails before its first byte.
+// withFallback returns a writer that reads the backup if the node is unreachable, or fails before its first byte.
 func withFallback(node *model.Node, fromNode, fromCopy outputWriter) outputWriter {
 	if node == nil || !node.Reachable {
 		return fromCopy
@@ -67,11 +67,11 @@ func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, err
 	fromNode := func(ctx context.Context, w io.Writer) error { return agent.Logs(ctx, run.ID, spec, w) }
 	c := state.SavedOutput(v.View, state.LogOf(run.ID))
 	fromCopy := func(ctx context.Context, w io.Writer) error {
-		return readSavedOutput(ctx, v, c, func(saved *copystore.Output) error { return saved.LoadLog(ctx, spec, w) })
+		return readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error { return saved.LoadLog(ctx, spec, w) })
 	}
 	switch {
 	case c == nil && v.Node(run.Node) == nil:
-		return nil, model.Errorf(model.CodeNotFound, "the output of the run has no copy, and its node was removed from the cluster")
+		return nil, model.Errorf(model.CodeNotFound, "the output of the run has no backup, and its node was removed from the cluster")
 	case c == nil:
 		return fromNode, err
 	case err != nil:
@@ -80,20 +80,20 @@ func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, err
 	return withFallback(v.Node(run.Node), fromNode, fromCopy), nil
 }
 
-// savedResults returns the writer for the copy of results. After the files of an outdated copy, it fails with what they lack.
-func savedResults(v *api.View, c *model.OutputCopy) outputWriter {
+// savedResults returns the writer for the backup of results. After the files of an outdated backup, it fails with what they lack.
+func savedResults(v *api.View, c *model.OutputBackup) outputWriter {
 	return func(ctx context.Context, w io.Writer) error {
-		err := readSavedOutput(ctx, v, c, func(saved *copystore.Output) error { return saved.Load(ctx, w) })
+		err := readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error { return saved.Load(ctx, w) })
 		if err == nil && c.IsOutdated {
-			return model.Errorf(model.CodeConflict, "these are the results of %s, from a copy: the node with newer results can't be read",
+			return model.Errorf(model.CodeConflict, "these are the results of %s, from a backup: the node with newer results can't be read",
 				words.Time(c.CreatedAt))
 		}
 		return err
 	}
 }
 
-// withOutdatedResults runs a write to the files of an instance. For the disk of an ended job, it asks for a new copy of the
-// results: before the write in case this server fails, and afterwards in case a copy was made meanwhile.
+// withOutdatedResults runs a write to the files of an instance. For the disk of an ended job, it asks for a new backup of the
+// results: before the write in case this server fails, and afterwards in case a backup was made meanwhile.
 func withOutdatedResults(ctx context.Context, v *api.View, files *instanceFiles, write func() error) error {
 	if files.disk == nil || !files.disk.IsOfJob {
 		return write()
@@ -115,7 +115,7 @@ const (
 	parallelSavedMetrics = 16
 )
 
-// fetchSavedMetrics fills reports from the copies of their runs. Reports without a copy stay unchanged.
+// fetchSavedMetrics fills reports from the backups of their runs. Reports without a backup stay unchanged.
 func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	ctx, cancel := context.WithTimeout(ctx, savedMetricsTimeout)
 	defer cancel()
@@ -128,7 +128,7 @@ func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.R
 			report.Problem, report.IsHostSilent, report.IsMissing = "", false, false
 		default:
 			requests.Go(func() error {
-				err := readSavedOutput(ctx, v, c, func(saved *copystore.Output) error {
+				err := readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error {
 					report.Summary = saved.Metrics.WithCurve(curve)
 					return nil
 				})

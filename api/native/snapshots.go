@@ -9,7 +9,7 @@ import (
 	"berth/api"
 	"berth/internal/stream"
 	"berth/model"
-	"berth/state/backup"
+	"berth/state/snapshots"
 )
 
 type restoreInput struct {
@@ -32,7 +32,7 @@ func saveSnapshot(ctx context.Context, v *api.View, in *api.RawConnection) (*hum
 	if err != nil {
 		return nil, err
 	}
-	file, err := backup.New(latest, v.Service.Cluster.Status().Term, v.Now())
+	file, err := snapshots.New(latest, v.Service.Cluster.Status().Term, v.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -51,10 +51,10 @@ func restoreSnapshot(ctx context.Context, v *api.View, in *restoreInput) (result
 	switch {
 	case err != nil:
 	case in.DryRun:
-		result, err = backup.PlanRestore(ctx, v.Service.Cluster, body)
+		result, err = snapshots.PlanRestore(ctx, v.Service.Cluster, body)
 	default:
 		v.Log.Warn("the cluster is being restored from a snapshot", "by", v.Caller.User)
-		result, err = backup.Restore(ctx, v.Service.Cluster, v.NewRequestCaller(), body)
+		result, err = snapshots.Restore(ctx, v.Service.Cluster, v.NewRequestCaller(), body)
 		v.Refresh()
 	}
 	if err != nil {

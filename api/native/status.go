@@ -70,7 +70,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	for w := range v.VisibleWorkspaces() {
 		s.Workspaces++
 		warnAboutWorkspace(v, s, w)
-		warnAboutCopies(v, s, w, lateVolumes)
+		warnAboutBackups(v, s, w, lateVolumes)
 		for c := range v.InstanceCounts(w.ID) {
 			s.Instances[string(c.InstanceStatus())] += c.Count
 		}

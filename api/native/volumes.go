@@ -73,7 +73,7 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 		}
 	}
 	matches := func(volume *model.Volume) bool {
-		return (in.Instance == "" && volume.Array == "" || in.Instance == volume.Instance && volume.ShowsCopy == "") && (!in.Detached || volume.Detached)
+		return (in.Instance == "" && volume.Array == "" || in.Instance == volume.Instance && volume.ShowsBackup == "") && (!in.Detached || volume.Detached)
 	}
 	return api.LongList[model.Volume]{Name: "volumes",
 		From: func(key string) iter.Seq[*model.Volume] {
@@ -185,7 +185,7 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 	}
 	for _, volume := range named {
 		switch {
-		case volume.ShowsCopy != "":
+		case volume.ShowsBackup != "":
 		case volume.Detached:
 			detached = append(detached, volume)
 		default:
@@ -222,13 +222,13 @@ func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Vo
 		Advise("for that of a colleague, write the owner too, as in %s", model.OwnedRef(all[0].Owner, name))
 }
 
-// findVolumeToAttach returns the id of the volume or the copy that a new instance should use; empty: none.
+// findVolumeToAttach returns the id of the volume or the backup that a new instance should use; empty: none.
 func findVolumeToAttach(v *api.View, w *model.Workspace, ref string) (id string, err error) {
 	if ref == "" {
 		return "", nil
 	}
 	volume, err := findVolume(v, ref, w.ID, true)
-	if c := visibleCopy(v, ref); c != nil { // findVolume has updated an outdated view
+	if c := visibleBackup(v, ref); c != nil { // findVolume has updated an outdated view
 		return c.ID, nil
 	}
 	if err != nil {

@@ -14,17 +14,17 @@ import (
 	"berth/state"
 )
 
-// presentVolume adds the last copy of a volume, and the progress of its move or restore.
+// presentVolume adds the last backup of a volume, and the progress of its move or restore.
 func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	shown := *volume
-	if c := state.LastCopy(v.View, volume.ID); c != nil {
-		shown.LastCopyAt, shown.IsCopyCurrent = c.CreatedAt, !state.HasChangedSince(volume, c)
+	if c := state.LastBackup(v.View, volume.ID); c != nil {
+		shown.LastBackupAt, shown.IsBackupCurrent = c.CreatedAt, !state.HasChangedSince(volume, c)
 	}
 	if c := v.SavedResults(volume); c != nil && !c.IsOutdated && !c.IsDamaged {
-		shown.ResultsCopiedAt = c.CreatedAt
+		shown.ResultsBackupAt = c.CreatedAt
 	}
-	if v.CanStoreCopies() {
-		shown.CopyProblem = v.WhyCopyIsLate(volume, v.Now())
+	if v.CanStoreBackups() {
+		shown.BackupProblem = v.WhyBackupIsLate(volume, v.Now())
 	}
 	if volume.Arrival != nil {
 		shown.Arrival = new(*volume.Arrival)
@@ -94,43 +94,43 @@ func mayShrinkSoon(v *api.View, volume *model.Volume) bool {
 	return last != nil && (last.Phase.IsActive() || v.Now().Sub(last.Times.Ended) < time.Minute)
 }
 
-// countCopies counts the volumes that the caller may see by their copies.
+// countCopies counts the volumes that the caller may see by their backups.
 func countCopies(v *api.View, s *model.Overview) {
-	for volume := range v.CopiedVolumes() {
+	for volume := range v.BackedUpVolumes() {
 		if v.CanSee(volume.Workspace) {
-			v.CountCopy(&s.Copies, volume)
+			v.CountBackup(&s.Backups, volume)
 		}
 	}
 }
 
-// warnAboutCopies adds one warning for all late copies in a workspace that concern the caller.
-func warnAboutCopies(v *api.View, s *model.Overview, w *model.Workspace, allLate []*model.Volume) {
+// warnAboutBackups adds one warning for all late backups in a workspace that concern the caller.
+func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLate []*model.Volume) {
 	late := slices.Collect(api.Filter(slices.Values(allLate), func(volume *model.Volume) bool {
 		return volume.Workspace == w.ID && (volume.Owner == v.Caller.User || v.CanManage(w.ID))
 	}))
 	if len(late) > 0 {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "copy_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth volume ls -A"}
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "backup_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth volume ls -A"}
 		count := words.Count(len(late), "volume")
 		if len(allLate) >= state.MaxLateResults {
 			count = "at least " + count
 		}
-		warn(s, about, message.New("workspace %s has %s without a recent copy; that of instance %s: %s",
-			w.Slug, count, late[0].Name, v.WhyCopyIsLate(late[0], v.Now())))
+		warn(s, about, message.New("workspace %s has %s without a recent backup; that of instance %s: %s",
+			w.Slug, count, late[0].Name, v.WhyBackupIsLate(late[0], v.Now())))
 	}
 	warnOfLateOutputs(v, s, w)
 }
 
-// warnOfLateOutputs adds one warning for all logs and results in a workspace that can't be copied and concern the caller.
+// warnOfLateOutputs adds one warning for all logs and results in a workspace that can't be backed up and concern the caller.
 func warnOfLateOutputs(v *api.View, s *model.Overview, w *model.Workspace) {
 	jobs, example := map[string]bool{}, ""
-	for c := range v.LateOutputCopies() {
+	for c := range v.LateOutputBackups() {
 		source := state.FindOutputSource(v.View, c.Output, v.Now())
 		if source != nil && source.Workspace == w.ID && (source.Owner == v.Caller.User || v.CanManage(w.ID)) {
 			jobs[source.Job], example = true, cmp.Or(example, "job "+source.Job+": "+c.Failure.Message)
 		}
 	}
 	if len(jobs) > 0 {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "copy_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth job ls"}
-		warn(s, about, message.New("workspace %s has %s whose log or results can't be copied; %s", w.Slug, words.Count(len(jobs), "job"), example))
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "backup_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth job ls"}
+		warn(s, about, message.New("workspace %s has %s whose log or results can't be backed up; %s", w.Slug, words.Count(len(jobs), "job"), example))
 	}
 }

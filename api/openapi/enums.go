@@ -122,6 +122,12 @@ var enums = map[string][]string{
 		"always",
 		"never",
 	},
+	"berth/model.BackupPhase": {
+		"open",
+		"complete",
+		"deleting",
+		"failed",
+	},
 	"berth/model.CheckStatus": {
 		"ok",
 		"warn",
@@ -159,12 +165,6 @@ var enums = map[string][]string{
 		"gpu_sharing_off",
 		"share_absent",
 		"no_matching_node",
-	},
-	"berth/model.CopyPhase": {
-		"open",
-		"complete",
-		"deleting",
-		"failed",
 	},
 	"berth/model.CreationPolicy": {
 		"admin",
@@ -358,8 +358,8 @@ var enums = map[string][]string{
 		"devices",
 		"events",
 		"volumes",
-		"copies",
-		"output_copies",
+		"backups",
+		"output_backups",
 		"obsolete_files",
 		"meters",
 		"cluster",

@@ -195,7 +195,7 @@ var singleObjects = map[string]string{
 	"audit": "audit/{number}", "cluster/servers": "cluster/servers/{node}", "cluster/tokens": "cluster/tokens/{id}", "devices": "devices/{uuid}",
 	"events": "events/{id}", "images": "images/{reference}?node={node}", "instances?workspace=*": "instances/{id}", "keys": "keys/{id}", "nodes": "nodes/{id}",
 	"prices": "prices/{resource}?gpu_type={gpu_type}", "registries": "registries/{host}", "runs?workspace=*": "runs/{id}", "shares": "shares/{name}?node={node}",
-	"reservations": "reservations/{name}", "cards": "cards/{uuid}", "volumes/root%2Fi/copies?workspace=lab": "copies/{id}",
+	"reservations": "reservations/{name}", "cards": "cards/{uuid}", "volumes/root%2Fi/backups?workspace=lab": "backups/{id}",
 	"templates": "templates/{name}", "users": "users/{name}", "volumes?workspace=*": "volumes/{id}", "workspaces": "workspaces/{id}",
 	"notification-targets":   "notification-targets/{id}",
 	"workspaces/lab/members": "workspaces/lab/members/{user}", "workspaces/lab/projects": "workspaces/lab/projects/{id}",
@@ -208,7 +208,7 @@ func TestSingleObjects(t *testing.T) {
 	volume := r.View().InstanceByName(r.View().WorkspaceBySlug("lab").ID, "i").Volume
 	r.Report(model.Report{Volumes: []model.VolumeReport{{ID: volume, OnDisk: true}}})
 	r.As(model.RoleClusterAdmin, admin, &state.UpdateCluster{Bucket: &model.Bucket{URL: "https://s3.test/lab"}})
-	r.completeCopy(volume)
+	r.completeBackup(volume)
 	items := func(by access.Principal, list string) map[string]object {
 		var page struct{ Items []object }
 		if err := json.Unmarshal(r.requestAs(by, "GET", list, "").Body, &page); err != nil {

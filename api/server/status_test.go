@@ -330,21 +330,21 @@ func TestStatus(t *testing.T) {
 	}
 }
 
-func TestStatusWarnsAboutLateCopies(t *testing.T) {
+func TestStatusWarnsAboutLateBackups(t *testing.T) {
 	r := newCopyRig(t)
 	r.stoppedNotebook("eve")
 	isWarned := func(user string) bool {
 		s := decode[model.Overview](t, r.requestAs(as(user), "GET", "status", ""), 200)
-		return slices.ContainsFunc(s.Warnings, func(w model.StatusWarning) bool { return w.Code == "copy_late" })
+		return slices.ContainsFunc(s.Warnings, func(w model.StatusWarning) bool { return w.Code == "backup_late" })
 	}
 	for range 3 {
-		c := decode[model.Copy](t, r.request("POST", "volumes/nb/copies", ""), 201)
-		r.As(model.RoleSystem, "leader", &state.EndCopy{ID: c.ID, Error: "the disk is full"})
+		c := decode[model.Backup](t, r.request("POST", "volumes/nb/backups", ""), 201)
+		r.As(model.RoleSystem, "leader", &state.EndBackup{ID: c.ID, Error: "the disk is full"})
 	}
 	if !isWarned("eve") || !isWarned("adam") || isWarned("bob") || isWarned("vera") {
 		t.Error("the warning isn't exactly for the owner and the admin")
 	}
-	if r.completeCopy("nb"); isWarned("eve") {
-		t.Error("the warning stays after a copy")
+	if r.completeBackup("nb"); isWarned("eve") {
+		t.Error("the warning stays after a backup")
 	}
 }

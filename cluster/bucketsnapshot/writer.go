@@ -1,4 +1,4 @@
-// Package bucketsnapshot keeps recent snapshots of the cluster in its bucket, beside the copies of volumes. So the bucket
+// Package bucketsnapshot keeps recent snapshots of the cluster in its bucket, beside the backups of volumes. So the bucket
 // and secret.key are enough to bring back a cluster whose hosts are all gone.
 package bucketsnapshot
 
@@ -10,26 +10,26 @@ import (
 	"sync/atomic"
 	"time"
 
-	"berth/internal/copystore"
+	"berth/internal/backupstore"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
-	"berth/state/backup"
+	"berth/state/snapshots"
 )
 
 const (
-	minInterval   = 10 * time.Minute // between two snapshots for changed copies
+	minInterval   = 10 * time.Minute // between two snapshots for changed backups
 	maxInterval   = 24 * time.Hour
 	retryInterval = 2 * time.Minute
 )
 
 // Cluster is the part of a server that a Writer needs.
 type Cluster interface {
-	copystore.Keys
+	backupstore.Keys
 	View() state.View
 }
 
-// Writer writes a snapshot when it starts, when the bucket or the copies in it have changed, and daily.
+// Writer writes a snapshot when it starts, when the bucket or the backups in it have changed, and daily.
 type Writer struct {
 	OpenBucket func(*model.Bucket) (model.ObjectStore, error)
 	Now        func() time.Time // the wall clock
@@ -40,8 +40,8 @@ type Writer struct {
 
 // contents has the parts of the state whose changes call for a snapshot.
 type contents struct {
-	target string // changes with the bucket, its login, and a restore; empty: there is no bucket
-	copies uint64 // changes with the usable copies in the bucket
+	target  string // changes with the bucket, its login, and a restore; empty: there is no bucket
+	backups uint64 // changes with the usable backups in the bucket
 }
 
 func contentsOf(view state.View) (c contents) {
@@ -50,14 +50,14 @@ func contentsOf(view state.View) (c contents) {
 		return c
 	}
 	c.target = fmt.Sprintf("%d %s %x", cluster.Incarnation, cluster.Bucket.URL, cluster.Bucket.SecretKey.Nonce)
-	for stored := range view.AllCopies() {
-		if stored.Keeper == "" && stored.IsUsable() {
-			c.copies = 1_000_003*c.copies + stored.Number
+	for stored := range view.AllBackups() {
+		if stored.Target == "" && stored.IsUsable() {
+			c.backups = 1_000_003*c.backups + stored.Number
 		}
 	}
-	for stored := range view.OutputCopies() {
-		if stored.Keeper == "" && stored.HasData() {
-			c.copies = 1_000_003*c.copies + stored.Number
+	for stored := range view.OutputBackups() {
+		if stored.Target == "" && stored.HasData() {
+			c.backups = 1_000_003*c.backups + stored.Number
 		}
 	}
 	return c
@@ -67,19 +67,19 @@ func contentsOf(view state.View) (c contents) {
 func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
 	defer w.failure.Store(nil)
 	var last contents
-	var due, dueForCopies time.Time
+	var due, dueForBackups time.Time
 	for ctx.Err() == nil {
 		view := cluster.View()
 		present := contentsOf(view)
 		if present.target != last.target {
-			last, due, dueForCopies = present, time.Time{}, time.Time{}
+			last, due, dueForBackups = present, time.Time{}, time.Time{}
 		}
-		if present != last && dueForCopies.Before(due) {
-			due = dueForCopies
+		if present != last && dueForBackups.Before(due) {
+			due = dueForBackups
 		}
 		if !time.Now().Before(due) {
 			if present != last {
-				last, dueForCopies = present, time.Now().Add(minInterval)
+				last, dueForBackups = present, time.Now().Add(minInterval)
 			}
 			wait := w.noteResult(w.writeSnapshot(ctx, view, cluster, term))
 			due = time.Now().Add(wait)
@@ -87,7 +87,7 @@ func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
 		untilDue, cancel := context.WithDeadline(ctx, due)
 		topics := []state.Topic{state.TopicCluster}
 		if present == last { // further changes don't make the snapshot due any earlier
-			topics = append(topics, state.TopicCopies, state.TopicOutputCopies)
+			topics = append(topics, state.TopicBackups, state.TopicOutputBackups)
 		}
 		_ = view.Wait(untilDue, topics...)
 		cancel()
@@ -95,7 +95,7 @@ func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
 }
 
 // writeSnapshot does nothing without a bucket.
-func (w *Writer) writeSnapshot(ctx context.Context, view state.View, keys copystore.Keys, term uint64) error {
+func (w *Writer) writeSnapshot(ctx context.Context, view state.View, keys backupstore.Keys, term uint64) error {
 	cluster := view.Cluster()
 	if cluster == nil || cluster.Bucket == nil {
 		return nil
@@ -104,11 +104,11 @@ func (w *Writer) writeSnapshot(ctx context.Context, view state.View, keys copyst
 	if err != nil {
 		return err
 	}
-	file, err := backup.New(view, term, w.Now())
+	file, err := snapshots.New(view, term, w.Now())
 	if err != nil {
 		return err
 	}
-	if err = copystore.OpenSnapshots(store, keys).Save(ctx, cluster, file.Header, file.Write); err == nil {
+	if err = backupstore.OpenSnapshots(store, keys).Save(ctx, cluster, file.Header, file.Write); err == nil {
 		w.Log.Info("snapshot written", "bucket", cluster.Bucket.URL, "index", file.Header.Index)
 	}
 	return cmp.Or(ctx.Err(), err)

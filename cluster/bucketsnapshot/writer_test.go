@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"berth/internal/copystore"
+	"berth/internal/backupstore"
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
@@ -45,13 +45,13 @@ func newLab(t *testing.T) lab {
 	return l
 }
 
-func (l lab) copyVolume() {
-	l.apply(system, &state.EndCopy{ID: l.apply(admin, &state.CopyVolume{ID: l.View().Run("r").Volume}), Sum: "sum"})
+func (l lab) backUpVolume() {
+	l.apply(system, &state.EndBackup{ID: l.apply(admin, &state.BackUpVolume{ID: l.View().Run("r").Volume}), Sum: "sum"})
 }
 
 func TestSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, store := newLab(t), copystore.NewDir(t.TempDir())
+		l, store := newLab(t), backupstore.NewDir(t.TempDir())
 		var attempts atomic.Int32
 		w := &Writer{Now: time.Now, Log: slog.New(slog.DiscardHandler), OpenBucket: func(b *model.Bucket) (model.ObjectStore, error) {
 			if attempts.Add(1); strings.HasSuffix(b.URL, "down") {
@@ -72,13 +72,13 @@ func TestSchedule(t *testing.T) {
 		want(time.Hour, 0, false)
 		setBucket("https://s3.example.com/lab")
 		want(0, 1, false)
-		l.copyVolume()
+		l.backUpVolume()
 		want(0, 1, false)
-		l.copyVolume()
-		l.copyVolume()
+		l.backUpVolume()
+		l.backUpVolume()
 		want(minInterval-1, 0, false)
 		want(1, 1, false)
-		if found, err := copystore.FindSnapshots(t.Context(), store, l); len(found.Items) != 3 || found.Items[2].Header.Index != l.View().Index() {
+		if found, err := backupstore.FindSnapshots(t.Context(), store, l); len(found.Items) != 3 || found.Items[2].Header.Index != l.View().Index() {
 			t.Errorf("the bucket has %+v, %v", found, err)
 		}
 		want(maxInterval-1, 0, false)

@@ -15,10 +15,10 @@ import (
 
 // Intervals of the recorder.
 const (
-	observePause  = time.Second // between two reads of a state that keeps changing
-	pruneInterval = 10 * time.Minute
-	copyInterval  = 15 * time.Minute
-	copyTimeout   = 5 * time.Minute
+	observePause   = time.Second // between two reads of a state that keeps changing
+	pruneInterval  = 10 * time.Minute
+	backupInterval = 15 * time.Minute
+	copyTimeout    = 5 * time.Minute
 )
 
 // Cluster is the part of a server that a Recorder needs.
@@ -130,10 +130,10 @@ func (r *Recorder) copyFromServers(ctx context.Context) {
 	repeat(ctx, sampleInterval, func() {
 		for n := range r.Cluster.View().Nodes() {
 			now := r.Now()
-			if n.Role != model.NodeServer || n.ID == r.NodeID || !n.Reachable || now.Sub(copied[n.ID]).Abs() < copyInterval {
+			if n.Role != model.NodeServer || n.ID == r.NodeID || !n.Reachable || now.Sub(copied[n.ID]).Abs() < backupInterval {
 				continue
 			}
-			if err := r.copyDays(ctx, n.ID, later(copied[n.ID].Add(-time.Minute), now.Add(-Retention)), now); err != nil {
+			if err := r.backupDays(ctx, n.ID, later(copied[n.ID].Add(-time.Minute), now.Add(-Retention)), now); err != nil {
 				r.Log.Debug("the GPU history of another server can't be copied", "server", n.Name, "error", err)
 				continue
 			}
@@ -142,7 +142,7 @@ func (r *Recorder) copyFromServers(ctx context.Context) {
 	})
 }
 
-func (r *Recorder) copyDays(ctx context.Context, server string, from, until time.Time) error {
+func (r *Recorder) backupDays(ctx context.Context, server string, from, until time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
 	for day := model.DayOf(until); day >= model.DayOf(from); day-- {

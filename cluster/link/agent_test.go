@@ -29,7 +29,7 @@ import (
 func TestNodeService(t *testing.T) {
 	tests := map[string]func(*testing.T, model.NodeService, *fakeAgent){
 		"exec": testExec, "logs": testLogs, "dial": testDial, "copies": testCopies, "images": testImages,
-		"cancelling": testCancel, "a slow reader": testSlowReader, "many at once": testMany, "kept copies": testKeptCopies,
+		"cancelling": testCancel, "a slow reader": testSlowReader, "many at once": testMany, "kept backups": testBackupStore,
 	}
 	for name, test := range tests {
 		t.Run(name+", here", func(t *testing.T) {

@@ -37,11 +37,11 @@ const (
 	pathListReceived  = "/agent/disks/list-received"
 	pathReceiveDisk   = "/agent/disks/receive"
 	pathReceiveStatus = "/agent/disks/receive-status"
-	pathPutObject     = "/agent/copies/put"
-	pathGetObject     = "/agent/copies/get"
-	pathListObjects   = "/agent/copies/list"
-	pathDeleteObjects = "/agent/copies/delete"
-	pathSyncObjects   = "/agent/copies/sync"
+	pathPutObject     = "/agent/backups/put"
+	pathGetObject     = "/agent/backups/get"
+	pathListObjects   = "/agent/backups/list"
+	pathDeleteObjects = "/agent/backups/delete"
+	pathSyncObjects   = "/agent/backups/sync"
 )
 
 // Login is a model.RegistryLogin with the password in plain text: the connection is encrypted, and the peer is a node of

@@ -64,7 +64,7 @@ func ServeAgent(agent model.NodeService) http.Handler {
 	}))
 	serveImages(mux, agent)
 	serveDisks(mux, agent)
-	serveKeptCopies(mux, agent)
+	serveBackupStore(mux, agent)
 	return mux
 }
 

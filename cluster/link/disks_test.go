@@ -17,8 +17,8 @@ type fakeStorage struct {
 	model.ObjectStore
 }
 
-func (*fakeAgent) Disks() model.DiskService      { return fakeStorage{} }
-func (*fakeAgent) KeptCopies() model.ObjectStore { return fakeStorage{} }
+func (*fakeAgent) Disks() model.DiskService       { return fakeStorage{} }
+func (*fakeAgent) BackupStore() model.ObjectStore { return fakeStorage{} }
 
 func (fakeStorage) SendDisk(_ context.Context, order string, base io.Reader, w io.Writer) error {
 	if order == "echo" {
@@ -62,8 +62,8 @@ func TestErrorsOfDisks(t *testing.T) {
 	checkIntact(t, node.Disks().ReceiveDisk(t.Context(), "f1", bytes.NewReader(large)))
 }
 
-func testKeptCopies(t *testing.T, node model.NodeService, _ *fakeAgent) {
-	store, largest, listed := node.KeptCopies(), large[:model.MaxObjectBytes], map[string]int64{}
+func testBackupStore(t *testing.T, node model.NodeService, _ *fakeAgent) {
+	store, largest, listed := node.BackupStore(), large[:model.MaxObjectBytes], map[string]int64{}
 	checkIntact(t, store.Put(t.Context(), "a/b", largest))
 	if got, err := store.Get(t.Context(), "a/b"); err != nil || !bytes.Equal(got, largest) {
 		t.Errorf("got %d bytes: %v", len(got), err)
@@ -74,9 +74,9 @@ func testKeptCopies(t *testing.T, node model.NodeService, _ *fakeAgent) {
 	}
 }
 
-func TestHostileKeeper(t *testing.T) {
+func TestHostileBackupNode(t *testing.T) {
 	answering := func(text string) model.ObjectStore {
-		return throughServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, text) })).KeptCopies()
+		return throughServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, text) })).BackupStore()
 	}
 	if _, err := answering(string(large[:model.MaxObjectBytes+1])).Get(t.Context(), "a/b"); err == nil {
 		t.Error("too large an object is accepted")

@@ -39,7 +39,7 @@ func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.Assign
 		// TopicWorkspaces is for a new cluster, whose first entry creates the default
 		// workspace.
 		if err := view.Wait(ctx, state.TopicRuns, state.TopicInstances, state.TopicMeters, state.TopicWorkspaces, state.TopicVolumes,
-			state.TopicCopies, state.TopicObsoleteFiles,
+			state.TopicBackups, state.TopicObsoleteFiles,
 			state.TopicReaps, state.TopicDevices, state.TopicAuthorizedKeys, state.TopicNodes, state.TopicCluster, state.TopicImageNames); err != nil {
 			return model.AssignmentView{}, fmt.Errorf("wait for assignments: %w", err)
 		}

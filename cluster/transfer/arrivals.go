@@ -56,7 +56,7 @@ func (a *attempt) openSource() (source, error) {
 	if a.kind == kindRestore {
 		store, err := a.openStore()
 		return func(ctx context.Context, base *chunks.List, stream io.Writer) error {
-			return store.Load(ctx, refOf(a.copy), base, stream)
+			return store.Load(ctx, refOf(a.backup), base, stream)
 		}, err
 	}
 	node, err := a.cluster.Node(a.from)

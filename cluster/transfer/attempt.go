@@ -39,13 +39,13 @@ func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
 	a.watchdog = time.AfterFunc(a.maxSilence(), func() { cancel(fmt.Errorf("%s has stood still for minutes", describeTask(a.view, a.task))) })
 	defer a.watchdog.Stop()
 	switch a.kind {
-	case kindCopy:
-		success, err = a.saveCopy(ctx)
+	case kindBackup:
+		success, err = a.saveBackup(ctx)
 	case kindDeletion:
-		success, err = a.deleteCopy(ctx)
+		success, err = a.deleteBackup(ctx)
 	case kindCheck:
-		err = a.checkCopy(ctx)
-	case kindLogCopy, kindResultsCopy:
+		err = a.checkBackup(ctx)
+	case kindLogBackup, kindResultsBackup:
 		success, err = a.saveOutput(ctx)
 	case kindOutputDeletion:
 		success, err = a.deleteOutput(ctx)

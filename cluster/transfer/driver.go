@@ -1,5 +1,5 @@
-// Package transfer carries out the moves, copies and restores of volumes that the state has recorded, copies the logs and
-// results of jobs, and checks and deletes copies. It runs on each server. DESIGN.md describes the whole mechanism.
+// Package transfer carries out the moves, backups and restores of volumes that the state has recorded, backs up the logs and
+// results of jobs, and checks and deletes backups. It runs on each server. DESIGN.md describes the whole mechanism.
 package transfer
 
 import (
@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"berth/internal/copystore"
+	"berth/internal/backupstore"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
@@ -17,7 +17,7 @@ import (
 
 // Cluster is the replicated state, with its keys and the agents of its nodes.
 type Cluster interface {
-	copystore.Cluster
+	backupstore.Cluster
 	View() state.View
 	// Consistent returns a view with all committed entries. It fails without contact to a leader.
 	Consistent(ctx context.Context) (state.View, error)
@@ -67,7 +67,7 @@ func (d *Driver) Run(ctx context.Context) error {
 		waiting, wake := context.WithTimeout(ctx, maxPassPause)
 		p.dispatch(ctx, findTasks(view, d.NodeID, d.Now()), wake)
 		retry.Sleep(ctx, minPassPause, nil)
-		_ = view.Wait(waiting, state.TopicVolumes, state.TopicCopies, state.TopicOutputCopies, state.TopicNodes) // the next pass finds the change
+		_ = view.Wait(waiting, state.TopicVolumes, state.TopicBackups, state.TopicOutputBackups, state.TopicNodes) // the next pass finds the change
 		wake()
 	}
 	return nil

@@ -123,31 +123,31 @@ func (l *lab) storedChunks() []string {
 	return files
 }
 
-// damageFirstCopy waits for the automatic copy, and deletes one of its chunks.
-func (l *lab) damageFirstCopy() *model.Copy {
+// damageFirstBackup waits for the automatic backup, and deletes one of its chunks.
+func (l *lab) damageFirstBackup() *model.Backup {
 	time.Sleep(6 * time.Minute)
-	first := state.LastCopy(l.View(), l.volume("nb").ID)
+	first := state.LastBackup(l.View(), l.volume("nb").ID)
 	if first == nil || len(l.storedChunks()) != volumeChunks {
-		l.Fatalf("there is no copy: %+v", l.volume("nb").CopyFailure)
+		l.Fatalf("there is no backup: %+v", l.volume("nb").BackupFailure)
 	}
 	os.Remove(l.storedChunks()[0])
 	return first
 }
 
-func TestDamagedCopyIsReplacedDespiteRestarts(t *testing.T) {
+func TestDamagedBackupIsReplacedDespiteRestarts(t *testing.T) {
 	runLab(t, noFault, func(l *lab) {
-		first := l.damageFirstCopy()
+		first := l.damageFirstBackup()
 		for range 12 {
 			l.stopDrivers()
 			time.Sleep(100 * time.Minute)
 			l.startDrivers()
 			time.Sleep(20 * time.Minute)
 		}
-		if problem := l.View().Copy(first.ID).Problem; !strings.Contains(problem, "node b") || state.LastCopy(l.View(), first.Volume) == nil {
-			l.Fatalf("the problem is %q, or there is no new copy", problem)
+		if problem := l.View().Backup(first.ID).Problem; !strings.Contains(problem, "node b") || state.LastBackup(l.View(), first.Volume) == nil {
+			l.Fatalf("the problem is %q, or there is no new backup", problem)
 		}
-		l.apply(&state.RemoveCopy{ID: first.ID})
-		if time.Sleep(time.Second); l.View().Copy(first.ID) != nil || len(l.storedChunks()) != volumeChunks {
+		l.apply(&state.RemoveBackup{ID: first.ID})
+		if time.Sleep(time.Second); l.View().Backup(first.ID) != nil || len(l.storedChunks()) != volumeChunks {
 			l.Errorf("after the deletion the store has %q", l.storedChunks())
 		}
 	})
@@ -155,18 +155,18 @@ func TestDamagedCopyIsReplacedDespiteRestarts(t *testing.T) {
 
 func TestRestoreFindsDamage(t *testing.T) {
 	runLab(t, noFault, func(l *lab) {
-		first := l.damageFirstCopy()
-		l.apply(&state.ShowCopy{ID: first.ID})
-		if time.Sleep(time.Second); l.View().Copy(first.ID).IsUsable() || len(slices.Collect(l.View().Arrivals())) > 0 {
-			l.Error("the copy counts as usable, or the restore goes on")
+		first := l.damageFirstBackup()
+		l.apply(&state.ShowBackup{ID: first.ID})
+		if time.Sleep(time.Second); l.View().Backup(first.ID).IsUsable() || len(slices.Collect(l.View().Arrivals())) > 0 {
+			l.Error("the backup counts as usable, or the restore goes on")
 		}
 	})
 }
 
-func TestFailedCopyLeavesNothing(t *testing.T) {
+func TestFailedBackupLeavesNothing(t *testing.T) {
 	runLab(t, failing("send", errors.New("bad sector"), forever), func(l *lab) {
 		time.Sleep(6 * time.Minute)
-		if f := l.volume("nb").CopyFailure; f == nil || f.Message != "node a: bad sector" || len(l.storedChunks()) > 0 {
+		if f := l.volume("nb").BackupFailure; f == nil || f.Message != "node a: bad sector" || len(l.storedChunks()) > 0 {
 			l.Errorf("the failure is %+v, and the store has %q", f, l.storedChunks())
 		}
 	})

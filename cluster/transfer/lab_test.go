@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"berth/internal/backupstore"
 	"berth/internal/chunks"
-	"berth/internal/copystore"
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
@@ -110,8 +110,8 @@ type fakeNode struct {
 	id  string
 }
 
-func (n fakeNode) Disks() model.DiskService      { return n }
-func (n fakeNode) KeptCopies() model.ObjectStore { return copystore.NewDir(n.lab.keptDir) }
+func (n fakeNode) Disks() model.DiskService       { return n }
+func (n fakeNode) BackupStore() model.ObjectStore { return backupstore.NewDir(n.lab.keptDir) }
 
 func (n fakeNode) SendDisk(ctx context.Context, _ string, base io.Reader, stream io.Writer) error {
 	list, err := chunks.Decode(base, volumeChunks)

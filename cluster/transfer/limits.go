@@ -2,8 +2,8 @@ package transfer
 
 // maxTasks limits the running tasks of one server, and with them its memory.
 var maxTasks = map[kind]int{
-	kindAwaitedMove: 16, kindMove: 8, kindRestore: 8, kindCopy: 4, kindDeletion: 4, kindCheck: 4,
-	kindLogCopy: 8, kindResultsCopy: 4, kindOutputDeletion: 16, kindOutputCheck: 8,
+	kindAwaitedMove: 16, kindMove: 8, kindRestore: 8, kindBackup: 4, kindDeletion: 4, kindCheck: 4,
+	kindLogBackup: 8, kindResultsBackup: 4, kindOutputDeletion: 16, kindOutputCheck: 8,
 }
 
 // usage counts the running tasks in each scope.

@@ -5,30 +5,30 @@ import (
 	"context"
 	"io"
 
-	"berth/internal/copystore"
+	"berth/internal/backupstore"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/state"
 )
 
-// openOutputs returns the copy of an output, and its store.
-func (a *attempt) openOutputs(id string) (*model.OutputCopy, *copystore.Outputs, error) {
-	c := a.view.OutputCopy(id)
+// openOutputs returns the backup of an output, and its store.
+func (a *attempt) openOutputs(id string) (*model.OutputBackup, *backupstore.Outputs, error) {
+	c := a.view.OutputBackup(id)
 	if c == nil {
 		return nil, nil, errOutdated
 	}
-	objects, err := copystore.OpenStore(a.cluster, a.view.Cluster().Bucket, c.Keeper)
-	return c, copystore.OpenOutputs(objects, a.cluster), a.blame(c.Keeper, err)
+	objects, err := backupstore.OpenStore(a.cluster, a.view.Cluster().Bucket, c.Target)
+	return c, backupstore.OpenOutputs(objects, a.cluster), a.blame(c.Target, err)
 }
 
-func (a *attempt) openSavedOutput(ctx context.Context, id string) (*copystore.Output, error) {
+func (a *attempt) openSavedOutput(ctx context.Context, id string) (*backupstore.Output, error) {
 	c, store, err := a.openOutputs(id)
 	if err != nil {
 		return nil, err
 	}
 	saved, err := store.Open(ctx, c.ID, c.Stored.Folder)
-	return saved, a.blame(c.Keeper, err)
+	return saved, a.blame(c.Target, err)
 }
 
 func (a *attempt) saveOutput(ctx context.Context) (state.Command, error) {
@@ -37,25 +37,25 @@ func (a *attempt) saveOutput(ctx context.Context) (state.Command, error) {
 		return nil, err
 	}
 	source := state.FindOutputSource(a.view, c.Output, a.view.At())
-	if source == nil || c.Phase != model.CopyOpen {
+	if source == nil || c.Phase != model.BackupOpen {
 		return nil, errOutdated
 	}
 	metrics, send, err := a.openOutputSource(ctx, c)
 	if err != nil {
 		return nil, a.blame(a.from, err)
 	}
-	stored, err := store.Save(ctx, copystore.OutputRequest{
+	stored, err := store.Save(ctx, backupstore.OutputRequest{
 		ID: c.ID, MaxStoredMiB: state.OutputRoom(a.view, c),
 		MaxMiB: 2 * a.dataMiB, // sparse files and hard links make an archive larger than its volume
-		OutputDescription: copystore.OutputDescription{Output: c.Output, Workspace: cmp.Or(a.view.Workspace(source.Workspace), &model.Workspace{}).Slug,
+		OutputDescription: backupstore.OutputDescription{Output: c.Output, Workspace: cmp.Or(a.view.Workspace(source.Workspace), &model.Workspace{}).Slug,
 			Owner: source.Owner, Job: source.Job, CreatedAt: c.CreatedAt, Metrics: metrics},
 		Send: func(w io.Writer) error { return a.watchStream(w, send) },
 	})
-	return &state.EndOutputCopy{ID: c.ID, Stored: stored}, a.blame(a.to, err)
+	return &state.EndOutputBackup{ID: c.ID, Stored: stored}, a.blame(a.to, err)
 }
 
-// openOutputSource returns the metrics for an open copy, if there are any, and the function that writes its stream.
-func (a *attempt) openOutputSource(ctx context.Context, c *model.OutputCopy) (metrics *jobmetrics.Summary, send func(io.Writer) error, err error) {
+// openOutputSource returns the metrics for an open backup, if there are any, and the function that writes its stream.
+func (a *attempt) openOutputSource(ctx context.Context, c *model.OutputBackup) (metrics *jobmetrics.Summary, send func(io.Writer) error, err error) {
 	if c.From != "" {
 		saved, err := a.openSavedOutput(ctx, c.From)
 		if err != nil {
@@ -72,7 +72,7 @@ func (a *attempt) openOutputSource(ctx context.Context, c *model.OutputCopy) (me
 		metrics = &summaries[0]
 	}
 	return metrics, func(w io.Writer) error {
-		if err := node.Logs(ctx, c.Output.Of, copystore.WholeLog, w); model.CodeOf(err) != model.CodeNotFound {
+		if err := node.Logs(ctx, c.Output.Of, backupstore.WholeLog, w); model.CodeOf(err) != model.CodeNotFound {
 			return err
 		}
 		return nil
@@ -112,7 +112,7 @@ func (a *attempt) deleteOutput(ctx context.Context) (state.Command, error) {
 	if c.Stored.Folder == "" && !retry.Sleep(ctx, cancelDelay, nil) {
 		return nil, ctx.Err()
 	}
-	return &state.ForgetCopy{ID: c.ID}, a.blame(a.to, store.Delete(ctx, c.ID))
+	return &state.ForgetBackup{ID: c.ID}, a.blame(a.to, store.Delete(ctx, c.ID))
 }
 
 func (a *attempt) checkOutput(ctx context.Context) error {

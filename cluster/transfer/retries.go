@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"berth/internal/backupstore"
 	"berth/internal/chunks"
-	"berth/internal/copystore"
 	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
@@ -82,26 +82,26 @@ func (d *Driver) recordSuccess(ctx context.Context, success state.Command) error
 // recordFailure doesn't wait for a leader: this server may be cut off, and thus the cause of the failure.
 func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
 	text := fmt.Sprintf("%.*s", model.MaxReportText/2, words.Sanitize(cause.Error()))
-	if errors.Is(cause, copystore.ErrDamaged) {
-		if err := d.propose(ctx, &state.MarkCopyDamaged{ID: copyReadBy(d.Cluster.View(), t), Problem: text}); err != nil {
+	if errors.Is(cause, backupstore.ErrDamaged) {
+		if err := d.propose(ctx, &state.MarkBackupDamaged{ID: backupReadBy(d.Cluster.View(), t), Problem: text}); err != nil {
 			return err
 		}
 	}
 	switch t.kind {
 	case kindDeletion, kindCheck, kindOutputDeletion, kindOutputCheck:
 		return nil
-	case kindLogCopy, kindResultsCopy:
-		return d.propose(ctx, &state.EndOutputCopy{ID: t.id, Error: text})
-	case kindCopy:
-		return d.propose(ctx, &state.EndCopy{ID: t.id, Error: text})
+	case kindLogBackup, kindResultsBackup:
+		return d.propose(ctx, &state.EndOutputBackup{ID: t.id, Error: text})
+	case kindBackup:
+		return d.propose(ctx, &state.EndBackup{ID: t.id, Error: text})
 	}
 	return d.propose(ctx, &state.EndArrival{Volume: t.volume, File: t.id, Error: text})
 }
 
-// copyReadBy returns the id of the copy in which a task can find damage.
-func copyReadBy(view state.View, t task) string {
-	if t.copy != nil {
-		return t.copy.ID
+// backupReadBy returns the id of the backup in which a task can find damage.
+func backupReadBy(view state.View, t task) string {
+	if t.backup != nil {
+		return t.backup.ID
 	}
-	return cmp.Or(cmp.Or(view.OutputCopy(t.id), &model.OutputCopy{}).From, t.id)
+	return cmp.Or(cmp.Or(view.OutputBackup(t.id), &model.OutputBackup{}).From, t.id)
 }

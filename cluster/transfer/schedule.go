@@ -10,7 +10,7 @@ import (
 	"berth/state/memdb"
 )
 
-// Bounds of the time between two scans of all volumes and copies.
+// Bounds of the time between two scans of all volumes and backups.
 const (
 	minScanPause       = 2 * time.Second
 	minOutputScanPause = 5 * time.Second
@@ -23,15 +23,15 @@ const pausePerScanTime = 100
 // urgentPausePerScanTime limits the scans that changes of the nodes cause, for example a node that comes and goes.
 const urgentPausePerScanTime = 10
 
-// proposeDueTransfers begins automatic moves, copies and deletions of volumes.
+// proposeDueTransfers begins automatic moves, backups and deletions of volumes.
 func (d *Driver) proposeDueTransfers(ctx context.Context) {
 	d.proposeDue(ctx, minScanPause, needsEarlyScan, state.View.DueTransfers)
 }
 
-// proposeDueOutputs begins and deletes the copies of logs and results.
+// proposeDueOutputs begins and deletes the backups of logs and results.
 func (d *Driver) proposeDueOutputs(ctx context.Context) {
 	hasChanged := func(scanned, _ state.View) bool {
-		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicOutputCopies, state.TopicNodes)
+		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicOutputBackups, state.TopicNodes)
 	}
 	var scan state.OutputScan
 	var wholeAt time.Time
@@ -61,20 +61,20 @@ func (d *Driver) proposeDue(ctx context.Context, minPause time.Duration, isEarly
 		if scanned, at = d.Cluster.View(), time.Now(); !d.IsLeader() {
 			continue
 		}
-		err := d.OnPanic.Guard("the schedule of moves and copies", func() error {
+		err := d.OnPanic.Guard("the schedule of moves and backups", func() error {
 			due := scan(scanned, d.Now())
 			pause = min(max(minPause, pausePerScanTime*time.Since(at)), maxScanPause)
 			return d.proposeAll(ctx, due)
 		})
 		if err != nil {
-			d.Log.Debug("due moves and copies wait for the next scan", "error", err)
+			d.Log.Debug("due moves and backups wait for the next scan", "error", err)
 		}
 	}
 }
 
-// needsEarlyScan reports whether the next copy, or the next move of a drain, may have become possible.
+// needsEarlyScan reports whether the next backup, or the next move of a drain, may have become possible.
 func needsEarlyScan(scanned, present state.View) bool {
-	return scanned.Changed(state.TopicCopies) ||
+	return scanned.Changed(state.TopicBackups) ||
 		scanned.Changed(state.TopicVolumes, state.TopicNodes) && memdb.Count(present.Nodes(), func(n *model.Node) bool { return n.DrainsVolumes }) > 0
 }
 

@@ -17,32 +17,32 @@ const (
 	kindAwaitedMove kind = "move for a run"
 	kindMove        kind = "move"
 	kindRestore     kind = "restore"
-	kindCopy        kind = "copy"
+	kindBackup      kind = "backup"
 	kindDeletion    kind = "deletion"
 	kindCheck       kind = "check"
 
-	kindLogCopy        kind = "copy of a log"
-	kindResultsCopy    kind = "copy of results"
+	kindLogBackup      kind = "backup of a log"
+	kindResultsBackup  kind = "backup of results"
 	kindOutputDeletion kind = "deletion of an output"
 	kindOutputCheck    kind = "check of an output"
 )
 
 type taskKey struct {
 	kind kind
-	id   string // Arrival.File, or the id of the copy
+	id   string // Arrival.File, or the id of the backup
 }
 
 // task is work that the state asks for.
 type task struct {
 	taskKey
-	volume   string      // for an output: Output.Of
-	copy     *model.Copy // nil for a move or an output
-	from, to string      // ids of nodes; empty: the bucket. A deletion or a check has its store in both.
-	dataMiB  int64       // determines the time limits
+	volume   string        // for an output: Output.Of
+	backup   *model.Backup // nil for a move or an output
+	from, to string        // ids of nodes; empty: the bucket. A deletion or a check has its store in both.
+	dataMiB  int64         // determines the time limits
 	since    time.Time
 }
 
-// A copy is checked once in each window that follows a multiple of the interval since its creation. So a restart forgets
+// A backup is checked once in each window that follows a multiple of the interval since its creation. So a restart forgets
 // nothing. The interval is no whole day, so that a host that is off at night doesn't miss all windows.
 const (
 	checkInterval = 23 * time.Hour // of volumes; the state has that of outputs
@@ -55,7 +55,7 @@ func isCheckDue(age time.Duration) bool {
 
 // findTasks returns the tasks that a server drives, oldest first.
 func findTasks(view state.View, server string, now time.Time) []task {
-	tasks := slices.Concat(findArrivals(view), findOpenCopies(view), findStoreTasks(view, now), findOutputTasks(view, now))
+	tasks := slices.Concat(findArrivals(view), findOpenBackups(view), findStoreTasks(view, now), findOutputTasks(view, now))
 	if len(tasks) == 0 {
 		return nil
 	}
@@ -88,9 +88,9 @@ func chooseDriver(t task, servers []string) string {
 func findArrivals(view state.View) (tasks []task) {
 	for v := range view.Arrivals() {
 		a := v.Arrival
-		t := task{taskKey{kindMove, a.File}, v.ID, view.Copy(a.Copy), v.Node, a.Node, a.DataMiB, a.Since}
-		if t.copy != nil {
-			t.kind, t.from = kindRestore, t.copy.Keeper
+		t := task{taskKey{kindMove, a.File}, v.ID, view.Backup(a.Backup), v.Node, a.Node, a.DataMiB, a.Since}
+		if t.backup != nil {
+			t.kind, t.from = kindRestore, t.backup.Target
 		} else if a.Run != "" {
 			t.kind = kindAwaitedMove
 		}
@@ -99,26 +99,26 @@ func findArrivals(view state.View) (tasks []task) {
 	return tasks
 }
 
-func findOpenCopies(view state.View) (tasks []task) {
-	for c := range view.OpenCopies() {
+func findOpenBackups(view state.View) (tasks []task) {
+	for c := range view.OpenBackups() {
 		if v := view.Volume(c.Volume); v != nil && !v.Purging {
-			tasks = append(tasks, task{taskKey{kindCopy, c.ID}, v.ID, c, v.Node, c.Keeper, v.PromisedMiB(), c.CreatedAt})
+			tasks = append(tasks, task{taskKey{kindBackup, c.ID}, v.ID, c, v.Node, c.Target, v.PromisedMiB(), c.CreatedAt})
 		}
 	}
 	return tasks
 }
 
-// findStoreTasks returns the deletions and checks. They wait while their keeper is unreachable.
+// findStoreTasks returns the deletions and checks. They wait while their backup node is unreachable.
 func findStoreTasks(view state.View, now time.Time) (tasks []task) {
-	add := func(k kind, c *model.Copy) {
-		if isReachable(view, c.Keeper) {
-			tasks = append(tasks, task{taskKey{k, c.ID}, c.Volume, c, c.Keeper, c.Keeper, c.SizeMiB, c.CreatedAt})
+	add := func(k kind, c *model.Backup) {
+		if isReachable(view, c.Target) {
+			tasks = append(tasks, task{taskKey{k, c.ID}, c.Volume, c, c.Target, c.Target, c.SizeMiB, c.CreatedAt})
 		}
 	}
-	for _, c := range view.CopiesToDelete() {
+	for _, c := range view.BackupsToDelete() {
 		add(kindDeletion, c)
 	}
-	for c := range view.AllCopies() {
+	for c := range view.AllBackups() {
 		if c.IsUsable() && isCheckDue(now.Sub(c.CreatedAt)) {
 			add(kindCheck, c)
 		}
@@ -126,24 +126,24 @@ func findStoreTasks(view state.View, now time.Time) (tasks []task) {
 	return tasks
 }
 
-func isReachable(view state.View, keeper string) bool {
-	node := view.Node(keeper)
+func isReachable(view state.View, target string) bool {
+	node := view.Node(target)
 	return node == nil || node.Reachable
 }
 
-// findOutputTasks returns the copies, deletions and checks of logs and results.
+// findOutputTasks returns the backups, deletions and checks of logs and results.
 func findOutputTasks(view state.View, now time.Time) (tasks []task) {
-	for _, c := range slices.AppendSeq(view.OutputCopiesToCheck(now, checkWindow), view.UnfinishedOutputCopies()) {
-		t := task{taskKey{"", c.ID}, c.Output.Of, nil, c.Keeper, c.Keeper, c.Stored.MiB, c.CreatedAt}
+	for _, c := range slices.AppendSeq(view.OutputBackupsToCheck(now, checkWindow), view.UnfinishedOutputBackups()) {
+		t := task{taskKey{"", c.ID}, c.Output.Of, nil, c.Target, c.Target, c.Stored.MiB, c.CreatedAt}
 		switch c.Phase {
-		case model.CopyOpen:
-			t.kind, t.from, t.dataMiB = planOutputCopy(view, c, now)
-		case model.CopyDeleting:
+		case model.BackupOpen:
+			t.kind, t.from, t.dataMiB = planOutputBackup(view, c, now)
+		case model.BackupDeleting:
 			t.kind = kindOutputDeletion
-		case model.CopyComplete:
+		case model.BackupComplete:
 			t.kind = kindOutputCheck
 		}
-		if t.kind != "" && isReachable(view, c.Keeper) {
+		if t.kind != "" && isReachable(view, c.Target) {
 			tasks = append(tasks, t)
 		}
 	}
@@ -153,19 +153,19 @@ func findOutputTasks(view state.View, now time.Time) (tasks []task) {
 // maxLogMiB is more than a node keeps of one run.
 const maxLogMiB = 64
 
-// planOutputCopy returns the fields of the task for an open copy. The kind is empty if the source can't be read now.
-func planOutputCopy(view state.View, c *model.OutputCopy, now time.Time) (k kind, from string, dataMiB int64) {
-	source, earlier := state.FindOutputSource(view, c.Output, now), view.OutputCopy(c.From)
+// planOutputBackup returns the fields of the task for an open backup. The kind is empty if the source can't be read now.
+func planOutputBackup(view state.View, c *model.OutputBackup, now time.Time) (k kind, from string, dataMiB int64) {
+	source, earlier := state.FindOutputSource(view, c.Output, now), view.OutputBackup(c.From)
 	switch {
 	case source != nil && earlier != nil:
-		from = earlier.Keeper
+		from = earlier.Target
 	case source != nil && c.From == "" && source.IsReadable:
 		from = source.Node
 	default:
 		return "", "", 0
 	}
 	if c.Output.Kind == model.OutputLog {
-		return kindLogCopy, from, maxLogMiB
+		return kindLogBackup, from, maxLogMiB
 	}
-	return kindResultsCopy, from, view.Volume(c.Output.Of).SizeMiB
+	return kindResultsBackup, from, view.Volume(c.Output.Of).SizeMiB
 }

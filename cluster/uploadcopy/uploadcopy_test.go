@@ -115,7 +115,7 @@ func TestCopyOutlivesFirstServer(t *testing.T) {
 }
 
 // Without a copy, a reader learns which server is missing. After a fence, there is nothing to wait for.
-func TestOnlyCopyIsLost(t *testing.T) {
+func TestOnlyBackupIsLost(t *testing.T) {
 	c := newCluster(t)
 	c.down.Store("a")
 	if err := Check(t.Context(), c, c.upload); model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "host-a") {

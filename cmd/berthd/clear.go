@@ -37,7 +37,7 @@ still uses, the command says so and ends with 1.
 With --move-files, berthd also moves all files in the data directory to a folder there.
 Then the machine is like a new one, and can join a cluster as a new node. The volumes are in
 volumes/images of that folder, as files with a file system (mount -o loop FILE DIRECTORY).
-The copies that this node has kept of the volumes of other nodes are in volumes/copies.`,
+The backups that this node has kept of the volumes of other nodes are in volumes/backups.`,
 		Example: "  berthd clear\n  berthd clear --move-files",
 	}
 	move := cmd.Flags().Bool("move-files", false, "also move all files, so that the machine can become a new node")
@@ -53,7 +53,7 @@ The copies that this node has kept of the volumes of other nodes are in volumes/
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "All files are in %s now. Delete them when nobody needs the volumes and copies there.\n", to)
+		fmt.Fprintf(cmd.OutOrStdout(), "All files are in %s now. Delete them when nobody needs the volumes and backups there.\n", to)
 		return nil
 	}))
 }

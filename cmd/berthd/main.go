@@ -46,7 +46,7 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	root.AddCommand(runCommand(), joinCommand(), configCommand(), containerdCommand(), clearCommand(), recoverCommand(), rejoinCommand(), connectCommand(),
-		copiesCommand(), versionCommand(), manCommand(), nvmlChildCommand(), checkGPUsCommand(), verifyGPUsCommand(), verifyChildCommand())
+		backupsCommand(), versionCommand(), manCommand(), nvmlChildCommand(), checkGPUsCommand(), verifyGPUsCommand(), verifyChildCommand())
 	return root
 }
 

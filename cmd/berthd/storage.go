@@ -20,14 +20,14 @@ const minStorageStep = 64
 // with the data directory.
 type storage struct {
 	volumes string      // directory of the volumes
-	copies  *folderSize // of the copies that this node keeps for other nodes
+	backups *folderSize // of the backups that this node keeps for other nodes
 	offered int64       // by the configuration and the size of the disk, in MiB
 	reserve int64       // for the host, in MiB
 	isThin  bool        // offered is more than the host has, which is possible with simulated GPUs only
 }
 
 func newStorage(c config.Config, offered int64) (storage, error) {
-	s := storage{volumes: volumesDir(c), copies: &folderSize{path: agent.CopiesDir(c.DataDir)}, offered: offered}
+	s := storage{volumes: volumesDir(c), backups: &folderSize{path: agent.BackupsDir(c.DataDir)}, offered: offered}
 	// The reserve applies only if the operator hasn't configured the size of the storage.
 	if c.Node.StorageMiB == 0 {
 		s.reserve = c.Reserve.StorageMiB
@@ -55,10 +55,10 @@ func (s storage) offer() (int64, error) {
 }
 
 // available returns the space for all volumes in MiB: the free space of the disk, plus the space that volumes and
-// kept copies occupy (the cluster subtracts both), minus the reserve.
+// kept backups occupy (the cluster subtracts both), minus the reserve.
 func (s storage) available() (int64, error) {
 	mib, err := volume.AvailableMiB(s.volumes)
-	return max(0, mib+s.copies.bytes()>>20-s.reserve), err
+	return max(0, mib+s.backups.bytes()>>20-s.reserve), err
 }
 
 // diskSpace returns the function with which the agent watches the space for volumes, or nil if the space of mounted

@@ -13,7 +13,7 @@ import (
 
 func TestStorage(t *testing.T) {
 	dir := t.TempDir()
-	available, err := storage{volumes: dir, copies: &folderSize{}}.available()
+	available, err := storage{volumes: dir, backups: &folderSize{}}.available()
 	if err != nil || available <= 0 {
 		t.Fatalf("%d MiB are available, %v", available, err)
 	}
@@ -29,14 +29,14 @@ func TestStorage(t *testing.T) {
 	}
 }
 
-// The cluster subtracts kept copies from the storage of a node, so the node must not subtract them too.
-func TestKeptCopiesCountAsStorage(t *testing.T) {
+// The cluster subtracts kept backups from the storage of a node, so the node must not subtract them too.
+func TestBackupsCountAsStorage(t *testing.T) {
 	const tebibyte = 1 << 40 // far more than other tests write meanwhile
 	dir := t.TempDir()
 	s, err := newStorage(config.Config{DataDir: dir}, 1)
 	before, _ := s.available()
 	for i, name := range []string{"a", "b"} {
-		folder := filepath.Join(agent.CopiesDir(dir), "volume")
+		folder := filepath.Join(agent.BackupsDir(dir), "volume")
 		object := filepath.Join(folder, name)
 		err = errors.Join(err, os.MkdirAll(folder, 0o700), os.WriteFile(object, nil, 0o600), os.Truncate(object, tebibyte),
 			os.Chtimes(folder, time.Time{}, time.Unix(int64(i), 0)))

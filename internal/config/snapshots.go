@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"berth/state/backup"
+	"berth/state/snapshots"
 )
 
 // Snapshots configures this server's scheduled snapshots of the cluster's state.
@@ -29,7 +29,7 @@ func (s *Snapshots) validate() error {
 	return nil
 }
 
-func (c *Config) SnapshotSchedule() backup.ScheduleConfig {
+func (c *Config) SnapshotSchedule() snapshots.ScheduleConfig {
 	every, _ := time.ParseDuration(c.Snapshots.Every) // validate has checked the duration
-	return backup.ScheduleConfig{Dir: cmp.Or(c.Snapshots.Dir, filepath.Join(c.DataDir, "snapshots")), Interval: every, MaxFiles: int(c.Snapshots.Keep)}
+	return snapshots.ScheduleConfig{Dir: cmp.Or(c.Snapshots.Dir, filepath.Join(c.DataDir, "snapshots")), Interval: every, MaxFiles: int(c.Snapshots.Keep)}
 }

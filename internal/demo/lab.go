@@ -52,7 +52,7 @@ type lab struct {
 	recordedAt time.Time // the history has the load until this whole minute
 	measuredAt time.Time // of the latest readings in the history
 
-	transfersAt time.Time // of the latest search for due moves and copies
+	transfersAt time.Time // of the latest search for due moves and backups
 
 	agenda   []plannedAction  // sorted by time
 	works    map[string]*work // by instance

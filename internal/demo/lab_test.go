@@ -100,8 +100,8 @@ func (v *visit) checkSituation() {
 		v.t.Errorf("want four runs with expected starts: %+v", queue.Items)
 	}
 	status, err := v.client.Status(v.t.Context())
-	if v.check(err); slices.ContainsFunc(status.Warnings, func(w model.StatusWarning) bool { return w.Code == "copy_late" }) {
-		v.t.Errorf("copies are late: %+v", status.Warnings)
+	if v.check(err); slices.ContainsFunc(status.Warnings, func(w model.StatusWarning) bool { return w.Code == "backup_late" }) {
+		v.t.Errorf("backups are late: %+v", status.Warnings)
 	}
 	var found []string
 	for _, host := range v.timeline(v.wall.Add(-time.Minute), time.Minute).Hosts {
@@ -234,7 +234,7 @@ func (v *visit) checkVisitorsChanges() {
 	}
 }
 
-// moveAndRestore moves the volume of a stopped instance, and starts the instance from its automatic copy.
+// moveAndRestore moves the volume of a stopped instance, and starts the instance from its automatic backup.
 func (v *visit) moveAndRestore(name string) {
 	ctx := v.t.Context()
 	_, err := v.client.MoveVolume(ctx, name, "")

@@ -28,23 +28,23 @@ func (l *lab) transferVolumes(ctx context.Context) {
 			propose(&state.EndArrival{Volume: v.ID, File: v.Arrival.File})
 		}
 	}
-	for c := range view.OpenCopies() {
+	for c := range view.OpenBackups() {
 		data := simhost.DataMiB(c.SizeMiB)
-		propose(&state.EndCopy{ID: c.ID, Sum: c.ID, DataMiB: data, StoredMiB: data / 2})
+		propose(&state.EndBackup{ID: c.ID, Sum: c.ID, DataMiB: data, StoredMiB: data / 2})
 	}
-	for _, c := range view.CopiesToDelete() {
-		propose(&state.ForgetCopy{ID: c.ID, FreedMiB: c.StoredMiB})
+	for _, c := range view.BackupsToDelete() {
+		propose(&state.ForgetBackup{ID: c.ID, FreedMiB: c.StoredMiB})
 	}
 }
 
-// copyOutputs records empty copies of logs and results, so that none is late and nobody tries to read one.
+// copyOutputs records empty backups of logs and results, so that none is late and nobody tries to read one.
 func (l *lab) copyOutputs(propose func(state.Command)) {
 	for _, due := range new(state.OutputScan).All(l.cluster.View(), l.now) {
 		propose(due)
 	}
-	for c := range l.cluster.View().OutputCopies() {
-		if c.Phase == model.CopyOpen {
-			propose(&state.EndOutputCopy{ID: c.ID})
+	for c := range l.cluster.View().OutputBackups() {
+		if c.Phase == model.BackupOpen {
+			propose(&state.EndOutputBackup{ID: c.ID})
 		}
 	}
 }

@@ -78,7 +78,7 @@ type check struct {
 func (e *checker) all() []check {
 	return []check{
 		{e.checkUser, notInDaemon}, {e.checkKernel, Cheap}, {e.checkFeatures, Expensive}, {e.checkCgroups, Expensive},
-		{e.checkSecurityModules, Cheap}, {e.checkOpenFiles, Cheap}, {e.checkLiveCopies, Cheap},
+		{e.checkSecurityModules, Cheap}, {e.checkOpenFiles, Cheap}, {e.checkLiveBackups, Cheap},
 		{e.checkContainerd, Expensive}, {e.checkRunc, Expensive}, {e.checkToolkit, Expensive}, {e.checkFilesystemTools, Cheap},
 		{e.checkFirewall, Expensive}, {e.checkForwarding, Cheap}, {e.checkRoutes, Cheap},
 		{e.checkGPUs, Expensive},

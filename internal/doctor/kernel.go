@@ -45,8 +45,8 @@ func (e *checker) checkKernel(context.Context) {
 	}
 }
 
-// checkLiveCopies checks what package runtime/volume/live needs.
-func (e *checker) checkLiveCopies(context.Context) {
+// checkLiveBackups checks what package runtime/volume/live needs.
+func (e *checker) checkLiveBackups(context.Context) {
 	if e.exists("/sys/kernel/btf/vmlinux") && semver.Compare(advisory.ParseVersion(e.kernelRelease()), "v5.11.0") >= 0 {
 		e.ok("disk-copies", "the kernel allows copies of volumes that are in use")
 		return

@@ -245,7 +245,7 @@ groups:
           runbook: berth admin runbook gpu-fault
           summary: "GPU {{ $labels.device }} on {{ $labels.instance }} sends many PCIe packets again"
           description: >-
-            Copies to and from this GPU are slow, and the GPU may fall off the bus. Turn the node
+            Backups to and from this GPU are slow, and the GPU may fall off the bus. Turn the node
             off, and check the seat of the card and of its riser.
 
       - alert: BerthDiskNearlyFull
@@ -289,14 +289,14 @@ groups:
             The instances of these volumes don't start. Check that the file system of the data
             directory is mounted. `berth volume ls` lists the missing volumes.
 
-      - alert: BerthCopiesLate
-        expr: max by (job) (berth_copies_late) > 0
+      - alert: BerthBackupsLate
+        expr: max by (job) (berth_backups_late) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          status: copy_late
+          status: backup_late
           runbook: berth admin runbook volume-lost
-          summary: "volumes, or logs and results of jobs, have no recent copy"
+          summary: "volumes, or logs and results of jobs, have no recent backup"
           description: >-
             Their newer files would be lost with their node. `berth status` has the cause, and
             `berth volume ls -A` marks the volumes.

@@ -633,21 +633,21 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples: []
-  - name: BerthCopiesLate
+  - name: BerthBackupsLate
     interval: 1m
     input_series:
-      - series: 'berth_copies_late{job="berth",instance="h1:7182"}'
+      - series: 'berth_backups_late{job="berth",instance="h1:7182"}'
         values: '2x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthCopiesLate", alertstate="firing", job="berth", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthBackupsLate", alertstate="firing", job="berth", severity="warning"}'
             value: 1
-  - name: BerthCopiesLate, silent
+  - name: BerthBackupsLate, silent
     interval: 1m
     input_series:
-      - series: 'berth_copies_late{job="berth",instance="h1:7182"}'
+      - series: 'berth_backups_late{job="berth",instance="h1:7182"}'
         values: '0x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}

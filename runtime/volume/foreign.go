@@ -28,7 +28,7 @@ var superblockRules = []struct {
 	want, ignored uint32
 }{
 	{"features", 0x5c, 1, 0x2c, 0x10},  // a large growth removes resize_inode,
-	{"features", 0x60, 1, 0x2c2, 0x14}, // and adds meta_bg; a copy of a running disk has needs_recovery
+	{"features", 0x60, 1, 0x2c2, 0x14}, // and adds meta_bg; a backup of a running disk has needs_recovery
 	{"features", 0x64, 1, 0x46b, 0},
 	{"block size", 0x18, 2, 2, 0},
 	{"group size", 0x20, 2, 32768, 0},

@@ -33,7 +33,7 @@ func (f *fixture) sendTo(target *fixture, id string) error {
 	return target.Receive(f.t.Context(), runtime.VolumeSpec{ID: "received", SizeMiB: 1 << 20}, &stream, func(int64) {})
 }
 
-func TestCopyKeepsReservationOnCrowdedHost(t *testing.T) {
+func TestBackupKeepsReservationOnCrowdedHost(t *testing.T) {
 	f := newFixture(t)
 	f.mustMount("vol", 16)
 	crowded := f.reopen(volume.Config{ReserveMiB: 1 << 40})

@@ -16,8 +16,8 @@ import (
 	"berth/test/daemon"
 )
 
-// TestCopies attacks people who copy files out of a container, and people who share a host.
-func TestCopies(t *testing.T) {
+// TestBackups attacks people who copy files out of a container, and people who share a host.
+func TestBackups(t *testing.T) {
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

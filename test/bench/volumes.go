@@ -30,7 +30,7 @@ const (
 	volumeEnv  = "BERTH_BENCH_VOLUME_MIB"
 	volumeMbit = 1000
 	// spacePerVolume is the free space that the step needs, in sizes of the volume. The hosts share one disk with the volume and
-	// with restic's repository, and the keeper of the copies offers a fifth of the rest.
+	// with restic's repository, and the backup node of the backups offers a fifth of the rest.
 	spacePerVolume = 9
 )
 
@@ -41,7 +41,7 @@ type volumeBench struct {
 	err                    error
 }
 
-// measureVolumes measures copies of a running volume beside restic, and its move beside rsync.
+// measureVolumes measures backups of a running volume beside restic, and its move beside rsync.
 func measureVolumes(ctx context.Context) (results []result, err error) {
 	mib, err := strconv.Atoi(cmp.Or(os.Getenv(volumeEnv), sized("4096", "64")))
 	if err != nil {
@@ -71,7 +71,7 @@ func measureVolumes(ctx context.Context) (results []result, err error) {
 			most = max(most, float64(h.Usage().MemoryMiB-idle[i]))
 		}
 		return most
-	}, func() { results = append(b.measureCopies(ctx, mib), b.measureMove(ctx)...) })
+	}, func() { results = append(b.measureBackups(ctx, mib), b.measureMove(ctx)...) })
 	if b.err != nil {
 		return nil, b.err
 	}
@@ -93,7 +93,7 @@ func (b *volumeBench) startInstance(ctx context.Context, mib int) error {
 	_, err := b.server.Client().PutTemplate(ctx, model.Template{Name: "lab", Kind: model.KindInteractive,
 		Spec: model.Spec{Image: "demo:latest", VolumePath: "/data"}, Resources: model.Resources{StorageMiB: int64(mib*9/8 + 256)}})
 	b.err = errors.Join(writeErr, importErr, err)
-	b.berth(ctx, "admin cluster set --copy-interval off")
+	b.berth(ctx, "admin cluster set --backup-interval off")
 	b.berth(ctx, "admin node cordon "+b.server.Name)
 	b.berth(ctx, "admin node cordon "+b.target.Name)
 	b.berth(ctx, "up nb --template lab")
@@ -141,8 +141,8 @@ func (b *volumeBench) writeFiles(dir string, count, size int) {
 	syscall.Sync()
 }
 
-// measureCopies gives restic a local repository, whereas berth's copies cross the network.
-func (b *volumeBench) measureCopies(ctx context.Context, mib int) []result {
+// measureBackups gives restic a local repository, whereas berth's backups cross the network.
+func (b *volumeBench) measureBackups(ctx context.Context, mib int) []result {
 	dirs, _ := filepath.Glob(filepath.Join(b.source.Data(), "volumes", "*", "*", runtime.DiskData)) // the pattern is valid
 	if len(dirs) != 1 {
 		b.err = fmt.Errorf("want one mounted volume: %q", dirs)
@@ -152,17 +152,17 @@ func (b *volumeBench) measureCopies(ctx context.Context, mib int) []result {
 	b.writeFiles(dirs[0]+"/packages", 4*mib, 16<<10)
 	b.shell(ctx, "restic init")
 	compare := func(name string) result {
-		return newResult(name, b.berth(ctx, "volume copy nb"), "s").beside(b.shell(ctx, "restic backup "+dirs[0]))
+		return newResult(name, b.berth(ctx, "volume backup nb"), "s").beside(b.shell(ctx, "restic backup "+dirs[0]))
 	}
-	first := compare("volume: first copy, beside restic")
+	first := compare("volume: first backup, beside restic")
 	b.writeFiles(dirs[0]+"/packages", 200, 16<<10)
 	b.writeFiles(dirs[0]+"/outputs", 1, 16<<20)
-	second := compare("volume: copy after 200 edits and 16 MiB, beside restic")
+	second := compare("volume: backup after 200 edits and 16 MiB, beside restic")
 	b.shell(ctx, `rm -r "$OUT"`)
 	return []result{first, second.ratioAtMost(0.5), b.measurePause(ctx)}
 }
 
-// measurePause copies the volume while its container writes 10 MiB each second.
+// measurePause backs up the volume while its container writes 10 MiB each second.
 func (b *volumeBench) measurePause(ctx context.Context) result {
 	writing, stop := context.WithCancel(ctx)
 	var writer sync.WaitGroup
@@ -170,7 +170,7 @@ func (b *volumeBench) measurePause(ctx context.Context) result {
 		_, _ = b.server.Berth(writing, "exec", "nb", "--", "sh", "-c", "while sleep 0.1; do head -c 1048576 /dev/urandom >/data/$((i=(i+1)%32)); done")
 	})
 	for range 5 {
-		b.berth(ctx, "volume copy nb")
+		b.berth(ctx, "volume backup nb")
 	}
 	stop()
 	writer.Wait()

@@ -31,15 +31,15 @@ func TestBucketAndKeyBringLabBack(t *testing.T) {
 	d.runOnHost("install", "-m", "0600", filepath.Join(old.Data(), "secret.key"), key)
 	old.Kill()
 
-	listing := d.runOnHost(berthd, "copies", "ls", bucket, "--key-file", key)
-	copyID := strings.Fields(strings.Split(listing, "\n")[1])[0]
-	d.runOnHost(berthd, "copies", "extract", bucket, copyID, "nb.img", "--key-file", key)
+	listing := d.runOnHost(berthd, "backups", "ls", bucket, "--key-file", key)
+	backupID := strings.Fields(strings.Split(listing, "\n")[1])[0]
+	d.runOnHost(berthd, "backups", "extract", bucket, backupID, "nb.img", "--key-file", key)
 	d.runOnHost("sh", "-c", "mkdir files; cd files; e2fsck -p ../nb.img; debugfs -R 'rdump /data .' ../nb.img")
 	thesis, _ := os.ReadFile(filepath.Join(d.Dir, "files/data/thesis"))
 	equal(t, "the extracted file", string(thesis), "precious\n")
 
 	d.Up()
-	d.runOnHost(berthd, "copies", "snapshot", bucket, "lab.snapshot", "--key-file", key)
+	d.runOnHost(berthd, "backups", "snapshot", bucket, "lab.snapshot", "--key-file", key)
 	d.Run("admin", "cluster", "snapshot", "restore", filepath.Join(d.Dir, "lab.snapshot"), "--yes")
 	d.awaitBerthOutput("unreachable", "admin", "node", "ls")
 	d.Run("admin", "node", "fence", volume.Node)
@@ -51,7 +51,7 @@ func TestBucketAndKeyBringLabBack(t *testing.T) {
 	d.Run("volume", "restore", "nb", "--start")
 	d.WaitFor("nb", "running")
 	equal(t, "the restored file", strings.TrimSpace(d.Execute("nb", "cat /data/thesis")), "precious")
-	d.Run("volume", "copy", "nb")
+	d.Run("volume", "backup", "nb")
 
 	stopBucket()
 	d.Kill()
@@ -59,7 +59,7 @@ func TestBucketAndKeyBringLabBack(t *testing.T) {
 	d.awaitBerthOutput("bucket_snapshot_failed", "status", "-o", "json")
 }
 
-// copyThesisTo starts the daemon, and returns when the bucket has copies of instance nb and job train, and a snapshot with them.
+// copyThesisTo starts the daemon, and returns when the bucket has backups of instance nb and job train, and a snapshot with them.
 func (d *daemon) copyThesisTo(bucket string) model.Volume {
 	awaitSnapshots := func(want int) {
 		d.Eventually("the bucket has a new snapshot", func(context.Context) error {
@@ -77,7 +77,7 @@ func (d *daemon) copyThesisTo(bucket string) model.Volume {
 	d.CreateInstance("nb", "lab", nil)
 	d.WaitFor("nb", "running")
 	d.Execute("nb", "echo precious >/data/thesis")
-	d.Run("volume", "copy", "nb")
+	d.Run("volume", "backup", "nb")
 	awaitSnapshots(2)
 	volume := d.volumes()[0]
 	d.Run("run", "train", "--image", "demo:latest", "--storage", "128MiB", "--", "sh", "-c", "echo weights | tee $BERTH_RESULTS/model.pt")

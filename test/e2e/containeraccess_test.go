@@ -45,7 +45,7 @@ func TestInAndOut(t *testing.T) {
 		"exec":         checkExec,
 		"terminal":     checkTerminal,
 		"port-forward": checkForward,
-		"cp":           checkCopy,
+		"cp":           checkBackup,
 		"readings":     checkReadings,
 		"job":          checkJob,
 		"ssh":          checkSSH,
@@ -188,8 +188,8 @@ func checkForward(t *testing.T, d *daemon) {
 	}
 }
 
-// checkCopy checks that a directory is unchanged after a copy into a container and back.
-func checkCopy(t *testing.T, d *daemon) {
+// checkBackup checks that a directory is unchanged after a copy into a container and back.
+func checkBackup(t *testing.T, d *daemon) {
 	from, to := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "back")
 	if err := os.MkdirAll(filepath.Join(from, "deep/er"), 0o755); err != nil {
 		t.Fatal(err)

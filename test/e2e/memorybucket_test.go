@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// startMemoryBucket returns the URL of a bucket for tests that need a copy, and aren't about S3.
+// startMemoryBucket returns the URL of a bucket for tests that need a backup, and aren't about S3.
 func startMemoryBucket(t *testing.T) string {
 	var objects sync.Map
 	mux := http.NewServeMux()

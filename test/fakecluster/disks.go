@@ -9,7 +9,7 @@ import (
 	"berth/state"
 )
 
-// disks moves and copies no data. A copy is complete at once. An arrival advances by a quarter with each question about its
+// disks moves and stores no data. A backup is complete at once. An arrival advances by a quarter with each question about its
 // progress, so that a client sees the same steps in each test.
 type disks struct {
 	model.DiskService
@@ -25,10 +25,10 @@ const volumeDataMiB = 100
 
 func (c *cluster) Disks() model.DiskService { return &c.disks }
 
-// KeptCopies returns nil, because the API reads no copies.
-func (c *cluster) KeptCopies() model.ObjectStore { return nil }
+// BackupStore returns nil, because the API reads no backups.
+func (c *cluster) BackupStore() model.ObjectStore { return nil }
 
-// FailNextTransfer lets the next move, restore or copy end with an error.
+// FailNextTransfer lets the next move, restore or backup end with an error.
 func (c *cluster) FailNextTransfer(why string) {
 	c.disks.mu.Lock()
 	defer c.disks.mu.Unlock()
@@ -61,12 +61,12 @@ func (d *disks) beginDueMoves() (err error) {
 	return err
 }
 
-// followCommand completes the open copies, and begins the moves of a drain.
+// followCommand completes the open backups, and begins the moves of a drain.
 func (d *disks) followCommand() (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for c := range d.cluster.View().OpenCopies() {
-		err = errors.Join(err, d.cluster.propose(byLeader, &state.EndCopy{ID: c.ID, Error: d.takeFailure(), Sum: "sum", DataMiB: volumeDataMiB, StoredMiB: 40}))
+	for c := range d.cluster.View().OpenBackups() {
+		err = errors.Join(err, d.cluster.propose(byLeader, &state.EndBackup{ID: c.ID, Error: d.takeFailure(), Sum: "sum", DataMiB: volumeDataMiB, StoredMiB: 40}))
 	}
 	return errors.Join(err, d.beginDueMoves())
 }

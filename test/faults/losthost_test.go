@@ -97,11 +97,11 @@ func (tr *faultTest) awaitWork(at *hosts.Host, job string, attempt int) (output 
 	return output
 }
 
-// hasUpload returns an error until a server has a complete copy of an upload.
+// hasUpload returns an error until a server has a complete backup of an upload.
 func hasUpload(h *hosts.Host) error {
-	copies, err := filepath.Glob(filepath.Join(h.Data(), "uploads", "[0-9a-f]*"))
-	if err == nil && len(copies) == 0 {
-		err = errors.New(h.Name + " has no copy of the upload")
+	backups, err := filepath.Glob(filepath.Join(h.Data(), "uploads", "[0-9a-f]*"))
+	if err == nil && len(backups) == 0 {
+		err = errors.New(h.Name + " has no backup of the upload")
 	}
 	return err
 }

@@ -36,7 +36,7 @@ func (v *volumeTest) begin(args ...string) <-chan error {
 // receivedMiB returns the space of the incomplete images and the kept chunks of a host.
 func receivedMiB(h *hosts.Host) int64 {
 	var blocks int64
-	for _, file := range append(volumeFiles(h, "images/*.part"), volumeFiles(h, "copies/volumes/*/chunks/*/*")...) {
+	for _, file := range append(volumeFiles(h, "images/*.part"), volumeFiles(h, "backups/volumes/*/chunks/*/*")...) {
 		var stat syscall.Stat_t
 		if syscall.Stat(file, &stat) == nil {
 			blocks += stat.Blocks
@@ -91,7 +91,7 @@ func startSlowNotebook(tr *faultTest) (v *volumeTest, source, target *hosts.Host
 	source, target = tr.rack.Hosts[1], tr.rack.Hosts[2]
 	v = startNotebook(tr, source)
 	v.berth("admin node cordon", v.server.Name)
-	v.berth("admin cluster set --copy-interval off")
+	v.berth("admin cluster set --backup-interval off")
 	v.must(nil, v.rack.LimitSpeed(v.Context(), slowMbit))
 	return v, source, target
 }
@@ -108,15 +108,15 @@ func TestCrashesDuringMoves(t *testing.T) {
 	}
 }
 
-func TestCrashesDuringCopies(t *testing.T) {
-	v, source, keeper := startSlowNotebook(newHosts(t, 0, 3))
-	sums := map[string]string{} // by copy
+func TestCrashesDuringBackups(t *testing.T) {
+	v, source, target := startSlowNotebook(newHosts(t, 0, 3))
+	sums := map[string]string{} // by backup
 	for _, c := range append(transferCrashes, transferCrash{"source", disktransfer.CrashInPause}) {
 		v.write(slowMiB)
-		v.crashDuring(c, source, keeper, "volume", "copy", "nb")
+		v.crashDuring(c, source, target, "volume", "backup", "nb")
 		v.await("", "exec", "nb", "--", "true")
-		copies := strings.Fields(v.berth("volume copies nb -o name"))
-		sums[copies[len(copies)-1]] = v.sums
+		backups := strings.Fields(v.berth("volume backups nb -o name"))
+		sums[backups[len(backups)-1]] = v.sums
 	}
 	v.must(nil, v.rack.LimitSpeed(t.Context(), 1000))
 	for id, want := range sums {

@@ -126,20 +126,20 @@ func TestDiskFollowsItsNotebook(t *testing.T) {
 	v.awaitImages(v.server, 1)
 }
 
-func TestCopiesAndDrain(t *testing.T) {
+func TestBackupsAndDrain(t *testing.T) {
 	tr := newHosts(t, 0, 2)
 	v := startNotebook(tr, tr.rack.Hosts[0])
-	ofRunning, first := v.berth("volume copy nb -o name"), v.sums
+	ofRunning, first := v.berth("volume backup nb -o name"), v.sums
 	v.write(3)
 	v.berth("stop nb --wait")
-	v.berth("volume copy nb")
+	v.berth("volume backup nb")
 	v.berth("up clone --template lab --volume nb@" + ofRunning)
 	v.wantFiles("clone", first)
 	dir := t.TempDir()
 	v.berth("cp nb@latest:/data/model nb@latest:/etc/tool", dir)
 	data, _ := os.ReadFile(filepath.Join(dir, "model"))
 	if tool, err := os.ReadFile(filepath.Join(dir, "tool")); string(tool) != "tool\n" || !strings.HasPrefix(v.sums, fmt.Sprintf("%x", md5.Sum(data))) {
-		t.Errorf("the files of the copy are wrong: %q, %v", tool, err)
+		t.Errorf("the files of the backup are wrong: %q, %v", tool, err)
 	}
 	v.berth("admin node drain --now --volumes --wait --timeout 5m", v.server.Name)
 	v.awaitImages(v.server, 0)
@@ -161,18 +161,18 @@ func TestNotebookOutlivesItsHost(t *testing.T) {
 	tr := newHosts(t, 0, 3)
 	lost := tr.rack.Hosts[2]
 	v := startNotebook(tr, lost)
-	v.berth("volume copy nb")
-	old, copied := v.volume().ID, v.sums
+	v.berth("volume backup nb")
+	old, backedUp := v.volume().ID, v.sums
 	v.write(3)
 	lost.Kill()
 	v.await(`"reachable": false`, "admin", "node", "get", lost.Name, "-o", "json")
 	v.berth("volume restore nb --start")
-	v.wantFiles("nb", copied)
+	v.wantFiles("nb", backedUp)
 	v.must(nil, lost.Start())
 	v.await("is back with the old volume.*"+old, "events", "--last", "0", "-o", "json")
 	v.berth("up newer --template lab --volume", old)
 	v.wantFiles("newer", v.sums)
-	v.wantFiles("nb", copied)
+	v.wantFiles("nb", backedUp)
 }
 
 func TestJobOutlivesItsHost(t *testing.T) {
@@ -184,7 +184,7 @@ func TestJobOutlivesItsHost(t *testing.T) {
 	log, results := v.berth("logs train --timestamps"), v.berth("job results train -")
 	v.await("of the results", "get", "train")
 	v.eventually(func(context.Context) error {
-		if heads := volumeFiles(v.server, "copies/outputs/*/*/head"); len(heads) != 2 {
+		if heads := volumeFiles(v.server, "backups/outputs/*/*/head"); len(heads) != 2 {
 			return fmt.Errorf("want the log and the results: %q", heads)
 		}
 		return nil

@@ -18,7 +18,7 @@ import (
 
 // keptFolders have the code that writes files, labels containers, or talks to processes of other versions.
 var keptFolders = []string{
-	"agent", "cluster", "cmd/berth/cli", "cmd/berth-helper", "cmd/berthd", "daemon", "gpu", "model", "runtime", "state/backup",
+	"agent", "cluster", "cmd/berth/cli", "cmd/berth-helper", "cmd/berthd", "daemon", "gpu", "model", "runtime", "state/snapshots",
 	"internal/config", "internal/durablefile", "internal/gangssh", "internal/logwriter", "internal/pid1", "internal/snapshotfile",
 	"internal/sshd", "internal/stream", "internal/terminal",
 }

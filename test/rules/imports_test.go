@@ -16,7 +16,7 @@ var layers = [][]string{
 	{"model/message", "model/process", "model/oci", "model/listing", "model/jobmetrics"},
 	{"gpu"},
 	{"model", "runtime"},
-	{"internal/copystore", "internal/snapshotfile", "internal/stream", "packaging"},
+	{"internal/backupstore", "internal/snapshotfile", "internal/stream", "packaging"},
 	{"agent", "state", "api/client"},
 	{"scheduler", "metrics", "internal/doctor", "internal/logwriter", "internal/pid1", "internal/sshd", "internal/terminal"},
 	{"cluster", "internal/gangssh"},
@@ -35,7 +35,7 @@ var independent = map[string][]string{
 	"metrics":          {"runtime", "agent"},
 	"cluster":          {"agent"},
 	"api":              {"agent"},
-	"cmd/berth":        {"state", "internal/copystore"},
+	"cmd/berth":        {"state", "internal/backupstore"},
 	"cmd/berth-helper": {"model", "gpu"}, // the helper runs in each container and must stay small
 }
 
@@ -51,7 +51,7 @@ var adapters = map[string]string{ // import path prefix → package
 	"github.com/NVIDIA/":                  "gpu/nvml",
 	"github.com/hashicorp/raft":           "cluster",
 	"github.com/libp2p/go-yamux":          "cluster/link",
-	"github.com/minio/minio-go":           "internal/copystore",
+	"github.com/minio/minio-go":           "internal/backupstore",
 	"github.com/nicholas-fedor/shoutrrr":  "cluster/notify/send",
 	"github.com/prometheus/client_golang": "metrics",
 	"github.com/vishvananda/netlink":      "runtime/network",

@@ -53,7 +53,7 @@ func TestStateIsPure(t *testing.T) {
 		t.Fatal("no package below state: the rule watches nothing")
 	}
 	for _, p := range listed {
-		if strings.HasSuffix(p.ImportPath, "test") || p.ImportPath == module+"state/backup" {
+		if strings.HasSuffix(p.ImportPath, "test") || p.ImportPath == module+"state/snapshots" {
 			continue // fakes, test suites, and the package that writes the state to a file
 		}
 		fset := token.NewFileSet()

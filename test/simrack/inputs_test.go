@@ -78,7 +78,7 @@ func TestNoJobStartsWithoutItsInputs(t *testing.T) {
 	tier.Gate(t)
 	Run(t, Config{Servers: 1, Workers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
 		root, worker, anna := r.Hosts[0], r.Hosts[1], r.Hosts[0].AddMember("anna")
-		root.Berth("admin", "cluster", "set", "--copy-interval", "off")
+		root.Berth("admin", "cluster", "set", "--backup-interval", "off")
 		submit(anna, "prep", "--on", worker.Name, waits, "--", "score", "0.5")
 		big := filepath.Join(t.TempDir(), "big")
 		r.Must(os.WriteFile(big, nil, 0o600))

@@ -67,7 +67,7 @@ func wantSweep(u *User, when, want string) {
 }
 
 func keptOutputs(h *Host) []string {
-	objects, _ := filepath.Glob(filepath.Join(agent.CopiesDir(h.Dir), "outputs/*/*/*")) // the pattern is valid
+	objects, _ := filepath.Glob(filepath.Join(agent.BackupsDir(h.Dir), "outputs/*/*/*")) // the pattern is valid
 	return objects
 }
 
@@ -104,11 +104,11 @@ func TestSweepOutlivesItsHost(t *testing.T) {
 	})
 }
 
-// One host of the sweep is lost, and then the keeper of its copies is replaced.
-func TestOutputsFollowTheDrainOfTheirKeeper(t *testing.T) {
+// One host of the sweep is lost, and then the backup node of its backups is replaced.
+func TestOutputsFollowTheDrainOfTheirBackupNode(t *testing.T) {
 	tier.Full(t, "hosts")
 	Run(t, Config{Servers: 1, Workers: 2, Programs: scoring}, func(t *testing.T, r *Rack) {
-		root, keeper := r.Hosts[0], r.Hosts[2]
+		root, target := r.Hosts[0], r.Hosts[2]
 		root.Berth("admin", "cluster", "set", "--trust-worker-volumes")
 		root.Berth("admin", "node", "cordon", root.Name)
 		runSweep(root.User)
@@ -116,13 +116,13 @@ func TestOutputsFollowTheDrainOfTheirKeeper(t *testing.T) {
 		want := readSweep(root.User)
 		loseForGood(r, r.Hosts[1])
 		root.Berth("admin", "node", "uncordon", root.Name)
-		root.Berth("admin", "node", "drain", keeper.Name, "--now", "--volumes", "--wait")
-		root.Berth("admin", "node", "remove", keeper.Name)
+		root.Berth("admin", "node", "drain", target.Name, "--now", "--volumes", "--wait")
+		root.Berth("admin", "node", "remove", target.Name)
 		wantSweep(root.User, "without both nodes", want)
 	})
 }
 
-func TestOutputsAreCopiedThroughCrashes(t *testing.T) {
+func TestOutputsAreBackedUpThroughCrashes(t *testing.T) {
 	tier.Full(t, "hosts")
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		root := r.Hosts[0]
@@ -141,7 +141,7 @@ func TestOutputsAreCopiedThroughCrashes(t *testing.T) {
 	})
 }
 
-// Nobody must take an older or a damaged copy for the whole truth.
+// Nobody must take an older or a damaged backup for the whole truth.
 func TestIncompleteOutputsSaySo(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		root, worker, dir := r.Hosts[0], r.Hosts[1], t.TempDir()
@@ -167,10 +167,10 @@ func TestIncompleteOutputsSaySo(t *testing.T) {
 	})
 }
 
-func TestLostResultsWithoutACopyAreNamed(t *testing.T) {
+func TestLostResultsWithoutABackupAreNamed(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		root := r.Hosts[0]
-		root.Berth("admin", "cluster", "set", "--copy-interval", "off")
+		root.Berth("admin", "cluster", "set", "--backup-interval", "off")
 		runSweep(root.User)
 		time.Sleep(15 * time.Second)
 		loseForGood(r, r.Hosts[1])
@@ -181,7 +181,7 @@ func TestLostResultsWithoutACopyAreNamed(t *testing.T) {
 }
 
 // A result is overwritten to remove a token, and then the job is handed over.
-func TestChangedResultsAreCopiedAgain(t *testing.T) {
+func TestChangedResultsAreBackedUpAgain(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		worker, anna, bob, file := r.Hosts[1], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob"), t.TempDir()+"/model.pt"
 		submit(anna, "train", "--on", worker.Name, "--", "score", "0.5")

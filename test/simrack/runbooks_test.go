@@ -43,14 +43,14 @@ func loseNotebookVolume(r *drill) {
 
 var twoNodes = Config{Servers: 1, Workers: 1}
 
-// notebookOnWorker starts the notebook nb on host-2, and copies its volume.
+// notebookOnWorker starts the notebook nb on host-2, and backs up its volume.
 func notebookOnWorker(r *drill) {
 	root := r.Hosts[0]
 	root.Berth("admin", "cluster", "set", "--trust-worker-volumes")
 	cordon(root, root)
 	r.notebook = newNotebook(root.User, "nb")
 	root.Berth("admin", "node", "uncordon", root.Name)
-	root.Berth("volume", "copy", "nb")
+	root.Berth("volume", "backup", "nb")
 }
 
 func await(pattern string, args ...string) func(*drill) {
@@ -109,7 +109,7 @@ var emergencies = map[string]emergency{
 	}},
 	"volume-lost": {twoNodes, func(r *drill) []string {
 		notebookOnWorker(r)
-		r.beforeLine["berth stop nb --wait"] = func() { loseNotebookVolume(r) } // the steps before are for a late copy
+		r.beforeLine["berth stop nb --wait"] = func() { loseNotebookVolume(r) } // the steps before are for a late backup
 		return nil
 	}, false, func(r *drill) {
 		r.Hosts[0].AwaitRunning("nb", 3) // run 2 has failed without its volume
@@ -198,7 +198,7 @@ func typeLine(r *drill, line string) {
 	time.Sleep(5 * time.Second) // a person reads the output
 }
 
-// The runbook's last block restores a copy. The other ways to go on must end the alarm too.
+// The runbook's last block restores a backup. The other ways to go on must end the alarm too.
 func TestAlarmOfLostVolumeEnds(t *testing.T) {
 	for _, line := range []string{"berth start nb --fresh-volume", "berth rm nb"} {
 		t.Run(line, func(t *testing.T) {

@@ -118,7 +118,7 @@ func crashAt(r *Rack, step string, victims []*Host, args ...string) {
 	time.Sleep(10 * time.Second)
 }
 
-// TestCrashAtEachStepOfATransfer has the volume on one worker, and the target or the keeper is the other worker.
+// TestCrashAtEachStepOfATransfer has the volume on one worker, and the target or the backup node is the other worker.
 func TestCrashAtEachStepOfATransfer(t *testing.T) {
 	tier.Full(t, "hosts")
 	for party, victims := range map[string]func(r *Rack, home *Host) []*Host{
@@ -140,7 +140,7 @@ func TestCrashAtEachStepOfATransfer(t *testing.T) {
 					n.start()
 				}
 				for _, steps := range [][2]string{{"Send", "ListReceived"}, {"Pause", "Receive"}, {"Pause", "Finish"}} {
-					crashAt(r, steps[0], victims(r, n.host), "volume", "copy", "nb")
+					crashAt(r, steps[0], victims(r, n.host), "volume", "backup", "nb")
 					n.stop()
 					crashAt(r, steps[1], victims(r, n.host), "volume", "restore", "nb", "--start")
 					n.work()
@@ -200,7 +200,7 @@ func TestChurnOfVolumes(t *testing.T) {
 				for _, n := range all[:4] {
 					n.stop()
 				}
-				time.Sleep(7 * time.Minute) // until the automatic copies are complete
+				time.Sleep(7 * time.Minute) // until the automatic backups are complete
 			}
 		}
 		for _, h := range r.Hosts {

@@ -94,7 +94,7 @@ func nodeFenceCommand(a *cli.App) *cobra.Command {
 node that is off from a broken network, behind which the runs would go on. The runs of
 the node end as lost, their GPUs are free, and they start again elsewhere if their
 restart policy allows that. An instance whose volume is on the node waits, until its
-owner goes on from a copy (berth volume restore). A reachable node can't be fenced.
+owner goes on from a backup (berth volume restore). A reachable node can't be fenced.
 
 Only fence a node that is really off. Otherwise the same run can execute twice.`,
 		Example: `  berth admin node fence gpu-2`,

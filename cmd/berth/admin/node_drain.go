@@ -72,7 +72,7 @@ policy is on-loss, on-failure or always. berth admin node get shows beforehand w
 does to each run, and berth admin node undrain cancels the drain.
 
 Volumes stay, unless their instances start on other nodes. --volumes moves all of them,
-also detached ones, and the copies that the node keeps. --wait then also waits for the
+also detached ones, and the backups that the node keeps. --wait then also waits for the
 moves, by default without a timeout, and fails if a volume can't move.`,
 		Example: `  berth admin node drain gpu-1
   berth admin node drain gpu-1 --deadline 8h

@@ -23,7 +23,7 @@ gone. The machine can join again as a new node, after berthd clear --move-files.
 
 berth admin node drain --volumes moves the volumes to other nodes. If instances still have
 volumes on the node, the command needs --lose-volumes, names the volumes, and only their
-copies elsewhere are left. That is only for a node that is gone for good: if only
+backups elsewhere are left. That is only for a node that is gone for good: if only
 berthd or its files are broken, run berthd rejoin on the node, and the volumes stay.`,
 		Example: `  berth admin node drain gpu-2 --now --volumes --wait
   berth admin node remove gpu-2`,

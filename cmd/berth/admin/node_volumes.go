@@ -46,13 +46,13 @@ func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p 
 				example = cmp.Or(example, "; "+v.Name+": "+v.Message)
 			}
 		}
-		if n.CopiesLeft > 0 {
-			example += fmt.Sprintf("; copies to make: %d", n.CopiesLeft)
+		if n.BackupsLeft > 0 {
+			example += fmt.Sprintf("; backups to make: %d", n.BackupsLeft)
 		}
 		p.Show(n.Name + ": " + words.Count(len(n.Volumes), "volume") + " left" + example)
 	})
 	if ctx.Err() != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "node %s still has volumes or copies, which move in the background (berth admin node get %[1]s)", node.Name)
+		return nil, model.Errorf(model.CodeUnavailable, "node %s still has volumes or backups, which move in the background (berth admin node get %[1]s)", node.Name)
 	} else if err != nil {
 		return nil, err
 	}

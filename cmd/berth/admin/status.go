@@ -133,7 +133,7 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		{Label: "Instances", Text: countsText(s.Instances, statusOrder)},
 		{Label: "Runs", Text: countsText(s.Runs, phaseOrder)},
 		{Label: "Workspaces", Text: fmt.Sprint(s.Workspaces)},
-		{Label: "Copies", Text: copiesText(s)},
+		{Label: "Backups", Text: backupsText(s)},
 	})
 	a.PrintLine("")
 	if listsNodes {
@@ -147,22 +147,22 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 	return nil
 }
 
-// copiesText says how recent the copies of the volumes are; empty: no volume needs a copy.
-func copiesText(s *model.Overview) string {
-	c := s.Copies
+// backupsText says how recent the backups of the volumes are; empty: no volume needs a backup.
+func backupsText(s *model.Overview) string {
+	c := s.Backups
 	total := c.Current + c.Changed + c.Missing
 	switch {
 	case total == 0:
 		return ""
 	case s.Nodes.Total == 1 && s.Cluster.Bucket == nil:
-		return "none, because copies of volumes need a second node or a bucket (berth admin cluster set --bucket URL)"
+		return "none, because backups of volumes need a second node or a bucket (berth admin cluster set --bucket URL)"
 	}
 	text := fmt.Sprintf("of %d of %s", total-c.Missing, words.Count(total, "volume"))
 	if c.Changed > 0 {
 		text += "; the oldest that may lack files is from " + output.Ago(c.OldestAt)
 	}
 	if s.Cluster.Interval() == 0 {
-		text += "; automatic copies are off"
+		text += "; automatic backups are off"
 	}
 	return text
 }

@@ -71,7 +71,7 @@ func (n namedFiles) search(text, dir string) {
 			for _, name := range []string{path.Clean(word), path.Join(dir, word)} {
 				n.addMatches(name)
 				n.addImplicit(name)
-				if copiesDirectory(line, previous, word) {
+				if backupsDirectory(line, previous, word) {
 					n.addDirectory(name)
 				}
 			}
@@ -80,9 +80,9 @@ func (n namedFiles) search(text, dir string) {
 	}
 }
 
-// copiesDirectory reports whether a word of a line may be a directory whose content matters. Other words may be names of
+// backupsDirectory reports whether a word of a line may be a directory whose content matters. Other words may be names of
 // packages, or the dot with which a shell reads a script. An editable installation copies no code.
-func copiesDirectory(line, previous, word string) bool {
+func backupsDirectory(line, previous, word string) bool {
 	switch {
 	case previous == "-e" || previous == "--editable":
 		return false

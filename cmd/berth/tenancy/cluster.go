@@ -46,7 +46,7 @@ func clusterDetail(c *model.Cluster) []output.Section {
 	if c.RequiresLogin {
 		sections = append(sections, output.Section{Label: "Login", Text: "required for all pages and ports"})
 	}
-	sections = append(sections, copySections(&c.CopySettings)...)
+	sections = append(sections, backupSections(&c.BackupSettings)...)
 	for _, l := range model.Limits {
 		if l.IsForCluster {
 			sections = append(sections, output.Section{Label: l.Title, Text: l.Format(*model.LimitIn(&c.Limits, l))})
@@ -73,7 +73,7 @@ is higher, or a cluster admin changes the workspace.`,
 		Example: `  berth admin cluster set --daily-budget 500 --max-concurrent-runs 40
   berth admin cluster set --default-plan pro --default-daily-budget 50
   berth admin cluster set --server-addresses berth.lab.example
-  berth admin cluster set --bucket https://s3.lab.example/berth --copy-interval 6h
+  berth admin cluster set --bucket https://s3.lab.example/berth --backup-interval 6h
   berth admin cluster set --hold-version`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if c.Flags().Changed("hold-version") {
@@ -101,7 +101,7 @@ is higher, or a cluster admin changes the workspace.`,
 	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation", "who may create workspaces: admin (cluster admins) or anyone")
 	f.Var(quantity.TextFlag(&change.AutoAccept, "joining", "always", "never"), "auto-accept",
 		"which hardware of workers gets runs without berth admin node accept: never (as in a new cluster), joining (what a worker has at its join) or always")
-	addCopyFlags(f, &change)
+	addBackupFlags(f, &change)
 	f.BoolVar(&requiresLogin, "require-login", false,
 		"forbid public pages and published ports, also for SSH; --require-login=false allows them again")
 	f.BoolVar(&holdsVersion, "hold-version", false,

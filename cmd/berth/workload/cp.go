@@ -120,7 +120,7 @@ func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) 
 		}
 	}
 	sources, to = paths[:len(paths)-1], paths[len(paths)-1]
-	if namesCopy(to.instance) {
+	if namesBackup(to.instance) {
 		return nil, to, cli.Usagef("%s is a copy of a volume, which can only be read", to.instance)
 	}
 	for _, from := range sources {
@@ -182,7 +182,7 @@ func expandWildcards(sources []copyPath) (expanded []copyPath) {
 // completePath returns a path in an instance as an absolute path. A relative path is below the start directory. For a
 // path in a copy, the result has the id of a volume with the files of the copy.
 func completePath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath) (_ copyPath, err error) {
-	if namesCopy(p.instance) {
+	if namesBackup(p.instance) {
 		if p.instance, err = openCopy(ctx, a, cl, p.instance); err != nil {
 			return p, err
 		}

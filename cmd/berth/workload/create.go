@@ -32,7 +32,7 @@ func (n *createFlags) addFlags(a *cli.App, c *cobra.Command) {
 	addAfterFlag(c, &n.request.After)
 	f := c.Flags()
 	// berth.yaml can't have a volume: a file from somebody else could give its image the data of another instance.
-	f.StringVar(&n.request.Volume, "volume", "", "use the volume of this deleted instance (name or id, see berth volume ls), or a copy (NAME@WHEN)")
+	f.StringVar(&n.request.Volume, "volume", "", "use the volume of this deleted instance (name or id, see berth volume ls), or a backup (NAME@WHEN)")
 	f.StringVarP(&n.typedFile, "file", "f", "", "file with the settings, or "+noFile+" (default: the nearest "+berthFileName+")")
 	f.BoolVar(&n.dryRun, "dry-run", false, "create nothing, only check the request and show its place and its price")
 	f.BoolVarP(&n.detach, "detach", "d", false, "don't wait")
@@ -80,10 +80,10 @@ func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) err
 	return nil
 }
 
-// completeRequest adds what needs the daemon to the request: the id of a copy, and the command.
+// completeRequest adds what needs the daemon to the request: the id of a backup, and the command.
 func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *client.Client, command []string) (err error) {
-	if namesCopy(n.request.Volume) {
-		if n.request.Volume, err = takeCopy(ctx, a, cl, n.request.Volume); err != nil {
+	if namesBackup(n.request.Volume) {
+		if n.request.Volume, err = takeBackup(ctx, a, cl, n.request.Volume); err != nil {
 			return err
 		}
 	}

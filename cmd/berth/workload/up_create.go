@@ -153,10 +153,10 @@ const maxNameAttempts = 20
 
 // volumeToKeep returns the id of the volume that the replacement of an instance takes over. The result is empty if the
 // instance is starting and its node hasn't created the volume: such a volume is deleted when the run ends. After a
-// restore, the result is the id of the copy.
+// restore, the result is the id of the backup.
 func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) string {
-	if inst.FromCopy != "" {
-		return inst.FromCopy
+	if inst.FromBackup != "" {
+		return inst.FromBackup
 	}
 	if inst.Status == model.StatusPending && inst.Volume != "" {
 		if v, err := cl.Volumes.Get(ctx, inst.Volume); err == nil && !v.MayHaveData() {
@@ -173,7 +173,7 @@ func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Cli
 	if at < 0 || volume == "" {
 		return changes, nil
 	}
-	if c, err := cl.Copies.Get(ctx, volume); err == nil {
+	if c, err := cl.Backups.Get(ctx, volume); err == nil {
 		volume = c.Volume
 	}
 	v, err := cl.Volumes.Get(ctx, volume)

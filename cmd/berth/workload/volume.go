@@ -16,8 +16,8 @@ import (
 )
 
 func VolumeCommand(a *cli.App) *cobra.Command {
-	return a.Group("volume", "Manage volumes and their copies, also of deleted instances", []string{"volumes", "vol"}, allVolumeNames,
-		volumeListCommand(a), volumeGetCommand(a), volumeMoveCommand(a), volumeCopyCommand(a), volumeCopiesCommand(a), volumeRestoreCommand(a),
+	return a.Group("volume", "Manage volumes and their backups, also of deleted instances", []string{"volumes", "vol"}, allVolumeNames,
+		volumeListCommand(a), volumeGetCommand(a), volumeMoveCommand(a), volumeBackupCommand(a), volumeBackupsCommand(a), volumeRestoreCommand(a),
 		volumeKeepCommand(a), volumeGiveCommand(a), volumeRemoveCommand(a), volumePruneCommand(a))
 }
 
@@ -36,7 +36,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 			{Title: "POLICY", Cell: func(v *model.Volume) string { return v.Policy }},
 			{Title: "DELETION", Cell: volumeEnd},
 			{Title: "AGE", Cell: func(v *model.Volume) string { return output.Age(v.CreatedAt) }},
-			{Title: "LAST COPY", Cell: lastCopyCell},
+			{Title: "LAST BACKUP", Cell: lastBackupCell},
 			{Title: "ID", Wide: true, Cell: func(v *model.Volume) string { return v.ID }},
 			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(v *model.Volume) string { return n.InWorkspace(v.Workspace, v.Message) }},
 		},
@@ -52,7 +52,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 				{Label: "State", Text: volumeState(v)},
 				{Label: "Reason", Text: words.Reason(v.Reason)},
 				{Label: "Message", Text: n.InWorkspace(v.Workspace, v.Message)},
-				{Label: "Last copy", Text: lastCopyText(v)},
+				{Label: "Last backup", Text: lastBackupText(v)},
 				{Label: "Failed move", Text: failureText(v.MoveFailure)},
 				{Label: "Storage policy", Text: v.Policy},
 				{Label: "To be deleted", Text: output.Time(v.PurgeAt)},
@@ -82,8 +82,8 @@ func volumeState(v *model.Volume) string {
 		return fmt.Sprintf("moving %d %%", v.Arrival.Percent())
 	case v.Arrival != nil:
 		return fmt.Sprintf("restoring %d %%", v.Arrival.Percent())
-	case v.ShowsCopy != "":
-		return "opened copy"
+	case v.ShowsBackup != "":
+		return "opened backup"
 	case v.Detached:
 		return "detached"
 	case !v.OnDisk:
@@ -92,25 +92,25 @@ func volumeState(v *model.Volume) string {
 	return "attached"
 }
 
-func lastCopyCell(v *model.Volume) string {
-	if v.CopyProblem != "" {
-		return cmp.Or(output.Ago(v.LastCopyAt), "none") + " (late)"
+func lastBackupCell(v *model.Volume) string {
+	if v.BackupProblem != "" {
+		return cmp.Or(output.Ago(v.LastBackupAt), "none") + " (late)"
 	}
-	return output.Ago(v.LastCopyAt)
+	return output.Ago(v.LastBackupAt)
 }
 
-func lastCopyText(v *model.Volume) string {
-	text := cmp.Or(output.Time(v.LastCopyAt), "none")
-	if v.IsCopyCurrent {
+func lastBackupText(v *model.Volume) string {
+	text := cmp.Or(output.Time(v.LastBackupAt), "none")
+	if v.IsBackupCurrent {
 		text += ", with all files"
-	} else if !v.ResultsCopiedAt.IsZero() {
-		text = "of the results " + output.Time(v.ResultsCopiedAt) + "; of the whole volume: " + text
+	} else if !v.ResultsBackupAt.IsZero() {
+		text = "of the results " + output.Time(v.ResultsBackupAt) + "; of the whole volume: " + text
 	}
 	switch {
-	case v.CopyProblem != "":
-		text += "; the next copy is late: " + v.CopyProblem
-	case v.CopyFailure != nil:
-		text += "; a copy has failed at " + failureText(v.CopyFailure)
+	case v.BackupProblem != "":
+		text += "; the next backup is late: " + v.BackupProblem
+	case v.BackupFailure != nil:
+		text += "; a backup has failed at " + failureText(v.BackupFailure)
 	}
 	return text
 }
@@ -124,7 +124,7 @@ func failureText(f *model.TransferFailure) string {
 
 // volumeSections describe the volume of an instance.
 func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
-	sections := []output.Section{{Label: "Volume", Text: i.Volume}, {Label: "From copy", Text: i.FromCopy}}
+	sections := []output.Section{{Label: "Volume", Text: i.Volume}, {Label: "From backup", Text: i.FromBackup}}
 	if i.Volume == "" {
 		return sections
 	}
@@ -133,7 +133,7 @@ func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		return sections
 	}
 	return append(sections, output.Section{Label: "Volume state", Text: volumeState(v) + ", on " + n.Node(v.Node)},
-		output.Section{Label: "Last copy", Text: lastCopyText(v)}, output.Section{Label: "Failed move", Text: failureText(v.MoveFailure)})
+		output.Section{Label: "Last backup", Text: lastBackupText(v)}, output.Section{Label: "Failed move", Text: failureText(v.MoveFailure)})
 }
 
 // volumeEnd returns when a volume is deleted by its storage policy.
@@ -162,7 +162,7 @@ volume, otherwise only the space for its files.
 States: attached (used by an instance); detached (its instance was deleted; the volume
 is deleted at the time shown, unless you keep it with berth volume keep or use it with
 berth up --volume); lost (its node no longer has the data); moving;
-restoring; opened copy (berth cp or berth ls has read a copy; deleted after a day).`,
+restoring; opened backup (berth cp or berth ls has read a backup; deleted after a day).`,
 		Example: `  berth volume ls
   berth volume ls -A -o wide`,
 	}, cli.Volumes.Where(&l.ListOptions), l.volumeView)
@@ -209,19 +209,19 @@ removes them, or as long as --policy says from now on.`,
 func volumeRemoveCommand(a *cli.App) *cobra.Command {
 	return a.WithYesFlag(&cobra.Command{
 		Use:   "rm NAME[@WHEN]...",
-		Short: "Delete detached volumes with their data, or single copies",
-		Long: `Deletes detached volumes with their data and their copies for good. On a terminal the
+		Short: "Delete detached volumes with their data, or single backups",
+		Long: `Deletes detached volumes with their data and their backups for good. On a terminal the
 command asks for confirmation. The volume of an existing instance can't be deleted:
 delete the instance first.
 
-NAME@WHEN deletes one copy. WHEN is its id, or a day or a time with only this copy.`,
+NAME@WHEN deletes one backup. WHEN is its id, or a day or a time with only this backup.`,
 		Example: `  berth volume rm nb --yes
   berth volume rm nb@2026-12-29T14:30`,
 		ValidArgsFunction: a.Complete(detachedVolumeNames),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			return cli.ForEach(c.Context(), args, func(ref string) error {
-				if namesCopy(ref) {
-					return removeCopy(c.Context(), a, cl, ref)
+				if namesBackup(ref) {
+					return removeBackup(c.Context(), a, cl, ref)
 				}
 				return removeVolume(c.Context(), a, cl, ref)
 			})
@@ -294,7 +294,7 @@ func volumeNames(volumes []model.Volume) []string {
 		}
 	}
 	return output.Map(volumes, func(v model.Volume) string {
-		if v.Detached && detached[v.Name] > 1 || v.ShowsCopy != "" {
+		if v.Detached && detached[v.Name] > 1 || v.ShowsBackup != "" {
 			return v.ID
 		}
 		return v.Name

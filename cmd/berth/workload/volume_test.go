@@ -14,7 +14,7 @@ import (
 	"berth/test/memnet"
 )
 
-func TestPathsInCopies(t *testing.T) {
+func TestPathsInBackups(t *testing.T) {
 	for text, want := range map[string]copyPath{
 		"nb@tuesday:a:b": {"nb@tuesday", "a:b"}, "nb@2026-12-29:10": {"nb@2026-12-29", "10"}, "nb@2026-12-29T14:30:/a": {"nb@2026-12-29T14:30", "/a"},
 		"nb@tue 9:00:05:": {"nb@tue 9:00:05", ""}, "nb@14:30:01.txt": {"nb@14:30", "01.txt"}, "nb@1.5h:a": {"nb@1.5h", "a"},

@@ -16,17 +16,17 @@ import (
 	"berth/model"
 )
 
-const whenHelp = `NAME@WHEN is the newest copy up to a time in your time zone: latest, today, yesterday,
-tuesday, 2026-12-29, 2026-12-29T14:30, or an age such as 3h. WHEN can also be a copy's id.`
+const whenHelp = `NAME@WHEN is the newest backup up to a time in your time zone: latest, today, yesterday,
+tuesday, 2026-12-29, 2026-12-29T14:30, or an age such as 3h. WHEN can also be a backup's id.`
 
-// namesCopy reports whether a text has the form NAME@WHEN.
-func namesCopy(ref string) bool { return strings.Index(ref, "@") > 0 }
+// namesBackup reports whether a text has the form NAME@WHEN.
+func namesBackup(ref string) bool { return strings.Index(ref, "@") > 0 }
 
-// findCopy returns the copy NAME@WHEN, or the latest copy of NAME.
-func findCopy(ctx context.Context, cl *client.Client, ref string) (*model.Copy, error) {
+// findBackup returns the backup NAME@WHEN, or the latest backup of NAME.
+func findBackup(ctx context.Context, cl *client.Client, ref string) (*model.Backup, error) {
 	name, when, hasWhen := strings.Cut(ref, "@")
-	if !hasWhen || strings.EqualFold(when, model.LatestCopy) {
-		when = model.LatestCopy
+	if !hasWhen || strings.EqualFold(when, model.LatestBackup) {
+		when = model.LatestBackup
 	} else if uuid.Validate(when) != nil {
 		_, last, err := quantity.ParsePeriod(when, time.Now())
 		if err != nil {
@@ -34,26 +34,26 @@ func findCopy(ctx context.Context, cl *client.Client, ref string) (*model.Copy, 
 		}
 		when = last.UTC().Format(time.RFC3339Nano)
 	}
-	return cl.VolumeCopies(name).Get(ctx, when)
+	return cl.VolumeBackups(name).Get(ctx, when)
 }
 
-// takeCopy returns the id of the copy NAME@WHEN, and tells the user which copy that is.
-func takeCopy(ctx context.Context, a *cli.App, cl *client.Client, ref string) (id string, err error) {
-	c, err := findCopy(ctx, cl, ref)
+// takeBackup returns the id of the backup NAME@WHEN, and tells the user which backup that is.
+func takeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) (id string, err error) {
+	c, err := findBackup(ctx, cl, ref)
 	if err != nil {
 		return "", err
 	}
-	a.PrintNote("%s is the copy of %s", ref, output.Time(c.CreatedAt))
+	a.PrintNote("%s is the backup of %s", ref, output.Time(c.CreatedAt))
 	return c.ID, nil
 }
 
-// openCopy returns the id of a temporary volume with the files of the copy NAME@WHEN.
+// openCopy returns the id of a temporary volume with the files of the backup NAME@WHEN.
 func openCopy(ctx context.Context, a *cli.App, cl *client.Client, ref string) (volume string, err error) {
-	id, err := takeCopy(ctx, a, cl, ref)
+	id, err := takeBackup(ctx, a, cl, ref)
 	if err != nil {
 		return "", err
 	}
-	v, err := cl.ShowCopy(ctx, id)
+	v, err := cl.ShowBackup(ctx, id)
 	if err != nil {
 		return "", err
 	}
@@ -61,29 +61,29 @@ func openCopy(ctx context.Context, a *cli.App, cl *client.Client, ref string) (v
 	return v.ID, err
 }
 
-// removeCopy deletes the copy NAME@WHEN. WHEN must be its id, or a period with no other copy: "the newest copy up to then"
-// would delete another copy each time that the command is repeated.
-func removeCopy(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
+// removeBackup deletes the backup NAME@WHEN. WHEN must be its id, or a period with no other backup: "the newest backup up to then"
+// would delete another backup each time that the command is repeated.
+func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
 	name, when, _ := strings.Cut(ref, "@")
-	all, err := cli.ListAll(ctx, cl.VolumeCopies(name), client.ListOptions{})
+	all, err := cli.ListAll(ctx, cl.VolumeBackups(name), client.ListOptions{})
 	if err != nil {
 		return err
 	}
 	first, last, invalid := quantity.ParsePeriod(when, time.Now())
-	all = slices.DeleteFunc(all, func(c model.Copy) bool {
+	all = slices.DeleteFunc(all, func(c model.Backup) bool {
 		return c.ID != model.CanonicalID(when) && (invalid != nil || c.CreatedAt.Before(first) || c.CreatedAt.After(last))
 	})
 	if len(all) != 1 {
-		return cli.Usagef("%s isn't the id, the day or the time of exactly one copy, so nothing is deleted: berth volume copies %s shows them", ref, name)
+		return cli.Usagef("%s isn't the id, the day or the time of exactly one backup, so nothing is deleted: berth volume backups %s shows them", ref, name)
 	}
 	at := words.ExactTime(all[0].CreatedAt)
-	if err := a.ConfirmOnTerminal("Delete the copy of %s from %s?", name, at); err != nil {
+	if err := a.ConfirmOnTerminal("Delete the backup of %s from %s?", name, at); err != nil {
 		return err
 	}
-	if err := cl.Copies.Delete(ctx, all[0].ID); err != nil {
+	if err := cl.Backups.Delete(ctx, all[0].ID); err != nil {
 		return err
 	}
-	a.PrintLine("the copy of %s from %s is being deleted", name, at)
+	a.PrintLine("the backup of %s from %s is being deleted", name, at)
 	return nil
 }
 

@@ -23,8 +23,8 @@ type disks struct {
 // Disks implements [model.NodeService].
 func (h *Host) Disks() model.DiskService { return disks{host: h} }
 
-// KeptCopies implements [model.NodeService]. The result is nil, because the copies of the demo have no data.
-func (h *Host) KeptCopies() model.ObjectStore { return nil }
+// BackupStore implements [model.NodeService]. The result is nil, because the backups of the demo have no data.
+func (h *Host) BackupStore() model.ObjectStore { return nil }
 
 func (d disks) ReceiveStatus(_ context.Context, file string) (status model.ReceiveStatus, err error) {
 	for v := range d.host.Cluster.View().Arrivals() {

@@ -119,8 +119,8 @@ var errManyImages = errors.New("the workspaces have too many images there")
 
 // workspaceSpaceLeft returns how many more bytes the images of a workspace may take on this host, and an error if the
 // host can't have more images of the workspace. added has the new images; stored images that they replace don't count.
-// Images that were copied from other hosts count only if withCopies is true.
-func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, added []images.Image, withCopies bool) (int64, error) {
+// Images that were copied from other hosts count only if withBackups is true.
+func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, added []images.Image, withBackups bool) (int64, error) {
 	stored, err := s.listUnreplaced(ctx, added)
 	if err != nil {
 		return 0, err
@@ -129,7 +129,7 @@ func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, added 
 	own, all := 0, 0 // numbers of images of this workspace, and of all workspaces
 	for _, image := range stored {
 		owner := oci.WorkspaceOf(image.Name)
-		if owner == "" || !withCopies && image.Labels[labelPulled] != "" {
+		if owner == "" || !withBackups && image.Labels[labelPulled] != "" {
 			continue
 		}
 		if owner == workspace {

@@ -68,7 +68,7 @@ func (d device) readSum(name string, columns ...int) (sum int64, err error) {
 }
 
 // withMount calls f with the top directory of a mount, if the mount still has this device. The directory is open only
-// during the call, so that the copy doesn't keep the mount busy.
+// during the call, so that the backup doesn't keep the mount busy.
 func (d device) withMount(path string, f func(dir int) error) error {
 	dir, present, err := openMount(path)
 	if err != nil {

@@ -27,7 +27,7 @@ type rig struct {
 	freezer sync.RWMutex // writers hold it for reading during each system call
 	log     bytes.Buffer
 
-	copy     *os.File
+	backup   *os.File
 	received chunks.List
 }
 
@@ -43,10 +43,10 @@ func newRig(t *testing.T, size string, loopFlags ...string) *rig {
 	t.Cleanup(func() {
 		r.copier.Forget(r.disk.ID)
 		unix.Unmount(r.disk.Mount, unix.MNT_DETACH)
-		r.copy.Close()
+		r.backup.Close()
 	})
 	var err error
-	r.copy, err = os.Create(dir + "/copy")
+	r.backup, err = os.Create(dir + "/backup")
 	r.want(err, nil)
 	return r
 }
@@ -97,7 +97,7 @@ func (r *rig) sendTo(to io.Writer) error {
 	return r.copier.Send(r.Context(), r.disk, &base, to)
 }
 
-// send updates the copy.
+// send updates the backup.
 func (r *rig) send() error {
 	from, to := io.Pipe()
 	go func() { to.CloseWithError(r.sendTo(to)) }()
@@ -106,7 +106,7 @@ func (r *rig) send() error {
 	if err != nil {
 		return err
 	}
-	r.want(r.copy.Truncate(stream.Chunks*chunks.Size), nil)
+	r.want(r.backup.Truncate(stream.Chunks*chunks.Size), nil)
 	for buffer := make([]byte, chunks.Size); ; clear(buffer) {
 		index, _, err := stream.Next(buffer)
 		if errors.Is(err, io.EOF) {
@@ -114,27 +114,27 @@ func (r *rig) send() error {
 		} else if err != nil {
 			return err
 		}
-		_, err = r.copy.WriteAt(buffer, index*chunks.Size)
+		_, err = r.backup.WriteAt(buffer, index*chunks.Size)
 		r.want(err, nil)
 	}
 }
 
-// restore checks the file system of the copy, and returns the content of a file.
+// restore checks the file system of the backup, and returns the content of a file.
 func (r *rig) restore(name string) string {
 	r.Helper()
-	image := r.copy.Name() + ".restored"
-	r.run("cp", r.copy.Name(), image)
+	image := r.backup.Name() + ".restored"
+	r.run("cp", r.backup.Name(), image)
 	r.run("e2fsck", "-p", "-E", "journal_only", image)
 	r.run("e2fsck", "-fn", image)
 	return r.run("debugfs", "-R", "cat "+name, image)
 }
 
-// wantCopy updates the copy, and checks a file in it.
+// wantCopy updates the backup, and checks a file in it.
 func (r *rig) wantCopy(name, content string) {
 	r.Helper()
 	r.want(r.send(), nil)
 	if got := r.restore(name); got != content {
-		r.Fatalf("%s has %.20q in the copy, want %.20q", name, got, content)
+		r.Fatalf("%s has %.20q in the backup, want %.20q", name, got, content)
 	}
 }
 

@@ -28,7 +28,7 @@ func kernelLayout() (*layout, error) {
 	if kernel.layout != nil {
 		return kernel.layout, nil
 	}
-	defer debug.FreeOSMemory() // the types need as much memory as a copy
+	defer debug.FreeOSMemory() // the types need as much memory as a backup
 	types, err := btf.LoadSpec("/sys/kernel/btf/vmlinux")
 	if err != nil {
 		return nil, fmt.Errorf("the types of the kernel (BTF) can't be read: %w", err)

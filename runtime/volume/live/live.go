@@ -1,4 +1,4 @@
-// Package live copies a disk while containers write to it. The copy is what a power failure after a sync would leave.
+// Package live backs up a disk while containers write to it. The backup is what a power failure after a sync would leave.
 // DESIGN.md explains the method.
 package live
 
@@ -20,10 +20,10 @@ import (
 const maxSends = 3
 
 var (
-	errInterrupted = fmt.Errorf("the volume was unmounted, has grown, or is read for a newer copy: %w", runtime.ErrUnavailable)
-	errUnsupported = errors.New("this node can copy a volume only while its instance is stopped")
-	errTooBusy     = errors.New("the volume changes faster than it can be copied: try again when its programs write less, or stop the instance")
-	errMissed      = errors.New("the kernel's count of writes to the volume differs from the observed writes: stop the instance to get a copy")
+	errInterrupted = fmt.Errorf("the volume was unmounted, has grown, or is read for a newer backup: %w", runtime.ErrUnavailable)
+	errUnsupported = errors.New("this node can back up a volume only while its instance is stopped")
+	errTooBusy     = errors.New("the volume changes faster than it can be backed up: try again when its programs write less, or stop the instance")
+	errMissed      = errors.New("the kernel's count of writes to the volume differs from the observed writes: stop the instance to get a backup")
 )
 
 // Disk is a mounted volume.
@@ -37,7 +37,7 @@ type Disk struct {
 	Reserve func() error
 }
 
-// Copier remembers which chunks of each disk were written since its last copy. It is safe for concurrent use.
+// Copier remembers which chunks of each disk were written since its last backup. It is safe for concurrent use.
 type Copier struct {
 	log    *slog.Logger
 	sends  *semaphore.Weighted

@@ -21,19 +21,19 @@ import (
 	"berth/test/tier"
 )
 
-func TestCopiesUnderHarshWriter(t *testing.T) {
+func TestBackupsUnderHarshWriter(t *testing.T) {
 	tier.Gate(t)
 	copyUnderHarshWriter(t, 2)
 }
 
-func TestManyCopiesUnderHarshWriter(t *testing.T) {
+func TestManyBackupsUnderHarshWriter(t *testing.T) {
 	tier.Full(t, "hosts")
 	copyUnderHarshWriter(t, 20)
 }
 
 // Without breaks, one writer replaces files and syncs, and another writes the number of its step into one chunk after
 // the other. So at each moment these numbers descend by at most 1.
-func copyUnderHarshWriter(t *testing.T, copies int) {
+func copyUnderHarshWriter(t *testing.T, backups int) {
 	tier.Invariant(t)
 	const places = 8
 	for _, flag := range []string{"--direct-io=on", "--direct-io=off"} {
@@ -54,7 +54,7 @@ func copyUnderHarshWriter(t *testing.T, copies int) {
 					r.unlessPaused(func() error { return replaceDurably(r.path(fmt.Sprint("checkpoint", i%5)), 200_000) })
 				}
 			})
-			for range copies {
+			for range backups {
 				before := int(step.Load())
 				r.want(r.send(), nil)
 				content, steps := r.restore("scattered"), make([]int, places)
@@ -62,7 +62,7 @@ func copyUnderHarshWriter(t *testing.T, copies int) {
 					steps[places-1-i], _ = strconv.Atoi(content[i*chunks.Size:][:9])
 				}
 				if !slices.IsSorted(steps) || steps[0] < before || steps[places-1] > steps[0]+1 {
-					t.Fatalf("the copy that began at step %d has the steps %v", before, steps)
+					t.Fatalf("the backup that began at step %d has the steps %v", before, steps)
 				}
 			}
 		})
@@ -78,13 +78,13 @@ func replaceDurably(path string, size int) error {
 	return errors.Join(err, file.Sync(), file.Close(), os.Rename(file.Name(), path))
 }
 
-func TestCopyHasLastWriteBeforePause(t *testing.T) {
+func TestBackupHasLastWriteBeforePause(t *testing.T) {
 	tier.Gate(t)
 	r, content := newRig(t, "64M"), ""
 	r.beforePause(func() { content += "x"; r.write("file", content) })
 	r.want(r.send(), nil)
 	if got := r.restore("file"); got != content || got == "" {
-		t.Errorf("the copy has %q, want %q", got, content)
+		t.Errorf("the backup has %q, want %q", got, content)
 	}
 }
 
@@ -105,15 +105,15 @@ func TestBlindTrackerIsNoticed(t *testing.T) {
 	r.want(r.copier.disks[r.disk.ID].tracker.link.Close(), nil)
 	r.beforePause(sync.OnceFunc(func() { r.write("file", "unseen") }))
 	if err := r.send(); !errors.Is(err, errMissed) && r.restore("file") != "unseen" {
-		t.Fatalf("the copy lacks a write; error: %v", err)
+		t.Fatalf("the backup lacks a write; error: %v", err)
 	}
 	r.write("file", "unseen again")
 	r.beforePause(func() { r.write("file", "and again") })
 	r.want(r.send(), errMissed)
 }
 
-// A change of the image that bypasses the device shows whether a copy has read everything.
-func TestMarksApplyOnlyToLastFinishedCopy(t *testing.T) {
+// A change of the image that bypasses the device shows whether a backup has read everything.
+func TestMarksApplyOnlyToLastFinishedBackup(t *testing.T) {
 	tier.Gate(t)
 	const hidden = 64 // a chunk behind the file system, which no write or trim reaches
 	r := newRig(t, "64M")
@@ -127,7 +127,7 @@ func TestMarksApplyOnlyToLastFinishedCopy(t *testing.T) {
 	}{
 		{"first", func() {}, true},
 		{"second", func() {}, false},
-		{"receiver has lost a copy", func() { r.want(r.sendTo(io.Discard), nil) }, true},
+		{"receiver has lost a backup", func() { r.want(r.sendTo(io.Discard), nil) }, true},
 		{"after a failure", func() { r.want(r.sendTo(atChunk(func() error { return unix.EPIPE })), unix.EPIPE) }, true},
 		{"after Forget", func() { r.copier.Forget(r.disk.ID) }, true},
 		{"marks again", func() {}, false},
@@ -154,7 +154,7 @@ func atChunk(f func() error) writerFunc {
 	}
 }
 
-func TestDeletedFilesLeaveCopy(t *testing.T) {
+func TestDeletedFilesLeaveBackup(t *testing.T) {
 	tier.Gate(t)
 	r, reservations := newRig(t, "2100M"), 0
 	content := strings.Repeat("x", 4*chunks.Size)
@@ -167,7 +167,7 @@ func TestDeletedFilesLeaveCopy(t *testing.T) {
 	deleted := chunks.SumOf([]byte(content[:chunks.Size]))
 	for index, sum := range r.received.All() {
 		if sum == deleted {
-			t.Errorf("chunk %d is still in the copy", index)
+			t.Errorf("chunk %d is still in the backup", index)
 		}
 	}
 	if reservations != 1+3 || strings.Contains(r.log.String(), "missed") {
@@ -189,7 +189,7 @@ func TestBlockedNetworkHoldsNeitherContainersNorMount(t *testing.T) {
 	}
 }
 
-func TestWriterFasterThanCopy(t *testing.T) {
+func TestWriterFasterThanBackup(t *testing.T) {
 	tier.Full(t, "hosts")
 	r := newRig(t, "256M")
 	write, step := r.scatter(maxHeld+1), 0
@@ -199,7 +199,7 @@ func TestWriterFasterThanCopy(t *testing.T) {
 	r.wantCopy("scattered", strings.Repeat("last"+string(make([]byte, chunks.Size-4)), maxHeld+1))
 }
 
-func TestMemoryOfSeveralCopies(t *testing.T) {
+func TestMemoryOfSeveralBackups(t *testing.T) {
 	tier.Full(t, "hosts")
 	var rigs []*rig
 	for range 2 * maxSends {

@@ -38,7 +38,7 @@ func (t *transfer) sendRest(ctx context.Context) error {
 	// On Go's heap, this memory would allow as much garbage again.
 	memory, err := unix.Mmap(-1, 0, maxHeld*chunks.Size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
-		return fmt.Errorf("get memory for the copy: %w", err)
+		return fmt.Errorf("get memory for the backup: %w", err)
 	}
 	defer func() { _ = unix.Munmap(memory) }()
 	held := &heldChunks{map[int64][]byte{}, memory}

@@ -19,7 +19,7 @@ const (
 )
 
 // errNextRound ends a round that has run out of time or memory.
-var errNextRound = errors.New("the copy needs another round")
+var errNextRound = errors.New("the backup needs another round")
 
 // transfer is the state of one Send.
 type transfer struct {
@@ -66,7 +66,7 @@ func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.L
 
 func (t *transfer) sendRounds(ctx context.Context) error {
 	if err := t.withKeepAlive(func() error { return t.trim(ctx) }); err != nil && ctx.Err() == nil {
-		t.log.Warn("the trim of a volume has ended early, so its copy may be larger than necessary", "volume", t.disk.ID, "error", err)
+		t.log.Warn("the trim of a volume has ended early, so its backup may be larger than necessary", "volume", t.disk.ID, "error", err)
 	}
 	for round := 1; round <= maxRounds && ctx.Err() == nil; round++ {
 		err := t.sendRound(ctx)
@@ -121,7 +121,7 @@ func (t *transfer) collect(ctx context.Context) error {
 
 func (t *transfer) sync() error { return t.tracker.withMount(t.disk.Mount, unix.Syncfs) }
 
-// trim keeps deleted files out of the copy.
+// trim keeps deleted files out of the backup.
 func (t *transfer) trim(ctx context.Context) error {
 	err := t.sync() // frees the blocks of files that were just deleted
 	for first := int64(0); first < t.tracker.chunks && err == nil; first += trimPiece {

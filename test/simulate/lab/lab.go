@@ -113,7 +113,7 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 	if l.stepper, err = l.leader.NewStepper(ctx, l, 1); err != nil {
 		return l, err
 	}
-	l.must(admin, &state.UpdateCluster{CopyIntervalSeconds: new(int64(0))})
+	l.must(admin, &state.UpdateCluster{BackupIntervalSeconds: new(int64(0))})
 	l.addHosts()
 	l.addPeople()
 	for d := range c.Days {

@@ -180,7 +180,7 @@ function Volumes(form: FormProps) {
     () => listAll<Volume>((page) => api.GET("/berth/v1/volumes", { params: { query: { workspace, detached: true, ...page } } })),
     [workspace],
   ).value.value;
-  const detached = (volumes ?? []).filter(({ purging, shows_copy }) => !purging && !shows_copy);
+  const detached = (volumes ?? []).filter(({ purging, shows_backup }) => !purging && !shows_backup);
   if (!detached.length && !form.draft.flags.volume) return null;
   const options = detached.map(({ id, instance_name, updated_at }): [string, string] => [
     id,

@@ -152,20 +152,20 @@ function About({ instance, details }: AsideProps) {
   );
 }
 
-/** The move of the volume, and its last copy. */
+/** The move of the volume, and its last backup. */
 function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
   const read = () => bodyOf(api.GET("/berth/v1/volumes/{id}", { params: { path: { id } } }));
   const volume = useResource(read, [id], { changedBy: (event) => event.object === id, polls: true }).value.value;
   if (!volume) return null;
-  const { arrival, message, last_copy_at, is_copy_current, results_copied_at, copy_problem } = volume;
+  const { arrival, message, last_backup_at, is_backup_current, results_backup_at, backup_problem } = volume;
   return (
     <>
       <Fact title="Transfer">{arrival && instance.reason !== "volume_arriving" && sentence(message, instance)}</Fact>
-      <Fact title="Last copy">
-        {results_copied_at && !is_copy_current && `of the results ${relative(results_copied_at, now.value)}; of the whole volume: `}
-        {last_copy_at ? relative(last_copy_at, now.value) : "none"}
-        {is_copy_current && ", with all files"}
-        {copy_problem && <div class="warn">The next copy is late: {clause(copy_problem, instance)}</div>}
+      <Fact title="Last backup">
+        {results_backup_at && !is_backup_current && `of the results ${relative(results_backup_at, now.value)}; of the whole volume: `}
+        {last_backup_at ? relative(last_backup_at, now.value) : "none"}
+        {is_backup_current && ", with all files"}
+        {backup_problem && <div class="warn">The next backup is late: {clause(backup_problem, instance)}</div>}
       </Fact>
     </>
   );

@@ -1,0 +1,116 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"berth/api"
+	"berth/model"
+	"berth/state"
+)
+
+// BackupTarget is a backup of a volume in the path of a request.
+type BackupTarget struct {
+	ID string `path:"id"`
+}
+
+// Find returns a backup of a volume that the caller may change.
+func (t BackupTarget) Find(v *api.View) (*model.Backup, error) {
+	c, err := api.Find(v, func() *model.Backup { return visibleBackup(v, t.ID) })
+	if c == nil {
+		return nil, cmp.Or[error](err, model.Errorf(model.CodeNotFound, "there is no backup %q", t.ID).Advise("`berth volume backups NAME` shows them"))
+	}
+	return presentBackup(v, c), v.CheckOwner(v.Volume(c.Volume))
+}
+
+type backupInput struct {
+	BackupTarget
+	api.ReadOptions
+}
+
+type listBackupsInput struct {
+	VolumeTarget
+	api.Paging
+}
+
+type chooseBackupInput struct {
+	VolumeTarget
+	When string `path:"when" doc:"latest, the id of a backup, or a time such as 2026-01-31T12:00:00Z"`
+	api.ReadOptions
+}
+
+type restoreVolumeInput struct {
+	InstanceTarget
+	Body model.RestoreVolumeRequest
+}
+
+func registerBackups(r *api.Router) {
+	api.AddObject(r, "POST /volumes/{id}/backups", "backup-volume", "Begin a backup of a volume, unless one is being written", backUpVolume, api.ReturnCreated)
+	api.AddRoute(r, "GET /volumes/{id}/backups", "list-backups", "List the backups of a volume, or of all volumes of an instance, oldest first", listBackups)
+	api.AddObject(r, "GET /volumes/{id}/backups/{when}", "choose-backup", "Get the newest usable backup up to a time", chooseBackup)
+	api.AddObject(r, "GET /backups/{id}", "get-backup", "Get a backup of a volume", getBackup)
+	api.AddRoute(r, "DELETE /backups/{id}", "delete-backup", "Delete a backup of a volume", removeBackup)
+	api.AddObject(r, "POST /backups/{id}/show", "show-backup",
+		"Restore a backup into a read-only volume for a day. After its arrival, the routes for files take the id of this volume", api.WithTarget(showBackup))
+	api.AddObject(r, "POST /instances/{id}/restore", "restore-volume",
+		"Let the next run of an instance start from a backup. The present volume is detached and kept", restoreVolume)
+}
+
+func presentBackup(v *api.View, c *model.Backup) *model.Backup {
+	shown, target := *c, v.Node(c.Target)
+	shown.IsUnreachable, shown.IsOfDetached = target != nil && !target.Reachable, v.Volume(c.Volume).Detached
+	return &shown
+}
+
+func backUpVolume(ctx context.Context, v *api.View, in *VolumeTarget) (*model.Backup, error) {
+	volume, err := findVolume(v, in.ID, in.Ref(), false)
+	if err != nil {
+		return nil, err
+	}
+	res, err := v.Propose(ctx, &state.BackUpVolume{ID: volume.ID})
+	if err != nil {
+		return nil, err
+	}
+	return BackupTarget{res.Object}.Find(v)
+}
+
+func listBackups(_ context.Context, v *api.View, in *listBackupsInput) (*api.PageResponse[model.Backup], error) {
+	all, _, err := findBackups(v, in.ID, in.Ref())
+	if err != nil {
+		return nil, err
+	}
+	return api.Paginate(v, "backups"+in.ID, &in.Paging, slices.Values(all), func(c *model.Backup) string { return fmt.Sprintf("%020d", c.Number) })
+}
+
+func chooseBackup(_ context.Context, v *api.View, in *chooseBackupInput) (*model.Backup, error) {
+	return findBackup(v, in.ID, in.Ref(), in.When)
+}
+
+func getBackup(_ context.Context, v *api.View, in *backupInput) (*model.Backup, error) {
+	return in.Find(v)
+}
+
+func removeBackup(ctx context.Context, v *api.View, in *BackupTarget) (*struct{}, error) {
+	c, findErr := in.Find(v)
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveBackup{ID: c.ID} })
+}
+
+func showBackup(ctx context.Context, v *api.View, c *model.Backup, _ *BackupTarget) (*model.Volume, error) {
+	res, err := v.Propose(ctx, &state.ShowBackup{ID: c.ID})
+	if err != nil {
+		return nil, err
+	}
+	return describeVolume(v, res.Object, "")
+}
+
+func restoreVolume(ctx context.Context, v *api.View, in *restoreVolumeInput) (*model.Instance, error) {
+	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+		c, err := findBackup(v, inst.ID, "", cmp.Or(in.Body.Backup, model.LatestBackup))
+		if err != nil {
+			return nil, err
+		}
+		return &state.RestoreVolume{Instance: inst.ID, Backup: c.ID}, nil
+	})
+}

@@ -1,0 +1,107 @@
+package native
+
+import (
+	"cmp"
+	"slices"
+
+	"berth/api"
+	"berth/internal/words"
+	"berth/model"
+)
+
+func visibleBackup(v *api.View, id string) *model.Backup {
+	if c := v.Backup(model.CanonicalID(id)); c != nil && !c.IsWithdrawn && visibleVolume(v, c.Volume) != nil {
+		return c
+	}
+	return nil
+}
+
+// findBackups returns the backups of a volume, or of all volumes of an instance, oldest first. inst is nil unless ref names
+// an existing instance.
+func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, inst *model.Instance, err error) {
+	volumes, inst, err := findOwnVolumes(v, ref, workspaceRef)
+	for _, volume := range volumes {
+		for c := range v.Backups(volume.ID) {
+			if c.Phase != model.BackupDeleting && !volume.Purging {
+				all = append(all, presentBackup(v, c))
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b *model.Backup) int { return cmp.Compare(a.Number, b.Number) })
+	return all, inst, err
+}
+
+// findOwnVolumes returns the volumes for findBackups. Several people may have used a name, but the result has one owner:
+// the owner of the existing instance if the caller may change that instance, and otherwise the caller.
+func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *model.Instance, error) {
+	if volume := visibleVolume(v, ref); volume != nil {
+		return []*model.Volume{volume}, nil, v.CheckOwner(volume)
+	}
+	inst, err := v.FindInstance(ref, workspaceRef)
+	if err == nil {
+		err = v.CheckOwner(inst)
+	}
+	switch w := v.VisibleWorkspace(workspaceRef); {
+	case err == nil && inst.HasMembers():
+		return nil, nil, model.Errorf(model.CodeConflict, "each job of %s has its own volume", inst.Name).
+			Advise("name a job; `berth job ls --array %s` shows them", inst.Name)
+	case err == nil:
+		return volumesOf(v, inst), inst, nil
+	case w != nil:
+		owner, name := model.SplitOwnedRef(ref)
+		deleted := &model.Instance{ID: model.CanonicalID(ref), Name: name, Workspace: w.ID, Owner: cmp.Or(owner, v.Caller.User)}
+		if own := volumesOf(v, deleted); len(own) > 0 {
+			return own, nil, v.CheckOwner(own[0])
+		}
+	}
+	if w := v.VisibleWorkspace(workspaceRef); inst == nil && w != nil {
+		if others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref)); len(others) > 0 && v.CheckOwner(others[0]) == nil {
+			err = model.Errorf(model.CodeNotFound, "you have no instance or job %q, and that of a colleague belongs or belonged to %s", ref, others[0].Owner).
+				Advise("write the owner too, as in `berth volume backups %s`", model.ShellWord(model.OwnedRef(others[0].Owner, others[0].Name)))
+		}
+	}
+	return nil, nil, err
+}
+
+// volumesOf returns the volumes of an instance, and of its owner's earlier instances with the same name.
+func volumesOf(v *api.View, inst *model.Instance) []*model.Volume {
+	return slices.DeleteFunc(v.VolumesNamed(inst.Workspace, inst.Name, inst.ID), func(x *model.Volume) bool { return x.Owner != inst.Owner || x.ShowsBackup != "" })
+}
+
+// findBackup returns one of the results of findBackups: the backup with an id, or the newest usable backup up to a time.
+func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, error) {
+	all, inst, err := findBackups(v, ref, workspaceRef)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(all, func(c *model.Backup) bool { return c.ID == model.CanonicalID(when) }); i >= 0 {
+		return all[i], nil
+	}
+	all = slices.DeleteFunc(all, func(c *model.Backup) bool { return !c.IsUsable() })
+	if inst != nil { // the name alone isn't enough: a colleague can hand over a volume with any name and any programs
+		all, ref = slices.DeleteFunc(all, func(c *model.Backup) bool { return v.Volume(c.Volume).Instance != inst.ID }), inst.Name
+	}
+	// A volume that the instance has left gets a last backup afterwards, which isn't the state of the instance at that time.
+	isOfPresent := func(c *model.Backup) bool { return !c.IsOfDetached }
+	wanted := "usable backup"
+	switch until, err := model.ParseTime("when", when); {
+	case when == model.LatestBackup:
+		all = preferBackups(preferBackups(all, isOfPresent), func(c *model.Backup) bool { return !c.IsUnreachable })
+	case err == nil:
+		all, wanted = slices.DeleteFunc(all, func(c *model.Backup) bool { return c.CreatedAt.After(until) }), wanted+" up to "+words.Time(until)
+	default:
+		all, wanted = nil, "backup with this id"
+	}
+	if all = preferBackups(all, isOfPresent); len(all) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "%s has no %s", ref, wanted).Advise("`berth volume backups %s` shows all backups", ref)
+	}
+	return all[len(all)-1], nil
+}
+
+// preferBackups returns the preferred backups, or all backups if none is preferred.
+func preferBackups(all []*model.Backup, isPreferred func(*model.Backup) bool) []*model.Backup {
+	if preferred := slices.Collect(api.Filter(slices.Values(all), isPreferred)); len(preferred) > 0 {
+		return preferred
+	}
+	return all
+}

@@ -1,0 +1,108 @@
+package link
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"berth/internal/stream"
+	"berth/model"
+)
+
+// The answer to pathListObjects has a line "NAME BYTES" for each object.
+const (
+	maxObjectLine  = 512
+	maxObjectLines = 1 << 25 // 32 TiB in one folder
+)
+
+// backupStore implements model.ObjectStore.
+type backupStore struct{ node *agent }
+
+func (a *agent) BackupStore() model.ObjectStore { return backupStore{a} }
+
+// rawBytes is an answer that isn't encoded.
+type rawBytes []byte
+
+func (b rawBytes) MarshalBinary() ([]byte, error) { return b, nil }
+
+func (b *rawBytes) UnmarshalBinary(data []byte) error {
+	*b = data
+	return nil
+}
+
+func (k backupStore) Put(ctx context.Context, name string, data []byte) error {
+	// After an early answer the transport may still read, while the caller uses its buffer for other data.
+	body := bytes.NewReader(bytes.Clone(data))
+	return k.node.upload(ctx, pathPutObject, url.Values{"name": {name}, "bytes": {strconv.Itoa(len(data))}}, body, nil)
+}
+
+func (k backupStore) Get(ctx context.Context, name string) (data []byte, err error) {
+	err = call(ctx, k.node.http, pathGetObject, model.MaxObjectBytes, name, (*rawBytes)(&data))
+	return data, err
+}
+
+func (k backupStore) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
+	res, err := postJSON(ctx, k.node.http, pathListObjects, folder)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	lines := bufio.NewReaderSize(res.Body, maxObjectLine)
+	for range maxObjectLines {
+		line, err := lines.ReadSlice('\n')
+		if errors.Is(err, io.EOF) && len(line) == 0 {
+			return stream.EndError(res)
+		} else if err != nil {
+			return newUnavailable(ErrBroken, rootCause(ctx, err), "read the answer to "+pathListObjects)
+		}
+		name, number, _ := strings.Cut(string(line[:len(line)-1]), " ")
+		size, err := strconv.ParseInt(number, 10, 64)
+		if err != nil || size < 0 || !strings.HasPrefix(name, folder) {
+			return fmt.Errorf("the list of folder %s has the invalid line %.80q", folder, line)
+		}
+		if err := visit(name, min(size, model.MaxObjectBytes)); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("folder %s has %d objects or more", folder, maxObjectLines)
+}
+
+func (k backupStore) Delete(ctx context.Context, names ...string) error {
+	return CallNode(ctx, k.node.http, pathDeleteObjects, names, nil)
+}
+
+func (k backupStore) Sync(ctx context.Context) error {
+	return CallNode(ctx, k.node.http, pathSyncObjects, empty{}, nil)
+}
+
+func serveBackupStore(mux *http.ServeMux, agent model.NodeService) {
+	mux.Handle(pathPutObject, handleUpload(func(ctx context.Context, q url.Values, body io.Reader) (empty, error) {
+		size, _ := strconv.ParseInt(q.Get("bytes"), 10, 64) // only saves allocations
+		data, err := readAll(body, model.MaxObjectBytes, size)
+		if err != nil {
+			return empty{}, bodyError(err)
+		}
+		return empty{}, agent.BackupStore().Put(ctx, q.Get("name"), data)
+	}))
+	mux.Handle(pathGetObject, Handle(func(ctx context.Context, name string) (rawBytes, error) { return agent.BackupStore().Get(ctx, name) }))
+	mux.Handle(pathListObjects, HandleDownload(func(ctx context.Context, folder string, w io.Writer) error {
+		lines := bufio.NewWriter(w)
+		err := agent.BackupStore().List(ctx, folder, func(name string, size int64) error {
+			_, err := fmt.Fprintln(lines, name, size)
+			return err
+		})
+		return cmp.Or(err, lines.Flush())
+	}))
+	mux.Handle(pathDeleteObjects, Handle(func(ctx context.Context, names []string) (empty, error) {
+		return empty{}, agent.BackupStore().Delete(ctx, names...)
+	}))
+	mux.Handle(pathSyncObjects, Handle(func(ctx context.Context, _ empty) (empty, error) { return empty{}, agent.BackupStore().Sync(ctx) }))
+}

@@ -1,0 +1,59 @@
+package tenancy
+
+import (
+	"os"
+
+	"github.com/spf13/pflag"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/internal/words"
+	"berth/model"
+)
+
+const keepKeyNote = "The backups in the bucket can't be read without the file secret.key from the data directory of a server. " +
+	"Keep that file in a safe place outside of the cluster, and not in the bucket."
+
+func backupSections(s *model.BackupSettings) []output.Section {
+	interval, store, trust := "off", "none: nodes keep the backups of each other's volumes", ""
+	if s.Interval() > 0 {
+		interval = words.Duration(s.Interval())
+	}
+	if s.Bucket != nil {
+		store = s.Bucket.URL
+	}
+	if s.TrustsWorkerDisks {
+		trust = "trusted: they may move to servers"
+	}
+	return []output.Section{{Label: "Backup interval", Text: interval}, {Label: "Bucket", Text: store}, {Label: "Worker volumes", Text: trust}}
+}
+
+func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
+	f.Var(quantity.NumberFlag(&change.BackupIntervalSeconds, "seconds", "off"), "backup-interval", "time between two backups of a volume in use, such as 6h, or off")
+	f.VarPF(quantity.BoolFlag(&change.TrustsWorkerDisks), "trust-worker-volumes", "",
+		"let volumes go from workers to servers, although an intruder on a worker could then attack the kernel of a server").NoOptDefVal = "true"
+	f.Func("bucket", "`URL` of the S3 bucket for the backups of volumes, or none; the login is in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+		func(text string) error {
+			change.Bucket = &model.BucketRequest{URL: text}
+			return nil // the error of a flag would repeat the text, which may contain a password
+		})
+}
+
+// completeBucket checks the value of --bucket, and adds the login. b may be nil.
+func completeBucket(b *model.BucketRequest) error {
+	if b == nil {
+		return nil
+	}
+	if b.URL == "none" {
+		b.URL = ""
+		return nil
+	}
+	if _, _, _, err := model.ParseBucketURL(b.URL); err != nil {
+		return err
+	}
+	if b.AccessKey, b.SecretKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); b.AccessKey == "" || b.SecretKey == "" {
+		return cli.Usagef("--bucket needs the login in the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; sudo passes them on only with -E")
+	}
+	return nil
+}

@@ -1,0 +1,219 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"berth/cluster/keyring"
+	"berth/internal/backupstore"
+	"berth/internal/config"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// backupsCommand returns berthd backups, which reads a store without a cluster.
+func backupsCommand() *cobra.Command {
+	cmd := groupCommand("backups", "Read backups of volumes, logs, results and snapshots without a cluster")
+	cmd.Long = `These commands need only the cluster's secret.key and a STORE, which they never change.
+
+STORE is the URL of a bucket, whose login is in the variables AWS_ACCESS_KEY_ID and
+AWS_SECRET_ACCESS_KEY, or the folder volumes/backups in the data directory of a node.`
+	cmd.PersistentFlags().String("key-file", filepath.Join(config.Default().DataDir, "secret.key"), "the cluster's secret.key")
+	snapshot := &cobra.Command{
+		Use: "snapshot STORE FILE", Short: "Write the newest snapshot of the cluster to a new file", Args: cobra.ExactArgs(2),
+		Example: "  berthd backups snapshot https://s3.example.com/lab lab.snapshot", RunE: withStore(storeReader.extractSnapshot),
+	}
+	snapshot.Flags().String("id", "", "take this snapshot instead of the newest")
+	cmd.AddCommand(snapshot, &cobra.Command{
+		Use: "ls STORE", Short: "List the backups and the snapshots", Args: cobra.ExactArgs(1),
+		Example: "  berthd backups ls https://s3.example.com/lab --key-file secret.key", RunE: withStore(storeReader.listContent),
+	}, &cobra.Command{
+		Use: "extract STORE BACKUP FILE", Short: "Write a backup to a new file: an ext4 image, a log, or a tar archive of results", Args: cobra.ExactArgs(3),
+		Example: "  berthd backups extract https://s3.example.com/lab 019b6f1e-52c0-8d41-a3f7-0c9e4b7d2a65 nb.img", RunE: withStore(storeReader.extractBackup),
+	})
+	return cmd
+}
+
+// storeReader is the state of a subcommand of berthd backups.
+type storeReader struct {
+	cmd     *cobra.Command
+	place   string // the argument STORE
+	keyFile string
+	store   model.ObjectStore
+	keys    backupstore.Keys
+}
+
+// withStore opens the keys and the store, and calls run with the arguments after STORE.
+func withStore(run func(storeReader, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) (err error) {
+		r := storeReader{cmd: cmd, place: args[0], keyFile: cmd.Flag("key-file").Value.String()}
+		if _, err := os.Stat(r.keyFile); err != nil { // keyring.Open would create a new key
+			return fmt.Errorf("%w: name the cluster's secret.key with --key-file", err)
+		}
+		if r.keys, err = keyring.Open(r.keyFile); err != nil {
+			return err
+		}
+		if r.store, err = openStore(r.place); err == nil {
+			err = run(r, args[1:])
+		}
+		if withCode, ok := errors.AsType[*model.Error](err); ok {
+			return errors.New(withCode.Message)
+		}
+		return err
+	}
+}
+
+func openStore(place string) (model.ObjectStore, error) {
+	if !strings.Contains(place, "://") {
+		_, err := os.Stat(place)
+		return backupstore.NewDir(place), err
+	}
+	accessKey, secretKey := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
+	if accessKey == "" || secretKey == "" {
+		return nil, errors.New("the login of the bucket is missing: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	}
+	return backupstore.OpenBucket(place, accessKey, secretKey)
+}
+
+// checkFound fails if nothing is readable, and warns if only a part is.
+func (r storeReader) checkFound(what string, readable, unreadable int) error {
+	switch {
+	case readable+unreadable == 0:
+		return fmt.Errorf("%s has no %s", r.place, what)
+	case readable == 0:
+		return fmt.Errorf("%s opens none of the %s in %s: it is the key of another cluster, or they are damaged", r.keyFile, what, r.place)
+	case unreadable > 0:
+		r.cmd.PrintErrf("warning: left out %d of the %s: damaged, or of a cluster with another key\n", unreadable, what)
+	}
+	return nil
+}
+
+func (r storeReader) listContent([]string) error {
+	backups, err := backupstore.FindBackups(r.cmd.Context(), r.store, r.keys)
+	if err != nil {
+		return err
+	}
+	outputs, err := backupstore.FindOutputs(r.cmd.Context(), r.store, r.keys)
+	if err != nil {
+		return err
+	}
+	snapshots, err := backupstore.FindSnapshots(r.cmd.Context(), r.store, r.keys)
+	if err == nil {
+		err = r.checkFound("backups or snapshots", len(backups.Items)+len(outputs.Items)+len(snapshots.Items), backups.Unreadable+outputs.Unreadable+snapshots.Unreadable)
+	}
+	if err != nil {
+		return err
+	}
+	table := tabwriter.NewWriter(r.cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "BACKUP\tTIME\tWORKSPACE\tINSTANCE\tOWNER\tDATA")
+	for _, c := range backups.Items {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", c.ID, words.Time(c.CreatedAt), c.Workspace, c.Instance, words.Sanitize(c.Owner), words.Size(c.DataMiB))
+	}
+	for _, o := range outputs.Items {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s of %s\n", o.ID, words.Time(o.CreatedAt), o.Workspace, o.Job, words.Sanitize(o.Owner), words.Bytes(o.Bytes), o.Kind)
+	}
+	if len(snapshots.Items) > 0 {
+		fmt.Fprint(table, "\n", formatSnapshots(snapshots.Items))
+	}
+	return table.Flush()
+}
+
+func formatSnapshots(all []backupstore.Snapshot) string {
+	var text strings.Builder
+	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "SNAPSHOT\tTIME\tCLUSTER\tINSTANCES\tVOLUMES")
+	for _, s := range all {
+		h := s.Header
+		fmt.Fprintf(table, "%s\t%s\t%s (%s)\t%d\t%d\n", s.ID, words.ExactTime(h.TakenAt), h.Name, h.Cluster, h.Contents.Instances, h.Contents.Volumes)
+	}
+	_ = table.Flush() // a Builder never fails
+	return text.String()
+}
+
+func (r storeReader) extractBackup(args []string) error {
+	id, path := args[0], args[1]
+	if output, err := backupstore.OpenOutputs(r.store, r.keys).Find(r.cmd.Context(), id); err != nil {
+		return err
+	} else if output != nil {
+		return r.extractOutput(output, path)
+	}
+	found, err := backupstore.FindBackups(r.cmd.Context(), r.store, r.keys)
+	if err == nil {
+		err = r.checkFound("backups", len(found.Items), found.Unreadable)
+	}
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(found.Items, func(c backupstore.StoredBackup) bool { return c.ID == id })
+	if i < 0 {
+		return fmt.Errorf("there is no readable backup %q: `berthd backups ls %s` lists the ids", id, r.place)
+	}
+	c := found.Items[i]
+	err = writeNewFile(path, func(f *os.File) error {
+		return backupstore.OpenVolume(r.store, r.keys, c.Volume).Extract(r.cmd.Context(), c.Ref, f)
+	})
+	if err == nil {
+		r.cmd.Printf("%s is an ext4 image with the volume of instance %s of %s\n", path, c.Instance, words.Time(c.CreatedAt))
+	}
+	return err
+}
+
+func (r storeReader) extractOutput(o *backupstore.Output, path string) error {
+	err := writeNewFile(path, func(f *os.File) error { return o.Load(r.cmd.Context(), f) })
+	if err == nil {
+		r.cmd.Printf("%s has the %s of job %s of %s\n", path, o.Kind, o.Job, words.Time(o.CreatedAt))
+	}
+	return err
+}
+
+func (r storeReader) extractSnapshot(args []string) error {
+	found, err := backupstore.FindSnapshots(r.cmd.Context(), r.store, r.keys)
+	if err == nil {
+		err = r.checkFound("snapshots", len(found.Items), found.Unreadable)
+	}
+	if err != nil {
+		return err
+	}
+	s, err := chooseSnapshot(found.Items, r.cmd.Flag("id").Value.String())
+	if err != nil {
+		return fmt.Errorf("%w: choose one of these with --id\n%s", err, strings.TrimSpace(formatSnapshots(found.Items)))
+	}
+	err = writeNewFile(args[0], func(f *os.File) error { return backupstore.OpenSnapshots(r.store, r.keys).Load(r.cmd.Context(), s, f) })
+	if err == nil {
+		r.cmd.Printf("%s has cluster %s of %s. Restore it with: berth admin cluster snapshot restore %[1]s\n", args[0], s.Header.Name, words.ExactTime(s.Header.TakenAt))
+	}
+	return err
+}
+
+// chooseSnapshot doesn't guess between clusters, because the newest snapshot may be that of a new and empty one.
+func chooseSnapshot(all []backupstore.Snapshot, id string) (backupstore.Snapshot, error) {
+	newest := all[len(all)-1]
+	switch i := slices.IndexFunc(all, func(s backupstore.Snapshot) bool { return s.ID == id }); {
+	case i >= 0:
+		return all[i], nil
+	case id != "":
+		return newest, fmt.Errorf("there is no snapshot %q", id)
+	case slices.ContainsFunc(all, func(s backupstore.Snapshot) bool { return s.Header.Cluster != newest.Header.Cluster }):
+		return newest, errors.New("the snapshots are of several clusters")
+	}
+	return newest, nil
+}
+
+// writeNewFile overwrites no file, and leaves none after an error.
+func writeNewFile(path string, write func(*os.File) error) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(write(f), f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	return nil
+}

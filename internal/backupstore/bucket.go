@@ -1,0 +1,168 @@
+package backupstore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+	"golang.org/x/sync/errgroup"
+
+	"berth/internal/words"
+	"berth/model"
+)
+
+const (
+	bucketTimeout  = 2 * time.Minute // for one object or one page of a listing, with all attempts
+	bucketAttempts = 4
+)
+
+// bucketTransport is shared, so that a Bucket needn't be closed.
+var bucketTransport http.RoundTripper = &http.Transport{
+	Proxy: http.ProxyFromEnvironment, DisableCompression: true, MaxIdleConnsPerHost: 4 * parallelRequests,
+	TLSHandshakeTimeout: 10 * time.Second, ResponseHeaderTimeout: bucketTimeout / 2, IdleConnTimeout: 30 * time.Second,
+}
+
+// Bucket is a model.ObjectStore in an S3 bucket. It is safe for concurrent use.
+type Bucket struct {
+	client *minio.Client
+	url    string
+	name   string
+	prefix string // empty, or with a slash at the end
+}
+
+// OpenBucket sends no request: see Probe. address has the form of model.Bucket.URL.
+func OpenBucket(address, accessKey, secretKey string) (*Bucket, error) {
+	server, name, prefix, err := model.ParseBucketURL(address)
+	if err != nil {
+		return nil, err
+	}
+	client, err := minio.New(server.Host, &minio.Options{
+		Creds: credentials.NewStaticV4(accessKey, secretKey, ""), Secure: server.Scheme == "https", Transport: bucketTransport, MaxRetries: bucketAttempts,
+	})
+	if err = cmp.Or(err, s3utils.CheckValidBucketName(name)); err != nil {
+		return nil, model.InvalidField("bucket", "%v", err)
+	}
+	return &Bucket{client, address, name, strings.TrimPrefix(prefix+"/", "/")}, nil
+}
+
+// Put implements model.ObjectStore.
+func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
+	if err := checkObject(name, data); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
+	defer cancel()
+	// MD5 is the checksum that all servers verify.
+	options := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
+	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(data), int64(len(data)), options)
+	return b.explainError("write to", err)
+}
+
+// Get implements model.ObjectStore.
+func (b *Bucket) Get(ctx context.Context, name string) ([]byte, error) {
+	if err := checkNames(name); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
+	defer cancel()
+	body, info, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+	if isMissingObject(err) {
+		return nil, notFoundError(name)
+	}
+	if err != nil {
+		return nil, b.explainError("read from", err)
+	}
+	defer body.Close()
+	data, err := readObject(body, info.Size)
+	return data, b.explainError("read from", err)
+}
+
+// isMissingObject accepts only the XML of S3, because a proxy without its server may answer 404 too.
+func isMissingObject(err error) bool {
+	answer := minio.ToErrorResponse(err)
+	return answer.Code == minio.NoSuchKey && answer.XMLName.Local != ""
+}
+
+// List implements model.ObjectStore.
+func (b *Bucket) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
+	if err := checkNames(folder); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := time.AfterFunc(bucketTimeout, func() { cancel(context.DeadlineExceeded) })
+	defer timeout.Stop()
+	for object := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + folder + "/", Recursive: true}) {
+		if object.Err != nil {
+			return b.explainError("list", cmp.Or(context.Cause(ctx), object.Err))
+		}
+		if name := strings.TrimPrefix(object.Key, b.prefix); checkNames(name) == nil {
+			if err := visit(name, object.Size); err != nil {
+				return err
+			}
+		}
+		timeout.Reset(bucketTimeout)
+	}
+	return b.explainError("list", context.Cause(ctx)) // the library ends a canceled listing like a complete one
+}
+
+// Delete sends a request for each object, because not all servers can delete several objects at once.
+func (b *Bucket) Delete(ctx context.Context, names ...string) error {
+	if err := checkNames(names...); err != nil {
+		return err
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(2 * parallelRequests)
+	for _, name := range names {
+		group.Go(func() error {
+			ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
+			defer cancel()
+			if err := b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}); !isMissingObject(err) {
+				return err
+			}
+			return nil
+		})
+	}
+	return b.explainError("delete from", group.Wait())
+}
+
+// Sync does nothing, because S3 answers a Put when the object is durable.
+func (b *Bucket) Sync(context.Context) error { return nil }
+
+// explainError never quotes the server's message, which may contain the access key or a signature.
+func (b *Bucket) explainError(action string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if request, ok := errors.AsType[*url.Error](err); ok {
+		err = request.Err
+	}
+	fail := func(code model.Code, format string, args ...any) error {
+		return model.Errorf(code, "can't %s bucket %s: "+format, append([]any{action, b.url}, args...)...)
+	}
+	answer := minio.ToErrorResponse(err)
+	switch status, code := answer.StatusCode, words.Sanitize(answer.Code); {
+	case errors.Is(err, context.DeadlineExceeded):
+		return fail(model.CodeUnavailable, "its server doesn't answer in time")
+	case status == 0:
+		return fail(model.CodeUnavailable, "its server is unreachable: %v", err)
+	case code == minio.NoSuchBucket:
+		return fail(model.CodeConflict, "its server has no such bucket: check the URL, or create the bucket")
+	case code == "RequestTimeTooSkewed":
+		return fail(model.CodeConflict, "the clocks of this node and of its server differ too much")
+	case status == http.StatusUnauthorized || status == http.StatusForbidden:
+		return fail(model.CodeConflict, "its server refuses (%.60s): check the access key, the secret key and their permissions", code)
+	case status >= http.StatusInternalServerError && status != http.StatusInsufficientStorage || status == http.StatusTooManyRequests:
+		return fail(model.CodeUnavailable, "its server has a problem (status %d, %.60s)", status, code)
+	default:
+		return fail(model.CodeConflict, "its server refuses (status %d, %.60s)", status, code)
+	}
+}

@@ -1,0 +1,169 @@
+package backupstore
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+)
+
+const (
+	deleteBatch     = 500     // names in one request
+	maxListObjects  = 1 << 18 // also the limit for folders of chunks
+	maxListedChunks = 1 << 28
+)
+
+// maxSweptChunks limits the memory of a Delete. Tests lower it.
+var maxSweptChunks = 3 << 19
+
+// Delete removes a backup, complete or not, and returns the space that this call has freed. It can be repeated.
+//
+// A chunk goes if the backup that has stored it is deleted, now or earlier, and no other list in the store names it. Such a
+// chunk never comes into use again, because a Save shares only what its base names. So Delete needs no lock.
+func (v *Volume) Delete(ctx context.Context, id string) (freedMiB int64, err error) {
+	d := &deletion{Volume: v, id: id}
+	if err = d.sweepChunks(ctx, 0, 256); err == nil {
+		err = d.deleteLists(ctx)
+	}
+	return toMiB(d.freedBytes), err
+}
+
+// deletion is the state of one Delete.
+type deletion struct {
+	*Volume
+	id         string
+	backups    copyNumbers
+	garbage    map[storedChunk]int32 // with the size in bytes
+	freedBytes int64
+}
+
+type storedChunk struct {
+	storedBy int32
+	id       objectID
+}
+
+var errTooManyChunks = errors.New("the store lists too many chunks")
+
+// sweepChunks deletes the unused chunks whose id begins with a byte in [from, to).
+func (d *deletion) sweepChunks(ctx context.Context, from, to int) error {
+	// The chunks are listed before the lists. A Save writes its marker before its chunks, so the marker is seen too.
+	err := d.findChunks(ctx, from, to)
+	if middle := (from + to) / 2; errors.Is(err, errTooManyChunks) && middle > from {
+		if err := d.sweepChunks(ctx, from, middle); err != nil {
+			return err
+		}
+		return d.sweepChunks(ctx, middle, to)
+	}
+	if err != nil {
+		return err
+	}
+	if err := d.spareUsedChunks(ctx); err != nil {
+		return err
+	}
+	return d.deleteGarbage(ctx)
+}
+
+func (d *deletion) findChunks(ctx context.Context, from, to int) error {
+	d.garbage = map[storedChunk]int32{}
+	count := 0
+	return d.listChunks(ctx, maxListedChunks, func(storedBy string, id objectID, bytes int64) error {
+		if int(id[0]) < from || int(id[0]) >= to {
+			return nil
+		}
+		if count++; count > maxSweptChunks || len(d.backups.ids) > maxListObjects {
+			return errTooManyChunks
+		}
+		d.garbage[storedChunk{d.backups.numberOf(storedBy), id}] = int32(bytes)
+		return nil
+	})
+}
+
+// spareUsedChunks takes the chunks that other backups have stored or name out of the garbage.
+func (d *deletion) spareUsedChunks(ctx context.Context) error {
+	others := map[string][]string{} // the names in each folder of lists
+	err := d.list(ctx, listsFolder, maxListObjects, func(backupID, name string, _ int64) error {
+		others[backupID] = append(others[backupID], name)
+		return nil
+	})
+	delete(others, d.id)
+	d.spareFolders(func(storedBy string) bool { return others[storedBy] != nil })
+	for other, names := range others {
+		if err != nil || len(d.garbage) == 0 {
+			break
+		}
+		// A damaged list may be repaired, so all that it can name stays until the list is deleted.
+		if err = d.spareNamedChunks(ctx, other, names); errors.Is(err, ErrDamaged) {
+			d.spareFolders(func(storedBy string) bool { return storedBy < other })
+			err = nil
+		}
+	}
+	return err
+}
+
+// spareNamedChunks reads the lists of one backup. Parts without a head count as damage.
+func (d *deletion) spareNamedChunks(ctx context.Context, backupID string, names []string) (err error) {
+	if !slices.Equal(names, []string{markerName}) {
+		err = ErrDamaged
+	}
+	spare := func(e entry) { delete(d.garbage, storedChunk{d.backups.numberOf(e.storedBy), d.idOf(e.sum)}) }
+	for _, name := range names {
+		if sum, isHead := strings.CutPrefix(name, headPrefix); isHead {
+			if _, err = d.readList(ctx, Ref{backupID, sum}, spare); err != nil {
+				return err
+			}
+		}
+	}
+	return err
+}
+
+func (d *deletion) spareFolders(isSpared func(storedBy string) bool) {
+	maps.DeleteFunc(d.garbage, func(c storedChunk, _ int32) bool { return isSpared(d.backups.ids[c.storedBy]) })
+}
+
+func (d *deletion) deleteGarbage(ctx context.Context) error {
+	var names []string
+	for c, bytes := range d.garbage {
+		d.freedBytes += spaceOf(int64(bytes))
+		if names = append(names, d.prefix+chunkName(d.backups.ids[c.storedBy], c.id)); len(names) == deleteBatch {
+			if err := d.deleteInOrder(ctx, names); err != nil {
+				return err
+			}
+			names = nil
+		}
+	}
+	return d.deleteInOrder(ctx, names)
+}
+
+// deleteLists deletes the heads first, so that half a list never looks like a backup.
+func (d *deletion) deleteLists(ctx context.Context) error {
+	var heads, rest []string
+	err := d.list(ctx, listsFolder, maxListObjects, func(backupID, name string, bytes int64) error {
+		switch path := d.prefix + listName(backupID, name); {
+		case backupID != d.id:
+			return nil
+		case strings.HasPrefix(name, headPrefix):
+			heads = append(heads, path)
+		default:
+			rest = append(rest, path)
+		}
+		d.freedBytes += spaceOf(bytes)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return d.deleteInOrder(ctx, heads, rest)
+}
+
+// deleteInOrder deletes one group of objects after the other. It takes full names.
+func (f *sealedFolder) deleteInOrder(ctx context.Context, groups ...[]string) error {
+	for _, names := range groups {
+		for batch := range slices.Chunk(names, deleteBatch) {
+			if err := f.store.Delete(ctx, batch...); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,123 @@
+package backupstore
+
+import (
+	"context"
+	"io"
+	"math/rand/v2"
+	"os"
+	"sync"
+
+	"berth/internal/chunks"
+)
+
+// Load writes the stream that changes a receiver's list into a backup. It changes base.
+func (v *Volume) Load(ctx context.Context, ref Ref, base *chunks.List, stream io.Writer) error {
+	h, err := v.readHead(ctx, ref)
+	if err != nil {
+		return err
+	}
+	out, err := chunks.NewWriter(stream, base, h.SizeMiB)
+	if err != nil {
+		return err
+	}
+	hasData := make([]bool, h.SizeMiB)
+	isNeeded := func(e entry) bool {
+		hasData[e.index] = true
+		return base.Get(e.index) != e.sum
+	}
+	if err := v.readChunks(ctx, ref.ID, h, isNeeded, out.Put); err != nil {
+		return err
+	}
+	for index := range base.All() {
+		if index >= h.SizeMiB || !hasData[index] {
+			if err := out.Put(index, chunks.Sum{}, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return out.Finish()
+}
+
+// Extract writes a backup into an empty file, and leaves holes for the chunks of zeros.
+func (v *Volume) Extract(ctx context.Context, ref Ref, image *os.File) error {
+	h, err := v.readHead(ctx, ref)
+	if err != nil {
+		return err
+	}
+	if err := image.Truncate(h.SizeMiB * chunks.Size); err != nil {
+		return err
+	}
+	return v.readChunks(ctx, ref.ID, h, func(entry) bool { return true }, func(index int64, _ chunks.Sum, data []byte) error {
+		_, err := image.WriteAt(data, index*chunks.Size)
+		return err
+	})
+}
+
+// download is a chunk on its way from the store.
+type download struct {
+	entry
+	done sync.WaitGroup
+	data []byte
+	err  error
+}
+
+// readChunks downloads some chunks of a backup in parallel. It calls both functions by index, in the caller's goroutine.
+func (v *Volume) readChunks(ctx context.Context, backupID string, h *head, isNeeded func(entry) bool, visit func(int64, chunks.Sum, []byte) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var queue []*download
+	defer func() {
+		cancel()
+		for _, d := range queue {
+			d.done.Wait()
+		}
+	}()
+	shortenQueue := func(length int) (err error) {
+		for ; err == nil && len(queue) > length; queue = queue[1:] {
+			d := queue[0]
+			d.done.Wait()
+			if err = d.err; err == nil {
+				err = visit(d.index, d.sum, d.data)
+			}
+		}
+		return err
+	}
+	err := v.readEntries(ctx, backupID, h, func(e entry) error {
+		if isNeeded(e) {
+			d := &download{entry: e}
+			d.done.Go(func() { d.data, d.err = v.get(ctx, chunkName(e.storedBy, v.idOf(e.sum))) })
+			queue = append(queue, d)
+		}
+		return shortenQueue(parallelRequests - 1)
+	})
+	if err != nil {
+		return err
+	}
+	return shortenQueue(0)
+}
+
+// checkedChunks is the number of chunks that Check reads.
+const checkedChunks = 16
+
+// Check reads the list of a backup, makes sure that all its chunks exist, and reads a few random ones.
+func (v *Volume) Check(ctx context.Context, ref Ref) error {
+	index := newChunkIndex()
+	h, err := v.readList(ctx, ref, func(e entry) { index.set(v.idOf(e.sum), e.storedBy, false) })
+	if err != nil {
+		return err
+	}
+	if err := v.listChunks(ctx, maxChunksOfVolume(h.SizeMiB), index.noteListed); err != nil {
+		return err
+	}
+	wanted, left := checkedChunks, len(index.places)
+	for id := range index.places {
+		// A chunk that the listing lacks is read too, so that a faulty listing doesn't condemn a good backup.
+		if rand.IntN(left) < wanted || !index.exists(id) {
+			if _, err := v.get(ctx, chunkName(index.storedBy(id), id)); err != nil {
+				return err
+			}
+			wanted--
+		}
+		left--
+	}
+	return nil
+}

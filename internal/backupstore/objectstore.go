@@ -1,0 +1,95 @@
+package backupstore
+
+import (
+	"context"
+	"crypto/rand"
+	"strings"
+
+	"berth/model"
+)
+
+const (
+	maxNameLength    = 400
+	maxElementLength = 80
+)
+
+// isValidElement reports whether a text may stand between the slashes of a name.
+func isValidElement(text string) bool {
+	return text != "" && len(text) <= maxElementLength && !strings.ContainsFunc(text, func(c rune) bool {
+		return c != '-' && (c < '0' || c > '9') && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z')
+	})
+}
+
+func checkNames(names ...string) error {
+	for _, name := range names {
+		for element := range strings.SplitSeq(name, "/") {
+			if !isValidElement(element) || len(name) > maxNameLength {
+				return model.Errorf(model.CodeInvalid, "%.100q isn't the name of an object", name)
+			}
+		}
+	}
+	return nil
+}
+
+func checkObject(name string, data []byte) error {
+	if len(data) > model.MaxObjectBytes {
+		return model.Errorf(model.CodeInvalid, "object %.100q has %d bytes, but the limit is %d", name, len(data), model.MaxObjectBytes)
+	}
+	return checkNames(name)
+}
+
+func notFoundError(name string) error {
+	return model.Errorf(model.CodeNotFound, "there is no object %s", name)
+}
+
+// Cluster is the part of a server that reaches the stores.
+type Cluster interface {
+	Keys
+	Node(id string) (model.NodeService, error)
+	Open(model.SealedSecret) (model.Secret, error)
+}
+
+// OpenStore returns the store of the backups with a Target. bucket is that of the cluster, or nil.
+func OpenStore(cluster Cluster, bucket *model.Bucket, target string) (model.ObjectStore, error) {
+	if bucket != nil && target == "" {
+		secret, err := cluster.Open(bucket.SecretKey)
+		if err != nil {
+			return nil, err
+		}
+		return OpenBucket(bucket.URL, bucket.AccessKey, secret.Reveal())
+	}
+	node, err := cluster.Node(target)
+	if err != nil {
+		return nil, err
+	}
+	return node.BackupStore(), nil
+}
+
+// Probe checks that a store can write, read, list and delete an object.
+func Probe(ctx context.Context, store model.ObjectStore) error {
+	name := "probes/" + rand.Text()
+	if err := store.Put(ctx, name, []byte(name)); err != nil {
+		return err
+	}
+	readErr, deleteErr := readProbe(ctx, store, name), store.Delete(ctx, name)
+	if readErr != nil {
+		return readErr
+	}
+	return deleteErr
+}
+
+func readProbe(ctx context.Context, store model.ObjectStore, name string) error {
+	data, err := store.Get(ctx, name)
+	if err != nil && model.CodeOf(err) != model.CodeNotFound {
+		return err
+	}
+	isListed := false
+	err = store.List(ctx, "probes", func(listed string, _ int64) error {
+		isListed = isListed || listed == name
+		return nil
+	})
+	if err == nil && (!isListed || string(data) != name) {
+		return model.Errorf(model.CodeConflict, "the store has accepted an object, but doesn't list or return it: backups wouldn't be safe there")
+	}
+	return err
+}

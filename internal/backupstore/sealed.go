@@ -1,0 +1,137 @@
+// Package backupstore keeps encrypted backups of volumes, of the logs and results of jobs, and of the cluster's state, in a
+// directory or in an S3 bucket. It trusts neither the store nor the node that sends the data.
+// docs/reference/backup-format.md describes the objects.
+package backupstore
+
+import (
+	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"berth/internal/chunks"
+	"berth/model"
+)
+
+// ErrDamaged reports that the store has answered, but an object is missing or changed. All other errors say nothing about
+// the stored data.
+var ErrDamaged = errors.New("the stored data is damaged")
+
+// Keys is the keyring of the cluster.
+type Keys interface {
+	// DeriveStorageKey returns 32 secret bytes for a purpose, which never change.
+	DeriveStorageKey(purpose string) []byte
+}
+
+const (
+	parallelRequests = 8
+	parallelCoders   = 4
+	maxListingTime   = 2 * time.Hour
+)
+
+// sealedFolder is a folder of a store whose objects are compressed, and encrypted with the folder's own key. The methods
+// take names within the folder, and are safe for concurrent use.
+type sealedFolder struct {
+	store   model.ObjectStore
+	prefix  string // ends with a slash
+	nameKey []byte
+	aead    cipher.AEAD
+	encoder *zstd.Encoder
+	decoder *zstd.Decoder
+}
+
+func newSealedFolder(store model.ObjectStore, keys Keys, folder string) *sealedFolder {
+	return &sealedFolder{
+		store: store, prefix: folder + "/", nameKey: keys.DeriveStorageKey("names of " + folder),
+		aead: must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(keys.DeriveStorageKey("objects of " + folder))))),
+		encoder: must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(parallelCoders),
+			zstd.WithWindowSize(chunks.Size), zstd.WithEncoderCRC(false))),
+		decoder: must(zstd.NewReader(nil, zstd.WithDecoderConcurrency(parallelCoders), zstd.WithDecoderMaxMemory(chunks.Size))),
+	}
+}
+
+// must is for constructors that fail only with wrong options.
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// objectID names an object after its content, without revealing the content's sum.
+type objectID [16]byte
+
+func (id objectID) String() string { return hex.EncodeToString(id[:]) }
+
+func (f *sealedFolder) idOf(sum chunks.Sum) objectID {
+	mac := hmac.New(sha256.New, f.nameKey)
+	mac.Write(sum[:])
+	return objectID(mac.Sum(nil))
+}
+
+// decodeHex reports whether the text has filled the whole buffer.
+func decodeHex(buffer []byte, text string) bool {
+	if len(text) != 2*len(buffer) {
+		return false
+	}
+	_, err := hex.Decode(buffer, []byte(text))
+	return err == nil
+}
+
+// seal returns the object for at most chunks.Size bytes. The object is valid only under its name.
+func (f *sealedFolder) seal(name string, data []byte) []byte {
+	packed := f.encoder.EncodeAll(data, make([]byte, 0, f.encoder.MaxEncodedSize(len(data))+f.aead.Overhead()))
+	return f.aead.Seal(packed[:0], nil, packed, []byte(f.prefix+name))
+}
+
+func (f *sealedFolder) put(ctx context.Context, name string, data []byte) error {
+	return f.store.Put(ctx, f.prefix+name, f.seal(name, data))
+}
+
+func (f *sealedFolder) get(ctx context.Context, name string) ([]byte, error) {
+	data, err := f.store.Get(ctx, f.prefix+name)
+	if model.CodeOf(err) == model.CodeNotFound {
+		return nil, f.damageError(name, "is missing")
+	}
+	if err != nil {
+		return nil, err
+	}
+	if data, err = f.aead.Open(nil, nil, data, []byte(f.prefix+name)); err != nil {
+		return nil, f.damageError(name, "was changed, or belongs to another secret.key")
+	}
+	if data, err = f.decoder.DecodeAll(data, nil); err != nil {
+		return nil, f.damageError(name, "can't be decompressed")
+	}
+	return data, nil
+}
+
+func (f *sealedFolder) damageError(name, problem string) error {
+	return fmt.Errorf("%w: an object %s (%s%s)", ErrDamaged, problem, f.prefix, name)
+}
+
+var errLongListing = errors.New("the store lists more objects than it can have")
+
+// list visits the objects FOLDER/GROUP/NAME, and fails after a limit of objects.
+func (f *sealedFolder) list(ctx context.Context, folder string, limit int64, visit func(group, name string, bytes int64) error) error {
+	ctx, cancel := context.WithTimeout(ctx, maxListingTime)
+	defer cancel()
+	prefix := f.prefix + folder + "/"
+	return f.store.List(ctx, f.prefix+folder, func(path string, bytes int64) error {
+		if limit--; limit < 0 {
+			return errLongListing
+		}
+		rest, isInside := strings.CutPrefix(path, prefix)
+		if group, name, _ := strings.Cut(rest, "/"); isInside && isValidElement(group) && isValidElement(name) {
+			return visit(group, name, min(max(bytes, 0), model.MaxObjectBytes))
+		}
+		return nil
+	})
+}

@@ -1,0 +1,97 @@
+package backupstore
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"berth/model"
+)
+
+const (
+	snapshotsFolder = "snapshots"
+
+	// A series keeps its newest snapshots, and the last snapshot of some days.
+	recentSnapshots = 3
+	snapshotDays    = 7
+)
+
+// Snapshots has the snapshot files of clusters in a store.
+type Snapshots struct{ *sealedFolder }
+
+// OpenSnapshots sends no request.
+func OpenSnapshots(store model.ObjectStore, keys Keys) *Snapshots {
+	return &Snapshots{newSealedFolder(store, keys, snapshotsFolder)}
+}
+
+// Snapshot is the head of a stored snapshot file.
+type Snapshot struct {
+	ID     string               `json:"id"`
+	Header model.SnapshotHeader `json:"header"`
+	Parts  int                  `json:"parts"`
+	folder string
+}
+
+// Save stores the file that write produces, and then deletes old snapshots of the same series. Each cluster has its own
+// series, and begins another one with each restore. So neither a new cluster nor a wrong restore displaces a snapshot.
+func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, header model.SnapshotHeader, write func(io.Writer) error) error {
+	series := fmt.Sprintf("%s-%d-%d", cluster.ID, cluster.Incarnation, max(0, cluster.IncarnationSince.Unix()))
+	id := strings.ToLower(rand.Text()[:10])
+	name := fmt.Sprintf("%020d-%s-%s", header.Index, header.TakenAt.UTC().Format("20060102-150405"), id)
+	folder := series + "/" + name
+	parts, err := writeParts(folder, write, func(name string, part []byte) error { return s.put(ctx, name, part) })
+	if err != nil {
+		return err
+	}
+	data, err := json.Marshal(Snapshot{ID: id, Header: header, Parts: parts})
+	if err != nil {
+		return err
+	}
+	if err := s.put(ctx, folder+"/"+streamHead, data); err != nil {
+		return err
+	}
+	if err := s.store.Sync(ctx); err != nil {
+		return err
+	}
+	return s.pruneSeries(ctx, series, name)
+}
+
+// pruneSeries deletes old and incomplete snapshots. It ignores those after newest, which a later leader writes.
+func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) error {
+	heads, parts := map[string][]string{}, map[string][]string{}
+	err := s.list(ctx, series, maxListObjects, func(snapshot, name string, _ int64) error {
+		switch object := s.prefix + path.Join(series, snapshot, name); {
+		case snapshot > newest:
+		case name == streamHead:
+			heads[snapshot] = []string{object}
+		default:
+			parts[snapshot] = append(parts[snapshot], object)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	complete, hasDay := slices.Sorted(maps.Keys(heads)), map[string]bool{}
+	for i, snapshot := range slices.Backward(complete) {
+		_, taken, _ := strings.Cut(snapshot, "-")
+		if day, _, _ := strings.Cut(taken, "-"); i >= len(complete)-recentSnapshots || !hasDay[day] && len(hasDay) < snapshotDays {
+			hasDay[day] = true
+			delete(heads, snapshot)
+			delete(parts, snapshot)
+		}
+	}
+	delete(parts, newest) // even if the listing lacks its head
+	return s.deleteInOrder(ctx, slices.AppendSeq(slices.Collect(maps.Values(heads)), maps.Values(parts))...)
+}
+
+// Load writes a snapshot file.
+func (s *Snapshots) Load(ctx context.Context, snapshot Snapshot, file io.Writer) error {
+	return s.readParts(ctx, snapshot.folder, snapshot.Parts, file)
+}

@@ -1,0 +1,122 @@
+package model
+
+import (
+	"net/url"
+	"strings"
+	"time"
+)
+
+// Backup is the content of a volume at one moment, stored encrypted outside of the volume's node. It belongs to the owner
+// of the volume.
+type Backup struct {
+	ID        string      `json:"id" cbor:"1,keyasint"`
+	Volume    string      `json:"volume" cbor:"2,keyasint"`
+	Phase     BackupPhase `json:"phase" cbor:"3,keyasint"`
+	CreatedAt time.Time   `json:"created_at" cbor:"4,keyasint" doc:"the backup has everything that was saved before this time"`
+	Target    string      `json:"target,omitempty" cbor:"5,keyasint,omitempty" doc:"id of the node that stores the backup; absent: the bucket of the cluster"`
+	SizeMiB   int64       `json:"size_mib" cbor:"6,keyasint" doc:"size of the volume"`
+	DataMiB   int64       `json:"data_mib" cbor:"7,keyasint,omitempty" doc:"space that the volume occupies after a restore"`
+	StoredMiB int64       `json:"stored_mib" cbor:"8,keyasint,omitempty" doc:"space in the store, without the data shared with older backups"`
+	Problem   string      `json:"problem,omitempty" cbor:"9,keyasint,omitempty" doc:"damage that a check has found"`
+	// Number orders the backups of a volume, even if the clock was set back.
+	Number uint64 `json:"-" cbor:"14,keyasint"`
+	// Base is the id of the backup whose stored chunks an open backup may share; empty: none.
+	Base string `json:"-" cbor:"10,keyasint,omitempty"`
+	// Sum is the SHA-256 sum, in hex, that identifies the content of a complete backup.
+	Sum string `json:"-" cbor:"11,keyasint,omitempty"`
+	// IsWithdrawn hides the backup from a new owner of the volume. The backup is deleted as soon as no restore needs it.
+	IsWithdrawn bool `json:"-" cbor:"15,keyasint,omitempty"`
+	// IsFromWorker says that the volume was on a worker: see BackupSettings.TrustsWorkerDisks.
+	IsFromWorker bool         `json:"-" cbor:"12,keyasint,omitempty"`
+	Origin       BackupOrigin `json:"-" cbor:"13,keyasint,omitzero"`
+	// The API fills these fields in answers:
+	IsUnreachable bool `json:"is_unreachable,omitempty" cbor:"-" doc:"the backup node is unreachable"`
+	IsOfDetached  bool `json:"is_of_detached,omitempty" cbor:"-" doc:"the instance was deleted or got another volume"`
+}
+
+// BackupOrigin has the settings of the instance that are needed to show the files of a backup.
+type BackupOrigin struct {
+	Kind        RunKind `json:"kind,omitempty" cbor:"1,keyasint,omitempty"`
+	Image       string  `json:"image,omitempty" cbor:"2,keyasint,omitempty"`
+	ImageDigest string  `json:"image_digest,omitempty" cbor:"3,keyasint,omitempty"`
+	VolumePath  string  `json:"volume_path,omitempty" cbor:"4,keyasint,omitempty"`
+}
+
+// BackupPhase is a stage in the life of a backup.
+type BackupPhase string
+
+const (
+	BackupOpen     BackupPhase = "open" // the backup is being written
+	BackupComplete BackupPhase = "complete"
+	BackupDeleting BackupPhase = "deleting"
+	BackupFailed   BackupPhase = "failed" // only for an OutputBackup, until the next attempt
+)
+
+// IsUsable reports whether the backup is complete, not withdrawn, and without known damage.
+func (c *Backup) IsUsable() bool {
+	return c.Phase == BackupComplete && c.Problem == "" && !c.IsWithdrawn
+}
+
+const (
+	DefaultBackupInterval = 24 * time.Hour
+	MinBackupInterval     = 10 * time.Minute
+	// BackupRetention is how long a backup is kept after the next backup. The newest backup of a volume stays as long as the volume.
+	BackupRetention = 7 * 24 * time.Hour
+)
+
+// LatestBackup names the newest usable backup in requests.
+const LatestBackup = "latest"
+
+// RestoreVolumeRequest lets an instance go on from a backup.
+type RestoreVolumeRequest struct {
+	Backup string `json:"backup,omitempty" doc:"id; default: the newest usable backup, if possible one in a reachable store"`
+}
+
+// BackupCounts counts the volumes that have a backup or should get one.
+type BackupCounts struct {
+	Current  int       `json:"current" doc:"volumes whose last backup has all their files"`
+	Changed  int       `json:"changed" doc:"volumes that were used since their last backup"`
+	Missing  int       `json:"missing" doc:"volumes without a usable backup"`
+	OldestAt time.Time `json:"oldest_at,omitzero" doc:"time of the oldest of the last backups of the changed volumes"`
+}
+
+// BackupSettings are the settings of the cluster for backups and moves of volumes.
+type BackupSettings struct {
+	IntervalSeconds   *int64  `json:"backup_interval_seconds,omitempty" cbor:"1,keyasint,omitempty" doc:"time between two backups of a volume in use; 0: no automatic backups; absent: a day"`
+	Bucket            *Bucket `json:"bucket,omitempty" cbor:"2,keyasint,omitempty" doc:"stores the backups of volumes; absent: other nodes store them"`
+	TrustsWorkerDisks bool    `json:"trust_worker_volumes,omitempty" cbor:"3,keyasint,omitempty" doc:"servers mount volumes that come from workers; a worker under attack could then attack the kernel of a server"`
+}
+
+// Interval returns the time between two backups of a volume in use; 0: no automatic backups.
+func (s *BackupSettings) Interval() time.Duration {
+	if s.IntervalSeconds == nil {
+		return DefaultBackupInterval
+	}
+	return time.Duration(*s.IntervalSeconds) * time.Second
+}
+
+// Bucket is an S3 bucket with its login.
+type Bucket struct {
+	URL       string       `json:"url" cbor:"1,keyasint" doc:"https://HOST/BUCKET or https://HOST/BUCKET/PREFIX"`
+	AccessKey string       `json:"-" cbor:"2,keyasint,omitempty"`
+	SecretKey SealedSecret `json:"-" cbor:"3,keyasint,omitzero"`
+}
+
+// BucketRequest sets the bucket of the cluster.
+type BucketRequest struct {
+	URL       string `json:"url" doc:"https://HOST/BUCKET or https://HOST/BUCKET/PREFIX; empty: other nodes store the backups"`
+	AccessKey string `json:"access_key,omitempty"`
+	SecretKey string `json:"secret_key,omitempty"`
+}
+
+// ParseBucketURL returns the parts of Bucket.URL. prefix has no slash at its ends, and may be empty.
+func ParseBucketURL(text string) (server *url.URL, bucket, prefix string, err error) {
+	u, err := url.Parse(text)
+	if err == nil && len(text) <= MaxText && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && u.User == nil && u.RawQuery == "" {
+		if bucket, prefix, _ = strings.Cut(strings.Trim(u.Path, "/"), "/"); bucket != "" {
+			return &url.URL{Scheme: u.Scheme, Host: u.Host}, bucket, prefix, nil
+		}
+	}
+	// The text isn't repeated, because it may contain a password.
+	return nil, "", "", InvalidField("bucket", "must have the form https://HOST/BUCKET or https://HOST/BUCKET/PREFIX, without a login")
+}

@@ -1,0 +1,135 @@
+package state
+
+import (
+	"fmt"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// A restore never overwrites a volume. The instance only notes the backup (Instance.FromBackup), and its next run gets a new
+// volume from the backup, on whichever node the run is placed.
+
+// RestoreVolume lets an instance go on from a backup. The present volume is detached and kept. The instance must not have
+// an active run, except on an unreachable node: that run is given up, and starts again elsewhere.
+type RestoreVolume struct {
+	Instance string `cbor:"1,keyasint"`
+	Backup   string `cbor:"2,keyasint"`
+}
+
+func (c *RestoreVolume) apply(t *entryTx) error {
+	old, err := t.instances.require(c.Instance)
+	if err != nil {
+		return err
+	}
+	if old.ID != c.Instance {
+		return model.Errorf(model.CodeConflict, "each job of gang %s has its own volume: name a job, such as %s", old.JobName(), old.Name)
+	}
+	n := *old
+	if err := t.volumes.startFromBackup(&n, c.Backup); err != nil {
+		return err
+	}
+	from := backups.Get(t, "id", c.Backup)
+	t.result.Object, t.result.Notice = n.ID, "instance "+n.Name+" goes on from the backup of "+words.Time(from.CreatedAt)
+	if v := volumes.Get(t, "id", n.Volume); v != nil {
+		loss := ", and lacks what was written since"
+		if v.ID == from.Volume && !HasChangedSince(v, from) {
+			loss = ", which has all its files"
+		}
+		t.result.Notice += fmt.Sprintf("%s; its old volume %s %s", loss, v.ID, t.volumes.setAside(&n))
+	}
+	t.instances.put(&n)
+	t.addEventOf("instance.restored", &n, "", t.result.Notice)
+	return t.runs.abandonActive(&n)
+}
+
+// startFromBackup checks that an instance may use a backup, and notes the backup. The caller writes inst.
+func (t volumeRules) startFromBackup(inst *model.Instance, id string) error {
+	c, v, err := t.requireCompleteBackup(id)
+	switch {
+	case err != nil:
+		return err
+	case v.Workspace != inst.Workspace || v.Owner != inst.Owner: // not even for admins: disks contain tokens
+		return model.Errorf(model.CodeDenied, "only instances of %s in the same workspace can start from a backup of instance %s", v.Owner, v.Name)
+	case inst.Array != "" || inst.JobArray != nil:
+		return model.InvalidField("volume", "the jobs of an array can't start from a backup")
+	case inst.Spec.VolumePath == "":
+		return noDataDirError(inst)
+	case inst.Resources.StorageMiB < c.SizeMiB:
+		return shrinkError(c.SizeMiB, inst.Resources.StorageMiB)
+	}
+	inst.FromBackup = c.ID
+	return nil
+}
+
+func (t volumeRules) requireCompleteBackup(id string) (*model.Backup, *model.Volume, error) {
+	c, v, err := t.requireBackup(id)
+	if err == nil && (!isComplete(c) || v.Purging) {
+		err = model.Errorf(model.CodeConflict, "backup %s is being written or deleted", c.ID).Advise("`berth volume backups %s` lists the others", v.Name)
+	}
+	return c, v, err
+}
+
+// whyBackupIsUnusable returns why the next run of an instance can't get its volume from Instance.FromBackup now; empty: it
+// can, or the instance doesn't start from a backup.
+func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message string) {
+	if inst == nil || inst.FromBackup == "" {
+		return "", ""
+	}
+	c := backups.Get(in, "id", inst.FromBackup)
+	if c == nil || !isComplete(c) {
+		return model.ReasonVolumeLost, fmt.Sprintf("the backup that it starts from is lost: choose another one (berth volume backups %s), "+
+			"or start with an empty volume (berth start %[1]s --fresh-volume)", inst.Name)
+	}
+	if target := nodes.Get(in, "id", c.Target); target != nil && !target.Reachable {
+		return reasonVolume, "the backup that it starts from is on node " + target.Name + ", which is unreachable"
+	}
+	return "", ""
+}
+
+// AdviseRestore returns how the instance of a volume can go on without the volume, as the end of a sentence.
+func AdviseRestore(in memdb.Reader, v *model.Volume) string {
+	c := newestBackup(in, v.ID, func(c *model.Backup) bool { return c.IsUsable() && (c.Target != v.Node || v.IsLost()) })
+	if c == nil || v.Array != "" {
+		return "start the instance with an empty one (berth start " + v.Name + " --fresh-volume)"
+	}
+	return fmt.Sprintf("go on from its backup of %s (berth volume restore %s --start)", words.Time(c.CreatedAt), v.Name)
+}
+
+// shownBackupLifetime is how long the volume of a ShowBackup stays.
+const shownBackupLifetime = 24 * time.Hour
+
+// ShowBackup restores a backup into a detached volume, from which its owner can get single files. The result is the id of
+// this volume, which may exist already.
+type ShowBackup struct {
+	ID string `cbor:"1,keyasint"`
+}
+
+func (c *ShowBackup) apply(t *entryTx) error {
+	from, v, err := t.volumes.requireCompleteBackup(c.ID)
+	if err != nil {
+		return err
+	}
+	for x := range volumes.Scan(t, "lasting", v.Workspace) {
+		if x.ShowsBackup == from.ID && x.Owner == v.Owner && !x.Purging && !isOutOfReach(t, x) {
+			t.result.Object = x.ID
+			return nil
+		}
+	}
+	n := &model.Volume{ID: t.derivedID(), Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, ShowsBackup: from.ID,
+		SizeMiB: from.SizeMiB, IdleMiB: max(1, from.DataMiB), CreatedAt: t.at,
+		Detached: true, Policy: "retain:1", PurgeAt: t.at.Add(shownBackupLifetime), PurgeAnnounced: true}
+	node, why := chooseTarget(t, n, from.IsFromWorker, v.Node) // this node has the image of the instance
+	if node == nil {
+		node, why = chooseTarget(t, n, from.IsFromWorker, "")
+	}
+	if node == nil {
+		return model.Errorf(model.CodeConflict, "no node can open the backup of instance %s: %s", v.Name, why)
+	}
+	n.Node, n.Arrival = node.ID, &model.Arrival{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
+	t.volumes.beginArrival(n)
+	t.result.Object = n.ID
+	return nil
+}

@@ -1,0 +1,118 @@
+package state
+
+import (
+	"testing"
+
+	"berth/model"
+)
+
+// stoppedWithBackup returns a world in which nb is stopped, and has a backup on n2.
+func stoppedWithBackup(t *testing.T) (w transferWorld, id string) {
+	w = newTransferWorld(t, "")
+	w.stop()
+	return w, w.backUp("")
+}
+
+func TestRestoredClusterKeepsBackupsOfLostVolumes(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.stop()
+	w.play("save\nstart nb fresh run=r2 on=n1\nreport n1 run=r2:running volume=r2:made")
+	w.stop()
+	id := w.backUp("")
+	w.play("remove n1 lose-volumes\nrestore-saved")
+	w.wantDue("0s", "")
+	w.want("create clone home=/home storage=1000 by=ann volume="+id, "] ok")
+}
+
+func TestOutdatedBackupIsNeverCurrent(t *testing.T) {
+	for _, event := range []string{"report n1 volume=v:idle/100\nrestore-saved", "restore-saved", "MoveVolume ID=v Node=n3"} {
+		w, id := stoppedWithBackup(t)
+		w.play("save\nstart nb run=r2 on=n1\nstop nb\nreport n1 run=r2:stopped\n" + event)
+		if w.volume().IsMoving() {
+			w.endArrival("")
+		}
+		expectEqual(t, event, HasChangedSince(w.volume(), w.store.View().Backup(id)), true)
+	}
+}
+
+func TestDeadOrFailingBackupNodeIsReplaced(t *testing.T) {
+	w, _ := stoppedWithBackup(t)
+	w.want("unreachable n2")
+	w.wantDue("23h", "")
+	w.wantDue("1h", "BackUpVolume")
+	w.want("reachable n2")
+	for _, target := range []string{"n2", "n2", "n3"} {
+		id := w.backUp("Error=refused")
+		expectEqual(t, "target", w.store.View().Backup(id).Target, target)
+	}
+}
+
+func TestBackupNodeOfTheOnlyFilesStays(t *testing.T) {
+	w, id := stoppedWithBackup(t)
+	w.want("create clone home=/home storage=1000 by=ann volume=" + id)
+	w.want("remove n2", "clone (the backup that it starts from)")
+	w.play("delete clone\ncordon n2")
+	w.backUp("")
+	w.want("MoveVolume ID=v Node=n3") // to its new backup node
+	w.endArrival("")
+	w.wantDue("200h", "BackUpVolume")
+	w.want("unreachable n3")
+	w.want("remove n2", "nb (its last backup)")
+}
+
+func TestBucketWithTheOnlyFilesStays(t *testing.T) {
+	w := newTransferWorld(t, "")
+	isAccepted := func(url string) bool {
+		return w.apply(&UpdateCluster{Bucket: &model.Bucket{URL: url}}, boundaryAdmin).Err == nil
+	}
+	expectEqual(t, "with a password", isAccepted("https://a:b@one/lab"), false)
+	isAccepted("https://one/lab")
+	id := w.backUp("")
+	w.want("unreachable n1")
+	expectEqual(t, "no bucket", isAccepted(""), false)
+	expectEqual(t, "another server", isAccepted("https://two/lab") && w.store.View().Backup(id) != nil, true)
+	w.want("reachable n1")
+	expectEqual(t, "another bucket", isAccepted("https://two/other") && w.store.View().Backup(id) == nil, true)
+}
+
+func TestVolumeThatIsSetAsideKeepsTheLongerTime(t *testing.T) {
+	for policy, want := range map[string]string{"delete": "retain:45", "retain:365": "retain:365"} {
+		w := newTransferWorld(t, "policy="+policy)
+		w.stop()
+		w.backUp("")
+		w.play("remove n1 lose-volumes\nstart nb fresh run=r2")
+		w.wantDue("0s", "")
+		expectEqual(t, "policy", w.store.View().Volume("v").Policy, want)
+	}
+}
+
+func TestHandOverLeavesABackupForTheLossOfTheHost(t *testing.T) {
+	for _, loss := range []string{"fence n1", "remove n1 lose-volumes"} {
+		w := newTransferWorld(t, "")
+		id := w.backUp("")
+		w.stop()
+		w.want("GiveInstance ID=nb To=bob NewID=given by=ann")
+		w.wantDue("0s", "BackUpVolume")
+		w.want("unreachable n1")
+		w.want("RestoreVolume Instance=given by=bob Backup="+id, "there is no backup")
+		w.want(loss)
+		w.want("RestoreVolume Instance=given by=bob Backup="+id, "] ok")
+	}
+}
+
+func TestBackupsOfOneVolumeLeaveRoomForOthers(t *testing.T) {
+	w, _ := stoppedWithBackup(t)
+	w.play("create other home=/home run=o on=n1 by=bob\nreport n1 run=o:running volume=o:made\nCopyVolume ID=v")
+	w.wantDue("1h", "BackUpVolume")
+	last := w.backUp("StoredMiB=1900")
+	w.wantDue("0s", "BackUpVolume RemoveBackup")
+	w.want("MarkBackupDamaged by=system ID=" + last)
+	expectEqual(t, "expired", w.wantDue("0s", "BackUpVolume RemoveBackup")[1].(*RemoveBackup).ID, last)
+}
+
+func TestRemovedBackupIsClosed(t *testing.T) {
+	w, id := stoppedWithBackup(t)
+	w.want("ShowBackup ID=" + id)
+	w.endArrival("")
+	w.want("RemoveBackup by=ann ID="+id, "volume.purging")
+}

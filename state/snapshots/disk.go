@@ -1,0 +1,98 @@
+package snapshots
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/moby/sys/mountinfo"
+)
+
+// PlaceProblem says why the snapshots in a directory would be lost together with the data directory; empty: they
+// wouldn't, or the disks are unknown.
+func PlaceProblem(dir, dataDir string) string {
+	mounts, err := mountinfo.GetMounts(nil)
+	if err != nil {
+		return ""
+	}
+	return disks{mounts: mounts, sys: "/sys"}.placeProblem(dir, dataDir)
+}
+
+// disks finds the physical disks below directories.
+type disks struct {
+	mounts []*mountinfo.Info
+	sys    string // mount point of sysfs
+}
+
+func (d disks) placeProblem(dir, dataDir string) string {
+	own, data := d.mountOf(dir), d.mountOf(dataDir)
+	switch {
+	case own == nil || data == nil:
+		return ""
+	case own.FSType == "tmpfs" || own.FSType == "ramfs":
+		return fmt.Sprintf("the snapshots in %s are in memory (%s), so a reboot deletes them", dir, own.FSType)
+	}
+	dataDisks := d.disksOfMount(data, 0)
+	if slices.ContainsFunc(d.disksOfMount(own, 0), func(disk string) bool { return slices.Contains(dataDisks, disk) }) {
+		return fmt.Sprintf("the snapshots in %s are on the same disk as the data that they protect", dir)
+	}
+	return ""
+}
+
+// mountOf returns the mount that has a path, or that would have the path if it was created.
+func (d disks) mountOf(path string) (found *mountinfo.Info) {
+	resolved, err := filepath.EvalSymlinks(path)
+	for err != nil && path != filepath.Dir(path) { // go up to the first directory that exists
+		path = filepath.Dir(path)
+		resolved, err = filepath.EvalSymlinks(path)
+	}
+	for _, m := range d.mounts { // a later mount hides an earlier mount
+		if strings.HasPrefix(resolved+"/", strings.TrimSuffix(m.Mountpoint, "/")+"/") && (found == nil || len(m.Mountpoint) >= len(found.Mountpoint)) {
+			found = m
+		}
+	}
+	return found
+}
+
+// maxDepth limits the devices that are stacked on each other, such as LUKS on LVM on RAID on partitions.
+const maxDepth = 10
+
+// disksOfMount returns a name for each disk of a file system.
+func (d disks) disksOfMount(m *mountinfo.Info, depth int) []string {
+	number := fmt.Sprintf("%d:%d", m.Major, m.Minor)
+	switch {
+	case m.FSType == "zfs": // each dataset of a pool has its own number
+		pool, _, _ := strings.Cut(m.Source, "/")
+		return []string{"zfs " + pool}
+	case m.Major == 0 && strings.HasPrefix(m.Source, "/dev/"): // btrfs doesn't show the number of its device
+		source, err := filepath.EvalSymlinks(m.Source)
+		if err != nil {
+			source = m.Source
+		}
+		return append(d.disksOfDevice(filepath.Join(d.sys, "class/block", filepath.Base(source)), depth), number)
+	}
+	return append(d.disksOfDevice(filepath.Join(d.sys, "dev/block", number), depth), number)
+}
+
+// disksOfDevice returns the disks below a block device, which is given as a link in sysfs.
+func (d disks) disksOfDevice(link string, depth int) (all []string) {
+	device, err := filepath.EvalSymlinks(link)
+	if err != nil || depth > maxDepth {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(device, "partition")); err == nil {
+		device = filepath.Dir(device)
+	}
+	if file, err := os.ReadFile(filepath.Join(device, "loop/backing_file")); err == nil { // #nosec G304 -- in sysfs
+		if m := d.mountOf(strings.TrimSpace(string(file))); m != nil {
+			all = d.disksOfMount(m, depth+1)
+		}
+	}
+	lower, _ := filepath.Glob(filepath.Join(device, "slaves/*")) // error ignored: the pattern is valid
+	for _, link := range lower {
+		all = append(all, d.disksOfDevice(link, depth+1)...)
+	}
+	return append(all, device)
+}

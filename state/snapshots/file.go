@@ -1,0 +1,72 @@
+// Package snapshots writes the whole state of a cluster to a snapshot file, by request or
+// on a schedule, and restores a cluster from such a file.
+package snapshots
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"berth/internal/snapshotfile"
+	"berth/model"
+	"berth/state"
+)
+
+// File is a snapshot that can be written several times.
+type File struct {
+	Header      model.SnapshotHeader
+	state       *state.Snapshot
+	headerLines []byte
+}
+
+// New prepares the snapshot file of a state in a Raft term. New encodes the whole state
+// once for the size and checksum in the header; Write encodes the state again, so that
+// memory never holds a copy.
+func New(view state.View, term uint64, now time.Time) (*File, error) {
+	c := view.Cluster()
+	if c == nil {
+		return nil, errors.New("the cluster has no state yet")
+	}
+	f := &File{state: view.Snapshot()}
+	sum, size := sha256.New(), &byteCounter{}
+	if err := f.state.Write(io.MultiWriter(sum, size)); err != nil {
+		return nil, err
+	}
+	f.Header = model.SnapshotHeader{
+		Cluster: c.ID, Name: c.Name, Incarnation: c.Incarnation, Version: c.Version, Release: releaseOf(view), Index: view.Index(), Term: term,
+		TakenAt: now.UTC().Truncate(time.Second), Keys: append([]string{}, view.SealingKeys()...), Contents: view.Contents(),
+		Bytes: size.n, SHA256: hex.EncodeToString(sum.Sum(nil)),
+	}
+	var err error
+	if f.headerLines, err = snapshotfile.EncodeHeader(f.Header); err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// releaseOf returns the release of a server's berthd. During an upgrade, the server with the oldest formats counts.
+func releaseOf(view state.View) string {
+	var oldest model.NodeFacts
+	for n := range view.Nodes() {
+		isKnown := n.Role == model.NodeServer && n.Facts.ClusterVersion >= view.Cluster().Version
+		if isKnown && (oldest.ClusterVersion == 0 || n.Facts.ClusterVersion < oldest.ClusterVersion) {
+			oldest = n.Facts
+		}
+	}
+	return oldest.Version
+}
+
+type byteCounter struct{ n int64 }
+
+func (c *byteCounter) Write(p []byte) (int, error) { c.n += int64(len(p)); return len(p), nil }
+
+// Write writes the header and the state.
+func (f *File) Write(w io.Writer) error {
+	if _, err := w.Write(f.headerLines); err != nil {
+		return fmt.Errorf("write snapshot: %w", err)
+	}
+	return f.state.Write(w)
+}

@@ -1,0 +1,147 @@
+package snapshots
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"strings"
+	"time"
+
+	"berth/internal/gate"
+	"berth/internal/snapshotfile"
+	"berth/model"
+	"berth/state"
+)
+
+// Target is the cluster whose state is replaced.
+type Target interface {
+	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
+	Consistent(ctx context.Context) (state.View, error)
+	// Missing returns which of these sealing keys (keys that encrypt secrets) this server lacks, and the path of the
+	// file for sealing keys.
+	Missing(keys []string) (missing []string, file string)
+}
+
+// partSize is how many bytes of a snapshot one log entry carries. Raft sends hundreds of
+// entries at once to a follower that lags, so entries must stay small.
+const partSize = 128 << 10
+
+// PlanRestore returns the effects of a restore without changing the cluster.
+func PlanRestore(ctx context.Context, c Target, file io.Reader) (*model.RestoreResult, error) {
+	return checkFile(ctx, c, file, io.Discard)
+}
+
+// Restore replaces the cluster's state with the state in a snapshot file. The last log
+// entry makes the whole change; earlier entries only carry the file's bytes.
+func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*model.RestoreResult, error) {
+	parts := &partSender{ctx: ctx, cluster: c, id: by.RequestID, sum: sha256.New()}
+	plan, err := checkFile(ctx, c, file, parts)
+	if err == nil {
+		err = parts.flush()
+	}
+	if err == nil {
+		_, err = c.Propose(ctx, &state.RestoreSnapshot{Restore: parts.id, Parts: parts.sent, SHA256: parts.sum.Sum(nil)}, by)
+	}
+	if err != nil {
+		return nil, errors.Join(err, parts.discard())
+	}
+	plan.Applied = true
+	return plan, nil
+}
+
+// checkFile checks whether the cluster can be restored from a snapshot file, and copies
+// the state in the file to a writer.
+func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*model.RestoreResult, error) {
+	r, err := snapshotfile.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	present, err := c.Consistent(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if present.Cluster() == nil {
+		return nil, model.Errorf(model.CodeUnavailable, "the cluster isn't initialised yet: try again in a moment")
+	}
+	h := &r.Header
+	if h.Version > gate.Version {
+		return nil, model.Errorf(model.CodeInvalid, "nothing was changed: %v on all nodes",
+			&gate.NewerDataError{Data: "the snapshot", Release: h.Release, Version: h.Version})
+	}
+	if err := present.CheckRestorable(&model.Cluster{ID: h.Cluster, Name: h.Name, Version: h.Version}); err != nil {
+		return nil, err
+	}
+	if missing, path := c.Missing(h.Keys); len(missing) > 0 {
+		return nil, model.Errorf(model.CodeConflict, "nothing was changed: secrets in the snapshot are sealed with key %s, which %s doesn't have; "+
+			"stop berthd, copy secret.key there from a server of cluster %s (%s) or from a backup of its data directory, and start berthd again",
+			strings.Join(missing, ", "), path, h.Name, h.Cluster)
+	}
+	saved := state.New()
+	if err := saved.Restore(io.TeeReader(r, to)); err != nil {
+		if fileErr, ok := errors.AsType[*model.Error](err); ok { // of Reader, or of the cluster
+			return nil, fileErr
+		}
+		return nil, snapshotfile.Errorf("%v", err)
+	}
+	plan := state.PreviewRestore(present, saved.View())
+	plan.Snapshot = h
+	return plan, nil
+}
+
+// partSender writes a snapshot's state to the log as a sequence of LoadSnapshot entries.
+type partSender struct {
+	ctx     context.Context
+	cluster Target
+	id      string
+	part    []byte // not sent yet
+	sent    uint64 // number of parts
+	sum     hash.Hash
+}
+
+func (s *partSender) Write(p []byte) (int, error) {
+	s.part = append(s.part, p...)
+	for len(s.part) >= partSize {
+		if err := s.send(s.part[:partSize]); err != nil {
+			return 0, err
+		}
+		s.part = append([]byte(nil), s.part[partSize:]...)
+	}
+	return len(p), nil
+}
+
+func (s *partSender) flush() error {
+	if len(s.part) == 0 {
+		return nil
+	}
+	return s.send(s.part)
+}
+
+func (s *partSender) send(data []byte) error {
+	s.sum.Write(data)
+	s.sent++
+	return s.propose(s.ctx, &state.LoadSnapshot{Restore: s.id, Number: s.sent - 1, Data: data})
+}
+
+func (s *partSender) propose(ctx context.Context, cmd *state.LoadSnapshot) error {
+	_, err := s.cluster.Propose(ctx, cmd, state.Caller{Role: model.RoleSystem})
+	return err
+}
+
+const discardTimeout = 5 * time.Second
+
+// discard deletes the parts of a failed restore from the state. If discard fails as well,
+// the next leader deletes the parts.
+func (s *partSender) discard() error {
+	if s.sent == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), discardTimeout)
+	defer cancel()
+	if err := s.propose(ctx, &state.LoadSnapshot{Restore: s.id}); err != nil {
+		return fmt.Errorf("can't delete the parts of the snapshot that were loaded; the next leader will: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,197 @@
+package snapshots
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"berth/internal/durablefile"
+	"berth/internal/words"
+	"berth/state"
+)
+
+const (
+	// fileLayout is the name of a scheduled snapshot, as a layout of package time.
+	fileLayout = "berth-20060102T150405Z.snapshot"
+
+	retryInterval = 10 * time.Minute // after a failed attempt
+)
+
+// ScheduleConfig says where scheduled snapshots are written and how many are kept.
+type ScheduleConfig struct {
+	Dir      string
+	Interval time.Duration // 0: no scheduled snapshots
+	MaxFiles int
+}
+
+// Schedule writes the cluster's state to a file at a fixed interval. Every server has
+// its own schedule and its own files.
+type Schedule struct {
+	config     ScheduleConfig      // only for the goroutine of Run
+	changed    chan ScheduleConfig // has the latest configuration that Run hasn't read yet
+	log        *slog.Logger
+	view       func() state.View
+	term       func() uint64
+	latestUnix atomic.Int64          // time of the latest snapshot in seconds since 1970; 0: no snapshot yet
+	lastErr    atomic.Pointer[error] // of the last attempt; nil: success
+}
+
+// NewSchedule continues the schedule of the snapshots that are already in the directory.
+func NewSchedule(c ScheduleConfig, log *slog.Logger, view func() state.View, term func() uint64) *Schedule {
+	s := &Schedule{changed: make(chan ScheduleConfig, 1), log: log, view: view, term: term}
+	s.useConfig(c)
+	return s
+}
+
+// useConfig sets the configuration, and finds the latest snapshot in its directory.
+func (s *Schedule) useConfig(c ScheduleConfig) {
+	s.config = c
+	s.lastErr.Store(nil)
+	latest := int64(0)
+	if all, err := s.listNames(); err == nil && len(all) > 0 {
+		latest = timeOfFile(all[len(all)-1]).Unix()
+	}
+	s.latestUnix.Store(latest)
+}
+
+// SetConfig replaces the configuration. A directory without a recent snapshot gets a snapshot at once. Only one
+// goroutine may call SetConfig.
+func (s *Schedule) SetConfig(c ScheduleConfig) {
+	select {
+	case <-s.changed:
+	default:
+	}
+	s.changed <- c
+}
+
+// Run writes snapshots until ctx ends.
+func (s *Schedule) Run(ctx context.Context) error {
+	for {
+		var next <-chan time.Time
+		if s.config.Interval > 0 {
+			next = time.After(s.RunOnce(time.Now()))
+		}
+		select {
+		case <-next:
+		case c := <-s.changed:
+			s.useConfig(c)
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// RunOnce writes a snapshot if the interval since the latest is over, and returns the
+// time until the next call is useful.
+func (s *Schedule) RunOnce(now time.Time) (wait time.Duration) {
+	if latest := s.latestUnix.Load(); latest != 0 {
+		// A snapshot dated in the future, by a wrong clock, must not delay the next.
+		if wait = time.Unix(latest, 0).Add(s.config.Interval).Sub(now); wait > 0 && wait <= s.config.Interval {
+			return wait
+		}
+	}
+	path, err := s.writeFile(now)
+	if err != nil {
+		s.lastErr.Store(&err)
+		s.log.Error("can't write the scheduled snapshot; retrying", "dir", s.config.Dir, "after", retryInterval, "error", err)
+		return min(retryInterval, s.config.Interval)
+	}
+	s.lastErr.Store(nil)
+	s.latestUnix.Store(now.Unix())
+	s.log.Info("snapshot written", "path", path)
+	if err := s.prune(now); err != nil {
+		s.log.Warn("can't remove old snapshots", "dir", s.config.Dir, "error", err)
+	}
+	return s.config.Interval
+}
+
+func (s *Schedule) writeFile(now time.Time) (path string, err error) {
+	file, err := New(s.view(), s.term(), now)
+	if err != nil {
+		return "", err
+	}
+	if err := os.MkdirAll(s.config.Dir, 0o700); err != nil {
+		return "", err
+	}
+	path = filepath.Join(s.config.Dir, now.UTC().Format(fileLayout))
+	return path, durablefile.WriteFrom(path, func(w io.Writer) error {
+		out := bufio.NewWriterSize(w, 1<<16)
+		return errors.Join(file.Write(out), out.Flush())
+	})
+}
+
+// listNames returns the names of the scheduled snapshots in the directory, oldest first.
+func (s *Schedule) listNames() ([]string, error) {
+	entries, err := os.ReadDir(s.config.Dir)
+	var names []string
+	for _, e := range entries {
+		if !timeOfFile(e.Name()).IsZero() {
+			names = append(names, e.Name())
+		}
+	}
+	return names, err
+}
+
+// timeOfFile returns the time in the name of a scheduled snapshot, and the zero time for
+// any other file.
+func timeOfFile(name string) time.Time {
+	at, _ := time.Parse(fileLayout, name)
+	return at
+}
+
+// prune removes the oldest snapshots beyond MaxFiles, and incomplete files that a crash
+// has left. Snapshots dated in the future, by a wrong clock, count as the oldest. Other
+// files in the directory stay.
+func (s *Schedule) prune(now time.Time) error {
+	names, err := s.listNames()
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(names, func(name string) bool { return timeOfFile(name).After(now) }); i >= 0 {
+		names = slices.Concat(names[i:], names[:i])
+	}
+	old := names[:max(0, len(names)-s.config.MaxFiles)]
+	drafts, err := filepath.Glob(filepath.Join(s.config.Dir, "berth-*.snapshot.new-*"))
+	errs := []error{err}
+	for _, draft := range drafts {
+		errs = append(errs, os.Remove(draft))
+	}
+	for _, name := range old {
+		errs = append(errs, os.Remove(filepath.Join(s.config.Dir, name)))
+	}
+	return errors.Join(errs...)
+}
+
+// Status returns the time of the latest snapshot (zero: none yet) and the error of the
+// last attempt.
+func (s *Schedule) Status() (latest time.Time, err error) {
+	if unix := s.latestUnix.Load(); unix != 0 {
+		latest = time.Unix(unix, 0)
+	}
+	if failed := s.lastErr.Load(); failed != nil {
+		err = *failed
+	}
+	return latest, err
+}
+
+// Warnings returns what an operator must know about the schedule of this server.
+func (s *Schedule) Warnings() []string {
+	latest, err := s.Status()
+	if err == nil {
+		return nil
+	}
+	since := "there is no snapshot yet"
+	if !latest.IsZero() {
+		since = "the latest snapshot is of " + words.Time(latest)
+	}
+	return []string{fmt.Sprintf("can't write the scheduled snapshot of the state, %s: %v. "+
+		"snapshots.dir must be writable, and its disk must have free space", since, err)}
+}
