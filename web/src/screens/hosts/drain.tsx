@@ -3,7 +3,7 @@ import { type Signal, useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
 import { Action, Dialog, Field } from "../../components/controls";
-import { Command } from "../../components/backup";
+import { Command } from "../../components/copy";
 import { Empty } from "../../components/placeholders";
 import { span } from "../../format";
 import { now } from "../../live";
