@@ -44,6 +44,7 @@ contents:
   - {src: packaging/systemd/berth-containerd.service, dst: /usr/lib/systemd/system/berth-containerd.service}
   - {src: packaging/systemd/berth-guard.service, dst: /usr/lib/systemd/system/berth-guard.service}
   - {src: packaging/systemd/berth.tmpfiles, dst: /usr/lib/tmpfiles.d/berth.conf}
+  - {src: packaging/udev/59-berth.rules, dst: /usr/lib/udev/rules.d/59-berth.rules}
   - {src: docs/examples/berthd.toml, dst: /usr/share/berth/berthd.toml} # postinst copies the file to /etc/berth
   - {src: packaging/templates, dst: /usr/share/berth/templates, type: tree}
   - {src: packaging/grafana/berth.json, dst: /usr/share/berth/grafana/berth.json}

@@ -10,33 +10,50 @@ import (
 	"syscall"
 )
 
-// confinedID is the user and the group of e2fsck. Distributions reserve this id, whereas other services may run as nobody.
+// confinedID is the user and the group of the tools. Distributions reserve this id, whereas other services may run as nobody.
 const confinedID = 65533
 
-// runConfinedE2fsck runs e2fsck without privileges and without a network, because a hostile image may take it over.
-func runConfinedE2fsck(ctx context.Context, image *os.File, options ...string) error {
-	const corrected = 2 // exit codes 1 and 2 mean that all errors were corrected
-	// The group can't enter the directory of the images, so only a process with the descriptor can open the image.
-	err := errors.Join(image.Chown(0, confinedID), image.Chmod(0o660))
-	if err == nil {
-		run := func(command *exec.Cmd) error { return runConfined(command, image) }
-		err = runToolWith(ctx, run, corrected, "e2fsck", append(options, "/proc/self/fd/3")...)
-	}
-	return errors.Join(err, image.Chmod(0o600), image.Chown(0, 0))
+// The paths at which a tool finds the image and its other file.
+const (
+	toolImage = "/proc/self/fd/3"
+	toolInput = "/proc/self/fd/4"
+)
+
+// tool is a call of a program of e2fsprogs.
+type tool struct {
+	name           string
+	options        []string // the image follows them
+	input          *os.File // optional
+	maxSuccessCode int
 }
 
-func runConfined(command *exec.Cmd, image *os.File) error {
-	command.Dir, command.Env, command.ExtraFiles = "/", []string{"LC_ALL=C"}, []*os.File{image}
+// run runs the tool on an image, and is the only way in which this package starts a program. A hostile image may take the
+// tool over, so the tool has no privileges and no network, and every process that it starts ends with it.
+func (t tool) run(ctx context.Context, image *os.File) (err error) {
+	path, err := findTool(t.name)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, image.Chmod(0o600), image.Chown(0, 0)) }()
+	// The group can't enter the directory of the images, so only a process with the descriptor can open the image.
+	if err := errors.Join(image.Chown(0, confinedID), image.Chmod(0o660)); err != nil {
+		return err
+	}
+	var output toolOutput
+	command := exec.CommandContext(ctx, path, append(t.options, toolImage)...)
+	command.Stdout, command.Stderr = &output, &output
+	command.Dir, command.Env, command.ExtraFiles = "/", []string{"LC_ALL=C"}, []*os.File{image, t.input}
 	command.SysProcAttr = &syscall.SysProcAttr{
-		Credential: &syscall.Credential{Uid: confinedID, Gid: confinedID}, Cloneflags: syscall.CLONE_NEWNET, Setsid: true,
+		Credential: &syscall.Credential{Uid: confinedID, Gid: confinedID},
+		Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID, Setsid: true,
 		Pdeathsig: syscall.SIGKILL, // the next daemon must be the only writer of the image
 	}
 	goruntime.LockOSThread() // the end of this thread would send Pdeathsig
 	defer goruntime.UnlockOSThread()
-	if err := command.Start(); err != nil {
-		return err
+	if err = command.Start(); err == nil {
+		// The process has inherited the daemon's protection from the OOM killer. It may have ended already.
+		_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", command.Process.Pid), []byte("1000"), 0)
+		err = command.Wait()
 	}
-	// The process has inherited the daemon's protection from the OOM killer. It may have ended already.
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", command.Process.Pid), []byte("1000"), 0)
-	return command.Wait()
+	return t.explain(err, output)
 }

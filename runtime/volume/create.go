@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 
@@ -40,7 +41,7 @@ func (v *Volumes) buildImage(ctx context.Context, work, image string, spec runti
 	if err := v.images.WriteFile(marker, []byte(spec.ID+"\n"), 0o444); err != nil {
 		return err
 	}
-	if err := v.images.Chmod(marker, 0o444); err != nil { // independent of the umask
+	if err := errors.Join(v.images.Chmod(content, 0o755), v.images.Chmod(marker, 0o444)); err != nil { // independent of the umask
 		return err
 	}
 	file, err := v.images.OpenFile(image, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
@@ -51,7 +52,7 @@ func (v *Volumes) buildImage(ctx context.Context, work, image string, spec runti
 	if err := file.Truncate(spec.SizeMiB * mebibyte); err != nil {
 		return err
 	}
-	if err := v.mkfs(ctx, content, image); err != nil {
+	if err := v.mkfs(ctx, content, file); err != nil {
 		return err
 	}
 	return file.Sync()
@@ -65,9 +66,14 @@ func (v *Volumes) buildImage(ctx context.Context, work, image string, spec runti
 //   - -m 0: no blocks are reserved for root.
 //   - discard: mkfs knows that the image is empty. Then neither mkfs nor the kernel writes zeros
 //     to the inode tables, and the image stays sparse.
-func (v *Volumes) mkfs(ctx context.Context, content, image string) error {
-	dir := v.images.Name()
-	return runTool(ctx, 0, "mkfs.ext4", "-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro", "-I", "256", "-O", mkfsFeatures,
-		"-E", "root_owner=0:0,discard,lazy_itable_init=1,lazy_journal_init=1",
-		"-d", filepath.Join(dir, content), filepath.Join(dir, image))
+func (v *Volumes) mkfs(ctx context.Context, content string, image *os.File) error {
+	dir, err := v.images.Open(content)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return tool{name: "mkfs.ext4", input: dir, options: []string{
+		"-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro", "-I", "256", "-O", mkfsFeatures,
+		"-E", "root_owner=0:0,discard,lazy_itable_init=1,lazy_journal_init=1", "-d", toolInput,
+	}}.run(ctx, image)
 }

@@ -67,10 +67,10 @@ func checkForeignImage(ctx context.Context, image *os.File) error {
 
 // checkAfter lets e2fsck change an image, and then checks all of the result: a journal can replace even the superblock.
 func checkAfter(ctx context.Context, image *os.File, options ...string) error {
-	if err := runConfinedE2fsck(ctx, image, append(options, "-p")...); err != nil {
+	if err := e2fsck(append(options, "-p")...).run(ctx, image); err != nil {
 		return err
 	}
-	if err := cmp.Or(runConfinedE2fsck(ctx, image, "-f", "-n"), checkSuperblock(image)); err != nil {
+	if err := cmp.Or(e2fsck("-f", "-n").run(ctx, image), checkSuperblock(image)); err != nil {
 		return err
 	}
 	const features, needsRecovery = 0x60, 0x4

@@ -9,9 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	goruntime "runtime"
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"berth/runtime"
 	"berth/runtime/volume"
@@ -130,21 +133,58 @@ func TestNameThatExistsTwiceIsRefused(t *testing.T) {
 	wantRefusal(t, "data twice", f.sendTo(f, "vol"), "two entries with the same name")
 }
 
-// TestE2fsckIsConfined replaces e2fsck, as an image could that exploits one of its bugs.
-func TestE2fsckIsConfined(t *testing.T) {
-	f, forge := newAttacker(t)
-	forge("")
+// plantTool replaces a program, as a disk could that exploits one of its bugs. The program reports what it can reach,
+// leaves a process behind, and fails.
+func plantTool(t *testing.T, name, victim string) {
 	dir, err := os.MkdirTemp("/tmp", "tools")
 	must(t, err)
-	defer os.RemoveAll(dir)
-	const script = "#!/bin/sh\necho ids $(id -u) $(id -G), secret $SECRET, $(grep CapEff /proc/self/status)\n" +
-		"readlink /proc/self/ns/net; seq 100000; exit 4"
-	must(t, os.WriteFile(dir+"/e2fsck", []byte(script), 0), os.Chmod(dir+"/e2fsck", 0o755), os.Chmod(dir, 0o755))
-	t.Setenv("PATH", dir)
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	script := "#!/bin/sh\necho ids $(id -u) $(id -G), secret $SECRET, $(grep CapEff /proc/self/status), other disk $(head -c1 " + victim + " 2>&- | wc -c),\n" +
+		"readlink /proc/self/ns/net; setsid sleep 600 >&- 2>&- & seq 100000; exit 4"
+	must(t, os.WriteFile(dir+"/"+name, []byte(script), 0), os.Chmod(dir+"/"+name, 0o755), os.Chmod(dir, 0o755))
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	t.Setenv("SECRET", "of berthd")
-	err = f.sendTo(f, "vol")
-	wantRefusal(t, "e2fsck", err, "ids 65533 65533, secret , CapEff: 0000000000000000 net:")
-	if network, _ := os.Readlink("/proc/self/ns/net"); len(err.Error()) > 4096 || strings.Contains(err.Error(), network) {
-		t.Errorf("e2fsck has the network of the host, or an unlimited output: %.200v", err)
+}
+
+func TestToolsAreConfined(t *testing.T) {
+	for name, use := range map[string]func(*fixture) error{
+		"mkfs.ext4": func(f *fixture) error { return f.tryMount("new") },
+		"e2fsck":    func(f *fixture) error { return f.sendTo(f, "vol") },
+		"resize2fs": func(f *fixture) error { // a file system that is smaller than its file grows at the first mount
+			must(f.t, os.Truncate(f.image("vol"), 64<<20))
+			dropResizeCapability(f.t)
+			return f.tryMount("vol")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, forge := newAttacker(t)
+			forge("")
+			plantTool(t, name, f.image("vol"))
+			report := fmt.Sprint(use(f))
+			if want := "ids 65533 65533, secret , CapEff: 0000000000000000, other disk 0, net:"; !strings.Contains(report, want) {
+				t.Errorf("got %.300s, want %q", report, want)
+			}
+			if network, _ := os.Readlink("/proc/self/ns/net"); len(report) > 4096 || strings.Contains(report, network) {
+				t.Errorf("the tool has the network of the host, or an unlimited output: %.200s", report)
+			}
+			image, err := os.Stat(f.image("vol"))
+			must(t, err)
+			held, _ := filepath.Glob("/proc/[0-9]*/fd/3")
+			for _, fd := range held {
+				if file, err := os.Stat(fd); err == nil && os.SameFile(file, image) {
+					t.Errorf("the tool has left a process with the disk: %s", fd)
+				}
+			}
+		})
 	}
+}
+
+// dropResizeCapability takes CAP_SYS_RESOURCE from the test's thread, so that only resize2fs can grow a volume.
+func dropResizeCapability(t testing.TB) {
+	goruntime.LockOSThread() // the thread ends with the test
+	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+	var sets [2]unix.CapUserData
+	must(t, unix.Capget(&header, &sets[0]))
+	sets[0].Effective &^= 1 << unix.CAP_SYS_RESOURCE
+	must(t, unix.Capset(&header, &sets[0]))
 }

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
 
 	"berth/internal/words"
 	"berth/runtime"
@@ -21,7 +24,7 @@ var errResizeDenied = errors.New("this process isn't allowed to resize a mounted
 // grow enlarges a mounted volume to the size in spec: first the image file, then the loop device, then the file system.
 // grow also completes a growth that a crash has interrupted. A power failure does no damage, because the kernel grows a
 // mounted file system through the journal. The error is errResizeDenied if only growUnmounted can grow the file system.
-func (v *Volumes) grow(ctx context.Context, spec runtime.VolumeSpec, image *os.File, device *loopDevice) error {
+func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevice) error {
 	info, err := image.Stat()
 	if err != nil {
 		return err
@@ -42,7 +45,7 @@ func (v *Volumes) grow(ctx context.Context, spec runtime.VolumeSpec, image *os.F
 	if err := device.updateCapacity(); err != nil {
 		return err
 	}
-	if err := resizeFileSystem(ctx, device.Name()); err != nil {
+	if err := resizeMounted(v.mountPath(spec.ID), want); err != nil {
 		return fmt.Errorf("grow to %s: %w", words.Bytes(want), err)
 	}
 	v.log.Info("grew a volume", "volume", spec.ID, "size_mib", want/mebibyte)
@@ -60,8 +63,8 @@ func (v *Volumes) growUnmounted(ctx context.Context, id string, image *os.File) 
 		return err
 	}
 	// The end of ctx must not interrupt resize2fs, because that could damage the file system.
-	if err := resizeFileSystem(context.Background(), image.Name()); err != nil {
-		return fmt.Errorf("grow: %w", err)
+	if err := (tool{name: "resize2fs"}).run(context.Background(), image); err != nil {
+		return fmt.Errorf("grow: %w", markNoSpace(err))
 	}
 	v.log.Info("grew a volume while unmounted", "volume", id)
 	return nil
@@ -86,11 +89,25 @@ func (v *Volumes) enlargeImage(id string, image *os.File, sizeMiB int64) (size i
 	return size, image.Sync() // the file system must not grow before the size is stored
 }
 
-// resizeFileSystem grows a file system to the size of its device or image.
-func resizeFileSystem(ctx context.Context, path string) error {
-	err := runTool(ctx, 0, "resize2fs", path)
-	if toolFailedWith(err, "Permission denied to resize") {
-		return fmt.Errorf("%w: %w", err, errResizeDenied)
+// resizeMounted asks the kernel to grow a mounted file system to a size in bytes. resize2fs makes the same call, but it
+// parses the disk first, and would need privileges.
+func resizeMounted(mountPoint string, size int64) error {
+	const (
+		resizeFS  = 0x40086610 // EXT4_IOC_RESIZE_FS
+		blockSize = 4096       // mkfs and superblockRules allow no other
+	)
+	dir, err := os.Open(mountPoint) // #nosec G304 -- berth's own mount point
+	if err != nil {
+		return err
 	}
-	return markNoSpace(err)
+	defer dir.Close()
+	blocks := uint64(size / blockSize)
+	switch _, _, errno := unix.Syscall(unix.SYS_IOCTL, dir.Fd(), resizeFS, uintptr(unsafe.Pointer(&blocks))); errno { // #nosec G103 -- the kernel reads one number
+	case 0:
+		return nil
+	case unix.EPERM:
+		return errResizeDenied
+	default:
+		return markNoSpace(os.NewSyscallError("resize the file system", errno))
+	}
 }

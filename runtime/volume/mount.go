@@ -71,7 +71,7 @@ func (v *Volumes) mountImage(ctx context.Context, spec runtime.VolumeSpec, image
 	}
 	defer device.Close()
 	if err = checkContent(v.mountPath(spec.ID), spec.ID); err == nil {
-		err = v.grow(ctx, spec, image, device)
+		err = v.grow(spec, image, device)
 	}
 	if err != nil && isNewMount {
 		return errors.Join(err, unix.Unmount(v.mountPath(spec.ID), unix.UMOUNT_NOFOLLOW))

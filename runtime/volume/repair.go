@@ -59,7 +59,7 @@ func isDamageError(err error) bool {
 // operator. The error is ErrCorrupt if other damage remains. runE2fsck takes no context, because an
 // interrupted repair could damage the file system further.
 func runE2fsck(image *os.File) error {
-	err := runConfinedE2fsck(context.Background(), image, "-p", "-f")
+	err := e2fsck("-p", "-f").run(context.Background(), image)
 	if err != nil && !errors.Is(err, errNoTool) {
 		return corruptError(image, err)
 	}
@@ -67,6 +67,6 @@ func runE2fsck(image *os.File) error {
 }
 
 func corruptError(image *os.File, err error) error {
-	return fmt.Errorf("the file system is damaged: make a copy of %s, then try to repair the file with e2fsck -f: %w: %w",
+	return fmt.Errorf("the file system is damaged: try to repair a copy of %s with e2fsck -f, as a user without privileges: %w: %w",
 		image.Name(), err, runtime.ErrCorrupt)
 }

@@ -1,10 +1,8 @@
 package volume
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -26,30 +24,19 @@ func findTool(name string) (string, error) {
 	return "", fmt.Errorf("%s %w", name, errNoTool)
 }
 
-// runTool runs a program of e2fsprogs. If the exit code is larger than maxSuccessCode, the error
-// has the output of the program.
-func runTool(ctx context.Context, maxSuccessCode int, name string, args ...string) error {
-	return runToolWith(ctx, (*exec.Cmd).Run, maxSuccessCode, name, args...)
-}
-
-func runToolWith(ctx context.Context, run func(*exec.Cmd) error, maxSuccessCode int, name string, args ...string) error {
-	path, err := findTool(name)
-	if err != nil {
-		return err
-	}
-	command := exec.CommandContext(ctx, path, args...)
-	command.Env = append(os.Environ(), "LC_ALL=C") // toolFailedWith needs English messages
-	var output toolOutput
-	command.Stdout, command.Stderr = &output, &output
-	err = run(command)
-	if code := command.ProcessState.ExitCode(); err == nil || code > 0 && code <= maxSuccessCode {
+// explain turns the end of a tool into an error with the tool's output, or into nil after a success.
+func (t tool) explain(err error, output toolOutput) error {
+	if exit, ok := errors.AsType[*exec.ExitError](err); err == nil || ok && exit.Exited() && exit.ExitCode() <= t.maxSuccessCode {
 		return nil
 	}
 	if words := strings.Fields(string(output)); len(words) > 0 {
-		return fmt.Errorf("%s: %w: %s", name, err, strings.Join(words, " "))
+		return fmt.Errorf("%s: %w: %s", t.name, err, strings.Join(words, " "))
 	}
-	return fmt.Errorf("%s: %w", name, err)
+	return fmt.Errorf("%s: %w", t.name, err)
 }
+
+// e2fsck returns a call of e2fsck, whose exit codes 1 and 2 mean that all errors were corrected.
+func e2fsck(options ...string) tool { return tool{name: "e2fsck", options: options, maxSuccessCode: 2} }
 
 // toolOutput keeps the beginning of an output, because e2fsck may print gigabytes about a hostile image.
 type toolOutput []byte

@@ -34,7 +34,9 @@ func TestBucketAndKeyBringLabBack(t *testing.T) {
 	listing := d.runOnHost(berthd, "backups", "ls", bucket, "--key-file", key)
 	backupID := strings.Fields(strings.Split(listing, "\n")[1])[0]
 	d.runOnHost(berthd, "backups", "extract", bucket, backupID, "nb.img", "--key-file", key)
-	d.runOnHost("sh", "-c", "mkdir files; cd files; e2fsck -p ../nb.img; debugfs -R 'rdump /data .' ../nb.img")
+	d.runOnHost("sh", "-c", `mkdir files && mv nb.img files && chown -R 65533 files && cd files
+		unshare --net --pid --fork setpriv --reuid 65533 --regid 65533 --clear-groups --no-new-privs \
+			sh -c 'e2fsck -p nb.img; debugfs -R "rdump /data ." nb.img'`)
 	thesis, _ := os.ReadFile(filepath.Join(d.Dir, "files/data/thesis"))
 	equal(t, "the extracted file", string(thesis), "precious\n")
 
