@@ -3,6 +3,7 @@ package model
 import (
 	"time"
 
+	"berth/internal/secretscan"
 	"berth/model/oci"
 )
 
@@ -101,23 +102,26 @@ type SaveImageRequest struct {
 
 // GiveImageRequest lets all members of a workspace use an image of the caller.
 type GiveImageRequest struct {
-	Reference string `json:"reference" required:"true" doc:"name of an image that the caller has saved or imported"`
+	Reference    string `json:"reference" required:"true" doc:"name of an image that the caller has saved or imported"`
+	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip the search for the values of the owner's secrets"`
 }
 
 // SaveOrder tells a node to save the root file system of a container as an image.
 type SaveOrder struct {
-	Container string      `json:"container"` // id of a run, or a result of NodeService.OpenDisk
-	Owner     oci.Scope   `json:"owner"`     // of the instance
-	Base      ImageSource `json:"-"`         // the image of the container, with its digest
-	Name      string      `json:"name"`      // of the new image, with its scope
-	Needed    []string    `json:"needed"`    // as for NodeService.ImportImage
+	Container string            `json:"container"` // id of a run, or a result of NodeService.OpenDisk
+	Owner     oci.Scope         `json:"owner"`     // of the instance
+	Base      ImageSource       `json:"-"`         // the image of the container, with its digest
+	Name      string            `json:"name"`      // of the new image, with its scope
+	Needed    []string          `json:"needed"`    // as for NodeService.ImportImage
+	Search    secretscan.Search `json:"search"`    // the image records the findings
 }
 
 // SavedImage is the result of a SaveOrder.
 type SavedImage struct {
-	Image    NodeImage `json:"image"`
-	Logins   []string  `json:"logins"`   // files and directories with logins that were left out
-	Packages []string  `json:"packages"` // directories with installed packages, relative to the data directory
+	Image    NodeImage            `json:"image"`
+	Logins   []string             `json:"logins"`   // files and directories with logins that were left out
+	Packages []string             `json:"packages"` // directories with installed packages, relative to the data directory
+	Secrets  []secretscan.Finding `json:"secrets"`
 }
 
 // PullEvent is one line of the answer to a PullImageRequest. All lines but the last have

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/secretscan"
 	"berth/model/jobmetrics"
 	"berth/model/listing"
 	"berth/model/oci"
@@ -22,6 +23,8 @@ type NodeService interface {
 	SaveImage(ctx context.Context, order SaveOrder) (SavedImage, error)
 	// GiveImage gives the image of a member a second name, which has the scope of the workspace. needed is as for ImportImage.
 	GiveImage(ctx context.Context, reference, name string, needed ...string) (NodeImage, error)
+	// FindSecrets searches an image or a disk for the values of secrets.
+	FindSecrets(ctx context.Context, order SecretSearch) ([]secretscan.Finding, error)
 	// PullImage pulls an image from its registry. progress may be nil.
 	PullImage(ctx context.Context, source ImageSource, progress func(oci.PullProgress)) (NodeImage, error)
 	// ResolveImage asks the registry for the current digest of an image reference.
@@ -103,6 +106,14 @@ type StoredDisk struct {
 	IsOfJob    bool        `json:"is_of_job,omitempty"` // only the data directory and the results matter, so any image can show the files
 	VolumePath string      `json:"volume_path"`
 	Run        string      `json:"run"` // id of the last run that has used the disk; empty: unknown
+}
+
+// SecretSearch tells a node to search either an image or a disk.
+type SecretSearch struct {
+	Image  string            `json:"image,omitempty"` // stored name
+	Digest string            `json:"digest,omitempty"`
+	Disk   string            `json:"disk,omitempty"` // a result of OpenDisk; the findings have the paths on the volume
+	Search secretscan.Search `json:"search"`
 }
 
 // ImageSource describes an image in a registry.

@@ -58,6 +58,21 @@ type NamedSecret struct {
 	CreatedAt   time.Time    `json:"created_at" cbor:"5,keyasint"`
 	UpdatedAt   time.Time    `json:"updated_at" cbor:"6,keyasint"`
 	ModifyIndex uint64       `json:"modify_index" cbor:"7,keyasint"`
+	// Earlier has the last replaced values, the newest first. They may still be valid, and files may still have them, so
+	// berth searches for them too. No container gets them.
+	Earlier []SealedSecret `json:"-" cbor:"720,keyasint,omitempty"`
+}
+
+// MaxEarlierValues limits NamedSecret.Earlier.
+const MaxEarlierValues = 3
+
+// Size returns the bytes of all encrypted values.
+func (s *NamedSecret) Size() int {
+	size := len(s.Value.Ciphertext)
+	for _, value := range s.Earlier {
+		size += len(value.Ciphertext)
+	}
+	return size
 }
 
 // Validate checks the name, and the size of the encrypted value.

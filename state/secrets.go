@@ -37,6 +37,9 @@ func (c *SetSecret) apply(t *entryTx) error {
 	}
 	if old := secrets.Get(t, "id", w.ID, owner, c.Name); old != nil {
 		s.CreatedAt = old.CreatedAt
+		if owner != "" {
+			s.Earlier = append([]model.SealedSecret{old.Value}, old.Earlier[:min(len(old.Earlier), model.MaxEarlierValues-1)]...)
+		}
 	}
 	secrets.Put(t, s)
 	t.addSecretEvent(s, "set")

@@ -139,7 +139,7 @@ func spaceUseOf(row any) spaceUse {
 		}
 		return spaceUse{r.Workspace, r.Owner, spaceObjects, size}
 	case *model.NamedSecret:
-		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + len(r.Value.Ciphertext)}
+		return spaceUse{r.Workspace, r.Owner, spaceObjects, rowSpace + r.Size()}
 	case *model.AuthorizedKeys:
 		return spaceUse{r.Workspace, r.User, spaceObjects, rowSpace + r.TextSize()}
 	case *model.NotificationTarget:

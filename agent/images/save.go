@@ -20,6 +20,7 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 	}
 	saved, err := s.store.cfg.Runtime.Save(ctx, runtime.SaveSpec{
 		Container: order.Container, Base: base.Reference, Source: s.store.sourceWithPeers(order.Base), Name: order.Name, Needed: order.Needed,
+		Search: order.Search,
 	})
 	if err != nil {
 		return model.SavedImage{}, s.saveError(order.Name, err)
@@ -27,7 +28,8 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 	// The image exists now, so the end of the container must not fail the call.
 	reporting, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveReportTimeout)
 	defer cancel()
-	return model.SavedImage{Image: nodeImages([]runtime.Image{saved.Image})[0], Logins: saved.Logins, Packages: saved.Packages}, s.report(reporting)
+	image := nodeImages([]runtime.Image{saved.Image})[0]
+	return model.SavedImage{Image: image, Logins: saved.Logins, Packages: saved.Packages, Secrets: saved.Secrets}, s.report(reporting)
 }
 
 // saveReportTimeout limits the wait until the cluster has recorded a saved image.

@@ -44,8 +44,8 @@ func (c Collection[T]) Put(ctx context.Context, name string, request any) (*T, e
 }
 
 // Give hands an instance or a detached volume over to another member of its workspace.
-func (c Collection[T]) Give(ctx context.Context, ref, to string) (*T, error) {
-	return c.send(ctx, http.MethodPost, model.GiveRequest{To: to}, nil, ref, "give")
+func (c Collection[T]) Give(ctx context.Context, ref string, r model.GiveRequest) (*T, error) {
+	return c.send(ctx, http.MethodPost, r, nil, ref, "give")
 }
 
 // Update changes an object. If ifIndex isn't 0 and differs from the object's modify

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"berth/api"
+	"berth/internal/secretscan"
 	"berth/model"
 	"berth/model/oci"
 	"berth/state"
@@ -39,7 +40,28 @@ func giveImage(ctx context.Context, v *api.View, in *giveInput) (*model.ImageOnN
 		return nil, err
 	}
 	return storeImage(ctx, v, node, agent, scope, given, "", func() (model.NodeImage, error) {
+		if !in.Body.AllowSecrets {
+			if err := checkForSecrets(ctx, v, agent, w.ID, own, in.Body.Reference); err != nil {
+				return own, err
+			}
+		}
 		_, err := agent.GiveImage(ctx, own.Reference, scope.StoredName(given.String()), state.NeededImages(v, node, scope)...)
 		return own, err // the state knows the digest, so a worker has no say
 	})
+}
+
+// checkForSecrets refuses an image that has a secret of the caller, or in which a save has found anybody's secret.
+func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, workspace string, image model.NodeImage, name string) error {
+	values, err := v.PrivateValues(workspace, v.Caller.User, nil)
+	if err != nil {
+		return err
+	}
+	found, err := agent.FindSecrets(ctx, model.SecretSearch{Image: image.Reference, Digest: image.Digest, Search: secretscan.NewSearch(values)})
+	if err != nil {
+		return api.SearchError("image "+name, err)
+	} else if len(found) > 0 {
+		return model.Errorf(model.CodeConflict, "can't give image %s away: found %s", name, api.DescribeFindings(found)).
+			Then("Build it again from its base image, and remove the value before the save. To give it away anyway, add --allow-secrets")
+	}
+	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"berth/api"
+	"berth/internal/secretscan"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/oci"
@@ -37,6 +38,11 @@ func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageReques
 	if order.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, order.Owner); err != nil {
 		return nil, err
 	}
+	values, err := v.PrivateValues(c.Instance.Workspace, c.Instance.Owner, c.Instance.Secrets)
+	if err != nil {
+		return nil, err
+	}
+	order.Search = secretscan.NewSearch(values)
 	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, r.Source, func() (model.NodeImage, error) {
 		if order.Container, err = c.Open(ctx); err != nil {
 			return model.NodeImage{}, err
@@ -150,7 +156,7 @@ func describeNamedImage(v *api.View, stored string) (*model.ImageOnNode, error) 
 	return &model.ImageOnNode{Node: node.ID, NodeName: node.Name, Workspace: name.Workspace, Owner: name.Owner, NodeImage: image}, nil
 }
 
-// describeOmissions says what a user may expect in a saved image, and won't find there; empty: nothing.
+// describeOmissions says what a user may expect in a saved image, and won't find there, or the reverse; empty: nothing.
 func describeOmissions(saved *model.SavedImage, dataDir string) string {
 	var notes []string
 	if len(saved.Packages) > 0 {
@@ -159,6 +165,9 @@ func describeOmissions(saved *model.SavedImage, dataDir string) string {
 	}
 	if len(saved.Logins) > 0 {
 		notes = append(notes, "files that may contain logins were left out: "+listPaths("/", saved.Logins))
+	}
+	if len(saved.Secrets) > 0 {
+		notes = append(notes, "the image works for you, but can't be given to others: found "+api.DescribeFindings(saved.Secrets))
 	}
 	return words.Sanitize(strings.Join(notes, "; "))
 }

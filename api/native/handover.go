@@ -25,7 +25,7 @@ func registerHandover(r *api.Router) {
 // giveInstance hands an instance over to another user. The template is rendered again with new random secrets, so that
 // neither owner knows the secrets of the other.
 func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*model.Instance, error) {
-	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+	return changeInstance(ctx, v, &in.InstanceTarget, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 		var err error
 		secrets := map[string]model.Secret{}
 		for name, sealed := range inst.Secrets {
@@ -41,7 +41,10 @@ func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*mod
 				return nil, err
 			}
 		}
-		return cmd, nil
+		if !in.Body.AllowSecrets {
+			err = checkInstanceForSecrets(ctx, v, inst, *cmd)
+		}
+		return cmd, err
 	})
 }
 
@@ -51,7 +54,15 @@ type giveVolumeInput struct {
 }
 
 func giveVolume(ctx context.Context, v *api.View, volume *model.Volume, in *giveVolumeInput) (*model.Volume, error) {
-	if _, err := v.Propose(ctx, &state.GiveVolume{ID: volume.ID, To: in.Body.To}); err != nil {
+	cmd := &state.GiveVolume{ID: volume.ID, To: in.Body.To}
+	earlier, err := v.ReplayedResult(ctx)
+	if err == nil && earlier == nil && !in.Body.AllowSecrets {
+		err = checkVolumeForSecrets(ctx, v, volume, cmd)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if _, err := v.Propose(ctx, cmd); err != nil {
 		return nil, err
 	}
 	return describeVolume(v, volume.ID, "")

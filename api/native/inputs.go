@@ -92,7 +92,11 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 		case !state.IsOpenTo(v, v.Caller.User, v.Volume(c.files.volume)):
 			return model.Errorf(model.CodeDenied, "the volume of %s belongs to another job or user now", c.title)
 		default:
-			if err := bundle.AddArchive(path.Join(folder, c.folder), func(w io.Writer) error { return c.files.write(ctx, w) }); err != nil {
+			write := c.files.write
+			if volume := v.Volume(c.files.volume); volume.Owner != v.Caller.User {
+				write = withoutSecrets(v, volume, write)
+			}
+			if err := bundle.AddArchive(path.Join(folder, c.folder), func(w io.Writer) error { return write(ctx, w) }); err != nil {
 				return err
 			}
 		}

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"maps"
+	"slices"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
 	"berth/internal/stream"
 	"berth/model"
+	"berth/model/redact"
 	"berth/state"
 )
 
@@ -67,7 +70,26 @@ func findResults(v *api.View, id string) (*results, error) {
 	if err := v.CheckReader(volume); err != nil {
 		return nil, err
 	}
-	return chooseResults(v, volume, cmp.Or(lastRunOn(v, volume), run))
+	found, err := chooseResults(v, volume, cmp.Or(lastRunOn(v, volume), run))
+	if err == nil && v.CheckOwner(volume) != nil {
+		found.write = withoutSecrets(v, volume, found.write)
+	}
+	return found, err
+}
+
+// withoutSecrets hides the secrets of a volume's owner in the results that write sends.
+func withoutSecrets(v *api.View, volume *model.Volume, write outputWriter) outputWriter {
+	var variables map[string]model.SealedSecret
+	if job := cmp.Or(v.Instance(volume.Instance), v.Instance(volume.Job)); job != nil {
+		variables = job.Secrets
+	}
+	values, err := v.PrivateValues(volume.Workspace, volume.Owner, variables)
+	return func(ctx context.Context, w io.Writer) error {
+		if err != nil {
+			return err
+		}
+		return redact.Archive(w, slices.Concat(slices.Collect(maps.Values(values))...), func(w io.Writer) error { return write(ctx, w) })
+	}
 }
 
 // chooseResults chooses between the node of a volume and the backup of its results. last is the latest run on the volume.

@@ -19,6 +19,7 @@ import (
 
 	"berth/api"
 	"berth/gpu"
+	"berth/internal/secretscan"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/model/listing"
@@ -68,6 +69,10 @@ func (a *testAgent) Dial(ctx context.Context, _ string, port int) (model.Stream,
 func (a *testAgent) OpenDisk(_ context.Context, disk model.StoredDisk) (string, error) {
 	a.opened = append(a.opened, disk)
 	return "files-" + disk.Volume, nil
+}
+
+func (a *testAgent) FindSecrets(context.Context, model.SecretSearch) ([]secretscan.Finding, error) {
+	return nil, nil
 }
 
 func (a *testAgent) StoreUpload(_ context.Context, prefix string, archive io.Reader) (model.Upload, error) {

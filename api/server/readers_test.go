@@ -1,6 +1,8 @@
 package server
 
 import (
+	"archive/tar"
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -144,6 +146,31 @@ func TestReadersGetNoSecretsFromLogs(t *testing.T) {
 	}
 	r.mustRequestAs(r.anna, "PUT", "workspaces/default/secrets/HF", `{"value":"another"}`)
 	wantProblem(t, r.requestAs(r.eve, "GET", "instances/anna%2Fjob/logs", ""), 403, model.CodeDenied, "can't hide")
+}
+
+func TestReadersGetNoSecretsFromResults(t *testing.T) {
+	r := newReaderRig(t)
+	r.run("job", `"kind":"job","readers":"members"`)
+	const text = "token: hf_token, in base64: aGZfdG9rZW4"
+	r.agent.copyFrom = func(_ string, w io.Writer) error {
+		out := tar.NewWriter(w)
+		_ = out.WriteHeader(&tar.Header{Name: "results/hf_token.yaml", Size: int64(len(text))})
+		_, _ = io.WriteString(out, text)
+		return out.Close()
+	}
+	r.mustRequestAs(r.anna, "PUT", "workspaces/default/secrets/HF", `{"value":"another"}`)
+	for by, want := range map[access.Principal]string{
+		r.anna: "results/hf_token.yaml " + text, r.eve: "results/********.yaml token: ********, in base64: **********4",
+	} {
+		in := tar.NewReader(bytes.NewReader(r.requestAs(by, "GET", "instances/anna%2Fjob/results", "").Body))
+		entry, err := in.Next()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if content, _ := io.ReadAll(in); entry.Name+" "+string(content) != want {
+			t.Errorf("%s reads %s %s, want %s", by.User, entry.Name, content, want)
+		}
+	}
 }
 
 func TestDefaultReadersOpenOnlyNewJobs(t *testing.T) {

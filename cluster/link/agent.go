@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/secretscan"
 	"berth/internal/stream"
 	"berth/model"
 	"berth/model/jobmetrics"
@@ -34,6 +35,10 @@ func (a *agent) SaveImage(ctx context.Context, order model.SaveOrder) (model.Sav
 
 func (a *agent) GiveImage(ctx context.Context, reference, name string, needed ...string) (model.NodeImage, error) {
 	return ask[model.NodeImage](ctx, a, pathGive, giveRequest{reference, name, needed})
+}
+
+func (a *agent) FindSecrets(ctx context.Context, order model.SecretSearch) ([]secretscan.Finding, error) {
+	return ask[[]secretscan.Finding](ctx, a, pathFindSecrets, order)
 }
 
 func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error {

@@ -12,6 +12,7 @@ const (
 	pathImport      = "/agent/import"
 	pathSave        = "/agent/save-image"
 	pathGive        = "/agent/give-image"
+	pathFindSecrets = "/agent/find-secrets"
 	pathPull        = "/agent/pull"
 	pathResolve     = "/agent/resolve"
 	pathRemove      = "/agent/remove"

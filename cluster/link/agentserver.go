@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/secretscan"
 	"berth/internal/stream"
 	"berth/model"
 	"berth/model/jobmetrics"
@@ -84,6 +85,9 @@ func serveImages(mux *http.ServeMux, agent model.NodeService) {
 	mux.Handle(pathSave, Handle(func(ctx context.Context, in saveRequest) (model.SavedImage, error) {
 		in.Order.Base = in.Base.source()
 		return agent.SaveImage(ctx, in.Order)
+	}))
+	mux.Handle(pathFindSecrets, Handle(func(ctx context.Context, in model.SecretSearch) ([]secretscan.Finding, error) {
+		return agent.FindSecrets(ctx, in)
 	}))
 	mux.Handle(pathGive, Handle(func(ctx context.Context, in giveRequest) (model.NodeImage, error) {
 		return agent.GiveImage(ctx, in.Reference, in.Name, in.Needed...)

@@ -8,6 +8,7 @@
 //   - log: writes the container's output; containerd's shim starts it
 //   - guard: ends runs at their deadline (package guard)
 //   - layer: reads the changes of a container for a saved image; berthd starts it (package layerdiff)
+//   - find-secrets: searches a volume before a hand-over; berthd starts it (package layerdiff)
 //   - pause, list, tar-out, tar-in, sshd, ssh: tools for images that lack them
 //   - terminal, terminal-holder: a terminal of the web page that outlives its connection
 //   - sh, user, diagnose: tasks that need the files of a running container, which berthd doesn't read
@@ -63,6 +64,7 @@ const usage = `usage:
   berth-helper guard --dir D --socket S [--daemon]
                                                end the processes of runs when their time is over
   berth-helper layer REQUEST                   write the changes of a container to stdout as a layer
+  berth-helper find-secrets DIR                search files for the fingerprints on stdin
   berth-helper version`
 
 func main() {
@@ -129,6 +131,8 @@ func runTool(args []string) int {
 		return exitCodeOf(runGuard(args[1:]))
 	case len(args) == 2 && args[0] == "layer":
 		return exitCodeOf(layerdiff.Run(args[1]))
+	case len(args) == 2 && args[0] == "find-secrets":
+		return exitCodeOf(layerdiff.RunFindSecrets(args[1]))
 	case len(args) == 1 && args[0] == "version":
 		fmt.Println(version)
 		return 0

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"berth/internal/secretscan"
 	"berth/model"
 )
 
@@ -51,15 +52,18 @@ func formsOf(secrets map[string]model.Secret) (forms []string) {
 		if plain := strings.TrimSpace(secret.Reveal()); plain != "" {
 			forms = append(forms, quotedForms(plain)...)
 		}
+		forms = append(forms, secretscan.Forms(secret.Reveal())...)
 		for line := range strings.Lines(secret.Reveal()) {
 			if line = strings.TrimSpace(line); len(line) >= minLineBytes {
 				forms = append(forms, line)
 			}
 		}
 	}
-	slices.SortFunc(forms, func(x, y string) int { return len(y) - len(x) })
+	slices.SortFunc(forms, longestFirst)
 	return forms
 }
+
+func longestFirst(x, y string) int { return len(y) - len(x) }
 
 // quotedForms returns the forms in which a text may appear in a message: plain,
 // quoted once, and quoted twice.

@@ -26,6 +26,7 @@ func TestRedact(t *testing.T) {
 		strconv.Quote(strconv.Quote("tab\there")): `"\"` + gone + `\""`,
 		strconv.QuoteToASCII("Größe"):             `"` + gone + `"`,
 		`{"msg":"passphrase \u003c1\u003e"}`:      `{"msg":"` + gone + `"}`,
+		"?p=passphrase+%3C1%3E":                   "?p=" + gone,
 		"ends with Größe":                         "ends with " + gone,
 		"red":                                     gone,
 	} {

@@ -12,13 +12,18 @@ import (
 type Writer struct {
 	to    io.Writer
 	forms [256][]string // by their first byte, the longest first
-	rest  string        // held back
+	mask  func(size int) string
+	rest  string // held back
 }
 
 // NewWriter returns a Writer, which must be closed at the end of a complete stream.
 func NewWriter(to io.Writer, secrets map[string]model.Secret) *Writer {
-	w := &Writer{to: to}
-	for _, form := range formsOf(secrets) {
+	return newWriter(to, formsOf(secrets), func(int) string { return model.Secret{}.String() })
+}
+
+func newWriter(to io.Writer, forms []string, mask func(size int) string) *Writer {
+	w := &Writer{to: to, mask: mask}
+	for _, form := range forms {
 		w.forms[form[0]] = append(w.forms[form[0]], form)
 	}
 	return w
@@ -36,7 +41,7 @@ func (w *Writer) replace(text string, isEnd bool) (err error) {
 		if isUndecided {
 			break
 		} else if size > 0 {
-			out, text = append(out, model.Secret{}.String()...), text[size:]
+			out, text = append(out, w.mask(size)...), text[size:]
 		} else {
 			out, text = append(out, text[0]), text[1:]
 		}

@@ -47,7 +47,7 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 		Upper: filepath.Join(disk, runtime.DiskRoot, runtime.LayerUpper), Data: filepath.Join(disk, runtime.DiskData), Home: envValue(oci.Process.Env, "HOME"),
 	}
 	var report layerdiff.Report
-	image, err := r.AddLayer(ctx, base, spec, func(ctx context.Context, layer io.Writer, limit imagestore.Limit) (err error) {
+	saved, err := r.AddLayer(ctx, base, spec, func(ctx context.Context, layer io.Writer, limit imagestore.Limit) (err error) {
 		request.MaxBytes = limit.Bytes
 		report, err = r.writeLayer(ctx, spec.Container, request, layer)
 		switch {
@@ -60,7 +60,8 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 		}
 		return nil
 	})
-	return runtime.Saved{Image: image, Logins: report.Logins, Packages: report.Packages}, err
+	saved.Logins, saved.Packages = report.Logins, report.Packages
+	return saved, err
 }
 
 // writeLayer reads the changes of a container for as long as the container runs. After its end, the disk can be unmounted,

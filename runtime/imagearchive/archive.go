@@ -50,7 +50,7 @@ type Image struct {
 // archive.
 func (a *Archive) Read(stream io.Reader, name string) ([]Image, error) {
 	scope, name := oci.CutScope(name)
-	plain, closePlain, err := decompress(stream)
+	plain, closePlain, err := Decompress(stream)
 	if err != nil {
 		return nil, err
 	}

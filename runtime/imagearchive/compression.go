@@ -39,8 +39,8 @@ func detectCompression(stream *bufio.Reader) compression {
 	return uncompressed
 }
 
-// decompress returns the content of a stream that may be compressed. The caller must call closePlain.
-func decompress(stream io.Reader) (plain io.Reader, closePlain func(), err error) {
+// Decompress returns the content of a stream that may be compressed. The caller must call closePlain.
+func Decompress(stream io.Reader) (plain io.Reader, closePlain func(), err error) {
 	buffered := bufio.NewReader(stream)
 	closePlain = func() {}
 	switch detectCompression(buffered) {

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/internal/secretscan"
 	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/imagearchive"
@@ -72,6 +73,16 @@ func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, 
 	image := runtime.Image{Reference: spec.Name, Digest: digestOf([]byte(uuid.NewString())), Size: base.Size + 1}
 	f.putImported(image)
 	return runtime.Saved{Image: image}, nil
+}
+
+// FindSecretsInImage implements runtime.Saver. The images have no files.
+func (f *Fake) FindSecretsInImage(ctx context.Context, _, _ string, _ secretscan.Search) ([]secretscan.Finding, error) {
+	return nil, f.enter(ctx, "FindSecretsInImage")
+}
+
+// FindSecretsOnDisk implements runtime.Saver. The containers write no files.
+func (f *Fake) FindSecretsOnDisk(ctx context.Context, _ string, _ secretscan.Search) ([]secretscan.Finding, error) {
+	return nil, f.enter(ctx, "FindSecretsOnDisk")
 }
 
 // GiveImage implements runtime.Saver.

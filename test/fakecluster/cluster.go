@@ -15,6 +15,7 @@ import (
 
 	"berth/api"
 	"berth/cluster/leader"
+	"berth/internal/secretscan"
 	"berth/model"
 	"berth/model/message"
 	"berth/scheduler"
@@ -239,6 +240,14 @@ func (c *cluster) SaveImage(_ context.Context, order model.SaveOrder) (model.Sav
 	}
 	images := append(c.images(order.Name), saved.Image)
 	return saved, c.report(model.Report{Images: &images})
+}
+
+// FindSecrets finds a secret in each image whose name has the word "notes".
+func (c *cluster) FindSecrets(_ context.Context, order model.SecretSearch) ([]secretscan.Finding, error) {
+	if strings.Contains(order.Image, "notes") {
+		return []secretscan.Finding{{Secret: "TOKEN", File: "/etc/pip.conf"}}, nil
+	}
+	return nil, nil
 }
 
 // GiveImage gives an image of the node a second name.

@@ -41,20 +41,25 @@ files with logins, such as ~/.ssh. An earlier image of yours with this name is r
 }
 
 func imageGiveCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var allowSecrets bool
+	give := &cobra.Command{
 		Use:        "give IMAGE",
 		Short:      "Let all members of the workspace use an image of yours",
 		SuggestFor: []string{"share", "push", "publish"},
 		Long: `Gives an image that you have saved or imported to the workspace. Its name there begins
 with yours: anna's image env becomes anna.berth/env. You keep your own image, and a later
-save changes only that one, until you give it again.`,
+save changes only that one, until you give it again.
+
+berth refuses if it finds one of your secrets in the image.`,
 		Example: `  berth image give env`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			image, err := cl.GiveImage(c.Context(), model.GiveImageRequest{Reference: args[0]})
+			image, err := cl.GiveImage(c.Context(), model.GiveImageRequest{Reference: args[0], AllowSecrets: allowSecrets})
 			if err != nil {
 				return err
 			}
 			return printStored(a, []importedImage{{NodeImage: image.NodeImage}}, "can be used by the whole workspace")
 		}),
 	}
+	give.Flags().BoolVar(&allowSecrets, "allow-secrets", false, "don't check the image for secrets")
+	return give
 }

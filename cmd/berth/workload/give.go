@@ -7,6 +7,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/model"
 )
 
 func instanceGiveCommand(a *cli.App) *cobra.Command {
@@ -21,10 +22,11 @@ as a whole; an array with its upload and the values of its sweep.
 The receiver doesn't get your environment variables, secrets, SSH keys and logs. Secret
 variables of the template get new random values. Pages and ports are closed to others.
 
-All files go along, also the home directory: delete logins and tokens in files first.`,
+All files go along, including the home directory. berth refuses if it finds one of the
+owner's secrets in them. Delete other logins and tokens first.`,
 		Example: `  berth stop nb --wait && berth instance give nb --to bob`,
-	}, func(ctx context.Context, cl *client.Client, ref, to string) error {
-		inst, err := cl.Instances.Give(ctx, ref, to)
+	}, func(ctx context.Context, cl *client.Client, ref string, r model.GiveRequest) error {
+		inst, err := cl.Instances.Give(ctx, ref, r)
 		if err != nil {
 			return err
 		}
@@ -39,11 +41,12 @@ func volumeGiveCommand(a *cli.App) *cobra.Command {
 berth up --volume. Your access ends. The time for which the volume is kept
 begins again.
 
-All files go along, also logins and tokens in the home directory.`,
+All files go along. berth refuses if it finds one of the owner's secrets in them. Delete
+other logins and tokens first.`,
 		Example:           `  berth volume give nb --to bob`,
 		ValidArgsFunction: a.Complete(detachedVolumeNames),
-	}, func(ctx context.Context, cl *client.Client, ref, to string) error {
-		v, err := cl.Volumes.Give(ctx, ref, to)
+	}, func(ctx context.Context, cl *client.Client, ref string, r model.GiveRequest) error {
+		v, err := cl.Volumes.Give(ctx, ref, r)
 		if err != nil {
 			return err
 		}
@@ -52,18 +55,20 @@ All files go along, also logins and tokens in the home directory.`,
 }
 
 // giveCommand completes a command that hands objects over. On a terminal the command asks for confirmation.
-func giveCommand(a *cli.App, c cobra.Command, give func(ctx context.Context, cl *client.Client, ref, to string) error) *cobra.Command {
-	to := c.Flags().String("to", "", "member of the workspace who becomes the owner (see berth member ls)")
+func giveCommand(a *cli.App, c cobra.Command, give func(ctx context.Context, cl *client.Client, ref string, r model.GiveRequest) error) *cobra.Command {
+	var r model.GiveRequest
+	c.Flags().BoolVar(&r.AllowSecrets, "allow-secrets", false, "don't check the files for the owner's secrets")
+	c.Flags().StringVar(&r.To, "to", "", "member of the workspace who becomes the owner (see berth member ls)")
 	c.Use = "give NAME..."
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-		if *to == "" {
+		if r.To == "" {
 			return cli.Usagef("%s needs --to USER: berth member ls shows the members", c.CommandPath())
 		}
 		return cli.ForEach(c.Context(), args, func(ref string) error {
-			if err := a.ConfirmOnTerminal("Hand %s over to %s, with all its files, also logins and tokens in them?", ref, *to); err != nil {
+			if err := a.ConfirmOnTerminal("Hand %s over to %s, with all its files, also logins and tokens in them?", ref, r.To); err != nil {
 				return err
 			}
-			return give(c.Context(), cl, ref, *to)
+			return give(c.Context(), cl, ref, r)
 		})
 	})
 	return a.WithYesFlag(&c)

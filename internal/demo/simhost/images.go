@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"berth/internal/secretscan"
 	"berth/model"
 	"berth/model/oci"
 )
@@ -37,6 +38,11 @@ func (h *Host) ImportImage(context.Context, io.Reader, string, ...string) ([]mod
 // SaveImage implements [model.NodeService], and always fails.
 func (h *Host) SaveImage(context.Context, model.SaveOrder) (model.SavedImage, error) {
 	return model.SavedImage{}, errNoDisk
+}
+
+// FindSecrets implements [model.NodeService]. Simulated files have no secrets.
+func (h *Host) FindSecrets(context.Context, model.SecretSearch) ([]secretscan.Finding, error) {
+	return nil, nil
 }
 
 // GiveImage implements [model.NodeService], and always fails.

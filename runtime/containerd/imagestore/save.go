@@ -28,7 +28,7 @@ type LayerWriter func(ctx context.Context, layer io.Writer, limit Limit) error
 
 // AddLayer stores an image that consists of base and one more layer. The image has the limits of an import, and has all
 // its blobs, so that other hosts can copy it.
-func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.SaveSpec, write LayerWriter) (runtime.Image, error) {
+func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.SaveSpec, write LayerWriter) (saved runtime.Saved, _ error) {
 	scope, _ := oci.CutScope(spec.Name)
 	image := images.Image{Name: spec.Name}
 	stored, err := s.importForWorkspace(ctx, scope, []images.Image{image}, spec.Needed, func(ctx context.Context, space *importSpace) ([]images.Image, error) {
@@ -40,6 +40,9 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 		if err != nil {
 			return nil, err
 		}
+		if saved.Secrets, err = s.recordSecrets(ctx, &parts.config, layer, spec.Search); err != nil {
+			return nil, err
+		}
 		if err := s.completeBase(ctx, parts, spec.Source, space); err != nil {
 			return nil, err
 		}
@@ -47,9 +50,10 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 		return []images.Image{image}, s.client.WrapError(err, "store the manifest")
 	})
 	if err != nil {
-		return runtime.Image{}, err
+		return runtime.Saved{}, err
 	}
-	return stored[0], nil
+	saved.Image = stored[0]
+	return saved, nil
 }
 
 // storeLayer compresses and stores a layer. diffID is the digest before the compression.

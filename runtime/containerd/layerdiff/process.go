@@ -1,7 +1,8 @@
-// Package layerdiff turns the changes of a container to its root file system into a layer of an image.
+// Package layerdiff turns the changes of a container to its root file system into a layer of an image, and searches
+// a disk for secrets.
 //
 // The files are hostile, and the container changes them meanwhile: between two system calls, a directory can become a link
-// and a file can become a pipe. So a process of its own, `berth-helper layer`, reads the files. Its root directory
+// and a file can become a pipe. So a process of its own, `berth-helper layer` or `find-secrets`, reads the files. Its root directory
 // has only these files, its memory is limited, and berthd can kill it.
 package layerdiff
 
@@ -53,12 +54,7 @@ func Write(ctx context.Context, helper string, request Request, maxSilence time.
 	output := &watchedWriter{to: layer, maxSilence: maxSilence, timer: time.AfterFunc(maxSilence, kill)}
 	defer output.timer.Stop()
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(running, helper, "layer", string(argument)) // #nosec G204 -- berth's own program
-	cmd.Stdout, cmd.Stderr, cmd.Env = output, &stderr, []string{"GOTRACEBACK=none", "GOMAXPROCS=2"}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	goruntime.LockOSThread() // the process gets Pdeathsig when this thread ends
-	err := cmd.Run()
-	goruntime.UnlockOSThread()
+	err := runHelper(running, helper, []string{"layer", string(argument)}, nil, output, &stderr)
 	var report Report
 	switch {
 	case ctx.Err() != nil:
@@ -71,6 +67,15 @@ func Write(ctx context.Context, helper string, request Request, maxSilence time.
 		return report, fmt.Errorf("%s layer: %w: %.200s", helper, err, stderr.String())
 	}
 	return report, json.Unmarshal(stderr.Bytes(), &report)
+}
+
+func runHelper(ctx context.Context, helper string, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
+	cmd := exec.CommandContext(ctx, helper, args...) // #nosec G204 -- berth's own program
+	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Env = stdin, stdout, stderr, []string{"GOTRACEBACK=none", "GOMAXPROCS=2"}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	goruntime.LockOSThread() // the process gets Pdeathsig when this thread ends
+	defer goruntime.UnlockOSThread()
+	return cmd.Run()
 }
 
 // watchedWriter lets a timer run only between writes, and records the error of a write.
@@ -94,8 +99,8 @@ func Run(argument string) error {
 	if err := json.Unmarshal([]byte(argument), &request); err != nil {
 		return err
 	}
-	if err := unix.Setrlimit(unix.RLIMIT_DATA, &unix.Rlimit{Cur: maxMemory, Max: maxMemory}); err != nil {
-		return fmt.Errorf("limit the memory: %w", err)
+	if err := limitMemory(); err != nil {
+		return err
 	}
 	upper, err := openTree(request.Upper)
 	if err != nil {
@@ -113,6 +118,10 @@ func Run(argument string) error {
 		w.report.Error = fmt.Sprintf("%.300s", err)
 	}
 	return json.NewEncoder(os.Stderr).Encode(w.report)
+}
+
+func limitMemory() error {
+	return os.NewSyscallError("limit the memory", unix.Setrlimit(unix.RLIMIT_DATA, &unix.Rlimit{Cur: maxMemory, Max: maxMemory}))
 }
 
 // openTree returns a private mount of a directory. Unlike with chroot alone, ".." never leads out of such a mount, not

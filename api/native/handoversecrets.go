@@ -1,0 +1,136 @@
+package native
+
+import (
+	"context"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"berth/api"
+	"berth/internal/secretscan"
+	"berth/model"
+	"berth/runtime"
+	"berth/state"
+)
+
+// generatedValue matches the values of rand.Text.
+var generatedValue = regexp.MustCompile(`(?i)^[A-Z2-7]{26}$`)
+
+// checkInstanceForSecrets refuses a hand-over that would give the receiver a secret of the old owner.
+func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Instance, give state.GiveInstance) error {
+	values, err := v.PrivateValues(inst.Workspace, inst.Owner, inst.Secrets)
+	if err != nil {
+		return err
+	}
+	for name := range inst.Secrets { // a notebook's token is in its files, and is worthless once the hand-over has replaced it
+		if isGenerated(v, inst, name) {
+			values[name] = slices.DeleteFunc(values[name], generatedValue.MatchString)
+		}
+	}
+	search := secretscan.NewSearch(values)
+	if search.IsEmpty() {
+		return nil
+	}
+	give.NewID = api.NewID()
+	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), &give); err != nil { // the search can take minutes
+		return err
+	}
+	scanner := secretscan.NewScanner(search)
+	if err := scanner.Scan(ctx, "its command or settings", strings.NewReader(givenSettings(inst, give.Variables))); err != nil {
+		return err
+	}
+	if found := scanner.Findings(); len(found) > 0 {
+		return secretsFound(inst.Name, found)
+	}
+	if inst.FromBackup != "" && v.Volume(inst.Volume) == nil {
+		return api.SearchError(inst.Name, model.Errorf(model.CodeConflict, "its files are still in a backup"))
+	}
+	return searchVolumes(ctx, v, inst.Name, givenVolumes(v, inst), search)
+}
+
+// givenSettings returns the free texts that the receiver of an instance gets.
+func givenSettings(inst *model.Instance, variables map[string]string) string {
+	texts := slices.Concat(inst.Spec.Entrypoint, inst.Spec.Command, []string{inst.Description}, slices.Collect(maps.Values(variables)))
+	if inst.JobArray != nil {
+		for _, axis := range inst.JobArray.Sweep {
+			texts = append(texts, axis.Values...)
+		}
+	}
+	return strings.Join(texts, " ")
+}
+
+// givenVolumes returns the volumes that go along with an instance, or with all tasks or ranks of a job.
+func givenVolumes(v *api.View, inst *model.Instance) (given []*model.Volume) {
+	disks := disksByInstance(v, inst)
+	for _, id := range slices.Sorted(maps.Keys(disks)) {
+		given = append(given, disks[id]...)
+	}
+	return slices.DeleteFunc(given, func(volume *model.Volume) bool { return volume.Detached && volume.Job == "" })
+}
+
+// checkVolumeForSecrets is checkInstanceForSecrets for a detached volume.
+func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volume, give *state.GiveVolume) error {
+	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), give); err != nil {
+		return err
+	}
+	var variables map[string]model.SealedSecret
+	if job := v.Instance(volume.Job); job != nil {
+		variables = job.Secrets
+	}
+	values, err := v.PrivateValues(volume.Workspace, volume.Owner, variables)
+	if search := secretscan.NewSearch(values); err == nil && !search.IsEmpty() {
+		return searchVolumes(ctx, v, "the volume of "+volume.Name, []*model.Volume{volume}, search)
+	}
+	return err
+}
+
+func searchVolumes(ctx context.Context, v *api.View, what string, volumes []*model.Volume, search secretscan.Search) error {
+	for _, volume := range volumes {
+		found, err := searchVolume(ctx, v, volume, search)
+		if err != nil {
+			return api.SearchError(what, v.ShutdownError(err))
+		} else if len(found) > 0 {
+			return secretsFound(what, found)
+		}
+	}
+	return nil
+}
+
+func searchVolume(ctx context.Context, v *api.View, volume *model.Volume, search secretscan.Search) ([]secretscan.Finding, error) {
+	last := runOfDetached(v, volume)
+	if inst := v.Instance(volume.Instance); inst != nil && !volume.Detached {
+		last = runToShow(v, inst, volume)
+	}
+	files, err := findStoredFiles(v, volume, last)
+	if err != nil {
+		return nil, err
+	}
+	disk, err := files.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found, err := files.agent.FindSecrets(ctx, model.SecretSearch{Disk: disk, Search: search})
+	for i := range found {
+		found[i].File = pathInContainer(found[i].File, last.Spec.DataDir())
+	}
+	return found, err
+}
+
+// pathInContainer translates a path on a volume to the path that the owner knows.
+func pathInContainer(name, dataDir string) string {
+	for dir, mountPoint := range map[string]string{
+		runtime.DiskData: dataDir, runtime.DiskResults: runtime.ResultsPath, path.Join(runtime.DiskRoot, runtime.LayerUpper): "/",
+	} {
+		if below, ok := strings.CutPrefix(name, "/"+dir+"/"); ok {
+			return path.Join(mountPoint, below)
+		}
+	}
+	return name
+}
+
+func secretsFound(what string, found []secretscan.Finding) error {
+	return model.Errorf(model.CodeConflict, "can't give %s away: found %s", what, api.DescribeFindings(found)).
+		Then("Remove the value there first. To give it away anyway, add --allow-secrets")
+}

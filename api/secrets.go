@@ -1,0 +1,54 @@
+package api
+
+import (
+	"strings"
+
+	"berth/internal/secretscan"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// PrivateValues returns the values that berth keeps from other people, by the names of their secrets: the present and
+// earlier values of all secrets of a user, and the secret variables of an instance. The workspace's shared secrets aren't
+// private, because every member can use them.
+func (v *View) PrivateValues(workspace, user string, variables map[string]model.SealedSecret) (map[string][]string, error) {
+	sealed := map[string][]model.SealedSecret{}
+	for s := range v.Secrets(workspace, user) {
+		if s.Owner != "" {
+			sealed[s.Name] = append([]model.SealedSecret{s.Value}, s.Earlier...)
+		}
+	}
+	for name, value := range variables {
+		sealed[name] = append(sealed[name], value)
+	}
+	values := map[string][]string{}
+	for name, all := range sealed {
+		for _, value := range all {
+			secret, err := v.Service.Cluster.Open(value)
+			if err != nil {
+				return nil, err
+			}
+			values[name] = append(values[name], secret.Reveal())
+		}
+	}
+	return values, nil
+}
+
+// DescribeFindings returns a phrase such as "secret TOKEN in /etc/pip.conf".
+func DescribeFindings(findings []secretscan.Finding) string {
+	const maxListed = 3
+	var phrases []string
+	for _, f := range findings[:min(len(findings), maxListed)] {
+		phrases = append(phrases, "secret "+f.Secret+" in "+f.File)
+	}
+	if len(findings) > maxListed {
+		phrases = append(phrases, "and more")
+	}
+	return words.Sanitize(strings.Join(phrases, ", "))
+}
+
+// SearchError explains that something isn't given away because the search for secrets has failed.
+func SearchError(what string, err error) error {
+	return model.Errorf(model.CodeConflict, "can't check %s for secrets: %s", what, model.ErrorOf(err).Message).
+		Then("To skip the check, add --allow-secrets")
+}

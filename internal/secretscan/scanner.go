@@ -1,0 +1,109 @@
+package secretscan
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"time"
+)
+
+// MaxTime limits the search of one image or volume.
+const MaxTime = time.Hour
+
+const (
+	maxFindings = 10
+	bufferSize  = 64 << 10
+)
+
+// Scanner collects the findings of a search. It isn't safe for concurrent use.
+type Scanner struct {
+	search   Search
+	hasTail  [1 << 16]bool
+	byTail   map[uint16][]Fingerprint
+	buffer   [maxBytes + bufferSize]byte
+	findings []Finding
+}
+
+// NewScanner returns a Scanner without findings.
+func NewScanner(search Search) *Scanner {
+	s := &Scanner{search: search, byTail: map[uint16][]Fingerprint{}}
+	for _, f := range search.Fingerprints {
+		s.hasTail[f.Tail], s.byTail[f.Tail] = true, append(s.byTail[f.Tail], f)
+	}
+	return s
+}
+
+// Findings returns the first findings, each once.
+func (s *Scanner) Findings() []Finding { return s.findings }
+
+// Add records a finding.
+func (s *Scanner) Add(f Finding) {
+	f.Secret, f.File = fmt.Sprintf("%.100s", f.Secret), fmt.Sprintf("%.200s", f.File)
+	if len(s.findings) < maxFindings && !slices.Contains(s.findings, f) {
+		s.findings = append(s.findings, f)
+	}
+}
+
+// Scan searches the name and the content of a file.
+func (s *Scanner) Scan(ctx context.Context, name string, content io.Reader) error {
+	s.match([]byte(name), 0, func(secret string) {
+		name = "a file whose name has a secret"
+		s.Add(Finding{secret, name})
+	})
+	found := func(secret string) { s.Add(Finding{secret, name}) }
+	for kept := 0; ctx.Err() == nil; {
+		n, err := content.Read(s.buffer[kept:])
+		text := s.buffer[:kept+n]
+		s.match(text, kept, found)
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		kept = copy(s.buffer[:], text[max(0, len(text)-maxBytes):]) // a value may end in the next read
+	}
+	return context.Cause(ctx)
+}
+
+// ScanTar searches the entries of a tar archive, with the targets of links and the extended attributes.
+func (s *Scanner) ScanTar(ctx context.Context, archive io.Reader) error {
+	for entries := tar.NewReader(archive); ; {
+		entry, err := entries.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		header := bytes.NewBufferString(entry.Linkname + "\n")
+		for _, value := range entry.PAXRecords {
+			header.WriteString(value + "\n")
+		}
+		if err := s.Scan(ctx, path.Join("/", entry.Name), io.MultiReader(header, entries)); err != nil {
+			return err
+		}
+	}
+}
+
+// match calls found for each form that ends after the first skipped bytes of text.
+func (s *Scanner) match(text []byte, skipped int, found func(secret string)) {
+	salt := s.search.Salt
+	for end := max(skipped+1, minBytes); end <= len(text); end++ {
+		tail := tailHash(text[end-minBytes:end], salt)
+		if !s.hasTail[tail] {
+			continue
+		}
+		for _, f := range s.byTail[tail] {
+			if f.Size > end {
+				continue
+			}
+			if sum := s.search.sum(text[end-f.Size : end]); bytes.Equal(sum[:], f.Sum) {
+				found(f.Secret)
+			}
+		}
+	}
+}

@@ -1,0 +1,89 @@
+package imagestore
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+
+	"github.com/containerd/containerd/v2/core/content"
+	"github.com/containerd/containerd/v2/core/images"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"berth/internal/secretscan"
+	"berth/runtime/imagearchive"
+)
+
+// secretsLabel, in the configuration of an image, has the findings of all saves that have led to the image. So they
+// outlive the secret and the instance, and stay after a later save has deleted the file: the lower layer still has it.
+const secretsLabel = "berth.secrets"
+
+// newScanner returns a scanner that has the recorded findings of an image.
+func newScanner(config *ocispec.Image, search secretscan.Search) *secretscan.Scanner {
+	var recorded []secretscan.Finding
+	_ = json.Unmarshal([]byte(config.Config.Labels[secretsLabel]), &recorded) // most images have no such label
+	scanner := secretscan.NewScanner(search)
+	for _, finding := range recorded {
+		scanner.Add(finding)
+	}
+	return scanner
+}
+
+// recordSecrets searches a new layer of an image, and returns all findings of the image.
+func (s *Store) recordSecrets(ctx context.Context, config *ocispec.Image, layer ocispec.Descriptor, search secretscan.Search) ([]secretscan.Finding, error) {
+	scanner := newScanner(config, search)
+	if !search.IsEmpty() {
+		if err := s.scanLayer(ctx, scanner, layer); err != nil {
+			return nil, err
+		}
+	}
+	if len(scanner.Findings()) == 0 {
+		return nil, nil
+	}
+	if config.Config.Labels == nil {
+		config.Config.Labels = map[string]string{}
+	}
+	label, err := json.Marshal(scanner.Findings())
+	config.Config.Labels[secretsLabel] = string(label)
+	return scanner.Findings(), err
+}
+
+// SearchImage returns the recorded findings of an image, or else searches its configuration and all its layers.
+func (s *Store) SearchImage(ctx context.Context, image images.Image, search secretscan.Search) ([]secretscan.Finding, error) {
+	config, err := s.ReadConfig(ctx, image)
+	if err != nil {
+		return nil, err
+	}
+	scanner := newScanner(&config, search)
+	if search.IsEmpty() || len(scanner.Findings()) > 0 {
+		return scanner.Findings(), nil
+	}
+	manifest, err := images.Manifest(ctx, s.client.ContentStore(), image.Target, hostPlatform)
+	if err != nil {
+		return nil, err
+	}
+	document, err := content.ReadBlob(ctx, s.client.ContentStore(), manifest.Config)
+	if err == nil {
+		err = scanner.Scan(ctx, "the image's variables or history", bytes.NewReader(document))
+	}
+	for _, layer := range manifest.Layers {
+		if err == nil {
+			err = s.scanLayer(ctx, scanner, layer)
+		}
+	}
+	return scanner.Findings(), err
+}
+
+// scanLayer reads a layer as a stream of bytes. No name in it is ever used as a path.
+func (s *Store) scanLayer(ctx context.Context, scanner *secretscan.Scanner, layer ocispec.Descriptor) error {
+	blob, err := s.client.ContentStore().ReaderAt(ctx, layer)
+	if err != nil {
+		return s.client.WrapError(err, "read layer %s", layer.Digest)
+	}
+	defer blob.Close()
+	plain, closePlain, err := imagearchive.Decompress(content.NewReader(blob))
+	if err != nil {
+		return err
+	}
+	defer closePlain()
+	return scanner.ScanTar(ctx, plain)
+}

@@ -1,0 +1,104 @@
+package layerdiff
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"berth/internal/secretscan"
+)
+
+// FindSecrets searches all files below dir, with the program helper. The findings have paths below dir.
+func FindSecrets(ctx context.Context, helper, dir string, search secretscan.Search) (findings []secretscan.Finding, err error) {
+	request, _ := json.Marshal(search) // not an argument, which all users of the node could read
+	var stdout, stderr bytes.Buffer
+	if err := runHelper(ctx, helper, []string{"find-secrets", dir}, bytes.NewReader(request), &stdout, &stderr); err != nil {
+		return nil, errors.Join(context.Cause(ctx), fmt.Errorf("%w: %.200s", err, stderr.String()))
+	}
+	return findings, json.Unmarshal(stdout.Bytes(), &findings)
+}
+
+// RunFindSecrets is `berth-helper find-secrets`. It reads the search from standard input, and writes the findings to
+// standard output.
+func RunFindSecrets(dir string) error {
+	var search secretscan.Search
+	if err := errors.Join(limitMemory(), json.NewDecoder(os.Stdin).Decode(&search)); err != nil {
+		return err
+	}
+	tree, err := openTree(dir)
+	if err != nil {
+		return err
+	}
+	if err := changeRoot(tree); err != nil {
+		return err
+	}
+	s := treeScanner{secretscan.NewScanner(search), map[uint64]bool{}}
+	err = filepath.WalkDir("/", func(name string, entry fs.DirEntry, err error) error {
+		if err == nil {
+			err = s.scanEntry(name, entry)
+		}
+		if failed, ok := errors.AsType[*fs.PathError](err); ok { // the path may contain a secret
+			return failed.Err
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(os.Stdout).Encode(s.Findings())
+}
+
+type treeScanner struct {
+	*secretscan.Scanner
+	seen map[uint64]bool // inodes with several names
+}
+
+func (s treeScanner) scanEntry(name string, entry fs.DirEntry) error {
+	if entry.Type().IsRegular() {
+		return s.scanFile(name)
+	}
+	target, _ := os.Readlink(name) // empty for other types
+	return s.Scan(context.Background(), name, strings.NewReader(target))
+}
+
+// scanFile reads no block twice and skips holes, so the size of the disk limits the work.
+func (s treeScanner) scanFile(name string) error {
+	file, err := os.OpenFile(name, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_NOATIME, 0) // #nosec G304 -- below the root directory of this process
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	stat, _ := info.Sys().(*syscall.Stat_t)
+	if s.seen[stat.Ino] || !info.Mode().IsRegular() {
+		return s.Scan(context.Background(), name, strings.NewReader(""))
+	} else if stat.Nlink > 1 {
+		s.seen[stat.Ino] = true
+	}
+	for start, end := int64(0), int64(0); ; {
+		if err := s.Scan(context.Background(), name, io.NewSectionReader(file, start, end-start)); err != nil {
+			return err
+		}
+		if start, err = file.Seek(end, unix.SEEK_DATA); errors.Is(err, unix.ENXIO) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if end, err = file.Seek(start, unix.SEEK_HOLE); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"berth/model"
+	testdaemon "berth/test/daemon"
+)
+
+const pipToken = "pypi-AgEIcHlwaS5vcmc7Qx"
+
+func (p *person) setSecret(name, value string) {
+	p.T.Helper()
+	p.write("value", value)
+	p.must("secret", "set", name, "--from-file", "value")
+}
+
+func (p *person) must(args ...string) testdaemon.Result {
+	p.T.Helper()
+	r := p.berth("", args...)
+	if r.Code != 0 {
+		p.T.Fatalf("berth %q: %+v", args, r)
+	}
+	return r
+}
+
+// wantSecretFound checks that a command is refused with a finding, and without the value.
+func (p *person) wantSecretFound(finding string, args ...string) {
+	p.T.Helper()
+	if r := p.berth("", args...); r.Code == 0 || !strings.Contains(r.Stderr, finding) || strings.Contains(r.Stderr, pipToken) {
+		p.T.Errorf("berth %q: %+v, want a refusal with %q", args, r, finding)
+	}
+}
+
+func (p *person) runSmall(name, image, line string, more ...string) string {
+	p.T.Helper()
+	args := append([]string{"run", name, "--image", image, "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB"}, more...)
+	return p.must(append(args, "--", line)...).Stdout
+}
+
+func TestImageWithSecretIsNotGiven(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	anna := d.newPerson("anna")
+	anna.setSecret("TOKEN", pipToken)
+	anna.write("berth.yaml", "name: lab\n"+cloned+"secret: TOKEN\nsetup: ['echo index-url=https://anna:$TOKEN@pypi >/etc/pip.conf']\n")
+	anna.must("up", "--trust")
+	wantText(t, anna.must("exec", "lab", "--", "cat", "/etc/pip.conf").Stdout, pipToken)
+	setup := testdaemon.RunJSON[model.Instance](d.Daemon, "get", "anna/lab").Spec.Image
+	const finding = "secret TOKEN in /etc/pip.conf"
+	anna.wantSecretFound(finding, "image", "give", setup)
+
+	// The lower layer keeps the file, and the image remembers the finding without the secret.
+	anna.must("exec", "lab", "--", "rm", "/etc/pip.conf")
+	anna.must("secret", "rm", "TOKEN")
+	wantText(t, anna.must("image", "save", "lab", "env").Stderr, finding)
+	anna.must("rm", "lab")
+	anna.wantSecretFound(finding, "image", "give", "env")
+	if list := anna.must("image", "ls").Stdout; strings.Contains(list, "anna.berth") {
+		t.Errorf("after the refusals: %s", list)
+	}
+	anna.must("image", "give", "env", "--allow-secrets")
+
+	// This value becomes a secret only after the save.
+	anna.write("berth.yaml", "")
+	anna.runSmall("login", testdaemon.ImageName, "echo anna:"+pipToken+" | base64 >/etc/auth")
+	anna.must("image", "save", "login", "tools")
+	anna.setSecret("LATE", pipToken)
+	anna.wantSecretFound("secret LATE in /etc/auth", "image", "give", "tools")
+	anna.must("secret", "rm", "LATE")
+	anna.setSecret("OTHER", "another-Value-123")
+	anna.must("image", "give", "tools")
+}
+
+func TestFilesWithSecretAreNotHandedOver(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	anna, ben := d.newPerson("anna"), d.newPerson("ben")
+	anna.setSecret("TOKEN", pipToken)
+	d.writeFile("of-the-node", pipToken)
+	hostile := "mkfifo pipe; ln -s " + d.Dir + "/of-the-node link; ln -s / root; truncate -s 900G sparse; "
+	anna.runSmall("clean", testdaemon.ImageName, hostile, "--secret", "TOKEN")
+	anna.must("instance", "give", "clean", "--to", "ben")
+
+	anna.runSmall("data", testdaemon.ImageName, hostile+"echo $TOKEN >>sparse", "--secret", "TOKEN", "--storage-policy", "retain")
+	anna.runSmall("root", testdaemon.ImageName, "echo $TOKEN >/etc/pip.conf", "--secret", "TOKEN")
+	anna.runSmall("sweep", testdaemon.ImageName, "[ $N = 1 ] || echo $TOKEN >$BERTH_RESULTS/env", "--secret", "TOKEN", "--sweep", "N=1,2", "--readers", "members")
+	anna.runSmall("command", testdaemon.ImageName, "true "+pipToken)
+	anna.setSecret("TOKEN", "a-new-Value-456")
+	for name, file := range map[string]string{"data": "/workspace/sparse", "root": "/etc/pip.conf", "sweep": "/.berth/results/env", "command": "its command"} {
+		anna.wantSecretFound("secret TOKEN in "+file, "instance", "give", name, "--to", "ben")
+	}
+	masked := strings.Repeat("*", len(pipToken)) + "\n"
+	equal(t, "the input of a colleague's job", ben.runSmall("reader", testdaemon.ImageName, "cat $BERTH_INPUTS/*/*/env", "--after", "anna/sweep"), masked)
+
+	anna.must("rm", "data")
+	anna.wantSecretFound("secret TOKEN in /workspace/sparse", "volume", "give", "data", "--to", "ben")
+	anna.must("volume", "give", "data", "--to", "ben", "--allow-secrets")
+}
