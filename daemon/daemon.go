@@ -14,12 +14,12 @@ import (
 	"berth/api"
 	"berth/api/server"
 	"berth/cluster"
-	"berth/cluster/bucketsnapshot"
 	"berth/cluster/eventlog"
 	"berth/cluster/gpuhistory"
 	"berth/cluster/leader"
 	"berth/cluster/notify"
 	"berth/cluster/notify/send"
+	"berth/cluster/recovery"
 	"berth/cluster/trust"
 	"berth/metrics"
 	"berth/model"
@@ -78,7 +78,7 @@ type Daemon struct {
 	hostWarnings func() []model.StatusWarning
 	snapshots    *snapshots.Schedule
 	notifier     notify.Notifier
-	bucketWriter bucketsnapshot.Writer
+	storeWriter  recovery.Writer
 
 	// These fields are nil on a worker.
 	settings   atomic.Pointer[ServerSettings]

@@ -6,14 +6,13 @@ import (
 	"sync"
 
 	"berth/cluster"
-	"berth/cluster/bucketsnapshot"
 	"berth/cluster/eventlog"
 	"berth/cluster/gpuhistory"
 	"berth/cluster/leader"
 	"berth/cluster/notify/send"
+	"berth/cluster/recovery"
 	"berth/cluster/transfer"
 	"berth/cluster/uploadcopy"
-	"berth/internal/backupstore"
 	"berth/model"
 	"berth/packaging"
 	"berth/state"
@@ -44,7 +43,7 @@ func (d *Daemon) openServer() error {
 	}
 	d.settings.Store(&settings)
 	d.notifier.Log, d.notifier.Send = d.logOf("notify"), d.sendNotification
-	d.bucketWriter = bucketsnapshot.Writer{OpenBucket: d.openBucket, Now: d.config.Now, Log: d.logOf("snapshots")}
+	d.storeWriter = recovery.Writer{Now: d.config.Now, Log: d.logOf("snapshots")}
 	d.leader = NewLeader(newClusterName, leader.Config{
 		Log: d.config.Log, History: settings.History, Now: d.config.Now, Boottime: d.config.Boottime,
 		Notify:  func(ctx context.Context) { d.notifier.Run(ctx, d.Server) },
@@ -73,20 +72,14 @@ func (d *Daemon) clusterConfig() cluster.Config {
 }
 
 func (d *Daemon) runLeader(ctx context.Context, term uint64) error {
-	var snapshots sync.WaitGroup
-	defer snapshots.Wait()
+	var loops sync.WaitGroup
+	defer loops.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	snapshots.Go(func() { d.bucketWriter.Run(ctx, d.Server, term) })
+	loops.Go(func() { d.storeWriter.Run(ctx, d.Server, term) })
+	loops.Go(func() { recovery.WatchBucket(ctx, d.Server) })
+	loops.Go(func() { recovery.Finish(ctx, d.Server) })
 	return d.leader.Run(ctx, d.Server, term)
-}
-
-func (d *Daemon) openBucket(b *model.Bucket) (model.ObjectStore, error) {
-	secret, err := d.Server.Open(b.SecretKey)
-	if err != nil {
-		return nil, err
-	}
-	return backupstore.OpenBucket(b.URL, b.AccessKey, secret.Reveal())
 }
 
 // serverServices returns the services that only a server runs.

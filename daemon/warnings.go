@@ -40,7 +40,7 @@ func (d *Daemon) componentWarnings() []model.StatusWarning {
 		NewWarnings("server_without_leader", model.SeverityError, d.leaderWarning()),
 		NewWarnings("server_refused", model.SeverityError, d.Server.RefusedServers()...),
 		NewWarnings("rule_failed", model.SeverityError, d.Server.Panics.Warning()),
-		NewWarnings("bucket_snapshot_failed", model.SeverityError, d.bucketWriter.Warning()),
+		NewWarnings("snapshot_not_stored", model.SeverityError, d.storeWriter.Warning()),
 		NewWarnings("history_kept", model.SeverityError, d.historyWarning()),
 		NewWarnings("event_export", model.SeverityError, d.eventLog.Problem(time.Now())))
 }
@@ -67,7 +67,7 @@ func (d *Daemon) historyWarning() string {
 // CheckSnapshotPlace warns if this server's snapshots wouldn't help after the loss of its disk. With several servers the
 // finding is only a note, because the other servers have the state too. The call blocks if a disk hangs.
 func (d *Daemon) CheckSnapshotPlace() []model.StatusWarning {
-	if c := d.view().Cluster(); d.Server == nil || c != nil && c.Bucket != nil { // a bucket has snapshots too
+	if d.Server == nil || len(d.view().SnapshotTargets()) > 0 {
 		return nil
 	}
 	w := model.StatusWarning{Severity: model.SeverityWarning, Code: model.WarningSnapshotsUnsafe}

@@ -85,6 +85,9 @@ type BackupSettings struct {
 	IntervalSeconds   *int64  `json:"backup_interval_seconds,omitempty" cbor:"1,keyasint,omitempty" doc:"time between two backups of a volume in use; 0: no automatic backups; absent: a day"`
 	Bucket            *Bucket `json:"bucket,omitempty" cbor:"2,keyasint,omitempty" doc:"stores the backups of volumes; absent: other nodes store them"`
 	TrustsWorkerDisks bool    `json:"trust_worker_volumes,omitempty" cbor:"3,keyasint,omitempty" doc:"servers mount volumes that come from workers; a worker under attack could then attack the kernel of a server"`
+	IsKeySaved        bool    `json:"key_saved,omitempty" cbor:"710,keyasint,omitempty" doc:"an admin has saved secret.key outside of the cluster"`
+	// LastClaim is the id of the cluster's latest BucketClaim, with which it can return to a bucket that it has left.
+	LastClaim string `json:"-" cbor:"711,keyasint,omitempty"`
 }
 
 // Interval returns the time between two backups of a volume in use; 0: no automatic backups.
@@ -97,9 +100,11 @@ func (s *BackupSettings) Interval() time.Duration {
 
 // Bucket is an S3 bucket with its login.
 type Bucket struct {
-	URL       string       `json:"url" cbor:"1,keyasint" doc:"https://HOST/BUCKET or https://HOST/BUCKET/PREFIX"`
-	AccessKey string       `json:"-" cbor:"2,keyasint,omitempty"`
-	SecretKey SealedSecret `json:"-" cbor:"3,keyasint,omitzero"`
+	URL        string       `json:"url" cbor:"1,keyasint" doc:"https://HOST/BUCKET or https://HOST/BUCKET/PREFIX"`
+	AccessKey  string       `json:"-" cbor:"2,keyasint,omitempty"`
+	SecretKey  SealedSecret `json:"-" cbor:"3,keyasint,omitzero"`
+	Claim      BucketClaim  `json:"-" cbor:"710,keyasint,omitzero"`
+	IsReadOnly bool         `json:"read_only,omitempty" cbor:"711,keyasint,omitempty" doc:"another copy of the cluster owns the bucket, so this one makes no backups"`
 }
 
 // BucketRequest sets the bucket of the cluster.

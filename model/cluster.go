@@ -33,6 +33,7 @@ type Cluster struct {
 	RequiresLogin bool `json:"require_login,omitempty" cbor:"640,keyasint,omitempty" doc:"no port of an instance is published, not even for SSH, and no page is public"`
 
 	BackupSettings `cbor:"650,keyasint,omitzero"`
+	Recovery       Recovery `json:"-" cbor:"710,keyasint,omitzero"`
 }
 
 // CreationPolicy says which users may create workspaces.
@@ -58,6 +59,8 @@ type UpdateClusterRequest struct {
 	BackupIntervalSeconds *int64         `json:"backup_interval_seconds,omitempty" doc:"time between two backups of a volume in use; 0: no automatic backups"`
 	Bucket                *BucketRequest `json:"bucket,omitempty"`
 	TrustsWorkerDisks     *bool          `json:"trust_worker_volumes,omitempty" doc:"servers mount volumes that come from workers"`
+	TakesOverBucket       bool           `json:"take_over_bucket,omitempty" doc:"become the owner of a bucket that another copy of this cluster owns; that copy stops making backups"`
+	IsKeySaved            *bool          `json:"key_saved,omitempty" doc:"secret.key is saved outside of the cluster"`
 
 	Name                        *string         `json:"name,omitempty"`
 	KillSwitch                  *bool           `json:"kill_switch,omitempty"`

@@ -44,6 +44,7 @@ type Node struct {
 	// FencedAt is the time at which an operator confirmed that no run is left on the host. A
 	// reboot or an uncordon resets the field.
 	FencedAt time.Time `json:"fenced_at,omitzero" cbor:"18,keyasint,omitzero" doc:"when an operator has confirmed that no run is left on the node"`
+	IsLost   bool      `json:"lost,omitempty" cbor:"710,keyasint,omitempty" doc:"the node is fenced, and its instances continue from their backups"`
 	// Runs are the live runs of the node. RunsMessage says what will happen to the runs of a
 	// node that is drained, unreachable or fenced. Free is the CPU, memory and storage that new runs can get.
 	// The API fills these fields in answers.

@@ -18,6 +18,7 @@ type volumeInput struct {
 	prefersWorker bool          // on a server, the run would get an empty volume
 	retryAt       time.Time     // a move has failed, and the next may begin at this time; zero: no failure prevents a move
 	whyBound      string        // end of the message of a run that waits for Request.Node
+	whyNoServer   string        // see needsWorker; empty: state.ServerRefusesDisk
 	hasFreeHost   bool          // the run waits for Request.Node although it fits elsewhere, so no run is stopped for it
 }
 
@@ -38,7 +39,8 @@ func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time
 	if v == nil {
 		if c := view.Backup(inst.FromBackup); c != nil {
 			r.Resources.StorageMiB = max(r.Resources.StorageMiB, c.SizeMiB)
-			r.volume = volumeInput{transferTime: TransferTime(c.DataMiB), needsWorker: !state.MayGoToServers(view, inst)}
+			r.volume = volumeInput{transferTime: TransferTime(c.DataMiB), needsWorker: !state.MayGoToServers(view, inst),
+				whyNoServer: state.WhyServersRefuse(view, inst)}
 		}
 		return r
 	}

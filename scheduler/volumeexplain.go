@@ -57,7 +57,7 @@ func describeMoveObstacle(hosts []host, request *Request) string {
 	}
 	for i := 0; request.volume.needsWorker && i < len(hosts); i++ {
 		if h := &hosts[i]; !h.node.IsWorker && h.isBlockedByRunsOnly(newDemand(new(request.withFailover()))) {
-			return "node " + h.node.Name + " " + state.ServerRefusesDisk
+			return "node " + h.node.Name + " " + cmp.Or(request.volume.whyNoServer, state.ServerRefusesDisk)
 		}
 	}
 	return ""

@@ -97,7 +97,8 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	}
 	// Indexes in the state never fall, so after a restore or a recovery they can be ahead of the Raft log's indexes.
 	ahead := before.LogOffset + offset
-	now := position{Index: e.Index + ahead, At: max(before.At, env.At), OutcomeCursor: before.OutcomeCursor, LogOffset: ahead, ClockResets: before.ClockResets}
+	now := before
+	now.Index, now.At, now.LogOffset = e.Index+ahead, max(before.At, env.At), ahead
 	b.txn.DiscardUndo()
 	tx, res := b.applyOrRefuse(cmd, func() *entryTx {
 		b.txn.RollbackTo(0)
@@ -185,6 +186,9 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	mismatch := t.checkPrecondition(cmd)
 	if err := cmp.Or(cmd.apply(t), mismatch, t.checkAuditLimit()); err != nil {
 		return err
+	}
+	if mayNarrowAccess(cmd, t.env.Role) {
+		t.position.AccessIndex = t.index
 	}
 	t.volumes.cancelUselessArrivals()
 	t.devices.advanceRepairs()

@@ -125,6 +125,7 @@ func describeOnlyBackups(in memdb.Reader, target string) (names []string) {
 // changeBackupSettings applies the fields of the command that are about backups.
 func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings) error {
 	s.TrustsWorkerDisks = *cmp.Or(c.TrustsWorkerDisks, &s.TrustsWorkerDisks)
+	s.IsKeySaved = *cmp.Or(c.IsKeySaved, &s.IsKeySaved)
 	if seconds := c.BackupIntervalSeconds; seconds != nil {
 		err := model.ValidateRange("backup_interval_seconds", *seconds, int64(model.MinBackupInterval.Seconds()), int64(model.BackupRetention.Seconds()))
 		if *seconds != 0 && err != nil {
@@ -143,7 +144,7 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 	if s.Bucket = nil; c.Bucket.URL == "" {
 		return nil
 	}
-	s.Bucket = c.Bucket
+	s.Bucket, s.LastClaim = c.Bucket, c.Bucket.Claim.ID
 	_, _, _, err := model.ParseBucketURL(c.Bucket.URL)
 	return err
 }

@@ -74,6 +74,7 @@ type UpdateCluster struct {
 	BackupIntervalSeconds *int64        `cbor:"650,keyasint,omitempty"`
 	Bucket                *model.Bucket `cbor:"651,keyasint,omitempty"` // with an empty URL: no bucket
 	TrustsWorkerDisks     *bool         `cbor:"652,keyasint,omitempty"`
+	IsKeySaved            *bool         `cbor:"710,keyasint,omitempty"`
 }
 
 func (c *UpdateCluster) apply(t *entryTx) error {

@@ -171,6 +171,12 @@ var commandKinds = map[Type]commandKind{
 	659: forSystem(&UpdateOutputBackups{}),
 	660: forSystem(&EndOutputBackup{}),
 	661: forSystem(&OutdateResults{}),
+
+	710: forSystem(&LoseBucket{}),
+	711: forSystem(&BeginRecovery{}),
+	712: forSystem(&ReplaceNamesake{}),
+	713: forSystem(&EndRecovery{}),
+	714: forAdmins(&RestoreNode{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.

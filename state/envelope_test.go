@@ -289,6 +289,13 @@ func sampleCommands() []Command {
 		&Report{model.Report{Node: "n1", GPUMemory: &[]model.RunGPUMemory{{Run: "r1", Epoch: epoch, UsedMiB: 5}}}},
 		&UpdateWorkspace{ID: "w1", DefaultReaders: new(model.ReadersWorkspace)},
 		&UpdateInstance{ID: "i1", Policies: model.PolicyRequest{Readers: model.ReadersWorkspace}},
+		&LoseBucket{Claim: "c"},
+		&BeginRecovery{Node: "n1", Recovery: model.Recovery{WaitSeconds: 60, TrustsBackups: true}, MovedStore: new("n2"),
+			Bucket: &model.Bucket{URL: "https://s3.example/b", Claim: model.BucketClaim{ID: "c", Cluster: "x", Replaces: "b"}, IsReadOnly: true}},
+		&ReplaceNamesake{Node: "n1", Name: "gpu-1"},
+		&EndRecovery{},
+		&RestoreNode{Node: "n1", TrustBackups: true},
+		&UpdateCluster{IsKeySaved: new(true)},
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 // whyVolumeIsLeft says why a pending run doesn't wait for the node of its volume, as the end of a sentence about the
 // node; empty: the run waits.
 func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
-	if !isPendingJobRestart(run) {
+	if !isPendingJobRestart(run) && (run.Replaces == "" || !awaitsLostNode(in, run)) {
 		return ""
 	}
 	v := replaceableVolume(in, run)

@@ -37,7 +37,7 @@ func (c *CordonNode) apply(t *entryTx) error {
 	n.Cordoned = c.On
 	kind, message := "node.cordoned", "takes no new runs, cordoned by "
 	if !c.On {
-		n.FencedAt = time.Time{}
+		n.FencedAt, n.IsLost = time.Time{}, false
 		kind, message = "node.uncordoned", "takes new runs again, uncordoned by "
 	}
 	t.nodes.put(&n)

@@ -37,6 +37,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	if c.isRepeated(token, old) {
 		return nil
 	}
+	t.nodes.removeReplaced(c.Node, c.Name)
 	used := *token
 	used.UsesLeft, used.ModifyIndex = used.UsesLeft-1, t.index
 	used.Nodes = append(slices.Clone(used.Nodes), c.Node)
@@ -148,6 +149,9 @@ func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 	case old != nil && old.Role != c.Role:
 		return model.Errorf(model.CodeConflict, "node %s is a %s of this cluster already", old.Name, old.Role).
 			Advise("to make it a %s, run '`berth admin node set %s --role %s`' on a server", c.Role, old.Name, c.Role)
+	}
+	if memdb.Count(nodes.Scan(in, "id"), func(n *model.Node) bool { return isReplacedBy(n, c.Node, c.Name) }) > 0 {
+		return model.ValidateNodeName("name", c.Name)
 	}
 	return checkNodeName(in, c.Node, c.Name)
 }

@@ -52,7 +52,7 @@ func (t nodeRules) drop(n *model.Node) {
 		t.runs.put(&updated)
 	}
 	nodes.Delete(t, n)
-	removedNodes.Put(t, &removedNode{Node: n.ID, Name: n.Name, At: t.at})
+	removedNodes.Put(t, &removedNode{Node: n.ID, Name: n.Name, At: t.at, IsLost: n.IsLost})
 	t.cards.noteRemovedNode(n.ID)
 }
 
@@ -144,9 +144,10 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 // removedNode is the permanent record of a node that was removed from the cluster. Reports of
 // such a node are refused.
 type removedNode struct {
-	Node string    `cbor:"1,keyasint"`
-	Name string    `cbor:"2,keyasint,omitempty"`
-	At   time.Time `cbor:"3,keyasint"`
+	Node   string    `cbor:"1,keyasint"`
+	Name   string    `cbor:"2,keyasint,omitempty"`
+	At     time.Time `cbor:"3,keyasint"`
+	IsLost bool      `cbor:"710,keyasint,omitempty"` // as in model.Node
 }
 
 var removedNodes = memdb.NewTable("departures", func(d *removedNode) []byte { return memdb.Key(d.Node) })

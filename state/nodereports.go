@@ -103,6 +103,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	if old != nil {
 		n = *old
 	}
+	noteReturn(&n)
 	first := old == nil || old.Stamp == model.BootTimestamp{}
 	rebooted := !first && old.Stamp.BootID != r.Stamp.BootID
 	if first || rebooted { // reports of an earlier boot are out of date

@@ -106,15 +106,20 @@ func (c *PromoteNode) apply(t *entryTx) error {
 		t.addEventOf("node.role_ordered", &n, "", "node "+n.Name+" stays a worker, because it can't be a server: "+n.RoleProblem)
 		return nil
 	}
+	n := t.nodes.promote(old, c.Address)
+	t.addEventOf("node.role_changed", n, "", "node "+n.Name+" is a server now, at "+n.Address+", and has the keys for all secrets")
+	return nil
+}
+
+func (t nodeRules) promote(old *model.Node, address string) *model.Node {
 	// New hardware of a worker (its Offers) gets no runs until a cluster admin accepts it. Servers need no acceptance.
 	if old.HasWaitingHardware() {
-		t.nodes.acceptOffers(old, "because the node becomes a server")
+		t.acceptOffers(old, "because the node becomes a server")
 	}
-	n := *nodes.Get(t, "id", c.Node)
-	n.Role, n.NextRole, n.Address, n.Offers = model.NodeServer, "", c.Address, nil
-	t.nodes.put(&n)
-	t.addEventOf("node.role_changed", &n, "", "node "+n.Name+" is a server now, at "+n.Address+", and has the keys for all secrets")
-	return nil
+	n := *nodes.Get(t, "id", old.ID)
+	n.Role, n.NextRole, n.Address, n.Offers = model.NodeServer, "", address, nil
+	t.put(&n)
+	return &n
 }
 
 // DemoteNode makes a server a worker after SetNodeRole, when the server has left Raft's configuration. No cluster admin
@@ -131,11 +136,15 @@ func (c *DemoteNode) apply(t *entryTx) error {
 	if old.NextRole != model.NodeWorker {
 		return model.Errorf(model.CodeConflict, "no cluster admin has ordered that node %s becomes a worker", old.Name)
 	}
+	t.nodes.demote(old)
+	return nil
+}
+
+func (t nodeRules) demote(old *model.Node) {
 	n := *old
 	n.Role, n.NextRole, n.Address, n.DemotedAt = model.NodeWorker, "", "", t.at
-	worker := t.nodes.storeOffers(&n, model.Offers{Facts: new(old.Facts), Shares: old.Shares}, model.AllReportParts)
+	worker := t.storeOffers(&n, model.Offers{Facts: new(old.Facts), Shares: old.Shares}, model.AllReportParts)
 	t.addEventOf("node.role_changed", worker, "", "node "+n.Name+" is a worker now")
-	return nil
 }
 
 func isNodeRole(role string) bool {

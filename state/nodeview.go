@@ -94,6 +94,9 @@ func (v View) drainOutlook(n *model.Node) string {
 // unreachableOutlook returns what will happen to the runs of an unreachable node; empty: the node
 // is reachable.
 func unreachableOutlook(n *model.Node) string {
+	if n.IsLost {
+		return "its instances continue from their backups, and it is removed at " + words.Time(n.FencedAt.Add(model.LostNodeLifetime)) + " unless it comes back"
+	}
 	if !n.FencedAt.IsZero() {
 		return fmt.Sprintf("fenced at %s: it takes new runs after its next boot, or after berth admin node uncordon %s", words.Time(n.FencedAt), n.Name)
 	}

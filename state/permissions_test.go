@@ -61,7 +61,7 @@ var rolesActions = []rolesAction{
 		[]string{"name-image demo digest=sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
 			"workspace new", "cluster-set daily=1", "kill-switch on", "reset-clock",
 			"RestoreSnapshot", "cordon n1", "set-node n1 label=pool:a",
-			"SetNodeRole Node=n1 Role=server", "drain n1", "fence n1", "reset-key n1", "remove n1",
+			"SetNodeRole Node=n1 Role=server", "drain n1", "fence n1", "RestoreNode Node=n1", "reset-key n1", "remove n1",
 			"reap n1 c1", "adopt n1 c1", "template new", "delete-template shell",
 			"price cpu=1", "unprice cpu", "price-model gpt", "unprice-model gpt",
 			"login ghcr.io", "logout quay.io", "token new", "revoke t1",

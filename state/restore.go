@@ -151,6 +151,9 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	}
 	clusters.Put(t, &n)
 	t.beginIncarnation(next)
+	if n.ID != replaced.ID {
+		t.dropBucketClaim()
+	}
 	parts.DeleteAll(t, "id")
 }
 

@@ -184,6 +184,7 @@ func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
 	t.instances.put(&n)
 	t.shrinkReplaced(run.Replaces)
 	t.addEventOf("run.pending", run, run.Reason, message)
+	t.volumes.continueFromBackup(run)
 }
 
 // setWaiting leaves a run pending, with the reason.

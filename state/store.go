@@ -57,7 +57,8 @@ type position struct {
 	// LogOffset is the difference between Index and the index of the Raft log. It rises when a
 	// snapshot of a longer log is restored, since indexes in the state never fall.
 	LogOffset   uint64 `cbor:"4,keyasint,omitempty"`
-	ClockResets uint64 `cbor:"5,keyasint,omitempty"` // number of ResetClock commands that changed At
+	ClockResets uint64 `cbor:"5,keyasint,omitempty"`   // number of ResetClock commands that changed At
+	AccessIndex uint64 `cbor:"710,keyasint,omitempty"` // see View.AccessIndex
 }
 
 func (p position) logIndex() uint64 { return p.Index - p.LogOffset }

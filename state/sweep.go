@@ -74,6 +74,7 @@ func (t *entryTx) timers() []timer {
 		newTimer(t, firstDue(devices, "drain_due", drainDueAt), t.devices.sweepDrains),
 		newTimer(t, firstDue(devices, "review", deviceReviewAt), t.cards.sweep),
 		newTimer(t, firstDue(instances, "expiring", jobDueAt), t.retention.sweep),
+		newTimer(t, firstDue(nodes, "lost", lostNodeDueAt), t.nodes.removeLost),
 	}
 }
 

@@ -190,7 +190,7 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 		return nil, reason, message
 	}
 	if !mayArrive {
-		return nil, reasonVolume, "node " + node.Name + " " + ServerRefusesDisk
+		return nil, reasonVolume, "node " + node.Name + " " + WhyServersRefuse(t, inst)
 	}
 	c := backups.Get(t, "id", inst.FromBackup)
 	v.SizeMiB, v.Arrival = max(v.SizeMiB, c.SizeMiB), &model.Arrival{Node: node.ID, Backup: c.ID, Run: run.ID, DataMiB: c.DataMiB}

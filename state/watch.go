@@ -7,6 +7,7 @@ type Topic = string
 
 // The topics.
 const (
+	TopicAll           Topic = "meta" // changes with each entry
 	TopicWorkspaces    Topic = "workspaces"
 	TopicInstances     Topic = "instances"
 	TopicRuns          Topic = "runs"

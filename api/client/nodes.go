@@ -22,6 +22,11 @@ func (c *Client) SetNodeRole(ctx context.Context, ref, role string) (*model.Node
 	return requestObject[model.Node](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "role"), body: model.SetNodeRoleRequest{Role: role}})
 }
 
+// RestoreNode declares an unreachable or removed node lost, so that its instances continue from their backups.
+func (c *Client) RestoreNode(ctx context.Context, ref string, in model.RestoreNodeRequest) error {
+	return c.do(ctx, request{method: http.MethodPost, path: path("nodes", ref, "restore"), body: in})
+}
+
 // RemoveNode removes a drained or fenced node from the cluster permanently. Fenced means that an operator has confirmed
 // that no run is left on the host. If instances have volumes there, the request fails unless loseVolumes is set.
 func (c *Client) RemoveNode(ctx context.Context, ref string, loseVolumes bool) error {

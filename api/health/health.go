@@ -63,5 +63,6 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 		all.checkReleases(v, n)
 	}
 	all.checkMoney(v)
+	all.checkRecovery(v)
 	return append(ofServers, all...)
 }

@@ -1,7 +1,9 @@
 package native
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"time"
 
 	"berth/api"
@@ -11,27 +13,69 @@ import (
 
 const probeTimeout = 20 * time.Second
 
-// prepareBucket tries a bucket, and encrypts its secret key.
-func prepareBucket(ctx context.Context, v *api.View, b *model.BucketRequest) (*model.Bucket, error) {
+// prepareBucket returns UpdateCluster.Bucket for a request, after a test of the bucket.
+func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequest) (*model.Bucket, error) {
+	if in.Bucket == nil && !in.TakesOverBucket {
+		return nil, nil
+	}
 	// The state checks the caller too, but only after this server would have connected to the caller's address.
-	if err := v.RequireClusterAdmin("choose the bucket of the cluster"); err != nil || b.URL == "" {
-		return &model.Bucket{}, err
+	if err := v.RequireClusterAdmin("choose the bucket of the cluster"); err != nil {
+		return nil, err
 	}
-	if old := v.Cluster().Bucket; old != nil && *b == (model.BucketRequest{URL: old.URL}) { // the client sends back what it has read
-		return old, nil
-	}
-	if v.IsDemo {
+	old := cmp.Or(v.Cluster().Bucket, &model.Bucket{})
+	b := *cmp.Or(in.Bucket, &model.BucketRequest{URL: old.URL})
+	isSame := b == model.BucketRequest{URL: old.URL} // also if the client sends back what it has read
+	switch {
+	case b.URL == "" && in.TakesOverBucket:
+		return nil, model.Errorf(model.CodeConflict, "there is no bucket to take over").Advise("name one with --bucket")
+	case b.URL == "":
+		return &model.Bucket{}, nil
+	case isSame && !in.TakesOverBucket:
+		return nil, nil
+	case v.IsDemo:
 		return nil, model.Errorf(model.CodeConflict, "the simulated nodes of the demo have no volumes to back up: start berthd without --demo")
+	case isSame:
+		secret, err := v.Service.Cluster.Open(old.SecretKey)
+		if err != nil {
+			return nil, err
+		}
+		b.AccessKey, b.SecretKey = old.AccessKey, secret.Reveal()
 	}
-	bucket, err := backupstore.OpenBucket(b.URL, b.AccessKey, b.SecretKey)
+	claim, err := testBucket(ctx, v.Cluster(), b, in.TakesOverBucket)
 	if err != nil {
 		return nil, err
 	}
+	sealed, err := v.Service.Cluster.Seal(model.NewSecret(b.SecretKey))
+	return &model.Bucket{URL: b.URL, AccessKey: b.AccessKey, SecretKey: sealed, Claim: claim}, err
+}
+
+// testBucket returns the claim with which a cluster may use a bucket. The first write stores the claim, so a refused
+// request leaves the bucket as it is.
+func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, takesOver bool) (none model.BucketClaim, _ error) {
+	bucket, err := backupstore.OpenBucket(b.URL, b.AccessKey, b.SecretKey)
+	if err != nil {
+		return none, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	if err := backupstore.Probe(ctx, bucket); err != nil { // not CodeUnavailable, after which clients repeat the request
-		return nil, model.Errorf(model.CodeConflict, "nothing was changed, because the test of the bucket has failed: %v", err)
+	claim := model.BucketClaim{ID: cmp.Or(c.LastClaim, rand.Text()), Cluster: c.ID}
+	stored, err := backupstore.ReadClaim(ctx, bucket)
+	switch {
+	case err != nil, stored.ID == "", stored.ID == claim.ID:
+	case stored.Cluster != c.ID:
+		return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another cluster: nothing was changed", b.URL).
+			Advise("use another bucket or prefix. To restore that cluster, run berthd restore")
+	case !takesOver:
+		return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another copy of this cluster: nothing was changed", b.URL).
+			Advise("if this copy replaces the other one, add --take-over")
+	default:
+		claim.ID, claim.Replaces = rand.Text(), stored.ID
 	}
-	sealed, err := v.Service.Cluster.Seal(model.NewSecret(b.SecretKey))
-	return &model.Bucket{URL: b.URL, AccessKey: b.AccessKey, SecretKey: sealed}, err
+	if err == nil {
+		err = backupstore.Probe(ctx, bucket)
+	}
+	if err != nil { // not CodeUnavailable, after which clients repeat the request
+		return none, model.Errorf(model.CodeConflict, "nothing was changed, because the test of the bucket has failed: %v", err)
+	}
+	return claim, nil
 }

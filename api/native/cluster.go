@@ -36,11 +36,10 @@ func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*m
 	change.RequiresLogin = b.RequiresLogin
 	change.ServerAddresses = b.ServerAddresses
 	change.BackupIntervalSeconds, change.TrustsWorkerDisks = b.BackupIntervalSeconds, b.TrustsWorkerDisks
-	if b.Bucket != nil {
-		var err error
-		if change.Bucket, err = prepareBucket(ctx, v, b.Bucket); err != nil {
-			return nil, err
-		}
+	change.IsKeySaved = b.IsKeySaved
+	var err error
+	if change.Bucket, err = prepareBucket(ctx, v, b); err != nil {
+		return nil, err
 	}
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err

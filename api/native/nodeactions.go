@@ -29,6 +29,11 @@ type acceptInput struct {
 	Body model.AcceptNodeRequest
 }
 
+type restoreNodeInput struct {
+	NodeTarget
+	Body model.RestoreNodeRequest
+}
+
 type removeNodeInput struct {
 	NodeTarget
 	LoseVolumes bool `query:"lose_volumes" doc:"remove the node even if volumes with data are there; the data is lost"`
@@ -53,6 +58,8 @@ func registerNodeActions(r *api.Router) {
 		onNode(func(node string) state.Command { return &state.DrainNode{Node: node, Off: true} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/fence", "fence-node", "Confirm that an unreachable node is powered off. Its runs are lost and may start on other nodes",
 		onNode(func(node string) state.Command { return &state.FenceNode{Node: node} }), api.Conditional)
+	api.AddRoute(r, "POST /nodes/{id}/restore", "restore-node",
+		"Declare an unreachable or removed node lost. It is fenced, and its instances continue from their backups", restoreNode)
 	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key", "Refuse the key of a node, and let it join again as the same node with a new key",
 		onNode(func(node string) state.Command { return &state.ResetNodeKey{Node: node} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/role", "set-node-role",
@@ -119,4 +126,15 @@ func adoptOrphan(ctx context.Context, v *api.View, in *orphanInput) (*model.Node
 func removeNode(ctx context.Context, v *api.View, in *removeNodeInput) (*struct{}, error) {
 	n, findErr := in.Find(v)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveNode{Node: n.ID, LoseVolumes: in.LoseVolumes} })
+}
+
+func restoreNode(ctx context.Context, v *api.View, in *restoreNodeInput) (*struct{}, error) {
+	id := v.RemovedNodeID(in.ID)
+	if n, err := in.Find(v); err == nil {
+		id = n.ID
+	} else if id == "" {
+		return nil, err
+	}
+	_, err := v.Propose(ctx, &state.RestoreNode{Node: id, TrustBackups: in.Body.TrustBackups})
+	return nil, err
 }

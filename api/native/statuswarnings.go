@@ -23,6 +23,9 @@ func aboutNode(n *model.Node, severity model.Severity, code, reason string) mode
 
 func warnAboutNode(s *model.Overview, n *model.Node) {
 	switch {
+	case !n.Reachable && n.IsLost:
+		warn(s, aboutNode(n, model.SeverityInfo, "node_lost", ""), message.New("node %s is lost: %s", n.Name, n.RunsMessage))
+		return
 	case !n.Reachable && !n.FencedAt.IsZero():
 		warn(s, aboutNode(n, model.SeverityError, "node_unreachable", "fenced"),
 			message.New("node %s is unreachable: %s", n.Name, n.RunsMessage))

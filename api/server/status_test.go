@@ -37,6 +37,7 @@ func newFleet(t *testing.T, nodes int) *fleet {
 	facts := r.View().Node(nodeID).Facts
 	facts.GPUSource = "nvml"
 	r.Report(model.Report{Facts: &facts})
+	r.As(model.RoleClusterAdmin, admin, &state.UpdateCluster{IsKeySaved: new(true)})
 	for i := 1; i <= nodes; i++ {
 		name, role := fmt.Sprintf("gpu-%02d", i), model.NodeWorker
 		if i <= 2 {

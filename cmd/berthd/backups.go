@@ -12,25 +12,28 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/cluster/keyring"
+	"berth/cluster/recovery"
 	"berth/internal/backupstore"
 	"berth/internal/config"
 	"berth/internal/words"
 	"berth/model"
 )
 
+const storeHelp = `STORE is the URL of a bucket, whose login is in the variables AWS_ACCESS_KEY_ID and
+AWS_SECRET_ACCESS_KEY, or the folder volumes/backups in the data directory of a node.`
+
 // backupsCommand returns berthd backups, which reads a store without a cluster.
 func backupsCommand() *cobra.Command {
 	cmd := groupCommand("backups", "Read backups of volumes, logs, results and snapshots without a cluster")
 	cmd.Long = `These commands need only the cluster's secret.key and a STORE, which they never change.
 
-STORE is the URL of a bucket, whose login is in the variables AWS_ACCESS_KEY_ID and
-AWS_SECRET_ACCESS_KEY, or the folder volumes/backups in the data directory of a node.`
+` + storeHelp
 	cmd.PersistentFlags().String("key-file", filepath.Join(config.Default().DataDir, "secret.key"), "the cluster's secret.key")
 	snapshot := &cobra.Command{
 		Use: "snapshot STORE FILE", Short: "Write the newest snapshot of the cluster to a new file", Args: cobra.ExactArgs(2),
 		Example: "  berthd backups snapshot https://s3.example.com/lab lab.snapshot", RunE: withStore(storeReader.extractSnapshot),
 	}
-	snapshot.Flags().String("id", "", "take this snapshot instead of the newest")
+	snapshot.Flags().String("snapshot", "", "`id` of the snapshot; default: the newest")
 	cmd.AddCommand(snapshot, &cobra.Command{
 		Use: "ls STORE", Short: "List the backups and the snapshots", Args: cobra.ExactArgs(1),
 		Example: "  berthd backups ls https://s3.example.com/lab --key-file secret.key", RunE: withStore(storeReader.listContent),
@@ -46,7 +49,7 @@ type storeReader struct {
 	cmd     *cobra.Command
 	place   string // the argument STORE
 	keyFile string
-	store   model.ObjectStore
+	store   recovery.Source
 	keys    backupstore.Keys
 }
 
@@ -60,26 +63,19 @@ func withStore(run func(storeReader, []string) error) func(*cobra.Command, []str
 		if r.keys, err = keyring.Open(r.keyFile); err != nil {
 			return err
 		}
-		if r.store, err = openStore(r.place); err == nil {
+		if r.store, err = recovery.OpenSource(r.place); err == nil {
 			err = run(r, args[1:])
 		}
-		if withCode, ok := errors.AsType[*model.Error](err); ok {
-			return errors.New(withCode.Message)
-		}
-		return err
+		return withoutCode(err)
 	}
 }
 
-func openStore(place string) (model.ObjectStore, error) {
-	if !strings.Contains(place, "://") {
-		_, err := os.Stat(place)
-		return backupstore.NewDir(place), err
+// withoutCode returns an error with only the message for people. err may be nil.
+func withoutCode(err error) error {
+	if withCode, ok := errors.AsType[*model.Error](err); ok {
+		return errors.New(withCode.Message)
 	}
-	accessKey, secretKey := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	if accessKey == "" || secretKey == "" {
-		return nil, errors.New("the login of the bucket is missing: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
-	}
-	return backupstore.OpenBucket(place, accessKey, secretKey)
+	return err
 }
 
 // checkFound fails if nothing is readable, and warns if only a part is.
@@ -174,36 +170,15 @@ func (r storeReader) extractOutput(o *backupstore.Output, path string) error {
 }
 
 func (r storeReader) extractSnapshot(args []string) error {
-	found, err := backupstore.FindSnapshots(r.cmd.Context(), r.store, r.keys)
-	if err == nil {
-		err = r.checkFound("snapshots", len(found.Items), found.Unreadable)
-	}
+	s, err := r.store.ChooseSnapshot(r.cmd.Context(), r.keys, r.cmd.Flag("snapshot").Value.String())
 	if err != nil {
 		return err
-	}
-	s, err := chooseSnapshot(found.Items, r.cmd.Flag("id").Value.String())
-	if err != nil {
-		return fmt.Errorf("%w: choose one of these with --id\n%s", err, strings.TrimSpace(formatSnapshots(found.Items)))
 	}
 	err = writeNewFile(args[0], func(f *os.File) error { return backupstore.OpenSnapshots(r.store, r.keys).Load(r.cmd.Context(), s, f) })
 	if err == nil {
 		r.cmd.Printf("%s has cluster %s of %s. Restore it with: berth admin cluster snapshot restore %[1]s\n", args[0], s.Header.Name, words.ExactTime(s.Header.TakenAt))
 	}
 	return err
-}
-
-// chooseSnapshot doesn't guess between clusters, because the newest snapshot may be that of a new and empty one.
-func chooseSnapshot(all []backupstore.Snapshot, id string) (backupstore.Snapshot, error) {
-	newest := all[len(all)-1]
-	switch i := slices.IndexFunc(all, func(s backupstore.Snapshot) bool { return s.ID == id }); {
-	case i >= 0:
-		return all[i], nil
-	case id != "":
-		return newest, fmt.Errorf("there is no snapshot %q", id)
-	case slices.ContainsFunc(all, func(s backupstore.Snapshot) bool { return s.Header.Cluster != newest.Header.Cluster }):
-		return newest, errors.New("the snapshots are of several clusters")
-	}
-	return newest, nil
 }
 
 // writeNewFile overwrites no file, and leaves none after an error.

@@ -103,7 +103,7 @@ func TestExtractSnapshot(t *testing.T) {
 	storeCopy(t)
 	store, keys := backupstore.NewDir("store"), valueOf(keyring.Open("secret.key"))
 	save := func(cluster string, index uint64) {
-		valueOf(0, backupstore.OpenSnapshots(store, keys).Save(t.Context(), &model.Cluster{ID: cluster}, model.SnapshotHeader{Cluster: cluster, Index: index},
+		valueOf(0, backupstore.OpenSnapshots(store, keys).Save(t.Context(), &model.Cluster{ID: cluster}, "", model.SnapshotHeader{Cluster: cluster, Index: index},
 			func(w io.Writer) error { _, err := fmt.Fprint(w, cluster, index); return err }))
 	}
 	runBackups(t, "snapshot store newest", 1, "has no snapshots")
@@ -114,8 +114,8 @@ func TestExtractSnapshot(t *testing.T) {
 	save("empty", 11)
 	runBackups(t, "ls store", 0, first)
 	runBackups(t, "snapshot store chosen", 1, "several clusters")
-	runBackups(t, "snapshot store chosen --id x", 1, "no snapshot")
-	runBackups(t, "snapshot store chosen --id "+first, 0, "")
+	runBackups(t, "snapshot store chosen --snapshot x", 1, "no snapshot")
+	runBackups(t, "snapshot store chosen --snapshot "+first, 0, "")
 	if got := fmt.Sprintf("%s %s", valueOf(os.ReadFile("newest")), valueOf(os.ReadFile("chosen"))); got != "lab10 lab9" {
 		t.Errorf("the files have %s", got)
 	}

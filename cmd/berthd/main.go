@@ -46,7 +46,8 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	root.AddCommand(runCommand(), joinCommand(), configCommand(), containerdCommand(), clearCommand(), recoverCommand(), rejoinCommand(), connectCommand(),
-		backupsCommand(), versionCommand(), manCommand(), nvmlChildCommand(), checkGPUsCommand(), verifyGPUsCommand(), verifyChildCommand())
+		restoreCommand(), saveKeyCommand(), backupsCommand(),
+		versionCommand(), manCommand(), nvmlChildCommand(), checkGPUsCommand(), verifyGPUsCommand(), verifyChildCommand())
 	return root
 }
 

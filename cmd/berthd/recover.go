@@ -12,6 +12,7 @@ import (
 	"berth/internal/config"
 	"berth/internal/prompt"
 	"berth/internal/words"
+	"berth/model"
 )
 
 // recoverCommand returns berthd recover, which restores a cluster that has lost the majority of
@@ -56,6 +57,9 @@ The command refuses while berthd answers on another server of the cluster.`,
 			return err
 		}
 		fmt.Fprintln(out, "This server is now the only one of its cluster: start berthd.")
+		if r.View.Cluster().Bucket != nil {
+			fmt.Fprintln(out, "It only reads the bucket until you run:", model.TakeOverCommand)
+		}
 		return nil
 	})))
 }

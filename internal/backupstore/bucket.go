@@ -24,8 +24,8 @@ const (
 	bucketAttempts = 4
 )
 
-// bucketTransport is shared, so that a Bucket needn't be closed.
-var bucketTransport http.RoundTripper = &http.Transport{
+// BucketTransport is shared, so that a Bucket needn't be closed. Tests in simulated time replace it.
+var BucketTransport http.RoundTripper = &http.Transport{
 	Proxy: http.ProxyFromEnvironment, DisableCompression: true, MaxIdleConnsPerHost: 4 * parallelRequests,
 	TLSHandshakeTimeout: 10 * time.Second, ResponseHeaderTimeout: bucketTimeout / 2, IdleConnTimeout: 30 * time.Second,
 }
@@ -45,7 +45,7 @@ func OpenBucket(address, accessKey, secretKey string) (*Bucket, error) {
 		return nil, err
 	}
 	client, err := minio.New(server.Host, &minio.Options{
-		Creds: credentials.NewStaticV4(accessKey, secretKey, ""), Secure: server.Scheme == "https", Transport: bucketTransport, MaxRetries: bucketAttempts,
+		Creds: credentials.NewStaticV4(accessKey, secretKey, ""), Secure: server.Scheme == "https", Transport: BucketTransport, MaxRetries: bucketAttempts,
 	})
 	if err = cmp.Or(err, s3utils.CheckValidBucketName(name)); err != nil {
 		return nil, model.InvalidField("bucket", "%v", err)

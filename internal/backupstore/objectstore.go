@@ -49,14 +49,16 @@ type Cluster interface {
 	Open(model.SealedSecret) (model.Secret, error)
 }
 
-// OpenStore returns the store of the backups with a Target. bucket is that of the cluster, or nil.
+// OpenStore returns the store of the backups with a Target. bucket is that of the cluster, or nil. Only the owner of
+// a bucket can change it: see ErrNotOwner.
 func OpenStore(cluster Cluster, bucket *model.Bucket, target string) (model.ObjectStore, error) {
 	if bucket != nil && target == "" {
 		secret, err := cluster.Open(bucket.SecretKey)
 		if err != nil {
 			return nil, err
 		}
-		return OpenBucket(bucket.URL, bucket.AccessKey, secret.Reveal())
+		store, err := OpenBucket(bucket.URL, bucket.AccessKey, secret.Reveal())
+		return &ownedStore{ObjectStore: store, claim: bucket.Claim}, err
 	}
 	node, err := cluster.Node(target)
 	if err != nil {

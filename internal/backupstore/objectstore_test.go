@@ -147,12 +147,12 @@ func (s faultyServer) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // No fault of a server looks like a missing object, an empty folder, or a success.
 func TestFaultyBucket(t *testing.T) {
-	defer func(old http.RoundTripper) { bucketTransport = old }(bucketTransport)
+	defer func(old http.RoundTripper) { BucketTransport = old }(BucketTransport)
 	for server, code := range map[faultyServer]model.Code{
 		{}: model.CodeUnavailable, {503, ""}: model.CodeUnavailable, {404, "404 page not found"}: model.CodeConflict,
 		{403, "<Error><Code>InvalidAccessKeyId</Code><Message>access-of-the-test</Message></Error>"}: model.CodeConflict,
 	} {
-		bucketTransport = server
+		BucketTransport = server
 		synctest.Test(t, func(t *testing.T) {
 			b, ctx := must(OpenBucket("https://s3.example.com/lab", seaweed.AccessKey, seaweed.SecretKey)), t.Context()
 			_, err := b.Get(ctx, "a")

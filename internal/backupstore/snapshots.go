@@ -1,6 +1,7 @@
 package backupstore
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -17,8 +18,9 @@ import (
 const (
 	snapshotsFolder = "snapshots"
 
-	// A series keeps its newest snapshots, and the last snapshot of some days.
+	// A series keeps its newest snapshots, and the last snapshot of some hours and days.
 	recentSnapshots = 3
+	snapshotHours   = 6
 	snapshotDays    = 7
 )
 
@@ -35,12 +37,14 @@ type Snapshot struct {
 	ID     string               `json:"id"`
 	Header model.SnapshotHeader `json:"header"`
 	Parts  int                  `json:"parts"`
+	Target string               `json:"target,omitempty"` // the store, as in model.Backup
+	Claim  string               `json:"claim,omitempty"`  // id of the writer's claim on the bucket
 	folder string
 }
 
 // Save stores the file that write produces, and then deletes old snapshots of the same series. Each cluster has its own
 // series, and begins another one with each restore. So neither a new cluster nor a wrong restore displaces a snapshot.
-func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, header model.SnapshotHeader, write func(io.Writer) error) error {
+func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, target string, header model.SnapshotHeader, write func(io.Writer) error) error {
 	series := fmt.Sprintf("%s-%d-%d", cluster.ID, cluster.Incarnation, max(0, cluster.IncarnationSince.Unix()))
 	id := strings.ToLower(rand.Text()[:10])
 	name := fmt.Sprintf("%020d-%s-%s", header.Index, header.TakenAt.UTC().Format("20060102-150405"), id)
@@ -49,7 +53,7 @@ func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, header mod
 	if err != nil {
 		return err
 	}
-	data, err := json.Marshal(Snapshot{ID: id, Header: header, Parts: parts})
+	data, err := json.Marshal(Snapshot{ID: id, Header: header, Parts: parts, Target: target, Claim: cmp.Or(cluster.Bucket, &model.Bucket{}).Claim.ID})
 	if err != nil {
 		return err
 	}
@@ -78,11 +82,12 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 	if err != nil {
 		return err
 	}
-	complete, hasDay := slices.Sorted(maps.Keys(heads)), map[string]bool{}
+	complete, hasHour, hasDay := slices.Sorted(maps.Keys(heads)), map[string]bool{}, map[string]bool{}
 	for i, snapshot := range slices.Backward(complete) {
 		_, taken, _ := strings.Cut(snapshot, "-")
-		if day, _, _ := strings.Cut(taken, "-"); i >= len(complete)-recentSnapshots || !hasDay[day] && len(hasDay) < snapshotDays {
-			hasDay[day] = true
+		day, hour := fmt.Sprintf("%.8s", taken), fmt.Sprintf("%.11s", taken)
+		if i >= len(complete)-recentSnapshots || !hasHour[hour] && len(hasHour) < snapshotHours || !hasDay[day] && len(hasDay) < snapshotDays {
+			hasHour[hour], hasDay[day] = true, true
 			delete(heads, snapshot)
 			delete(parts, snapshot)
 		}

@@ -348,7 +348,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: quarantined_containers
-          runbook: berth admin runbook restore
+          runbook: berth admin runbook undo
           summary: "{{ $value }} containers on {{ $labels.instance }} belong to no run that the cluster knows"
           description: >-
             No run gets the GPUs of these containers. The runbook explains how to inspect and

@@ -58,7 +58,7 @@ func TestBucketAndKeyBringLabBack(t *testing.T) {
 	stopBucket()
 	d.Kill()
 	d.Up()
-	d.awaitBerthOutput("bucket_snapshot_failed", "status", "-o", "json")
+	d.awaitBerthOutput("snapshot_not_stored", "status", "-o", "json")
 }
 
 // copyThesisTo starts the daemon, and returns when the bucket has backups of instance nb and job train, and a snapshot with them.

@@ -10,7 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"berth/cluster/recovery"
 	"berth/docs/runbooks"
+	"berth/model"
 )
 
 // emergency is the situation in which the commands of a runbook are run.
@@ -89,12 +91,31 @@ var emergencies = map[string]emergency{
 		r.Must(os.RemoveAll(filepath.Join(r.Hosts[1].Dir, "raft")))
 		return nil
 	}, false, func(r *drill) { r.Hosts[1].AwaitVoters(3) }},
-	"restore": {Config{Servers: 1}, func(r *drill) []string {
+	"undo": {Config{Servers: 1}, func(r *drill) []string {
 		file := filepath.Join(r.t.TempDir(), "lab.snapshot")
 		r.Hosts[0].Berth("admin", "cluster", "snapshot", "save", file)
 		newNotebook(r.Hosts[0].User, "nb")
 		return []string{"lab.snapshot", file}
-	}, false, await("berth admin runbook restore", "status")},
+	}, false, await("berth admin runbook undo", "status")},
+	"restore": {twoNodes, func(r *drill) []string {
+		server, worker := r.Hosts[0], r.Hosts[1]
+		_, r.notebook = newPair(r.Rack)
+		r.PowerOff(worker)
+		server.Await("host-2 is unreachable", "status")
+		r.beforeLine["berthd restore /var/lib/berth/volumes/backups --key-file secret.key"] = func() { // the worker was replaced
+			r.notebook.awaitRun(server)
+			worker.loseDisk()
+			r.Join(server, model.NodeWorker, worker)
+			r.notebook.backUp()
+			time.Sleep(SnapshotDelay)
+			r.PowerOff(server)
+		}
+		return nil
+	}, true, func(r *drill) {
+		r.notebook.User = r.Hosts[1].User
+		r.notebook.Await("host-1 is lost", "status")
+		r.notebook.awaitRun(r.Hosts[1])
+	}},
 	"disk-full": {twoNodes, func(r *drill) []string {
 		notebookOnWorker(r)
 		r.Hosts[0].Berth("stop", "nb", "--wait")
@@ -182,6 +203,8 @@ func typeLine(r *drill, line string) {
 		h.Start()
 	case "berthd recover":
 		r.Must(h.Recover())
+	case "berthd restore":
+		h.Restore(h.BackupsDir(), recovery.Options{Key: r.Hosts[0].Key(), Wait: recovery.DefaultWait})
 	case "berthd rejoin": // under systemd, the command stops and starts berthd
 		h.Stop()
 		r.Must(h.Rejoin(strings.Join(words[2:], "")))

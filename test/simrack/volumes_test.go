@@ -29,6 +29,11 @@ func newNotebook(u *User, name string) *notebook {
 	_, err := u.Client().PutTemplate(u.rack.t.Context(), model.Template{Name: "lab", Kind: model.KindInteractive, Spec: model.Spec{Image: Image, VolumePath: "/data"}})
 	u.rack.Must(err)
 	u.Berth("up", name, "--template", "lab", "--gpus", "1", "--storage", "16MiB")
+	return adoptNotebook(u, name)
+}
+
+// adoptNotebook is for an instance of the template lab in its first run.
+func adoptNotebook(u *User, name string) *notebook {
 	n := &notebook{User: u, name: name, sum: sha256.Sum256(nil)}
 	n.work()
 	return n

@@ -115,6 +115,37 @@ Only fence a node that is really off. Otherwise the same run can execute twice.`
 	}))
 }
 
+func nodeRestoreCommand(a *cli.App) *cobra.Command {
+	var request model.RestoreNodeRequest
+	c := &cobra.Command{
+		Use:   "restore NODE...",
+		Short: "Continue the instances of dead nodes from their backups",
+		Long: `Declares that a node and its disk are lost. The node is fenced, its runs restart by their
+restart policy, and each instance continues from its last backup at its next start.
+
+The node is removed after seven days, or when a new node joins with its name. If it comes
+back before that, the owners are offered their old volumes.
+
+Servers don't mount disks from workers, because an intruder on a worker could attack their
+kernel that way. If the node has simply died and no other worker has room, add --trust-backups.`,
+		Example: `  berth admin node restore gpu-2 --trust-backups`,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			return cli.ForEach(c.Context(), args, func(ref string) error {
+				if err := a.ConfirmOnTerminal("Is node %s really off? Its instances lose what they wrote since their last backup.", ref); err != nil {
+					return err
+				}
+				if err := cl.RestoreNode(c.Context(), ref, request); err != nil {
+					return err
+				}
+				a.PrintLine("node %s is lost: its instances continue from their backups", ref)
+				return nil
+			})
+		}),
+	}
+	c.Flags().BoolVar(&request.TrustBackups, "trust-backups", false, "let servers mount the existing backups of this worker's volumes")
+	return a.WithYesFlag(c)
+}
+
 func nodeResetKeyCommand(a *cli.App) *cobra.Command {
 	return nodeActionCommand(a, cobra.Command{
 		Use:   "reset-key",

@@ -57,6 +57,8 @@ func nodeStatus(w *model.Node) string {
 		status = "not ready"
 	}
 	switch {
+	case w.IsLost:
+		status += ", lost"
 	// Fenced means that an operator has confirmed that no run is left on the host.
 	case !w.FencedAt.IsZero():
 		status += ", fenced"

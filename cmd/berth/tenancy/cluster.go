@@ -89,7 +89,7 @@ is higher, or a cluster admin changes the workspace.`,
 			if err != nil {
 				return err
 			}
-			if change.Bucket != nil && cluster.Bucket != nil {
+			if change.Bucket != nil && cluster.Bucket != nil && !cluster.IsKeySaved {
 				a.PrintNote("%s", keepKeyNote)
 			}
 			return a.PrintResult(cluster, cluster.Name, "cluster %s updated", cluster.Name)

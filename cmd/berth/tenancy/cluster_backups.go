@@ -12,8 +12,7 @@ import (
 	"berth/model"
 )
 
-const keepKeyNote = "The backups in the bucket can't be read without the file secret.key from the data directory of a server. " +
-	"Keep that file in a safe place outside of the cluster, and not in the bucket."
+const keepKeyNote = "No backup can be read without the cluster's key. Run berthd save-key FILE on a server, and keep the file outside of the cluster."
 
 func backupSections(s *model.BackupSettings) []output.Section {
 	interval, store, trust := "off", "none: nodes keep the backups of each other's volumes", ""
@@ -22,6 +21,9 @@ func backupSections(s *model.BackupSettings) []output.Section {
 	}
 	if s.Bucket != nil {
 		store = s.Bucket.URL
+		if s.Bucket.IsReadOnly {
+			store += " (read-only: another copy of this cluster owns it)"
+		}
 	}
 	if s.TrustsWorkerDisks {
 		trust = "trusted: they may move to servers"
@@ -33,6 +35,8 @@ func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
 	f.Var(quantity.NumberFlag(&change.BackupIntervalSeconds, "seconds", "off"), "backup-interval", "time between two backups of a volume in use, such as 6h, or off")
 	f.VarPF(quantity.BoolFlag(&change.TrustsWorkerDisks), "trust-worker-volumes", "",
 		"let volumes go from workers to servers, although an intruder on a worker could then attack the kernel of a server").NoOptDefVal = "true"
+	f.BoolVar(&change.TakesOverBucket, "take-over", false, "become the owner of the bucket after a restore: the former owner stops making backups")
+	f.VarPF(quantity.BoolFlag(&change.IsKeySaved), "key-saved", "", "confirm that you keep secret.key outside of the cluster; berthd save-key does this too").NoOptDefVal = "true"
 	f.Func("bucket", "`URL` of the S3 bucket for the backups of volumes, or none; the login is in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
 		func(text string) error {
 			change.Bucket = &model.BucketRequest{URL: text}

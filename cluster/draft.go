@@ -1,0 +1,117 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"berth/cluster/gpuhistory"
+	"berth/cluster/keyring"
+	"berth/cluster/raftstore"
+	"berth/cluster/trust"
+	"berth/internal/durablefile"
+	"berth/state"
+)
+
+const draftFolder = "restoring" // in the data directory
+
+// Draft is a new cluster with a given secret.key, in a folder of its own. It has no port, no agent and no leader's work,
+// so a half-restored state has no effects.
+type Draft struct {
+	*Cluster
+	NodeID string
+
+	dataDir string
+	stop    func() error
+}
+
+// OpenDraft starts a Draft for the node with a data directory, where berthd must not run. The caller calls Discard.
+func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logger) (_ *Draft, err error) {
+	d, dir := &Draft{dataDir: dataDir, stop: func() error { return nil }}, filepath.Join(dataDir, draftFolder)
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, d.Discard())
+		}
+	}()
+	if d.NodeID, err = LoadNodeID(dataDir); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700), durablefile.Write(filepath.Join(dir, keysFile), keys)); err != nil {
+		return nil, err
+	}
+	ring, err := keyring.Open(filepath.Join(dir, keysFile))
+	if err != nil {
+		return nil, errors.New("the key file is damaged, or isn't a secret.key of berth")
+	}
+	if err := checkServersLost(ctx, dataDir, ring.Authority()); err != nil {
+		return nil, err
+	}
+	if d.Cluster, err = Open(Config{Dir: dir, NodeID: d.NodeID, Store: state.New(), Log: log}); err != nil {
+		return nil, err
+	}
+	running, cancel := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() { ended <- d.Run(running) }()
+	d.stop = sync.OnceValue(func() error { cancel(); return <-ended })
+	select {
+	case <-d.Ready():
+		return d, nil
+	case <-d.closed:
+		return nil, errors.Join(errors.New("the new cluster didn't start"), ctx.Err())
+	}
+}
+
+// checkServersLost refuses a node that is in a working cluster, or in a cluster with another key.
+func checkServersLost(ctx context.Context, dir string, authority *trust.Authority) error {
+	m, err := LoadMembership(dir)
+	if err != nil || m.IsAlone() {
+		return err
+	}
+	if m.Role == trust.Server && raftstore.Exists(filepath.Join(dir, raftFolder)) {
+		return errors.New("this server has the cluster's state, which is newer than any snapshot\nTo continue with it: berthd recover")
+	}
+	own, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
+	if err != nil {
+		return err
+	}
+	if trust.AuthorityHash(own.Authority()) != authority.Hash() {
+		return errors.New("this node is in a cluster with another key: nothing was changed")
+	}
+	for _, p := range probeAll(ctx, own, m.knownAddresses(dir), nil) {
+		if p.Err == nil {
+			return fmt.Errorf("the server at %s still runs: nothing was changed\nTo rehearse a restore, use a machine outside of the cluster", p.Address)
+		}
+	}
+	return nil
+}
+
+// Install stops the draft, and makes it the node's cluster. It returns the folder with the replaced files. The Raft log
+// comes last, so an interrupted Install leaves no cluster that would refuse the next restore.
+func (d *Draft) Install() (movedTo string, err error) {
+	if err := d.stop(); err != nil {
+		return "", err
+	}
+	if movedTo, err = NewOldFilesDir(d.dataDir, "restore"); err != nil {
+		return "", err
+	}
+	for _, name := range []string{raftFolder, membershipFile, keysFile, connectFile, gpuhistory.FileName} {
+		if err := moveAway(d.dataDir, name, movedTo); err != nil {
+			return "", err
+		}
+	}
+	for _, name := range []string{keysFile, membershipFile, raftFolder} {
+		if err := os.Rename(filepath.Join(d.dataDir, draftFolder, name), filepath.Join(d.dataDir, name)); err != nil {
+			return "", err
+		}
+	}
+	return movedTo, durablefile.SyncFolder(d.dataDir)
+}
+
+// Discard stops the draft, and deletes the files that Install hasn't taken.
+func (d *Draft) Discard() error {
+	return errors.Join(d.stop(), os.RemoveAll(filepath.Join(d.dataDir, draftFolder)))
+}

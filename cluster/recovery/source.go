@@ -1,0 +1,72 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"berth/internal/backupstore"
+	"berth/model"
+)
+
+// Source is a store of backups that is read without a cluster.
+type Source struct {
+	model.ObjectStore
+	Place string // the URL of a bucket, or a directory
+
+	accessKey, secretKey string // empty for a directory
+}
+
+// OpenSource takes the login of a bucket from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+func OpenSource(place string) (s Source, err error) {
+	if s.Place = place; !strings.Contains(place, "://") {
+		_, err = os.Stat(place)
+		s.ObjectStore = backupstore.NewDir(place)
+		return s, err
+	}
+	if s.accessKey, s.secretKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); s.accessKey == "" || s.secretKey == "" {
+		return s, errors.New("the login of the bucket is missing: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	}
+	s.ObjectStore, err = backupstore.OpenBucket(place, s.accessKey, s.secretKey)
+	return s, err
+}
+
+// IsBucket reports whether the store isn't a directory.
+func (s Source) IsBucket() bool { return s.accessKey != "" }
+
+// ChooseSnapshot returns the snapshot with an id, or else the newest one of the store's owner. It doesn't skip a damaged
+// snapshot or guess between clusters: an older snapshot has keys that were revoked, and a newer cluster may be empty.
+func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id string) (none backupstore.Snapshot, _ error) {
+	found, err := backupstore.FindSnapshots(ctx, s, keys)
+	if err != nil {
+		return none, err
+	}
+	claim, err := backupstore.ReadClaim(ctx, s)
+	all, advice := found.Items, "\nChoose one with --snapshot; `berthd backups ls "+s.Place+"` lists them"
+	// A former owner may have finished a snapshot after the takeover.
+	if own := slices.DeleteFunc(slices.Clone(all), func(x backupstore.Snapshot) bool { return x.Claim != claim.ID }); len(own) > 0 && id == "" {
+		all = own
+	}
+	switch i := slices.IndexFunc(all, func(x backupstore.Snapshot) bool { return x.ID == id }); {
+	case i >= 0:
+		return all[i], nil
+	case err != nil:
+		return none, err
+	case len(all)+found.Unreadable == 0:
+		return none, fmt.Errorf("%s has no snapshots", s.Place)
+	case len(all) == 0:
+		return none, fmt.Errorf("the key opens none of the snapshots in %s: it is the key of another cluster, or they are damaged", s.Place)
+	case id != "":
+		return none, fmt.Errorf("there is no snapshot %q%s", id, advice)
+	case found.Unreadable > 0:
+		return none, fmt.Errorf("%s has a damaged snapshot, which may be the newest%s", s.Place, advice)
+	case slices.ContainsFunc(all, func(x backupstore.Snapshot) bool { return x.Header.Cluster != all[0].Header.Cluster }):
+		return none, fmt.Errorf("%s has snapshots of several clusters%s", s.Place, advice)
+	}
+	slices.SortStableFunc(all, func(a, b backupstore.Snapshot) int { return cmp.Compare(a.Header.Incarnation, b.Header.Incarnation) })
+	return all[len(all)-1], nil
+}

@@ -1,0 +1,135 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"berth/internal/backupstore"
+	"berth/internal/retry"
+	"berth/model"
+	"berth/state"
+	"berth/state/snapshots"
+)
+
+// The pause after a snapshot depends on what has changed. It grows with the time that the snapshot took, so that a large
+// state doesn't keep the leader busy.
+const (
+	urgentPauseFactor  = 4 // after a change of access
+	routinePauseFactor = 100
+	minRoutinePause    = 30 * time.Second
+	maxRoutinePause    = 10 * time.Minute
+	maxPause           = 24 * time.Hour
+	minRetryPause      = 5 * time.Second
+	maxRetryPause      = 2 * time.Minute
+	snapshotTimeout    = 30 * time.Minute
+)
+
+// Writer keeps a recent snapshot of the cluster beside the backups.
+type Writer struct {
+	Now func() time.Time // the wall clock
+	Log *slog.Logger
+
+	failure atomic.Pointer[model.Error] // of the last attempt
+}
+
+// attempt is the outcome of the last snapshot.
+type attempt struct {
+	endedAt     time.Time // zero: there was none
+	took        time.Duration
+	accessIndex uint64
+	retryPause  time.Duration // 0 after a success
+	isOutdated  bool          // the snapshot lacks changes of instances or backups
+}
+
+func (a *attempt) nextAt(view state.View) time.Time {
+	switch {
+	case view.AccessIndex() != a.accessIndex:
+		return a.endedAt.Add(min(urgentPauseFactor*a.took, minRoutinePause))
+	case a.retryPause > 0:
+		return a.endedAt.Add(a.retryPause)
+	case a.isOutdated:
+		return a.endedAt.Add(min(max(routinePauseFactor*a.took, minRoutinePause), maxRoutinePause))
+	}
+	return a.endedAt.Add(maxPause)
+}
+
+// Run works until ctx ends. Only the leader calls it.
+func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
+	defer w.failure.Store(nil)
+	var last attempt
+	for view := cluster.View(); ctx.Err() == nil; {
+		if view.Cluster() != nil && !time.Now().Before(last.nextAt(view)) {
+			last = w.tryWrite(ctx, cluster, view, term, last.retryPause)
+		}
+		untilDue, cancel := context.WithTimeout(ctx, max(time.Until(last.nextAt(view)), 10*time.Millisecond))
+		_ = view.Wait(untilDue, state.TopicAll)
+		cancel()
+		seen := view
+		view = cluster.View()
+		last.isOutdated = last.isOutdated || seen.Changed(state.TopicInstances, state.TopicVolumes, state.TopicBackups, state.TopicOutputBackups)
+	}
+}
+
+func (w *Writer) tryWrite(ctx context.Context, cluster Cluster, view state.View, term uint64, lastPause time.Duration) attempt {
+	began := time.Now()
+	isComplete, err := w.writeAll(ctx, cluster, view, term)
+	w.failure.Store(model.ErrorOf(err))
+	a := attempt{endedAt: time.Now(), accessIndex: view.AccessIndex()}
+	if isComplete {
+		a.took = time.Since(began)
+	} else {
+		a.retryPause = min(max(2*lastPause, minRetryPause), maxRetryPause)
+	}
+	if err != nil && ctx.Err() == nil {
+		retry.Warn(w.Log, "can't store a snapshot; retrying", err, "after", a.retryPause)
+	}
+	return a
+}
+
+// writeAll returns no error for a worker that isn't connected, because berth status has a warning about that node.
+func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View, term uint64) (isComplete bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
+	defer cancel()
+	encode := sync.OnceValues(func() (*snapshots.File, error) { return snapshots.New(view, term, w.Now()) })
+	targets := view.SnapshotTargets()
+	errs := make([]error, len(targets))
+	var writes sync.WaitGroup
+	for i, target := range targets {
+		writes.Go(func() { errs[i] = w.write(ctx, cluster, view, target, encode) })
+	}
+	writes.Wait()
+	for i, target := range targets {
+		if target == "" || model.CodeOf(errs[i]) != model.CodeUnavailable {
+			err = cmp.Or(err, errs[i])
+		}
+	}
+	return errors.Join(errs...) == nil, err
+}
+
+func (w *Writer) write(ctx context.Context, cluster Cluster, view state.View, target string, encode func() (*snapshots.File, error)) error {
+	store, err := backupstore.OpenStore(cluster, view.Cluster().Bucket, target)
+	if err != nil {
+		return err
+	}
+	file, err := encode()
+	if err == nil {
+		err = backupstore.OpenSnapshots(store, cluster).Save(ctx, view.Cluster(), target, file.Header, file.Write)
+	}
+	if err == nil {
+		w.Log.Debug("snapshot stored", "target", target, "index", file.Header.Index)
+	}
+	return noteLostBucket(ctx, cluster, view, err)
+}
+
+// Warning describes the failure of the last attempt; empty: there is none, or this server isn't the leader.
+func (w *Writer) Warning() string {
+	if failure := w.failure.Load(); failure != nil {
+		return "can't store snapshots of the cluster, so a recovery would lack the latest changes: " + failure.Message
+	}
+	return ""
+}

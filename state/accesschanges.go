@@ -1,0 +1,22 @@
+package state
+
+import "berth/model"
+
+// A recovery must not bring back access that was revoked. So the leader stores a snapshot right after each command that
+// may have narrowed any access.
+
+// AccessIndex returns the index of the latest command that may have narrowed somebody's access.
+func (v View) AccessIndex() uint64 { return positionOf(v.txn).AccessIndex }
+
+// mayNarrowAccess lists the exceptions, so that a person's new kind of command is safe by default.
+func mayNarrowAccess(cmd Command, by model.Role) bool {
+	switch cmd.(type) {
+	case *AdmitNode, *PromoteNode, *DemoteNode: // use up a join token, or change who gets the key
+		return true
+	case *CreateInstance, *CreateGang, *StartInstance, *StopInstance, *RestartInstance, *KeepInstance, *EnterInstance, *AskOwner,
+		*StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep, *StoreAnswer, *CreateKey, *CreateToken, *PutTemplate,
+		*CordonNode, *AcceptNode, *MoveVolume, *BackUpVolume, *RestoreVolume:
+		return false
+	}
+	return by != model.RoleSystem && by != model.RoleNode
+}

@@ -1,0 +1,58 @@
+package state
+
+import (
+	"berth/model"
+)
+
+// A bucket has one owner, which backupstore.OpenStore enforces. The state follows, so that a cluster that only reads
+// plans no backups and no deletions, and can say why.
+
+// IsBucketReadOnly reports whether the cluster has a bucket that it doesn't own.
+func (v View) IsBucketReadOnly() bool {
+	bucket := backupSettings(v).Bucket
+	return bucket != nil && bucket.IsReadOnly
+}
+
+// LoseBucket records that another cluster has replaced a claim in the bucket.
+type LoseBucket struct {
+	Claim string `cbor:"1,keyasint"`
+}
+
+func (c *LoseBucket) apply(t *entryTx) error {
+	if bucket := t.cluster().Bucket; bucket != nil && !bucket.IsReadOnly && bucket.Claim.ID == c.Claim {
+		t.dropBucketClaim()
+		t.addEventOf("cluster.updated", t.cluster(), "", "another cluster took over the bucket: this cluster makes no more backups")
+	}
+	return nil
+}
+
+// dropBucketClaim makes the bucket read-only. That's also for a state that was copied, because the original may still run.
+func (t *entryTx) dropBucketClaim() {
+	n := *t.cluster()
+	n.LastClaim, n.ModifyIndex = "", t.index
+	if n.Bucket != nil {
+		n.Bucket = new(*n.Bucket)
+		n.Bucket.Claim, n.Bucket.IsReadOnly = model.BucketClaim{}, true
+	}
+	clusters.Put(t, &n)
+}
+
+// maxSnapshotNodes limits the workers that store snapshots.
+const maxSnapshotNodes = 2
+
+// SnapshotTargets returns the stores for the snapshots of the cluster, as values of Backup.Target. Without a bucket, these
+// are workers, because servers have the state anyway. An outage doesn't change the choice: it would scatter old snapshots.
+func (v View) SnapshotTargets() (targets []string) {
+	if bucket := backupSettings(v).Bucket; bucket != nil {
+		if bucket.IsReadOnly {
+			return nil
+		}
+		return []string{""}
+	}
+	for n := range v.Nodes() {
+		if !isServer(n) && n.FencedAt.IsZero() && len(targets) < maxSnapshotNodes {
+			targets = append(targets, n.ID)
+		}
+	}
+	return targets
+}

@@ -1,0 +1,165 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// A lost node is a fenced node whose disk isn't expected back. Each of its instances continues from its last backup at its
+// next start. Nothing is deleted: a node that does come back keeps the volumes that weren't replaced, and offers the others.
+
+// RestoreNode declares an unreachable or removed node lost.
+type RestoreNode struct {
+	Node         string `cbor:"1,keyasint"`
+	TrustBackups bool   `cbor:"2,keyasint,omitempty"`
+}
+
+func (c *RestoreNode) apply(t *entryTx) error {
+	t.result.Object = c.Node
+	if removed := removedNodes.Get(t, "id", c.Node); removed != nil {
+		n := *removed
+		n.IsLost = true
+		removedNodes.Put(t, &n)
+	} else if n, err := t.nodes.require(c.Node); err != nil {
+		return err
+	} else if n.Reachable {
+		return model.Errorf(model.CodeConflict, "node %s is reachable, so it isn't lost", n.Name).
+			Advise("to move its volumes away: `berth admin node drain %s --volumes`", n.Name)
+	}
+	t.nodes.lose([]string{c.Node}, c.TrustBackups)
+	return nil
+}
+
+// lose marks all nodes before it ends any run, because the end of a run may restart a whole gang.
+func (t nodeRules) lose(ids []string, trustsBackups bool) {
+	for _, id := range ids {
+		if old := nodes.Get(t, "id", id); old != nil && !old.IsLost {
+			n := *old
+			n.IsLost, n.FencedAt = true, t.at
+			t.put(&n)
+			t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" is lost: its instances continue from their backups")
+		}
+		for v := range volumes.Scan(t, "node", id) {
+			t.volumes.offerWithdrawnBackup(v)
+			if trustsBackups {
+				t.volumes.trustBackups(v)
+			}
+		}
+	}
+	for _, id := range ids {
+		if n := nodes.Get(t, "id", id); n != nil {
+			t.endRuns(n, model.ReasonNodeFenced, "its node "+n.Name+" is lost")
+		}
+	}
+	t.volumes.continuePendingRuns()
+}
+
+func (t volumeRules) trustBackups(v *model.Volume) {
+	for c := range t.view().Backups(v.ID) {
+		n := *c
+		n.IsFromWorker = false
+		backups.Put(t, &n)
+	}
+}
+
+func isNodeLost(in memdb.Reader, id string) bool {
+	if n := nodes.Get(in, "id", id); n != nil {
+		return n.IsLost
+	}
+	return cmp.Or(removedNodes.Get(in, "id", id), &removedNode{}).IsLost
+}
+
+// awaitsLostNode reports whether a run is pending, and its volume is on a lost node.
+func awaitsLostNode(in memdb.Reader, run *model.Run) bool {
+	if run.Phase != model.PhasePending {
+		return false
+	}
+	v := instanceVolume(in, run)
+	return v != nil && isNodeLost(in, v.Node)
+}
+
+func (t volumeRules) continuePendingRuns() {
+	for run := range runs.Scan(t, "pending") {
+		t.continueFromBackup(run)
+	}
+}
+
+// continueFromBackup lets a pending run start from the last backup if its volume is on a lost node. A job with a volume of
+// its own fails over instead.
+func (t volumeRules) continueFromBackup(run *model.Run) {
+	if !awaitsLostNode(t, run) || whyVolumeIsLeft(t, run) != "" {
+		return
+	}
+	inst := *instances.Get(t, "id", run.Instance)
+	from := newestBackup(t, inst.Volume, func(c *model.Backup) bool { return c.IsUsable() && !isNodeLost(t, c.Target) })
+	if from == nil {
+		return
+	}
+	message := "instance " + inst.Name + " continues from the backup of " + words.Time(from.CreatedAt) +
+		", because node " + nodeName(t, instanceVolume(t, run).Node) + " is lost"
+	t.setAside(&inst)
+	inst.FromBackup = from.ID
+	t.instances.put(&inst)
+	t.addEventOf("instance.restored", &inst, "", message)
+}
+
+// noteReturn ends the loss of a node that has reported. The caller writes n.
+func noteReturn(n *model.Node) {
+	if n.IsLost && n.Reason == reasonRestored { // only the end of a wait has fenced it, and it isn't ready yet
+		n.FencedAt = time.Time{}
+	}
+	n.IsLost = false
+}
+
+// lostNodeDueAt returns when a Sweep removes a node; zero: never.
+func lostNodeDueAt(n *model.Node) time.Time {
+	if !n.IsLost || n.Reachable {
+		return time.Time{}
+	}
+	return n.FencedAt.Add(model.LostNodeLifetime)
+}
+
+func (t nodeRules) removeLost(n *model.Node) {
+	t.drop(n)
+	t.addEventOf("node.removed", n, "", "the lost node "+n.Name+" was removed from the cluster")
+}
+
+// isReplacedBy reports whether a new node takes the place of a lost node, and so may have its GPUs.
+func isReplacedBy(lost *model.Node, id, name string) bool {
+	return lost.IsLost && !lost.Reachable && lost.ID != id && strings.EqualFold(lost.Name, name)
+}
+
+func (t nodeRules) removeReplaced(id, name string) {
+	for n := range nodes.Scan(t, "id") {
+		if isReplacedBy(n, id, name) {
+			t.removeLost(n)
+		}
+	}
+}
+
+// RemovedNodeID returns the id of the latest removed node with a name or an id; empty: there is none.
+func (v View) RemovedNodeID(ref string) string {
+	all := slices.Collect(memdb.Filter(removedNodes.Scan(v, "id"), func(d *removedNode) bool { return d.Node == ref || d.Name == ref }))
+	if len(all) == 0 {
+		return ""
+	}
+	return slices.MaxFunc(all, func(a, b *removedNode) int { return a.At.Compare(b.At) }).Node
+}
+
+// WhyServersRefuse is ServerRefusesDisk for an instance. If the worker is gone, it names the decision about only that node.
+func WhyServersRefuse(in memdb.Reader, inst *model.Instance) string {
+	v := volumes.Get(in, "id", inst.Volume)
+	if c := backups.Get(in, "id", inst.FromBackup); c != nil {
+		v = volumes.Get(in, "id", c.Volume)
+	}
+	if v == nil || cmp.Or(nodes.Get(in, "id", v.Node), &model.Node{}).Reachable {
+		return ServerRefusesDisk
+	}
+	return "is a server, which takes the backups of a dead worker only after berth admin node restore " + nodeName(in, v.Node) + " --trust-backups"
+}

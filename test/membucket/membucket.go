@@ -1,0 +1,82 @@
+// Package membucket is an S3 server in memory, for tests that need a bucket and aren't about S3. It checks no login.
+package membucket
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Server has the objects of all buckets. The zero value is ready, and safe for concurrent use.
+type Server struct {
+	mu      sync.Mutex
+	objects map[string]string
+}
+
+// Objects returns the contents of all objects by BUCKET/NAME.
+func (s *Server) Objects() map[string]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.objects)
+}
+
+// Delete removes the objects whose BUCKET/NAME contains a text.
+func (s *Server) Delete(text string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.objects, func(name, _ string) bool { return strings.Contains(name, text) })
+}
+
+// RoundTrip answers a request without a network.
+func (s *Server) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Body != nil {
+		defer r.Body.Close()
+	}
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	answer := httptest.NewRecorder()
+	s.ServeHTTP(answer, r)
+	return answer.Result(), nil
+}
+
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	path := strings.TrimPrefix(r.URL.Path, "/")
+	bucket, name, _ := strings.Cut(path, "/")
+	switch data, exists := s.objects[path]; {
+	case r.Method == http.MethodPut:
+		if s.objects == nil {
+			s.objects = map[string]string{}
+		}
+		if body, err := io.ReadAll(r.Body); err == nil {
+			s.objects[path] = string(body)
+		}
+	case r.Method == http.MethodDelete:
+		delete(s.objects, path)
+		w.WriteHeader(http.StatusNoContent)
+	case name == "": // also answers the question for the region
+		s.list(w, bucket+"/", r.URL.Query().Get("prefix"))
+	case exists:
+		http.ServeContent(w, r, "", time.Now(), strings.NewReader(data))
+	default:
+		w.WriteHeader(http.StatusNotFound)
+		fmt.Fprint(w, "<Error><Code>NoSuchKey</Code></Error>")
+	}
+}
+
+func (s *Server) list(w io.Writer, bucket, prefix string) {
+	fmt.Fprint(w, "<ListBucketResult>")
+	for path, data := range s.objects {
+		if strings.HasPrefix(path, bucket+prefix) {
+			fmt.Fprintf(w, "<Contents><Key>%s</Key><Size>%d</Size></Contents>", strings.TrimPrefix(path, bucket), len(data))
+		}
+	}
+	fmt.Fprint(w, "</ListBucketResult>")
+}

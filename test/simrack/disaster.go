@@ -1,0 +1,91 @@
+package simrack
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"berth/agent"
+	"berth/cluster"
+	"berth/cluster/recovery"
+	"berth/internal/backupstore"
+	"berth/test/membucket"
+)
+
+// BucketURL is a bucket in Rack.Bucket, for berth admin cluster set --bucket. Other buckets and prefixes work too.
+const BucketURL = "https://s3.example.com/lab"
+
+// SnapshotDelay is the longest time until a change is in a stored snapshot.
+const SnapshotDelay = 31 * time.Second
+
+// newBucket returns the server that gets all requests to buckets during a test.
+func newBucket(t *testing.T) *membucket.Server {
+	t.Setenv("AWS_ACCESS_KEY_ID", "access")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	server, old := &membucket.Server{}, backupstore.BucketTransport
+	backupstore.BucketTransport = server
+	t.Cleanup(func() { backupstore.BucketTransport = old })
+	return server
+}
+
+// Key returns the content of a server's secret.key.
+func (h *Host) Key() []byte {
+	key, err := os.ReadFile(filepath.Join(h.Dir, "secret.key"))
+	h.rack.Must(err)
+	return key
+}
+
+// BackupsDir returns the store of a backup node.
+func (h *Host) BackupsDir() string { return agent.BackupsDir(h.Dir) }
+
+// TryRestore does what berthd restore does on a stopped host. It adds the host and the store to the options.
+func (h *Host) TryRestore(store string, o recovery.Options) (err error) {
+	h.connect()
+	o.Dir, o.BackupsDir, o.Name, o.Log = h.Dir, h.BackupsDir(), h.Name, h.log
+	if o.Source, err = recovery.OpenSource(store); err == nil {
+		_, err = recovery.Restore(h.rack.t.Context(), o)
+	}
+	return err
+}
+
+// Restore runs berthd restore, starts berthd, and waits until the host is ready. By default, other nodes get a second.
+func (h *Host) Restore(store string, o recovery.Options) {
+	h.rack.t.Helper()
+	h.Stop()
+	h.rack.Must(h.TryRestore(store, o))
+	h.Start()
+	h.rack.Within(time.Minute, h.checkReady(h))
+	h.rack.Within(time.Minute, func(context.Context) error {
+		if o.Wait == 0 && h.process.current.Load().Server.View().Cluster().Recovery.WaitSeconds > 0 {
+			return errors.New("the recovery still waits for nodes")
+		}
+		return nil
+	})
+}
+
+// Connect does what berthd connect does.
+func (h *Host) Connect(server *Host) {
+	h.rack.t.Helper()
+	h.rack.Within(time.Minute, func(ctx context.Context) error {
+		_, err := cluster.Connect(ctx, h.Dir, []string{server.Address()})
+		return err
+	})
+}
+
+// LoseAllNodes powers off all hosts, and returns a new host on which the cluster was restored from BucketURL. Changes from
+// the last SnapshotDelay may be missing.
+func (r *Rack) LoseAllNodes() *Host {
+	r.t.Helper()
+	key := r.Leader().Key()
+	r.PowerOff(slices.DeleteFunc(slices.Clone(r.Hosts), func(h *Host) bool { return !h.isOn })...)
+	h := r.AddHost()
+	h.Restore(BucketURL, recovery.Options{Key: key, TakeOver: true, TrustBackups: true})
+	return h
+}
+
+// At returns the same person, who uses another host. It isn't for root.
+func (u *User) At(h *Host) *User { return h.newUser(apiPort, u.options.Token) }
