@@ -135,15 +135,16 @@ func TestNameThatExistsTwiceIsRefused(t *testing.T) {
 
 // plantTool replaces a program, as a disk could that exploits one of its bugs. The program reports what it can reach,
 // leaves a process behind, and fails.
-func plantTool(t *testing.T, name, victim string) {
+func plantTool(t *testing.T, name, victim string) (dir string) {
 	dir, err := os.MkdirTemp("/tmp", "tools")
 	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	script := "#!/bin/sh\necho ids $(id -u) $(id -G), secret $SECRET, $(grep CapEff /proc/self/status), other disk $(head -c1 " + victim + " 2>&- | wc -c),\n" +
-		"readlink /proc/self/ns/net; setsid sleep 600 >&- 2>&- & seq 100000; exit 4"
+		"readlink /proc/self/ns/net; setsid sh -c 'sleep 20; :' $0 >&- 2>&- & seq 100000; exit 4"
 	must(t, os.WriteFile(dir+"/"+name, []byte(script), 0), os.Chmod(dir+"/"+name, 0o755), os.Chmod(dir, 0o755))
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	t.Setenv("SECRET", "of berthd")
+	return dir
 }
 
 func TestToolsAreConfined(t *testing.T) {
@@ -159,7 +160,7 @@ func TestToolsAreConfined(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f, forge := newAttacker(t)
 			forge("")
-			plantTool(t, name, f.image("vol"))
+			dir := plantTool(t, name, f.image("vol"))
 			report := fmt.Sprint(use(f))
 			if want := "ids 65533 65533, secret , CapEff: 0000000000000000, other disk 0, net:"; !strings.Contains(report, want) {
 				t.Errorf("got %.300s, want %q", report, want)
@@ -167,12 +168,10 @@ func TestToolsAreConfined(t *testing.T) {
 			if network, _ := os.Readlink("/proc/self/ns/net"); len(report) > 4096 || strings.Contains(report, network) {
 				t.Errorf("the tool has the network of the host, or an unlimited output: %.200s", report)
 			}
-			image, err := os.Stat(f.image("vol"))
-			must(t, err)
-			held, _ := filepath.Glob("/proc/[0-9]*/fd/3")
-			for _, fd := range held {
-				if file, err := os.Stat(fd); err == nil && os.SameFile(file, image) {
-					t.Errorf("the tool has left a process with the disk: %s", fd)
+			processes, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+			for _, file := range processes {
+				if line, _ := os.ReadFile(file); bytes.Contains(line, []byte(dir)) {
+					t.Errorf("the tool has left a process: %q", line)
 				}
 			}
 		})

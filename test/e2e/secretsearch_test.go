@@ -1,10 +1,11 @@
 package e2e
 
 import (
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 
-	"berth/model"
 	testdaemon "berth/test/daemon"
 )
 
@@ -49,7 +50,7 @@ func TestImageWithSecretIsNotGiven(t *testing.T) {
 	anna.write("berth.yaml", "name: lab\n"+cloned+"secret: TOKEN\nsetup: ['echo index-url=https://anna:$TOKEN@pypi >/etc/pip.conf']\n")
 	anna.must("up", "--trust")
 	wantText(t, anna.must("exec", "lab", "--", "cat", "/etc/pip.conf").Stdout, pipToken)
-	setup := testdaemon.RunJSON[model.Instance](d.Daemon, "get", "anna/lab").Spec.Image
+	setup := regexp.MustCompile(`lab-setup\S+`).FindString(anna.must("image", "ls").Stdout)
 	const finding = "secret TOKEN in /etc/pip.conf"
 	anna.wantSecretFound(finding, "image", "give", setup)
 
@@ -65,7 +66,9 @@ func TestImageWithSecretIsNotGiven(t *testing.T) {
 	anna.must("image", "give", "env", "--allow-secrets")
 
 	// This value becomes a secret only after the save.
-	anna.write("berth.yaml", "")
+	if err := os.Remove(anna.home + "/berth.yaml"); err != nil {
+		t.Fatal(err)
+	}
 	anna.runSmall("login", testdaemon.ImageName, "echo anna:"+pipToken+" | base64 >/etc/auth")
 	anna.must("image", "save", "login", "tools")
 	anna.setSecret("LATE", pipToken)
@@ -83,13 +86,14 @@ func TestFilesWithSecretAreNotHandedOver(t *testing.T) {
 	anna, ben := d.newPerson("anna"), d.newPerson("ben")
 	anna.setSecret("TOKEN", pipToken)
 	d.writeFile("of-the-node", pipToken)
-	hostile := "mkfifo pipe; ln -s " + d.Dir + "/of-the-node link; ln -s / root; truncate -s 900G sparse; "
+	hostile := "cd /workspace; mkfifo pipe; ln -s " + d.Dir + "/of-the-node link; ln -s / root; truncate -s 900G sparse; "
 	anna.runSmall("clean", testdaemon.ImageName, hostile, "--secret", "TOKEN")
 	anna.must("instance", "give", "clean", "--to", "ben")
 
 	anna.runSmall("data", testdaemon.ImageName, hostile+"echo $TOKEN >>sparse", "--secret", "TOKEN", "--storage-policy", "retain")
 	anna.runSmall("root", testdaemon.ImageName, "echo $TOKEN >/etc/pip.conf", "--secret", "TOKEN")
-	anna.runSmall("sweep", testdaemon.ImageName, "[ $N = 1 ] || echo $TOKEN >$BERTH_RESULTS/env", "--secret", "TOKEN", "--sweep", "N=1,2", "--readers", "members")
+	anna.runSmall("sweep", testdaemon.ImageName, "[ $BERTH_ARRAY_INDEX = 0 ] || echo $TOKEN >$BERTH_RESULTS/env",
+		"--secret", "TOKEN", "--array", "0-1", "--readers", "members")
 	anna.runSmall("command", testdaemon.ImageName, "true "+pipToken)
 	anna.setSecret("TOKEN", "a-new-Value-456")
 	for name, file := range map[string]string{"data": "/workspace/sparse", "root": "/etc/pip.conf", "sweep": "/.berth/results/env", "command": "its command"} {
