@@ -35,7 +35,7 @@ type Cluster interface {
 	Seal(model.Secret) (model.SealedSecret, error)
 	// Open decrypts a secret that Seal has encrypted.
 	Open(model.SealedSecret) (model.Secret, error)
-	// DeriveStorageKey returns a key for the stores of copies.
+	// DeriveStorageKey returns a key for the stores of backups.
 	DeriveStorageKey(purpose string) []byte
 	// Missing returns those of the given encryption keys (see Seal) that this server lacks, and the file that should
 	// contain them.

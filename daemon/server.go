@@ -12,7 +12,6 @@ import (
 	"berth/cluster/notify/send"
 	"berth/cluster/recovery"
 	"berth/cluster/transfer"
-	"berth/cluster/uploadcopy"
 	"berth/model"
 	"berth/packaging"
 	"berth/state"
@@ -86,11 +85,10 @@ func (d *Daemon) runLeader(ctx context.Context, term uint64) error {
 func (d *Daemon) serverServices() []Service {
 	node := d.config.NodeID
 	recorder := &gpuhistory.Recorder{Store: d.gpuHistory, Cluster: d.Server, NodeID: node, Now: d.config.Now, Log: d.logOf("gpu-history")}
-	copier := &uploadcopy.Copier{Cluster: d.Server, NodeID: node, Log: d.logOf("uploads")}
 	transfers := &transfer.Driver{Cluster: d.Server, NodeID: node, Now: d.config.Now, Log: d.logOf("transfers"), OnPanic: d.Server.Panics.Record,
 		IsLeader: func() bool { return d.Server.Status().Leader == node }}
 	exportEvents := func(ctx context.Context) error { return d.eventLog.Run(ctx, d.Server, node) }
-	all := []Service{d.API.Run, d.WhenReady(recorder.Run), d.WhenReady(copier.Run), d.WhenReady(transfers.Run), exportEvents}
+	all := []Service{d.API.Run, d.WhenReady(recorder.Run), d.WhenReady(transfers.Run), exportEvents}
 	if remote := d.Server.WebListener(); remote != nil {
 		all = append(all, d.NewHTTPService(remote, d.API.Server(d.API.RemoteHandler())))
 	}

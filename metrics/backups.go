@@ -1,7 +1,6 @@
 package metrics
 
 import (
-	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -14,7 +13,7 @@ var (
 	volumesByBackup = gauge("volumes_by_backup",
 		"Volumes by their last backup: current (has all files), changed (used since), or missing; sent by the leader.", "backup")
 	backupsLate = gauge("backups_late",
-		"Volumes, logs and results whose backup is a whole interval late or has failed three times; results count up to 1000; 0 on a single node without a bucket; sent by the leader.")
+		"Volumes, logs, results, uploads and image blobs whose backup is a whole interval late or has failed three times, up to 1000; 0 on a single node without a bucket; sent by the leader.")
 	volumesOldestBackup = gauge("volumes_oldest_backup_timestamp_seconds", "Time of the oldest last backup of a changed volume; 0: no such backup; sent by the leader.")
 )
 
@@ -23,7 +22,7 @@ func sendBackups(ch chan<- prometheus.Metric, view state.View, now time.Time) {
 	for v := range view.BackedUpVolumes() {
 		view.CountBackup(&counts, v)
 	}
-	late := len(slices.Collect(view.LateOutputBackups())) + len(view.LateVolumes(now))
+	late := len(view.LateBackups(now))
 	volumesByBackup.send(ch, float64(counts.Current), "current")
 	volumesByBackup.send(ch, float64(counts.Changed), "changed")
 	volumesByBackup.send(ch, float64(counts.Missing), "missing")

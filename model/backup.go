@@ -6,24 +6,58 @@ import (
 	"time"
 )
 
-// Backup is the content of a volume at one moment, stored encrypted outside of the volume's node. It belongs to the owner
-// of the volume.
+// Subject is something that must outlive its node.
+type Subject struct {
+	Kind SubjectKind `json:"kind" cbor:"1,keyasint"`
+	ID   string      `json:"id" cbor:"2,keyasint"`
+}
+
+// SubjectKind says what a Subject is, and what its id names.
+type SubjectKind string
+
+const (
+	SubjectVolume  SubjectKind = "volume"
+	SubjectLog     SubjectKind = "log"     // of a job's finished run, with the summary of its metrics; the id is the run's
+	SubjectResults SubjectKind = "results" // the directory $BERTH_RESULTS; the id is the volume's
+	SubjectUpload  SubjectKind = "upload"
+	SubjectBlob    SubjectKind = "blob" // of a saved or imported image; the id ends with the blob's digest
+)
+
+// VolumeSubject returns the subject for a whole volume.
+func VolumeSubject(id string) Subject { return Subject{SubjectVolume, id} }
+
+// Subject returns the subject for the whole volume.
+func (v *Volume) Subject() Subject { return VolumeSubject(v.ID) }
+
+// IsDisk reports whether the backups of a subject share chunks and form a history. All other subjects are streams, of
+// which only the newest backup stays.
+func (s Subject) IsDisk() bool { return s.Kind == SubjectVolume }
+
+// Backup is the content of a subject at one moment, stored encrypted outside of the subject's node.
 type Backup struct {
 	ID        string      `json:"id" cbor:"1,keyasint"`
-	Volume    string      `json:"volume" cbor:"2,keyasint"`
+	Subject   Subject     `json:"subject" cbor:"2,keyasint"`
 	Phase     BackupPhase `json:"phase" cbor:"3,keyasint"`
 	CreatedAt time.Time   `json:"created_at" cbor:"4,keyasint" doc:"the backup has everything that was saved before this time"`
 	Target    string      `json:"target,omitempty" cbor:"5,keyasint,omitempty" doc:"id of the node that stores the backup; absent: the bucket of the cluster"`
-	SizeMiB   int64       `json:"size_mib" cbor:"6,keyasint" doc:"size of the volume"`
+	SizeMiB   int64       `json:"size_mib" cbor:"6,keyasint,omitempty" doc:"size of the volume"`
 	DataMiB   int64       `json:"data_mib" cbor:"7,keyasint,omitempty" doc:"space that the volume occupies after a restore"`
 	StoredMiB int64       `json:"stored_mib" cbor:"8,keyasint,omitempty" doc:"space in the store, without the data shared with older backups"`
 	Problem   string      `json:"problem,omitempty" cbor:"9,keyasint,omitempty" doc:"damage that a check has found"`
-	// Number orders the backups of a volume, even if the clock was set back.
+	// Number orders the backups of a subject, even if the clock was set back.
 	Number uint64 `json:"-" cbor:"14,keyasint"`
 	// Base is the id of the backup whose stored chunks an open backup may share; empty: none.
 	Base string `json:"-" cbor:"10,keyasint,omitempty"`
-	// Sum is the SHA-256 sum, in hex, that identifies the content of a complete backup.
-	Sum string `json:"-" cbor:"11,keyasint,omitempty"`
+	// From is the id of the backup in another target that an open backup copies; empty: the original is read.
+	From string `json:"-" cbor:"16,keyasint,omitempty"`
+	// Owner is the person for whose quota the backup counts.
+	Owner string `json:"-" cbor:"17,keyasint,omitempty"`
+	// IsOutdated says that a run or a user may have changed the results since.
+	IsOutdated bool `json:"-" cbor:"18,keyasint,omitempty"`
+	// HasMetrics says that the backup of a log has a summary of the run's metrics.
+	HasMetrics bool `json:"-" cbor:"19,keyasint,omitempty"`
+	// Head identifies the data of a complete backup in its store; empty: the node had nothing to back up.
+	Head string `json:"-" cbor:"11,keyasint,omitempty"`
 	// IsWithdrawn hides the backup from a new owner of the volume. The backup is deleted as soon as no restore needs it.
 	IsWithdrawn bool `json:"-" cbor:"15,keyasint,omitempty"`
 	// IsFromWorker says that the volume was on a worker: see BackupSettings.TrustsWorkerDisks.
@@ -49,13 +83,18 @@ const (
 	BackupOpen     BackupPhase = "open" // the backup is being written
 	BackupComplete BackupPhase = "complete"
 	BackupDeleting BackupPhase = "deleting"
-	BackupFailed   BackupPhase = "failed" // only for an OutputBackup, until the next attempt
 )
 
 // IsUsable reports whether the backup is complete, not withdrawn, and without known damage.
 func (c *Backup) IsUsable() bool {
 	return c.Phase == BackupComplete && c.Problem == "" && !c.IsWithdrawn
 }
+
+// HasData reports whether the backup is complete and not empty.
+func (c *Backup) HasData() bool { return c.Phase == BackupComplete && c.Head != "" }
+
+// ReadsDisk reports whether an open backup reads a volume on its node.
+func (c *Backup) ReadsDisk() bool { return c.Subject.IsDisk() && c.From == "" }
 
 const (
 	DefaultBackupInterval = 24 * time.Hour
@@ -125,3 +164,10 @@ func ParseBucketURL(text string) (server *url.URL, bucket, prefix string, err er
 	// The text isn't repeated, because it may contain a password.
 	return nil, "", "", InvalidField("bucket", "must have the form https://HOST/BUCKET or https://HOST/BUCKET/PREFIX, without a login")
 }
+
+// StorageForRuns returns the part of a node's free disk space that it offers to runs, in MiB. The remaining tenth is
+// reserved for the backups of other nodes, so that no volume can keep them out.
+func StorageForRuns(mib int64) int64 { return mib / 10 * 9 }
+
+// BackupReserveMiB returns the space that a node has for backups in addition to StorageMiB; see StorageForRuns.
+func (f *NodeFacts) BackupReserveMiB() int64 { return f.StorageMiB / 9 }

@@ -17,7 +17,7 @@ type NodeImage struct {
 
 // ImageOnNode is an image together with the node that stores it.
 type ImageOnNode struct {
-	Node     string `json:"node" doc:"id of the node"`
+	Node     string `json:"node" doc:"id of the node; empty: the image is only in its backup, from which the next run gets it"`
 	NodeName string `json:"node_name"`
 	// Everybody may use an image without a workspace.
 	Workspace string `json:"workspace,omitempty" doc:"id; the image counts only there"`
@@ -54,14 +54,21 @@ func (s *RunSpec) CanShareImage(other *RunSpec) bool {
 // ImageName maps an image name to the digest of the image that was imported last under this name. The mapping applies
 // to the cluster, to one workspace or to one user. Reports of nodes never change the mapping.
 type ImageName struct {
-	Reference   string    `cbor:"1,keyasint"` // complete, such as docker.io/library/demo:latest, with the scope (oci.Scope.StoredName)
-	Digest      string    `cbor:"2,keyasint"`
-	User        string    `cbor:"3,keyasint"` // who has imported the image
-	UpdatedAt   time.Time `cbor:"4,keyasint"`
-	ModifyIndex uint64    `cbor:"5,keyasint"`
-	Workspace   string    `cbor:"6,keyasint,omitempty"` // empty: the name is valid in the whole cluster
-	Owner       string    `cbor:"7,keyasint,omitempty"` // the name is valid only for this user; empty: for the whole workspace
-	Source      string    `cbor:"8,keyasint,omitempty"` // SaveImageRequest.Source
+	Reference   string      `cbor:"1,keyasint"` // complete, such as docker.io/library/demo:latest, with the scope (oci.Scope.StoredName)
+	Digest      string      `cbor:"2,keyasint"`
+	User        string      `cbor:"3,keyasint"` // who has imported the image
+	UpdatedAt   time.Time   `cbor:"4,keyasint"`
+	ModifyIndex uint64      `cbor:"5,keyasint"`
+	Workspace   string      `cbor:"6,keyasint,omitempty"` // empty: the name is valid in the whole cluster
+	Owner       string      `cbor:"7,keyasint,omitempty"` // the name is valid only for this user; empty: for the whole workspace
+	Source      string      `cbor:"8,keyasint,omitempty"` // SaveImageRequest.Source
+	Blobs       []ImageBlob `cbor:"9,keyasint,omitempty"`
+}
+
+// ImageBlob is an index, a manifest, a configuration or a layer of an image.
+type ImageBlob struct {
+	Digest string `cbor:"1,keyasint"`
+	Bytes  int64  `cbor:"2,keyasint"`
 }
 
 func (n *ImageName) Ownership() Ownership { return Ownership{n.Workspace, n.Owner, "the image"} }

@@ -51,6 +51,7 @@ type Node struct {
 	Runs            []NodeRun     `json:"runs,omitempty" cbor:"-" doc:"runs whose containers or GPUs the node hasn't released yet"`
 	RunsMessage     string        `json:"runs_message,omitempty" cbor:"-" doc:"what happens to the runs of a node that is drained, unreachable or fenced"`
 	BackupsLeft     int           `json:"backups_left,omitempty" cbor:"-" doc:"backups that a drain with volumes has yet to make, so that nothing depends on the node; counted up to 1000"`
+	Stuck           []string      `json:"stuck,omitempty" cbor:"-" doc:"what a drain with volumes can't back up and would be lost with the node, with the reasons; at most 20"`
 	Volumes         []NodeVolume  `json:"volumes,omitempty" cbor:"-" doc:"volumes with files on a drained node; only for cluster admins"`
 	Free            FreeCapacity  `json:"free" cbor:"-" doc:"what new runs can get"`
 	FreeWithoutGPUs FreeCapacity  `json:"free_without_gpus" cbor:"-" doc:"what new runs without GPUs can get"`

@@ -41,20 +41,20 @@ type Volume struct {
 	// AwaitsMember is set if an array's member has ended, and gets this volume back if it is started again.
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
 
-	File          string           `json:"file,omitempty" cbor:"20,keyasint,omitempty" doc:"name of the volume's file on its node after a move; absent: the id"`
-	Arrival       *Arrival         `json:"arrival,omitempty" cbor:"21,keyasint,omitempty" doc:"unfinished move or restore"`
-	MoveFailure   *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
-	BackupFailure *TransferFailure `json:"backup_failure,omitempty" cbor:"23,keyasint,omitempty"`
-	IdleSince     time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB
-	ShowsBackup   string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"id of the backup whose files this temporary volume has"`
-	AwaitsNode    bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"the instance went on elsewhere while the node was unreachable; the storage policy applies from the node's return"`
-	IsRestored    bool             `json:"-" cbor:"27,keyasint,omitempty"` // the volume has got the files of a backup
+	File        string           `json:"file,omitempty" cbor:"20,keyasint,omitempty" doc:"name of the volume's file on its node after a move; absent: the id"`
+	Arrival     *Arrival         `json:"arrival,omitempty" cbor:"21,keyasint,omitempty" doc:"unfinished move or restore"`
+	MoveFailure *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
+	IdleSince   time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB
+	ShowsBackup string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"id of the backup whose files this temporary volume has"`
+	AwaitsNode  bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"the instance went on elsewhere while the node was unreachable; the storage policy applies from the node's return"`
+	IsRestored  bool             `json:"-" cbor:"27,keyasint,omitempty"` // the volume has got the files of a backup
 	// The API fills these fields in answers:
-	LastBackupAt    time.Time `json:"last_backup_at,omitzero" cbor:"-" doc:"time of the newest usable backup; absent: there is none"`
-	IsBackupCurrent bool      `json:"is_backup_current,omitempty" cbor:"-" doc:"nothing was written since last_backup_at"`
-	ResultsBackupAt time.Time `json:"results_backup_at,omitzero" cbor:"-" doc:"time of the backup of a job's results; absent: the latest results have no backup"`
-	BackupProblem   string    `json:"backup_problem,omitempty" cbor:"-" doc:"why the next backup is late"`
-	StartDir        string    `json:"start_dir,omitempty" cbor:"-" doc:"of a detached volume: the directory in which relative paths begin; absent in lists"`
+	BackupFailure   *TransferFailure `json:"backup_failure,omitempty" cbor:"-"`
+	LastBackupAt    time.Time        `json:"last_backup_at,omitzero" cbor:"-" doc:"time of the newest usable backup; absent: there is none"`
+	IsBackupCurrent bool             `json:"is_backup_current,omitempty" cbor:"-" doc:"nothing was written since last_backup_at"`
+	ResultsBackupAt time.Time        `json:"results_backup_at,omitzero" cbor:"-" doc:"time of the backup of a job's results; absent: the latest results have no backup"`
+	BackupProblem   string           `json:"backup_problem,omitempty" cbor:"-" doc:"why the next backup is late"`
+	StartDir        string           `json:"start_dir,omitempty" cbor:"-" doc:"of a detached volume: the directory in which relative paths begin; absent in lists"`
 }
 
 // FileID returns the id under which the node knows the volume. It changes with each move.

@@ -35,7 +35,7 @@ func (s *scene) volumeCommand(words []string, args map[string]string) string {
 		}
 	case "backup":
 		id := s.apply(model.RoleClusterAdmin, "root", &state.BackUpVolume{ID: inst.Volume}).Object
-		s.must(model.RoleSystem, "system", &state.EndBackup{ID: id, Sum: "sum", DataMiB: 10, StoredMiB: 10})
+		s.must(model.RoleSystem, "system", &state.EndBackup{ID: id, Head: "sum", DataMiB: 10, StoredMiB: 10})
 		if len(words) > 2 {
 			s.admin(&state.RestoreVolume{Instance: inst.ID, Backup: id})
 		}

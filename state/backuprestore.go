@@ -35,7 +35,7 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 	t.result.Object, t.result.Notice = n.ID, "instance "+n.Name+" goes on from the backup of "+words.Time(from.CreatedAt)
 	if v := volumes.Get(t, "id", n.Volume); v != nil {
 		loss := ", and lacks what was written since"
-		if v.ID == from.Volume && !HasChangedSince(v, from) {
+		if v.ID == from.Subject.ID && !HasChangedSince(v, from) {
 			loss = ", which has all its files"
 		}
 		t.result.Notice += fmt.Sprintf("%s; its old volume %s %s", loss, v.ID, t.volumes.setAside(&n))
@@ -91,7 +91,7 @@ func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message
 
 // AdviseRestore returns how the instance of a volume can go on without the volume, as the end of a sentence.
 func AdviseRestore(in memdb.Reader, v *model.Volume) string {
-	c := newestBackup(in, v.ID, func(c *model.Backup) bool { return c.IsUsable() && (c.Target != v.Node || v.IsLost()) })
+	c := newestBackup(in, v.Subject(), func(c *model.Backup) bool { return c.IsUsable() && (c.Target != v.Node || v.IsLost()) })
 	if c == nil || v.Array != "" {
 		return "start the instance with an empty one (berth start " + v.Name + " --fresh-volume)"
 	}

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -9,138 +10,243 @@ import (
 	"berth/state/memdb"
 )
 
+// Each subject needs to exist in two places. The leader compares the state with this goal, so the commands that end runs,
+// move volumes, name images or remove nodes needn't know about backups.
+
 const (
-	backupDelayAfterStop = 5 * time.Minute // a restart needs no backup
-	firstBackupAfter     = time.Hour       // of a new volume in use
-	// recentBackups is the number of newest backups that all stay. Of the older ones, the last backup of each day stays.
-	recentBackups = 12
-	// failuresUntilLate is the number of failures in a row after which users are warned.
-	failuresUntilLate = 3
+	// maxOpenSlots limits the open backups of one queue, so that others soon get their turn.
+	maxOpenSlots = 32
+	mibPerSlot   = 256
+	// maxBackups limits the rows of one subject in one target.
+	maxBackups = 32
 )
 
-// DueTransfers returns the commands that the leader has to propose: moves from drained nodes, new backups (one at a time
-// from each node), and deletions of expired backups.
-func (v View) DueTransfers(now time.Time) (due []Command) {
-	for node := range v.Nodes() {
-		if node.DrainsVolumes {
-			due = append(due, dueMoves(v, node, now)...)
-		}
-		if next := nextVolumeToBackUp(v, node.ID, now); next != nil {
-			due = append(due, &BackUpVolume{ID: next.ID})
-		}
-	}
-	for c := range v.AllBackups() {
-		if isBackupExpired(v, c, now) && !isBackupNeeded(v, c) {
-			due = append(due, &RemoveBackup{ID: c.ID})
-		}
-	}
-	return due
+// UpdateBackups begins and deletes the backups of some subjects, as far as that is due.
+type UpdateBackups struct {
+	Subjects []model.Subject `cbor:"1,keyasint"`
 }
 
-// nextVolumeToBackUp returns the volume of a node whose backup has been due for the longest time; nil: none, or not now.
-func nextVolumeToBackUp(in memdb.Reader, node string, now time.Time) *model.Volume {
-	var due []*model.Volume
-	for v := range volumes.Scan(in, "backed-up", node) {
-		switch at := backupDueAt(in, v); {
-		case at.IsZero() || now.Before(at) || now.Before(v.BackupFailure.RetryAt()): // so further backups on request delay nobody
-		case openBackupOf(in, v.ID) != nil:
-			return nil
-		default:
-			due = append(due, v)
+func (c *UpdateBackups) apply(t *entryTx) error {
+	planner := newBackupPlanner(t, t.at)
+	for _, subject := range c.Subjects {
+		source := FindSource(t, subject, t.at)
+		next, obsolete := planner.plan(subject, source)
+		for _, old := range obsolete {
+			t.deleteBackup(old)
 		}
-	}
-	slices.SortStableFunc(due, func(a, b *model.Volume) int { return backupDueAt(in, a).Compare(backupDueAt(in, b)) })
-	for _, v := range due {
-		if _, why := planBackup(in, v); why == "" {
-			return v
+		if next != nil {
+			t.beginBackup(next)
+		}
+		if source == nil {
+			backupFailures.Delete(t, &backupFailure{Subject: subject})
 		}
 	}
 	return nil
 }
 
-func getsBackups(v *model.Volume) bool {
-	return v.OnDisk && !v.Purging && v.ShowsBackup == "" && v.Array == "" && (v.Job == "" || v.IdleMiB == 0)
+// backupPlanner decides about many subjects, and reads the room of the targets only once.
+type backupPlanner struct {
+	in      memdb.Reader
+	now     time.Time
+	targets []string
+	slots   map[backupQueue]int64 // in use
 }
 
-// backupDueAt returns when a volume needs its next backup; zero: never. The volume of a job is backed up only while the job runs.
-func backupDueAt(in memdb.Reader, v *model.Volume) time.Time {
-	interval := backupSettings(in).Interval()
-	if interval == 0 || !getsBackups(v) || v.Job != "" && runUsingVolume(in, v) == nil {
-		return time.Time{}
+type backupQueue struct {
+	kind        model.SubjectKind
+	node, owner string
+}
+
+// queueOf puts all volumes of a node into one queue, because reading a whole disk disturbs the node's runs.
+func queueOf(s *Source) backupQueue {
+	if s.IsDisk() {
+		return backupQueue{s.Kind, s.Node, ""}
 	}
-	switch last := newestBackup(in, v.ID, isComplete); {
-	case last != nil && (!last.IsUsable() || !isStoreSafe(in, last.Target, v.Node)):
-		return v.UpdatedAt
-	case last != nil && !HasChangedSince(v, last):
-		if isStoreReachable(in, last.Target) {
-			return time.Time{}
+	return backupQueue{s.Kind, s.Node, s.Owner}
+}
+
+func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
+	p := &backupPlanner{in: in, now: now, targets: targetsByRoom(in), slots: map[backupQueue]int64{}}
+	for b := range backups.Scan(in, "unfinished", string(model.BackupOpen)) {
+		// An extra backup that a user has asked for delays nobody.
+		if s := FindSource(in, b.Subject, now); s != nil && (b.From != "" || p.isDue(s)) {
+			p.slots[queueOf(s)] += max(1, s.slots)
 		}
-		return nodes.Get(in, "id", last.Target).Since.Add(interval)
-	case v.IdleMiB != 0:
-		return cmp.Or(v.IdleSince, v.CreatedAt).Add(backupDelayAfterStop)
-	case last == nil:
-		return v.CreatedAt.Add(min(firstBackupAfter, interval))
+	}
+	return p
+}
+
+// plan returns the backup to begin now, without its id, and the backups to delete. source may be nil.
+func (p *backupPlanner) plan(subject model.Subject, source *Source) (next *model.Backup, obsolete []*model.Backup) {
+	for b := range backupsOf(p.in, subject) {
+		if (source == nil || subject.IsDisk() && isBackupExpired(p.in, b, p.now)) && !isBackupNeeded(p.in, b) {
+			obsolete = append(obsolete, b)
+		}
+	}
+	if source == nil {
+		return nil, obsolete
+	}
+	next, _ = p.findMissing(source)
+	switch open, queue := openBackupOf(p.in, subject), queueOf(source); {
+	case open != nil && p.isPointless(open, next, source):
+		return nil, append(obsolete, open)
+	case open != nil || next == nil || p.now.Before(BackupFailure(p.in, subject).RetryAt()) || p.slots[queue] >= maxOpenSlots:
+		return nil, obsolete
 	default:
-		return last.CreatedAt.Add(interval)
+		p.slots[queue] += max(1, source.slots)
+		return next, slices.DeleteFunc(obsolete, func(b *model.Backup) bool { return b.ID == next.Base || b.ID == next.From })
 	}
 }
 
-// HasChangedSince reports whether a volume may have files that one of its backups lacks.
-func HasChangedSince(v *model.Volume, c *model.Backup) bool {
-	return v.IdleMiB == 0 || v.IdleSince.After(c.CreatedAt)
-}
-
-// CanStoreBackups reports whether the cluster has a bucket or a second node.
-func (v View) CanStoreBackups() bool {
-	return backupSettings(v).Bucket != nil || countRows(v.Nodes()) > 1
-}
-
-// WhyBackupIsLate says why a volume lacks a backup that has been due for a whole interval, or has failed repeatedly; empty: no
-// backup is late.
-func (v View) WhyBackupIsLate(volume *model.Volume, now time.Time) string {
-	due, failure := backupDueAt(v, volume), volume.BackupFailure
-	switch {
-	case due.IsZero():
-		return whyResultsAreLate(v, volume, now)
-	case failure != nil && failure.Count >= failuresUntilLate:
-		return failure.Message
-	case now.Before(due.Add(backupSettings(v).Interval())) || openBackupOf(v, volume.ID) != nil && failure == nil:
-		return ""
-	case failure != nil:
-		return failure.Message
-	}
-	_, why := planBackup(v, volume)
-	return why
-}
-
-// isBackupExpired reports whether the cluster deletes a backup by itself. While a volume is out of reach, all its backups stay.
-func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
-	v := volumes.Get(in, "id", c.Volume)
-	switch {
-	case v == nil || v.Purging:
-		return c.Phase != model.BackupDeleting
-	case !isComplete(c) || isOutOfReach(in, v):
-		return false
-	case c.IsWithdrawn:
-		return newestBackup(in, v.ID, isComplete) != c
-	case c.Problem != "" && BackupRoom(in, c.Target) < c.DataMiB: // its replacement needs the room
-		return true
-	}
-	newer := slices.Collect(memdb.Filter(backups.Scan(in, "volume", v.ID), func(x *model.Backup) bool {
-		return x.Number > c.Number && x.IsUsable() && (x.Target == c.Target || isStoreSafe(in, x.Target, v.Node) && isStoreReachable(in, x.Target))
-	}))
-	if len(newer) == 0 {
+// isPointless reports whether an open backup isn't the missing one anymore. next may be nil. A backup that reads a disk
+// continues: a user may have asked for it, and it resumes after an outage.
+func (p *backupPlanner) isPointless(open, next *model.Backup, s *Source) bool {
+	if s.IsDisk() && open.From == "" {
 		return false
 	}
-	const day = 24 * time.Hour
-	isLastOfDay := !newer[0].CreatedAt.Truncate(day).Equal(c.CreatedAt.Truncate(day))
-	isOldest := newestBackup(in, v.ID, func(x *model.Backup) bool { return x.Target == c.Target && x.Number < c.Number }) == nil
-	// The time counts from the next backup: the state before a mistake stays for a week, also after a long holiday.
-	return now.Sub(newer[0].CreatedAt) >= model.BackupRetention || len(newer) >= recentBackups && !isLastOfDay || isOldest && crowdsOutOthers(in, c)
+	return next == nil || next.From != open.From || !isStoreSafe(p.in, open.Target, s.Node) || !isStoreReachable(p.in, open.Target)
 }
 
-// isOutOfReach reports whether a volume is lost, or on an unreachable node.
-func isOutOfReach(in memdb.Reader, v *model.Volume) bool {
-	node := nodes.Get(in, "id", v.Node)
-	return node == nil || !node.Reachable || v.IsLost()
+// findMissing returns the backup that a subject needs now, or why it can't get that backup. Both are empty if it needs none.
+func (p *backupPlanner) findMissing(s *Source) (next *model.Backup, why string) {
+	from, isDue := p.findBackupToCopy(s), p.isDue(s)
+	switch {
+	case from != nil && (!isDue || !s.IsReadable() || from == newestBackup(p.in, s.Subject, isComplete) && kindOf(s.Subject).dueAt(p.in, s, from).IsZero()):
+		return p.planBackup(s, from)
+	case isDue:
+		return p.planBackup(s, nil)
+	}
+	return nil, ""
+}
+
+func (p *backupPlanner) isDue(s *Source) bool {
+	at := backupDueAt(p.in, s)
+	return !at.IsZero() && !p.now.Before(at)
+}
+
+// backupDueAt returns when the original of a subject has to be read for a backup; zero: never.
+func backupDueAt(in memdb.Reader, s *Source) time.Time {
+	kind, last := kindOf(s.Subject), newestBackup(in, s.Subject, isComplete)
+	if first := kind.dueAt(in, s, nil); last == nil || first.IsZero() {
+		return first
+	}
+	if !last.IsUsable() || last.HasData() && !isStoreSafe(in, last.Target, s.Node) {
+		return s.changedAt
+	}
+	at := kind.dueAt(in, s, last)
+	if at.IsZero() && last.HasData() {
+		return givenUpAt(in, last.Target, s)
+	}
+	return at
+}
+
+// givenUpAt returns when the backups on an unreachable target stop counting; zero: the target is reachable.
+func givenUpAt(in memdb.Reader, target string, s *Source) time.Time {
+	switch node := nodes.Get(in, "id", target); {
+	case node == nil || node.Reachable:
+		return time.Time{}
+	case isDrained(in, s.Node):
+		return node.Since
+	default:
+		return node.Since.Add(backupPatience(in))
+	}
+}
+
+// backupPatience is how long a node may be unreachable, or a backup overdue, before the cluster reacts.
+func backupPatience(in memdb.Reader) time.Duration {
+	return cmp.Or(backupSettings(in).Interval(), model.DefaultBackupInterval)
+}
+
+// latestBackups returns the undamaged backups with the newest data of a subject, oldest first. There are several after a
+// copy from target to target.
+func latestBackups(in memdb.Reader, subject model.Subject) (latest []*model.Backup) {
+	for b := range memdb.Filter(backupsOf(in, subject), isIntact) {
+		if len(latest) > 0 && !latest[0].CreatedAt.Equal(b.CreatedAt) {
+			latest = nil
+		}
+		latest = append(latest, b)
+	}
+	return latest
+}
+
+func isIntact(b *model.Backup) bool { return b.HasData() && b.Problem == "" }
+
+// isSafe reports whether a backup counts as one of the places of its subject.
+func isSafe(in memdb.Reader, b *model.Backup, s *Source, now time.Time) bool {
+	end := givenUpAt(in, b.Target, s)
+	return isIntact(b) && isStoreSafe(in, b.Target, s.Node) && (end.IsZero() || now.Before(end))
+}
+
+// needsSecondBackup reports whether a backup has to stand in for an original that is gone, so that the loss of one more
+// node loses nothing. A bucket is enough by itself, and a lost volume gets a new original when it's restored.
+func needsSecondBackup(in memdb.Reader, s *Source, now time.Time) bool {
+	return !s.IsDisk() && backupSettings(in).Bucket == nil && (s.isLost || isGivenUp(in, nodes.Get(in, "id", s.Node), now))
+}
+
+func isGivenUp(in memdb.Reader, n *model.Node, now time.Time) bool {
+	return !n.Reachable && (!n.FencedAt.IsZero() || now.Sub(n.Since) >= backupPatience(in))
+}
+
+// findBackupToCopy returns a readable backup if the subject has too few safe ones.
+func (p *backupPlanner) findBackupToCopy(s *Source) (from *model.Backup) {
+	safe := 0
+	for _, b := range latestBackups(p.in, s.Subject) {
+		if isSafe(p.in, b, s, p.now) {
+			safe++
+		}
+		if isStoreReachable(p.in, b.Target) {
+			from = b
+		}
+	}
+	if safe == 0 || safe == 1 && len(p.targets) > 1 && needsSecondBackup(p.in, s, p.now) {
+		return from
+	}
+	return nil
+}
+
+// planBackup returns a new backup of the original, or of from unless that is nil, or why none can begin.
+func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.Backup, why string) {
+	next = &model.Backup{Subject: s.Subject, CreatedAt: p.now}
+	switch {
+	case from != nil:
+		next = new(*from)
+		next.From, next.Head, next.StoredMiB = from.ID, "", 0
+	case !s.IsReadable():
+		return nil, s.whyUnreadable
+	case s.IsDisk():
+		describeDisk(p.in, next)
+	}
+	next.Phase, next.Owner = model.BackupOpen, s.Owner
+	if next.Target, why = p.chooseTarget(next, s); why != "" {
+		return nil, why
+	}
+	isInTarget := func(b *model.Backup) bool { return b.Target == next.Target }
+	if memdb.Count(backupRowsOf(p.in, s.Subject), isInTarget) >= maxBackups {
+		return nil, fmt.Sprintf("it has %d backups, of which the oldest are being deleted: try again later", maxBackups)
+	}
+	// After a damaged backup nothing is shared, because older backups may have the same damaged chunks.
+	base := newestBackup(p.in, s.Subject, func(b *model.Backup) bool { return isComplete(b) && isInTarget(b) })
+	if s.IsDisk() && base != nil && base.Problem == "" {
+		next.Base = base.ID
+	}
+	return next, ""
+}
+
+// chooseTarget returns the target for a new backup, or why there is none.
+func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why string) {
+	latest := latestBackups(p.in, s.Subject)
+	targets := slices.DeleteFunc(slices.Clone(p.targets), func(target string) bool {
+		hasIt := next.From != "" && slices.ContainsFunc(latest, func(b *model.Backup) bool { return b.Target == target })
+		return hasIt || target != "" && target == s.Node || s.IsDisk() && RoomFor(p.in, next, target) == 0 // small streams always fit
+	})
+	if len(targets) == 0 {
+		return "", "no other node has room for backups, and the cluster has no bucket (berth admin cluster set --bucket URL)"
+	}
+	if last := newestBackup(p.in, s.Subject, isComplete); last != nil && s.IsDisk() { // that target needs only the changes
+		if i := slices.Index(targets, last.Target); i > 0 {
+			targets = slices.Concat(targets[i:i+1], targets[:i], targets[i+1:])
+		}
+	}
+	failures := cmp.Or(BackupFailure(p.in, s.Subject), &model.TransferFailure{}).Count
+	return targets[failures/2%len(targets)], "" // the next target after every two failures
 }

@@ -168,8 +168,7 @@ var commandKinds = map[Type]commandKind{
 	656: forSystem(&ForgetBackup{}),
 	657: forAll(&RestoreVolume{}),
 	658: forAll(&ShowBackup{}),
-	659: forSystem(&UpdateOutputBackups{}),
-	660: forSystem(&EndOutputBackup{}),
+	659: forSystem(&UpdateBackups{}),
 	661: forSystem(&OutdateResults{}),
 
 	710: forSystem(&LoseBucket{}),

@@ -10,7 +10,7 @@ import (
 )
 
 // derivedTables follow from savedTables. Snapshots don't contain them, and commands never write them.
-var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, storageSums, dependencyLinks, statusCounts, unsavedResults}
+var derivedTables = []memdb.AnyTable{runCounts, usedSpaces, storageSums, dependencyLinks, statusCounts, unsavedResults, backupUses, blobLinks}
 
 // updateDerived updates derivedTables after a write. was is nil for a new row, and row is nil for a deleted one. The
 // result is that of updateSpace.
@@ -24,9 +24,13 @@ func updateDerived(txn *memdb.Txn, was, row any) (grown spaceUse) {
 		updateLinks(txn, written.ID, cmp.Or(rowAs[model.Instance](was), &noInstance).After, cmp.Or(rowAs[model.Instance](row), &noInstance).After)
 	case *model.Volume:
 		updateUnsavedResults(txn, rowAs[model.Volume](was), rowAs[model.Volume](row))
-	case *model.OutputBackup:
-		if written.Output.Kind == model.OutputResults {
-			v := volumes.Get(txn, "id", written.Output.Of)
+	case *model.ImageName:
+		updateBlobLinks(txn, rowAs[model.ImageName](was), rowAs[model.ImageName](row))
+	case *model.Backup:
+		addBackupUse(txn, rowAs[model.Backup](was), -1)
+		addBackupUse(txn, rowAs[model.Backup](row), 1)
+		if written.Subject.Kind == model.SubjectResults {
+			v := volumes.Get(txn, "id", written.Subject.ID)
 			updateUnsavedResults(txn, v, v)
 		}
 	}

@@ -28,21 +28,15 @@ func statusCountsHold(_, v View, _ Command) error {
 	return nil
 }
 
-// lateVolumesHold requires that LateVolumes finds what a look at all volumes finds, now and in a year.
+// lateVolumesHold requires that LateBackups finds each volume and each job's results that have never had a backup, in a year.
 func lateVolumesHold(_, v View, _ Command) error {
-	for years := range 2 {
-		at, want := v.At().AddDate(years, 0, 0), []string(nil)
-		for x := range volumes.Scan(v, "id") {
-			if v.CanStoreBackups() && v.WhyBackupIsLate(x, at) != "" {
-				want = append(want, x.ID)
-			}
-		}
-		var have []string
-		for _, x := range v.LateVolumes(at) {
-			have = append(have, x.ID)
-		}
-		if !slices.Equal(have, want) {
-			return fmt.Errorf("the late volumes are %v, want %v", have, want)
+	at := v.At().AddDate(1, 0, 0)
+	late := v.LateBackups(at)
+	for x := range volumes.Scan(v, "id") {
+		isListed := slices.ContainsFunc(late, func(r *Risk) bool { return r.ID == x.ID })
+		isWatched := x.Job == "" && !hasResults(v, x) || lacksBackupOfResults(v, x)
+		if isLate := v.CanStoreBackups() && v.WhyBackupIsLate(x, at) != ""; isWatched && isLate && !isListed {
+			return fmt.Errorf("volume %s is late, but isn't listed", x.ID)
 		}
 	}
 	return nil

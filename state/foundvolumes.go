@@ -70,7 +70,7 @@ func (t volumeRules) addFound(v model.Volume) {
 		return
 	}
 	if nodes.Get(t, "id", v.Node) == nil {
-		if newestBackup(t, v.ID, isComplete) == nil {
+		if newestBackup(t, v.Subject(), isComplete) == nil {
 			return
 		}
 		v.OnDisk, v.Reason, v.Message = false, model.ReasonVolumeLost, "only its backups are left"

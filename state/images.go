@@ -14,7 +14,7 @@ const maxImageNames = 10_000
 
 // imageNames maps the names of imported images to digests. The key is the complete reference with its scope. The scope
 // says for whom the name is valid: the cluster, a workspace, or one member of a workspace.
-var imageNames = &memdb.Table[model.ImageName]{Name: "image_names", Indexes: []memdb.Index[model.ImageName]{
+var imageNames = &memdb.Table[model.ImageName]{Name: TopicImageNames, Indexes: []memdb.Index[model.ImageName]{
 	{Name: "id", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Reference) }},
 	{Name: "workspace", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Workspace, n.Reference) }},
 	{Name: "digest", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Digest, n.Reference) }},
@@ -22,9 +22,10 @@ var imageNames = &memdb.Table[model.ImageName]{Name: "image_names", Indexes: []m
 
 // NamedImage is the name and the digest of an image, as a server has read them from an imported archive.
 type NamedImage struct {
-	Reference string `cbor:"1,keyasint"`
-	Digest    string `cbor:"2,keyasint"`           // empty: remove the name
-	Source    string `cbor:"3,keyasint,omitempty"` // model.SaveImageRequest.Source
+	Reference string            `cbor:"1,keyasint"`
+	Digest    string            `cbor:"2,keyasint"`           // empty: remove the name
+	Source    string            `cbor:"3,keyasint,omitempty"` // model.SaveImageRequest.Source
+	Blobs     []model.ImageBlob `cbor:"4,keyasint,omitempty"`
 }
 
 // SetImageNames maps image names to digests for the whole cluster.
@@ -87,7 +88,9 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	}
 	if image.Digest == "" {
 		if old != nil {
-			imageNames.Delete(t, old)
+			if err := t.removeImageName(old); err != nil {
+				return err
+			}
 			t.addEvent(model.Event{Type: "image.unnamed", Object: shown, Workspace: scope.Workspace,
 				Message: fmt.Sprintf("image name %s removed by %s", shown, t.env.Principal)})
 		}
@@ -108,7 +111,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	}
 	imageNames.Put(t, &model.ImageName{
 		Reference: scope.StoredName(name), Digest: image.Digest, User: t.env.Principal, UpdatedAt: t.at, ModifyIndex: t.index,
-		Workspace: scope.Workspace, Owner: scope.Owner, Source: image.Source,
+		Workspace: scope.Workspace, Owner: scope.Owner, Source: image.Source, Blobs: image.Blobs,
 	})
 	message := fmt.Sprintf("image name %s set to %s by %s", name, image.Digest, t.env.Principal)
 	if scope.Owner != "" {
@@ -138,12 +141,11 @@ func (v View) IsGiverOf(user, workspace, name string) bool {
 // has the image. Imports for other users don't count: otherwise a user could import a common image, and the
 // runs of other users with this image would wait for that node.
 func (v View) IsImportedImage(digest, workspace, owner string) bool {
-	for n := range imageNames.Scan(v.txn, "digest", digest) {
-		if n.Workspace == "" || n.Workspace == workspace && (n.Owner == "" || owner == "" || n.Owner == owner) {
-			return true
-		}
-	}
-	return false
+	return memdb.Count(imageNames.Scan(v.txn, "digest", digest), func(n *model.ImageName) bool { return isImageFor(n, workspace, owner) }) > 0
+}
+
+func isImageFor(n *model.ImageName, workspace, owner string) bool {
+	return n.Workspace == "" || n.Workspace == workspace && (n.Owner == "" || owner == "" || n.Owner == owner)
 }
 
 // ImportScope returns the scope in which an image was imported for a user: for the user alone, or for the

@@ -17,9 +17,9 @@ func (v View) ImageSources(owner oci.Scope, spec *model.RunSpec) iter.Seq[*model
 	})
 }
 
-// CanCopyImage reports whether a reachable node has the image of a run of owner and may send the image to other nodes.
+// CanCopyImage reports whether a node can get the image of a run of owner from another node, or from its backup.
 func (v View) CanCopyImage(owner oci.Scope, spec *model.RunSpec) bool {
-	return memdb.First(v.ImageSources(owner, spec)) != nil
+	return memdb.First(v.ImageSources(owner, spec)) != nil || v.FindBackedUpImage(owner, spec.ImageDigest) != nil
 }
 
 // NodesGettingImage returns the reachable nodes that need the image of a run for runs of their own that haven't started

@@ -26,7 +26,7 @@ var invariantsAll = func() []invariant {
 		{runsOfInstances, []string{i, r}}, {concurrencyHolds, []string{r}}, {namesUnique, []string{w, i}}, {timeForward, nil},
 		{volumesAttached, []string{v, i, r}}, {volumesFit, []string{v, r}}, {volumesKept, []string{v}},
 		{transfersHold, []string{v, backups.Name, obsoleteFiles.Name}},
-		{outputsHold, []string{outputBackups.Name, nodes.Name}},
+		{backupsHold, []string{backups.Name, nodes.Name}},
 		{restartsWait, []string{r}}, {gangsWhole, []string{i, r}}, {gangNamesKept, []string{i}},
 		{repairsHold, []string{d, n, r}}, {launchersEndGangs, []string{i, r}},
 		{dependenciesHold, []string{i, r}}, {gangNetworksApart, []string{r}}, {gangsStartTogether, []string{r, n}},
@@ -50,8 +50,8 @@ var invariantsAll = func() []invariant {
 		{savedFilesReturn, []string{r}}, {deletionsAnnounced, []string{v, i}}, {oneClockHolds, []string{i, r, w}},
 		{cardsHold, []string{d, cards.Name}},
 		{removalsHold, []string{removedUsers.Name, members.Name}}, {formerUsersRunNothing, []string{i, r}},
-		{spaceHolds, []string{usedSpaces.Name}}, {storageSumsHold, []string{v, backups.Name, outputBackups.Name}}, {grantsHold, nil}, {livesPaid, nil},
-		{statusCountsHold, []string{i, r}}, {lateVolumesHold, []string{v, outputBackups.Name}},
+		{spaceHolds, []string{usedSpaces.Name}}, {storageSumsHold, []string{v, backups.Name}}, {grantsHold, nil}, {livesPaid, nil},
+		{statusCountsHold, []string{i, r}}, {lateVolumesHold, []string{v, backups.Name}},
 		{usageFollows, nil}, {ratesFrozen, nil}, {ledgerForward, nil}, {usageTotals, nil},
 	}
 }()

@@ -39,7 +39,7 @@ func TestDeadOrFailingBackupNodeIsReplaced(t *testing.T) {
 	w, _ := stoppedWithBackup(t)
 	w.want("unreachable n2")
 	w.wantDue("23h", "")
-	w.wantDue("1h", "BackUpVolume")
+	w.wantDue("1h", "backup")
 	w.want("reachable n2")
 	for _, target := range []string{"n2", "n2", "n3"} {
 		id := w.backUp("Error=refused")
@@ -50,14 +50,14 @@ func TestDeadOrFailingBackupNodeIsReplaced(t *testing.T) {
 func TestBackupNodeOfTheOnlyFilesStays(t *testing.T) {
 	w, id := stoppedWithBackup(t)
 	w.want("create clone home=/home storage=1000 by=ann volume=" + id)
-	w.want("remove n2", "clone (the backup that it starts from)")
+	w.want("remove n2", "the only copy of the volume of nb")
 	w.play("delete clone\ncordon n2")
 	w.backUp("")
 	w.want("MoveVolume ID=v Node=n3") // to its new backup node
 	w.endArrival("")
-	w.wantDue("200h", "BackUpVolume")
+	w.wantDue("200h", "backup")
 	w.want("unreachable n3")
-	w.want("remove n2", "nb (its last backup)")
+	w.want("remove n2", "the only copy of the volume of nb")
 }
 
 func TestBucketWithTheOnlyFilesStays(t *testing.T) {
@@ -92,7 +92,7 @@ func TestHandOverLeavesABackupForTheLossOfTheHost(t *testing.T) {
 		id := w.backUp("")
 		w.stop()
 		w.want("GiveInstance ID=nb To=bob NewID=given by=ann")
-		w.wantDue("0s", "BackUpVolume")
+		w.wantDue("0s", "backup")
 		w.want("unreachable n1")
 		w.want("RestoreVolume Instance=given by=bob Backup="+id, "there is no backup")
 		w.want(loss)
@@ -102,12 +102,13 @@ func TestHandOverLeavesABackupForTheLossOfTheHost(t *testing.T) {
 
 func TestBackupsOfOneVolumeLeaveRoomForOthers(t *testing.T) {
 	w, _ := stoppedWithBackup(t)
-	w.play("create other home=/home run=o on=n1 by=bob\nreport n1 run=o:running volume=o:made\nCopyVolume ID=v")
-	w.wantDue("1h", "BackUpVolume")
-	last := w.backUp("StoredMiB=1900")
-	w.wantDue("0s", "BackUpVolume RemoveBackup")
+	w.play("create other home=/home run=o on=n1 by=bob\nreport n1 run=o:running volume=o:made\nBackUpVolume ID=v")
+	w.wantDue("1h", "backup")
+	last := w.backUp("StoredMiB=1400")
+	w.wantDue("0s", "backup delete")
 	w.want("MarkBackupDamaged by=system ID=" + last)
-	expectEqual(t, "expired", w.wantDue("0s", "BackUpVolume RemoveBackup")[1].(*RemoveBackup).ID, last)
+	w.apply(w.wantDue("0s", "backup delete")[0], Caller{Role: model.RoleSystem})
+	expectEqual(t, "the damaged backup", w.store.View().Backup(last).Phase, model.BackupDeleting)
 }
 
 func TestRemovedBackupIsClosed(t *testing.T) {
@@ -115,4 +116,30 @@ func TestRemovedBackupIsClosed(t *testing.T) {
 	w.want("ShowBackup ID=" + id)
 	w.endArrival("")
 	w.want("RemoveBackup by=ann ID="+id, "volume.purging")
+}
+
+func TestVolumeThatReservesAWholeNodeStopsNoBackup(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.play("cordon n3")
+	w.want("create empty home=/home storage=10000 run=e on=n2 by=bob", "run.assigned")
+	id := w.backUp("StoredMiB=1111")
+	expectEqual(t, "usable", w.store.View().Backup(id).IsUsable(), true)
+	w.wantStorage(1000, 10000)
+	w.want("BackUpVolume ID=v", "no other node has room") // the reserve is used up
+}
+
+// Each person gets three quarters of what the others have left, for all kinds together.
+func TestOneQuotaForEachPerson(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.backUp("StoredMiB=1200")
+	for _, c := range []struct {
+		owner   string
+		subject model.Subject
+		want    int64
+	}{
+		{"ann", model.VolumeSubject("x"), 300}, {"ann", UploadOf("x"), 300}, {"bob", model.VolumeSubject("x"), 600}, {"bob", LogOf("x"), 600},
+	} {
+		expectEqual(t, c.owner+" "+string(c.subject.Kind), RoomFor(w.store.View(), &model.Backup{Subject: c.subject, Owner: c.owner}, "n2"), c.want)
+	}
+	expectEqual(t, "images in an empty target", RoomFor(w.store.View(), &model.Backup{Subject: model.Subject{Kind: model.SubjectBlob}}, "n3"), 675)
 }

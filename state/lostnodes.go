@@ -97,7 +97,7 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 		return
 	}
 	inst := *instances.Get(t, "id", run.Instance)
-	from := newestBackup(t, inst.Volume, func(c *model.Backup) bool { return c.IsUsable() && !isNodeLost(t, c.Target) })
+	from := newestBackup(t, model.VolumeSubject(inst.Volume), func(c *model.Backup) bool { return c.IsUsable() && !isNodeLost(t, c.Target) })
 	if from == nil {
 		return
 	}
@@ -156,7 +156,7 @@ func (v View) RemovedNodeID(ref string) string {
 func WhyServersRefuse(in memdb.Reader, inst *model.Instance) string {
 	v := volumes.Get(in, "id", inst.Volume)
 	if c := backups.Get(in, "id", inst.FromBackup); c != nil {
-		v = volumes.Get(in, "id", c.Volume)
+		v = volumes.Get(in, "id", c.Subject.ID)
 	}
 	if v == nil || cmp.Or(nodes.Get(in, "id", v.Node), &model.Node{}).Reachable {
 		return ServerRefusesDisk

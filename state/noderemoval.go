@@ -2,7 +2,6 @@ package state
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"berth/internal/words"
@@ -76,32 +75,20 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 			"node %s hasn't released the GPUs of %s", n.Name, words.Count(releasing, "ended run")).
 			Advise("wait for that (`berth admin device ls`), or switch the node off and fence it")
 	}
-	if lost := append(t.volumes.describeOn(n.ID), describeOnlyBackups(t, n.ID)...); len(lost) > 0 && !loseVolumes {
-		return model.Errorf(model.CodeConflict, "node %s has %s with data, which would be lost: %s",
-			n.Name, words.Count(len(lost), "volume"), shortList(lost)).
-			Then("If the node works, `berth admin node drain %s --volumes --wait` moves them. "+
-				"If only berthd or its files are broken, keep the node: berthd rejoin there repairs it, and the volumes stay. "+
-				"Only if the node is gone for good, run `berth admin node remove %[1]s --lose-volumes`; backups of the volumes stay", n.Name)
+	if loseVolumes {
+		return nil
 	}
-	if jobs := jobsWithUnsavedLogs(t, n.ID, t.at); len(jobs) > 0 && !loseVolumes {
-		return model.Errorf(model.CodeConflict, "node %s has logs and metrics of jobs without a backup, which would be lost: %s", n.Name, shortList(jobs)).
-			Then("`berth admin node drain %s --volumes --wait` backs them up, and a failed backup is repeated after 10 minutes or more. "+
-				"To give them up, run `berth admin node remove %[1]s --lose-volumes`", n.Name)
+	advice := "If the node works, `berth admin node drain %s --volumes --wait` moves everything off it. " +
+		"If only berthd or its files are broken, keep the node: berthd rejoin there repairs it. " +
+		"Only if the node is gone for good, run `berth admin node remove %[1]s --lose-volumes`; backups on other nodes stay"
+	if left := t.volumes.describeOn(n.ID); len(left) > 0 {
+		return model.Errorf(model.CodeConflict, "node %s has %s with data, which would be lost: %s",
+			n.Name, words.Count(len(left), "volume"), shortList(left)).Then(advice, n.Name)
+	}
+	if lost := describeOnlyCopies(t, n.ID, t.at); len(lost) > 0 {
+		return model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, shortList(lost)).Then(advice, n.Name)
 	}
 	return nil
-}
-
-// jobsWithUnsavedLogs returns the names of the jobs whose logs a node could still send, and no other store can.
-func jobsWithUnsavedLogs(in memdb.Reader, node string, now time.Time) (names []string) {
-	isGood := func(c *model.OutputBackup) bool {
-		return c.Phase == model.BackupComplete && (!c.HasData() || !c.IsDamaged && isStoreReachable(in, c.Target))
-	}
-	for run := range memdb.Filter(runs.Scan(in, "held"), func(run *model.Run) bool { return run.Node == node }) {
-		if s := findLogSource(in, run, now); s != nil && s.IsReadable && memdb.Count(backupsOfOutput(in, LogOf(run.ID)), isGood) == 0 {
-			names = append(names, s.Job)
-		}
-	}
-	return slices.Compact(names)
 }
 
 // describeOn returns the volumes with data on a node, also those that no instance uses any more, by the names of their
@@ -120,7 +107,7 @@ func (t volumeRules) describeOn(node string) (all []string) {
 // stays as lost too, because its owner and its storage policy apply to the backups. So does the volume of an array's
 // member, so that a download of the results names the loss. Other volumes are deleted.
 func (t volumeRules) drop(v *model.Volume, node *model.Node) {
-	t.cancelOpenBackup(v.ID)
+	t.cancelOpenBackup(v.Subject())
 	if v.MayHaveData() && (!v.Detached || !v.Purging && (hasBackup(t, v) || v.Array != "")) {
 		n := *v
 		n.AwaitsMember, n.TrimIndex = false, 0 // a member that starts again gets a new volume

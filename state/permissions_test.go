@@ -124,7 +124,7 @@ func (w *world) permits(user, text string) bool {
 	defer func() { *w = saved }()
 	w.store = restored(w.t, w.store)
 	for c := range w.store.View().AllBackups() {
-		text = strings.ReplaceAll(text, "backup-of-"+w.store.View().Volume(c.Volume).Owner, c.ID)
+		text = strings.ReplaceAll(text, "backup-of-"+w.store.View().Volume(c.Subject.ID).Owner, c.ID)
 	}
 	l := parseLine(w.t, text+" by="+user)
 	by := l.caller()

@@ -265,10 +265,13 @@ func CountNodeRuns(in memdb.Reader, node string) int {
 
 // UsedCapacity returns what the active runs and the volumes of a node use. A run without
 // a volume uses the storage that it asked for. Detached volumes count, lost volumes don't. A moving
-// volume counts on both nodes, and backups count on their backup node.
+// volume counts on both nodes, and backups count on their backup node once they exceed its reserve.
 func UsedCapacity(in memdb.Reader, node string) (used fit.Capacity) {
 	stored := StorageOn(in, node)
-	used.StorageMiB = stored.PromisedMiB + stored.BackupsMiB
+	used.StorageMiB = stored.PromisedMiB
+	if n := nodes.Get(in, "id", node); n != nil {
+		used.StorageMiB += max(0, stored.BackupsMiB-n.Facts.BackupReserveMiB())
+	}
 	for f := range obsoleteFiles.Scan(in, "id", node) {
 		used.StorageMiB += f.MiB
 	}

@@ -57,15 +57,11 @@ func (t nodeRules) makeOnlyServer(id string) {
 }
 
 func (t *entryTx) moveStore(from, to string) {
-	for c := range backups.Scan(t, "target", from) {
-		n := *c
-		n.Target = to
-		backups.Put(t, &n)
-	}
-	for c := range outputBackupsAt(t, from) {
-		n := *c
-		n.Target = to
-		outputBackups.Put(t, &n)
+	for c := range backups.Scan(t, "id") {
+		if n := *c; n.Target == from {
+			n.Target = to
+			backups.Put(t, &n)
+		}
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // When an import takes the name of an imported image, the old image stays under its oci.ReplacedName, on its node and in
-// imageNames, for as long as an instance needs it. So all jobs of an array use the same image.
+// imageNames, for as long as an instance or a backup needs it. So all jobs of an array use the same image.
 
 // neededDigest returns the digest of the image that an instance needs for its runs, or to show its files; empty: none.
 // An ended job needs none: it gets the present image of the name at its next start. inst may be nil.
@@ -28,39 +28,77 @@ func ImageUsers(in memdb.Reader, name *model.ImageName) iter.Seq[*model.Instance
 	})
 }
 
-// NeededImages returns the digests of a workspace's images on a node that instances in the scope still need. These
+// imageOfBackup returns the digest of the image that a restore of a backup needs; empty: none. b may be nil.
+func imageOfBackup(b *model.Backup) string {
+	if b == nil || b.Phase == model.BackupDeleting {
+		return ""
+	}
+	return b.Origin.ImageDigest
+}
+
+// isImageNeeded reports whether an instance or a backup in the scope of a name needs its image.
+func isImageNeeded(in memdb.Reader, name *model.ImageName) bool {
+	return memdb.First(ImageUsers(in, name)) != nil || memdb.Count(backups.Scan(in, "image", name.Digest), func(b *model.Backup) bool {
+		v := volumes.Get(in, "id", b.Subject.ID)
+		return v == nil || name.Workspace == "" || name.Workspace == v.Workspace && (name.Owner == "" || name.Owner == v.Owner)
+	}) > 0
+}
+
+// removeImageName refuses to take the image away from an instance. For the backups of volumes, the image stays in its own backup.
+func (t *entryTx) removeImageName(name *model.ImageName) error {
+	_, shown := oci.CutScope(name.Reference)
+	imageNames.Delete(t, name)
+	for inst := range ImageUsers(t, name) {
+		if !t.view().IsImportedImage(name.Digest, inst.Workspace, inst.Owner) {
+			return model.Errorf(model.CodeConflict, "image %s is in use by %s (owner %s)", shown, inst.Name, inst.Owner).
+				Advise("remove %s first, or change its image", inst.Name)
+		}
+	}
+	if memdb.First(ImageUsers(t, name)) != nil || !isImageNeeded(t, name) {
+		return nil
+	}
+	if !IsImageBackedUp(t, name) {
+		return model.Errorf(model.CodeConflict, "the backup of a volume needs image %s, and the image has no backup of its own", shown).
+			Advise("`berth status` shows backups that are late")
+	}
+	t.keepReplacedImage(name)
+	t.result.Notice = "the backup of a volume needs image " + shown + ", so a backup of the image stays as long as that one"
+	return nil
+}
+
+// NeededImages returns the digests of a workspace's images on a node that instances or backups in the scope still need. These
 // images stay even if an import takes their names.
 func NeededImages(in memdb.Reader, node *model.Node, scope oci.Scope) (digests []string) {
 	for _, image := range node.Images {
 		name := &model.ImageName{Digest: image.Digest, Workspace: scope.Workspace, Owner: scope.Owner}
-		if scope.Workspace != "" && oci.WorkspaceOf(image.Reference) == scope.Workspace && memdb.First(ImageUsers(in, name)) != nil {
+		if scope.Workspace != "" && oci.WorkspaceOf(image.Reference) == scope.Workspace && isImageNeeded(in, name) {
 			digests = append(digests, image.Digest)
 		}
 	}
 	return digests
 }
 
-// keepReplacedImage gives the image that loses its name another name, if an instance needs the image.
+// keepReplacedImage gives the image that loses its name another name, if something needs the image.
 func (t *entryTx) keepReplacedImage(old *model.ImageName) {
-	if memdb.First(ImageUsers(t, old)) != nil {
+	if isImageNeeded(t, old) {
 		n := *old
 		n.Reference, n.ModifyIndex = oci.ReplacedName(old.Reference, old.Digest), t.index
 		imageNames.Put(t, &n)
 	}
 }
 
-// noteImageUse notes for dropReplacedImages that a written instance doesn't need an image any more.
-func (t *entryTx) noteImageUse(old, now *model.Instance) {
-	if digest := neededDigest(old); digest != "" && digest != neededDigest(now) {
-		t.staleImages.add(digest)
+// noteImageUse notes for dropReplacedImages that a written instance or backup has stopped needing an image.
+func (t *entryTx) noteImageUse(before, after string) {
+	if before != "" && before != after {
+		t.staleImages.add(before)
 	}
 }
 
-// dropReplacedImages deletes the names of the replaced images that no instance needs after this log entry.
+// dropReplacedImages deletes the names of the replaced images that nothing needs after this log entry.
 func (t *entryTx) dropReplacedImages() {
 	for len(t.staleImages.ids) > 0 {
 		for name := range imageNames.Scan(t, "digest", t.staleImages.next()) {
-			if oci.IsReplaced(name.Reference, name.Digest) && memdb.First(ImageUsers(t, name)) == nil {
+			if oci.IsReplaced(name.Reference, name.Digest) && !isImageNeeded(t, name) {
 				imageNames.Delete(t, name)
 			}
 		}

@@ -53,8 +53,6 @@ func storageOfRow(row any) (s StorageSums) {
 		}
 	case *model.Backup:
 		s = StorageSums{Target: r.Target, BackupsMiB: r.StoredMiB}
-	case *model.OutputBackup:
-		s = StorageSums{Target: r.Target, BackupsMiB: r.Stored.MiB}
 	}
 	return s
 }

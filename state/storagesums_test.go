@@ -35,9 +35,6 @@ func storageSumsHold(_, v View, _ Command) error {
 	for c := range backups.Scan(v, "id") {
 		add(c.Target, func(s *StorageSums) { s.BackupsMiB += c.StoredMiB })
 	}
-	for c := range outputBackups.Scan(v, "id") {
-		add(c.Target, func(s *StorageSums) { s.BackupsMiB += c.Stored.MiB })
-	}
 	have := map[string]StorageSums{}
 	for s := range storageSums.Scan(v, "id") {
 		have[s.Target] = *s

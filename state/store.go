@@ -87,7 +87,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	cards,
 	billing.CommittedSums,
 	removedUsers,
-	obsoleteFiles, backups, outputBackups,
+	obsoleteFiles, backups, backupFailures,
 })
 
 var schema = memdb.NewSchema(savedTables, derivedTables)

@@ -95,8 +95,11 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 		old, now := rowAs[model.Instance](was), rowAs[model.Instance](row)
 		t.dependencies.noteInstance(old, now)
 		t.arrays.noteInstance(cmp.Or(now, old))
-		t.noteImageUse(old, now)
+		t.noteImageUse(neededDigest(old), neededDigest(now))
 		t.retention.noteInstance(cmp.Or(now, old))
+	}
+	if to == backups {
+		t.noteImageUse(imageOfBackup(rowAs[model.Backup](was)), imageOfBackup(rowAs[model.Backup](row)))
 	}
 	if to == devices {
 		t.cards.noteDevice(rowAs[gpu.Device](was), rowAs[gpu.Device](row))

@@ -3,7 +3,6 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -46,25 +45,35 @@ func (w transferWorld) endArrival(options string, texts ...string) {
 	w.want(fmt.Sprintf("EndArrival Volume=%s File=%s by=system %s", v.ID, v.Arrival.File, options), texts...)
 }
 
-// backup makes a backup of nb, and returns its id.
+// backUp makes a backup of nb, and returns its id.
 func (w transferWorld) backUp(options string) string {
 	w.t.Helper()
 	w.want("BackUpVolume by=ann ID="+w.volume().ID, "] ok")
-	id := openBackupOf(w.store.View(), w.volume().ID).ID
-	w.want(fmt.Sprintf("EndBackup ID=%s Sum=s DataMiB=100 by=system %s", id, cmp.Or(options, "StoredMiB=50")))
+	id := openBackupOf(w.store.View(), w.volume().Subject()).ID
+	w.want(fmt.Sprintf("EndBackup ID=%s Head=s DataMiB=100 by=system %s", id, cmp.Or(options, "StoredMiB=50")))
 	return id
 }
 
-// wantDue lets time pass, and checks the kinds of the leader's next commands.
-func (w transferWorld) wantDue(after, kinds string) []Command {
+// wantDue lets time pass, and checks what the leader does next with volumes: "move", "backup" and "delete", which is for a
+// backup. It returns the commands for that.
+func (w transferWorld) wantDue(after, actions string) []Command {
 	w.t.Helper()
 	w.want("clock " + after)
-	due, names := w.store.View().DueTransfers(w.clock), []string{}
-	for _, cmd := range due {
-		names = append(names, reflect.TypeOf(cmd).Elem().Name())
+	view := w.store.View()
+	due, planner := view.DueMoves(w.clock), newBackupPlanner(view, w.clock)
+	names := slices.Repeat([]string{"move"}, len(due))
+	for _, cmd := range new(BackupScan).All(view, w.clock) {
+		disks := slices.DeleteFunc(cmd.(*UpdateBackups).Subjects, func(s model.Subject) bool { return !s.IsDisk() })
+		for _, s := range disks {
+			next, obsolete := planner.plan(s, FindSource(view, s, w.clock))
+			if names = append(names, slices.Repeat([]string{"delete"}, len(obsolete))...); next != nil {
+				names = append(names, "backup")
+			}
+		}
+		due = append(due, &UpdateBackups{Subjects: disks})
 	}
-	if strings.Join(names, " ") != kinds {
-		w.t.Fatalf("after %s, %v is due, want %q", after, names, kinds)
+	if slices.Sort(names); strings.Join(names, " ") != actions {
+		w.t.Fatalf("after %s, %v is due, want %q", after, names, actions)
 	}
 	return due
 }
@@ -155,12 +164,12 @@ func TestDrainMovesTwoVolumesAtATime(t *testing.T) {
 	w.want("drain n1 for=3600")
 	w.wantDue("0s", "")
 	w.apply(&DrainNode{Node: "n1", Seconds: 3600, Volumes: true}, boundaryAdmin)
-	for _, cmd := range w.wantDue("0s", "MoveVolume MoveVolume") {
+	for _, cmd := range w.wantDue("0s", "move move")[:2] {
 		w.apply(cmd, Caller{Role: model.RoleSystem})
 	}
 	w.wantDue("0s", "")
 	w.endArrival("")
-	w.wantDue("0s", "MoveVolume")
+	w.wantDue("0s", "move")
 	w.want("undrain n1")
 	w.wantDue("0s", "")
 }
@@ -168,48 +177,47 @@ func TestDrainMovesTwoVolumesAtATime(t *testing.T) {
 func TestScheduleOfBackups(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.wantDue("50m", "")
-	w.wantDue("10m", "BackUpVolume")
+	w.wantDue("10m", "backup")
 	first := w.backUp("")
 	w.wantDue("23h", "")
-	w.wantDue("1h", "BackUpVolume")
+	w.wantDue("1h", "backup")
 	w.backUp("StoredMiB=5")
 	w.stop()
 	w.wantDue("4m", "")
-	w.wantDue("1m", "BackUpVolume")
+	w.wantDue("1m", "backup")
 	w.backUp("Error=refused")
 	w.wantDue("9m", "")
-	w.wantDue("25h", "BackUpVolume")
+	w.wantDue("25h", "backup")
 	expectEqual(t, "late", w.store.View().WhyBackupIsLate(w.volume(), w.clock), "refused")
 	last := w.backUp("StoredMiB=5")
-	w.want("RemoveBackup by=system ID=" + last) // not expired
-	w.apply(w.wantDue("144h", "RemoveBackup")[0], Caller{Role: model.RoleSystem})
+	w.apply(w.wantDue("144h", "delete")[0], Caller{Role: model.RoleSystem})
 	w.want("ForgetBackup FreedMiB=2 by=system ID=" + first)
-	w.wantStorage(100, 58)
+	expectEqual(t, "stored", StorageOn(w.store.View(), "n2").BackupsMiB, 58)
 	w.want("unreachable n1")
 	w.wantDue("1000h", "")
 	w.want("reachable n1")
-	w.apply(w.wantDue("0s", "RemoveBackup")[0], Caller{Role: model.RoleSystem})
+	w.apply(w.wantDue("0s", "delete")[0], Caller{Role: model.RoleSystem})
 	expectEqual(t, "last backup", LastBackup(w.store.View(), "v").ID, last)
 
 	w.want("MoveVolume ID=v Node=n2") // to its backup node
 	w.endArrival("")
-	w.wantDue("0s", "BackUpVolume")
+	w.wantDue("0s", "backup")
 	id := w.backUp("")
 	expectEqual(t, "target", w.store.View().Backup(id).Target, "n1")
 	w.play("delete nb\nremove-volume v")
-	w.wantDue("0s", "RemoveBackup RemoveBackup")
+	w.wantDue("0s", "delete delete")
 }
 
 func TestBackupNeedsRoomAndAnIntactBase(t *testing.T) {
 	w := newTransferWorld(t, "")
-	w.backUp("StoredMiB=2001")
-	expectEqual(t, "failure", w.volume().BackupFailure.Message, "node host-n2 has room for only 2 GiB of further backups")
+	w.backUp("StoredMiB=1501")
+	expectEqual(t, "failure", BackupFailure(w.store.View(), w.volume().Subject()).Message, "node host-n2 has room for only 1.5 GiB of further backups")
 	id := w.backUp("")
 	w.want("BackUpVolume ID=v")
 	w.want("RemoveBackup ID="+id, "is needed")
 	w.want("MarkBackupDamaged Problem=changed by=system ID="+id, "is damaged: changed")
-	w.apply(w.wantDue("10m", "BackUpVolume")[0], Caller{Role: model.RoleSystem})
-	expectEqual(t, "base", openBackupOf(w.store.View(), "v").Base, "")
+	w.apply(w.wantDue("10m", "backup")[0], Caller{Role: model.RoleSystem})
+	expectEqual(t, "base", openBackupOf(w.store.View(), model.VolumeSubject("v")).Base, "")
 	for range maxBackups - 3 {
 		w.backUp("StoredMiB=1")
 	}
@@ -253,7 +261,7 @@ func TestBackupsOutliveTheirHost(t *testing.T) {
 	id := w.backUp("")
 	w.want("remove n1 lose-volumes")
 	w.want("start nb run=r2 on=n2", "berth volume restore nb --start")
-	w.want("remove n2", "nb (its last backup)")
+	w.want("remove n2", "the only copy of the volume of nb")
 	w.want("delete nb")
 	w.wantDue("240h", "")
 	clone := "create clone home=/home run=c on=n3 volume=" + id
@@ -264,7 +272,7 @@ func TestBackupsOutliveTheirHost(t *testing.T) {
 	w.want("remove-volume v")
 	w.wantDue("0s", "")
 	w.endArrival("")
-	w.wantDue("0s", "RemoveBackup")
+	w.wantDue("0s", "delete")
 }
 
 func TestReceiverGetsNoDeletedFilesOfTheGiver(t *testing.T) {
@@ -281,7 +289,7 @@ func TestReceiverGetsNoDeletedFilesOfTheGiver(t *testing.T) {
 	expectEqual(t, "arrivals", countRows(w.store.View().Arrivals()), 1)
 	w.wantDue("0s", "")
 	w.want("delete clone")
-	w.wantDue("0s", "RemoveBackup")
+	w.wantDue("0s", "delete")
 }
 
 func TestRestoredClusterDeletesNoMovedFile(t *testing.T) {

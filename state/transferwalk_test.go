@@ -17,7 +17,7 @@ func transfersHold(before, v View, _ Command) error {
 		if obsoleteFiles.Get(v, "id", x.Node, x.FileID()) != nil {
 			return fmt.Errorf("I54: the file of a volume is deleted: %+v", x)
 		}
-		if a := x.Arrival; a != nil && (whyArrivalIsUseless(v, x) != "" || x.IsMoving() == (a.Node == x.Node) || openBackupOf(v, x.ID) != nil) {
+		if a := x.Arrival; a != nil && (whyArrivalIsUseless(v, x) != "" || x.IsMoving() == (a.Node == x.Node) || cmp.Or(openBackupOf(v, x.Subject()), &model.Backup{}).ReadsDisk()) {
 			return fmt.Errorf("I54: volume %+v has the arrival %+v", x, a)
 		}
 		for run := range v.NodeRuns(x.Node) {
@@ -28,7 +28,7 @@ func transfersHold(before, v View, _ Command) error {
 	}
 	for c := range v.AllBackups() {
 		old := before.Backup(c.ID)
-		if old != nil && isComplete(old) && !isComplete(c) && isBackupNeeded(v, c) || c.Target != "" && v.Node(c.Target) == nil {
+		if old != nil && isComplete(old) && !isComplete(c) && c.Subject.IsDisk() && isBackupNeeded(v, c) || c.Target != "" && v.Node(c.Target) == nil {
 			return fmt.Errorf("I55: a needed backup is deleted, or its backup node is gone: %+v", c)
 		}
 	}
@@ -50,11 +50,11 @@ func TestRandomTransfers(t *testing.T) {
 				line := drawTransferLine(random, w.store.View(), fmt.Sprint("x", step))
 				t.Log(line)
 				w.want(line)
-				for _, cmd := range w.store.View().DueTransfers(w.clock) {
+				for _, cmd := range w.store.View().DueMoves(w.clock) {
 					w.apply(cmd, Caller{Role: model.RoleSystem})
 				}
-				if w.applyDueOutputs(); step%4 == 0 {
-					w.finishOutputs([]EndOutputBackup{savedData, savedData, {Error: "e"}, savedData, {}}[step%5])
+				if w.applyDueBackups(anyKind); step%4 == 0 {
+					w.finishOutputs([]EndBackup{savedData, savedData, {Error: "e"}, savedData, {}}[step%5])
 				}
 			}
 		})
@@ -71,7 +71,7 @@ func drawRow[T any](random *rand.Rand, rows []*T) *T {
 
 func drawTransferLine(random *rand.Rand, view View, newID string) string {
 	pick := func(lines ...string) string { return lines[random.IntN(len(lines))] }
-	node, v, c := pick("n1", "n2", "n3"), drawRow(random, allVolumes(view)), drawRow(random, slices.Collect(view.AllBackups()))
+	node, v, c := pick("n1", "n2", "n3"), drawRow(random, allVolumes(view)), drawRow(random, slices.Collect(backups.Scan(view, "disks")))
 	inst := drawRow(random, slices.Collect(instances.Scan(view, "id")))
 	run, create := view.Run(inst.Run), "create "+newID+" home=/home storage=1000 by=ann run=r"+newID
 	switch what := random.IntN(20); {
@@ -84,7 +84,7 @@ func drawTransferLine(random *rand.Rand, view View, newID string) string {
 	case what < 13 && v.Arrival != nil:
 		return "EndArrival by=system Volume=" + v.ID + " File=" + v.Arrival.File + pick("", "", " Error=e")
 	case what < 13:
-		return pick("EndBackup Sum=s DataMiB=9 StoredMiB=9", "EndBackup Sum=s", "EndBackup Sum=s", "EndBackup Error=e", "ForgetBackup") + " by=system ID=" + c.ID
+		return pick("EndBackup Head=s DataMiB=9 StoredMiB=9", "EndBackup Head=s", "EndBackup Head=s", "EndBackup Error=e", "ForgetBackup") + " by=system ID=" + c.ID
 	case what < 16:
 		return pick("MoveVolume ID="+v.ID+" Node="+node, "BackUpVolume ID="+v.ID, "RestoreVolume Instance="+inst.ID+" Backup="+c.ID)
 	case what < 18:

@@ -2,7 +2,9 @@ package state
 
 import (
 	"cmp"
+	"iter"
 	"slices"
+	"time"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -34,13 +36,16 @@ func jobUploadOf(inst *model.Instance) *model.Upload {
 	return inst.Code
 }
 
+// lossReasons are those of runs that have ended because their node was lost.
+var lossReasons = []string{model.ReasonNodeFenced, model.ReasonLeaseExpired, model.ReasonAbandoned}
+
 // neededUpload returns the archive that the servers must keep for an instance; nil: none. A job needs its archive until
-// its end, because the job may lose its volume.
+// its end, because the job may lose its volume, and afterwards if it has ended that way.
 func neededUpload(inst *model.Instance) *model.Upload {
 	switch {
 	case inst.Desired == model.DesiredDeleted:
 		return nil
-	case inst.Status == model.StatusPending || inst.Status == model.StatusRunning:
+	case inst.Status == model.StatusPending || inst.Status == model.StatusRunning || inst.Status == model.StatusFailed && slices.Contains(lossReasons, inst.Reason):
 		return cmp.Or(inst.Spec.Upload, jobUploadOf(inst))
 	}
 	return inst.Spec.Upload
@@ -52,4 +57,50 @@ func NeededUploads(in memdb.Reader) (all []*model.Upload) {
 		all = append(all, neededUpload(inst))
 	}
 	return slices.CompactFunc(all, func(a, b *model.Upload) bool { return a.ID == b.ID })
+}
+
+// UploadOf returns the subject for an upload.
+func UploadOf(id string) model.Subject { return model.Subject{Kind: model.SubjectUpload, ID: id} }
+
+type uploadKind struct{}
+
+func (uploadKind) name() model.SubjectKind { return model.SubjectUpload }
+
+// source prefers a reachable server: a user may have sent the same archive to several.
+func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
+	for inst := range instances.Scan(in, "upload", id) {
+		upload := neededUpload(inst)
+		node, mib := nodes.Get(in, "id", upload.Node), upload.Size>>20
+		isAtHand := node != nil && node.Reachable && node.Role == model.NodeServer
+		if s == nil || isAtHand {
+			s = &Source{Workspace: inst.Workspace, Owner: inst.Owner, Name: inst.Name, Node: upload.Node, SizeMiB: model.MaxUploadBytes >> 20,
+				isLost: node != nil && node.Role != model.NodeServer, changedAt: inst.CreatedAt, slots: 1 + mib/mibPerSlot}
+		}
+		if isAtHand {
+			break
+		}
+	}
+	return s
+}
+
+// dueAt ignores that automatic backups are off: a queued job must survive the loss of one server.
+func (uploadKind) dueAt(_ memdb.Reader, s *Source, last *model.Backup) time.Time {
+	if last != nil {
+		return time.Time{}
+	}
+	return s.changedAt
+}
+
+func (uploadKind) all(in memdb.Reader, _ func(string) bool) iter.Seq[string] {
+	return mapToIDs(instances.Scan(in, "upload"), neededUploadID)
+}
+
+func (uploadKind) changed(v, since View) iter.Seq[string] {
+	return mapToIDs(instances.WrittenSince(v, since), neededUploadID)
+}
+
+func (k uploadKind) overdue(in memdb.Reader) iter.Seq[string] { return k.all(in, anyID) }
+
+func neededUploadID(inst *model.Instance) string {
+	return cmp.Or(neededUpload(inst), &model.Upload{}).ID
 }

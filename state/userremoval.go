@@ -175,6 +175,12 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 			imageNames.Put(r, &n)
 		}
 	}
+	for old := range backups.ScanMentioning(r, []string{user}, "id") { // a later user with this name gets a quota of their own
+		if n, s := *old, FindSource(r, old.Subject, r.at); n.Owner == user && (s == nil || s.Workspace == w.ID) {
+			n.Owner = model.FormerUserPrefix + user
+			backups.Put(r, &n)
+		}
+	}
 }
 
 // reapOrphans orders the end of quarantined containers (containers without a run in the state) that use a volume of the

@@ -38,7 +38,7 @@ func (t volumeRules) beginArrival(v *model.Volume) {
 	a.File, a.Since = v.ID, t.at
 	if v.IsMoving() {
 		a.File = t.derivedID()
-		t.cancelOpenBackup(v.ID)
+		t.cancelOpenBackup(v.Subject())
 	}
 	t.put(v)
 	t.addEventOf("volume.arriving", v, "", fmt.Sprintf("%s has begun: about %s", describeArrival(t, v), words.Size(a.DataMiB)))
@@ -172,7 +172,11 @@ func (t restorer) forgetTransfers() {
 	for v := memdb.First(volumes.Scan(t, "arrival")); v != nil; v = memdb.First(volumes.Scan(t, "arrival")) {
 		t.volumes.dropArrival(v, "the cluster was restored")
 	}
-	backups.DeleteAll(t, "unfinished", string(model.BackupOpen))
+	for b := range t.view().OpenBackups() {
+		if b.Subject.IsDisk() { // the others are simply written again
+			backups.Delete(t, b)
+		}
+	}
 }
 
 // restorePlaces takes the places of volumes, and all backups, from the state before a restore: they are facts about disks.
@@ -200,10 +204,6 @@ func (t restorer) restorePlaces(present View) {
 	backups.DeleteAll(t, "id")
 	for c := range backups.Scan(present, "id") {
 		backups.Put(t, c)
-	}
-	outputBackups.DeleteAll(t, "id")
-	for c := range present.OutputBackups() {
-		outputBackups.Put(t, c)
 	}
 	c := *t.cluster()
 	c.BackupSettings = present.Cluster().BackupSettings

@@ -197,3 +197,13 @@ func (v View) WhyVolumeStays(volume *model.Volume) string {
 	}
 	return why
 }
+
+// DueMoves returns the moves from drained nodes that the leader has to propose.
+func (v View) DueMoves(now time.Time) (due []Command) {
+	for node := range v.Nodes() {
+		if node.DrainsVolumes {
+			due = append(due, dueMoves(v, node, now)...)
+		}
+	}
+	return due
+}

@@ -23,7 +23,7 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 			Workspace: x.Workspace, Instance: x.Instance, Name: x.Name, Owner: x.Owner, SizeMiB: x.SizeMiB, Incarnation: v.Cluster().Incarnation}})
 	}
 	for c := range v.OpenBackups() {
-		if x := v.Volume(c.Volume); x != nil && x.Node == node && !x.Purging {
+		if x := v.Volume(c.Subject.ID); x != nil && c.ReadsDisk() && x.Node == node && !x.Purging {
 			orders.SendVolumes = append(orders.SendVolumes, model.SendOrder{ID: c.ID, File: x.FileID()})
 		}
 	}

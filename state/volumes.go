@@ -267,7 +267,7 @@ func (t volumeRules) keepWithJob(v *model.Volume) {
 // becomes the owner of the volume.
 func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	v := volumes.Get(t, "id", id)
-	if v == nil && backups.Get(t, "id", id) != nil {
+	if b := backups.Get(t, "id", id); v == nil && b != nil && b.Subject.IsDisk() {
 		return t.startFromBackup(inst, id)
 	}
 	if v == nil || v.Workspace != inst.Workspace {

@@ -16,7 +16,6 @@ const (
 	TopicEvents        Topic = "events"
 	TopicVolumes       Topic = "volumes"
 	TopicBackups       Topic = "backups"
-	TopicOutputBackups Topic = "output_backups"
 	TopicObsoleteFiles Topic = "obsolete_files"
 	TopicMeters        Topic = "meters"
 	TopicCluster       Topic = "cluster"

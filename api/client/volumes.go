@@ -61,7 +61,7 @@ func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.
 	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && !last.IsUsable(); !hasFailed {
 		return last, err
 	}
-	v, err := c.Volumes.Get(ctx, open.Volume)
+	v, err := c.Volumes.Get(ctx, open.Subject.ID)
 	if err != nil {
 		return nil, err
 	}

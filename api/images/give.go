@@ -27,6 +27,9 @@ func giveImage(ctx context.Context, v *api.View, in *giveInput) (*model.ImageOnN
 		return nil, err
 	}
 	node, own := findNamedImage(v, oci.Scope{Workspace: w.ID, Owner: v.Caller.User}.StoredName(reference.String()))
+	if stored := (oci.Scope{Workspace: w.ID, Owner: v.Caller.User}).StoredName(reference.String()); node == nil && v.ImageName(stored) != nil {
+		return nil, model.Errorf(model.CodeConflict, "no node has image %s", in.Body.Reference).Advise("`berth image prefetch %s` gets it from its backup", in.Body.Reference)
+	}
 	if node == nil {
 		return nil, model.Errorf(model.CodeNotFound, "you have no image %s of your own in workspace %s", in.Body.Reference, w.Slug).
 			Advise("`berth image ls` shows the images, and whose they are")

@@ -42,7 +42,7 @@ func Register(r *api.Router) {
 }
 
 func listImages(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[model.ImageOnNode], error) {
-	nodes, err := v.SelectNodes(in.Node)
+	nodes, err := listedNodes(v, in.Node)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func listImages(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageRe
 }
 
 func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNode, error) {
-	nodes, err := v.SelectNodes(in.Node)
+	nodes, err := listedNodes(v, in.Node)
 	if err != nil {
 		return nil, err
 	}

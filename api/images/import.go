@@ -89,11 +89,15 @@ func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), imageReportTimeout)
 	defer cancel()
 	names := make([]state.NamedImage, len(images))
-	for i, image := range images {
-		_, reference := oci.CutScope(image.Reference)
-		names[i] = state.NamedImage{Reference: reference, Digest: image.Digest, Source: source}
+	var err error
+	for i := 0; i < len(images) && err == nil; i++ {
+		_, reference := oci.CutScope(images[i].Reference)
+		names[i] = state.NamedImage{Reference: reference, Digest: images[i].Digest, Source: source}
+		names[i].Blobs, err = listBlobs(ctx, agent, images[i].Digest)
 	}
-	_, err := v.Propose(ctx, setImageNames(scope, names))
+	if err == nil {
+		_, err = v.Propose(ctx, setImageNames(scope, names))
+	}
 	if err != nil && model.CodeOf(err) != model.CodeUnavailable && scope != (oci.Scope{}) {
 		for _, image := range images {
 			_ = agent.RemoveImage(ctx, image.Reference) // the error of the proposal matters more

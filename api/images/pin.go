@@ -83,7 +83,7 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 	return ""
 }
 
-// hasImage reports whether a node has the image with this digest in one of the scopes. An image outside of the scopes
+// hasImage reports whether a node or a backup has the image with this digest in one of the scopes. An image outside of the scopes
 // doesn't count, so that nobody can run another user's image by its digest.
 func hasImage(v *api.View, scopes []oci.Scope, digest string) bool {
 	for n := range v.Nodes() {
@@ -91,7 +91,7 @@ func hasImage(v *api.View, scopes []oci.Scope, digest string) bool {
 			return true
 		}
 	}
-	return false
+	return v.FindBackedUpImage(scopes[0], digest) != nil
 }
 
 // isInScope reports whether an image was imported for one of the scopes, and not by a removed user with the same name.

@@ -40,25 +40,20 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 	if err != nil { // another program has stored the image under a name that berth doesn't use
 		return nil, agent.RemoveImage(ctx, in.Reference)
 	}
-	stored, holders := findInScope(nodes, scope, in.Reference)
+	stored, holders := findInScope(v, nodes, scope, in.Reference)
 	if scope == (oci.Scope{}) {
 		stored, holders = clusterImageName(node, in.Reference, reference), []*model.Node{node}
 	}
-	if err := checkNotAwaited(v, v.ImageName(scope.StoredName(reference.String())), holders, stored); err != nil {
-		return nil, err
+	// The name goes first, because the state refuses to take the image away from an instance.
+	if name := v.ImageName(scope.StoredName(reference.String())); name != nil && !isOnOtherNode(v.View, holders, name) {
+		if _, err := v.Propose(ctx, setImageNames(scope, []state.NamedImage{{Reference: in.Reference}})); err != nil { // no digest: deletes the name
+			return nil, err
+		}
+		holders = slices.DeleteFunc(holders, func(n *model.Node) bool {
+			return !slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == stored })
+		})
 	}
-	if err := removeFromNodes(ctx, v, holders, stored); err != nil {
-		return nil, err
-	}
-	latest, err := v.Service.Cluster.Consistent(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if isOnOtherNode(latest, holders, scope, reference) || latest.ImageName(scope.StoredName(reference.String())) == nil {
-		return nil, nil
-	}
-	_, err = v.Propose(ctx, setImageNames(scope, []state.NamedImage{{Reference: in.Reference}})) // no digest: deletes the name
-	return nil, err
+	return nil, removeFromNodes(ctx, v, holders, stored)
 }
 
 // removeFromNodes goes on after an error of a node, and returns the first error.
@@ -77,28 +72,6 @@ func hasNode(nodes []*model.Node, id string) bool {
 	return slices.ContainsFunc(nodes, func(n *model.Node) bool { return n.ID == id })
 }
 
-// checkNotAwaited refuses to remove the last copy of an imported image that a pending instance needs. name is nil if the
-// image wasn't imported. stored is the name of the copies on the nodes.
-func checkNotAwaited(v *api.View, name *model.ImageName, nodes []*model.Node, stored string) error {
-	if name == nil {
-		return nil
-	}
-	for n := range v.Nodes() {
-		if slices.ContainsFunc(n.Images, func(i model.NodeImage) bool {
-			return i.Digest == name.Digest && (!hasNode(nodes, n.ID) || i.Reference != stored)
-		}) {
-			return nil
-		}
-	}
-	for inst := range state.ImageUsers(v, name) {
-		if inst.Status == model.StatusPending {
-			return model.Errorf(model.CodeConflict, "%s of %s waits to start with this image, and no other node has it: stop it first, or wait for its end",
-				inst.Name, inst.Owner)
-		}
-	}
-	return nil
-}
-
 // clusterImageName returns the name under which a node has stored an image of the whole cluster. The
 // node may have stored "demo" where the user wrote "demo:latest", or the reverse.
 func clusterImageName(node *model.Node, typed string, reference oci.Reference) string {
@@ -114,13 +87,11 @@ func clusterImageName(node *model.Node, typed string, reference oci.Reference) s
 	return found
 }
 
-// isOnOtherNode reports whether a node other than the given nodes has an image with this reference in a scope.
-func isOnOtherNode(v state.View, nodes []*model.Node, scope oci.Scope, reference oci.Reference) bool {
+// isOnOtherNode reports whether a node other than the given nodes has an image with a name.
+func isOnOtherNode(v state.View, nodes []*model.Node, name *model.ImageName) bool {
+	reference, _ := oci.ParseReference(name.Reference) // another program may have stored an image of the cluster under a short name
 	isSame := func(has model.NodeImage) bool {
-		if scope == (oci.Scope{}) { // another program may have stored the image under a short name
-			return isSameReference(has.Reference, reference)
-		}
-		return has.Reference == scope.StoredName(reference.String())
+		return has.Reference == name.Reference || name.Workspace == "" && isSameReference(has.Reference, reference)
 	}
 	for n := range v.Nodes() {
 		if !hasNode(nodes, n.ID) && slices.ContainsFunc(n.Images, isSame) {

@@ -88,7 +88,7 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 		scopes = scopesOf(w.ID, v.Caller.User)[:2]
 	}
 	for _, scope := range scopes {
-		stored, _ := findInScope(nodes, scope, reference)
+		stored, _ := findInScope(v, nodes, scope, reference)
 		name := cmp.Or(v.ImageName(stored), &model.ImageName{Workspace: scope.Workspace, Owner: scope.Owner})
 		if stored != "" && (owner != "" || name.Owner == scope.Owner) { // the owners differ for the image of a removed user
 			if scope.Owner == "" && v.IsGiverOf(v.Caller.User, w.ID, reference) {
@@ -108,16 +108,37 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 }
 
 // findInScope returns those of the nodes that have an image of a scope, and the name under which they store the image;
-// empty: no node has the image.
-func findInScope(nodes []*model.Node, scope oci.Scope, reference string) (stored string, holders []*model.Node) {
+// empty: there is no such image.
+func findInScope(v *api.View, nodes []*model.Node, scope oci.Scope, reference string) (stored string, holders []*model.Node) {
 	parsed, err := oci.ParseReference(reference)
 	name := scope.StoredName(parsed.String())
+	if err == nil && v.ImageName(name) != nil { // it may be only in its backup
+		stored = name
+	}
 	for _, n := range nodes {
 		if err == nil && slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Reference == name }) {
 			stored, holders = name, append(holders, n)
 		}
 	}
 	return stored, holders
+}
+
+// listedNodes returns the nodes whose images a request lists. Without a reference to a node, the first one is a stand-in that
+// has the images that are only in their backups.
+func listedNodes(v *api.View, ref string) ([]*model.Node, error) {
+	nodes, err := v.SelectNodes(ref)
+	if ref != "" || err != nil {
+		return nodes, err
+	}
+	backups := &model.Node{Name: "(backup)", Reachable: true}
+	for name := range v.ImagesOnlyInBackups() {
+		image := model.NodeImage{Reference: name.Reference, Digest: name.Digest}
+		for _, blob := range name.Blobs {
+			image.Size += blob.Bytes
+		}
+		backups.Images = append(backups.Images, image)
+	}
+	return append([]*model.Node{backups}, nodes...), nil
 }
 
 // Visible returns the images of a node that the caller may see, with their owners. Images of other members

@@ -52,10 +52,9 @@ func TestRemovalScope(t *testing.T) {
 			t.Errorf("the image of %q: %+v, %v", owner, got, err)
 		}
 	}
-	reference, _ := oci.ParseReference(labImage)
 	c.Report(model.Report{Images: &[]model.NodeImage{{Reference: anns.StoredName(labImage), Digest: apitest.Digest}}})
 	for scope, want := range map[oci.Scope]bool{anns: true, {Workspace: w}: false, {}: false} {
-		if got := isOnOtherNode(c.View(), []*model.Node{{ID: "other"}}, scope, reference); got != want {
+		if got := isOnOtherNode(c.View(), []*model.Node{{ID: "other"}}, &model.ImageName{Reference: scope.StoredName(labImage), Workspace: scope.Workspace}); got != want {
 			t.Errorf("another node has the image in scope %+v: %t", scope, got)
 		}
 	}

@@ -22,7 +22,7 @@ func (t BackupTarget) Find(v *api.View) (*model.Backup, error) {
 	if c == nil {
 		return nil, cmp.Or[error](err, model.Errorf(model.CodeNotFound, "there is no backup %q", t.ID).Advise("`berth volume backups NAME` shows them"))
 	}
-	return presentBackup(v, c), v.CheckOwner(v.Volume(c.Volume))
+	return presentBackup(v, c), v.CheckOwner(v.Volume(c.Subject.ID))
 }
 
 type backupInput struct {
@@ -60,7 +60,7 @@ func registerBackups(r *api.Router) {
 
 func presentBackup(v *api.View, c *model.Backup) *model.Backup {
 	shown, target := *c, v.Node(c.Target)
-	shown.IsUnreachable, shown.IsOfDetached = target != nil && !target.Reachable, v.Volume(c.Volume).Detached
+	shown.IsUnreachable, shown.IsOfDetached = target != nil && !target.Reachable, v.Volume(c.Subject.ID).Detached
 	return &shown
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 func visibleBackup(v *api.View, id string) *model.Backup {
-	if c := v.Backup(model.CanonicalID(id)); c != nil && !c.IsWithdrawn && visibleVolume(v, c.Volume) != nil {
+	if c := v.Backup(model.CanonicalID(id)); c != nil && c.Subject.IsDisk() && !c.IsWithdrawn && visibleVolume(v, c.Subject.ID) != nil {
 		return c
 	}
 	return nil
@@ -79,7 +79,7 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 	}
 	all = slices.DeleteFunc(all, func(c *model.Backup) bool { return !c.IsUsable() })
 	if inst != nil { // the name alone isn't enough: a colleague can hand over a volume with any name and any programs
-		all, ref = slices.DeleteFunc(all, func(c *model.Backup) bool { return v.Volume(c.Volume).Instance != inst.ID }), inst.Name
+		all, ref = slices.DeleteFunc(all, func(c *model.Backup) bool { return v.Volume(c.Subject.ID).Instance != inst.ID }), inst.Name
 	}
 	// A volume that the instance has left gets a last backup afterwards, which isn't the state of the instance at that time.
 	isOfPresent := func(c *model.Backup) bool { return !c.IsOfDetached }

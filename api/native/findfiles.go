@@ -125,7 +125,7 @@ func findDetachedFiles(v *api.View, volume *model.Volume) (*instanceFiles, error
 func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
 	c, run := v.Backup(volume.ShowsBackup), model.Run{}
 	if c != nil {
-		volume = cmp.Or(v.Volume(c.Volume), volume)
+		volume = cmp.Or(v.Volume(c.Subject.ID), volume)
 	}
 	if last := lastRunOn(v, volume); last != nil {
 		run = *last

@@ -10,7 +10,7 @@ import (
 
 	"berth/api"
 	"berth/api/images"
-	"berth/cluster/uploadcopy"
+	"berth/cluster/transfer"
 	"berth/model"
 	"berth/model/process"
 	"berth/state"
@@ -101,7 +101,7 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 		return model.Errorf(model.CodeConflict, "the code of %s was uploaded by its previous owner", job.Name).
 			Advise("`berth start %s` runs the job with the files on its volume", job.Name)
 	}
-	err := uploadcopy.Check(ctx, v.Service.Cluster, code)
+	err := transfer.CheckUpload(ctx, v.Service.Cluster, code)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "the server doesn't have the uploaded code of %s any more", job.Name).
 			Advise("submit a new job from your folder, or run this job with the files on its volume: "+

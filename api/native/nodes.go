@@ -41,7 +41,8 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 	if n.Draining && v.IsClusterAdmin() {
 		shown.Volumes = describeNodeVolumes(v, n)
 		if n.DrainsVolumes {
-			shown.BackupsLeft = v.CountBackupsLeft(n.ID, v.Now())
+			shown.BackupsLeft, shown.Stuck = v.DescribeDrain(n.ID, v.Now())
+			shown.Stuck = shown.Stuck[:min(len(shown.Stuck), 20)]
 		}
 	}
 	shown.Images = []model.NodeImage{}

@@ -22,11 +22,11 @@ import (
 type outputWriter func(context.Context, io.Writer) error
 
 // readSavedOutput calls read with the head of a backup. An error names the backup.
-func readSavedOutput(ctx context.Context, v *api.View, c *model.OutputBackup, read func(*backupstore.Output) error) error {
+func readSavedOutput(ctx context.Context, v *api.View, c *model.Backup, read func(*backupstore.Output) error) error {
 	var saved *backupstore.Output
 	store, err := backupstore.OpenStore(v.Service.Cluster, v.View.Cluster().Bucket, c.Target)
 	if err == nil {
-		saved, err = backupstore.OpenOutputs(store, v.Service.Cluster).Open(ctx, c.ID, c.Stored.Folder)
+		saved, err = backupstore.OpenOutputs(store, v.Service.Cluster).Open(ctx, c.ID, c.Head)
 	}
 	if err == nil {
 		err = read(saved)
@@ -38,16 +38,16 @@ func readSavedOutput(ctx context.Context, v *api.View, c *model.OutputBackup, re
 }
 
 // withFallback returns a writer that reads the backup if the node is unreachable, or fails before its first byte.
-func withFallback(node *model.Node, fromNode, fromCopy outputWriter) outputWriter {
+func withFallback(node *model.Node, fromNode, fromBackup outputWriter) outputWriter {
 	if node == nil || !node.Reachable {
-		return fromCopy
+		return fromBackup
 	}
 	return func(ctx context.Context, w io.Writer) error {
 		watched := &watchedWriter{Writer: w}
 		if err := fromNode(ctx, watched); err == nil || watched.hasData || ctx.Err() != nil {
 			return err
 		}
-		return fromCopy(ctx, w)
+		return fromBackup(ctx, w)
 	}
 }
 
@@ -65,8 +65,8 @@ func (w *watchedWriter) Write(p []byte) (int, error) {
 func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, error) {
 	agent, err := v.Service.Cluster.Node(run.Node)
 	fromNode := func(ctx context.Context, w io.Writer) error { return agent.Logs(ctx, run.ID, spec, w) }
-	c := state.SavedOutput(v.View, state.LogOf(run.ID))
-	fromCopy := func(ctx context.Context, w io.Writer) error {
+	c := state.BackupToRead(v.View, state.LogOf(run.ID))
+	fromBackup := func(ctx context.Context, w io.Writer) error {
 		return readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error { return saved.LoadLog(ctx, spec, w) })
 	}
 	switch {
@@ -75,13 +75,13 @@ func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, err
 	case c == nil:
 		return fromNode, err
 	case err != nil:
-		return fromCopy, nil
+		return fromBackup, nil
 	}
-	return withFallback(v.Node(run.Node), fromNode, fromCopy), nil
+	return withFallback(v.Node(run.Node), fromNode, fromBackup), nil
 }
 
 // savedResults returns the writer for the backup of results. After the files of an outdated backup, it fails with what they lack.
-func savedResults(v *api.View, c *model.OutputBackup) outputWriter {
+func savedResults(v *api.View, c *model.Backup) outputWriter {
 	return func(ctx context.Context, w io.Writer) error {
 		err := readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error { return saved.Load(ctx, w) })
 		if err == nil && c.IsOutdated {
@@ -122,9 +122,9 @@ func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.R
 	var requests errgroup.Group
 	requests.SetLimit(parallelSavedMetrics)
 	for _, report := range reports {
-		switch c := state.SavedOutput(v.View, state.LogOf(report.Run)); {
+		switch c := state.BackupToRead(v.View, state.LogOf(report.Run)); {
 		case c == nil:
-		case !c.Stored.HasMetrics:
+		case !c.HasMetrics:
 			report.Problem, report.IsHostSilent, report.IsMissing = "", false, false
 		default:
 			requests.Go(func() error {

@@ -65,12 +65,13 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	warnAboutGuarantees(v, s)
 	warnAboutReservations(v, s)
 	warnAboutShares(v, s)
-	countCopies(v, s)
-	lateVolumes := v.LateVolumes(v.Now())
+	countBackups(v, s)
+	late := v.LateBackups(v.Now())
+	warnAboutBackups(v, s, &model.Workspace{}, late)
 	for w := range v.VisibleWorkspaces() {
 		s.Workspaces++
 		warnAboutWorkspace(v, s, w)
-		warnAboutBackups(v, s, w, lateVolumes)
+		warnAboutBackups(v, s, w, late)
 		for c := range v.InstanceCounts(w.ID) {
 			s.Instances[string(c.InstanceStatus())] += c.Count
 		}

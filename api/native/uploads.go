@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"berth/api"
-	"berth/cluster/uploadcopy"
+	"berth/cluster/transfer"
 	"berth/model"
 )
 
@@ -64,7 +64,7 @@ func addUpload(ctx context.Context, v *api.View, spec *model.RunSpec, w *model.W
 	}
 	// Check that the upload exists. With each change, every server gets the list of all uploads that instances need, and
 	// instances with invented upload ids could make this list very long.
-	return uploadcopy.Check(ctx, v.Service.Cluster, b.Upload)
+	return transfer.CheckUpload(ctx, v.Service.Cluster, b.Upload)
 }
 
 // checkCodeExists is called before a job starts on a new volume. It fails if no server has the job's uploaded files any
@@ -73,7 +73,7 @@ func checkCodeExists(ctx context.Context, v *api.View, job *model.Instance) erro
 	if job.Code == nil || job.Code.ID == "" {
 		return nil
 	}
-	err := uploadcopy.Check(ctx, v.Service.Cluster, job.Code)
+	err := transfer.CheckUpload(ctx, v.Service.Cluster, job.Code)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict,
 			"no server has the uploaded files of %s any more, so the job can't start on a new volume: submit a new job from your folder",

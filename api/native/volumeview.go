@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"berth/api"
@@ -20,9 +19,10 @@ func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	if c := state.LastBackup(v.View, volume.ID); c != nil {
 		shown.LastBackupAt, shown.IsBackupCurrent = c.CreatedAt, !state.HasChangedSince(volume, c)
 	}
-	if c := v.SavedResults(volume); c != nil && !c.IsOutdated && !c.IsDamaged {
+	if c := v.SavedResults(volume); c != nil && !c.IsOutdated && c.Problem == "" {
 		shown.ResultsBackupAt = c.CreatedAt
 	}
+	shown.BackupFailure = state.BackupFailure(v.View, volume.Subject())
 	if v.CanStoreBackups() {
 		shown.BackupProblem = v.WhyBackupIsLate(volume, v.Now())
 	}
@@ -94,8 +94,8 @@ func mayShrinkSoon(v *api.View, volume *model.Volume) bool {
 	return last != nil && (last.Phase.IsActive() || v.Now().Sub(last.Times.Ended) < time.Minute)
 }
 
-// countCopies counts the volumes that the caller may see by their backups.
-func countCopies(v *api.View, s *model.Overview) {
+// countBackups counts the volumes that the caller may see by their backups.
+func countBackups(v *api.View, s *model.Overview) {
 	for volume := range v.BackedUpVolumes() {
 		if v.CanSee(volume.Workspace) {
 			v.CountBackup(&s.Backups, volume)
@@ -103,34 +103,25 @@ func countCopies(v *api.View, s *model.Overview) {
 	}
 }
 
-// warnAboutBackups adds one warning for all late backups in a workspace that concern the caller.
-func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLate []*model.Volume) {
-	late := slices.Collect(api.Filter(slices.Values(allLate), func(volume *model.Volume) bool {
-		return volume.Workspace == w.ID && (volume.Owner == v.Caller.User || v.CanManage(w.ID))
-	}))
-	if len(late) > 0 {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "backup_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth volume ls -A"}
-		count := words.Count(len(late), "volume")
-		if len(allLate) >= state.MaxLateResults {
-			count = "at least " + count
-		}
-		warn(s, about, message.New("workspace %s has %s without a recent backup; that of instance %s: %s",
-			w.Slug, count, late[0].Name, v.WhyBackupIsLate(late[0], v.Now())))
-	}
-	warnOfLateOutputs(v, s, w)
-}
-
-// warnOfLateOutputs adds one warning for all logs and results in a workspace that can't be backed up and concern the caller.
-func warnOfLateOutputs(v *api.View, s *model.Overview, w *model.Workspace) {
-	jobs, example := map[string]bool{}, ""
-	for c := range v.LateOutputBackups() {
-		source := state.FindOutputSource(v.View, c.Output, v.Now())
-		if source != nil && source.Workspace == w.ID && (source.Owner == v.Caller.User || v.CanManage(w.ID)) {
-			jobs[source.Job], example = true, cmp.Or(example, "job "+source.Job+": "+c.Failure.Message)
+// warnAboutBackups adds one warning for all late backups in a workspace that concern the caller. The zero workspace
+// stands for the images of the cluster.
+func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLate []*state.Risk) {
+	names, example := map[string]bool{}, ""
+	for _, risk := range allLate {
+		if risk.Workspace == w.ID && (risk.Owner == v.Caller.User || v.IsClusterAdmin() || v.CanManage(w.ID)) {
+			names[risk.String()], example = true, cmp.Or(example, risk.String()+": "+risk.Problem)
 		}
 	}
-	if len(jobs) > 0 {
-		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "backup_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth job ls"}
-		warn(s, about, message.New("workspace %s has %s whose log or results can't be backed up; %s", w.Slug, words.Count(len(jobs), "job"), example))
+	if len(names) == 0 {
+		return
 	}
+	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "backup_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth volume ls -A"}
+	count, place := words.Count(len(names), "late backup"), "workspace "+w.Slug
+	if len(allLate) == state.MaxLateBackups {
+		count = "at least " + count
+	}
+	if w.ID == "" {
+		about.Kind, about.More, place = "cluster", "berth image ls", "the cluster"
+	}
+	warn(s, about, message.New("%s has %s; %s", place, count, example))
 }

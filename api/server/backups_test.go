@@ -61,7 +61,7 @@ func (r *rig) runOnce(inst model.Instance) *model.Instance {
 func (r *rig) completeBackup(volume string) model.Backup {
 	r.At = r.At.Add(time.Minute)
 	c := decode[model.Backup](r.T, r.request("POST", "volumes/"+volume+"/backups", ""), 201)
-	r.As(model.RoleSystem, "leader", &state.EndBackup{ID: c.ID, Sum: "sum", DataMiB: 10})
+	r.As(model.RoleSystem, "leader", &state.EndBackup{ID: c.ID, Head: "sum", DataMiB: 10})
 	return c
 }
 

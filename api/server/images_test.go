@@ -300,3 +300,8 @@ func TestRemoveImage(t *testing.T) {
 	agent.err = model.Errorf(model.CodeConflict, "image demo is in use by run 1")
 	wantProblem(t, r.request("DELETE", "images?reference=demo", ""), 409, model.CodeConflict, "in use")
 }
+
+// ReadBlob fails: the images of the test have made-up digests.
+func (a *testAgent) ReadBlob(context.Context, oci.Blob, int64) (oci.BlobPart, error) {
+	return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "no such blob")
+}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"berth/cluster/transfer"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/oci"
@@ -30,7 +31,7 @@ type neededImage struct {
 }
 
 // ReadBlob returns a part of a blob of an image, from another node that has the image or is getting the
-// image. A node can read only the images of its own runs, and images for which the node has a pass (model.ImagePass, a
+// image, or else from the image's backup. A node can read only the images of its own runs, and images for which the node has a pass (model.ImagePass, a
 // permission that a server has encrypted). The part is empty if the other nodes will have the next bytes later. The
 // error is CodeNotFound if no node can send the blob: then this node asks the registry.
 func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.BlobPart, error) {
@@ -54,6 +55,9 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 		ctx = limited
 	}
 	part, err := s.readFrom(ctx, sources, oci.Blob{Image: image.spec.ImageDigest, Digest: request.Digest}, request.Offset)
+	if name := view.FindBackedUpImage(image.owner, image.spec.ImageDigest); name != nil && len(part.Data) == 0 && ctx.Err() == nil {
+		part, err = transfer.ReadBlobBackup(ctx, s.cluster, name, request.Digest, request.Offset)
+	}
 	part.NeedsRegistry = needsRegistry
 	return part, err
 }

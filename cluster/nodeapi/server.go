@@ -22,6 +22,8 @@ type Cluster interface {
 	Open(secret model.SealedSecret) (model.Secret, error)
 	// DeriveKey returns a secret key for a purpose. All servers return the same key.
 	DeriveKey(purpose string) []byte
+	// DeriveStorageKey returns a key for the stores of backups.
+	DeriveStorageKey(purpose string) []byte
 	// Node returns the agent of a node.
 	Node(id string) (model.NodeService, error)
 	// Heartbeat passes a heartbeat to the leader.

@@ -3,7 +3,7 @@ package nodeapi
 import (
 	"context"
 
-	"berth/cluster/uploadcopy"
+	"berth/cluster/transfer"
 	"berth/model"
 	"berth/state"
 )
@@ -22,7 +22,7 @@ func (s *Server) ReadUpload(ctx context.Context, runID string, offset int64) ([]
 			return nil, model.Errorf(model.CodeNotFound, "this node has no run %.80q with uploaded files", runID)
 		}
 	}
-	return uploadcopy.Read(ctx, s.cluster, upload, offset)
+	return transfer.ReadUpload(ctx, s.cluster, upload, offset)
 }
 
 func (s *Server) uploadOf(view state.View, runID string) *model.Upload {

@@ -71,7 +71,7 @@ func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
 		cancel()
 		seen := view
 		view = cluster.View()
-		last.isOutdated = last.isOutdated || seen.Changed(state.TopicInstances, state.TopicVolumes, state.TopicBackups, state.TopicOutputBackups)
+		last.isOutdated = last.isOutdated || seen.Changed(state.TopicInstances, state.TopicVolumes, state.TopicBackups, state.TopicImageNames)
 	}
 }
 

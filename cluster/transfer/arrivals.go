@@ -39,7 +39,7 @@ func (a *attempt) fillTarget(ctx context.Context) error {
 }
 
 func (a *attempt) listReceived(ctx context.Context, target model.DiskService) (list *chunks.List, err error) {
-	volume := a.view.Volume(a.volume)
+	volume := a.view.Volume(a.subject.ID)
 	if volume == nil {
 		return nil, errOutdated
 	}
@@ -54,10 +54,7 @@ func (a *attempt) listReceived(ctx context.Context, target model.DiskService) (l
 
 func (a *attempt) openSource() (source, error) {
 	if a.kind == kindRestore {
-		store, err := a.openStore()
-		return func(ctx context.Context, base *chunks.List, stream io.Writer) error {
-			return store.Load(ctx, refOf(a.backup), base, stream)
-		}, err
+		return a.openDiskBackup()
 	}
 	node, err := a.cluster.Node(a.from)
 	return func(ctx context.Context, base *chunks.List, stream io.Writer) error {

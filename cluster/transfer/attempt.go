@@ -21,7 +21,7 @@ const (
 )
 
 // errOutdated ends an attempt whose task the dispatcher is about to cancel.
-var errOutdated = model.Errorf(model.CodeUnavailable, "the volume or the bucket was removed")
+var errOutdated = model.Errorf(model.CodeUnavailable, "the original or the bucket was removed")
 
 // attempt is one try of a task. It continues with what earlier attempts have left on the target.
 type attempt struct {
@@ -38,21 +38,10 @@ func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
 	defer cancel(nil)
 	a.watchdog = time.AfterFunc(a.maxSilence(), func() { cancel(fmt.Errorf("%s has stood still for minutes", describeTask(a.view, a.task))) })
 	defer a.watchdog.Stop()
-	switch a.kind {
-	case kindBackup:
-		success, err = a.saveBackup(ctx)
-	case kindDeletion:
-		success, err = a.deleteBackup(ctx)
-	case kindCheck:
-		err = a.checkBackup(ctx)
-	case kindLogBackup, kindResultsBackup:
-		success, err = a.saveOutput(ctx)
-	case kindOutputDeletion:
-		success, err = a.deleteOutput(ctx)
-	case kindOutputCheck:
-		err = a.checkOutput(ctx)
-	default:
-		success, err = &state.EndArrival{Volume: a.volume, File: a.id}, a.fillTarget(ctx)
+	if a.backup != nil {
+		success, err = a.workOnBackup(ctx)
+	} else {
+		success, err = &state.EndArrival{Volume: a.subject.ID, File: a.id}, a.fillTarget(ctx)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)

@@ -1,5 +1,5 @@
-// Package transfer carries out the moves, backups and restores of volumes that the state has recorded, backs up the logs and
-// results of jobs, and checks and deletes backups. It runs on each server. DESIGN.md describes the whole mechanism.
+// Package transfer carries out the moves and restores of volumes that the state has recorded, and writes, checks,
+// deletes and reads the backups of all subjects. It runs on each server. DESIGN.md describes the whole mechanism.
 package transfer
 
 import (
@@ -60,14 +60,14 @@ type dispatcher struct {
 func (d *Driver) Run(ctx context.Context) error {
 	p := &dispatcher{Driver: d, begun: map[taskKey]*execution{}}
 	defer p.work.Wait()
-	p.work.Go(func() { d.proposeDueTransfers(ctx) })
-	p.work.Go(func() { d.proposeDueOutputs(ctx) })
+	p.work.Go(func() { d.proposeDueMoves(ctx) })
+	p.work.Go(func() { d.proposeDueBackups(ctx) })
 	for ctx.Err() == nil {
 		view := d.Cluster.View()
 		waiting, wake := context.WithTimeout(ctx, maxPassPause)
 		p.dispatch(ctx, findTasks(view, d.NodeID, d.Now()), wake)
 		retry.Sleep(ctx, minPassPause, nil)
-		_ = view.Wait(waiting, state.TopicVolumes, state.TopicBackups, state.TopicOutputBackups, state.TopicNodes) // the next pass finds the change
+		_ = view.Wait(waiting, state.TopicVolumes, state.TopicBackups, state.TopicNodes) // the next pass finds the change
 		wake()
 	}
 	return nil

@@ -89,7 +89,7 @@ func TestMove(t *testing.T) {
 
 func TestHangingNodeBlocksNoOthers(t *testing.T) {
 	runLab(t, hanging("b", "list", forever), func(l *lab) {
-		for i := range maxTasks[kindMove] {
+		for i := range maxDiskTasks[kindMove] {
 			l.addVolume(fmt.Sprint("other", i), "a")
 			l.move(fmt.Sprint("other", i), "b")
 		}
@@ -143,7 +143,7 @@ func TestDamagedBackupIsReplacedDespiteRestarts(t *testing.T) {
 			l.startDrivers()
 			time.Sleep(20 * time.Minute)
 		}
-		if problem := l.View().Backup(first.ID).Problem; !strings.Contains(problem, "node b") || state.LastBackup(l.View(), first.Volume) == nil {
+		if problem := l.View().Backup(first.ID).Problem; !strings.Contains(problem, "node b") || state.LastBackup(l.View(), first.Subject.ID) == nil {
 			l.Fatalf("the problem is %q, or there is no new backup", problem)
 		}
 		l.apply(&state.RemoveBackup{ID: first.ID})

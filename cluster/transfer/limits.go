@@ -1,10 +1,12 @@
 package transfer
 
-// maxTasks limits the running tasks of one server, and with them its memory.
-var maxTasks = map[kind]int{
-	kindAwaitedMove: 16, kindMove: 8, kindRestore: 8, kindBackup: 4, kindDeletion: 4, kindCheck: 4,
-	kindLogBackup: 8, kindResultsBackup: 4, kindOutputDeletion: 16, kindOutputCheck: 8,
-}
+import "berth/model"
+
+// maxDiskTasks and maxStreamTasks limit the running tasks of one server for each kind of subject, and with them its memory.
+var (
+	maxDiskTasks   = map[kind]int{kindAwaitedMove: 16, kindMove: 8, kindRestore: 8, kindBackup: 4, kindDeletion: 4, kindCheck: 4}
+	maxStreamTasks = map[kind]int{kindBackup: 8, kindDeletion: 16, kindCheck: 8}
+)
 
 // usage counts the running tasks in each scope.
 type usage map[scope]int
@@ -12,6 +14,7 @@ type usage map[scope]int
 // scope stands for all tasks of a kind, those with one end, or those between two ends.
 type scope struct {
 	kind  kind
+	of    model.SubjectKind
 	a, b  string
 	limit int
 }
@@ -19,12 +22,15 @@ type scope struct {
 // scopesOf gives one end half of the places, and a pair of ends a quarter. So a node or a bucket that hangs takes neither
 // all places of the server, nor all places of another node.
 func scopesOf(t task) []scope {
-	all := maxTasks[t.kind]
+	all := maxStreamTasks[t.kind]
+	if t.subject.IsDisk() {
+		all = maxDiskTasks[t.kind]
+	}
 	return []scope{
-		{t.kind, "", "", all},
-		{t.kind, t.from, "", all / 2},
-		{t.kind, t.to, "", all / 2},
-		{t.kind, min(t.from, t.to), max(t.from, t.to), all / 4},
+		{t.kind, t.subject.Kind, "", "", all},
+		{t.kind, t.subject.Kind, t.from, "", all / 2},
+		{t.kind, t.subject.Kind, t.to, "", all / 2},
+		{t.kind, t.subject.Kind, min(t.from, t.to), max(t.from, t.to), all / 4},
 	}
 }
 

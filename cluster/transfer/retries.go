@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +29,7 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 	case ctx.Err() != nil:
 		return 0
 	case err != nil:
-		d.Log.Warn("a transfer has failed", "work", t.kind, "of", t.volume, "error", err)
+		d.Log.Warn("a transfer has failed", "work", t.kind, "kind", t.subject.Kind, "of", t.subject.ID, "error", err)
 		err = d.recordFailure(ctx, t, err)
 	case success == nil: // a check
 		return checkWindow
@@ -82,26 +81,16 @@ func (d *Driver) recordSuccess(ctx context.Context, success state.Command) error
 // recordFailure doesn't wait for a leader: this server may be cut off, and thus the cause of the failure.
 func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
 	text := fmt.Sprintf("%.*s", model.MaxReportText/2, words.Sanitize(cause.Error()))
-	if errors.Is(cause, backupstore.ErrDamaged) {
-		if err := d.propose(ctx, &state.MarkBackupDamaged{ID: backupReadBy(d.Cluster.View(), t), Problem: text}); err != nil {
+	if errors.Is(cause, backupstore.ErrDamaged) && t.read != nil {
+		if err := d.propose(ctx, &state.MarkBackupDamaged{ID: t.read.ID, Problem: text}); err != nil {
 			return err
 		}
 	}
 	switch t.kind {
-	case kindDeletion, kindCheck, kindOutputDeletion, kindOutputCheck:
+	case kindDeletion, kindCheck:
 		return nil
-	case kindLogBackup, kindResultsBackup:
-		return d.propose(ctx, &state.EndOutputBackup{ID: t.id, Error: text})
 	case kindBackup:
 		return d.propose(ctx, &state.EndBackup{ID: t.id, Error: text})
 	}
-	return d.propose(ctx, &state.EndArrival{Volume: t.volume, File: t.id, Error: text})
-}
-
-// backupReadBy returns the id of the backup in which a task can find damage.
-func backupReadBy(view state.View, t task) string {
-	if t.backup != nil {
-		return t.backup.ID
-	}
-	return cmp.Or(cmp.Or(view.OutputBackup(t.id), &model.OutputBackup{}).From, t.id)
+	return d.propose(ctx, &state.EndArrival{Volume: t.subject.ID, File: t.id, Error: text})
 }

@@ -12,9 +12,8 @@ import (
 
 // Bounds of the time between two scans of all volumes and backups.
 const (
-	minScanPause       = 2 * time.Second
-	minOutputScanPause = 5 * time.Second
-	maxScanPause       = 30 * time.Second
+	minScanPause = 2 * time.Second
+	maxScanPause = 30 * time.Second
 )
 
 // pausePerScanTime makes the scans of a large state take about 1 % of a core.
@@ -23,22 +22,22 @@ const pausePerScanTime = 100
 // urgentPausePerScanTime limits the scans that changes of the nodes cause, for example a node that comes and goes.
 const urgentPausePerScanTime = 10
 
-// proposeDueTransfers begins automatic moves, backups and deletions of volumes.
-func (d *Driver) proposeDueTransfers(ctx context.Context) {
-	d.proposeDue(ctx, minScanPause, needsEarlyScan, state.View.DueTransfers)
+// proposeDueMoves begins the moves of drains.
+func (d *Driver) proposeDueMoves(ctx context.Context) {
+	d.proposeDue(ctx, needsEarlyScan, state.View.DueMoves)
 }
 
-// proposeDueOutputs begins and deletes the backups of logs and results.
-func (d *Driver) proposeDueOutputs(ctx context.Context) {
+// proposeDueBackups begins and deletes backups.
+func (d *Driver) proposeDueBackups(ctx context.Context) {
 	hasChanged := func(scanned, _ state.View) bool {
-		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicOutputBackups, state.TopicNodes)
+		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicBackups, state.TopicNodes, state.TopicInstances, state.TopicImageNames)
 	}
-	var scan state.OutputScan
+	var scan state.BackupScan
 	var wholeAt time.Time
 	var wholeTook time.Duration
-	d.proposeDue(ctx, minOutputScanPause, hasChanged, func(view state.View, now time.Time) []state.Command {
+	d.proposeDue(ctx, hasChanged, func(view state.View, now time.Time) []state.Command {
 		pause := pausePerScanTime * wholeTook
-		if scan.HaveStoresChanged(view, now) {
+		if scan.HaveTargetsChanged(view, now) {
 			pause = urgentPausePerScanTime * wholeTook
 		}
 		if time.Since(wholeAt) < pause {
@@ -52,9 +51,9 @@ func (d *Driver) proposeDueOutputs(ctx context.Context) {
 }
 
 // proposeDue proposes the results of scan while this server is the leader. Without a reason for an early scan, it waits for maxScanPause.
-func (d *Driver) proposeDue(ctx context.Context, minPause time.Duration, isEarly func(scanned, present state.View) bool,
+func (d *Driver) proposeDue(ctx context.Context, isEarly func(scanned, present state.View) bool,
 	scan func(state.View, time.Time) []state.Command) {
-	for scanned, at, pause := d.Cluster.View(), time.Now(), minPause; retry.Sleep(ctx, pause, nil); {
+	for scanned, at, pause := d.Cluster.View(), time.Now(), minScanPause; retry.Sleep(ctx, pause, nil); {
 		if time.Since(at) < maxScanPause && !isEarly(scanned, d.Cluster.View()) {
 			continue
 		}
@@ -63,7 +62,7 @@ func (d *Driver) proposeDue(ctx context.Context, minPause time.Duration, isEarly
 		}
 		err := d.OnPanic.Guard("the schedule of moves and backups", func() error {
 			due := scan(scanned, d.Now())
-			pause = min(max(minPause, pausePerScanTime*time.Since(at)), maxScanPause)
+			pause = min(max(minScanPause, pausePerScanTime*time.Since(at)), maxScanPause)
 			return d.proposeAll(ctx, due)
 		})
 		if err != nil {
@@ -72,10 +71,9 @@ func (d *Driver) proposeDue(ctx context.Context, minPause time.Duration, isEarly
 	}
 }
 
-// needsEarlyScan reports whether the next backup, or the next move of a drain, may have become possible.
+// needsEarlyScan reports whether the next move of a drain may have become possible.
 func needsEarlyScan(scanned, present state.View) bool {
-	return scanned.Changed(state.TopicBackups) ||
-		scanned.Changed(state.TopicVolumes, state.TopicNodes) && memdb.Count(present.Nodes(), func(n *model.Node) bool { return n.DrainsVolumes }) > 0
+	return scanned.Changed(state.TopicVolumes, state.TopicNodes) && memdb.Count(present.Nodes(), func(n *model.Node) bool { return n.DrainsVolumes }) > 0
 }
 
 // proposeAll ignores refusals: the state may have changed since the scan.

@@ -113,7 +113,7 @@ func (r storeReader) listContent([]string) error {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", c.ID, words.Time(c.CreatedAt), c.Workspace, c.Instance, words.Sanitize(c.Owner), words.Size(c.DataMiB))
 	}
 	for _, o := range outputs.Items {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s of %s\n", o.ID, words.Time(o.CreatedAt), o.Workspace, o.Job, words.Sanitize(o.Owner), words.Bytes(o.Bytes), o.Kind)
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s of %s\n", o.ID, words.Time(o.CreatedAt), o.Workspace, words.Sanitize(o.Name), words.Sanitize(o.Owner), words.Bytes(o.Bytes), o.Kind)
 	}
 	if len(snapshots.Items) > 0 {
 		fmt.Fprint(table, "\n", formatSnapshots(snapshots.Items))
@@ -164,7 +164,7 @@ func (r storeReader) extractBackup(args []string) error {
 func (r storeReader) extractOutput(o *backupstore.Output, path string) error {
 	err := writeNewFile(path, func(f *os.File) error { return o.Load(r.cmd.Context(), f) })
 	if err == nil {
-		r.cmd.Printf("%s has the %s of job %s of %s\n", path, o.Kind, o.Job, words.Time(o.CreatedAt))
+		r.cmd.Printf("%s has the %s of job %s of %s\n", path, o.Kind, words.Sanitize(o.Name), words.Time(o.CreatedAt))
 	}
 	return err
 }

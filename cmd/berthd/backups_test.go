@@ -89,7 +89,7 @@ func TestExtractBackup(t *testing.T) {
 func TestExtractOutput(t *testing.T) {
 	t.Chdir(t.TempDir())
 	valueOf(backupstore.OpenOutputs(backupstore.NewDir("store"), valueOf(keyring.Open("secret.key"))).Save(t.Context(), backupstore.OutputRequest{
-		ID: "c2", OutputDescription: backupstore.OutputDescription{Output: model.Output{Kind: model.OutputLog}, Workspace: "lab", Owner: "anna", Job: "train"},
+		ID: "c2", OutputDescription: backupstore.OutputDescription{Kind: model.SubjectLog, Workspace: "lab", Owner: "anna", Name: "train"},
 		Send: func(w io.Writer) error { _, err := io.WriteString(w, "loss"); return err },
 	}))
 	runBackups(t, "ls store", 0, "lab train anna 4 B of log")

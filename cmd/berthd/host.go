@@ -58,7 +58,7 @@ func hostSizes(dataDir string) (config.Sizes, error) {
 }
 
 // offeredSizes returns the resources that the node offers to runs: those in the section [node] of the configuration where
-// set, else the host's resources minus those in the section [reserve]. A node may offer more than the host has only with
+// set, else the host's resources minus those in the section [reserve] and the space for backups. A node may offer more than the host has only with
 // simulated GPUs; then note describes the excess.
 func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, note string, err error) {
 	var excess []string
@@ -79,6 +79,9 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 		if s.set > s.has {
 			excess = append(excess, words.Field(s.name)+" "+words.Amount(s.name, s.set)+" instead of "+words.Amount(s.name, s.has))
 		}
+	}
+	if c.Node.StorageMiB == 0 {
+		offered.StorageMiB = model.StorageForRuns(offered.StorageMiB)
 	}
 	if len(excess) == 0 {
 		return offered, "", nil

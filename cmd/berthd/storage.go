@@ -10,6 +10,7 @@ import (
 	"berth/agent"
 	"berth/agent/hostcheck"
 	"berth/internal/config"
+	"berth/model"
 	"berth/runtime/volume"
 )
 
@@ -44,7 +45,7 @@ func (s storage) offer() (int64, error) {
 		return s.offered, nil
 	}
 	available, err := s.available()
-	if err != nil || available >= s.offered {
+	if available = model.StorageForRuns(available); err != nil || available >= s.offered {
 		return s.offered, err
 	}
 	step := int64(minStorageStep) // grows to between 0.4 % and 0.8 % of a large disk
@@ -54,7 +55,7 @@ func (s storage) offer() (int64, error) {
 	return available / step * step, nil
 }
 
-// available returns the space for all volumes in MiB: the free space of the disk, plus the space that volumes and
+// available returns the space for all volumes and backups in MiB: the free space of the disk, plus the space that volumes and
 // kept backups occupy (the cluster subtracts both), minus the reserve.
 func (s storage) available() (int64, error) {
 	mib, err := volume.AvailableMiB(s.volumes)

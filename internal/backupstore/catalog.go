@@ -43,7 +43,7 @@ func FindBackups(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 	return found, err
 }
 
-// FindOutputs returns the logs and results of all jobs, by workspace, job and time.
+// FindOutputs returns all streams, by workspace, name and time.
 func FindOutputs(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[*Output], error) {
 	folder := OpenOutputs(store, keys)
 	found, err := readCatalog(ctx, store, outputsFolder, "*/*/"+streamHead, func(name string) (*Output, error) {
@@ -51,7 +51,7 @@ func FindOutputs(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 		return folder.Open(ctx, elements[0], elements[1])
 	})
 	slices.SortFunc(found.Items, func(a, b *Output) int {
-		return cmp.Or(cmp.Compare(a.Workspace, b.Workspace), cmp.Compare(a.Job, b.Job), a.CreatedAt.Compare(b.CreatedAt))
+		return cmp.Or(cmp.Compare(a.Workspace, b.Workspace), cmp.Compare(a.Name, b.Name), a.CreatedAt.Compare(b.CreatedAt))
 	})
 	return found, err
 }

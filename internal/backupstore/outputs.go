@@ -25,7 +25,7 @@ const (
 	maxOutputObjects = 1 << 21 // of one backup
 )
 
-// Outputs has the logs and results of jobs in a store. It is safe for concurrent use, also by several servers, because each
+// Outputs has the streams in a store: logs, results, uploads and blobs. It is safe for concurrent use, also by several servers, because each
 // Save writes a new folder.
 type Outputs struct{ *sealedFolder }
 
@@ -36,10 +36,11 @@ func OpenOutputs(store model.ObjectStore, keys Keys) *Outputs {
 
 // OutputDescription has the metrics of a log's run, and lets a person find an output without the cluster.
 type OutputDescription struct {
-	model.Output
+	Kind      model.SubjectKind   `json:"kind"`
+	Of        string              `json:"of"`        // the id of the subject
 	Workspace string              `json:"workspace"` // the slug
 	Owner     string              `json:"owner"`
-	Job       string              `json:"job"` // the name
+	Name      string              `json:"name"` // of the job, instance or image
 	CreatedAt time.Time           `json:"created_at"`
 	Metrics   *jobmetrics.Summary `json:"metrics,omitempty"`
 }
@@ -52,7 +53,7 @@ type Output struct {
 	Bytes int64 `json:"bytes"`
 	Lines int   `json:"lines,omitempty"` // of a log
 
-	ID     string `json:"-"` // OutputBackup.ID
+	ID     string `json:"-"` // Backup.ID
 	store  *Outputs
 	folder string
 }
@@ -66,6 +67,12 @@ type OutputRequest struct {
 	Send         func(io.Writer) error
 }
 
+// StoredOutput describes the data of a complete backup.
+type StoredOutput struct {
+	Folder string // empty: there was nothing to store
+	MiB    int64  // rounded down, so a small output always finds room
+}
+
 // outputSaver is the state of one Save.
 type outputSaver struct {
 	OutputRequest
@@ -76,7 +83,7 @@ type outputSaver struct {
 }
 
 // Save writes a durable backup. Without a stream and metrics, it stores nothing. After an error, it frees the space if it can.
-func (o *Outputs) Save(ctx context.Context, request OutputRequest) (model.StoredOutput, error) {
+func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput, error) {
 	name := strings.ToLower(rand.Text()[:16])
 	head := &Output{Format: formatVersion, OutputDescription: request.OutputDescription, ID: request.ID, store: o, folder: request.ID + "/" + name}
 	s := &outputSaver{OutputRequest: request, head: head}
@@ -85,23 +92,23 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (model.Stored
 		return s.putErr
 	})
 	if head.Parts = parts; parts == 0 && (err != nil || request.Metrics == nil) {
-		return model.StoredOutput{}, err
+		return StoredOutput{}, err
 	}
 	if err = cmp.Or(s.putErr, err); err == nil {
 		err = s.putHead(ctx)
 	}
 	if err != nil {
 		_ = o.deleteFolders(ctx, request.ID, name) // Delete removes the rest
-		return model.StoredOutput{}, err
+		return StoredOutput{}, err
 	}
-	return model.StoredOutput{Folder: name, MiB: s.storedBytes >> 20, HasMetrics: request.Metrics != nil}, nil
+	return StoredOutput{Folder: name, MiB: s.storedBytes >> 20}, nil
 }
 
 func (s *outputSaver) putPart(ctx context.Context, name string, part []byte) error {
 	if s.head.Bytes += int64(len(part)); s.head.Bytes>>20 > min(s.MaxMiB, maxOutputObjects/4) {
 		return model.Errorf(model.CodeConflict, "more than %s of %s can't be backed up", words.Bytes(s.head.Bytes), s.Kind)
 	}
-	if s.Kind == model.OutputLog {
+	if s.Kind == model.SubjectLog {
 		s.head.Lines, s.isMidLine = s.head.Lines+bytes.Count(part, newline), !bytes.HasSuffix(part, newline)
 	}
 	return s.put(ctx, name, part)
@@ -111,7 +118,7 @@ func (s *outputSaver) put(ctx context.Context, name string, data []byte) error {
 	folder := s.head.store
 	object := folder.seal(name, data)
 	if s.storedBytes += spaceOf(int64(len(object))); s.storedBytes>>20 > s.MaxStoredMiB {
-		return model.Errorf(model.CodeConflict, "the store has room for only %s of a job's %s", words.Size(max(1, s.MaxStoredMiB)), s.Kind)
+		return model.Errorf(model.CodeConflict, "the store has room for only %s of further backups", words.Size(max(1, s.MaxStoredMiB)))
 	}
 	return folder.store.Put(ctx, folder.prefix+name, object)
 }
@@ -164,6 +171,15 @@ func (o *Outputs) Find(ctx context.Context, id string) (*Output, error) {
 // Load writes the stream.
 func (o *Output) Load(ctx context.Context, to io.Writer) error {
 	return o.store.readParts(ctx, o.folder, o.Parts, to)
+}
+
+// ReadAt returns the bytes of a stream from an offset within it to the end of that part.
+func (o *Outputs) ReadAt(ctx context.Context, id, folder string, offset int64) ([]byte, error) {
+	part, err := o.get(ctx, streamPart(id+"/"+folder, int(offset/chunks.Size)))
+	if err != nil {
+		return nil, err
+	}
+	return part[min(len(part), int(offset%chunks.Size)):], nil
 }
 
 // Check makes sure that all parts exist, and reads a random one.

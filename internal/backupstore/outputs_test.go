@@ -13,12 +13,12 @@ import (
 	"berth/model"
 )
 
-func outputRequest(kind model.OutputKind, from io.Reader) OutputRequest {
-	return OutputRequest{ID: "c1", OutputDescription: OutputDescription{Output: model.Output{Kind: kind}}, MaxMiB: 8, MaxStoredMiB: 4,
+func outputRequest(kind model.SubjectKind, from io.Reader) OutputRequest {
+	return OutputRequest{ID: "c1", OutputDescription: OutputDescription{Kind: kind}, MaxMiB: 8, MaxStoredMiB: 4,
 		Send: func(w io.Writer) error { _, err := io.Copy(w, from); return err }}
 }
 
-func saveOutput(t *testing.T, store *Outputs, kind model.OutputKind, data string) *Output {
+func saveOutput(t *testing.T, store *Outputs, kind model.SubjectKind, data string) *Output {
 	t.Helper()
 	stored, saveErr := store.Save(t.Context(), outputRequest(kind, strings.NewReader(data)))
 	saved, err := store.Open(t.Context(), "c1", stored.Folder)
@@ -31,7 +31,7 @@ func saveOutput(t *testing.T, store *Outputs, kind model.OutputKind, data string
 func TestLoadLog(t *testing.T) {
 	const early, late = "2026-01-01T00:00:01.000Z ", "2026-01-01T00:00:02.000Z "
 	long := strings.Repeat("x", chunks.Size-len(early)-10) + "\n" // the time of the next line is in two parts
-	saved := saveOutput(t, OpenOutputs(newMemoryStore(), testKeys("k")), model.OutputLog, early+long+early+"\n"+late+"b\n"+late+"c")
+	saved := saveOutput(t, OpenOutputs(newMemoryStore(), testKeys("k")), model.SubjectLog, early+long+early+"\n"+late+"b\n"+late+"c")
 	for want, spec := range map[string]model.LogSpec{
 		long + "\nb\nc":   {Tail: 9},
 		"":                {},
@@ -49,7 +49,7 @@ func TestLoadLog(t *testing.T) {
 func TestFailedOutputLeavesNothing(t *testing.T) {
 	for want, from := range map[string]io.Reader{"has room for only": rand.Reader, "can't be backed up": bytes.NewReader(make([]byte, 10*chunks.Size))} {
 		objects := newMemoryStore()
-		_, err := OpenOutputs(objects, testKeys("k")).Save(t.Context(), outputRequest(model.OutputResults, from))
+		_, err := OpenOutputs(objects, testKeys("k")).Save(t.Context(), outputRequest(model.SubjectResults, from))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q: %v", want, err)
 		}
@@ -62,9 +62,9 @@ func TestFailedOutputLeavesNothing(t *testing.T) {
 func TestWritersOfAnOutputDontDisturbEachOther(t *testing.T) {
 	objects := newMemoryStore()
 	store := OpenOutputs(objects, testKeys("k"))
-	first := saveOutput(t, store, model.OutputResults, "first")
-	saveOutput(t, store, model.OutputResults, "second")
-	_, failure := store.Save(t.Context(), outputRequest(model.OutputResults, rand.Reader))
+	first := saveOutput(t, store, model.SubjectResults, "first")
+	saveOutput(t, store, model.SubjectResults, "second")
+	_, failure := store.Save(t.Context(), outputRequest(model.SubjectResults, rand.Reader))
 	var got strings.Builder
 	if err := errors.Join(first.Load(t.Context(), &got), store.Delete(t.Context(), "c1")); err != nil || failure == nil || got.String() != "first" {
 		t.Errorf("%q, %v, %v", got.String(), err, failure)
@@ -77,7 +77,7 @@ func TestWritersOfAnOutputDontDisturbEachOther(t *testing.T) {
 func TestCheckFindsEachMissingPartOfAnOutput(t *testing.T) {
 	for number := range 3 {
 		objects := newMemoryStore()
-		saved := saveOutput(t, OpenOutputs(objects, testKeys("k")), model.OutputResults, strings.Repeat("x", 3*chunks.Size))
+		saved := saveOutput(t, OpenOutputs(objects, testKeys("k")), model.SubjectResults, strings.Repeat("x", 3*chunks.Size))
 		objects.objects.Delete("outputs/" + streamPart(saved.folder, number))
 		if err := saved.Check(t.Context()); !errors.Is(err, ErrDamaged) {
 			t.Errorf("part %d: %v", number, err)

@@ -1,10 +1,9 @@
 package backupstore
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"io"
-	"slices"
 	"strconv"
 
 	"berth/internal/chunks"
@@ -17,28 +16,32 @@ func streamPart(folder string, number int) string {
 	return folder + "/" + partPrefix + strconv.Itoa(number)
 }
 
-// writeParts cuts what write produces into parts, and returns their number.
+// writeParts cuts what write produces into parts, and returns their number. All parts but the last have chunks.Size bytes.
 func writeParts(folder string, write func(io.Writer) error, put func(name string, part []byte) error) (count int, err error) {
-	out := bufio.NewWriterSize(partWriter(func(part []byte) error {
+	out := &partWriter{put: func(part []byte) error {
 		count++
 		return put(streamPart(folder, count-1), part)
-	}), chunks.Size)
-	if err = write(out); err == nil {
-		err = out.Flush()
+	}}
+	if err = write(out); err == nil && len(out.part) > 0 {
+		err = out.put(out.part)
 	}
-	return count, err
+	return count, cmp.Or(err, out.err)
 }
 
-// partWriter passes on its data in pieces that fit into an object.
-type partWriter func([]byte) error
+type partWriter struct {
+	put  func([]byte) error
+	part []byte
+	err  error // of put
+}
 
-func (put partWriter) Write(data []byte) (int, error) {
-	for part := range slices.Chunk(data, chunks.Size) {
-		if err := put(part); err != nil {
-			return 0, err
+func (w *partWriter) Write(data []byte) (n int, err error) {
+	for w.err == nil && n < len(data) {
+		taken := min(len(data)-n, chunks.Size-len(w.part))
+		if w.part, n = append(w.part, data[n:n+taken]...), n+taken; len(w.part) == chunks.Size {
+			w.part, w.err = w.part[:0], w.put(w.part)
 		}
 	}
-	return len(data), nil
+	return n, w.err
 }
 
 func (f *sealedFolder) readParts(ctx context.Context, folder string, count int, to io.Writer) error {

@@ -17,10 +17,9 @@ func (l *lab) transferVolumes(ctx context.Context) {
 	// The search reads all volumes, which is too slow for each step of the past.
 	if age := l.cluster.clock.wall().Sub(l.now); age < time.Hour || age < 3*day && l.now.Sub(l.transfersAt) >= time.Hour {
 		l.transfersAt = l.now
-		for _, due := range l.cluster.View().DueTransfers(l.now) {
+		for _, due := range append(l.cluster.View().DueMoves(l.now), new(state.BackupScan).All(l.cluster.View(), l.now)...) {
 			propose(due)
 		}
-		l.copyOutputs(propose)
 	}
 	view := l.cluster.View()
 	for v := range view.Arrivals() {
@@ -29,22 +28,13 @@ func (l *lab) transferVolumes(ctx context.Context) {
 		}
 	}
 	for c := range view.OpenBackups() {
-		data := simhost.DataMiB(c.SizeMiB)
-		propose(&state.EndBackup{ID: c.ID, Sum: c.ID, DataMiB: data, StoredMiB: data / 2})
+		end := &state.EndBackup{ID: c.ID} // logs and results stay empty, so that nobody tries to read them
+		if data := simhost.DataMiB(c.SizeMiB); c.Subject.IsDisk() {
+			end.Head, end.DataMiB, end.StoredMiB = c.ID, data, data/2
+		}
+		propose(end)
 	}
 	for _, c := range view.BackupsToDelete() {
 		propose(&state.ForgetBackup{ID: c.ID, FreedMiB: c.StoredMiB})
-	}
-}
-
-// copyOutputs records empty backups of logs and results, so that none is late and nobody tries to read one.
-func (l *lab) copyOutputs(propose func(state.Command)) {
-	for _, due := range new(state.OutputScan).All(l.cluster.View(), l.now) {
-		propose(due)
-	}
-	for c := range l.cluster.View().OutputBackups() {
-		if c.Phase == model.BackupOpen {
-			propose(&state.EndOutputBackup{ID: c.ID})
-		}
 	}
 }

@@ -27,6 +27,7 @@ type Fake struct {
 	mu         sync.Mutex
 	images     map[string]runtime.Image
 	remotes    map[string]remote
+	blobs      blobs    // of all images that the Fake has ever had
 	allowed    []string // allowed registries; empty: all
 	disk       runtime.DiskUse
 	shares     map[string]func() (runtime.ShareInfo, error)
@@ -70,6 +71,7 @@ func New(references ...string) *Fake {
 	f := &Fake{
 		images:     map[string]runtime.Image{},
 		remotes:    map[string]remote{},
+		blobs:      blobs{},
 		disk:       runtime.DiskUse{Used: 10 << 30, Total: 100 << 30},
 		devices:    map[string]bool{},
 		containers: map[string]*container{},

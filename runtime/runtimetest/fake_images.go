@@ -40,6 +40,7 @@ func (f *Fake) Import(ctx context.Context, stream io.Reader, name string, _ ...s
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	maps.Copy(f.blobs, stored)
 	for _, image := range images {
 		f.putImported(image)
 	}
@@ -55,7 +56,7 @@ func (f *Fake) putImported(image runtime.Image) {
 	f.images[image.Reference] = image
 }
 
-// Save implements runtime.Saver. Each call makes an image with a new digest, and without files.
+// Save implements runtime.Saver. Each call adds a layer with random content to the blobs of the base.
 func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, error) {
 	if err := f.enter(ctx, "Save"); err != nil {
 		return runtime.Saved{}, err
@@ -70,7 +71,15 @@ func (f *Fake) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, 
 	case c.State != runtime.StateRunning:
 		return runtime.Saved{}, fmt.Errorf("container %s: %w", spec.Container, runtime.ErrNotRunning)
 	}
-	image := runtime.Image{Reference: spec.Name, Digest: digestOf([]byte(uuid.NewString())), Size: base.Size + 1}
+	var manifest ocispec.Manifest
+	_ = json.Unmarshal(f.blobs[digest.Digest(base.Digest)], &manifest) // an image of a simulated registry has no blobs
+	manifest.Config = f.blobs.add([]byte("{}"))
+	manifest.Layers = append(manifest.Layers, f.blobs.add([]byte(uuid.NewString())))
+	text, err := json.Marshal(manifest)
+	if err != nil {
+		return runtime.Saved{}, err
+	}
+	image := runtime.Image{Reference: spec.Name, Digest: f.blobs.add(text).Digest.String(), Size: base.Size + 1}
 	f.putImported(image)
 	return runtime.Saved{Image: image}, nil
 }
@@ -148,6 +157,24 @@ func (b blobs) store(known digest.Digest, _ int64, content io.Reader) error {
 	}
 	b[found] = blob
 	return nil
+}
+
+func (b blobs) add(content []byte) ocispec.Descriptor {
+	d := ocispec.Descriptor{Digest: digest.FromBytes(content), Size: int64(len(content))}
+	b[d.Digest] = content
+	return d
+}
+
+// partsOf returns the digests of a manifest, and of its configuration and layers if the manifest is stored.
+func (b blobs) partsOf(name digest.Digest) []digest.Digest {
+	var manifest ocispec.Manifest
+	parts := []digest.Digest{name}
+	if json.Unmarshal(b[name], &manifest) == nil {
+		for _, part := range append(manifest.Layers, manifest.Config) {
+			parts = append(parts, part.Digest)
+		}
+	}
+	return parts
 }
 
 // sizeOf returns the total size of a manifest and all blobs in the manifest.

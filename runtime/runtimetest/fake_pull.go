@@ -1,13 +1,19 @@
 package runtimetest
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
+	"io"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"berth/model/oci"
@@ -36,7 +42,7 @@ const remoteSize = 1000
 func (f *Fake) Offer(offered Remote) (digest string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	digest = digestOf([]byte(offered.Reference + uuid.NewString()))
+	digest = f.blobs.add([]byte(offered.Reference + uuid.NewString())).Digest.String()
 	f.remotes[offered.Reference] = remote{Remote: offered, digest: digest}
 	return digest
 }
@@ -119,13 +125,35 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 // find returns the image of other hosts, or else that of a registry.
 func (f *Fake) find(ctx context.Context, source runtime.ImageSource) (remote, error) {
 	if source.Peers != nil && source.Digest != "" {
-		if _, err := source.Peers(ctx, source.Digest, 0, 0); err == nil {
+		if fetched, err := fetchFromPeers(ctx, source); err == nil {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			maps.Copy(f.blobs, fetched)
 			return remote{digest: source.Digest}, nil
 		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.ask(source)
+}
+
+// fetchFromPeers reads all blobs of an image, and checks their digests.
+func fetchFromPeers(ctx context.Context, source runtime.ImageSource) (blobs, error) {
+	fetched, image := blobs{}, digest.Digest(source.Digest)
+	for i := 0; i < len(fetched.partsOf(image)); i++ {
+		name, content := fetched.partsOf(image)[i], []byte(nil)
+		for size := int64(1); int64(len(content)) < size; {
+			part, err := source.Peers(ctx, name.String(), int64(len(content)), 0)
+			if err != nil || len(part.Data) == 0 {
+				return nil, cmp.Or(err, io.ErrUnexpectedEOF)
+			}
+			content, size = append(content, part.Data...), part.Size
+		}
+		if err := fetched.store(name, 0, bytes.NewReader(content)); err != nil {
+			return nil, err
+		}
+	}
+	return fetched, nil
 }
 
 // ask returns the simulated answer of a registry.
@@ -169,7 +197,7 @@ func (f *Fake) allows(host string) bool {
 	return len(f.allowed) == 0
 }
 
-// ReadBlob implements runtime.Puller. Each image of the Fake has one blob, whose digest is that of the image.
+// ReadBlob implements runtime.Puller. An image of a simulated registry has one blob, whose digest is that of the image.
 func (f *Fake) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
 	if err := f.enter(ctx, "ReadBlob"); err != nil {
 		return oci.BlobPart{}, err
@@ -177,8 +205,10 @@ func (f *Fake) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.B
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, image := range f.images {
-		if image.Digest == blob.Image && image.Digest == blob.Digest && offset <= int64(len(image.Digest)) {
-			return oci.BlobPart{MediaType: ocispec.MediaTypeImageManifest, Size: int64(len(image.Digest)), Data: []byte(image.Digest[offset:])}, nil
+		content, exists := f.blobs[digest.Digest(blob.Digest)]
+		size := int64(len(content))
+		if exists && image.Digest == blob.Image && slices.Contains(f.blobs.partsOf(digest.Digest(blob.Image)), digest.Digest(blob.Digest)) && offset <= size {
+			return oci.BlobPart{MediaType: ocispec.MediaTypeImageManifest, Size: size, Data: content[offset:min(size, offset+oci.MaxBlobPart)]}, nil
 		}
 	}
 	return oci.BlobPart{}, fmt.Errorf("%w: blob %s of image %s", runtime.ErrNotFound, blob.Digest, blob.Image)

@@ -53,10 +53,8 @@ func (d *disks) ReceiveStatus(ctx context.Context, file string) (status model.Re
 }
 
 func (d *disks) beginDueMoves() (err error) {
-	for _, due := range d.cluster.View().DueTransfers(d.cluster.now()) {
-		if _, isMove := due.(*state.MoveVolume); isMove {
-			err = errors.Join(err, d.cluster.propose(byLeader, due))
-		}
+	for _, due := range d.cluster.View().DueMoves(d.cluster.now()) {
+		err = errors.Join(err, d.cluster.propose(byLeader, due))
 	}
 	return err
 }
@@ -66,7 +64,7 @@ func (d *disks) followCommand() (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for c := range d.cluster.View().OpenBackups() {
-		err = errors.Join(err, d.cluster.propose(byLeader, &state.EndBackup{ID: c.ID, Error: d.takeFailure(), Sum: "sum", DataMiB: volumeDataMiB, StoredMiB: 40}))
+		err = errors.Join(err, d.cluster.propose(byLeader, &state.EndBackup{ID: c.ID, Error: d.takeFailure(), Head: "sum", DataMiB: volumeDataMiB, StoredMiB: 40}))
 	}
 	return errors.Join(err, d.beginDueMoves())
 }

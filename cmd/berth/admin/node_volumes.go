@@ -37,7 +37,7 @@ func nodeVolumeCells(v model.NodeVolume) []string {
 	return []string{v.Name, v.Owner, words.Size(v.DataMiB), v.ID, v.Message}
 }
 
-// waitForVolumes waits until a drained node has no volumes, and returns an error for each volume that can't move.
+// waitForVolumes waits until a drained node has no volumes, and returns an error for each thing that can't leave it.
 func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p *output.Progress) (*model.Node, error) {
 	n, err := cl.WaitVolumesMoved(ctx, node.ID, func(n *model.Node) {
 		example := ""
@@ -56,7 +56,9 @@ func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p 
 	} else if err != nil {
 		return nil, err
 	}
-	return n, errors.Join(output.Map(n.Volumes, func(v model.NodeVolume) error {
+	return n, errors.Join(append(output.Map(n.Volumes, func(v model.NodeVolume) error {
 		return model.Errorf(model.CodeConflict, "the volume of instance %s of %s stays on node %s: %s", v.Name, v.Owner, n.Name, v.Message)
-	})...)
+	}), output.Map(n.Stuck, func(what string) error {
+		return model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, what)
+	})...)...)
 }

@@ -174,7 +174,7 @@ func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Cli
 		return changes, nil
 	}
 	if c, err := cl.Backups.Get(ctx, volume); err == nil {
-		volume = c.Volume
+		volume = c.Subject.ID
 	}
 	v, err := cl.Volumes.Get(ctx, volume)
 	if err != nil {

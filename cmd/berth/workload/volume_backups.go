@@ -72,7 +72,7 @@ func backupView(n *cli.NameResolver) output.View[model.Backup] {
 			{Title: "STORE", Cell: func(c *model.Backup) string { return storeText(n, c) }},
 			{Title: "STATE", Cell: backupState},
 			{Title: "ID", Cell: func(c *model.Backup) string { return c.ID }},
-			{Title: "VOLUME", Wide: true, Cell: func(c *model.Backup) string { return c.Volume }},
+			{Title: "VOLUME", Wide: true, Cell: func(c *model.Backup) string { return c.Subject.ID }},
 			{Title: "PROBLEM", Wide: true, Cell: func(c *model.Backup) string { return c.Problem }},
 		},
 	}

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"testing"
@@ -23,12 +24,29 @@ func newOutputWorld(t *testing.T) transferWorld {
 
 const bothOnN2 = "log complete n2, results complete n2"
 
-var savedData = EndOutputBackup{Stored: model.StoredOutput{Folder: "f", MiB: 10}}
+var savedData = EndBackup{Head: "f", StoredMiB: 10}
 
-func (w transferWorld) applyDueOutputs() {
-	for _, cmd := range new(OutputScan).All(w.store.View(), w.clock) {
-		w.apply(cmd, Caller{Role: model.RoleSystem})
+func anyKind(model.Subject) bool { return true }
+
+func isStream(s model.Subject) bool { return !s.IsDisk() }
+
+func (w transferWorld) applyDueBackups(isWanted func(model.Subject) bool) {
+	for _, cmd := range new(BackupScan).All(w.store.View(), w.clock) {
+		wanted := slices.DeleteFunc(cmd.(*UpdateBackups).Subjects, func(s model.Subject) bool { return !isWanted(s) })
+		w.apply(&UpdateBackups{Subjects: wanted}, Caller{Role: model.RoleSystem})
 	}
+}
+
+func (w transferWorld) applyDueOutputs() { w.applyDueBackups(isStream) }
+
+// streamBackups returns the backups that aren't of disks.
+func streamBackups(v View) iter.Seq[*model.Backup] {
+	return memdb.Filter(v.AllBackups(), func(b *model.Backup) bool { return isStream(b.Subject) })
+}
+
+func (w transferWorld) backupsLeft(node string) int {
+	pending, _ := w.store.View().DescribeDrain(node, w.clock)
+	return pending
 }
 
 // wantOutputs does what is due, and checks the backups that stay.
@@ -36,8 +54,10 @@ func (w transferWorld) wantOutputs(want string) {
 	w.t.Helper()
 	w.applyDueOutputs()
 	var all []string
-	for c := range outputBackups.Scan(w.store.View(), "output") {
-		all = append(all, fmt.Sprint(c.Output.Kind, " ", c.Phase, " ", c.Target))
+	for c := range streamBackups(w.store.View()) {
+		if c.Phase != model.BackupDeleting {
+			all = append(all, fmt.Sprint(c.Subject.Kind, " ", c.Phase, " ", c.Target))
+		}
 	}
 	if slices.Sort(all); strings.Join(all, ", ") != want {
 		w.t.Fatalf("the backups are %q, want %q", all, want)
@@ -45,8 +65,8 @@ func (w transferWorld) wantOutputs(want string) {
 }
 
 // finishOutputs does the work of the servers.
-func (w transferWorld) finishOutputs(end EndOutputBackup) {
-	for c := range outputBackups.Scan(w.store.View(), "unfinished") {
+func (w transferWorld) finishOutputs(end EndBackup) {
+	for c := range streamBackups(w.store.View()) {
 		end.ID = c.ID
 		w.apply(&end, Caller{Role: model.RoleSystem})
 		w.apply(&ForgetBackup{ID: c.ID}, Caller{Role: model.RoleSystem})
@@ -55,7 +75,7 @@ func (w transferWorld) finishOutputs(end EndOutputBackup) {
 
 func countDue(due []Command) (outputs int) {
 	for _, cmd := range due {
-		outputs += len(cmd.(*UpdateOutputBackups).Outputs)
+		outputs += len(slices.DeleteFunc(cmd.(*UpdateBackups).Subjects, model.Subject.IsDisk))
 	}
 	return outputs
 }
@@ -63,11 +83,11 @@ func countDue(due []Command) (outputs int) {
 // wantNoneMissed checks that the leader finds the outputs that a change makes due, without waiting for its periodic scan of all.
 func (w transferWorld) wantNoneMissed(change func()) {
 	w.t.Helper()
-	scan := new(OutputScan)
+	scan := new(BackupScan)
 	scan.All(w.store.View(), w.clock)
 	change()
-	if v := w.store.View(); !scan.HaveStoresChanged(v, w.clock) {
-		if got, want := countDue(scan.Changed(v, w.clock)), countDue(new(OutputScan).All(v, w.clock)); got != want {
+	if v := w.store.View(); !scan.HaveTargetsChanged(v, w.clock) {
+		if got, want := countDue(scan.Changed(v, w.clock)), countDue(new(BackupScan).All(v, w.clock)); got != want {
 			w.t.Errorf("%d outputs are due, want %d", got, want)
 		}
 	}
@@ -77,7 +97,7 @@ func TestOutputsFollowTheBucket(t *testing.T) {
 	w := newOutputWorld(t)
 	for _, url := range []string{"https://one/lab", "https://one/other"} {
 		w.wantNoneMissed(func() { w.apply(&UpdateCluster{Bucket: &model.Bucket{URL: url}}, boundaryAdmin) })
-		expectEqual(t, "due for "+url, countDue(new(OutputScan).All(w.store.View(), w.clock)), 2)
+		expectEqual(t, "due for "+url, countDue(new(BackupScan).All(w.store.View(), w.clock)), 2)
 		for range 2 { // the new backups, and the deletion of the old ones
 			w.applyDueOutputs()
 			w.finishOutputs(savedData)
@@ -102,7 +122,7 @@ func TestOutputsAreBackedUpAgain(t *testing.T) {
 	} {
 		t.Run(lines, func(t *testing.T) {
 			w := newOutputWorld(t)
-			w.wantStorage(100, 20)
+			expectEqual(t, "stored", StorageOn(w.store.View(), "n2").BackupsMiB, 20)
 			for line := range strings.SplitSeq(lines, "\n") {
 				w.wantNoneMissed(func() { w.play(line) })
 			}
@@ -113,7 +133,7 @@ func TestOutputsAreBackedUpAgain(t *testing.T) {
 
 // Between two scans of all outputs, the leader reads only what has changed or is unfinished.
 func TestScansOfChangedOutputs(t *testing.T) {
-	w, scan := newTransferWorld(t, "kind=job"), new(OutputScan)
+	w, scan := newTransferWorld(t, "kind=job"), new(BackupScan)
 	scan.All(w.store.View(), w.clock)
 	expectDue := func(count int) {
 		t.Helper()
@@ -125,7 +145,7 @@ func TestScansOfChangedOutputs(t *testing.T) {
 	}
 	w.stop()
 	expectDue(2)
-	w.finishOutputs(EndOutputBackup{Error: "e"})
+	w.finishOutputs(EndBackup{Error: "e"})
 	expectDue(0)
 	w.want("clock 1h") // no row changes
 	expectDue(2)
@@ -138,17 +158,18 @@ func TestScansOfChangedOutputs(t *testing.T) {
 
 func TestOutputBackupsAreCheckedOnceInEachInterval(t *testing.T) {
 	const window = 4 * time.Hour
+	interval := checkInterval(LogOf(""))
 	tx := scratch(t)()
-	for hour := range int(outputCheckInterval / time.Hour) {
-		outputBackups.Put(tx, &model.OutputBackup{ID: fmt.Sprint(hour), Phase: model.BackupComplete, Stored: savedData.Stored, IsDamaged: hour == 7,
+	for hour := range int(interval / time.Hour) {
+		backups.Put(tx, &model.Backup{ID: fmt.Sprint(hour), Subject: LogOf(fmt.Sprint(hour)), Phase: model.BackupComplete, Head: "f", Problem: map[int]string{7: "damaged"}[hour],
 			CreatedAt: tx.at.Add(time.Duration(hour) * time.Hour)})
 	}
-	for now := tx.at; now.Sub(tx.at) < 3*outputCheckInterval; now = now.Add(30 * time.Minute) {
-		want := slices.Collect(memdb.Filter(tx.view().OutputBackups(), func(c *model.OutputBackup) bool {
+	for now := tx.at; now.Sub(tx.at) < 3*interval; now = now.Add(30 * time.Minute) {
+		want := slices.Collect(memdb.Filter(tx.view().AllBackups(), func(c *model.Backup) bool {
 			age := now.Sub(c.CreatedAt)
-			return !c.IsDamaged && age >= outputCheckInterval && age%outputCheckInterval < window
+			return c.Problem == "" && age >= interval && age%interval < window
 		}))
-		got := slices.SortedFunc(slices.Values(tx.view().OutputBackupsToCheck(now, window)), func(a, b *model.OutputBackup) int { return strings.Compare(a.ID, b.ID) })
+		got := slices.SortedFunc(slices.Values(tx.view().BackupsToCheck(now, window)), func(a, b *model.Backup) int { return strings.Compare(a.ID, b.ID) })
 		if !slices.Equal(got, want) {
 			t.Fatalf("after %s, %d backups are checked, want %d", now.Sub(tx.at), len(got), len(want))
 		}
@@ -167,15 +188,15 @@ func TestOldResultsStayUntilNewOnesAreBackedUp(t *testing.T) {
 	w.want("start nb run=r2 on=n1")
 	w.stop()
 	for _, target := range []string{"n2", "n2", "n3"} {
-		expectEqual(t, "late", countRows(w.store.View().LateOutputBackups()), 0)
+		expectEqual(t, "late", len(w.store.View().LateBackups(w.clock)), 0)
 		w.want("clock 1h")
 		w.wantOutputs(fmt.Sprintf("log complete n2, log open %s, results complete n2, results open %[1]s", target))
-		w.finishOutputs(EndOutputBackup{Error: "e"})
-		w.wantOutputs(fmt.Sprintf("log complete n2, log failed %s, results complete n2, results failed %[1]s", target))
+		w.finishOutputs(EndBackup{Error: "e"})
+		w.wantOutputs(bothOnN2)
 	}
-	expectEqual(t, "late", countRows(w.store.View().LateOutputBackups()), 2)
+	expectEqual(t, "late", len(w.store.View().LateBackups(w.clock)), 2)
 	w.want("GiveInstance To=bob ID=nb NewID=g1") // the second run may have deleted a token
-	w.wantOutputs("results complete n2, results failed n3")
+	w.wantOutputs("results complete n2")
 	for _, line := range []string{"unreachable n1", "fence n1"} {
 		w.want(line)
 		expectEqual(t, "readable after "+line, w.store.View().SavedResults(w.store.View().Volume("v")) != nil, line == "fence n1")
@@ -184,23 +205,24 @@ func TestOldResultsStayUntilNewOnesAreBackedUp(t *testing.T) {
 
 func TestNodeWithoutALogDoesntReplaceItsBackup(t *testing.T) {
 	w := newOutputWorld(t)
-	saved := SavedOutput(w.store.View(), LogOf("v")).ID
+	saved := BackupToRead(w.store.View(), LogOf("v")).ID
 	w.want("MarkBackupDamaged by=system ID=" + saved)
+	w.want("clock 10m")
 	w.wantOutputs("log complete n2, log open n2, results complete n2")
-	w.finishOutputs(EndOutputBackup{})
+	w.finishOutputs(EndBackup{})
 	w.wantOutputs("log complete n2, " + bothOnN2)
-	expectEqual(t, "backup", SavedOutput(w.store.View(), LogOf("v")).ID, saved)
+	expectEqual(t, "backup", BackupToRead(w.store.View(), LogOf("v")).ID, saved)
 }
 
 func TestBackupNodeOfTheLastOutputsIsDrainedBeforeItsRemoval(t *testing.T) {
 	w := newOutputWorld(t)
 	w.want("remove n1 lose-volumes")
-	w.want("remove n2", "the last backup of its log", "the last backup of its results")
+	w.want("remove n2", "the only copy of the log of nb, the results of nb")
 	w.want("DrainNode Volumes=true Node=n2")
-	expectEqual(t, "left", w.store.View().CountBackupsLeft("n2", w.clock), 2)
+	expectEqual(t, "left", w.backupsLeft("n2"), 2)
 	w.applyDueOutputs()
 	w.finishOutputs(savedData)
-	expectEqual(t, "left", w.store.View().CountBackupsLeft("n2", w.clock), 0)
+	expectEqual(t, "left", w.backupsLeft("n2"), 0)
 	w.want("remove n2", "node.removed")
 	w.wantOutputs("log complete n3, results complete n3")
 }
@@ -212,27 +234,27 @@ func TestDrainCountsLogsThatTheirJobNoLongerHolds(t *testing.T) {
 	}
 	expectEqual(t, "the first log is held", isLogHeld(w.store.View().Run("v")), false)
 	w.want("DrainNode Volumes=true Node=n2")
-	expectEqual(t, "left", w.store.View().CountBackupsLeft("n2", w.clock), 2)
+	expectEqual(t, "left", w.backupsLeft("n2"), 2)
 }
 
 func TestDrainCountsStoredBackupsOfVolumes(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.backUp("")
 	w.want("DrainNode Volumes=true Node=n2")
-	expectEqual(t, "left", w.store.View().CountBackupsLeft("n2", w.clock), 1)
+	expectEqual(t, "left", w.backupsLeft("n2"), 1)
 	w.backUp("")
-	expectEqual(t, "left", w.store.View().CountBackupsLeft("n2", w.clock), 0)
+	expectEqual(t, "left", w.backupsLeft("n2"), 0)
 }
 
 func TestOutputsLeaveRoomForOthers(t *testing.T) {
 	w := newOutputWorld(t)
-	for owner, want := range map[string]int64{"bob": 490, "ann": 480} {
-		expectEqual(t, "room of "+owner, OutputRoom(w.store.View(), &model.OutputBackup{Output: ResultsOf("x"), Target: "n2", Owner: owner}), want)
+	for owner, want := range map[string]int64{"bob": 735, "ann": 730} {
+		expectEqual(t, "room of "+owner, RoomFor(w.store.View(), &model.Backup{Subject: ResultsOf("x"), Owner: owner}, "n2"), want)
 	}
 	w.want("remove n2")
 	w.applyDueOutputs()
-	w.finishOutputs(EndOutputBackup{Stored: model.StoredOutput{Folder: "f", MiB: 1801}})
-	w.wantOutputs("log failed n3, results failed n3")
+	w.finishOutputs(EndBackup{Head: "f", StoredMiB: 676})
+	w.wantOutputs("")
 }
 
 func TestResultsOfAnAttachedVolumeStayUntilItHasABackup(t *testing.T) {
@@ -241,7 +263,7 @@ func TestResultsOfAnAttachedVolumeStayUntilItHasABackup(t *testing.T) {
 	w.want("create look home=/home storage=1000 by=ann volume=v", "volume.attached")
 	w.wantOutputs("results complete n2")
 	w.want("BackUpVolume by=ann ID=v")
-	w.want("EndBackup Sum=s by=system ID=" + openBackupOf(w.store.View(), "v").ID)
+	w.want("EndBackup Head=s by=system ID=" + openBackupOf(w.store.View(), model.VolumeSubject("v")).ID)
 	w.wantOutputs("")
 }
 
@@ -251,8 +273,8 @@ func TestNodeWithTheOnlyReachableLogIsntRemoved(t *testing.T) {
 	w.endArrival("")
 	w.play("unreachable n2\nDrainNode Volumes=true Node=n1")
 	w.applyDueOutputs()
-	w.finishOutputs(EndOutputBackup{Error: "e"})
-	w.want("remove n1", "logs and metrics of jobs without a backup")
+	w.finishOutputs(EndBackup{Error: "e"})
+	w.want("remove n1", "the only copy of the log of nb")
 	w.want("clock 11m")
 	w.applyDueOutputs()
 	w.finishOutputs(savedData)
@@ -280,24 +302,41 @@ func TestLargeResultsOfOneOwnerTakeTurns(t *testing.T) {
 	w.wantOutputs("log open n2, log open n2, log open n2, results open n2, results open n2")
 }
 
-// outputsHold checks I56: an output has at most one backup with data and one unfinished backup, and neither the schedule nor
-// a server deletes the last backup of an output that exists.
-func outputsHold(before, v View, cmd Command) error {
-	isSeen := map[string]bool{}
-	for c := range outputBackups.Scan(v, "output") {
-		key := fmt.Sprint(c.Output, c.HasData(), c.Phase == model.BackupComplete)
-		if isSeen[key] || c.Target != "" && v.Node(c.Target) == nil {
-			return fmt.Errorf("I56: a backup is one too many, or its backup node is gone: %+v", c)
+// backupsHold checks I56: a stream has at most two backups with data and one open backup. Neither the schedule nor a server
+// deletes the last backup of a stream that exists, and no removal of a node takes the last copy of any subject unless the
+// admin gives it up.
+func backupsHold(before, v View, cmd Command) error {
+	counts := map[string]int{}
+	for c := range memdb.Filter(streamBackups(v), func(c *model.Backup) bool { return c.Phase != model.BackupDeleting }) {
+		key := fmt.Sprint(c.Subject, c.HasData(), c.Phase)
+		if counts[key]++; counts[key] > 2 || counts[key] > 1 && !c.HasData() {
+			return fmt.Errorf("I56: a backup is one too many: %+v", c)
 		}
-		isSeen[key] = true
 	}
-	switch cmd.(type) {
-	case *UpdateOutputBackups, *EndOutputBackup, *ForgetBackup, *MarkBackupDamaged:
-		for c := range before.OutputBackups() {
-			if c.HasData() && FindOutputSource(v, c.Output, v.At()) != nil && SavedOutput(v, c.Output) == nil {
+	switch cmd := cmd.(type) {
+	case *UpdateBackups, *EndBackup, *ForgetBackup, *MarkBackupDamaged:
+		for c := range streamBackups(before) {
+			if c.HasData() && FindSource(v, c.Subject, v.At()) != nil && BackupToRead(v, c.Subject) == nil {
 				return fmt.Errorf("I56: the last backup is deleted: %+v", c)
+			}
+		}
+	case *RemoveNode:
+		for s := range listSubjects(before, before.AllBackups(), func(k subjectKind) iter.Seq[string] { return k.all(before, anyID) }) {
+			if !cmd.LoseVolumes && hasCopy(before, s, before.Node(cmd.Node)) && !hasCopy(v, s, nil) && !hadNoData(before, s) {
+				return fmt.Errorf("I56: the removal has taken the last copy of %v", s)
 			}
 		}
 	}
 	return nil
+}
+
+// hasCopy reports whether the original of a subject or an intact backup exists: on a node, or anywhere if that is nil.
+func hasCopy(v View, subject model.Subject, on *model.Node) bool {
+	s := FindSource(v, subject, v.At())
+	isThere := func(node string) bool { return on == nil || on.ID == node }
+	return s != nil && (!s.isLost && isThere(s.Node) || memdb.Count(backupsOf(v, subject), func(b *model.Backup) bool { return isIntact(b) && isThere(b.Target) }) > 0)
+}
+
+func hadNoData(v View, s model.Subject) bool {
+	return newestBackup(v, s, func(b *model.Backup) bool { return isComplete(b) && !b.HasData() }) != nil
 }

@@ -1,0 +1,101 @@
+package images
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"berth/internal/retry"
+	"berth/model"
+	"berth/model/oci"
+	"berth/runtime/imagearchive"
+)
+
+// maxBlobs limits the blobs of one image: overlayfs has at most 500 layers.
+const maxBlobs = 1024
+
+// listBlobs returns the blobs that a node has of an image, for its backup. It reads the indexes and manifests itself and
+// checks their digests, so a worker can't leave out a layer.
+func listBlobs(ctx context.Context, node model.NodeService, image string) ([]model.ImageBlob, error) {
+	l := &blobLister{node: node, image: image}
+	blobs, err := l.list(ctx, digest.Digest(image), false)
+	if model.CodeOf(err) == model.CodeNotFound { // the image runs on its node; berth status reports that its backup fails
+		return []model.ImageBlob{{Digest: image}}, nil
+	}
+	slices.SortFunc(blobs, func(a, b model.ImageBlob) int { return strings.Compare(a.Digest, b.Digest) })
+	return slices.Compact(blobs), err
+}
+
+type blobLister struct {
+	node  model.NodeService
+	image string
+	count int // of the blobs seen so far
+}
+
+// list returns a document and the blobs below it. An archive may lack some platforms of an index, in whole or in part, so
+// with isOptional the error is CodeNotFound unless the node has all blobs.
+func (l *blobLister) list(ctx context.Context, document digest.Digest, isOptional bool) ([]model.ImageBlob, error) {
+	text, err := l.readDocument(ctx, document)
+	if err != nil {
+		return nil, err
+	}
+	var content struct {
+		Manifests, Layers []ocispec.Descriptor
+		Config            ocispec.Descriptor
+	}
+	if err := json.Unmarshal(text, &content); err != nil {
+		return nil, model.Errorf(model.CodeInvalid, "manifest %s: %v", document, err)
+	}
+	if l.count += len(content.Manifests) + len(content.Layers) + 1; l.count > maxBlobs {
+		return nil, model.Errorf(model.CodeInvalid, "the image has more than %d blobs", maxBlobs)
+	}
+	blobs := []model.ImageBlob{{Digest: document.String(), Bytes: int64(len(text))}}
+	for _, manifest := range content.Manifests {
+		more, err := l.list(ctx, manifest.Digest, true)
+		if err != nil && model.CodeOf(err) != model.CodeNotFound {
+			return nil, err
+		}
+		blobs = append(blobs, more...)
+	}
+	for _, part := range append(content.Layers, content.Config) {
+		if part.Size <= 0 || part.Digest.Validate() != nil {
+			continue
+		}
+		if isOptional {
+			if _, err := l.read(ctx, part.Digest, part.Size); err != nil { // at the end, so without data
+				return nil, err
+			}
+		}
+		blobs = append(blobs, model.ImageBlob{Digest: part.Digest.String(), Bytes: part.Size})
+	}
+	if len(blobs) == 1 {
+		return nil, model.Errorf(model.CodeNotFound, "the node has no complete manifest of index %s", document)
+	}
+	return blobs, nil
+}
+
+func (l *blobLister) readDocument(ctx context.Context, document digest.Digest) ([]byte, error) {
+	text, err := l.read(ctx, document, 0)
+	if err != nil {
+		return nil, err
+	}
+	if document.Validate() != nil || document.Algorithm().FromBytes(text) != document {
+		return nil, model.Errorf(model.CodeInternal, "the node sends wrong data for manifest %.80q", document)
+	}
+	return text, imagearchive.CheckElements(document.String(), text)
+}
+
+// read waits while the node is busy with other blobs.
+func (l *blobLister) read(ctx context.Context, blob digest.Digest, offset int64) ([]byte, error) {
+	for {
+		part, err := l.node.ReadBlob(ctx, oci.Blob{Image: l.image, Digest: blob.String()}, offset)
+		if model.CodeOf(err) != model.CodeUnavailable || !retry.Sleep(ctx, 100*time.Millisecond, nil) {
+			return part.Data, err
+		}
+	}
+}

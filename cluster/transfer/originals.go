@@ -1,0 +1,138 @@
+package transfer
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"berth/internal/backupstore"
+	"berth/internal/retry"
+	"berth/model"
+	"berth/model/jobmetrics"
+	"berth/state"
+)
+
+// original is a stream that a node can send.
+type original struct {
+	metrics *jobmetrics.Summary // only of a log
+	send    func(io.Writer) error
+}
+
+// originals says how each kind of stream is read from its node.
+var originals = map[model.SubjectKind]func(*attempt, context.Context, model.NodeService) (original, error){
+	model.SubjectLog:     (*attempt).openLog,
+	model.SubjectResults: (*attempt).openResults,
+	model.SubjectUpload:  (*attempt).openUpload,
+	model.SubjectBlob:    (*attempt).openBlob,
+}
+
+func (a *attempt) openLog(ctx context.Context, node model.NodeService) (log original, err error) {
+	run := a.subject.ID
+	summaries, err := node.RunMetrics(ctx, jobmetrics.Request{Runs: []string{run}, Curve: jobmetrics.Everything})
+	if len(summaries) > 0 && summaries[0].Run == run {
+		log.metrics = &summaries[0]
+	}
+	log.send = func(w io.Writer) error {
+		if err := node.Logs(ctx, run, backupstore.WholeLog, w); model.CodeOf(err) != model.CodeNotFound {
+			return err
+		}
+		return nil
+	}
+	return log, err
+}
+
+func (a *attempt) openResults(ctx context.Context, node model.NodeService) (original, error) {
+	return original{send: func(w io.Writer) error { return a.sendResults(ctx, node, w) }}, nil
+}
+
+// sendResults writes nothing if no job was the last to use the volume. A person's root layer would be set aside if the
+// volume were opened with the image of a job.
+func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.Writer) error {
+	volume, last := a.view.Volume(a.subject.ID), &model.Run{}
+	if volume.Job != "" {
+		last.Kind = model.KindJob
+	}
+	for run := range a.view.RunsOn(volume) {
+		if !run.Times.Starting.IsZero() || !run.Times.Running.IsZero() || run.ExitCode != nil {
+			last = run
+		}
+	}
+	if last.Kind != model.KindJob {
+		return nil
+	}
+	id, err := node.OpenDisk(ctx, a.view.StoredDisk(volume, last))
+	if err == nil {
+		err = node.CopyFrom(ctx, id, "", w)
+	}
+	if model.CodeOf(err) == model.CodeTooManyRequests { // the owner copies files too
+		return model.Errorf(model.CodeUnavailable, "%s", model.ErrorOf(err).Message)
+	}
+	return err
+}
+
+func (a *attempt) openUpload(ctx context.Context, node model.NodeService) (original, error) {
+	_, sum, _ := strings.Cut(a.subject.ID, "-") // see model.IsUploadID
+	return original{send: func(w io.Writer) error {
+		return sendVerified(w, digest.NewDigestFromEncoded(digest.SHA256, sum), func(offset int64) ([]byte, error) {
+			return node.ReadUpload(ctx, a.subject.ID, offset)
+		})
+	}}, nil
+}
+
+// busyPause is the wait for a node that is sending as many blobs as it allows.
+const busyPause = 200 * time.Millisecond
+
+// openBlob reads from the best node that has the blob. An image that was given on a node that had only pulled it may lack layers.
+func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, error) {
+	holders := state.BlobHolders(a.view, a.subject)
+	if len(holders) == 0 {
+		return original{}, errOutdated
+	}
+	blob := holders[0]
+	read := func(offset int64) ([]byte, error) {
+		for offset < blob.Bytes {
+			node, err := a.cluster.Node(holders[0].Node.ID)
+			if err != nil {
+				return nil, err
+			}
+			switch part, err := node.ReadBlob(ctx, holders[0].Blob, offset); {
+			case model.CodeOf(err) == model.CodeNotFound && len(holders) > 1:
+				holders = holders[1:]
+			case model.CodeOf(err) != model.CodeUnavailable || !retry.Sleep(ctx, busyPause, nil):
+				return part.Data, err
+			}
+		}
+		return nil, nil
+	}
+	return original{send: func(w io.Writer) error { return sendVerified(w, digest.Digest(blob.Digest), read) }}, nil
+}
+
+// sendVerified writes the parts that read returns, up to the first empty one. It fails if they aren't what the digest says, so
+// that neither a bad disk nor a hostile worker leaves a backup that is useless.
+func sendVerified(w io.Writer, want digest.Digest, read func(offset int64) ([]byte, error)) error {
+	if err := want.Validate(); err != nil {
+		return fmt.Errorf("digest %.80q: %w", want, err)
+	}
+	verifier := want.Verifier()
+	for offset := int64(0); ; {
+		data, err := read(offset)
+		if err != nil {
+			return err
+		}
+		if len(data) == 0 {
+			break
+		}
+		if _, err := io.MultiWriter(w, verifier).Write(data); err != nil {
+			return err
+		}
+		offset += int64(len(data))
+	}
+	if !verifier.Verified() {
+		return fmt.Errorf("its data doesn't match digest %s", want)
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package transfer
+
+import (
+	"context"
+	"io"
+
+	"berth/internal/backupstore"
+	"berth/model"
+	"berth/state"
+)
+
+// streamFormat stores a subject as one stream, which a server can read without a mount.
+type streamFormat struct{ *attempt }
+
+func (f streamFormat) open(ctx context.Context, b *model.Backup) (*backupstore.Output, error) {
+	objects, err := f.openStore(b)
+	if err != nil {
+		return nil, err
+	}
+	saved, err := backupstore.OpenOutputs(objects, f.cluster).Open(ctx, b.ID, b.Head)
+	return saved, f.blame(b.Target, err)
+}
+
+func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *state.Source) (*state.EndBackup, error) {
+	from, err := f.openSource(ctx)
+	if err != nil {
+		return nil, f.blame(f.from, err)
+	}
+	stored, err := backupstore.OpenOutputs(objects, f.cluster).Save(ctx, backupstore.OutputRequest{
+		ID: f.id, MaxStoredMiB: state.RoomFor(f.view, f.backup, f.to),
+		MaxMiB: 2 * s.SizeMiB, // sparse files and hard links make an archive larger than its volume
+		OutputDescription: backupstore.OutputDescription{Kind: s.Kind, Of: s.ID, Workspace: f.slugOf(s), Owner: s.Owner, Name: s.Name,
+			CreatedAt: f.backup.CreatedAt, Metrics: from.metrics},
+		Send: func(w io.Writer) error { return f.watchStream(w, from.send) },
+	})
+	return &state.EndBackup{ID: f.id, Head: stored.Folder, StoredMiB: stored.MiB, HasMetrics: from.metrics != nil}, err
+}
+
+// openSource opens the backup that is copied, or else the original.
+func (f streamFormat) openSource(ctx context.Context) (original, error) {
+	if f.read != nil {
+		saved, err := f.open(ctx, f.read)
+		if err != nil {
+			return original{}, err
+		}
+		return original{saved.Metrics, func(w io.Writer) error { return saved.Load(ctx, w) }}, nil
+	}
+	node, err := f.cluster.Node(f.from)
+	if err != nil {
+		return original{}, err
+	}
+	return originals[f.subject.Kind](f.attempt, ctx, node)
+}
+
+func (f streamFormat) delete(ctx context.Context, objects model.ObjectStore) (int64, error) {
+	return 0, backupstore.OpenOutputs(objects, f.cluster).Delete(ctx, f.id)
+}
+
+func (f streamFormat) check(ctx context.Context, _ model.ObjectStore) error {
+	saved, err := f.open(ctx, f.backup)
+	if err != nil {
+		return err
+	}
+	return saved.Check(ctx)
+}

@@ -1,0 +1,153 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// failuresUntilLate is the number of failures in a row after which users are warned.
+const failuresUntilLate = 3
+
+// Risk is a subject that depends on a node: it has no up-to-date backup anywhere else.
+type Risk struct {
+	*Source
+	// IsOnlyCopy reports that the subject would be lost with the node.
+	IsOnlyCopy bool
+	// IsPending reports that a backup is being written, or is about to begin.
+	IsPending bool
+	// IsLate reports that the backup has been due for a whole interval, or has failed repeatedly.
+	IsLate bool
+	// Problem says why there is no backup; empty if the next one isn't due yet, or only waits for its turn.
+	Problem string
+}
+
+// AtRisk returns the subjects that depend on a node, or on the bucket if node is empty. It reads no completed job that has
+// good backups elsewhere.
+func AtRisk(in memdb.Reader, node string, now time.Time) iter.Seq[*Risk] {
+	isDoubtful := func(b *model.Backup) bool {
+		return !b.IsUsable() || b.IsOutdated || b.Target == node || !isStoreSafe(in, b.Target, node) || !isStoreReachable(in, b.Target)
+	}
+	subjects := listSubjects(in, memdb.Filter(backups.Scan(in, "id"), isDoubtful), func(k subjectKind) iter.Seq[string] {
+		return k.all(in, func(id string) bool {
+			return newestBackup(in, model.Subject{Kind: k.name(), ID: id}, isComplete) == nil
+		})
+	})
+	return findRisks(in, now, subjects, func(*Source) string { return node })
+}
+
+// MaxLateBackups limits LateBackups. When a cluster gets its first target, all completed jobs are late.
+const MaxLateBackups = 1000
+
+// LateBackups returns the late ones among the risks of all nodes; none if the cluster can't store backups.
+func (v View) LateBackups(now time.Time) (late []*Risk) {
+	if !v.CanStoreBackups() {
+		return nil
+	}
+	subjects := listSubjects(v, slices.Values([]*model.Backup{}), func(k subjectKind) iter.Seq[string] { return k.overdue(v) })
+	for risk := range findRisks(v, now, subjects, func(s *Source) string { return s.Node }) {
+		if risk.IsLate && len(late) < MaxLateBackups {
+			late = append(late, risk)
+		}
+	}
+	return late
+}
+
+// WhyBackupIsLate returns the Problem of a volume or its results; empty: neither backup is late.
+func (v View) WhyBackupIsLate(volume *model.Volume, now time.Time) string {
+	subjects := []model.Subject{model.VolumeSubject(volume.ID)}
+	if hasResults(v, volume) {
+		subjects = append(subjects, ResultsOf(volume.ID))
+	}
+	for risk := range findRisks(v, now, slices.Values(subjects), func(s *Source) string { return s.Node }) {
+		if risk.IsLate {
+			return risk.Problem
+		}
+	}
+	return ""
+}
+
+func findRisks(in memdb.Reader, now time.Time, subjects iter.Seq[model.Subject], nodeOf func(*Source) string) iter.Seq[*Risk] {
+	return func(yield func(*Risk) bool) {
+		planner := newBackupPlanner(in, now)
+		for subject := range subjects {
+			if s := FindSource(in, subject, now); s != nil {
+				if risk := planner.assess(s, nodeOf(s)); risk != nil && !yield(risk) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// assess returns nil if a subject doesn't depend on a node.
+func (p *backupPlanner) assess(s *Source, node string) *Risk {
+	isStoredHere, isStoredElsewhere, isAwaited := p.locate(s.Subject, node)
+	isDue, isOriginalHere := p.isDue(s), s.Node == node && node != "" && !s.isLost
+	next, why := p.findMissing(s)
+	isMissing := next != nil || why != ""
+	if s.Node != node && !isStoredHere && !isAwaited || isStoredElsewhere && !isMissing && !isAwaited {
+		return nil
+	}
+	failure := BackupFailure(p.in, s.Subject)
+	r := &Risk{Source: s, Problem: why, IsOnlyCopy: isAwaited || !isStoredElsewhere && (isOriginalHere || isStoredHere && s.isAway)}
+	if isMissing && failure != nil {
+		r.Problem = failure.Message
+	}
+	isAlmostReadable := isDue && !s.IsReadable() && !s.isAway
+	r.IsPending = failure == nil && (next != nil || isAlmostReadable)
+	isOverdue := isDue && !s.isLost && !p.now.Before(backupDueAt(p.in, s).Add(backupPatience(p.in)))
+	r.IsLate = r.Problem != "" && (isOverdue || failure != nil && failure.Count >= failuresUntilLate)
+	return r
+}
+
+// locate reports where the newest data of a subject is backed up, and whether an instance is going to start from a backup on
+// the node. Unreachable targets other than the node don't count.
+func (p *backupPlanner) locate(subject model.Subject, node string) (isHere, isElsewhere, isAwaited bool) {
+	var newest *model.Backup
+	for b := range backupsOf(p.in, subject) {
+		isAwaited = isAwaited || b.Target == node && memdb.First(instances.Scan(p.in, "backup", b.ID)) != nil
+		if !isComplete(b) || b.Problem != "" || b.Target != node && b.HasData() && !isStoreReachable(p.in, b.Target) {
+			continue
+		}
+		if newest == nil || !newest.CreatedAt.Equal(b.CreatedAt) {
+			newest, isHere, isElsewhere = b, false, false
+		}
+		isStored := b.Target == node && b.HasData() // a backup without data says that there is nothing to lose
+		isHere, isElsewhere = isHere || isStored, isElsewhere || !isStored
+	}
+	return isHere, isElsewhere, isAwaited
+}
+
+// describeOnlyCopies names what would be lost with a node, or with the bucket if node is empty.
+func describeOnlyCopies(in memdb.Reader, node string, now time.Time) (names []string) {
+	for risk := range AtRisk(in, node, now) {
+		if risk.IsOnlyCopy {
+			names = append(names, risk.String())
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// maxDrainRisks limits how many risks DescribeDrain reads.
+const maxDrainRisks = 1000
+
+// DescribeDrain returns how many backups the drain of a node still has to make, and what can't leave the node, with the
+// reasons. Backups that have failed or are impossible aren't counted, so the number reaches 0. Volumes leave by moving, so
+// they are stuck only as the backups of other nodes.
+func (v View) DescribeDrain(node string, now time.Time) (pending int, stuck []string) {
+	for risk := range takeWhile(AtRisk(v, node, now), func(*Risk) bool { return pending+len(stuck) < maxDrainRisks }) {
+		if risk.IsPending {
+			pending++
+		} else if risk.IsOnlyCopy && (!risk.IsDisk() || risk.Node != node) {
+			stuck = append(stuck, risk.String()+": "+cmp.Or(risk.Problem, "it's still in use"))
+		}
+	}
+	slices.Sort(stuck)
+	return pending, slices.Compact(stuck)
+}

@@ -1,0 +1,104 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// maxUpdatedSubjects limits one UpdateBackups.
+const maxUpdatedSubjects = 500
+
+// BackupScan finds the UpdateBackups that the leader has to propose. The zero value is ready for All.
+type BackupScan struct {
+	scanned View
+	targets string // at the latest call of All; see describeTargets
+	// unsettled has the subjects that lacked a complete backup in scanned, or whose backups had to change.
+	unsettled []model.Subject
+}
+
+// All reads all subjects, and so all completed jobs.
+func (s *BackupScan) All(v View, now time.Time) []Command {
+	s.targets, s.unsettled = describeTargets(v, now), nil
+	return s.scan(v, now, listSubjects(v, v.AllBackups(), func(k subjectKind) iter.Seq[string] { return k.all(v, anyID) }))
+}
+
+// Changed reads only the subjects that were unsettled at the previous scan, or have changed since. Call All first.
+func (s *BackupScan) Changed(v View, now time.Time) []Command {
+	since := s.scanned
+	return s.scan(v, now, listSubjects(v, backups.WrittenSince(v, since), func(k subjectKind) iter.Seq[string] { return k.changed(v, since) }))
+}
+
+// HaveTargetsChanged reports whether Changed may miss subjects, such as those on a node that was drained since the latest All.
+func (s *BackupScan) HaveTargetsChanged(v View, now time.Time) bool {
+	return s.targets != describeTargets(v, now)
+}
+
+// describeTargets returns a text that changes when settled subjects may need new backups because of the nodes or the bucket.
+func describeTargets(v View, now time.Time) string {
+	var b strings.Builder
+	targets := targetsByRoom(v)
+	if len(targets) > 1 { // each subject has a target that isn't its own node
+		targets = []string{"several"}
+	}
+	fmt.Fprintln(&b, backupSettings(v).Interval(), cmp.Or(backupSettings(v).Bucket, &model.Bucket{}).URL, targets)
+	for n := range v.Nodes() {
+		fmt.Fprintln(&b, n.ID, n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(), isGivenUp(v, n, now))
+	}
+	return b.String()
+}
+
+func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject]) []Command {
+	earlier, planner := s.unsettled, newBackupPlanner(v, now)
+	s.scanned, s.unsettled = v, nil
+	if !v.CanStoreBackups() && memdb.First(v.AllBackups()) == nil {
+		return nil
+	}
+	dueAt := map[model.Subject]time.Time{}
+	for _, subject := range slices.AppendSeq(earlier, subjects) {
+		source := FindSource(v, subject, now)
+		if _, isListed := dueAt[subject]; isListed || planner.isSettled(subject, source) {
+			continue
+		}
+		if s.unsettled, dueAt[subject] = append(s.unsettled, subject), now; source != nil {
+			dueAt[subject] = backupDueAt(v, source)
+		}
+	}
+	slices.SortStableFunc(s.unsettled, func(a, b model.Subject) int { return dueAt[a].Compare(dueAt[b]) })
+	due := &UpdateBackups{}
+	for _, subject := range s.unsettled {
+		source := FindSource(v, subject, now)
+		next, obsolete := planner.plan(subject, source)
+		if next != nil || len(obsolete) > 0 || source == nil && BackupFailure(v, subject) != nil {
+			due.Subjects = append(due.Subjects, subject)
+		}
+		if len(due.Subjects) == maxUpdatedSubjects {
+			break
+		}
+	}
+	if len(due.Subjects) == 0 {
+		return nil
+	}
+	return []Command{due}
+}
+
+// isSettled reports whether a subject has all the backups that it can have, and none that will expire. source may be nil.
+func (p *backupPlanner) isSettled(subject model.Subject, source *Source) bool {
+	count := countRows(backupsOf(p.in, subject))
+	if source == nil {
+		return count == 0 && BackupFailure(p.in, subject) == nil
+	}
+	if next, _ := p.findMissing(source); next != nil || openBackupOf(p.in, subject) != nil {
+		return false
+	}
+	if subject.IsDisk() {
+		return count == 0 || count == 1 && LastBackup(p.in, subject.ID) != nil
+	}
+	return count > 0 || source.IsReadable() || source.isAway
+}

@@ -1,0 +1,142 @@
+package state
+
+import (
+	"iter"
+	"time"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// subjectKinds lists everything that must outlive its node. The schedule, the quota, the checks and AtRisk work from this
+// list, so a kind only says where its originals are and when they need a backup.
+var subjectKinds = []subjectKind{volumeKind{}, logKind{}, resultsKind{}, uploadKind{}, blobKind{}}
+
+type subjectKind interface {
+	name() model.SubjectKind
+	// source returns nil if the subject was deleted, or nothing needs it anymore.
+	source(in memdb.Reader, id string, now time.Time) *Source
+	// dueAt returns when the original needs a backup; zero if it doesn't. last is its newest backup, or nil.
+	dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time
+
+	// The lists may repeat an id, and may leave out subjects that already have a backup.
+
+	// all returns the ids of the subjects. It doesn't decode the rows of those that isWanted rejects.
+	all(in memdb.Reader, isWanted func(id string) bool) iter.Seq[string]
+	// changed returns the ids of the subjects that may have become due since an earlier view.
+	changed(v, since View) iter.Seq[string]
+	// overdue returns the ids of the subjects whose backup may be late. It doesn't read all completed jobs.
+	overdue(in memdb.Reader) iter.Seq[string]
+}
+
+// SubjectKinds returns the kinds of things that get backups.
+func SubjectKinds() (names []model.SubjectKind) {
+	for _, kind := range subjectKinds {
+		names = append(names, kind.name())
+	}
+	return names
+}
+
+func kindOf(s model.Subject) subjectKind {
+	for _, kind := range subjectKinds {
+		if kind.name() == s.Kind {
+			return kind
+		}
+	}
+	return nil
+}
+
+// Source describes the original of a subject.
+type Source struct {
+	model.Subject
+	Workspace, Owner string
+	Name             string // of the instance, job or image
+	Node             string // id; the node may have been removed
+	SizeMiB          int64  // upper bound
+
+	whyUnreadable string    // empty: the node can send the original now
+	isLost        bool      // no node has the original
+	isAway        bool      // it's lost, or on an unreachable node
+	changedAt     time.Time // of the original's row
+	slots         int64     // how many of maxOpenSlots a backup takes; 0 counts as 1
+}
+
+// FindSource returns nil if a subject was deleted, or nothing needs it anymore.
+func FindSource(in memdb.Reader, subject model.Subject, now time.Time) *Source {
+	kind := kindOf(subject)
+	if kind == nil {
+		return nil
+	}
+	s := kind.source(in, subject.ID, now)
+	if s == nil {
+		return nil
+	}
+	node := nodes.Get(in, "id", s.Node)
+	s.Subject, s.isLost = subject, s.isLost || node == nil
+	s.isAway = s.isLost || !node.Reachable
+	switch {
+	case s.whyUnreadable != "":
+	case s.isLost:
+		s.whyUnreadable = "no node has it anymore"
+	case s.isAway:
+		s.whyUnreadable = "node " + node.Name + " is unreachable"
+	}
+	return s
+}
+
+// IsReadable reports whether the node can send the original now.
+func (s *Source) IsReadable() bool { return s.whyUnreadable == "" }
+
+// String names the subject for people. All blobs of an image have the same name.
+func (s *Source) String() string {
+	if s.Kind == model.SubjectBlob {
+		return "image " + s.Name
+	}
+	return "the " + string(s.Kind) + " of " + s.Name
+}
+
+// dueOnce is dueAt for originals that never change. While automatic backups are off, only a drain makes one: unlike a
+// volume, such an original has no other way to leave its node.
+func dueOnce(in memdb.Reader, s *Source, last *model.Backup) time.Time {
+	if last != nil || backupSettings(in).Interval() == 0 && !isDrained(in, s.Node) {
+		return time.Time{}
+	}
+	return s.changedAt
+}
+
+func isDrained(in memdb.Reader, nodeID string) bool {
+	node := nodes.Get(in, "id", nodeID)
+	return node != nil && node.DrainsVolumes
+}
+
+// listSubjects returns the subjects of some backups, those with a failed backup, and the ids that list returns for each
+// kind, without repeats.
+func listSubjects(in memdb.Reader, some iter.Seq[*model.Backup], list func(subjectKind) iter.Seq[string]) iter.Seq[model.Subject] {
+	return func(yield func(model.Subject) bool) {
+		isListed, isDone := map[model.Subject]bool{}, false
+		add := func(s model.Subject) bool {
+			if !isDone && !isListed[s] {
+				isListed[s], isDone = true, !yield(s)
+			}
+			return !isDone
+		}
+		for _, kind := range subjectKinds {
+			list(kind)(func(id string) bool { return add(model.Subject{Kind: kind.name(), ID: id}) })
+		}
+		some(func(b *model.Backup) bool { return add(b.Subject) })
+		backupFailures.Scan(in, "id")(func(f *backupFailure) bool { return add(f.Subject) })
+	}
+}
+
+// mapToIDs maps rows to ids, and skips the rows whose id is empty.
+func mapToIDs[T any](rows iter.Seq[*T], id func(*T) string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for row := range rows {
+			if id := id(row); id != "" && !yield(id) {
+				return
+			}
+		}
+	}
+}
+
+func anyID(string) bool { return true }

@@ -1,0 +1,237 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+const (
+	backupDelayAfterStop = 5 * time.Minute // a restart needs no backup
+	firstBackupAfter     = time.Hour       // of a new volume in use
+	// recentBackups is the number of newest backups that all stay. Of the older ones, the last backup of each day stays.
+	recentBackups = 12
+)
+
+type volumeKind struct{}
+
+func (volumeKind) name() model.SubjectKind { return model.SubjectVolume }
+
+func (volumeKind) source(in memdb.Reader, id string, _ time.Time) *Source {
+	v := volumes.Get(in, "id", id)
+	if v == nil || v.Purging {
+		return nil
+	}
+	return sourceOfVolume(in, v)
+}
+
+func sourceOfVolume(in memdb.Reader, v *model.Volume) *Source {
+	return &Source{Workspace: v.Workspace, Owner: v.Owner, Name: v.Name, Node: v.Node, SizeMiB: v.PromisedMiB(),
+		whyUnreadable: whySourceIsUnusable(in, v), isLost: v.IsLost(), changedAt: v.UpdatedAt, slots: maxOpenSlots}
+}
+
+// dueAt backs up the volume of a job only while the job runs.
+func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time {
+	switch v, interval := volumes.Get(in, "id", s.ID), backupSettings(in).Interval(); {
+	case interval == 0 || !getsBackups(v) || v.Job != "" && runUsingVolume(in, v) == nil || last != nil && !HasChangedSince(v, last):
+		return time.Time{}
+	case v.IdleMiB != 0:
+		return cmp.Or(v.IdleSince, v.CreatedAt).Add(backupDelayAfterStop)
+	case last == nil:
+		return v.CreatedAt.Add(min(firstBackupAfter, interval))
+	default:
+		return last.CreatedAt.Add(interval)
+	}
+}
+
+func (volumeKind) all(in memdb.Reader, _ func(string) bool) iter.Seq[string] {
+	return mapToIDs(volumes.Scan(in, "backed-up"), volumeID)
+}
+
+// changed has all volumes with regular backups, because time alone makes them due.
+func (k volumeKind) changed(v, since View) iter.Seq[string] {
+	written := memdb.Filter(volumes.WrittenSince(v, since), func(x *model.Volume) bool {
+		return memdb.First(backupsOf(v, model.VolumeSubject(x.ID))) != nil
+	})
+	return slices.Values(slices.AppendSeq(slices.Collect(k.all(v, anyID)), mapToIDs(written, volumeID)))
+}
+
+func (k volumeKind) overdue(in memdb.Reader) iter.Seq[string] { return k.all(in, anyID) }
+
+func volumeID(v *model.Volume) string { return v.ID }
+
+func getsBackups(v *model.Volume) bool {
+	return v.OnDisk && !v.Purging && v.ShowsBackup == "" && v.Array == "" && (v.Job == "" || v.IdleMiB == 0)
+}
+
+// BackedUpVolumes returns the volumes that get regular backups. CountBackup counts no others.
+func (v View) BackedUpVolumes() iter.Seq[*model.Volume] { return volumes.Scan(v, "backed-up") }
+
+// CountBackup adds a volume to the counts, unless it is a volume that needs no backup, such as that of an ended job.
+func (v View) CountBackup(counts *model.BackupCounts, volume *model.Volume) {
+	switch last := LastBackup(v, volume.ID); {
+	case !volume.OnDisk || volume.Purging || volume.ShowsBackup != "" || volume.Job != "" && (backupSettings(v).Interval() == 0 || runUsingVolume(v, volume) == nil):
+	case last == nil:
+		counts.Missing++
+	case !HasChangedSince(volume, last):
+		counts.Current++
+	default:
+		if counts.Changed++; counts.Changed == 1 || last.CreatedAt.Before(counts.OldestAt) {
+			counts.OldestAt = last.CreatedAt
+		}
+	}
+}
+
+// HasChangedSince reports whether a volume may have files that one of its backups lacks.
+func HasChangedSince(v *model.Volume, c *model.Backup) bool {
+	return v.IdleMiB == 0 || v.IdleSince.After(c.CreatedAt)
+}
+
+// Backups returns the backups of a volume that its owner may see, in all phases, oldest first.
+func (v View) Backups(volume string) iter.Seq[*model.Backup] {
+	return memdb.Filter(backupRowsOf(v, model.VolumeSubject(volume)), func(c *model.Backup) bool { return !c.IsWithdrawn })
+}
+
+// LastBackup returns the newest usable backup of a volume; nil: there is none.
+func LastBackup(in memdb.Reader, volume string) *model.Backup {
+	return newestBackup(in, model.VolumeSubject(volume), (*model.Backup).IsUsable)
+}
+
+// hasBackup reports whether a volume, or its results, would outlive the volume's node.
+func hasBackup(in memdb.Reader, v *model.Volume) bool {
+	return newestBackup(in, v.Subject(), isComplete) != nil || BackupToRead(in, ResultsOf(v.ID)) != nil
+}
+
+// describeDisk fills in what a restore needs to know about the volume of a new backup.
+func describeDisk(in memdb.Reader, b *model.Backup) {
+	v := volumes.Get(in, "id", b.Subject.ID)
+	b.SizeMiB, b.IsFromWorker = v.SizeMiB, isWorker(in, v.Node)
+	if inst := instances.Get(in, "id", v.Instance); inst != nil {
+		b.Origin = model.BackupOrigin{Kind: inst.Kind, Image: inst.Spec.Image, ImageDigest: inst.Spec.ImageDigest, VolumePath: inst.Spec.VolumePath}
+	} else if last := newestBackup(in, b.Subject, isComplete); last != nil {
+		b.Origin = last.Origin
+	}
+}
+
+// BackUpVolume begins a backup of a volume, unless one is being written already. The result is the id of the backup.
+type BackUpVolume struct {
+	ID string `cbor:"1,keyasint"`
+}
+
+func (c *BackUpVolume) apply(t *entryTx) error {
+	v, err := t.volumes.require(c.ID)
+	if err != nil {
+		return err
+	}
+	if open := openBackupOf(t, v.Subject()); open != nil && open.From == "" {
+		t.result.Object = open.ID
+		return nil
+	}
+	t.cancelOpenBackup(v.Subject())
+	source := sourceOfVolume(t, v)
+	source.Subject = v.Subject()
+	next, why := newBackupPlanner(t, t.at).planBackup(source, nil)
+	if next == nil {
+		return model.Errorf(model.CodeConflict, "can't back up the volume of %s: %s", v.Name, why)
+	}
+	t.beginBackup(next)
+	t.result.Object = next.ID
+	return nil
+}
+
+// RemoveBackup deletes a backup of a volume.
+type RemoveBackup struct {
+	ID string `cbor:"1,keyasint"`
+}
+
+func (c *RemoveBackup) apply(t *entryTx) error {
+	old, v, err := t.volumes.requireBackup(c.ID)
+	if err != nil {
+		return err
+	}
+	if isBackupNeeded(t, old) {
+		return model.Errorf(model.CodeConflict, "backup %s is needed for a restore, or for a newer backup that is being written: try again later", old.ID)
+	}
+	t.result.Object = old.ID
+	t.deleteBackup(old)
+	for x := range volumes.Scan(t, "lasting", v.Workspace) {
+		if x.ShowsBackup == old.ID && !x.Purging {
+			t.volumes.purge(x, "the backup that it shows was removed by "+t.env.Principal)
+		}
+	}
+	return nil
+}
+
+// requireBackup returns a backup of a volume that the caller may change, and this volume.
+func (t volumeRules) requireBackup(id string) (*model.Backup, *model.Volume, error) {
+	if c := backups.Get(t, "id", id); c != nil && c.Subject.IsDisk() && !c.IsWithdrawn {
+		if v, err := t.require(c.Subject.ID); v != nil {
+			return c, v, err
+		}
+	}
+	return nil, nil, model.Errorf(model.CodeNotFound, "there is no backup %.40q", id)
+}
+
+// withdrawBackups hides the backups of a volume that is handed over, because they may have files that the giver has
+// deleted, such as tokens. A backup that equals the volume stays.
+func (t volumeRules) withdrawBackups(v *model.Volume) {
+	t.cancelOpenBackup(v.Subject())
+	for c := range backupsOf(t, v.Subject()) {
+		if HasChangedSince(v, c) {
+			n := *c
+			n.IsWithdrawn = true
+			backups.Put(t, &n)
+		}
+	}
+	t.offerWithdrawnBackup(v)
+	t.withdrawResults(v)
+}
+
+// offerWithdrawnBackup gives the owner the newest withdrawn backup if nothing else is left of a volume. An outage of the
+// volume's node isn't enough: an admin must have fenced the node.
+func (t volumeRules) offerWithdrawnBackup(v *model.Volume) {
+	if c := newestBackup(t, v.Subject(), isComplete); c != nil && c.IsWithdrawn && isLostOrFenced(t, v) {
+		n := *c
+		n.IsWithdrawn = false
+		backups.Put(t, &n)
+	}
+}
+
+func isLostOrFenced(in memdb.Reader, v *model.Volume) bool {
+	node := nodes.Get(in, "id", v.Node)
+	return v.IsLost() || node != nil && !node.Reachable && !node.FencedAt.IsZero()
+}
+
+// isBackupExpired reports whether the cluster deletes a backup of an existing volume by itself. While a volume is out of reach, all its backups stay.
+func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
+	v := volumes.Get(in, "id", c.Subject.ID)
+	switch {
+	case !isComplete(c) || isOutOfReach(in, v):
+		return false
+	case c.IsWithdrawn:
+		return newestBackup(in, v.Subject(), isComplete) != c
+	case c.Problem != "" && RoomFor(in, c, c.Target) < c.DataMiB: // its replacement needs the room
+		return true
+	}
+	newer := slices.Collect(memdb.Filter(backupsOf(in, v.Subject()), func(x *model.Backup) bool {
+		return x.Number > c.Number && x.IsUsable() && (x.Target == c.Target || isStoreSafe(in, x.Target, v.Node) && isStoreReachable(in, x.Target))
+	}))
+	if len(newer) == 0 {
+		return false
+	}
+	const day = 24 * time.Hour
+	isLastOfDay := !newer[0].CreatedAt.Truncate(day).Equal(c.CreatedAt.Truncate(day))
+	isOldest := newestBackup(in, v.Subject(), func(x *model.Backup) bool { return x.Target == c.Target && x.Number < c.Number }) == nil
+	// The time counts from the next backup: the state before a mistake stays for a week, also after a long holiday.
+	return now.Sub(newer[0].CreatedAt) >= model.BackupRetention || len(newer) >= recentBackups && !isLastOfDay || isOldest && isFirstToMakeRoom(in, c)
+}
+
+// isOutOfReach reports whether a volume is lost, or on an unreachable node.
+func isOutOfReach(in memdb.Reader, v *model.Volume) bool {
+	node := nodes.Get(in, "id", v.Node)
+	return node == nil || !node.Reachable || v.IsLost()
+}

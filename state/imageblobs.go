@@ -1,0 +1,147 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/model"
+	"berth/model/oci"
+	"berth/state/memdb"
+)
+
+// No registry has a saved or imported image, so its blobs are backed up, for as long as a row of imageNames lists them.
+
+// BlobOf returns the subject for a blob of an image. The images of one person in one workspace share their blobs, so ten
+// saves store their common base once. Nothing is shared between people: that would reveal who has the same data.
+func BlobOf(name *model.ImageName, digest string) model.Subject {
+	user := strings.TrimPrefix(ownerOfImage(name), model.FormerUserPrefix) // the id outlasts the removal of the user
+	return model.Subject{Kind: model.SubjectBlob, ID: model.UploaderID("", name.Workspace, user) + digest}
+}
+
+func ownerOfImage(name *model.ImageName) string { return cmp.Or(name.Owner, name.User) }
+
+// blobLink leads from a blob to an image that has it.
+type blobLink struct {
+	Subject   string
+	Reference string
+	model.ImageBlob
+}
+
+// blobLinks is updated by each write of imageNames. Snapshots don't contain it.
+var blobLinks = memdb.NewTable("blob_links", func(l *blobLink) []byte { return memdb.Key(l.Subject, l.Reference) })
+
+// updateBlobLinks follows a write of an image name; nil stands for no row.
+func updateBlobLinks(txn *memdb.Txn, before, after *model.ImageName) {
+	for _, link := range linksOfImage(before) {
+		blobLinks.Delete(txn, link)
+	}
+	for _, link := range linksOfImage(after) {
+		blobLinks.Put(txn, link)
+	}
+}
+
+func linksOfImage(name *model.ImageName) (links []*blobLink) {
+	for _, blob := range cmp.Or(name, &model.ImageName{}).Blobs {
+		links = append(links, &blobLink{BlobOf(name, blob.Digest).ID, name.Reference, blob})
+	}
+	return links
+}
+
+// BlobHolder is a node that has an image with some blob.
+type BlobHolder struct {
+	Node *model.Node
+	oci.Blob
+	Bytes int64
+	// isOriginal is false for an image that the node has pulled from another node. Such an image may lack layers that
+	// were unpacked already, and is deleted when the disk fills up.
+	isOriginal bool
+}
+
+// BlobHolders returns the nodes that may have a blob, the best one first.
+func BlobHolders(in memdb.Reader, blob model.Subject) (holders []BlobHolder) {
+	for link := range blobLinks.Scan(in, "id", blob.ID) {
+		name := imageNames.Get(in, "id", link.Reference)
+		for node := range nodes.Scan(in, "id") {
+			for _, image := range node.Images {
+				if image.Digest == name.Digest && oci.WorkspaceOf(image.Reference) == name.Workspace {
+					holders = append(holders, BlobHolder{node, oci.Blob{Image: name.Digest, Digest: link.Digest}, link.Bytes, !image.Pulled})
+				}
+			}
+		}
+	}
+	rank := func(h BlobHolder) int {
+		return slices.Index([]bool{h.isOriginal && h.Node.Reachable, h.isOriginal, h.Node.Reachable, true}, true)
+	}
+	slices.SortStableFunc(holders, func(a, b BlobHolder) int { return rank(a) - rank(b) })
+	return holders
+}
+
+type blobKind struct{}
+
+func (blobKind) name() model.SubjectKind { return model.SubjectBlob }
+
+func (blobKind) source(in memdb.Reader, id string, _ time.Time) *Source {
+	link := memdb.First(blobLinks.Scan(in, "id", id))
+	if link == nil {
+		return nil
+	}
+	name, mib := imageNames.Get(in, "id", link.Reference), link.Bytes>>20
+	_, shown := oci.CutScope(name.Reference)
+	s := &Source{Workspace: name.Workspace, Owner: ownerOfImage(name), Name: shown, SizeMiB: mib + 1, slots: 1 + mib/mibPerSlot, changedAt: name.UpdatedAt}
+	if holders := BlobHolders(in, BlobOf(name, link.Digest)); len(holders) > 0 && holders[0].isOriginal {
+		s.Node = holders[0].Node.ID
+	}
+	return s
+}
+
+func (blobKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time {
+	return dueOnce(in, s, last)
+}
+
+func (blobKind) all(in memdb.Reader, isWanted func(string) bool) iter.Seq[string] {
+	return mapToIDs(memdb.Filter(blobLinks.Scan(in, "id"), func(l *blobLink) bool { return isWanted(l.Subject) }), linkedBlob)
+}
+
+func (blobKind) changed(v, since View) iter.Seq[string] {
+	return mapToIDs(blobLinks.WrittenSince(v, since), linkedBlob)
+}
+
+func (k blobKind) overdue(in memdb.Reader) iter.Seq[string] {
+	return k.all(in, func(id string) bool {
+		b := BackupToRead(in, model.Subject{Kind: model.SubjectBlob, ID: id})
+		return b == nil || !isIntact(b) || !isStoreReachable(in, b.Target)
+	})
+}
+
+func linkedBlob(l *blobLink) string { return l.Subject }
+
+// IsImageBackedUp reports whether a node can get an image although no node has it.
+func IsImageBackedUp(in memdb.Reader, name *model.ImageName) bool {
+	return len(name.Blobs) > 0 && !slices.ContainsFunc(name.Blobs, func(blob model.ImageBlob) bool {
+		b := BackupToRead(in, BlobOf(name, blob.Digest))
+		return b == nil || !isIntact(b) || !isStoreReachable(in, b.Target)
+	})
+}
+
+// FindBackedUpImage returns a name that owner may use for an image with a complete backup, or nil.
+func (v View) FindBackedUpImage(owner oci.Scope, digest string) *model.ImageName {
+	return memdb.First(memdb.Filter(imageNames.Scan(v, "digest", digest), func(name *model.ImageName) bool {
+		return isImageFor(name, owner.Workspace, owner.Owner) && IsImageBackedUp(v, name)
+	}))
+}
+
+// ImagesOnlyInBackups returns the images that have a complete backup, and that no reachable node has.
+func (v View) ImagesOnlyInBackups() iter.Seq[*model.ImageName] {
+	isOnNode := map[[2]string]bool{}
+	for node := range memdb.Filter(v.Nodes(), func(n *model.Node) bool { return n.Reachable }) {
+		for _, image := range node.Images {
+			isOnNode[[2]string{image.Reference, image.Digest}] = true
+		}
+	}
+	return memdb.Filter(imageNames.Scan(v, "id"), func(name *model.ImageName) bool {
+		return !isOnNode[[2]string{name.Reference, name.Digest}] && IsImageBackedUp(v, name)
+	})
+}

@@ -1,0 +1,175 @@
+package simrack
+
+import (
+	"context"
+	"crypto/rand"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"berth/model"
+	"berth/runtime"
+	"berth/state"
+	"berth/test/tier"
+)
+
+// A belonging creates something of one kind on the user's host. check gets it back through another host, as its owner would.
+type belonging func(u *User) (check func(*User))
+
+var belongings = map[model.SubjectKind]belonging{
+	model.SubjectVolume: func(u *User) func(*User) {
+		nb := newNotebook(u, "nb")
+		nb.stop()
+		u.Berth("volume", "backup", "nb")
+		return func(u *User) {
+			if nb.User = u; strings.Contains(u.Berth("volume", "get", "nb", "-o", "json"), model.ReasonVolumeLost) {
+				u.Berth("volume", "restore", "nb")
+			}
+			nb.start()
+		}
+	},
+	model.SubjectLog: func(u *User) func(*User) {
+		submit(u, "logged", "--", "score", "0.25")
+		u.Berth("wait", "logged")
+		return func(u *User) { u.Await("loss 0.25", "logs", "logged") }
+	},
+	model.SubjectResults: func(u *User) func(*User) {
+		submit(u, "scored", "--", "score", "0.5")
+		u.Berth("wait", "scored")
+		return func(u *User) {
+			dir := u.rack.t.TempDir()
+			u.Berth("job", "results", "scored", dir)
+			if text, err := os.ReadFile(filepath.Join(dir, "metrics.json")); string(text) != `{"loss":0.5}` {
+				u.rack.t.Errorf("the results are %q: %v", text, err)
+			}
+		}
+	},
+	model.SubjectUpload: func(u *User) func(*User) {
+		dir, data := u.rack.t.TempDir(), make([]byte, uploadBytes)
+		rand.Read(data)
+		u.rack.Must(os.WriteFile(filepath.Join(dir, "train.py"), data, 0o600))
+		u.Berth("workspace", "set", "default", "--gpus", "2")
+		u.Berth("up", "blocker", "--image", Image, "--gpus", "2")
+		submit(u, "queued", "--gpus", "1", "--upload", dir, "--", "readcode")
+		return func(u *User) {
+			u.Berth("rm", "blocker", "--yes")
+			u.Berth("wait", "queued")
+		}
+	},
+	model.SubjectBlob: func(u *User) func(*User) {
+		u.Berth("up", "dev", "--image", Image)
+		u.Berth("image", "save", "dev", "env")
+		u.Berth("rm", "dev", "--yes")
+		return func(u *User) {
+			u.Await("library/env:", "image", "ls")
+			u.Berth("run", "-d", "on-env", "--image", "env", "--", "sleep", "1")
+			u.Berth("wait", "on-env")
+		}
+	},
+}
+
+const uploadBytes = 1<<20 + 100 // a backup has two parts
+
+var disasterPrograms = map[string]Program{"score": scoring["score"], "readcode": func(_ context.Context, spec runtime.Spec) int {
+	if data, err := os.ReadFile(HostPath(spec, "/workspace/train.py")); err != nil || len(data) != uploadBytes {
+		return 1
+	}
+	return 0
+}}
+
+// A disaster happens to a cluster whose belongings are on origin. It returns a host that works afterwards.
+type disaster func(r *Rack, origin *Host) *Host
+
+// settle is enough time for all due backups.
+func settle() { time.Sleep(time.Minute) }
+
+func replace(r *Rack, h *Host) {
+	r.Hosts[0].Berth("admin", "node", "drain", h.Name, "--now", "--volumes", "--wait")
+	r.Hosts[0].Berth("admin", "node", "remove", h.Name)
+	r.PowerOff(h)
+}
+
+// fullestBackupNode returns the worker with the most backups.
+func fullestBackupNode(r *Rack) *Host {
+	return slices.MaxFunc(r.Workers(), func(a, b *Host) int { return len(keptOutputs(a)) - len(keptOutputs(b)) })
+}
+
+var disasters = map[string]disaster{
+	"drain": func(r *Rack, origin *Host) *Host {
+		replace(r, origin)
+		return r.Hosts[0]
+	},
+	"node dies": func(r *Rack, origin *Host) *Host {
+		loseForGood(r, origin)
+		return r.Hosts[0]
+	},
+	"backup node dies, then the node": func(r *Rack, origin *Host) *Host {
+		loseForGood(r, fullestBackupNode(r))
+		settle()
+		loseForGood(r, origin)
+		return r.Hosts[0]
+	},
+	"drain, then the backup node dies": func(r *Rack, origin *Host) *Host {
+		target := fullestBackupNode(r)
+		replace(r, origin)
+		settle()
+		loseForGood(r, target)
+		return r.Hosts[0]
+	},
+}
+
+// TestEverySubjectSurvivesEveryDisaster fails for a new kind of subject until belongings has it.
+func TestEverySubjectSurvivesEveryDisaster(t *testing.T) {
+	tier.Gate(t)
+	for name, strike := range disasters {
+		t.Run(name, func(t *testing.T) {
+			Run(t, Config{Servers: 3, Workers: 2, Programs: disasterPrograms}, func(t *testing.T, r *Rack) {
+				origin := r.Hosts[2]
+				setCordons(origin, "cordon", r.Hosts[:2]...)
+				for _, worker := range r.Workers() { // they only store the backups
+					origin.Berth("admin", "node", "set", worker.Name, "--runs", "off")
+				}
+				var checks []func(*User)
+				for _, kind := range state.SubjectKinds() {
+					if belongings[kind] == nil {
+						t.Fatalf("no test covers subjects of kind %s", kind)
+					}
+					checks = append(checks, belongings[kind](origin.User))
+				}
+				settle()
+				setCordons(origin, "uncordon", r.Hosts[0])
+				survivor := strike(r, origin)
+				for _, check := range slices.Backward(checks) {
+					check(survivor.User)
+				}
+			})
+		})
+	}
+}
+
+func setCordons(admin *Host, action string, hosts ...*Host) {
+	for _, h := range hosts {
+		admin.Berth("admin", "node", action, h.Name)
+	}
+}
+
+// Without a backup of an image, neither a drain nor a removal goes through silently.
+func TestNodeWithTheOnlyCopyOfAnImageStays(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
+		root, worker := r.Hosts[0], r.Hosts[1]
+		root.Berth("admin", "node", "cordon", root.Name)
+		root.Berth("up", "dev", "--image", Image, "--storage-policy", "delete")
+		root.Berth("image", "save", "dev", "env")
+		root.Berth("rm", "dev", "--yes")
+		awaitVolumeCount(r, 0, worker)
+		wantRefusal(t, root.User, "only copy of image docker.io/library/env:latest", "admin", "node", "drain", worker.Name, "--now", "--volumes", "--wait")
+		wantRefusal(t, root.User, "only copy of image docker.io/library/env:latest", "admin", "node", "remove", worker.Name)
+		root.Berth("admin", "node", "uncordon", root.Name)
+		replace(r, worker)
+		root.Berth("up", "nb", "--image", "env")
+		wantRefusal(t, root.User, "in use by nb", "image", "rm", "env")
+	})
+}
