@@ -50,6 +50,8 @@ type Backup struct {
 	Base string `json:"-" cbor:"10,keyasint,omitempty"`
 	// From is the id of the backup in another target that an open backup copies; empty: the original is read.
 	From string `json:"-" cbor:"16,keyasint,omitempty"`
+	// CompletedAt is when the original was completely read; a copy in another target has the same time.
+	CompletedAt time.Time `json:"-" cbor:"20,keyasint,omitzero"`
 	// Owner is the person for whose quota the backup counts.
 	Owner string `json:"-" cbor:"17,keyasint,omitempty"`
 	// IsOutdated says that a run or a user may have changed the results since.

@@ -41,13 +41,13 @@ type Volume struct {
 	// AwaitsMember is set if an array's member has ended, and gets this volume back if it is started again.
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
 
-	File        string           `json:"file,omitempty" cbor:"20,keyasint,omitempty" doc:"name of the volume's file on its node after a move; absent: the id"`
-	Arrival     *Arrival         `json:"arrival,omitempty" cbor:"21,keyasint,omitempty" doc:"unfinished move or restore"`
-	MoveFailure *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
-	IdleSince   time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB
-	ShowsBackup string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"id of the backup whose files this temporary volume has"`
-	AwaitsNode  bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"the instance went on elsewhere while the node was unreachable; the storage policy applies from the node's return"`
-	IsRestored  bool             `json:"-" cbor:"27,keyasint,omitempty"` // the volume has got the files of a backup
+	File         string           `json:"file,omitempty" cbor:"20,keyasint,omitempty" doc:"name of the volume's file on its node after a move; absent: the id"`
+	Arrival      *Arrival         `json:"arrival,omitempty" cbor:"21,keyasint,omitempty" doc:"unfinished move or restore"`
+	MoveFailure  *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
+	IdleSince    time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB
+	ShowsBackup  string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"id of the backup whose files this temporary volume has"`
+	AwaitsNode   bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"the instance went on elsewhere while the node was unreachable; the storage policy applies from the node's return"`
+	RestoredFrom string           `json:"-" cbor:"27,keyasint,omitempty"` // id of the backup whose files the volume has got
 	// The API fills these fields in answers:
 	BackupFailure   *TransferFailure `json:"backup_failure,omitempty" cbor:"-"`
 	LastBackupAt    time.Time        `json:"last_backup_at,omitzero" cbor:"-" doc:"time of the newest usable backup; absent: there is none"`

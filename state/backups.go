@@ -31,9 +31,16 @@ var backups = &memdb.Table[model.Backup]{Name: TopicBackups, Indexes: []memdb.In
 type backupFailure struct {
 	Subject model.Subject         `cbor:"1,keyasint"`
 	Latest  model.TransferFailure `cbor:"2,keyasint"`
+	// FullNode is the id of the backup node that had no room for the volume of an instance; see isOutOfRoom.
+	FullNode string `cbor:"3,keyasint,omitempty"`
 }
 
-var backupFailures = memdb.NewTable("backup_failures", func(f *backupFailure) []byte { return memdb.Key(f.Subject.ID, string(f.Subject.Kind)) })
+var backupFailures = &memdb.Table[backupFailure]{Name: "backup_failures", Indexes: []memdb.Index[backupFailure]{
+	{Name: "id", Key: func(f *backupFailure) []byte { return memdb.Key(f.Subject.ID, string(f.Subject.Kind)) }},
+	{Name: "no room", Key: func(f *backupFailure) []byte {
+		return memdb.KeyIf(f.FullNode != "" && f.Latest.Count <= failuresUntilLate, f.FullNode, f.Subject.ID)
+	}},
+}}
 
 // BackupFailure returns nil unless the latest backup of a subject has failed.
 func BackupFailure(in memdb.Reader, s model.Subject) *model.TransferFailure {
@@ -104,6 +111,7 @@ type EndBackup struct {
 	DataMiB    int64  `cbor:"4,keyasint,omitempty"`
 	StoredMiB  int64  `cbor:"5,keyasint,omitempty"`
 	HasMetrics bool   `cbor:"6,keyasint,omitempty"`
+	IsNoRoom   bool   `cbor:"7,keyasint,omitempty"` // the Error is that the target lacks room
 }
 
 func (c *EndBackup) apply(t *entryTx) error {
@@ -111,17 +119,21 @@ func (c *EndBackup) apply(t *entryTx) error {
 	if open == nil || open.Phase != model.BackupOpen {
 		return nil
 	}
-	source, why := FindSource(t, open.Subject, t.at), c.Error
+	source, why, isNoRoom := FindSource(t, open.Subject, t.at), c.Error, c.IsNoRoom
 	if room := RoomFor(t, open, open.Target); why == "" && c.StoredMiB > room {
-		why = fmt.Sprintf("node %s has room for only %s of further backups", nodeName(t, open.Target), words.Size(room))
+		why, isNoRoom = fmt.Sprintf("node %s has room for only %s of further backups", nodeName(t, open.Target), words.Size(room)), true
 	}
 	if source == nil || why != "" {
+		fullNode := ""
+		if isNoRoom && !isSecondary(open) {
+			fullNode = open.Target
+		}
 		t.deleteBackup(open)
-		t.noteBackupFailure(source, why)
+		t.noteBackupFailure(source, why, fullNode)
 		return nil
 	}
 	n := *open
-	n.Phase, n.Base, n.From = model.BackupComplete, "", ""
+	n.Phase, n.Base, n.From, n.CompletedAt = model.BackupComplete, "", "", cmp.Or(n.CompletedAt, t.at)
 	n.Head, n.DataMiB, n.StoredMiB, n.HasMetrics = c.Head, c.DataMiB, c.StoredMiB, c.HasMetrics
 	if !source.IsDisk() {
 		t.deleteReplacedBackups(&n, source)
@@ -149,11 +161,11 @@ func (t *entryTx) deleteReplacedBackups(newest *model.Backup, s *Source) {
 }
 
 // noteBackupFailure does nothing if s is nil.
-func (t *entryTx) noteBackupFailure(s *Source, why string) {
+func (t *entryTx) noteBackupFailure(s *Source, why, fullNode string) {
 	if s == nil {
 		return
 	}
-	f := &backupFailure{s.Subject, *BackupFailure(t, s.Subject).Next(why, t.at)}
+	f := &backupFailure{s.Subject, *BackupFailure(t, s.Subject).Next(why, t.at), fullNode}
 	backupFailures.Put(t, f)
 	if s.IsDisk() {
 		t.addEventOf("volume.backup_failed", volumes.Get(t, "id", s.ID), "", "the volume of instance "+s.Name+" has no new backup: "+f.Latest.Message)
@@ -175,7 +187,7 @@ func (c *MarkBackupDamaged) apply(t *entryTx) error {
 	n.Problem = cmp.Or(c.Problem, "it is damaged")
 	backups.Put(t, &n)
 	t.cancelOpenBackup(n.Subject) // it may share the damaged part
-	t.noteBackupFailure(FindSource(t, n.Subject, t.at), "its backup of "+words.Time(n.CreatedAt)+" is damaged: "+n.Problem)
+	t.noteBackupFailure(FindSource(t, n.Subject, t.at), "its backup of "+words.Time(n.CreatedAt)+" is damaged: "+n.Problem, "")
 	return nil
 }
 

@@ -49,7 +49,7 @@ func describeTargets(v View, now time.Time) string {
 	}
 	fmt.Fprintln(&b, backupSettings(v).Interval(), cmp.Or(backupSettings(v).Bucket, &model.Bucket{}).URL, targets)
 	for n := range v.Nodes() {
-		fmt.Fprintln(&b, n.ID, n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(), isGivenUp(v, n, now))
+		fmt.Fprintln(&b, n.ID, isOutOfRoom(v, n.ID), n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(), isGivenUp(v, n, now))
 	}
 	return b.String()
 }
@@ -78,7 +78,7 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 		if next != nil || len(obsolete) > 0 || source == nil && BackupFailure(v, subject) != nil {
 			due.Subjects = append(due.Subjects, subject)
 		}
-		if len(due.Subjects) == maxUpdatedSubjects {
+		if len(due.Subjects) >= maxUpdatedSubjects {
 			break
 		}
 	}
@@ -98,7 +98,8 @@ func (p *backupPlanner) isSettled(subject model.Subject, source *Source) bool {
 		return false
 	}
 	if subject.IsDisk() {
-		return count == 0 || count == 1 && LastBackup(p.in, subject.ID) != nil
+		last := LastBackup(p.in, subject.ID)
+		return count == 0 || count == 1 && last != nil && !isBackupExpired(p.in, last, p.now)
 	}
 	return count > 0 || source.IsReadable() || source.isAway
 }

@@ -50,6 +50,7 @@ type backupPlanner struct {
 	now     time.Time
 	targets []string
 	slots   map[backupQueue]int64 // in use
+	gangs   map[string]gangPlan   // by Instance.Group
 }
 
 type backupQueue struct {
@@ -66,7 +67,7 @@ func queueOf(s *Source) backupQueue {
 }
 
 func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
-	p := &backupPlanner{in: in, now: now, targets: targetsByRoom(in), slots: map[backupQueue]int64{}}
+	p := &backupPlanner{in: in, now: now, targets: targetsByRoom(in), slots: map[backupQueue]int64{}, gangs: map[string]gangPlan{}}
 	for b := range backups.Scan(in, "unfinished", string(model.BackupOpen)) {
 		// An extra backup that a user has asked for delays nobody.
 		if s := FindSource(in, b.Subject, now); s != nil && (b.From != "" || p.isDue(s)) {
@@ -90,12 +91,20 @@ func (p *backupPlanner) plan(subject model.Subject, source *Source) (next *model
 	switch open, queue := openBackupOf(p.in, subject), queueOf(source); {
 	case open != nil && p.isPointless(open, next, source):
 		return nil, append(obsolete, open)
-	case open != nil || next == nil || p.now.Before(BackupFailure(p.in, subject).RetryAt()) || p.slots[queue] >= maxOpenSlots:
+	case open != nil || next == nil || !p.mayBegin(next, source):
 		return nil, obsolete
 	default:
 		p.slots[queue] += max(1, source.slots)
 		return next, slices.DeleteFunc(obsolete, func(b *model.Backup) bool { return b.ID == next.Base || b.ID == next.From })
 	}
+}
+
+// mayBegin reports whether it's the turn of a missing backup. The ranks of a gang begin together, whatever else is open.
+func (p *backupPlanner) mayBegin(next *model.Backup, s *Source) bool {
+	if rank := gangOfVolume(p.in, s.Subject); rank != nil && next.From == "" {
+		return p.planGang(rank).canBegin
+	}
+	return !p.now.Before(BackupFailure(p.in, s.Subject).RetryAt()) && p.slots[queueOf(s)] < maxOpenSlots
 }
 
 // isPointless reports whether an open backup isn't the missing one anymore. next may be nil. A backup that reads a disk
@@ -120,9 +129,13 @@ func (p *backupPlanner) findMissing(s *Source) (next *model.Backup, why string) 
 }
 
 func (p *backupPlanner) isDue(s *Source) bool {
-	at := backupDueAt(p.in, s)
-	return !at.IsZero() && !p.now.Before(at)
+	if rank := gangOfVolume(p.in, s.Subject); rank != nil {
+		return p.planGang(rank).isDue
+	}
+	return isDueBy(backupDueAt(p.in, s), p.now)
 }
+
+func isDueBy(at, now time.Time) bool { return !at.IsZero() && !now.Before(at) }
 
 // backupDueAt returns when the original of a subject has to be read for a backup; zero: never.
 func backupDueAt(in memdb.Reader, s *Source) time.Time {
@@ -232,12 +245,23 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 	return next, ""
 }
 
+// mayFit reports whether a backup is worth a try. A small stream always fits, and the volume of an instance may displace jobs.
+func mayFit(in memdb.Reader, b *model.Backup, target string) bool {
+	switch {
+	case !b.Subject.IsDisk():
+		return true
+	case isSecondary(b):
+		return RoomFor(in, b, target) > 0 && !isOutOfRoom(in, target)
+	}
+	return RoomFor(in, b, target) > 0 || memdb.First(memdb.Filter(backups.Scan(in, "disks", target), isSecondary)) != nil
+}
+
 // chooseTarget returns the target for a new backup, or why there is none.
 func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why string) {
 	latest := latestBackups(p.in, s.Subject)
 	targets := slices.DeleteFunc(slices.Clone(p.targets), func(target string) bool {
 		hasIt := next.From != "" && slices.ContainsFunc(latest, func(b *model.Backup) bool { return b.Target == target })
-		return hasIt || target != "" && target == s.Node || s.IsDisk() && RoomFor(p.in, next, target) == 0 // small streams always fit
+		return hasIt || target != "" && target == s.Node || !mayFit(p.in, next, target)
 	})
 	if len(targets) == 0 {
 		return "", "no other node has room for backups, and the cluster has no bucket (berth admin cluster set --bucket URL)"

@@ -43,6 +43,8 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 		return cmp.Or(v.IdleSince, v.CreatedAt).Add(backupDelayAfterStop)
 	case last == nil:
 		return v.CreatedAt.Add(min(firstBackupAfter, interval))
+	case v.Job != "":
+		return last.CreatedAt.Add(min(jobBackupInterval, interval))
 	default:
 		return last.CreatedAt.Add(interval)
 	}
@@ -65,7 +67,7 @@ func (k volumeKind) overdue(in memdb.Reader) iter.Seq[string] { return k.all(in,
 func volumeID(v *model.Volume) string { return v.ID }
 
 func getsBackups(v *model.Volume) bool {
-	return v.OnDisk && !v.Purging && v.ShowsBackup == "" && v.Array == "" && (v.Job == "" || v.IdleMiB == 0)
+	return v.OnDisk && !v.Purging && v.ShowsBackup == "" && (v.Job == "" || v.IdleMiB == 0)
 }
 
 // BackedUpVolumes returns the volumes that get regular backups. CountBackup counts no others.
@@ -216,6 +218,8 @@ func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
 		return newestBackup(in, v.Subject(), isComplete) != c
 	case c.Problem != "" && RoomFor(in, c, c.Target) < c.DataMiB: // its replacement needs the room
 		return true
+	case v.Job != "":
+		return isJobBackupExpired(in, c, v)
 	}
 	newer := slices.Collect(memdb.Filter(backupsOf(in, v.Subject()), func(x *model.Backup) bool {
 		return x.Number > c.Number && x.IsUsable() && (x.Target == c.Target || isStoreSafe(in, x.Target, v.Node) && isStoreReachable(in, x.Target))

@@ -90,10 +90,14 @@ func (t volumeRules) continuePendingRuns() {
 	}
 }
 
-// continueFromBackup lets a pending run start from the last backup if its volume is on a lost node. A job with a volume of
-// its own fails over instead.
+// continueFromBackup lets a pending run start from the last backup if its volume is on a lost node. The restart of a job
+// is left to nextResume.
 func (t volumeRules) continueFromBackup(run *model.Run) {
 	if !awaitsLostNode(t, run) || whyVolumeIsLeft(t, run) != "" {
+		return
+	}
+	if run.Group != "" {
+		t.resume(run)
 		return
 	}
 	inst := *instances.Get(t, "id", run.Instance)

@@ -70,6 +70,7 @@ func (t *entryTx) timers() []timer {
 		{View.calendarDueAt, t.calendar.sweep},
 		newTimer(t, firstDue(runs, "reclaimed", reclaimExpiresAt), t.runs.sweepReclaim),
 		newTimer(t, nextFailover, t.runs.sweepFailover),
+		newTimer(t, nextResume, t.volumes.resume),
 		newTimer(t, nextAbandonment, t.runs.abandon),
 		newTimer(t, firstDue(devices, "drain_due", drainDueAt), t.devices.sweepDrains),
 		newTimer(t, firstDue(devices, "review", deviceReviewAt), t.cards.sweep),

@@ -82,7 +82,7 @@ func (c *EndArrival) apply(t *entryTx) error {
 
 func (t volumeRules) finishArrival(v *model.Volume) {
 	n, a := *v, v.Arrival
-	n.Arrival, n.MoveFailure, n.OnDisk, n.IsRestored = nil, nil, true, v.IsRestored || a.Backup != ""
+	n.Arrival, n.MoveFailure, n.OnDisk, n.RestoredFrom = nil, nil, true, cmp.Or(a.Backup, v.RestoredFrom)
 	if v.IsMoving() {
 		n.Node, n.File = a.Node, a.File
 		t.addObsoleteFile(v.Node, v.FileID(), v.PromisedMiB())

@@ -124,7 +124,7 @@ func (t volumeRules) discardUnused(run *model.Run) {
 	}
 	hasNeverStarted := run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil
 	isNew := run.Volume == run.ID // a volume has the id of its first run
-	if v := volumes.Get(t, "id", run.Volume); v != nil && hasNeverStarted && isNew && !v.Detached && !v.IsRestored {
+	if v := volumes.Get(t, "id", run.Volume); v != nil && hasNeverStarted && isNew && !v.Detached && v.RestoredFrom == "" {
 		t.discard(v, "its gang has ended before the start, and is placed again")
 	}
 }

@@ -47,6 +47,9 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", IsCold: holdsFinalResu
 // reasonVolume is the reason of a run that waits for its volume.
 const reasonVolume = "waiting_for_volume"
 
+// aboutToResume is the message of a run that waits for the Sweep after which it starts from a backup.
+const aboutToResume = "it resumes from its backup in a moment"
+
 // needsVolume reports whether a run uses a volume at all.
 func needsVolume(run *model.Run) bool {
 	return run.Spec.VolumePath != "" && run.Resources.StorageMiB > 0
@@ -101,6 +104,9 @@ func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
 
 // VolumeBlocker returns why a run can't use its volume now, on any node; empty: it can.
 func VolumeBlocker(in memdb.Reader, run *model.Run) (reason, message string) {
+	if resumeSetOf(in, run) != nil {
+		return reasonVolume, aboutToResume
+	}
 	v := instanceVolume(in, run)
 	// A job that leaves its node still waits for a volume that it can take along.
 	if v != nil && v.Arrival == nil && whyVolumeIsLeft(in, run) != "" && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
@@ -139,6 +145,9 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	inst, old := instances.Get(t, "id", run.Instance), instanceVolume(t, run)
 	if inst == nil || !needsVolume(run) {
 		return nil, "", ""
+	}
+	if resumeSetOf(t, run) != nil {
+		return nil, reasonVolume, aboutToResume
 	}
 	// An adopted run has a container, and so a volume, already.
 	mayArrive := run.Volume == "" && (node.Role == model.NodeWorker || MayGoToServers(t, inst))

@@ -90,7 +90,8 @@ func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
 	case kindDeletion, kindCheck:
 		return nil
 	case kindBackup:
-		return d.propose(ctx, &state.EndBackup{ID: t.id, Error: text})
+		_, isNoRoom := errors.AsType[backupstore.NoRoomError](cause)
+		return d.propose(ctx, &state.EndBackup{ID: t.id, Error: text, IsNoRoom: isNoRoom})
 	}
 	return d.propose(ctx, &state.EndArrival{Volume: t.subject.ID, File: t.id, Error: text})
 }

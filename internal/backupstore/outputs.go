@@ -118,7 +118,7 @@ func (s *outputSaver) put(ctx context.Context, name string, data []byte) error {
 	folder := s.head.store
 	object := folder.seal(name, data)
 	if s.storedBytes += spaceOf(int64(len(object))); s.storedBytes>>20 > s.MaxStoredMiB {
-		return model.Errorf(model.CodeConflict, "the store has room for only %s of further backups", words.Size(max(1, s.MaxStoredMiB)))
+		return NoRoomError(max(1, s.MaxStoredMiB))
 	}
 	return folder.store.Put(ctx, folder.prefix+name, object)
 }

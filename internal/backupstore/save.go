@@ -38,6 +38,13 @@ const (
 	maxKeepAliveBytes  = 4 << 20 // between two records
 )
 
+// NoRoomError reports that a backup needs more than this many MiB, which is its limit.
+type NoRoomError int64
+
+func (e NoRoomError) Error() string {
+	return "the store has room for only " + words.Size(int64(e)) + " of further backups"
+}
+
 // saver is the state of one Save.
 type saver struct {
 	volume *Volume
@@ -181,7 +188,7 @@ func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reade
 func (s *saver) put(ctx context.Context, name string, data []byte) error {
 	object := s.volume.seal(name, data)
 	if toMiB(s.storedBytes.Add(spaceOf(int64(len(object))))) > s.MaxStoredMiB {
-		return model.Errorf(model.CodeConflict, "the store has room for only %s of further backups", words.Size(s.MaxStoredMiB))
+		return NoRoomError(s.MaxStoredMiB)
 	}
 	return s.volume.store.Put(ctx, s.volume.prefix+name, object)
 }

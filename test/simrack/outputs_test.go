@@ -74,6 +74,7 @@ func keptOutputs(h *Host) []string {
 func loseForGood(r *Rack, h *Host) {
 	r.PowerOff(h)
 	r.Hosts[0].Await(`"reachable": false`, "admin", "node", "get", h.Name, "-o", "json")
+	r.Hosts[0].Berth("admin", "node", "fence", h.Name)
 	r.Hosts[0].Berth("admin", "node", "remove", h.Name, "--lose-volumes")
 }
 

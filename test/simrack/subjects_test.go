@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 	"berth/state"
@@ -48,7 +49,8 @@ var belongings = map[model.SubjectKind]belonging{
 		}
 	},
 	model.SubjectUpload: func(u *User) func(*User) {
-		dir, data := u.rack.t.TempDir(), make([]byte, uploadBytes)
+		dir, data := filepath.Join(u.rack.t.TempDir(), "code"), make([]byte, uploadBytes)
+		u.rack.Must(os.Mkdir(dir, 0o700))
 		rand.Read(data)
 		u.rack.Must(os.WriteFile(filepath.Join(dir, "train.py"), data, 0o600))
 		u.Berth("workspace", "set", "default", "--gpus", "2")
@@ -74,7 +76,7 @@ var belongings = map[model.SubjectKind]belonging{
 const uploadBytes = 1<<20 + 100 // a backup has two parts
 
 var disasterPrograms = map[string]Program{"score": scoring["score"], "readcode": func(_ context.Context, spec runtime.Spec) int {
-	if data, err := os.ReadFile(HostPath(spec, "/workspace/train.py")); err != nil || len(data) != uploadBytes {
+	if data, err := os.ReadFile(HostPath(spec, "/workspace/code/train.py")); err != nil || len(data) != uploadBytes {
 		return 1
 	}
 	return 0
@@ -98,6 +100,11 @@ func fullestBackupNode(r *Rack) *Host {
 }
 
 var disasters = map[string]disaster{
+	"all nodes die": func(r *Rack, origin *Host) *Host {
+		origin.Berth("admin", "cluster", "set", "--bucket", BucketURL)
+		time.Sleep(2 * SnapshotDelay)
+		return r.LoseAllNodes()
+	},
 	"drain": func(r *Rack, origin *Host) *Host {
 		replace(r, origin)
 		return r.Hosts[0]
@@ -171,5 +178,39 @@ func TestNodeWithTheOnlyCopyOfAnImageStays(t *testing.T) {
 		replace(r, worker)
 		root.Berth("up", "nb", "--image", "env")
 		wantRefusal(t, root.User, "in use by nb", "image", "rm", "env")
+	})
+}
+
+// training counts its steps in a file, one each minute, up to 14.
+var training = map[string]Program{"train": func(ctx context.Context, spec runtime.Spec) int {
+	file := HostPath(spec, "/workspace/steps")
+	steps, _ := os.ReadFile(file)
+	for len(steps) < 14 && retry.Sleep(ctx, time.Minute, nil) {
+		if steps = append(steps, '.'); os.WriteFile(file, steps, 0o600) != nil {
+			return 1
+		}
+	}
+	return 0
+}}
+
+func TestJobsResumeAfterTheLossOfTheirNode(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Workers: 2, Programs: training}, func(t *testing.T, r *Rack) {
+		root, lost := r.Hosts[0], r.Hosts[1]
+		root.Berth("admin", "cluster", "set", "--backup-interval", "10m")
+		root.Berth("admin", "node", "set", root.Name, "--runs", "off")
+		setCordons(root, "cordon", r.Hosts[2])
+		submit(root.User, "single", "--restart", "on-loss", "--", "train")
+		submit(root.User, "sweep", "--restart", "on-loss", "--array", "0-1", "--", "train")
+		submit(root.User, "gang", "--gang", "2", "--", "train")
+		time.Sleep(12 * time.Minute)
+		r.PowerOff(lost)
+		setCordons(root, "uncordon", r.Hosts[2])
+		root.Await(`"reachable": false`, "admin", "node", "get", lost.Name, "-o", "json")
+		root.Berth("admin", "node", "fence", lost.Name)
+		time.Sleep(6 * time.Minute) // enough from step 9, but not from step 0
+		for _, job := range []string{"single", "sweep", "gang"} {
+			root.Berth("wait", job, "--timeout", "1s")
+		}
 	})
 }
