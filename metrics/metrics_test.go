@@ -177,7 +177,7 @@ func TestAgeOfBackups(t *testing.T) {
 	for _, failure := range []string{"", "full", "full", "full"} {
 		w.applyAsAdmin(&state.BackUpVolume{ID: "run-1"})
 		for c := range w.store.View().OpenBackups() {
-			w.mustApply(model.RoleSystem, "", &state.EndBackup{ID: c.ID, Error: failure})
+			w.mustApply(model.RoleSystem, "", &state.EndBackup{ID: c.ID, Head: "sum", Error: failure})
 		}
 	}
 	got := series(t, scrape(t, metrics.New(config(w, "node-1", &reader{Fake: gputest.New("Tesla T4", 1)}))))

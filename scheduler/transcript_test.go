@@ -213,7 +213,7 @@ func (s *scene) command(line string) string {
 		s.settle()
 	case "reserve", "rebook", "member", "unreserve", "keep", "sweep", "break", "drain", "use", "devices":
 		return s.calendarCommand(words, args)
-	case "arrive", "copy", "move", "resize", "restart", "expect", "empty", "ready", "trust":
+	case "arrive", "backup", "move", "resize", "restart", "expect", "empty", "ready", "trust":
 		return s.volumeCommand(words, args)
 	case "block": // the first node can't reach the others
 		s.block(words[1], words[2:])

@@ -89,19 +89,20 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	isStoredHere, isStoredElsewhere, isAwaited := p.locate(s.Subject, node)
 	isDue, isOriginalHere := p.isDue(s), s.Node == node && node != "" && !s.isLost
 	next, why := p.findMissing(s)
-	isMissing := next != nil || why != ""
+	failure, dueAt := BackupFailure(p.in, s.Subject), backupDueAt(p.in, s)
+	isFailing := failure != nil && failure.Count >= failuresUntilLate
+	isMissing := next != nil || why != "" || isFailing && !dueAt.IsZero()
 	if s.Node != node && !isStoredHere && !isAwaited || isStoredElsewhere && !isMissing && !isAwaited {
 		return nil
 	}
-	failure := BackupFailure(p.in, s.Subject)
 	r := &Risk{Source: s, Problem: why, IsOnlyCopy: isAwaited || !isStoredElsewhere && (isOriginalHere || isStoredHere && s.isAway)}
 	if isMissing && failure != nil {
 		r.Problem = failure.Message
 	}
 	isAlmostReadable := isDue && !s.IsReadable() && !s.isAway
 	r.IsPending = failure == nil && (next != nil || isAlmostReadable)
-	isOverdue := isDue && !s.isLost && !p.now.Before(backupDueAt(p.in, s).Add(backupPatience(p.in)))
-	r.IsLate = r.Problem != "" && (isOverdue || failure != nil && failure.Count >= failuresUntilLate)
+	isOverdue := isDue && !s.isLost && !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience(p.in)))
+	r.IsLate = r.Problem != "" && (isOverdue || isFailing)
 	return r
 }
 

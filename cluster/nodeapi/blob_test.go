@@ -190,7 +190,8 @@ func TestReadBlobFromBadNode(t *testing.T) {
 	}
 
 	// The registry has the image, so that no node has to wait for another.
-	c.propose(&state.SetImageNames{Images: []state.NamedImage{{Reference: "demo:latest"}}}, admin)
+	c = newCluster(t, 1)
+	c.start(testNode, cmd, admin)
 	report(true)
 	if text, err := read(2); model.CodeOf(err) != model.CodeNotFound {
 		t.Errorf("a single node is asked for an image from a registry: %q, %v", text, err)

@@ -128,7 +128,7 @@ func (l *lab) damageFirstBackup() *model.Backup {
 	time.Sleep(6 * time.Minute)
 	first := state.LastBackup(l.View(), l.volume("nb").ID)
 	if first == nil || len(l.storedChunks()) != volumeChunks {
-		l.Fatalf("there is no backup: %+v", l.volume("nb").BackupFailure)
+		l.Fatalf("there is no backup: %+v", state.BackupFailure(l.View(), l.volume("nb").Subject()))
 	}
 	os.Remove(l.storedChunks()[0])
 	return first
@@ -166,7 +166,7 @@ func TestRestoreFindsDamage(t *testing.T) {
 func TestFailedBackupLeavesNothing(t *testing.T) {
 	runLab(t, failing("send", errors.New("bad sector"), forever), func(l *lab) {
 		time.Sleep(6 * time.Minute)
-		if f := l.volume("nb").BackupFailure; f == nil || f.Message != "node a: bad sector" || len(l.storedChunks()) > 0 {
+		if f := state.BackupFailure(l.View(), l.volume("nb").Subject()); f == nil || f.Message != "node a: bad sector" || len(l.storedChunks()) > 0 {
 			l.Errorf("the failure is %+v, and the store has %q", f, l.storedChunks())
 		}
 	})

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -52,7 +51,7 @@ func TestJobsSurviveLostHost(t *testing.T) {
 	tr.awaitWork(lost, "train-0", 1)
 	tr.awaitWork(lost, "train-1", 1)
 	tr.must(lost.Berth(t.Context(), "admin", "node", "uncordon", spare.Name))
-	tr.must(nil, hosts.Eventually(t.Context(), func(context.Context) error { return hasUpload(survivor) }))
+	tr.awaitBackups(survivor, model.SubjectUpload, "single", 1)
 
 	tr.must(nil, lost.PowerOff(t.Context()))
 	began := time.Now()
@@ -95,13 +94,4 @@ func (tr *faultTest) awaitWork(at *hosts.Host, job string, attempt int) (output 
 		return err
 	}))
 	return output
-}
-
-// hasUpload returns an error until a server has a complete backup of an upload.
-func hasUpload(h *hosts.Host) error {
-	backups, err := filepath.Glob(filepath.Join(h.Data(), "uploads", "[0-9a-f]*"))
-	if err == nil && len(backups) == 0 {
-		err = errors.New(h.Name + " has no backup of the upload")
-	}
-	return err
 }

@@ -11,7 +11,10 @@ import (
 	"strings"
 	"testing"
 
+	"berth/agent"
 	"berth/api/client"
+	"berth/cluster/keyring"
+	"berth/internal/backupstore"
 	"berth/model"
 	"berth/test/hosts"
 	"berth/test/image/ociarchive"
@@ -183,17 +186,55 @@ func TestJobOutlivesItsHost(t *testing.T) {
 		`cd $BERTH_RESULTS; head -c 3000000 /dev/urandom >model.pt; echo '{"loss":0.125}' >metrics.json; md5sum model.pt`))
 	log, results := v.berth("logs train --timestamps"), v.berth("job results train -")
 	v.await("of the results", "get", "train")
-	v.eventually(func(context.Context) error {
-		if heads := volumeFiles(v.server, "backups/outputs/*/*/head"); len(heads) != 2 {
-			return fmt.Errorf("want the log and the results: %q", heads)
-		}
-		return nil
-	})
+	v.awaitBackups(v.server, model.SubjectLog, "train", 1)
+	v.awaitBackups(v.server, model.SubjectResults, "train", 1)
 	lost.Kill()
 	v.await("0.125", "job", "metrics", "train")
 	if len(results) < 3000000 || v.berth("logs train --timestamps") != log || v.berth("job results train -") != results {
 		t.Errorf("the log or the results differ from those on the host: %s", log)
 	}
+}
+
+// The image was saved on a worker, and no other node has ever run it.
+func TestSavedImageOutlivesItsHost(t *testing.T) {
+	tr := newHosts(t, 0, 3)
+	lost := tr.rack.Hosts[1]
+	v := startNotebook(tr, lost)
+	v.berth("image save nb env")
+	v.berth("admin node cordon", v.server.Name)
+	v.berth("admin node cordon", tr.rack.Hosts[2].Name)
+	v.berth("up box --template lab --image env")
+	v.berth("admin node uncordon", tr.rack.Hosts[2].Name)
+	sums := v.shell("box", "echo notes >/data/model; "+printSums)
+	v.berth("stop box --wait")
+	v.berth("volume backup box")
+	v.awaitBackups(v.server, model.SubjectBlob, "docker.io/library/env:latest", 4) // manifest, configuration and two layers
+	v.must(nil, lost.PowerOff(v.Context()))
+	v.await(`\(backup\)`, "image", "ls")
+	v.berth("volume restore box --start")
+	v.wantFiles("box", sums)
+}
+
+// awaitBackups waits until the hosts have stored a number of streams of one kind and name. server has the key.
+func (tr *faultTest) awaitBackups(server *hosts.Host, kind model.SubjectKind, name string, want int) {
+	tr.Helper()
+	keys, err := keyring.Open(filepath.Join(server.Data(), "secret.key"))
+	tr.must(nil, err)
+	tr.must(nil, hosts.Eventually(tr.Context(), func(ctx context.Context) error {
+		count := 0
+		for _, h := range tr.rack.Hosts {
+			found, _ := backupstore.FindOutputs(ctx, backupstore.NewDir(agent.BackupsDir(h.Data())), keys) // the next try reads again
+			for _, stream := range found.Items {
+				if stream.Kind == kind && stream.Name == name {
+					count++
+				}
+			}
+		}
+		if count < want {
+			return fmt.Errorf("%s has %d backups of kind %s, want %d", name, count, kind, want)
+		}
+		return nil
+	}))
 }
 
 // volume returns the volume of nb.
