@@ -77,7 +77,7 @@ func (d *Daemon) runLeader(ctx context.Context, term uint64) error {
 	defer cancel()
 	loops.Go(func() { d.storeWriter.Run(ctx, d.Server, term) })
 	loops.Go(func() { recovery.WatchBucket(ctx, d.Server) })
-	loops.Go(func() { recovery.Finish(ctx, d.Server) })
+	loops.Go(func() { recovery.Finish(ctx, d.Server, d.logOf("recovery")) })
 	return d.leader.Run(ctx, d.Server, term)
 }
 

@@ -59,7 +59,7 @@ type UpdateClusterRequest struct {
 	BackupIntervalSeconds *int64         `json:"backup_interval_seconds,omitempty" doc:"time between two backups of a volume in use; 0: no automatic backups"`
 	Bucket                *BucketRequest `json:"bucket,omitempty"`
 	TrustsWorkerDisks     *bool          `json:"trust_worker_volumes,omitempty" doc:"servers mount volumes that come from workers"`
-	TakesOverBucket       bool           `json:"take_over_bucket,omitempty" doc:"become the owner of a bucket that another copy of this cluster owns; that copy stops making backups"`
+	TakesOverBucket       bool           `json:"take_over_bucket,omitempty" writeOnly:"true" doc:"become the owner of a bucket that another copy of this cluster owns; that copy stops making backups"`
 	IsKeySaved            *bool          `json:"key_saved,omitempty" doc:"secret.key is saved outside of the cluster"`
 
 	Name                        *string         `json:"name,omitempty"`

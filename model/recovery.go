@@ -20,6 +20,10 @@ type Recovery struct {
 	WaitSeconds int64 `cbor:"1,keyasint,omitempty"`
 	// TrustsBackups is RestoreNodeRequest.TrustBackups for these nodes.
 	TrustsBackups bool `cbor:"2,keyasint,omitempty"`
+	// UnreadStores has the values of Backup.Target whose backups may differ from those in the state.
+	UnreadStores []string `cbor:"3,keyasint,omitempty"`
+	// Since is the time of the state that the cluster continues from.
+	Since time.Time `cbor:"4,keyasint,omitzero"`
 }
 
 // LostNodeLifetime is how long a lost node may come back with its volumes. Then it is removed from the cluster.

@@ -5,8 +5,9 @@ import "berth/model"
 // A recovery must not bring back access that was revoked. So the leader stores a snapshot right after each command that
 // may have narrowed any access.
 
-// AccessIndex returns the index of the latest command that may have narrowed somebody's access.
-func (v View) AccessIndex() uint64 { return positionOf(v.txn).AccessIndex }
+// UrgentIndex returns the index of the latest command that needs a snapshot at once: it may have narrowed somebody's access,
+// or it has completed the first backup of a volume, whose instance the last snapshot may lack.
+func (v View) UrgentIndex() uint64 { return positionOf(v.txn).UrgentIndex }
 
 // mayNarrowAccess lists the exceptions, so that a person's new kind of command is safe by default.
 func mayNarrowAccess(cmd Command, by model.Role) bool {

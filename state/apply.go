@@ -188,7 +188,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		return err
 	}
 	if mayNarrowAccess(cmd, t.env.Role) {
-		t.position.AccessIndex = t.index
+		t.position.UrgentIndex = t.index
 	}
 	t.volumes.cancelUselessArrivals()
 	t.devices.advanceRepairs()

@@ -24,7 +24,7 @@ func (logKind) name() model.SubjectKind { return model.SubjectLog }
 
 func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 	run := runs.Get(in, "id", id)
-	if run == nil || run.Log != model.LogKept {
+	if run == nil || run.Log != model.LogKept && !hasAdoptedLog(in, run) {
 		return nil
 	}
 	job, node := instances.Get(in, "id", cmp.Or(run.Array, run.Instance)), nodes.Get(in, "id", run.Node)
@@ -39,6 +39,11 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 		s.whyUnreadable = "its container may still be running"
 	}
 	return s
+}
+
+// hasAdoptedLog reports whether a run has a backup of its log although it is active. It has ended in a state that is lost.
+func hasAdoptedLog(in memdb.Reader, run *model.Run) bool {
+	return run.Phase.IsActive() && BackupToRead(in, LogOf(run.ID)) != nil
 }
 
 func mayStillWrite(run *model.Run, node *model.Node, now time.Time) bool {

@@ -64,7 +64,8 @@ func (v View) OpenBackups() iter.Seq[*model.Backup] {
 // BackupsToDelete returns the backups that a server has to delete now. The backups of a subject in one target take turns,
 // because each of two deletions would leave the shared chunks to the other.
 func (v View) BackupsToDelete() []*model.Backup {
-	return slices.CompactFunc(slices.Collect(backups.Scan(v, "unfinished", string(model.BackupDeleting))),
+	isAllowed := func(b *model.Backup) bool { return b.Target != "" || !v.IsBucketReadOnly() }
+	return slices.CompactFunc(slices.Collect(memdb.Filter(backups.Scan(v, "unfinished", string(model.BackupDeleting)), isAllowed)),
 		func(a, b *model.Backup) bool { return a.Subject == b.Subject && a.Target == b.Target })
 }
 
@@ -133,6 +134,9 @@ func (c *EndBackup) apply(t *entryTx) error {
 		return nil
 	}
 	n := *open
+	if source.IsDisk() && newestBackup(t, n.Subject, isComplete) == nil {
+		t.position.UrgentIndex = t.index
+	}
 	n.Phase, n.Base, n.From, n.CompletedAt = model.BackupComplete, "", "", cmp.Or(n.CompletedAt, t.at)
 	n.Head, n.DataMiB, n.StoredMiB, n.HasMetrics = c.Head, c.DataMiB, c.StoredMiB, c.HasMetrics
 	if !source.IsDisk() {

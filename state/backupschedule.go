@@ -258,6 +258,9 @@ func mayFit(in memdb.Reader, b *model.Backup, target string) bool {
 
 // chooseTarget returns the target for a new backup, or why there is none.
 func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why string) {
+	if isBucketReadOnly(p.in) {
+		return "", "another copy of this cluster owns the bucket (" + model.TakeOverCommand + ")"
+	}
 	latest := latestBackups(p.in, s.Subject)
 	targets := slices.DeleteFunc(slices.Clone(p.targets), func(target string) bool {
 		hasIt := next.From != "" && slices.ContainsFunc(latest, func(b *model.Backup) bool { return b.Target == target })

@@ -22,6 +22,9 @@ func (v View) CanStoreBackups() bool {
 
 // targetsByRoom returns the targets for new backups, the one with the most room first.
 func targetsByRoom(in memdb.Reader) (targets []string) {
+	if isBucketReadOnly(in) {
+		return nil
+	}
 	if backupSettings(in).Bucket != nil {
 		return []string{""}
 	}

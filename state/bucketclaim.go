@@ -2,14 +2,17 @@ package state
 
 import (
 	"berth/model"
+	"berth/state/memdb"
 )
 
 // A bucket has one owner, which backupstore.OpenStore enforces. The state follows, so that a cluster that only reads
 // plans no backups and no deletions, and can say why.
 
 // IsBucketReadOnly reports whether the cluster has a bucket that it doesn't own.
-func (v View) IsBucketReadOnly() bool {
-	bucket := backupSettings(v).Bucket
+func (v View) IsBucketReadOnly() bool { return isBucketReadOnly(v) }
+
+func isBucketReadOnly(in memdb.Reader) bool {
+	bucket := backupSettings(in).Bucket
 	return bucket != nil && bucket.IsReadOnly
 }
 
@@ -26,7 +29,7 @@ func (c *LoseBucket) apply(t *entryTx) error {
 	return nil
 }
 
-// dropBucketClaim makes the bucket read-only. That's also for a state that was copied, because the original may still run.
+// dropBucketClaim makes the bucket read-only.
 func (t *entryTx) dropBucketClaim() {
 	n := *t.cluster()
 	n.LastClaim, n.ModifyIndex = "", t.index

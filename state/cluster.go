@@ -83,6 +83,9 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	if err := cmp.Or(c.merge(&n), c.changeBackupSettings(t, &n.BackupSettings)); err != nil {
 		return err
 	}
+	if c.Bucket != nil && c.Bucket.Claim.Replaces != "" { // the former owner has made and deleted backups
+		n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, ""), "")
+	}
 	n.ModifyIndex = t.index
 	clusters.Put(t, &n)
 	t.result.Object = n.ID

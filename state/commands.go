@@ -176,6 +176,9 @@ var commandKinds = map[Type]commandKind{
 	712: forSystem(&ReplaceNamesake{}),
 	713: forSystem(&EndRecovery{}),
 	714: forAdmins(&RestoreNode{}),
+	715: forSystem(&AdoptBackup{}),
+	716: forSystem(&DropBackups{}),
+	717: forSystem(&EndStoreRead{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.

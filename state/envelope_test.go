@@ -295,6 +295,9 @@ func sampleCommands() []Command {
 		&EndRecovery{},
 		&RestoreNode{Node: "n1", TrustBackups: true},
 		&UpdateCluster{IsKeySaved: new(true)},
+		&AdoptBackup{BackupRecord{model.Backup{ID: "c1", Subject: model.VolumeSubject("v1")}, &model.Volume{ID: "v1"}}},
+		&DropBackups{IDs: []string{"c1"}},
+		&EndStoreRead{Target: "n1"},
 	}
 }
 

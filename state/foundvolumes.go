@@ -65,10 +65,13 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 // the id of its first run. If the owner is no member of the workspace, another person may get the same user name later.
 // So the owner becomes "former:NAME", which leaves the volume to the admins of the workspace.
 func (t volumeRules) addFound(v model.Volume) {
-	w, first := t.workspace(v.Workspace), runs.Get(t, "id", v.ID)
-	if volumes.Get(t, "id", v.ID) != nil || first != nil && !first.Phase.IsTerminal() {
-		return
+	if first := runs.Get(t, "id", v.ID); volumes.Get(t, "id", v.ID) == nil && (first == nil || first.Phase.IsTerminal()) {
+		t.putFound(v)
 	}
+}
+
+func (t volumeRules) putFound(v model.Volume) {
+	w := t.workspace(v.Workspace)
 	if nodes.Get(t, "id", v.Node) == nil {
 		if newestBackup(t, v.Subject(), isComplete) == nil {
 			return

@@ -30,7 +30,6 @@ func nextIncarnation(current, saved *model.Cluster) uint64 {
 func (t restorer) beginIncarnation(number uint64) {
 	c := *t.cluster()
 	c.Incarnation, c.IncarnationSince, c.ModifyIndex = number, t.at, t.index
-	c.Recovery = model.Recovery{}
 	clusters.Put(t, &c)
 	for old := range nodes.Scan(t, "id") {
 		n := *old
@@ -68,7 +67,7 @@ func (c *RaiseIncarnation) apply(t *entryTx) error {
 	// Delete the uploaded snapshot parts of an unfinished restore.
 	parts.DeleteAll(t, "id")
 	t.restorer.beginIncarnation(t.cluster().Incarnation + incarnationGap)
-	t.dropBucketClaim()
+	t.beginReadingStores()
 	n := *t.cluster()
 	n.RaftGroup = c.RaftGroup
 	clusters.Put(t, &n)

@@ -29,7 +29,8 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 		t.moveStore(*c.MovedStore, c.Node)
 	}
 	n := *t.cluster()
-	n.Recovery, n.IsKeySaved = c.Recovery, true // the operator has just brought the key
+	n.Recovery.WaitSeconds, n.Recovery.TrustsBackups = c.Recovery.WaitSeconds, c.Recovery.TrustsBackups
+	n.IsKeySaved = true // the operator has just brought the key
 	if c.Bucket != nil {
 		n.Bucket, n.LastClaim = c.Bucket, c.Bucket.Claim.ID
 	}

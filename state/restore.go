@@ -152,7 +152,7 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	clusters.Put(t, &n)
 	t.beginIncarnation(next)
 	if n.ID != replaced.ID {
-		t.dropBucketClaim()
+		t.beginReadingStores()
 	}
 	parts.DeleteAll(t, "id")
 }

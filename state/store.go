@@ -58,7 +58,7 @@ type position struct {
 	// snapshot of a longer log is restored, since indexes in the state never fall.
 	LogOffset   uint64 `cbor:"4,keyasint,omitempty"`
 	ClockResets uint64 `cbor:"5,keyasint,omitempty"`   // number of ResetClock commands that changed At
-	AccessIndex uint64 `cbor:"710,keyasint,omitempty"` // see View.AccessIndex
+	UrgentIndex uint64 `cbor:"710,keyasint,omitempty"` // see View.UrgentIndex
 }
 
 func (p position) logIndex() uint64 { return p.Index - p.LogOffset }

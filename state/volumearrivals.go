@@ -206,7 +206,7 @@ func (t restorer) restorePlaces(present View) {
 		backups.Put(t, c)
 	}
 	c := *t.cluster()
-	c.BackupSettings = present.Cluster().BackupSettings
+	c.BackupSettings, c.Recovery = present.Cluster().BackupSettings, present.Cluster().Recovery
 	clusters.Put(t, &c)
 }
 

@@ -201,6 +201,9 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 	if !mayArrive {
 		return nil, reasonVolume, "node " + node.Name + " " + WhyServersRefuse(t, inst)
 	}
+	if volumes.Get(t, "id", v.ID) != nil { // the run had created that volume in a state that is lost
+		v.ID = t.derivedID()
+	}
 	c := backups.Get(t, "id", inst.FromBackup)
 	v.SizeMiB, v.Arrival = max(v.SizeMiB, c.SizeMiB), &model.Arrival{Node: node.ID, Backup: c.ID, Run: run.ID, DataMiB: c.DataMiB}
 	return v, "", ""

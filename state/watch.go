@@ -27,6 +27,7 @@ const (
 
 	TopicAuthorizedKeys Topic = "authorized_keys"
 	TopicReservations   Topic = "reservations"
+	TopicAudits         Topic = "audits"
 )
 
 // Wait blocks until a topic has changed since this view, the cluster was restored, or ctx ends. Wait returns an error

@@ -3,8 +3,10 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"berth/internal/backupstore"
@@ -21,8 +23,9 @@ type Cluster interface {
 }
 
 const (
-	claimInterval = 30 * time.Second
-	pollInterval  = 2 * time.Second // while a recovery is unfinished
+	claimInterval     = 30 * time.Second
+	pollInterval      = 2 * time.Second // while a recovery is unfinished
+	readRetryInterval = 15 * time.Second
 )
 
 func propose(ctx context.Context, cluster Cluster, cmd state.Command) error {
@@ -52,17 +55,24 @@ func noteLostBucket(ctx context.Context, cluster Cluster, view state.View, err e
 
 // Finish does the work in Cluster.Recovery. The leader runs it until ctx ends. The wait for nodes begins with the term,
 // because berthd may start long after Restore.
-func Finish(ctx context.Context, cluster Cluster) {
+func Finish(ctx context.Context, cluster Cluster, log *slog.Logger) {
 	for began := time.Now(); ctx.Err() == nil; {
 		view := cluster.View()
-		c := view.Cluster()
-		if c == nil || c.Recovery.WaitSeconds == 0 {
+		left := cmp.Or(view.Cluster(), &model.Cluster{}).Recovery
+		if left.WaitSeconds == 0 && len(left.UnreadStores) == 0 {
 			_ = view.Wait(ctx, state.TopicCluster)
 			continue
 		}
-		if time.Since(began).Seconds() >= float64(c.Recovery.WaitSeconds) || len(view.AwaitedNodes()) == 0 {
+		pause := pollInterval
+		for _, target := range left.UnreadStores {
+			if err := readUnreadStore(ctx, cluster, target); err != nil && ctx.Err() == nil {
+				retry.Warn(log, "can't look for backups that are newer than the snapshot; retrying", err, "node", target)
+				pause = readRetryInterval
+			}
+		}
+		if left.WaitSeconds > 0 && (time.Since(began).Seconds() >= float64(left.WaitSeconds) || len(view.AwaitedNodes()) == 0) {
 			_ = propose(ctx, cluster, &state.EndRecovery{}) // the next round repeats it
 		}
-		retry.Sleep(ctx, pollInterval, nil)
+		retry.Sleep(ctx, pause, nil)
 	}
 }

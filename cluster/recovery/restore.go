@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -77,13 +76,18 @@ func (o *Options) loadSnapshot(ctx context.Context, draft *cluster.Draft, snapsh
 func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snapshot backupstore.Snapshot) (err error) {
 	begin := &state.BeginRecovery{Node: draft.NodeID,
 		Recovery: model.Recovery{WaitSeconds: max(1, int64(o.Wait.Seconds())), TrustsBackups: o.TrustBackups}}
+	target := snapshot.Target
 	if o.Source.IsBucket() {
+		target = ""
 		begin.Bucket, err = o.describeBucket(ctx, draft)
 	} else if isSameFile(o.Source.Place, o.BackupsDir) {
-		begin.MovedStore = &snapshot.Target
+		begin.MovedStore, target = &snapshot.Target, draft.NodeID
 	}
-	if err = cmp.Or(err, ctx.Err()); err == nil {
+	if err == nil {
 		err = propose(ctx, draft, begin)
+	}
+	if err == nil { // before any instance chooses a backup
+		err = readStore(ctx, draft, o.Source, target)
 	}
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 // The pause after a snapshot depends on what has changed. It grows with the time that the snapshot took, so that a large
 // state doesn't keep the leader busy.
 const (
-	urgentPauseFactor  = 4 // after a change of access
+	urgentPauseFactor  = 4 // see state.View.UrgentIndex
 	routinePauseFactor = 100
 	minRoutinePause    = 30 * time.Second
 	maxRoutinePause    = 10 * time.Minute
@@ -41,14 +41,14 @@ type Writer struct {
 type attempt struct {
 	endedAt     time.Time // zero: there was none
 	took        time.Duration
-	accessIndex uint64
+	urgentIndex uint64
 	retryPause  time.Duration // 0 after a success
-	isOutdated  bool          // the snapshot lacks changes of instances or backups
+	isOutdated  bool          // the snapshot lacks a command of a person, or changes of instances or backups
 }
 
 func (a *attempt) nextAt(view state.View) time.Time {
 	switch {
-	case view.AccessIndex() != a.accessIndex:
+	case view.UrgentIndex() != a.urgentIndex:
 		return a.endedAt.Add(min(urgentPauseFactor*a.took, minRoutinePause))
 	case a.retryPause > 0:
 		return a.endedAt.Add(a.retryPause)
@@ -71,7 +71,7 @@ func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
 		cancel()
 		seen := view
 		view = cluster.View()
-		last.isOutdated = last.isOutdated || seen.Changed(state.TopicInstances, state.TopicVolumes, state.TopicBackups, state.TopicImageNames)
+		last.isOutdated = last.isOutdated || seen.Changed(state.TopicAudits, state.TopicInstances, state.TopicVolumes, state.TopicBackups, state.TopicImageNames)
 	}
 }
 
@@ -79,7 +79,7 @@ func (w *Writer) tryWrite(ctx context.Context, cluster Cluster, view state.View,
 	began := time.Now()
 	isComplete, err := w.writeAll(ctx, cluster, view, term)
 	w.failure.Store(model.ErrorOf(err))
-	a := attempt{endedAt: time.Now(), accessIndex: view.AccessIndex()}
+	a := attempt{endedAt: time.Now(), urgentIndex: view.UrgentIndex()}
 	if isComplete {
 		a.took = time.Since(began)
 	} else {

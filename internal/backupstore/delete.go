@@ -23,8 +23,8 @@ var maxSweptChunks = 3 << 19
 // chunk never comes into use again, because a Save shares only what its base names. So Delete needs no lock.
 func (v *Volume) Delete(ctx context.Context, id string) (freedMiB int64, err error) {
 	d := &deletion{Volume: v, id: id}
-	if err = d.sweepChunks(ctx, 0, 256); err == nil {
-		err = d.deleteLists(ctx)
+	if err = d.deleteLists(ctx); err == nil { // first, so that a recovery finds no head without its chunks
+		err = d.sweepChunks(ctx, 0, 256)
 	}
 	return toMiB(d.freedBytes), err
 }

@@ -43,6 +43,7 @@ type OutputDescription struct {
 	Name      string              `json:"name"` // of the job, instance or image
 	CreatedAt time.Time           `json:"created_at"`
 	Metrics   *jobmetrics.Summary `json:"metrics,omitempty"`
+	Record    []byte              `json:"record,omitempty"` // see Head.Read
 }
 
 // Output is the head of a stored output. The stream of results is a tar archive, and that of a log has a time before each line.

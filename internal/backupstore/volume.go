@@ -45,6 +45,7 @@ type Description struct {
 	CreatedAt time.Time          `json:"created_at"`
 	SizeMiB   int64              `json:"size_mib"` // Save accepts a disk up to this size, and records its true size
 	Origin    model.BackupOrigin `json:"origin"`
+	Record    []byte             `json:"record,omitempty"` // see Head.Read
 }
 
 // head is the root of a backup's list. Ref.Sum is the sum of its JSON.

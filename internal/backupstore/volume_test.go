@@ -136,7 +136,7 @@ func TestDeleteContinues(t *testing.T) {
 	maxSweptChunks = 2
 	v, store := newTestVolume(t)
 	kept := v.save("2", v.save("1", Ref{}, "abcd"), "a..e")
-	for _, call := range []string{"list volumes/v/lists", "get", "delete volumes/v/chunks", "delete volumes/v/lists/1/head", "delete volumes/v/lists/1/part"} {
+	for _, call := range []string{"list volumes/v/lists", "delete volumes/v/lists/1/head", "delete volumes/v/lists/1/part", "get", "delete volumes/v/chunks"} {
 		store.failAt(call)
 		_, err := v.Delete(t.Context(), "1")
 		wantError(t, err, model.CodeUnavailable, "")

@@ -7,53 +7,70 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
-	"berth/model"
 	testdaemon "berth/test/daemon"
 	"berth/test/seaweed"
 	"berth/test/tier"
 )
 
-// TestBucketAndKeyBringLabBack runs the commands of "Recover from a bucket" in docs/operators/backup.md.
+const labProject = `image: demo:latest
+gpus: 1
+setup: cp requirements.txt /installed
+tasks:
+  tune:
+    command: sh train.sh {lr}
+    sweep: {lr: [1, 2]}
+    restart: on-loss
+`
+
+// labProgram keeps the second task running until it gets the file finish.
+const labProgram = `echo "weights $1 $(cat /installed)" | tee $BERTH_RESULTS/model.pt
+while [ $1 = 2 ] && [ ! -e finish ]; do sleep 1; done
+`
+
+// TestBucketAndKeyBringLabBack runs the commands of docs/operators/backup.md on a project as in docs/getting-started.
 func TestBucketAndKeyBringLabBack(t *testing.T) {
 	tier.Full(t, "hosts")
 	bucket, stopBucket := seaweed.Start(t, "../../build")
 	t.Setenv("AWS_ACCESS_KEY_ID", seaweed.AccessKey)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", seaweed.SecretKey)
-	old, d := newDaemon(t), newDaemon(t)
-	volume := old.copyThesisTo(bucket)
-	key, berthd := filepath.Join(d.Data(), "secret.key"), testdaemon.Binary("berthd")
-	d.Up() // as after the installation of the package
-	d.Signal(syscall.SIGTERM)
-	d.runOnHost("install", "-m", "0600", filepath.Join(old.Data(), "secret.key"), key)
+	old, spare, d := newDaemon(t), newDaemon(t), newDaemon(t)
+	key := filepath.Join(t.TempDir(), "secret.key")
+	anna := old.workInLab(bucket, key)
 	old.Kill()
+	old.checkExtraction(bucket, key)
 
-	listing := d.runOnHost(berthd, "backups", "ls", bucket, "--key-file", key)
-	backupID := strings.Fields(strings.Split(listing, "\n")[1])[0]
-	d.runOnHost(berthd, "backups", "extract", bucket, backupID, "nb.img", "--key-file", key)
-	d.runOnHost("sh", "-c", `mkdir files && mv nb.img files && chown -R 65533 files && cd files
-		unshare --net --pid --fork setpriv --reuid 65533 --regid 65533 --clear-groups --no-new-privs \
-			sh -c 'e2fsck -p nb.img; debugfs -R "rdump /data ." nb.img'`)
-	thesis, _ := os.ReadFile(filepath.Join(d.Dir, "files/data/thesis"))
-	equal(t, "the extracted file", string(thesis), "precious\n")
+	list := func() string {
+		return d.runOnHost(testdaemon.Binary("berthd"), "backups", "ls", bucket, "--key-file", key)
+	}
+	before := list()
+	spare.berthd("restore", bucket, "--key-file", key, "--yes", "--wait", "1s")
+	spare.Up()
+	anna.daemon = spare
+	anna.checkNotebook()
+	spare.awaitBerthOutput("makes no backups", "status")
+	anna.inLab("rm", "lab", "tune", "queued", "--yes")
+	spare.Signal(syscall.SIGTERM)
+	equal(t, "the bucket after the rehearsal", list(), before)
 
+	d.Up() // as after the installation of the package, whose unit berthd restore stops and starts
+	d.Signal(syscall.SIGTERM)
+	d.berthd("restore", bucket, "--key-file", key, "--take-over", "--trust-backups", "--yes", "--wait", "1s")
 	d.Up()
-	d.runOnHost(berthd, "backups", "snapshot", bucket, "lab.snapshot", "--key-file", key)
-	d.Run("admin", "cluster", "snapshot", "restore", filepath.Join(d.Dir, "lab.snapshot"), "--yes")
-	d.awaitBerthOutput("unreachable", "admin", "node", "ls")
-	d.Run("admin", "node", "fence", volume.Node)
-	d.Run("admin", "node", "remove", volume.Node, "--lose-volumes")
-	d.WaitReady()
-	equal(t, "the log of the job", strings.TrimSpace(d.RunWithInput("", "logs", "train").Stdout), "weights")
-	d.awaitBerthOutput("weights", "job", "results", "train", "-")
-	d.Prepare() // imports the image again
-	d.Run("volume", "restore", "nb", "--start")
-	d.WaitFor("nb", "running")
-	equal(t, "the restored file", strings.TrimSpace(d.Execute("nb", "cat /data/thesis")), "precious")
-	d.Run("volume", "backup", "nb")
+	anna.daemon = d
+	anna.checkNotebook() // with the login of the bucket, these are three commands
+	d.WaitFor("anna/tune_1", "running")
+	anna.inLab("exec", "tune_1", "--", "touch", "finish")
+	anna.inLab("wait", "tune")
+	anna.inLab("wait", "queued")
+	wantText(t, anna.inLab("logs", "tune_0")+anna.inLab("logs", "tune_1")+anna.inLab("logs", "queued"), "weights 1 torch", "weights 2 torch", "weights 3 torch")
+	wantText(t, anna.inLab("job", "results", "tune_0", "-"), "weights 1 torch")
+	anna.inLab("volume", "backup", "lab")
 
 	stopBucket()
 	d.Kill()
@@ -61,32 +78,71 @@ func TestBucketAndKeyBringLabBack(t *testing.T) {
 	d.awaitBerthOutput("snapshot_not_stored", "status", "-o", "json")
 }
 
-// copyThesisTo starts the daemon, and returns when the bucket has backups of instance nb and job train, and a snapshot with them.
-func (d *daemon) copyThesisTo(bucket string) model.Volume {
-	awaitSnapshots := func(want int) {
-		d.Eventually("the bucket has a new snapshot", func(context.Context) error {
-			if got := strings.Count(d.Log(), "bucket="+bucket+" index="); got < want {
-				return fmt.Errorf("%d of %d are written", got, want)
-			}
-			return nil
-		})
-	}
+// workInLab starts the daemon, and returns when the bucket has a stopped notebook, a half-finished sweep and a queued job.
+func (d *daemon) workInLab(bucket, keyFile string) *person {
 	d.Up()
 	d.Prepare()
 	d.Run("admin", "cluster", "set", "--bucket", bucket)
-	awaitSnapshots(1)
-	d.CreateTemplate(model.Template{Name: "lab", Spec: model.Spec{VolumePath: "/data"}})
-	d.CreateInstance("nb", "lab", nil)
-	d.WaitFor("nb", "running")
-	d.Execute("nb", "echo precious >/data/thesis")
-	d.Run("volume", "backup", "nb")
-	awaitSnapshots(2)
-	volume := d.volumes()[0]
-	d.Run("run", "train", "--image", "demo:latest", "--storage", "128MiB", "--", "sh", "-c", "echo weights | tee $BERTH_RESULTS/model.pt")
-	d.awaitBerthOutput("of the results", "get", "train")
-	d.Run("admin", "cluster", "set", "--bucket", bucket) // otherwise the next snapshot would follow after ten minutes
-	awaitSnapshots(3)
-	return volume
+	d.awaitBerthOutput("key_not_saved", "status", "-o", "json")
+	d.berthd("save-key", keyFile)
+	equal(d.T, "the warning about the key", strings.Contains(d.Run("status"), "save-key"), false)
+
+	anna := d.newPerson("anna")
+	anna.write("lab/berth.yaml", smallSizes+labProject)
+	anna.write("lab/requirements.txt", "torch\n")
+	anna.write("lab/train.sh", labProgram)
+	anna.inLab("up", "--trust")
+	anna.inLab("exec", "lab", "--", "sh", "-c", "echo precious | tee thesis >~/notes")
+	anna.inLab("stop", "lab", "--wait")
+	anna.inLab("volume", "backup", "lab")
+	anna.inLab("run", "-d", "tune", "--trust")
+	anna.inLab("wait", "tune_0")
+	d.WaitFor("anna/tune_1", "running")
+	anna.inLab("run", "-d", "queued", "--after", "tune", "--trust", "--", "sh", "train.sh", "3")
+	d.Eventually("the bucket has all backups", func(context.Context) error {
+		listing := d.runOnHost(testdaemon.Binary("berthd"), "backups", "ls", bucket, "--key-file", keyFile)
+		if !regexp.MustCompile(`(?s)queued.*upload.*tune_0.*results`).MatchString(listing) || !strings.Contains(listing, "blob") {
+			time.Sleep(time.Second)
+			return errors.New(listing)
+		}
+		return nil
+	})
+	time.Sleep(45 * time.Second) // the documented delay of a snapshot, on a busy machine
+	return anna
+}
+
+// inLab runs a command in the project lab, and returns its output.
+func (p *person) inLab(args ...string) string {
+	p.T.Helper()
+	r := p.berth("lab", args...)
+	if r.Code != 0 {
+		p.T.Fatalf("berth %v: %+v", args, r)
+	}
+	return r.Stdout
+}
+
+func (p *person) checkNotebook() {
+	p.T.Helper()
+	p.inLab("start", "lab", "--wait")
+	equal(p.T, "the notebook's files", p.inLab("exec", "lab", "--", "sh", "-c", "cat /installed ~/notes thesis"), "torch\nprecious\nprecious\n")
+}
+
+// checkExtraction runs the commands of "Get files without a cluster".
+func (d *daemon) checkExtraction(bucket, key string) {
+	berthd := testdaemon.Binary("berthd")
+	backupID := strings.Fields(strings.Split(d.runOnHost(berthd, "backups", "ls", bucket, "--key-file", key), "\n")[1])[0]
+	d.runOnHost(berthd, "backups", "extract", bucket, backupID, "nb.img", "--key-file", key)
+	d.runOnHost("sh", "-c", `mkdir files && mv nb.img files && chown -R 65533 files && cd files
+		unshare --net --pid --fork setpriv --reuid 65533 --regid 65533 --clear-groups --no-new-privs \
+			sh -c 'e2fsck -p nb.img; debugfs -R "rdump /data ." nb.img'`)
+	thesis, _ := os.ReadFile(filepath.Join(d.Dir, "files/data/thesis"))
+	equal(d.T, "the extracted file", string(thesis), "precious\n")
+}
+
+// berthd runs a command of berthd with the daemon's settings.
+func (d *daemon) berthd(args ...string) {
+	d.T.Helper()
+	d.runOnHost(testdaemon.Binary("berthd"), append(args, d.CommandLine()[1:]...)...)
 }
 
 // runOnHost runs a program in the daemon's directory, and returns its output.

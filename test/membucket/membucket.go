@@ -25,6 +25,13 @@ func (s *Server) Objects() map[string]string {
 	return maps.Clone(s.objects)
 }
 
+// Put stores an object under BUCKET/NAME. The server must have had an object before.
+func (s *Server) Put(name, data string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.objects[name] = data
+}
+
 // Delete removes the objects whose BUCKET/NAME contains a text.
 func (s *Server) Delete(text string) {
 	s.mu.Lock()

@@ -310,3 +310,73 @@ func TestTwoMachinesLoseWorker(t *testing.T) {
 		})
 	}
 }
+
+// keepSnapshots returns a function that deletes the snapshots that were stored since the call.
+func keepSnapshots(r *Rack) (goBack func()) {
+	kept := r.Bucket.Objects()
+	return func() {
+		r.Bucket.Delete("/snapshots/")
+		for name, data := range kept {
+			if strings.Contains(name, "/snapshots/") {
+				r.Bucket.Put(name, data)
+			}
+		}
+	}
+}
+
+func TestRecoveryUsesBackupsNewerThanSnapshot(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, GPUs: 4, Programs: scoring}, func(t *testing.T, r *Rack) {
+		lab, n := newLabWithBucket(r)
+		deleted := n.Berth("volume", "backups", "nb", "-o", "name")
+		cordon(lab, lab)
+		n.Berth("up", "-d", "queued", "--template", "lab", "--gpus", "1", "--storage", "16MiB")
+		time.Sleep(SnapshotDelay)
+		goBack := keepSnapshots(r)
+
+		n.work()
+		n.backUp()
+		r.Must(lab.Client().Backups.Delete(t.Context(), deleted))
+		lab.Berth("admin", "node", "uncordon", lab.Name)
+		queued := adoptNotebook(n.User, "queued")
+		queued.backUp()
+		n.Berth("up", "unknown", "--template", "lab", "--gpus", "1", "--storage", "16MiB")
+		unknown := adoptNotebook(n.User, "unknown")
+		unknown.backUp()
+		last := n.Berth("volume", "backups", "unknown", "-o", "name")
+		submit(n.User, "scored", waits, "--", "score", "0.5")
+		time.Sleep(SnapshotDelay)
+		key := lab.Key()
+		r.PowerOff(lab)
+		goBack()
+
+		next := r.AddHost()
+		next.Restore(BucketURL, recovery.Options{Key: key, TakeOver: true})
+		anna := n.At(next)
+		n.User, queued.User, unknown.User = anna, anna, anna
+		wantOutput(t, anna, "volume backups nb -o name", deleted, false)
+		n.awaitRun(next)
+		queued.awaitRun(next)
+		anna.Berth("up", "unknown", "--template", "lab", "--gpus", "1", "--storage", "16MiB", "--volume", last)
+		unknown.awaitRun(next)
+		anna.Await("scored", "volume", "ls") // with the backup of its results
+	})
+}
+
+// The former owner has made a backup between the restore and the takeover.
+func TestTakeoverReadsBucketAgain(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		lab, n := newLabWithBucket(r)
+		n.stop()
+		time.Sleep(SnapshotDelay)
+		spare := r.AddHost()
+		spare.Restore(BucketURL, recovery.Options{Key: lab.Key()})
+		n.start()
+		n.backUp()
+		spare.Berth("admin", "cluster", "set", "--take-over")
+		time.Sleep(5 * time.Second)
+		n.User = n.At(spare)
+		n.start()
+	})
+}

@@ -1,0 +1,103 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"berth/internal/backupstore"
+	"berth/model"
+	"berth/state"
+)
+
+const (
+	maxDroppedBackups = 1000 // in one command
+	// A compromised backup node could delay the recovery with an endless listing.
+	nodeReadTimeout = 30 * time.Minute
+)
+
+// readStore makes the state's backups in a target those that its store has.
+func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, target string) error {
+	view := cluster.View() // before the listing, so that a backup that completes meanwhile isn't missing
+	heads, err := backupstore.ListHeads(ctx, store)
+	if err != nil {
+		return err
+	}
+	isListed, found := map[[2]string]bool{}, []*state.AdoptBackup{}
+	for _, head := range heads {
+		if isListed[[2]string{head.ID, head.Name}] = true; view.Backup(head.ID) != nil {
+			continue
+		}
+		adopt, err := readHead(ctx, cluster, store, head)
+		if errors.Is(err, backupstore.ErrDamaged) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		adopt.Backup.Target, found = target, append(found, adopt)
+	}
+	var missing []string
+	for b := range view.AllBackups() {
+		if b.Target == target && b.HasData() && !isListed[[2]string{b.ID, b.Head}] {
+			missing = append(missing, b.ID)
+		}
+	}
+	for ids := range slices.Chunk(missing, maxDroppedBackups) {
+		if err := propose(ctx, cluster, &state.DropBackups{IDs: ids}); err != nil {
+			return err
+		}
+	}
+	slices.SortFunc(found, func(a, b *state.AdoptBackup) int { return a.Backup.CreatedAt.Compare(b.Backup.CreatedAt) })
+	for _, adopt := range found {
+		if err := propose(ctx, cluster, adopt); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func readHead(ctx context.Context, keys backupstore.Keys, store model.ObjectStore, head backupstore.Head) (*state.AdoptBackup, error) {
+	var stored model.Backup
+	record, err := head.Read(ctx, store, keys, &stored)
+	if err != nil {
+		return nil, err
+	}
+	adopt := &state.AdoptBackup{}
+	if adopt.Decode(record) != nil {
+		return nil, backupstore.ErrDamaged
+	}
+	b := &adopt.Backup
+	b.Head, b.SizeMiB, b.DataMiB, b.StoredMiB, b.HasMetrics = stored.Head, stored.SizeMiB, stored.DataMiB, stored.StoredMiB, stored.HasMetrics
+	return adopt, nil
+}
+
+// readUnreadStore leaves the store of an unreachable node unread.
+func readUnreadStore(ctx context.Context, cluster Cluster, target string) error {
+	view := cluster.View()
+	bucket, node := view.Cluster().Bucket, view.Node(target)
+	switch {
+	case node == nil && (target != "" || bucket == nil): // the store is gone
+		return propose(ctx, cluster, &state.EndStoreRead{Target: target})
+	case node != nil && !node.Reachable:
+		return nil
+	case node != nil:
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, nodeReadTimeout)
+		defer cancel()
+	}
+	store, err := backupstore.OpenStore(cluster, bucket, target)
+	if err == nil && node == nil && !bucket.IsReadOnly { // completes a takeover, so that the former owner changes nothing later
+		err = store.Sync(ctx)
+	}
+	if err == nil {
+		err = readStore(ctx, cluster, store, target)
+	}
+	if err != nil {
+		return noteLostBucket(ctx, cluster, view, err)
+	}
+	if node == nil && cluster.View().Cluster().Bucket != bucket { // a takeover may have come between
+		return nil
+	}
+	return propose(ctx, cluster, &state.EndStoreRead{Target: target})
+}
