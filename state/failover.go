@@ -18,7 +18,7 @@ import (
 // whyVolumeIsLeft says why a pending run doesn't wait for the node of its volume, as the end of a sentence about the
 // node; empty: the run waits.
 func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
-	if !isPendingJobRestart(run) && (run.Replaces == "" || !awaitsLostNode(in, run)) {
+	if !isPendingJobRestart(run) && (!isPendingJobRerun(run) || !awaitsLostNode(in, run)) {
 		return ""
 	}
 	v := replaceableVolume(in, run)
@@ -68,6 +68,11 @@ func isPendingJobRestart(run *model.Run) bool {
 	return run.Kind == model.KindJob && run.Phase == model.PhasePending && run.CountedForMonth
 }
 
+// isPendingJobRerun is isPendingJobRestart, and also true if a person has started the job again.
+func isPendingJobRerun(run *model.Run) bool {
+	return isPendingJobRestart(run) || run.Kind == model.KindJob && run.Phase == model.PhasePending && run.Replaces != ""
+}
+
 // replaceableVolume returns the volume of a run if the instance is a job and the volume was created for this job; nil:
 // the run has no volume, or the volume may have a person's work.
 func replaceableVolume(in memdb.Reader, run *model.Run) *model.Volume {
@@ -104,7 +109,7 @@ func isFailoverAhead(run *model.Run, due time.Time) bool {
 // nextFailover returns the pending run with the earliest end of a failover time, and the time of this end; nil: no such run.
 func nextFailover(in memdb.Reader) (next *model.Run, at time.Time) {
 	for run := range runs.Scan(in, "restarting") {
-		if due := failoverDueAt(in, run); isFailoverAhead(run, due) && (next == nil || due.Before(at)) {
+		if due := failoverDueAt(in, run); isPendingJobRestart(run) && isFailoverAhead(run, due) && (next == nil || due.Before(at)) {
 			next, at = run, due
 		}
 	}

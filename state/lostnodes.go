@@ -61,7 +61,11 @@ func (t nodeRules) lose(ids []string, trustsBackups bool) {
 }
 
 func (t volumeRules) trustBackups(v *model.Volume) {
-	for c := range t.view().Backups(v.ID) {
+	all := slices.Collect(t.view().Backups(v.ID))
+	if origin := backups.Get(t, "id", v.RestoredFrom); origin != nil { // the volume had these files
+		all = append(all, origin)
+	}
+	for _, c := range all {
 		n := *c
 		n.IsFromWorker = false
 		backups.Put(t, &n)
@@ -90,18 +94,14 @@ func (t volumeRules) continuePendingRuns() {
 	}
 }
 
-// continueFromBackup lets a pending run start from the last backup if its volume is on a lost node. The restart of a job
-// is left to nextResume.
+// continueFromBackup lets a pending run start from the last backup if its volume is on a lost node. A job with a volume
+// of its own is left to nextResume.
 func (t volumeRules) continueFromBackup(run *model.Run) {
-	if !awaitsLostNode(t, run) || whyVolumeIsLeft(t, run) != "" {
-		return
-	}
-	if run.Group != "" {
-		t.resume(run)
+	if !awaitsLostNode(t, run) || whyVolumeIsLeft(t, run) != "" || run.Group != "" {
 		return
 	}
 	inst := *instances.Get(t, "id", run.Instance)
-	from := newestBackup(t, model.VolumeSubject(inst.Volume), func(c *model.Backup) bool { return c.IsUsable() && !isNodeLost(t, c.Target) })
+	from := backupToContinueFrom(t, instanceVolume(t, run))
 	if from == nil {
 		return
 	}
@@ -111,6 +111,21 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 	inst.FromBackup = from.ID
 	t.instances.put(&inst)
 	t.addEventOf("instance.restored", &inst, "", message)
+}
+
+// backupToContinueFrom returns nil if there is none. Until a restored volume has a backup, the one that it came from counts,
+// unless the volume was handed over.
+func backupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
+	isAvailable := func(b *model.Backup) bool { return b.IsUsable() && !isNodeLost(in, b.Target) }
+	if own := newestBackup(in, v.Subject(), isAvailable); own != nil {
+		return own
+	}
+	if b := backups.Get(in, "id", v.RestoredFrom); b != nil && isAvailable(b) {
+		if origin := volumes.Get(in, "id", b.Subject.ID); origin != nil && origin.Owner == v.Owner && !origin.Purging {
+			return b
+		}
+	}
+	return nil
 }
 
 // noteReturn ends the loss of a node that has reported. The caller writes n.

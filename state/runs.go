@@ -23,7 +23,7 @@ var runs = &memdb.Table[model.Run]{Name: "runs", IsCold: isRunOver, Indexes: []m
 		return memdb.KeyIf(r.Phase == model.PhasePending && !r.AwaitsDependencies, r.QueueKey+r.ID)
 	}},
 	// restarting: the pending restarts of jobs
-	{Name: "restarting", Key: func(r *model.Run) []byte { return memdb.KeyIf(isPendingJobRestart(r), r.ID) }},
+	{Name: "restarting", Key: func(r *model.Run) []byte { return memdb.KeyIf(isPendingJobRerun(r), r.ID) }},
 	// stopping: the active runs whose end a user waits for
 	{Name: "stopping", Key: func(r *model.Run) []byte { return memdb.KeyIf(isStoppingOnRequest(r), r.ID) }},
 	// live: by workspace, the active runs, which count for concurrency, and the pending runs by their groups

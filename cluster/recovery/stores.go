@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -69,6 +70,7 @@ func readHead(ctx context.Context, keys backupstore.Keys, store model.ObjectStor
 	}
 	b := &adopt.Backup
 	b.Head, b.SizeMiB, b.DataMiB, b.StoredMiB, b.HasMetrics = stored.Head, stored.SizeMiB, stored.DataMiB, stored.StoredMiB, stored.HasMetrics
+	b.CompletedAt = cmp.Or(b.CompletedAt, stored.CompletedAt) // a copy keeps the time of its original
 	return adopt, nil
 }
 

@@ -59,6 +59,6 @@ func (h Head) Read(ctx context.Context, store model.ObjectStore, keys Keys, b *m
 	if err != nil {
 		return nil, err
 	}
-	b.SizeMiB, b.DataMiB, b.StoredMiB = disk.SizeMiB, disk.DataMiB, toMiB(h.Bytes)
+	b.SizeMiB, b.DataMiB, b.StoredMiB, b.CompletedAt = disk.SizeMiB, disk.DataMiB, toMiB(h.Bytes), disk.CompletedAt
 	return disk.Record, nil
 }

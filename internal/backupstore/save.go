@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -215,7 +216,7 @@ func (s *saver) confirmChunks(ctx context.Context) error {
 
 // writeList writes the head last, so a backup with a head is complete.
 func (s *saver) writeList(ctx context.Context) (Saved, error) {
-	h := &head{Format: formatVersion, Description: s.Description, Parts: []string{}}
+	h := &head{Format: formatVersion, Description: s.Description, CompletedAt: time.Now().UTC().Truncate(time.Second), Parts: []string{}}
 	if err := s.writeParts(ctx, h); err != nil {
 		return Saved{}, err
 	}

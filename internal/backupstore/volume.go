@@ -52,8 +52,9 @@ type Description struct {
 type head struct {
 	Format int `json:"format"`
 	Description
-	DataMiB int64    `json:"data_mib"`
-	Parts   []string `json:"parts"` // names of the objects with the entries
+	CompletedAt time.Time `json:"completed_at"`
+	DataMiB     int64     `json:"data_mib"`
+	Parts       []string  `json:"parts"` // names of the objects with the entries
 }
 
 // entry is a chunk with data in a backup's list.

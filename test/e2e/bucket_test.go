@@ -98,6 +98,7 @@ func (d *daemon) workInLab(bucket, keyFile string) *person {
 	anna.inLab("run", "-d", "tune", "--trust")
 	anna.inLab("wait", "tune_0")
 	d.WaitFor("anna/tune_1", "running")
+	anna.write("lab/report.txt", "so that the job has an upload of its own")
 	anna.inLab("run", "-d", "queued", "--after", "tune", "--trust", "--", "sh", "train.sh", "3")
 	d.Eventually("the bucket has all backups", func(context.Context) error {
 		listing := d.runOnHost(testdaemon.Binary("berthd"), "backups", "ls", bucket, "--key-file", keyFile)

@@ -380,3 +380,26 @@ func TestTakeoverReadsBucketAgain(t *testing.T) {
 		n.start()
 	})
 }
+
+// Jobs without a restart policy resume when their owner starts them. The second disaster comes before any new backup.
+func TestStartAfterTwoRecoveries(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
+		root, n := newLabWithBucket(r)
+		root.Berth("admin", "cluster", "set", "--backup-interval", "10m")
+		submit(root.User, "single", "--", "train")
+		submit(root.User, "sweep", "--array", "0", "--", "train")
+		submit(root.User, "gang", "--gang", "2", "--restart", "never", "--", "train")
+		time.Sleep(12 * time.Minute)
+		root = r.LoseAllNodes()
+		n.At(root).AwaitRunning("nb", 2)
+		for _, job := range []string{"single", "sweep", "gang"} {
+			root.Berth("start", job)
+			root.Berth("wait", job, "--timeout", "1m") // succeeds only with its checkpoint
+		}
+		time.Sleep(SnapshotDelay)
+		root = r.LoseAllNodes()
+		n.User = n.At(root)
+		n.awaitRun(root)
+	})
+}
