@@ -101,7 +101,7 @@ func (c *Backup) ReadsDisk() bool { return c.Subject.IsDisk() && c.From == "" }
 const (
 	DefaultBackupInterval = 24 * time.Hour
 	MinBackupInterval     = 10 * time.Minute
-	// BackupRetention is how long a backup is kept after the next backup. The newest backup of a volume stays as long as the volume.
+	// BackupRetention is how long a backup is kept after the next backup, or after the deletion of its volume.
 	BackupRetention = 7 * 24 * time.Hour
 )
 

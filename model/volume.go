@@ -19,7 +19,7 @@ type Volume struct {
 	Policy         string    `json:"storage_policy" cbor:"7,keyasint" doc:"retain, delete or retain:DAYS; with-job: kept until its job is deleted"`
 	OnDisk         bool      `json:"on_disk" cbor:"8,keyasint" doc:"exists on the disk of its node"`
 	Detached       bool      `json:"detached" cbor:"9,keyasint" doc:"the instance was deleted or got another volume"`
-	Purging        bool      `json:"purging" cbor:"10,keyasint" doc:"the node was ordered to delete the volume and has not confirmed so yet"`
+	Purging        bool      `json:"purging" cbor:"10,keyasint" doc:"the node was ordered to delete the volume and has not confirmed so yet, or only the backups are left"`
 	Reason         string    `json:"reason,omitempty" cbor:"11,keyasint,omitempty"`
 	Message        string    `json:"message,omitempty" cbor:"12,keyasint,omitempty" doc:"why the node can't delete the volume yet"`
 	PurgeAt        time.Time `json:"purge_at,omitzero" cbor:"13,keyasint,omitzero" doc:"when a detached volume is deleted; absent: never"`
@@ -41,13 +41,14 @@ type Volume struct {
 	// AwaitsMember is set if an array's member has ended, and gets this volume back if it is started again.
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
 
-	File         string           `json:"file,omitempty" cbor:"20,keyasint,omitempty" doc:"name of the volume's file on its node after a move; absent: the id"`
-	Arrival      *Arrival         `json:"arrival,omitempty" cbor:"21,keyasint,omitempty" doc:"unfinished move or restore"`
-	MoveFailure  *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
-	IdleSince    time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB
-	ShowsBackup  string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"id of the backup whose files this temporary volume has"`
-	AwaitsNode   bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"the instance went on elsewhere while the node was unreachable; the storage policy applies from the node's return"`
-	RestoredFrom string           `json:"-" cbor:"27,keyasint,omitempty"` // id of the backup whose files the volume has got
+	File             string           `json:"file,omitempty" cbor:"20,keyasint,omitempty" doc:"name of the volume's file on its node after a move; absent: the id"`
+	Arrival          *Arrival         `json:"arrival,omitempty" cbor:"21,keyasint,omitempty" doc:"unfinished move or restore"`
+	MoveFailure      *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
+	IdleSince        time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB
+	ShowsBackup      string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"id of the backup whose files this temporary volume has"`
+	AwaitsNode       bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"the instance went on elsewhere while the node was unreachable; the storage policy applies from the node's return"`
+	RestoredFrom     string           `json:"-" cbor:"27,keyasint,omitempty"` // id of the backup whose files the volume has got
+	BackupsKeptUntil time.Time        `json:"backups_kept_until,omitzero" cbor:"720,keyasint,omitzero" doc:"the backups stay until this time, even if the volume is deleted earlier"`
 	// The API fills these fields in answers:
 	BackupFailure   *TransferFailure `json:"backup_failure,omitempty" cbor:"-"`
 	LastBackupAt    time.Time        `json:"last_backup_at,omitzero" cbor:"-" doc:"time of the newest usable backup; absent: there is none"`
@@ -87,6 +88,12 @@ const ReasonVolumeLost = "volume_lost"
 
 // IsLost reports whether the volume has disappeared from the disk of its node.
 func (v *Volume) IsLost() bool { return v.Reason == ReasonVolumeLost }
+
+// KeepsBackups reports whether the volume was deleted, and its backups still stay.
+func (v *Volume) KeepsBackups() bool { return v.Purging && !v.BackupsKeptUntil.IsZero() }
+
+// IsErased reports whether the volume is being deleted together with its backups.
+func (v *Volume) IsErased() bool { return v.Purging && v.BackupsKeptUntil.IsZero() }
 
 // MayHaveData reports whether the volume exists or has existed on a disk.
 func (v *Volume) MayHaveData() bool { return v.OnDisk || v.IsLost() }

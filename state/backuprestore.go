@@ -66,7 +66,7 @@ func (t volumeRules) startFromBackup(inst *model.Instance, id string) error {
 
 func (t volumeRules) requireCompleteBackup(id string) (*model.Backup, *model.Volume, error) {
 	c, v, err := t.requireBackup(id)
-	if err == nil && (!isComplete(c) || v.Purging) {
+	if err == nil && (!isComplete(c) || v.IsErased()) {
 		err = model.Errorf(model.CodeConflict, "backup %s is being written or deleted", c.ID).Advise("`berth volume backups %s` lists the others", v.Name)
 	}
 	return c, v, err

@@ -20,7 +20,7 @@ func (resultsKind) name() model.SubjectKind { return model.SubjectResults }
 
 func (resultsKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 	v := volumes.Get(in, "id", id)
-	if v == nil || v.Purging || isInteractive(in, v) && !hasOnlyBackupOfResults(in, v) {
+	if v == nil || v.IsErased() || isInteractive(in, v) && !hasOnlyBackupOfResults(in, v) {
 		return nil
 	}
 	s := sourceOfVolume(in, v)
@@ -83,7 +83,7 @@ func hasOnlyBackupOfResults(in memdb.Reader, v *model.Volume) bool {
 
 // SavedResults returns the backup of the results on a volume that its owner may read, or nil.
 func (v View) SavedResults(volume *model.Volume) *model.Backup {
-	if b := BackupToRead(v, ResultsOf(volume.ID)); b != nil && !volume.Purging && (!b.IsWithdrawn || isLostOrFenced(v, volume)) {
+	if b := BackupToRead(v, ResultsOf(volume.ID)); b != nil && !volume.IsErased() && (!b.IsWithdrawn || isLostOrFenced(v, volume) && !volume.Purging) {
 		return b
 	}
 	return nil

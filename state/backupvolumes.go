@@ -23,7 +23,7 @@ func (volumeKind) name() model.SubjectKind { return model.SubjectVolume }
 
 func (volumeKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 	v := volumes.Get(in, "id", id)
-	if v == nil || v.Purging {
+	if v == nil || v.IsErased() {
 		return nil
 	}
 	return sourceOfVolume(in, v)
@@ -158,14 +158,25 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 	if isBackupNeeded(t, old) {
 		return model.Errorf(model.CodeConflict, "backup %s is needed for a restore, or for a newer backup that is being written: try again later", old.ID)
 	}
+	if isLastResort(t, old, t.at) && !t.env.isClusterAdmin() {
+		return t.deniedError("only a cluster admin can delete the newest backup of " + v.Name + ", or the one that undoes the last day")
+	}
 	t.result.Object = old.ID
 	t.deleteBackup(old)
+	if v.KeepsBackups() {
+		t.volumes.put(new(*v)) // it may have no backup left
+	}
+	t.volumes.closeShown(v, func(b *model.Backup) bool { return b.ID == old.ID })
+	return nil
+}
+
+// closeShown deletes the temporary volumes that show removed backups of a volume.
+func (t volumeRules) closeShown(v *model.Volume, isRemoved func(*model.Backup) bool) {
 	for x := range volumes.Scan(t, "lasting", v.Workspace) {
-		if x.ShowsBackup == old.ID && !x.Purging {
-			t.volumes.purge(x, "the backup that it shows was removed by "+t.env.Principal)
+		if b := backups.Get(t, "id", x.ShowsBackup); b != nil && isRemoved(b) && !x.Purging {
+			t.purge(x, "the backup that it shows was removed by "+t.env.Principal)
 		}
 	}
-	return nil
 }
 
 // requireBackup returns a backup of a volume that the caller may change, and this volume.
@@ -212,7 +223,7 @@ func isLostOrFenced(in memdb.Reader, v *model.Volume) bool {
 func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
 	v := volumes.Get(in, "id", c.Subject.ID)
 	switch {
-	case !isComplete(c) || isOutOfReach(in, v):
+	case !isComplete(c) || isOutOfReach(in, v) && !v.Purging:
 		return false
 	case c.IsWithdrawn:
 		return newestBackup(in, v.Subject(), isComplete) != c
@@ -231,7 +242,8 @@ func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
 	isLastOfDay := !newer[0].CreatedAt.Truncate(day).Equal(c.CreatedAt.Truncate(day))
 	isOldest := newestBackup(in, v.Subject(), func(x *model.Backup) bool { return x.Target == c.Target && x.Number < c.Number }) == nil
 	// The time counts from the next backup: the state before a mistake stays for a week, also after a long holiday.
-	return now.Sub(newer[0].CreatedAt) >= model.BackupRetention || len(newer) >= recentBackups && !isLastOfDay || isOldest && isFirstToMakeRoom(in, c)
+	return now.Sub(newer[0].CreatedAt) >= model.BackupRetention || len(newer) >= recentBackups && !isLastOfDay && !isLastResort(in, c, now) ||
+		isOldest && isFirstToMakeRoom(in, c)
 }
 
 // isOutOfReach reports whether a volume is lost, or on an unreachable node.

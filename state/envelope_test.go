@@ -298,6 +298,8 @@ func sampleCommands() []Command {
 		&AdoptBackup{BackupRecord{model.Backup{ID: "c1", Subject: model.VolumeSubject("v1")}, &model.Volume{ID: "v1"}}},
 		&DropBackups{IDs: []string{"c1"}},
 		&EndStoreRead{Target: "n1"},
+		&DeleteInstance{ID: "i1", IsFinal: true},
+		&RemoveVolume{ID: "r1", Purge: true},
 	}
 }
 

@@ -17,7 +17,8 @@ import (
 func (t restorer) restoreNewVolumes(present View) {
 	for v := range volumes.Scan(present.txn, "id") {
 		found := model.Volume{ID: v.ID, Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, Node: v.Node, File: v.File,
-			SizeMiB: v.SizeMiB, IdleMiB: v.IdleMiB, IdleSince: v.IdleSince, OnDisk: v.MayHaveData(), Purging: v.Purging, CreatedAt: v.CreatedAt}
+			SizeMiB: v.SizeMiB, IdleMiB: v.IdleMiB, IdleSince: v.IdleSince, OnDisk: v.MayHaveData(), Purging: v.Purging, CreatedAt: v.CreatedAt,
+			BackupsKeptUntil: v.BackupsKeptUntil}
 		if instances.Get(t, "id", v.Job) == nil {
 			// A user's space in the state is limited. A volume with Job set uses the separate space for history, so the
 			// many volumes of a large array don't prevent new work.

@@ -12,6 +12,9 @@ import (
 // DeleteInstance deletes an instance. The row is deleted when the container is gone.
 type DeleteInstance struct {
 	ID string `cbor:"1,keyasint"`
+	// IsFinal deletes the backups too if the storage policy is delete, as the API of exalsius promises. If the volume had
+	// another policy within the last week, they stay: otherwise two requests could erase any volume.
+	IsFinal bool `cbor:"720,keyasint,omitempty"`
 }
 
 func (c *DeleteInstance) apply(t *entryTx) error {
@@ -22,7 +25,13 @@ func (c *DeleteInstance) apply(t *entryTx) error {
 	t.result.Object = c.ID
 	// The id of a gang stands for all its members.
 	for named := range namedInstances(t, c.ID) {
-		t.instances.delete(named, "deleted by "+t.env.Principal)
+		n, why := *named, "deleted by "+t.env.Principal
+		if v := volumes.Get(t, "id", n.Volume); c.IsFinal && v != nil && v.Policy == "delete" {
+			detached := *v
+			detached.Detached, n.Volume = true, ""
+			t.volumes.purge(&detached, "its instance was "+why)
+		}
+		t.instances.delete(&n, why)
 	}
 	return nil
 }

@@ -87,6 +87,7 @@ func (t retentionRules) put(job *model.Instance, e model.Expiry) {
 // followWorkspace applies the new retention of a workspace to its ended jobs, and returns a notice for the caller. A
 // shorter retention deletes nothing within PurgeWarning, so that a mistake can be corrected.
 func (t retentionRules) followWorkspace(id string) (notice string) {
+	t.volumes.shortenProtection(t.workspace(id))
 	earlier, first := 0, time.Time{}
 	for job := range instances.Scan(t, "workspace", id) {
 		if jobDueAt(job).IsZero() {
@@ -223,6 +224,9 @@ func (t retentionRules) releaseFiles(job *model.Instance) {
 	for v := range volumes.Scan(t, "job", job.ID) {
 		if v.Policy == model.PolicyWithJob && !v.Purging && v.Array == "" {
 			t.volumes.release(v, job)
+		} else if n := *v; v.Array != "" && !v.Purging && hasBackup(t, v) { // it's deleted after the array's row
+			t.volumes.protectBackups(&n)
+			t.volumes.put(&n)
 		}
 	}
 }

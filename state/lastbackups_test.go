@@ -115,7 +115,7 @@ func TestRemovedBackupIsClosed(t *testing.T) {
 	w, id := stoppedWithBackup(t)
 	w.want("ShowBackup ID=" + id)
 	w.endArrival("")
-	w.want("RemoveBackup by=ann ID="+id, "volume.purging")
+	w.want("RemoveBackup ID="+id, "volume.purging")
 }
 
 func TestVolumeThatReservesAWholeNodeStopsNoBackup(t *testing.T) {

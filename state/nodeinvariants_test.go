@@ -63,7 +63,7 @@ func membersKept(before, after View, cmd Command) error {
 		}
 	}
 	for _, x := range allVolumes(after) {
-		if after.Node(x.Node) == nil && (x.Purging || !x.IsLost()) {
+		if after.Node(x.Node) == nil && (x.IsErased() || !x.IsLost()) {
 			return fmt.Errorf("volume %s is of node %s, which isn't there: %+v", x.ID, x.Node, x)
 		}
 	}

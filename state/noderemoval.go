@@ -108,6 +108,10 @@ func (t volumeRules) describeOn(node string) (all []string) {
 // member, so that a download of the results names the loss. Other volumes are deleted.
 func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 	t.cancelOpenBackup(v.Subject())
+	if v.KeepsBackups() {
+		t.keepOnlyBackups(v)
+		return
+	}
 	if v.MayHaveData() && (!v.Detached || !v.Purging && (hasBackup(t, v) || v.Array != "")) {
 		n := *v
 		n.AwaitsMember, n.TrimIndex = false, 0 // a member that starts again gets a new volume

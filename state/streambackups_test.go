@@ -108,17 +108,18 @@ func TestOutputsFollowTheBucket(t *testing.T) {
 func TestOutputsAreBackedUpAgain(t *testing.T) {
 	const bothToN3 = "log complete n2, log open n3, results complete n2, results open n3"
 	for lines, want := range map[string]string{
-		"report n1 volume=v:idle/100":        bothOnN2, // somebody has only read the results
-		"unreachable n2":                     bothOnN2,
-		"unreachable n2\nclock 25h":          bothToN3,
-		"unreachable n2\nfence n2":           bothToN3,
-		"DrainNode Volumes=true Node=n2":     bothToN3,
-		"remove n2":                          "log open n3, results open n3",
-		"delete nb":                          "results complete n2", // the volume is kept
-		"delete nb\nRemoveVolume ID=v":       "",
-		"save\nremove n2\nrestore-saved":     "", // no node is ready yet
-		"start nb run=r2 on=n1":              bothOnN2,
-		"GiveInstance To=bob ID=nb NewID=g1": "results complete n2",
+		"report n1 volume=v:idle/100":             bothOnN2, // somebody has only read the results
+		"unreachable n2":                          bothOnN2,
+		"unreachable n2\nclock 25h":               bothToN3,
+		"unreachable n2\nfence n2":                bothToN3,
+		"DrainNode Volumes=true Node=n2":          bothToN3,
+		"remove n2":                               "log open n3, results open n3",
+		"delete nb":                               "results complete n2", // the volume is kept
+		"delete nb\nRemoveVolume ID=v":            "results complete n2",
+		"delete nb\nRemoveVolume ID=v Purge=true": "",
+		"save\nremove n2\nrestore-saved":          "", // no node is ready yet
+		"start nb run=r2 on=n1":                   bothOnN2,
+		"GiveInstance To=bob ID=nb NewID=g1":      "results complete n2",
 	} {
 		t.Run(lines, func(t *testing.T) {
 			w := newOutputWorld(t)
@@ -152,7 +153,7 @@ func TestScansOfChangedOutputs(t *testing.T) {
 	w.finishOutputs(savedData)
 	expectDue(0)
 	expectEqual(t, "unsettled outputs", len(scan.unsettled), 0)
-	w.play("delete nb\nRemoveVolume ID=v")
+	w.play("delete nb\nRemoveVolume ID=v Purge=true")
 	expectDue(2)
 }
 

@@ -204,7 +204,7 @@ func TestScheduleOfBackups(t *testing.T) {
 	w.wantDue("0s", "backup")
 	id := w.backUp("")
 	expectEqual(t, "target", w.store.View().Backup(id).Target, "n1")
-	w.play("delete nb\nremove-volume v")
+	w.play("delete nb\nRemoveVolume ID=v Purge=true")
 	w.wantDue("0s", "delete delete")
 }
 
@@ -269,7 +269,7 @@ func TestBackupsOutliveTheirHost(t *testing.T) {
 	w.want(clone+" storage=1000", "only instances of ann")
 	w.want(clone+" storage=999 by=ann", "can't shrink")
 	w.want(clone+" storage=1000 by=ann", "the restore of")
-	w.want("remove-volume v")
+	w.want("RemoveVolume ID=v Purge=true")
 	w.wantDue("0s", "")
 	w.endArrival("")
 	w.wantDue("0s", "delete")

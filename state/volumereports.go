@@ -23,9 +23,14 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 	}
 	n := *v
 	switch {
+	case r.Deleted && v.KeepsBackups() && v.IsLost(): // a repeated report
 	case r.Deleted && v.Purging:
 		if runUsingVolume(t, v) == nil {
-			volumes.Delete(t, v)
+			if v.KeepsBackups() {
+				t.keepOnlyBackups(v)
+			} else {
+				volumes.Delete(t, v)
+			}
 			t.addEventOf("volume.purged", v, "", fmt.Sprintf("the volume of instance %s is deleted from node %s", v.Name, nodeName(t, node)))
 		}
 	case r.TrimIndex != 0: // the node has deleted unneeded files from the volume, as ordered

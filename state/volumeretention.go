@@ -10,7 +10,7 @@ import (
 
 // A volume can outlast its instance: attached → detached → deletion announced (PurgeAnnounced) → deletion ordered from the
 // node (Purging) → row deleted, after the node's confirmation. The storage policy says how long a detached volume stays:
-// delete (not at all), retain (until a user removes it), or retain:DAYS.
+// delete (not at all), retain (until a user removes it), or retain:DAYS. Its backups can outlast it (deletedbackups.go).
 
 // detach detaches the volume of an instance, and returns in words what will happen to the
 // volume. The caller writes inst.
@@ -50,12 +50,13 @@ func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string
 
 // expireWithJob deletes the volume of a deleted job at the end of the job's retention, and returns that time in words.
 func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string) {
+	t.protectBackups(v)
 	v.PurgeAt, v.Purging = end, !end.After(t.at)
 	// If the end is near, the event about the deletion of the job counts as the warning.
 	v.PurgeAnnounced = end.Sub(t.at) < model.PurgeWarning
 	t.put(v)
 	if v.Purging {
-		return "is deleted now"
+		return withKeptBackup(t, v, "is deleted now")
 	}
 	return fmt.Sprintf("is kept until %s (retention of the job)", words.Time(end))
 }
@@ -68,12 +69,13 @@ func (t volumeRules) addDetachedEvent(v *model.Volume, fate string) {
 // setPurgeTime sets when a detached volume is deleted by its storage policy, and returns that
 // time in words.
 func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
+	t.protectBackups(v)
 	v.PurgeAnnounced = false
 	v.PurgeAt, v.Purging = model.PurgeTime(v.Policy, t.at)
 	t.put(v)
 	switch {
 	case v.Purging:
-		return "is deleted now (storage policy delete)"
+		return withKeptBackup(t, v, "is deleted now (storage policy delete)")
 	case v.PurgeAt.IsZero():
 		return fmt.Sprintf("is kept until a user removes it (storage policy %s)", v.Policy)
 	}
@@ -151,7 +153,8 @@ func (t volumeRules) removeFromInstance(v *model.Volume) {
 
 // RemoveVolume deletes a detached volume now.
 type RemoveVolume struct {
-	ID string `cbor:"1,keyasint"`
+	ID    string `cbor:"1,keyasint"`
+	Purge bool   `cbor:"720,keyasint,omitempty"` // the backups don't stay; only for cluster admins
 }
 
 func (c *RemoveVolume) apply(t *entryTx) error {
@@ -160,8 +163,18 @@ func (c *RemoveVolume) apply(t *entryTx) error {
 		return err
 	}
 	t.result.Object = v.ID
-	if !v.Purging {
-		t.volumes.purge(v, "removed by "+t.env.Principal)
+	switch why := "removed by " + t.env.Principal; {
+	case c.Purge && !t.env.isClusterAdmin():
+		return t.deniedError("only a cluster admin can purge the backups of a deleted volume")
+	case c.Purge:
+		t.volumes.closeShown(v, func(b *model.Backup) bool { return b.Subject == v.Subject() })
+		t.volumes.dropBackups(v, why)
+	case v.Purging:
+		t.result.Notice = describeKeptBackup(t, v)
+	default:
+		n := *v
+		t.volumes.protectBackups(&n)
+		t.volumes.purge(&n, why)
 	}
 	return nil
 }
@@ -202,14 +215,17 @@ func (t volumeRules) purge(v *model.Volume, why string) {
 	n := *v
 	n.Purging = true
 	t.put(&n)
-	t.addEventOf("volume.purging", &n, "", fmt.Sprintf("the volume of instance %s on node %s is deleted: %s", n.Name, nodeName(t, n.Node), why))
+	t.addEventOf("volume.purging", &n, "",
+		fmt.Sprintf("the volume of instance %s on node %s is deleted: %s", n.Name, nodeName(t, n.Node), withKeptBackup(t, &n, why)))
 }
 
 // volumeDueAt returns when the leader's command Sweep has to warn of the deletion of a volume, or to delete it;
 // zero: never.
 func volumeDueAt(v *model.Volume) time.Time {
 	switch {
-	case !v.Detached || v.Purging || v.PurgeAt.IsZero():
+	case v.Purging:
+		return v.BackupsKeptUntil
+	case !v.Detached || v.PurgeAt.IsZero():
 		return time.Time{}
 	case !v.PurgeAnnounced:
 		return v.PurgeAt.Add(-model.PurgeWarning)
@@ -219,6 +235,10 @@ func volumeDueAt(v *model.Volume) time.Time {
 
 // sweep warns of the deletion of a volume, or orders the deletion.
 func (t volumeRules) sweep(v *model.Volume) {
+	if v.Purging {
+		t.dropBackups(v, "their time is over")
+		return
+	}
 	if v.PurgeAnnounced {
 		t.purge(v, "its time is over")
 		return

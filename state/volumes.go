@@ -21,7 +21,7 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", IsCold: holdsFinalResu
 	{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
 	// orders: by node, the volumes that the node has to send, delete or trim
 	{Name: "orders", Key: func(v *model.Volume) []byte {
-		return memdb.KeyIf(v.IsMoving() || v.Purging || v.TrimIndex != 0, v.Node, v.ID)
+		return memdb.KeyIf(v.IsMoving() || v.Purging && !(v.KeepsBackups() && v.IsLost()) || v.TrimIndex != 0, v.Node, v.ID)
 	}},
 	// backed-up: by node, the volumes that get regular backups
 	{Name: "backed-up", Key: func(v *model.Volume) []byte { return memdb.KeyIf(getsBackups(v), v.Node, v.ID) }},
@@ -294,7 +294,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	case !v.Detached:
 		return model.Errorf(model.CodeConflict, "volume %s belongs to instance %s: only a detached volume can be attached", v.ID, v.Name)
 	case v.Purging:
-		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
+		return model.Errorf(model.CodeConflict, "%s", withKeptBackup(t, v, "volume "+v.ID+" is being deleted"))
 	case v.Arrival != nil && !v.IsMoving():
 		return model.Errorf(model.CodeConflict, "volume %s is being restored: try again when it is complete", v.ID)
 	case v.IsLost():
@@ -325,12 +325,13 @@ func (t volumeRules) followInstance(inst *model.Instance) {
 
 func (t volumeRules) put(v *model.Volume) {
 	v.UpdatedAt, v.ModifyIndex = t.at, t.index
-	if v.Purging && removedNodes.Get(t, "id", v.Node) != nil { // no node can confirm the deletion
+	t.followDeletion(v)
+	if v.IsErased() && removedNodes.Get(t, "id", v.Node) != nil { // no node can confirm the deletion
 		volumes.Delete(t, v)
 		return
 	}
 	volumes.Put(t, v)
-	if v.IsLost() {
+	if v.IsLost() && !v.Purging {
 		t.offerWithdrawnBackup(v)
 	}
 }

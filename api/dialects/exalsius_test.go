@@ -312,6 +312,25 @@ func TestExalsiusLife(t *testing.T) {
 	exalsiusRefused(t, r.exalsius("GET", at, ""), 404, "not-found")
 }
 
+func TestExalsiusDeletesBackups(t *testing.T) {
+	for path, wantsBackup := range map[string]bool{"/v1/workspace/": false, "instances/": true} {
+		r := newRig(t)
+		r.As(model.RoleClusterAdmin, apitest.Admin, &state.UpdateCluster{Bucket: &model.Bucket{URL: "https://s3.example/b"}})
+		kept := apitest.DemoTemplate()
+		kept.Name, kept.VolumePath, kept.Resources.StorageMiB = "kept", "/data", 100
+		r.putTemplate(kept)
+		nb := decode[model.Instance](t, r.request("POST", "instances", `{"name":"nb","template":{"name":"kept"},"storage_policy":"delete"}`), 201)
+		r.Place(nb.Run)
+		r.Report(model.Report{Volumes: []model.VolumeReport{{ID: nb.Run, OnDisk: true}}})
+		backup := decode[model.Backup](t, r.request("POST", "volumes/"+nb.Run+"/backups", ""), 201)
+		r.As(model.RoleSystem, "leader", &state.EndBackup{ID: backup.ID, Head: "h"})
+		decode[any](t, r.request("DELETE", path+nb.ID, ""), 200)
+		if a := r.request("GET", "volumes/"+nb.Run+"/backups/latest", ""); (a.Status == 200) != wantsBackup {
+			t.Errorf("after DELETE %s: %d %s", path, a.Status, a.Body)
+		}
+	}
+}
+
 func TestExalsiusStopOfAJob(t *testing.T) {
 	r := newRig(t)
 	job := apitest.DemoTemplate()

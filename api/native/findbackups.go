@@ -22,7 +22,7 @@ func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, in
 	volumes, inst, err := findOwnVolumes(v, ref, workspaceRef)
 	for _, volume := range volumes {
 		for c := range v.Backups(volume.ID) {
-			if c.Phase != model.BackupDeleting && !volume.Purging {
+			if c.Phase != model.BackupDeleting && !volume.IsErased() {
 				all = append(all, presentBackup(v, c))
 			}
 		}

@@ -57,6 +57,11 @@ func DeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.
 	return &state.DeleteInstance{ID: inst.ID}, nil
 }
 
+// FinalDeleteCommand is DeleteCommand for an API that promises that the storage policy delete leaves nothing.
+func FinalDeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
+	return &state.DeleteInstance{ID: inst.ID, IsFinal: true}, nil
+}
+
 // ChangeInstance proposes a command for the instance with this id. Unlike the native API, it doesn't accept the name of an
 // instance, or the id of a whole gang.
 func ChangeInstance(ctx context.Context, v *api.View, id string, command CommandBuilder) (*model.Instance, error) {

@@ -61,7 +61,7 @@ func findResults(v *api.View, id string) (*results, error) {
 		run = &model.Run{Kind: model.KindJob, Volume: id}
 	}
 	volume := v.Volume(run.Volume)
-	if run.Array != "" && (volume == nil || volume.Purging) {
+	if run.Array != "" && (volume == nil || volume.IsErased()) {
 		return nil, errNoFiles
 	}
 	if volume == nil {

@@ -42,6 +42,11 @@ type keepVolumeInput struct {
 	Body model.UpdateVolumeRequest
 }
 
+type removeVolumeInput struct {
+	VolumeTarget
+	Purge bool `query:"purge" doc:"delete the backups now too; only for cluster admins"`
+}
+
 type moveVolumeInput struct {
 	VolumeTarget
 	Body model.MoveVolumeRequest
@@ -55,7 +60,7 @@ func registerVolumes(r *api.Router) {
 	api.AddObject(r, "POST /volumes/{id}/move", "move-volume",
 		"Begin to move a volume that no run uses. The volume has an arrival until the move has ended", moveVolume, api.Conditional)
 	api.AddRoute(r, "DELETE /volumes/{id}", "delete-volume",
-		"Delete a detached volume. Its id stays valid until the node has deleted the data", removeVolume, api.Conditional)
+		"Delete a detached volume. Its backups stay for a week, and so does its id", removeVolume, api.Conditional)
 }
 
 func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.PageResponse[model.Volume], error) {
@@ -153,9 +158,9 @@ func keepVolume(ctx context.Context, v *api.View, volume *model.Volume, in *keep
 	return describeVolume(v, volume.ID, "")
 }
 
-func removeVolume(ctx context.Context, v *api.View, in *VolumeTarget) (*struct{}, error) {
+func removeVolume(ctx context.Context, v *api.View, in *removeVolumeInput) (*struct{}, error) {
 	volume, findErr := in.Find(v)
-	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveVolume{ID: volume.ID} })
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveVolume{ID: volume.ID, Purge: in.Purge} })
 }
 
 func visibleVolume(v *api.View, id string) *model.Volume {
@@ -191,6 +196,9 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 		default:
 			attached = volume
 		}
+	}
+	if kept := slices.DeleteFunc(slices.Clone(detached), (*model.Volume).KeepsBackups); attached != nil || len(kept) > 0 {
+		detached = kept // a name means a deleted volume only if there is no other
 	}
 	switch {
 	case attached != nil && (!prefersDetached || len(detached) == 0):

@@ -44,7 +44,7 @@ func register(r *api.Router) {
 	api.AddRoute(r, "POST /v1/workspaces", "createWorkspace", "Create a workspace, and start it", createWorkspace, api.ReturnCreated, errors)
 	api.AddRoute(r, "GET /v1/workspaces", "listWorkspaces", "List all workspaces, oldest first", listWorkspaces, errors)
 	api.AddRoute(r, "GET "+workspacePath, "describeWorkspace", "Get details of a single workspace", api.WithTarget(getWorkspace), errors)
-	api.AddRoute(r, "DELETE "+workspacePath, "deleteWorkspace", "Delete a workspace", commandHandler(native.DeleteCommand), errors)
+	api.AddRoute(r, "DELETE "+workspacePath, "deleteWorkspace", "Delete a workspace", commandHandler(native.FinalDeleteCommand), errors)
 	api.AddRoute(r, "POST "+workspacePath+"/start", "startWorkspace", "Start a workspace", commandHandler(native.StartCommand), errors)
 	api.AddRoute(r, "POST "+workspacePath+"/stop", "stopWorkspace", "Stop a workspace", commandHandler(native.StopCommand), errors)
 	api.AddRoute(r, "GET "+logsPath, "getWorkspaceLogs", "What a workspace writes, as it comes", api.WithTarget(getLogs), errors,

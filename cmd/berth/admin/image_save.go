@@ -50,7 +50,7 @@ func imageGiveCommand(a *cli.App) *cobra.Command {
 with yours: anna's image env becomes anna.berth/env. You keep your own image, and a later
 save changes only that one, until you give it again.
 
-berth refuses if it finds one of your secrets in the image.`,
+The command fails if it finds one of your secrets in the image.`,
 		Example: `  berth image give env`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			image, err := cl.GiveImage(c.Context(), model.GiveImageRequest{Reference: args[0], AllowSecrets: allowSecrets})

@@ -22,8 +22,8 @@ as a whole; an array with its upload and the values of its sweep.
 The receiver doesn't get your environment variables, secrets, SSH keys and logs. Secret
 variables of the template get new random values. Pages and ports are closed to others.
 
-All files go along, including the home directory. berth refuses if it finds one of the
-owner's secrets in them. Delete other logins and tokens first.`,
+All files go along, including the home directory. The command fails if it finds one of
+the owner's secrets in them. Delete other logins and tokens first.`,
 		Example: `  berth stop nb --wait && berth instance give nb --to bob`,
 	}, func(ctx context.Context, cl *client.Client, ref string, r model.GiveRequest) error {
 		inst, err := cl.Instances.Give(ctx, ref, r)
@@ -41,8 +41,8 @@ func volumeGiveCommand(a *cli.App) *cobra.Command {
 berth up --volume. Your access ends. The time for which the volume is kept
 begins again.
 
-All files go along. berth refuses if it finds one of the owner's secrets in them. Delete
-other logins and tokens first.`,
+All files go along. The command fails if it finds one of the owner's secrets in them.
+Delete other logins and tokens first.`,
 		Example:           `  berth volume give nb --to bob`,
 		ValidArgsFunction: a.Complete(detachedVolumeNames),
 	}, func(ctx context.Context, cl *client.Client, ref string, r model.GiveRequest) error {

@@ -19,7 +19,9 @@ func instanceRemoveCommand(a *cli.App) *cobra.Command {
 		Long: `Deletes instances and their containers. Volumes are kept or deleted by their storage
 policy; the command says until when, and how to use them again. The files of an array
 are deleted at once, whatever its storage policy. On a terminal the command asks before
-it deletes a running instance or an array; in a script, an array needs --yes.`,
+it deletes a running instance or an array; in a script, an array needs --yes.
+
+The backups of deleted files stay for up to seven days (berth volume backups).`,
 		Example: `  berth rm demo
   berth rm demo --yes --wait`,
 	}, instanceAction{apply: deleteInstance(a), targetPhase: "deleted", confirmVerb: "Delete"})
@@ -34,7 +36,7 @@ func deleteInstance(a *cli.App) actionFunc {
 		}
 		// On a terminal, confirmAction has asked. Other deletions keep the files, so scripts need --yes only here.
 		if before.JobArray != nil && !a.Yes && !a.IsInteractive() {
-			return nil, a.ConfirmEffects([]string{"the results of all jobs of " + before.Name + " would be deleted for good"}, "Delete?")
+			return nil, a.ConfirmEffects([]string{"the results of all jobs of " + before.Name + " would be deleted"}, "Delete?")
 		}
 		inst, err := cl.DeleteInstance(ctx, ref)
 		if err != nil {

@@ -79,7 +79,8 @@ func jobPruneCommand(a *cli.App) *cobra.Command {
 		Long: `Deletes your ended jobs, gangs and arrays now, with their volumes, logs and results. Jobs
 that berth job keep has marked stay, and so do the costs in the ledger. A volume with a
 --storage-policy, or one that was attached with --volume, follows its storage policy.
-The command lists the jobs and asks first; scripts need --yes.`,
+Backups stay for up to seven days. The command lists the jobs and asks first;
+scripts need --yes.`,
 		Example: `  berth job prune --older-than 30d
   berth job prune --status FAILED --dry-run`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error { return f.pruneJobs(c.Context(), a, cl) }),

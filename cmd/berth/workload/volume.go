@@ -74,6 +74,8 @@ func spaceOnDisk(v *model.Volume) string {
 // volumeState returns the most important state of a volume.
 func volumeState(v *model.Volume) string {
 	switch {
+	case v.KeepsBackups() && v.IsLost():
+		return "deleted"
 	case v.IsLost():
 		return "lost"
 	case v.Purging:
@@ -139,6 +141,8 @@ func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 // volumeEnd returns when a volume is deleted by its storage policy.
 func volumeEnd(v *model.Volume) string {
 	switch {
+	case v.KeepsBackups():
+		return output.Remaining(v.BackupsKeptUntil)
 	case v.Purging:
 		return "now"
 	case v.Policy == model.PolicyWithJob:
@@ -161,7 +165,8 @@ volume, otherwise only the space for its files.
 
 States: attached (used by an instance); detached (its instance was deleted; the volume
 is deleted at the time shown, unless you keep it with berth volume keep or use it with
-berth up --volume); lost (its node no longer has the data); moving;
+berth up --volume); lost (its node no longer has the data); deleted (only its backups
+are left, until the time shown); moving;
 restoring; opened backup (berth cp or berth ls has read a backup; deleted after a day).`,
 		Example: `  berth volume ls
   berth volume ls -A -o wide`,
@@ -207,14 +212,16 @@ removes them, or as long as --policy says from now on.`,
 }
 
 func volumeRemoveCommand(a *cli.App) *cobra.Command {
-	return a.WithYesFlag(&cobra.Command{
+	var purge bool
+	c := &cobra.Command{
 		Use:   "rm NAME[@WHEN]...",
 		Short: "Delete detached volumes with their data, or single backups",
-		Long: `Deletes detached volumes with their data and their backups for good. On a terminal the
-command asks for confirmation. The volume of an existing instance can't be deleted:
-delete the instance first.
+		Long: `Deletes detached volumes with their data. Their backups stay for seven days, or for the
+workspace's retention if that's shorter. On a terminal the command asks for confirmation.
+To delete the volume of an existing instance, delete the instance first.
 
-NAME@WHEN deletes one backup. WHEN is its id, or a day or a time with only this backup.`,
+NAME@WHEN deletes one backup. WHEN is its id, or a day or a time with only this backup.
+Only a cluster admin can delete the newest backup, or the one that undoes the last day.`,
 		Example: `  berth volume rm nb --yes
   berth volume rm nb@2026-12-29T14:30`,
 		ValidArgsFunction: a.Complete(detachedVolumeNames),
@@ -223,17 +230,19 @@ NAME@WHEN deletes one backup. WHEN is its id, or a day or a time with only this 
 				if namesBackup(ref) {
 					return removeBackup(c.Context(), a, cl, ref)
 				}
-				return removeVolume(c.Context(), a, cl, ref)
+				return removeVolume(c.Context(), a, cl, ref, purge)
 			})
 		}),
-	})
+	}
+	c.Flags().BoolVar(&purge, "purge", false, "delete the backups now too (cluster admins only)")
+	return a.WithYesFlag(c)
 }
 
-func removeVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
+func removeVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string, purge bool) error {
 	if err := a.ConfirmOnTerminal("Delete volume %s with all its data?", ref); err != nil {
 		return err
 	}
-	if err := cl.Volumes.Delete(ctx, ref); err != nil {
+	if err := cl.Volumes.DeleteWith(ctx, ref, map[string]any{"purge": purge}); err != nil {
 		return err
 	}
 	a.PrintLine("volume %s is being deleted", ref)
@@ -244,10 +253,10 @@ func volumePruneCommand(a *cli.App) *cobra.Command {
 	return a.WithYesFlag(&cobra.Command{
 		Use:   "prune",
 		Short: "Delete all detached volumes of a workspace with their data",
-		Long: `Deletes all detached volumes of a workspace with their data for good: the volumes of
+		Long: `Deletes all detached volumes of a workspace with their data: the volumes of
 deleted instances and jobs, and those that a restore has set aside, except while their
 node is away. Attached volumes stay, and so do volumes of other users, unless
-you are an owner or admin of the workspace.`,
+you are an owner or admin of the workspace. Backups stay for up to seven days.`,
 		Example: `  berth volume prune`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			// Nobody has seen the newest files of a volume that waits for its node.
