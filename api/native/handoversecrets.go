@@ -1,7 +1,10 @@
 package native
 
 import (
+	"cmp"
+	"compress/gzip"
 	"context"
+	"io"
 	"maps"
 	"path"
 	"regexp"
@@ -9,6 +12,7 @@ import (
 	"strings"
 
 	"berth/api"
+	"berth/cluster/transfer"
 	"berth/internal/secretscan"
 	"berth/model"
 	"berth/runtime"
@@ -41,6 +45,11 @@ func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Insta
 	if err := scanner.Scan(ctx, "its command or settings", strings.NewReader(givenSettings(inst, give.Variables))); err != nil {
 		return err
 	}
+	if upload := inst.Spec.Upload; upload != nil && inst.Code == nil { // as in state.GiveInstance
+		if err := scanUpload(ctx, v, scanner, upload); err != nil && model.CodeOf(err) != model.CodeNotFound {
+			return api.SearchError(inst.Name, err)
+		}
+	}
 	if found := scanner.Findings(); len(found) > 0 {
 		return secretsFound(inst.Name, found)
 	}
@@ -48,6 +57,36 @@ func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Insta
 		return api.SearchError(inst.Name, model.Errorf(model.CodeConflict, "its files are still in a backup"))
 	}
 	return searchVolumes(ctx, v, inst.Name, givenVolumes(v, inst), search)
+}
+
+func scanUpload(ctx context.Context, v *api.View, scanner *secretscan.Scanner, upload *model.Upload) error {
+	ctx, cancel := context.WithTimeout(ctx, secretscan.MaxTime)
+	defer cancel()
+	archive, err := gzip.NewReader(&chunkReader{read: func(offset int64) ([]byte, error) {
+		return transfer.ReadUpload(ctx, v.Service.Cluster, upload, offset)
+	}})
+	if err != nil {
+		return err
+	}
+	return scanner.ScanTar(ctx, archive)
+}
+
+// chunkReader calls read until it returns no bytes.
+type chunkReader struct {
+	read   func(offset int64) ([]byte, error)
+	offset int64
+	chunk  []byte
+}
+
+func (r *chunkReader) Read(p []byte) (n int, err error) {
+	if len(r.chunk) == 0 {
+		if r.chunk, err = r.read(r.offset); len(r.chunk) == 0 {
+			return 0, cmp.Or(err, io.EOF)
+		}
+	}
+	n = copy(p, r.chunk)
+	r.chunk, r.offset = r.chunk[n:], r.offset+int64(n)
+	return n, nil
 }
 
 // givenSettings returns the free texts that the receiver of an instance gets.

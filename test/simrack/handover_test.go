@@ -115,3 +115,21 @@ func TestAdviceForAPrivateImage(t *testing.T) {
 		host.Berth("instance", "give", "unused", "--to", "anna")
 	})
 }
+
+func TestArrayWithSecretInItsUploadIsNotHandedOver(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		anna, dir := r.Hosts[0].AddMember("anna"), t.TempDir()
+		r.Hosts[0].AddMember("bob")
+		file := filepath.Join(dir, "login")
+		r.Must(os.WriteFile(file, []byte("s3cr3t-value"), 0o600))
+		anna.Berth("secret", "set", "TOKEN", "--from-file", file)
+		submit(anna, "s", "--array", "0-1", "--upload", dir, "--", "sleep", "1")
+		anna.Berth("wait", "s")
+		if said, _ := anna.TryBerth(t.Context(), "instance", "give", "s", "--to", "bob"); !strings.Contains(said, "/login. Remove the value") {
+			t.Error(said)
+		}
+		anna.Berth("secret", "rm", "TOKEN")
+		anna.Berth("secret", "set", "OTHER", "--from-file", "/proc/sys/kernel/random/uuid")
+		anna.Berth("instance", "give", "s", "--to", "bob")
+	})
+}
