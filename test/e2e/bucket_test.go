@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -136,8 +135,7 @@ func (d *daemon) checkExtraction(bucket, key string) {
 	d.runOnHost("sh", "-c", `mkdir files && mv nb.img files && chown -R 65533 files && cd files
 		unshare --net --pid --fork setpriv --reuid 65533 --regid 65533 --clear-groups --no-new-privs \
 			sh -c 'e2fsck -p nb.img; debugfs -R "rdump /data ." nb.img'`)
-	thesis, _ := os.ReadFile(filepath.Join(d.Dir, "files/data/thesis"))
-	equal(d.T, "the extracted file", string(thesis), "precious\n")
+	equal(d.T, "the extracted file", d.runOnHost("find", "files/data", "-name", "thesis", "-exec", "cat", "{}", "+"), "precious\n")
 }
 
 // berthd runs a command of berthd with the daemon's settings.
