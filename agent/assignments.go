@@ -22,6 +22,8 @@ type clusterView struct {
 	volumesToTrim   []model.TrimOrder
 	logsToDelete    []string
 	imagesToDelete  []string
+	withdrawnImages []string // digests
+	pinnedImages    []string // digests
 	orphansToKill   []string
 	neededUploads   []string
 	acceptCommand   string
@@ -109,6 +111,11 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	}
 	if !slices.Equal(a.view.logsToDelete, view.DeleteLogs) || !slices.Equal(a.view.imagesToDelete, view.DeleteImages) {
 		a.view.logsToDelete, a.view.imagesToDelete = view.DeleteLogs, view.DeleteImages
+		a.collector.Wake()
+	}
+	a.view.pinnedImages = view.PinnedImages
+	if !slices.Equal(a.view.withdrawnImages, view.WithdrawnImages) {
+		a.view.withdrawnImages = view.WithdrawnImages
 		a.collector.Wake()
 	}
 	// A lease is the time that a run may live without contact to the cluster.

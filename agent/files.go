@@ -23,7 +23,7 @@ var (
 func (a *Agent) newFileContainers() *filecontainer.Server {
 	return filecontainer.New(filecontainer.Config{
 		Node: a.cfg.Facts.Name, Runtime: a.cfg.Runtime, Volumes: a.cfg.Volumes, Locks: a.locks, Log: a.cfg.Log,
-		Image: a.images.FindOrPull,
+		Image: a.images.FindForDisk,
 		ClusterID: func() string {
 			a.mu.Lock()
 			defer a.mu.Unlock()

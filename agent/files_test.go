@@ -30,7 +30,7 @@ func (h *host) endRun1(t *testing.T) *daemon {
 
 func (h *host) storedDisk(volume string) model.StoredDisk {
 	return model.StoredDisk{Volume: volume, SizeMiB: 64, Workspace: "w", Name: "nb", Run: "run-1", VolumePath: "/data",
-		Image: model.ImageSource{Reference: testImage, Digest: h.digest(testImage)}}
+		ImageDigest: h.digest(testImage)}
 }
 
 // blockCopies makes copies of /long wait until their container ends.
@@ -62,7 +62,7 @@ func TestFilesOfAnEndedRun(t *testing.T) {
 		}
 		specs := h.createdSpecs()
 		spec := specs[len(specs)-1]
-		if len(specs) != 2 || len(spec.Devices) != 0 || spec.NetNS != "" || spec.Root != runtime.RootKeep || spec.Limits.MemoryMiB == 0 {
+		if len(specs) != 2 || len(spec.Devices) != 0 || spec.NetNS != "" || spec.Root != runtime.RootInspect || spec.Limits.MemoryMiB == 0 {
 			t.Errorf("%d containers; the last is %+v", len(specs), spec)
 		}
 		if len(h.cluster.nodeReports().orphans) != 0 {

@@ -36,5 +36,6 @@ func (a *Agent) deletionOrders() (gc.Orders, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return gc.Orders{Volumes: a.view.volumesToDelete, Trims: a.view.volumesToTrim,
-		Logs: a.view.logsToDelete, Images: a.view.imagesToDelete}, a.view.isReceived && a.containersListed
+		Logs: a.view.logsToDelete, Images: a.view.imagesToDelete,
+		WithdrawnImages: a.view.withdrawnImages, PinnedImages: a.view.pinnedImages}, a.view.isReceived && a.containersListed
 }

@@ -22,7 +22,6 @@ type progress struct {
 	runningNotes     string                   // for the message of the running run, such as new host ports
 	networkAttached  bool                     // also true if an earlier agent may have attached the network
 	mountedDisk      string                   // disk that may be mounted for the run
-	createdMessage   string                   // to report with the phase starting
 	hasReachedGang   bool                     // all other members have answered the pings
 	goAheadAskedAt   time.Duration            // when the agent last asked for the permission to start
 	goAhead          *model.GoAheadAnswer

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,14 +113,12 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 		w.progress.runningNotes += "; direct copies between its GPUs fail on this node: NCCL works with " + gpu.NoDirectCopiesVariable +
 			"=1, the default here, but other copies must go through the CPU"
 	}
-	message := messageCreated
-	if created.RootSetAside {
-		message += "; it starts with the files of the image, and earlier changes outside of the data directory were set aside on its volume"
+	if created.HasPreviousFiles {
+		w.progress.runningNotes += "; files from before an image change or a reset are set aside in " + runtime.PreviousPath
 	}
-	w.progress.createdMessage = message
 	// A member of a gang must first wait for the other members, so startContainer reports this phase.
 	if in.assignment.Gang == nil {
-		w.reportPhase(in, model.PhaseStarting, reasonStarting, message)
+		w.reportPhase(in, model.PhaseStarting, reasonStarting, messageCreated)
 	}
 }
 
@@ -157,7 +154,7 @@ func (w *worker) handleCreateError(in input, err error) {
 func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error {
 	a := w.agent
 	if in.assignment.Gang != nil { // for the cluster, the max duration begins with this phase
-		w.reportPhase(in, model.PhaseStarting, reasonStarting, cmp.Or(w.progress.createdMessage, messageCreated))
+		w.reportPhase(in, model.PhaseStarting, reasonStarting, messageCreated)
 	}
 	a.cfg.Crash(crashBeforeStart)
 	process, err := a.cfg.Runtime.Start(actionCtx, w.run)

@@ -23,6 +23,7 @@ type Service struct {
 	Shutdown      context.Context
 	StartShutdown context.CancelFunc
 	Streams       sync.WaitGroup // websockets, for which http.Server.Shutdown doesn't wait
+	Tags          TagCache
 
 	pageCache      pageCache
 	latestForecast atomic.Pointer[forecastInput]

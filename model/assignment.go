@@ -87,7 +87,11 @@ type NodeOrders struct {
 	// Uploads are the ids of the uploads that an instance needs. The node deletes all others.
 	Uploads      []string `json:"uploads,omitempty"`
 	DeleteImages []string `json:"delete_images,omitempty"` // names of images of deleted workspaces, and of replaced images
-	KillOrphans  []string `json:"kill_orphans,omitempty"`  // ids of containers that have no assignment
+	// WithdrawnImages are the digests of images to delete under all their names.
+	WithdrawnImages []string `json:"withdrawn_images,omitempty"`
+	// PinnedImages are the digests of pulled images that instances will need on this node.
+	PinnedImages []string `json:"pinned_images,omitempty"`
+	KillOrphans  []string `json:"kill_orphans,omitempty"` // ids of containers that have no assignment
 	// ClearedDevices has the epoch of the latest order to clear the faults of a device, by UUID.
 	ClearedDevices map[string]gpu.Epoch `json:"cleared_devices,omitempty"`
 	// TestOrders has the devices to test, by UUID.

@@ -73,6 +73,42 @@ type ImageBlob struct {
 
 func (n *ImageName) Ownership() Ownership { return Ownership{n.Workspace, n.Owner, "the image"} }
 
+// PinnedImage describes the image that all runs of an instance use until its owner updates it.
+type PinnedImage struct {
+	Digest      string `json:"digest"`
+	IsOutdated  bool   `json:"is_outdated,omitempty" doc:"the name of the image is known to mean another image by now"`
+	IsWithdrawn bool   `json:"is_withdrawn,omitempty" doc:"the instance starts only with pull"`
+	Notice      string `json:"notice,omitempty" doc:"for people: why to update"`
+	Command     string `json:"command,omitempty" doc:"updates the image; absent: there is no reason to"`
+}
+
+// UpdateCommand returns the command that moves an instance, or its array or gang, to the current image of its name.
+func (i *Instance) UpdateCommand() string {
+	if i.Array != "" {
+		array, _, _ := SplitMemberRef(i.Name)
+		return "berth start " + array + " --pull"
+	}
+	if i.Status == StatusRunning && i.Desired == DesiredRunning && i.JobArray == nil {
+		return "berth restart " + i.JobName() + " --pull"
+	}
+	return "berth start " + i.JobName() + " --pull"
+}
+
+// WithdrawnImage is an image that no new run may use.
+type WithdrawnImage struct {
+	Digest    string    `json:"digest" cbor:"1,keyasint"`
+	Message   string    `json:"message" cbor:"2,keyasint" doc:"why it was withdrawn"`
+	User      string    `json:"user" cbor:"3,keyasint" doc:"the cluster admin who has withdrawn it"`
+	CreatedAt time.Time `json:"created_at" cbor:"4,keyasint"`
+	// The API fills this field in answers:
+	InUseBy []string `json:"in_use_by,omitempty" cbor:"-" doc:"the instances that still run with the image, as WORKSPACE/OWNER/NAME"`
+}
+
+// WithdrawImageRequest withdraws an image.
+type WithdrawImageRequest struct {
+	Message string `json:"message" required:"true" maxLength:"255" doc:"why; shown to the users of the image"`
+}
+
 // ImagePass permits a node to copy an image from other nodes although no run on the node needs the image. A server
 // encrypts the pass, and the node shows the pass in each BlobRequest.
 type ImagePass struct {

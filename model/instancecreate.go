@@ -19,6 +19,7 @@ type CreateInstanceRequest struct {
 	PolicyRequest
 	Resources     ResourceRequest `json:"resources,omitzero" doc:"absent fields come from the template"`
 	Volume        string          `json:"volume,omitempty" doc:"id of a detached volume of the workspace that the instance continues to use, or of a backup that it starts from"`
+	Pull          bool            `json:"pull,omitempty" doc:"with volume: use the current image of the name; default: the one that the volume was last used with"`
 	ToBeDeletedAt time.Time       `json:"to_be_deleted_at,omitzero" doc:"such as 2026-01-31T12:00:00Z, with any offset; default: never"`
 	Kind          RunKind         `json:"kind,omitempty" enum:"interactive,job" doc:"default: that of the template. The policies, the probe and the idle timeout of the template are only for its own kind"`
 	Start         *bool           `json:"start,omitempty" doc:"default: true"`

@@ -94,18 +94,17 @@ type Stream interface {
 
 // StoredDisk describes the volume of a run that has ended, for OpenDisk.
 type StoredDisk struct {
-	Volume     string      `json:"volume"`
-	SizeMiB    int64       `json:"size_mib"`
-	Workspace  string      `json:"workspace"`
-	Owner      string      `json:"owner"`
-	LimitOwner string      `json:"limit_owner"`      // whose limits apply: the workspace, or all workspaces of its creator
-	Reader     string      `json:"reader,omitempty"` // who reads the results of another user; counts for the limits instead of Owner
-	Instance   string      `json:"instance"`
-	Name       string      `json:"name"`                // name of the instance, for messages
-	Image      ImageSource `json:"-"`                   // of the last run that has used the disk
-	IsOfJob    bool        `json:"is_of_job,omitempty"` // only the data directory and the results matter, so any image can show the files
-	VolumePath string      `json:"volume_path"`
-	Run        string      `json:"run"` // id of the last run that has used the disk; empty: unknown
+	Volume      string `json:"volume"`
+	SizeMiB     int64  `json:"size_mib"`
+	Workspace   string `json:"workspace"`
+	Owner       string `json:"owner"`
+	LimitOwner  string `json:"limit_owner"`      // whose limits apply: the workspace, or all workspaces of its creator
+	Reader      string `json:"reader,omitempty"` // who reads the results of another user; counts for the limits instead of Owner
+	Instance    string `json:"instance"`
+	Name        string `json:"name"`                   // name of the instance, for messages
+	ImageDigest string `json:"image_digest,omitempty"` // of the last run; a node without the image shows only the disk's own files
+	VolumePath  string `json:"volume_path"`
+	Run         string `json:"run"` // id of the last run that has used the disk; empty: unknown
 }
 
 // SecretSearch tells a node to search either an image or a disk.

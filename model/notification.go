@@ -53,7 +53,7 @@ var NotificationKinds = []NotificationKindInfo{
 	{NotifyIdle, false, "a run will be stopped for idle GPUs, or was stopped"},
 	{NotifyStarted, false, "a run has started after it had to wait"},
 	{NotifyInTheWay, false, "your run keeps another run waiting, or a colleague asks whether you still need the run"},
-	{NotifyProblem, false, "a run has a faulty GPU or lacks memory or disk space, or a volume is lost"},
+	{NotifyProblem, false, "a run has a faulty GPU or lacks memory or disk space, a volume is lost, or an image is withdrawn"},
 	{NotifyHandedOver, false, "a colleague has handed an instance or a volume over to you"},
 	{NotifyReservation, false, "a reservation for you is made, begins, lacks GPUs or is deleted"},
 	{NotifyHosts, true, "a node is unreachable, isn't ready, is back, or is new"},

@@ -9,6 +9,12 @@ const ReasonMaxDuration = "max_duration"
 // ReasonPidsLimit is the reason of a run that failed after it had reached its limit of processes and threads.
 const ReasonPidsLimit = "pids_limit_reached"
 
+// ReasonImageMissing is the reason of a run that failed because neither a node nor the registry has its image.
+const ReasonImageMissing = "image_missing"
+
+// ReasonImageWithdrawn is the stop reason of a run that can't start, because a cluster admin has withdrawn its image.
+const ReasonImageWithdrawn = "image_withdrawn"
+
 // ReasonStartTimeout is the reason of a run that failed because it waited longer than StartTimeout.
 const ReasonStartTimeout = "start_timeout"
 
@@ -53,7 +59,7 @@ var HostStartFailures = []string{
 }
 
 // AmbiguousStartFailures are the reasons of a failed start that the host can cause, and also the image or the command.
-var AmbiguousStartFailures = []string{ReasonCreateFailed, "image_missing", ReasonStartFailed, "upload_failed"}
+var AmbiguousStartFailures = []string{ReasonCreateFailed, ReasonImageMissing, ReasonStartFailed, "upload_failed"}
 
 // IsStartFailure reports whether a reason is among HostStartFailures or AmbiguousStartFailures.
 func IsStartFailure(reason string) bool {

@@ -34,9 +34,8 @@ type Created struct {
 	CgroupPath string // relative to the mount point of each controller (cgroup v1) or to the root (v2), such as /berth/<id>
 	Pid        int    // PID of the process that waits for Start
 	StopSignal int    // as in Container
-	// RootSetAside reports that the container starts with the unchanged files of its image. The changes that an earlier
-	// container made to these files were moved to the directory DiskPreviousRoot of the disk.
-	RootSetAside bool
+	// HasPreviousFiles reports that PreviousPath isn't empty.
+	HasPreviousFiles bool
 }
 
 // Process is PID 1 of a started container as seen by the host.

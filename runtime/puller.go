@@ -13,7 +13,8 @@ type Puller interface {
 	// are those of Pull.
 	Resolve(ctx context.Context, source ImageSource) (digest string, err error)
 	// Pull downloads and unpacks an image and stores it under source.Reference, or under its digest if
-	// another image was imported under this reference. After an error, the downloaded layers are kept for
+	// another image was imported under this reference. A pulled image that loses its reference, to a pull or to an import,
+	// stays under its digest (oci.DigestName). After an error, the downloaded layers are kept for
 	// some time for the next attempt, except after ErrInvalid, ErrPlatform and ErrNoSpace. progress may be
 	// nil; it is called repeatedly, at least once at the end, and never concurrently.
 	//

@@ -64,24 +64,29 @@ type Mount struct {
 }
 
 // RootPolicy says what happens to the changes that earlier containers have made to the root file system on the same
-// disk. To set changes aside means to move them to DiskPreviousRoot. Changes that were made on top of another image are
-// never kept.
+// disk. Changes that are set aside move to a new directory in PreviousPath, and stay there until a container deletes them.
 type RootPolicy int
 
-// The policies. DiskPreviousRoot has the changes that were set aside last.
 const (
-	RootKeep     RootPolicy = iota // the container sees the changes
-	RootSetAside                   // the container starts with the image's files; the changes are set aside
-	RootDelete                     // the container starts with the image's files; the changes are deleted
+	// RootKeep keeps the changes. If they were made to another image, it keeps the home directories and sets the rest aside.
+	RootKeep RootPolicy = iota
+	// RootSetAside starts with the image's files, and sets all changes aside.
+	RootSetAside
+	// RootDelete starts with the image's files. It deletes the changes of containers with this policy, and sets others aside.
+	RootDelete
+	// RootInspect never moves or deletes changes. If they were made to another image, the root file system is read-only
+	// and has nothing but the changes, and the container runs as the user of that image.
+	RootInspect
 )
 
 // Directories on the disk of a container.
 const (
-	DiskData         = "data"     // the user's data, which is kept when the image changes
-	DiskRoot         = "root"     // changes to the root file system
-	DiskPreviousRoot = "previous" // changes that were set aside
-	DiskResults      = "results"  // mounted at ResultsPath in each container with this disk
-	DiskInputs       = "inputs"   // mounted at InputsPath; exists only while a run with inputs uses the disk
+	DiskData     = "data"     // the user's data, which is kept when the image changes
+	DiskRoot     = "root"     // changes to the root file system
+	DiskOldRoot  = "old-root" // the former DiskRoot, while it is being set aside
+	DiskPrevious = "previous" // mounted at PreviousPath in each container with this disk
+	DiskResults  = "results"  // mounted at ResultsPath in each container with this disk
+	DiskInputs   = "inputs"   // mounted at InputsPath; exists only while a run with inputs uses the disk
 )
 
 // DiskUploadMark is the file on a disk that names the upload that was unpacked last, and its instance.
@@ -92,6 +97,9 @@ const (
 	LayerUpper = "upper" // everything that differs from the image
 	LayerWork  = "work"  // used by overlayfs
 	LayerImage = "image" // chain id of the image's layers
+	LayerUser  = "user"  // the image's user, as "UID:GID HOME"
+	// LayerDisposable exists if only containers with RootDelete have run on the layer.
+	LayerDisposable = "disposable"
 )
 
 // Limits are the resource limits of a container. Zero means the default named in the comment.
@@ -112,6 +120,8 @@ const (
 	HelperPath = process.HelperPath
 	// ResultsPath is the directory in which the container's programs write their result files.
 	ResultsPath = "/.berth/results"
+	// PreviousPath has a directory for each time that changes were set aside (see RootPolicy).
+	PreviousPath = "/.berth/previous"
 	// InputsPath is the directory with the results of the jobs that the run has waited for.
 	InputsPath = "/.berth/inputs"
 )

@@ -192,6 +192,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	}
 	t.volumes.cancelUselessArrivals()
 	t.devices.advanceRepairs()
+	t.instances.cancelWithdrawnStarts()
 	t.instances.stopGangs()
 	for len(t.staleArrays) > 0 || len(t.staleDependents.ids) > 0 { // arrays can be dependencies and dependents
 		t.arrays.updateAll()

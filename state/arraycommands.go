@@ -75,10 +75,7 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 		return true, err
 	}
 	t.result.Object = id
-	if array.JobArray.HasEnded() { // its old image may have been replaced and deleted since, so the current digest is used
-		array = withDigest(array, imageDigest)
-	}
-	u, isWaiting := t.edit(array), array.JobArray.States[position] == model.MemberWaiting
+	u, isWaiting := t.edit(withDigest(array, imageDigest)), array.JobArray.States[position] == model.MemberWaiting
 	switch {
 	case desired == model.DesiredRunning && !isWaiting:
 		u.States[position] = model.MemberWaiting

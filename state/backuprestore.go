@@ -40,6 +40,10 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 		}
 		t.result.Notice += fmt.Sprintf("%s; its old volume %s %s", loss, v.ID, t.volumes.setAside(&n))
 	}
+	if t.view().canReturnTo(&n, from.Origin) { // the files belong to that image, and another one would set them aside
+		n.Spec.ImageDigest = from.Origin.ImageDigest
+		t.result.Notice += "; it's back on the version of " + n.Spec.Image + " that it had then"
+	}
 	t.instances.put(&n)
 	t.addEventOf("instance.restored", &n, "", t.result.Notice)
 	return t.runs.abandonActive(&n)

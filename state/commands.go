@@ -171,6 +171,9 @@ var commandKinds = map[Type]commandKind{
 	659: forSystem(&UpdateBackups{}),
 	661: forSystem(&OutdateResults{}),
 
+	700: forAdmins(&WithdrawImage{}),
+	701: forAdmins(&ReinstateImage{}),
+
 	710: forSystem(&LoseBucket{}),
 	711: forSystem(&BeginRecovery{}),
 	712: forSystem(&ReplaceNamesake{}),

@@ -300,6 +300,8 @@ func sampleCommands() []Command {
 		&EndStoreRead{Target: "n1"},
 		&DeleteInstance{ID: "i1", IsFinal: true},
 		&RemoveVolume{ID: "r1", Purge: true},
+		&WithdrawImage{Digest: "sha256:1", Message: "CVE-1"},
+		&ReinstateImage{Digest: "sha256:1"},
 	}
 }
 

@@ -35,6 +35,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByAll, "template", "deleted installed kept updated"},
 		{readByMembers, "array", "ended"},
 		{readByMembers, "instance", "asked created deleted ends_soon entered expires_soon extended given gone in_the_way never_starts updated"},
+		{readByMembers, "instance", "image_withdrawn"},
 		{readByMembers, "member", "added blocked changed removed unblocked"},
 		{readByMembers, "project", "created deleted updated"},
 		{readByMembers, "reservation", "changed created deleted ended incomplete moved started withdrawn"},
@@ -51,6 +52,7 @@ var readersOf = func() map[string]eventReaders {
 		// The messages name runs of all workspaces, quarantined containers, shares, logins or join tokens.
 		{readByAdmins, "device", "released stuck"},
 		{readByAdmins, "node", "adopted hardware_accepted hardware_waiting joined role_changed role_ordered reaped reaping"},
+		{readByAdmins, "image", "reinstated withdrawn"},
 		{readByAdmins, "registry", "removed set"},
 		{readByAdmins, "token", "created revoked"},
 		{readByAdmins, "user", "removed"},

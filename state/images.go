@@ -99,6 +99,9 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	if _, err := reference.WithDigest(image.Digest); err != nil {
 		return model.InvalidField("digest", "%v", err)
 	}
+	if err := t.view().CheckNotWithdrawn(name, image.Digest); err != nil {
+		return err
+	}
 	if len(image.Source) > model.MaxName {
 		return model.InvalidField("source", "%d bytes; at most %d", len(image.Source), model.MaxName)
 	}
@@ -173,4 +176,15 @@ func (v View) RunOwner(run *model.Run) oci.Scope {
 		return oci.Scope{Workspace: run.Workspace, Owner: inst.Owner}
 	}
 	return oci.Scope{Workspace: run.Workspace, Owner: run.User}
+}
+
+// canReturnTo reports whether a backup was made with another version of an instance's image, which the instance may
+// still use. An imported image must still be known; that of a registry may have to be pulled again.
+func (v View) canReturnTo(inst *model.Instance, origin model.BackupOrigin) bool {
+	isImported := func(digest string) bool { return v.IsImportedImage(digest, inst.Workspace, inst.Owner) }
+	then, now := origin.ImageDigest, inst.Spec.ImageDigest
+	if then == "" || then == now || origin.Image != inst.Spec.Image || inst.Group != "" || inst.Array != "" || v.WithdrawnImage(then) != nil {
+		return false
+	}
+	return isImported(then) || !isImported(now) && memdb.First(imageNames.Scan(v, "digest", then)) == nil
 }

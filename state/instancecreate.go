@@ -66,7 +66,8 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority),
-		t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst), t.dependencies.bind(inst, c.After))
+		t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst), t.dependencies.bind(inst, c.After),
+		t.view().CheckNotWithdrawn(inst.Spec.Image, inst.Spec.ImageDigest))
 	if err != nil {
 		return err
 	}

@@ -76,7 +76,7 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 type StartInstance struct {
 	ID          string `cbor:"1,keyasint"`
 	Run         string `cbor:"2,keyasint"`
-	ImageDigest string `cbor:"3,keyasint,omitempty"` // of the image that the name refers to now
+	ImageDigest string `cbor:"3,keyasint,omitempty"` // pins the instance to another image; empty: it keeps its image
 	FreshVolume bool   `cbor:"5,keyasint,omitempty"` // detach the present volume and start with a new one
 	FreshRoot   bool   `cbor:"6,keyasint,omitempty"` // start with the image's files; old changes are moved aside
 }
@@ -115,10 +115,13 @@ func (c *StartInstance) start(t *entryTx) error {
 		inst = &n
 	}
 	t.result.Object, t.result.Run = c.ID, inst.Run
+	run := t.latestRun(inst)
+	if c.ImageDigest != "" && run != nil && !run.Phase.IsTerminal() && run.Desired == model.RunDesiredRunning && run.Spec.ImageDigest != c.ImageDigest {
+		return c.replaceWaitingRun(t, inst)
+	}
 	if inst.Group != "" {
 		return t.instances.startGang(inst, c.Run, c.ImageDigest)
 	}
-	run := t.latestRun(inst)
 	if run != nil && !run.Phase.IsTerminal() {
 		if run.Desired == model.RunDesiredRunning {
 			if run.IsDelayed(t.at) {
@@ -129,6 +132,17 @@ func (c *StartInstance) start(t *entryTx) error {
 		return t.instances.promiseNextRun(inst, c.Run, c.ImageDigest)
 	}
 	return t.runs.start(withDigest(inst, c.ImageDigest), c.Run)
+}
+
+// replaceWaitingRun gives another image to an instance whose run hasn't started, perhaps because it waits for its image.
+func (c *StartInstance) replaceWaitingRun(t *entryTx, inst *model.Instance) error {
+	for _, member := range gangMembers(t, inst) {
+		if hasStarted(t.latestRun(member)) {
+			return model.Errorf(model.CodeConflict, "can't update the image of %s: it's running", inst.JobName()).
+				Advise("to restart it with the new image: `berth restart %s --pull`", inst.JobName())
+		}
+	}
+	return t.instances.restartInPlace(inst, c.Run, c.ImageDigest)
 }
 
 func withDigest(inst *model.Instance, digest string) *model.Instance {
@@ -147,14 +161,17 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 		t.deniedWorkspace = inst.Workspace
 		return denial
 	}
+	n := withDigest(inst, digest)
 	if inst.NextRun != "" {
 		t.result.Run = inst.NextRun
-		return nil
+		if n.Spec.ImageDigest != inst.Spec.ImageDigest {
+			t.put(n)
+		}
+		return t.view().checkImage(n)
 	}
-	if err := cmp.Or(t.instances.checkStartable(inst), t.runs.checkNewID(run), t.dependencies.checkStart(inst)); err != nil {
+	if err := cmp.Or(t.instances.checkStartable(n), t.runs.checkNewID(run), t.dependencies.checkStart(inst)); err != nil {
 		return err
 	}
-	n := withDigest(inst, digest)
 	n.Desired, n.NextRun, n.NextUser = model.DesiredRunning, run, t.env.Principal
 	t.result.Run = run
 	t.put(n)
@@ -194,7 +211,7 @@ func (c *StopInstance) apply(t *entryTx) error {
 type RestartInstance struct {
 	ID          string `cbor:"1,keyasint"`
 	Run         string `cbor:"2,keyasint"`
-	ImageDigest string `cbor:"3,keyasint,omitempty"`
+	ImageDigest string `cbor:"3,keyasint,omitempty"` // as in StartInstance
 }
 
 func (c *RestartInstance) apply(t *entryTx) error {

@@ -45,7 +45,22 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 			if v.isObsolete(image) {
 				orders.DeleteImages = append(orders.DeleteImages, image.Reference)
 			}
+			if v.WithdrawnImage(image.Digest) != nil {
+				orders.WithdrawnImages = append(orders.WithdrawnImages, image.Digest)
+			} else if image.Pulled && v.isPinnedOn(node, image.Digest) {
+				orders.PinnedImages = append(orders.PinnedImages, image.Digest)
+			}
 		}
 	}
 	return orders
+}
+
+// isPinnedOn reports whether an instance that may start on a node needs the image with this digest.
+func (v View) isPinnedOn(node, digest string) bool {
+	for inst := range instances.Scan(v, "image", digest) {
+		if volume := v.Volume(inst.Volume); volume == nil || volume.Node == node {
+			return true
+		}
+	}
+	return false
 }

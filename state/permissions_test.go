@@ -59,6 +59,7 @@ var rolesActions = []rolesAction{
 	{"set a priority above 0", []string{"create new in=w1 priority=1"}},
 	{"create workspaces; manage the cluster, its nodes, images, templates, prices and registries",
 		[]string{"name-image demo digest=sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
+			"WithdrawImage Message=CVE Digest=sha256:" + strings.Repeat("b", 64), "ReinstateImage Digest=sha256:" + strings.Repeat("b", 64),
 			"workspace new", "cluster-set daily=1", "kill-switch on", "reset-clock",
 			"RestoreSnapshot", "cordon n1", "set-node n1 label=pool:a",
 			"SetNodeRole Node=n1 Role=server", "drain n1", "fence n1", "RestoreNode Node=n1", "reset-key n1", "remove n1",
@@ -89,6 +90,7 @@ secret OURS in=w1 shared
 price cpu=0
 price-model gpt
 login quay.io
+WithdrawImage Message=CVE Digest=sha256:bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb
 token t1
 notify ollys by=olly
 issue k-olly workspace workspace=w1 user=olly`

@@ -11,8 +11,8 @@ import (
 // When an import takes the name of an imported image, the old image stays under its oci.ReplacedName, on its node and in
 // imageNames, for as long as an instance or a backup needs it. So all jobs of an array use the same image.
 
-// neededDigest returns the digest of the image that an instance needs for its runs, or to show its files; empty: none.
-// An ended job needs none: it gets the present image of the name at its next start. inst may be nil.
+// neededDigest returns the digest of the image that an instance needs for its runs; empty: none. An ended job stays
+// pinned, but holds no image: once its image is deleted, it starts again only with --pull. inst may be nil.
 func neededDigest(inst *model.Instance) string {
 	if inst == nil || inst.Desired == model.DesiredDeleted || !inst.EndedAt.IsZero() {
 		return ""

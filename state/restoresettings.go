@@ -23,6 +23,9 @@ func (t restorer) keepSafeSettings(present View) {
 	c.RequiresLogin = c.RequiresLogin || present.Cluster().RequiresLogin
 	clusters.Put(t, &c)
 	t.keepNewerSecrets(present)
+	for w := range present.WithdrawnImages() {
+		t.instances.withdrawImage(w)
+	}
 	for w := range workspaces.Scan(t, "id") {
 		if current := present.Workspace(w.ID); current != nil && w.DeletedAt.IsZero() {
 			t.mergeWorkspace(present, *w, current)

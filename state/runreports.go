@@ -76,6 +76,9 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 	if r.Phase != model.PhaseFailed {
 		return r.Reason, r.Message
 	}
+	if inst := instanceOfLatest(t, run); inst != nil && r.Reason == model.ReasonImageMissing { // the registry may have dropped the digest
+		return r.Reason, r.Message + ". To continue on the current image: " + inst.UpdateCommand()
+	}
 	if d := blamedGPUOf(t, run); d != nil && model.IsProcessFailure(r.Reason) {
 		return model.ReasonGPUFailed, describeFault(t, d) + ": " + r.Message
 	}

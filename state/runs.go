@@ -185,6 +185,9 @@ func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
 	t.shrinkReplaced(run.Replaces)
 	t.addEventOf("run.pending", run, run.Reason, message)
 	t.volumes.continueFromBackup(run)
+	if t.view().WithdrawnImage(run.Spec.ImageDigest) != nil {
+		t.withdrawnStarts.add(inst.ID)
+	}
 }
 
 // setWaiting leaves a run pending, with the reason.

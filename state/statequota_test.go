@@ -23,7 +23,7 @@ var tableBounds = map[string]string{
 	"months": "one row for each workspace and month, and for each job with external runs", "denials": "one row for each workspace, day and code",
 	"commitments": "for each active run, at most one row for each budget and day of a month",
 	"events":      "MaxEvents", "audits": "the leader deletes the oldest", "audit_counts": "one row for each class, and user or workspace",
-	"templates": "only cluster admins", "registries": "only cluster admins",
+	"templates": "only cluster admins", "registries": "only cluster admins", "withdrawn_images": "only cluster admins",
 	"prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",
 	"backups": "maxBackups for each subject and target", "obsolete_files": "the storage of each node",
 	"backup_failures": "one for each subject",

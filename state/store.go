@@ -88,6 +88,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	billing.CommittedSums,
 	removedUsers,
 	obsoleteFiles, backups, backupFailures,
+	withdrawnImages,
 })
 
 var schema = memdb.NewSchema(savedTables, derivedTables)

@@ -41,6 +41,7 @@ type entryTx struct {
 	staleArrays     []string       // arrays that the entry has touched, for arrayRules.updateAll
 	staleJobs       idQueue        // jobs and whole gangs that may have ended or started again, for retentionRules.updateAll
 	staleImages     idQueue        // digests of images that an instance has stopped using, for dropReplacedImages
+	withdrawnStarts idQueue        // instances that have got a run with a withdrawn image, for cancelWithdrawnStarts
 	staleCards      []cardKey      // GPUs whose devices the entry has written, for cardRules.updateAll
 	cardNotes       []cardNote     // for cardRules.updateAll
 	staleGuarantees []string       // ids of the workspaces whose guaranteed runs may change, for applyGuarantees

@@ -344,10 +344,10 @@ func (r *removal) finish(user string) {
 	r.grown = nil // skip the limit on the state's size, which must not prevent a removal
 }
 
-// checkStartable refuses the start of an instance that needs a missing secret, or whose owner was removed: that user may
-// know the tokens of the instance.
+// checkStartable refuses the start of an instance that needs a missing secret or a withdrawn image, or whose owner was
+// removed: that user may know the tokens of the instance.
 func (t instanceRules) checkStartable(inst *model.Instance) error {
-	return cmp.Or(checkOwnerIsPresent(inst), t.checkSecrets(inst))
+	return cmp.Or(checkOwnerIsPresent(inst), t.checkSecrets(inst), t.view().checkImage(inst))
 }
 
 func checkOwnerIsPresent(inst *model.Instance) error {

@@ -396,13 +396,12 @@ func (v View) RunsOn(volume *model.Volume) iter.Seq[*model.Run] {
 	return memdb.Filter(slices.Values(all), func(run *model.Run) bool { return run.Workspace == volume.Workspace })
 }
 
-// StoredDisk returns what a node needs to open a volume with the image of its last run, without a login for the image.
+// StoredDisk returns what a node needs to show the files that the last run has left on a volume.
 func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk {
 	return model.StoredDisk{
 		Volume: volume.FileID(), SizeMiB: volume.SizeMiB, Workspace: volume.Workspace, LimitOwner: v.LimitOwner(volume.Workspace),
 		Owner:    strings.TrimPrefix(volume.Owner, model.FormerUserPrefix), // nodes know a removed user's images by the old name
-		Instance: volume.Instance, Name: volume.Name, VolumePath: last.Spec.VolumePath, Run: last.ID, IsOfJob: last.Kind == model.KindJob,
-		Image: model.ImageSource{Reference: last.Spec.Image, Digest: last.Spec.ImageDigest},
+		Instance: volume.Instance, Name: volume.Name, VolumePath: last.Spec.VolumePath, Run: last.ID, ImageDigest: last.Spec.ImageDigest,
 	}
 }
 

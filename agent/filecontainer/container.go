@@ -38,6 +38,7 @@ func (s *Server) start(c *container) error {
 		return s.explain(c, err)
 	}
 	spec := containerspec.New(s.cfg.ClusterID(), image.Reference, "", c.assignment(image.Digest), &containerspec.Resources{Disk: dir, Results: resultsDir(dir)})
+	spec.Root = runtime.RootInspect
 	if _, err := s.cfg.Runtime.Create(c.ctx, spec); err != nil {
 		return s.explain(c, err)
 	}

@@ -1,6 +1,6 @@
 // Package filecontainer gives users access to the files of runs that have ended. The files on a disk
 // are hostile input for the host: links, devices, and names of any kind. So the daemon never opens the
-// files: berth-helper reads and writes them in a file container, which has the isolation, the image and
+// files: berth-helper reads and writes them in a file container, which has the isolation and
 // the disk of the run, but no GPU, no network and no program of the user.
 package filecontainer
 
@@ -63,8 +63,7 @@ type Config struct {
 	Volumes runtime.Volumes
 	Locks   *locks.Table
 	Log     *slog.Logger
-	// Image returns the local image for a disk, and pulls a missing image. Errors are API
-	// errors.
+	// Image returns the image of a disk if the host has it, and otherwise an empty image. Errors are API errors.
 	Image func(ctx context.Context, disk *model.StoredDisk) (runtime.Image, error)
 	// ClusterID returns the id of the cluster.
 	ClusterID func() string
@@ -100,7 +99,7 @@ type container struct {
 	lastUse  time.Time // the latest end of a request or of a call of Open
 }
 
-// unusedFor returns the time since the last use. A start can take minutes, for example with a pull of the image, so a
+// unusedFor returns the time since the last use. A start can take minutes, for example with a check of the file system, so a
 // container is in use while Open waits. The caller holds Server.mu.
 func (c *container) unusedFor() time.Duration {
 	if c.requests+c.opening > 0 {

@@ -50,6 +50,8 @@ type Orders struct {
 	Trims   []model.TrimOrder // files to delete on the volumes of ended members of arrays
 	Logs    []string          // ids of runs
 	Images  []string          // names
+
+	WithdrawnImages, PinnedImages []string // as in model.NodeOrders
 }
 
 // Guard is the separate process that kills runs at their deadlines.
@@ -153,13 +155,13 @@ func (c *Collector) Run(ctx context.Context) {
 			c.deleteVolumes(ctx, orders.Volumes, volumes)
 			c.trimVolumes(ctx, orders.Trims, trims)
 			c.deleteOrderedLogs(orders.Logs, logs)
-			c.deleteImages(ctx, orders.Images)
+			c.deleteImages(ctx, append(c.findNames(ctx, orders.WithdrawnImages), orders.Images...))
 			c.removeLogs()
 			c.RemoveUploads()
 			now := c.Boottime()
-			if c.imagesDue.Swap(false) || lastImages == 0 || now >= lastImages+ImageInterval {
+			if isUrgent := c.imagesDue.Swap(false); isUrgent || lastImages == 0 || now >= lastImages+ImageInterval {
 				lastImages = now
-				c.removeImages(ctx)
+				c.removeImages(ctx, orders.PinnedImages, isUrgent)
 				c.layersDue.Store(true)
 			}
 			if c.layersDue.Swap(false) {

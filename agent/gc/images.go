@@ -28,14 +28,17 @@ type ImagePolicy struct {
 	Keep      []string // references that are never removed; * matches any characters
 }
 
-// removeImages frees space on the disk of the images. A new run that needs a
-// removed image pulls it again.
-func (c *Collector) removeImages(ctx context.Context) {
+// removeImages frees space on the disk of the images. A new run that needs a removed image pulls it again. The registry
+// may have dropped a pinned image, so these go only if the lack of space holds up work (isUrgent) and no others are left.
+func (c *Collector) removeImages(ctx context.Context, pinned []string, isUrgent bool) {
 	c.images.Policy = c.limits.Load().images
 	if c.images.Policy.High == 0 {
 		return
 	}
-	removed, err := c.images.RunOnce(ctx, time.Now(), c.Runs.UsesImage)
+	removed, err := c.images.RunOnce(ctx, time.Now(), func(i runtime.Image) bool { return c.Runs.UsesImage(i) || slices.Contains(pinned, i.Digest) })
+	if isUrgent && len(pinned) > 0 && len(removed) == 0 && err == nil {
+		removed, err = c.images.RunOnce(ctx, time.Now(), c.Runs.UsesImage)
+	}
 	if err != nil {
 		c.warn("unused images can't be removed; it will be tried again", err)
 	}
@@ -54,6 +57,23 @@ func (c *Collector) discardLayers(ctx context.Context) {
 	if err := c.Runtime.DiscardLayers(ctx); err != nil {
 		c.warn("the compressed layers of images can't be deleted; it will be tried again", err)
 	}
+}
+
+// findNames returns the names that the images with these digests have now.
+func (c *Collector) findNames(ctx context.Context, digests []string) (names []string) {
+	if len(digests) == 0 {
+		return nil
+	}
+	images, err := c.Runtime.Images(ctx)
+	if err != nil {
+		c.warn("withdrawn images can't be listed; it will be tried again", err)
+	}
+	for _, image := range images {
+		if slices.Contains(digests, image.Digest) {
+			names = append(names, image.Reference)
+		}
+	}
+	return names
 }
 
 // deleteImages deletes the images that the cluster has ordered to delete. An image that a container still

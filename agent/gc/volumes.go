@@ -115,7 +115,7 @@ func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir 
 		return false, err
 	}
 	defer top.Close()
-	names := []string{runtime.DiskRoot, runtime.DiskPreviousRoot}
+	names := []string{runtime.DiskRoot, runtime.DiskOldRoot, runtime.DiskPrevious}
 	if order.DeletesData {
 		names = append(names, runtime.DiskData)
 	}

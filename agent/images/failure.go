@@ -24,7 +24,7 @@ var kinds = []struct {
 	Failure
 }{
 	{runtime.ErrDenied, Failure{Reason: "registry_denied", IsPermanent: true, code: model.CodeDenied}},
-	{runtime.ErrNotFound, Failure{Reason: "image_missing", IsPermanent: true, code: model.CodeNotFound}},
+	{runtime.ErrNotFound, Failure{Reason: model.ReasonImageMissing, IsPermanent: true, code: model.CodeNotFound}},
 	{runtime.ErrPlatform, Failure{Reason: "wrong_platform", IsPermanent: true, code: model.CodeInvalid}},
 	{runtime.ErrInvalid, Failure{Reason: "image_invalid", IsPermanent: true, code: model.CodeInvalid}},
 	{runtime.ErrNoSpace, Failure{Reason: "no_space", code: model.CodeConflict}},

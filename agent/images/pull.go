@@ -59,26 +59,32 @@ func OwnerOf(a *model.Assignment) oci.Scope {
 	return oci.Scope{Workspace: a.Workspace, Owner: a.Owner}
 }
 
-// FindOrPull returns the local image for the helper container that shows the files of a disk (a volume that no run uses).
-// If the disk's image isn't on the host any more, FindOrPull pulls the image again. The disk of a job gets an empty image
-// instead, so that its results can be read even if the registry has lost the image.
-func (s *Store) FindOrPull(ctx context.Context, disk *model.StoredDisk) (image runtime.Image, err error) {
-	owner := oci.Scope{Workspace: disk.Workspace, Owner: disk.Owner}
-	image.Digest = disk.Image.Digest
-	image.Reference, err = s.Find(ctx, owner, disk.Image.Reference, disk.Image.Digest)
-	switch {
-	case err == nil:
-	case !errors.Is(err, ErrMissing):
-		return image, s.cfg.Unavailable(err)
-	case disk.IsOfJob:
+// FindForDisk returns the image for the container that shows the files of a disk: that of the disk's last run, or an
+// empty image if the host doesn't have it. It never pulls.
+func (s *Store) FindForDisk(ctx context.Context, disk *model.StoredDisk) (image runtime.Image, err error) {
+	image.Digest = disk.ImageDigest
+	image.Reference, err = s.Find(ctx, oci.Scope{Workspace: disk.Workspace, Owner: disk.Owner}, "", disk.ImageDigest)
+	if errors.Is(err, ErrMissing) {
 		image, err = s.importEmptyImage(ctx)
-	default:
-		image, err = s.pullForMember(ctx, owner, s.sourceWithPeers(disk.Image), nil)
 	}
 	if err != nil {
-		return image, s.explainError(disk.Image, err)
+		return image, s.explainError(model.ImageSource{Reference: emptyImage}, err)
 	}
 	return image, nil
+}
+
+// findOrPull returns the local reference of an image, which it pulls if necessary. Errors are API errors.
+func (s *Store) findOrPull(ctx context.Context, owner oci.Scope, source model.ImageSource) (string, error) {
+	reference, err := s.Find(ctx, owner, source.Reference, source.Digest)
+	if errors.Is(err, ErrMissing) {
+		var image runtime.Image
+		image, err = s.pullForMember(ctx, owner, s.sourceWithPeers(source), nil)
+		reference = image.Reference
+	}
+	if err != nil {
+		return "", s.explainError(source, err)
+	}
+	return reference, nil
 }
 
 // emptyImage is the name of an image without programs. Lists of images leave it out.

@@ -13,13 +13,12 @@ import (
 
 // SaveContainer saves a running container as an image, and returns after the cluster has recorded the image.
 func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (model.SavedImage, error) {
-	// The name of a pulled image may stand for a newer image by now, and then the older image is pulled again.
-	base, err := s.store.FindOrPull(ctx, &model.StoredDisk{Workspace: order.Owner.Workspace, Owner: order.Owner.Owner, Image: order.Base})
+	base, err := s.store.findOrPull(ctx, order.Owner, order.Base)
 	if err != nil {
 		return model.SavedImage{}, err
 	}
 	saved, err := s.store.cfg.Runtime.Save(ctx, runtime.SaveSpec{
-		Container: order.Container, Base: base.Reference, Source: s.store.sourceWithPeers(order.Base), Name: order.Name, Needed: order.Needed,
+		Container: order.Container, Base: base, Source: s.store.sourceWithPeers(order.Base), Name: order.Name, Needed: order.Needed,
 		Search: order.Search,
 	})
 	if err != nil {

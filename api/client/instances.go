@@ -18,12 +18,13 @@ func (c *Client) StartInstance(ctx context.Context, ref string) (*model.Instance
 type StartOptions struct {
 	FreshVolume bool // start with an empty volume; the previous volume is detached and follows its storage policy
 	FreshRoot   bool // start with the files of the image; changes outside of the data directory are set aside
+	Pull        bool // update to the image that the image name means now
 }
 
 // StartInstanceWith is StartInstance with options.
 func (c *Client) StartInstanceWith(ctx context.Context, ref string, o StartOptions) (*model.Instance, error) {
 	return requestObject[model.Instance](ctx, c, request{method: http.MethodPost, path: path("instances", ref, "start"),
-		query: params{"fresh_volume": o.FreshVolume, "fresh_root": o.FreshRoot}})
+		query: params{"fresh_volume": o.FreshVolume, "fresh_root": o.FreshRoot, "pull": o.Pull}})
 }
 
 // StopInstance stops an instance. A stopped instance is unchanged.
@@ -34,6 +35,11 @@ func (c *Client) StopInstance(ctx context.Context, ref string) (*model.Instance,
 // RestartInstance stops an instance and starts it again.
 func (c *Client) RestartInstance(ctx context.Context, ref string) (*model.Instance, error) {
 	return c.Instances.Do(ctx, ref, "restart")
+}
+
+// UpdateImage is RestartInstance with the image that the instance's image name means now.
+func (c *Client) UpdateImage(ctx context.Context, ref string) (*model.Instance, error) {
+	return requestObject[model.Instance](ctx, c, request{method: http.MethodPost, path: path("instances", ref, "restart"), query: params{"pull": true}})
 }
 
 // DeleteInstance deletes an instance. The name can be reused at once; the id stays valid until the

@@ -37,7 +37,7 @@ const absent = "01980000-0000-7000-8000-0000000000ff"
 func newTenants(t *testing.T) *tenants {
 	r := newRig(t)
 	w := &tenants{rig: r, ids: map[string]string{"host": "ghcr.io", "name": "demo", "uuid": apitest.GPUUUID, "user": marker + "-bob", "container": "c1",
-		"events": "1.0", "number": "1", "resource": "cpu", "reference": "demo", "servers": apitest.NodeID}, keys: map[string]string{}}
+		"events": "1.0", "number": "1", "resource": "cpu", "reference": "demo", "digest": "sha256:" + strings.Repeat("0", 64), "servers": apitest.NodeID}, keys: map[string]string{}}
 	ours := r.As(model.RoleClusterAdmin, "root", &state.CreateWorkspace{Slug: marker}).Object
 	theirs := r.As(model.RoleClusterAdmin, "root", &state.CreateWorkspace{Slug: "other"}).Object
 	for user, role := range map[string]model.Role{"olga": model.RoleOwner, "anna": model.RoleAdmin, "bob": model.RoleMember} {
@@ -317,10 +317,11 @@ var authorityBodies = map[string]string{
 	api.BasePath + "/nodes/{id}/role POST":    `{"role":"server"}`,
 	api.BasePath + "/keys POST":               `{"kind":"user"}`,
 	api.BasePath + "/placements:dry-run POST": `{"template":"demo","count":3}`, api.BasePath + "/prices PUT": `{"resource":"cpu","amount_micro_usd_per_hour":1}`,
-	api.BasePath + "/registries/{host} PUT": `{"username":"u","password":"p"}`,
-	api.BasePath + "/templates POST":        `{"name":"new","image":"demo"}`,
-	api.BasePath + "/templates/{name} PUT":  `{"name":"demo","image":"demo"}`,
-	api.BasePath + "/workspaces POST":       `{"name":"New"}`, api.BasePath + "/workspaces/{id} PATCH": `{"description":"x"}`,
+	api.BasePath + "/registries/{host} PUT":         `{"username":"u","password":"p"}`,
+	api.BasePath + "/withdrawn-images/{digest} PUT": `{"message":"CVE-1"}`,
+	api.BasePath + "/templates POST":                `{"name":"new","image":"demo"}`,
+	api.BasePath + "/templates/{name} PUT":          `{"name":"demo","image":"demo"}`,
+	api.BasePath + "/workspaces POST":               `{"name":"New"}`, api.BasePath + "/workspaces/{id} PATCH": `{"description":"x"}`,
 	api.BasePath + "/workspaces/{id}/kill-switch POST": `{"active":true}`, api.BasePath + "/workspaces/{id}/members POST": `{"user":"vera","role":"member"}`,
 	api.BasePath + "/workspaces/{id}/members/{user} PATCH": `{"role":"admin"}`, api.BasePath + "/workspaces/{id}/projects POST": `{"title":"New"}`,
 	api.BasePath + "/workspaces/{id}/ssh-keys POST":            `{"name":"new","public_key":"` + testPublicKey + `"}`,

@@ -39,6 +39,7 @@ func Register(r *api.Router) {
 		"Let all members of the workspace use an image of the caller, under a name such as anna.berth/env", giveImage, api.ReturnCreated)
 	api.AddRoute(r, "DELETE /images", "remove-image", "Remove an image from a node", removeImage)
 	registerRegistries(r)
+	registerWithdrawals(r)
 }
 
 func listImages(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[model.ImageOnNode], error) {

@@ -19,9 +19,26 @@ import (
 //
 // Workers never decide: their reports only say on which nodes an image is.
 
-// Pin returns the digest of the image that a name means now for the instances of an owner in a workspace.
+// Pin returns the digest of the image that a name means now for the instances of an owner in a workspace. While the
+// registry can't be reached, that is the image which the name has meant last.
 func Pin(ctx context.Context, v *api.View, workspace, owner, image string) (string, error) {
-	scopes := scopesOf(workspace, owner)
+	return pin(ctx, v, scopesOf(workspace, owner), image, true /* mayBeStale */)
+}
+
+// Update returns the digest to which an update pins an instance. Unlike Pin, it fails without the registry.
+func Update(ctx context.Context, v *api.View, inst *model.Instance) (string, error) {
+	return pin(ctx, v, scopesOf(inst.Workspace, inst.Owner), inst.Spec.Image, false /* mayBeStale */)
+}
+
+func pin(ctx context.Context, v *api.View, scopes []oci.Scope, image string, mayBeStale bool) (string, error) {
+	digest, err := resolve(ctx, v, scopes, image, mayBeStale)
+	if err != nil {
+		return "", err
+	}
+	return digest, v.CheckNotWithdrawn(image, digest)
+}
+
+func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string, mayBeStale bool) (string, error) {
 	reference, err := oci.ParseReference(image)
 	if err != nil {
 		return "", newImageError("%v", err)
@@ -45,7 +62,7 @@ func Pin(ctx context.Context, v *api.View, workspace, owner, image string) (stri
 		return digest, nil
 	case ctx.Err() != nil:
 		return "", ctx.Err()
-	case model.CodeOf(err) == model.CodeUnavailable:
+	case mayBeStale && model.CodeOf(err) == model.CodeUnavailable:
 		if digest := latestDigest(v, scopes, image); digest != "" {
 			return digest, nil
 		}
@@ -174,17 +191,59 @@ func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) strin
 	return ". Did you mean " + strings.Join(names[:min(len(names), maxSuggestions)], " or ") + "?"
 }
 
-// Repin returns the digest for the next run of an instance. An empty digest means that the
-// instance keeps its present digest: the instance is running, or the cluster doesn't know the name
-// but a node still has the old image.
-func Repin(ctx context.Context, v *api.View, inst *model.Instance) (string, error) {
-	scopes := scopesOf(inst.Workspace, inst.Owner)
-	if reference, err := oci.ParseReference(inst.Spec.Image); err == nil {
-		digest := findDigest(v, scopes, reference)
-		staysRunning := inst.Desired == model.DesiredRunning && inst.Status != model.StatusFailed
-		if digest != "" || staysRunning || hasImage(v, scopes, inst.Spec.ImageDigest) {
-			return digest, nil
+// PinLike is Pin for an instance that continues the work of an earlier one with the same image name. It returns the
+// earlier digest, unless that image is withdrawn, gone, or not for this owner.
+func PinLike(ctx context.Context, v *api.View, workspace, owner string, earlier *model.RunSpec) (string, error) {
+	if isAvailable(v, scopesOf(workspace, owner), earlier) {
+		return earlier.ImageDigest, nil
+	}
+	return Pin(ctx, v, workspace, owner, earlier.Image)
+}
+
+// PinAgain is PinLike for a copy of a job, which gets the current version of a saved or imported image.
+func PinAgain(ctx context.Context, v *api.View, workspace, owner string, earlier *model.RunSpec) (string, error) {
+	if scopes := scopesOf(workspace, owner); !hasImage(v, scopes, earlier.ImageDigest) || findLocal(v, scopes, earlier.Image) != "" {
+		return Pin(ctx, v, workspace, owner, earlier.Image)
+	}
+	return earlier.ImageDigest, nil
+}
+
+// isAvailable reports whether the image of a spec can be used in the scopes. An image that no node has counts if it can
+// be in a registry.
+func isAvailable(v *api.View, scopes []oci.Scope, spec *model.RunSpec) bool {
+	digest := spec.ImageDigest
+	if digest == "" || v.WithdrawnImage(digest) != nil {
+		return false
+	}
+	if v.IsImportedImage(digest, scopes[0].Workspace, scopes[0].Owner) {
+		return true
+	}
+	for n := range v.Nodes() {
+		for _, has := range n.Images { // a replaced image without a name in the state is about to be deleted
+			if has.Digest == digest && isInScope(v, scopes, has) && !oci.IsReplaced(has.Reference, digest) {
+				return true
+			}
 		}
 	}
-	return Pin(ctx, v, inst.Workspace, inst.Owner, inst.Spec.Image)
+	return !isKnownDigest(v, digest) && findLocal(v, scopes, spec.Image) == ""
+}
+
+// findLocal is findDigest for the text of a reference.
+func findLocal(v *api.View, scopes []oci.Scope, image string) string {
+	reference, err := oci.ParseReference(image)
+	if err != nil {
+		return ""
+	}
+	return findDigest(v, scopes, reference)
+}
+
+// CheckKept refuses to start a finished job whose saved or imported image was replaced and then deleted.
+func CheckKept(v *api.View, inst *model.Instance) error {
+	scopes := scopesOf(inst.Workspace, inst.Owner)
+	current := findLocal(v, scopes, inst.Spec.Image)
+	if inst.EndedAt.IsZero() || current == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "can't start %s: its version of image %s was replaced and deleted", inst.Name, inst.Spec.Image).
+		Advise("to use the current version: `%s`", inst.UpdateCommand())
 }

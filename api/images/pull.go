@@ -44,6 +44,9 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 	if source.Digest, err = resolveDigest(ctx, v, source); err != nil {
 		return nil, err
 	}
+	if err := v.CheckNotWithdrawn(source.Reference, source.Digest); err != nil {
+		return nil, err
+	}
 	return v.Stream(ctx, &in.RawConnection, api.NDJSON, "", true, func(ctx context.Context, d *stream.Response) error {
 		lines := json.NewEncoder(d)
 		image, err := pullAndAwait(ctx, v, node, agent, source,
@@ -115,6 +118,8 @@ func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (
 	case errors.Is(err, context.DeadlineExceeded):
 		return "", model.Errorf(model.CodeUnavailable, "image %s: the registry doesn't answer within %s; check the network",
 			source.Reference, words.Duration(resolveTimeout))
+	case err == nil:
+		v.Service.Tags.Put(source.Reference, digest)
 	}
 	return digest, err
 }

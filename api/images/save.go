@@ -31,6 +31,9 @@ func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageReques
 	if err != nil {
 		return nil, err
 	}
+	if err := v.CheckNotWithdrawn(c.Spec.Image, c.Spec.ImageDigest); err != nil { // the saved image would contain it
+		return nil, err
+	}
 	order := model.SaveOrder{
 		Owner: oci.Scope{Workspace: scope.Workspace, Owner: strings.TrimPrefix(c.Instance.Owner, model.FormerUserPrefix)},
 		Name:  scope.StoredName(reference.String()), Needed: state.NeededImages(v, c.Node, scope),

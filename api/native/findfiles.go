@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"context"
 	"path"
-	"slices"
 	"strings"
 	"time"
 
 	"berth/api"
-	"berth/api/images"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/oci"
 	"berth/state"
 )
 
@@ -21,7 +18,7 @@ import (
 type instanceFiles struct {
 	objectID string // id of the instance or volume whose owner may copy the files
 	agent    model.NodeService
-	run      string
+	run      *model.Run        // the active or last run; it has no ID if only its settings are known
 	disk     *model.StoredDisk // nil: the container of the run is running
 }
 
@@ -29,7 +26,7 @@ type instanceFiles struct {
 // the run. Otherwise the agent starts a short-lived helper container with the disk.
 func (f *instanceFiles) open(ctx context.Context) (id string, err error) {
 	if f.disk == nil {
-		return f.run, nil
+		return f.run.ID, nil
 	}
 	return f.agent.OpenDisk(ctx, *f.disk)
 }
@@ -59,7 +56,7 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 	if err != nil {
 		return nil, err
 	}
-	return &instanceFiles{objectID: inst.ID, agent: agent, run: run.ID}, nil
+	return &instanceFiles{objectID: inst.ID, agent: agent, run: run}, nil
 }
 
 // maxStopWait is longer than the usual grace period of a process.
@@ -89,7 +86,7 @@ func isStopping(v *api.View, inst *model.Instance) bool {
 func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) {
 	switch volume := v.Volume(inst.Volume); {
 	case volume != nil && (volume.MayHaveData() || volume.Arrival != nil):
-		return findStoredFiles(v, volume, runToShow(v, inst, volume))
+		return findStoredFiles(v, volume, cmp.Or(lastRunOn(v, volume), &model.Run{Kind: inst.Kind, Spec: inst.Spec}))
 	case inst.FromBackup != "":
 		return nil, model.Errorf(model.CodeConflict, "instance %s gets its files from a backup when it starts", inst.Name).
 			Advise("`berth start %s --wait`", inst.Name)
@@ -113,15 +110,13 @@ func findDetachedFiles(v *api.View, volume *model.Volume) (*instanceFiles, error
 	if err := v.CheckOwner(volume); err != nil {
 		return nil, err
 	}
-	last := runOfDetached(v, volume)
-	if last.Spec.VolumePath == "" {
-		return nil, model.Errorf(model.CodeConflict, "the image that belongs to volume %s isn't known any more", volume.ID).
-			Advise("`berth up NAME --image IMAGE --volume %s` opens the volume", volume.ID)
-	}
-	return findStoredFiles(v, volume, last)
+	return findStoredFiles(v, volume, runOfDetached(v, volume))
 }
 
-// runOfDetached is runToShow for a detached volume. The result is empty if nothing is known about the volume's runs.
+// unknownDataDir is where the data directory of a volume is shown if its path isn't known anymore.
+const unknownDataDir = "/workspace"
+
+// runOfDetached returns what is known about the last run on a detached volume.
 func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
 	c, run := v.Backup(volume.ShowsBackup), model.Run{}
 	if c != nil {
@@ -137,21 +132,8 @@ func runOfDetached(v *api.View, volume *model.Volume) *model.Run {
 	if c != nil && c.Origin.VolumePath != "" {
 		run.Kind, run.Spec.Image, run.Spec.ImageDigest, run.Spec.VolumePath = c.Origin.Kind, c.Origin.Image, c.Origin.ImageDigest, c.Origin.VolumePath
 	}
+	run.Spec.VolumePath = cmp.Or(run.Spec.VolumePath, unknownDataDir)
 	return &run
-}
-
-// runToShow returns the run with whose image the files of an instance are shown: the last run on the volume. If that run
-// is gone, or the node doesn't have its image any more, the result has the present image of the instance.
-func runToShow(v *api.View, inst *model.Instance, volume *model.Volume) *model.Run {
-	last, node := lastRunOn(v, volume), v.Node(volume.Node)
-	if last == nil || node == nil {
-		return &model.Run{Kind: inst.Kind, Spec: inst.Spec}
-	}
-	shown := *last
-	if !slices.ContainsFunc(node.Images, func(i model.NodeImage) bool { return i.Digest == last.Spec.ImageDigest }) {
-		shown.Spec.Image, shown.Spec.ImageDigest = inst.Spec.Image, inst.Spec.ImageDigest
-	}
-	return &shown
 }
 
 // lastRunOn returns the latest run that has used a volume, or nil. The instance of the volume may be
@@ -174,11 +156,6 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 	case volume.Purging:
 		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s is being deleted", volume.Name)
 	}
-	image, err := images.Source(v, last.Spec.Image)
-	if err != nil && last.Kind != model.KindJob { // the disk of a job needs no image
-		return nil, err
-	}
-	image.Digest = last.Spec.ImageDigest
 	agent, err := v.Service.Cluster.Node(volume.Node)
 	if offer := offerBackup(v, volume); err != nil && offer != "" {
 		return nil, model.Errorf(model.CodeOf(err), "%s%s", model.ErrorOf(err).Message, offer)
@@ -186,14 +163,7 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 		return nil, err
 	}
 	disk := v.StoredDisk(volume, last)
-	// After a move or a restore, the node may lack an imported image, which no registry has.
-	scope := oci.Scope{Workspace: volume.Workspace, Owner: disk.Owner}
-	image.Scope = v.ImportScope(image.Digest, scope)
-	if image.Pass, err = images.NewPass(v, volume.Node, image, scope); err != nil {
-		return nil, err
-	}
-	disk.Image = image
-	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID, disk: &disk}, nil
+	return &instanceFiles{objectID: volume.ID, agent: agent, run: last, disk: &disk}, nil
 }
 
 // offerBackup returns the end of an error about a volume that is out of reach; empty: the volume has no backup.

@@ -139,9 +139,6 @@ func searchVolumes(ctx context.Context, v *api.View, what string, volumes []*mod
 
 func searchVolume(ctx context.Context, v *api.View, volume *model.Volume, search secretscan.Search) ([]secretscan.Finding, error) {
 	last := runOfDetached(v, volume)
-	if inst := v.Instance(volume.Instance); inst != nil && !volume.Detached {
-		last = runToShow(v, inst, volume)
-	}
 	files, err := findStoredFiles(v, volume, last)
 	if err != nil {
 		return nil, err
@@ -160,7 +157,8 @@ func searchVolume(ctx context.Context, v *api.View, volume *model.Volume, search
 // pathInContainer translates a path on a volume to the path that the owner knows.
 func pathInContainer(name, dataDir string) string {
 	for dir, mountPoint := range map[string]string{
-		runtime.DiskData: dataDir, runtime.DiskResults: runtime.ResultsPath, path.Join(runtime.DiskRoot, runtime.LayerUpper): "/",
+		runtime.DiskData: dataDir, runtime.DiskResults: runtime.ResultsPath, runtime.DiskPrevious: runtime.PreviousPath,
+		path.Join(runtime.DiskRoot, runtime.LayerUpper): "/",
 	} {
 		if below, ok := strings.CutPrefix(name, "/"+dir+"/"); ok {
 			return path.Join(mountPoint, below)

@@ -14,6 +14,17 @@ type startInput struct {
 	InstanceTarget
 	FreshVolume bool `query:"fresh_volume" doc:"start with a new volume, which is empty but for the upload of a job; the present volume is detached and follows its storage policy"`
 	FreshRoot   bool `query:"fresh_root" doc:"start with the files of the image; changes outside of the data directory are set aside"`
+	PullOption
+}
+
+type restartInput struct {
+	InstanceTarget
+	PullOption
+}
+
+// PullOption is part of the requests that start an instance.
+type PullOption struct {
+	Pull bool `query:"pull" doc:"update to the image that the image name means now; keeps the data and home directories, and sets other changes aside"`
 }
 
 type keepInput struct {
@@ -24,7 +35,7 @@ type keepInput struct {
 func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "POST /instances/{id}/start", "start-instance", "Start a stopped or failed instance", startInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance", "Stop an instance", onInstance(StopCommand), api.Conditional)
-	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Stop an instance and start it again", onInstance(restartCommand), api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Stop an instance and start it again", restartInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance", "Keep an idle instance running until a time", keepInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/ask", "ask-owner",
 		"Ask the owner of a running instance whether the instance is still needed. Every member of the workspace may ask, once an hour",
@@ -36,10 +47,17 @@ func registerInstanceActions(r *api.Router) {
 // A CommandBuilder returns the command that changes an instance. It is called after the check of permissions.
 type CommandBuilder func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error)
 
-// StartCommand builds the command that starts an instance, with the image that its image name refers to now.
-func StartCommand(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-	digest, err := images.Repin(ctx, v, inst)
-	return &state.StartInstance{ID: inst.ID, ImageDigest: digest}, err
+// StartCommand builds the command that starts an instance.
+func StartCommand(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+	return &state.StartInstance{ID: inst.ID}, images.CheckKept(v, inst)
+}
+
+// chooseDigest returns the digest to which a start pins an instance; empty: it keeps its image.
+func (o PullOption) chooseDigest(ctx context.Context, v *api.View, inst *model.Instance) (string, error) {
+	if !o.Pull {
+		return "", images.CheckKept(v, inst)
+	}
+	return images.Update(ctx, v, inst)
 }
 
 // StopCommand builds the command that stops an instance.
@@ -47,9 +65,11 @@ func StopCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Co
 	return &state.StopInstance{ID: inst.ID}, nil
 }
 
-func restartCommand(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-	digest, err := images.Repin(ctx, v, inst)
-	return &state.RestartInstance{ID: inst.ID, ImageDigest: digest}, err
+func restartInstance(ctx context.Context, v *api.View, in *restartInput) (*model.Instance, error) {
+	return changeInstance(ctx, v, &in.InstanceTarget, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+		digest, err := in.chooseDigest(ctx, v, inst)
+		return &state.RestartInstance{ID: inst.ID, ImageDigest: digest}, err
+	})
 }
 
 // DeleteCommand builds the command that deletes an instance.
@@ -114,7 +134,7 @@ func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Ins
 				return nil, err
 			}
 		}
-		digest, err := images.Repin(ctx, v, inst)
+		digest, err := in.chooseDigest(ctx, v, inst)
 		return &state.StartInstance{ID: inst.ID, ImageDigest: digest, FreshVolume: in.FreshVolume, FreshRoot: in.FreshRoot}, err
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"berth/api"
 	"berth/api/images"
 	"berth/model"
+	"berth/model/oci"
 	"berth/state"
 )
 
@@ -87,11 +88,6 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	if err != nil {
 		return nil, err
 	}
-	if !b.DryRun || !b.SkipsRegistry {
-		if spec.ImageDigest, err = images.Pin(ctx, v, w.ID, v.Caller.User, spec.Image); err != nil {
-			return nil, err
-		}
-	}
 	sealed := map[string]model.SealedSecret{}
 	for name, secret := range secrets {
 		if sealed[name], err = v.Service.Cluster.Seal(secret); err != nil {
@@ -106,6 +102,11 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	if err != nil {
 		return nil, err
 	}
+	if !b.DryRun || !b.SkipsRegistry {
+		if spec.ImageDigest, err = chooseImage(ctx, v, w, spec.Image, volume, b.Pull); err != nil {
+			return nil, err
+		}
+	}
 	array, err := b.JobArray.WithoutRanges()
 	if err != nil {
 		return nil, err
@@ -118,6 +119,25 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		JobArray: array, Budget: b.Budget,
 		Start: b.Start == nil || *b.Start, After: b.After,
 	}, nil
+}
+
+// chooseImage returns the digest for a new instance. One that continues on a volume or a backup (from, an ID) under the
+// same image name keeps the image that the files belong to.
+func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, from string, pull bool) (string, error) {
+	var earlier model.RunSpec
+	if c := v.Backup(from); c != nil {
+		earlier.Image, earlier.ImageDigest = c.Origin.Image, c.Origin.ImageDigest
+	} else if volume := v.Volume(from); volume != nil {
+		earlier = cmp.Or(lastRunOn(v, volume), runOfDetached(v, volume)).Spec
+	}
+	if pull || !oci.IsSameName(earlier.Image, image) {
+		return images.Pin(ctx, v, w.ID, v.Caller.User, image)
+	}
+	digest, err := images.PinLike(ctx, v, w.ID, v.Caller.User, &earlier)
+	if header := api.RequestOf(ctx).ResponseHeader; err == nil && digest != earlier.ImageDigest && header != nil {
+		header.Set(model.NoticeHeader, "using the current "+image+": the version that the volume was last used with isn't available")
+	}
+	return digest, err
 }
 
 // choosePolicies returns the policies of a new instance. A job gets the default readers of the workspace, unless it takes over

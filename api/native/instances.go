@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"berth/api"
+	"berth/api/images"
 	"berth/model"
 )
 
@@ -35,5 +36,9 @@ func registerInstances(r *api.Router) {
 }
 
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {
-	return presentWithPrice(v, inst), nil
+	shown := presentWithPrice(v, inst)
+	if v.CheckOwner(inst) == nil {
+		shown.PinnedImage = images.DescribePin(v, inst)
+	}
+	return shown, nil
 }

@@ -51,13 +51,9 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	cmd := againCommand(job, &in.Body)
 	dropUninheritedSettings(v, job, cmd)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
-	// job is a copy. With these values, Repin checks that the image is available to the owner of the new job.
-	job.Owner, job.Desired = v.Caller.User, model.DesiredStopped
-	digest, err := images.Repin(ctx, v, job)
-	if err != nil {
+	if cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job.Workspace, v.Caller.User, &job.Spec); err != nil {
 		return nil, err
 	}
-	cmd.Spec.ImageDigest = cmp.Or(digest, cmd.Spec.ImageDigest)
 	if in.Body.DryRun {
 		return planInstance(v, cmd, job.Size, "")
 	}

@@ -121,5 +121,5 @@ func findResultsOnNode(v *api.View, volume *model.Volume, last *model.Run) (*ins
 		return nil, model.Errorf(model.CodeConflict, "attempt %d is %s, and has the volume with the results: try again when it runs", last.Attempt, last.Phase)
 	}
 	agent, err := v.Service.Cluster.Node(last.Node)
-	return &instanceFiles{objectID: volume.ID, agent: agent, run: last.ID}, err
+	return &instanceFiles{objectID: volume.ID, agent: agent, run: last}, err
 }

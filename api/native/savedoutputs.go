@@ -95,7 +95,7 @@ func savedResults(v *api.View, c *model.Backup) outputWriter {
 // withOutdatedResults runs a write to the files of an instance. For the disk of an ended job, it asks for a new backup of the
 // results: before the write in case this server fails, and afterwards in case a backup was made meanwhile.
 func withOutdatedResults(ctx context.Context, v *api.View, files *instanceFiles, write func() error) error {
-	if files.disk == nil || !files.disk.IsOfJob {
+	if files.disk == nil || files.run.Kind != model.KindJob {
 		return write()
 	}
 	outdate := func() error {

@@ -126,7 +126,6 @@ var enums = map[string][]string{
 		"open",
 		"complete",
 		"deleting",
-		"failed",
 	},
 	"berth/model.CheckStatus": {
 		"ok",
@@ -232,10 +231,6 @@ var enums = map[string][]string{
 		"member_images",
 		"share",
 	},
-	"berth/model.OutputKind": {
-		"log",
-		"results",
-	},
 	"berth/model.PageAccess": {
 		"members",
 		"public",
@@ -315,6 +310,13 @@ var enums = map[string][]string{
 		"FAILED",
 		"DELETED",
 	},
+	"berth/model.SubjectKind": {
+		"volume",
+		"log",
+		"results",
+		"upload",
+		"blob",
+	},
 	"berth/model.VariableType": {
 		"string",
 		"int",
@@ -336,6 +338,11 @@ var enums = map[string][]string{
 		"down",
 		"maintenance",
 	},
+	"berth/runtime.State": {
+		"created",
+		"running",
+		"exited",
+	},
 	"berth/state.Entrance": {
 		"exec",
 		"terminal",
@@ -351,6 +358,7 @@ var enums = map[string][]string{
 	"berth/state.Topic": {
 		"notification_targets",
 		"removed_users",
+		"meta",
 		"workspaces",
 		"instances",
 		"runs",
@@ -359,7 +367,6 @@ var enums = map[string][]string{
 		"events",
 		"volumes",
 		"backups",
-		"output_backups",
 		"obsolete_files",
 		"meters",
 		"cluster",

@@ -87,7 +87,7 @@ func TestOnlyOwnersUseBackups(t *testing.T) {
 		decode[api.Problem](t, r.requestAs(as(user), "POST", "instances", `{"name":"x","template":{"name":"kept"},"volume":"`+c.ID+`"}`), want)
 	}
 	wantProblem(t, r.requestAs(as("eve"), "PUT", files, "", "Content-Type", api.TarType), 409, model.CodeConflict, "can only be read")
-	if a := r.requestAs(as("adam"), "GET", files, ""); a.Status != 200 || len(agent.opened) != 1 || agent.opened[0].Image.Digest != digest {
+	if a := r.requestAs(as("adam"), "GET", files, ""); a.Status != 200 || len(agent.opened) != 1 || agent.opened[0].ImageDigest != digest {
 		t.Errorf("%d %s, after opening %+v", a.Status, a.Body, agent.opened)
 	}
 	isEntering := func(a *model.AuditRecord) bool {

@@ -52,7 +52,7 @@ func TestFilesWithoutARun(t *testing.T) {
 		t.Errorf("asked for %q, want %q", asked, want)
 	}
 	for _, disk := range agent.opened {
-		if disk.Volume != volume || disk.Image.Digest != digest || disk.VolumePath != "/data" || disk.Run != inst.Run || disk.Name != "one" {
+		if disk.Volume != volume || disk.ImageDigest != digest || disk.VolumePath != "/data" || disk.Run != inst.Run || disk.Name != "one" {
 			t.Errorf("opened %+v", disk)
 		}
 	}

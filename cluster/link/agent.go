@@ -163,7 +163,7 @@ func (a *agent) Logs(ctx context.Context, run string, spec model.LogSpec, w io.W
 }
 
 func (a *agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (string, error) {
-	return ask[string](ctx, a, pathOpenDisk, diskRequest{disk, toWire(disk.Image)})
+	return ask[string](ctx, a, pathOpenDisk, disk)
 }
 
 func (a *agent) StoreUpload(ctx context.Context, uploader string, archive io.Reader) (u model.Upload, err error) {

@@ -227,7 +227,7 @@ func testCopies(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	if data, err := agent.ReadUpload(t.Context(), "-id", 1); string(data) != "id" || err != nil {
 		t.Errorf("a part of an upload is %q, %v", data, err)
 	}
-	disk := model.StoredDisk{Volume: "v1", Image: model.ImageSource{Digest: "d1"}}
+	disk := model.StoredDisk{Volume: "v1", ImageDigest: "d1"}
 	_, err := agent.OpenDisk(t.Context(), disk)
 	checkIntact(t, err)
 	disk.Image.Login = &model.RegistryLogin{Password: model.NewSecret("p1")}

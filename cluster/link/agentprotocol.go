@@ -91,10 +91,6 @@ type (
 		Run  string `json:"run"`
 		Path string `json:"path"`
 	}
-	diskRequest struct {
-		Disk  model.StoredDisk `json:"disk"`
-		Image imageSource      `json:"image"`
-	}
 	saveRequest struct {
 		Order model.SaveOrder `json:"order"`
 		Base  imageSource     `json:"base"`

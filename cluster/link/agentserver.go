@@ -37,9 +37,8 @@ func ServeAgent(agent model.NodeService) http.Handler {
 	mux.Handle(pathRunMetrics, Handle(func(ctx context.Context, in jobmetrics.Request) ([]jobmetrics.Summary, error) {
 		return agent.RunMetrics(ctx, in)
 	}))
-	mux.Handle(pathOpenDisk, Handle(func(ctx context.Context, in diskRequest) (string, error) {
-		in.Disk.Image = in.Image.source()
-		return agent.OpenDisk(ctx, in.Disk)
+	mux.Handle(pathOpenDisk, Handle(func(ctx context.Context, disk model.StoredDisk) (string, error) {
+		return agent.OpenDisk(ctx, disk)
 	}))
 	mux.Handle(pathStoreUpload, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (model.Upload, error) {
 		return agent.StoreUpload(ctx, q.Get("prefix"), archive)

@@ -49,8 +49,7 @@ func (a *attempt) openResults(ctx context.Context, node model.NodeService) (orig
 	return original{send: func(w io.Writer) error { return a.sendResults(ctx, node, w) }}, nil
 }
 
-// sendResults writes nothing if no job was the last to use the volume. A person's root layer would be set aside if the
-// volume were opened with the image of a job.
+// sendResults writes nothing if no job was the last to use the volume.
 func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.Writer) error {
 	volume, last := a.view.Volume(a.subject.ID), &model.Run{}
 	if volume.Job != "" {

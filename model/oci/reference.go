@@ -93,7 +93,7 @@ func (r Reference) Digest() string { return r.digest }
 // WithDigest returns the reference of the image with this digest in the same repository. The error
 // says that the digest is invalid, or that the reference has another digest.
 func (r Reference) WithDigest(text string) (Reference, error) {
-	if parsed := digest.Digest(text); parsed.Validate() != nil || parsed.Algorithm() != digest.SHA256 {
+	if !IsDigest(text) {
 		return Reference{}, newReferenceError(r.repository+"@"+text, "its digest isn't sha256 and 64 hexadecimal digits")
 	}
 	if r.digest != "" && r.digest != text {
@@ -109,4 +109,17 @@ func (r Reference) String() string {
 		return r.Repository() + "@" + r.digest
 	}
 	return r.Repository() + ":" + r.tag
+}
+
+// IsSameName reports whether two texts are valid and equal references, such as python and python:latest.
+func IsSameName(a, b string) bool {
+	x, errX := ParseReference(a)
+	y, errY := ParseReference(b)
+	return errX == nil && errY == nil && x == y
+}
+
+// IsDigest reports whether text is "sha256:" and 64 hexadecimal digits.
+func IsDigest(text string) bool {
+	parsed := digest.Digest(text)
+	return parsed.Validate() == nil && parsed.Algorithm() == digest.SHA256
 }

@@ -21,3 +21,13 @@ func ReplacedName(stored, digest string) string {
 func IsReplaced(stored, digest string) bool {
 	return strings.Contains(stored, replacedTag) && stored == ReplacedName(stored, digest)
 }
+
+// DigestName returns a stored name with the digest in place of its tag, such as docker.io/library/python@sha256:….
+func DigestName(stored, digest string) (string, error) {
+	_, name := CutScope(stored)
+	reference, err := ParseReference(name)
+	if err == nil {
+		reference, err = reference.WithDigest(digest)
+	}
+	return strings.TrimSuffix(stored, name) + reference.String(), err
+}

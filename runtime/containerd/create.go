@@ -18,6 +18,7 @@ import (
 	"github.com/containerd/containerd/api/types"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/mount"
 	"github.com/containerd/typeurl/v2"
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
@@ -48,6 +49,8 @@ type creation struct {
 	details *imageDetails
 	ids     idMapping // zero: the container has no user namespace
 	record  containers.Container
+	layers  []mount.Mount // of the container's snapshot
+	isView  bool          // see chooseView
 
 	hostFiles *hostFiles
 }
@@ -62,11 +65,15 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 	if _, err := r.Info(ctx); err != nil {
 		return runtime.Created{}, err
 	}
+	previous := filepath.Join(spec.Disk, runtime.DiskPrevious)
+	if spec.Disk != "" {
+		spec.Mounts = append(slices.Clone(spec.Mounts), runtime.Mount{Source: previous, Target: runtime.PreviousPath})
+	}
 	c := &creation{spec: spec, hostFiles: r.newHostFiles(spec.ID)}
 	if err := r.createRecord(ctx, c); err != nil {
 		return runtime.Created{}, err
 	}
-	pid, setAside, err := r.createTask(ctx, c)
+	pid, err := r.createTask(ctx, c)
 	if err != nil {
 		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
@@ -76,7 +83,8 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 		r.cfg.Log.Warn("the containers together may use up the processes of this node", "error", err)
 	}
 	return runtime.Created{
-		CgroupPath: r.recordedCgroupPath(c.record), Pid: int(pid), StopSignal: recordedStopSignal(c.record), RootSetAside: setAside,
+		CgroupPath: r.recordedCgroupPath(c.record), Pid: int(pid), StopSignal: recordedStopSignal(c.record),
+		HasPreviousFiles: spec.Disk != "" && len(firstNames(previous, 1)) > 0,
 	}, nil
 }
 
@@ -87,6 +95,7 @@ func (r *Runtime) createRecord(ctx context.Context, c *creation) (err error) {
 	if c.image, c.details, err = r.findImage(ctx, c.spec.Image, c.spec.Digest); err != nil {
 		return err
 	}
+	c.chooseView()
 	hasNewIDs := false
 	if r.ids != nil {
 		c.ids, hasNewIDs, err = r.ids.reserve(ctx, c.spec.ID, r.client.ContainerService().List)
@@ -144,45 +153,44 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	return err
 }
 
-// createTask mounts the files of a container and lets runc create the process, which waits for Start. setAside reports
-// whether the changes of an earlier container to the root file system were moved to runtime.DiskPreviousRoot.
-func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, setAside bool, err error) {
+// createTask mounts the files of a container and lets runc create the process, which waits for Start.
+func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err error) {
 	output, err := r.logAddress(c.spec)
 	if err != nil {
-		return 0, false, err
+		return 0, err
 	}
-	files, setAside, err := r.rootFS(ctx, c)
+	files, err := r.rootFS(ctx, c)
 	if err != nil {
-		return 0, false, err
+		return 0, err
 	}
 	var oci specs.Spec // as runc will read it
 	if err := json.Unmarshal(c.record.Spec.GetValue(), &oci); err != nil {
-		return 0, false, fmt.Errorf("read the spec of the container: %w", err)
+		return 0, fmt.Errorf("read the spec of the container: %w", err)
 	}
 	root, unmountRoot, err := r.mountRoot(c.spec.ID, files)
 	if err != nil {
-		return 0, false, err
+		return 0, err
 	}
 	defer unmountRoot()
 	if err := checkMountPoints(root, &oci); err != nil {
-		return 0, false, err
+		return 0, err
 	}
 	missing := findMissingMountPoints(root, &oci)
 	if err := allowPrograms(root); err != nil {
-		return 0, false, err
+		return 0, err
 	}
 	if c.spec.OwnCores { // runc needs the file; Start writes the chosen cores
 		if err := r.writeCores(c.spec.ID, offeredCores()); err != nil {
-			return 0, false, err
+			return 0, err
 		}
 	}
 	defer c.hostFiles.unmount()
 	if err := c.hostFiles.mount(); err != nil {
-		return 0, false, err
+		return 0, err
 	}
 	unmountShares, err := r.mountShares(ctx, c.spec, oci.Process.User, c.ids)
 	if err != nil {
-		return 0, false, err
+		return 0, err
 	}
 	defer unmountShares()
 	request := &tasks.CreateTaskRequest{
@@ -193,11 +201,13 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, setA
 	defer cancel()
 	response, err := r.client.TaskService().Create(bounded, request)
 	if err != nil {
-		return 0, false, err
+		return 0, err
 	}
-	markMountPoints(c.spec.Disk, missing)
+	if !c.isView {
+		markMountPoints(c.spec.Disk, missing)
+	}
 	// If ctx has ended meanwhile, Create must fail and remove the task.
-	return response.Pid, setAside, ctx.Err()
+	return response.Pid, ctx.Err()
 }
 
 // logAddress returns the binary:// URI with which the shim starts berth-helper as the container's logger. The shim

@@ -94,18 +94,17 @@ func TestRootPolicies(t *testing.T) {
 	disk := newDisk(t, 64)
 	for i, step := range []struct {
 		policy   runtime.RootPolicy
-		setAside bool
 		sees     string
-		previous bool
+		setAside int // in total
 	}{
-		{runtime.RootKeep, false, "", false}, {runtime.RootKeep, false, "change\n", false}, {runtime.RootSetAside, true, "", true},
-		{runtime.RootDelete, false, "", false}, {runtime.RootKeep, false, "change\n", false},
+		{runtime.RootKeep, "", 0}, {runtime.RootKeep, "change\n", 0}, {runtime.RootSetAside, "", 1}, {runtime.RootDelete, "", 2},
+		{runtime.RootInspect, "change\n", 2}, {runtime.RootDelete, "", 2}, {runtime.RootKeep, "change\n", 2}, {runtime.RootDelete, "", 3},
 	} {
 		spec := onDisk(fmt.Sprintf("step-%d", i), disk, "cat /change 2>/dev/null; echo change >/change; echo x >>/workspace/data; wc -l </workspace/data")
 		spec.Root, spec.LogPath = step.policy, filepath.Join(t.TempDir(), "log")
 		created, err := f.Create(t.Context(), spec)
-		if err != nil || created.RootSetAside != step.setAside {
-			t.Errorf("step %d: set aside %v, %v", i, created.RootSetAside, err)
+		if err != nil || created.HasPreviousFiles != (step.setAside > 0) {
+			t.Errorf("step %d: set aside %v, %v", i, created.HasPreviousFiles, err)
 		}
 		if _, err := f.Start(t.Context(), spec.ID); err != nil {
 			t.Fatal(err)
@@ -120,25 +119,9 @@ func TestRootPolicies(t *testing.T) {
 		if want := fmt.Sprintf("%s%d\n", step.sees, i+1); string(output) != want {
 			t.Errorf("step %d: the container wrote %q, want %q", i, output, want)
 		}
-		if _, err := os.Stat(filepath.Join(disk, runtime.DiskPreviousRoot, runtime.LayerUpper, "change")); (err == nil) != step.previous {
-			t.Errorf("step %d: changes that were set aside: %v", i, err)
+		if found, _ := filepath.Glob(filepath.Join(disk, runtime.DiskPrevious, "*", "change")); len(found) != step.setAside {
+			t.Errorf("step %d: set aside: %v, want %d", i, found, step.setAside)
 		}
-	}
-}
-
-// TestOtherImage checks that changes to one image are set aside when a container with another image
-// uses the disk.
-func TestOtherImage(t *testing.T) {
-	f := newFixture(t, ociarchive.Options{})
-	disk := newDisk(t, 64)
-	f.output(onDisk("before", disk, "echo change >/change; echo data >/workspace/data; echo done"))
-	other := demoArchive(t, ociarchive.Options{Files: map[string][]byte{"etc/other": []byte("other\n")}})
-	if _, err := f.Import(t.Context(), bytes.NewReader(other), demoImage); err != nil {
-		t.Fatal(err)
-	}
-	got := f.output(onDisk("after", disk, "cat /etc/other /workspace/data; ls /change 2>&1"))
-	if !strings.HasPrefix(got, "other\ndata\n") || !strings.Contains(got, "No such file") {
-		t.Errorf("with another image the container wrote %q", got)
 	}
 }
 

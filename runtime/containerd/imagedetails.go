@@ -1,6 +1,7 @@
 package containerd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -13,6 +14,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/containerd/imagestore"
+	"berth/runtime/tenantfiles"
 )
 
 // imageDetails has the properties of an image that Create needs. They depend only on the digest, so
@@ -23,7 +25,15 @@ type imageDetails struct {
 	home          string // home directory of the user; empty: none to which the user can write
 	isUserUnnamed bool   // /etc/passwd doesn't have the user
 	parent        string // key of the snapshot of all layers: their chain id
+	homePlace     string // where the image's HOME, or else home, leads; empty: nowhere
 }
+
+func (d *imageDetails) layerBase() layerBase {
+	return layerBase{chain: d.parent, uid: d.user.UID, gid: d.user.GID, home: d.homePlace}
+}
+
+// maxHomePlace limits imageDetails.homePlace, in bytes.
+const maxHomePlace = 1024
 
 // maxDetails is the largest number of images whose details are cached. The details of one image have at
 // most imagearchive.MaxDocument bytes.
@@ -83,6 +93,10 @@ func (r *Runtime) readDetails(ctx context.Context, image images.Image) (*imageDe
 		details.isUserUnnamed = details.home == "" && details.user.UID != 0
 		if !canWriteTo(root, details.home, details.user) {
 			details.home = ""
+		}
+		home := cmp.Or(envValue(details.config.Env, "HOME"), details.home)
+		if place, err := tenantfiles.Resolve(root, home); err == nil && place != "/" && len(place) <= maxHomePlace {
+			details.homePlace = place
 		}
 		return err
 	})

@@ -238,6 +238,9 @@ func imageFromArchive(t *testing.T, archive []byte) testImage {
 func (g *testRegistry) offerImage(t *testing.T, remote runtimetest.Remote) string {
 	t.Helper()
 	image := imageFromArchive(t, demoArchive(t, ociarchive.Options{}))
+	if remote.Version != "" {
+		image = imageOf(t, "amd64", fileLayer(t, remote.Version, 1000))
+	}
 	if remote.Architecture != "" {
 		image = imageOf(t, remote.Architecture, fileLayer(t, remote.Reference, 1000))
 	}

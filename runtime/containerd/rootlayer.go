@@ -3,8 +3,11 @@ package containerd
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"berth/runtime"
 	"berth/runtime/tenantfiles"
@@ -13,42 +16,80 @@ import (
 // The root layer of a container is the writable overlayfs layer above the image. It is stored on the container's disk,
 // a mounted volume (runtime.Spec.Disk). The mount of the volume has checked that the paths in this file are no links.
 
-// prepareRootLayer creates the root layer on a disk, unless the layer of an earlier container can
-// be used. chain identifies the layers of the image. The new layer is renamed last, so that a crash
-// leaves a complete layer or no layer. setAside reports that the earlier layer is now in runtime.DiskPreviousRoot.
-func prepareRootLayer(ctx context.Context, disk, chain string, policy runtime.RootPolicy) (setAside bool, err error) {
-	current := filepath.Join(disk, runtime.DiskRoot)
-	previous := filepath.Join(disk, runtime.DiskPreviousRoot)
-	fresh := filepath.Join(disk, ".new-root")
-	currentChain, err := os.ReadFile(filepath.Join(current, runtime.LayerImage)) // #nosec G304 -- containers can't change this file
-	exists := err == nil
-	if ignoreNotExist(err) != nil {
-		return false, err
+// scratchDir is where a root layer is built or deleted, so that a crash leaves a complete layer or none.
+const scratchDir = ".new-root"
+
+// maxLayerRecord limits the files in which a root layer records its image, in bytes.
+const maxLayerRecord = 4096
+
+// layerBase describes the image on top of which a root layer was written.
+type layerBase struct {
+	chain    string // chain ID of the image's layers
+	uid, gid uint32 // of the image's user
+	home     string // of that user, without links; empty: none
+}
+
+// readLayerBase returns the base of the root layer in dir. Whatever can't be read stays empty, and so matches no image.
+func readLayerBase(dir string) (base layerBase) {
+	chain, _ := tenantfiles.ReadFile(dir, runtime.LayerImage, maxLayerRecord)
+	user, _ := tenantfiles.ReadFile(dir, runtime.LayerUser, maxLayerRecord)
+	ids, home, _ := strings.Cut(string(user), " ")
+	_, _ = fmt.Sscanf(ids, "%d:%d", &base.uid, &base.gid)
+	base.chain, base.home = string(chain), home
+	return base
+}
+
+// prepareRootLayer gives the disk a root layer for the container's image, and applies the container's RootPolicy to
+// the layer that is there. It can be repeated after an error or a crash.
+func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
+	disk, policy, base := c.spec.Disk, c.spec.Root, c.details.layerBase()
+	current, old := filepath.Join(disk, runtime.DiskRoot), filepath.Join(disk, runtime.DiskOldRoot)
+	disposable := filepath.Join(current, runtime.LayerDisposable)
+	if err := r.completeRootLayer(ctx, c); err != nil {
+		return err
 	}
-	if exists && string(currentChain) == chain && policy == runtime.RootKeep {
-		return false, nil
+	hasSameBase, isDisposable := readLayerBase(current) == base, exists(disposable)
+	isUnused := hasSameBase && len(firstNames(filepath.Join(current, runtime.LayerUpper), 1)) == 0
+	switch {
+	case policy == runtime.RootInspect, isUnused && policy == runtime.RootDelete && isDisposable:
+		return nil
+	case hasSameBase && policy == runtime.RootKeep, isUnused && policy == runtime.RootSetAside:
+		return ignoreNotExist(os.Remove(disposable))
+	case policy == runtime.RootDelete && isDisposable:
+		old = filepath.Join(disk, scratchDir)
 	}
-	if exists {
-		if err := removeTree(ctx, previous); err != nil {
-			return false, err
-		}
-		if err := os.Rename(current, previous); err != nil {
-			return false, err
-		}
+	if err := os.Rename(current, old); err != nil {
+		return err
 	}
-	if policy == runtime.RootDelete {
-		if err := removeTree(ctx, previous); err != nil {
-			return false, err
-		}
-	}
+	return r.completeRootLayer(ctx, c)
+}
+
+// completeRootLayer creates the directories that the disk lacks, and takes care of a replaced layer.
+func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
+	disk := c.spec.Disk
+	fresh := filepath.Join(disk, scratchDir)
 	if err := removeTree(ctx, fresh); err != nil {
-		return false, err
+		return err
 	}
-	if err := makeRootLayer(fresh, chain); err != nil {
-		return false, err
+	if previous := filepath.Join(disk, runtime.DiskPrevious); !exists(previous) {
+		if err := makeRootDir(previous); err != nil {
+			return err
+		}
 	}
-	setAside = exists && policy != runtime.RootDelete
-	return setAside, os.Rename(fresh, current)
+	if current := filepath.Join(disk, runtime.DiskRoot); !exists(current) {
+		if err := makeRootLayer(fresh, c.details.layerBase(), c.spec.Root == runtime.RootDelete); err != nil {
+			return err
+		}
+		if err := os.Rename(fresh, current); err != nil {
+			return err
+		}
+	}
+	return r.retireOldLayer(ctx, c)
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // removeTree deletes files that a container has written.
@@ -61,13 +102,19 @@ func removeTree(ctx context.Context, path string) error {
 	return tenantfiles.RemoveAll(ctx, parent, filepath.Base(path))
 }
 
-func makeRootLayer(dir, chain string) error {
+func makeRootLayer(dir string, base layerBase, isDisposable bool) error {
 	for _, name := range []string{"", runtime.LayerUpper, runtime.LayerWork} {
 		if err := makeRootDir(filepath.Join(dir, name)); err != nil { // upper becomes the root directory of the container
 			return err
 		}
 	}
-	return os.WriteFile(filepath.Join(dir, runtime.LayerImage), []byte(chain), 0o600)
+	if isDisposable {
+		if err := os.WriteFile(filepath.Join(dir, runtime.LayerDisposable), nil, 0o600); err != nil {
+			return err
+		}
+	}
+	return errors.Join(os.WriteFile(filepath.Join(dir, runtime.LayerImage), []byte(base.chain), 0o600),
+		os.WriteFile(filepath.Join(dir, runtime.LayerUser), fmt.Appendf(nil, "%d:%d %s", base.uid, base.gid, base.home), 0o600))
 }
 
 // makeRootDir creates a directory that belongs to root. All users can read the directory.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -39,8 +38,7 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 		return runtime.Saved{}, err
 	}
 	disk := record.Labels[diskLabel]
-	chain, _ := os.ReadFile(filepath.Join(disk, runtime.DiskRoot, runtime.LayerImage)) // #nosec G304 -- containers can't change this file
-	if disk == "" || string(chain) != details.parent {
+	if disk == "" || readLayerBase(filepath.Join(disk, runtime.DiskRoot)).chain != details.parent {
 		return runtime.Saved{}, fmt.Errorf("%w: the volume has no changes to the files of this image", runtime.ErrInvalid)
 	}
 	request := layerdiff.Request{

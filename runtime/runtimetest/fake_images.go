@@ -53,6 +53,15 @@ func (f *Fake) putImported(image runtime.Image) {
 		old.Reference = oci.ReplacedName(old.Reference, old.Digest)
 		f.images[old.Reference] = old
 	}
+	f.putImage(image)
+}
+
+// putImage stores an image, and keeps the pulled image that it replaces. The caller holds mu.
+func (f *Fake) putImage(image runtime.Image) {
+	if old := f.images[image.Reference]; !old.Pulled.IsZero() && old.Digest != image.Digest && oci.WorkspaceOf(old.Reference) == "" {
+		old.Reference, _ = oci.DigestName(old.Reference, old.Digest) // it was pulled, so the name is valid
+		f.images[old.Reference] = old
+	}
 	f.images[image.Reference] = image
 }
 

@@ -25,6 +25,7 @@ type Remote struct {
 	Reference          string
 	Username, Password string // login that the registry requires; empty for no login
 	Architecture       string // default: the architecture of this host
+	Version            string // images with different versions have different digests
 	Damaged            bool   // the content of a layer doesn't match its digest
 }
 
@@ -118,7 +119,7 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 	if reference, err := oci.ParseReference(source.Reference); err == nil && source.Scope != (oci.Scope{}) {
 		image.Reference = source.Scope.StoredName(reference.String())
 	}
-	f.images[image.Reference] = image
+	f.putImage(image)
 	return image, nil
 }
 

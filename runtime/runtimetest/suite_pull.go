@@ -24,6 +24,7 @@ func (s *suite) pulls(t *testing.T) {
 	}{
 		{"pull", (*suite).pull},
 		{"pull what is here", (*suite).pullAgain},
+		{"pull a tag that has moved", (*suite).pullMovedTag},
 		{"pull a digest", (*suite).pullDigest},
 		{"pull with a login", (*suite).pullLogin},
 		{"pull what can't be", (*suite).pullRefused},
@@ -89,6 +90,17 @@ func (s *suite) pullAgain(t *testing.T) {
 	}
 	s.wantImages(t, again)
 	s.mustRemove(t, reference)
+}
+
+func (s *suite) pullMovedTag(t *testing.T) {
+	reference := s.Offer(t, Remote{Reference: "lab/moved:1"})
+	old := s.mustPull(t, runtime.ImageSource{Reference: reference}, nil)
+	s.Offer(t, Remote{Reference: "lab/moved:1", Version: "2"})
+	rebuilt := s.mustPull(t, runtime.ImageSource{Reference: reference}, nil)
+	old.Reference = strings.TrimSuffix(reference, ":1") + "@" + old.Digest
+	s.wantImages(t, rebuilt, old)
+	s.mustRemove(t, reference)
+	s.mustRemove(t, old.Reference)
 }
 
 func (s *suite) pullDigest(t *testing.T) {

@@ -23,8 +23,9 @@ const (
 )
 
 var (
-	layoutDirs = []string{runtime.DiskData, runtime.DiskResults, runtime.DiskInputs, runtime.DiskPreviousRoot, runtime.DiskRoot,
-		path.Join(runtime.DiskRoot, runtime.LayerUpper), path.Join(runtime.DiskRoot, runtime.LayerWork)}
+	layoutDirs = []string{runtime.DiskData, runtime.DiskResults, runtime.DiskInputs, runtime.DiskPrevious, runtime.DiskRoot,
+		path.Join(runtime.DiskRoot, runtime.LayerUpper), path.Join(runtime.DiskRoot, runtime.LayerWork),
+		runtime.DiskOldRoot, path.Join(runtime.DiskOldRoot, runtime.LayerUpper)}
 	layoutFiles = []string{markerName, runtime.DiskUploadMark, path.Join(runtime.DiskRoot, runtime.LayerImage)}
 )
 

@@ -98,6 +98,8 @@ var rules = map[string]rule{
 	"volume.returned":       ofVolume("is back", model.NotifyProblem),
 	"volume.lost":           ofVolume("is lost", model.NotifyProblem),
 
+	"instance.image_withdrawn": ofInstance(withMessage("needs another image", model.NotifyProblem)),
+
 	"instance.given": ofInstance(withMessage("is yours now", model.NotifyHandedOver)),
 	"volume.given":   ofVolume("is yours now", model.NotifyHandedOver),
 

@@ -45,7 +45,7 @@ func TestSavedImageReachesHostsAndColleagues(t *testing.T) {
 		wantImages("anna.berth/env:", 2)
 		anna.Berth("image", "rm", "anna.berth/env")
 		wantImages("env:latest", 0)
-		wantRefusal(t, bob, "doesn't have the image", "image", "save", "of-bob", "env")
+		wantRefusal(t, bob, "can't get image", "image", "save", "of-bob", "env")
 	})
 }
 

@@ -14,6 +14,7 @@ func ImageCommand(a *cli.App) *cobra.Command {
 	c := a.Group("image", "Manage container images on nodes", []string{"images", "img"}, imageReferences,
 		imageListCommand(a), imagePullCommand(a), imagePrefetchCommand(a), imageImportCommand(a), imageGiveCommand(a), imageRemoveCommand(a))
 	c.AddCommand(imageSaveCommand(a)) // its first argument is an instance
+	c.AddCommand(imageWithdrawCommand(a), imageWithdrawnCommand(a), imageReinstateCommand(a))
 	return c
 }
 

@@ -78,13 +78,22 @@ SIGKILL. Volumes are kept for the next start. A job leaves the queue and isn't r
 }
 
 func instanceRestartCommand(a *cli.App) *cobra.Command {
-	return instanceActionCommand(a, cobra.Command{
+	var pull bool
+	restart := func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
+		if pull {
+			return cl.UpdateImage(ctx, ref)
+		}
+		return cl.RestartInstance(ctx, ref)
+	}
+	c := instanceActionCommand(a, cobra.Command{
 		Use:   "restart NAME...",
 		Short: "Restart instances",
 		Long: `Stops instances, and starts a new run of each when its container has ended. The new run
 keeps the node and the GPUs, unless it needs more GPUs or doesn't fit there.`,
 		Example: `  berth restart demo --wait`,
-	}, instanceAction{apply: (*client.Client).RestartInstance, targetPhase: "running", confirmVerb: "Restart"})
+	}, instanceAction{apply: restart, targetPhase: "running", confirmVerb: "Restart"})
+	c.Flags().BoolVar(&pull, "pull", false, pullUsage)
+	return c
 }
 
 // confirmAction asks before the action changes an instance of another user, or deletes a running

@@ -12,6 +12,8 @@ import (
 	"berth/model"
 )
 
+const pullUsage = "update to the current version of the image (keeps the data and home directories)"
+
 func instanceStartCommand(a *cli.App) *cobra.Command {
 	var options client.StartOptions
 	var flags changeFlags
@@ -39,9 +41,10 @@ lets it start much sooner, its volume moves there; --wait shows the progress.
 volume is detached; berth volume ls shows it until its storage policy deletes it. If the
 volume is lost or its node is unreachable, see berth volume restore first.
 
---fresh-root starts with the files of the image, for example after a broken upgrade of
-packages. Everything below the data directory stays. Jobs and gangs always start with the
-files of the image.`,
+An instance keeps the image that it was created with. --pull updates it, and keeps the data
+and home directories. --fresh-root resets the root filesystem, for example after a broken
+upgrade of packages, and keeps only the data directory. Both move all other changes to
+/.berth/previous. Jobs and gangs always start with the files of the image.`,
 		Example: `  berth start nb --wait
   berth start train --memory 64GiB`,
 	}
@@ -49,6 +52,7 @@ files of the image.`,
 	c.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
 	c.Flags().BoolVar(&options.FreshVolume, "fresh-volume", false, "start with an empty volume; the old volume is detached")
 	c.Flags().BoolVar(&options.FreshRoot, "fresh-root", false, "start with the image's files; the data directory stays")
+	c.Flags().BoolVar(&options.Pull, "pull", false, pullUsage)
 	return instanceActionCommand(a, *c, instanceAction{apply: start, targetPhase: "running"})
 }
 

@@ -145,6 +145,7 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Template", Text: i.Template.Name},
 		{Label: "Variables", IsVerbatim: true, Rows: variableRows(i.Template.Variables)},
 		{Label: "Resources", Text: resourcesText(i.ResourcesInUse())},
+		{Label: "Image update", Text: n.About(i, imageUpdateText(i.PinnedImage))},
 		{Label: "At next start", Text: n.About(i, nextStartText(i))},
 		{Label: "Idle timeout", Text: idleTimeoutText(i)},
 		{Label: "Storage policy", Text: i.StoragePolicy},
@@ -164,6 +165,13 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 	}
 	warnings := warningSections(i.Warnings, func(text string) string { return n.About(i, text) })
 	return slices.Concat(state, warnings, arraySections(n, i), runs(n, i), request, volumeSections(n, i), lifetime)
+}
+
+func imageUpdateText(image *model.PinnedImage) string {
+	if image == nil || image.Command == "" {
+		return ""
+	}
+	return image.Notice + "; to update: " + image.Command
 }
 
 // runSections describe the latest run of an instance.

@@ -2,7 +2,7 @@ package imagestore
 
 import (
 	"context"
-	"strings"
+	"errors"
 
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/errdefs"
@@ -24,7 +24,7 @@ func (s *Store) nameImages(ctx context.Context, found []images.Image) error {
 	for _, image := range found {
 		err := images.Walk(ctx, images.SetChildrenLabels(s.client.ContentStore(), s.storedParts()), image.Target)
 		if err == nil {
-			err = s.keepReplaced(ctx, image)
+			err = errors.Join(s.keepReplaced(ctx, image), s.keepPulled(ctx, image))
 		}
 		if err == nil {
 			err = s.putImage(ctx, image)
@@ -56,6 +56,22 @@ func (s *Store) findReplaced(ctx context.Context, next images.Image) (images.Ima
 	return old, nil
 }
 
+// keepPulled names the pulled image that a new image will replace by its digest, because instances are pinned to it and
+// its registry may drop it. Copies of a workspace's images aren't kept: they count for its limits, and have an original.
+func (s *Store) keepPulled(ctx context.Context, next images.Image) error {
+	old, err := s.client.ImageService().Get(ctx, next.Name)
+	if err != nil || old.Labels[labelPulled] == "" || old.Target.Digest == next.Target.Digest || oci.WorkspaceOf(old.Name) != "" {
+		return connection.IgnoreNotFound(err)
+	}
+	if old.Name, err = oci.DigestName(old.Name, old.Target.Digest.String()); err != nil {
+		return err
+	}
+	if _, err = s.client.ImageService().Create(ctx, old); errdefs.IsAlreadyExists(connection.Native(err)) {
+		return nil
+	}
+	return err
+}
+
 func (s *Store) putImage(ctx context.Context, image images.Image) error {
 	service := s.client.ImageService()
 	_, err := service.Create(ctx, image)
@@ -79,17 +95,14 @@ func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime
 	case wasImported && old.Target.Digest == image.Target.Digest:
 		return p.describeImage(ctx, old)
 	case wasImported:
-		_, name := oci.CutScope(image.Name)
-		reference, err := oci.ParseReference(name)
-		if err != nil {
-			return runtime.Image{}, err
-		}
-		if reference, err = reference.WithDigest(image.Target.Digest.String()); err != nil {
-			return runtime.Image{}, err
-		}
-		image.Name = strings.TrimSuffix(image.Name, name) + reference.String()
+		image.Name, err = oci.DigestName(image.Name, image.Target.Digest.String())
+	default:
+		err = p.keepPulled(ctx, image)
 	}
-	if err := p.putImage(ctx, image); err != nil {
+	if err == nil {
+		err = p.putImage(ctx, image)
+	}
+	if err != nil {
 		return runtime.Image{}, err
 	}
 	return p.describeImage(ctx, image)

@@ -53,6 +53,11 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
         </p>
       )}
       {instance.in_the_way && <p class="warn">{sentence(instance.in_the_way, instance)}</p>}
+      {instance.pinned_image?.command && (
+        <p class={instance.pinned_image.is_withdrawn ? "warn" : undefined}>
+          {sentence(instance.pinned_image.notice ?? "", instance)} <Command text={about(instance, instance.pinned_image.command)} />
+        </p>
+      )}
       {instance.lent && !told.length && <p>{lentText}</p>}
       <NextStart instance={instance} />
       <Retention instance={instance} onChange={onChange} />

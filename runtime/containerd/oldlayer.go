@@ -1,0 +1,176 @@
+package containerd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+
+	"berth/runtime"
+	"berth/runtime/tenantfiles"
+)
+
+// A replaced root layer waits in runtime.DiskOldRoot until its home directories are in the new layer and the rest is in
+// runtime.DiskPrevious. Each step is a rename or can be repeated, so the next Create continues after a crash.
+//
+// A home directory moves with its whiteouts and opaque directories: what its user has deleted stays deleted. All other
+// files of the new image's home directory show through.
+
+// maxHomes limits the directories in /home that move to a new layer.
+const maxHomes = 100
+
+// retireOldLayer empties and removes runtime.DiskOldRoot, if it exists.
+func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
+	old := filepath.Join(c.spec.Disk, runtime.DiskOldRoot)
+	if !exists(old) {
+		return nil
+	}
+	if c.spec.Root == runtime.RootKeep {
+		if err := r.withReadOnlyMount(c.layers, func(image string) error { return r.keepHomes(ctx, c, image) }); err != nil {
+			return fmt.Errorf("keep the home directory: %w", err)
+		}
+	}
+	previous := filepath.Join(c.spec.Disk, runtime.DiskPrevious)
+	if err := setAside(filepath.Join(old, runtime.LayerUpper), previous); err != nil {
+		return fmt.Errorf("set aside the old files: %w", err)
+	}
+	if c.details.user.UID != 0 { // the user must be able to read and delete them
+		if err := r.changeOwner(ctx, previous, c.details.user); err != nil {
+			return err
+		}
+	}
+	return removeTree(ctx, old)
+}
+
+// keepHomes moves the home directory of the old image's user to that of the new image's user. /root and the directories
+// in /home keep their paths. image is the directory at which the new image is mounted.
+func (r *Runtime) keepHomes(ctx context.Context, c *creation, image string) error {
+	oldDir, newDir := filepath.Join(c.spec.Disk, runtime.DiskOldRoot), filepath.Join(c.spec.Disk, runtime.DiskRoot)
+	m := homeMover{from: filepath.Join(oldDir, runtime.LayerUpper), to: filepath.Join(newDir, runtime.LayerUpper), image: image, mounts: c.spec.Mounts}
+	before, now := readLayerBase(oldDir), readLayerBase(newDir)
+	home := m.findPlace(now.home)
+	if home == "" { // for example, the data directory is mounted there
+		home = m.findPlace(before.home)
+	}
+	err := m.move(before.home, home)
+	for _, other := range append(m.listHomes(), "/root") {
+		err = errors.Join(err, m.move(other, m.findPlace(other)))
+	}
+	if err != nil || before.uid == now.uid || !isPlainDir(m.to, home) {
+		return err
+	}
+	return r.changeOwner(ctx, filepath.Join(m.to, home), specs.User{UID: now.uid, GID: now.gid})
+}
+
+// homeMover moves directories between two upper directories that no container uses.
+type homeMover struct {
+	from, to string
+	image    string // the files below "to"
+	mounts   []runtime.Mount
+}
+
+func (m *homeMover) listHomes() (homes []string) {
+	if isPlainDir(m.from, "/home") {
+		for _, name := range firstNames(filepath.Join(m.from, "home"), maxHomes) {
+			homes = append(homes, "/home/"+name)
+		}
+	}
+	return homes
+}
+
+// findPlace returns the path to which dir leads in the new image; empty: a directory there would be hidden by a mount,
+// or would hide a file.
+func (m *homeMover) findPlace(dir string) string {
+	place, err := tenantfiles.Resolve(m.image, dir)
+	hidden := append([]string{path.Dir(runtime.PreviousPath)}, kernelDirs...)
+	for _, mount := range m.mounts {
+		target, _ := tenantfiles.Resolve(m.image, mount.Target) // checkMountPoints reports errors
+		hidden = append(hidden, target)
+	}
+	if err != nil || place == "/" || slices.ContainsFunc(hidden, func(mount string) bool { return isWithin(place, mount) }) {
+		return ""
+	}
+	if info, err := os.Lstat(filepath.Join(m.image, place)); errors.Is(err, fs.ErrNotExist) || err == nil && info.IsDir() {
+		return place
+	}
+	return ""
+}
+
+// move moves dir to place, a result of findPlace. It leaves dir where it is if dir is no directory with files, or if
+// place is taken.
+func (m *homeMover) move(dir, place string) error {
+	source := filepath.Join(m.from, dir)
+	if place == "" || !isPlainDir(m.from, dir) || len(firstNames(source, 1)) == 0 {
+		return nil
+	}
+	parent := ""
+	for name := range strings.FieldsFuncSeq(path.Dir(place), func(c rune) bool { return c == '/' }) {
+		parent += "/" + name
+		if err := m.copyUp(parent); err != nil || !isPlainDir(m.to, parent) {
+			return err
+		}
+	}
+	if target := filepath.Join(m.to, place); !exists(target) {
+		return os.Rename(source, target)
+	}
+	return nil
+}
+
+// copyUp creates a missing directory in the new layer with the owner and the mode that it has in the image, because the
+// container sees those of the layer.
+func (m *homeMover) copyUp(dir string) error {
+	target, work := filepath.Join(m.to, dir), filepath.Join(filepath.Dir(m.to), "new-dir")
+	if exists(target) {
+		return nil
+	}
+	_, stat, isInImage := findDir(m.image, dir)
+	if !isInImage {
+		stat = unix.Stat_t{Mode: 0o755}
+	}
+	if err := errors.Join(ignoreNotExist(os.Remove(work)), os.Mkdir(work, 0o700)); err != nil {
+		return err
+	}
+	if err := errors.Join(os.Lchown(work, int(stat.Uid), int(stat.Gid)), unix.Chmod(work, stat.Mode&^unix.S_IFMT)); err != nil {
+		return err
+	}
+	return os.Rename(work, target)
+}
+
+// isPlainDir reports whether dir is a directory below root whose path has no links.
+func isPlainDir(root, dir string) bool {
+	found, _, ok := findDir(root, dir)
+	return ok && found == root+dir
+}
+
+// setAside moves an upper directory into previous, under the present time. An empty one is left for deletion.
+func setAside(upper, previous string) error {
+	if err := unix.Rmdir(upper); err == nil || errors.Is(err, unix.ENOENT) {
+		return nil
+	}
+	name := filepath.Join(previous, time.Now().UTC().Format("2006-01-02_150405"))
+	for target, n := name, 2; ; target, n = fmt.Sprintf("%s_%d", name, n), n+1 {
+		if err := unix.Renameat2(unix.AT_FDCWD, upper, unix.AT_FDCWD, target, unix.RENAME_NOREPLACE); !errors.Is(err, unix.EEXIST) {
+			return err
+		}
+	}
+}
+
+// firstNames returns at most limit entries of a directory, or none if it can't be read.
+func firstNames(dir string, limit int) []string {
+	file, err := os.Open(dir) // #nosec G304 -- callers have checked that it is a directory
+	if err != nil {
+		return nil
+	}
+	defer file.Close()
+	names, _ := file.Readdirnames(limit)
+	return names
+}

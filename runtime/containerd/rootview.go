@@ -1,0 +1,53 @@
+package containerd
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/containerd/containerd/v2/core/mount"
+	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"berth/runtime"
+)
+
+// A view shows the root layer of a disk without its image (runtime.RootInspect). The layer is a lower directory there,
+// so nothing changes it: runc creates its mount points in a snapshot that is deleted with the container.
+
+// chooseView makes the container a view if it must inspect a layer that wasn't written on top of its image. A view runs
+// as the user of the layer, who owns the files on the disk.
+func (c *creation) chooseView() {
+	disk := c.spec.Disk
+	if disk == "" || c.spec.Root != runtime.RootInspect {
+		return
+	}
+	base := readLayerBase(filepath.Join(disk, runtime.DiskRoot))
+	if c.isView = base != c.details.layerBase() || exists(filepath.Join(disk, runtime.DiskOldRoot)); !c.isView {
+		return
+	}
+	c.spec.Mounts = slices.DeleteFunc(slices.Clone(c.spec.Mounts), func(m runtime.Mount) bool { return !exists(m.Source) })
+	if base.chain != "" {
+		details := *c.details
+		details.user, details.home = specs.User{UID: base.uid, GID: base.gid}, base.home
+		c.details = &details
+	}
+}
+
+// viewOf returns the mount of a writable snapshot with the root layers of the disk in place of the image's layers.
+// mapped is the result of diskPath.
+func viewOf(snapshot mount.Mount, disk, mapped string) mount.Mount {
+	var layers []string
+	for _, layer := range []string{runtime.DiskRoot, runtime.DiskOldRoot} {
+		if exists(filepath.Join(disk, layer, runtime.LayerUpper)) {
+			layers = append(layers, filepath.Join(mapped, layer, runtime.LayerUpper))
+		}
+	}
+	if len(layers) == 0 {
+		return snapshot
+	}
+	writable := slices.DeleteFunc(slices.Clone(snapshot.Options), func(option string) bool {
+		return !strings.HasPrefix(option, "upperdir=") && !strings.HasPrefix(option, "workdir=")
+	})
+	snapshot.Options = slices.Concat(writable, foreignLayerOptions, []string{"lowerdir=" + strings.Join(layers, ":")})
+	return snapshot
+}

@@ -1,0 +1,126 @@
+package state
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+
+	"berth/model"
+	"berth/model/oci"
+	"berth/state/memdb"
+)
+
+// A cluster admin withdraws an image that has a vulnerability or contains a secret. No new run uses it, and nodes delete
+// it (NodeOrders). Containers that have started continue, because a stop would lose work that nobody can bring back.
+
+var withdrawnImages = memdb.NewTable("withdrawn_images", func(w *model.WithdrawnImage) []byte { return memdb.Key(w.Digest) })
+
+// WithdrawImage withdraws an image, or changes the reason of a withdrawal. The cluster needn't have the image.
+type WithdrawImage struct {
+	Digest  string `cbor:"1,keyasint"`
+	Message string `cbor:"2,keyasint"` // why, for the users of the image
+}
+
+func (c *WithdrawImage) apply(t *entryTx) error {
+	if !oci.IsDigest(c.Digest) {
+		return model.InvalidField("digest", "%.80q isn't a full digest: berth image ls -o wide shows them", c.Digest)
+	}
+	if c.Message == "" || len(c.Message) > model.MaxName {
+		return model.InvalidField("message", "must have 1 to %d bytes", model.MaxName)
+	}
+	t.result.Object = c.Digest
+	t.addEvent(model.Event{Type: "image.withdrawn", Object: c.Digest, Message: fmt.Sprintf("image %s withdrawn by %s: %s", c.Digest, t.env.Principal, c.Message)})
+	t.instances.withdrawImage(&model.WithdrawnImage{Digest: c.Digest, Message: c.Message, User: t.env.Principal, CreatedAt: t.at})
+	return nil
+}
+
+// withdrawImage stores a withdrawal, deletes the image's names, tells its users and cancels their starts.
+func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
+	isKnown := t.view().WithdrawnImage(w.Digest) != nil
+	if withdrawnImages.Put(t, w); isKnown {
+		return
+	}
+	for _, name := range slices.Collect(imageNames.Scan(t, "digest", w.Digest)) {
+		imageNames.Delete(t, name)
+	}
+	for _, inst := range slices.Collect(instances.Scan(t, "image", w.Digest)) {
+		t.withdrawnStarts.add(inst.ID)
+		if inst.Array == "" {
+			t.addEventOf("instance.image_withdrawn", inst, model.ReasonImageWithdrawn, fmt.Sprintf(
+				"%s; %s keeps its files, but starts again only with another image: %s", describeWithdrawal(inst.Spec.Image, w), inst.Name, inst.UpdateCommand()))
+		}
+	}
+}
+
+// cancelWithdrawnStarts stops the instances whose runs haven't started and need a withdrawn image. Commands refuse such
+// runs, but restarts and promised runs follow from reports, which can't be refused.
+func (t instanceRules) cancelWithdrawnStarts() {
+	for len(t.withdrawnStarts.ids) > 0 {
+		inst := instances.Get(t, "id", t.withdrawnStarts.next())
+		if inst == nil || inst.Desired != model.DesiredRunning {
+			continue
+		}
+		run := t.latestRun(inst)
+		switch w := t.view().WithdrawnImage(inst.Spec.ImageDigest); {
+		case w == nil:
+		case inst.JobArray != nil: // no further task starts, and the running ones continue
+			n := *inst
+			n.JobArray = n.JobArray.WithStop(model.ReasonImageWithdrawn, describeWithdrawal(inst.Spec.Image, w), "")
+			t.put(&n)
+		case run != nil && !run.Phase.IsTerminal() && !hasStarted(run):
+			t.stop(inst, model.ReasonImageWithdrawn, describeWithdrawal(inst.Spec.Image, w))
+		}
+	}
+}
+
+func describeWithdrawal(image string, w *model.WithdrawnImage) string {
+	return fmt.Sprintf("this version of image %s was withdrawn by %s (%s)", image, w.User, w.Message)
+}
+
+// ReinstateImage ends a withdrawal. The names of a saved or imported image don't come back.
+type ReinstateImage struct {
+	Digest string `cbor:"1,keyasint"`
+}
+
+func (c *ReinstateImage) apply(t *entryTx) error {
+	old := t.view().WithdrawnImage(c.Digest)
+	if old == nil {
+		return model.Errorf(model.CodeNotFound, "image %.80q isn't withdrawn", c.Digest).Advise("`berth image withdrawn` lists those that are")
+	}
+	withdrawnImages.Delete(t, old)
+	t.result.Object = old.Digest
+	t.addEvent(model.Event{Type: "image.reinstated", Object: old.Digest, Message: "image " + old.Digest + " reinstated by " + t.env.Principal})
+	return nil
+}
+
+// CheckNotWithdrawn refuses a withdrawn digest. image is its name, for the message.
+func (v View) CheckNotWithdrawn(image, digest string) error {
+	if w := v.WithdrawnImage(digest); w != nil {
+		return model.Errorf(model.CodeConflict, "%s", describeWithdrawal(image, w)).Advise("rebuild the image, or use another one")
+	}
+	return nil
+}
+
+// checkImage refuses to start an instance whose image is withdrawn.
+func (v View) checkImage(inst *model.Instance) error {
+	if w := v.WithdrawnImage(inst.Spec.ImageDigest); w != nil {
+		return model.Errorf(model.CodeConflict, "can't start %s: %s", inst.Name, describeWithdrawal(inst.Spec.Image, w)).
+			Advise("to continue on the current image, with your files: `%s`", inst.UpdateCommand())
+	}
+	return nil
+}
+
+// WithdrawnImage returns the withdrawal of a digest, or nil.
+func (v View) WithdrawnImage(digest string) *model.WithdrawnImage {
+	return withdrawnImages.Get(v.txn, "id", digest)
+}
+
+// WithdrawnImages returns all withdrawals by digest.
+func (v View) WithdrawnImages() iter.Seq[*model.WithdrawnImage] {
+	return withdrawnImages.Scan(v.txn, "id")
+}
+
+// ActiveRunsWith returns the active runs that use the image with this digest.
+func (v View) ActiveRunsWith(digest string) iter.Seq[*model.Run] {
+	return memdb.Filter(runs.Scan(v, "node"), func(r *model.Run) bool { return r.Phase.IsActive() && r.Spec.ImageDigest == digest })
+}
