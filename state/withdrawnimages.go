@@ -30,7 +30,11 @@ func (c *WithdrawImage) apply(t *entryTx) error {
 	}
 	t.result.Object = c.Digest
 	t.addEvent(model.Event{Type: "image.withdrawn", Object: c.Digest, Message: fmt.Sprintf("image %s withdrawn by %s: %s", c.Digest, t.env.Principal, c.Message)})
-	t.instances.withdrawImage(&model.WithdrawnImage{Digest: c.Digest, Message: c.Message, User: t.env.Principal, CreatedAt: t.at})
+	w := &model.WithdrawnImage{Digest: c.Digest, Message: c.Message, User: t.env.Principal, CreatedAt: t.at}
+	if old := t.view().WithdrawnImage(c.Digest); old != nil {
+		w.User, w.CreatedAt = old.User, old.CreatedAt
+	}
+	t.instances.withdrawImage(w)
 	return nil
 }
 

@@ -13,12 +13,18 @@ type withdrawInput struct {
 	Body   model.WithdrawImageRequest
 }
 
+type withdrawnInput struct {
+	Digest string `path:"digest"`
+	api.ReadOptions
+}
+
 type reinstateInput struct {
 	Digest string `path:"digest"`
 }
 
 func registerWithdrawals(r *api.Router) {
 	api.AddRoute(r, "GET /withdrawn-images", "list-withdrawn-images", "List the withdrawn images in order of digest", listWithdrawn)
+	api.AddObject(r, "GET /withdrawn-images/{digest}", "get-withdrawn-image", "Get the withdrawal of an image", getWithdrawn)
 	api.AddObject(r, "PUT /withdrawn-images/{digest}", "withdraw-image",
 		"Withdraw an image: no new run uses it, nodes delete it, and its users are told. Running containers continue", withdrawImage)
 	api.AddRoute(r, "DELETE /withdrawn-images/{digest}", "reinstate-image", "Allow a withdrawn image again", reinstateImage)
@@ -38,6 +44,16 @@ func listWithdrawn(_ context.Context, v *api.View, in *api.Paging) (*api.PageRes
 	return api.Paginate(v, "withdrawn-images", in, all, func(w *model.WithdrawnImage) string { return w.Digest })
 }
 
+func getWithdrawn(_ context.Context, v *api.View, in *withdrawnInput) (*model.WithdrawnImage, error) {
+	if err := v.RequireClusterAdmin("see the withdrawn images"); err != nil {
+		return nil, err
+	}
+	if w := v.WithdrawnImage(in.Digest); w != nil {
+		return presentWithdrawn(v, *w), nil
+	}
+	return nil, model.Errorf(model.CodeNotFound, "image %.80q isn't withdrawn", in.Digest)
+}
+
 func presentWithdrawn(v *api.View, w model.WithdrawnImage) *model.WithdrawnImage {
 	for run := range v.ActiveRunsWith(w.Digest) {
 		if inst := v.Instance(run.Instance); inst != nil && run.Desired == model.RunDesiredRunning {
@@ -51,10 +67,7 @@ func withdrawImage(ctx context.Context, v *api.View, in *withdrawInput) (*model.
 	if _, err := v.Propose(ctx, &state.WithdrawImage{Digest: in.Digest, Message: in.Body.Message}); err != nil {
 		return nil, err
 	}
-	if w := v.WithdrawnImage(in.Digest); w != nil {
-		return presentWithdrawn(v, *w), nil
-	}
-	return nil, model.Errorf(model.CodeConflict, "image %s was reinstated meanwhile", in.Digest)
+	return getWithdrawn(ctx, v, &withdrawnInput{Digest: in.Digest})
 }
 
 func reinstateImage(ctx context.Context, v *api.View, in *reinstateInput) (*struct{}, error) {

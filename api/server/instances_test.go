@@ -118,13 +118,13 @@ func TestImageOnNoNode(t *testing.T) {
 	wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"other"}}`), 422, model.CodeInvalid, "counts only after berth image import")
 }
 
-func TestStartFindsTheImageAgain(t *testing.T) {
+func TestPullFindsTheImageAgain(t *testing.T) {
 	r := newRig(t)
 	inst := r.instance("one")
 	r.request("POST", "instances/one/stop", "")
 	newer := strings.Replace(digest, "1", "2", 1)
 	r.Report(model.Report{Images: &[]model.NodeImage{{Reference: "docker.io/library/demo:latest", Digest: newer}}})
-	started := decode[model.Instance](t, r.request("POST", "instances/one/start", ""), 200)
+	started := decode[model.Instance](t, r.request("POST", "instances/one/start?pull=true", ""), 200)
 	if run := r.View().Run(started.Run); run.Spec.ImageDigest != newer {
 		t.Errorf("start runs %s, want what the name means now, %s", run.Spec.ImageDigest, newer)
 	}
@@ -133,7 +133,7 @@ func TestStartFindsTheImageAgain(t *testing.T) {
 		t.Errorf("start of a started instance: %s", a.Body)
 	}
 	r.request("POST", "instances/one/stop", "")
-	wantProblem(t, r.request("POST", "instances/"+inst.ID+"/start", ""), 422, model.CodeInvalid, "berth image import FILE")
+	wantProblem(t, r.request("POST", "instances/"+inst.ID+"/start?pull=true", ""), 422, model.CodeInvalid, "berth image import FILE")
 }
 
 func TestSecretsStaySealed(t *testing.T) {

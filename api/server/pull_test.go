@@ -172,13 +172,12 @@ func TestPinByRegistry(t *testing.T) {
 	r.instance("near") // a node has this image, so no registry is asked
 	r.request("POST", "instances/far/stop", "")
 	answer = "sha256:" + strings.Repeat("3", 64)
-	again := decode[model.Instance](t, r.request("POST", "instances/far/start", ""), 200)
+	again := decode[model.Instance](t, r.request("POST", "instances/far/start?pull=true", ""), 200)
 	if run := r.View().Run(again.Run); run.Spec.ImageDigest != answer || len(asked) != 2 {
 		t.Errorf("started with %s after %d questions", run.Spec.ImageDigest, len(asked))
 	}
-	// When a node still has the old image, the instance starts without the registry.
+	// A start without pull doesn't ask the registry.
 	r.request("POST", "instances/far/stop", "")
-	r.Report(model.Report{Images: &[]model.NodeImage{{Reference: "kept@" + answer, Digest: answer}}})
 	decode[model.Instance](t, r.request("POST", "instances/far/start", ""), 200)
 	if len(asked) != 2 {
 		t.Errorf("%d questions", len(asked))

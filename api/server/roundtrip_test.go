@@ -23,6 +23,8 @@ var (
 	labMember = access.Principal{User: "bob", Role: model.RoleMember}
 )
 
+var withdrawnPath = "withdrawn-images/sha256:" + strings.Repeat("9", 64)
+
 // newLab returns a server with objects of all kinds. Most belong to the workspace lab.
 func newLab(t *testing.T) *rig {
 	r := newRig(t)
@@ -41,6 +43,7 @@ func newLab(t *testing.T) *rig {
 		{"POST", "cluster/tokens", `{}`},
 		{"POST", "notification-targets", `{"url":"https://example.org/hook"}`},
 		{"PUT", "registries/ghcr.io", `{"username":"u","password":"p"}`},
+		{"PUT", withdrawnPath, `{"message":"CVE-1"}`},
 		{"PUT", "prices", `{"resource":"gpu","gpu_type":"A100","amount_micro_usd_per_hour":5}`},
 		{"POST", "templates", `{"name":"own","image":"demo","volume_path":"/data","idle_timeout_seconds":600,"idle_warn_seconds":700,` +
 			`"max_duration_seconds":900,"ports":[{"name":"web","number":"80","protocol":"HTTP"}],"restart_policy":{"mode":"always"}}`},
@@ -101,6 +104,7 @@ func TestRoundTrips(t *testing.T) {
 		{by: labOwner, method: "PUT", path: "workspaces/lab/secrets/SHARED", property: "shared", value: true, secret: "value"},
 		{by: adminPrincipal, method: "PUT", path: "workspaces/lab/secrets/OWN", property: "shared", value: false, secret: "value"},
 		{by: adminPrincipal, method: "PUT", path: "registries/ghcr.io", property: "username", value: "other", secret: "password"},
+		{by: adminPrincipal, method: "PUT", path: withdrawnPath, property: "message", value: "CVE-2"},
 		{by: adminPrincipal, method: "PUT", path: "templates/own", property: "resources.gpu_count", value: 1.0},
 		{by: adminPrincipal, method: "PUT", path: "prices/gpu?gpu_type=a100", property: "amount_micro_usd_per_hour", value: 6.0, putPath: "prices"},
 		{by: adminPrincipal, method: "PATCH", path: "reservations/paper", property: "user", value: "olga"},
@@ -197,6 +201,7 @@ var singleObjects = map[string]string{
 	"prices": "prices/{resource}?gpu_type={gpu_type}", "registries": "registries/{host}", "runs?workspace=*": "runs/{id}", "shares": "shares/{name}?node={node}",
 	"reservations": "reservations/{name}", "cards": "cards/{uuid}", "volumes/root%2Fi/backups?workspace=lab": "backups/{id}",
 	"templates": "templates/{name}", "users": "users/{name}", "volumes?workspace=*": "volumes/{id}", "workspaces": "workspaces/{id}",
+	"withdrawn-images":       "withdrawn-images/{digest}",
 	"notification-targets":   "notification-targets/{id}",
 	"workspaces/lab/members": "workspaces/lab/members/{user}", "workspaces/lab/projects": "workspaces/lab/projects/{id}",
 	"workspaces/lab/secrets": "workspaces/lab/secrets/{name}", "workspaces/lab/ssh-keys": "workspaces/lab/ssh-keys/{id}",
@@ -241,6 +246,7 @@ func TestSingleObjects(t *testing.T) {
 				}
 				got := decode[object](t, a, 200)
 				delete(got, "price") // lists of instances have no prices
+				delete(got, "pinned_image")
 				if diff := cmp.Diff(visible[path], got); diff != "" {
 					t.Errorf("%s for %s (-list +object):\n%s", path, by.User, diff)
 				}
