@@ -91,7 +91,7 @@ func summaryOf(f *filter, d *demand) string {
 		}
 		return "it waits for the " + f.noun + " that its GPUs bring, because other runs have asked for more than their part"
 	case CodeWaitingForImage:
-		return "no free node has its image " + d.request.Image.name + ", which was imported: import it on other nodes too (berth image import FILE --node NODE)"
+		return "no free node has image " + d.request.Image.name + " or can get it from a node or a backup: wait for a node that has it (berth image ls), or use another image"
 	case CodeWaitingForTurn:
 		return "the free places are reserved for runs before it in the queue"
 	case CodeWaitingForNode:

@@ -44,13 +44,23 @@ func registerFiles(r *api.Router) {
 }
 
 func copyFrom(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamResponse, error) {
-	files, err := findFiles(ctx, v, in)
+	objectID, pack, err := findArchive(ctx, v, in)
 	if err != nil {
 		return nil, err
 	}
-	return v.Stream(ctx, &in.RawConnection, api.TarType, files.objectID, false, func(ctx context.Context, w *stream.Response) error {
-		return files.writeArchive(ctx, path.Clean(in.Path), w)
-	})
+	return v.Stream(ctx, &in.RawConnection, api.TarType, objectID, false, func(ctx context.Context, w *stream.Response) error { return pack(ctx, w) })
+}
+
+// findArchive returns the writer for a file or directory as a tar archive, and the id of its instance or volume.
+func findArchive(ctx context.Context, v *api.View, in *filesInput) (objectID string, pack outputWriter, err error) {
+	if volume, pack := findInSavedResults(v, in); pack != nil {
+		return volume.ID, pack, nil
+	}
+	files, err := findFiles(ctx, v, in)
+	if err != nil {
+		return "", nil, err
+	}
+	return files.objectID, func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, path.Clean(in.Path), w) }, nil
 }
 
 // writeArchive writes a file or directory to w as a tar archive. An empty name means $BERTH_RESULTS. In a request for
@@ -115,27 +125,23 @@ func listFiles(ctx context.Context, v *api.View, in *filesInput) (*api.Response[
 // getFile answers with the content of a regular file. The header has the size of the file: if the copy ends
 // early, the client notices the missing bytes.
 func getFile(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamResponse, error) {
-	files, err := findFiles(ctx, v, in)
+	objectID, pack, err := findArchive(ctx, v, in)
 	if err != nil {
 		return nil, err
 	}
-	return v.Stream(ctx, &in.RawConnection, api.BinaryType, files.objectID, false, func(ctx context.Context, d *stream.Response) error {
-		return files.sendFile(ctx, path.Clean(in.Path), d)
+	return v.Stream(ctx, &in.RawConnection, api.BinaryType, objectID, false, func(ctx context.Context, d *stream.Response) error {
+		return sendFile(ctx, pack, path.Clean(in.Path), d)
 	})
 }
 
-// sendFile sends the content of a regular file, which the agent packs in an archive.
-func (f *instanceFiles) sendFile(ctx context.Context, name string, d *stream.Response) error {
-	id, err := f.open(ctx)
-	if err != nil {
-		return err
-	}
+// sendFile sends the content of a regular file, which pack writes as an archive.
+func sendFile(ctx context.Context, pack outputWriter, name string, d *stream.Response) error {
 	ctx, cancel := context.WithCancel(ctx)
 	packed, writer := io.Pipe()
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		writer.CloseWithError(f.agent.CopyFrom(ctx, id, name, writer))
+		writer.CloseWithError(pack(ctx, writer))
 	}()
 	defer func() {
 		cancel()

@@ -3,7 +3,12 @@ package native
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
+	"io/fs"
+	"path"
+	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,6 +18,8 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/jobmetrics"
+	"berth/runtime"
+	"berth/runtime/archive"
 	"berth/state"
 )
 
@@ -87,6 +94,35 @@ func savedResults(v *api.View, c *model.Backup) outputWriter {
 		if err == nil && c.IsOutdated {
 			return model.Errorf(model.CodeConflict, "these are the results of %s, from a backup: the node with newer results can't be read",
 				words.Time(c.CreatedAt))
+		}
+		return err
+	}
+}
+
+// findInSavedResults returns the writer for a path below $BERTH_RESULTS, if the caller's volume is out of reach and its
+// results have a backup. Otherwise both results are nil.
+func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWriter) {
+	name := path.Clean(in.Path)
+	volume := visibleVolume(v, in.ID)
+	if inst, err := v.FindOwnInstance(in.ID, in.Ref()); err == nil {
+		volume = v.Volume(inst.Volume)
+	}
+	if !strings.HasPrefix(name+"/", runtime.ResultsPath+"/") || volume == nil || v.CheckOwner(volume) != nil {
+		return nil, nil
+	}
+	saved := v.SavedResults(volume)
+	if node := v.Node(volume.Node); saved == nil || node != nil && node.Reachable && !volume.IsLost() {
+		return nil, nil
+	}
+	return volume, func(ctx context.Context, w io.Writer) error {
+		all, writer := io.Pipe()
+		var loading sync.WaitGroup
+		defer loading.Wait()
+		defer all.Close()
+		loading.Go(func() { writer.CloseWithError(savedResults(v, saved)(ctx, writer)) })
+		err := archive.Subtree(w, all, strings.TrimPrefix(name, path.Dir(runtime.ResultsPath)+"/"))
+		if errors.Is(err, fs.ErrNotExist) {
+			return model.Errorf(model.CodeNotFound, "the backup of the results has no %s", name)
 		}
 		return err
 	}

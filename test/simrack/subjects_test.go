@@ -46,6 +46,10 @@ var belongings = map[model.SubjectKind]belonging{
 			if text, err := os.ReadFile(filepath.Join(dir, "metrics.json")); string(text) != `{"loss":0.5}` {
 				u.rack.t.Errorf("the results are %q: %v", text, err)
 			}
+			u.Berth("cp", "scored:"+runtime.ResultsPath+"/metrics.json", filepath.Join(dir, "one.json"))
+			if text, err := os.ReadFile(filepath.Join(dir, "one.json")); string(text) != `{"loss":0.5}` {
+				u.rack.t.Errorf("the copied file is %q: %v", text, err)
+			}
 		}
 	},
 	model.SubjectUpload: func(u *User) func(*User) {
