@@ -212,7 +212,7 @@ func (l *daemonCluster) ReadInputs(context.Context, string, io.Writer) error { r
 func (l *daemonCluster) ReadUpload(_ context.Context, run string, offset int64) ([]byte, error) {
 	text := l.uploads[run]
 	if text == "" {
-		return nil, model.Errorf(model.CodeNotFound, "the uploaded files don't exist any more")
+		return nil, model.Errorf(model.CodeNotFound, "the uploaded files no longer exist")
 	}
 	return []byte(text)[offset:min(offset+3, int64(len(text)))], nil
 }

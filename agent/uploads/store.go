@@ -154,7 +154,7 @@ func (s *Store) Read(id string, offset int64) ([]byte, error) {
 	s.restoreSpare(id)
 	file, err := os.Open(filepath.Join(s.dir, id)) // #nosec G304 -- the id has no separators
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, model.Errorf(model.CodeNotFound, "the uploaded files don't exist any more: upload them again, for a new instance")
+		return nil, model.Errorf(model.CodeNotFound, "the uploaded files no longer exist: upload them again, for a new instance")
 	}
 	if err != nil {
 		return nil, storeError(err)

@@ -82,7 +82,7 @@ func (a *testAgent) StoreUpload(_ context.Context, prefix string, archive io.Rea
 
 func (a *testAgent) ReadUpload(_ context.Context, id string, _ int64) ([]byte, error) {
 	if strings.HasSuffix(id, strings.Repeat("f", 64)) {
-		return nil, model.Errorf(model.CodeNotFound, "the uploaded files don't exist any more")
+		return nil, model.Errorf(model.CodeNotFound, "the uploaded files no longer exist")
 	}
 	return nil, nil
 }

@@ -191,6 +191,7 @@ func TestReadBlobFromBadNode(t *testing.T) {
 
 	// The registry has the image, so that no node has to wait for another.
 	c = newCluster(t, 1)
+	c.blobs = map[string]blobFunc{}
 	c.start(testNode, cmd, admin)
 	report(true)
 	if text, err := read(2); model.CodeOf(err) != model.CodeNotFound {

@@ -290,7 +290,7 @@ func (c *cluster) StoreUpload(_ context.Context, prefix string, r io.Reader) (mo
 		return model.Upload{}, err
 	}
 	done, err := archive.Unpack(plain, dir, archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}})
-	return model.Upload{ID: fmt.Sprintf("%s%064x", prefix, done.Files), Size: done.Bytes, Node: "n1"}, err
+	return model.Upload{ID: fmt.Sprintf("%s%064x", prefix, done.Files), Size: done.Bytes, Node: NodeID}, err
 }
 
 // ReadBlob always fails, because the fake cluster has no images.
