@@ -377,5 +377,6 @@ var enums = map[string][]string{
 		"image_names",
 		"authorized_keys",
 		"reservations",
+		"audits",
 	},
 }
