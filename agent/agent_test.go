@@ -202,7 +202,7 @@ func (l *daemonCluster) ReadBlob(_ context.Context, request model.BlobRequest) (
 	if request.Run != l.blobs[request.Digest] {
 		return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "no other node has the image")
 	}
-	return oci.BlobPart{Data: []byte("content")}, nil
+	return oci.BlobPart{Data: []byte("content"), Size: 7}, nil
 }
 
 // ReadInputs has no inputs: test/simrack tests them.

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -339,13 +340,13 @@ func TestImagesArePulled(t *testing.T) {
 // TestImageOfAnotherNode checks that a run starts with an image that no registry has, but another node.
 func TestImageOfAnotherNode(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
-		digest := "sha256:" + strings.Repeat("5", 64)
+		digest := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte("content")))
 		h.cluster.blobs = map[string]string{digest: "run-1"}
 		d := h.startRun(t, func(a *model.Assignment) { a.Spec.Image, a.Spec.ImageDigest = "train:1", digest })
 		if r := h.cluster.runState("run-1"); r.Phase != model.PhaseRunning {
 			t.Errorf("%s (%s: %s)", r.Phase, r.reason, r.message)
 		}
-		if part, err := d.ReadBlob(t.Context(), oci.Blob{Image: digest, Digest: digest}, 0); err != nil || string(part.Data) != digest {
+		if part, err := d.ReadBlob(t.Context(), oci.Blob{Image: digest, Digest: digest}, 0); err != nil || string(part.Data) != "content" {
 			t.Errorf("the node sends %+v, %v to others", part, err)
 		}
 		if _, err := d.ReadBlob(t.Context(), oci.Blob{Image: "none", Digest: digest}, 0); model.CodeOf(err) != model.CodeNotFound {

@@ -54,7 +54,7 @@ func TestUploadFailures(t *testing.T) {
 	}{
 		"too large": {"archive", "write: no space left on device", "--storage"},
 		"denied":    {"archive", "mkdir train: permission denied", "permission denied"},
-		"deleted":   {"", "", "don't exist any more"},
+		"deleted":   {"", "", "no longer exist"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inSynctest(t, func(t *testing.T, h *host) {

@@ -96,6 +96,9 @@ func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message
 // AdviseRestore returns how the instance of a volume can go on without the volume, as the end of a sentence.
 func AdviseRestore(in memdb.Reader, v *model.Volume) string {
 	c := newestBackup(in, v.Subject(), func(c *model.Backup) bool { return c.IsUsable() && (c.Target != v.Node || v.IsLost()) })
+	if c == nil && LastBackup(in, v.ID) == nil {
+		c = BackupToContinueFrom(in, v)
+	}
 	if c == nil || v.Array != "" {
 		return "start the instance with an empty one (berth start " + v.Name + " --fresh-volume)"
 	}
@@ -117,7 +120,7 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		return err
 	}
 	for x := range volumes.Scan(t, "lasting", v.Workspace) {
-		if x.ShowsBackup == from.ID && x.Owner == v.Owner && !x.Purging && !isOutOfReach(t, x) {
+		if x.ShowsBackup == from.ID && x.Owner == v.Owner && !x.Purging && !IsOutOfReach(t, x) {
 			t.result.Object = x.ID
 			return nil
 		}

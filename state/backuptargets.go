@@ -97,7 +97,8 @@ func (t volumeRules) leaveBucket(oldURL, newURL string) error {
 	case oldName == newName && oldPrefix == newPrefix:
 		t.result.Notice = "the backups of " + oldURL + " must be at the new address too, because they have the only copy of " + shortList(names)
 	default:
-		return model.Errorf(model.CodeConflict, "the present bucket has the only copy of %s: fetch the files, and remove these volumes and jobs first", shortList(names))
+		return model.Errorf(model.CodeConflict, "the present bucket has the only copy of %s", shortList(names)).
+			Advise("restore what you need, and remove the rest. `berth volume rm NAME --purge` also removes the last backup of a deleted volume")
 	}
 	return nil
 }

@@ -39,6 +39,8 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 	switch v, interval := volumes.Get(in, "id", s.ID), backupSettings(in).Interval(); {
 	case interval == 0 || !getsBackups(v) || v.Job != "" && runUsingVolume(in, v) == nil || last != nil && !HasChangedSince(v, last):
 		return time.Time{}
+	case last == nil && v.RestoredFrom != "": // the backup that it came from may be on its node now, or may expire
+		return v.CreatedAt
 	case v.IdleMiB != 0:
 		return cmp.Or(v.IdleSince, v.CreatedAt).Add(backupDelayAfterStop)
 	case last == nil:
@@ -223,7 +225,7 @@ func isLostOrFenced(in memdb.Reader, v *model.Volume) bool {
 func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
 	v := volumes.Get(in, "id", c.Subject.ID)
 	switch {
-	case !isComplete(c) || isOutOfReach(in, v) && !v.Purging:
+	case !isComplete(c) || IsOutOfReach(in, v) && !v.Purging:
 		return false
 	case c.IsWithdrawn:
 		return newestBackup(in, v.Subject(), isComplete) != c
@@ -246,8 +248,8 @@ func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
 		isOldest && isFirstToMakeRoom(in, c)
 }
 
-// isOutOfReach reports whether a volume is lost, or on an unreachable node.
-func isOutOfReach(in memdb.Reader, v *model.Volume) bool {
+// IsOutOfReach reports whether a volume is lost, or on an unreachable node.
+func IsOutOfReach(in memdb.Reader, v *model.Volume) bool {
 	node := nodes.Get(in, "id", v.Node)
 	return node == nil || !node.Reachable || v.IsLost()
 }

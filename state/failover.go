@@ -68,9 +68,9 @@ func isPendingJobRestart(run *model.Run) bool {
 	return run.Kind == model.KindJob && run.Phase == model.PhasePending && run.CountedForMonth
 }
 
-// isPendingJobRerun is isPendingJobRestart, and also true if a person has started the job again.
+// isPendingJobRerun is isPendingJobRestart, and also true if a person has started the job again, or has started a gang.
 func isPendingJobRerun(run *model.Run) bool {
-	return isPendingJobRestart(run) || run.Kind == model.KindJob && run.Phase == model.PhasePending && run.Replaces != ""
+	return isPendingJobRestart(run) || run.Kind == model.KindJob && run.Phase == model.PhasePending && (run.Replaces != "" || run.Group != "")
 }
 
 // replaceableVolume returns the volume of a run if the instance is a job and the volume was created for this job; nil:

@@ -44,7 +44,7 @@ func gangOfVolume(in memdb.Reader, s model.Subject) *model.Instance {
 		return nil
 	}
 	v := volumes.Get(in, "id", s.ID)
-	if inst := instances.Get(in, "id", v.Instance); inst != nil && inst.Group != "" && inst.Volume == v.ID && v.Job != "" {
+	if inst := instances.Get(in, "id", v.Instance); inst != nil && inst.Group != "" && inst.Volume == v.ID {
 		return inst
 	}
 	return nil
@@ -128,22 +128,22 @@ func isOutOfRoom(in memdb.Reader, target string) bool {
 // resumeSetOf returns the backups from which a pending restart and the other ranks of its gang have to resume, because its
 // volume can't come along; nil: the run keeps its volume, or there is no set and it starts over.
 func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
-	if whyVolumeIsLeft(in, run) == "" {
+	if whyVolumeIsLeft(in, run) == "" && (run.Group == "" || !awaitsLostNode(in, run)) {
 		return nil
 	}
 	v := instanceVolume(in, run)
 	hasFailedToMove := v.MoveFailure != nil && v.MoveFailure.Count >= movesBeforeFailover
-	if !isOutOfReach(in, v) && !hasFailedToMove && !isHeldByStuckRun(in, v) {
+	if !IsOutOfReach(in, v) && !hasFailedToMove && !isHeldByStuckRun(in, v) {
 		return nil
 	}
 	return findSetOfIdleGang(in, instances.Get(in, "id", run.Instance))
 }
 
-// findSetOfIdleGang returns nil while a rank has an active run, or has a volume with a person's work.
+// findSetOfIdleGang returns nil while a rank has an active run.
 func findSetOfIdleGang(in memdb.Reader, inst *model.Instance) []*model.Backup {
 	all := volumesOfGang(in, inst)
 	if slices.ContainsFunc(all, func(v *model.Volume) bool {
-		return v.Job == "" || v.Arrival != nil || cmp.Or(runUsingVolume(in, v), &model.Run{}).Phase.IsActive()
+		return v.Arrival != nil || cmp.Or(runUsingVolume(in, v), &model.Run{}).Phase.IsActive()
 	}) {
 		return nil
 	}
@@ -161,19 +161,23 @@ func nextResume(in memdb.Reader) (*model.Run, time.Time) {
 }
 
 // resume lets a job, or all ranks of its gang, start from their backups, if they have a set. Ranks whose nodes have survived
-// go back too. The old volumes are kept as long as the job.
+// go back too. The old volumes are kept.
 func (t volumeRules) resume(run *model.Run) {
 	job := instances.Get(t, "id", run.Instance)
 	ranks, lostNode := gangMembers(t, job), nodeName(t, instanceVolume(t, run).Node)
 	for i, from := range findSetOfIdleGang(t, job) {
 		inst, old := *instances.Get(t, "id", ranks[i].ID), volumes.Get(t, "id", ranks[i].Volume)
-		t.keepWithJob(old)
+		if old.Job == "" { // it was handed over, and may have a person's work
+			t.setAside(&inst)
+		} else {
+			t.keepWithJob(old)
+		}
 		inst.Volume, inst.FromBackup = "", from.ID
 		t.instances.put(&inst)
 		if pending := t.latestRun(&inst); pending.Phase == model.PhasePending {
 			t.runs.put(new(*pending)) // wakes the scheduler
 		}
-		t.addEventOf("instance.restored", &inst, "", fmt.Sprintf("%s resumes from its backup of %s, because it can't continue on node %s; volume %s is kept as long as the job",
+		t.addEventOf("instance.restored", &inst, "", fmt.Sprintf("%s resumes from its backup of %s, because it can't continue on node %s; its old volume %s is kept",
 			inst.Name, words.Time(from.CreatedAt), lostNode, old.ID))
 	}
 }

@@ -101,7 +101,7 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 		return
 	}
 	inst := *instances.Get(t, "id", run.Instance)
-	from := backupToContinueFrom(t, instanceVolume(t, run))
+	from := BackupToContinueFrom(t, instanceVolume(t, run))
 	if from == nil {
 		return
 	}
@@ -113,9 +113,9 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 	t.addEventOf("instance.restored", &inst, "", message)
 }
 
-// backupToContinueFrom returns nil if there is none. Until a restored volume has a backup, the one that it came from counts,
+// BackupToContinueFrom returns the backup with the latest files of a volume, or nil. Until a restored volume has a backup, the one that it came from counts,
 // unless the volume was handed over.
-func backupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
+func BackupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
 	isAvailable := func(b *model.Backup) bool { return b.IsUsable() && !isNodeLost(in, b.Target) }
 	if own := newestBackup(in, v.Subject(), isAvailable); own != nil {
 		return own

@@ -269,8 +269,8 @@ func CountNodeRuns(in memdb.Reader, node string) int {
 func UsedCapacity(in memdb.Reader, node string) (used fit.Capacity) {
 	stored := StorageOn(in, node)
 	used.StorageMiB = stored.PromisedMiB
-	if n := nodes.Get(in, "id", node); n != nil {
-		used.StorageMiB += max(0, stored.BackupsMiB-n.Facts.BackupReserveMiB())
+	if stored.BackupsMiB > 0 {
+		used.StorageMiB += max(0, stored.BackupsMiB-cmp.Or(nodes.Get(in, "id", node), &model.Node{}).Facts.BackupReserveMiB())
 	}
 	for f := range obsoleteFiles.Scan(in, "id", node) {
 		used.StorageMiB += f.MiB

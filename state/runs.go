@@ -22,7 +22,7 @@ var runs = &memdb.Table[model.Run]{Name: "runs", IsCold: isRunOver, Indexes: []m
 	{Name: "pending", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(r.Phase == model.PhasePending && !r.AwaitsDependencies, r.QueueKey+r.ID)
 	}},
-	// restarting: the pending runs of jobs that have run before
+	// restarting: the pending runs of gangs, and of jobs that have run before
 	{Name: "restarting", Key: func(r *model.Run) []byte { return memdb.KeyIf(isPendingJobRerun(r), r.ID) }},
 	// stopping: the active runs whose end a user waits for
 	{Name: "stopping", Key: func(r *model.Run) []byte { return memdb.KeyIf(isStoppingOnRequest(r), r.ID) }},

@@ -87,7 +87,7 @@ func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 func (t volumeRules) detachForEmptyVolume(inst *model.Instance) error {
 	n := *inst
 	n.FromBackup = ""
-	if v := volumes.Get(t, "id", n.Volume); v != nil && v.Array == "" && isOutOfReach(t, v) && (v.OnDisk || LastBackup(t, v.ID) != nil) {
+	if v := volumes.Get(t, "id", n.Volume); v != nil && v.Array == "" && IsOutOfReach(t, v) && (v.OnDisk || LastBackup(t, v.ID) != nil) {
 		t.setAside(&n)
 	}
 	t.detach(&n)

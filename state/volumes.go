@@ -127,7 +127,7 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 		return model.ReasonVolumeLost, fmt.Sprintf("its volume isn't on node %s any more: attach the disk again, or %s", node, AdviseRestore(in, v))
 	case v.Arrival != nil:
 		return reasonVolume, "its volume is on its way to node " + nodeName(in, v.Arrival.Node)
-	case user != nil && isOutOfReach(in, v):
+	case user != nil && IsOutOfReach(in, v):
 		return reasonVolume, fmt.Sprintf("its volume is on node %s, which is unreachable: wait for that node, or %s", node, AdviseRestore(in, v))
 	case user != nil:
 		return reasonVolume, fmt.Sprintf("its volume is in use by an earlier run, which is %s: it waits until node %s has confirmed the end of that run",

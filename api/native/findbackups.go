@@ -7,6 +7,7 @@ import (
 	"berth/api"
 	"berth/internal/words"
 	"berth/model"
+	"berth/state"
 )
 
 func visibleBackup(v *api.View, id string) *model.Backup {
@@ -76,6 +77,11 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 	}
 	if i := slices.IndexFunc(all, func(c *model.Backup) bool { return c.ID == model.CanonicalID(when) }); i >= 0 {
 		return all[i], nil
+	}
+	if volume := v.Volume(cmp.Or(inst, &model.Instance{}).Volume); volume != nil && when == model.LatestBackup {
+		if origin := state.BackupToContinueFrom(v, volume); origin != nil && origin.ID == volume.RestoredFrom { // not what the owner went back from
+			return presentBackup(v, origin), nil
+		}
 	}
 	all = slices.DeleteFunc(all, func(c *model.Backup) bool { return !c.IsUsable() })
 	if inst != nil { // the name alone isn't enough: a colleague can hand over a volume with any name and any programs

@@ -24,6 +24,30 @@ var generatedValue = regexp.MustCompile(`(?i)^[A-Z2-7]{26}$`)
 
 // checkInstanceForSecrets refuses a hand-over that would give the receiver a secret of the old owner.
 func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Instance, give state.GiveInstance) error {
+	give.NewID = api.NewID()
+	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), &give); err != nil { // the rest can take minutes
+		return err
+	}
+	if err := checkSecretsExist(v, inst.Name, inst); err != nil {
+		return err
+	}
+	if err := searchInstance(ctx, v, inst, give.Variables); err != nil {
+		return err
+	}
+	return refreshBackups(ctx, v, givenVolumes(v, inst))
+}
+
+// checkSecretsExist refuses if a secret that an instance has used is deleted, as those of a removed user are.
+func checkSecretsExist(v *api.View, what string, inst *model.Instance) error {
+	for _, used := range inst.Spec.Secrets {
+		if _, err := v.Secret(inst, used.Name); err != nil {
+			return api.SearchError(what, model.Errorf(model.CodeConflict, "secret %s was deleted, but its value may still be in the files", used.Name))
+		}
+	}
+	return nil
+}
+
+func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string) error {
 	values, err := v.PrivateValues(inst.Workspace, inst.Owner, inst.Secrets)
 	if err != nil {
 		return err
@@ -37,12 +61,8 @@ func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Insta
 	if search.IsEmpty() {
 		return nil
 	}
-	give.NewID = api.NewID()
-	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), &give); err != nil { // the search can take minutes
-		return err
-	}
 	scanner := secretscan.NewScanner(search)
-	if err := scanner.Scan(ctx, "its command or settings", strings.NewReader(givenSettings(inst, give.Variables))); err != nil {
+	if err := scanner.Scan(ctx, "its command or settings", strings.NewReader(givenSettings(inst, variables))); err != nil {
 		return err
 	}
 	if upload := inst.Spec.Upload; upload != nil && inst.Code == nil { // as in state.GiveInstance
@@ -114,15 +134,22 @@ func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volum
 	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), give); err != nil {
 		return err
 	}
+	what, last := "the volume of "+volume.Name, &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: runOfDetached(v, volume).Spec}
+	if err := checkSecretsExist(v, what, last); err != nil {
+		return err
+	}
 	var variables map[string]model.SealedSecret
 	if job := v.Instance(volume.Job); job != nil {
 		variables = job.Secrets
 	}
 	values, err := v.PrivateValues(volume.Workspace, volume.Owner, variables)
 	if search := secretscan.NewSearch(values); err == nil && !search.IsEmpty() {
-		return searchVolumes(ctx, v, "the volume of "+volume.Name, []*model.Volume{volume}, search)
+		err = searchVolumes(ctx, v, what, []*model.Volume{volume}, search)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return refreshBackups(ctx, v, []*model.Volume{volume})
 }
 
 func searchVolumes(ctx context.Context, v *api.View, what string, volumes []*model.Volume, search secretscan.Search) error {

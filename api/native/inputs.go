@@ -87,6 +87,8 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 	for _, c := range copies {
 		switch {
 		case errors.Is(c.err, errNoFiles), errors.Is(c.err, errNoDisk):
+		case c.isExpendable: // the job has finished without this volume, so its dependents can run without it too
+			bundle.Skip(path.Join(folder, c.folder), "the volume of this earlier attempt is out of reach")
 		case c.err != nil:
 			return c.err
 		case !state.IsOpenTo(v, v.Caller.User, v.Volume(c.files.volume)):

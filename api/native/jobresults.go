@@ -138,11 +138,12 @@ type resultCopy struct {
 	title, folder string
 	files         *results
 	err           error
+	isExpendable  bool // of an earlier attempt, on a volume that is out of reach and whose results have no backup
 }
 
 func newResultCopy(v *api.View, title, folder, run string) resultCopy {
 	files, err := findResults(v, run)
-	return resultCopy{title, folder, files, err}
+	return resultCopy{title: title, folder: folder, files: files, err: err}
 }
 
 // disksByInstance returns the volumes of a job and its members that may have files.
@@ -170,7 +171,9 @@ func copiesOfOtherDisks(v *api.View, job *model.Instance, dir string, disks []*m
 		if last := lastRunOn(v, disk); last != nil && last.Instance == job.ID {
 			folder = model.ResultsFolder(disk.ID, last.Attempt)
 		}
-		copies = append(copies, newResultCopy(v, job.Name+", "+folder, path.Join(dir, folder), disk.ID))
+		c := newResultCopy(v, job.Name+", "+folder, path.Join(dir, folder), disk.ID)
+		c.isExpendable = state.IsOutOfReach(v, disk) && v.SavedResults(disk) == nil
+		copies = append(copies, c)
 	}
 	return copies
 }

@@ -111,7 +111,7 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 		return nil, nil
 	}
 	saved := v.SavedResults(volume)
-	if node := v.Node(volume.Node); saved == nil || node != nil && node.Reachable && !volume.IsLost() {
+	if saved == nil || !state.IsOutOfReach(v, volume) {
 		return nil, nil
 	}
 	return volume, func(ctx context.Context, w io.Writer) error {

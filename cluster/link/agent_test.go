@@ -227,14 +227,16 @@ func testCopies(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	if data, err := agent.ReadUpload(t.Context(), "-id", 1); string(data) != "id" || err != nil {
 		t.Errorf("a part of an upload is %q, %v", data, err)
 	}
-	disk := model.StoredDisk{Volume: "v1", ImageDigest: "d1"}
-	_, err := agent.OpenDisk(t.Context(), disk)
+	_, err := agent.OpenDisk(t.Context(), model.StoredDisk{})
 	checkIntact(t, err)
-	disk.Image.Login = &model.RegistryLogin{Password: model.NewSecret("p1")}
-	if id, err := agent.OpenDisk(t.Context(), disk); id != "v1d1p1" || err != nil {
+	if found, err := agent.FindSecrets(t.Context(), model.SecretSearch{Disk: "v1"}); err != nil || found[0].File != "v1" {
+		t.Errorf("the findings are %+v, %v", found, err)
+	}
+	base := model.ImageSource{Login: &model.RegistryLogin{Password: model.NewSecret("p1")}}
+	if id, err := agent.OpenDisk(t.Context(), model.StoredDisk{Volume: "v1", ImageDigest: "d1"}); id != "v1d1" || err != nil {
 		t.Errorf("the id of a disk is %q, %v", id, err)
 	}
-	if saved, err := agent.SaveImage(t.Context(), model.SaveOrder{Name: "n1", Base: disk.Image}); err != nil || saved.Logins[0] != "p1" {
+	if saved, err := agent.SaveImage(t.Context(), model.SaveOrder{Name: "n1", Base: base}); err != nil || saved.Logins[0] != "p1" {
 		t.Errorf("the saved image is %+v, %v", saved, err)
 	}
 	var out bytes.Buffer

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/secretscan"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/model/listing"
@@ -133,10 +134,14 @@ func (a *fakeAgent) GiveImage(_ context.Context, _, name string, _ ...string) (m
 }
 
 func (a *fakeAgent) OpenDisk(_ context.Context, disk model.StoredDisk) (string, error) {
-	if disk.Image.Login == nil {
+	if disk.Volume == "" {
 		return "", errComplete
 	}
-	return disk.Volume + disk.Image.Digest + disk.Image.Login.Password.Reveal(), nil
+	return disk.Volume + disk.ImageDigest, nil
+}
+
+func (a *fakeAgent) FindSecrets(_ context.Context, order model.SecretSearch) ([]secretscan.Finding, error) {
+	return []secretscan.Finding{{File: order.Disk}}, nil
 }
 
 func (a *fakeAgent) StoreUpload(_ context.Context, prefix string, archive io.Reader) (model.Upload, error) {

@@ -11,7 +11,7 @@ func TestOffer(t *testing.T) {
 	host := config.Sizes{CPUMilli: 2000, MemoryMiB: 4000, StorageMiB: 9000}
 	c := config.Config{Reserve: config.Sizes{CPUMilli: 500, MemoryMiB: 5000}}
 	got, note, err := offeredSizes(c, host)
-	if err != nil || note != "" || got != (config.Sizes{CPUMilli: 1500, StorageMiB: 9000}) {
+	if err != nil || note != "" || got != (config.Sizes{CPUMilli: 1500, StorageMiB: 8100}) { // a tenth is for backups
 		t.Fatalf("the host's less the reserve: %+v %q %v", got, note, err)
 	}
 	c.Node = config.Sizes{CPUMilli: 8000, MemoryMiB: 100}

@@ -99,6 +99,7 @@ func TestJobsSurviveLostHost(t *testing.T) {
 		submit(lost.User, "gang", append([]string{"--gang", "2", "--gpus", "2"}, command...)...)
 		awaitAll(1, "gang-0", "gang-1")
 		lost.Berth("admin", "node", "uncordon", spare.Name)
+		time.Sleep(5 * time.Second) // a cordoned node takes no backups, so the upload gets its backup only now
 
 		r.PowerOff(lost)
 		time.Sleep(lease)

@@ -99,7 +99,10 @@ func TestSweepOutlivesItsHost(t *testing.T) {
 		}
 		before := len(keptOutputs(root))
 		anna.Berth("job", "prune", "--older-than", "1s", "--yes")
-		if time.Sleep(30 * time.Second); before == 0 || len(keptOutputs(root)) > 0 {
+		r.PowerOff(root) // the results of a deleted job stay for a week
+		time.Sleep(model.BackupRetention)
+		root.Start()
+		if time.Sleep(time.Minute); before == 0 || len(keptOutputs(root)) > 0 {
 			t.Errorf("of %d objects, these outlast their job: %v", before, keptOutputs(root))
 		}
 	})

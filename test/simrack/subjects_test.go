@@ -139,7 +139,7 @@ func TestEverySubjectSurvivesEveryDisaster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			Run(t, Config{Servers: 3, Workers: 2, Programs: disasterPrograms}, func(t *testing.T, r *Rack) {
 				origin := r.Hosts[2]
-				setCordons(origin, "cordon", r.Hosts[:2]...)
+				cordon(origin, r.Hosts[:2]...)
 				for _, worker := range r.Workers() { // they only store the backups
 					origin.Berth("admin", "node", "set", worker.Name, "--runs", "off")
 				}
@@ -151,7 +151,7 @@ func TestEverySubjectSurvivesEveryDisaster(t *testing.T) {
 					checks = append(checks, belongings[kind](origin.User))
 				}
 				settle()
-				setCordons(origin, "uncordon", r.Hosts[0])
+				uncordon(origin, r.Hosts[0])
 				survivor := strike(r, origin)
 				for _, check := range slices.Backward(checks) {
 					check(survivor.User)
@@ -161,11 +161,7 @@ func TestEverySubjectSurvivesEveryDisaster(t *testing.T) {
 	}
 }
 
-func setCordons(admin *Host, action string, hosts ...*Host) {
-	for _, h := range hosts {
-		admin.Berth("admin", "node", action, h.Name)
-	}
-}
+func uncordon(at *Host, h *Host) { at.Berth("admin", "node", "uncordon", h.Name) }
 
 // Without a backup of an image, neither a drain nor a removal goes through silently.
 func TestNodeWithTheOnlyCopyOfAnImageStays(t *testing.T) {
@@ -203,13 +199,13 @@ func TestJobsResumeAfterTheLossOfTheirNode(t *testing.T) {
 		root, lost := r.Hosts[0], r.Hosts[1]
 		root.Berth("admin", "cluster", "set", "--backup-interval", "10m")
 		root.Berth("admin", "node", "set", root.Name, "--runs", "off")
-		setCordons(root, "cordon", r.Hosts[2])
+		cordon(root, r.Hosts[2])
 		submit(root.User, "single", "--restart", "on-loss", "--", "train")
 		submit(root.User, "sweep", "--restart", "on-loss", "--array", "0-1", "--", "train")
 		submit(root.User, "gang", "--gang", "2", "--", "train")
 		time.Sleep(12 * time.Minute)
 		r.PowerOff(lost)
-		setCordons(root, "uncordon", r.Hosts[2])
+		uncordon(root, r.Hosts[2])
 		root.Await(`"reachable": false`, "admin", "node", "get", lost.Name, "-o", "json")
 		root.Berth("admin", "node", "fence", lost.Name)
 		time.Sleep(6 * time.Minute) // enough from step 9, but not from step 0
