@@ -89,12 +89,17 @@ func (v View) SavedResults(volume *model.Volume) *model.Backup {
 	return nil
 }
 
-// OutdateResults records that a user copies files to a volume without a run, so its results need a new backup.
-type OutdateResults struct {
+// OutdateBackups records that a user copies files to a volume without a run, so the volume and its results need new backups.
+type OutdateBackups struct {
 	Volume string `cbor:"1,keyasint"`
 }
 
-func (c *OutdateResults) apply(t *entryTx) error {
+func (c *OutdateBackups) apply(t *entryTx) error {
+	if v := volumes.Get(t, "id", c.Volume); v != nil && v.IdleMiB != 0 {
+		n := *v
+		n.IdleSince = t.at
+		t.volumes.put(&n)
+	}
 	t.outdateResults(c.Volume)
 	return nil
 }

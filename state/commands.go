@@ -169,7 +169,7 @@ var commandKinds = map[Type]commandKind{
 	657: forAll(&RestoreVolume{}),
 	658: forAll(&ShowBackup{}),
 	659: forSystem(&UpdateBackups{}),
-	661: forSystem(&OutdateResults{}),
+	661: forSystem(&OutdateBackups{}),
 
 	700: forAdmins(&WithdrawImage{}),
 	701: forAdmins(&ReinstateImage{}),

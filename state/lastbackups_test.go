@@ -143,3 +143,10 @@ func TestOneQuotaForEachPerson(t *testing.T) {
 	}
 	expectEqual(t, "images in an empty target", RoomFor(w.store.View(), &model.Backup{Subject: model.Subject{Kind: model.SubjectBlob}}, "n3"), 675)
 }
+
+func TestWriteToAStoppedVolumeOutdatesItsBackup(t *testing.T) {
+	w, id := stoppedWithBackup(t)
+	w.want("OutdateBackups by=system Volume=v")
+	w.want("GiveInstance ID=nb To=bob NewID=given by=ann", "] ok")
+	w.want("ShowBackup by=bob ID="+id, "there is no backup")
+}

@@ -96,7 +96,7 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	body := in.Upload()
 	id, err := files.open(ctx)
 	if err == nil {
-		err = withOutdatedResults(ctx, v, files, func() error { return files.agent.CopyTo(ctx, id, path.Clean(in.Path), body) })
+		err = withOutdatedBackups(ctx, v, files, func() error { return files.agent.CopyTo(ctx, id, path.Clean(in.Path), body) })
 	}
 	if err != nil && ctx.Err() == nil {
 		body.DiscardRest()

@@ -128,16 +128,16 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 	}
 }
 
-// withOutdatedResults runs a write to the files of an instance. For the disk of an ended job, it asks for a new backup of the
-// results: before the write in case this server fails, and afterwards in case a backup was made meanwhile.
-func withOutdatedResults(ctx context.Context, v *api.View, files *instanceFiles, write func() error) error {
-	if files.disk == nil || files.run.Kind != model.KindJob {
+// withOutdatedBackups runs a write to the files of an instance. For a disk without a run, it asks for new
+// backups: before the write in case this server fails, and afterwards in case a backup was made meanwhile.
+func withOutdatedBackups(ctx context.Context, v *api.View, files *instanceFiles, write func() error) error {
+	if files.disk == nil {
 		return write()
 	}
 	outdate := func() error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 		defer cancel()
-		_, err := v.Service.Cluster.Propose(ctx, &state.OutdateResults{Volume: files.objectID}, state.Caller{Role: model.RoleSystem})
+		_, err := v.Service.Cluster.Propose(ctx, &state.OutdateBackups{Volume: files.objectID}, state.Caller{Role: model.RoleSystem})
 		return err
 	}
 	if err := outdate(); err != nil {

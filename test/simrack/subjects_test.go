@@ -214,3 +214,38 @@ func TestJobsResumeAfterTheLossOfTheirNode(t *testing.T) {
 		}
 	})
 }
+
+func TestImageLivesAsLongAsABackupNeedsIt(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		root.Berth("admin", "cluster", "set", "--bucket", BucketURL)
+		newNotebook(root.User, "dev")
+		root.Berth("image", "save", "dev", "env")
+		up := func(name string, flags ...string) (digest string) {
+			root.Berth(append([]string{"up", name, "--template", "lab", "--storage", "16MiB"}, flags...)...)
+			run, _ := root.AwaitRunning(name, 1)
+			return run.Spec.ImageDigest
+		}
+		saved := up("nb", "--image", "env")
+		root.Berth("volume", "backup", "nb")
+		root.Berth("rm", "nb", "--yes", "--wait")
+		settle()
+		root.Berth("image", "rm", "env")
+		settle()
+		if digest := up("again", "--image", "env", "--volume", "nb@latest"); digest != saved {
+			t.Errorf("the restored notebook has image %s, want %s", digest, saved)
+		}
+		root.Berth("rm", "again", "--yes", "--wait")
+		for _, name := range []string{"nb", "again"} {
+			root.Berth("volume", "rm", name, "--purge", "--yes")
+		}
+		settle()
+		wantOutput(t, root.User, "image ls", "(backup)", false)
+		for name := range r.Bucket.Objects() {
+			if strings.Contains(name, "outputs/") {
+				t.Errorf("the bucket still has %s", name)
+			}
+		}
+	})
+}

@@ -39,7 +39,7 @@ The instance may be stopped, and the job may have ended, if it has a volume: ber
 opens the volume on its node, which needs no GPU and costs nothing. A start of the
 instance ends such a copy. The id of a detached volume can stand for INSTANCE.
 
-NAME@WHEN:PATH reads from an earlier copy of the volume, which is first restored as a
+NAME@WHEN:PATH reads from a backup of the volume, which is first restored as a
 whole, and stays open for a day.
 ` + whenHelp + `
 
@@ -121,7 +121,7 @@ func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) 
 	}
 	sources, to = paths[:len(paths)-1], paths[len(paths)-1]
 	if namesBackup(to.instance) {
-		return nil, to, cli.Usagef("%s is a copy of a volume, which can only be read", to.instance)
+		return nil, to, cli.Usagef("%s is a backup, which is read-only", to.instance)
 	}
 	for _, from := range sources {
 		switch {
@@ -137,11 +137,11 @@ func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) 
 	return sources, to, nil
 }
 
-// pathInCopy matches NAME@WHEN:PATH if WHEN has colons or a dot: a time of day, or an age such as 1.5h.
-var pathInCopy = regexp.MustCompile(`(?is)^([\w-]+@(?:(?:[\w -]*[t ])?\d\d?(?::\d\d){1,2}(?:[+-]\d\d:\d\d| ?[a-z]+)?|\d+\.\d+[hm]))(?::(.*))?$`)
+// pathInBackup matches NAME@WHEN:PATH if WHEN has colons or a dot: a time of day, or an age such as 1.5h.
+var pathInBackup = regexp.MustCompile(`(?is)^([\w-]+@(?:(?:[\w -]*[t ])?\d\d?(?::\d\d){1,2}(?:[+-]\d\d:\d\d| ?[a-z]+)?|\d+\.\d+[hm]))(?::(.*))?$`)
 
 func parseCopyPath(text string) copyPath {
-	if m := pathInCopy.FindStringSubmatch(text); m != nil && strings.Contains(text, ":") {
+	if m := pathInBackup.FindStringSubmatch(text); m != nil && strings.Contains(text, ":") {
 		return copyPath{m[1], filepath.ToSlash(m[2])}
 	}
 	instance, inside, ok := strings.Cut(text, ":")
@@ -180,10 +180,10 @@ func expandWildcards(sources []copyPath) (expanded []copyPath) {
 }
 
 // completePath returns a path in an instance as an absolute path. A relative path is below the start directory. For a
-// path in a copy, the result has the id of a volume with the files of the copy.
+// path in a backup, the result has the id of a volume with the files of the backup.
 func completePath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath) (_ copyPath, err error) {
 	if namesBackup(p.instance) {
-		if p.instance, err = openCopy(ctx, a, cl, p.instance); err != nil {
+		if p.instance, err = openBackup(ctx, a, cl, p.instance); err != nil {
 			return p, err
 		}
 	}

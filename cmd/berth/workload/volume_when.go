@@ -47,8 +47,8 @@ func takeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) 
 	return c.ID, nil
 }
 
-// openCopy returns the id of a temporary volume with the files of the backup NAME@WHEN.
-func openCopy(ctx context.Context, a *cli.App, cl *client.Client, ref string) (volume string, err error) {
+// openBackup returns the id of a temporary volume with the files of the backup NAME@WHEN.
+func openBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) (volume string, err error) {
 	id, err := takeBackup(ctx, a, cl, ref)
 	if err != nil {
 		return "", err
