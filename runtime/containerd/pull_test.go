@@ -399,7 +399,7 @@ func TestSlowUnpacking(t *testing.T) {
 	}
 }
 
-// TestPulledOrImported checks that an import replaces a pulled image with the same name, but a pull never
+// TestPulledOrImported checks that an import takes the name of a pulled image, but a pull never
 // replaces an imported image, which others may use.
 func TestPulledOrImported(t *testing.T) {
 	server := newTestRegistry(t)
@@ -419,8 +419,9 @@ func TestPulledOrImported(t *testing.T) {
 	if err != nil || !imported[0].Pulled.IsZero() {
 		t.Fatalf("Import: %+v, %v", imported, err)
 	}
-	if listed, err := r.Images(t.Context()); err != nil || len(listed) != 1 || listed[0] != imported[0] {
-		t.Errorf("Images gives %+v, %v; want %+v", listed, err, imported)
+	if listed, err := r.Images(t.Context()); err != nil || len(listed) != 2 || listed[0] != imported[0] ||
+		listed[1].Reference != server.host+"/lab/zeros@"+pulled.Digest { // instances may be pinned to it
+		t.Errorf("Images gives %+v, %v; want %+v, and the pulled image by its digest", listed, err, imported)
 	}
 	again, err := r.Pull(t.Context(), imageSource(name), nil)
 	if err != nil || again.Digest != pulled.Digest || again.Pulled.IsZero() || again.Reference == name {
