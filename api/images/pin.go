@@ -1,6 +1,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -241,7 +242,8 @@ func findLocal(v *api.View, scopes []oci.Scope, image string) string {
 func CheckKept(v *api.View, inst *model.Instance) error {
 	scopes := scopesOf(inst.Workspace, inst.Owner)
 	current := findLocal(v, scopes, inst.Spec.Image)
-	if inst.EndedAt.IsZero() || current == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
+	job := cmp.Or(v.Instance(inst.Array), inst) // only the whole array has an end
+	if job.EndedAt.IsZero() || current == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
 		return nil
 	}
 	return model.Errorf(model.CodeConflict, "can't start %s: its version of image %s was replaced and deleted", inst.Name, inst.Spec.Image).

@@ -168,7 +168,7 @@ func TestImageIsImportedAgain(t *testing.T) {
 		d.Run("run", "-d", version, "--array", "0", "--image", "train:1", "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB",
 			"--", "umask 077; cp /version $BERTH_RESULTS")
 	}
-	wantText(t, d.RunWithInput("", "image", "rm", "train:1").Stderr, "new of root waits to start with this image")
+	wantText(t, d.RunWithInput("", "image", "rm", "train:1").Stderr, "is in use by new (owner root)")
 	d.Run("workspace", "kill-switch", "off", "default")
 	wantResult := func(job, version string) {
 		t.Helper()
@@ -186,6 +186,7 @@ func TestImageIsImportedAgain(t *testing.T) {
 	}
 	wantResult("old", "old")
 	wantResult("new", "new")
-	d.Run("start", "old_0")
+	wantText(t, d.RunWithInput("", "start", "old_0").Stderr, "--pull")
+	d.Run("start", "old_0", "--pull")
 	wantResult("old", "new")
 }

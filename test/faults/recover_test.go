@@ -21,7 +21,7 @@ func TestLostMajority(t *testing.T) {
 	ctx, left, gone := tr.Context(), tr.rack.Hosts[0], tr.rack.Hosts[1:servers]
 	tr.must(nil, os.Chmod(tr.worker.Socket(), 0o666)) //nolint:gosec // a mistake that berth admin doctor finds
 	openSocket := "ERROR: node " + tr.worker.Name + ": " + tr.worker.Socket() + " has mode 0666"
-	tr.awaitStatus(gone[0], openSocket, "NOTE: no server keeps its snapshots apart from its data")
+	tr.awaitStatus(gone[0], openSocket, "WARNING: the cluster's key hasn't been saved") // the worker has snapshots
 	for _, h := range gone {
 		h.Kill()
 	}
