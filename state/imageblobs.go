@@ -135,13 +135,19 @@ func (v View) FindBackedUpImage(owner oci.Scope, digest string) *model.ImageName
 
 // ImagesOnlyInBackups returns the images that have a complete backup, and that no reachable node has.
 func (v View) ImagesOnlyInBackups() iter.Seq[*model.ImageName] {
+	keyOf := func(reference, digest string) [2]string {
+		if oci.WorkspaceOf(reference) == "" { // a node may have an image of the cluster under a short name
+			reference = ""
+		}
+		return [2]string{reference, digest}
+	}
 	isOnNode := map[[2]string]bool{}
 	for node := range memdb.Filter(v.Nodes(), func(n *model.Node) bool { return n.Reachable }) {
 		for _, image := range node.Images {
-			isOnNode[[2]string{image.Reference, image.Digest}] = true
+			isOnNode[keyOf(image.Reference, image.Digest)] = true
 		}
 	}
 	return memdb.Filter(imageNames.Scan(v, "id"), func(name *model.ImageName) bool {
-		return !isOnNode[[2]string{name.Reference, name.Digest}] && IsImageBackedUp(v, name)
+		return !isOnNode[keyOf(name.Reference, name.Digest)] && IsImageBackedUp(v, name)
 	})
 }

@@ -24,6 +24,7 @@ import (
 type Remote struct {
 	Reference          string
 	Username, Password string // login that the registry requires; empty for no login
+	Build              string // the same Reference and Build give the same digest on all hosts; default: a new one
 	Architecture       string // default: the architecture of this host
 	Version            string // images with different versions have different digests
 	Damaged            bool   // the content of a layer doesn't match its digest
@@ -43,7 +44,7 @@ const remoteSize = 1000
 func (f *Fake) Offer(offered Remote) (digest string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	digest = f.blobs.add([]byte(offered.Reference + uuid.NewString())).Digest.String()
+	digest = f.blobs.add([]byte(offered.Reference + cmp.Or(offered.Build, uuid.NewString()))).Digest.String()
 	f.remotes[offered.Reference] = remote{Remote: offered, digest: digest}
 	return digest
 }

@@ -209,6 +209,9 @@ func TestSavedImageOutlivesItsHost(t *testing.T) {
 	v.berth("stop box --wait")
 	v.berth("volume backup box")
 	v.awaitBackups(v.server, model.SubjectBlob, "docker.io/library/env:latest", 4) // manifest, configuration and two layers
+	if list := v.berth("image ls"); strings.Contains(list, "(backup)") {
+		t.Errorf("all images are on nodes:\n%s", list)
+	}
 	v.must(nil, lost.PowerOff(v.Context()))
 	v.await(`\(backup\)`, "image", "ls")
 	v.berth("volume restore box --start")

@@ -46,7 +46,7 @@ func TestStalledPullIsChargedAndEnds(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
 		server := r.Hosts[0]
 		for _, h := range r.Hosts {
-			h.Containers.Offer(runtimetest.Remote{Reference: image})
+			h.Containers.Offer(runtimetest.Remote{Reference: image, Build: "1"})
 		}
 		defer server.Containers.Block("Unpack")()
 		server.Berth("admin", "price", "set", "gpu", "a100", "2")
