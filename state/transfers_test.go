@@ -272,7 +272,7 @@ func TestBackupsOutliveTheirHost(t *testing.T) {
 	w.want("RemoveVolume ID=v Purge=true")
 	w.wantDue("0s", "")
 	w.endArrival("")
-	w.wantDue("0s", "delete")
+	w.wantDue("0s", "backup delete") // the restored volume needs its own backup at once
 }
 
 func TestReceiverGetsNoDeletedFilesOfTheGiver(t *testing.T) {
