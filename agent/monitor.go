@@ -119,7 +119,7 @@ func notReadyForGPU(err error) model.Readiness {
 func notReadyForRuntime(err error) model.Readiness {
 	if errors.Is(err, runtime.ErrInsecure) {
 		return model.Readiness{Reason: reasonRuntimeInsecure, Text: message.New("%s", err.Error()).
-			Also("running containers continue")}
+			Advise("running containers continue")}
 	}
 	return model.Readiness{
 		Reason: reasonRuntimeDown,

@@ -127,7 +127,7 @@ func (w *worker) retryRelease(in input, action string, err error) {
 	if fault, ok := errors.AsType[devices.FaultError](err); ok {
 		text = fault.Text
 	}
-	text = text.Also("the node tries again to release its GPUs")
+	text = text.Advise("the node tries again to release its GPUs")
 	releases := w.heldDevices(in)
 	if now-p.release.failedAt < killTimeout || len(releases) == 0 || p.release.reported == text.Message {
 		return

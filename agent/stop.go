@@ -173,7 +173,7 @@ func (w *worker) handleDeleteError(in input, err error) {
 // end of the run unless that was already done. The agent keeps trying to kill the run.
 func (w *worker) reportStuck(in input) {
 	text := message.New("its processes still exist %s after SIGKILL, probably because a device or disk has failed",
-		words.Duration(killTimeout)).Also("the devices stay held until the processes are gone or the node is rebooted")
+		words.Duration(killTimeout)).Advise("the devices stay held until the processes are gone or the node is rebooted")
 	p := &w.progress
 	p.stuckReported = true
 	if a := in.assignment; a != nil && !a.Phase.IsTerminal() && !p.endSent {

@@ -50,5 +50,5 @@ func DescribeFindings(findings []secretscan.Finding) string {
 // SearchError explains that something isn't given away because the search for secrets has failed.
 func SearchError(what string, err error) error {
 	return model.Errorf(model.CodeConflict, "can't check %s for secrets: %s", what, model.ErrorOf(err).Message).
-		Then("To skip the check, add --allow-secrets")
+		Advise("To skip the check, add --allow-secrets")
 }

@@ -43,7 +43,7 @@ func (d *Device) Problem() Fault {
 		return Fault{Reason: ReasonUnaccepted, Text: message.New("the GPU is new or has changed, and isn't accepted yet").
 			Advise("a cluster admin can run `berth admin node accept %s`", d.Node)}
 	case d.Unusable != "" && d.UnusableAdvice != "":
-		return Fault{Reason: ReasonUnusable, Text: message.Plain(d.Unusable).Also("%s", d.UnusableAdvice)}
+		return Fault{Reason: ReasonUnusable, Text: message.Plain(d.Unusable).Advise("%s", d.UnusableAdvice)}
 	case d.Unusable != "":
 		return Fault{Reason: ReasonUnusable, Text: message.Plain(d.Unusable)}
 	case d.Blocked != "":

@@ -89,19 +89,9 @@ func Errorf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Text: message.New(format, args...).Map(limitText)}
 }
 
-// Advise returns a copy of the error with advice after a colon. See message.Text for the format.
+// Advise returns a copy of the error with advice. See [message.Text.Advise] for the format.
 func (e *Error) Advise(format string, args ...any) *Error {
 	return e.withText(e.Text.Advise(format, args...))
-}
-
-// Also is like Advise, with a semicolon.
-func (e *Error) Also(format string, args ...any) *Error {
-	return e.withText(e.Text.Also(format, args...))
-}
-
-// Then is like Advise, with a new sentence.
-func (e *Error) Then(format string, args ...any) *Error {
-	return e.withText(e.Text.Then(format, args...))
 }
 
 func (e *Error) withText(text message.Text) *Error {
@@ -132,7 +122,7 @@ func ErrorOf(err error) *Error {
 	case errors.Is(err, context.DeadlineExceeded):
 		return Errorf(CodeUnavailable, "the request took too long: %v", err)
 	}
-	return Errorf(CodeInternal, "%v", err)
+	return &Error{Code: CodeInternal, Text: message.Of(err).Map(limitText)}
 }
 
 // CodeOf returns the code of the first *Error in the chain of err, CodeInternal if the chain

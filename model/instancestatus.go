@@ -63,10 +63,10 @@ func (i *Instance) CheckContainer(run *Run) error {
 		return i.NoContainerError("berth shell %s")
 	case i.Status != StatusPending && (run == nil || run.Phase.IsTerminal()):
 		return Errorf(CodeConflict, "instance %s %s", i.Name, i.DescribeStatus(run.Summary())).
-			Also("`berth start %s` starts it", i.Name)
+			Advise("`berth start %s` starts it", i.Name)
 	case run == nil || run.Phase.CanBecome(PhaseStarting):
 		return Errorf(CodeConflict, "instance %s has no container yet, it %s", i.Name, i.DescribeStatus(run.Summary())).
-			Also("`berth wait %s` waits for it", i.Name)
+			Advise("`berth wait %s` waits for it", i.Name)
 	}
 	return nil
 }

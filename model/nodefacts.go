@@ -54,7 +54,7 @@ func (f *NodeFacts) GangNetworkProblem() message.Text {
 		return message.Text{}
 	}
 	return message.New("gangs use %s, but %s is faster", f.GangInterface, f.FasterInterface).
-		Also("if the other nodes are in that network too, set gang_address = %q in [network] of berthd.toml on %s, "+
+		Advise("if the other nodes are in that network too, set gang_address = %q in [network] of berthd.toml on %s, "+
 			"and restart berthd", f.FasterInterface.Address, f.Name)
 }
 

@@ -40,7 +40,7 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
 		double("pids_limit", "pids-limit", "processes", run.Spec.MaxPids(had.CPUMilli), i.Spec.PidsLimit, MaxPidsLimit, words.Number)
 	case reason == ReasonMaxDuration && i.Spec.MaxDuration != 0:
 		longest := CapTime(LongestMaxDuration, w.Limits.MaxDuration)
-		double("max_duration_seconds", "max-duration", "of time", run.Spec.MaxDuration, min(i.Spec.MaxDuration, longest), longest, words.FlagSeconds)
+		double("max_duration_seconds", "max-duration", "of time", run.Spec.MaxDuration, min(i.Spec.MaxDuration, longest), longest, words.Seconds)
 	}
 	switch {
 	case r == nil:

@@ -47,7 +47,7 @@ func (i *Instance) DescribeRestart() string {
 		text += fmt.Sprintf(":%d", limit)
 	}
 	if i.FailoverAfter > 0 {
-		text += "," + RestartOnUnreachable + ":" + words.FlagSeconds(int64(i.FailoverAfter))
+		text += "," + RestartOnUnreachable + ":" + words.Seconds(int64(i.FailoverAfter))
 	}
 	onFault := i.Spec.OnFault
 	if i.ChangeableOptions != nil { // an answer of the API has no Spec

@@ -63,7 +63,7 @@ func (w *Workspace) CheckTimeLimits(requested *Spec, gpuCount int) error {
 			wanted = `"never"`
 		}
 		return InvalidField(field, "workspace %s allows at most %s, not %s: choose --%s %s or less, or ask an admin of the workspace to raise the limit",
-			w.Slug, words.Seconds(*limit), wanted, flag, words.FlagSeconds(*limit))
+			w.Slug, words.Seconds(*limit), wanted, flag, words.Seconds(*limit))
 	}
 	if err := check("max_duration_seconds", "max-duration", requested.MaxDuration, w.Limits.MaxDuration); err != nil || gpuCount == 0 {
 		return err

@@ -27,7 +27,7 @@ func (c *AskOwner) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "%s isn't running, so there is nothing to give back", inst.Name)
 	case inst.Owner == by:
 		return model.Errorf(model.CodeConflict, "%s is yours", inst.Name).
-			Then("To give its resources back: `berth stop %s`", inst.Name)
+			Advise("To give its resources back: `berth stop %s`", inst.Name)
 	case isRecent(run):
 		return model.Errorf(model.CodeConflict, "%s has already asked %s about %s: the next question is possible at %s",
 			run.Asked.By, inst.Owner, inst.Name, words.Time(run.Asked.At.Add(model.AskInterval)))

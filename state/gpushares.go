@@ -84,7 +84,7 @@ func describeOveruse(in memdb.Reader, run *model.Run, d *gpu.Device, usedMiB int
 	used, allowed := words.Sizes(usedMiB, share.ShareMiB(&d.Info))
 	return message.New("it uses %s of GPU memory, but its fraction of %s has %s", used, words.Percent(int64(share.Milli)), allowed).
 		Advise("ask for a larger fraction with `berth set %s --gpu-fraction %d%%`", name, min(100, (usedMiB*100+d.MemoryMiB-1)/d.MemoryMiB)).
-		Also("or limit the program: torch.cuda.set_per_process_memory_fraction(%s) for PyTorch, "+
+		Advise("or limit the program: torch.cuda.set_per_process_memory_fraction(%s) for PyTorch, "+
 			"XLA_PYTHON_CLIENT_MEM_FRACTION=%[1]s for JAX, TF_FORCE_GPU_ALLOW_GROWTH=true for TensorFlow", words.Milli(int64(share.Milli)))
 }
 

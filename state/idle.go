@@ -67,7 +67,7 @@ func (t runRules) warnIdle(run *model.Run) {
 	n.Warnings = n.Warnings.With(model.Warning{Reason: model.ReasonIdle}) // KeepCommand counts from the warning
 	text := message.New("its GPUs are idle")
 	if keep := t.view().KeepCommand(&n, end); keep != "" {
-		text = text.Also("`%s` keeps it running", keep)
+		text = text.Advise("`%s` keeps it running", keep)
 	}
 	t.warn(&n, model.Warning{Reason: model.ReasonIdle, EndsAt: end, Text: text})
 }
@@ -95,7 +95,7 @@ func (v View) KeepCommand(run *model.Run, stop time.Time) string {
 	if span <= 0 {
 		return ""
 	}
-	return fmt.Sprintf("berth instance keep %s --for %s", v.Instance(run.Instance).JobName(), words.FlagSeconds(int64(span/time.Second)))
+	return fmt.Sprintf("berth instance keep %s --for %s", v.Instance(run.Instance).JobName(), words.Seconds(int64(span/time.Second)))
 }
 
 // idleStopAt returns when a Sweep stops an idle run; zero: never.

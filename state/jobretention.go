@@ -265,7 +265,7 @@ func (c *PruneJobs) checkPrunable(job *model.Instance) error {
 		return model.Errorf(model.CodeConflict, "job %s has run again since it was chosen: choose the jobs again", job.JobName())
 	case job.Keep:
 		return model.Errorf(model.CodeConflict, "job %s is marked to be kept", job.JobName()).
-			Then("To remove the mark: `berth job keep %s --undo`", job.JobName())
+			Advise("To remove the mark: `berth job keep %s --undo`", job.JobName())
 	}
 	return nil
 }

@@ -220,7 +220,7 @@ func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLog
 	case isServiceUser(t, user):
 	case t.env.isClusterAdmin() && validKeys > 0 && isNewLogin:
 		return model.Errorf(model.CodeConflict, "%s is an existing user with %s", user, words.Count(validKeys, "API key")).
-			Then("Add the same person without a new key. For another person, choose another name, or "+
+			Advise("Add the same person without a new key. For another person, choose another name, or "+
 				"first run `berth admin user rm %s`", name)
 	case t.env.isClusterAdmin() && validKeys > 0:
 		t.result.Notice = fmt.Sprintf("%s is an existing user with %s. For another person, choose another name, or first run berth admin user rm %s",

@@ -143,7 +143,7 @@ func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 		return model.InvalidField("address", "a server needs an address that other nodes can connect to; a machine without one can join as a worker")
 	case old != nil && old.Key != c.Key && old.Key != resetKey:
 		return model.Errorf(model.CodeConflict, "node %s (%s) is in the cluster already, with another key", old.Name, old.ID).
-			Then("If this machine has a copy of its disk, run berthd clear --move-files here and join again. If "+
+			Advise("If this machine has a copy of its disk, run berthd clear --move-files here and join again. If "+
 				"this machine is the node itself and has lost its key, run '`berth admin node reset-key %s`' on a server, and join again",
 				old.Name)
 	case old != nil && old.Role != c.Role:

@@ -83,10 +83,10 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 		"Only if the node is gone for good, run `berth admin node remove %[1]s --lose-volumes`; backups on other nodes stay"
 	if left := t.volumes.describeOn(n.ID); len(left) > 0 {
 		return model.Errorf(model.CodeConflict, "node %s has %s with data, which would be lost: %s",
-			n.Name, words.Count(len(left), "volume"), shortList(left)).Then(advice, n.Name)
+			n.Name, words.Count(len(left), "volume"), shortList(left)).Advise(advice, n.Name)
 	}
 	if lost := describeOnlyCopies(t, n.ID, t.at); len(lost) > 0 {
-		return model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, shortList(lost)).Then(advice, n.Name)
+		return model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, shortList(lost)).Advise(advice, n.Name)
 	}
 	return nil
 }

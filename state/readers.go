@@ -21,7 +21,7 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 	case inst == nil:
 		return denial
 	case inst.Readers != model.ReadersWorkspace:
-		return model.ErrorOf(denial).Then("To open its results to the workspace, %s runs `berth set %s --readers members`", inst.Owner, inst.JobName())
+		return model.ErrorOf(denial).Advise("To open its results to the workspace, %s runs `berth set %s --readers members`", inst.Owner, inst.JobName())
 	}
 	return nil
 }
@@ -29,7 +29,7 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 // CheckLogReader refuses callers who may not read the log of an instance.
 func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
 	if inst.MayLogLogins() && checkOwner(v, by, inst) != nil {
-		return model.ErrorOf(checkOwner(v, by, inst)).Then("The log of an interactive instance, or of a job with ports that others can reach, " +
+		return model.ErrorOf(checkOwner(v, by, inst)).Advise("The log of an interactive instance, or of a job with ports that others can reach, " +
 			"can't be opened to the workspace, because programs such as Jupyter print their login tokens")
 	}
 	return v.CheckReader(by, inst)

@@ -199,7 +199,7 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	if v.Array != "" {
 		array, _, _ := model.SplitMemberRef(v.Name)
 		return model.Errorf(model.CodeConflict, "volume %s is deleted with its array", v.ID).
-			Then("To keep the array: `berth job keep %s`", array)
+			Advise("To keep the array: `berth job keep %s`", array)
 	}
 	if v.Purging {
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted: its policy can't be changed any more", v.ID)

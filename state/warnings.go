@@ -91,7 +91,7 @@ func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 	}
 	return model.Warning{EndsAt: m.Lease.PaidUntil,
 		Text: message.New("node %s is unreachable, so the lease isn't renewed%s", node.Name, describeGrace(stopGrace(run))).
-			Also("the run goes on if the node is back in time")}
+			Advise("the run goes on if the node is back in time")}
 }
 
 // noteWarningChange notes the nodes whose runs may need other placeWarnings after a write. was and row may be nil.

@@ -157,7 +157,7 @@ func (m *Manager) setBlockedNotice(device string) {
 			notices = append(notices, gpu.Notice{Reason: gpu.ReasonDirectCopiesBlocked,
 				Text: message.New("direct copies between GPUs fail on this node").
 					Advise("runs get %s=1, but programs that copy without NCCL may hang or get wrong data", gpu.NoDirectCopiesVariable).
-					Also("turn off PCIe ACS or the IOMMU in the firmware, or accept this for good: `berth admin device clear %s`", uuid)})
+					Advise("turn off PCIe ACS or the IOMMU in the firmware, or accept this for good: `berth admin device clear %s`", uuid)})
 		}
 		m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) { h.SetNotices(checkpoint.PeerNotices, notices...) })
 	}

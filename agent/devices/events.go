@@ -117,6 +117,6 @@ func (m *Manager) storeEventNotice(device string, notice gpu.Notice) {
 		return
 	}
 	device, load := m.inventory.Load().GPUOf(device), m.driverLoadID()
-	notice.Text = notice.Also("to remove this notice: `berth admin device clear %s`", device)
+	notice.Text = notice.Advise("to remove this notice: `berth admin device clear %s`", device)
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.AddEventNotice(notice, load) })
 }

@@ -80,7 +80,7 @@ func (s *setting) notice(device string, e checkpoint.Expectation) gpu.Notice {
 		comparison = "but on other GPUs of the same model"
 	}
 	cause := message.New("%s is %s, %s %s", s.subject, s.format(e.Low), comparison, s.format(e.Normal))
-	return gpu.Notice{Reason: s.reason, Text: cause.AdviseFromTable(s.advice).Also(acceptAdvice, device)}
+	return gpu.Notice{Reason: s.reason, Text: cause.AdviseFromTable(s.advice).Advise(acceptAdvice, device)}
 }
 
 const acceptAdvice = "if this is intended: `berth admin device clear %s`"

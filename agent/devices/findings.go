@@ -158,7 +158,7 @@ func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 			continue
 		}
 		if f.isHeld {
-			value.Text = value.Also("%s%s", flapNote, words.Duration(f.history.Hold(f.rule())))
+			value.Text = value.Advise("%s%s", flapNote, words.Duration(f.history.Hold(f.rule())))
 		}
 		if f.isNotice {
 			notices = append(notices, gpu.Notice{Reason: value.Reason, Text: value.Text})

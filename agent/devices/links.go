@@ -89,7 +89,7 @@ func linkFault(device string, e checkpoint.Expectation, advice string) gpu.Fault
 		cause = "all NVLinks are down"
 	}
 	return gpu.Fault{Reason: gpu.ReasonLinksDown, Severity: gpu.SingleGPUOnly, Repair: gpu.RepairReset, CanClear: true,
-		Text: message.Plain(cause).AdviseFromTable(advice).Also(acceptAdvice, device)}
+		Text: message.Plain(cause).AdviseFromTable(advice).Advise(acceptAdvice, device)}
 }
 
 // areLinksStarting reports whether the links that are down may still wait for their training.

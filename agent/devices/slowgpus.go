@@ -72,7 +72,7 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verificati
 				work, advice = "copies data", "check its seat and the lanes of its PCIe slot"
 			}
 			return message.New("the GPU %s at about %.0f %% of %s", work, 10*max(1, math.Round(10*ratio)), than).
-				AdviseFromTable(advice).Also("if this speed is normal: `berth admin device clear %s`", uuid)
+				AdviseFromTable(advice).Advise("if this speed is normal: `berth admin device clear %s`", uuid)
 		}
 	}
 	return message.Text{}

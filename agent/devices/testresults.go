@@ -73,17 +73,17 @@ func (t *tester) faultOf(device string, results map[string]gpu.Verification) gpu
 		}
 		f.Reason, f.Severity = gpu.ReasonPeerCopiesFail, gpu.SingleGPUOnly
 		f.Text = message.New("berth's test has failed together with GPU %s, %s", strings.Join(peers, ", "), r.Failure).
-			Also("runs with one GPU can still use the GPU")
+			Advise("runs with one GPU can still use the GPU")
 	}
 	if t.isAutomatic() && r.LoadSeconds == 0 {
-		f.Text = f.Also("the node repeats the test by itself, or at once with `berth admin node verify %s`", t.m.host.Name)
+		f.Text = f.Advise("the node repeats the test by itself, or at once with `berth admin node verify %s`", t.m.host.Name)
 	} else {
-		f.Text = f.Also("to test the GPU again: `berth admin node verify %s`", t.m.host.Name)
+		f.Text = f.Advise("to test the GPU again: `berth admin node verify %s`", t.m.host.Name)
 	}
 	if slices.ContainsFunc(r.FailedPeers, func(peer string) bool { return slices.Contains(results[peer].FailedPeers, device) }) {
-		f.Text = f.Also("to use the GPUs together with %s=1: `berth admin device clear %s`", gpu.NoDirectCopiesVariable, device)
+		f.Text = f.Advise("to use the GPUs together with %s=1: `berth admin device clear %s`", gpu.NoDirectCopiesVariable, device)
 	} else if f.CanClear {
-		f.Text = f.Also("if the test is wrong and programs work, set verify = false in [gpu], restart berthd, "+
+		f.Text = f.Advise("if the test is wrong and programs work, set verify = false in [gpu], restart berthd, "+
 			"and run `berth admin device clear %s`", device)
 	}
 	return f

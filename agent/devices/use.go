@@ -204,7 +204,7 @@ func newMemoryFault(index int, uuid string, usedMiB, idleMiB int64) gpu.Fault {
 	return gpu.Fault{Reason: reasonMemoryInUse, Repair: gpu.RepairReset, CanClear: true,
 		Text: message.New("%s of the memory of %s are in use, although no program uses the GPU",
 			words.Size(usedMiB), nameWithUUID(index, uuid)).
-			Also("%s are normal: reset the GPU with `berth admin device repair %s/%d`; if the memory is in use for a "+
+			Advise("%s are normal: reset the GPU with `berth admin device repair %s/%d`; if the memory is in use for a "+
 				"good reason: `berth admin device clear %s`", words.Size(idleMiB), gpu.NodePlaceholder, index, uuid)}
 }
 

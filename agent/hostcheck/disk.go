@@ -164,11 +164,11 @@ func (d *Disk) Readiness() model.Readiness {
 	case diskLow:
 		return model.Readiness{Reason: model.ReasonDiskFull,
 			Text: message.New("the disk of the volumes has less than %s free", words.Size(3*mib)).
-				Also("below %s the containers are frozen: free disk space", words.Size(mib))}
+				Advise("below %s the containers are frozen: free disk space", words.Size(mib))}
 	case diskFull, diskExhausted:
 		return model.Readiness{Reason: model.ReasonDiskFull,
 			Text: message.New("the disk of the volumes is full, so the containers are frozen").
-				Also("they continue when %s are free: free disk space", words.Size(2*mib))}
+				Advise("they continue when %s are free: free disk space", words.Size(2*mib))}
 	}
 	return model.Readiness{Ready: true}
 }

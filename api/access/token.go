@@ -58,7 +58,7 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 		return Principal{}, model.Errorf(model.CodeDenied,
 			"this token is for workspace %s, but a user has chosen this slug, so the workspace "+
 				"may not belong to your team", w.Slug).
-			Then("Ask a cluster admin to look at its owners, and then to give it another slug, or to run "+
+			Advise("Ask a cluster admin to look at its owners, and then to give it another slug, or to run "+
 				"`berth workspace set %s --confirm-slug`", w.Slug)
 	}
 	p.Workspace = w.ID

@@ -44,12 +44,12 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	case errors.Is(err, errAuthorityChanged):
 		return model.Errorf(model.CodeUnauthorized,
 			"the certificate of %s is not the expected one: %v", c.options.displayAddress(), err).
-			Then("Nothing was sent. If the cluster was reinstalled or has a new certificate, log in with the " +
+			Advise("Nothing was sent. If the cluster was reinstalled or has a new certificate, log in with the " +
 				"line that '`berth status`' on a server shows; otherwise this may be an attack")
 	case errors.As(err, &unverified) && isOutsideValidity(unverified.Err):
 		return model.Errorf(model.CodeUnauthorized,
 			"the certificate of %s isn't valid now: %v", c.options.displayAddress(), unverified.Err).
-			Then("If the clock of this machine is right, an administrator must renew the certificate " +
+			Advise("If the clock of this machine is right, an administrator must renew the certificate " +
 				"('`berth status`' on a server names the file)")
 	case errors.As(err, &unverified) && errors.As(unverified.Err, new(x509.HostnameError)):
 		return model.Errorf(model.CodeUnauthorized,

@@ -44,7 +44,7 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 	if v.Cluster().KillSwitch {
 		about := aboutCluster(model.SeverityWarning, "kill_switch", "berth admin cluster kill-switch off")
 		all.add(about, message.New("the kill switch of the cluster is on, so no run starts").
-			Then("To turn it off: `%s`", about.More))
+			Advise("To turn it off: `%s`", about.More))
 	}
 	if !v.IsClusterAdmin() {
 		return all

@@ -25,7 +25,7 @@ func (f *findings) checkMoney(v *api.View) {
 		f.add(aboutCluster(model.SeverityWarning, codeLeaseOverdue, "berth events"),
 			message.New("runs whose lease isn't renewed: %d; the first ends in %s",
 				leases.Overdue, words.Duration(max(leases.OverdueLeft, 0))).
-				Then("Either a budget is used up, or a node is unreachable"))
+				Advise("Either a budget is used up, or a node is unreachable"))
 	}
 	checkBudgets := func(workspace, owner string, about model.StatusWarning) {
 		for _, b := range money.Gauges(workspace) {
@@ -33,7 +33,7 @@ func (f *findings) checkMoney(v *api.View) {
 				about.Reason = b.Budget
 				f.add(about, message.New("%s has spent or reserved %s of a budget of %s (%s)",
 					owner, words.Money(used), words.Money(b.Limit), words.Reason(b.Budget)).
-					Also("at the limit, its runs end"))
+					Advise("at the limit, its runs end"))
 			}
 		}
 	}
@@ -51,7 +51,7 @@ func (f *findings) checkMoney(v *api.View) {
 				about.Severity, about.Code, about.Reason = model.SeverityInfo, "starts_denied", string(code)
 				f.add(about, message.New("%d starts of workspace %s were denied or delayed today (%s)",
 					denials[code], w.Slug, words.Reason(string(code))).
-					Then("To see the limit: `%s`", about.More))
+					Advise("To see the limit: `%s`", about.More))
 			}
 		}
 	}

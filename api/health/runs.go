@@ -60,7 +60,7 @@ func (f *findings) checkRuns(v *api.View) {
 	}
 	if waiting > 0 {
 		f.add(aboutCluster(model.SeverityInfo, "runs_pending_long", "berth queue"),
-			message.New("runs that have waited for more than an hour: %d", waiting).Then("To see why: `berth queue`"))
+			message.New("runs that have waited for more than an hour: %d", waiting).Advise("To see why: `berth queue`"))
 	}
 }
 
@@ -89,7 +89,7 @@ func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run
 		}
 		f.add(about, message.New("starts fail on node %s (%s), %d in the last half hour, the latest at %s: %s",
 			n.Name, reason, len(runs), words.Time(failedAt(latest)), latest.Message).
-			Then("Run sudo berth admin doctor there; to keep runs away: `berth admin node cordon %s`", n.Name))
+			Advise("Run sudo berth admin doctor there; to keep runs away: `berth admin node cordon %s`", n.Name))
 	}
 }
 

@@ -45,7 +45,7 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 		f.add(aboutCluster(model.SeverityError, "no_spare_voter", serversCommand),
 			message.New("only %d of %d voting servers work: if another server stops, the cluster has no leader",
 				healthy, voters).
-				Then("Repair the missing servers first"))
+				Advise("Repair the missing servers first"))
 	}
 }
 
@@ -60,11 +60,11 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 	case !s.Healthy && !n.Reachable && s.IsSilent: // the warning node_unreachable says the same
 	case !s.Healthy:
 		f.add(about(model.SeverityError, "server_silent"),
-			message.New("server %s is behind the leader: %s", n.Name, s.Message).Then("%s", advice))
+			message.New("server %s is behind the leader: %s", n.Name, s.Message).Advise("%s", advice))
 	case s.MissingEntries > maxMissingEntries:
 		f.add(about(model.SeverityWarning, "server_behind"),
 			message.New("server %s is %d log entries behind the leader, so its answers are old", n.Name, s.MissingEntries).
-				Then("%s", advice))
+				Advise("%s", advice))
 	case offset.Abs() > maxClockOffset:
 		f.add(about(model.SeverityWarning, "server_clock"),
 			message.New("the clock of server %s differs from the leader's by %s", n.Name, words.Duration(offset)).
@@ -92,7 +92,7 @@ func (f *findings) mergeSnapshotWarnings(servers int) {
 	case off+unsafe >= servers:
 		f.add(aboutCluster(model.SeverityInfo, model.WarningSnapshotsUnsafe, ""),
 			message.New("no server keeps its snapshots apart from its data").
-				Then("The cluster survives the loss of one disk, but not of all servers: on one server, set "+
+				Advise("The cluster survives the loss of one disk, but not of all servers: on one server, set "+
 					"snapshots.dir to a mount of another machine, and keep a copy of secret.key"))
 	}
 }

@@ -64,7 +64,7 @@ func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, 
 		return api.SearchError("image "+name, err)
 	} else if len(found) > 0 {
 		return model.Errorf(model.CodeConflict, "can't give image %s away: found %s", name, api.DescribeFindings(found)).
-			Then("Build it again from its base image, and remove the value before the save. To give it away anyway, add --allow-secrets")
+			Advise("Build it again from its base image, and remove the value before the save. To give it away anyway, add --allow-secrets")
 	}
 	return nil
 }

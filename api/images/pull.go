@@ -107,7 +107,7 @@ func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (
 	if err != nil {
 		return "", model.Errorf(model.CodeOf(err), "image %s is on no node, and its registry can't be asked: %s",
 			source.Reference, api.ProblemOf(err).Detail).
-			Also("import the image (`berth image import FILE`), or try again later")
+			Advise("import the image (`berth image import FILE`), or try again later")
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()

@@ -85,7 +85,7 @@ func warnAboutGPUs(s *model.Overview, about model.StatusWarning, n *model.Node, 
 	if more := len(gpus) - 1; more > 0 {
 		subject = fmt.Sprintf("%s and %d more GPUs there", subject, more)
 		about.More = "berth admin device ls --node " + n.Name
-		text = text.Also("all GPUs: %s", about.More)
+		text = text.Advise("all GPUs: %s", about.More)
 		text.Command = about.More // not the command for the first GPU
 	}
 	warn(s, about, text.Prefix("%s", subject))
@@ -100,7 +100,7 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "evictions_wait", Kind: "cluster", More: "berth admin device ls"}
 	warn(to, about, message.New("runs that wait to leave their broken GPUs: %d; the next may leave at %s, because %s",
 		plan.Waiting, words.Time(plan.Next), state.EvictionLimitMessage).
-		Then("If the GPUs work, check the driver: `%s`", about.More))
+		Advise("If the GPUs work, check the driver: `%s`", about.More))
 }
 
 // warnAboutGuarantees adds a warning if the reachable nodes have fewer working GPUs than are guaranteed to all
@@ -115,6 +115,6 @@ func warnAboutGuarantees(v *api.View, to *model.Overview) {
 	if guaranteed > working {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "guarantees_exceed_gpus", Kind: "cluster", More: "berth admin device ls"}
 		warn(to, about, message.New("GPUs that are guaranteed to workspaces: %d; GPUs that work: %d", guaranteed, working).
-			Then("So runs may wait within their guarantee. To see the GPUs: `%s`", about.More))
+			Advise("So runs may wait within their guarantee. To see the GPUs: `%s`", about.More))
 	}
 }

@@ -196,5 +196,5 @@ func pathInContainer(name, dataDir string) string {
 
 func secretsFound(what string, found []secretscan.Finding) error {
 	return model.Errorf(model.CodeConflict, "can't give %s away: found %s", what, api.DescribeFindings(found)).
-		Then("Remove the value there first. To give it away anyway, add --allow-secrets")
+		Advise("Remove the value there first. To give it away anyway, add --allow-secrets")
 }

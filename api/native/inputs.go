@@ -110,5 +110,5 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 func explainMissingInput(v *api.View, run *model.Run, job *model.Instance, err error) error {
 	cause, name := model.ErrorOf(err), v.Instance(cmp.Or(run.Array, run.Instance)).Name
 	return model.Errorf(cause.Code, "the results of %s can't be read: %s", job.Name, cause.Message).
-		Then("When `berth job results %s` works, run `berth start %s`; to start without inputs: `berth set %s --after none`", job.Name, name, name)
+		Advise("When `berth job results %s` works, run `berth start %s`; to start without inputs: `berth set %s --after none`", job.Name, name, name)
 }

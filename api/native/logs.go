@@ -132,7 +132,7 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	case run.Node == "" && run.Replaces != "":
 		return nil, model.Errorf(model.CodeConflict,
 			"run %d of instance %s has no container, it is %s: %s", run.Attempt, inst.Name, run.Phase, run.Message).
-			Also("`berth logs %s --previous` shows the output of the run before", inst.Name)
+			Advise("`berth logs %s --previous` shows the output of the run before", inst.Name)
 	case run.Node == "":
 		return nil, model.Errorf(model.CodeConflict, "run %d of instance %s has no container, it is %s: %s", run.Attempt, inst.Name, run.Phase, run.Message)
 	}

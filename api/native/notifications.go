@@ -148,7 +148,7 @@ func warnAboutTargets(v *api.View, s *model.Overview) {
 		case t.LastError != "":
 			warn(s, about, message.New("your notification target %s fails since %s: %s",
 				t.Name, words.Time(t.FailingSince), t.LastError).
-				Then("To try again: `berth notify test %s`", t.Name))
+				Advise("To try again: `berth notify test %s`", t.Name))
 		}
 	}
 }

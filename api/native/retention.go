@@ -55,6 +55,6 @@ func warnAboutStorage(v *api.View, s *model.Overview, n *model.Node) {
 		warn(s, about,
 			message.New("node %s has only %s of storage left for new runs; ended jobs and stopped instances take %s",
 				n.Name, words.Size(n.Free.StorageMiB), words.Size(idleMiB)).
-				Then("To find old jobs: `%s`", about.More))
+				Advise("To find old jobs: `%s`", about.More))
 	}
 }

@@ -42,7 +42,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 		warn(s, about, message.New("the cluster's time is %s, %s ahead of this server's clock, and stands still "+
 			"until the clock has caught up",
 			words.ExactTime(v.At()), words.Duration(ahead)).
-			Then("If the clock is right: `%s`", about.More))
+			Advise("If the clock is right: `%s`", about.More))
 	}
 	if text := v.DescribeUpgrade(); text != "" {
 		warn(s, model.StatusWarning{Severity: model.SeverityInfo, Code: "upgrade_unfinished", Kind: "cluster"},

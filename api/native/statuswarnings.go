@@ -32,7 +32,7 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 	case !n.Reachable:
 		warn(s, aboutNode(n, model.SeverityError, "node_unreachable", ""),
 			message.New("node %s is unreachable: %s", n.Name, n.RunsMessage).
-				Then("Is the node on, does its network work, and does berthd run there (systemctl status berthd)? If "+
+				Advise("Is the node on, does its network work, and does berthd run there (systemctl status berthd)? If "+
 					"the servers have new addresses, run berthd connect ADDRESS there"))
 	case !n.Ready:
 		warn(s, aboutNode(n, model.SeverityError, "node_not_ready", n.Reason),
@@ -45,7 +45,7 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 	if n.NextRole != "" {
 		warn(s, aboutNode(n, model.SeverityInfo, "role_changing", ""),
 			message.New("node %s is still a %s, and becomes a %s", n.Name, n.Role, n.NextRole).
-				Then("If that takes minutes, see `berth admin cluster status` and the log of berthd there"))
+				Advise("If that takes minutes, see `berth admin cluster status` and the log of berthd there"))
 	}
 	if n.Waiting != nil {
 		accept := aboutNode(n, model.SeverityWarning, model.WarningHardwareWaiting, "")
@@ -101,7 +101,7 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 		Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, More: "berth admin cluster token ls"}
 	warn(s, about, message.New("node %s joined from %s on %s, and as a server has the keys for all secrets",
 		n.Name, n.JoinedFrom, words.Time(n.CreatedAt)).
-		Then("If you don't know this node, a join token was stolen: `%s`", about.More))
+		Advise("If you don't know this node, a join token was stolen: `%s`", about.More))
 }
 
 // warnAboutWorkspace adds warnings about the kill switch, and about limits without an effect.
@@ -111,7 +111,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 		killSwitch := about
 		killSwitch.Code, killSwitch.More = "kill_switch", "berth workspace kill-switch off "+w.Slug
 		warn(s, killSwitch, message.New("the kill switch of workspace %s is on, so no run starts there", w.Slug).
-			Then("To turn it off: `%s`", killSwitch.More))
+			Advise("To turn it off: `%s`", killSwitch.More))
 	}
 	if n := v.Money(v.Now()).Denials(w.ID, model.DayOf(v.Now()))[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
 		refused := about
@@ -119,7 +119,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 		warn(s, refused,
 			message.New("workspace %s: costs of external runs that were refused today, because they were too high: %d",
 				w.Slug, n).
-				Then("To see who has reported them: `%s`", refused.More))
+				Advise("To see who has reported them: `%s`", refused.More))
 	}
 	warnAboutExpiry(v, s, w)
 	warnAboutSpace(v, s, w)

@@ -15,6 +15,7 @@ import (
 
 	"berth/internal/config"
 	"berth/internal/heap"
+	"berth/model/message"
 )
 
 var version = "dev" // set by the linker
@@ -31,7 +32,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	cmd := command(stdout, stderr)
 	cmd.SetArgs(args)
 	if err := cmd.ExecuteContext(ctx); err != nil {
-		fmt.Fprintf(stderr, "berthd: %v\n", err)
+		fmt.Fprintf(stderr, "berthd: %s\n", strings.Join(message.Of(err).Lines(), "\n"))
 		return 1
 	}
 	return 0

@@ -103,7 +103,7 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 		}
 		w := model.StatusWarning{Severity: severityOf(c), Code: model.WarningHostCheck, Reason: c.Name, Text: message.Plain(c.Message)}
 		if c.Fix != "" {
-			w.Text = w.Then("To do there: %s", c.Fix)
+			w.Text = w.Advise("To do there: %s", c.Fix)
 		}
 		warnings = append(warnings, w)
 	}

@@ -287,9 +287,9 @@ func TestJudgements(t *testing.T) {
 		"node isn't ready": {daemon(Daemon{Version: "1.0", Node: "host1", Reason: "runtime_unavailable",
 			Message: "containerd is down"}, nil), map[string]want{"berthd": {fail, "runtime unavailable: containerd is down"}}},
 		"no DNS": {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true,
-			DNSProblem: message.New("names aren't resolved").Also("set dns")}, nil), map[string]want{"dns": {warn, "names aren't resolved"}}},
+			DNSProblem: message.New("names aren't resolved").Advise("set dns")}, nil), map[string]want{"dns": {warn, "names aren't resolved"}}},
 		"a faster interface": {
-			daemon(Daemon{Version: "1.0", IsWorker: true, GangNetworkProblem: message.New("ib0 is faster").Also("set gang_address")}, nil),
+			daemon(Daemon{Version: "1.0", IsWorker: true, GangNetworkProblem: message.New("ib0 is faster").Advise("set gang_address")}, nil),
 			map[string]want{"gang-network": {warn, "ib0 is faster"}}},
 		"a worker": {daemon(Daemon{Version: "1.0", IsWorker: true}, nil), map[string]want{"berthd": {ok, "this worker is connected"}}},
 		"a worker without servers": {daemon(Daemon{Version: "1.0", IsWorker: true, Message: "no server can be reached"}, nil),

@@ -3,7 +3,6 @@ package words
 import (
 	"fmt"
 	"strings"
-	"time"
 )
 
 // The values of flags are for the commands that berth proposes. The values have no blanks and aren't rounded, so
@@ -18,21 +17,6 @@ func FlagSize(mib int64) string {
 		return fmt.Sprintf("%dGiB", mib>>10)
 	}
 	return fmt.Sprintf("%dTiB", mib>>20)
-}
-
-// FlagSeconds returns a duration such as "7d" or "1h30m".
-func FlagSeconds(seconds int64) string {
-	const day = 86400
-	switch text := (time.Duration(seconds) * time.Second).String(); {
-	case seconds > day && seconds%day == 0:
-		return fmt.Sprintf("%dd", seconds/day)
-	case seconds > 0 && seconds%3600 == 0:
-		return strings.TrimSuffix(text, "0m0s")
-	case seconds > 0 && seconds%60 == 0:
-		return strings.TrimSuffix(text, "0s")
-	default:
-		return text
-	}
 }
 
 // FlagMoney returns micro-USD such as "80" or "12.50".

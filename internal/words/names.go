@@ -34,7 +34,7 @@ func OutOfRange(field string, n, least, most int64) string {
 	if value == to && strings.HasSuffix(field, "_mib") {
 		value, to = Sizes(n, most)
 	}
-	return value + " is outside " + from + " to " + to
+	return "must be between " + from + " and " + to + " (got " + value + ")"
 }
 
 // Field returns the name of a field of the API for people: "GPU memory" for resources.gpu_memory_mib. A path with a part
@@ -53,7 +53,7 @@ func Field(path string) string {
 // Reason returns the code of a reason or of an error for people: "waiting for GPU" for waiting_for_gpu.
 func Reason(code string) string {
 	if code == "MAX_CONCURRENT_RUNS_EXCEEDED" { // a published API has named this code, which also stands for the limits on GPUs
-		return "limit on runs or GPUs"
+		return "run or GPU limit"
 	}
 	return spell(strings.ToLower(code))
 }

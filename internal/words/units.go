@@ -1,6 +1,6 @@
-// Package words writes numbers, times, codes and names of fields as people say them. Each unit has one function here, and
-// all messages and tables use these functions. web/src/format.ts does the same for the web UI; testdata/units.json has the
-// texts on which both must agree. The package reads no clock and imports no other package of berth.
+// Package words formats numbers, times, codes and field names for display. Every message and table uses it, so each
+// unit looks the same everywhere. web/src/format.ts is its counterpart in the web UI, and testdata/units.json holds the
+// strings that both must agree on. The package reads no clock and imports nothing else from berth.
 package words
 
 import (
@@ -74,10 +74,10 @@ func Count[N int | int64](n N, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// Cores returns thousandths of a core, such as "1 core" or "1.5 cores".
-func Cores(milli int64) string { return thousandths(milli, "core") }
+// Cores returns thousandths of a CPU, such as "1 CPU" or "1.5 CPUs".
+func Cores(milli int64) string { return thousandths(milli, "CPU") }
 
-// GPUs returns thousandths of a GPU, such as "2 GPUs" or "25 % of a GPU".
+// GPUs returns thousandths of a GPU, such as "2 GPUs" or "25% of a GPU".
 func GPUs(milli int64) string {
 	if milli > 0 && milli < 1000 {
 		return Percent(milli) + " of a GPU"
@@ -95,40 +95,40 @@ func thousandths(milli int64, noun string) string {
 // Milli returns thousandths as a number without a unit, such as "1.5".
 func Milli(milli int64) string { return rounded(float64(milli)/1000, 3) }
 
-// Percent returns thousandths as a percentage: 250 is "25 %".
+// Percent returns thousandths as a percentage: 250 is "25%".
 func Percent(milli int64) string {
-	return strconv.FormatFloat(float64(milli)/10, 'f', -1, 64) + " %"
+	return strconv.FormatFloat(float64(milli)/10, 'f', -1, 64) + "%"
 }
 
-// Seconds returns a configured duration without rounding, such as "45 s", "2 h 18 min" or "30 days".
+// Seconds returns a duration without rounding, such as "45s", "2h18m" or "30d". Flags accept the same notation.
 func Seconds(seconds int64) string {
 	if seconds < 60 {
-		return fmt.Sprintf("%d s", seconds)
+		return fmt.Sprintf("%ds", seconds)
 	}
-	var parts []string
+	var text string
 	if seconds >= 48*3600 {
-		parts, seconds = append(parts, Count(seconds/86400, "day")), seconds%86400
+		text, seconds = fmt.Sprintf("%dd", seconds/86400), seconds%86400
 	}
 	for _, unit := range []struct {
 		seconds int64
 		name    string
-	}{{3600, "h"}, {60, "min"}, {1, "s"}} {
+	}{{3600, "h"}, {60, "m"}, {1, "s"}} {
 		if seconds >= unit.seconds {
-			parts, seconds = append(parts, fmt.Sprintf("%d %s", seconds/unit.seconds, unit.name)), seconds%unit.seconds
+			text, seconds = fmt.Sprintf("%s%d%s", text, seconds/unit.seconds, unit.name), seconds%unit.seconds
 		}
 	}
-	return strings.Join(parts, " ")
+	return text
 }
 
-// Duration returns a measured time in at most two units, such as "1.5 s", "3 min 20 s" or "2 h 18 min".
+// Duration returns a measured time in at most two units, such as "1.5s", "3m20s" or "2h18m".
 func Duration(d time.Duration) string {
 	switch {
 	case d < 0:
 		return "-" + Duration(d.Abs())
 	case d > 0 && d < 100*time.Millisecond:
-		return rounded(d.Seconds()*1000, 1) + " ms"
+		return rounded(d.Seconds()*1000, 1) + "ms"
 	case d < 10*time.Second:
-		return strconv.FormatFloat(d.Round(100*time.Millisecond).Seconds(), 'g', 2, 64) + " s"
+		return strconv.FormatFloat(d.Round(100*time.Millisecond).Seconds(), 'g', 2, 64) + "s"
 	case d >= 48*time.Hour:
 		d = d.Round(time.Hour)
 	case d >= time.Hour:
@@ -140,27 +140,27 @@ func Duration(d time.Duration) string {
 // Millis is Duration for milliseconds.
 func Millis(ms int64) string { return Duration(time.Duration(ms) * time.Millisecond) }
 
-// RoughDuration returns a time in one unit, such as "90 s" or "3 h", for ages and remaining times in tables.
+// RoughDuration returns a time in one unit, such as "90s" or "3h", for ages and remaining times in tables.
 func RoughDuration(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch d = max(d, 0); {
 	case d < 100*time.Second:
-		return fmt.Sprintf("%d s", d.Round(time.Second)/time.Second)
+		return fmt.Sprintf("%ds", d.Round(time.Second)/time.Second)
 	case d < 100*time.Minute:
-		return fmt.Sprintf("%d min", d.Round(time.Minute)/time.Minute)
+		return fmt.Sprintf("%dm", d.Round(time.Minute)/time.Minute)
 	case d < 2*day:
-		return fmt.Sprintf("%d h", d.Round(time.Hour)/time.Hour)
+		return fmt.Sprintf("%dh", d.Round(time.Hour)/time.Hour)
 	}
-	return Count(int64(d.Round(day)/day), "day")
+	return fmt.Sprintf("%dd", d.Round(day)/day)
 }
 
-// Hours returns a sum of times in milliseconds. Prices are for an hour, so there are no days: "2 h 18 min", "1250 h".
+// Hours returns a sum of times in milliseconds. Prices are for an hour, so there are no days: "2h18m", "1250h".
 func Hours(ms int64) string {
 	const hour = 3_600_000
 	if ms < 10*hour {
 		return Millis(ms)
 	}
-	return fmt.Sprintf("%d h", (ms+hour/2)/hour)
+	return fmt.Sprintf("%dh", (ms+hour/2)/hour)
 }
 
 // Money returns micro-USD rounded to cents, such as "$1,250.50". An amount below one cent keeps two digits: "$0.0047".

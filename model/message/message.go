@@ -1,8 +1,9 @@
-// Package message builds messages for people from their parts, so that no program needs to cut a sentence apart.
+// Package message builds user-facing messages from two parts, the cause and the advice, so that no program has to
+// parse a sentence.
 //
-//	message.New("node %s has new hardware", name).Advise("a cluster admin can run `berth admin node accept %s`", name)
+//	message.New("node %s has new hardware", name).Advise("To accept it: `berth admin node accept %s`", name)
 //
-// In the format of an advice, backquotes mark a command of berth. They don't appear in the result.
+// In the format of the advice, backquotes mark a berth command. They don't appear in the result.
 package message
 
 import (
@@ -11,8 +12,8 @@ import (
 	"strings"
 )
 
-// Text is a message with its parts. A message without advice has no parts. Objects embed a Text, so that their JSON has
-// the parts beside the message. The tag max limits what a node may report.
+// Text is a one-line message together with its parts. A message without advice has no parts. API objects embed a Text,
+// which puts the parts next to the message in their JSON. The max tag limits what a node may report.
 type Text struct {
 	Message string `json:"message" cbor:"1,keyasint,omitempty" max:"message"`
 	Cause   string `json:"cause,omitempty" cbor:"2,keyasint,omitempty" max:"part" doc:"the message without its advice"`
@@ -20,7 +21,7 @@ type Text struct {
 	Command string `json:"command,omitempty" cbor:"4,keyasint,omitempty" max:"name" doc:"the first command in the advice"`
 }
 
-// New returns a message that says what has happened.
+// New returns a message that says what happened.
 func New(format string, args ...any) Text { return Plain(fmt.Sprintf(format, args...)) }
 
 // Plain is New without a format.
@@ -29,7 +30,7 @@ func Plain(text string) Text { return Text{Message: text} }
 // Brief returns the message without its advice.
 func (t Text) Brief() string { return cmp.Or(t.Cause, t.Message) }
 
-// Prefix puts words before the cause, such as the name of the object.
+// Prefix puts text, such as the name of an object, before the cause.
 func (t Text) Prefix(format string, args ...any) Text {
 	prefix := fmt.Sprintf(format, args...)
 	if t.Message = prefix + t.Message; t.Cause != "" {
@@ -38,22 +39,10 @@ func (t Text) Prefix(format string, args ...any) Text {
 	return t
 }
 
-// Advise appends advice after a colon.
-func (t Text) Advise(format string, args ...any) Text { return t.addFormat(": ", format, args...) }
-
-// Also appends advice after a semicolon.
-func (t Text) Also(format string, args ...any) Text { return t.addFormat("; ", format, args...) }
-
-// Then appends advice as a new sentence.
-func (t Text) Then(format string, args ...any) Text { return t.addFormat(". ", format, args...) }
-
-// AdviseFromTable is Advise for a fixed text in berth's code. Backquotes still mark commands, but % has no special
-// meaning.
-func (t Text) AdviseFromTable(advice string) Text { return t.add(": ", strings.Split(advice, "`")) }
-
-// addFormat divides the formatted advice at the backquotes of the format. Backquotes in the arguments must not count. So
-// addFormat formats twice, once with blanks instead of the format's backquotes, and divides where the results differ.
-func (t Text) addFormat(separator, format string, args ...any) Text {
+// Advise appends advice, which is written as a sentence without the final period. Terminals show it on its own line.
+func (t Text) Advise(format string, args ...any) Text {
+	// Backquotes in the arguments must not mark a command. Formatting a second time, with spaces in place of the
+	// format's backquotes, reveals which ones came from the format.
 	marked, unmarked := fmt.Sprintf(format, args...), fmt.Sprintf(strings.ReplaceAll(format, "`", " "), args...)
 	var pieces []string
 	start := 0
@@ -62,12 +51,21 @@ func (t Text) addFormat(separator, format string, args ...any) Text {
 			pieces, start = append(pieces, marked[start:i]), i+1
 		}
 	}
-	return t.add(separator, append(pieces, marked[start:]))
+	return t.add(append(pieces, marked[start:]))
 }
 
+// AdviseFromTable is Advise for fixed text in berth's code. Backquotes still mark commands, but % has no special meaning.
+func (t Text) AdviseFromTable(advice string) Text { return t.add(strings.Split(advice, "`")) }
+
+// separator joins the sentences of a one-line message.
+const separator = ". "
+
 // add appends advice. Every second piece is a command.
-func (t Text) add(separator string, pieces []string) Text {
+func (t Text) add(pieces []string) Text {
 	advice := strings.Join(pieces, "")
+	if advice == "" {
+		return t
+	}
 	if t.Advice != "" {
 		t.Advice += separator
 	}
@@ -78,6 +76,14 @@ func (t Text) add(separator string, pieces []string) Text {
 		t.Command = pieces[1]
 	}
 	return t
+}
+
+// Lines returns the message for a terminal: the cause and then the advice, if there is any.
+func (t Text) Lines() []string {
+	if t.Advice == "" {
+		return []string{t.Message}
+	}
+	return []string{t.Cause, t.Advice}
 }
 
 // Fill replaces a placeholder in the command, such as NODE, whose value the author of the message didn't know.

@@ -6,16 +6,16 @@ func TestParts(t *testing.T) {
 	for name, test := range map[string]struct{ got, want Text }{
 		"no advice": {New("a: b; c").Prefix("node %d: ", 1), Text{Message: "node 1: a: b; c"}},
 		"the first command": {
-			New("a: b").Advise("wait").Also("run `berth stop %s`", "nb").Then("See `berth ps`").Prefix("x "),
-			Text{"x a: b: wait; run berth stop nb. See berth ps", "x a: b", "wait; run berth stop nb. See berth ps", "berth stop nb"},
+			New("a: b").Advise("Wait").Advise("Run `berth stop %s`", "nb").Advise("See `berth ps`").Prefix("x "),
+			Text{"x a: b. Wait. Run berth stop nb. See berth ps", "x a: b", "Wait. Run berth stop nb. See berth ps", "berth stop nb"},
 		},
 		"arguments mark no command": {
 			New("a").Advise("ask %s: `berth ps`", "`rm`"),
-			Text{"a: ask `rm`: berth ps", "a", "ask `rm`: berth ps", "berth ps"},
+			Text{"a. ask `rm`: berth ps", "a", "ask `rm`: berth ps", "berth ps"},
 		},
 		"a placeholder only in the command": {
 			New("NODE").AdviseFromTable("`berth get NODE`").Fill("NODE", "n1"),
-			Text{"NODE: berth get n1", "NODE", "berth get n1", "berth get n1"},
+			Text{"NODE. berth get n1", "NODE", "berth get n1", "berth get n1"},
 		},
 		"no command to fill": {New("NODE").Fill("NODE", "n1"), Text{Message: "NODE"}},
 	} {

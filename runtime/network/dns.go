@@ -50,7 +50,7 @@ func (n *Networks) DNSProblem() message.Text {
 		cause = fmt.Sprintf("they can't reach this node's DNS servers %s, which are on the node itself, denied or IPv6", named)
 	}
 	return message.New("containers can't resolve names: %s", cause).
-		Also(`add a server that they can reach to /etc/berth/berthd.toml, such as dns = ["192.168.1.1"] in [network], ` +
+		Advise(`add a server that they can reach to /etc/berth/berthd.toml, such as dns = ["192.168.1.1"] in [network], ` +
 			"and reload berthd")
 }
 

@@ -60,8 +60,8 @@ export const partOf = (part: number | undefined, whole: number) => `${isKnown(pa
 /** Formats MiB as the value of a flag, such as "13GiB". */
 export const flagSize = (mib: number) => (mib % 1024 ? `${mib}MiB` : `${mib / 1024}GiB`);
 
-/** Formats a share from 0 to 1, such as "42 %". */
-export const percent = (share: number | null | undefined) => (isKnown(share) ? `${Math.round(share * 100)} %` : unknown);
+/** Formats a share from 0 to 1, such as "42%". */
+export const percent = (share: number | null | undefined) => (isKnown(share) ? `${Math.round(share * 100)}%` : unknown);
 
 /** Formats thousandths of a core, such as "1.5". */
 export const cores = (milli: number | null | undefined) => (isKnown(milli) ? short(milli / 1000) : unknown);
@@ -86,18 +86,18 @@ export const listOf = (words: string[]) => new Intl.ListFormat("en-GB").format(w
 export const gpuName = (type: string | undefined) =>
   (type ?? "").replace(/^(NVIDIA |Tesla |GeForce )+/i, "").replace(/[ -](SXM\d?|PCIe|HBM\w+|\d+GB)\b/gi, "") || "GPU";
 
-/** Formats a time span in ms, such as "40 s", "2 h 18 min" or "3 days". */
+/** Formats a time span in ms, such as "40s", "2h18m" or "3d". */
 export function span(ms: number): string {
   if (!isKnown(ms)) return unknown;
-  if (ms < 60_000) return `${Math.max(0, Math.floor(ms / 1000))} s`;
+  if (ms < 60_000) return `${Math.max(0, Math.floor(ms / 1000))}s`;
   const minutes = Math.floor(ms / 60_000);
-  if (minutes < 60) return `${minutes} min`;
-  if (minutes >= 48 * 60) return `${Math.round(minutes / 1440)} days`;
-  return minutes % 60 ? `${Math.floor(minutes / 60)} h ${minutes % 60} min` : `${minutes / 60} h`;
+  if (minutes < 60) return `${minutes}m`;
+  if (minutes >= 48 * 60) return `${Math.round(minutes / 1440)}d`;
+  return minutes % 60 ? `${Math.floor(minutes / 60)}h${minutes % 60}m` : `${minutes / 60}h`;
 }
 
-/** Formats a sum of times in ms. Prices are for an hour, so there are no days: "2 h 18 min", "250 h". */
-export const hours = (ms: number) => (ms < 36_000_000 ? span(ms) : `${Math.round(ms / 3_600_000)} h`);
+/** Formats a sum of times in ms. Prices are for an hour, so there are no days: "2h18m", "250h". */
+export const hours = (ms: number) => (ms < 36_000_000 ? span(ms) : `${Math.round(ms / 3_600_000)}h`);
 
 /** A time as a text of the API, in ms, or as a date. All times are shown in the time zone of the browser. */
 type Moment = string | number | Date | null | undefined;
@@ -125,7 +125,7 @@ export const when = (at: Moment, now = Date.now()) =>
     return `${days <= 6 ? date.toDateString().slice(0, 3) : day(date)} ${clock(date)}`;
   });
 
-/** Formats a time as its distance from now, such as "5 min ago" or "in 2 h". */
+/** Formats a time as its distance from now, such as "5m ago" or "in 2h". */
 export function relative(time: string | undefined, now: number): string {
   const at = Date.parse(time ?? "");
   if (!Number.isFinite(at)) return unknown;

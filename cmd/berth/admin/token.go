@@ -114,7 +114,7 @@ users of a node can read: berthd join reads it from standard input.`,
 	}
 	c.Flags().StringVar(&token.Role, "role", model.NodeWorker, "role of the new node: worker or server")
 	c.Flags().IntVar(&token.Uses, "uses", model.DefaultJoinTokenUses, "number of nodes that can join with the token")
-	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "validity of the token, such as 30m or 7d (default: "+words.FlagSeconds(int64(lasts.Seconds()))+")")
+	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "validity of the token, such as 30m or 7d (default: "+words.Seconds(int64(lasts.Seconds()))+")")
 	addNodeSettingFlags(c, &token.Labels, &runs)
 	return c
 }

@@ -65,7 +65,7 @@ func FindCommand(c *cobra.Command, words []string) (found *cobra.Command, rest [
 var (
 	// programOrQuote matches either the word berth with the following space, or a quoted string. A quoted string is
 	// data, such as a path or a description, or a command for another host or person. Such a string is not rewritten.
-	programOrQuote = regexp.MustCompile("(?:^|[ (`])berth |" + `(?:^|[ (])(?:'[^']*'(?:\\''[^']*')*|"(?:[^"\\]|\\.)*")`)
+	programOrQuote = regexp.MustCompile("(?:^|[ (`\n])berth |" + `(?:^|[ (])(?:'[^']*'(?:\\''[^']*')*|"(?:[^"\\]|\\.)*")`)
 	// commandWords matches the words that may be names of commands.
 	commandWords = regexp.MustCompile(`^[a-z][a-z -]*`)
 	// needsNoFlags matches the rest of a command that shows a help text.

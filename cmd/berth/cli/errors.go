@@ -12,6 +12,7 @@ import (
 	"berth/cmd/berth/input"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // The exit codes. Scripts depend on the values.
@@ -25,14 +26,17 @@ const (
 	exitUnavailable = 6
 )
 
-// usageError means that the command line is invalid.
-type usageError struct{ text string }
+// UsageError reports an invalid command line.
+type UsageError struct{ message.Text }
 
-func (e *usageError) Error() string { return e.text }
+func (e *UsageError) Error() string { return e.Message }
 
 // Usagef returns an error for an invalid command line.
-func Usagef(format string, args ...any) error {
-	return &usageError{fmt.Sprintf(format, args...)}
+func Usagef(format string, args ...any) *UsageError { return &UsageError{message.New(format, args...)} }
+
+// Advise returns a copy of the error with advice. See [message.Text.Advise] for the format.
+func (e *UsageError) Advise(format string, args ...any) *UsageError {
+	return &UsageError{e.Text.Advise(format, args...)}
 }
 
 // ProcessExitError is the exit code of a process that berth ran in a container; berth exits with
@@ -48,7 +52,7 @@ func exitCode(err error) int {
 	if process, ok := errors.AsType[*ProcessExitError](err); ok {
 		return process.Code
 	}
-	if _, ok := errors.AsType[*usageError](err); ok {
+	if _, ok := errors.AsType[*UsageError](err); ok {
 		return exitUsage
 	}
 	code := model.CodeOf(err)
@@ -72,9 +76,8 @@ func exitCode(err error) int {
 	return exitError
 }
 
-// printError writes the error's message, then the invalid fields that the message doesn't contain, and
-// the lines of these fields in the file with the request. For the exit of a process in a container,
-// printError writes nothing, because the process has written its own message.
+// printError writes an error: its cause, any invalid fields that the cause doesn't mention, where the request file has
+// them, and the advice. It writes nothing for a process that exited in a container, which has printed its own message.
 func printError(w io.Writer, err error, request *input.Document) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok && isJoined(err, joined.Unwrap()) { //nolint:errorlint // only the outermost error
 		for _, one := range joined.Unwrap() {
@@ -85,15 +88,21 @@ func printError(w io.Writer, err error, request *input.Document) {
 	if _, ok := errors.AsType[*ProcessExitError](err); ok {
 		return
 	}
-	text := ErrorText(err)
+	text := message.Of(err).Map(words.Sanitize)
 	if errors.Is(err, context.Canceled) {
-		text = "interrupted"
+		text = message.Plain("interrupted")
 	}
-	fmt.Fprintf(w, "error: %s\n", text)
-	e, ok := errors.AsType[*model.Error](err)
-	if !ok {
-		return
+	fmt.Fprintf(w, "error: %s\n", text.Brief())
+	if e, ok := errors.AsType[*model.Error](err); ok {
+		printFields(w, e, text.Message, request)
 	}
+	if text.Advice != "" {
+		fmt.Fprintln(w, text.Advice)
+	}
+}
+
+// printFields writes the invalid fields of an error whose message, text, has already been printed.
+func printFields(w io.Writer, e *model.Error, text string, request *input.Document) {
 	for _, field := range slices.Sorted(maps.Keys(e.Fields)) {
 		value := words.Sanitize(e.Fields[field])
 		if !strings.Contains(text, value) {
@@ -110,11 +119,5 @@ func isJoined(err error, all []error) bool {
 	return err.Error() == errors.Join(all...).Error()
 }
 
-// ErrorText returns the message of an error without the error code, which is for programs.
-func ErrorText(err error) string {
-	text := err.Error()
-	if e, ok := errors.AsType[*model.Error](err); ok {
-		text = strings.Replace(text, e.Error(), e.Message, 1)
-	}
-	return words.Sanitize(text)
-}
+// ErrorText returns the message of an error on one line, without the error code.
+func ErrorText(err error) string { return words.Sanitize(message.Of(err).Message) }

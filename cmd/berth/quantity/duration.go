@@ -10,21 +10,21 @@ import (
 // maxDays keeps a duration within the range of time.Duration.
 const maxDays = 36500
 
-// ParseDuration is time.ParseDuration with days, and without negative durations.
+// ParseDuration is time.ParseDuration with days ("7d", "2d12h") and without negative durations.
 func ParseDuration(text string) (time.Duration, error) {
-	span, err := time.ParseDuration(text)
-	if number, ok := strings.CutSuffix(text, "d"); ok {
-		var days int
-		days, err = strconv.Atoi(number)
-		span = time.Duration(days) * 24 * time.Hour
-		if days > maxDays {
-			err = strconv.ErrRange
-		}
+	days, rest, hasDays := strings.Cut(text, "d")
+	if !hasDays {
+		days, rest = "0", text
+	} else if rest == "" {
+		rest = "0s"
 	}
-	if err != nil || span < 0 {
-		return 0, fmt.Errorf("%q is not a duration: use a value such as 90s, 8h or 7d", text)
+	n, daysErr := strconv.Atoi(days)
+	span, err := time.ParseDuration(rest)
+	total := time.Duration(n)*24*time.Hour + span
+	if daysErr != nil || err != nil || n < 0 || n > maxDays || span < 0 || total < 0 {
+		return 0, fmt.Errorf("invalid duration %q (expected e.g. 90s, 8h or 7d)", text)
 	}
-	return span, nil
+	return total, nil
 }
 
 // parseSeconds reads a duration and returns it in seconds, rounded up.

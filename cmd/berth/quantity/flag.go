@@ -102,7 +102,7 @@ type unit struct {
 }
 
 var units = map[string]unit{
-	"seconds": {"duration", parseSeconds, words.FlagSeconds},
+	"seconds": {"duration", parseSeconds, words.Seconds},
 	"MiB":     {"size", parseSize, words.FlagSize},
 	"cores":   {"cores", parseCores, words.Milli},
 	"percent": {"percent", parseGPUShare, func(milli int64) string { return strconv.FormatInt(milli/10, 10) + "%" }},

@@ -179,7 +179,7 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 	}
 	add("ports open to everybody in the network", n.openPorts(t)...)
 	if n.fromFile.lifetime != nil && n.lifetime == nil {
-		add("a lifetime, after which the instance is deleted", words.FlagSeconds(int64(n.fromFile.lifetime.Seconds())))
+		add("a lifetime, after which the instance is deleted", words.Seconds(int64(n.fromFile.lifetime.Seconds())))
 	}
 	if file.StoragePolicy != "" && typed.StoragePolicy == "" {
 		add("a storage-policy for its files after the deletion", file.StoragePolicy)

@@ -201,7 +201,7 @@ func changeText(c model.Change) string {
 			return quantity.FormatNumber(int64(n), unit)
 		}
 		if span, err := time.ParseDuration(fmt.Sprint(value)); err == nil && c.Flag == "lifetime" {
-			return words.FlagSeconds(int64(span.Seconds()))
+			return words.Seconds(int64(span.Seconds()))
 		}
 		return cmp.Or(fmt.Sprint(value), "none")
 	}

@@ -1,0 +1,54 @@
+package message
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// carrier is an error that knows the parts of its message.
+type carrier interface {
+	error
+	Parts() Text
+}
+
+// Parts returns t. Through it, [Of] finds the parts of any error that embeds a Text.
+func (t Text) Parts() Text { return t }
+
+// Error is an error that can carry advice. Errors that cross the API need a code too: use model.Error for those.
+type Error struct {
+	Text
+	wrapped error
+}
+
+// Errorf is fmt.Errorf for an error that gets advice.
+func Errorf(format string, args ...any) *Error {
+	err := fmt.Errorf(format, args...)
+	return &Error{Of(err), err}
+}
+
+func (e *Error) Error() string { return e.Message }
+
+func (e *Error) Unwrap() error { return e.wrapped }
+
+// Advise returns a copy of the error with advice. See [Text.Advise] for the format.
+func (e *Error) Advise(format string, args ...any) *Error {
+	return &Error{e.Text.Advise(format, args...), e.wrapped}
+}
+
+// Of returns the message of an error, without any error code. Advice from inside the chain comes last, after everything
+// that the wrapping errors added.
+func Of(err error) Text {
+	inner, ok := errors.AsType[carrier](err)
+	if !ok {
+		return Plain(err.Error())
+	}
+	parts := inner.Parts()
+	before, after, isShown := strings.Cut(err.Error(), inner.Error())
+	if !isShown {
+		return Plain(err.Error())
+	}
+	text := Plain(before + parts.Brief() + after).add([]string{parts.Advice})
+	text.Command = parts.Command
+	return text
+}
