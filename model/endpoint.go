@@ -8,7 +8,7 @@ type InstanceEndpoints struct {
 	Endpoints []Endpoint        `json:"endpoints" doc:"empty unless the instance is running"`
 	Secrets   map[string]string `json:"secrets" doc:"generated secrets and secrets in URLs, by variable"`
 
-	PageAccess PageAccess `json:"page_access,omitempty" doc:"who may open the pages besides the owner and the admins of the workspace: members or public"`
+	WebAccess WebAccess `json:"web_access,omitempty" doc:"who may open the pages besides the owner and the admins of the workspace: members or public"`
 }
 
 // Endpoint is an address at which a running instance can be reached.

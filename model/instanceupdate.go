@@ -19,7 +19,7 @@ type UpdateInstanceRequest struct {
 	After         *[]Dependency       `json:"after,omitempty" change:"always" doc:"replaces the jobs to wait for, also for a pending run; an empty list removes all"`
 	Budget        Optional[int64]     `json:"budget_micro_usd,omitzero" change:"always" doc:"of an array: the most that all jobs together may cost; null: no budget"`
 	MaxParallel   *int                `json:"max_parallel,omitempty" change:"always" minimum:"0" writeOnly:"true" doc:"of an array: how many jobs may run at a time, the number after % in its indexes; 0: no limit. No running job is stopped"`
-	Visitors      *[]string           `json:"visitors,omitempty" change:"always" doc:"replaces the members who may open the pages of the instance; an empty list removes all"`
+	WebUsers      *[]string           `json:"web_users,omitempty" change:"always" doc:"replaces the members who may open the pages of the instance; an empty list removes all"`
 	Spec
 	PolicyRequest
 }
@@ -71,7 +71,7 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 	differs := map[string]bool{
 		"name": i.Name != next.Name, "description": i.Description != next.Description, "project": i.Project != next.Project,
 		"to_be_deleted_at": !i.ToBeDeletedAt.Equal(next.ToBeDeletedAt), "resources": i.Resources != next.Resources, "keep": i.Keep != next.Keep,
-		"budget_micro_usd": !reflect.DeepEqual(i.Budget, next.Budget), "visitors": !slices.Equal(i.Visitors, next.Visitors),
+		"budget_micro_usd": !reflect.DeepEqual(i.Budget, next.Budget), "web_users": !slices.Equal(i.WebUsers, next.WebUsers),
 		"max_parallel": i.JobArray.MaxParallel() != next.JobArray.MaxParallel(),
 	}
 	for _, pair := range [][2]any{{i.Spec, next.Spec}, {i.Policies, next.Policies}} {
@@ -122,7 +122,7 @@ func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
 func (r *Run) WithSettingsOf(i *Instance) *Run {
 	n, isPending := *r, r.Phase == PhasePending
 	if r.Desired == RunDesiredStopped || r.Phase == PhaseStopping {
-		n.Spec.Page = i.Spec.Page
+		n.Spec.WebAccess = i.Spec.WebAccess
 		return &n
 	}
 	n.Spec.CopyChangeable(&i.Spec, isPending)

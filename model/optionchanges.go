@@ -5,6 +5,7 @@ import (
 	"path"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -62,6 +63,7 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 			{Flag: "restart", Has: i.DescribeRestart(), Wants: next.DescribeRestart()},
 			{Flag: "upload", Has: path.Base(i.Spec.WorkDir), Wants: path.Base(next.Spec.WorkDir)},
 			{Flag: "lifetime", Has: i.lifetime(), Wants: next.lifetime()},
+			{Flag: "access web users", Has: strings.Join(i.WebUsers, ","), Wants: strings.Join(next.WebUsers, ",")},
 			{Flag: "project", Has: i.Project, Wants: next.Project},
 			{Flag: "description", Has: i.Description, Wants: next.Description},
 		})

@@ -65,11 +65,11 @@ func TestOverlay(t *testing.T) {
 	init := true
 	below := RunSpec{Env: []process.EnvVar{{Name: "A", Value: "1"}, {Name: "B", Value: "1"}},
 		Secrets: []SecretRef{{Name: "C"}}, IdleTimeout: 600, ShmMiB: 64, Command: []string{"a"}, Stoppable: true,
-		Page: PagePublic, Probe: &Probe{HTTPPath: "/", Timeout: 5}, Ports: []Port{{Name: "web", Number: "80"}, {Name: "db", Number: "1"}}}
+		WebAccess: WebPublic, Probe: &Probe{HTTPPath: "/", Timeout: 5}, Ports: []Port{{Name: "web", Number: "80"}, {Name: "db", Number: "1"}}}
 	got := below
 	Overlay(&got, &Spec{Env: []process.EnvVar{{Name: "B", Value: "2"}, {Name: "C", Value: "2"}},
 		Secrets: []SecretRef{{Name: "token", Env: "A"}}, IdleTimeout: new(int64(0)), Entrypoint: []string{"e"},
-		Stoppable: new(false), Page: "owner", Probe: &Probe{Timeout: 9}, Ports: []Port{{Name: "db", Publish: true}, {Name: "web", Number: "90"}}, Init: &init})
+		Stoppable: new(false), WebAccess: "owner", Probe: &Probe{Timeout: 9}, Ports: []Port{{Name: "db", Publish: true}, {Name: "web", Number: "90"}}, Init: &init})
 	want := RunSpec{Env: []process.EnvVar{{Name: "B", Value: "2"}, {Name: "C", Value: "2"}},
 		Secrets: []SecretRef{{Name: "token", Env: "A"}}, ShmMiB: 64, Entrypoint: []string{"e"},
 		Probe: &Probe{HTTPPath: "/", Timeout: 9}, Ports: []Port{{Name: "web", Number: "90"}, {Name: "db", Number: "1", Publish: true}}, Init: &init}
@@ -81,11 +81,11 @@ func TestOverlay(t *testing.T) {
 	}
 
 	// A layer over a layer keeps its words, because the layer below them may say something else.
-	file := CreateInstanceRequest{Name: "n", Spec: Spec{Page: PagePublic}, Template: TemplateChoice{Variables: map[string]string{"a": "1", "b": "1"}},
+	file := CreateInstanceRequest{Name: "n", Spec: Spec{WebAccess: WebPublic}, Template: TemplateChoice{Variables: map[string]string{"a": "1", "b": "1"}},
 		PolicyRequest: PolicyRequest{RestartPolicy: RestartRequest{Mode: RestartOnFailure, MaxRestarts: new(5)}}, Resources: ResourceRequest{GPUCount: new(2)}}
-	Overlay(&file, &CreateInstanceRequest{Spec: Spec{Page: "owner"}, Template: TemplateChoice{Variables: map[string]string{"b": "2"}},
+	Overlay(&file, &CreateInstanceRequest{Spec: Spec{WebAccess: "owner"}, Template: TemplateChoice{Variables: map[string]string{"b": "2"}},
 		PolicyRequest: PolicyRequest{RestartPolicy: RestartRequest{MaxRestarts: new(0)}}, Resources: ResourceRequest{GPUType: new("any")}})
-	layered := CreateInstanceRequest{Name: "n", Spec: Spec{Page: "owner"}, Template: TemplateChoice{Variables: map[string]string{"a": "1", "b": "2"}},
+	layered := CreateInstanceRequest{Name: "n", Spec: Spec{WebAccess: "owner"}, Template: TemplateChoice{Variables: map[string]string{"a": "1", "b": "2"}},
 		PolicyRequest: PolicyRequest{RestartPolicy: RestartRequest{Mode: RestartOnFailure, MaxRestarts: new(0)}},
 		Resources:     ResourceRequest{GPUCount: new(2), GPUType: new("any")}}
 	if diff := cmp.Diff(layered, file); diff != "" {
@@ -97,13 +97,13 @@ func TestOverlay(t *testing.T) {
 }
 
 func TestChangesTo(t *testing.T) {
-	have := RunSpec{Env: []process.EnvVar{{Name: "A", Value: "1"}, {Name: "B", Value: "1"}}, IdleTimeout: 600, Page: PageMembers, ImageDigest: "sha256:1"}
+	have := RunSpec{Env: []process.EnvVar{{Name: "A", Value: "1"}, {Name: "B", Value: "1"}}, IdleTimeout: 600, WebAccess: WebMembers, ImageDigest: "sha256:1"}
 	want := RunSpec{Env: []process.EnvVar{{Name: "A", Value: "1"}, {Name: "C", Value: "1"}}, ShmMiB: 64, Entrypoint: []string{}}
 	got := ChangesTo(&have, &want, &RunSpec{})
 	got = append(got, ChangesTo(&Policies{Priority: 1}, &Policies{}, &Policies{})...)
 	got = append(got, ChangesTo(&Resources{GPUCount: 1}, &Resources{GPUCount: 2}, &ResourceRequest{})...)
 	if diff := cmp.Diff(
-		"[{env B <nil> <nil>} {env C <nil> <nil>} {page  members owner} {shm-size  0 64} {idle-timeout  600 none} {priority  1 0} {gpus  1 2}]",
+		"[{env B <nil> <nil>} {env C <nil> <nil>} {access web  members owner} {shm-size  0 64} {idle-timeout  600 none} {priority  1 0} {gpus  1 2}]",
 		fmt.Sprint(got)); diff != "" {
 		t.Error(diff)
 	}
@@ -122,7 +122,7 @@ func TestEveryOptionArrives(t *testing.T) {
 	values := map[string]any{
 		"Image": "demo:2", "Command": []string{"a"}, "Entrypoint": []string{"b"},
 		"Env": []process.EnvVar{{Name: "A", Value: "1"}}, "Secrets": []SecretRef{{Name: "B"}},
-		"Ports": []Port{{Name: "web", Number: "80", Protocol: "HTTP"}}, "Page": PagePublic, "Probe": &Probe{Port: "80"}, "VolumePath": "/data",
+		"Ports": []Port{{Name: "web", Number: "80", Protocol: "HTTP"}}, "Page": WebPublic, "Probe": &Probe{Port: "80"}, "VolumePath": "/data",
 		"Shares": []ShareMount{{"a", "/a"}}, "Init": new(false), "OnFault": FaultEvict, "Stoppable": new(false),
 	}
 	for i, o := range layerTypes[reflect.TypeFor[Spec]()] {

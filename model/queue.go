@@ -7,18 +7,17 @@ import (
 
 // QueueEntry is the position of a waiting run in the queue. The API computes an entry for each answer; the state stores none.
 type QueueEntry struct {
-	Position  int        `json:"position,omitempty" doc:"from 1, among the runs of all workspaces; absent: a limit, a volume or a delay keeps the run out of the queue"`
-	Run       string     `json:"run"`
-	Instance  string     `json:"instance"`
-	Name      string     `json:"name" doc:"of the instance"`
-	Array     string     `json:"array,omitempty" doc:"name of the array that the job belongs to; advice is for the whole array"`
-	Workspace string     `json:"workspace"`
-	User      string     `json:"user"`
-	Resources Resources  `json:"resources"`
-	Since     time.Time  `json:"since" doc:"start of the wait"`
-	Reason    string     `json:"reason" doc:"such as waiting_for_gpu"`
-	MaxRate   int64      `json:"max_rate_micro_usd_per_hour,omitempty" doc:"price at the most expensive place that the run or its gang could get; absent in lists"`
-	OnWait    WaitPolicy `json:"on_wait,omitempty" doc:"of the instance"`
+	Position  int       `json:"position,omitempty" doc:"from 1, among the runs of all workspaces; absent: a limit, a volume or a delay keeps the run out of the queue"`
+	Run       string    `json:"run"`
+	Instance  string    `json:"instance"`
+	Name      string    `json:"name" doc:"of the instance"`
+	Array     string    `json:"array,omitempty" doc:"name of the array that the job belongs to; advice is for the whole array"`
+	Workspace string    `json:"workspace"`
+	User      string    `json:"user"`
+	Resources Resources `json:"resources"`
+	Since     time.Time `json:"since" doc:"start of the wait"`
+	Reason    string    `json:"reason" doc:"such as waiting_for_gpu"`
+	MaxRate   int64     `json:"max_rate_micro_usd_per_hour,omitempty" doc:"price at the most expensive place that the run or its gang could get; absent in lists"`
 
 	StartsAt       time.Time `json:"starts_at,omitzero" doc:"expected start, if all runs use their whole time and no new run goes first; absent: unknown"`
 	UnknownBecause string    `json:"unknown_because,omitempty" doc:"why no start is known, such as: nb (anna) has no end"`
@@ -54,34 +53,12 @@ type Advice struct {
 	StartsAt time.Time `json:"starts_at,omitzero" doc:"expected start after the change; absent: now"`
 }
 
-// WaitPolicy says which messages go to the owners of the runs in the way of a waiting run. No policy stops a run.
-type WaitPolicy string
-
-const (
-	WaitTell WaitPolicy = ""    // the owners get one message that names the waiting run
-	WaitAsk  WaitPolicy = "ask" // the owners are asked to make room, and are reminded until the run starts
-)
-
 // Notice is the latest message to the owner of a run that is in the way of a waiting run.
 type Notice struct {
-	Run       string    `cbor:"1,keyasint"` // id of the waiting run; can change without a new message
-	User      string    `cbor:"2,keyasint"` // of the run that the message was about
-	At        time.Time `cbor:"3,keyasint"`
-	IsRequest bool      `cbor:"4,keyasint,omitempty"` // the message has asked the owner to make room
+	Run  string    `cbor:"1,keyasint"` // id of the waiting run; can change without a new message
+	User string    `cbor:"2,keyasint"` // of the run that the message was about
+	At   time.Time `cbor:"3,keyasint"`
 }
-
-// Ask is a colleague's latest question to the owner of a run: is the run still needed?
-type Ask struct {
-	By string    `json:"by" cbor:"1,keyasint"`
-	At time.Time `json:"at" cbor:"2,keyasint"`
-}
-
-// Limits of questions to the owners of runs.
-const (
-	AskInterval     = time.Hour      // shortest time between two questions about a run
-	MaxAsksPerOwner = 5              // runs of one owner about which one colleague may ask within AskInterval
-	AskLifetime     = 12 * time.Hour // for how long an instance shows the question
-)
 
 // StartTimeout is the time after which an interactive run that waits because of a limit is
 // given up.

@@ -70,12 +70,6 @@ func (r *round) countLasting(blockers []*allocation, request *Request) (n int) {
 // maxBlockedRequests is the number of different requests for which one pass over the queue looks for the runs in the way.
 const maxBlockedRequests = 16
 
-// blockedKey is equal for waiting runs with the same runs in the way, and the same message to their owners.
-type blockedKey struct {
-	request Request
-	policy  model.WaitPolicy
-}
-
 // blockersToTell returns the ids of the runs whose owners are told of a waiting run: interactive runs, and jobs that
 // belong to other users and won't end soon. Of equal waiting runs, only the first run in the queue gets such a list.
 func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (ids []string) {
@@ -83,8 +77,8 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 	if !waitsForEnds || len(r.blockedRequests) >= maxBlockedRequests {
 		return nil
 	}
-	key := blockedKey{request.fitKey(), state.WaitPolicyOf(r.view, run)}
-	key.request.Gang = request.Gang
+	key := request.fitKey()
+	key.Gang = request.Gang
 	if r.blockedRequests[key] {
 		return nil
 	}

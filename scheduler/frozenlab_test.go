@@ -36,8 +36,6 @@ type option func(*state.CreateInstance)
 
 func notebook(c *state.CreateInstance) { c.Kind = model.KindInteractive }
 
-func asking(c *state.CreateInstance) { c.OnWait = model.WaitAsk }
-
 func maxDuration(d time.Duration) option {
 	return func(c *state.CreateInstance) { c.Spec.MaxDuration = int64(d.Seconds()) }
 }
@@ -442,23 +440,14 @@ func TestWholeGPUAmongShares(t *testing.T) {
 	l.expectRunning(true, "bob/whole")
 }
 
-func TestOnWaitAsk(t *testing.T) {
+func TestNoticeFollowsTheWaitingRun(t *testing.T) {
 	l := newLab(t, 1)
 	l.start("anna/nb", 1, 1, notebook)
+	l.start("bob/big", 1, 8)
 	l.start("carl/quiet", 1, 8)
-	l.start("bob/big", 1, 8, asking)
-	const request = "nb is in the way of big (bob), which has waited for 8 GPUs since 2026-01-01 12:00 UTC, and its owner asks anna to make room: berth stop nb"
-	if got := l.notices("anna/nb"); len(got) != 2 || got[1] != request {
+	l.pass(48 * time.Hour)
+	if got := l.notices("anna/nb"); len(got) != 1 {
 		t.Fatalf("anna was told %q", got)
-	}
-	var reminders []int
-	for hour := 1; hour <= 80; hour++ {
-		if l.pass(time.Hour); len(l.notices("anna/nb")) > 2+len(reminders) {
-			reminders = append(reminders, hour)
-		}
-	}
-	if want := []int{1, 2, 4, 8, 16, 32, 56, 80}; !slices.Equal(reminders, want) {
-		t.Errorf("anna was reminded after %v hours, want %v", reminders, want)
 	}
 	l.expectRunning(true, "anna/nb")
 

@@ -51,7 +51,7 @@ type round struct {
 	limitReasons   map[limitKey]*Reason  // for runs that exceed a limit together with placed; nil: no limit
 	gangFailures   map[gangShape]gangFailure
 
-	blockedRequests map[blockedKey]bool // requests for which the runs in the way are known
+	blockedRequests map[Request]bool // requests for which the runs in the way are known
 }
 
 // refusal says why a request fits on no host. An equal request that has waited longer may still get a reserved place.
@@ -78,7 +78,7 @@ func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer
 	r := &round{view: view, now: now, hosts: hosts, scores: scores, reclaims: newReclaims(), restartDecisions: map[string]Decision{},
 		keptOffPriority: model.MinPriority,
 		allocationsOn:   func(h *host) []allocation { return allocationsOn(view, h, now) },
-		started:         map[string][]Decision{}, ownPlaces: map[string][]*reservedPlace{}, blockedRequests: map[blockedKey]bool{},
+		started:         map[string][]Decision{}, ownPlaces: map[string][]*reservedPlace{}, blockedRequests: map[Request]bool{},
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
 		deniedRequests: map[denialKey]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
 	r.limitRooms = limitRooms{round: r, shortages: map[shortageKey]*state.GPUShortage{}}

@@ -17,9 +17,6 @@ const MaxBlockers = 64
 
 // Pauses between two notices (messages to the owner of a blocker). If the next waiting run belongs to the same user as
 // the previous one, the pause is noticeInterval; otherwise it is minNoticeInterval.
-//
-// With the policy model.WaitAsk, the notice is a request to make room. The first request is sent at once. It is repeated
-// each time the wait has doubled, with a pause between minNoticeInterval and noticeInterval.
 const (
 	noticeInterval    = 24 * time.Hour
 	minNoticeInterval = time.Hour
@@ -46,21 +43,12 @@ func (t placer) setBlockers(id string, blockers []string) {
 		n := *blocker
 		n.Notice = notice
 		t.runs.put(&n)
-		if old := blocker.Notice; old == nil || old.User != notice.User || old.IsRequest != notice.IsRequest || !old.At.Equal(notice.At) {
+		if old := blocker.Notice; old == nil || old.User != notice.User || !old.At.Equal(notice.At) {
 			message := InTheWayMessage(t, &n, func(workspace string) bool { return workspace == n.Workspace })
 			t.addEvent(model.Event{Type: "instance.in_the_way", Object: n.Instance, Workspace: n.Workspace, Instance: n.Instance, Run: n.ID, Node: n.Node,
-				Reason: string(WaitPolicyOf(t, waiting)), Message: message})
+				Message: message})
 		}
 	}
-}
-
-// WaitPolicyOf returns the wait policy of a run's instance, which decides whether the owners of blockers are asked to
-// make room.
-func WaitPolicyOf(in memdb.Reader, run *model.Run) model.WaitPolicy {
-	if inst := instances.Get(in, "id", run.Instance); inst != nil {
-		return inst.OnWait
-	}
-	return model.WaitTell
 }
 
 // nextNotice returns the notice that a run in the way of a waiting run gets now; nil: nothing changes. blocker may be nil.
@@ -68,27 +56,25 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 	if blocker == nil || !blocker.Phase.IsActive() {
 		return nil
 	}
-	old, asks := blocker.Notice, WaitPolicyOf(in, waiting) == model.WaitAsk
-	next := &model.Notice{Run: waiting.ID, User: waiting.User, At: now, IsRequest: asks}
-	if old == nil || asks && !old.IsRequest {
+	old, next := blocker.Notice, &model.Notice{Run: waiting.ID, User: waiting.User, At: now}
+	if old == nil {
 		return next
 	}
-	// The notice stays with the run that it names while that run waits. Only a request replaces a plain notice.
-	if other := waitingBehind(in, blocker); other != nil && other.ID != waiting.ID && (!asks || WaitPolicyOf(in, other) == model.WaitAsk) {
+	// The notice stays with the run that it names while that run waits.
+	if other := waitingBehind(in, blocker); other != nil && other.ID != waiting.ID {
 		return nil
 	}
 	isSameRun, elapsed := old.Run == waiting.ID, now.Sub(old.At)
 	isDueForOtherUser := old.User != waiting.User && elapsed >= minNoticeInterval
 	isDueForOtherRun := !isSameRun && elapsed >= noticeInterval
-	requestInterval := min(max(old.At.Sub(waiting.Since), minNoticeInterval), noticeInterval)
 	switch {
-	case isDueForOtherUser, isDueForOtherRun, asks && elapsed >= requestInterval:
+	case isDueForOtherUser, isDueForOtherRun:
 		return next
 	case isSameRun:
 		return nil
 	}
 	// Another run waits now, but the next message isn't due yet.
-	return &model.Notice{Run: waiting.ID, User: old.User, At: old.At, IsRequest: old.IsRequest}
+	return &model.Notice{Run: waiting.ID, User: old.User, At: old.At}
 }
 
 // HasDueNotices reports whether the owner of a run in the way of a waiting run must be told something now.
@@ -133,9 +119,5 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	if waiting.Size > 0 {
 		what += fmt.Sprintf(" for each of %d jobs", waiting.Size)
 	}
-	text := fmt.Sprintf("%s is in the way of %s, which has waited for %s since %s", name, who, what, words.Time(waiting.Since))
-	if WaitPolicyOf(in, waiting) == model.WaitAsk {
-		text += fmt.Sprintf(", and its owner asks %s to make room: berth stop %s", blocker.User, name)
-	}
-	return text
+	return fmt.Sprintf("%s is in the way of %s, which has waited for %s since %s", name, who, what, words.Time(waiting.Since))
 }

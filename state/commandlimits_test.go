@@ -50,9 +50,6 @@ func TestCommandLimits(t *testing.T) {
 		{"idle timeout of a workspace", boundaryAdmin, 5 * 60, model.MaxIdleTimeout, func(n int64) Command {
 			return &UpdateWorkspace{ID: "w0", DefaultIdleTimeout: &n}
 		}},
-		{"warning of an idle instance", boundaryAdmin, 60, model.MaxIdleTimeout, func(n int64) Command {
-			return &UpdateWorkspace{ID: "w0", IdleWarn: &n}
-		}},
 		{"length of a secret", boundaryAdmin, 0, model.MaxSecretSize + 64, func(n int64) Command {
 			return &SetSecret{Name: "A", Workspace: "w0", Value: model.SealedSecret{Ciphertext: make([]byte, max(0, n))}}
 		}},

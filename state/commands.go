@@ -141,8 +141,6 @@ var commandKinds = map[Type]commandKind{
 	222: forAll(&TestTarget{}),
 	223: forSystem(&RecordDelivery{}),
 
-	270: forAll(&AskOwner{}),
-
 	450: forAll(&DrainDevice{}),
 	451: forAll(&EnableDevice{}),
 

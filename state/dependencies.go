@@ -263,13 +263,13 @@ type dependencyFacts struct {
 	status                            model.Status
 	desired                           model.Desired
 	policy                            model.RestartPolicy
-	readers                           model.Readers
+	readers                           model.ResultsAccess
 	hasUnsuccessfulMembers            bool
 }
 
 func dependencyFactsOf(i *model.Instance) dependencyFacts {
 	f := dependencyFacts{name: i.Name, owner: i.Owner, run: i.Run, reason: i.Reason, status: i.Status, desired: i.Desired, policy: i.RestartPolicy,
-		readers: i.Readers, hasUnsuccessfulMembers: hasUnsuccessfulMembers(i)}
+		readers: i.ResultsAccess, hasUnsuccessfulMembers: hasUnsuccessfulMembers(i)}
 	if i.Reason == model.ReasonDependencyFailed {
 		f.message = i.Message
 	}

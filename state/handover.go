@@ -139,7 +139,7 @@ func (c *GiveInstance) newInstance(t *entryTx, old *model.Instance, id string) *
 	}
 	// A priority above 0 isn't handed over, because only a cluster admin may grant it.
 	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
-	n.Spec.Env, n.Spec.Secrets, n.Spec.Page, n.Readers = c.Env, nil, model.PageOwner, model.ReadersOwner
+	n.Spec.Env, n.Spec.Secrets, n.Spec.WebAccess, n.ResultsAccess = c.Env, nil, model.WebOwner, model.ResultsOwner
 	if old.Group != "" {
 		n.Gang = old.Gang
 		n.Group = c.NewID

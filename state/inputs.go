@@ -29,7 +29,7 @@ func hasResultsFor(in memdb.Reader, id, user string) bool {
 // dependencies before it. A folder has the name that the job had in the request, because the dependent's command uses it.
 func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdict) verdict {
 	jobs := jobsOf(in, v.ID)
-	v.IsClosed = len(jobs) > 0 && jobs[0].CanHaveResults() && jobs[0].Owner != owner && jobs[0].Readers != model.ReadersWorkspace
+	v.IsClosed = len(jobs) > 0 && jobs[0].CanHaveResults() && jobs[0].Owner != owner && jobs[0].ResultsAccess != model.ResultsMembers
 	if !v.AreResultsLost && hasResultsFor(in, v.ID, owner) {
 		v.Input = name
 		for n := 2; slices.ContainsFunc(earlier, func(other verdict) bool { return other.Input == v.Input }); n++ {
@@ -42,7 +42,7 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 		v.State, v.job, v.problem, v.command = model.DependencyFailed, nil, "was deleted or handed over with its results", ""
 	case v.IsClosed:
 		v.State, v.job, v.problem = model.DependencyFailed, jobs[0], "has results that only "+jobs[0].Owner+" may read"
-		v.command = "berth set " + v.Job + " --readers members"
+		v.command = "berth set " + v.Job + " --access results=members"
 	}
 	return v
 }
@@ -97,7 +97,7 @@ func (v View) InputsMiB(run *model.Run) (mib int64) {
 func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
 	all, _ := judgeDependencies(t, dependent)
 	if at := slices.IndexFunc(all, func(v verdict) bool { return v.IsClosed }); at >= 0 {
-		t.result.Notice = fmt.Sprintf("%s gets no results of %s, unless %s opens them before the start: berth set %[2]s --readers members",
+		t.result.Notice = fmt.Sprintf("%s gets no results of %s, unless %s opens them before the start: berth set %[2]s --access results=members",
 			dependent.JobName(), all[at].Job, jobsOf(t, all[at].ID)[0].Owner)
 	}
 }

@@ -30,6 +30,7 @@ type CreateInstance struct {
 	After          []model.Dependency            `cbor:"200,keyasint,omitempty"` // by name or id
 	JobArray       *model.ArraySpec              `cbor:"180,keyasint,omitempty"` // the instance is an array, which always starts
 	Budget         *int64                        `cbor:"181,keyasint,omitempty"`
+	WebUsers       []string                      `cbor:"310,keyasint,omitempty"`
 }
 
 func (c *CreateInstance) apply(t *entryTx) error {
@@ -62,7 +63,7 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 		Resources: c.Resources, Kind: c.Kind, Spec: c.Spec, Desired: model.DesiredStopped,
 		Policies:      c.Policies,
 		ToBeDeletedAt: c.ToBeDeletedAt, Gang: in, LocalFolder: c.LocalFolder,
-		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, CreatedAt: t.at, UpdatedAt: t.at,
+		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers), CreatedAt: t.at, UpdatedAt: t.at,
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority),
@@ -71,7 +72,7 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	if err != nil {
 		return err
 	}
-	if err := t.instances.checkLogin(&model.RunSpec{}, &inst.Spec); err != nil {
+	if err := cmp.Or(t.instances.checkLogin(&model.RunSpec{}, &inst.Spec), t.instances.checkWebUsers(w, &model.Instance{}, inst)); err != nil {
 		return err
 	}
 	if err := t.instances.claimName(inst); err != nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 
@@ -27,7 +26,7 @@ type UpdateInstance struct {
 	After         *[]model.Dependency       `cbor:"200,keyasint,omitempty"`
 	Budget        model.Optional[int64]     `cbor:"180,keyasint,omitzero"`
 	Impossible    *model.Error              `cbor:"210,keyasint,omitempty"` // why no node could ever run the new resources; nil: one could
-	Visitors      *[]string                 `cbor:"310,keyasint,omitempty"`
+	WebUsers      *[]string                 `cbor:"310,keyasint,omitempty"`
 	Keep          *bool                     `cbor:"600,keyasint,omitempty"`
 	MaxParallel   *int                      `cbor:"815,keyasint,omitempty"` // of an array; 0: no limit
 }
@@ -115,8 +114,8 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
 		n.Warning = nil
 	}
-	if n.Spec.Page != old.Spec.Page {
-		n.PageChangedBy = t.keys.peopleBehindCaller()
+	if n.Spec.WebAccess != old.Spec.WebAccess {
+		n.WebAccessChangedBy = t.keys.peopleBehindCaller()
 	}
 	n.IsChangedByOwner = n.IsChangedByOwner || t.env.Principal == n.Owner
 	// The user who has asked for the next runs pays for them. After a change by the owner, the owner pays.
@@ -186,8 +185,8 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	if c.MaxParallel != nil && old.JobArray != nil {
 		n.JobArray = old.JobArray.WithMaxParallel(*c.MaxParallel)
 	}
-	if c.Visitors != nil {
-		n.Visitors = slices.Compact(slices.Sorted(slices.Values(*c.Visitors)))
+	if c.WebUsers != nil {
+		n.WebUsers = model.SortedUsers(*c.WebUsers)
 	}
 	if count := c.Resources.GPUCount; count != nil && *count != 1 && old.Resources.IsShared() {
 		n.Resources.GPUShare = 0 // only a single GPU can be shared
@@ -195,26 +194,22 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	model.Overlay(&n.Resources, &c.Resources)
 	switch had, has := old.Resources.GPUCount > 0, n.Resources.GPUCount > 0; {
 	case had && !has:
-		n.Spec.IdleTimeout, n.Spec.IdleWarn = 0, 0
+		n.Spec.IdleTimeout = 0
 	case has && !had && n.Kind == model.KindInteractive && n.Spec.Stoppable && n.Spec.IdleTimeout == 0:
-		n.Spec.IdleTimeout, n.Spec.IdleWarn = w.DefaultIdleTimeout, w.IdleWarn
+		n.Spec.IdleTimeout = w.DefaultIdleTimeout
 	}
 	model.Overlay(&n.Spec, &c.Spec)
 	model.Overlay(&n.Policies, &c.Policies)
 	return &n
 }
 
-// checkIdleTimeout checks only the idle settings that the command changes. An instance can inherit settings that have no
-// effect from its template or workspace, and a client may send these settings back.
+// checkIdleTimeout checks the idle timeout only if the command changes it or the GPUs. An instance can inherit a timeout
+// that has no effect from its template, and a client may send that value back.
 func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
-	requested := c.Spec
-	if n.Spec.IdleWarn == old.Spec.IdleWarn {
-		requested.IdleWarn = nil
-	}
 	if n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.Resources.GPUCount == old.Resources.GPUCount {
-		requested.IdleTimeout = nil
+		return nil
 	}
-	return n.Spec.CheckIdleTimeout(&requested, n.Resources.GPUCount)
+	return c.Spec.CheckIdleTimeout(n.Resources.GPUCount)
 }
 
 // checkChangeable refuses changes that the instance doesn't allow, or that the caller may not make.
@@ -246,7 +241,7 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
 		return shrinkError(v.SizeMiB, n.Resources.StorageMiB)
 	}
-	problems := []error{t.arrays.checkBudgetChange(n), t.checkVisitors(w, old, n), t.checkLogin(&old.Spec, &n.Spec)}
+	problems := []error{t.arrays.checkBudgetChange(n), t.checkWebUsers(w, old, n), t.checkLogin(&old.Spec, &n.Spec)}
 	if n.Project != old.Project {
 		problems = append(problems, t.checkProject(w, n.Project))
 	}
@@ -323,7 +318,7 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 			n.Spec.MaxDuration = old.Spec.MaxDuration
 		}
 		if n.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil { // only the next run has no GPUs
-			n.Spec.IdleTimeout, n.Spec.IdleWarn = old.Spec.IdleTimeout, old.Spec.IdleWarn
+			n.Spec.IdleTimeout = old.Spec.IdleTimeout
 		}
 		n.FollowWorkspace(t.workspace(inst.Workspace))
 		if reflect.DeepEqual(n, old) {

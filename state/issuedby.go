@@ -67,7 +67,7 @@ func (r *removal) closeInstances(u *removedUser) {
 			r.count("SSH key", 1)
 		}
 	}
-	for inst := range instances.ScanMentioning(r, []string{string(model.PagePublic)}, "id") {
+	for inst := range instances.ScanMentioning(r, []string{string(model.WebPublic)}, "id") {
 		r.closePage(inst, u)
 	}
 }
@@ -75,15 +75,15 @@ func (r *removal) closeInstances(u *removedUser) {
 // closePage makes the web application of an instance private again if a removed user may have made it public. The members
 // of an array have the array's setting.
 func (r *removal) closePage(inst *model.Instance, u *removedUser) {
-	if inst.Spec.Page != model.PagePublic || !u.hasIssued(inst.Workspace, cmp.Or(instances.Get(r, "id", inst.Array), inst).PageChangedBy) {
+	if inst.Spec.WebAccess != model.WebPublic || !u.hasIssued(inst.Workspace, cmp.Or(instances.Get(r, "id", inst.Array), inst).WebAccessChangedBy) {
 		return
 	}
 	n := *inst
-	n.Spec.Page = model.PageOwner
+	n.Spec.WebAccess = model.WebOwner
 	r.instances.put(&n)
 	if old := r.latestRun(&n); old != nil && !old.Phase.IsTerminal() {
 		run := *old
-		run.Spec.Page = n.Spec.Page
+		run.Spec.WebAccess = n.Spec.WebAccess
 		r.runs.put(&run)
 	}
 	r.add("public page", n.Name)

@@ -237,9 +237,6 @@ func (m *modelRun) change(t *rapid.T) {
 	switch upTo(t, 15, "what") {
 	case 6:
 		cmd = &KeepInstance{ID: id, Until: unixMicro(m.now + m.skew + within(t, -1e6, 48*3600e6, "kept until"))}
-		if coin.Draw(t, "ask") {
-			cmd = &AskOwner{ID: id}
-		}
 	case 7:
 		x := &UpdateInstance{ID: id, ToBeDeletedAt: model.Optional[time.Time]{Set: true}}
 		if rapid.Bool().Draw(t, "until a time") {
@@ -497,7 +494,7 @@ func (m *modelRun) drawUpdate(t *rapid.T, id string) *UpdateInstance {
 	case 6:
 		c.Policies.Preemptible = ptr(rapid.Bool().Draw(t, "preemptible"))
 	default:
-		c.Spec.Page = model.PageMembers
+		c.Spec.WebAccess = model.WebMembers
 	}
 	return c
 }

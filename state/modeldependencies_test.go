@@ -111,7 +111,7 @@ func expectedState(v View, inst *model.Instance, depth int) model.DependencyStat
 			if job.ID != d.ID && job.Group != d.ID {
 				continue
 			}
-			if d.NeedsResults && job.CanHaveResults() && job.Owner != inst.Owner && job.Readers != model.ReadersWorkspace {
+			if d.NeedsResults && job.CanHaveResults() && job.Owner != inst.Owner && job.ResultsAccess != model.ResultsMembers {
 				return model.DependencyFailed
 			}
 			run, a := v.Run(job.Run), job.JobArray

@@ -134,16 +134,16 @@ func TestRunsInTheWayAreAnnounced(t *testing.T) {
 	w.start(1, 1)
 	w.want("create nb gpus=1 run=nb1 on=n1/GPU-2 by=ann")
 	blockers := []string{"nb1", w.store.View().Instance("s_0").Run, w.store.View().Instance("s_1").Run}
-	wait := func(id string, policy model.WaitPolicy) {
+	wait := func(id string) {
 		w.apply(&CreateInstance{ID: id, Run: id + "1", Workspace: "w0", Name: id, Kind: model.KindJob, Start: true, Spec: model.RunSpec{Image: "demo"},
-			Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100}, Policies: model.Policies{OnWait: policy}}, Caller{Principal: "bob", Role: model.RoleMember})
+			Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100}}, Caller{Principal: "bob", Role: model.RoleMember})
 		for range 2 {
 			w.apply(&PlaceRuns{Placements: []Placement{{Run: id + "1", Suggestion: Suggestion{Reason: "waiting_for_cpu", Blockers: blockers}}}},
 				Caller{Role: model.RoleSystem})
 		}
 	}
-	wait("patient", model.WaitTell)
+	wait("first")
 	w.wantTitles("instance nb is in the way")
-	wait("urgent", model.WaitAsk)
-	w.wantTitles("instance nb is in the way", "instance nb is in the way", "array s is in the way")
+	wait("second")
+	w.wantTitles("instance nb is in the way")
 }

@@ -23,7 +23,6 @@ var rolesActions = []rolesAction{
 	{"start, stop, restart, change, extend, keep and delete an instance", []string{"start i-WHOSE run=new", "start i-WHOSE fresh run=new", "stop i-WHOSE",
 		"restart i-WHOSE run=new", "extend i-WHOSE", "KeepInstance ID=i-WHOSE", "delete i-WHOSE", "PruneJobs Workspace=w1 Jobs=i-WHOSE"}},
 	{"open the shared pages of others, with an audit record", []string{"EnterInstance ID=i-WHOSE Entrance=page"}},
-	{"ask the owner of an instance whether it is still needed", []string{"AskOwner ID=i-WHOSE"}},
 	{"attach, keep and delete a detached volume",
 		[]string{"create new in=w1 home=/home volume=v-WHOSE", "keep-volume v-WHOSE policy=retain", "remove-volume v-WHOSE"}},
 	{"move and back up a volume; restore, open and delete its backups", []string{"MoveVolume ID=v-WHOSE", "BackUpVolume ID=v-WHOSE",

@@ -70,7 +70,7 @@ func (t *entryTx) rowOf(cmd Command) any {
 		return workspaces.Get(t, "id", id)
 	case *UpdateProject, *DeleteProject:
 		return projects.Get(t, "id", id)
-	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *AskOwner, *GiveInstance, *DeleteInstance:
+	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *GiveInstance, *DeleteInstance:
 		return instanceOrGang(t, id)
 	case *KeepVolume, *GiveVolume, *RemoveVolume, *MoveVolume:
 		return volumes.Get(t, "id", id)

@@ -20,8 +20,8 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 	switch inst := instanceOfResults(v, x); {
 	case inst == nil:
 		return denial
-	case inst.Readers != model.ReadersWorkspace:
-		return model.ErrorOf(denial).Advise("To open its results to the workspace, %s runs `berth set %s --readers members`", inst.Owner, inst.JobName())
+	case inst.ResultsAccess != model.ResultsMembers:
+		return model.ErrorOf(denial).Advise("To open its results to the workspace, %s runs `berth set %s --access results=members`", inst.Owner, inst.JobName())
 	}
 	return nil
 }
@@ -56,5 +56,5 @@ func instanceOfResults(in memdb.Reader, x model.Owned) (inst *model.Instance) {
 // rights of admins don't count, because an admin's access needs an audit record.
 func IsOpenTo(in memdb.Reader, user string, x model.Owned) bool {
 	inst := instanceOfResults(in, x)
-	return inst != nil && (inst.Owner == user || inst.Readers == model.ReadersWorkspace)
+	return inst != nil && (inst.Owner == user || inst.ResultsAccess == model.ResultsMembers)
 }

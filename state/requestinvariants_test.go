@@ -159,8 +159,6 @@ func may(v View, cmd Command, by Caller) bool {
 			job := v.Instance(id)
 			return job != nil && job.Workspace == c.Workspace && job.Desired != model.DesiredDeleted && !decides(v, job.Workspace, job.Owner, by)
 		})
-	case *AskOwner:
-		return admin || belongs(v, v.Instance(c.ID).Workspace, by)
 	case *DrainDevice:
 		return admin || by.Role == model.RoleDrainer
 	case *EnableDevice:

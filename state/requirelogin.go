@@ -15,8 +15,8 @@ func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
 	isPublished := func(p model.Port) bool { return p.Publish }
 	switch {
 	case !t.cluster().RequiresLogin:
-	case n.Page == model.PagePublic && old.Page != model.PagePublic:
-		return model.Errorf(model.CodeDenied, "the operator of this cluster forbids pages without a login: use --page members")
+	case n.WebAccess == model.WebPublic && old.WebAccess != model.WebPublic:
+		return model.Errorf(model.CodeDenied, "the operator of this cluster forbids pages without a login: use --access web=members")
 	case slices.ContainsFunc(n.Ports, isPublished) && !slices.ContainsFunc(old.Ports, isPublished):
 		return model.Errorf(model.CodeDenied, "the operator of this cluster forbids ports without a login").
 			Advise("publish no port, and use `berth port-forward INSTANCE PORT`")
@@ -26,7 +26,7 @@ func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
 
 // HasPublicPages reports whether the pages of an instance are open without a login.
 func (v View) HasPublicPages(inst *model.Instance) bool {
-	return inst.Spec.Page == model.PagePublic && !v.Cluster().RequiresLogin
+	return inst.Spec.WebAccess == model.WebPublic && !v.Cluster().RequiresLogin
 }
 
 // describePublishedPorts names the instances whose active runs have published ports; empty: there are none.

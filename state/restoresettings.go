@@ -50,8 +50,8 @@ func (t restorer) keepSafeSettings(present View) {
 }
 
 func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model.Workspace) {
-	if current.DefaultReaders == model.ReadersOwner && w.DefaultReaders != model.ReadersOwner {
-		w.DefaultReaders, w.ModifyIndex = model.ReadersOwner, t.index
+	if current.DefaultResultsAccess == model.ResultsOwner && w.DefaultResultsAccess != model.ResultsOwner {
+		w.DefaultResultsAccess, w.ModifyIndex = model.ResultsOwner, t.index
 		workspaces.Put(t, new(w))
 	}
 	if current.Retention.Duration() > w.Retention.Duration() {
@@ -96,11 +96,11 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 	n, current := *old, present.Instance(cmp.Or(old.Array, old.ID))
 	if current == nil { // deleted since the snapshot: its last settings are unknown, so only the owner gets its web page and its results
 		current = new(*old)
-		current.Spec.Page, current.Visitors, current.Readers = model.PageOwner, nil, model.ReadersOwner
+		current.Spec.WebAccess, current.WebUsers, current.ResultsAccess = model.WebOwner, nil, model.ResultsOwner
 	}
-	n.Spec.Page = firstAmong(n.Spec.Page, current.Spec.Page, model.PageOwner, model.PageMembers)
-	n.Readers = firstAmong(n.Readers, current.Readers, model.ReadersOwner)
-	n.Visitors = slices.DeleteFunc(slices.Clone(n.Visitors), func(user string) bool { return !slices.Contains(current.Visitors, user) })
+	n.Spec.WebAccess = firstAmong(n.Spec.WebAccess, current.Spec.WebAccess, model.WebOwner, model.WebMembers)
+	n.ResultsAccess = firstAmong(n.ResultsAccess, current.ResultsAccess, model.ResultsOwner)
+	n.WebUsers = slices.DeleteFunc(slices.Clone(n.WebUsers), func(user string) bool { return !slices.Contains(current.WebUsers, user) })
 	// A priority above 0 was granted for the old time limits, which may grow below. So it is capped at the present one.
 	n.Priority = min(n.Priority, max(0, current.Priority))
 	n.Spec.MaxDuration = longerLimit(n.Spec.MaxDuration, current.Spec.MaxDuration)

@@ -146,7 +146,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	r.reapOrphans(w, user)
 	why := user + " was removed from the workspace"
 	// The member of an array can have a public page without the name of the user who has opened it.
-	for old := range instances.ScanMentioning(r, []string{user, string(model.PagePublic)}, "workspace", w.ID) {
+	for old := range instances.ScanMentioning(r, []string{user, string(model.WebPublic)}, "workspace", w.ID) {
 		if inst := instances.Get(r, "id", old.ID); inst != nil && inst.Owner == user { // a stop can change other instances
 			r.retireInstance(inst, why)
 		} else if inst != nil {
@@ -251,7 +251,7 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 		r.count("SSH key", len(all.Keys))
 		authorizedKeys.Delete(r, all)
 	}
-	r.count("page invitation", r.instances.removeVisitor(w.ID, user))
+	r.count("page invitation", r.instances.removeWebUser(w.ID, user))
 	r.count("reservation", r.calendar.deleteOf(w.ID, user, "the user has left the workspace"))
 	r.removeTargetsOf(user, func(n *model.NotificationTarget) bool { return n.Workspace == w.ID })
 	r.arrays.stopAllOf(w.ID, user)
@@ -261,7 +261,7 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 func (r *removal) retireInstance(old *model.Instance, why string) {
 	n := *old
 	n.Owner, n.ToBeDeletedAt, n.Warning = model.FormerUserPrefix+old.Owner, time.Time{}, nil
-	n.Spec.Page, n.Visitors = model.PageOwner, nil
+	n.Spec.WebAccess, n.WebUsers = model.WebOwner, nil
 	if publicKeys, _ := n.Spec.SplitSSHKeys(); len(publicKeys) > 0 && !n.SSHKeyBounds.HasExpired(r.at) {
 		n.SSHKeyBounds.ExpiresAt = r.at
 		r.count("SSH key", len(publicKeys))

@@ -14,8 +14,8 @@ func TestRemovalReachesEndedJobs(t *testing.T) {
 	}
 	ann := Caller{Role: model.RoleMember, Principal: "ann"}
 	for _, cmd := range []Command{
-		&UpdateInstance{ID: "visited", Visitors: &[]string{"ann"}},
-		&UpdateInstance{ID: "opened", Spec: model.Spec{Page: model.PagePublic}},
+		&UpdateInstance{ID: "visited", WebUsers: &[]string{"ann"}},
+		&UpdateInstance{ID: "opened", Spec: model.Spec{WebAccess: model.WebPublic}},
 	} {
 		if res := w.apply(cmd, ann); res.Err != nil {
 			t.Fatal(res.Err)
@@ -24,7 +24,7 @@ func TestRemovalReachesEndedJobs(t *testing.T) {
 	w.play("start deleted run=again on=n1 by=ann\nreport n1 run=again:running\ndelete deleted by=bob")
 	w.want("remove-member w0 ann", "] ok")
 	v := w.store.View()
-	expectEqual(t, "visitors", len(v.Instance("visited").Visitors), 0)
-	expectEqual(t, "page", v.Instance("opened").Spec.Page, model.PageOwner)
+	expectEqual(t, "visitors", len(v.Instance("visited").WebUsers), 0)
+	expectEqual(t, "page", v.Instance("opened").Spec.WebAccess, model.WebOwner)
 	expectEqual(t, "the stopping run has lost its user", v.Run("again").IsUserRemoved, true)
 }

@@ -68,7 +68,7 @@ func mayUsePage(v state.View, caller Principal, inst *model.Instance) bool {
 	switch {
 	case caller.ReadOnly || caller.MetricsOnly: // most pages can change something, or even open a terminal
 		return false
-	case inst.Spec.Page == model.PageMembers || slices.Contains(inst.Visitors, caller.User):
+	case inst.Spec.WebAccess == model.WebMembers || slices.Contains(inst.WebUsers, caller.User):
 		return v.RoleOf(caller.StateCaller(), inst.Workspace) != ""
 	}
 	return v.CheckOwner(caller.StateCaller(), inst) == nil

@@ -72,7 +72,7 @@ func (g *Gate) servePage(w http.ResponseWriter, r *http.Request, n pageName) err
 		return current != nil && mayVisit(v, caller, current)
 	})
 	defer stop()
-	if inst.Spec.Page != model.PageOwner || len(inst.Visitors) > 0 {
+	if inst.Spec.WebAccess != model.WebOwner || len(inst.WebUsers) > 0 {
 		go g.watchPageAccess(ctx, stop, inst)
 	}
 	// Without full duplex, Go reads a whole upload before the client sees an early error.

@@ -264,7 +264,7 @@ func TestPagesOfANamesake(t *testing.T) {
 
 // Everybody may open a public page, but only people with rights get its token.
 func TestSecretsOfPublicPages(t *testing.T) {
-	p := newPageRig(t, `,"page":"public"`)
+	p := newPageRig(t, `,"web_access":"public"`)
 	for user, want := range map[string]bool{"ann": true, "bob": false, "carl": false} {
 		open := p.signedIn(user).send("GET", "/ui/open?page=nb", "")
 		host, login, _ := strings.Cut(open.Header.Get("Location"), "/.berth/")
@@ -278,9 +278,9 @@ func TestSecretsOfPublicPages(t *testing.T) {
 
 func TestWhoMayOpenPages(t *testing.T) {
 	for options, want := range map[string]map[string]int{
-		``:                  {"ann": 200, "bob": 404, "root": 200, "carl": 404, "": 401},
-		`,"page":"members"`: {"ann": 200, "bob": 200, "root": 200, "carl": 404, "": 401},
-		`,"page":"public"`:  {"ann": 200, "bob": 200, "root": 200, "carl": 200, "": 200},
+		``:                        {"ann": 200, "bob": 404, "root": 200, "carl": 404, "": 401},
+		`,"web_access":"members"`: {"ann": 200, "bob": 200, "root": 200, "carl": 404, "": 401},
+		`,"web_access":"public"`:  {"ann": 200, "bob": 200, "root": 200, "carl": 200, "": 200},
 	} {
 		p := newPageRig(t, options)
 		for user, status := range want {
@@ -307,7 +307,7 @@ func TestWhoMayOpenPages(t *testing.T) {
 		header: []string{"Authorization", "Bearer " + p.key(`{"kind":"user","user":"ann","read_only":true}`).Secret}}
 	wantProblem(t, readOnly.send("GET", "/", ""), 404, model.CodeNotFound)
 	wantProblem(t, p.ann.send("POST", api.BasePath+"/instances",
-		`{"name":"x","template":{"name":"notebook"},"page":"all"}`, "Content-Type", "application/json"), 422, model.CodeInvalid, "page")
+		`{"name":"x","template":{"name":"notebook"},"web_access":"all"}`, "Content-Type", "application/json"), 422, model.CodeInvalid, "web_access")
 }
 
 // Rights count at once, also for an open page. A new instance with an old name needs a new login.
@@ -335,7 +335,7 @@ func TestPageRightsEnd(t *testing.T) {
 
 // A container may have a certificate that nobody can verify, and a port without a server.
 func TestPortsOfPages(t *testing.T) {
-	p := newPageRig(t, `,"page":"public"`)
+	p := newPageRig(t, `,"web_access":"public"`)
 	for host, want := range map[string]string{"8443--nb": "page /x", "secure--nb--default": "page /x",
 		"6006--nb": "nothing listens at port 6006", "22--nb": "needs a login", "ssh--nb--default": "needs a login"} {
 		b := &browser{rig: p.rig, url: "http://" + host + ".localhost:7180"}
@@ -347,7 +347,7 @@ func TestPortsOfPages(t *testing.T) {
 
 // Events reach the visitor at once, and the end of the visitor's request ends the container's.
 func TestPageEvents(t *testing.T) {
-	p := newPageRig(t, `,"page":"public"`)
+	p := newPageRig(t, `,"web_access":"public"`)
 	server := httptest.NewServer(p.api.Handler())
 	defer server.Close()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+"/events", nil)
@@ -382,7 +382,7 @@ func TestPagesLeaveTheRateOfTheVisitor(t *testing.T) {
 }
 
 func TestPageWebSocket(t *testing.T) {
-	p := newPageRig(t, `,"page":"public"`)
+	p := newPageRig(t, `,"web_access":"public"`)
 	server := httptest.NewServer(p.api.Handler())
 	defer server.Close()
 	ws, res, err := websocket.Dial(t.Context(), server.URL, &websocket.DialOptions{Host: "nb.localhost:7180"})
@@ -464,9 +464,9 @@ func TestOpenResponsesEndWithTheRights(t *testing.T) {
 
 // A response without an end stops when the owner closes a public page.
 func TestOpenResponsesEndWhenThePageCloses(t *testing.T) {
-	p := newPageRig(t, `,"page":"public"`)
+	p := newPageRig(t, `,"web_access":"public"`)
 	p.request = func(*http.Request) {
-		p.As(model.RoleMember, "ann", &state.UpdateInstance{ID: p.nb.ID, Spec: model.Spec{Page: "owner"}})
+		p.As(model.RoleMember, "ann", &state.UpdateInstance{ID: p.nb.ID, Spec: model.Spec{WebAccess: "owner"}})
 	}
 	stranger := &browser{rig: p.rig, url: "http://nb.localhost:7180"}
 	stranger.send("GET", "/events", "") // returns only if berth ends the request
@@ -474,7 +474,7 @@ func TestOpenResponsesEndWhenThePageCloses(t *testing.T) {
 }
 
 func TestRequiredLoginClosesPublicPages(t *testing.T) {
-	p := newPageRig(t, `,"page":"public"`)
+	p := newPageRig(t, `,"web_access":"public"`)
 	p.request = func(*http.Request) {
 		p.As(model.RoleClusterAdmin, admin, &state.UpdateCluster{RequiresLogin: new(true)})
 	}
@@ -492,9 +492,9 @@ func TestVisitors(t *testing.T) {
 	join("carl")
 	bob, carl, path := p.signedIn("bob"), p.signedIn("carl"), api.BasePath+"/instances/"+p.nb.ID
 	share := func(by *browser, visitors string) testResponse {
-		return by.send("PATCH", path, `{"visitors":[`+visitors+`]}`, "Content-Type", "application/json")
+		return by.send("PATCH", path, `{"web_users":[`+visitors+`]}`, "Content-Type", "application/json")
 	}
-	wantProblem(t, share(p.ann, `"bob","stranger"`), 422, model.CodeInvalid, "visitors")
+	wantProblem(t, share(p.ann, `"bob","stranger"`), 422, model.CodeInvalid, "web_users")
 	decode[model.Instance](t, share(p.ann, `"bob"`), 200)
 	page, login := p.visit(bob, "/")
 	if to := login.Header.Get("Location"); !strings.HasPrefix(to, "/lab?token=") || page.send("GET", "/", "").Status != 200 {
@@ -512,7 +512,7 @@ func TestVisitors(t *testing.T) {
 	wantProblem(t, carl.send("GET", "/ui/open?page=nb", ""), 404, model.CodeNotFound)
 
 	p.request = func(*http.Request) {
-		p.As(model.RoleMember, "ann", &state.UpdateInstance{ID: p.nb.ID, Visitors: &[]string{}})
+		p.As(model.RoleMember, "ann", &state.UpdateInstance{ID: p.nb.ID, WebUsers: &[]string{}})
 	}
 	page.send("GET", "/events", "") // returns only if berth ends the request
 	wantProblem(t, page.send("GET", "/", ""), 404, model.CodeNotFound)
@@ -520,15 +520,15 @@ func TestVisitors(t *testing.T) {
 	decode[model.Instance](t, share(p.ann, `"carl","bob","carl"`), 200)
 	p.As(model.RoleClusterAdmin, admin, &state.RemoveMember{Workspace: p.nb.Workspace, User: "bob"})
 	join("bob")
-	if got := p.View().Instance(p.nb.ID).Visitors; len(got) != 1 || got[0] != "carl" {
+	if got := p.View().Instance(p.nb.ID).WebUsers; len(got) != 1 || got[0] != "carl" {
 		t.Errorf("visitors after bob has left: %q", got)
 	}
 
-	names := make([]string, model.MaxVisitors+1)
+	names := make([]string, model.MaxWebUsers+1)
 	for i := range names {
 		join(fmt.Sprint("user", i))
 		names[i] = fmt.Sprintf(`"user%d"`, i)
 	}
 	decode[model.Instance](t, share(p.ann, strings.Join(names[1:], ",")), 200)
-	wantProblem(t, share(p.ann, strings.Join(names, ",")), 422, model.CodeInvalid, "visitors")
+	wantProblem(t, share(p.ann, strings.Join(names, ",")), 422, model.CodeInvalid, "web_users")
 }

@@ -16,7 +16,7 @@ func TestReservedPageNames(t *testing.T) {
 	r.restart(func(c *api.Config) { c.ProviderHost = "Keycloak.gpu.lab:8443" })
 	decode[model.Template](t, r.request("POST", "templates", `{"name":"web","image":"demo","ports":[{"name":"login","number":"80","protocol":"HTTP"}]}`), 201)
 	create := func(name, workspace string) *model.Instance {
-		body := fmt.Sprintf(`{"name":%q,"workspace":%q,"template":{"name":"web"},"page":"public","start":false}`, name, workspace)
+		body := fmt.Sprintf(`{"name":%q,"workspace":%q,"template":{"name":"web"},"web_access":"public","start":false}`, name, workspace)
 		id := decode[model.Instance](t, r.request("POST", "instances", body), 201).ID
 		return r.View().Instance(id)
 	}

@@ -103,7 +103,7 @@ func planInstance(v *api.View, c *state.CreateInstance, members int, replaced st
 		Workspace: w.ID, Project: c.Project, Name: c.Name, Description: c.Description, Owner: v.Caller.User,
 		ClusterID: v.Cluster().ID, Template: c.Template, Resources: c.Resources, Kind: c.Kind, Spec: c.Spec,
 		Policies: c.Policies, ToBeDeletedAt: c.ToBeDeletedAt, LocalFolder: c.LocalFolder, CreatedAt: v.Now(),
-		JobArray: model.NewArray(c.JobArray), Budget: c.Budget,
+		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers),
 		Desired: model.DesiredStopped, Status: model.StatusStopped, Reason: "dry_run", Message: "nothing was created",
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)

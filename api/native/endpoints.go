@@ -34,7 +34,7 @@ func registerEndpoints(r *api.Router) {
 
 func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*accessResponse, error) {
 	if err := v.CheckOwner(inst); err != nil {
-		isSharedWithCaller := inst.Spec.Page != model.PageOwner || slices.Contains(inst.Visitors, v.Caller.User)
+		isSharedWithCaller := inst.Spec.WebAccess != model.WebOwner || slices.Contains(inst.WebUsers, v.Caller.User)
 		if !isSharedWithCaller {
 			return nil, err
 		}
@@ -45,7 +45,7 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instan
 		return nil, err
 	}
 	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name,
-		Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: secrets, PageAccess: inst.Spec.Page}
+		Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: secrets, WebAccess: inst.Spec.WebAccess}
 	if inst.Status == model.StatusRunning {
 		for _, e := range allEndpoints(inst, secrets) {
 			e.Page = v.Gate.PageURL(ctx, v.View, inst, e.Name)
@@ -59,7 +59,7 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instan
 // addresses of the pages, without paths and secrets.
 func sharedPages(ctx context.Context, v *api.View, inst *model.Instance) *model.InstanceEndpoints {
 	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name, Status: inst.Status,
-		Endpoints: []model.Endpoint{}, Secrets: map[string]string{}, PageAccess: inst.Spec.Page}
+		Endpoints: []model.Endpoint{}, Secrets: map[string]string{}, WebAccess: inst.Spec.WebAccess}
 	for _, port := range inst.Spec.Ports {
 		if page := v.Gate.PageURL(ctx, v.View, inst, port.Name); page != "" && inst.Status == model.StatusRunning {
 			out.Endpoints = append(out.Endpoints, model.Endpoint{Name: port.Name, Protocol: port.Protocol, Page: page})

@@ -37,9 +37,6 @@ func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance", "Stop an instance", onInstance(StopCommand), api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Stop an instance and start it again", restartInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance", "Keep an idle instance running until a time", keepInstance, api.Conditional)
-	api.AddObject(r, "POST /instances/{id}/ask", "ask-owner",
-		"Ask the owner of a running instance whether the instance is still needed. Every member of the workspace may ask, once an hour",
-		askOwner, api.Conditional)
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance",
 		"Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteCommand), api.Conditional)
 }
@@ -137,21 +134,6 @@ func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Ins
 		digest, err := in.chooseDigest(ctx, v, inst)
 		return &state.StartInstance{ID: inst.ID, ImageDigest: digest, FreshVolume: in.FreshVolume, FreshRoot: in.FreshRoot}, err
 	})
-}
-
-// askOwner doesn't use changeInstance, which is only for callers who may change the instance.
-func askOwner(ctx context.Context, v *api.View, in *InstanceTarget) (*model.Instance, error) {
-	inst, findErr := in.Find(v)
-	if answer, err := replayedInstance(ctx, v, &model.Instance{}); answer != nil || err != nil {
-		return answer, err
-	}
-	if findErr != nil {
-		return nil, findErr
-	}
-	if _, err := v.Propose(ctx, &state.AskOwner{ID: inst.ID}); err != nil {
-		return nil, err
-	}
-	return instanceOrDeleted(v, inst.ID, inst), nil
 }
 
 func keepInstance(ctx context.Context, v *api.View, in *keepInput) (*model.Instance, error) {

@@ -116,7 +116,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		Template: model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
 		Secrets:  sealed, Resources: chooseResources(v, t, b), Kind: t.Kind, Spec: spec,
 		Policies: choosePolicies(w, t, b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
-		JobArray: array, Budget: b.Budget,
+		JobArray: array, Budget: b.Budget, WebUsers: b.WebUsers,
 		Start: b.Start == nil || *b.Start, After: b.After,
 	}, nil
 }
@@ -144,8 +144,8 @@ func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, fr
 // a volume, which may have the results of a closed job.
 func choosePolicies(w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) model.Policies {
 	p := t.PoliciesOfNew(b)
-	if t.Kind == model.KindJob && b.Readers == "" && t.Readers == "" && b.Volume == "" {
-		p.Readers = w.DefaultReaders
+	if t.Kind == model.KindJob && b.ResultsAccess == "" && t.ResultsAccess == "" && b.Volume == "" {
+		p.ResultsAccess = w.DefaultResultsAccess
 	}
 	return p
 }
@@ -160,15 +160,11 @@ func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequ
 }
 
 // chooseIdleTimeout gives an interactive instance with GPUs the workspace's idle timeout, if neither the request nor
-// the template sets one. The time of the warning before the stop has the same default rule. An idle timeout for an
-// instance without GPUs is an error.
+// the template sets one. An idle timeout for an instance without GPUs is an error.
 func chooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
 	gpus := b.Resources.WithDefaults(t.Resources).GPUCount
 	if b.IdleTimeout == nil && t.IdleTimeout == nil && gpus > 0 && t.Kind == model.KindInteractive && spec.Stoppable {
 		spec.IdleTimeout = w.DefaultIdleTimeout
 	}
-	if spec.IdleTimeout > 0 && b.IdleWarn == nil && t.IdleWarn == nil {
-		spec.IdleWarn = w.IdleWarn
-	}
-	return spec.CheckIdleTimeout(&b.Spec, gpus)
+	return b.CheckIdleTimeout(gpus)
 }

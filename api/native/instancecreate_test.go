@@ -50,38 +50,31 @@ func TestObjectsInFields(t *testing.T) {
 }
 
 func TestChooseIdleTimeout(t *testing.T) {
-	w := &model.Workspace{DefaultIdleTimeout: 7200, IdleWarn: 600}
+	w := &model.Workspace{DefaultIdleTimeout: 7200}
 	zero, hour := new(int64(0)), new(int64(3600))
 	for name, c := range map[string]struct {
-		change        func(*model.RunSpec, *model.Template, *model.CreateInstanceRequest)
-		timeout, warn int64 // -1: the request is invalid
+		change  func(*model.RunSpec, *model.Template, *model.CreateInstanceRequest)
+		timeout int64 // -1: the request is invalid
 	}{
-		"nothing is set":       {func(*model.RunSpec, *model.Template, *model.CreateInstanceRequest) {}, 7200, 600},
-		"no GPU":               {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.Resources.GPUCount = 0 }, 0, 0},
-		"a job":                {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.Kind = model.KindJob }, 0, 0},
-		"not stoppable":        {func(s *model.RunSpec, _ *model.Template, _ *model.CreateInstanceRequest) { s.Stoppable = false }, 0, 0},
-		"template: never":      {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.IdleTimeout = zero }, 0, 0},
-		"request: never":       {func(_ *model.RunSpec, _ *model.Template, b *model.CreateInstanceRequest) { b.IdleTimeout = zero }, 0, 0},
-		"template: no warning": {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.IdleWarn = zero }, 7200, 0},
+		"nothing is set":  {func(*model.RunSpec, *model.Template, *model.CreateInstanceRequest) {}, 7200},
+		"no GPU":          {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.Resources.GPUCount = 0 }, 0},
+		"a job":           {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.Kind = model.KindJob }, 0},
+		"not stoppable":   {func(s *model.RunSpec, _ *model.Template, _ *model.CreateInstanceRequest) { s.Stoppable = false }, 0},
+		"template: never": {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.IdleTimeout = zero }, 0},
+		"request: never":  {func(_ *model.RunSpec, _ *model.Template, b *model.CreateInstanceRequest) { b.IdleTimeout = zero }, 0},
 		"never, without a GPU": {func(_ *model.RunSpec, t *model.Template, b *model.CreateInstanceRequest) {
-			t.Resources.GPUCount, b.IdleTimeout, b.IdleWarn = 0, zero, zero
-		}, 0, 0},
+			t.Resources.GPUCount, b.IdleTimeout = 0, zero
+		}, 0},
 		"a timeout without a GPU": {func(_ *model.RunSpec, t *model.Template, b *model.CreateInstanceRequest) {
 			t.Resources.GPUCount, b.IdleTimeout = 0, hour
-		}, -1, 0},
-		"the longest warning": {func(_ *model.RunSpec, _ *model.Template, b *model.CreateInstanceRequest) {
-			b.IdleWarn = new(int64(7199))
-		}, 7200, 0},
-		"a longer warning": {func(_ *model.RunSpec, _ *model.Template, b *model.CreateInstanceRequest) {
-			b.IdleWarn = new(int64(7200))
-		}, -1, 0},
+		}, -1},
 	} {
 		spec, request := &model.RunSpec{Stoppable: true}, &model.CreateInstanceRequest{}
 		template := &model.Template{Kind: model.KindInteractive, Resources: model.Resources{GPUCount: 1}}
 		c.change(spec, template, request)
 		err := chooseIdleTimeout(spec, w, template, request)
-		if (err != nil) != (c.timeout < 0) || err == nil && (spec.IdleTimeout != c.timeout || spec.IdleWarn != c.warn) {
-			t.Errorf("%s: timeout %d, warning %d, %v", name, spec.IdleTimeout, spec.IdleWarn, err)
+		if (err != nil) != (c.timeout < 0) || err == nil && spec.IdleTimeout != c.timeout {
+			t.Errorf("%s: timeout %d, %v", name, spec.IdleTimeout, err)
 		}
 	}
 }

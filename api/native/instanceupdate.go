@@ -44,7 +44,7 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 	}
 	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt,
 		Resources: b.Resources, Spec: spec, Policies: b.PolicyRequest, After: b.After}
-	cmd.Budget, cmd.Visitors, cmd.Keep, cmd.MaxParallel = b.Budget, b.Visitors, b.Keep, b.MaxParallel
+	cmd.Budget, cmd.WebUsers, cmd.Keep, cmd.MaxParallel = b.Budget, b.WebUsers, b.Keep, b.MaxParallel
 	if inst.IsGang() && model.TextOf(b.Name) == inst.Name { // the client has repeated the gang's name, which is no rename
 		cmd.Name = nil
 	}

@@ -57,9 +57,6 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 		inst.Cost += meter.Cost
 		addUnchargedCost(v, inst, run.ID)
 	}
-	if run.Asked != nil && run.Phase.IsActive() && v.Now().Sub(run.Asked.At) < model.AskLifetime {
-		inst.Asked = run.Asked
-	}
 }
 
 // addUnchargedCost adds to the cost of an instance or an array what a run has cost since its latest charge.

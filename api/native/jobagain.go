@@ -119,7 +119,7 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 	}
 	model.Overlay(&cmd.Resources, &b.Resources)
 	if cmd.Resources.GPUCount == 0 {
-		cmd.Spec.IdleTimeout, cmd.Spec.IdleWarn = 0, 0
+		cmd.Spec.IdleTimeout = 0
 	}
 	if b.JobArray == nil && job.JobArray != nil {
 		cmd.JobArray = &job.JobArray.ArraySpec

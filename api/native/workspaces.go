@@ -70,14 +70,14 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	if model.TextOf(b.OnFault) == "node" {
 		onFault = new(model.FaultPolicy) // empty: the setting of each host applies
 	}
-	readers := (*model.Readers)(b.DefaultReaders)
-	if model.TextOf(b.DefaultReaders) == "owner" {
-		readers = new(model.ReadersOwner)
+	readers := (*model.ResultsAccess)(b.DefaultResultsAccess)
+	if model.TextOf(b.DefaultResultsAccess) == "owner" {
+		readers = new(model.ResultsOwner)
 	}
 	return ChangeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID: w.ID, Name: b.Name.Value, ClearName: b.Name.Set && b.Name.Value == nil, Slug: b.Slug, SlugUnconfirmed: b.SlugUnconfirmed, Description: b.Description,
-		Settings: b.Settings, Retention: b.Retention, DefaultIdleTimeout: b.DefaultIdleTimeout, IdleWarn: b.IdleWarn, OnFault: onFault, Pools: b.Pools,
-		Plan: b.Plan, Limits: b.LimitTable, Ceilings: b.Ceilings.LimitTable, KillSwitch: b.KillSwitch, IsDefault: b.IsDefault, DefaultReaders: readers,
+		Settings: b.Settings, Retention: b.Retention, DefaultIdleTimeout: b.DefaultIdleTimeout, OnFault: onFault, Pools: b.Pools,
+		Plan: b.Plan, Limits: b.LimitTable, Ceilings: b.Ceilings.LimitTable, KillSwitch: b.KillSwitch, IsDefault: b.IsDefault, DefaultResultsAccess: readers,
 	})
 }
 

@@ -231,10 +231,6 @@ var enums = map[string][]string{
 		"member_images",
 		"share",
 	},
-	"berth/model.PageAccess": {
-		"members",
-		"public",
-	},
 	"berth/model.PathStep": {
 		"open",
 		"probe",
@@ -263,14 +259,14 @@ var enums = map[string][]string{
 		"InfiniBand",
 		"RoCE",
 	},
-	"berth/model.Readers": {
-		"members",
-	},
 	"berth/model.RestartMode": {
 		"never",
 		"on-loss",
 		"on-failure",
 		"always",
+	},
+	"berth/model.ResultsAccess": {
+		"members",
 	},
 	"berth/model.RetentionUnit": {
 		"hours",
@@ -324,8 +320,9 @@ var enums = map[string][]string{
 		"secret",
 		"public_key",
 	},
-	"berth/model.WaitPolicy": {
-		"ask",
+	"berth/model.WebAccess": {
+		"members",
+		"public",
 	},
 	"berth/model/listing.Type": {
 		"file",

@@ -184,7 +184,7 @@ func TestWhatAgainLeavesBehind(t *testing.T) {
 	submit("grid", `"job_array":{"indexes":"0-1"}`)
 	again("grid", `{"job_array":{"indexes":"5-6"}}`)
 	wantProblem(t, r.requestAs(anna, "POST", "instances/grid_1/again", `{"job_array":{"indexes":"5-6"}}`), 422, model.CodeInvalid, "name its array")
-	wantProblem(t, r.requestAs(anna, "PATCH", "instances/grid", `{"visitors":["eve"]}`), 422, model.CodeInvalid, "is an array")
+	wantProblem(t, r.requestAs(anna, "PATCH", "instances/grid", `{"web_users":["eve"]}`), 422, model.CodeInvalid, "is an array")
 
 	stolen := r.key(`{"name":"stolen","user":"anna"}`)
 	decode[model.Instance](t, r.requestWithoutPrincipal("POST", api.BasePath+"/instances",

@@ -12,7 +12,7 @@ import (
 func TestRetentionKeepsInputs(t *testing.T) {
 	r := newReaderRig(t)
 	r.run("slow", `"kind":"job"`)
-	r.SetPhase(r.run("prep", `"kind":"job","readers":"members"`), model.PhaseSucceeded, model.ReasonExited)
+	r.SetPhase(r.run("prep", `"kind":"job","results_access":"members"`), model.PhaseSucceeded, model.ReasonExited)
 	const dependent = `,"kind":"job","template":{"name":"demo"},"after":[{"job":"anna/prep"},{"job":"anna/slow"}]}`
 	r.mustRequestAs(r.anna, "POST", "instances", `{"name":"own"`+dependent)
 	r.mustRequestAs(r.eve, "POST", "instances", `{"name":"other"`+dependent)

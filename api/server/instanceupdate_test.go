@@ -28,9 +28,9 @@ func TestUpdateInstance(t *testing.T) {
 	patch := func(body string) testResponse { return r.requestAs(anna, "PATCH", "instances/"+inst.ID, body) }
 
 	got := decode[model.Instance](t,
-		patch(`{"description":"d","page":"members","storage_policy":"retain","restart_policy":{"max_restarts":3},"resources":{"gpu_count":0}}`), 200)
+		patch(`{"description":"d","web_access":"members","storage_policy":"retain","restart_policy":{"max_restarts":3},"resources":{"gpu_count":0}}`), 200)
 	if got.Description != "d" || got.RestartPolicy != (model.RestartPolicy{Mode: model.RestartOnLoss, MaxRestarts: 3}) ||
-		r.View().Run(inst.Run).Spec.Page != model.PageMembers || r.View().Volume(got.Volume).Policy != "retain" {
+		r.View().Run(inst.Run).Spec.WebAccess != model.WebMembers || r.View().Volume(got.Volume).Policy != "retain" {
 		t.Errorf("while running: %+v", got)
 	}
 	if again := decode[model.Instance](t, patch(`{"description":"d"}`), 200); again.ModifyIndex != got.ModifyIndex {
@@ -285,7 +285,7 @@ func TestGiveInstance(t *testing.T) {
 	for _, p := range []access.Principal{anna, eve} {
 		r.requestAs(p, "PUT", "workspaces/default/secrets/HF_TOKEN", `{"value":"v"}`)
 	}
-	old := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", `{"name":"nb","page":"public","secrets":[{"name":"HF_TOKEN"}],
+	old := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", `{"name":"nb","web_access":"public","secrets":[{"name":"HF_TOKEN"}],
 		"template":{"name":"notebook","variables":{"token":"canary","key":"ssh-ed25519 canary","data":"cats"}},"env":[{"name":"OWN","value":"canary"}],
 		"ports":[{"name":"db","publish":true}],"to_be_deleted_at":"2030-01-01T00:00:00Z","local_folder":{"id":"canary","name":"nb","path":"p"}}`), 201)
 	r.Place(old.Run)
@@ -304,7 +304,7 @@ func TestGiveInstance(t *testing.T) {
 		got.Cost != 0 || got.Volume != old.Run || r.View().Volume(got.Volume).Owner != "eve" ||
 		got.Priority != 0 ||
 		!got.ToBeDeletedAt.IsZero() ||
-		stored.Spec.Page != model.PageOwner ||
+		stored.Spec.WebAccess != model.WebOwner ||
 		stored.Spec.Secrets != nil ||
 		strings.Contains(fmt.Sprintf("%+v", stored.Spec.Ports), "Publish:true") {
 		t.Errorf("the receiver has %+v", stored)

@@ -211,19 +211,19 @@ func TestRightsThatEndEarly(t *testing.T) {
 	}
 }
 
-// TestAccessOfSharedPages checks that colleagues get only the page addresses of an instance with --page members.
+// TestAccessOfSharedPages checks that colleagues get only the page addresses of an instance with --access web=members.
 func TestAccessOfSharedPages(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	r.putTemplate(notebookTemplate())
-	for _, page := range []model.PageAccess{model.PageMembers, model.PagePublic} {
-		body := `{"name":"` + string(page) + `","page":"` + string(page) +
+	for _, page := range []model.WebAccess{model.WebMembers, model.WebPublic} {
+		body := `{"name":"` + string(page) + `","web_access":"` + string(page) +
 			`","resources":{"gpu_count":0},"template":{"name":"notebook","variables":{"token":"hunter2"}}}`
 		inst := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", body), 201)
 		r.Place(inst.Run)
 		r.SetPhase(inst.Run, model.PhaseRunning, "running")
 		a := r.requestAs(eve, "GET", "instances/"+inst.ID+"/access", "")
-		if got := decode[model.InstanceEndpoints](t, a, 200); got.PageAccess != page || len(got.Secrets) > 0 ||
+		if got := decode[model.InstanceEndpoints](t, a, 200); got.WebAccess != page || len(got.Secrets) > 0 ||
 			strings.Contains(string(a.Body), "hunter2") || strings.Contains(string(a.Body), "5432") {
 			t.Errorf("another member gets %s", a.Body)
 		}

@@ -79,11 +79,11 @@ func TestReadersGetResultsAndNothingElse(t *testing.T) {
 		}
 		return count
 	}
-	wantProblem(t, r.requestAs(r.eve, "GET", "runs/"+run+"/results", ""), 403, model.CodeDenied, "anna runs berth set s --readers members")
-	wantProblem(t, r.requestAs(r.eve, "PATCH", "instances/anna%2Fs", `{"readers":"members"}`), 403, model.CodeDenied)
+	wantProblem(t, r.requestAs(r.eve, "GET", "runs/"+run+"/results", ""), 403, model.CodeDenied, "anna runs berth set s --access results=members")
+	wantProblem(t, r.requestAs(r.eve, "PATCH", "instances/anna%2Fs", `{"results_access":"members"}`), 403, model.CodeDenied)
 	r.want(403, r.eve, opened...)
 
-	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"readers":"members"}`)
+	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"results_access":"members"}`)
 	r.want(200, r.eve, opened...)
 	for _, path := range []string{"instances/anna%2Fs_0/exec", "instances/anna%2Fs_0/forward?port=22"} {
 		wantProblem(t, r.requestAs(r.eve, "GET", path, "", "Connection", "Upgrade", "Upgrade", "websocket"), 403, model.CodeDenied)
@@ -116,9 +116,9 @@ func TestReadersGetResultsAndNothingElse(t *testing.T) {
 	if disk := r.agent.opened[0]; disk.Reader != "eve" {
 		t.Errorf("the reader uses up the file containers of the owner: %+v", disk)
 	}
-	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"readers":"owner"}`)
+	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"results_access":"owner"}`)
 	r.want(403, r.eve, opened...)
-	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"readers":"members"}`)
+	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"results_access":"members"}`)
 	r.mustRequestAs(r.anna, "POST", "instances/anna%2Fs/give", `{"to":"eve"}`)
 	for _, path := range []string{"metrics", "results"} {
 		wantProblem(t, r.requestAs(r.anna, "GET", "instances/eve%2Fs/"+path, ""), 403, model.CodeDenied)
@@ -132,14 +132,14 @@ func findLogsAsDialect(r *readerRig, name string) (*model.Run, error) {
 
 func TestReadersGetNoSecretsFromLogs(t *testing.T) {
 	r := newReaderRig(t)
-	r.run("job", `"kind":"job","readers":"members"`)
+	r.run("job", `"kind":"job","results_access":"members"`)
 	for by, want := range map[access.Principal]string{r.anna: "loss hunter2 hf_token hf", r.eve: "loss [redacted] [redacted] hf"} {
 		if got := string(r.requestAs(by, "GET", "instances/anna%2Fjob/logs", "").Body); got != want {
 			t.Errorf("%s reads %q, want %q", by.User, got, want)
 		}
 	}
-	r.run("nb", `"readers":"members"`)
-	r.run("server", `"kind":"job","readers":"members","page":"members","ports":[{"name":"web","number":"8888","protocol":"HTTP"}]`)
+	r.run("nb", `"results_access":"members"`)
+	r.run("server", `"kind":"job","results_access":"members","web_access":"members","ports":[{"name":"web","number":"8888","protocol":"HTTP"}]`)
 	for _, name := range []string{"nb", "server"} {
 		wantProblem(t, r.requestAs(r.eve, "GET", "instances/anna%2F"+name+"/logs", ""), 403, model.CodeDenied, "login tokens")
 		r.want(200, r.eve, name+"/results")
@@ -150,7 +150,7 @@ func TestReadersGetNoSecretsFromLogs(t *testing.T) {
 
 func TestReadersGetNoSecretsFromResults(t *testing.T) {
 	r := newReaderRig(t)
-	r.run("job", `"kind":"job","readers":"members"`)
+	r.run("job", `"kind":"job","results_access":"members"`)
 	const text = "token: hf_token, in base64: aGZfdG9rZW4"
 	r.agent.copyFrom = func(_ string, w io.Writer) error {
 		out := tar.NewWriter(w)
@@ -179,10 +179,10 @@ func TestDefaultReadersOpenOnlyNewJobs(t *testing.T) {
 	disk := r.run("gone", `"kind":"job"`)
 	r.SetPhase(disk, model.PhaseSucceeded, model.ReasonExited)
 	r.mustRequestAs(r.anna, "DELETE", "instances/gone", "")
-	wantProblem(t, r.requestAs(r.eve, "PATCH", "workspaces/default", `{"default_readers":"members"}`), 403, model.CodeDenied)
-	r.mustRequestAs(adminPrincipal, "PATCH", "workspaces/default", `{"default_readers":"members"}`)
+	wantProblem(t, r.requestAs(r.eve, "PATCH", "workspaces/default", `{"default_results_access":"members"}`), 403, model.CodeDenied)
+	r.mustRequestAs(adminPrincipal, "PATCH", "workspaces/default", `{"default_results_access":"members"}`)
 	r.run("new", `"kind":"job"`)
-	r.run("private", `"kind":"job","readers":"owner"`)
+	r.run("private", `"kind":"job","results_access":"owner"`)
 	r.run("nb", `"kind":"interactive"`)
 	r.run("heir", `"kind":"job","volume":"`+disk+`"`)
 	r.want(200, r.eve, "new/metrics")
@@ -195,10 +195,10 @@ func TestStreamsOfReaders(t *testing.T) {
 		r := newReaderRig(t)
 		r.run("job", `"kind":"job"`)
 		for how, end := range []func(){
-			func() { r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fjob", `{"readers":"owner"}`) },
+			func() { r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fjob", `{"results_access":"owner"}`) },
 			func() { r.mustRequestAs(adminPrincipal, "DELETE", "workspaces/default/members/eve", "") },
 		} {
-			r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fjob", `{"readers":"members"}`)
+			r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fjob", `{"results_access":"members"}`)
 			const most = 12
 			ended := make(chan testResponse, most)
 			for range most {

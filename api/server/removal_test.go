@@ -218,7 +218,7 @@ func TestRemovalClosesInstancesOfOthers(t *testing.T) {
 		r, workspace := newTeamRig(t)
 		for _, user := range []string{"adam", "eve"} {
 			r.createFor(as("eve"), "default", "by-"+user)
-			r.mustRequestAs(as(user), "PATCH", "instances/eve%2Fby-"+user, `{"page":"public"}`)
+			r.mustRequestAs(as(user), "PATCH", "instances/eve%2Fby-"+user, `{"web_access":"public"}`)
 		}
 		r.request("DELETE", path, "")
 		for name, want := range map[string]bool{"by-adam": false, "by-eve": true} {

@@ -45,7 +45,7 @@ func newLab(t *testing.T) *rig {
 		{"PUT", "registries/ghcr.io", `{"username":"u","password":"p"}`},
 		{"PUT", withdrawnPath, `{"message":"CVE-1"}`},
 		{"PUT", "prices", `{"resource":"gpu","gpu_type":"A100","amount_micro_usd_per_hour":5}`},
-		{"POST", "templates", `{"name":"own","image":"demo","volume_path":"/data","idle_timeout_seconds":600,"idle_warn_seconds":700,` +
+		{"POST", "templates", `{"name":"own","image":"demo","volume_path":"/data","idle_timeout_seconds":600,` +
 			`"max_duration_seconds":900,"ports":[{"name":"web","number":"80","protocol":"HTTP"}],"restart_policy":{"mode":"always"}}`},
 		{"POST", "instances", `{"workspace":"lab","name":"i","template":{"name":"own"}}`},
 	} {
@@ -100,7 +100,7 @@ func TestRoundTrips(t *testing.T) {
 		{by: labOwner, method: "PATCH", path: "workspaces/lab/members/bob", property: "role", value: "admin"},
 		{by: labMember, method: "PATCH", path: "workspaces/lab/projects/p", property: "icon", value: "x"},
 		{by: labOwner, method: "PATCH", path: "instances/root%2Fi?workspace=lab", property: "restart_policy.mode", value: "never"},
-		{by: labOwner, method: "PATCH", path: "instances/root%2Fi?workspace=lab", property: "page", value: "members"},
+		{by: labOwner, method: "PATCH", path: "instances/root%2Fi?workspace=lab", property: "web_access", value: "members"},
 		{by: labOwner, method: "PUT", path: "workspaces/lab/secrets/SHARED", property: "shared", value: true, secret: "value"},
 		{by: adminPrincipal, method: "PUT", path: "workspaces/lab/secrets/OWN", property: "shared", value: false, secret: "value"},
 		{by: adminPrincipal, method: "PUT", path: "registries/ghcr.io", property: "username", value: "other", secret: "password"},

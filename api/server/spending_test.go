@@ -3,7 +3,6 @@ package server
 import (
 	"iter"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -140,26 +139,5 @@ func TestForecastHasExpectedStarts(t *testing.T) {
 	decode[model.Instance](t, r.request("POST", "instances", `{"name":"one","template":{"name":"demo"},"max_duration_seconds":10800}`), 201)
 	if s := decode[model.Spending](t, r.request("GET", "spending", ""), 200); s.Rate != 0 || s.Day.Forecast != 3_600_000 || s.Month.Forecast != 10_800_000 {
 		t.Errorf("three hours from 23:00 on: %+v", s)
-	}
-}
-
-// TestAskOwner checks that a member's question reaches the owner, stops nothing and can't be repeated.
-func TestAskOwner(t *testing.T) {
-	r, later := newPricedRig(t)
-	inst := r.started("one")
-	bob := access.Principal{User: "bob", Role: model.RoleMember}
-	wantProblem(t, r.requestAs(bob, "POST", "instances/"+inst.ID+"/ask", ""), 404, model.CodeNotFound)
-	r.As(model.RoleClusterAdmin, admin, &state.SetMember{Workspace: inst.Workspace, User: "bob", Role: model.RoleMember, New: true})
-	if one := decode[model.Instance](t, r.requestAs(bob, "POST", "instances/root%2Fone/ask", ""), 200); one.Asked == nil ||
-		one.Asked.By != "bob" || one.Status != model.StatusRunning {
-		t.Errorf("%+v", one)
-	}
-	wantProblem(t, r.requestAs(bob, "POST", "instances/root%2Fone/ask", ""), 409, model.CodeConflict, "bob has already asked")
-	if events := string(r.request("GET", "events?limit=500", "").Body); strings.Count(events, "instance one is wanted by a colleague") != 1 {
-		t.Errorf("the owner needs one notification: %s", events)
-	}
-	*later = model.AskLifetime
-	if one := decode[model.Instance](t, r.request("GET", "instances/one", ""), 200); one.Asked != nil {
-		t.Errorf("an old question is shown: %+v", one.Asked)
 	}
 }

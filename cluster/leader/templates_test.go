@@ -16,13 +16,18 @@ func TestBuiltInTemplates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(all) != 5 {
+	if len(all) != 4 {
 		t.Errorf("%d templates", len(all))
 	}
-	values := map[string]map[string]string{"job": {"command": "true"}, "run": {"image": "demo"}, "ssh-dev": {"public_key": "ssh-ed25519 AAAA me"}}
+	values := map[string]map[string]string{"ssh-dev": {"public_key": "ssh-ed25519 AAAA me"}}
 	for i := range all {
 		if _, _, _, err := all[i].Render(values[all[i].Name], func() string { return "random" }); err != nil {
 			t.Errorf("%s: %v", all[i].Name, err)
+		}
+	}
+	for command, arguments := range map[string]int{"": 0, "train": 4} { // without a command, job runs the image's default
+		if spec, _, _, err := all[0].Render(map[string]string{"command": command}, nil); err != nil || len(spec.Command) != arguments {
+			t.Errorf("template %s with the command %q runs %q: %v", all[0].Name, command, spec.Command, err)
 		}
 	}
 	l := newTestState(t)

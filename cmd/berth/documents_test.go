@@ -62,7 +62,7 @@ func TestReferenceOfOptions(t *testing.T) {
 		"instances. The options that describe the work are also the keys of [berth.yaml](../users/berth-yaml.md), without the dashes.\n\n")
 	run, _ := cli.FindCommand(newRootCommand(&cli.App{}), []string{"run"})
 	run.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if _, help := pflag.UnquoteUsage(f); !f.Hidden {
+		if _, help := pflag.UnquoteUsage(f); !f.Hidden && f.Name != "help-all" {
 			fmt.Fprintf(&page, "- `--%s`: %s\n", f.Name, help)
 		}
 	})

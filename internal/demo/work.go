@@ -46,7 +46,7 @@ func (w *work) request() *model.CreateInstanceRequest {
 	} else if w.gpus > 1 {
 		command = fmt.Sprintf("torchrun --nproc-per-node %d train.py --config %s.yaml", w.gpus, w.name)
 	}
-	r.Template, r.Command = model.TemplateChoice{Name: "run", Variables: map[string]string{"image": jobImage}}, strings.Fields(command)
+	r.Template, r.Command = model.TemplateChoice{Name: "job", Variables: map[string]string{"image": jobImage}}, strings.Fields(command)
 	return r
 }
 

@@ -91,7 +91,6 @@ var rules = map[string]rule{
 	"instance.expires_soon": ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.deleted":      ofInstance(instanceDeleted),
 	"instance.in_the_way":   ofInstance(withMessage("is in the way", model.NotifyInTheWay)),
-	"instance.asked":        ofInstance(withMessage(askedTitle, model.NotifyInTheWay)),
 	"instance.never_starts": ofInstance(withMessage("can't start", model.NotifyFailed, model.NotifyEnded)),
 	"array.ended":           ofInstance(arrayEnded),
 	"volume.purge_soon":     ofVolume("will be deleted", model.NotifyEndsSoon),
@@ -135,8 +134,6 @@ var rules = map[string]rule{
 	"device.stuck":          ofNode("can't release a GPU", model.NotifyGPUs),
 	"device.conflict":       ofNode("lists a GPU of another node", model.NotifyGPUs),
 }
-
-const askedTitle = "is wanted by a colleague"
 
 // HasRule reports whether events of a type can be notifications.
 func HasRule(eventType string) bool { return rules[eventType] != nil }

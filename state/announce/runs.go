@@ -59,10 +59,6 @@ func describeMember(in entry, e *model.Event, member *model.Instance) *model.Not
 	case e.Type == "run.ends_soon", e.Type == "run.stop_requested" && runIsStopped(in, e, member) != nil:
 		return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
 			Title: "has jobs that end soon (" + words.Reason(e.Reason) + ")", Text: "job " + member.Name + ": " + e.Message}
-	case e.Type == "instance.asked":
-		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyInTheWay}, Title: askedTitle, Text: e.Message}
-	case e.Type == "instance.in_the_way" && e.Reason == string(model.WaitAsk):
-		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyInTheWay}, Title: "is in the way", Text: e.Message}
 	}
 	return nil
 }

@@ -98,7 +98,7 @@ func TestNotebook(t *testing.T) {
 // the installed program after a stop and a start.
 func (d *daemon) openAtPort(t *testing.T) {
 	t.Helper()
-	r := d.RunWithInput("", append([]string{"up", nb, "--ports-without-login", "notebook"}, exampleInstance...)...)
+	r := d.RunWithInput("", append([]string{"up", nb, "--access", "port:notebook=public"}, exampleInstance...)...)
 	if r.Code != 0 {
 		t.Fatalf("create: exit code %d\n%s%s", r.Code, r.Stdout, r.Stderr)
 	}

@@ -93,7 +93,7 @@ func TestFilesWithSecretAreNotHandedOver(t *testing.T) {
 	anna.runSmall("data", testdaemon.ImageName, hostile+"echo $TOKEN >>sparse", "--secret", "TOKEN", "--storage-policy", "retain")
 	anna.runSmall("root", testdaemon.ImageName, "echo $TOKEN >/etc/pip.conf", "--secret", "TOKEN")
 	anna.runSmall("sweep", testdaemon.ImageName, "[ $BERTH_ARRAY_INDEX = 0 ] || echo $TOKEN >$BERTH_RESULTS/env",
-		"--secret", "TOKEN", "--array", "0-1", "--readers", "members")
+		"--secret", "TOKEN", "--array", "0-1", "--access", "results=members")
 	anna.runSmall("command", testdaemon.ImageName, "true "+pipToken)
 	anna.setSecret("TOKEN", "a-new-Value-456")
 	for name, file := range map[string]string{"data": "/workspace/sparse", "root": "/etc/pip.conf", "sweep": "/.berth/results/env", "command": "its command"} {

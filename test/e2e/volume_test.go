@@ -71,7 +71,7 @@ func TestVolumeKeepsData(t *testing.T) {
 	d.StopInstance("box")
 	d.Run("set", "box", "--storage", "160MiB", "--name", "large")
 	d.StartInstance("large")
-	d.Run("set", "large", "--page", "members") // doesn't disturb the container
+	d.Run("set", "large", "--access", "web=members") // doesn't disturb the container
 	equal(t, "after the volume has grown", d.Execute("large", "md5sum /data/kept /data/fill"), sum)
 	d.Execute("large", "dd if=/dev/zero of=/data/second bs=1M count=60 && rm /data/fill && echo more >/data/more")
 }

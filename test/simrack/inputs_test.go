@@ -114,7 +114,7 @@ func TestInputsOfAColleague(t *testing.T) {
 			t.Errorf("bob isn't told: %s", out)
 		}
 		wantInputs(bob, "blind", "no inputs")
-		anna.Berth("set", "prep", "--readers", "members")
+		anna.Berth("set", "prep", "--access", "results=members")
 		bob.Await("loss 0.5", "logs", "anna/prep")
 		submit(bob, "train", "--after", "anna/prep", "--", "collect")
 		wantInputs(bob, "train", "prep/model.pt")
@@ -123,10 +123,10 @@ func TestInputsOfAColleague(t *testing.T) {
 		submit(bob, "late", "--after", "anna/prep,anna/slow", "--", "collect")
 		bob.Await(`results in \$BERTH_INPUTS/prep .* no inputs`, "get", "late")
 		restore := saveSnapshot(t, root)
-		anna.Berth("set", "prep", "--readers", "owner")
+		anna.Berth("set", "prep", "--access", "results=owner")
 		restore()
-		bob.Await("can never start.*ask anna to run berth set prep --readers members", "get", "late")
-		anna.Berth("set", "prep", "--readers", "members")
+		bob.Await("can never start.*ask anna to run berth set prep --access results=members", "get", "late")
+		anna.Berth("set", "prep", "--access", "results=members")
 		bob.Await("it waits until slow has succeeded", "get", "late")
 		if out := anna.Berth("rm", "prep", "--yes"); !strings.Contains(out, "late needs the results of prep") {
 			t.Errorf("anna isn't told: %s", out)
@@ -139,13 +139,13 @@ func TestAColleagueReadsASweep(t *testing.T) {
 	tier.Gate(t)
 	Run(t, Config{Servers: 1, Workers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
 		root, anna, bob := r.Hosts[0], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
-		root.Berth("workspace", "set", "default", "--readers", "members")
+		root.Berth("workspace", "set", "default", "--access", "results=members")
 		runSweep(anna)
-		submit(anna, "pair", "--gang", "2", "--readers", "owner", waits, "--", "score", "0.7")
-		if out, err := bob.TryBerth(t.Context(), "job", "results", "anna/pair", t.TempDir()); err == nil || !strings.Contains(out, "berth set anna/pair --readers members") {
+		submit(anna, "pair", "--gang", "2", "--access", "results=owner", waits, "--", "score", "0.7")
+		if out, err := bob.TryBerth(t.Context(), "job", "results", "anna/pair", t.TempDir()); err == nil || !strings.Contains(out, "berth set anna/pair --access results=members") {
 			t.Errorf("%v: %s", err, out)
 		}
-		anna.Berth("set", "pair", "--readers", "members")
+		anna.Berth("set", "pair", "--access", "results=members")
 		bob.Await("loss 0.7", "logs", "anna/pair-1")
 		bob.Await("2 of 2 jobs", "job", "results", "anna/pair", t.TempDir())
 		time.Sleep(30 * time.Second)

@@ -80,7 +80,7 @@ func TestNameReturnsInAnotherWorkspace(t *testing.T) {
 		anna := root.AddMember("anna")
 		root.Berth("member", "set", "anna", "admin")
 		root.Berth("up", "-d", "nb", "--image", Image, "-p", "8888", "--", "sleep", "9999")
-		anna.Berth("set", "root/nb", "--page", "public")
+		anna.Berth("set", "root/nb", "--access", "web=public")
 		anna.Berth("notify", "add", "https://chat.example.org/anna")
 		root.Berth("admin", "cluster", "snapshot", "save", snapshot)
 		sent := messages.Load()
@@ -122,14 +122,14 @@ func TestRequireLogin(t *testing.T) {
 				t.Errorf("run %d has the networks %v and the ports %v, want %d ports", attempt, ids, spec.Ports, want)
 			}
 		}
-		bob.Berth(create("nb", "-p 8888/ssh --ports-without-login 6006")...)
+		bob.Berth(create("nb", "-p 8888/ssh --access port:6006=public")...)
 		wantPublished(1, 2)
 		if text := root.Berth("admin", "cluster", "set", "--require-login"); !strings.Contains(text, "default/nb") {
 			t.Errorf("the open ports aren't named: %s", text)
 		}
-		wantRefusal(t, bob, "forbids ports", create("second", "--ports-without-login 6006")...)
-		wantRefusal(t, bob, "forbids pages", create("second", "-p 8888 --page public")...)
-		wantRefusal(t, bob, "forbids pages", "set", "nb", "--page", "public")
+		wantRefusal(t, bob, "forbids ports", create("second", "--access port:6006=public")...)
+		wantRefusal(t, bob, "forbids pages", create("second", "-p 8888 --access web=public")...)
+		wantRefusal(t, bob, "forbids pages", "set", "nb", "--access", "web=public")
 		bob.Berth("restart", "nb")
 		wantPublished(2, 0)
 	})

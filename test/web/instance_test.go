@@ -90,7 +90,7 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 		browser.WaitFor(`!document.body.innerText.match(/Stop|Share|•••|Connect|Terminal|Log|Its log/) && document.querySelectorAll(".tabs a").length === 2`))
 
 	d.CreateInstance("shared", "demo", func(r *model.CreateInstanceRequest) {
-		r.Page, r.Ports = model.PageMembers, []model.Port{{Name: "web", Number: "8080", Protocol: "HTTP"}}
+		r.WebAccess, r.Ports = model.WebMembers, []model.Port{{Name: "web", Number: "8080", Protocol: "HTTP"}}
 	})
 	p.do("a page for members", browser.Open(p.address("instances/"+d.WaitFor("shared", "running").ID)), browser.SeeText("Open its page"),
 		browser.See(`a[href="/ui/open?page=shared"]`))

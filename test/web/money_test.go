@@ -26,8 +26,7 @@ var openMoneyWithIdleGPUs = browser.Script(`{
 	document.querySelector('a[href="/ui/money"]').click();
 }`)
 
-// TestMoney follows the costs of a running instance: they tick, have a forecast, and end when a colleague has asked
-// the owner to give the GPU back.
+// TestMoney follows the costs of a running instance: they tick, have a forecast, and end when the owner stops it.
 func TestMoney(t *testing.T) {
 	t.Parallel()
 	d := daemon.New(t)
@@ -55,11 +54,10 @@ func TestMoney(t *testing.T) {
 	p.do("the year before", browser.Click(`button[aria-label="Previous year"]`), browser.WaitFor(`/^\d{4} cost /.test(document.querySelector('h1').innerText)`))
 	p.do("the file", browser.Script(`URL.createObjectURL = (file) => (file.text().then((text) => (window.csv = text)), 'blob:none')`),
 		browser.Click(".head .action button"), browser.WaitFor(`window.csv?.startsWith('run,instance,workspace,user,') === true`))
-	p.do("the question", browser.ClickText("Ask mary"), browser.SeeText("Asked at "))
 
 	p = newPage(t, d)
 	p.signIn(mary, "people")
-	p.do("the owner gives the GPU back", browser.See(`a[href="/ui/money"]`), openMoneyWithIdleGPUs, browser.SeeText("whether you still need nb"),
+	p.do("the owner gives the GPU back", browser.See(`a[href="/ui/money"]`), openMoneyWithIdleGPUs,
 		browser.ClickText("Give it back"), browser.SeeText("Nothing runs now."))
 	d.WaitFor("nb", "stopped")
 }

@@ -39,6 +39,9 @@ func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args
 		if names := argumentsOf(c); len(names) > 0 && (strings.HasPrefix(names[0], "NAME") || strings.HasPrefix(names[0], "INSTANCE")) {
 			a.arguments = arguments
 		}
+		if err := checkWorkspaceFlag(c); err != nil {
+			return err
+		}
 		return a.checkOutputFormat(c)
 	}
 	root.SetFlagErrorFunc(flagError)

@@ -30,27 +30,16 @@ func flagErrorText(c *cobra.Command, err error) string {
 		if unknown.GetSpecifiedShortnames() != "" {
 			hyphens = "-"
 		}
-		return withHint(err.Error(), ": ", cmp.Or(foreignFlags[name], slurmHintFor(c, hyphens+name), commandHint(c, name)))
+		return withHint(err.Error(), ": ", unknownFlagHint(c, hyphens, name))
 	case errors.As(err, &invalid):
 		cause, name := errors.Unwrap(invalid), invalid.GetFlag().Name
 		text := fmt.Sprintf("--%s: %v", name, cause)
 		if wanted := flagValues[invalid.GetFlag().Value.Type()]; wanted != "" && isParseError(cause) {
 			text = fmt.Sprintf("--%s %q is invalid: use %s", name, invalid.GetValue(), wanted)
 		}
-		return withHint(text, "; ", slurmValueHint(c, name, invalid.GetValue()))
+		return withHint(text, "; ", cmp.Or(dockerValueHint(name, invalid.GetValue()), slurmValueHint(c, name, invalid.GetValue())))
 	}
 	return err.Error()
-}
-
-// commandHint returns the hint for an unknown flag of a command that takes a container's command after two hyphens.
-func commandHint(c *cobra.Command, flag string) string {
-	if c.Flags().Lookup("detach") == nil {
-		return ""
-	}
-	if len(c.Flags().Args()) > 0 {
-		return cmp.Or(commandFlags[flag], "if it is a flag of your program, put -- before it")
-	}
-	return commandFlags[flag]
 }
 
 // withHint appends a hint to a message, unless the hint is empty.

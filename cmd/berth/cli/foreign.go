@@ -36,35 +36,7 @@ var formerCommands = map[string]string{
 
 const againHint = "berth start NAME to repeat a job with its files, or berth run --like NAME for a new job with its code"
 
-// commandFlags maps the flags that people guess for berth run and berth up to hints.
-var commandFlags = map[string]string{
-	"i": shellHint, "interactive": shellHint, "tty": shellHint, "again": "use " + againHint,
-	"rm":   "a job that has ended holds no GPU and doesn't block its name; --lifetime deletes it after a time",
-	"wait": "the command waits unless you add -d", "logs": "berth run shows the output unless you add -d",
-}
-
-const shellHint = "for a shell, use berth up NAME --image IMAGE, and then berth shell NAME"
-
-// foreignFlags maps flags of docker and similar programs, without the hyphens, to hints about the equivalent in berth.
-var foreignFlags = map[string]string{
-	"v": volumeHint, "volumes": volumeHint, "mount": volumeHint, "user": "the image decides the user",
-	"depends-on": "use --after JOB", "retries": retriesHint, "retry": retriesHint, "max-restarts": retriesHint, "max-retries": retriesHint,
-	"members": "use --gang 2 for a training with two jobs", "gpu-share": "use --gpu-fraction 25%",
-	"failover-after": "use --restart on-unreachable:15m", "on-fault": "use --restart on-gpu-fault",
-	"token": "all users of this machine can read a key on the command line: " +
-		"set BERTH_TOKEN, or log in with berth login, and replace this key (berth key rotate ID)",
-	"password": "all users of this machine can read a password on the command line: pass it on standard input or type it when asked, and replace this one",
-	"network":  "each instance has a network of its own", "privileged": "containers are never privileged; root in a container may install packages",
-}
-
-// FlagHint returns what to use in place of a flag that berth doesn't have, or an empty text.
-func FlagHint(name string) string { return foreignFlags[name] }
-
-const retriesHint = "use --restart on-failure:3"
-
 const giveHint = "berth instance give NAME --to USER"
-
-const volumeHint = "the volume of an instance keeps its files; berth cp FILE INSTANCE: copies files"
 
 // flagSynonyms maps short or singular names of flags to the names in the help.
 var flagSynonyms = map[string]string{"gpu": "gpus", "cpu": "cpus", "mem": "memory", "disk": "storage", "port": "ports", "publish": "ports"}

@@ -168,13 +168,16 @@ get a new --max-duration and --idle-timeout at once, active runs only the idle t
 	f.Var(quantity.TextFlag(&change.Plan, planNames...), "plan", strings.Join(planNames, ", "))
 	f.Var(quantity.NumberFlag(&change.DefaultIdleTimeout, "seconds", model.NoLimit), "idle-default",
 		"idle timeout of new interactive instances; members may choose another, up to the limit --idle-timeout (0: never)")
-	f.Var(quantity.NumberFlag(&change.IdleWarn, "seconds"), "idle-warn",
-		"warn the owner this long before an idle instance is stopped, such as 30m (0: "+
-			"10 minutes, a twelfth of a long idle timeout, or half of a short one)")
 	f.Var(quantity.TextFlag(&change.OnFault, "node", "observe", "exclude", "evict"), "on-fault",
 		"what a fault of a GPU means for runs without on-gpu-fault in their --restart: observe, exclude, evict, or node (the node decides)")
-	f.Var(quantity.TextFlag(&change.DefaultReaders, "owner", "members"), "readers",
-		"who may read the log, metrics and results of new jobs without an own --readers: owner, or workspace; existing jobs stay as they are")
+	f.Func("access", "default access to the results, metrics and logs of new jobs: `results=owner|members`", func(text string) error {
+		grant, err := cli.ParseAccess(text)
+		if err != nil || grant.What != cli.AccessResults {
+			return fmt.Errorf("%q is invalid for a workspace: use results=owner|members", text)
+		}
+		change.DefaultResultsAccess = &grant.Who
+		return nil
+	})
 	f.Func("pools", "start runs only in these `pools` of nodes, and close the pools to workspaces that don't name them; "+
 		"open: the nodes in no closed pool, the default (cluster admins)", func(text string) error {
 		pools, err := parsePools(text)

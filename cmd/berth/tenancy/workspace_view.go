@@ -56,7 +56,7 @@ func workspaceDetail(w *model.Workspace) []output.Section {
 	}, limitSections(w), []output.Section{
 		{Label: "Data retention", Text: fmt.Sprintf("%d %s", w.Retention.Value, w.Retention.Unit)},
 		{Label: "Idle default", Text: idleDefaultText(w)},
-		{Label: "Job readers", Text: string(w.DefaultReaders)},
+		{Label: "Job access", Text: strings.Join(cli.AccessGrants(model.WebOwner, nil, w.DefaultResultsAccess, nil), " ")},
 		{Label: "Pools", Text: poolsText(w)},
 		{Label: "On GPU fault", Text: string(w.OnFault)},
 		{Label: "Settings", Text: string(w.Settings)},
@@ -76,9 +76,6 @@ func idleDefaultText(w *model.Workspace) string {
 	text := words.Seconds(seconds)
 	if seconds != w.DefaultIdleTimeout {
 		text += ", because of the limit"
-	}
-	if w.IdleWarn > 0 {
-		text += ", with a warning " + words.Seconds(w.IdleWarn) + " before"
 	}
 	return text
 }

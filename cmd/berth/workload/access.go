@@ -28,7 +28,7 @@ berth, commands for its other ports, the addresses of published ports with their
 and generated secrets. Anybody with the tokens can access published ports.
 
 Other members of the workspace see the addresses of the pages, if the instance has
---page members or --page public.`,
+--access web=members or --access web=public.`,
 		Example: `  berth instance access nb
   berth instance access nb -o json | jq -r '.endpoints[0].page'`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -56,7 +56,7 @@ func accessDetail(x *model.InstanceEndpoints) []output.Section {
 		{Label: "Name", Text: x.Name},
 		{Label: "Status", Text: string(x.Status)},
 		{Label: "Pages", Rows: output.Map(pagesOf(x), func(w model.Endpoint) []string { return []string{w.Name, w.Page} })},
-		{Label: "Pages open to", Text: string(x.PageAccess)},
+		{Label: "Pages open to", Text: string(x.WebAccess)},
 		{Label: "Endpoints", Rows: output.Map(directEndpoints(x), func(w model.Endpoint) []string { return []string{w.Name, w.Protocol, endpointText(w)} })},
 		{Label: "Secrets", IsVerbatim: true, Rows: variableRows(x.Secrets)},
 	}

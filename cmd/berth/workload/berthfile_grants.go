@@ -167,12 +167,8 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 // addAccessAndTimes adds the grants for the settings of the file that concern other people, and the deletion.
 func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string, names ...string)) {
 	file, typed := &n.fromFile.request, &n.typed
-	if typed.Page == "" && (file.Page == model.PageMembers || file.Page == model.PagePublic) {
-		add("pages open to", string(file.Page))
-	}
-	if typed.Readers == "" && file.Readers == model.ReadersWorkspace {
-		add("log and results open to", string(file.Readers))
-	}
+	access := n.fromFile.access.below(n.access)
+	add("access for others", access.grants()...)
 	add("SSH keys that can log in", publicKeys(t, file.Template.Variables)...)
 	if p := file.Priority; p != nil && *p > 0 && typed.Priority == nil { // only a cluster admin has this right, and the runs of others may stop
 		add("priority over the runs of others", strconv.Itoa(*p))
@@ -233,7 +229,7 @@ func publicKeys(t *model.Template, values map[string]string) (keys []string) {
 	return keys
 }
 
-// openPorts returns the ports that berth.yaml, or the template in the file, opens without a login at berth. The SSH
+// openPorts returns the ports that berth.yaml opens implicitly: its own SSH ports and its template's open ports. The SSH
 // port of a template isn't among these ports, because the SSH server there asks for a key.
 func (n *createFlags) openPorts(t *model.Template) (ports []string) {
 	for _, p := range n.fromFile.request.Ports {

@@ -71,8 +71,8 @@ func (at level) hintFor(name string) string {
 	if at == sharedLevel && (name == commandKey || taskLevel.flags(&requestFlags{}).Lookup(name) != nil) {
 		return "it belongs to a task, below a line tasks: and a name"
 	}
-	if hint := cli.FlagHint(name); hint != "" {
-		return strings.Replace(hint, "use --restart ", "write restart: ", 1)
+	if hint := cli.SettingHint(name); hint != "" {
+		return hint
 	}
 	names := []string{commandKey}
 	if at == sharedLevel {
@@ -84,6 +84,9 @@ func (at level) hintFor(name string) string {
 
 func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 	values, err := s.Values()
+	if flag.Name == accessKey && s.IsObject() {
+		values, err = accessValues(s)
+	}
 	if err != nil {
 		return err
 	}
@@ -102,6 +105,22 @@ func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 		}
 	}
 	return nil
+}
+
+// accessValues returns WHAT=WHO for each key of access. WHO can be a list of users.
+func accessValues(access input.Setting) (values []string, err error) {
+	grants, err := access.Settings()
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range grants {
+		who, err := g.Values()
+		if err != nil {
+			return nil, err
+		}
+		values = append(values, g.Name+"="+strings.Join(who, ","))
+	}
+	return values, nil
 }
 
 // absolutePath returns the absolute path for a path in berth.yaml in dir.
@@ -155,11 +174,12 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 // override puts the settings of a task on top of the shared settings of the file.
 func (r *requestFlags) override(own *requestFlags) {
 	if gpus := own.request.Resources.GPUCount; gpus != nil && *gpus == 0 { // these settings need GPUs
-		r.request.IdleTimeout, r.request.IdleWarn, r.request.Resources.GPUShare = nil, nil, nil
+		r.request.IdleTimeout, r.request.Resources.GPUShare = nil, nil
 	}
 	model.Overlay(&r.request, &own.request)
 	r.variables = append(withoutNames(r.variables, own.variables), own.variables...)
 	r.env.variables = append(withoutNames(r.env.variables, own.env.variables), own.env.variables...)
+	r.access = append(r.access, own.access...)
 	r.env.files = append(r.env.files, own.env.files...)
 	r.lifetime, r.array = cmp.Or(own.lifetime, r.lifetime), own.array
 	r.upload.dir, r.upload.followed = cmp.Or(own.upload.dir, r.upload.dir), append(r.upload.followed, own.upload.followed...)

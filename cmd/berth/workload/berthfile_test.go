@@ -12,8 +12,8 @@ import (
 	"berth/model"
 )
 
-// requestOf returns the request of flags such as "page=public priority=1".
-func requestOf(t *testing.T, settings string) model.CreateInstanceRequest {
+// flagsOf parses flags such as "access=web=public priority=1".
+func flagsOf(t *testing.T, settings string) requestFlags {
 	t.Helper()
 	r := &requestFlags{}
 	flags := taskLevel.flags(r)
@@ -26,7 +26,7 @@ func requestOf(t *testing.T, settings string) model.CreateInstanceRequest {
 	if err := r.variables.mergeInto(&cli.App{}, &r.request); err != nil {
 		t.Fatal(err)
 	}
-	return r.request
+	return *r
 }
 
 // TestGrantsOfFile checks that a person is asked about all that the file gives away, and not about the own flags.
@@ -36,10 +36,11 @@ func TestGrantsOfFile(t *testing.T) {
 	template.Ports = []model.Port{{Name: "open", Publish: true}, {Name: "closed"}}
 	for _, c := range []struct{ file, typed, want string }{
 		{"", "", ""},
-		{"page=members", "", "pages open to: members"},
-		{"page=public", "", "pages open to: public"},
-		{"page=owner", "", ""},
-		{"page=public", "page=owner", ""},
+		{"access=web=members", "", "access for others: web=members"},
+		{"access=web=public", "", "access for others: web=public"},
+		{"access=web=owner", "", ""},
+		{"access=web=public", "access=web=owner", ""},
+		{"access=web=bob,user:public access=port:80=public", "access=results=owner", "access for others: web=bob,user:public,port:80=public"},
 		{"priority=1", "", "priority over the runs of others: 1"},
 		{"priority=0", "", ""},
 		{"priority=1", "priority=2", ""},
@@ -53,7 +54,8 @@ func TestGrantsOfFile(t *testing.T) {
 		{"template=t", "", "ports open to everybody in the network: open"},
 		{"template=t", "template=t", ""},
 	} {
-		u := &createFlags{file: &berthFile{}, fromFile: fileSettings{requestFlags: requestFlags{request: requestOf(t, c.file)}}, typed: requestOf(t, c.typed)}
+		typed := flagsOf(t, c.typed)
+		u := &createFlags{requestFlags: typed, file: &berthFile{}, fromFile: fileSettings{requestFlags: flagsOf(t, c.file)}, typed: typed.request}
 		var got []string
 		for _, g := range u.grantsOfFile(template) {
 			got = append(got, g.entry(strings.Join(g.names, ",")))

@@ -14,9 +14,6 @@ import (
 	"berth/model/process"
 )
 
-// commandVariable is the variable of a job's template that receives the command after --.
-const commandVariable = "command"
-
 // setCommand sets the command of a request. If the template has the variable "command", the variable gets the command,
 // and the template's own command stays, because it may do more than run the variable. setCommand replaces the
 // template's command if there is no such variable, or if the template only runs: SHELL -c ${command}.
@@ -28,12 +25,12 @@ func setCommand(ctx context.Context, cl *client.Client, r *model.CreateInstanceR
 	if err != nil {
 		return err
 	}
-	hasVariable := slices.ContainsFunc(t.Variables, func(v model.Variable) bool { return v.Name == commandVariable })
-	if r.Template.Variables[commandVariable] != "" {
-		return cli.Usagef("the command is set twice: after -- and in variable %q", commandVariable)
+	hasVariable := slices.ContainsFunc(t.Variables, func(v model.Variable) bool { return v.Name == model.CommandVariable })
+	if r.Template.Variables[model.CommandVariable] != "" {
+		return cli.Usagef("the command is set twice: after -- and in variable %q", model.CommandVariable)
 	}
 	if hasVariable {
-		setVariable(r, commandVariable, shellLine(command))
+		setVariable(r, model.CommandVariable, shellLine(command))
 	}
 	if !hasVariable || isShellOnly(t.Command) {
 		r.Command = programArguments(command)
@@ -43,7 +40,7 @@ func setCommand(ctx context.Context, cl *client.Client, r *model.CreateInstanceR
 
 // isShellOnly reports whether the command of a template only passes the variable to a shell.
 func isShellOnly(command []string) bool {
-	args := []string{"-c", "${" + commandVariable + "}"}
+	args := []string{"-c", "${" + model.CommandVariable + "}"}
 	return slices.Equal(command, process.ShellCommand(args...)) || len(command) == 3 && slices.Equal(command[1:], args)
 }
 

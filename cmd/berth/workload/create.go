@@ -2,6 +2,8 @@ package workload
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -69,7 +71,7 @@ func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) err
 		merged.Template.Variables = nil // the variables of the file belong to another template
 	}
 	if gpus := n.typed.Resources.GPUCount; gpus != nil && *gpus == 0 { // an idle timeout needs GPUs
-		merged.IdleTimeout, merged.IdleWarn = nil, nil
+		merged.IdleTimeout = nil
 	}
 	if n.typed.After != nil {
 		merged.After = nil
@@ -77,11 +79,15 @@ func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) err
 	model.Overlay(&merged, &n.request)
 	implyFaultPolicy(&merged.Spec, merged.RestartPolicy.Mode)
 	n.request = merged
-	return nil
+	access := slices.Concat(n.fromFile.access, n.access)
+	return access.applyToRequest(&n.request)
 }
 
 // completeRequest adds what needs the daemon to the request: the id of a backup, and the command.
 func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *client.Client, command []string) (err error) {
+	if strings.Contains(n.request.Volume, ":/") { // docker run --volume
+		return cli.Usagef("--volume can't mount a directory: %s", cli.MountHint)
+	}
 	if namesBackup(n.request.Volume) {
 		if n.request.Volume, err = takeBackup(ctx, a, cl, n.request.Volume); err != nil {
 			return err

@@ -36,12 +36,6 @@ func optionFlag(o model.Option) pflag.Value {
 	switch field := o.Value.(type) {
 	case *string:
 		return quantity.WordFlag(field, o.Words...)
-	case *model.PageAccess:
-		return quantity.WordFlag(field, o.Words...)
-	case *model.WaitPolicy:
-		return quantity.WordFlag(field, o.Words...)
-	case *model.Readers:
-		return quantity.WordFlag(field, o.Words...)
 	case **string:
 		if o.Flag == "on" {
 			return quantity.SelectorFlag(field)

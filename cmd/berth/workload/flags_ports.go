@@ -20,20 +20,12 @@ func parsePortList(text string) (ports []model.Port, err error) {
 	return ports, nil
 }
 
-// parsePublished reads the ports that anybody can reach without a login at berth. A name without a number refers to a
-// port that is defined elsewhere, such as in the template.
-func parsePublished(text string) (ports []model.Port, err error) {
-	for text := range strings.SplitSeq(text, ",") {
-		port := model.Port{Name: text}
-		if strings.ContainsAny(text, ":/") || isPortNumber(text) {
-			if port, err = parsePort(text); err != nil {
-				return nil, err
-			}
-		}
-		port.Publish = true
-		ports = append(ports, port)
+// parsePortReference reads a port, or just the name of a port that is defined elsewhere, such as in the template.
+func parsePortReference(text string) (model.Port, error) {
+	if strings.ContainsAny(text, ":/") || isPortNumber(text) {
+		return parsePort(text)
 	}
-	return ports, nil
+	return model.Port{Name: text}, nil
 }
 
 // parsePort reads [NAME:]NUMBER[/PROTOCOL]. A port without a name has its number as name.

@@ -17,6 +17,7 @@ type requestFlags struct {
 	request   model.CreateInstanceRequest
 	variables variableFlags
 	env       envFlags
+	access    accessFlag
 	lifetime  *time.Duration
 	upload    uploadFlags
 	array     arrayFlags
@@ -31,9 +32,7 @@ func (r *requestFlags) addFlags(c *cobra.Command) {
 	addOptionFlags(c, &r.request)
 	addRestartFlag(c, &r.request.Spec, &r.request.PolicyRequest)
 	r.env.addFlags(c)
-	f.Var(quantity.ListFlag(&r.request.Ports, parsePublished), "ports-without-login",
-		"ports that everybody in the network can open at the instance's node, without berth's login: "+
-			"as for --ports, or the name of a port of the template")
+	r.access.addFlag(c)
 	f.StringVar(&r.request.Project, "project", "", "title or id of the project (see berth project ls)")
 	f.StringVar(&r.request.Description, "description", "", "description")
 	f.Var(quantity.DurationFlag(&r.lifetime), "lifetime", "delete the instance after this time, such as 8h or 7d (see berth instance extend)")

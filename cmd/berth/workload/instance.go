@@ -10,7 +10,7 @@ import (
 
 func instanceCommand(a *cli.App) *cobra.Command {
 	return a.Group("instance", "Show the addresses of an instance, keep it longer, or hand it over", []string{"instances"}, nil,
-		instanceAccessCommand(a), instanceGiveCommand(a), instanceExtendCommand(a), instanceKeepCommand(a), instanceAskCommand(a))
+		instanceAccessCommand(a), instanceGiveCommand(a), instanceExtendCommand(a), instanceKeepCommand(a))
 }
 
 func instanceGetCommand(a *cli.App) *cobra.Command {

@@ -28,7 +28,7 @@ func instanceSetCommand(a *cli.App) *cobra.Command {
 stay. The jobs of a gang or an array change together.
 
 A run that still waits gets all changes, and keeps its place in the queue. An active run
-gets the time limits, the priority, --preemptible, the name, --page and the policies at
+gets the time limits, the priority, --preemptible, the name, --access and the policies at
 once, and the resources, the environment and the other settings at the next start. A
 run that got its GPUs only because it ends early gets no longer --max-duration while the
 run that it has passed still waits. An instance with a volume stays on the node of the
@@ -37,10 +37,11 @@ volume, so this node must have the new resources.
 The image, the command, the ports and the shares can't be changed: berth up --recreate
 replaces the instance and keeps the files. berth instance extend changes the time of the
 deletion.`,
-		Example: `  berth set nb --gpus 2 --memory 32GiB --idle-timeout 2h
+		Example: `  berth set nb --gpus 2 --cpus 8 --memory 32GiB --storage 200GiB --idle-timeout 2h
   berth set train --max-duration 12h
   berth set sweep --max-parallel 4
-  berth set nb --page members --name paper --visitors bob,carl`,
+  berth set nb --name paper --access web=bob,carl
+  berth set train --access results=members --priority -10 --restart on-failure:3`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			change, err := flags.request(a)
 			if err != nil {
@@ -68,6 +69,7 @@ type changeFlags struct {
 	change               model.UpdateInstanceRequest
 	description, project *string
 	after                []model.Dependency
+	access               accessFlag
 	env                  envFlags
 }
 
@@ -77,7 +79,7 @@ func (s *changeFlags) addFlags(c *cobra.Command) {
 	f.Var(quantity.TextFlag(&s.description), "description", "description")
 	f.Var(quantity.TextFlag(&s.project), "project", "title or id of the project, or an empty text for none")
 	addMaxParallelFlag(c, &change.MaxParallel)
-	addVisitorsFlag(c, &change.Visitors)
+	s.access.addFlag(c)
 	addAfterFlag(c, &s.after)
 	addBudgetFlag(c, &change.Budget)
 	addRestartFlag(c, &change.Spec, &change.PolicyRequest)
@@ -93,6 +95,9 @@ func (s *changeFlags) request(a *cli.App) (_ *model.UpdateInstanceRequest, err e
 	if s.after != nil {
 		change.After = &s.after
 	}
+	if err := s.access.applyToChange(&change); err != nil {
+		return nil, err
+	}
 	implyOneGPU(&change.Resources)
 	change.Env, err = s.env.read(a)
 	return &change, err
@@ -101,17 +106,6 @@ func (s *changeFlags) request(a *cli.App) (_ *model.UpdateInstanceRequest, err e
 func addMaxParallelFlag(c *cobra.Command, members **int) {
 	c.Flags().Var(quantity.CountLimitFlag(members), "max-parallel",
 		"how many jobs of an array may run at a time, as %N of --array; none: no limit; no running job is stopped")
-}
-
-// addVisitorsFlag adds --visitors. Without the flag, the list stays nil.
-func addVisitorsFlag(c *cobra.Command, visitors **[]string) {
-	c.Flags().Func("visitors",
-		"`members` who may open the pages of the instance, such as bob,carl; replaces the list; an empty text: nobody",
-		func(text string) error {
-			earlier := cmp.Or(*visitors, &[]string{}) // not nil, which would be null in JSON
-			*visitors = new(append(*earlier, strings.FieldsFunc(text, func(c rune) bool { return c == ',' })...))
-			return nil
-		})
 }
 
 // addChangeableFlags adds a flag for each option that can change in an existing instance.

@@ -65,7 +65,7 @@ func TestIsShellOnly(t *testing.T) {
 
 func TestImplyOneGPU(t *testing.T) {
 	for flags, want := range map[string]string{"": "none", "gpu-fraction=25%": "1", "gpu-fraction=25% gpus=2": "2"} {
-		r, got := requestOf(t, flags).Resources, "none"
+		r, got := flagsOf(t, flags).request.Resources, "none"
 		if implyOneGPU(&r); r.GPUCount != nil {
 			got = fmt.Sprint(*r.GPUCount)
 		}

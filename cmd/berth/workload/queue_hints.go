@@ -46,19 +46,14 @@ func blockerCells(b model.Blocker) []string {
 
 // adviceLines say what would make a run start sooner, each with a command.
 func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
-	add := func(text, flags string) {
-		name := cmp.Or(e.Array, e.Name)
-		lines = append(lines, n.InWorkspace(e.Workspace, n.WithOwner(e.User, name, fmt.Sprintf("%s: berth set %s %s", text, name, flags))))
-	}
+	name := cmp.Or(e.Array, e.Name)
 	for _, advice := range e.Advice {
 		when := "now"
 		if !advice.StartsAt.IsZero() {
 			when = output.Remaining(advice.StartsAt)
 		}
-		add("with "+advice.Flags+" it would start "+when, advice.Flags)
-	}
-	if e.StartsAt.IsZero() && len(e.InTheWay) > 0 && e.OnWait != model.WaitAsk {
-		add("ask the owners in the way to make room", "--on-wait ask")
+		text := fmt.Sprintf("with %s it would start %s: berth set %s %[1]s", advice.Flags, when, name)
+		lines = append(lines, n.InWorkspace(e.Workspace, n.WithOwner(e.User, name, text)))
 	}
 	return lines
 }

@@ -23,17 +23,15 @@ type runFlags struct {
 	like string
 }
 
-// The templates of a job without --template.
-const (
-	defaultJobTemplate = "job"
-	imageJobTemplate   = "run" // runs the command of the image
-)
+// defaultJobTemplate is the template of a job without --template.
+const defaultJobTemplate = "job"
 
 const runHelp = `Starts a job: a command that runs to its end, as soon as GPUs are free. berth shows the
 output and exits with the job's exit code. After ^C, and with -d, the job goes on alone.
+NAME is a task of berth.yaml, or a name for the job.
 
-NAME is a task of berth.yaml, or a name for the job. If an ended job of yours has the
-name, that job is renamed to NAME-v1 and keeps its results. The settings of berth.yaml
+If an ended job of yours has the name, that job is renamed to NAME-v1 and keeps its
+results. The settings of berth.yaml
 apply to every job that starts in its directory, and flags override them. After the name
 of a task, words such as -- --epochs 3 are added to its command.
 
@@ -175,11 +173,10 @@ func (r *runFlags) randomName() string {
 // chooseTemplate sets the template of a request without one, and refuses a job that has nothing to run.
 func (r *runFlags) chooseTemplate(name string, command []string) error {
 	request := &r.request
+	hasOwnTemplate := r.typed.Template.Name != "" && r.typed.Template.Name != defaultJobTemplate
 	switch {
-	case len(command)+len(request.Entrypoint)+len(r.variables) > 0 || r.typed.Template.Name != "":
+	case len(command)+len(request.Entrypoint)+len(r.variables) > 0 || r.typed.Image != "" || hasOwnTemplate:
 		request.Template.Name = cmp.Or(request.Template.Name, defaultJobTemplate)
-	case r.typed.Image != "":
-		request.Template.Name = cmp.Or(request.Template.Name, imageJobTemplate)
 	case len(r.file.taskNames()) > 0:
 		return cli.Usagef("berth run needs a command after --, or a task of %s: %s", r.file.path, strings.Join(r.file.taskNames(), ", "))
 	default:

@@ -174,7 +174,7 @@ func (n *createFlags) setupRequest(s *setup, base *model.RunSpec) (*model.Create
 	r.Name, r.Description, r.Project, r.StoragePolicy = s.job, setupDescription+s.source, of.Project, "delete"
 	r.Template, r.Kind, r.Image = of.Template, model.KindJob, base.Image // the template decides the data directory
 	r.Entrypoint, r.Command = []string{""}, process.ShellCommand("-c", n.file.setup.command[0])
-	r.Secrets, r.Shares, r.Readers, r.Env = s.shared.request.Secrets, s.shared.request.Shares, of.Readers, n.setupEnv(s)
+	r.Secrets, r.Shares, r.ResultsAccess, r.Env = s.shared.request.Secrets, s.shared.request.Shares, of.ResultsAccess, n.setupEnv(s)
 	r.Resources.GPUCount, r.Resources.NodeSelector = new(0), of.Resources.NodeSelector
 	r.Resources.StorageMiB = cmp.Or(r.Resources.StorageMiB, of.Resources.StorageMiB)
 	return r, nil

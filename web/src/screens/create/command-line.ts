@@ -32,6 +32,8 @@ export function commandLine(draft: Draft, template: Template | undefined): strin
 const flag = (name: string, value: string | undefined) => (value ? [`--${name} ${quote(value)}`] : []);
 
 function optionWords({ flag: name, type, unit }: Option, text: string): string[] {
+  const [, subject] = name.split(" "); // "access web" is --access web=WHO
+  if (subject) return flag("access", `${subject}=${text}`);
   if (type === "array") return linesOf(text).flatMap((line) => flag(name, line));
   if (type === "boolean") return [`--${name}=${text}`];
   return flag(name, text.trim() + (unit === "MiB" ? "GiB" : ""));

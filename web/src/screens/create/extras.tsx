@@ -9,7 +9,7 @@ import type { NamedSecret, ShareOnNode, Variable as TemplateVariable, Volume } f
 import { allOptions, linesOf, restarts, variablesOf } from "./draft";
 import { Choice, type FormProps, Lines, OptionInput } from "./input";
 
-const readers: [string, string][] = [
+const webAccess: [string, string][] = [
   ["", "you and the admins"],
   ["members", "all members of the workspace"],
   ["public", "everybody, without a login"],
@@ -30,7 +30,7 @@ export function Extras(form: FormProps) {
   const shares = useResource(() => listAll<ShareOnNode>((page) => api.GET("/berth/v1/shares", { params: { query: page } })), []).value
     .value;
   const optional = variablesOf(template).filter(({ required }) => !required);
-  const alsoPlaced = [isJob ? "max-duration" : "page"];
+  const alsoPlaced = [isJob ? "max-duration" : "access web"];
   const restartChoices = Object.entries(restarts)
     .filter(([value]) => !isJob || value !== "always")
     .map(([value, { label }]): [string, string] => [value, label]);
@@ -39,15 +39,15 @@ export function Extras(form: FormProps) {
     <>
       <Fold
         title="More options: environment, secrets, shared data, files"
-        isUsed={["env", "secret", "share", "volume", "restart", "page"].some((flag) => draft.flags[flag])}
-        problem={problem("env", "secrets", "shares", "volume", "restart_policy", "page", "template.variables")}
+        isUsed={["env", "secret", "share", "volume", "restart", "access web"].some((flag) => draft.flags[flag])}
+        problem={problem("env", "secrets", "shares", "volume", "restart_policy", "web_access", "template.variables")}
       >
         <fieldset>
           {optional.map((variable) => (
             <Variable key={variable.name} form={form} variable={variable} />
           ))}
           <Choice form={form} name="restart" label="Start again" options={[["", "default"], ...restartChoices]} />
-          {!isJob && <Choice form={form} name="page" label="Who may open the page" options={readers} />}
+          {!isJob && <Choice form={form} name="access web" label="Who may open the page" options={webAccess} />}
           <Volumes {...form} />
         </fieldset>
         <Lines

@@ -172,7 +172,7 @@ function Basics(form: FormProps) {
             name="command"
             label="Command"
             path={["command", "template.variables.command"]}
-            required={hasCommandVariable(template)}
+            required={hasCommandVariable(template) && !draft.flags.image}
             placeholder="python train.py --epochs 3"
           />
         </div>

@@ -31,7 +31,7 @@ export function findEnd(instance: Instance, run: Run | undefined, idleSince: num
   if (idleSince && timeout && !run?.warnings?.some((warning) => warning.reason === "idle_timeout")) {
     // The server warns before it stops an idle run, but doesn't stop the run while its cores or its connections are used.
     // So if the warning is a minute late, no stop is expected.
-    const warnedBefore = (run?.spec?.idle_warn_seconds ?? 0) * 1000 || Math.min(600_000, timeout / 2);
+    const warnedBefore = Math.max(Math.min(600_000, timeout / 2), timeout / 12);
     const isOverdue = now > idleSince + timeout - warnedBefore + 60_000;
     if (!isOverdue)
       ends.push({ at: Math.max(idleSince + timeout, Date.parse(run?.kept_until ?? "") || 0), cause: "idle", isForecast: true });

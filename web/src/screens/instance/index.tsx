@@ -1,7 +1,6 @@
 // The screen of one instance or job: a sentence, four figures, the life of its run, and the tabs.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
-import { AskOwner } from "../../components/ask-owner";
 import { addressOf } from "../../components/connect";
 import { Lifecycle } from "../../components/lifecycle";
 import { Skeleton, Problem } from "../../components/placeholders";
@@ -101,7 +100,6 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
             Open {isNotebook(instance) ? "notebook" : "its page"}
           </a>
         )}
-        {details.idleSince && <AskOwner instances={[instance]} />}
         <AgainButton job={instance} kind={page || instance.remedy ? undefined : "primary"} />
         {share("hide")}
         <Lifecycle instance={instance} onChange={resource.refresh} extra={(close) => share("on-phones", close)} />

@@ -1,7 +1,6 @@
 // The warnings and the advice below the headline of an instance. The server suggests two kinds of commands: a remedy gives the instance
 // more of a resource that was too small, and a fix prevents an end that is near.
 import { about, berth } from "../../commands";
-import { Asked } from "../../components/ask-owner";
 import { Command } from "../../components/copy";
 import { GiveMore } from "../../components/lifecycle";
 import { Retention } from "../../components/retention";
@@ -47,11 +46,6 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
         </p>
       )}
       {price?.note && <p>{sentence(price.note, instance)}</p>}
-      {instance.asked && (
-        <p>
-          <Asked instance={instance} />
-        </p>
-      )}
       {instance.in_the_way && <p class="warn">{sentence(instance.in_the_way, instance)}</p>}
       {instance.pinned_image?.command && (
         <p class={instance.pinned_image.is_withdrawn ? "warn" : undefined}>
@@ -84,11 +78,6 @@ function Obstacles({ instance, queue }: { instance: Instance; queue: QueueEntry 
             <Command text={berth("set", changed, flags)} />
           </p>
         ))}
-      {mayChange(instance) && !queue.starts_at && runs.length > 0 && queue.on_wait !== "ask" && (
-        <p>
-          You can ask the owners to make room: <Command text={berth("set", changed, "--on-wait ask")} />
-        </p>
-      )}
     </>
   );
 }
@@ -105,7 +94,6 @@ const formats: Record<string, (value: number) => string> = {
   "gpu-fraction": (milli) => percent(milli / 1000),
   "max-duration": seconds,
   "idle-timeout": seconds,
-  "idle-warn": seconds,
   "stop-grace": seconds,
 };
 

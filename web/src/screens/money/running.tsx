@@ -2,7 +2,6 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
-import { Asked, AskOwner } from "../../components/ask-owner";
 import { Avatar } from "../../components/badges";
 import { Action } from "../../components/controls";
 import { Skeleton, Problem } from "../../components/placeholders";
@@ -20,8 +19,6 @@ import { instanceHref } from "../../router";
 import { rateOf } from "../instances/cells";
 import { findIdleRuns, type IdleRun } from "./idle";
 
-const isAskedOfMe = ({ asked, owner }: Instance) => !!asked && isMe(owner);
-
 /** The idle runs and all runs of a workspace, or of all workspaces ("*"). */
 export function ActiveRuns({ scope }: { scope: string }) {
   const instances = useResource(() => readInstances({ workspace: scope, status: "RUNNING", array: "*" }), [scope], {
@@ -32,12 +29,9 @@ export function ActiveRuns({ scope }: { scope: string }) {
   const readings = useReadings().value.value;
   const all = instances.value.value;
   const idle = all && devices && readings ? findIdleRuns(all, devices, readings, Date.now()) : [];
-  const isListedIdle = (instance: Instance) => idle.some((run) => run.instance === instance);
   const running = all
     ?.filter(({ array }) => !array)
-    .sort(
-      (a, b) => +isAskedOfMe(b) - +isAskedOfMe(a) || +isMe(b.owner) - +isMe(a.owner) || rateOf(b) - rateOf(a) || a.name.localeCompare(b.name),
-    );
+    .sort((a, b) => +isMe(b.owner) - +isMe(a.owner) || rateOf(b) - rateOf(a) || a.name.localeCompare(b.name));
   return (
     <>
       {idle.length > 0 && (
@@ -52,12 +46,7 @@ export function ActiveRuns({ scope }: { scope: string }) {
         <Problem of={instances} />
         {!running && !instances.error.value && <Skeleton width="100%" />}
         {running?.length === 0 && <p class="empty">Nothing runs now.</p>}
-        {!!running?.length && (
-          <ShortList
-            items={running}
-            row={(instance) => <RunningRow key={instance.id} instance={instance} showsAsk={!isListedIdle(instance)} />}
-          />
-        )}
+        {!!running?.length && <ShortList items={running} row={(instance) => <RunningRow key={instance.id} instance={instance} />} />}
       </Section>
     </>
   );
@@ -87,13 +76,6 @@ const Name = ({ instance }: { instance: Instance }) => (
   </a>
 );
 
-const Question = ({ instance }: { instance: Instance }) =>
-  isAskedOfMe(instance) ? (
-    <small class="question">
-      <Asked instance={instance} />
-    </small>
-  ) : null;
-
 function IdleRow({ instance, gpus, since, cost, rate }: IdleRun) {
   const held = countRunGpus(instance);
   return (
@@ -113,13 +95,11 @@ function IdleRow({ instance, gpus, since, cost, rate }: IdleRun) {
           Give it back
         </Action>
       )}
-      <AskOwner instances={[instance]} />
-      <Question instance={instance} />
     </li>
   );
 }
 
-function RunningRow({ instance, showsAsk }: { instance: Instance; showsAsk: boolean }) {
+function RunningRow({ instance }: { instance: Instance }) {
   const gpus = countRunGpus(instance);
   return (
     <li>
@@ -134,7 +114,6 @@ function RunningRow({ instance, showsAsk }: { instance: Instance; showsAsk: bool
       <b class="right fades">
         <LiveAmount micro={instance.cost_micro_usd} perHour={rateOf(instance)} />
       </b>
-      {showsAsk && <Question instance={instance} />}
     </li>
   );
 }

@@ -120,7 +120,7 @@ function NoMetrics({ array }: { array: Instance }) {
       <Section title="Results">
         <p class="soft">
           {me.value?.read_contents
-            ? `Only ${array.owner} and the admins of the workspace see the parameters and the results. To open them to the workspace, ${array.owner} runs: berth set ${array.name} --readers members`
+            ? `Only ${array.owner} and the admins of the workspace see the parameters and the results. To open them to the workspace, ${array.owner} runs: berth set ${array.name} --access results=members`
             : "This key reads no contents, so it doesn't show the command, the parameters and the results."}
         </p>
       </Section>

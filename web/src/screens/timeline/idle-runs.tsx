@@ -1,12 +1,10 @@
 // The items of the list "Needs attention" about runs that hold GPUs without using them.
 import { LiveAmount } from "../../components/amount";
-import { Asked, AskOwner } from "../../components/ask-owner";
 import { Action } from "../../components/controls";
 import { stopWithUndo } from "../../components/stop";
 import { readInstance } from "../../data";
 import { count, hourly, when } from "../../format";
 import { sumOf } from "../../lists";
-import { useResource } from "../../live";
 import { me } from "../../me";
 import type { IdleSpan, LaneRun } from "../../model";
 import { isMe } from "../../people";
@@ -23,7 +21,7 @@ export function OwnIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   const items = idle.map((one) => (
     <AttentionItem key={one.run.run} sign={idleSign} action={giveBack(one)}>
       <IdleSince idle={one} now={now} />
-      <IdleCost idle={[one]} now={now} /> {one.run.instance && <Question id={one.run.instance} />}
+      <IdleCost idle={[one]} now={now} />
     </AttentionItem>
   ));
   if (idle.length <= 2) return <>{items}</>;
@@ -44,10 +42,7 @@ export function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   const spans = idle.flatMap(({ spans }) => spans);
   const rate = sumOf(spans, (span) => span.rate_micro_usd_per_hour);
   return (
-    <AttentionItem
-      sign={idleSign}
-      action={<AskOwner instances={idle.flatMap(({ run }) => (run.instance ? [{ id: run.instance, owner: run.owner ?? "" }] : []))} />}
-    >
+    <AttentionItem sign={idleSign}>
       {idle.length === 1 ? (
         <>
           <IdleSince idle={idle[0]} now={now} />
@@ -116,10 +111,4 @@ function giveBack({ run, spans }: IdleRun) {
       Give it back
     </Action>
   );
-}
-
-/** Says who has asked the user to give a run back. */
-function Question({ id }: { id: string }) {
-  const instance = useResource(() => readInstance(id), [id], { polls: true }).value.value;
-  return instance ? <Asked instance={instance} /> : null;
 }

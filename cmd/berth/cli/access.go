@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"berth/model"
+)
+
+// The subjects of --access WHAT=WHO.
+const (
+	AccessWeb     = "web"
+	AccessResults = "results"
+	AccessPort    = "port"
+)
+
+// The values of WHO that aren't user names.
+const (
+	WhoOwner   = "owner"
+	WhoMembers = "members"
+	WhoPublic  = "public"
+)
+
+// userPrefix marks a name as a user's, for users who are called owner, members or public.
+const userPrefix = "user:"
+
+var accessGroups = []string{WhoOwner, WhoMembers, WhoPublic}
+
+// accessForms has the valid forms of each subject, for errors.
+var accessForms = map[string]string{
+	AccessWeb:     "web=owner|members|public|USER,...",
+	AccessResults: "results=owner|members",
+	AccessPort:    "port:PORT=owner|public",
+}
+
+// Access is one value of --access.
+type Access struct {
+	What  string
+	Port  string   // with AccessPort: a port as for --ports, or its name
+	Who   string   // WhoOwner if there are Users
+	Users []string // only with AccessWeb
+}
+
+// ParseAccess parses WHAT=WHO.
+func ParseAccess(text string) (Access, error) {
+	subject, who, hasWho := strings.Cut(text, "=")
+	what, port, hasPort := strings.Cut(subject, ":")
+	a := Access{What: what, Port: port, Who: who}
+	switch {
+	case !hasWho || accessForms[what] == "" || hasPort != (what == AccessPort) || hasPort && port == "":
+		return a, fmt.Errorf("%q is invalid: use %s, %s or %s", text, accessForms[AccessWeb], accessForms[AccessResults], accessForms[AccessPort])
+	case strings.Contains(who, "=") || strings.Contains(port, ","):
+		return a, fmt.Errorf("%q has more than one grant: list each one separately", text)
+	case who == WhoOwner, who == WhoMembers && what != AccessPort, who == WhoPublic && what != AccessResults:
+		return a, nil
+	case what != AccessWeb || who == "":
+		return a, fmt.Errorf("%q is invalid: use %s", text, accessForms[what])
+	}
+	a.Who = WhoOwner
+	for name := range strings.SplitSeq(who, ",") {
+		if name = strings.TrimSpace(name); slices.Contains(accessGroups, name) {
+			return a, fmt.Errorf("%s can't be part of a list of users (for a user with that name, write %s%[1]s)", name, userPrefix)
+		}
+		if name = strings.TrimPrefix(name, userPrefix); name == "" {
+			return a, errors.New("empty user name: use " + accessForms[what])
+		}
+		a.Users = append(a.Users, name)
+	}
+	return a, nil
+}
+
+// AccessGrants returns what is open to others as values of --access.
+func AccessGrants(web model.WebAccess, webUsers []string, results model.ResultsAccess, ports []model.Port) (grants []string) {
+	if web != model.WebOwner && web != WhoOwner {
+		grants = append(grants, AccessWeb+"="+string(web))
+	}
+	if names := slices.Clone(webUsers); len(names) > 0 {
+		for i, name := range names {
+			if slices.Contains(accessGroups, name) || strings.HasPrefix(name, userPrefix) {
+				names[i] = userPrefix + name
+			}
+		}
+		grants = append(grants, AccessWeb+"="+strings.Join(names, ","))
+	}
+	if results == model.ResultsMembers {
+		grants = append(grants, AccessResults+"="+WhoMembers)
+	}
+	for _, p := range ports {
+		if p.Publish {
+			grants = append(grants, AccessPort+":"+p.Name+"="+WhoPublic)
+		}
+	}
+	return grants
+}

@@ -1,0 +1,182 @@
+package cli
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// FlagHint says what to use instead of flags that berth doesn't have.
+type FlagHint struct {
+	Names string // without hyphens, separated by spaces
+	Hint  string
+}
+
+// FlagHints is a table of hints.
+type FlagHints []FlagHint
+
+func (all FlagHints) find(name string) string {
+	for _, h := range all {
+		if slices.Contains(strings.Fields(h.Names), name) {
+			return h.Hint
+		}
+	}
+	return ""
+}
+
+// MountHint is the answer to Docker's bind mounts.
+const MountHint = "use --upload DIR to copy files in, or --share NAME:/PATH to mount a node's shared directory"
+
+const (
+	workdirHint = "the command starts in the directory from --upload DIR, or else in the image's working directory"
+	retriesHint = "use --restart on-failure:3"
+)
+
+// credentialFlags apply to all commands.
+var credentialFlags = FlagHints{
+	{"token", "all users of this machine can read a key on the command line: " +
+		"set BERTH_TOKEN, or log in with berth login, and replace this key (berth key rotate ID)"},
+	{"password", "all users of this machine can read a password on the command line: pass it on standard input or type it when asked, and replace this one"},
+}
+
+// RemovedFlags apply to the commands with --access.
+var RemovedFlags = FlagHints{
+	{"page", "use --access web=members (or public, or owner)"},
+	{"visitors", "use --access web=USER,..."},
+	{"readers", "use --access results=members (or owner)"},
+	{"ports-without-login", "use --access port:PORT=public"},
+	{"on-wait", "no longer needed; owners of blocking runs are notified automatically"},
+	{"idle-warn", "no longer needed; owners are warned automatically before --idle-timeout stops an instance"},
+}
+
+// ContainerFlags has what people type for run, up and set: guesses, and flags of Docker, SkyPilot and kubectl. SlurmOptions
+// has those of sbatch.
+var ContainerFlags = FlagHints{
+	{"depends-on", "use --after JOB"},
+	{"retries retry max-restarts max-retries backoff-limit", retriesHint},
+	{"members num-nodes nnodes", "use berth run --gang 2 for a multi-node job"},
+	{"gpu-share", "use --gpu-fraction 25%"},
+	{"failover-after", "use --restart on-unreachable:15m"},
+	{"on-fault", "use --restart on-gpu-fault"},
+
+	{"v volumes mount volumes-from", MountHint},
+	{"workdir", workdirHint},
+	{"u user group-add userns", "the image decides the user"},
+	{"ipc", "not needed; /dev/shm gets half of the memory, or set --shm-size"},
+	{"net network network-alias link", "each instance has its own network; expose ports with --ports"},
+	{"P publish-all expose", "list the ports with --ports 8080"},
+	{"add-host dns dns-search", "DNS can't be configured per container"},
+	{"hostname", "the hostname is the name of the instance or job"},
+	{"runtime", "not needed; request GPUs with --gpus 1"},
+	{"device", "host devices can't be passed through; request GPUs with --gpus 1"},
+	{"ulimit", "use --open-files for nofile and --pids-limit for nproc; other limits can't be set"},
+	{"privileged cap-add cap-drop security-opt sysctl pid read-only",
+		"container isolation can't be changed; root in a container can still install packages"},
+	{"init", "not needed; containers get an init process by default"},
+	{"l label labels annotations", "use --project or --description to organize work, and --on to select nodes by label"},
+	{"m memory-swap memory-reservation", "use --memory 32GiB"},
+	{"cpuset-cpus cpu-shares cpu-quota", "use --cpus 8"},
+	{"tmpfs storage-opt disk-size", "use --storage 100GiB for disk space, or --shm-size for /dev/shm"},
+	{"platform", "the image must match the node's architecture"},
+	{"stop-timeout stop-signal grace-period", "use --stop-grace 2m to set the time between SIGTERM and SIGKILL"},
+	{"log-driver log-opt", "output is always kept; read it with berth logs NAME"},
+
+	{"accelerators instance-type", "use --gpus 2 --gpu-type A100"},
+	{"cloud infra region zone node node-selector", "use --on pool=NAME or --on NODE to choose nodes"},
+	{"use-spot", "use --preemptible"},
+	{"idle-minutes-to-autostop", "use --idle-timeout 30m"},
+	{"image-id", "use --image IMAGE"},
+	{"cluster", "pass the name as an argument: berth up NAME"},
+	{"retry-until-up", "not needed; runs wait in the queue until resources are free"},
+	{"namespace", "use --workspace NAME"},
+	{"requests limits", "use --gpus, --cpus and --memory"},
+	{"replicas completions parallelism", "use berth run --array 0-99%10 for 100 tasks, 10 at a time"},
+	{"image-pull-policy", "images are pinned at creation; berth start --pull gets the latest"},
+}
+
+// LaunchFlags apply to the commands with --detach.
+var LaunchFlags = FlagHints{
+	{"i interactive tty stdin", "for a shell, use berth up NAME --image IMAGE, and then berth shell NAME"},
+	{"again", "use " + againHint},
+	{"rm down", "a job that has ended holds no GPU and doesn't block its name; --lifetime deletes it after a time"},
+	{"wait", "the command waits unless you add -d"},
+	{"logs attach", "berth run shows the output unless you add -d"},
+	{"detach-run async", "use --detach"},
+	{"command", "put the command after --"},
+}
+
+// execFlags apply to the commands that enter a container.
+var execFlags = FlagHints{{"u user", "the image decides the user"}, {"privileged", "containers are never privileged"}}
+
+// unknownFlagHint returns the hint for a flag that c doesn't have, or an empty string. hyphens is - or --.
+func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
+	has := func(flag string) bool { return c.Flags().Lookup(flag) != nil }
+	hint := cmp.Or(credentialFlags.find(name), slurmHintFor(c, hyphens+name))
+	if name == "help-all" {
+		return "the regular help lists all flags"
+	}
+	if has("access") {
+		hint = cmp.Or(hint, RemovedFlags.find(name))
+	}
+	if has("restart") {
+		hint = cmp.Or(hint, ContainerFlags.find(name))
+	}
+	if has("workdir") {
+		hint = cmp.Or(hint, execFlags.find(name))
+	}
+	if !has("detach") {
+		return hint
+	}
+	const ofProgram = "if it is a flag of your program, put -- before it"
+	switch hint = cmp.Or(hint, LaunchFlags.find(name)); {
+	case hint == "" && c.Flags().NArg() > 0:
+		return ofProgram
+	case c.Flags().NArg() > 1: // a command without --
+		return hint + "; " + ofProgram
+	}
+	return hint
+}
+
+// removedSettings has the hints whose syntax differs in berth.yaml.
+var removedSettings = FlagHints{
+	{"page", "write access: {web: members}"},
+	{"visitors", "write access: {web: [bob, carl]}"},
+	{"readers", "write access: {results: members}"},
+	{"ports-without-login", `write access: {"port:8080": public}`},
+}
+
+// SettingHint returns what to write instead of a key that berth.yaml doesn't have, or an empty string.
+func SettingHint(key string) string {
+	key = strings.ReplaceAll(key, "_", "-") // SkyPilot's files have num_nodes
+	hint := cmp.Or(removedSettings.find(key), RemovedFlags.find(key), ContainerFlags.find(key), credentialFlags.find(key))
+	return strings.Replace(hint, "use --restart ", "write restart: ", 1)
+}
+
+// dockerValueHint returns the hint for a value that only Docker's flag of the same name accepts.
+func dockerValueHint(flag, value string) string {
+	switch {
+	case flag == "gpus" && (value == "all" || strings.Contains(value, "device=")):
+		return "GPUs are assigned automatically, so ask for a count: --gpus 1"
+	case flag == "restart" && value == "unless-stopped":
+		return "--restart always restarts an instance until you stop it"
+	}
+	return ""
+}
+
+// checkWorkspaceFlag rejects Docker's -w DIR. A slug or an ID is never a path.
+func checkWorkspaceFlag(c *cobra.Command) error {
+	f := c.Flags().Lookup("workspace")
+	if f == nil || !f.Changed || !strings.ContainsAny(f.Value.String(), `/\`) && f.Value.String() != "." {
+		return nil
+	}
+	const problem = "-w is short for --workspace, not a working directory"
+	switch {
+	case c.Flags().Lookup("workdir") != nil:
+		return Usagef("%s: use --workdir %s", problem, LocalQuote(f.Value.String()))
+	case c.Flags().Lookup("upload") != nil:
+		return Usagef("%s: %s", problem, workdirHint)
+	}
+	return nil
+}

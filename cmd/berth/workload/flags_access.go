@@ -1,0 +1,133 @@
+package workload
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/quantity"
+	"berth/model"
+)
+
+const accessKey = "access"
+
+const accessUsage = "grant access as `WHAT=WHO`, repeatable: web=members|public|USER,... (open the web app), " +
+	"results=members (read results, metrics and job logs), port:PORT=public (reach the port without a login); WHAT=owner revokes it"
+
+// accessFlag holds the values of --access. Each one replaces the grant for its subject and leaves the others alone.
+type accessFlag []cli.Access
+
+func (f *accessFlag) addFlag(c *cobra.Command) {
+	c.Flags().Var(quantity.ListFlag((*[]cli.Access)(f), f.parse), accessKey, accessUsage)
+}
+
+func (f *accessFlag) parse(text string) ([]cli.Access, error) {
+	a, err := cli.ParseAccess(text)
+	if err == nil && a.What == cli.AccessPort {
+		_, err = parsePortReference(a.Port)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if f.has(a) {
+		subject, _, _ := strings.Cut(text, "=")
+		return nil, fmt.Errorf("%s is set twice: keep one value (separate users with commas)", subject)
+	}
+	return []cli.Access{a}, nil
+}
+
+// has reports whether there is a value for the subject of a.
+func (f *accessFlag) has(a cli.Access) bool {
+	return slices.ContainsFunc(*f, func(other cli.Access) bool { return other.What == a.What && other.Port == a.Port })
+}
+
+// below returns the values that a higher layer doesn't replace.
+func (f *accessFlag) below(higher accessFlag) accessFlag {
+	return slices.DeleteFunc(slices.Clone(*f), higher.has)
+}
+
+// applyToRequest sets the grants in a request that has the ports of all layers.
+func (f *accessFlag) applyToRequest(r *model.CreateInstanceRequest) (err error) {
+	for _, a := range *f {
+		switch a.What {
+		case cli.AccessWeb:
+			r.WebAccess, r.WebUsers = model.WebAccess(a.Who), a.Users
+		case cli.AccessResults:
+			r.ResultsAccess = model.ResultsAccess(a.Who)
+		default:
+			if r.Ports, err = withPortAccess(r.Ports, a); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (f *accessFlag) applyToChange(change *model.UpdateInstanceRequest) error {
+	for _, a := range *f {
+		switch a.What {
+		case cli.AccessWeb:
+			change.WebAccess, change.WebUsers = model.WebAccess(a.Who), new(append([]string{}, a.Users...)) // nil would be null in JSON
+		case cli.AccessResults:
+			change.ResultsAccess = model.ResultsAccess(a.Who)
+		default:
+			return cli.Usagef("can't change port access after creation: use berth up --recreate, which keeps the files")
+		}
+	}
+	return nil
+}
+
+// withPortAccess opens or closes a port, found by name or number. Opening adds a port that isn't in the list.
+func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
+	port, err := parsePortReference(a.Port)
+	if err != nil {
+		return nil, err
+	}
+	ports, port.Publish = slices.Clone(ports), a.Who == cli.WhoPublic
+	at := slices.IndexFunc(ports, func(p model.Port) bool { return p.Name == port.Name || p.Number == a.Port })
+	switch isDefinition := strings.ContainsAny(a.Port, ":/"); {
+	case at < 0 && port.Number == "" && !port.Publish:
+		return nil, cli.Usagef("can't close port %s by name: to override a template's port, use --access port:%[1]s:NUMBER=owner", a.Port)
+	case at < 0 && (port.Publish || isDefinition):
+		ports = append(ports, port)
+	case at < 0:
+		return nil, cli.Usagef("no port %s to close: to override a template's port, use --access port:NAME:%[1]s=owner", a.Port)
+	case isDefinition:
+		ports[at] = port
+	default:
+		ports[at].Publish = port.Publish
+	}
+	if at >= 0 && !port.Publish && ports[at].Protocol == "SSH" {
+		return nil, cli.Usagef("can't close port %s: SSH ports are always open, and require a key", a.Port)
+	}
+	return slices.DeleteFunc(ports, func(p model.Port) bool { return p.Number == "" && !p.Publish }), nil
+}
+
+// grants returns the values that open something to others.
+func (f *accessFlag) grants() (texts []string) {
+	for _, a := range *f {
+		switch {
+		case a.Users != nil:
+			texts = append(texts, cli.AccessGrants(model.WebOwner, a.Users, model.ResultsOwner, nil)...)
+		case a.Who != cli.WhoOwner:
+			texts = append(texts, strings.TrimSuffix(a.What+":"+a.Port, ":")+"="+a.Who)
+		}
+	}
+	return texts
+}
+
+// grantsText returns the grants of an instance in the syntax of --access.
+func grantsText(n *cli.NameResolver, i *model.Instance) string {
+	var ports []model.Port
+	if i.Run != "" {
+		if run, err := n.Run(i.Run); err == nil { // only runs show their ports
+			ports = run.Spec.Ports
+		}
+	}
+	web := cmp.Or(i.ChangeableOptions, &model.ChangeableOptions{}).WebAccess
+	return strings.Join(cli.AccessGrants(web, i.WebUsers, i.ResultsAccess, ports), " ")
+}

@@ -1,0 +1,36 @@
+package model
+
+import "slices"
+
+// WebAccess says who can open the web apps that an instance serves, besides the users in Instance.WebUsers.
+type WebAccess string
+
+const (
+	WebOwner   WebAccess = ""        // the owner of the instance, and owners and admins of the workspace
+	WebMembers WebAccess = "members" // all members of the workspace
+	WebPublic  WebAccess = "public"  // anyone, without a login
+)
+
+// ResultsAccess says who may read the log, the sweep values, the metrics and the results of an instance. Readers get no shell,
+// no other files, no command, no variables and no secrets.
+type ResultsAccess string
+
+const (
+	ResultsOwner   ResultsAccess = ""        // the owner of the instance, and owners and admins of the workspace
+	ResultsMembers ResultsAccess = "members" // also all other members of the workspace
+)
+
+// SortedUsers returns the users sorted and without duplicates, as Instance.WebUsers stores them.
+func SortedUsers(users []string) []string { return slices.Compact(slices.Sorted(slices.Values(users))) }
+
+// MayLogLogins reports whether the log of an instance may have a token that lets other people in. Servers such as Jupyter
+// print their tokens, and berth knows only the tokens that it has made itself.
+func (i *Instance) MayLogLogins() bool {
+	sharesPages := i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0
+	return i.Kind != KindJob || slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return sharesPages || p.IsPublished() })
+}
+
+// CanHaveResults reports whether an instance is a job whose runs have a volume, and so a directory $BERTH_RESULTS.
+func (i *Instance) CanHaveResults() bool {
+	return i.Kind == KindJob && i.Spec.VolumePath != "" && i.Resources.StorageMiB > 0
+}
