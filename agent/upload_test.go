@@ -12,6 +12,7 @@ import (
 	"berth/agent/filecontainer"
 	"berth/agent/hostcheck"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
 )
@@ -51,10 +52,11 @@ func TestUploadBeforeTheStart(t *testing.T) {
 func TestUploadFailures(t *testing.T) {
 	for name, test := range map[string]struct {
 		archive, says, want string
+		code                int
 	}{
-		"too large": {"archive", "write: no space left on device", "--storage"},
-		"denied":    {"archive", "mkdir train: permission denied", "permission denied"},
-		"deleted":   {"", "", "no longer exist"},
+		"too large": {"archive", "write: no space left on device", "--storage", process.HelperExitNoSpace},
+		"denied":    {"archive", "mkdir train: permission denied", "permission denied", 1},
+		"deleted":   {"", "", "no longer exist", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inSynctest(t, func(t *testing.T, h *host) {
@@ -62,7 +64,7 @@ func TestUploadFailures(t *testing.T) {
 				h.OnExec(runtime.HelperPath, func(_ context.Context, call runtimetest.ExecCall) int {
 					_, _ = io.ReadAll(call.Stdin)
 					fmt.Fprintln(call.Stderr, test.says)
-					return 1
+					return test.code
 				})
 				d := h.startPrepared(t, withUpload)
 				advance(time.Minute)

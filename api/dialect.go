@@ -11,6 +11,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -109,6 +110,9 @@ func (d *Dialect) withFieldNames(p Problem) *Problem {
 		fields := map[string]string{}
 		for field, rule := range p.Fields {
 			fields[d.FieldNames.Replace(field)] = rule
+			if p.Code == model.CodeDenied { // these errors name the field in words
+				p.Detail = strings.Replace(p.Detail, words.Field(field), field, 1)
+			}
 		}
 		p.Detail, p.Fields = d.FieldNames.Replace(p.Detail), fields
 	}

@@ -38,6 +38,7 @@ type Problem struct {
 type Unknown struct {
 	Version string   `json:"version" doc:"of this berthd"`
 	Fields  []string `json:"fields,omitempty" doc:"keys of the problem's fields; absent: the route is unknown"`
+	Values  []string `json:"values,omitempty" doc:"those of the fields that exist, but have an unknown value"`
 }
 
 const problemType = "application/problem+json"
@@ -141,14 +142,9 @@ func (p *Problem) nameFieldsForPeople() {
 		if !ok {
 			continue
 		}
-		var sign rune
-		var bound, value int64
-		scanned, _ := fmt.Sscanf(rule, "expected number %c= %d, not %d", &sign, &bound, &value)
-		isOutOfRange := scanned == 3
-		switch {
-		case p.Details == nil: // no violation of the schema
+		if len(p.Details) == 0 { // no violation of the schema
 			p.Detail = words.Field(field) + ": " + rule
-		case isOutOfRange && len(p.Fields) == 1:
+		} else if sign, bound, value, ok := parseRangeError(p.Details[0]); ok && len(p.Fields) == 1 {
 			problem := map[rune]string{'<': "large; the most", '>': "small; the least"}[sign]
 			p.Detail = fmt.Sprintf("%s: %s is too %s is %s", words.Field(field), words.Amount(field, value), problem, words.Amount(field, bound))
 		}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"net/http"
 	"regexp"
 	"strconv"
@@ -39,7 +40,8 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 	}
 	p := NewProblem(m.Status, code, m.Detail, map[string]string{})
 	p.Details = m.Errors
-	var sentences, unknown []string
+	var sentences []string
+	var unknown Unknown
 	for _, e := range m.Errors {
 		// The state's own errors use the same paths, such as "resources.gpu_count".
 		field, rule := strings.TrimPrefix(e.Location, "body."), ruleText(e)
@@ -48,12 +50,15 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 		}
 		p.Fields[field] = rule
 		sentences = append(sentences, field+": "+rule)
-		if isAboutUnknown(e) {
-			unknown = append(unknown, field)
+		switch {
+		case isUnknownValue(e):
+			unknown.Fields, unknown.Values = append(unknown.Fields, field), append(unknown.Values, field)
+		case e.Message == validation.MsgUnexpectedProperty || e.Message == "unknown query parameter":
+			unknown.Fields = append(unknown.Fields, field)
 		}
 	}
-	if len(unknown) > 0 {
-		p.Unknown = &Unknown{Fields: unknown}
+	if len(unknown.Fields) > 0 {
+		p.Unknown = &unknown
 	}
 	if len(sentences) > 0 {
 		p.Detail = strings.Join(sentences, "; ")
@@ -61,10 +66,20 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 	return p
 }
 
-// isAboutUnknown reports whether huma has refused an unknown field, query parameter or value of an enum.
-func isAboutUnknown(e *huma.ErrorDetail) bool {
+// isUnknownValue reports whether huma rejected a value of an enum.
+func isUnknownValue(e *huma.ErrorDetail) bool {
 	oneOf, _, _ := strings.Cut(validation.MsgExpectedOneOf, `"`)
-	return e.Message == validation.MsgUnexpectedProperty || e.Message == "unknown query parameter" || strings.HasPrefix(e.Message, oneOf)
+	return strings.HasPrefix(e.Message, oneOf)
+}
+
+// parseRangeError returns the parts of huma's error about an integer that is out of range. sign is '<' if bound is the
+// maximum, and '>' if it is the minimum.
+func parseRangeError(e *huma.ErrorDetail) (sign rune, bound, value int64, ok bool) {
+	var limit float64
+	number, isNumber := e.Value.(float64)
+	_, err := fmt.Sscanf(e.Message, "expected number %c= %g", &sign, &limit)
+	bound, value = int64(limit), int64(number)
+	return sign, bound, value, err == nil && isNumber && float64(bound) == limit && float64(value) == number
 }
 
 // ruleText returns huma's message about a value. Only numbers are repeated in the message:

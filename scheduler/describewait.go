@@ -41,7 +41,8 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 		}
 		parts = append(parts, text)
 	}
-	if run.PlaceReserved || run.Group != "" || Code(run.Reason) == CodeWaitingForTurn || len(parts) == 0 {
+	hasStoredMessage := run.PlaceReserved || run.Group != "" || Code(run.Reason) == CodeWaitingForTurn || len(parts) == 0
+	if hasStoredMessage {
 		parts = append([]string{run.Message}, parts...)
 	}
 	if ahead := p.waits.describeQueue(run); ahead != "" {
@@ -51,7 +52,10 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 	if text := describeUnaccepted(p.cache.hosts, d); text != "" {
 		parts = append(parts, text)
 	}
-	return addOnce(strings.Join(parts, "; "), describeMoveObstacle(p.cache.hosts, &request))
+	if text := describeMoveObstacle(p.cache.hosts, &request); text != "" && !hasStoredMessage { // see withMoveObstacle
+		parts = append(parts, text)
+	}
+	return strings.Join(parts, "; ")
 }
 
 // resourceWaits has the codes of runs that wait for resources.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"berth/state"
 	"berth/state/fit"
@@ -68,18 +67,14 @@ var hostWaits = append([]Code{CodeWaitingForNode, CodeWaitingForVolume, CodeWait
 
 // withMoveObstacle adds describeMoveObstacle to the reason of a decision.
 func (r *round) withMoveObstacle(request *Request, d Decision) Decision {
-	if d.Reason == nil {
+	if d.Reason == nil || !slices.Contains(hostWaits, d.Reason.Code) {
 		return d
 	}
-	if text := describeMoveObstacle(r.hosts, request); text != "" && slices.Contains(hostWaits, d.Reason.Code) {
-		d.Reason = &Reason{Code: d.Reason.Code, Message: addOnce(d.Reason.Message, text), Summary: addOnce(cmp.Or(d.Reason.Summary, d.Reason.Message), text)}
+	if d.Reason.Code == CodeWaitingForVolume && !request.volume.retryAt.IsZero() { // explainVolume has named the failed move
+		return d
+	}
+	if text := describeMoveObstacle(r.hosts, request); text != "" {
+		d.Reason = &Reason{Code: d.Reason.Code, Message: d.Reason.Message + "; " + text, Summary: cmp.Or(d.Reason.Summary, d.Reason.Message) + "; " + text}
 	}
 	return d
-}
-
-func addOnce(message, part string) string {
-	if strings.Contains(message, part) {
-		return message
-	}
-	return message + "; " + part
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -23,7 +24,7 @@ func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
 // workspaces with PlanScale or higher may turn the switch on; every workspace may turn it off.
 func checkKillSwitchChange(old, w *model.Workspace) error {
 	if w.KillSwitch && !old.KillSwitch && !w.Plan.Includes(model.PlanScale) {
-		return model.Errorf(model.CodeDenied, "kill switch: plan %s doesn't have it, it needs plan scale or higher", w.Plan)
+		return deniedByPlan("kill_switch", "%s: plan %s doesn't have it, it needs plan scale or higher", words.Field("kill_switch"), w.Plan)
 	}
 	return nil
 }

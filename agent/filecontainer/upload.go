@@ -70,7 +70,7 @@ func (s *Server) runUnpacker(ctx context.Context, spec runtime.Spec, dir string,
 		return nil
 	case code > signalExitCode: // for example, the container was killed from outside
 		return fmt.Errorf("berth-helper was ended by signal %d", code-signalExitCode)
-	case strings.Contains(stderr.String(), "no space left"):
+	case code == process.HelperExitNoSpace:
 		return fmt.Errorf("%.500s: %w", stderr.String(), runtime.ErrNoSpace)
 	}
 	return fmt.Errorf("%w: %.500s", runtime.ErrInvalid, strings.TrimSpace(stderr.String()))

@@ -24,6 +24,7 @@ type UnknownError struct {
 	Err     *model.Error
 	Version string   // of the daemon
 	Fields  []string // paths of the unknown fields and query parameters, or of those with an unknown value; empty: the route is unknown
+	Values  []string // those of Fields that exist, but have an unknown value
 }
 
 func (e *UnknownError) Error() string { return e.Err.Error() }
@@ -101,6 +102,7 @@ func decodeProblem(res *http.Response) error {
 		Unknown   *struct {
 			Version string   `json:"version"`
 			Fields  []string `json:"fields"`
+			Values  []string `json:"values"`
 		} `json:"unknown"`
 	}
 	text, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
@@ -114,7 +116,7 @@ func decodeProblem(res *http.Response) error {
 	p.Message = p.Detail
 	e := &model.Error{Code: p.Code, Text: p.Text, Fields: p.Fields}
 	if p.Unknown != nil {
-		return &UnknownError{Err: e, Version: p.Unknown.Version, Fields: p.Unknown.Fields}
+		return &UnknownError{Err: e, Version: p.Unknown.Version, Fields: p.Unknown.Fields, Values: p.Unknown.Values}
 	}
 	return e
 }

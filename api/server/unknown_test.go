@@ -21,7 +21,7 @@ func TestUnknownPartsOfRequests(t *testing.T) {
 		want               *api.Unknown
 	}{
 		{"PATCH", "cluster", `{"slogan":"a"}`, 422, unknown("slogan")},
-		{"PATCH", "cluster", `{"auto_accept":"sometimes"}`, 422, unknown("auto_accept")},
+		{"PATCH", "cluster", `{"auto_accept":"sometimes"}`, 422, &api.Unknown{Version: "1.2.3", Fields: []string{"auto_accept"}, Values: []string{"auto_accept"}}},
 		{"GET", "nodes?colour=red", "", 422, unknown("query.colour")},
 		{"GET", "novelties", "", 404, unknown()},
 		{"DELETE", "cluster", "", 405, unknown()},

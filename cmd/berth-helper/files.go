@@ -10,7 +10,9 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"syscall"
 
+	"berth/model/process"
 	"berth/runtime/archive"
 	"berth/runtime/listdir"
 )
@@ -55,6 +57,15 @@ func runTarIn(dir string, r io.Reader) error {
 	_, _ = io.Copy(io.Discard, plain)
 	_, _ = io.Copy(io.Discard, r)
 	return nil
+}
+
+// exitCodeOfTarIn is exitCodeOf with a separate code for a full disk.
+func exitCodeOfTarIn(err error) int {
+	code := exitCodeOf(err)
+	if errors.Is(err, syscall.ENOSPC) {
+		return process.HelperExitNoSpace
+	}
+	return code
 }
 
 // decompress returns the content of an archive that may be compressed.

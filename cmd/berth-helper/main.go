@@ -114,7 +114,7 @@ func runTool(args []string) int {
 	case len(args) == 2 && args[0] == "tar-out":
 		return runTarOut(args[1], os.Stdout)
 	case len(args) == 2 && args[0] == "tar-in":
-		return exitCodeOf(runTarIn(args[1], os.Stdin))
+		return exitCodeOfTarIn(runTarIn(args[1], os.Stdin))
 	case len(args) == 5 && args[0] == "sshd" && args[1] == "--port" && args[3] == "--dir":
 		return runSSHD(args[2], args[4])
 	case len(args) == 2 && args[0] == "sshd" && args[1] == "--gang":

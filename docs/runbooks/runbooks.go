@@ -20,9 +20,12 @@ type Runbook struct {
 	Text  string   `json:"text"`            // Markdown
 }
 
+// codesMark ends the line that lists the codes of a runbook, each in backquotes.
+const codesMark = " <!-- codes -->"
+
 var (
-	codesLine = regexp.MustCompile(`(?m)^Codes of .* and of alerts: (.*)\.$`)
-	code      = regexp.MustCompile(`\w+`)
+	codesLine = regexp.MustCompile(`(?m)^.*` + codesMark)
+	code      = regexp.MustCompile("`\\w+`")
 )
 
 // All returns the runbooks in the order of their names.
@@ -32,9 +35,10 @@ func All() (all []Runbook) {
 		text, _ := pages.ReadFile(file)
 		heading, _, _ := strings.Cut(string(text), "\n")
 		r := Runbook{Name: strings.TrimSuffix(file, ".md"), Title: strings.TrimPrefix(heading, "# "), Text: string(text)}
-		if line := codesLine.FindStringSubmatch(r.Text); line != nil {
-			r.Codes = code.FindAllString(line[1], -1)
+		for _, quoted := range code.FindAllString(codesLine.FindString(r.Text), -1) {
+			r.Codes = append(r.Codes, strings.Trim(quoted, "`"))
 		}
+		r.Text = strings.Replace(r.Text, codesMark, "", 1)
 		all = append(all, r)
 	}
 	return all

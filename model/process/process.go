@@ -17,6 +17,9 @@ type ExecSpec struct {
 // HelperPath is the path of the program berth-helper in every container.
 const HelperPath = "/.berth/helper"
 
+// HelperExitNoSpace is the exit code of "berth-helper tar-in" when the disk is full.
+const HelperExitNoSpace = 28
+
 // ShellCommand returns the command that starts the shell of a container with the given arguments: bash if the image has
 // bash, otherwise sh.
 func ShellCommand(args ...string) []string { return append([]string{HelperPath, "sh"}, args...) }

@@ -9,23 +9,31 @@ import (
 )
 
 // messageName matches the usual names of variables and fields with a sentence for people.
-const messageName = `\b(\w*[mM]essage|[aA]dvice|[cC]ause|[wW]hy|[pP]roblem|[wW]arning|[fF]ix)`
+const messageName = `\b(\w*[mM]essage|[aA]dvice|[cC]ause|[wW]hy|[pP]roblem|[wW]arning|[fF]ix|[hH]int|Detail|Summary|Note|Brief\(\)|Error\(\)|stderr\.String\(\))`
 
 var (
 	// readsMessage matches code in Go or TypeScript that looks for a literal text or a pattern in a message.
 	readsMessage = regexp.MustCompile(
-		`strings\.(Cut|Contains|Has|Index|LastIndex|Split|Replace|Trim(Pre|Suf))\w*\([\w.]*` + messageName + `, "` +
-			`|` + messageName + `\??\.(includes|startsWith|endsWith|split|match|search|indexOf|replace(All)?)\(["/]` +
+		`(strings\.(Cut|Contains|Has|Index|LastIndex|Split|Replace|Trim(Pre|Suf))\w*|fmt\.Sscanf)\([\w.]*` + messageName + `, "[^\\]` +
+			`|strings\.Contains\([\w.]*\b\w*[mM]essage, ` +
+			`|` + messageName + ` [!=]==? "\w[^"]* ` +
+			`|` + messageName + `\??\.(includes|startsWith|endsWith|split|match|search|indexOf|replace(All)?)\(["/\x60]` +
 			`|\.(exec|test|MatchString|FindString\w*|ReplaceAllString)\([\w.]*` + messageName + `[,)]`)
 	sourceFile = regexp.MustCompile(`\.(go|tsx?)$`)
 	// mayReadMessages matches tests and the exceptions.
 	mayReadMessages = regexp.MustCompile(`test(\.go|\.ts)?$|node_modules$|^(\.git|build)$|^model/message` +
 		`|^web/src/format\.ts` + // converts times to the zone of the browser, and decides nothing
-		`|^api/validation\.go|/exalsius/logs\.go`) // texts of huma and of containers
+		`|^api/validation\.go|/crud/errors\.go|/exalsius/logs\.go` + // texts of huma and of containers
+		// These files read the errors of other people's libraries, which have no types.
+		`|^api/oidc/oidc\.go|/cli/flagerrors\.go|/input/envfile\.go|/config/load\.go|^runtime/containerd/(connection/connection|registry/errors)\.go`)
 )
 
 func TestNoProgramReadsMessages(t *testing.T) {
-	for _, bad := range []string{`strings.Cut(run.StopMessage, ": ")`, `run.message.includes("; at ")`, `/a/.exec(e.message)`} {
+	for _, bad := range []string{
+		`strings.Cut(run.StopMessage, ": ")`, `strings.Contains(err.Error(), "gone")`, `strings.Contains(message, part)`,
+		`fmt.Sscanf(p.Detail, "needs %d", &n)`, `run.Message == "it runs"`, `strings.Replace(hint, "use ", "write ", 1)`,
+		`run.message.includes("; at ")`, "message.endsWith(`: ${command}`)", `/a/.exec(e.message)`,
+	} {
 		if !readsMessage.MatchString(bad) {
 			t.Errorf("the rule doesn't find %s", bad)
 		}
@@ -40,7 +48,8 @@ func TestNoProgramReadsMessages(t *testing.T) {
 		}
 		text, err := fs.ReadFile(files, path)
 		for line := range strings.Lines(string(text)) {
-			mayMatch := !strings.HasSuffix(path, ".go") || strings.Contains(line, "strings.") || strings.Contains(line, "String")
+			mayMatch := !strings.HasSuffix(path, ".go") || strings.Contains(line, "strings.") || strings.Contains(line, "String") ||
+				strings.Contains(line, "Sscanf") || strings.Contains(line, `== "`) || strings.Contains(line, `!= "`)
 			if mayMatch && readsMessage.MatchString(line) {
 				t.Errorf("%s: decide by a reason, or use a part of message.Text: %s", path, strings.TrimSpace(line))
 			}

@@ -31,7 +31,7 @@ func TestOutput(t *testing.T) {
 	p.do("the output", browser.SeeText("loss 0.5 <b>bold</b>"), browser.See(".log .c1"))
 	p.do("a search", browser.Fill(`.log-tools input[type="search"]`, "LOSS"), browser.SeeText("1 match"), browser.See(".log mark"))
 	p.do("number, time and level", browser.WaitFor(`/^2\d\d:\d\d:\d\dwarningWARNING: slow disk$/.test(document.querySelector(".log .is-warning").textContent)`),
-		browser.WaitFor(`[...document.querySelectorAll(".log .from-berth")].some((line) => line.textContent.includes("It was placed on"))`))
+		browser.WaitFor(`[...document.querySelectorAll(".log .from-berth")].some((line) => line.textContent.includes("Placed on"))`))
 	p.do("the filter", browser.ClickText("Errors 1"), browser.WaitFor(
 		`[...document.querySelectorAll(".log-line > span")].map((line) => line.textContent).join() === "ValueError: bad batch"`),
 		browser.ClickText("All"))

@@ -24,7 +24,7 @@ export const shellCommand = (...args: string[]) => ["/.berth/helper", "sh", ...a
 
 /** The commands that depend on a workspace. A test of the command line compares the list with the real commands. */
 const workspaceCommands = "admin audit|admin ledger|admin placement|cp|events|exec|explain|get|image|instance|job|key|logs|ls|member|port-forward|project|ps|restart|rm|run|runs|secret|set|share|shell|ssh|ssh-config|ssh-key|start|stop|top|ui|up|usage|volume|wait|workspace";
-const workspaceCommand = new RegExp("(?<=^|[ (`])berth (?=(?:" + workspaceCommands + ")(?![a-z-]))", "g");
+const workspaceCommand = new RegExp("(?<=^|[\\s(`])berth (?=(?:" + workspaceCommands + ")(?![a-z-]))", "g");
 
 /** Adds the workspace of an object to the commands in a message of the server about this object. */
 export function withWorkspace(workspace: string | undefined, message: string | undefined): string {

@@ -17,10 +17,7 @@ func Dialect() *api.Dialect {
 		Register: register, ErrorResponse: errorResponse, PlainSchemas: []string{"KillSwitchChange"},
 		FieldNames: strings.NewReplacer("_budget_micro_usd", "_budget_usd", "user_daily_budget:",
 			"user_daily_budget_usd:", "_cost_micro_usd", "_cost_usd", "cost_micro_usd", "cost_usd",
-			"input_micro_usd_per_million_tokens", "input_cost_per_token", "output_micro_usd_per_million_tokens", "output_cost_per_token",
-			// Errors about a value that the workspace may not have name the field with spaces instead of underscores.
-			"kill switch: plan", "kill_switch: plan", "user daily budget: ", "user_daily_budget_usd: ",
-			"daily budget: ", "daily_budget_usd: ", "max concurrent runs", "max_concurrent_runs"),
+			"input_micro_usd_per_million_tokens", "input_cost_per_token", "output_micro_usd_per_million_tokens", "output_cost_per_token"),
 	}
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,8 +23,7 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 	own := c.Root().Version
 	var flags []string
 	for _, field := range unknown.Fields {
-		isOnlyValueUnknown := strings.HasPrefix(unknown.Err.Fields[field], "expected value")
-		if flag := flagOfField(c, field); flag != "" && !isOnlyValueUnknown {
+		if flag := flagOfField(c, field); flag != "" && !slices.Contains(unknown.Values, field) {
 			flags = append(flags, flag)
 		}
 	}

@@ -20,13 +20,13 @@ func TestExplainOlderDaemon(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	const unexpected = "unexpected property"
+	const unexpected, badValue = "unexpected property", "bad value"
 	for _, test := range []struct{ daemon, field, rule, want string }{
 		{"v1", "spec.idle_timeout_seconds", unexpected, "this berthd has version v1, and --idle-timeout needs a newer one: upgrade berthd to v2"},
 		{"v1", "labels", unexpected, "and --label needs"},
 		{"v1", "query.idle", "unknown query parameter", "and --idle needs"},
 		{"v1", "", "", "and this command needs"},
-		{"v1", "role", "expected value to be one of", "refused (this berthd has version v1, and this berth has version v2"},
+		{"v1", "role", badValue, "refused (this berthd has version v1, and this berth has version v2"},
 		{"v1", "spec.typo", unexpected, "refused (this berthd has version v1"},
 		{"v2", "spec.typo", unexpected, "refused."},
 		{"v2", "", "", "refused."},
@@ -34,6 +34,9 @@ func TestExplainOlderDaemon(t *testing.T) {
 		unknown := &client.UnknownError{Version: test.daemon, Err: &model.Error{Code: model.CodeInvalid, Text: message.New("refused")}}
 		if test.field != "" {
 			unknown.Fields, unknown.Err.Fields = []string{test.field}, map[string]string{test.field: test.rule}
+		}
+		if test.rule == badValue {
+			unknown.Values = unknown.Fields
 		}
 		if got := ErrorText(explainOlderDaemon(c, unknown)) + "."; !strings.Contains(got, test.want) {
 			t.Errorf("%+v: %s", test, got)

@@ -151,12 +151,12 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	if typed.After == nil {
 		add("results of the jobs", output.Map(file.After, func(d model.Dependency) string { return d.Job })...)
 	}
-	choices := n.choicesOfProgram()
+	choices, isOnlyTemplate := n.choicesOfProgram()
 	if n.givesTypedValuables() {
 		add("what you have typed, although the file chooses", choices...)
 	}
 	// The file's program would get what was meant for the program of the template.
-	if n.file.setup != nil || n.fromFile.command != nil || slices.ContainsFunc(choices, func(c string) bool { return !strings.HasPrefix(c, "template ") }) {
+	if n.file.setup != nil || n.fromFile.command != nil || !isOnlyTemplate {
 		add("secrets", output.Map(t.Secrets, secretName)...)
 		add("shares", output.Map(t.Shares, shareName)...)
 	}
@@ -183,7 +183,8 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 }
 
 // choicesOfProgram returns the settings of the file that can decide which program runs. A variable such as LD_PRELOAD can.
-func (n *createFlags) choicesOfProgram() (choices []string) {
+// isOnlyTemplate reports that the file chooses at most the template.
+func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool) {
 	file, typed := &n.fromFile.request, &n.typed
 	add := func(setting, value string, isOverridden bool) {
 		if value != "" && !isOverridden {
@@ -191,7 +192,9 @@ func (n *createFlags) choicesOfProgram() (choices []string) {
 		}
 	}
 	add("image", file.Image, typed.Image != "")
+	before := len(choices)
 	add("template", file.Template.Name, typed.Template.Name != "")
+	templates := len(choices) - before
 	add("entrypoint", shellLine(file.Entrypoint), typed.Entrypoint != nil)
 	for _, text := range n.fromFile.variables {
 		add("var", variableName(text), false)
@@ -199,7 +202,7 @@ func (n *createFlags) choicesOfProgram() (choices []string) {
 	for _, text := range n.fromFile.env.variables {
 		add("env", variableName(text), false)
 	}
-	return choices
+	return choices, len(choices) == templates
 }
 
 // givesTypedValuables reports whether the command line gives the container something that may be private.

@@ -17,22 +17,20 @@ export function clause(message: string | undefined, { workspace }: Instance): st
   return !text || /\bberth [a-z-]|[.!?]$/.test(text) ? text : `${text}.`;
 }
 
-/** Returns a message of the server as a sentence. Names of users and objects keep their small first letter. */
-export const sentence = (message: string | undefined, instance: Instance) =>
-  clause(message, instance).replace(
-    /^(its?|the|a|an|no|all|instance|job|run|rank|node|image|waiting|waits|looking|stopped|restarted|deleted|handed|exit|out|after|at)\b(?![-_])/,
-    (word) => word[0].toUpperCase() + word.slice(1),
+/** Returns a message of the server as a sentence. A command, an identifier and the names of the instance, its owner and user stay lowercase. */
+export const sentence = (message: string | undefined, instance: Instance, user?: string) =>
+  clause(message, instance).replace(/^[a-z]+(?![\w/@-])/, (word) =>
+    ["berth", "berthd", instance.name, instance.owner, user].includes(word) ? word : word[0].toUpperCase() + word.slice(1),
   );
 
 /** Reports whether the message of a stopped run only names a user. A member of an array can end with its array instead. */
 export const isStoppedByUser = (reason: string, { array }: Instance) => reason === "stop_requested" && !array;
 
-export function describeEvent({ type, reason, message = "" }: Event, instance: Instance): string {
+export function describeEvent({ type, principal, message = "" }: Event, instance: Instance): string {
   if (type === "instance.created") return `It was created from template ${instance.template.name}.`;
-  if (type === "run.assigned" && reason === "assigned") return `It was ${clause(message, instance)}`;
   if (type === "run.stop_requested") return `It is asked to stop: ${clause(message, instance)}`;
   if (type === "run.stopped") return "It has stopped.";
   if (type === "run.succeeded") return "It has ended without an error.";
   if (type === "run.failed") return `It has failed: ${clause(message, instance)}`;
-  return sentence(message || type.replace(/[._]/g, " "), instance);
+  return sentence(message || type.replace(/[._]/g, " "), instance, principal);
 }

@@ -43,7 +43,7 @@ export function DialogButton({ text, title, children }: { text: string; title: s
 
 export function Advice({ message, command, more }: { message: string; command?: string; more?: string }) {
   const line = isPlainCommand(command) ? command : more;
-  const text = command && line === command && message.endsWith(`: ${command}`) ? message.slice(0, -command.length - 1) : message; // not twice
+  const text = command && line === command && message.endsWith(command) ? message.slice(0, -command.length).trimEnd() || message : message; // not twice
   return (
     <>
       <p>{capitalize(inLocalTime(text))}</p>
