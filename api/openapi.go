@@ -22,7 +22,7 @@ func (s *Service) ServeNative(mux *http.ServeMux, register func(*Router)) {
 	r := s.newRouter(mux, "berth", func(c *huma.Config) {
 		c.RejectUnknownQueryParameters = true
 		c.Components.Schemas = openapi.NewRegistry()
-		c.Transformers = append(c.Transformers, func(_ huma.Context, _ string, body any) (any, error) { return openapi.WithEmptyLists(body), nil })
+		c.Transformers = append(c.Transformers, func(_ huma.Context, _ string, body any) (any, error) { return openapi.ForClients(body), nil })
 	})
 	r.basePath = BasePath
 	r.OpenAPI().Components.Responses = map[string]*huma.Response{problemResponse: describeProblem(r)}

@@ -72,7 +72,7 @@ func PaginateCached[T any](v *View, list string, in *Paging, rows iter.Seq[*T], 
 		return nil, err
 	}
 	var text bytes.Buffer
-	if err := huma.DefaultJSONFormat.Marshal(&text, openapi.WithEmptyLists(answer.Body)); err != nil {
+	if err := huma.DefaultJSONFormat.Marshal(&text, openapi.ForClients(answer.Body)); err != nil {
 		return nil, err
 	}
 	answer.Body = Page[T]{encoded: text.Bytes()}

@@ -23,7 +23,7 @@ type Device struct {
 	ListedAtBoot string `json:"-" cbor:"11,keyasint,omitempty"`
 	// LeftHost reports that the driver of the node lists other devices after a boot, but not this
 	// one: the device may be in another host.
-	LeftHost bool `json:"left_node,omitempty" cbor:"12,keyasint,omitempty" doc:"the driver lists other GPUs of the node since a boot, but not this one"`
+	LeftHost bool `json:"-" cbor:"12,keyasint,omitempty"`
 	// ReplacedBy is the UUID of the GPU that was found at the PCI address of this device when the host booted.
 	// The device is deleted when no run holds the device any more.
 	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty" doc:"UUID of the GPU that is at the same PCI address now"`
@@ -48,7 +48,7 @@ type Device struct {
 	// MIGProfiles has the kinds of slices that the node makes on the GPU when runs ask for them; empty: the
 	// node makes none. SliceOrder is the latest order to make a slice, if that order is pending or has failed.
 	MIGProfiles []MIGProfile `json:"mig_profiles,omitempty" cbor:"20,keyasint,omitempty"`
-	SliceOrder  *SliceOrder  `json:"slice_order,omitempty" cbor:"21,keyasint,omitempty"`
+	SliceOrder  *SliceOrder  `json:"-" cbor:"21,keyasint,omitempty"`
 	// Suspensions counts how often RunsFailSince was set since a run has worked on the device.
 	Suspensions int `json:"-" cbor:"401,keyasint,omitempty"`
 	// TestOrder is the latest order to test the device, until the device has passed the test.
@@ -77,7 +77,7 @@ const MaxTolerated = 8
 type Holder struct {
 	Run          string `json:"run" cbor:"1,keyasint"`
 	Milli        int    `json:"milli" cbor:"2,keyasint" doc:"thousandths of the device"`
-	Epoch        Epoch  `json:"epoch" cbor:"3,keyasint"`
+	Epoch        Epoch  `json:"-" cbor:"3,keyasint"`
 	Releasing    bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty" doc:"the run has ended, but the release isn't reported yet"`
 	Stuck        bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty" doc:"the node can't release the device"`
 	message.Text `cbor:"6,keyasint,omitzero"`

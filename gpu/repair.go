@@ -32,14 +32,14 @@ const (
 
 // RepairOrder is an operator's order to repair a GPU, with its progress.
 type RepairOrder struct {
-	Epoch   Epoch      `json:"epoch" cbor:"1,keyasint" doc:"identifies the repair"`
+	Epoch   Epoch      `json:"epoch,omitzero" cbor:"1,keyasint" api:"-"` // identifies the repair
 	By      string     `json:"by" cbor:"2,keyasint"`
 	Step    RepairStep `json:"step" cbor:"3,keyasint"`
 	Since   time.Time  `json:"since" cbor:"4,keyasint" doc:"begin of the step"`
 	Message string     `json:"message" cbor:"5,keyasint" doc:"what happens now; after a failure, what to do"`
 	GPUs    []string   `json:"gpus" cbor:"6,keyasint" doc:"UUIDs of the GPU, and of other GPUs that must be reset at the same time"`
 	// BootID makes an order harmless after a reboot: the node ignores the orders for other boots.
-	BootID       string    `json:"boot_id" cbor:"7,keyasint" doc:"boot of the node in which the step is carried out"`
+	BootID       string    `json:"boot_id,omitzero" cbor:"7,keyasint" api:"-"`
 	Deadline     time.Time `json:"deadline,omitzero" cbor:"8,keyasint,omitzero" doc:"when the runs in the way are stopped; absent: never"`
 	MayReboot    bool      `json:"may_reboot,omitempty" cbor:"9,keyasint,omitempty"`
 	HasRebooted  bool      `json:"has_rebooted,omitempty" cbor:"10,keyasint,omitempty"`
@@ -48,7 +48,7 @@ type RepairOrder struct {
 	NeededServices []string `json:"needed_services,omitempty" cbor:"12,keyasint,omitempty" doc:"after a failure: a repair that may stop these services can reset the GPU"`
 	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" doc:"why a reboot follows the reset"`
 	// DrainsHost reports that the repair has reached the step draining. The host takes no runs until the repair ends.
-	DrainsHost bool `json:"drains_node,omitempty" cbor:"13,keyasint,omitempty"`
+	DrainsHost bool `json:"drains_node,omitempty" cbor:"13,keyasint,omitempty" api:"-"`
 }
 
 // IsActive reports whether the repair is in progress. o may be nil.

@@ -28,7 +28,7 @@ type Verification struct {
 	// StagedPeers has the UUIDs of the tested GPUs for which the driver offers no direct copies, as on most consumer cards.
 	StagedPeers []string `json:"staged_peers,omitempty" cbor:"405,keyasint,omitempty" max:"gpus" doc:"copies to these GPUs go through the memory of the node"`
 	// Order is the log position of the latest TestOrder that the node had accepted before the test began.
-	Order Epoch `json:"order,omitzero" cbor:"400,keyasint,omitzero" doc:"position in the Raft log of the order that the test answers"`
+	Order Epoch `json:"order,omitzero" cbor:"400,keyasint,omitzero" api:"-"`
 }
 
 // HasFailed reports whether the test has found a fault.

@@ -6,7 +6,7 @@ import "time"
 type Cluster struct {
 	ID          string `json:"id" cbor:"1,keyasint"`
 	Name        string `json:"name" cbor:"2,keyasint"`
-	Incarnation uint64 `json:"incarnation" cbor:"3,keyasint" doc:"increased by each restore and recovery"`
+	Incarnation uint64 `json:"-" cbor:"3,keyasint"` // increased by each restore and recovery
 	// IncarnationSince is the time of the latest restore or recovery; zero: there was none.
 	IncarnationSince time.Time `json:"-" cbor:"390,keyasint,omitzero"`
 	Version          uint64    `json:"cluster_version" cbor:"4,keyasint" doc:"version of the formats and features that all nodes support; an older berthd can't run in the cluster"`

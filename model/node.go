@@ -40,7 +40,7 @@ type Node struct {
 	DrainDeadline       time.Time `json:"drain_deadline,omitzero" cbor:"16,keyasint,omitzero"`
 	DrainDeadlinePassed bool      `json:"drain_deadline_passed,omitempty" cbor:"17,keyasint,omitempty"`
 	DrainsVolumes       bool      `json:"drains_volumes,omitempty" cbor:"650,keyasint,omitempty" doc:"the drain also moves all volumes to other nodes"`
-	IsDrainedForRepair  bool      `json:"drained_for_repair,omitempty" cbor:"460,keyasint,omitempty" doc:"the repair of a GPU has drained the node for a reboot, and ends the drain; drain_deadline may be absent"`
+	IsDrainedForRepair  bool      `json:"-" cbor:"460,keyasint,omitempty"` // the repair of a GPU has drained the node for a reboot, and ends the drain; drain_deadline may be absent
 	// FencedAt is the time at which an operator confirmed that no run is left on the host. A
 	// reboot or an uncordon resets the field.
 	FencedAt time.Time `json:"fenced_at,omitzero" cbor:"18,keyasint,omitzero" doc:"when an operator has confirmed that no run is left on the node"`
@@ -57,7 +57,7 @@ type Node struct {
 	FreeWithoutGPUs FreeCapacity  `json:"free_without_gpus" cbor:"-" doc:"what new runs without GPUs can get"`
 	OneGPU          *Resources    `json:"one_gpu,omitempty" cbor:"-" doc:"what a run with one GPU gets by default; absent: nothing belongs to the GPUs"`
 	Orphans         []Orphan      `json:"orphans,omitempty" cbor:"19,keyasint,omitempty" doc:"quarantined containers"`
-	Stamp           BootTimestamp `json:"stamp" cbor:"20,keyasint" doc:"of the latest applied report"`
+	Stamp           BootTimestamp `json:"-" cbor:"20,keyasint"`           // of the latest applied report
 	PastBoots       []string      `json:"-" cbor:"21,keyasint,omitempty"` // latest boot ids before the current one
 	CreatedAt       time.Time     `json:"created_at" cbor:"22,keyasint"`
 	UpdatedAt       time.Time     `json:"updated_at" cbor:"23,keyasint"`
@@ -123,13 +123,13 @@ type SetNodeRoleRequest struct {
 type Orphan struct {
 	Container string        `json:"container" cbor:"1,keyasint"`
 	Cluster   string        `json:"cluster" cbor:"2,keyasint"`
-	Epoch     gpu.Epoch     `json:"epoch" cbor:"3,keyasint"`
+	Epoch     gpu.Epoch     `json:"epoch,omitzero" cbor:"3,keyasint" api:"-"`
 	Devices   []string      `json:"devices,omitempty" cbor:"4,keyasint,omitempty" max:"gpus" doc:"UUIDs of the GPUs that the container uses"`
 	Reason    string        `json:"reason" cbor:"5,keyasint" max:"message" doc:"why the container belongs to no run"`
 	Milli     int           `json:"gpu_fraction,omitempty" cbor:"6,keyasint,omitempty" doc:"fraction of each device in thousandths"`
 	Instance  string        `json:"instance,omitempty" cbor:"7,keyasint,omitempty" doc:"from the label of the container; may be unknown to the cluster"`
 	Volume    string        `json:"volume,omitempty" cbor:"8,keyasint,omitempty"`
-	Started   BootTimestamp `json:"started,omitzero" cbor:"9,keyasint,omitzero" doc:"start of the process on the clock of the node; absent: the container isn't running"`
+	Started   BootTimestamp `json:"started,omitzero" cbor:"9,keyasint,omitzero" api:"-"` // start of the process on the clock of the node; absent: the container isn't running
 	Reaping   bool          `json:"reaping,omitempty" cbor:"-" doc:"an operator has ordered to kill the container"`
 }
 

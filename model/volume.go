@@ -41,7 +41,7 @@ type Volume struct {
 	// AwaitsMember is set if an array's member has ended, and gets this volume back if it is started again.
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
 
-	File             string           `json:"file,omitempty" cbor:"20,keyasint,omitempty" doc:"name of the volume's file on its node after a move; absent: the id"`
+	File             string           `json:"-" cbor:"20,keyasint,omitempty"` // name of the volume's file on its node after a move; absent: the id
 	Arrival          *Arrival         `json:"arrival,omitempty" cbor:"21,keyasint,omitempty" doc:"unfinished move or restore"`
 	MoveFailure      *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
 	IdleSince        time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB

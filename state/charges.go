@@ -97,8 +97,8 @@ func (v View) Meter(run string) *model.RunMetering {
 		Reserved: m.Reserved(), DeadlineConfirmed: m.DeadlineConfirmed, Unused: m.UnusedTime(), BrokenReason: m.ExplainBrokenTime()}
 }
 
-// WithMeter returns a run for the API. An active run gets its cost until now, and gets its lease if the node stops the
-// run at the end of the lease.
+// WithMeter returns a run for the API. An active run gets its cost until now, and the end of its lease if the node
+// stops the run then.
 func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 	m := billing.Meters.Get(v, run.ID)
 	if m == nil {
@@ -108,7 +108,7 @@ func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 	n.ChargedMS, _ = v.estimateLifetime(m, now)
 	n.Cost, n.Unused, n.BrokenReason = m.Spent()+m.Cost(m.ChargedMS, n.ChargedMS), m.UnusedTime(), m.ExplainBrokenTime()
 	if m.Lease.IsDeadline {
-		n.Lease = new(m.Lease)
+		n.PaidUntil = m.Lease.PaidUntil
 	}
 	return &n
 }

@@ -70,9 +70,16 @@ const (
 // newSchemaSet publishes the schemas of all answers. The schemas of requests follow with their operations.
 func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 	s := &schemaSet{registered: doc.Components.Schemas, published: NewRegistry(), answers: map[string]*huma.Schema{}}
-	inRequests := map[string]bool{}
+	skipped := map[string]bool{} // the schemas of requests and of internal fields
+	for name, schema := range s.registered.Map() {
+		for property, f := range fieldsOf(deref(s.registered.TypeFromRef(refPrefix + name))) {
+			if isInternal(f) {
+				s.findReferences(schema.Properties[property], skipped)
+			}
+		}
+	}
 	for _, op := range operationsOf(doc) {
-		s.findReferences(requestSchema(op), inRequests)
+		s.findReferences(requestSchema(op), skipped)
 		for _, r := range op.Responses {
 			for _, body := range r.Content {
 				s.convert(body.Schema, nil, inAnswer)
@@ -81,7 +88,7 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 	}
 	// The remaining schemas are those of errors and of the messages of websockets, and huma's unused error types.
 	for name := range s.registered.Map() {
-		if ref := refPrefix + name; !inRequests[ref] && strings.HasPrefix(s.registered.TypeFromRef(ref).PkgPath(), "berth/") {
+		if ref := refPrefix + name; !skipped[ref] && strings.HasPrefix(s.registered.TypeFromRef(ref).PkgPath(), "berth/") {
 			s.publishObject(ref, inAnswer)
 		}
 	}
@@ -172,6 +179,7 @@ func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
 		p, f := from.Properties[name], fields[name]
 		answer, isFromAnswer := p.Extensions[answerKey].(*huma.Schema)
 		switch {
+		case isInternal(f):
 		case isFromAnswer:
 			to.Properties[name] = s.readOnlyProperty(answer, name)
 		case isInLayer(f, t):

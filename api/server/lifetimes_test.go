@@ -132,7 +132,7 @@ func TestBudgetWarning(t *testing.T) {
 			Runs: []model.RunLifetime{{Run: inst.Run, LivedMS: lived}}})
 	}
 	run := decode[model.Run](t, r.request("GET", "runs/"+inst.Run, ""), 200)
-	if run.Lease == nil || !run.Lease.IsDeadline || run.Cost != 500_000 || run.ChargedMS != 500_000 || run.Warnings.Of(model.ReasonAnyBudget) == nil {
+	if run.PaidUntil.IsZero() || run.Cost != 500_000 || run.ChargedMS != 500_000 || run.Warnings.Of(model.ReasonAnyBudget) == nil {
 		t.Fatalf("run %+v", run)
 	}
 	got := decode[model.Instance](t, r.request("GET", "instances/one", ""), 200)

@@ -33,7 +33,7 @@ func (a *API) serveWorker() {
 			api.WriteError(w, r, err)
 			return
 		}
-		writeJSON(w, openapi.WithEmptyLists(a.WorkerStatus()))
+		writeJSON(w, openapi.ForClients(a.WorkerStatus()))
 	})
 	own := withWorkspacePrefix(a.withRequest(mux, "this node is a worker, whose control socket only serves berth status: "+
 		"set an API key (BERTH_TOKEN), and the worker forwards requests to a server; or run berth on a server"))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"berth/api/client"
 	"berth/model"
@@ -94,7 +95,7 @@ func endExternalRuns(d *daemon.Daemon) {
 func checkJobs(d *daemon.Daemon, running, next string) {
 	d.T.Helper()
 	id := d.WaitFor(running, "running").Run
-	first := uint64(0)
+	var first time.Time
 	d.Eventually("run "+id+" has a new lease", func(ctx context.Context) error {
 		r, err := d.Client.Runs.Get(ctx, id)
 		switch {
@@ -102,10 +103,10 @@ func checkJobs(d *daemon.Daemon, running, next string) {
 			return err
 		case r.Warnings != nil || r.Phase != model.PhaseRunning:
 			d.T.Fatalf("the run is %s, with the warning %+v", r.Phase, r.Warnings)
-		case first == 0:
-			first = r.Lease.GrantNumber
+		case first.IsZero():
+			first = r.PaidUntil
 		}
-		if r.Lease.GrantNumber == first {
+		if !r.PaidUntil.After(first) {
 			return errors.New("there is no new lease")
 		}
 		return nil

@@ -92,7 +92,8 @@ func TestForgedReports(t *testing.T) {
 	if n, err := d.Client.Nodes.Get(t.Context(), eve); err != nil || n.Name != "eve" || n.Facts.Name != "eve" {
 		t.Errorf("the worker has another name: %+v, %v", n, err)
 	}
-	if err := sendReport(d, w, model.Report{Node: victim.ID, Stamp: victim.Stamp, Ready: &model.Readiness{}}); model.CodeOf(err) != model.CodeDenied {
+	victimStamp := d.State().Node(victim.ID).Stamp
+	if err := sendReport(d, w, model.Report{Node: victim.ID, Stamp: victimStamp, Ready: &model.Readiness{}}); model.CodeOf(err) != model.CodeDenied {
 		t.Errorf("a report in the name of another node: %v", err)
 	}
 

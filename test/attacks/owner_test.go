@@ -88,7 +88,7 @@ func TestOwnerDecides(t *testing.T) {
 	}
 	d.Eventually("the container is gone", func(ctx context.Context) error {
 		run, err := d.Client.Runs.Get(ctx, inst.Run)
-		if err == nil && (!run.Phase.IsTerminal() || run.Unreleased) {
+		if err == nil && (!run.Phase.IsTerminal() || d.State().Run(run.ID).Unreleased) {
 			err = fmt.Errorf("the run is %s", run.Phase)
 		}
 		return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -123,8 +124,15 @@ func (h *host) processBegan(ctx context.Context, log string) (time.Time, error) 
 func (h *host) runIsOver(ctx context.Context, id string) error {
 	return h.waitUntil(ctx, "the run is over", func(ctx context.Context) error {
 		run, err := h.client.Runs.Get(ctx, id)
-		if err == nil && (!run.Phase.IsTerminal() || run.Unreleased) {
-			err = fmt.Errorf("run %s is %s", id, run.Phase)
+		if err != nil {
+			return err
+		}
+		if !run.Phase.IsTerminal() {
+			return fmt.Errorf("run %s is %s", id, run.Phase)
+		}
+		node, err := h.client.Nodes.Get(ctx, run.Node)
+		if err == nil && slices.ContainsFunc(node.Runs, func(r model.NodeRun) bool { return r.Run == id }) {
+			err = fmt.Errorf("run %s isn't released", id)
 		}
 		return err
 	})

@@ -225,8 +225,13 @@ func (d *Daemon) CleanUp() {
 	}
 	d.Eventually("all runs have ended", func(ctx context.Context) error {
 		for run, err := range client.All(ctx, d.Client.Runs, client.ListOptions{Workspace: "*"}) {
-			if err != nil || !run.Phase.IsTerminal() || run.Unreleased {
+			if err != nil || !run.Phase.IsTerminal() {
 				return fmt.Errorf("run %s is %s (%w)", run.ID, run.Phase, err)
+			}
+		}
+		for node, err := range client.All(ctx, d.Client.Nodes, client.ListOptions{}) {
+			if err != nil || len(node.Runs) > 0 {
+				return fmt.Errorf("a node hasn't released its runs: %+v (%w)", node, err)
 			}
 		}
 		return nil

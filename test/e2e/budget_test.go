@@ -105,7 +105,7 @@ func (d *daemon) waitForWarning(run string) (soon *model.Warning) {
 		case err != nil:
 			return err
 		case r.Warnings == nil:
-			return fmt.Errorf("the run is %s and has no warning: lease %+v", r.Phase, r.Lease)
+			return fmt.Errorf("the run is %s and has no warning: paid until %v", r.Phase, r.PaidUntil)
 		case r.Warnings[0].Reason != string(model.CodeWorkspaceBudget):
 			d.T.Fatalf("the warning is %+v", r.Warnings)
 		}
@@ -118,11 +118,11 @@ func (d *daemon) waitForWarning(run string) (soon *model.Warning) {
 // leaseEnd returns the end of a run's lease, in ms of the boot clock.
 func (d *daemon) leaseEnd(run string) int64 {
 	d.T.Helper()
-	r, err := d.Client.Runs.Get(d.T.Context(), run)
-	if err != nil || r.Lease == nil || !r.Lease.IsDeadline || r.Lease.End.BootID == "" {
-		d.T.Fatalf("run %s has no deadline: %+v (%v)", run, r, err)
+	m := d.State().Meter(run)
+	if m == nil || !m.Lease.IsDeadline || m.Lease.End.BootID == "" {
+		d.T.Fatalf("run %s has no deadline: %+v", run, m)
 	}
-	return r.Lease.End.BoottimeMS
+	return m.Lease.End.BoottimeMS
 }
 
 // runEnd has the time at which a run must end, in ms of the boot clock.
@@ -135,6 +135,7 @@ type runEnd struct {
 // run has ended.
 func (d *daemon) followLeaseEnd(e runEnd) int64 {
 	d.T.Helper()
+	var paidUntil time.Time
 	for boottimeMS(d.T) < e.at {
 		time.Sleep(5 * time.Millisecond)
 		r, err := d.Client.Runs.Get(d.T.Context(), e.run)
@@ -144,8 +145,11 @@ func (d *daemon) followLeaseEnd(e runEnd) int64 {
 		if r.Phase.IsTerminal() {
 			break
 		}
-		if r.Lease != nil {
-			e.at = r.Lease.End.BoottimeMS
+		if r.PaidUntil.Equal(paidUntil) { // no extension
+			continue
+		}
+		if m := d.State().Meter(e.run); m != nil && m.Lease.IsDeadline {
+			e.at, paidUntil = m.Lease.End.BoottimeMS, r.PaidUntil
 		}
 	}
 	return e.at

@@ -47,7 +47,7 @@ func TestOnlyHostHasNoDeadline(t *testing.T) {
 		r.Within(time.Minute, h.checkReady(h))
 		r.Join(h, model.NodeWorker, r.AddHost())
 		time.Sleep(2 * model.HeartbeatInterval)
-		if run, _ := h.AwaitRunning("train-1", 1); run.Lease == nil {
+		if run, _ := h.AwaitRunning("train-1", 1); run.PaidUntil.IsZero() {
 			t.Error("the run has no deadline, although it could start again on the second host")
 		}
 	})

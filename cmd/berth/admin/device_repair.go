@@ -157,7 +157,7 @@ func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Dev
 			return nil, err
 		case err != nil:
 			message = "the cluster doesn't answer, and the repair goes on"
-		case now.RepairOrder != nil && !now.RepairOrder.Epoch.Less(d.RepairOrder.Epoch): // another server may lag behind
+		case now.RepairOrder != nil && !now.RepairOrder.Since.Before(d.RepairOrder.Since): // another server may lag behind
 			d, message = now, now.RepairOrder.Message
 		}
 	}

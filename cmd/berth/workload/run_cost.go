@@ -64,8 +64,8 @@ func moneySections(r *model.Run) []output.Section {
 		sections = append(sections, output.Section{Label: "Unpaid time", Text: words.Millis(r.UnpaidMS)})
 	}
 	sections = append(sections, unusedSections(r)...)
-	if r.Lease != nil && !r.Phase.IsTerminal() {
-		sections = append(sections, output.Section{Label: "Paid until", Text: output.Time(r.Lease.PaidUntil) + leaseNote(r.Lease)})
+	if !r.PaidUntil.IsZero() && !r.Phase.IsTerminal() {
+		sections = append(sections, output.Section{Label: "Paid until", Text: output.Time(r.PaidUntil) + ", renewed while the budgets allow it; after that, the run ends"})
 	}
 	end := "Pending until"
 	// An external run runs outside of berth, and ends at ExpiresAt unless its client renews it.
@@ -95,12 +95,4 @@ func unusedSections(r *model.Run) (sections []output.Section) {
 		sections = append(sections, output.Section{Label: "GPUs idle", Text: text})
 	}
 	return sections
-}
-
-// leaseNote says how a lease is renewed. A lease is the time for which a run is paid in advance.
-func leaseNote(l *model.Lease) string {
-	if l.IsDeadline {
-		return ", renewed while the budgets allow it; after that, the run ends"
-	}
-	return ", renewed automatically"
 }

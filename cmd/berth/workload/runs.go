@@ -45,12 +45,9 @@ func runView(n *cli.NameResolver) output.View[model.Run] {
 }
 
 func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
-	resources, unreleased := "", ""
+	resources := ""
 	if r.Kind != model.KindExternal { // an external run has no resources in the cluster
 		resources = resourcesText(&r.Resources)
-	}
-	if r.Phase.IsTerminal() && r.Unreleased {
-		unreleased = "the run has ended, but its node hasn't confirmed yet that the GPUs are free"
 	}
 	about := []output.Section{
 		{Label: "ID", Text: r.ID},
@@ -71,7 +68,7 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "Limits", Text: containerLimitsText(r)},
 		{Label: "Shares", Rows: shareRows(r)},
 		{Label: "Node", Text: n.Node(r.Node)},
-		{Label: "Devices", Text: unreleased, Rows: deviceRows(n, r)},
+		{Label: "Devices", Rows: deviceRows(n, r)},
 		{Label: "Exit code", Text: exitText(r.Summary())},
 		{Label: "Replaces", Text: r.Replaces},
 	}

@@ -83,8 +83,13 @@ func waitUntilIdle(ctx context.Context, h *hosts.Host) error {
 			if err != nil {
 				return err
 			}
-			if !run.Phase.IsTerminal() || run.Unreleased {
+			if !run.Phase.IsTerminal() {
 				return fmt.Errorf("run %s is %s", run.ID, run.Phase)
+			}
+		}
+		for node, err := range client.All(ctx, h.Client().Nodes, client.ListOptions{}) {
+			if err != nil || len(node.Runs) > 0 {
+				return fmt.Errorf("a node hasn't released its runs: %+v (%w)", node, err)
 			}
 		}
 		return nil

@@ -5,10 +5,11 @@ import (
 	"testing"
 )
 
-func TestWithEmptyLists(t *testing.T) {
+func TestForClients(t *testing.T) {
 	type Inner struct {
 		List     []int `json:"list"`
 		Optional []int `json:"optional,omitzero"`
+		Internal int   `json:"internal,omitzero" api:"-"`
 	}
 	type outer struct {
 		Inner
@@ -18,7 +19,7 @@ func TestWithEmptyLists(t *testing.T) {
 		Absent *Inner           `json:"absent,omitempty"`
 		Null   *int             `json:"null"`
 	}
-	row := &outer{Lists: map[string][]int{"a": nil}, Items: []*Inner{{List: []int{1}}, {}}}
+	row := &outer{Lists: map[string][]int{"a": nil}, Items: []*Inner{{List: []int{1}, Internal: 1}, {}}}
 	encode := func(v any) string {
 		text, err := json.Marshal(v)
 		if err != nil {
@@ -28,7 +29,7 @@ func TestWithEmptyLists(t *testing.T) {
 	}
 	before := encode(row)
 	const want = `{"list":[],"map":{},"lists":{"a":[]},"items":[{"list":[1]},{"list":[]}],"null":null}`
-	if got := encode(WithEmptyLists(row)); got != want {
+	if got := encode(ForClients(row)); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	if after := encode(row); after != before {

@@ -1,0 +1,117 @@
+package openapi
+
+import (
+	"reflect"
+	"sync"
+)
+
+// ForClients returns the body of a response as the document describes it: without the fields with the tag api:"-", and
+// with empty lists and maps where encoding/json would write null. It copies the parts that it changes, because the body
+// may contain rows of the state.
+func ForClients(body any) any {
+	if body == nil {
+		return nil
+	}
+	filled, _ := normalize(reflect.ValueOf(body))
+	return filled.Interface()
+}
+
+// isInternal reports whether a field is only for the JSON that nodes exchange. Such a field needs omitempty or omitzero.
+func isInternal(f reflect.StructField) bool { return f.Tag.Get("api") == "-" }
+
+// normalize returns v without nil lists, nil maps and internal fields, and whether the result is a changed copy.
+func normalize(v reflect.Value) (reflect.Value, bool) {
+	switch kind := v.Kind(); {
+	case kind == reflect.Struct:
+		return normalizeParts(v, visitedFields(v.Type()), reflect.Value.Field)
+	case kind == reflect.Pointer && !v.IsNil():
+		if target, isCopy := normalize(v.Elem()); isCopy {
+			return target.Addr(), true // copies of structs have an address
+		}
+	case kind == reflect.Map && v.IsNil():
+		return reflect.MakeMap(v.Type()), true
+	case kind == reflect.Map && mayChange(v.Type().Elem()):
+		filled := reflect.MakeMapWithSize(v.Type(), v.Len())
+		for key, value := range v.Seq2() {
+			value, _ = normalize(value)
+			filled.SetMapIndex(key, value)
+		}
+		return filled, true
+	case kind == reflect.Slice && v.IsNil():
+		return reflect.MakeSlice(v.Type(), 0, 0), true
+	case kind == reflect.Slice && mayChange(v.Type().Elem()):
+		indexes := make([]int, v.Len())
+		for i := range indexes {
+			indexes[i] = i
+		}
+		return normalizeParts(v, indexes, reflect.Value.Index)
+	}
+	return v, false
+}
+
+// normalizeParts is normalize for some fields of a struct or items of a list.
+func normalizeParts(v reflect.Value, indexes []int, part func(reflect.Value, int) reflect.Value) (_ reflect.Value, isCopy bool) {
+	for _, i := range indexes {
+		if v.Kind() == reflect.Struct && v.Field(i).IsZero() && canBeAbsent(v.Type().Field(i)) {
+			continue
+		}
+		filled, isChanged := normalize(part(v, i))
+		if v.Kind() == reflect.Struct && isInternal(v.Type().Field(i)) {
+			filled, isChanged = reflect.Zero(filled.Type()), true
+		}
+		if !isChanged {
+			continue
+		}
+		if !isCopy {
+			v, isCopy = shallowCopy(v), true
+		}
+		part(v, i).Set(filled)
+	}
+	return v, isCopy
+}
+
+func shallowCopy(v reflect.Value) reflect.Value {
+	if v.Kind() == reflect.Slice {
+		return reflect.AppendSlice(reflect.MakeSlice(v.Type(), 0, v.Len()), v)
+	}
+	c := reflect.New(v.Type()).Elem()
+	c.Set(v)
+	return c
+}
+
+// mayChange reports whether a value of the type can be or contain a list or a map that JSON shows as null, or an
+// internal field.
+func mayChange(t reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Slice:
+		return t.Elem().Kind() != reflect.Uint8 // bytes are no list in JSON
+	case reflect.Map:
+		return true
+	case reflect.Pointer:
+		return t.Elem().Kind() == reflect.Struct && mayChange(t.Elem())
+	case reflect.Struct:
+		return len(visitedFields(t)) > 0
+	}
+	return false
+}
+
+// visitedFieldsByType caches the results of visitedFields.
+var visitedFieldsByType sync.Map
+
+// visitedFields returns the indexes of the fields of a struct that normalize must visit. The struct must not contain itself.
+func visitedFields(t reflect.Type) (indexes []int) {
+	if known, ok := visitedFieldsByType.Load(t); ok {
+		return known.([]int)
+	}
+	for f := range t.Fields() {
+		content := f.Type
+		if kind := content.Kind(); canBeAbsent(f) && (kind == reflect.Slice || kind == reflect.Map) {
+			content = content.Elem() // the list itself is never null
+		}
+		if f.IsExported() && f.Tag.Get("json") != "-" && (isInternal(f) || mayChange(content)) {
+			indexes = append(indexes, f.Index[0])
+		}
+	}
+	visitedFieldsByType.Store(t, indexes)
+	return indexes
+}

@@ -1,0 +1,26 @@
+package daemon
+
+import (
+	"bytes"
+
+	"berth/internal/snapshotfile"
+	"berth/state"
+)
+
+// State returns the current state from a snapshot, for checks of fields that the API doesn't publish.
+func (d *Daemon) State() state.View {
+	d.T.Helper()
+	var file bytes.Buffer
+	if err := d.Client.SaveSnapshot(d.T.Context(), &file); err != nil {
+		d.T.Fatal(err)
+	}
+	content, err := snapshotfile.Open(&file)
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	store := state.New()
+	if err := store.Restore(content); err != nil {
+		d.T.Fatal(err)
+	}
+	return store.View()
+}
