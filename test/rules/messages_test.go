@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -16,7 +17,7 @@ var (
 	readsMessage = regexp.MustCompile(
 		`(strings\.(Cut|Contains|Has|Index|LastIndex|Split|Replace|Trim(Pre|Suf))\w*|fmt\.Sscanf)\([\w.]*` + messageName + `, "[^\\]` +
 			`|strings\.Contains\([\w.]*\b\w*[mM]essage, ` +
-			`|` + messageName + ` [!=]==? "\w[^"]* ` +
+			`|([mM]essage|Detail|Error\(\)) [!=]==? "\w[^"]* ` +
 			`|` + messageName + `\??\.(includes|startsWith|endsWith|split|match|search|indexOf|replace(All)?)\(["/\x60]` +
 			`|\.(exec|test|MatchString|FindString\w*|ReplaceAllString)\([\w.]*` + messageName + `[,)]`)
 	sourceFile = regexp.MustCompile(`\.(go|tsx?)$`)
@@ -24,9 +25,19 @@ var (
 	mayReadMessages = regexp.MustCompile(`test(\.go|\.ts)?$|node_modules$|^(\.git|build)$|^model/message` +
 		`|^web/src/format\.ts` + // converts times to the zone of the browser, and decides nothing
 		`|^api/validation\.go|/crud/errors\.go|/exalsius/logs\.go` + // texts of huma and of containers
-		// These files read the errors of other people's libraries, which have no types.
-		`|^api/oidc/oidc\.go|/cli/flagerrors\.go|/input/envfile\.go|/config/load\.go|^runtime/containerd/(connection/connection|registry/errors)\.go`)
+		// These files read the errors of third-party libraries and services, which have no types.
+		`|^api/oidc/oidc\.go|/cli/flagerrors\.go|/input/(envfile|document)\.go|/config/load\.go|/send/chat\.go` +
+		`|^runtime/containerd/(connection/connection|registry/errors)\.go`)
 )
+
+// mayReadMessage rules out most lines, because readsMessage is slow.
+func mayReadMessage(line string) bool {
+	has := func(parts ...string) bool {
+		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(line, part) })
+	}
+	return has("essage", "dvice", "ause", "why", "Why", "roblem", "arning", "fix", "Fix", "hint", "Hint", "Detail", "Summary", "Note", "Brief()", "Error()", "stderr") &&
+		has("strings.", "String", "Sscanf", `== "`, `!= "`, `("`, "(/", "(`", ".exec(", ".test(")
+}
 
 func TestNoProgramReadsMessages(t *testing.T) {
 	for _, bad := range []string{
@@ -34,7 +45,7 @@ func TestNoProgramReadsMessages(t *testing.T) {
 		`fmt.Sscanf(p.Detail, "needs %d", &n)`, `run.Message == "it runs"`, `strings.Replace(hint, "use ", "write ", 1)`,
 		`run.message.includes("; at ")`, "message.endsWith(`: ${command}`)", `/a/.exec(e.message)`,
 	} {
-		if !readsMessage.MatchString(bad) {
+		if !mayReadMessage(bad) || !readsMessage.MatchString(bad) {
 			t.Errorf("the rule doesn't find %s", bad)
 		}
 	}
@@ -48,9 +59,7 @@ func TestNoProgramReadsMessages(t *testing.T) {
 		}
 		text, err := fs.ReadFile(files, path)
 		for line := range strings.Lines(string(text)) {
-			mayMatch := !strings.HasSuffix(path, ".go") || strings.Contains(line, "strings.") || strings.Contains(line, "String") ||
-				strings.Contains(line, "Sscanf") || strings.Contains(line, `== "`) || strings.Contains(line, `!= "`)
-			if mayMatch && readsMessage.MatchString(line) {
+			if mayReadMessage(line) && readsMessage.MatchString(line) {
 				t.Errorf("%s: decide by a reason, or use a part of message.Text: %s", path, strings.TrimSpace(line))
 			}
 		}
