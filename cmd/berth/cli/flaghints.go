@@ -31,7 +31,7 @@ const MountHint = "use --upload DIR to copy files in, or --share NAME:/PATH to m
 
 const (
 	workdirHint = "the command starts in the directory from --upload DIR, or else in the image's working directory"
-	retriesHint = "use --restart on-failure:3"
+	retryFlags  = "retries retry max-restarts max-retries backoff-limit"
 )
 
 // credentialFlags apply to all commands.
@@ -55,7 +55,7 @@ var RemovedFlags = FlagHints{
 // has those of sbatch.
 var ContainerFlags = FlagHints{
 	{"depends-on", "use --after JOB"},
-	{"retries retry max-restarts max-retries backoff-limit", retriesHint},
+	{retryFlags, "use --restart on-failure:3"},
 	{"members num-nodes nnodes", "use berth run --gang 2 for a multi-node job"},
 	{"gpu-share", "use --gpu-fraction 25%"},
 	{"failover-after", "use --restart on-unreachable:15m"},
@@ -145,13 +145,15 @@ var removedSettings = FlagHints{
 	{"visitors", "write access: {web: [bob, carl]}"},
 	{"readers", "write access: {results: members}"},
 	{"ports-without-login", `write access: {"port:8080": public}`},
+	{retryFlags, "write restart: on-failure:3"},
+	{"failover-after", "write restart: on-unreachable:15m"},
+	{"on-fault", "write restart: on-gpu-fault"},
 }
 
 // SettingHint returns what to write instead of a key that berth.yaml doesn't have, or an empty string.
 func SettingHint(key string) string {
 	key = strings.ReplaceAll(key, "_", "-") // SkyPilot's files have num_nodes
-	hint := cmp.Or(removedSettings.find(key), RemovedFlags.find(key), ContainerFlags.find(key), credentialFlags.find(key))
-	return strings.Replace(hint, "use --restart ", "write restart: ", 1)
+	return cmp.Or(removedSettings.find(key), RemovedFlags.find(key), ContainerFlags.find(key), credentialFlags.find(key))
 }
 
 // dockerValueHint returns the hint for a value that only Docker's flag of the same name accepts.
