@@ -45,7 +45,7 @@ export const mayRead = (instance: Instance) =>
   !!me.value?.read_contents && (me.value.user === instance.owner || !["member", undefined].includes(roleIn(instance.workspace)));
 
 /** Whether the user may read the sweep values, the metrics and the results of an instance. */
-export const mayReadResults = (instance: Instance) => mayRead(instance) || (!!me.value?.read_contents && instance.readers === "members");
+export const mayReadResults = (instance: Instance) => mayRead(instance) || (!!me.value?.read_contents && instance.results_access === "members");
 
 /** Whether the page shows the log of an instance. The server says why if the log of a colleague's job is closed all the same. */
 export const mayReadLog = (instance: Instance) => mayRead(instance) || (mayReadResults(instance) && instance.kind === "job");
@@ -54,5 +54,5 @@ export const mayReadLog = (instance: Instance) => mayRead(instance) || (mayReadR
 export const mayChange = (instance: Instance) => mayRead(instance) && !me.value?.read_only;
 
 /** Whether the owner of an instance has opened its pages to the user. */
-export const mayVisit = ({ page: access, visitors }: Instance) =>
+export const mayVisit = ({ web_access: access, web_users: visitors }: Instance) =>
   access === "public" || ((access === "members" || !!visitors?.includes(me.value?.user ?? "")) && !me.value?.read_only);

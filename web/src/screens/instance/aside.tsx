@@ -120,7 +120,7 @@ const Fact = ({ title, children }: { title: string; children: ComponentChildren 
   ) : null;
 
 function About({ instance, details }: AsideProps) {
-  const { latest_run: run, array, visitors, page } = instance;
+  const { latest_run: run, array, web_users: visitors, web_access: access } = instance;
   const { cpu_milli, memory_mib, storage_mib, gpu_count } = resourcesInUse(instance);
   const spec = details.run?.spec;
   return (
@@ -131,7 +131,7 @@ function About({ instance, details }: AsideProps) {
         </Fact>
         <Fact title="Note">{instance.description}</Fact>
         <Fact title="Visitors">
-          {page === "public" ? "everybody, without a login" : page === "members" ? "the whole workspace" : listOf(visitors ?? [])}
+          {access === "public" ? "everybody, without a login" : access === "members" ? "the whole workspace" : listOf(visitors ?? [])}
         </Fact>
         <Fact title="Workspace">{openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug}</Fact>
         <Fact title="Part of">{array && <a href={href(`jobs/${array}`)}>{instance.name.replace(/_\d+$/, "")}</a>}</Fact>

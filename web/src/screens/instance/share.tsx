@@ -71,17 +71,17 @@ function UserChoice({ label, users, chosen }: { label: string; users: string[]; 
 
 function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onClose"> & { others: Member[] }) {
   const chosen = useSignal("");
-  const visitors = instance.visitors ?? [];
+  const visitors = instance.web_users ?? [];
   const thing = isNotebook(instance) ? "the notebook" : "its page";
   // The list is read again, so that a change in another window isn't undone.
   const change = (edit: (visitors: string[]) => Parameters<typeof update>[1]) => async () => {
     const present = (await readInstance(instance.id)) ?? instance;
-    await update(present, edit(present.visitors ?? []));
+    await update(present, edit(present.web_users ?? []));
     chosen.value = "";
     await onChange();
   };
   const candidates = others.map(({ user }) => user).filter((user) => !visitors.includes(user));
-  const isOpen = instance.page === "members" || instance.page === "public";
+  const isOpen = instance.web_access === "members" || instance.web_access === "public";
   const everybody = `Everybody in ${findWorkspace(instance.workspace)?.slug ?? "the workspace"}`;
   return (
     <Section title={`Who may open ${thing}`}>
@@ -92,15 +92,15 @@ function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onC
         {visitors.map((user) => (
           <li key={user}>
             <Person user={user} />
-            <Action small run={change((present) => ({ visitors: present.filter((other) => other !== user) }))}>
+            <Action small run={change((present) => ({ web_users: present.filter((other) => other !== user) }))}>
               Take back
             </Action>
           </li>
         ))}
         {isOpen && (
           <li>
-            <span>{instance.page === "public" ? "Everybody who has the address, without a login" : everybody}</span>
-            <Action small run={change(() => ({ page: "owner" }))}>
+            <span>{instance.web_access === "public" ? "Everybody who has the address, without a login" : everybody}</span>
+            <Action small run={change(() => ({ web_access: "owner" }))}>
               Take back
             </Action>
           </li>
@@ -110,10 +110,10 @@ function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onC
         {!isOpen && others.length > 0 && (
           <div class="buttons">
             <UserChoice label="Colleague who may open it" users={candidates} chosen={chosen} />
-            <Action kind="primary" disabled={!chosen.value} run={change((present) => ({ visitors: [...present, chosen.value] }))}>
+            <Action kind="primary" disabled={!chosen.value} run={change((present) => ({ web_users: [...present, chosen.value] }))}>
               Let in
             </Action>
-            <Action run={change(() => ({ page: "members" }))}>Let the whole workspace in</Action>
+            <Action run={change(() => ({ web_access: "members" }))}>Let the whole workspace in</Action>
           </div>
         )}
         <p class="soft">
