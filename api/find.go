@@ -51,7 +51,7 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	arrayName := ref[:max(0, strings.LastIndexAny(ref, "-_[:."))] // ref may be a misspelled member, such as sweep[3]
 	if array := v.findByName(w.ID, arrayName); array != nil && array.JobArray != nil {
 		return nil, model.Errorf(model.CodeNotFound, "array %s has no job %q", array.Name, ref).
-			Advise("the jobs have names such as %s, and `berth job ls --array %s` shows them",
+			Advise("the jobs have names such as %s, and `berth ps -a --array %s` shows them",
 				model.MemberRef(array.Name, array.JobArray.Layout().Number(0)), array.Name)
 	}
 	for other := range v.VisibleWorkspaces() {
@@ -100,7 +100,7 @@ func (v *View) FindRun(id string) (*model.Run, error) {
 	if run != nil || err != nil {
 		return run, err
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no run %q", id).Advise("`berth runs ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "there is no run %q", id).Advise("`berth ps --runs` shows them")
 }
 
 // SelectNodes returns the node with an id or name of the node, or all nodes if ref is empty.

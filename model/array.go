@@ -190,7 +190,7 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 		return StatusFailed, a.StopReason, message
 	}
 	return StatusFailed, ReasonMembersFailed, fmt.Sprintf(
-		"%s: berth job ls --array %s --status FAILED shows which, and berth start %[2]s runs them again", message, i.Name)
+		"%s: berth ps -a --array %s --status FAILED shows which, and berth start %[2]s runs them again", message, i.Name)
 }
 
 // textSize returns the bytes that grow with the array; 0 for nil.

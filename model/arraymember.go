@@ -86,7 +86,7 @@ func (i *Instance) NoContainerError(command string) error {
 		kind, first = "an array", MemberRef(i.Name, i.JobArray.Layout().Number(0))
 	}
 	return Errorf(CodeConflict, "%s is %s, and each job has its own container", i.Name, kind).
-		Advise("name a job, as in %s (`berth job ls --array %s` shows the jobs)",
+		Advise("name a job, as in %s (`berth ps -a --array %s` shows the jobs)",
 			strings.Replace(command, "%s", first, 1), i.Name)
 }
 

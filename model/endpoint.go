@@ -1,5 +1,7 @@
 package model
 
+import "strings"
+
 // InstanceEndpoints lists how to connect to an instance, including the secrets for it.
 type InstanceEndpoints struct {
 	Instance  string            `json:"instance" doc:"id of the instance"`
@@ -32,4 +34,16 @@ type AccessInfo struct {
 	Port     int    `json:"port" cbor:"4,keyasint"`
 	Name     string `json:"name,omitempty" cbor:"5,keyasint,omitempty" max:"name"`
 	Path     string `json:"path,omitempty" cbor:"6,keyasint,omitempty" max:"text" doc:"path of the page, such as /lab, without secrets"`
+}
+
+// PathWithoutSecrets hides the variables in the path of a URL, since variables may be secret. If the path has a
+// variable, the query is removed. If a variable remains after that, the result is "".
+func PathWithoutSecrets(path string) string {
+	if strings.Contains(path, "${") {
+		path, _, _ = strings.Cut(path, "?")
+	}
+	if strings.Contains(path, "${") {
+		return ""
+	}
+	return path
 }

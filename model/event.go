@@ -17,5 +17,7 @@ type Event struct {
 	Message   string    `json:"message" cbor:"11,keyasint"`
 	Array     string    `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"id of the array that the instance belongs to"`
 
+	InstanceName string `json:"instance_name,omitempty" cbor:"871,keyasint,omitempty" doc:"name of the instance at the time of the event"`
+
 	Notification *Notification `json:"notification,omitempty" cbor:"220,keyasint,omitempty" doc:"absent: nobody is notified of the event"`
 }

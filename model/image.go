@@ -131,20 +131,14 @@ type BlobRequest struct {
 	Source int `json:"source,omitempty"`
 }
 
-// PullImageRequest lets a node pull an image from its registry.
-type PullImageRequest struct {
-	Reference string `json:"reference" required:"true" doc:"such as docker.io/library/busybox:1.36"`
-	Node      string `json:"node,omitempty" doc:"id or name of the node; default: the node that answers"`
-}
-
 // SaveImageRequest saves the changes that an instance has made to the files of its image, as an image of the caller.
 type SaveImageRequest struct {
 	Reference string `json:"reference" required:"true" doc:"name of the new image, such as env:1; replaces the caller's image of this name"`
 	Source    string `json:"source,omitempty" maxLength:"255" doc:"says from what the image was made, such as a checksum of the set-up of berth.yaml"`
 }
 
-// GiveImageRequest lets all members of a workspace use an image of the caller.
-type GiveImageRequest struct {
+// PublishImageRequest lets all members of a workspace use an image of the caller.
+type PublishImageRequest struct {
 	Reference    string `json:"reference" required:"true" doc:"name of an image that the caller has saved or imported"`
 	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip the search for the values of the owner's secrets"`
 }
@@ -167,7 +161,7 @@ type SavedImage struct {
 	Secrets  []secretscan.Finding `json:"secrets"`
 }
 
-// PullEvent is one line of the answer to a PullImageRequest. All lines but the last have
+// PullEvent is one line that a node sends while it pulls an image. All lines but the last have
 // Progress; the last line has Image or Error.
 type PullEvent struct {
 	Progress *oci.PullProgress `json:"progress,omitempty"`
@@ -175,14 +169,14 @@ type PullEvent struct {
 	Error    *Error            `json:"error,omitempty"`
 }
 
-// PrefetchImageRequest asks for an image on several nodes.
-type PrefetchImageRequest struct {
+// PullImageRequest asks for an image on several nodes.
+type PullImageRequest struct {
 	Reference string   `json:"reference" required:"true" doc:"such as docker.io/library/busybox:1.36, or the name of an imported image"`
 	Nodes     []string `json:"nodes,omitempty" maxItems:"1000" doc:"ids or names of nodes; default: all nodes that accept runs"`
 }
 
-// PrefetchEvent is one line of the answer to a PrefetchImageRequest. The last line of each node has Image or Error.
-type PrefetchEvent struct {
+// NodePullEvent is one line of the answer to a PullImageRequest. The last line of each node has Image or Error.
+type NodePullEvent struct {
 	Node string `json:"node" doc:"name of the node"`
 	PullEvent
 }

@@ -30,7 +30,7 @@ const (
 	NotifyStarted     NotificationKind = "started"
 	NotifyInTheWay    NotificationKind = "in-the-way"
 	NotifyProblem     NotificationKind = "problem"
-	NotifyHandedOver  NotificationKind = "handed-over"
+	NotifyTransferred NotificationKind = "transferred"
 	NotifyReservation NotificationKind = "reservation"
 	NotifyHosts       NotificationKind = "nodes"
 	NotifyGPUs        NotificationKind = "gpus"
@@ -54,7 +54,7 @@ var NotificationKinds = []NotificationKindInfo{
 	{NotifyStarted, false, "a run has started after it had to wait"},
 	{NotifyInTheWay, false, "your run keeps another run waiting, or a colleague asks whether you still need the run"},
 	{NotifyProblem, false, "a run has a faulty GPU or lacks memory or disk space, a volume is lost, or an image is withdrawn"},
-	{NotifyHandedOver, false, "a colleague has handed an instance or a volume over to you"},
+	{NotifyTransferred, false, "a colleague has handed an instance or a volume over to you"},
 	{NotifyReservation, false, "a reservation for you is made, begins, lacks GPUs or is deleted"},
 	{NotifyHosts, true, "a node is unreachable, isn't ready, is back, or is new"},
 	{NotifyGPUs, true, "a GPU is faulty, is missing, or works again"},

@@ -134,7 +134,7 @@ func (r *Reservation) Overlaps(other *Reservation) bool {
 	return r.From.Before(other.Until) && other.From.Before(r.Until)
 }
 
-// Size returns the GPUs in the syntax of `berth admin reserve`, such as "8xH100", or "8" for GPUs of any type.
+// Size returns the GPUs in the syntax of `berth admin reservation create`, such as "8xH100", or "8" for GPUs of any type.
 func (r *Reservation) Size() string {
 	if r.GPUType == "" {
 		return strconv.Itoa(r.GPUCount)

@@ -138,8 +138,3 @@ func validateStoragePolicy(policy string) error {
 	}
 	return nil
 }
-
-// UpdateVolumeRequest changes how long a detached volume is kept.
-type UpdateVolumeRequest struct {
-	Policy string `json:"storage_policy,omitempty" doc:"retain or retain:<days> from now; default: retain"`
-}

@@ -19,9 +19,9 @@ type Saver interface {
 	// - ErrInvalid: the container has no disk or another image, or its files can't be read
 	// - ErrNoSpace: the disk would be full, or a limit for images is reached
 	Save(ctx context.Context, spec SaveSpec) (Saved, error)
-	// GiveImage gives the image of a member a second name, which has the scope of the workspace. The image still counts
+	// PublishImage gives the image of a member a second name, which has the scope of the workspace. The image still counts
 	// for the limits of the member. needed is as for Import. Errors: ErrNotFound, ErrNoSpace.
-	GiveImage(ctx context.Context, reference, name string, needed ...string) (Image, error)
+	PublishImage(ctx context.Context, reference, name string, needed ...string) (Image, error)
 	// FindSecretsInImage searches the configuration and all layers of an image. It also finds what the saves that made the
 	// image have found. Errors: ErrNotFound.
 	FindSecretsInImage(ctx context.Context, reference, digest string, search secretscan.Search) ([]secretscan.Finding, error)

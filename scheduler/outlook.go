@@ -14,7 +14,7 @@ import (
 	"berth/state"
 )
 
-// berth queue and berth explain say when and where each waiting run will probably start. The answers come from a
+// berth queue and berth get say when and where each waiting run will probably start. The answers come from a
 // simulation of future rounds (simulation.go). The reader is the user who asks, and may not see the runs of all
 // workspaces.
 

@@ -43,7 +43,7 @@ func (t runRules) limitStartup(r *model.RunLifetime) {
 	case run.Group != "" && readinessOf(t, run) != memberUnprepared: // it only waits for a slower member of its gang
 	case run.Spec.MaxDuration > 0 && elapsed > run.Spec.StartupLimit(r.PulledMiB):
 		t.stop(run, model.ReasonStartTooSlow, fmt.Sprintf("it hasn't started after %s, which is too long for a max duration of %s: "+
-			"raise --max-duration, or copy the image in advance: berth image prefetch IMAGE",
+			"raise --max-duration, or copy the image in advance: berth image pull IMAGE",
 			words.Duration(elapsed), words.Seconds(run.Spec.MaxDuration)))
 	}
 }

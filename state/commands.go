@@ -132,8 +132,8 @@ var commandKinds = map[Type]commandKind{
 	171: forAll(&DeleteReservation{}),
 	172: forAll(&UpdateReservation{}),
 
-	210: forAll(&GiveInstance{}),
-	211: forAll(&GiveVolume{}),
+	210: forAll(&TransferInstance{}),
+	211: forAll(&TransferVolumeOwnership{}),
 	215: forAll(&PruneJobs{}),
 
 	220: forAll(&AddTarget{}),

@@ -39,8 +39,7 @@ func TestBackupsOutliveEveryDeletion(t *testing.T) {
 	for name, c := range map[string]struct{ options, script string }{
 		"policy":       {"policy=delete", "delete nb by=ann"},
 		"volume rm":    {"", "delete nb by=ann\nRemoveVolume ID=v by=ann\nRemoveVolume ID=v by=ann"},
-		"volume keep":  {"", "delete nb by=ann\nKeepVolume ID=v Policy=delete by=ann"},
-		"short policy": {"", "delete nb by=ann\nKeepVolume ID=v Policy=retain:1 by=ann"},
+		"short policy": {"policy=retain:1", "delete nb by=ann"},
 		"fresh volume": {"policy=delete", "start nb fresh run=r2 by=ann"},
 		"job":          {"kind=job policy=delete", "delete nb by=ann"},
 		"node removed": {"policy=delete", "delete nb by=ann\nremove n1 lose-volumes"},
@@ -156,7 +155,7 @@ func TestDeletionDoesntOfferTheGiversBackup(t *testing.T) {
 	w := newTransferWorld(t, "policy=delete")
 	id := w.backUp("")
 	w.stop()
-	w.play("GiveInstance ID=nb To=bob NewID=given by=ann\nBackUpVolume ID=v by=bob")
+	w.play("TransferInstance ID=nb To=bob NewID=given by=ann\nBackUpVolume ID=v by=bob")
 	w.want("EndBackup Head=s DataMiB=100 StoredMiB=1 by=system ID=" + openBackupOf(w.store.View(), model.VolumeSubject("v")).ID)
 	newest := LastBackup(w.store.View(), "v").ID
 	w.play("delete given by=bob\nreport n1 volume=v:gone\nRemoveBackup ID=" + newest)

@@ -100,7 +100,7 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 	}
 	if inst == nil {
 		return model.Dependency{}, model.InvalidField("after",
-			"there is no job %.60q in workspace %s, and jobs of other workspaces can't be waited for: berth job ls shows the jobs",
+			"there is no job %.60q in workspace %s, and jobs of other workspaces can't be waited for: berth ps -a shows the jobs",
 			ref, workspaces.Get(in, "id", workspace).Slug)
 	}
 	id, lacksMember := dependencyID(inst), len(gangMembers(in, inst)) < inst.Size
@@ -120,7 +120,7 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 	}
 	cause := failed.problem + ": wait for another job"
 	if failed.problem == "" {
-		cause = "can never start either: berth explain " + failed.job.Name + " says what to do"
+		cause = "can never start either: berth get " + failed.job.Name + " says what to do"
 	} else if failed.command != "" {
 		cause = fmt.Sprintf("%s: first %s, or accept any end with --after %s:any", failed.problem, failed.remedy(inst.Owner), failed.Job)
 	}

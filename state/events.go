@@ -29,6 +29,9 @@ func (t *entryTx) addEvent(e model.Event) {
 	e.ID = strconv.FormatUint(t.index, 10) + "." + strconv.Itoa(len(t.events))
 	e.At = t.at
 	e.Principal = t.env.Principal
+	if inst := instances.Get(t, "id", e.Instance); inst != nil {
+		e.InstanceName = inst.Name
+	}
 	t.events = append(t.events, e)
 }
 
@@ -41,11 +44,13 @@ func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
 		e.Array = r.Array
 	case *model.Instance:
 		e.Object, e.Workspace, e.Instance, e.Array = r.ID, r.Workspace, r.ID, r.Array
+		e.InstanceName = r.Name
 	case *model.Volume:
 		if r.Array != "" && !r.IsLost() { // users don't manage the volumes of an array's members
 			return
 		}
 		e.Object, e.Workspace, e.Instance, e.Node = r.ID, r.Workspace, r.Instance, r.Node
+		e.InstanceName = r.Name
 	case *model.Node:
 		e.Object, e.Node = r.ID, r.ID
 	case *gpu.Device:

@@ -88,14 +88,14 @@ func (v View) keepDeadline(run *model.Run, now time.Time) time.Time {
 // KeepCommand returns a command that keeps an idle run, and that works until the announced stop; empty: the run can't be
 // kept any longer.
 func (v View) KeepCommand(run *model.Run, stop time.Time) string {
-	span := 4 * time.Hour
+	span := model.DefaultIdleKeep
 	if deadline := v.keepDeadline(run, stop); !deadline.IsZero() {
 		span = min(span, deadline.Sub(stop).Truncate(time.Minute))
 	}
 	if span <= 0 {
 		return ""
 	}
-	return fmt.Sprintf("berth instance keep %s --for %s", v.Instance(run.Instance).JobName(), words.Seconds(int64(span/time.Second)))
+	return fmt.Sprintf("berth keep %s --for %s", v.Instance(run.Instance).JobName(), words.Seconds(int64(span/time.Second)))
 }
 
 // idleStopAt returns when a Sweep stops an idle run; zero: never.
@@ -122,49 +122,4 @@ func (t runRules) stopIdle(run *model.Run) {
 	}
 	t.instances.stop(inst, model.ReasonIdle, fmt.Sprintf("its GPUs were idle for %s: berth start %s starts it again",
 		words.Seconds(run.Spec.IdleTimeout), inst.Name))
-}
-
-// KeepInstance keeps the current run of an instance running until a time, even if the run is idle.
-type KeepInstance struct {
-	ID    string    `cbor:"1,keyasint"`
-	Until time.Time `cbor:"2,keyasint"`
-}
-
-func (c *KeepInstance) apply(t *entryTx) error {
-	inst, err := t.instances.require(c.ID)
-	if err != nil {
-		return err
-	}
-	if gang := findGang(t, c.ID); gang != nil && gang.Run != "" {
-		inst = instances.Get(t, "id", runs.Get(t, "id", gang.Run).Instance)
-	}
-	run := t.latestRun(inst)
-	switch longest := t.at.Add(model.MaxIdleTimeout * time.Second); {
-	case run == nil || run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped:
-		return model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).
-			Advise("`berth start %s` starts it", inst.Name)
-	case run.Spec.IdleTimeout == 0:
-		return model.Errorf(model.CodeConflict, "instance %s has no idle timeout, so it isn't stopped when it is idle", inst.Name)
-	case !c.Until.After(t.at) || c.Until.After(longest):
-		return model.InvalidField("until", "%s isn't between now and %s", words.ExactTime(c.Until), words.ExactTime(longest))
-	}
-	if deadline := t.view().keepDeadline(run, t.at); !deadline.IsZero() && c.Until.After(deadline) {
-		w := t.workspace(run.Workspace)
-		return model.InvalidField("until", "workspace %s limits the idle timeout to %s, so %s can be kept only until %s: "+
-			"choose a shorter time, use the instance, or ask an admin of the workspace to raise the limit",
-			w.Slug, words.Seconds(*w.Limits.IdleTimeout), inst.Name, words.ExactTime(deadline))
-	}
-	t.result.Object, t.result.Run = c.ID, run.ID
-	for named := range namedInstances(t, c.ID) {
-		n := *t.latestRun(named)
-		n.KeptUntil = c.Until.UTC()
-		switch {
-		case n.Phase.IsTerminal():
-		case n.Warnings.Of(model.ReasonIdle) != nil:
-			t.runs.warnIdle(&n)
-		default:
-			t.runs.put(&n)
-		}
-	}
-	return nil
 }

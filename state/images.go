@@ -44,7 +44,7 @@ func (c *SetImageNames) apply(t *entryTx) error {
 
 // SetWorkspaceImageNames maps image names to digests in a workspace. With an Owner, the names have an effect only in
 // the instances of this member: otherwise a member could choose the images of other members. For the whole workspace, a
-// member can set only the name of an image that the member gives (IsGiverOf).
+// member can set only the name of an image that the member gives (IsPublisherOf).
 type SetWorkspaceImageNames struct {
 	Workspace string       `cbor:"1,keyasint"`
 	Owner     string       `cbor:"2,keyasint,omitempty"` // empty: the whole workspace
@@ -56,8 +56,8 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	isGiver := c.Owner == "" && len(c.Images) == 1 && t.view().IsGiverOf(t.env.Principal, c.Workspace, c.Images[0].Reference)
-	if err := checkOwner(t, t.env.Caller, &model.ImageName{Workspace: c.Workspace, Owner: c.Owner}); err != nil && !isGiver {
+	isPublisher := c.Owner == "" && len(c.Images) == 1 && t.view().IsPublisherOf(t.env.Principal, c.Workspace, c.Images[0].Reference)
+	if err := checkOwner(t, t.env.Caller, &model.ImageName{Workspace: c.Workspace, Owner: c.Owner}); err != nil && !isPublisher {
 		return err
 	}
 	for _, image := range c.Images {
@@ -128,11 +128,11 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 // an image under this name.
 func (v View) ImageName(stored string) *model.ImageName { return imageNames.Get(v.txn, "id", stored) }
 
-// IsGiverOf reports whether a name of a workspace is for the images that a user gives (oci.Reference.GivenBy), and nobody
+// IsPublisherOf reports whether a name of a workspace is for the images that a user gives (oci.Reference.PublishedBy), and nobody
 // else has set the name.
-func (v View) IsGiverOf(user, workspace, name string) bool {
+func (v View) IsPublisherOf(user, workspace, name string) bool {
 	reference, err := oci.ParseReference(name)
-	if err != nil || !reference.IsGivenBy(user) {
+	if err != nil || !reference.IsPublishedBy(user) {
 		return false
 	}
 	old := v.ImageName(oci.Scope{Workspace: workspace}.StoredName(reference.String()))

@@ -97,7 +97,7 @@ func (t instanceRules) sweep(i *model.Instance) {
 	}
 	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt,
 		Text: message.New("it is deleted at %s%s", words.Time(n.ToBeDeletedAt), why).
-			Advise("`berth instance extend %s --by 1d` changes that", i.Name)}
+			Advise("`berth keep %s --for 1d` changes that", i.Name)}
 	t.put(&n)
 	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, "instance "+n.Name+": "+n.Warning.Message)
 }

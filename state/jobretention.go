@@ -44,7 +44,7 @@ func (t retentionRules) updateAll() {
 			switch {
 			case end.IsZero() || isExemptFromExpiry(job):
 				t.put(job, model.Expiry{EndedAt: end})
-			case job.ExpiresAt.IsZero() || end.After(job.EndedAt):
+			case job.ExpiresAt.IsZero() || end.After(job.EndedAt) || job.KeptUntil.After(job.ExpiresAt):
 				t.put(job, t.expiryAfter(job, end, time.Time{}))
 			}
 		}
@@ -72,7 +72,7 @@ func endOfAll(jobs []*model.Instance) (end time.Time) {
 // that the owner can react.
 func (t retentionRules) expiryAfter(job *model.Instance, end, notBefore time.Time) model.Expiry {
 	r := t.workspace(job.Workspace).Retention
-	due := end.Add(r.Duration())
+	due := latestOf(end.Add(r.Duration()), job.KeptUntil)
 	return model.Expiry{EndedAt: end, WarnAt: due.Add(-r.WarningTime()), ExpiresAt: latestOf(due, notBefore, t.at.Add(r.WarningTime()))}
 }
 
@@ -106,7 +106,7 @@ func (t retentionRules) followWorkspace(id string) (notice string) {
 }
 
 // repeatWarnings forgets all warnings of deletions, after a restore or a recovery. So the warnings are sent again: a user
-// may have reacted, such as with berth job keep, and the log entry of that command may be lost.
+// may have reacted, such as with berth keep, and the log entry of that command may be lost.
 func (t retentionRules) repeatWarnings() {
 	for inst := range instances.Scan(t, "id") {
 		if inst.ExpiresSoon() {
@@ -196,11 +196,11 @@ func firstExpiringJobs(v View, workspaceID, owner string) (names []string, count
 // describeExpiry returns the warning about a number of jobs, of which the first is deleted at a time. names needn't be complete.
 func describeExpiry(names []string, count int, from time.Time) string {
 	if count == 1 {
-		return fmt.Sprintf("job %s is deleted on %s, with its files, logs and results. To keep it: berth job keep %[1]s",
+		return fmt.Sprintf("job %s is deleted on %s, with its files, logs and results. To keep it: berth keep %[1]s",
 			names[0], words.Time(from))
 	}
-	return fmt.Sprintf("jobs %s are deleted from %s on, with their files, logs and results. To see the dates: berth job ls -o wide. "+
-		"To keep a job: berth job keep NAME", shortListOf(names, count), words.Time(from))
+	return fmt.Sprintf("jobs %s are deleted from %s on, with their files, logs and results. To see the dates: berth ps -a -o wide. "+
+		"To keep a job: berth keep NAME", shortListOf(names, count), words.Time(from))
 }
 
 // expire deletes an ended job, whose files are deleted now. reason and why are for the event.
@@ -247,7 +247,7 @@ func (c *PruneJobs) apply(t *entryTx) error {
 	}
 	for _, id := range c.Jobs {
 		for job := range memdb.Filter(namedInstances(t, id), func(job *model.Instance) bool { return job.Workspace == c.Workspace }) {
-			if err := cmp.Or(checkOwner(t, t.env.Caller, job), c.checkPrunable(job)); err != nil {
+			if err := cmp.Or(checkOwner(t, t.env.Caller, job), c.checkPrunable(job, t.at)); err != nil {
 				return err
 			}
 			t.retention.expire(job, "", "deleted with its files by "+t.env.Principal)
@@ -257,15 +257,15 @@ func (c *PruneJobs) apply(t *entryTx) error {
 	return nil
 }
 
-func (c *PruneJobs) checkPrunable(job *model.Instance) error {
+func (c *PruneJobs) checkPrunable(job *model.Instance, now time.Time) error {
 	switch {
 	case job.EndedAt.IsZero():
 		return model.Errorf(model.CodeConflict, "%s isn't a job that has ended: choose the jobs again", job.JobName())
 	case !c.EndedBy.IsZero() && job.EndedAt.After(c.EndedBy):
 		return model.Errorf(model.CodeConflict, "job %s has run again since it was chosen: choose the jobs again", job.JobName())
-	case job.Keep:
+	case job.IsKeptAt(now):
 		return model.Errorf(model.CodeConflict, "job %s is marked to be kept", job.JobName()).
-			Advise("To remove the mark: `berth job keep %s --undo`", job.JobName())
+			Advise("To remove the mark: `berth keep %s --undo`", job.JobName())
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func TestLongSweepKeepsItsFirstResults(t *testing.T) {
 	w.sweepAfter(200, 0)
 	w.start(1, 0)
 	w.end(1, "failed exit=1")
-	w.sweepAfter(83, 0, "instance.expires_soon", "berth job keep s")
+	w.sweepAfter(83, 0, "instance.expires_soon", "berth keep s")
 	w.sweepAfter(6, 0)
 	w.sweepAfter(1, 2, "instance s is gone")
 }

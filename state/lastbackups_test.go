@@ -91,7 +91,7 @@ func TestHandOverLeavesABackupForTheLossOfTheHost(t *testing.T) {
 		w := newTransferWorld(t, "")
 		id := w.backUp("")
 		w.stop()
-		w.want("GiveInstance ID=nb To=bob NewID=given by=ann")
+		w.want("TransferInstance ID=nb To=bob NewID=given by=ann")
 		w.wantDue("0s", "backup")
 		w.want("unreachable n1")
 		w.want("RestoreVolume Instance=given by=bob Backup="+id, "there is no backup")
@@ -147,6 +147,6 @@ func TestOneQuotaForEachPerson(t *testing.T) {
 func TestWriteToAStoppedVolumeOutdatesItsBackup(t *testing.T) {
 	w, id := stoppedWithBackup(t)
 	w.want("OutdateBackups by=system Volume=v")
-	w.want("GiveInstance ID=nb To=bob NewID=given by=ann", "] ok")
+	w.want("TransferInstance ID=nb To=bob NewID=given by=ann", "] ok")
 	w.want("ShowBackup by=bob ID="+id, "there is no backup")
 }

@@ -246,7 +246,7 @@ func (m *modelRun) change(t *rapid.T) {
 	case 8, 9:
 		cmd = m.drawUpdate(t, id)
 	case 10:
-		cmd = &GiveInstance{ID: id, To: one(t, receivers, "receiver"), NewID: m.newID(t, "i", m.instanceIDs())}
+		cmd = &TransferInstance{ID: id, To: one(t, receivers, "receiver"), NewID: m.newID(t, "i", m.instanceIDs())}
 	case 0, 1:
 		cmd = &StopInstance{ID: id}
 	case 2:
@@ -279,10 +279,11 @@ func (m *modelRun) volumes(t *rapid.T) {
 	case 0:
 		m.do(t, &RemoveVolume{ID: oneOf(t, m.volumeIDs())}, m.caller(t, model.RoleClusterAdmin))
 	case 1:
-		policy := one(t, []string{"delete", "retain", "retain:1", "retain:2", "burn", ""}, "policy")
-		m.do(t, &KeepVolume{ID: oneOf(t, m.volumeIDs()), Policy: policy}, m.caller(t, model.RoleClusterAdmin))
+		cmd := one(t, []KeepVolume{{}, {Undo: true}, {Until: unixMicro(m.now + 3600e6)}, {Until: unixMicro(m.now + 60*24*3600e6)}}, "keep")
+		cmd.ID = oneOf(t, m.volumeIDs())
+		m.do(t, &cmd, m.caller(t, model.RoleClusterAdmin))
 		if rarely(t, "hand-over") {
-			m.do(t, &GiveVolume{ID: oneOf(t, m.volumeIDs()), To: one(t, receivers, "receiver")}, m.caller(t, model.RoleClusterAdmin))
+			m.do(t, &TransferVolumeOwnership{ID: oneOf(t, m.volumeIDs()), To: one(t, receivers, "receiver")}, m.caller(t, model.RoleClusterAdmin))
 		}
 	default:
 		node := one(t, m.nodes, "node")

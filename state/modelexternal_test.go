@@ -11,7 +11,7 @@ import (
 	"berth/state/billing"
 )
 
-// claimMoney lets a member who is neither owner nor admin reserve and report as much money as possible for
+// claimMoney lets a member who is neither owner nor admin reservation create and report as much money as possible for
 // an external run, under a budget.
 func (m *modelRun) claimMoney(t *rapid.T) {
 	ws, eve := oneOf(t, m.workspaceIDs()), Caller{Principal: "eve", Role: model.RoleMember}

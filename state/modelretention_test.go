@@ -19,7 +19,8 @@ func (m *modelRun) keepOrPrune(t *rapid.T) {
 	}
 	var cmd Command = &PruneJobs{Workspace: workspace, Jobs: []string{id}}
 	if rapid.Bool().Draw(t, "change the mark") {
-		cmd = &UpdateInstance{ID: id, Keep: new(rapid.Bool().Draw(t, "keep"))}
+		cmd = one(t, []Command{&UpdateInstance{ID: id, Keep: new(true)}, &UpdateInstance{ID: id, Keep: new(false)}, &KeepInstance{ID: id},
+			&KeepInstance{ID: id, Undo: true}, &KeepInstance{ID: id, Until: unixMicro(m.now + 48*3600e6)}}, "keep")
 	}
 	m.do(t, cmd, m.caller(t, model.RoleClusterAdmin))
 }
@@ -54,7 +55,7 @@ func savedFilesReturn(before, after View, cmd Command) error {
 // deletionsAnnounced checks I42: files are deleted only at the request of a user, or after a warning that has left time.
 func deletionsAnnounced(before, after View, cmd Command) error {
 	switch cmd.(type) {
-	case nil, *DeleteInstance, *PruneJobs, *DeleteWorkspace, *RemoveVolume, *KeepVolume, *RemoveBackup:
+	case nil, *DeleteInstance, *PruneJobs, *DeleteWorkspace, *RemoveVolume, *RemoveBackup:
 		return nil
 	}
 	for old, job := range changes(before, after, instances) {

@@ -70,9 +70,9 @@ func (t *entryTx) rowOf(cmd Command) any {
 		return workspaces.Get(t, "id", id)
 	case *UpdateProject, *DeleteProject:
 		return projects.Get(t, "id", id)
-	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *GiveInstance, *DeleteInstance:
+	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *TransferInstance, *DeleteInstance:
 		return instanceOrGang(t, id)
-	case *KeepVolume, *GiveVolume, *RemoveVolume, *MoveVolume:
+	case *KeepVolume, *TransferVolumeOwnership, *RemoveVolume, *MoveVolume:
 		return volumes.Get(t, "id", id)
 	case *UpdateNode, *AcceptNode, *CordonNode, *DrainNode, *FenceNode, *ResetNodeKey, *SetNodeRole, *RemoveNode, *ReapOrphan, *AdoptOrphan:
 		return nodes.Get(t, "id", id)

@@ -15,7 +15,7 @@ import (
 // must not use this to get other commands run, so only tests and repairs of its own hardware are stored as commands.
 
 // nodeCommand matches the allowed commands that name a node. The group is the name.
-var nodeCommand = regexp.MustCompile(`^berth admin (?:node verify|device repair) ([^ /]+)(?:/\d+)?(?: --reboot)?$`)
+var nodeCommand = regexp.MustCompile(`^berth admin (?:node check|device repair) ([^ /]+)(?:/\d+)?(?: --reboot)?$`)
 
 func isAboutOwnHardware(in memdb.Reader, node, command string) bool {
 	lastWord := command[strings.LastIndex(command, " ")+1:]

@@ -295,9 +295,9 @@ func objectOf(v View, cmd Command, by Caller) (ws, owner string) {
 		instance = c.ID
 	case *UpdateInstance:
 		instance = c.ID
-	case *GiveInstance:
+	case *TransferInstance:
 		instance = c.ID
-	case *GiveVolume:
+	case *TransferVolumeOwnership:
 		volume = c.ID
 	case *KeepInstance:
 		instance = c.ID

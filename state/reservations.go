@@ -95,9 +95,9 @@ func (t calendarRules) setPeriod(r *model.Reservation, from, until time.Time, se
 
 // commandLine returns the command of berth that makes the reservation.
 func (c *CreateReservation) commandLine(t *entryTx, r *model.Reservation, w *model.Workspace) string {
-	line := fmt.Sprintf("berth admin reserve %s --from %s --until %s", model.ShellWord(r.Size()), r.From.Format(time.RFC3339), r.Until.Format(time.RFC3339))
+	line := fmt.Sprintf("berth admin reservation create %s --from %s --until %s", model.ShellWord(r.Size()), r.From.Format(time.RFC3339), r.Until.Format(time.RFC3339))
 	if c.From.IsZero() {
-		line = fmt.Sprintf("berth admin reserve %s --from now --for %s", model.ShellWord(r.Size()), words.Seconds(int64(r.Until.Sub(r.From)/time.Second)))
+		line = fmt.Sprintf("berth admin reservation create %s --from now --for %s", model.ShellWord(r.Size()), words.Seconds(int64(r.Until.Sub(r.From)/time.Second)))
 	}
 	if c.Node != "" {
 		line += " --node " + model.ShellWord(nodeName(t, c.Node))

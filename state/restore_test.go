@@ -62,7 +62,7 @@ func TestRestoreShowsTheVolumeOfAHandedOverArray(t *testing.T) {
 	w.start(0, 0)
 	w.end(0, "succeeded exit=0")
 	w.want("save")
-	w.want("GiveInstance ID=s To=bob NewID=given", "] ok")
+	w.want("TransferInstance ID=s To=bob NewID=given", "] ok")
 	w.want("restore-saved", "belongs to bob")
 	expectEqual(t, "the array that hides the volume", volumes.Last(w.store.View()).Array, "")
 }

@@ -111,10 +111,13 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 		n.StoragePolicy = current.StoragePolicy
 	}
 	n.Keep = n.Keep || current.Keep && n.Array == ""
+	if n.Array == "" {
+		n.KeptUntil = latestOf(n.KeptUntil, current.KeptUntil)
+	}
 	if isLaterEnd(current.ToBeDeletedAt, n.ToBeDeletedAt) {
 		n.ToBeDeletedAt = current.ToBeDeletedAt
 	}
-	if len(old.ChangedFields(&n)) > 0 {
+	if len(old.ChangedFields(&n)) > 0 || !n.KeptUntil.Equal(old.KeptUntil) {
 		t.instances.put(&n)
 		t.volumes.followInstance(&n)
 	}

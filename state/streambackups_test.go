@@ -119,7 +119,7 @@ func TestOutputsAreBackedUpAgain(t *testing.T) {
 		"delete nb\nRemoveVolume ID=v Purge=true": "",
 		"save\nremove n2\nrestore-saved":          "", // no node is ready yet
 		"start nb run=r2 on=n1":                   bothOnN2,
-		"GiveInstance To=bob ID=nb NewID=g1":      "results complete n2",
+		"TransferInstance To=bob ID=nb NewID=g1":  "results complete n2",
 	} {
 		t.Run(lines, func(t *testing.T) {
 			w := newOutputWorld(t)
@@ -196,7 +196,7 @@ func TestOldResultsStayUntilNewOnesAreBackedUp(t *testing.T) {
 		w.wantOutputs(bothOnN2)
 	}
 	expectEqual(t, "late", len(w.store.View().LateBackups(w.clock)), 2)
-	w.want("GiveInstance To=bob ID=nb NewID=g1") // the second run may have deleted a token
+	w.want("TransferInstance To=bob ID=nb NewID=g1") // the second run may have deleted a token
 	w.wantOutputs("results complete n2")
 	for _, line := range []string{"unreachable n1", "fence n1"} {
 		w.want(line)

@@ -281,7 +281,7 @@ func TestReceiverGetsNoDeletedFilesOfTheGiver(t *testing.T) {
 	w.stop()
 	clean := w.backUp("")
 	w.want("create clone home=/home storage=1000 by=ann volume=" + withToken) // keeps the backup from being deleted
-	w.want("GiveInstance ID=nb To=bob NewID=given by=ann", "] ok")
+	w.want("TransferInstance ID=nb To=bob NewID=given by=ann", "] ok")
 	w.want("ShowBackup by=bob ID="+withToken, "there is no backup")
 	w.want("ShowBackup by=ann ID="+clean, "denied")
 	w.want("ShowBackup by=bob ID="+clean, "the restore of")

@@ -92,7 +92,7 @@ func drawTransferLine(random *rand.Rand, view View, newID string) string {
 		return pick("reachable "+node, "undrain "+node, "report "+node+" ready volume="+gone+":gone", "sweep", "clock 11m")
 	}
 	return pick("unreachable "+node, "unreachable "+node, "fence "+node, "DrainNode Volumes=true Node="+node, "remove n1 lose-volumes",
-		"delete "+inst.ID, "start "+inst.ID+" fresh run="+newID, "restart "+inst.ID+" run="+newID, "GiveInstance To=bob ID="+inst.ID+" NewID="+newID,
+		"delete "+inst.ID, "start "+inst.ID+" fresh run="+newID, "restart "+inst.ID+" run="+newID, "TransferInstance To=bob ID="+inst.ID+" NewID="+newID,
 		"RemoveVolume ID="+v.ID, "RemoveBackup ID="+c.ID, "ShowBackup ID="+c.ID, "MarkBackupDamaged by=system ID="+c.ID,
 		"report "+node+" volume="+v.FileID()+":gone", "clock 200h", "save", "restore-saved")
 }

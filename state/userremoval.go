@@ -337,7 +337,7 @@ func (r *removal) finish(user string) {
 	}
 	sentences := []string{"ended for " + user + ": " + strings.Join(ended, ", ")}
 	if r.keptVolumes > 0 {
-		sentences = append(sentences, fmt.Sprintf("Kept for a hand-over: %s of %s (berth instance give NAME --to USER)",
+		sentences = append(sentences, fmt.Sprintf("Kept for a hand-over: %s of %s (berth transfer NAME --to USER)",
 			words.Count(r.keptVolumes, "volume"), model.FormerUserPrefix+user))
 	}
 	r.result.Object, r.result.Notice = user, strings.Join(append(sentences, r.notes...), ". ")
@@ -354,7 +354,7 @@ func checkOwnerIsPresent(inst *model.Instance) error {
 	if user, isFormer := strings.CutPrefix(inst.Owner, model.FormerUserPrefix); isFormer {
 		return model.Errorf(model.CodeConflict,
 			"instance %s can't start, because its owner %s was removed", inst.JobName(), user).
-			Advise("hand it over with `berth instance give %s --to USER`", inst.JobName())
+			Advise("hand it over with `berth transfer %s --to USER`", inst.JobName())
 	}
 	return nil
 }

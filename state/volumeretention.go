@@ -179,37 +179,6 @@ func (c *RemoveVolume) apply(t *entryTx) error {
 	return nil
 }
 
-// KeepVolume changes the storage policy of a detached volume. The retention time counts from
-// now.
-type KeepVolume struct {
-	ID     string `cbor:"1,keyasint"`
-	Policy string `cbor:"2,keyasint"`
-}
-
-func (c *KeepVolume) apply(t *entryTx) error {
-	v, err := t.volumes.requireDetached(c.ID)
-	if err != nil {
-		return err
-	}
-	n := *v
-	n.Policy, n.Job, n.ShowsBackup = c.Policy, "", ""
-	if err := n.Validate(); err != nil {
-		return err
-	}
-	if v.Array != "" {
-		array, _, _ := model.SplitMemberRef(v.Name)
-		return model.Errorf(model.CodeConflict, "volume %s is deleted with its array", v.ID).
-			Advise("To keep the array: `berth job keep %s`", array)
-	}
-	if v.Purging {
-		return model.Errorf(model.CodeConflict, "volume %s is being deleted: its policy can't be changed any more", v.ID)
-	}
-	t.result.Object = v.ID
-	fate := t.volumes.setPurgeTime(&n)
-	t.addEventOf("volume.retained", &n, "", fmt.Sprintf("the volume of instance %s %s, changed by %s", n.Name, fate, t.env.Principal))
-	return nil
-}
-
 // purge tells the node to delete a volume. The row stays until the node has confirmed that.
 func (t volumeRules) purge(v *model.Volume, why string) {
 	n := *v
@@ -250,6 +219,6 @@ func (t volumeRules) sweep(v *model.Volume) {
 	}
 	t.put(&n)
 	t.addEventOf("volume.purge_soon", &n, "", fmt.Sprintf(
-		"the volume of instance %s on node %s is deleted on %s: berth volume keep %s keeps it", n.Name, nodeName(t, n.Node),
+		"the volume of instance %s on node %s is deleted on %s: berth keep %s keeps it", n.Name, nodeName(t, n.Node),
 		words.Time(n.PurgeAt), n.ID))
 }

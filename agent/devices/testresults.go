@@ -76,9 +76,9 @@ func (t *tester) faultOf(device string, results map[string]gpu.Verification) gpu
 			Advise("runs with one GPU can still use the GPU")
 	}
 	if t.isAutomatic() && r.LoadSeconds == 0 {
-		f.Text = f.Advise("the node repeats the test by itself, or at once with `berth admin node verify %s`", t.m.host.Name)
+		f.Text = f.Advise("the node repeats the test by itself, or at once with `berth admin node check %s`", t.m.host.Name)
 	} else {
-		f.Text = f.Advise("to test the GPU again: `berth admin node verify %s`", t.m.host.Name)
+		f.Text = f.Advise("to test the GPU again: `berth admin node check %s`", t.m.host.Name)
 	}
 	if slices.ContainsFunc(r.FailedPeers, func(peer string) bool { return slices.Contains(results[peer].FailedPeers, device) }) {
 		f.Text = f.Advise("to use the GPUs together with %s=1: `berth admin device clear %s`", gpu.NoDirectCopiesVariable, device)

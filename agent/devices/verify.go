@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// Verify tests the free devices, for `berth admin node verify`. Its errors go to the client of the API.
+// Verify tests the free devices, for `berth admin node check`. Its errors go to the client of the API.
 func (m *Manager) Verify(ctx context.Context, request model.VerifyNodeRequest) ([]model.DeviceVerification, error) {
 	if err := m.host.Runs.WaitUntilSynced(ctx); err != nil {
 		return nil, err

@@ -34,9 +34,9 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (mod
 // saveReportTimeout limits the wait until the cluster has recorded a saved image.
 const saveReportTimeout = time.Minute
 
-// GiveImage implements model.NodeService.
-func (s *Service) GiveImage(ctx context.Context, reference, name string, needed ...string) (model.NodeImage, error) {
-	image, err := s.store.cfg.Runtime.GiveImage(ctx, reference, name, needed...)
+// PublishImage implements model.NodeService.
+func (s *Service) PublishImage(ctx context.Context, reference, name string, needed ...string) (model.NodeImage, error) {
+	image, err := s.store.cfg.Runtime.PublishImage(ctx, reference, name, needed...)
 	if err != nil {
 		return model.NodeImage{}, s.saveError(name, err)
 	}

@@ -1,4 +1,4 @@
-// Package pathprobe is one end of a test of the path between two hosts (berth admin node verify --with). Each host attaches a
+// Package pathprobe is one end of a test of the path between two hosts (berth admin node check --with). Each host attaches a
 // network without a container, and both networks form a gang. So the packets of the test take the same route as the
 // packets of a training, and firewalls need no other port. Package api/pathverify leads both ends through the steps.
 package pathprobe

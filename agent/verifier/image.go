@@ -18,7 +18,7 @@ import (
 )
 
 // Image is the name of the image of the container that tests GPUs. The image exists only during a test.
-const Image = "berth.invalid/verify-gpus:latest"
+const Image = "berth.invalid/check-gpus-compute:latest"
 
 // EmptyImage returns an archive, in the format of "docker save", with an image that has only the directory /tmp. The
 // program and its libraries are mounted, so they always match the host.

@@ -21,7 +21,7 @@ import (
 )
 
 // ContainerID is the id of the only container for tests. The container belongs to no run of the cluster.
-const ContainerID = "verify-gpus"
+const ContainerID = "check-gpus-compute"
 
 const (
 	resultInterval = 5 * time.Second  // between two reads of the results of a running test

@@ -103,7 +103,7 @@ func (g *Gate) admitVisitor(r *http.Request, n pageName, inst *model.Instance) (
 }
 
 var errNoPage = model.Errorf(model.CodeNotFound, "there is no such page, or you may not open it").
-	Advise("`berth instance access NAME` shows the addresses of an instance")
+	Advise("`berth get NAME` shows the addresses of an instance")
 
 // openPage leads a browser with a session to the page of an instance. A browser without a session gets the
 // sign-in, which loads this address again.

@@ -109,7 +109,7 @@ func TestRequests(t *testing.T) {
 			return err
 		}},
 		{`POST /berth/v1/instances/i/keep {"until":"2026-01-02T02:04:05Z"}`, func(ctx context.Context, c *Client) error {
-			_, err := c.KeepInstance(ctx, "i", time.Date(2026, 1, 2, 3, 4, 5, 0, time.FixedZone("CET", 3600)))
+			_, err := c.Instances.Keep(ctx, "i", model.KeepRequest{Until: time.Date(2026, 1, 2, 3, 4, 5, 0, time.FixedZone("CET", 3600))})
 			return err
 		}},
 		{`PATCH /berth/v1/instances/i {"to_be_deleted_at":null}`, func(ctx context.Context, c *Client) error {

@@ -43,9 +43,15 @@ func (c Collection[T]) Put(ctx context.Context, name string, request any) (*T, e
 	return c.send(ctx, http.MethodPut, request, nil, name)
 }
 
-// Give hands an instance or a detached volume over to another member of its workspace.
-func (c Collection[T]) Give(ctx context.Context, ref string, r model.GiveRequest) (*T, error) {
-	return c.send(ctx, http.MethodPost, r, nil, ref, "give")
+// Keep postpones the automatic stop or deletion of an instance or a detached volume.
+func (c Collection[T]) Keep(ctx context.Context, ref string, r model.KeepRequest) (*T, error) {
+	r.Until = r.Until.UTC()
+	return c.send(ctx, http.MethodPost, r, nil, ref, "keep")
+}
+
+// TransferOwnership makes another member of the workspace the owner of an instance or a detached volume.
+func (c Collection[T]) TransferOwnership(ctx context.Context, ref string, r model.TransferOwnershipRequest) (*T, error) {
+	return c.send(ctx, http.MethodPost, r, nil, ref, "transfer")
 }
 
 // Update changes an object. If ifIndex isn't 0 and differs from the object's modify
@@ -110,6 +116,7 @@ type ListOptions struct {
 	MaxEnded   int    // instances: of the ended jobs, only this number of the newest
 	Volume     string // runs: id
 	Latest     bool   // runs: only the latest run of each existing instance
+	Detached   bool   // volumes: only those without an instance
 	Others     bool   // queue: also the runs of workspaces that the caller may not see
 	Node       string // runs, devices, readings, images, shares: id or name
 	State      string // devices
@@ -126,7 +133,7 @@ func (o ListOptions) query() params {
 	return params{
 		"limit": o.Limit, "cursor": o.Cursor, "workspace": o.Workspace, "status": o.Status, "name": o.Name,
 		"instance": o.Instance, "phase": o.Phase, "kind": o.Kind, "mine": o.Mine, "latest": o.Latest,
-		"current": o.Current, "max_waiting": o.MaxWaiting, "max_ended": o.MaxEnded, "volume": o.Volume,
+		"current": o.Current, "max_waiting": o.MaxWaiting, "max_ended": o.MaxEnded, "volume": o.Volume, "detached": o.Detached,
 		"node": o.Node, "state": o.State, "object": o.Object, "actor": o.Actor, "action": o.Action,
 		"array": o.Array, "after": o.After, "consistency": o.Consistency, "others": o.Others, "serial": o.Serial,
 	}

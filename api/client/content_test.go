@@ -74,7 +74,11 @@ func TestBrokenOff(t *testing.T) {
 func TestPullImage(t *testing.T) {
 	_, c := host(t)
 	var seen []oci.PullProgress
-	image, err := c.PullImage(t.Context(), model.PullImageRequest{Reference: "registry.test/a:1"}, func(p oci.PullProgress) { seen = append(seen, p) })
+	image, err := c.PullImage(t.Context(), model.PullImageRequest{Reference: "registry.test/a:1"}, func(e model.NodePullEvent) {
+		if e.Progress != nil {
+			seen = append(seen, *e.Progress)
+		}
+	})
 	if err != nil || image.Reference != "registry.test/a:1" {
 		t.Fatalf("%+v, %v", image, err)
 	}
@@ -110,7 +114,7 @@ func TestRegistriesAndReadings(t *testing.T) {
 		t.Errorf("%+v, %v", volumes, err)
 	}
 	for _, err := range []error{c.Volumes.Delete(t.Context(), "none"),
-		errorOf(c.Volumes.Get(t.Context(), "none")), errorOf(c.KeepVolume(t.Context(), "none", ""))} {
+		errorOf(c.Volumes.Get(t.Context(), "none")), errorOf(c.Volumes.Keep(t.Context(), "none", model.KeepRequest{}))} {
 		if model.CodeOf(err) != model.CodeNotFound {
 			t.Errorf("%v", err)
 		}

@@ -1,14 +1,16 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 
-	"berth/internal/stream"
 	"berth/model"
-	"berth/model/oci"
 )
 
 // ImportOptions say where an image archive is imported.
@@ -51,9 +53,9 @@ func (c *Client) SaveImage(ctx context.Context, instance string, r model.SaveIma
 	return requestObject[model.ImageOnNode](ctx, c, request{method: http.MethodPost, path: "/instances/" + url.PathEscape(instance) + "/image", body: r})
 }
 
-// GiveImage lets all members of the workspace use an image of the caller. The result has the name that they use.
-func (c *Client) GiveImage(ctx context.Context, r model.GiveImageRequest) (*model.ImageOnNode, error) {
-	return requestObject[model.ImageOnNode](ctx, c, request{method: http.MethodPost, path: "/images/give", body: r})
+// PublishImage lets all members of the workspace use an image of the caller. The result has the name that they use.
+func (c *Client) PublishImage(ctx context.Context, r model.PublishImageRequest) (*model.ImageOnNode, error) {
+	return requestObject[model.ImageOnNode](ctx, c, request{method: http.MethodPost, path: "/images/publish", body: r})
 }
 
 // RemoveImage removes an image's reference from a node. An empty node means all nodes, and the daemon's host for an image of
@@ -63,22 +65,19 @@ func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string)
 		query: params{"reference": reference, "owner": owner, "node": node}})
 }
 
-// PullImage makes a node pull an image and returns the image. progress, if not nil, is called with
-// the progress.
-func (c *Client) PullImage(ctx context.Context, p model.PullImageRequest, progress func(oci.PullProgress)) (*model.NodeImage, error) {
-	res, err := c.send(ctx, request{method: http.MethodPost, path: "/images/pull", body: p})
-	if err != nil {
-		return nil, err
-	}
-	defer res.Body.Close()
-	image, err := stream.ReadPull(res, progress)
-	return image, c.interruptedError(ctx, err)
-}
-
-// PrefetchImage makes nodes get an image. each is called with the progress and the result of each node.
-func (c *Client) PrefetchImage(ctx context.Context, p model.PrefetchImageRequest, each func(model.PrefetchEvent)) error {
-	return requestLines(ctx, c, request{method: http.MethodPost, path: "/images/prefetch", body: p}, func(e model.PrefetchEvent) bool {
-		each(e)
+// PullImage pulls an image to nodes. each, if not nil, gets the progress and the result of each node. The error joins the
+// errors of all nodes; the image is returned if any node has it.
+func (c *Client) PullImage(ctx context.Context, p model.PullImageRequest, each func(model.NodePullEvent)) (image *model.NodeImage, err error) {
+	var errs []error
+	err = requestLines(ctx, c, request{method: http.MethodPost, path: "/images/pull", body: p}, func(e model.NodePullEvent) bool {
+		if image = cmp.Or(image, e.Image); e.Error != nil {
+			errs = append(errs, fmt.Errorf("node %s: %w", e.Node, e.Error))
+		}
+		if each != nil {
+			each(e)
+		}
 		return true
 	})
+	slices.SortFunc(errs, func(x, y error) int { return cmp.Compare(x.Error(), y.Error()) })
+	return image, errors.Join(append(errs, err)...)
 }

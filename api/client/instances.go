@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"berth/model"
 	"berth/model/jobmetrics"
@@ -63,22 +62,9 @@ func (c *Client) InstanceRuns(ref string) Collection[model.Run] {
 	return collection[model.Run](c, "instances", ref, "runs")
 }
 
-// KeepInstance keeps an idle instance running until a time.
-func (c *Client) KeepInstance(ctx context.Context, ref string, until time.Time) (*model.Instance, error) {
-	return requestObject[model.Instance](ctx, c,
-		request{method: http.MethodPost, path: path("instances", ref, "keep"), body: model.KeepInstanceRequest{Until: until.UTC()}})
-}
-
 // PutTemplate makes or replaces a template.
 func (c *Client) PutTemplate(ctx context.Context, t model.Template) (*model.Template, error) {
 	return requestObject[model.Template](ctx, c, request{method: http.MethodPut, path: path("templates", t.Name), body: t})
-}
-
-// KeepVolume changes the storage policy of a detached volume. An empty policy keeps the volume
-// until somebody removes it.
-func (c *Client) KeepVolume(ctx context.Context, id, policy string) (*model.Volume, error) {
-	return requestObject[model.Volume](ctx,
-		c, request{method: http.MethodPost, path: path("volumes", id, "keep"), body: model.UpdateVolumeRequest{Policy: policy}})
 }
 
 // ReadingHistory returns what the current run of an instance has used in the last hour.
@@ -104,4 +90,10 @@ func (c *Client) Metrics(job string) Collection[jobmetrics.Report] {
 // InstanceAccess returns the endpoints of an instance with their secrets.
 func (c *Client) InstanceAccess(ctx context.Context, ref string) (*model.InstanceEndpoints, error) {
 	return requestObject[model.InstanceEndpoints](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "access")})
+}
+
+// InstanceAddresses is InstanceAccess with only the names of the secrets. Unlike reading secrets, this isn't audited.
+func (c *Client) InstanceAddresses(ctx context.Context, ref string) (*model.InstanceEndpoints, error) {
+	return requestObject[model.InstanceEndpoints](ctx, c,
+		request{method: http.MethodGet, path: path("instances", ref, "access"), query: params{"hide_secrets": true}})
 }

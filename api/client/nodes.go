@@ -57,13 +57,13 @@ func (c *Client) WaitDrained(ctx context.Context, ref string, timeout time.Durat
 // duration. The test ends with ctx.
 func (c *Client) VerifyNode(ctx context.Context, ref string, load time.Duration) (*model.NodeVerification, error) {
 	body := model.VerifyNodeRequest{LoadSeconds: int(load.Seconds())}
-	return requestObject[model.NodeVerification](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "verify"), body: body})
+	return requestObject[model.NodeVerification](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "check"), body: body})
 }
 
 // VerifyPath measures the path that the packets of gangs take between two nodes. The test ends with ctx.
 func (c *Client) VerifyPath(ctx context.Context, ref, with string) (*model.PathVerification, error) {
 	body := model.VerifyPathRequest{With: with}
-	return requestObject[model.PathVerification](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "verify-path"), body: body})
+	return requestObject[model.PathVerification](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "check-path"), body: body})
 }
 
 // Orphans returns the quarantined containers of a node: containers that belong to no run and wait for an operator's

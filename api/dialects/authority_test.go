@@ -307,12 +307,11 @@ func bodyOf(route string) string {
 // authorityBodies are valid bodies of the routes for which {} isn't valid.
 var authorityBodies = map[string]string{
 	api.BasePath + "/cluster PATCH": `{"name":"lab"}`, api.BasePath + "/cluster/kill-switch POST": `{"active":true}`,
-	api.BasePath + "/images/give POST": `{"reference":"env"}`, api.BasePath + "/instances/{id}/image POST": `{"reference":"env"}`,
-	api.BasePath + "/images/prefetch POST": `{"reference":"demo"}`,
-	api.BasePath + "/images/pull POST":     `{"reference":"demo"}`, api.BasePath + "/instances POST": `{"name":"new","template":{"name":"demo"}}`,
-	api.BasePath + "/instances/{id} PATCH":     `{"to_be_deleted_at":"2030-01-01T00:00:00Z"}`,
-	api.BasePath + "/instances/{id}/keep POST": `{"until":"2030-01-01T00:00:00Z"}`,
-	api.BasePath + "/instances/{id}/give POST": `{"to":"` + marker + `-bob"}`, api.BasePath + "/volumes/{id}/give POST": `{"to":"` + marker + `-bob"}`,
+	api.BasePath + "/images/publish POST": `{"reference":"env"}`, api.BasePath + "/instances/{id}/image POST": `{"reference":"env"}`,
+	api.BasePath + "/images/pull POST": `{"reference":"demo"}`, api.BasePath + "/instances POST": `{"name":"new","template":{"name":"demo"}}`,
+	api.BasePath + "/instances/{id} PATCH":         `{"to_be_deleted_at":"2030-01-01T00:00:00Z"}`,
+	api.BasePath + "/instances/{id}/keep POST":     `{"until":"2030-01-01T00:00:00Z"}`,
+	api.BasePath + "/instances/{id}/transfer POST": `{"to":"` + marker + `-bob"}`, api.BasePath + "/volumes/{id}/transfer POST": `{"to":"` + marker + `-bob"}`,
 	api.BasePath + "/reservations POST":       `{"gpu_count":1,"duration_seconds":60}`,
 	api.BasePath + "/nodes/{id}/role POST":    `{"role":"server"}`,
 	api.BasePath + "/keys POST":               `{"kind":"user"}`,
@@ -327,8 +326,8 @@ var authorityBodies = map[string]string{
 	api.BasePath + "/workspaces/{id}/ssh-keys POST":            `{"name":"new","public_key":"` + testPublicKey + `"}`,
 	api.BasePath + "/workspaces/{id}/projects/{project} PATCH": `{"title":"Other"}`, api.BasePath + "/workspaces/{id}/secrets/{name} PUT": `{"value":"v"}`,
 
-	api.BasePath + "/notification-targets POST":   `{"url":"https://example.org/hook"}`,
-	api.BasePath + "/nodes/{id}/verify-path POST": `{"with":"other"}`,
+	api.BasePath + "/notification-targets POST":  `{"url":"https://example.org/hook"}`,
+	api.BasePath + "/nodes/{id}/check-path POST": `{"with":"other"}`,
 
 	"/compute/v1/admin/workspaces POST": `{"name":"New"}`, "/compute/v1/admin/workspaces/{id} POST": `{"name":"Other"}`,
 	"/compute/v1/admin/workspaces/{id}/spending-limit PUT": `{"type":"lifetime","limit":{"amount":5,"currency":"MILLI_USD"}}`,

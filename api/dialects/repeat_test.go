@@ -118,7 +118,7 @@ func TestEveryRouteHeedsIdempotencyKey(t *testing.T) {
 	w.addObjects()
 	w.changingRoutes(func(route, method, path, body string) {
 		first := w.send(method, path, body, "Idempotency-Key", "k")
-		if first.Status >= 300 || strings.HasSuffix(path, ":dry-run") || strings.HasSuffix(path, "/prefetch") { // these store nothing
+		if first.Status >= 300 || strings.HasSuffix(path, ":dry-run") || strings.HasSuffix(path, "/images/pull") { // these store nothing
 			return
 		}
 		before := w.lastEvent()

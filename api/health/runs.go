@@ -54,7 +54,7 @@ func (f *findings) checkRuns(v *api.View) {
 		}
 	}
 	if unpaid > time.Second {
-		f.add(aboutCluster(model.SeverityWarning, "time_unpaid", "berth runs get "+lateRun.ID),
+		f.add(aboutCluster(model.SeverityWarning, "time_unpaid", "berth get "+lateRun.ID),
 			message.New("in the last hour, runs have lived %s beyond their paid time", words.Duration(unpaid)).
 				Advise("check the guard and the load of their nodes"))
 	}
@@ -81,7 +81,7 @@ func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run
 		runs := byReason[reason]
 		latest := slices.MaxFunc(runs, func(a, b *model.Run) int { return failedAt(a).Compare(failedAt(b)) })
 		about := aboutNode(n, model.SeverityWarning, codeStartsFail, reason)
-		about.More = "berth runs get " + latest.ID
+		about.More = "berth get " + latest.ID
 		if slices.Contains(model.HostStartFailures, reason) && !v.HasRunStartedSince(n.ID, failedAt(latest)) {
 			about.Severity = model.SeverityError
 		} else if len(runs) < minStartFailures {

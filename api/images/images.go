@@ -30,13 +30,11 @@ func Register(r *api.Router) {
 		api.Once(importImage), api.ReturnCreated,
 		api.TakeStream("what docker save or podman save writes, or another tar archive with an OCI image layout; "+
 			"may be compressed with gzip, zstd or xz", api.TarType, api.BinaryType))
-	api.AddRoute(r, "POST /images/pull", "pull-image", "Pull an image from its registry to a node", pullImage,
-		api.ReturnContent("one PullEvent per line; the last line contains the image or the error", api.NDJSON, api.SchemaOf[model.PullEvent](r)))
-	api.AddRoute(r, "POST /images/prefetch", "prefetch-image", "Get an image onto several nodes before runs need the image", prefetchImage,
-		api.ReturnContent("one PrefetchEvent per line; the last line of each node contains the image or the error",
-			api.NDJSON, api.SchemaOf[model.PrefetchEvent](r)))
-	api.AddObject(r, "POST /images/give", "give-image",
-		"Let all members of the workspace use an image of the caller, under a name such as anna.berth/env", giveImage, api.ReturnCreated)
+	api.AddRoute(r, "POST /images/pull", "pull-image", "Pull an image to some or all nodes", pullImage,
+		api.ReturnContent("one NodePullEvent per line; the last line of each node contains the image or the error",
+			api.NDJSON, api.SchemaOf[model.NodePullEvent](r)))
+	api.AddObject(r, "POST /images/publish", "publish-image",
+		"Let all members of the workspace use an image of the caller, under a name such as anna.berth/env", publishImage, api.ReturnCreated)
 	api.AddRoute(r, "DELETE /images", "remove-image", "Remove an image from a node", removeImage)
 	registerRegistries(r)
 	registerWithdrawals(r)

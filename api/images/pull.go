@@ -3,17 +3,24 @@ package images
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
 	"berth/internal/stream"
-	"berth/internal/words"
 	"berth/model"
 	"berth/model/oci"
+)
+
+const (
+	// maxPulls is how many nodes get the image at the same time in one request.
+	maxPulls = 64
+	// progressInterval is the shortest time between two progress messages of a node.
+	progressInterval = 200 * time.Millisecond
 )
 
 type pullInput struct {
@@ -22,17 +29,14 @@ type pullInput struct {
 	api.RawConnection
 }
 
-// progressInterval is the shortest time between two progress messages.
-const progressInterval = 200 * time.Millisecond
-
-// pullImage makes a node pull an image until the client disconnects. The node keeps complete
-// layers for the next pull.
+// pullImage makes nodes get an image until the client disconnects. The nodes copy the image from each other:
+// only the first node asks the registry.
 func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamResponse, error) {
 	scope, err := importScope(v, in.Ref())
 	if err != nil {
 		return nil, err
 	}
-	node, agent, err := findImageAgent(v, in.Body.Node)
+	nodes, err := chooseNodes(v, in.Body.Nodes)
 	if err != nil {
 		return nil, err
 	}
@@ -40,25 +44,103 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 	if err != nil {
 		return nil, err
 	}
-	source.Workspace, source.User = scope.Workspace, v.Caller.User
-	if source.Digest, err = resolveDigest(ctx, v, source); err != nil {
+	owner := oci.Scope{Workspace: scope.Workspace}
+	if scope.Workspace != "" {
+		owner.Owner = v.Caller.User
+	}
+	source.Workspace, source.User, source.StaysUntilUsed = scope.Workspace, v.Caller.User, v.IsClusterAdmin()
+	if source.Digest, err = digestToPull(ctx, v, owner, source); err != nil {
 		return nil, err
 	}
-	if err := v.CheckNotWithdrawn(source.Reference, source.Digest); err != nil {
-		return nil, err
+	isImported := v.IsImportedImage(source.Digest, owner.Workspace, owner.Owner)
+	if isImported && !v.CanCopyImage(owner, &model.RunSpec{Image: source.Reference, ImageDigest: source.Digest}) {
+		return nil, model.Errorf(model.CodeConflict,
+			"image %s was imported, and no node that has the image can be reached: start the node, or import the image again",
+			source.Reference)
 	}
+	source.Scope = v.ImportScope(source.Digest, owner)
 	return v.Stream(ctx, &in.RawConnection, api.NDJSON, "", true, func(ctx context.Context, d *stream.Response) error {
-		lines := json.NewEncoder(d)
-		image, err := pullAndAwait(ctx, v, node, agent, source,
-			func(e model.PullEvent) { _ = lines.Encode(e) }) // ctx ends when the client is gone
-		switch {
-		case err == nil:
-			return lines.Encode(model.PullEvent{Image: &image})
-		case d.HasBegun():
-			return lines.Encode(model.PullEvent{Error: model.ErrorOf(v.ShutdownError(err))})
-		}
-		return err
+		pullOnNodes(ctx, v, nodes, source, owner, json.NewEncoder(d))
+		return ctx.Err()
 	})
+}
+
+// digestToPull returns the digest of the imported image with a name, or else the registry's current digest. Unlike Pin, it
+// fails with the registry's own error instead of falling back to an older image.
+func digestToPull(ctx context.Context, v *api.View, owner oci.Scope, source model.ImageSource) (string, error) {
+	digest, err := api.Find(v, func() string { return findLocal(v, scopesOf(owner.Workspace, owner.Owner), source.Reference) })
+	if digest == "" && err == nil {
+		digest, err = resolveDigest(ctx, v, source)
+	}
+	if err != nil {
+		return "", err
+	}
+	return digest, v.CheckNotWithdrawn(source.Reference, digest)
+}
+
+// chooseNodes returns the nodes with these ids or names, or all nodes that accept runs. Servers come first: the
+// others copy the image from them.
+func chooseNodes(v *api.View, refs []string) (nodes []*model.Node, err error) {
+	for _, ref := range refs {
+		n, err := v.FindNode(ref)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(nodes, n) {
+			nodes = append(nodes, n)
+		}
+	}
+	if len(refs) == 0 {
+		nodes = slices.Collect(api.Filter(v.Nodes(), func(n *model.Node) bool { return n.Ready && n.Reachable && !n.Cordoned && !n.Draining && !n.NoRuns }))
+	}
+	if len(nodes) == 0 {
+		return nil, model.Errorf(model.CodeConflict, "no node accepts runs now").Advise("`berth admin node ls` shows why")
+	}
+	slices.SortStableFunc(nodes, func(a, b *model.Node) int { return strings.Compare(string(a.Role), string(b.Role)) }) // "server" < "worker"
+	return nodes, nil
+}
+
+// pullOnNodes gets an image onto nodes, and writes the progress and the result of each node.
+func pullOnNodes(ctx context.Context, v *api.View, nodes []*model.Node, source model.ImageSource, owner oci.Scope, lines *json.Encoder) {
+	var mu sync.Mutex // for lines
+	var pulls sync.WaitGroup
+	slots := make(chan struct{}, maxPulls)
+	for i, node := range nodes {
+		slots <- struct{}{}
+		pulls.Go(func() {
+			defer func() { <-slots }()
+			write := func(e model.PullEvent) {
+				mu.Lock()
+				defer mu.Unlock()
+				_ = lines.Encode(model.NodePullEvent{Node: node.Name, PullEvent: e}) // ctx ends when the client is gone
+			}
+			image, err := pullOnNode(ctx, v, node, nodes[:i], source, owner, write)
+			if err != nil {
+				write(model.PullEvent{Error: model.ErrorOf(v.ShutdownError(err))})
+				return
+			}
+			write(model.PullEvent{Image: &image})
+		})
+	}
+	pulls.Wait()
+}
+
+func pullOnNode(ctx context.Context, v *api.View, node *model.Node, before []*model.Node,
+	source model.ImageSource, owner oci.Scope, write func(model.PullEvent)) (model.NodeImage, error) {
+	for _, image := range node.Images {
+		if image.Digest == source.Digest && !image.Pulled && source.Scope.Has(image.Reference) {
+			_, image.Reference = oci.CutScope(image.Reference)
+			return image, nil // imported on this node, so it is never removed to free space
+		}
+	}
+	agent, err := v.Service.Cluster.Node(node.ID)
+	if err != nil {
+		return model.NodeImage{}, err
+	}
+	if source.Pass, err = NewPass(v, node.ID, source, owner, before...); err != nil {
+		return model.NodeImage{}, err
+	}
+	return pullAndAwait(ctx, v, node, agent, source, write)
 }
 
 // pullAndAwait returns when instances can use the image. write gets the progress.
@@ -76,50 +158,4 @@ func pullAndAwait(ctx context.Context, v *api.View, node *model.Node, agent mode
 	}
 	image.Reference, image.Digest = source.Reference, source.Digest // don't trust the values from the node
 	return image, awaitImages(ctx, v, node.ID, []model.NodeImage{{Digest: image.Digest}})
-}
-
-// Source returns the source of an image, with the stored login of its registry.
-func Source(v *api.View, image string) (model.ImageSource, error) {
-	source := model.ImageSource{Reference: image}
-	reference, err := oci.ParseReference(image)
-	if err != nil {
-		return source, model.InvalidField("reference", "%v", err)
-	}
-	registry := v.Registry(reference.Registry())
-	if registry == nil {
-		return source, nil
-	}
-	password, err := v.Service.Cluster.Open(registry.Password)
-	if err != nil {
-		return source, fmt.Errorf("the password for registry %s: %w", registry.Host, err)
-	}
-	source.Login = &model.RegistryLogin{Host: registry.Host, Username: registry.Username, Password: password}
-	return source, nil
-}
-
-// resolveTimeout limits how long a request waits for a registry.
-const resolveTimeout = 20 * time.Second
-
-// resolveDigest asks the registry of an image for the current digest. The agent of a server sends the
-// request, because a worker must not decide what other nodes run.
-func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (string, error) {
-	agent, err := v.ServerAgent()
-	if err != nil {
-		return "", model.Errorf(model.CodeOf(err), "image %s is on no node, and its registry can't be asked: %s",
-			source.Reference, api.ProblemOf(err).Detail).
-			Advise("import the image (`berth image import FILE`), or try again later")
-	}
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
-	digest, err := agent.ResolveImage(ctx, source)
-	switch {
-	case err == nil && digest == "":
-		return "", model.Errorf(model.CodeNotFound, "image %s: the registry gives no digest", source.Reference)
-	case errors.Is(err, context.DeadlineExceeded):
-		return "", model.Errorf(model.CodeUnavailable, "image %s: the registry doesn't answer within %s; check the network",
-			source.Reference, words.Duration(resolveTimeout))
-	case err == nil:
-		v.Service.Tags.Put(source.Reference, digest)
-	}
-	return digest, err
 }

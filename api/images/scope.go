@@ -91,7 +91,7 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 		stored, _ := findInScope(v, nodes, scope, reference)
 		name := cmp.Or(v.ImageName(stored), &model.ImageName{Workspace: scope.Workspace, Owner: scope.Owner})
 		if stored != "" && (owner != "" || name.Owner == scope.Owner) { // the owners differ for the image of a removed user
-			if scope.Owner == "" && v.IsGiverOf(v.Caller.User, w.ID, reference) {
+			if scope.Owner == "" && v.IsPublisherOf(v.Caller.User, w.ID, reference) {
 				return scope, nil
 			}
 			return scope, v.CheckOwner(name)

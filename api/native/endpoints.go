@@ -26,13 +26,19 @@ type accessResponse struct {
 	Body  *model.InstanceEndpoints
 }
 
+type accessInput struct {
+	InstanceTarget
+	api.ReadOptions
+	HideSecrets bool `query:"hide_secrets" doc:"leave out the values of the secrets, also in URLs"`
+}
+
 func registerEndpoints(r *api.Router) {
 	api.AddRoute(r, "GET /instances/{id}/access", "get-instance-access",
 		"Get the URLs and commands that lead into an instance, with their secrets",
 		api.WithTarget(withFirstMember(getAccess)), api.ReturnsContents)
 }
 
-func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*accessResponse, error) {
+func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *accessInput) (*accessResponse, error) {
 	if err := v.CheckOwner(inst); err != nil {
 		isSharedWithCaller := inst.Spec.WebAccess != model.WebOwner || slices.Contains(inst.WebUsers, v.Caller.User)
 		if !isSharedWithCaller {
@@ -40,14 +46,18 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, _ *instan
 		}
 		return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: sharedPages(ctx, v, inst)}, nil
 	}
-	secrets, err := revealSecrets(ctx, v, inst)
-	if err != nil {
-		return nil, err
+	secrets, expand := secretNames(v, inst), model.PathWithoutSecrets
+	if !in.HideSecrets {
+		var err error
+		if secrets, err = revealSecrets(ctx, v, inst); err != nil {
+			return nil, err
+		}
+		expand = withSecrets(secrets)
 	}
 	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name,
 		Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: secrets, WebAccess: inst.Spec.WebAccess}
 	if inst.Status == model.StatusRunning {
-		for _, e := range allEndpoints(inst, secrets) {
+		for _, e := range allEndpoints(inst, expand) {
 			e.Page = v.Gate.PageURL(ctx, v.View, inst, e.Name)
 			out.Endpoints = append(out.Endpoints, e)
 		}
@@ -68,10 +78,11 @@ func sharedPages(ctx context.Context, v *api.View, inst *model.Instance) *model.
 	return out
 }
 
-// allEndpoints returns how to reach each port of a running instance, first the published ports.
-func allEndpoints(inst *model.Instance, secrets map[string]string) (all []model.Endpoint) {
+// allEndpoints returns how to reach each port of a running instance, first the published ports. expand fills in or
+// removes the secrets of a path.
+func allEndpoints(inst *model.Instance, expand func(path string) string) (all []model.Endpoint) {
 	for _, i := range inst.Access {
-		all = append(all, endpointOf(inst, i, secrets))
+		all = append(all, endpointOf(inst, i, expand))
 	}
 	for _, port := range inst.Spec.Ports {
 		if slices.ContainsFunc(inst.Access, func(i model.AccessInfo) bool { return i.Name == port.Name }) {
@@ -80,7 +91,7 @@ func allEndpoints(inst *model.Instance, secrets map[string]string) (all []model.
 		endpoint := model.Endpoint{Name: port.Name, Protocol: port.Protocol,
 			Command: "berth port-forward " + inst.Name + " " + model.ShellWord(cmp.Or(port.Name, port.Number))}
 		if port.HasPage() {
-			endpoint.Path = model.Expand(port.Path, urlEscaped(secrets))
+			endpoint.Path = expand(port.Path)
 		}
 		all = append(all, endpoint)
 	}
@@ -91,7 +102,7 @@ func allEndpoints(inst *model.Instance, secrets map[string]string) (all []model.
 // secrets that they need, so callers check View.CheckOwner first.
 func InstanceEndpoints(ctx context.Context, v *api.View, inst *model.Instance) ([]model.Endpoint, error) {
 	secrets, err := revealSecrets(ctx, v, inst)
-	return allEndpoints(inst, secrets), err
+	return allEndpoints(inst, withSecrets(secrets)), err
 }
 
 // revealSecrets is openSecrets with an audit record. With a notebook's token, the caller can enter through a published
@@ -104,19 +115,26 @@ func revealSecrets(ctx context.Context, v *api.View, inst *model.Instance) (map[
 	return secrets, err
 }
 
-// openSecrets decrypts the secrets that a user needs to reach an instance: those that berth has generated, and those
-// that are part of a URL. All other secrets stay encrypted. Read-only callers get empty values.
+// secretNames returns an empty value for each secret that a user needs to reach an instance: those that berth has
+// generated, and those that are part of a URL.
+func secretNames(v *api.View, inst *model.Instance) map[string]string {
+	names := map[string]string{}
+	for name := range inst.Secrets {
+		if isGenerated(v, inst, name) || isUsedInURL(inst, name) {
+			names[name] = ""
+		}
+	}
+	return names
+}
+
+// openSecrets decrypts the secrets of secretNames. All other secrets stay encrypted. Read-only callers get empty values.
 func openSecrets(v *api.View, inst *model.Instance) (map[string]string, error) {
-	open := map[string]string{}
-	for name, sealed := range inst.Secrets {
-		if !isGenerated(v, inst, name) && !isUsedInURL(inst, name) {
-			continue
-		}
-		if v.Caller.ReadOnly {
-			open[name] = ""
-			continue
-		}
-		secret, err := v.Service.Cluster.Open(sealed)
+	open := secretNames(v, inst)
+	if v.Caller.ReadOnly {
+		return open, nil
+	}
+	for name := range open {
+		secret, err := v.Service.Cluster.Open(inst.Secrets[name])
 		if err != nil {
 			return nil, fmt.Errorf("secret %s of instance %s: %w", name, inst.Name, err)
 		}
@@ -132,7 +150,7 @@ func StartPath(v *api.View, inst *model.Instance, port *model.Port) (string, err
 	if err != nil || port.Path == "" {
 		return "/", err
 	}
-	return model.Expand(port.Path, urlEscaped(secrets)), nil
+	return withSecrets(secrets)(port.Path), nil
 }
 
 func isGenerated(v *api.View, inst *model.Instance, variable string) bool {
@@ -146,11 +164,11 @@ func isUsedInURL(inst *model.Instance, variable string) bool {
 		slices.ContainsFunc(inst.Access, func(i model.AccessInfo) bool { return uses(i.Path) })
 }
 
-func endpointOf(inst *model.Instance, i model.AccessInfo, secrets map[string]string) model.Endpoint {
+func endpointOf(inst *model.Instance, i model.AccessInfo, expand func(path string) string) model.Endpoint {
 	e := model.Endpoint{Name: i.Name, Protocol: i.Protocol, Host: i.Host, Port: i.Port}
 	switch i.Protocol {
 	case "HTTP", "HTTPS":
-		e.Path = model.Expand(pagePath(inst, i), urlEscaped(secrets))
+		e.Path = expand(pagePath(inst, i))
 		e.URL = strings.ToLower(i.Protocol) + "://" + net.JoinHostPort(i.Host, strconv.Itoa(i.Port)) + e.Path
 	case "SSH":
 		e.Command = fmt.Sprintf("ssh -p %d %s", i.Port, model.ShellWord(i.Host)) // quoted, because the host comes from a worker's report
@@ -167,11 +185,11 @@ func pagePath(inst *model.Instance, i model.AccessInfo) string {
 	return i.Path
 }
 
-// urlEscaped escapes values for use in both the path and the query of a URL.
-func urlEscaped(secrets map[string]string) map[string]string {
+// withSecrets returns a function that fills secrets into a path, escaped for both the path and the query of a URL.
+func withSecrets(secrets map[string]string) func(path string) string {
 	out := map[string]string{}
 	for name, value := range secrets {
 		out[name] = strings.ReplaceAll(url.QueryEscape(value), "+", "%20")
 	}
-	return out
+	return func(path string) string { return model.Expand(path, out) }
 }

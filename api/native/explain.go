@@ -16,7 +16,7 @@ func registerExplain(r *api.Router) {
 		"Explain the status of an instance, and where its pending run would be placed", api.WithTarget(explainInstance))
 }
 
-// explainInstance answers berth explain: why an instance has its status. For a waiting run, the answer also has the
+// explainInstance says why an instance has its status. For a waiting run, the answer also has the
 // position in the queue and the expected node.
 func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Explanation, error) {
 	inst = presentWithPrice(v, inst)

@@ -45,7 +45,7 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	switch w := v.VisibleWorkspace(workspaceRef); {
 	case err == nil && inst.HasMembers():
 		return nil, nil, model.Errorf(model.CodeConflict, "each job of %s has its own volume", inst.Name).
-			Advise("name a job; `berth job ls --array %s` shows them", inst.Name)
+			Advise("name a job; `berth ps -a --array %s` shows them", inst.Name)
 	case err == nil:
 		return volumesOf(v, inst), inst, nil
 	case w != nil:

@@ -94,7 +94,7 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 		return nil, inst.NoContainerError("berth ls %s:")
 	case inst.Status == model.StatusPending:
 		return nil, model.Errorf(model.CodeConflict, "instance %s has no files yet, since it waits", inst.Name).
-			Advise("`berth explain %s` says for what", inst.Name)
+			Advise("`berth get %s` says for what", inst.Name)
 	case inst.Array != "":
 		return nil, model.Errorf(model.CodeConflict, "%s has kept no files except for its results, if any", inst.Name).
 			Advise("`berth job results %s` gets them", inst.Name)

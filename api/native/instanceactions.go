@@ -29,14 +29,15 @@ type PullOption struct {
 
 type keepInput struct {
 	InstanceTarget
-	Body model.KeepInstanceRequest
+	Body model.KeepRequest
 }
 
 func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "POST /instances/{id}/start", "start-instance", "Start a stopped or failed instance", startInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance", "Stop an instance", onInstance(StopCommand), api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Stop an instance and start it again", restartInstance, api.Conditional)
-	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance", "Keep an idle instance running until a time", keepInstance, api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance",
+		"Postpone the idle stop and the automatic deletion of an instance, a job, an array or a gang", keepInstance, api.Conditional)
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance",
 		"Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteCommand), api.Conditional)
 }
@@ -142,7 +143,7 @@ func keepInstance(ctx context.Context, v *api.View, in *keepInput) (*model.Insta
 		return nil, err
 	}
 	return changeInstance(ctx, v, &in.InstanceTarget, func(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
-		return &state.KeepInstance{ID: inst.ID, Until: until}, nil
+		return &state.KeepInstance{ID: inst.ID, Until: until, Undo: in.Body.Undo}, nil
 	})
 }
 

@@ -27,7 +27,7 @@ func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (
 		shown := PresentInstance(v, inst)
 		err := cmp.Or(
 			api.RefuseChanges(ctx, shown, "start, stop or delete the instance", "desired"),
-			api.RefuseChanges(ctx, shown, "hand the instance over with berth instance give NAME --to USER", "owner"),
+			api.RefuseChanges(ctx, shown, "use berth transfer NAME --to USER", "owner"),
 			api.RefuseChanges(ctx, shown, "create a new instance", "id", "workspace", "kind", "template", "local_folder", "array"),
 			checkStatusAndVolume(ctx, shown), checkNoNull(api.RequestOf(ctx).Body))
 		if err != nil {

@@ -16,7 +16,7 @@ func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 	var all []model.Warning
 	if inst.Warning != nil {
 		all = append(all, *inst.Warning)
-		all[0].Fix.Command = fmt.Sprintf("berth instance extend %s --by 4h", inst.Name)
+		all[0].Fix.Command = fmt.Sprintf("berth keep %s --for 4h", inst.Name)
 	}
 	if run := v.Run(inst.Run); run != nil {
 		all = append(all, runWarnings(v, run)...)

@@ -124,7 +124,7 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	switch {
 	case in.Run != "" && (run == nil || run.Instance != inst.ID):
 		return nil, model.Errorf(model.CodeNotFound, "instance %s has no run %q", inst.Name, in.Run).
-			Advise("`berth runs ls --instance %s` shows them", inst.Name)
+			Advise("`berth get %s -o wide` shows them", inst.Name)
 	case run == nil && inst.Array != "":
 		return nil, model.Errorf(model.CodeConflict, "job %s has no output: %s", inst.Name, inst.Message)
 	case run == nil:

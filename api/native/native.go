@@ -17,7 +17,7 @@ func Register(r *api.Router) {
 		registerLogs, registerFiles, registerQueue, registerReservations, registerNotifications,
 		registerTimeline, registerAudit, registerCards, registerJoinTokens, registerUsers, registerIdentity,
 		registerRunResults, registerJobResults, registerJobMetrics, registerDryRun, registerExplain, registerRetention,
-		registerJobAgain, registerEndpoints, registerInstanceCreate, registerInstanceUpdate, registerHandover,
+		registerJobAgain, registerEndpoints, registerInstanceCreate, registerInstanceUpdate, registerOwnershipTransfer,
 		registerWait, registerNodeVerify, registerLedger, registerBackups, registerSaveImage,
 	} {
 		register(r)

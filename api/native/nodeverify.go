@@ -19,8 +19,8 @@ type verifyPathInput struct {
 }
 
 func registerNodeVerify(r *api.Router) {
-	api.AddObject(r, "POST /nodes/{id}/verify", "verify-node", "Test the free GPUs of a node in a container, and wait for the results", verifyNode)
-	api.AddObject(r, "POST /nodes/{id}/verify-path", "verify-path",
+	api.AddObject(r, "POST /nodes/{id}/check", "check-node", "Test the free GPUs of a node in a container, and wait for the results", verifyNode)
+	api.AddObject(r, "POST /nodes/{id}/check-path", "check-path",
 		"Measure the path that the packets of gangs take between two nodes, and wait for the results", verifyPath)
 }
 

@@ -39,7 +39,7 @@ type volumeInput struct {
 
 type keepVolumeInput struct {
 	VolumeTarget
-	Body model.UpdateVolumeRequest
+	Body model.KeepRequest
 }
 
 type removeVolumeInput struct {
@@ -56,7 +56,7 @@ func registerVolumes(r *api.Router) {
 	api.AddRoute(r, "GET /volumes", "list-volumes", "List the volumes of a workspace (* for all workspaces), oldest first", listVolumes)
 	api.AddObject(r, "GET /volumes/{id}", "get-volume", "Get a volume", getVolume)
 	api.AddObject(r, "POST /volumes/{id}/keep", "keep-volume",
-		"Keep a detached volume longer than its storage policy says", api.WithTarget(keepVolume), api.Conditional)
+		"Postpone the automatic deletion of a detached volume", api.WithTarget(keepVolume), api.Conditional)
 	api.AddObject(r, "POST /volumes/{id}/move", "move-volume",
 		"Begin to move a volume that no run uses. The volume has an arrival until the move has ended", moveVolume, api.Conditional)
 	api.AddRoute(r, "DELETE /volumes/{id}", "delete-volume",
@@ -152,7 +152,11 @@ func isUnmounting(view state.View, volume *model.Volume) bool {
 }
 
 func keepVolume(ctx context.Context, v *api.View, volume *model.Volume, in *keepVolumeInput) (*model.Volume, error) {
-	if _, err := v.Propose(ctx, &state.KeepVolume{ID: volume.ID, Policy: cmp.Or(in.Body.Policy, "retain")}); err != nil {
+	until, err := model.StoredTime("until", in.Body.Until)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := v.Propose(ctx, &state.KeepVolume{ID: volume.ID, Until: until, Undo: in.Body.Undo}); err != nil {
 		return nil, err
 	}
 	return describeVolume(v, volume.ID, "")

@@ -90,7 +90,7 @@ func checkPhase(inst *model.Instance, phase string) (bool, error) {
 	}
 	switch inst.Status {
 	case model.StatusFailed:
-		return false, unreachablePhase(inst, "berth explain "+inst.Name+" says more")
+		return false, unreachablePhase(inst, "berth get "+inst.Name+" says more")
 	case model.StatusDeleted:
 		return false, unreachablePhase(inst, "it can't start again")
 	}

@@ -214,7 +214,7 @@ var enums = map[string][]string{
 		"started",
 		"in-the-way",
 		"problem",
-		"handed-over",
+		"transferred",
 		"reservation",
 		"nodes",
 		"gpus",

@@ -31,8 +31,8 @@ func TestGangOfOtherMember(t *testing.T) {
 			}
 		}
 	}
-	wantProblem(t, r.requestAs(anna, "POST", "instances/train/give", `{"to":"eve"}`), 409, model.CodeConflict, "berth stop train --wait")
-	wantProblem(t, r.requestAs(eve, "POST", "instances/anna%2Ftrain/give", `{"to":"eve"}`), 403, model.CodeDenied, "belongs to anna")
+	wantProblem(t, r.requestAs(anna, "POST", "instances/train/transfer", `{"to":"eve"}`), 409, model.CodeConflict, "berth stop train --wait")
+	wantProblem(t, r.requestAs(eve, "POST", "instances/anna%2Ftrain/transfer", `{"to":"eve"}`), 403, model.CodeDenied, "belongs to anna")
 	reader := anna
 	reader.ReadOnly = true
 	for _, path := range []string{"logs", "access", "metrics", "results", "files?path=/"} {

@@ -272,8 +272,8 @@ func TestChangeOfAWaitingRun(t *testing.T) {
 	}
 }
 
-// TestGiveInstance checks that the receiver gets the files and nothing of the giver's identity, and that the giver keeps only the costs.
-func TestGiveInstance(t *testing.T) {
+// TestTransferInstance checks that the receiver gets the files and nothing of the previous owner's identity, and that the previous owner keeps only the costs.
+func TestTransferInstance(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	template := notebookTemplate()
@@ -292,9 +292,9 @@ func TestGiveInstance(t *testing.T) {
 	r.Report(model.Report{Volumes: []model.VolumeReport{{ID: old.Run, OnDisk: true}}})
 	r.lives(old.Run, model.PhaseSucceeded, 1000)
 	r.request("PATCH", "instances/nb", `{"priority":5}`)
-	wantProblem(t, r.requestAs(eve, "POST", "instances/anna%2Fnb/give", `{"to":"eve"}`), 403, model.CodeDenied)
+	wantProblem(t, r.requestAs(eve, "POST", "instances/anna%2Fnb/transfer", `{"to":"eve"}`), 403, model.CodeDenied)
 
-	a := r.requestAs(anna, "POST", "instances/nb/give", `{"to":"eve"}`)
+	a := r.requestAs(anna, "POST", "instances/nb/transfer", `{"to":"eve"}`)
 	got := decode[model.Instance](t, a, 200)
 	if notice := a.Header.Get(model.NoticeHeader); !strings.Contains(notice, "eve doesn't get") || strings.Contains(notice, "canary") {
 		t.Errorf("notice %q", notice)
@@ -336,7 +336,7 @@ func TestGiveInstance(t *testing.T) {
 }
 
 // A key in a variable of another type stays behind too, and a password that the template has got since isn't empty.
-func TestGiveWithAChangedTemplate(t *testing.T) {
+func TestTransferWithAChangedTemplate(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	template := model.Template{Name: "box", Kind: model.KindInteractive, Variables: []model.Variable{{Name: "key", Type: model.VarString}},
@@ -348,7 +348,7 @@ func TestGiveWithAChangedTemplate(t *testing.T) {
 		model.Variable{Name: "login", Type: model.VarString, Default: "on"})
 	template.Env = append(template.Env, process.EnvVar{Name: "PASSWORD", Value: "${password}"}, process.EnvVar{Name: "LOGIN", Value: "${login}"})
 	r.putTemplate(template)
-	given := decode[model.Instance](t, r.requestAs(anna, "POST", "instances/nb/give", `{"to":"eve"}`), 200)
+	given := decode[model.Instance](t, r.requestAs(anna, "POST", "instances/nb/transfer", `{"to":"eve"}`), 200)
 	if env := fmt.Sprint(r.View().Instance(given.ID).Spec.Env); env != "[{BERTH_SSH_KEY } {PASSWORD ${password}} {LOGIN on}]" {
 		t.Errorf("the receiver has %s", env)
 	}
@@ -358,7 +358,7 @@ func TestGiveWithAChangedTemplate(t *testing.T) {
 }
 
 // A member can't use up the space of a colleague, or of the workspace, with hand-overs.
-func TestGiveLeavesRoom(t *testing.T) {
+func TestTransferLeavesRoom(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	command := `,"start":false,"command":["` + strings.Repeat(strings.Repeat("x", 30<<10)+`","`, 8) + `"]`
@@ -369,7 +369,7 @@ func TestGiveLeavesRoom(t *testing.T) {
 			id := fmt.Sprint(user, "-", i)
 			r.As(model.RoleMember, "anna", &state.CreateInstance{ID: id, Name: id, Workspace: junk.Workspace,
 				Template: junk.Template, Kind: junk.Kind, Resources: junk.Resources, Spec: junk.Spec})
-			if a := r.requestAs(anna, "POST", "instances/"+id+"/give", `{"to":"`+user+`"}`); a.Status != 200 {
+			if a := r.requestAs(anna, "POST", "instances/"+id+"/transfer", `{"to":"`+user+`"}`); a.Status != 200 {
 				return a
 			}
 		}

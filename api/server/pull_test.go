@@ -62,7 +62,7 @@ func testPullImage(t *testing.T) {
 		return agent.images[0], nil
 	}
 	r.request("PUT", "registries/ghcr.io", `{"username":"alice","password":"hunter2"}`)
-	events := pullEvents(t, r.request("POST", "images/pull", `{"reference":"ghcr.io/a/b:1","node":"host1"}`))
+	events := pullEvents(t, r.request("POST", "images/pull", `{"reference":"ghcr.io/a/b:1","nodes":["host1"]}`))
 	if diff := cmp.Diff([]model.PullEvent{{Progress: &half}, {Image: &agent.images[0]}}, events); diff != "" {
 		t.Error(diff)
 	}
@@ -89,18 +89,16 @@ func testPullImage(t *testing.T) {
 		t.Errorf("events %+v", events)
 	}
 	// An error before the first line is an ordinary problem.
-	agent.pull = func(context.Context, model.ImageSource, func(oci.PullProgress)) (model.NodeImage, error) {
-		return model.NodeImage{}, wrong
-	}
-	wantProblem(t, r.request("POST", "images/pull", `{"reference":"ghcr.io/a/b:1"}`), 403, model.CodeDenied, "refuses alice")
+	agent.resolve = func(model.ImageSource) (string, error) { return "", wrong }
+	wantProblem(t, r.request("POST", "images/pull", `{"reference":"ghcr.io/a/c:1"}`), 403, model.CodeDenied, "refuses alice")
 	wantProblem(t, r.request("POST", "images/pull", `{}`), 422, model.CodeInvalid, "reference")
-	wantProblem(t, r.request("POST", "images/pull", `{"reference":"x","node":"host2"}`), 404, model.CodeNotFound)
+	wantProblem(t, r.request("POST", "images/pull", `{"reference":"x","nodes":["host2"]}`), 404, model.CodeNotFound)
 	wantProblem(t, r.requestAs(as("stranger"), "POST", "images/pull", `{"reference":"x"}`), 404, model.CodeNotFound)
 }
 
-// TestPrefetchImage checks that nodes get an image with a pass for copies from other nodes, and that nobody can
+// TestPullToNodes checks that nodes get an image with a pass for copies from other nodes, and that nobody can
 // get the image that another member has imported.
-func TestPrefetchImage(t *testing.T) {
+func TestPullToNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, workspace := newTeamRig(t)
 		agent := r.withAgent()
@@ -116,13 +114,13 @@ func TestPrefetchImage(t *testing.T) {
 		}
 		const body = `{"reference":"ghcr.io/a/b:1"}`
 		for who, answer := range map[string]func() testResponse{
-			admin: func() testResponse { return r.request("POST", "images/prefetch", body) },
-			"eve": func() testResponse { return r.requestAs(as("eve"), "POST", "images/prefetch", body) },
+			admin: func() testResponse { return r.request("POST", "images/pull", body) },
+			"eve": func() testResponse { return r.requestAs(as("eve"), "POST", "images/pull", body) },
 		} {
 			answer := answer()
-			var events []model.PrefetchEvent
+			var events []model.NodePullEvent
 			for lines := json.NewDecoder(bytes.NewReader(answer.Body)); lines.More(); {
-				var e model.PrefetchEvent
+				var e model.NodePullEvent
 				if err := lines.Decode(&e); err != nil {
 					t.Fatal(err)
 				}
@@ -135,17 +133,17 @@ func TestPrefetchImage(t *testing.T) {
 				t.Errorf("%s: the node gets %+v", who, got)
 			}
 		}
-		wantProblem(t, r.requestAs(as("stranger"), "POST", "images/prefetch", `{"reference":"x"}`), 404, model.CodeNotFound)
-		wantProblem(t, r.request("POST", "images/prefetch", `{"reference":"x","nodes":["host2"]}`), 404, model.CodeNotFound)
+		wantProblem(t, r.requestAs(as("stranger"), "POST", "images/pull", `{"reference":"x"}`), 404, model.CodeNotFound)
+		wantProblem(t, r.request("POST", "images/pull", `{"reference":"x","nodes":["host2"]}`), 404, model.CodeNotFound)
 		agent.resolve = nil
-		wantProblem(t, r.request("POST", "images/prefetch", `{"reference":"x"}`), 422, model.CodeInvalid, "no such image")
+		wantProblem(t, r.request("POST", "images/pull", `{"reference":"x"}`), 404, model.CodeNotFound, "no such image")
 		lost := "sha256:" + strings.Repeat("3", 64)
 		r.As(model.RoleClusterAdmin, admin, &state.SetImageNames{Images: []state.NamedImage{{Reference: "lost:1", Digest: lost}}})
 		agent.resolve = func(model.ImageSource) (string, error) { return lost, nil }
-		wantProblem(t, r.request("POST", "images/prefetch", `{"reference":"lost:1"}`), 409, model.CodeConflict, "no node that has the image")
+		wantProblem(t, r.request("POST", "images/pull", `{"reference":"lost:1"}`), 409, model.CodeConflict, "no node that has the image")
 		r.request("POST", "nodes/host1/cordon", "")
 		agent.resolve = func(model.ImageSource) (string, error) { return newer, nil }
-		wantProblem(t, r.request("POST", "images/prefetch", body), 409, model.CodeConflict, "accepts runs")
+		wantProblem(t, r.request("POST", "images/pull", body), 409, model.CodeConflict, "accepts runs")
 	})
 }
 

@@ -119,7 +119,7 @@ func TestReadersGetResultsAndNothingElse(t *testing.T) {
 	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"results_access":"owner"}`)
 	r.want(403, r.eve, opened...)
 	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"results_access":"members"}`)
-	r.mustRequestAs(r.anna, "POST", "instances/anna%2Fs/give", `{"to":"eve"}`)
+	r.mustRequestAs(r.anna, "POST", "instances/anna%2Fs/transfer", `{"to":"eve"}`)
 	for _, path := range []string{"metrics", "results"} {
 		wantProblem(t, r.requestAs(r.anna, "GET", "instances/eve%2Fs/"+path, ""), 403, model.CodeDenied)
 	}

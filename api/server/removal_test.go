@@ -55,7 +55,7 @@ func TestRestartsInTheNameOfOthers(t *testing.T) {
 		return r.View().InstanceByName(workspace, "nb")
 	}
 	post("POST", "", `{"name":"nb","template":{"name":"demo"},"start":false,"restart_policy":{"mode":"always"}}`)
-	post("POST", "/nb/give", `{"to":"eve"}`)
+	post("POST", "/nb/transfer", `{"to":"eve"}`)
 	run := post("POST", "/eve%2Fnb/start", "").Run
 	r.Place(run)
 	r.SetPhase(run, model.PhaseRunning, "running")

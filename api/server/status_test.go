@@ -265,13 +265,13 @@ func TestNodeSuggestsOnlyCommandsAboutItself(t *testing.T) {
 	r := newRig(t)
 	r.Agent = &testAgent{}
 	for command, want := range map[string]int{
-		"berth admin device repair host1/0 --reboot":       4,
-		"berth admin device clear " + gpuUUID:              4,
-		"berth admin node verify host1":                    4,
-		"berth admin device repair host2/0 --reboot":       0,
-		"berth admin device clear GPU-other":               0,
-		"berth admin node verify host1 --addr http://evil": 0,
-		"berth member add evil --role admin":               0,
+		"berth admin device repair host1/0 --reboot":      4,
+		"berth admin device clear " + gpuUUID:             4,
+		"berth admin node check host1":                    4,
+		"berth admin device repair host2/0 --reboot":      0,
+		"berth admin device clear GPU-other":              0,
+		"berth admin node check host1 --addr http://evil": 0,
+		"berth member add evil --role admin":              0,
 	} {
 		text := message.New("broken").Advise("`%s`", command)
 		facts := r.View().Node(nodeID).Facts

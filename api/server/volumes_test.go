@@ -41,11 +41,11 @@ func TestVolumes(t *testing.T) {
 	if !kept.PurgeAt.IsZero() || kept.Policy != "retain" {
 		t.Errorf("kept %+v", kept)
 	}
-	longer := decode[model.Volume](t, r.request("POST", "volumes/"+v.ID+"/keep", `{"storage_policy":"retain:30"}`), 200)
-	if d := longer.PurgeAt.Sub(longer.UpdatedAt); d != 30*24*time.Hour {
+	undone := decode[model.Volume](t, r.request("POST", "volumes/"+v.ID+"/keep", `{"undo":true}`), 200)
+	if d := undone.PurgeAt.Sub(undone.UpdatedAt); d != 45*24*time.Hour {
 		t.Errorf("kept for %s", d)
 	}
-	wantProblem(t, r.request("POST", "volumes/"+v.ID+"/keep", `{"storage_policy":"for ever"}`), 422, model.CodeInvalid, "storage_policy")
+	wantProblem(t, r.request("POST", "volumes/"+v.ID+"/keep", `{"until":"2020-01-01T00:00:00Z"}`), 422, model.CodeInvalid, "until")
 
 	// A new instance can use the volume.
 	again := decode[model.Instance](t, r.request("POST", "instances",

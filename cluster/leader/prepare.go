@@ -37,7 +37,7 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 		if run := c.NextRequest(view); run != nil {
 			c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForRun(view, run), max(1, view.Instance(c.ID).Size))
 		}
-	case *state.GiveInstance:
+	case *state.TransferInstance:
 		ensureID(&c.NewID)
 	case *state.StartExternal:
 		ensureID(&c.Run)

@@ -33,8 +33,8 @@ func (a *agent) SaveImage(ctx context.Context, order model.SaveOrder) (model.Sav
 	return ask[model.SavedImage](ctx, a, pathSave, saveRequest{order, toWire(order.Base)})
 }
 
-func (a *agent) GiveImage(ctx context.Context, reference, name string, needed ...string) (model.NodeImage, error) {
-	return ask[model.NodeImage](ctx, a, pathGive, giveRequest{reference, name, needed})
+func (a *agent) PublishImage(ctx context.Context, reference, name string, needed ...string) (model.NodeImage, error) {
+	return ask[model.NodeImage](ctx, a, pathPublish, publishRequest{reference, name, needed})
 }
 
 func (a *agent) FindSecrets(ctx context.Context, order model.SecretSearch) ([]secretscan.Finding, error) {

@@ -11,7 +11,7 @@ import (
 const (
 	pathImport      = "/agent/import"
 	pathSave        = "/agent/save-image"
-	pathGive        = "/agent/give-image"
+	pathPublish     = "/agent/publish-image"
 	pathFindSecrets = "/agent/find-secrets"
 	pathPull        = "/agent/pull"
 	pathResolve     = "/agent/resolve"
@@ -26,7 +26,7 @@ const (
 	pathCopyFrom    = "/agent/copy-from"
 	pathList        = "/agent/list-files"
 	pathCopyTo      = "/agent/copy-to"
-	pathVerify      = "/agent/verify-gpus"
+	pathVerify      = "/agent/check-gpus-compute"
 	pathTestPath    = "/agent/test-path"
 	pathWarnings    = "/agent/warnings"
 	pathReadings    = "/agent/readings"
@@ -95,7 +95,7 @@ type (
 		Order model.SaveOrder `json:"order"`
 		Base  imageSource     `json:"base"`
 	}
-	giveRequest struct {
+	publishRequest struct {
 		Reference string   `json:"reference"`
 		Name      string   `json:"name"`
 		Needed    []string `json:"needed"`

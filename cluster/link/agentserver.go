@@ -88,8 +88,8 @@ func serveImages(mux *http.ServeMux, agent model.NodeService) {
 	mux.Handle(pathFindSecrets, Handle(func(ctx context.Context, in model.SecretSearch) ([]secretscan.Finding, error) {
 		return agent.FindSecrets(ctx, in)
 	}))
-	mux.Handle(pathGive, Handle(func(ctx context.Context, in giveRequest) (model.NodeImage, error) {
-		return agent.GiveImage(ctx, in.Reference, in.Name, in.Needed...)
+	mux.Handle(pathPublish, Handle(func(ctx context.Context, in publishRequest) (model.NodeImage, error) {
+		return agent.PublishImage(ctx, in.Reference, in.Name, in.Needed...)
 	}))
 }
 

@@ -129,7 +129,7 @@ func (a *fakeAgent) SaveImage(_ context.Context, order model.SaveOrder) (model.S
 	return model.SavedImage{Image: model.NodeImage{Reference: order.Name}, Logins: []string{order.Base.Login.Password.Reveal()}}, nil
 }
 
-func (a *fakeAgent) GiveImage(_ context.Context, _, name string, _ ...string) (model.NodeImage, error) {
+func (a *fakeAgent) PublishImage(_ context.Context, _, name string, _ ...string) (model.NodeImage, error) {
 	return model.NodeImage{Reference: name}, nil
 }
 

@@ -44,7 +44,7 @@ func findInterfaces(gangAddress string) (used, faster model.NetworkInterface, er
 	return model.NetworkInterface(u), model.NetworkInterface(f), err
 }
 
-// pathProbeHost returns what the agent needs to test the network path to another node (berth admin node verify --with).
+// pathProbeHost returns what the agent needs to test the network path to another node (berth admin node check --with).
 func pathProbeHost(c config.Config) pathprobe.Host {
 	return pathprobe.Host{
 		GangPort: int(c.Network.GangPort), InNetNS: network.InNetNS,

@@ -22,7 +22,7 @@ type GPU struct {
 	HostPercent int64  `toml:"node_percent" help:"percentage of the cores and the memory that belongs to the GPUs: each GPU brings an equal part to its run, and runs without GPUs share the rest; 0: none"`
 	MIGOnDemand bool   `toml:"mig_on_demand" help:"make MIG slices when runs ask for them, and remove unused slices that are in the way; only on GPUs in MIG mode"`
 	Graphics    bool   `toml:"graphics" help:"containers with a GPU can draw with OpenGL (EGL) and Vulkan, without a screen"`
-	Verify      bool   `toml:"verify" help:"test free GPUs for some seconds, as berth admin node verify does: after a boot or a load of the driver, after a fault, and after a run has failed there soon after its start"`
+	Verify      bool   `toml:"verify" help:"test free GPUs for some seconds, as berth admin node check does: after a boot or a load of the driver, after a fault, and after a run has failed there soon after its start"`
 }
 
 func (g *GPU) validate() error {

@@ -6,9 +6,9 @@ import (
 
 // WorkspaceCommands are the commands of berth that depend on a workspace, separated by "|". A test of the client
 // compares them with the real commands.
-const WorkspaceCommands = "admin audit|admin ledger|admin placement|cp|events|exec|explain|get|image|instance|job|" +
-	"key|logs|ls|member|port-forward|project|ps|restart|rm|run|runs|secret|set|share|shell|ssh|ssh-config|ssh-key|" +
-	"start|stop|top|ui|up|usage|volume|wait|workspace"
+const WorkspaceCommands = "admin audit|admin ledger|admin placement|cp|events|exec|get|image|job|keep|" +
+	"key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|ssh|ssh-config|ssh-key|" +
+	"start|stop|top|transfer|ui|up|usage|volume|wait|workspace"
 
 var workspaceCommand = regexp.MustCompile(`(^|[ (])berth (` + WorkspaceCommands + `)\b`)
 

@@ -310,7 +310,7 @@ groups:
           runbook: berth admin runbook work-waits
           summary: "a run has been pending for more than an hour"
           description: >-
-            berth_runs_pending_reason has the reasons, and `berth explain NAME` explains one
+            berth_runs_pending_reason has the reasons, and `berth get NAME` explains one
             run. If all GPUs are in use, there is nothing to repair.
 
       - alert: BerthStartsFail
@@ -446,7 +446,7 @@ groups:
           summary: "runs have lived {{ $value | humanizeDuration }} beyond their paid time"
           description: >-
             The nodes have ended these runs late: the guard didn't answer, the node was suspended or
-            had no free CPU, or a process couldn't be killed. `berth runs get` shows unpaid_ms.
+            had no free CPU, or a process couldn't be killed. `berth get` shows unpaid_ms.
 
       - alert: BerthKillSwitchOn
         expr: >-

@@ -204,7 +204,7 @@ func (f *fixture) readBlobs(image runtime.Image) (blobs map[string]oci.BlobPart,
 	return blobs, layers
 }
 
-// TestSaveLimits checks that a failed save changes nothing, and that a given image counts once, for its giver.
+// TestSaveLimits checks that a failed save changes nothing, and that a given image counts once, for its publisher.
 func TestSaveLimits(t *testing.T) {
 	f := newSaveFixture(t, 10) // enough for one image
 	f.importDemo(ociarchive.Options{})
@@ -235,7 +235,7 @@ func TestSaveLimits(t *testing.T) {
 		f.shell("limits", "mv /x /tmp/$$")
 	}
 	given := oci.Scope{Workspace: anna.Workspace}.StoredName("anna.berth/env:latest")
-	if _, err := f.GiveImage(t.Context(), savedName, given); err != nil {
+	if _, err := f.PublishImage(t.Context(), savedName, given); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.RemoveImage(t.Context(), savedName); err != nil {

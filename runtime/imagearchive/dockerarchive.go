@@ -64,7 +64,7 @@ func (a *Archive) findBlob(name string) (ocispec.Descriptor, error) {
 }
 
 // convertDockerImages stores an OCI manifest for each image in manifest.json, and returns an index of
-// the manifests. Repeated imports of an image give the same manifest and digest.
+// the manifests. Repeated imports of an image publish the same manifest and digest.
 func (a *Archive) convertDockerImages() (*ocispec.Index, error) {
 	var images []dockerImage
 	if err := a.decodeDocument(dockerManifest, &images); err != nil {

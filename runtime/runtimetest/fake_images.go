@@ -103,9 +103,9 @@ func (f *Fake) FindSecretsOnDisk(ctx context.Context, _ string, _ secretscan.Sea
 	return nil, f.enter(ctx, "FindSecretsOnDisk")
 }
 
-// GiveImage implements runtime.Saver.
-func (f *Fake) GiveImage(ctx context.Context, reference, name string, _ ...string) (runtime.Image, error) {
-	if err := f.enter(ctx, "GiveImage"); err != nil {
+// PublishImage implements runtime.Saver.
+func (f *Fake) PublishImage(ctx context.Context, reference, name string, _ ...string) (runtime.Image, error) {
+	if err := f.enter(ctx, "PublishImage"); err != nil {
 		return runtime.Image{}, err
 	}
 	f.mu.Lock()

@@ -78,7 +78,7 @@ func Suite(t *testing.T, host Host) {
 		{"wait gives up", (*suite).waitGivesUp},
 		{"several at once", (*suite).several},
 		{"remove an image in use", (*suite).removeInUse},
-		{"save and give", (*suite).saveAndGive},
+		{"save and publish", (*suite).saveAndPublish},
 		{"exec", (*suite).exec},
 		{"exec with input", (*suite).execInput},
 		{"exec with much output", (*suite).execLarge},

@@ -101,8 +101,8 @@ func (s *suite) removeInUse(t *testing.T) {
 	wantError(t, "RemoveImage", s.Runtime.RemoveImage(t.Context(), suiteImage), runtime.ErrInUse)
 }
 
-// saveAndGive saves a container, and then a container of the saved image under the same name.
-func (s *suite) saveAndGive(t *testing.T) {
+// saveAndPublish saves a container, and then a container of the saved image under the same name.
+func (s *suite) saveAndPublish(t *testing.T) {
 	name := oci.Scope{Workspace: "w1", Owner: "anna"}.StoredName("docker.io/library/env:latest")
 	given := oci.Scope{Workspace: "w1"}.StoredName("anna.berth/env:latest")
 	spec := s.spec(t, "count")
@@ -127,12 +127,12 @@ func (s *suite) saveAndGive(t *testing.T) {
 		s.remove(t, spec.ID)
 		spec.Image, spec.Digest = name, saved[i].Digest
 	}
-	if image, err := s.Runtime.GiveImage(t.Context(), name, given); err != nil || image.Reference != given || image.Digest != saved[1].Digest {
-		t.Errorf("GiveImage: %+v, %v", image, err)
+	if image, err := s.Runtime.PublishImage(t.Context(), name, given); err != nil || image.Reference != given || image.Digest != saved[1].Digest {
+		t.Errorf("PublishImage: %+v, %v", image, err)
 	}
 	for _, reference := range []string{name, given, oci.ReplacedName(name, saved[0].Digest)} {
 		s.mustRemove(t, reference)
 	}
-	_, err := s.Runtime.GiveImage(t.Context(), name, given)
-	wantError(t, "GiveImage of a missing image", err, runtime.ErrNotFound)
+	_, err := s.Runtime.PublishImage(t.Context(), name, given)
+	wantError(t, "PublishImage of a missing image", err, runtime.ErrNotFound)
 }

@@ -99,8 +99,8 @@ var rules = map[string]rule{
 
 	"instance.image_withdrawn": ofInstance(withMessage("needs another image", model.NotifyProblem)),
 
-	"instance.given": ofInstance(withMessage("is yours now", model.NotifyHandedOver)),
-	"volume.given":   ofVolume("is yours now", model.NotifyHandedOver),
+	"instance.transferred": ofInstance(withMessage("is yours now", model.NotifyTransferred)),
+	"volume.transferred":   ofVolume("is yours now", model.NotifyTransferred),
 
 	"reservation.created":    ofReservation("was made for you"),
 	"reservation.changed":    ofReservation("was changed"),

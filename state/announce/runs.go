@@ -138,7 +138,7 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	if name := in.Instance(run.Instance).Name; run.ExitCode != nil {
 		n.Text += " Output: berth logs " + name
 	} else {
-		n.Text += " Details: berth explain " + name
+		n.Text += " Details: berth get " + name
 	}
 	return n
 }

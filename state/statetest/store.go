@@ -88,7 +88,7 @@ func (s *Store) AssignIDs(cmd state.Command) {
 				m.ID, m.Run = fmt.Sprint(id('c'), "-", rank), fmt.Sprint(id('d'), "-", rank)
 			}
 		}
-	case *state.GiveInstance:
+	case *state.TransferInstance:
 		cmd.NewID = id('c')
 	case *state.StartInstance:
 		cmd.Run = id('d')

@@ -139,7 +139,7 @@ func TestInventedHardware(t *testing.T) {
 	d.Run("up", "-d", "victim", "--template", "demo", "--gpus", "1", "--gpu-type", "B900")
 	victim := d.WaitStatus("victim", model.StatusPending, model.ReasonWaitingForAcceptance)
 	for command, want := range map[string]string{
-		"status": "berth admin node accept eve", "explain victim": "berth admin node accept eve", "admin node get eve": "NVIDIA B900 with 1 TiB (GPU-invented)",
+		"status": "berth admin node accept eve", "get victim": "berth admin node accept eve", "admin node get eve": "NVIDIA B900 with 1 TiB (GPU-invented)",
 		"admin device ls": "isn't accepted yet", "admin device get GPU-invented": "berth admin node accept " + eve, "events": "node.hardware_waiting",
 	} {
 		if out := d.Run(strings.Fields(command)...); !strings.Contains(out, want) {

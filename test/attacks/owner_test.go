@@ -103,7 +103,7 @@ func TestOwnerDecides(t *testing.T) {
 	_, err = eve.Instances.Create(ctx, loot)
 	wantDenied(t, "a new instance with the volume", err)
 	wantDenied(t, "the deletion of the volume", eve.Volumes.Delete(ctx, volume))
-	_, err = eve.KeepVolume(ctx, volume, "retain:1")
+	_, err = eve.Volumes.Keep(ctx, volume, model.KeepRequest{Undo: true})
 	wantDenied(t, "a shorter storage policy", err)
 
 	if _, err := anna.Instances.Create(ctx, loot); err != nil {

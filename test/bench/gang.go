@@ -87,7 +87,7 @@ func (g *gang) measureStart(ctx context.Context) ([]result, error) {
 // measureLoss lets the worker of a member lose its power. The third host has the image before.
 func (g *gang) measureLoss(ctx context.Context) ([]result, error) {
 	server := g.rack.Hosts[0]
-	if _, err := server.Berth(ctx, "image", "prefetch", torch.Name); err != nil {
+	if _, err := server.Berth(ctx, "image", "pull", torch.Name); err != nil {
 		return nil, err
 	}
 	lost := g.members[0].host

@@ -226,7 +226,7 @@ say "a file on its volume, read through its published port"
 show "$BERTH" exec gpu-box -- /bin/sh -c 'echo "written before the stop" >/workspace/index.html; df -h /workspace'
 # where sets url to the address of the page. fetch prints the page.
 where() {
-  "$BERTH" instance access gpu-box -o json >"$dir/access.json"
+  "$BERTH" get gpu-box --show-secrets -o json >"$dir/access.json"
   url=$(field "$dir/access.json" url)
 }
 fetch() {

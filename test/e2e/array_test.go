@@ -65,7 +65,7 @@ printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/m
 			t.Errorf("%s has %q (%v), want %q", name, got, err, want)
 		}
 	}
-	wantText(t, d.Run("job", "ls", "--array", "sweep"), "STEP  LOSS")
+	wantText(t, d.Run("ps", "-a", "--array", "sweep"), "STEP  LOSS")
 	d.Run("run", "--like", "sweep_0", "--", "sh", "t.sh", "0.5")
 	equal(t, "the metrics of a member that ran again", d.Run("job", "metrics", "sweep-0"), "NAME     STEP  LOSS\nsweep-0  2     0.5\n")
 	kept, err := volumeOf("sweep_0")

@@ -250,7 +250,7 @@ func checkJob(t *testing.T, d *daemon) {
 	equal(t, "what it wrote, followed", followed, "step 1\nstep 2\nstep 3\n")
 	inst := d.waitForJob("counts")
 	equal(t, "how it ended", inst.Status, model.StatusStopped)
-	equal(t, "its phase", testdaemon.RunJSON[model.Run](d.Daemon, "runs", "get", inst.Run).Phase, model.PhaseSucceeded)
+	equal(t, "its phase", testdaemon.RunJSON[model.Run](d.Daemon, "get", inst.Run).Phase, model.PhaseSucceeded)
 	equal(t, "its last line, after its end", d.Run("logs", "--tail", "1", "counts"), "step 3\n")
 	create("breaks", "echo oh no >&2; exit 9")
 	inst = d.waitForJob("breaks")
@@ -285,7 +285,7 @@ func checkSSH(t *testing.T, d *daemon) {
 		t.Fatal(err)
 	}
 	d.createByCommand("dev", "ssh-dev", "--var", "public_key="+strings.TrimSpace(string(public)))
-	way := testdaemon.RunJSON[model.InstanceEndpoints](d.Daemon, "instance", "access", "dev").Endpoints[0]
+	way := testdaemon.RunJSON[model.InstanceEndpoints](d.Daemon, "get", "dev", "--show-secrets").Endpoints[0]
 	wantText(t, way.Command, "ssh", strconv.Itoa(way.Port), way.Host)
 	run := func(program string, args ...string) (string, int) {
 		ctx, cancel := context.WithTimeout(t.Context(), testdaemon.Patience)

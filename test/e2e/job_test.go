@@ -60,7 +60,7 @@ func TestJob(t *testing.T) {
 		t.Errorf("a second wait: %+v", left)
 	}
 	d.Run("rm", "good", "bad", "shared", "forks", "other", "silent", "--yes", "--wait")
-	equal(t, "jobs left", d.Run("job", "ls", "-o", "name"), "")
+	equal(t, "jobs left", d.Run("ps", "-a", "-o", "name"), "")
 	d.allFree()
 }
 
@@ -94,6 +94,6 @@ func TestChangeOfARunningInstance(t *testing.T) {
 	d.Run("restart", "nb", "--wait")
 	equal(t, "the memory after the restart", d.Execute("nb", limit), "268435456")
 	equal(t, "the file", d.Execute("nb", "cat /note"), "kept")
-	run := testdaemon.RunJSON[model.Run](d.Daemon, "runs", "get", d.WaitFor("nb", "running").Run)
+	run := testdaemon.RunJSON[model.Run](d.Daemon, "get", d.WaitFor("nb", "running").Run)
 	equal(t, "the number of GPUs", len(run.Devices), 2)
 }

@@ -32,7 +32,7 @@ func checkKeyOfInstance(t *testing.T, d *daemon) {
 		t.Fatal(err)
 	}
 	d.WaitFor("bounded", "running")
-	port := testdaemon.RunJSON[model.InstanceEndpoints](d.Daemon, "instance", "access", "bounded").Endpoints[0]
+	port := testdaemon.RunJSON[model.InstanceEndpoints](d.Daemon, "get", "bounded", "--show-secrets").Endpoints[0]
 	var output []byte // of the last login
 	login := func(ctx context.Context) (err error) {
 		output, err = exec.CommandContext(ctx, "ssh", "-F", "none", "-i", file, "-p", strconv.Itoa(port.Port), "-o", "BatchMode=yes",
@@ -99,7 +99,7 @@ func checkRemovalEndsSSH(t *testing.T, d *daemon) {
 			Template:  model.TemplateChoice{Name: "ssh-dev", Variables: map[string]string{"image": testdaemon.ImageName}},
 			Resources: model.ResourceRequest{CPUMilli: new(int64(250)), MemoryMiB: new(int64(128)), StorageMiB: new(int64(64))}}))
 		d.WaitFor(name, "running")
-		ports[name] = testdaemon.RunJSON[model.InstanceEndpoints](d.Daemon, "instance", "access", name).Endpoints[0]
+		ports[name] = testdaemon.RunJSON[model.InstanceEndpoints](d.Daemon, "get", name, "--show-secrets").Endpoints[0]
 		d.Eventually("the SSH key opens "+name, func(context.Context) error { return ssh(name, "true").Run() })
 		open[name] = ssh(name, "echo in; sleep 9999")
 		output, err := open[name].StdoutPipe()

@@ -47,7 +47,7 @@ func TestClientBehindNginx(t *testing.T) {
 		t.Fatal("berth status doesn't say how to log in")
 	}
 	wantText(t, remote(strings.Fields(login[1])...), proxy.URL.String())
-	wantText(t, remote("instance", "access", "box"), "https://box."+proxy.URL.Host)
+	wantText(t, remote("get", "box"), "https://box."+proxy.URL.Host)
 	wantText(t, d.Run("ui", "--no-open"), proxy.URL.String()+"/ui/#code=")
 	wantText(t, remote("exec", "box", "--", "cat", "/tmp/index.html"), "hello")
 

@@ -144,7 +144,10 @@ func (d *daemon) openAtPort(t *testing.T) {
 // endpoint returns the URL of the notebook as berth shows the URL.
 func (d *daemon) endpoint() *url.URL {
 	d.T.Helper()
-	access := testdaemon.RunJSON[model.InstanceEndpoints](d.Daemon, "instance", "access", nb)
+	access := testdaemon.RunJSON[struct {
+		Endpoints []model.Endpoint
+		Secrets   map[string]string `json:"secret_values"`
+	}](d.Daemon, "get", nb, "--show-secrets")
 	if len(access.Endpoints) != 1 || access.Secrets["token"] == "" {
 		d.T.Fatalf("access: %+v", access)
 	}

@@ -95,7 +95,7 @@ func TestNotice(t *testing.T) {
 	if r := d.submitJob("long", readsNotice, "--max-duration", "16s"); r.Code == 0 {
 		t.Error("a job that exceeded its maximum duration has succeeded")
 	}
-	run := testdaemon.RunJSON[model.Run](d.Daemon, "runs", "get", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "long").Run)
+	run := testdaemon.RunJSON[model.Run](d.Daemon, "get", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "long").Run)
 	equal(t, "why the job has ended", run.Reason, model.ReasonMaxDuration)
 	warned, stopping := d.notices(run.ID)
 	warned.warns(t, model.ReasonMaxDuration, run.LatestEnd())

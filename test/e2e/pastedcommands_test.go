@@ -102,7 +102,7 @@ func TestPastedCommands(t *testing.T) {
 	followLinks, _, _ = strings.Cut(followLinks, "\n")
 
 	// The colleague finds the page and its owner.
-	wantText(t, ben.typeLine("berth instance access anna/train -w vision", false), "https://train--vision.gpu.lab:")
+	wantText(t, ben.typeLine("berth get anna/train -w vision", false), "https://train--vision.gpu.lab:")
 	wantText(t, ben.typeLine("berth ui anna/train -w vision", false), "page=train--vision")
 	if top := ben.typeLine("berth top", false); !regexp.MustCompile(` anna +train\n`).MatchString(top) {
 		t.Errorf("berth top doesn't say who has the GPU:\n%s", top)
@@ -122,7 +122,7 @@ func TestPastedCommands(t *testing.T) {
 	}
 
 	for _, line := range []string{"get none", "volume get none", "project get none",
-		"secret rm none", "runs get none", "admin node get none", "template get none", "logs train --run none"} {
+		"secret rm none", "admin node get none", "template get none", "logs train --run none"} {
 		anna.pasteAll(anna.typeLine("BERTH_WORKSPACE=vision berth "+line, true), 1)
 	}
 	create := "berth up train --no-start -f none -w vision --image " + testdaemon.ImageName

@@ -275,7 +275,11 @@ func TestRegistry(t *testing.T) {
 
 	// The instance shows the progress of the pull before the container starts.
 	var seen []oci.PullProgress
-	image, err := d.Client.PullImage(t.Context(), model.PullImageRequest{Reference: good}, func(p oci.PullProgress) { seen = append(seen, p) })
+	image, err := d.Client.PullImage(t.Context(), model.PullImageRequest{Reference: good}, func(e model.NodePullEvent) {
+		if e.Progress != nil {
+			seen = append(seen, *e.Progress)
+		}
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -101,7 +101,7 @@ func (d *daemon) checkShortages() {
 	wantText(d.T, d.Run("ps"), "child out of memory")
 	wantText(d.T, d.Run("top", "--instances"), "child out of memory")
 	wantText(d.T, d.Run("top"), "[child out of memory]")
-	wantText(d.T, d.Run("explain", "nb"), "memory limit of 128 MiB")
+	wantText(d.T, d.Run("get", "nb"), "memory limit of 128 MiB")
 	d.Inside("nb", "cat /dev/zero >/dev/shm/fill")
 	d.WaitStatus("nb", model.StatusRunning, "shm_full")
 	d.Inside("nb", "i=0; while true >file$i; do i=$((i+1)); done")

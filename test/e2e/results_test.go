@@ -50,7 +50,7 @@ func TestResultsAreDeleted(t *testing.T) {
 	first := testdaemon.RunJSON[model.Instance](d.Daemon, "get", "train").Run
 	const missing = "cat: can't open '/etc/written': No such file or directory\n"
 	equal(t, "what it found", r.Stdout, missing)
-	wantText(t, d.Run("runs", "get", first), "kept as long as its job")
+	wantText(t, d.Run("get", first), "kept as long as its job")
 
 	d.startDelayed("40m")
 	second, said := d.restart("train")
@@ -58,7 +58,7 @@ func TestResultsAreDeleted(t *testing.T) {
 
 	d.startDelayed("90m")
 	d.Eventually("the owner is warned", func(context.Context) error {
-		if out := d.RunWithInput("", "status").Stdout; !strings.Contains(out, "berth job keep train") {
+		if out := d.RunWithInput("", "status").Stdout; !strings.Contains(out, "berth keep train") {
 			return errors.New(out)
 		}
 		return nil
@@ -99,7 +99,7 @@ func (d *daemon) resultsGone(run string) {
 	if d.hasOutput(run) {
 		d.T.Errorf("the output of run %s is still there", run)
 	}
-	wantText(d.T, d.Run("runs", "get", run), "deleted: its retention ended at")
+	wantText(d.T, d.Run("get", run), "deleted: its retention ended at")
 }
 
 // TestJobResults checks that a user gets what a job has left in $BERTH_RESULTS: while the job runs, after

@@ -40,7 +40,7 @@ func (p *person) runSmall(name, image, line string, more ...string) string {
 	return p.must(append(args, "--", line)...).Stdout
 }
 
-func TestImageWithSecretIsNotGiven(t *testing.T) {
+func TestImageWithSecretIsNotPublished(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()
@@ -52,18 +52,18 @@ func TestImageWithSecretIsNotGiven(t *testing.T) {
 	wantText(t, anna.must("exec", "lab", "--", "cat", "/etc/pip.conf").Stdout, pipToken)
 	setup := regexp.MustCompile(`lab-setup\S+`).FindString(anna.must("image", "ls").Stdout)
 	const finding = "secret TOKEN in /etc/pip.conf"
-	anna.wantSecretFound(finding, "image", "give", setup)
+	anna.wantSecretFound(finding, "image", "publish", setup)
 
 	// The lower layer keeps the file, and the image remembers the finding without the secret.
 	anna.must("exec", "lab", "--", "rm", "/etc/pip.conf")
 	anna.must("secret", "rm", "TOKEN")
 	wantText(t, anna.must("image", "save", "lab", "env").Stderr, finding)
 	anna.must("rm", "lab")
-	anna.wantSecretFound(finding, "image", "give", "env")
+	anna.wantSecretFound(finding, "image", "publish", "env")
 	if list := anna.must("image", "ls").Stdout; strings.Contains(list, "anna.berth") {
 		t.Errorf("after the refusals: %s", list)
 	}
-	anna.must("image", "give", "env", "--allow-secrets")
+	anna.must("image", "publish", "env", "--allow-secrets")
 
 	// This value becomes a secret only after the save.
 	if err := os.Remove(anna.home + "/berth.yaml"); err != nil {
@@ -72,10 +72,10 @@ func TestImageWithSecretIsNotGiven(t *testing.T) {
 	anna.runSmall("login", testdaemon.ImageName, "echo anna:"+pipToken+" | base64 >/etc/auth")
 	anna.must("image", "save", "login", "tools")
 	anna.setSecret("LATE", pipToken)
-	anna.wantSecretFound("secret LATE in /etc/auth", "image", "give", "tools")
+	anna.wantSecretFound("secret LATE in /etc/auth", "image", "publish", "tools")
 	anna.must("secret", "rm", "LATE")
 	anna.setSecret("OTHER", "another-Value-123")
-	anna.must("image", "give", "tools")
+	anna.must("image", "publish", "tools")
 }
 
 func TestFilesWithSecretAreNotHandedOver(t *testing.T) {
@@ -88,7 +88,7 @@ func TestFilesWithSecretAreNotHandedOver(t *testing.T) {
 	d.writeFile("of-the-node", pipToken)
 	hostile := "cd /workspace; mkfifo pipe; ln -s " + d.Dir + "/of-the-node link; ln -s / root; truncate -s 900G sparse; "
 	anna.runSmall("clean", testdaemon.ImageName, hostile, "--secret", "TOKEN")
-	anna.must("instance", "give", "clean", "--to", "ben")
+	anna.must("transfer", "clean", "--to", "ben")
 
 	anna.runSmall("data", testdaemon.ImageName, hostile+"echo $TOKEN >>sparse", "--secret", "TOKEN", "--storage-policy", "retain")
 	anna.runSmall("root", testdaemon.ImageName, "echo $TOKEN >/etc/pip.conf", "--secret", "TOKEN")
@@ -97,12 +97,12 @@ func TestFilesWithSecretAreNotHandedOver(t *testing.T) {
 	anna.runSmall("command", testdaemon.ImageName, "true "+pipToken)
 	anna.setSecret("TOKEN", "a-new-Value-456")
 	for name, file := range map[string]string{"data": "/workspace/sparse", "root": "/etc/pip.conf", "sweep": "/.berth/results/env", "command": "its command"} {
-		anna.wantSecretFound("secret TOKEN in "+file, "instance", "give", name, "--to", "ben")
+		anna.wantSecretFound("secret TOKEN in "+file, "transfer", name, "--to", "ben")
 	}
 	masked := strings.Repeat("*", len(pipToken)) + "\n"
 	equal(t, "the input of a colleague's job", ben.runSmall("reader", testdaemon.ImageName, "cat $BERTH_INPUTS/*/*/env", "--after", "anna/sweep"), masked)
 
 	anna.must("rm", "data")
-	anna.wantSecretFound("secret TOKEN in /workspace/sparse", "volume", "give", "data", "--to", "ben")
-	anna.must("volume", "give", "data", "--to", "ben", "--allow-secrets")
+	anna.wantSecretFound("secret TOKEN in /workspace/sparse", "transfer", "data", "--to", "ben")
+	anna.must("transfer", "data", "--to", "ben", "--allow-secrets")
 }

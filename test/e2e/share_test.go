@@ -98,7 +98,7 @@ func TestShares(t *testing.T) {
 	}
 	wantText(t, d.Run("status"), "share nfs of node ", "is unavailable: its directory doesn't exist")
 	out, err := d.Berth("up", "-d", "never", "-t", "lab", "--share", "faces")
-	if err == nil && !strings.Contains(d.Run("explain", "never"), "no node has the share faces for this workspace") {
+	if err == nil && !strings.Contains(d.Run("get", "never"), "no node has the share faces for this workspace") {
 		t.Errorf("an instance with the share of another workspace: %s", out)
 	}
 }

@@ -72,7 +72,7 @@ func TestWorkIsSaved(t *testing.T) {
 	})
 	d.Run("stop", "cancelled", "--wait")
 	d.checkSaved(cancelled)
-	equal(t, "the exit code of the cancelled job", *testdaemon.RunJSON[model.Run](d.Daemon, "runs", "get", cancelled.Run).ExitCode, 5)
+	equal(t, "the exit code of the cancelled job", *testdaemon.RunJSON[model.Run](d.Daemon, "get", cancelled.Run).ExitCode, 5)
 	r := <-entered
 	equal(t, "the output of berth exec", r.Stdout, "working\nsaving\nsaved\n")
 	wantText(t, r.Stderr, "stopped by")

@@ -250,8 +250,8 @@ func (c *cluster) FindSecrets(_ context.Context, order model.SecretSearch) ([]se
 	return nil, nil
 }
 
-// GiveImage gives an image of the node a second name.
-func (c *cluster) GiveImage(_ context.Context, reference, name string, _ ...string) (model.NodeImage, error) {
+// PublishImage gives an image of the node a second name.
+func (c *cluster) PublishImage(_ context.Context, reference, name string, _ ...string) (model.NodeImage, error) {
 	images := c.images(name)
 	image := images[slices.IndexFunc(images, func(i model.NodeImage) bool { return i.Reference == reference })]
 	image.Reference = name

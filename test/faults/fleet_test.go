@@ -103,7 +103,7 @@ func (tr *faultTest) formFleet() {
 	var image bytes.Buffer
 	tr.must(nil, ociarchive.Write(&image, ociarchive.Options{}))
 	tr.must(first.Client().ImportImage(tr.Context(), &image, client.ImportOptions{Node: tr.rack.Hosts[servers].Name}, nil))
-	tr.must(first.Berth(tr.Context(), "image", "prefetch", "demo:latest"))
+	tr.must(first.Berth(tr.Context(), "image", "pull", "demo:latest"))
 }
 
 // startNotebooks starts an interactive instance for each third host, and returns the runs by the instances' ids.

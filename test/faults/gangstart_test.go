@@ -88,7 +88,7 @@ func (tr *faultTest) pullOnFirstHostOnly() *hosts.Registry {
 	tr.must(nil, err)
 	tr.must(nil, first.Start())
 	tr.awaitReady(first)
-	tr.must(first.Berth(ctx, "image", "prefetch", registry.Reference))
+	tr.must(first.Berth(ctx, "image", "pull", registry.Reference))
 	tr.must(nil, hosts.Eventually(ctx, func(context.Context) error {
 		return filepath.WalkDir(first.Data(), func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || !strings.Contains(path, "/blobs/sha256/") {

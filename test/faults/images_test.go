@@ -94,11 +94,11 @@ func TestOneDownloadForAllHosts(t *testing.T) {
 
 	before := registry.Sent()
 	images := map[string]bool{}
-	if err := c.PrefetchImage(t.Context(), model.PrefetchImageRequest{Reference: registry.Reference, Nodes: []string{last}}, func(e model.PrefetchEvent) {
+	if _, err := c.PullImage(t.Context(), model.PullImageRequest{Reference: registry.Reference, Nodes: []string{last}}, func(e model.NodePullEvent) {
 		if images[e.Node] = e.Image != nil; e.Error != nil {
 			t.Errorf("%s: %v", e.Node, e.Error)
 		}
 	}); err != nil || !images[last] || registry.Sent()-before > registry.Size/2 {
-		t.Errorf("prefetched on %v, %v; the registry has sent %d bytes more", images, err, registry.Sent()-before)
+		t.Errorf("pulled on %v, %v; the registry has sent %d bytes more", images, err, registry.Sent()-before)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"berth/test/hosts"
 )
 
-// TestPathBetweenHosts runs berth admin node verify --with while the firewall of a worker drops packets, and while the worker
+// TestPathBetweenHosts runs berth admin node check --with while the firewall of a worker drops packets, and while the worker
 // crashes.
 func TestPathBetweenHosts(t *testing.T) {
 	tr := newHosts(t, 0, 2)
@@ -39,7 +39,7 @@ func TestPathBetweenHosts(t *testing.T) {
 	tr.dropArriving(worker, "udp dport 9")
 	var out string
 	tr.must(nil, hosts.Eventually(ctx, func(context.Context) (err error) { // a connection between nodes can break under load
-		out, err = server.Berth(ctx, "admin", "node", "verify", "--with", worker.Name, "-o", "json")
+		out, err = server.Berth(ctx, "admin", "node", "check", "--with", worker.Name, "-o", "json")
 		return err
 	}))
 	var directions []model.PathDirection
@@ -77,7 +77,7 @@ func (tr *faultTest) wantPathFailure(messages ...string) {
 	}
 	want := regexp.MustCompile(rows)
 	tr.must(nil, hosts.Eventually(tr.Context(), func(context.Context) error {
-		out, err := first.Berth(tr.Context(), "admin", "node", "verify", first.Name, "--with", second.Name)
+		out, err := first.Berth(tr.Context(), "admin", "node", "check", first.Name, "--with", second.Name)
 		if err == nil || !strings.Contains(err.Error(), "gangs can't use the path") || !want.MatchString(out) {
 			return errors.Join(fmt.Errorf("want an error and %s, got:\n%s", want, out), err)
 		}
@@ -90,7 +90,7 @@ func (tr *faultTest) crashDuringPathTest(h *hosts.Host) {
 	tr.Helper()
 	first := tr.rack.Hosts[0]
 	verify := func(ctx context.Context) error {
-		_, err := first.Berth(ctx, "admin", "node", "verify", first.Name, "--with", h.Name)
+		_, err := first.Berth(ctx, "admin", "node", "check", first.Name, "--with", h.Name)
 		return err
 	}
 	ctx, cancel := context.WithCancel(tr.Context())

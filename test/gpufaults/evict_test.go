@@ -38,8 +38,8 @@ func testEviction(c *testCluster) {
 		c.Errorf("the first run is %s (%s): %s", ended.Phase, ended.Reason, ended.Message)
 	}
 	want := fmt.Sprintf("its %s is lost since", kept.NameOn(c.first().Name))
-	if text := c.berth("explain", "nb"); !strings.Contains(strings.Join(strings.Fields(text), " "), want) || c.instance("nb").Reason != model.ReasonGPUFaulty {
-		c.Errorf("explain lacks %q:\n%s", want, text)
+	if text := c.berth("get", "nb"); !strings.Contains(strings.Join(strings.Fields(text), " "), want) || c.instance("nb").Reason != model.ReasonGPUFaulty {
+		c.Errorf("get lacks %q:\n%s", want, text)
 	}
 	for _, name := range []string{"nb", "train"} {
 		c.berth("rm", name, "--yes")

@@ -33,7 +33,7 @@ func TestHardenedHost(t *testing.T) {
 			c.runProbeJob("berth", `probe libcuda.so.1; cat /etc/hosts /etc/resolv.conf; ls /run/berth
 				[ $(stat -c %a $BERTH_RESULTS) = 755 ]; cp /bin/probe $BERTH_RESULTS; $BERTH_RESULTS/probe
 				/sbin/ldconfig -p | grep libcuda; ls /etc/ssh; grep 'CapPrm:.0*$' /proc/self/status`, "--gang", "2")
-			c.berth("admin", "node", "verify", h.Name)
+			c.berth("admin", "node", "check", h.Name)
 			if open := c.mustRun(h.NetworkCommand(t.Context(), "sh", "-c", "find /dev/nvidia* "+bin+" -perm /007")); open != "" {
 				t.Errorf("other users of the host have got access to:\n%s", open)
 			}

@@ -53,8 +53,8 @@ func testDriverHangs(c *testCluster) {
 		want string
 		args []string
 	}{
-		{"doesn't answer since", []string{"explain", "hung"}},
-		{"because no other place could hold it", []string{"explain", "train"}}, // or else the job would be evicted
+		{"doesn't answer since", []string{"get", "hung"}},
+		{"because no other place could hold it", []string{"get", "train"}}, // or else the job would be evicted
 		{"not charged: the driver of its GPU", []string{"get", "hung"}},
 		{"the GPU driver has stopped working", []string{"events"}},
 	} {

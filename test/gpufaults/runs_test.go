@@ -67,7 +67,7 @@ func testProgramError(c *testCluster) {
 		c.must(c.first().Driver().SendXid(c.Context(), d.Index, 31))
 	}
 	c.eventually("true", func() string {
-		return fmt.Sprint(strings.Contains(c.berth("explain", "bad"), "your program read a bad address on the GPU (Xid 31)"))
+		return fmt.Sprint(strings.Contains(c.berth("get", "bad"), "your program read a bad address on the GPU (Xid 31)"))
 	})
 	if n := strings.Count(c.berth("events"), "Xid 31"); n != 1 {
 		c.Errorf("%d events:\n%s", n, c.berth("events"))
@@ -94,7 +94,7 @@ func testStrangerAtStart(c *testCluster, healthy []string) {
 	c.waitStatus("waits", model.StatusRunning)
 	c.must(c.first().Driver().Control(append(healthy, fmt.Sprintf("compute_process=%d,500", process.Process.Pid))...))
 	c.eventually("true", func() string {
-		return fmt.Sprint(strings.Contains(c.berth("explain", "waits"), "a process that no run has started also uses its GPU"))
+		return fmt.Sprint(strings.Contains(c.berth("get", "waits"), "a process that no run has started also uses its GPU"))
 	})
 	c.control(healthy...)
 	c.eventually("healthy", func() string { return c.health(c.gpuOf("waits").Index) })

@@ -110,7 +110,7 @@ func TestHostWithoutContainerNetwork(t *testing.T) {
 		}
 	}
 	c.create("later")
-	if text := c.berth("explain", "later"); !strings.Contains(text, " is not ready (network failed)") {
+	if text := c.berth("get", "later"); !strings.Contains(text, " is not ready (network failed)") {
 		t.Errorf("explain:\n%s", text)
 	}
 	if out, err := other.NetworkCommand(t.Context(), "ip", "link", "del", "docker9").CombinedOutput(); err != nil {

@@ -103,7 +103,7 @@ func checkSlowGPUAndPairs(c *testCluster) {
 			return slow
 		}
 		// On a busy machine the stub is slow for all GPUs, so the test is repeated. The command fails because of GPU 2.
-		_, _ = c.first().Berth(c.Context(), "admin", "node", "verify", c.first().Name)
+		_, _ = c.first().Berth(c.Context(), "admin", "node", "check", c.first().Name)
 		return status
 	})
 }
@@ -145,7 +145,7 @@ func TestPCIeCardsBehindACS(t *testing.T) {
 		return fmt.Sprint(err)
 	})
 	runJob("own-value", "0", "--env", "NCCL_P2P_DISABLE=0")
-	c.berth("admin", "node", "verify", "--load", "20s")
+	c.berth("admin", "node", "check", "--load", "20s")
 	if events := c.berth("events", "--last", "0"); findings() != "0" || strings.Contains(events, "unhealthy") {
 		t.Errorf("after a reboot and another test:\n%s\n%s", c.berth("status"), events)
 	}
@@ -154,9 +154,9 @@ func TestPCIeCardsBehindACS(t *testing.T) {
 
 func checkLackOfMemory(c *testCluster) {
 	c.must(c.first().Driver().BreakCUDA(c.Context(), "cuDevicePrimaryCtxRetain=2"))
-	out, err := c.first().Berth(c.Context(), "admin", "node", "verify")
+	out, err := c.first().Berth(c.Context(), "admin", "node", "check")
 	if text := fmt.Sprint(out, err); !strings.Contains(text, "4 of 4 GPUs couldn't be tested") || strings.Contains(text, "failed the test") {
-		c.Errorf("berth admin node verify: %s", text)
+		c.Errorf("berth admin node check: %s", text)
 	}
 	c.eventually("healthy", func() string { return c.health(0) })
 }

@@ -30,7 +30,7 @@ var steps = []step{
 	{"berth lists all GPUs of the driver", (*host).checkList},
 	{"a container has exactly one GPU, which computes", (*host).checkOneGPU},
 	{"a container without a GPU has no driver", (*host).checkNoGPU},
-	{"berth admin node verify", (*host).checkVerify},
+	{"berth admin node check", (*host).checkVerify},
 	{"measurements show a load", (*host).checkLoad},
 	{"a stopped run releases its GPU", (*host).checkRelease},
 	{"a process outside of berth keeps runs off", (*host).checkStranger},
@@ -111,7 +111,7 @@ func (h *host) checkList() (string, error) {
 }
 
 func (h *host) checkOneGPU() (string, error) {
-	out := h.job("one", 1, `ls /dev | grep -c '^nvidia[0-9]'; berthd verify-gpus $BERTH_GPU_UUIDS`)
+	out := h.job("one", 1, `ls /dev | grep -c '^nvidia[0-9]'; berthd check-gpus-compute $BERTH_GPU_UUIDS`)
 	nodes, text, _ := strings.Cut(out, "\n")
 	var results map[string]gpu.Verification
 	if err := json.Unmarshal([]byte(text), &results); err != nil || nodes != "1" || len(results) != 1 {
@@ -135,7 +135,7 @@ func (h *host) checkNoGPU() (string, error) {
 
 func (h *host) checkVerify() (string, error) {
 	var all []model.DeviceVerification
-	out := h.berth("admin", "node", "verify", h.Name, "-o", "json")
+	out := h.berth("admin", "node", "check", h.Name, "-o", "json")
 	if err := json.Unmarshal([]byte(out), &all); err != nil {
 		return "", errors.New(out)
 	}
@@ -153,7 +153,7 @@ func (h *host) checkVerify() (string, error) {
 
 func (h *host) checkLoad() (string, error) {
 	out := h.berth("run", "-d", "load", "--image", "gpu:1", "--gpus", "1", "--cpus", "1", "--memory", "4GiB", "--storage", "0",
-		"--", "sh", "-c", "berthd verify-gpus --load 5m $BERTH_GPU_UUIDS")
+		"--", "sh", "-c", "berthd check-gpus-compute --load 5m $BERTH_GPU_UUIDS")
 	if !*real {
 		if err := h.Driver().Control("utilization=90", "power=250"); err != nil {
 			return "", err
@@ -216,7 +216,7 @@ func (h *host) checkStranger() (string, error) {
 	defer cancel()
 	stranger := h.NetworkCommand(ctx, "sleep", "300")
 	if *real {
-		stranger = h.NetworkCommand(ctx, h.program("berthd"), "verify-gpus", "--load", "5m", devices[0].UUID)
+		stranger = h.NetworkCommand(ctx, h.program("berthd"), "check-gpus-compute", "--load", "5m", devices[0].UUID)
 	}
 	if err := stranger.Start(); err != nil {
 		return "", err
@@ -250,7 +250,7 @@ func (h *host) checkStranger() (string, error) {
 
 // checkProgramError lets a program read a bad address on the GPU.
 func (h *host) checkProgramError() (string, error) {
-	out := h.job("fault", 1, "berthd verify-gpus-child fault 0s")
+	out := h.job("fault", 1, "berthd check-gpus-compute-child fault 0s")
 	if !*real {
 		if err := h.Driver().SendXid(h.t.Context(), 0, 31); err != nil {
 			return "", err
@@ -259,7 +259,7 @@ func (h *host) checkProgramError() (string, error) {
 	if !strings.Contains(out, `"failure"`) {
 		return "", fmt.Errorf("the program says: %s", out)
 	}
-	if out := h.job("after", 1, "berthd verify-gpus $BERTH_GPU_UUIDS"); strings.Contains(out, `"failure"`) || !strings.Contains(out, "bytes_per_second") {
+	if out := h.job("after", 1, "berthd check-gpus-compute $BERTH_GPU_UUIDS"); strings.Contains(out, `"failure"`) || !strings.Contains(out, "bytes_per_second") {
 		return "", fmt.Errorf("the next program on the GPU says: %s", out)
 	}
 	devices, err := h.devices()
@@ -280,8 +280,8 @@ func (h *host) checkUnsoundGPU() (string, error) {
 	if err := h.Driver().BreakCUDA(h.t.Context(), "cuLaunchKernel@"+devices[1].UUID+"=wrong"); err != nil {
 		return "", err
 	}
-	if out := h.berth("admin", "node", "verify", h.Name); !strings.Contains(out, "1 of 2 GPUs failed") || !strings.Contains(out, "computed a wrong value") {
-		return "", fmt.Errorf("berth admin node verify says: %s", out)
+	if out := h.berth("admin", "node", "check", h.Name); !strings.Contains(out, "1 of 2 GPUs failed") || !strings.Contains(out, "computed a wrong value") {
+		return "", fmt.Errorf("berth admin node check says: %s", out)
 	}
 	if out := h.berth("admin", "placement", "dry-run", "--gpus", "2"); !strings.Contains(out, "can't be placed now") {
 		return "", fmt.Errorf("berth would start a run on both GPUs: %s", out)
@@ -289,8 +289,8 @@ func (h *host) checkUnsoundGPU() (string, error) {
 	if err := h.Driver().BreakCUDA(h.t.Context(), ""); err != nil {
 		return "", err
 	}
-	if out := h.berth("admin", "node", "verify", h.Name); strings.Contains(out, "failed") {
-		return "", fmt.Errorf("after the repair, berth admin node verify says: %s", out)
+	if out := h.berth("admin", "node", "check", h.Name); strings.Contains(out, "failed") {
+		return "", fmt.Errorf("after the repair, berth admin node check says: %s", out)
 	}
 	devices, err = h.devices()
 	if err != nil || devices[1].Health != gpu.Healthy {

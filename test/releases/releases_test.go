@@ -241,7 +241,7 @@ func (tr *trial) useContainer(c Client, word string) {
 	tr.run(c, "cp", file, "box:/data/"+word)
 	tr.waitForOutput(c, word, "ls box:/data")
 	for _, line := range []string{"status", "ps", "top", "queue", "events",
-		"explain box", "admin node ls", "admin device ls", "image ls", "admin cluster status", "usage", "whoami"} {
+		"get box", "admin node ls", "admin device ls", "image ls", "admin cluster status", "usage", "whoami"} {
 		tr.run(c, line)
 	}
 }

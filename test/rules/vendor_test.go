@@ -23,7 +23,7 @@ var vendorFiles = map[string]string{
 	"metrics/dcgm.go":                   "published metrics",
 	"internal/doctor/nvidia.go":         "checks of nodes, also without berthd",
 	"cmd/berth/workload/":               "examples with programs of users",
-	"cmd/berth/cli/foreign.go":          "commands of other programs that people type",
+	"cmd/berth/cli/unknowncommand.go":   "commands of other programs that people type",
 	"cmd/berth/admin/device_export.go":  "what the vendor of a card asks for",
 	"cmd/berth/admin/device.go":         "help for people who search for the word",
 }

@@ -85,7 +85,7 @@ func TestGivenGangResumesAfterTheLossOfAllNodes(t *testing.T) {
 		submit(anna, "gang", "--restart", "on-loss", "--gang", "2", "--", "train")
 		settle()
 		anna.Berth("stop", "gang", "--wait")
-		anna.Berth("instance", "give", "gang", "--to", "bob")
+		anna.Berth("transfer", "gang", "--to", "bob")
 		bob.Berth("start", "gang")
 		time.Sleep(13 * time.Minute)
 		bob.At(r.LoseAllNodes()).Berth("wait", "gang", "--timeout", "3m")
@@ -115,7 +115,7 @@ func TestReceiverGetsNoOutdatedBackupAfterALoss(t *testing.T) {
 		n.Berth("volume", "backup", "nb")
 		n.work() // replaces the file with the token
 		n.stop()
-		n.Berth("instance", "give", "nb", "--to", "bob")
+		n.Berth("transfer", "nb", "--to", "bob")
 		awaitDeath(r, r.Hosts[1])
 		root.Berth("admin", "node", "restore", r.Hosts[1].Name, "--yes", "--trust-backups")
 		n.User = bob
@@ -132,7 +132,7 @@ func TestJobWithSecretOfRemovedUserIsntGiven(t *testing.T) {
 		submit(anna, "s", "--array", "0", "--secret", "TOKEN", "--", "sleep", "1")
 		anna.Berth("wait", "s")
 		root.Berth("admin", "user", "rm", "anna", "--yes")
-		give := strings.Fields("instance give s --to bob")
+		give := strings.Fields("transfer s --to bob")
 		wantRefusal(t, root.User, "secret TOKEN was deleted", give...)
 		root.Berth(append(give, "--allow-secrets")...)
 	})

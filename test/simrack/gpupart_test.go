@@ -59,12 +59,12 @@ func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 		submit(guest, "first", "--cpus", "12", "--max-duration", "10m", "--", "work")
 		guest.AwaitRunning("first", 1)
 		submit(guest, "second", "--cpus", "16", "--", "work")
-		guest.Await("has only 4 cores free for runs without GPUs", "explain", "second")
+		guest.Await("has only 4 cores free for runs without GPUs", "get", "second")
 		submit(guest, "small", "--", "work")
-		guest.Await("reserved", "explain", "small")
+		guest.Await("reserved", "get", "small")
 
 		submit(guest, "overtaker", "--gpus", "1", "--cpus", "16", "--", "work")
-		guest.Await("reserved", "explain", "overtaker")
+		guest.Await("reserved", "get", "overtaker")
 		guest.Berth("stop", "overtaker")
 
 		submit(owner, "train", "--gpus", "4", "--", "train")
@@ -87,14 +87,14 @@ func TestRestartBesideLargeRun(t *testing.T) {
 		anna.AwaitRunning("box", 2)
 
 		submit(anna, "next", "--gpus", "1", "--", "train")
-		anna.Await("only 6 cores free, and the run needs 12 cores.* berth set next --cpus 6", "explain", "next")
+		anna.Await("only 6 cores free, and the run needs 12 cores.* berth set next --cpus 6", "get", "next")
 	})
 }
 
 func TestReservationHoldsThePartOfItsGPUs(t *testing.T) {
 	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
 		root, guest := r.Hosts[0].User, r.Hosts[0].AddMember("guest")
-		root.Await("", "admin", "reserve", "2", "--for", "4h")
+		root.Await("", "admin", "reservation", "create", "2", "--for", "4h")
 		submit(guest, "prepare", "--cpus", "16", "--", "work")
 		submit(guest, "train", "--gpus", "2", "--", "train")
 		wantSize(t, guest, "prepare", 1, 16, 2)
@@ -110,11 +110,11 @@ func TestWaitingForGPUsLeavesTheRestFree(t *testing.T) {
 		submit(anna, "three", "--gpus", "3", "--", "train")
 		anna.AwaitRunning("three", 1)
 		submit(bob, "four", "--gpus", "4", "--cpus", "52", "--", "train")
-		bob.Await("reserved for it", "explain", "four")
+		bob.Await("reserved for it", "get", "four")
 		submit(carl, "prepare", "--cpus", "12", "--", "work")
 		carl.AwaitRunning("prepare", 1)
 		submit(carl, "more", "--", "work")
-		carl.Await("reserved", "explain", "more")
+		carl.Await("reserved", "get", "more")
 	})
 }
 

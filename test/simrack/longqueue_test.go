@@ -27,7 +27,7 @@ func TestListsOfALongQueue(t *testing.T) {
 			{"ps --mine", 0, []string{"oldest "}},
 			{"ps --status PENDING", 102, []string{"oldest "}},
 			{"ps -o name", 102, []string{"runs", "oldest"}},
-			{"runs ls", 102, []string{"oldest "}}, // the names of older jobs need further requests
+			{"ps --runs", 102, []string{"oldest "}}, // the names of older jobs need further requests
 			{"queue", 98, []string{"4 more runs wait"}},
 			{"queue -a", 102, nil},
 			{"queue -o name", 102, nil},

@@ -29,13 +29,13 @@ func TestRunsMakeRoom(t *testing.T) {
 		openNotebook(anna, "later")
 		anna.AwaitRunning("later", 1)
 		anna.Await(`later .*\(lent\)`, "ps")
-		anna.Await(`Lent: .*may be stopped`, "explain", "later")
+		anna.Await(`Lent: .*may be stopped`, "get", "later")
 		anna.Berth("stop", "first")
 		time.Sleep(time.Minute)
 		root.Berth("wait", "urgent")
 		anna.AwaitRunning("later", 2)
 
-		root.Berth("admin", "reserve", "2", "--from", "+2m", "--for", "10s", "--name", "class")
+		root.Berth("admin", "reservation", "create", "2", "--from", "+2m", "--for", "10s", "--name", "class")
 		if text := anna.Berth("start", "first"); !strings.Contains(text, "reservation class needs") {
 			t.Errorf("the start doesn't say when the run has to make room:\n%s", text)
 		}

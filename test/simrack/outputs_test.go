@@ -196,7 +196,7 @@ func TestChangedResultsAreBackedUpAgain(t *testing.T) {
 		if anna.Berth("cp", file, "train:"+runtime.ResultsPath); wasReserved || !worker.Volumes.IsReserved(run.Volume) {
 			t.Error("only a write may reserve the space of an idle volume, and it must")
 		}
-		anna.Berth("instance", "give", "train", "--to", "bob")
+		anna.Berth("transfer", "train", "--to", "bob")
 		time.Sleep(20 * time.Second)
 		r.Kill(worker)
 		bob.Await("cleaned", "job", "results", "train", "-")

@@ -36,7 +36,7 @@ func TestPanicRefusesRequest(t *testing.T) {
 		submit(anna, "train", "--", "train", "long")
 		anna.AwaitRunning("train", 1)
 		for _, h := range r.Hosts {
-			if text := h.Berth("job", "ls", "-o", "json"); strings.Contains(text, "poison") {
+			if text := h.Berth("ps", "-a", "-o", "json"); strings.Contains(text, "poison") {
 				t.Errorf("%s has the refused job: %s", h.Name, text)
 			}
 		}

@@ -112,7 +112,7 @@ func TestSaveDoesNotChangeInstances(t *testing.T) {
 		nb, err := anna.Client().Instances.Get(t.Context(), "nb")
 		r.Must(err)
 		anna.Berth("rm", "nb", "--yes", "--wait")
-		anna.Berth("volume", "give", nb.Volume, "--to", "bob")
+		anna.Berth("transfer", nb.Volume, "--to", "bob")
 		wantRefusal(t, bob, "image env", "up", "taken", "--image", "env", "--volume", nb.Volume, "--no-start")
 	})
 }

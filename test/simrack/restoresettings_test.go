@@ -33,13 +33,16 @@ func TestRestoreBringsNoEarlierEnd(t *testing.T) {
 		submit(root.User, "train", "--gpus", "1", "--max-duration", "20s", "--stop-grace", "3s", "--idle-timeout", "1h", "--lifetime", "2h",
 			"--storage-policy", "delete", "--", "sleep", "900")
 		run, _ := root.AwaitRunning("train", 1)
+		root.Berth("run", "-d", "paper", "--no-start", "--", "sleep", "1")
+		root.Berth("run", "-d", "draft", "--no-start", "--", "sleep", "1")
 		root.Berth("admin", "node", "drain", root.Name, "--deadline", "20s")
 		restore := saveSnapshot(t, root)
 		root.Berth("admin", "node", "undrain", root.Name)
 		root.Berth("set", "train", "--max-duration", "1h", "--idle-timeout", "2h", "--storage-policy", "retain")
-		root.Berth("job", "keep", "train")
-		root.Berth("instance", "extend", "train", "--by", "9h")
-		root.Berth("volume", "keep", "kept")
+		root.Berth("keep", "train", "--for", "11h")
+		root.Berth("keep", "paper")
+		root.Berth("keep", "draft", "--for", "400d")
+		root.Berth("keep", "kept")
 		submit(root.User, "new", "--volume", "reused", waits, "--", "sleep", "1")
 		root.Berth("workspace", "set", "default", "--retention", "177d")
 		before, err := root.Client().Instances.Get(t.Context(), "train")
@@ -50,9 +53,11 @@ func TestRestoreBringsNoEarlierEnd(t *testing.T) {
 		if hasEnded(root.User, run) {
 			t.Error("the restore has ended the job")
 		}
-		for _, text := range []string{`"idle_timeout_seconds": 7200`, `"keep": true`, `"retain"`, before.ToBeDeletedAt.Format("T15:04:05")} {
+		for _, text := range []string{`"idle_timeout_seconds": 7200`, `"retain"`, before.ToBeDeletedAt.Format("T15:04:05")} {
 			wantOutput(t, root.User, "get train -o json", text, true)
 		}
+		wantOutput(t, root.User, "get paper -o json", `"keep": true`, true)
+		wantOutput(t, root.User, "get draft -o json", `"kept_until"`, true)
 		wantOutput(t, root.User, "get train -o json", "drained", false)
 		wantOutput(t, root.User, "volume ls -o json", "purge_at", false)
 		wantOutput(t, root.User, "workspace get default -o json", `"value": 177`, true)

@@ -113,15 +113,15 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 
 		skipDays(r, 84)
 		anna.Await("jobs old, paper are deleted from", "status")
-		anna.Await("kept until you delete", "job", "keep", "paper")
+		anna.Await("kept until you delete", "keep", "paper")
 		r.Within(time.Minute, func(context.Context) error {
-			if len(messages) == 0 || !strings.Contains(<-messages, "berth job keep") {
+			if len(messages) == 0 || !strings.Contains(<-messages, "berth keep") {
 				return errors.New("anna has got no warning")
 			}
 			return nil
 		})
 		skipDays(r, 7)
-		anna.Await("AGE paper anna SUCCEEDED .* 91 days$", "job", "ls")
+		anna.Await("AGE paper anna SUCCEEDED .* 91 days$", "ps", "-a")
 		time.Sleep(time.Minute)
 		if disks, err := host.Volumes.List(t.Context()); len(disks) != 1 {
 			t.Errorf("the host has the disks %+v (%v)", disks, err)
@@ -138,11 +138,11 @@ func TestResultsAreHandedOver(t *testing.T) {
 		bob.AwaitRunning("train", 1)
 		host.Berth("admin", "user", "rm", "bob")
 		host.Await("Kept: until you delete", "get", "train")
-		host.Berth("instance", "give", "train", "--to", "anna")
+		host.Berth("transfer", "train", "--to", "anna")
 		wantResults(t, anna, "train", "best.pt")
 		skipDays(r, 100)
 		skipDays(r, 1)
-		host.Await(`^\[\]$`, "runs", "ls", "-o", "json")
+		host.Await(`^\[\]$`, "ps", "--runs", "-o", "json")
 		wantResults(t, anna, "train", "best.pt")
 	})
 }
@@ -243,7 +243,7 @@ func TestResultsOfEarlierDisks(t *testing.T) {
 		server.Await("Kept: until you delete", "get", "sweep")
 		wantResults(t, server.User, "sweep", "0/best.pt", "0/attempt-1/best.pt")
 		server.Await("saved", "cp", "sweep_0:/workspace/checkpoint", "-")
-		server.Berth("instance", "give", "train", "--to", "anna")
+		server.Berth("transfer", "train", "--to", "anna")
 		earlier := "volume-" + first.Volume + "/best.pt"
 		wantResults(t, anna, "train", "best.pt", earlier)
 		wantDownload(t, anna, "train", "train-results/best.pt", earlier)

@@ -35,8 +35,8 @@ func TestSavedImageReachesHostsAndColleagues(t *testing.T) {
 		}
 
 		wantRefusal(t, bob, "env", "run", "-d", "early", "--image", "env", "--", "sleep", "1")
-		wantRefusal(t, bob, "you have no image env", "image", "give", "env")
-		anna.Berth("image", "give", "env")
+		wantRefusal(t, bob, "you have no image env", "image", "publish", "env")
+		anna.Berth("image", "publish", "env")
 		wantRefusal(t, bob, "env", "run", "-d", "early", "--image", "env", "--", "sleep", "1")
 		time.Sleep(time.Minute) // the file container of the save ends
 		anna.Berth("image", "rm", "env")

@@ -46,7 +46,7 @@ func TestRemovedMemberIsGone(t *testing.T) {
 			t.Helper()
 			time.Sleep(time.Minute)
 			if running := root.Containers.Running(); len(running) > 0 || len(root.Containers.Started()) > started {
-				t.Fatalf("containers run (%v), or have started:\n%s", running, root.Berth("job", "ls"))
+				t.Fatalf("containers run (%v), or have started:\n%s", running, root.Berth("ps", "-a"))
 			}
 			wantRefusal(t, bob, "revoked", "whoami")
 			wantRefusal(t, root.User, "was removed", "start", "active")
@@ -64,7 +64,7 @@ func TestRemovedMemberIsGone(t *testing.T) {
 		if messages.Load() != sent {
 			t.Error("the webhook of the removed member has got a message")
 		}
-		root.Berth("instance", "give", "active", "--to", "bob")
+		root.Berth("transfer", "active", "--to", "bob")
 		newBob.Berth("start", "active")
 		newBob.AwaitRunning("active", 1)
 	})

@@ -425,7 +425,7 @@ berth up page --template page --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB
 	// The ping of most distributions uses no raw socket. The container's busybox has another ping, so
 	// the host's ping runs with the container's users and network.
 	const both = `timeout 60 bash -c 'until [ "$(curl -s -m 5 127.0.0.1:8081)" = docker ]; do sleep 0.5; done'
-curl -s $(berth instance access page -o json | sed -n 's/^ *"url": "\(.*\)".*/\1/p')
+curl -s $(berth get page --show-secrets -o json | sed -n 's/^ *"url": "\(.*\)".*/\1/p')
 docker exec web ping -c 1 -W 5 10.0.2.3 | grep -c ' 0%% packet loss'
 nsenter -t %[1]s --user --net ping -c 1 -W 5 10.0.2.3 | grep -c ' 0%% packet loss'
 kill -0 %[1]s && echo alive`

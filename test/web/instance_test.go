@@ -144,7 +144,7 @@ func TestMoreMemory(t *testing.T) {
 	// The receiver of the job finds its files too.
 	bob := d.As("bob", model.RoleMember)
 	d.Run("stop", "train", "--wait")
-	d.Run("instance", "give", "train", "--to", "bob")
+	d.Run("transfer", "train", "--to", "bob")
 	given, err := bob.StartInstance(t.Context(), "train")
 	if err != nil {
 		t.Fatal(err)

@@ -109,7 +109,7 @@ func TestResultsAfterHandOver(t *testing.T) {
 	d.Prepare()
 	mary := d.As("mary", model.RoleMember)
 	d.Run("run", "train", "--image", daemon.ImageName, "--", "sh", "-c", "echo weights > $BERTH_RESULTS/best.pt")
-	d.Run("instance", "give", "train", "--to", "mary")
+	d.Run("transfer", "train", "--to", "mary")
 
 	p := newPage(t, d)
 	p.signIn(mary, "jobs")

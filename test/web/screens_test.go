@@ -36,8 +36,8 @@ func TestScreens(t *testing.T) {
 	owner, member := d.As("olga", model.RoleOwner), d.As("mary", model.RoleMember)
 	d.Create("nb", "demo")
 	nb := d.WaitFor("nb", "running")
-	d.Run("admin", "reserve", "1", "--for", "5h", "--for-user", "mary", "--name", "thesis", "--from", "+20h")
-	d.Run("admin", "reserve", "2", "--for", "8h", "--for-workspace", "default", "--name", "course", "--from", "+2d")
+	d.Run("admin", "reservation", "create", "1", "--for", "5h", "--for-user", "mary", "--name", "thesis", "--from", "+20h")
+	d.Run("admin", "reservation", "create", "2", "--for", "8h", "--for-workspace", "default", "--name", "course", "--from", "+2d")
 	rules, err := os.ReadFile("../../web/node_modules/axe-core/axe.min.js")
 	if err != nil {
 		t.Fatalf("%v: make build installs the packages of the page", err)

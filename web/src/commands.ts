@@ -23,7 +23,7 @@ export const berth = (verb: string, instance: Instance, rest = "") =>
 export const shellCommand = (...args: string[]) => ["/.berth/helper", "sh", ...args];
 
 /** The commands that depend on a workspace. A test of the command line compares the list with the real commands. */
-const workspaceCommands = "admin audit|admin ledger|admin placement|cp|events|exec|explain|get|image|instance|job|key|logs|ls|member|port-forward|project|ps|restart|rm|run|runs|secret|set|share|shell|ssh|ssh-config|ssh-key|start|stop|top|ui|up|usage|volume|wait|workspace";
+const workspaceCommands = "admin audit|admin ledger|admin placement|cp|events|exec|get|image|job|keep|key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|ssh|ssh-config|ssh-key|start|stop|top|transfer|ui|up|usage|volume|wait|workspace";
 const workspaceCommand = new RegExp("(?<=^|[\\s(`])berth (?=(?:" + workspaceCommands + ")(?![a-z-]))", "g");
 
 /** Adds the workspace of an object to the commands in a message of the server about this object. */
@@ -33,7 +33,7 @@ export function withWorkspace(workspace: string | undefined, message: string | u
 }
 
 /** Matches a command and its first argument. cmd/berth/cli/advice.go has the same pattern, and the same tests. */
-const namedArgument = /\b(berth (?:-w \S+ )?(?:(?:instance|job|volume) )?[a-z-]+ (?:-f |--array )?)([\w/-]+)/g;
+const namedArgument = /\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(?:-a )?--array )?)([\w/-]+)/g;
 
 /** Adds the owner of a colleague's instance to the commands in a text, also to the names of the jobs of an array or a gang. */
 export const withOwner = ({ name, owner }: Pick<Instance, "name" | "owner">, text: string) =>

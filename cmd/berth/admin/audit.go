@@ -77,13 +77,15 @@ func auditView(n *cli.NameResolver) output.View[model.AuditRecord] {
 	return output.View[model.AuditRecord]{
 		Columns: []output.Column[model.AuditRecord]{
 			{Title: "NO", Cell: func(r *model.AuditRecord) string { return strconv.FormatUint(r.Number, 10) }},
-			{Title: "TIME", Cell: func(r *model.AuditRecord) string { return words.ExactTime(r.At) }},
+			{Title: "TIME", Wide: true, Cell: func(r *model.AuditRecord) string { return words.ExactTime(r.At) }},
+			{Title: "AGE", Cell: func(r *model.AuditRecord) string { return output.Age(r.At) }},
 			{Title: "ACTOR", IsVerbatim: true, Cell: func(r *model.AuditRecord) string { return r.Actor }},
 			{Title: "KEY", Cell: func(r *model.AuditRecord) string { return r.Key }},
 			{Title: "ACTION", Cell: func(r *model.AuditRecord) string { return r.Action }},
-			{Title: "TARGET", Cell: func(r *model.AuditRecord) string { return r.Target }},
+			{Title: "TARGET", Cell: func(r *model.AuditRecord) string { return n.Object(r.Target) }},
 			{Title: "RESULT", Cell: auditResult},
 			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.AuditRecord) string { return n.Workspace(r.Workspace) }},
+			{Title: "TARGET ID", Wide: true, Cell: func(r *model.AuditRecord) string { return r.Target }},
 			{Title: "REQUEST", Wide: true, Cell: func(r *model.AuditRecord) string { return r.RequestID }},
 		},
 	}

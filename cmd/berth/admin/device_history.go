@@ -60,7 +60,7 @@ func cardPlace(c *gpu.Card) string {
 	if c.LeftAt.IsZero() {
 		return slotName(&c.Place)
 	}
-	return "left " + slotName(&c.Place) + " on " + words.Time(c.LeftAt)
+	return "left " + slotName(&c.Place) + " " + output.Ago(c.LeftAt)
 }
 
 func slotName(p *gpu.CardPlace) string { return p.Host + "/" + strconv.Itoa(p.Index) }

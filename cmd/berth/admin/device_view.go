@@ -161,7 +161,7 @@ func reservationText(d *gpu.Device) string {
 	if d.Reservation == "" {
 		return ""
 	}
-	return "reservation " + d.Reservation + " from " + words.Time(d.ReservedFrom)
+	return "reservation " + d.Reservation + " (" + output.Relative(d.ReservedFrom) + ")"
 }
 
 func holderState(h gpu.Holder) string {

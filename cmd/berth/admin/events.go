@@ -18,14 +18,21 @@ func eventSubject(n *cli.NameResolver, e *model.Event) string {
 	if e.Instance == "" && e.Node != "" {
 		return "node " + n.Node(e.Node)
 	}
-	return n.Instance(e.Instance)
+	if e.InstanceName != "" {
+		return e.InstanceName
+	}
+	if name := n.Instance(e.Instance); name != e.Instance {
+		return name
+	}
+	return "" // deleted before the event; -o wide has the ID
 }
 
 func eventView(n *cli.NameResolver) output.View[model.Event] {
 	return output.View[model.Event]{
 		Name: func(e *model.Event) string { return e.ID },
 		Columns: []output.Column[model.Event]{
-			{Title: "TIME", Cell: func(e *model.Event) string { return words.MilliTime(e.At) }},
+			{Title: "TIME", Wide: true, Cell: func(e *model.Event) string { return words.MilliTime(e.At) }},
+			{Title: "AGE", Cell: func(e *model.Event) string { return output.Age(e.At) }},
 			{Title: "TYPE", Cell: func(e *model.Event) string { return e.Type }},
 			{Title: "ABOUT", Cell: func(e *model.Event) string { return eventSubject(n, e) }},
 			{Title: "REASON", Cell: func(e *model.Event) string { return words.Reason(e.Reason) }},

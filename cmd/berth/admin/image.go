@@ -12,7 +12,7 @@ import (
 
 func ImageCommand(a *cli.App) *cobra.Command {
 	c := a.Group("image", "Manage container images on nodes", []string{"images", "img"}, imageReferences,
-		imageListCommand(a), imagePullCommand(a), imagePrefetchCommand(a), imageImportCommand(a), imageGiveCommand(a), imageRemoveCommand(a))
+		imageListCommand(a), imagePullCommand(a), imageImportCommand(a), imagePublishCommand(a), imageRemoveCommand(a))
 	c.AddCommand(imageSaveCommand(a)) // its first argument is an instance
 	c.AddCommand(imageWithdrawCommand(a), imageWithdrawnCommand(a), imageReinstateCommand(a))
 	return c

@@ -14,127 +14,79 @@ import (
 	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/oci"
 )
 
 func imagePullCommand(a *cli.App) *cobra.Command {
-	var node string
-	c := &cobra.Command{
-		Use:   "pull REFERENCE",
-		Short: "Pull an image to a node",
-		Long: `Pulls an image from its registry to a node, with the login saved by berth admin registry
-login. Instances pull their images themselves; pulling beforehand makes the first
-start faster. An interrupted pull continues where it stopped.`,
-		Example: `  berth image pull quay.io/jupyter/minimal-notebook
-  berth image pull registry.lab:5000/team/train:v3 --node gpu-1`,
-		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			image, err := pullImage(c.Context(), a, cl, model.PullImageRequest{Reference: args[0], Node: node})
-			if err != nil {
-				return err
-			}
-			return a.PrintResult(image, image.Reference, "image %s pulled (%s, %s)", image.Reference, image.Digest, words.Bytes(image.Size))
-		}),
-	}
-	c.Flags().StringVar(&node, "node", "", "target node (default: the daemon's node)")
-	return c
-}
-
-// pullImage shows a progress bar on a terminal, and elsewhere a line for each ten percent.
-func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullImageRequest) (*model.NodeImage, error) {
-	p := output.NewProgress(a.Stderr)
-	defer p.Clear()
-	tenth := int64(-1)
-	return cl.PullImage(ctx, r, func(now oci.PullProgress) {
-		done := downloadedPercent(&now)
-		rest := fmt.Sprintf("%s of %s, %d of %d layers", words.Bytes(now.DoneBytes), words.Bytes(now.TotalBytes), now.LayersDone, now.Layers)
-		if now.Unpacking {
-			done, rest = 100, "unpacking"
-		}
-		switch {
-		case p.IsLive:
-			p.Show(fmt.Sprintf("%s %d %% %s, %s", output.Bar(int(done)), done, r.Reference, rest))
-		case done/10 != tenth || now.Unpacking:
-			p.Show(fmt.Sprintf("%s %d %%, %s", r.Reference, done, rest))
-		}
-		tenth = done / 10
-	})
-}
-
-// downloadedPercent returns 0 while the size of the image is unknown.
-func downloadedPercent(p *oci.PullProgress) int64 {
-	return 100 * min(p.DoneBytes, p.TotalBytes) / max(p.TotalBytes, 1)
-}
-
-func imagePrefetchCommand(a *cli.App) *cobra.Command {
 	var nodes []string
 	c := &cobra.Command{
-		Use:   "prefetch REFERENCE",
-		Short: "Get an image onto nodes before instances need it",
-		Long: `Gets an image onto all nodes that accept runs, or onto the nodes of --node, so that
-instances start there without waiting for the image. The nodes copy the image from
-each other: the registry sends it about once. An imported image is copied from the
-node that has it.
+		Use:   "pull REFERENCE",
+		Short: "Pull an image to nodes ahead of time",
+		Long: `Pulls an image to all nodes that accept runs, so that instances and jobs start without
+waiting for it. Nodes share the download, so the registry sends the image about once. An
+imported image comes from the node that has it. An interrupted pull resumes.
 
-An image that a cluster admin has prefetched isn't removed to free space before a run
-has used it, for at most 7 days.`,
-		Example: `  berth image prefetch ghcr.io/team/train:v3
-  berth image prefetch pytorch/pytorch --node gpu-1 --node gpu-2`,
+An image pulled by a cluster admin is protected from cleanup until its first use, for up
+to 7 days.`,
+		Example: `  berth image pull ghcr.io/team/train:v3
+  berth image pull pytorch/pytorch --node gpu-1 --node gpu-2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			return prefetchImage(c.Context(), a, cl, model.PrefetchImageRequest{Reference: args[0], Nodes: nodes})
+			return pullImage(c.Context(), a, cl, model.PullImageRequest{Reference: args[0], Nodes: nodes})
 		}),
 	}
-	c.Flags().StringSliceVar(&nodes, "node", nil, "target node; can be repeated (default: all nodes that accept runs)")
+	c.Flags().StringSliceVar(&nodes, "node", nil, "pull only to this node; repeatable (default: all nodes that accept runs)")
 	return c
 }
 
-// prefetchImage prints which nodes have the image. The errors of all nodes are returned together.
-func prefetchImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PrefetchImageRequest) error {
-	p := output.NewProgress(a.Stderr)
-	progress := prefetchProgress{}
+// pullImage shows a progress bar on a terminal, and elsewhere a line for each ten percent. It then prints which nodes have
+// the image.
+func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullImageRequest) error {
+	p, progress, tenth := output.NewProgress(a.Stderr), pullProgress{}, int64(-1)
 	var done []importedImage
-	var errs []error
-	err := cl.PrefetchImage(ctx, r, func(e model.PrefetchEvent) {
-		switch {
-		case e.Error != nil:
-			errs = append(errs, fmt.Errorf("node %s: %w", e.Node, e.Error))
-		case e.Image != nil:
+	_, err := cl.PullImage(ctx, r, func(e model.NodePullEvent) {
+		if progress[e.Node] = e; e.Image != nil {
 			done = append(done, importedImage{*e.Image, e.Node})
 		}
-		progress[e.Node] = e
-		if p.IsLive {
-			p.Show(progress.describe(r.Reference))
+		switch percent, detail := progress.describe(); {
+		case e.Progress == nil:
+		case p.IsLive:
+			p.Show(fmt.Sprintf("%s %d %% %s, %s", output.Bar(int(percent)), percent, r.Reference, detail))
+		case percent/10 != tenth:
+			p.Show(fmt.Sprintf("%s %d %%, %s", r.Reference, percent, detail))
+			tenth = percent / 10
 		}
 	})
 	p.Clear()
+	if len(done) == 0 {
+		return err
+	}
 	slices.SortFunc(done, func(x, y importedImage) int { return strings.Compare(x.Node, y.Node) })
-	slices.SortFunc(errs, func(x, y error) int { return strings.Compare(x.Error(), y.Error()) })
-	if len(done) > 0 && !a.IsMachineReadable() { // the image is the same on all nodes
+	if !a.IsMachineReadable() { // the image is the same on all nodes
 		names := output.Map(done, func(i importedImage) string { return i.Node })
 		done = done[:1]
 		done[0].Reference, done[0].Node = r.Reference, strings.Join(names, ", ")
 	}
-	if len(done) > 0 {
-		errs = append(errs, printStored(a, done, "ready"))
-	}
-	return errors.Join(append(errs, err)...)
+	return errors.Join(err, printStored(a, done, "pulled"))
 }
 
-// prefetchProgress has the latest progress of each node.
-type prefetchProgress map[string]model.PrefetchEvent
+// pullProgress has the latest event of each node.
+type pullProgress map[string]model.NodePullEvent
 
-func (p prefetchProgress) describe(reference string) string {
-	var percent int64
-	complete := 0
+// describe returns the average progress, with the bytes and layers of a single node or the count of finished nodes.
+func (p pullProgress) describe() (percent int64, detail string) {
+	finished := 0
 	for _, e := range p {
-		switch {
-		case e.Image != nil || e.Error != nil:
-			complete++
-			percent += 100
-		case e.Progress != nil:
-			percent += downloadedPercent(e.Progress)
+		switch now := e.Progress; {
+		case now == nil:
+			percent, finished = percent+100, finished+1
+		case now.Unpacking:
+			percent, detail = percent+100, "unpacking"
+		default:
+			percent += 100 * min(now.DoneBytes, now.TotalBytes) / max(now.TotalBytes, 1)
+			detail = fmt.Sprintf("%s of %s, %d of %d layers", words.Bytes(now.DoneBytes), words.Bytes(now.TotalBytes), now.LayersDone, now.Layers)
 		}
 	}
-	percent /= int64(max(len(p), 1))
-	return fmt.Sprintf("%s %d %%, %d of %d nodes complete: %s", output.Bar(int(percent)), percent, complete, len(p), reference)
+	if len(p) > 1 {
+		detail = fmt.Sprintf("%d of %d nodes done", finished, len(p))
+	}
+	return percent / int64(len(p)), detail
 }

@@ -40,26 +40,26 @@ files with logins, such as ~/.ssh. An earlier image of yours with this name is r
 	}
 }
 
-func imageGiveCommand(a *cli.App) *cobra.Command {
+func imagePublishCommand(a *cli.App) *cobra.Command {
 	var allowSecrets bool
-	give := &cobra.Command{
-		Use:        "give IMAGE",
+	c := &cobra.Command{
+		Use:        "publish IMAGE",
 		Short:      "Let all members of the workspace use an image of yours",
-		SuggestFor: []string{"share", "push", "publish"},
-		Long: `Gives an image that you have saved or imported to the workspace. Its name there begins
+		SuggestFor: []string{"share", "push"},
+		Long: `Publishes an image that you have saved or imported to the workspace. Its name there begins
 with yours: anna's image env becomes anna.berth/env. You keep your own image, and a later
-save changes only that one, until you give it again.
+save changes only that one, until you publish it again.
 
 The command fails if it finds one of your secrets in the image.`,
-		Example: `  berth image give env`,
+		Example: `  berth image publish env`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			image, err := cl.GiveImage(c.Context(), model.GiveImageRequest{Reference: args[0], AllowSecrets: allowSecrets})
+			image, err := cl.PublishImage(c.Context(), model.PublishImageRequest{Reference: args[0], AllowSecrets: allowSecrets})
 			if err != nil {
 				return err
 			}
 			return printStored(a, []importedImage{{NodeImage: image.NodeImage}}, "can be used by the whole workspace")
 		}),
 	}
-	give.Flags().BoolVar(&allowSecrets, "allow-secrets", false, "don't check the image for secrets")
-	return give
+	c.Flags().BoolVar(&allowSecrets, "allow-secrets", false, "don't check the image for secrets")
+	return c
 }

@@ -14,7 +14,7 @@ func NodeCommand(a *cli.App) *cobra.Command {
 	return a.Group("node", "Manage the nodes of the cluster", []string{"nodes", "host", "hosts"},
 		cli.NodeNames, nodeListCommand(a), nodeGetCommand(a), nodeSetCommand(a),
 		nodeAcceptCommand(a), nodeCordonCommand(a), nodeUncordonCommand(a), nodeDrainCommand(a),
-		nodeUndrainCommand(a), nodeVerifyCommand(a), nodeFenceCommand(a), nodeRestoreCommand(a), nodeResetKeyCommand(a),
+		nodeUndrainCommand(a), nodeCheckCommand(a), nodeFenceCommand(a), nodeRestoreCommand(a), nodeResetKeyCommand(a),
 		nodeRemoveCommand(a), nodeOrphansCommand(a), nodeReapCommand(a), nodeAdoptCommand(a))
 }
 

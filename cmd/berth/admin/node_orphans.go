@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -28,8 +29,9 @@ func orphanView(*cli.NameResolver) output.View[nodeOrphan] {
 			{Title: "NODE", Cell: func(s *nodeOrphan) string { return s.NodeName }},
 			{Title: "CONTAINER", Cell: func(s *nodeOrphan) string { return s.Container }},
 			{Title: "REASON", Cell: func(s *nodeOrphan) string { return s.Reason }},
-			{Title: "GPUS", Cell: func(s *nodeOrphan) string { return strings.Join(s.Devices, ", ") }},
+			{Title: "GPUS", Cell: func(s *nodeOrphan) string { return strconv.Itoa(len(s.Devices)) }},
 			{Title: "REAPING", Cell: func(s *nodeOrphan) string { return output.YesOrNothing(s.Reaping) }},
+			{Title: "DEVICES", Wide: true, Cell: func(s *nodeOrphan) string { return strings.Join(s.Devices, ", ") }},
 			{Title: "CLUSTER", Wide: true, Cell: func(s *nodeOrphan) string { return s.Cluster }},
 		},
 	}

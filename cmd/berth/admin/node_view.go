@@ -96,7 +96,7 @@ func waitingHardwareSection(w *model.Node) output.Section {
 func nodeRunCells(r model.NodeRun) []string {
 	ends := ""
 	if !r.EndsAt.IsZero() {
-		ends = "ends by " + words.ExactTime(r.EndsAt)
+		ends = "ends " + output.Remaining(r.EndsAt)
 	}
 	return []string{cmp.Or(r.Name, r.Run, "(hidden)"), r.User, string(r.Phase), ends, afterDrainTexts[r.AfterStop]}
 }

@@ -22,7 +22,7 @@ func ReservationCommand(a *cli.App) *cobra.Command {
 		slices.SortStableFunc(all, func(x, y model.Reservation) int { return x.From.Compare(y.From) })
 		return all, err
 	}
-	return a.Group("reservation", "Show, change and delete reservations of GPUs", []string{"reservations"},
+	return a.Group("reservation", "Reserve GPUs for a user or a workspace", []string{"reservations"},
 		cli.Reservations.All().Names(func(r *model.Reservation) string { return r.Name }),
 		cli.ListCommand(a, cobra.Command{
 			Short:   "List the reservations that haven't ended, the earliest first",
@@ -33,7 +33,7 @@ func ReservationCommand(a *cli.App) *cobra.Command {
 			Short:   "Show one reservation, its GPUs, and the runs in its way",
 			Example: `  berth admin reservation get lab-1`,
 		}, cli.Reservations.Get, reservationView),
-		reservationSetCommand(a),
+		reservationCreateCommand(a), reservationSetCommand(a),
 		cli.DeleteCommand(a, cobra.Command{
 			Use:   "rm NAME...",
 			Short: "Cancel or end reservations",
@@ -82,8 +82,10 @@ func reservationView(n *cli.NameResolver) output.View[model.Reservation] {
 			{Title: "STATUS", Cell: reservationStatus},
 			{Title: "FOR", Cell: func(r *model.Reservation) string { return cmp.Or(r.User, reservedForText(n, r)) }},
 			{Title: "GPUS", Cell: func(r *model.Reservation) string { return reservedText(n, r) }},
-			{Title: "FROM", Cell: func(r *model.Reservation) string { return words.Time(r.From) }},
-			{Title: "UNTIL", Cell: func(r *model.Reservation) string { return words.Time(r.Until) }},
+			{Title: "FROM", Cell: func(r *model.Reservation) string { return output.Relative(r.From) }},
+			{Title: "UNTIL", Cell: func(r *model.Reservation) string { return output.Relative(r.Until) }},
+			{Title: "STARTS AT", Wide: true, Cell: func(r *model.Reservation) string { return words.Time(r.From) }},
+			{Title: "ENDS AT", Wide: true, Cell: func(r *model.Reservation) string { return words.Time(r.Until) }},
 			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.Reservation) string { return n.Workspace(r.Workspace) }},
 			{Title: "ID", Wide: true, Cell: func(r *model.Reservation) string { return r.ID }},
 		},
@@ -111,7 +113,7 @@ func reservationDetail(n *cli.NameResolver, r *model.Reservation) []output.Secti
 			return []string{n.Node(h.Node), "GPU " + strings.Join(indexes, ", "), words.Cores(h.CPUMilli), words.Size(h.MemoryMiB) + " memory"}
 		})},
 		{Label: "In the way", Rows: output.Map(r.InTheWay, func(run model.RunInTheWay) []string {
-			return []string{run.Name, run.User, n.Workspace(run.Workspace), "stopped by " + words.Time(run.EndsAt)}
+			return []string{run.Name, run.User, n.Workspace(run.Workspace), "stops " + output.Remaining(run.EndsAt)}
 		})},
 		{Label: "Made by", Text: r.CreatedBy},
 		{Label: "Created", Text: output.Time(r.CreatedAt)},

@@ -22,7 +22,8 @@ func reservationSetCommand(a *cli.App) *cobra.Command {
 reservation keeps its GPUs where it can, and stays as it is if the change is refused.
 
 --from alone moves the whole period. --for counts from the start. --for-workspace without
---for-user gives the GPUs to all members. Times are written as for berth admin reserve.`,
+--for-user gives the GPUs to all members. Times are written as for
+berth admin reservation create.`,
 		Example: `  berth admin reservation set lab-1 --until 18:00
   berth admin reservation set thesis --gpus 4 --for-user bob`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

@@ -183,7 +183,7 @@ func (n *NameResolver) WithOwner(owner, name, text string) string {
 }
 
 // namedArgument matches a command and its first argument. web/src/commands.ts has the same pattern, and the same tests.
-var namedArgument = regexp.MustCompile(`\b(berth (?:-w \S+ )?(?:(?:instance|job|volume) )?[a-z-]+ (?:-f |--array )?)([\w/-]+)`)
+var namedArgument = regexp.MustCompile(`\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(?:-a )?--array )?)([\w/-]+)`)
 
 // addOwner replaces a name by OWNER/NAME in the commands of a text, also in the names of the jobs of an array or a gang.
 func addOwner(owner, name, text string) string {

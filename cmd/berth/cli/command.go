@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,7 +9,7 @@ import (
 // Group makes a command that only has subcommands (verbs). names lists the shell completions for the arguments of the
 // subcommands; nil: the names of instances.
 func (a *App) Group(use, short string, aliases []string, names NameLister, verbs ...*cobra.Command) *cobra.Command {
-	c := &cobra.Command{Use: use, Short: short, Aliases: aliases, Args: cobra.ArbitraryArgs, RunE: helpOrUnknown}
+	c := &cobra.Command{Use: use, Short: short, Aliases: aliases, Args: cobra.ArbitraryArgs, RunE: showHelp}
 	for _, verb := range verbs {
 		if names != nil {
 			a.completeArguments(verb, names)
@@ -52,47 +51,6 @@ func argumentsOf(c *cobra.Command) (names []string) {
 		names = append(names, word)
 	}
 	return names
-}
-
-// helpOrUnknown shows the help of a command that only has subcommands, or an error for an unknown
-// subcommand.
-func helpOrUnknown(c *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return c.Help()
-	}
-	var names []string
-	for _, sub := range c.Commands() {
-		if sub.IsAvailableCommand() {
-			names = append(names, sub.Name())
-		}
-	}
-	hint := "it has " + strings.Join(names, ", ")
-	c.SuggestionsMinimumDistance = 2
-	if usual := cmp.Or(foreignCommands[args[0]], SlurmCommands[args[0]]); usual != "" && !c.HasParent() {
-		hint = "use " + usual
-	} else if usual := formerCommands[c.Name()+" "+args[0]]; usual != "" {
-		hint = "use " + usual
-	} else if other := findElsewhere(c, args[0]); other != nil {
-		hint = "use " + other.CommandPath()
-	} else if near := c.SuggestionsFor(args[0]); len(near) > 0 {
-		hint = "did you mean " + strings.Join(near, " or ") + "?"
-	}
-	return Usagef("%s has no command %q: %s", c.CommandPath(), args[0], hint)
-}
-
-// findElsewhere returns the command with a name that c lacks, if berth or berth admin has it.
-func findElsewhere(c *cobra.Command, name string) *cobra.Command {
-	for _, path := range [][]string{{name}, {"admin", name}} {
-		if other, rest, _ := c.Root().Find(path); len(rest) == 0 && other.IsAvailableCommand() && (!c.HasParent() || isAboutWork(c)) {
-			return other
-		}
-	}
-	return nil
-}
-
-// isAboutWork reports whether the commands without a noun, such as berth stop, apply to the objects of a group.
-func isAboutWork(group *cobra.Command) bool {
-	return group.Name() == "instance" || group.Name() == "job"
 }
 
 // Must panics with an error that only a bug in this program can cause.

@@ -11,7 +11,7 @@ import (
 
 // ContextCommand makes the commands for contexts. As in kubectl, a context is a named login to a cluster.
 func ContextCommand(a *App) *cobra.Command {
-	return a.Group("context", "Manage saved logins to clusters", []string{"contexts"}, nil, contextListCommand(a), contextUseCommand(a), contextRemoveCommand(a))
+	return a.Group("context", "Manage saved logins to clusters", []string{"contexts"}, nil, contextListCommand(a), contextUseCommand(a))
 }
 
 // contextRow is a context without its API key, as berth context ls shows it.
@@ -80,38 +80,6 @@ override this choice. The context local stands for this node's berthd.`,
 				return err
 			}
 			a.PrintLine("berth now uses context %s", args[0])
-			return nil
-		},
-	}
-}
-
-func contextRemoveCommand(a *App) *cobra.Command {
-	return &cobra.Command{
-		Use: "rm NAME...", Aliases: []string{"delete"}, Short: "Delete saved logins",
-		Long: `Deletes saved logins with their API keys from this machine. The keys stay valid until
-berth key revoke.`,
-		Example:           `  berth context rm lab`,
-		ValidArgsFunction: contextNames,
-		RunE: func(_ *cobra.Command, args []string) error {
-			c, err := loadLogins()
-			if err != nil {
-				return err
-			}
-			for _, name := range args {
-				if _, ok := c.Logins[name]; !ok {
-					return Usagef("context %q doesn't exist: see berth context ls", name)
-				}
-				delete(c.Logins, name)
-				if c.Current == name {
-					c.Current = ""
-				}
-			}
-			if err := c.save(); err != nil {
-				return err
-			}
-			for _, name := range args {
-				a.PrintLine("context %s deleted", name)
-			}
 			return nil
 		},
 	}

@@ -32,7 +32,7 @@ func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args
 	root := newRoot(a)
 	a.root = root
 	a.CompleteCommands = a.completeCommands
-	root.Args, root.RunE = cobra.ArbitraryArgs, helpOrUnknown
+	root.Args, root.RunE = cobra.ArbitraryArgs, showHelp
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.CompletionOptions = cobra.CompletionOptions{DisableDefaultCmd: true}
 	root.PersistentPreRunE = func(c *cobra.Command, arguments []string) error {
@@ -51,8 +51,10 @@ func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args
 	root.SetIn(stdin)
 	root.SetOut(out)
 	root.SetErr(stderr)
-	command, err := root.ExecuteContextC(context.WithValue(ctx, rootKey{}, root))
-	err = explainOlderDaemon(command, err)
+	err := checkCommandExists(root, args)
+	if err == nil {
+		err = explainOlderDaemon(root.ExecuteContextC(context.WithValue(ctx, rootKey{}, root)))
+	}
 	if err == nil && out.writeErr != nil {
 		err = fmt.Errorf("write the output: %w", out.writeErr)
 	}

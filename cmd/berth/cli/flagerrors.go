@@ -13,9 +13,6 @@ import (
 
 // flagError returns the error for an invalid flag of a command.
 func flagError(c *cobra.Command, err error) error {
-	if args := c.Flags().Args(); c.HasSubCommands() && len(args) > 0 { // the flag belongs to an unknown command
-		return helpOrUnknown(c, args)
-	}
 	return Usagef("%s: see %s --help", flagErrorText(c, err), c.CommandPath())
 }
 
@@ -30,7 +27,7 @@ func flagErrorText(c *cobra.Command, err error) string {
 		if unknown.GetSpecifiedShortnames() != "" {
 			hyphens = "-"
 		}
-		return withHint(err.Error(), ": ", unknownFlagHint(c, hyphens, name))
+		return withHint(err.Error(), ": ", cmp.Or(CommandHints[strings.TrimPrefix(c.CommandPath(), "berth ")+" --"+name], unknownFlagHint(c, hyphens, name)))
 	case errors.As(err, &invalid):
 		cause, name := errors.Unwrap(invalid), invalid.GetFlag().Name
 		text := fmt.Sprintf("--%s: %v", name, cause)

@@ -8,36 +8,6 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// foreignCommands maps commands of docker, kubectl and similar programs to the commands of
-// berth with the same purpose. SlurmCommands has the commands of Slurm.
-var foreignCommands = map[string]string{
-	"again": againHint, "rerun": againHint, "retry": againHint, "down": "berth stop NAME", "apply": "berth up -f FILE",
-	"attach": "berth logs -f NAME", "build": "setup: in berth.yaml (see berth up --help), or berth image save NAME IMAGE",
-	"cancel": "berth stop NAME", "commit": "berth image save NAME IMAGE", "connect": "berth shell NAME",
-	"cost": "berth usage", "create": "berth up NAME", "delete": "berth rm NAME", "describe": "berth get NAME",
-	"enter": "berth shell NAME", "env": "berth get NAME", "forward": "berth port-forward NAME PORT",
-	"history": "berth runs ls", "images": "berth image ls", "import": "berth image import FILE", "info": "berth status",
-	"inspect": "berth get NAME", "kill": "berth stop NAME", "launch": "berth up NAME", "list": "berth ps",
-	"load": "berth image import FILE", "nodes": "berth admin node ls", "nvidia-smi": "berth top",
-	"open": "berth instance access NAME", "pause": "berth stop NAME", "port": "berth instance access NAME", "pull": "berth image pull NAME",
-	"push": "berth image import FILE, on a node with the image's archive", "quota": "berth workspace usage",
-	"results": "berth job results NAME", "resume": "berth start NAME", "rmi": "berth image rm NAME", "stats": "berth top", "submit": "berth run NAME -- COMMAND",
-	"give": giveHint, "transfer": giveHint, "handover": giveHint, "hand-over": giveHint, "chown": giveHint,
-	"update": "berth set NAME --memory SIZE", "rename": "berth set NAME --name NEW",
-	"why": "berth explain NAME",
-}
-
-// formerCommands maps subcommands that people guess to the commands with their purpose.
-var formerCommands = map[string]string{
-	"job submit": "berth run -d NAME -- COMMAND", "job create": "berth run -d NAME -- COMMAND", "job run": "berth run NAME -- COMMAND",
-	"job cancel": "berth stop NAME", "instance ls": "berth ps -a", "instance list": "berth ps -a",
-	"job again": againHint, "instance create": "berth up NAME", "instance new": "berth up NAME",
-}
-
-const againHint = "berth start NAME to repeat a job with its files, or berth run --like NAME for a new job with its code"
-
-const giveHint = "berth instance give NAME --to USER"
-
 // flagSynonyms maps short or singular names of flags to the names in the help.
 var flagSynonyms = map[string]string{"gpu": "gpus", "cpu": "cpus", "mem": "memory", "disk": "storage", "port": "ports", "publish": "ports"}
 

@@ -22,23 +22,28 @@ func ListCommand[T any](a *App, c cobra.Command, fetch Fetcher[T], view ViewFunc
 	if c.Use == "" {
 		c.Use, c.Aliases = "ls", []string{"list"}
 	}
-	w := addWatchFlags(&c)
+	w := AddWatchFlags(&c)
 	c.RunE = a.WithClient(func(cmd *cobra.Command, cl *client.Client, _ []string) error {
-		if w.enabled {
-			return watch(cmd.Context(), a, cl, w.timeout, fetch, view)
-		}
-		items, err := fetch(cmd.Context(), cl)
-		if err != nil {
-			return err
-		}
-		v := view(NewNameResolver(cmd.Context(), cl))
-		err = output.PrintList(a.Printer, v, items)
-		if v.Notes != nil && a.IsForPeople() {
-			printNotes(a, v, items)
-		}
-		return err
+		return ShowList(cmd.Context(), a, cl, w, fetch, view)
 	})
 	return &c
+}
+
+// ShowList prints a list once or, with --watch, whenever it changes.
+func ShowList[T any](ctx context.Context, a *App, cl *client.Client, w *WatchFlags, fetch Fetcher[T], view ViewFunc[T]) error {
+	if w.Enabled {
+		return watch(ctx, a, cl, w.timeout, fetch, view)
+	}
+	items, err := fetch(ctx, cl)
+	if err != nil {
+		return err
+	}
+	v := view(NewNameResolver(ctx, cl))
+	err = output.PrintList(a.Printer, v, items)
+	if v.Notes != nil && a.IsForPeople() {
+		printNotes(a, v, items)
+	}
+	return err
 }
 
 // printNotes writes the first notes about the items of a list to standard error.
@@ -59,26 +64,31 @@ func printNotes[T any](a *App, view output.View[T], items []T) {
 // GetCommand makes the command "get", which shows one object once or, with --watch, whenever it
 // changes.
 func GetCommand[T any](a *App, c cobra.Command, get func(context.Context, *client.Client, string) (*T, error), view ViewFunc[T]) *cobra.Command {
-	w := addWatchFlags(&c)
+	w := AddWatchFlags(&c)
 	c.RunE = a.WithClient(func(cmd *cobra.Command, cl *client.Client, args []string) error {
-		ref := strings.Join(args, "") // empty if the argument is optional
-		if w.enabled {
-			return watch(cmd.Context(), a, cl, w.timeout, func(ctx context.Context, cl *client.Client) ([]T, error) {
-				item, err := get(ctx, cl, ref)
-				if err != nil {
-					return nil, err
-				}
-				return []T{*item}, nil
-			}, view)
-		}
-		item, err := get(cmd.Context(), cl, ref)
-		if err != nil {
-			return err
-		}
-		v := view(NewNameResolver(cmd.Context(), cl))
-		return output.PrintObject(a.Printer, item, v.NameOf(item), v.Detail)
+		return ShowObject(cmd.Context(), a, cl, w, strings.Join(args, ""), get, view) // the argument may be optional
 	})
 	return &c
+}
+
+// ShowObject prints the page of one object or, with --watch, its row whenever it changes.
+func ShowObject[T any](ctx context.Context, a *App, cl *client.Client, w *WatchFlags, ref string,
+	get func(context.Context, *client.Client, string) (*T, error), view ViewFunc[T]) error {
+	if w.Enabled {
+		return watch(ctx, a, cl, w.timeout, func(ctx context.Context, cl *client.Client) ([]T, error) {
+			item, err := get(ctx, cl, ref)
+			if err != nil {
+				return nil, err
+			}
+			return []T{*item}, nil
+		}, view)
+	}
+	item, err := get(ctx, cl, ref)
+	if err != nil {
+		return err
+	}
+	v := view(NewNameResolver(ctx, cl))
+	return output.PrintObject(a.Printer, item, v.NameOf(item), v.Detail)
 }
 
 // DeleteCommand makes a command that deletes the objects that its arguments name. done is as for App.ForEach.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/google/uuid"
+
 	"berth/api/client"
 	"berth/gpu"
 	"berth/model"
@@ -68,6 +70,19 @@ func (n *NameResolver) Instance(id string) string {
 		n.findOlderJob(id)
 	}
 	return cmp.Or(n.instances[id], id)
+}
+
+// Object returns the name of a node, workspace, instance or project. Any other ID, such as that of a deleted object, is
+// returned as it is.
+func (n *NameResolver) Object(id string) string {
+	if uuid.Validate(id) == nil {
+		for _, find := range []func(string) string{n.Node, n.Workspace, n.Instance, n.Project} {
+			if name := find(id); name != id {
+				return name
+			}
+		}
+	}
+	return id
 }
 
 const (

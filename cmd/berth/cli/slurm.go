@@ -12,9 +12,9 @@ import (
 
 // SlurmCommands maps Slurm's commands to the commands of berth with the same purpose.
 var SlurmCommands = map[string]string{
-	"sacct": "berth job ls", "salloc": "berth up NAME --image IMAGE", "sattach": "berth logs -f NAME", "sbatch": "berth run -d NAME --upload . -- bash SCRIPT",
+	"sacct": "berth ps -a", "salloc": "berth up NAME --image IMAGE", "sattach": "berth logs -f NAME", "sbatch": "berth run -d NAME --upload . -- bash SCRIPT",
 	"sbcast": "berth cp FILE NAME:", "scancel": "berth stop NAME", "scontrol": "berth get NAME", "sinfo": "berth admin node ls",
-	"sprio": "berth explain NAME", "squeue": "berth ps", "sreport": "berth usage", "srun": "berth run --image IMAGE -- COMMAND",
+	"sprio": "berth get NAME", "squeue": "berth ps", "sreport": "berth usage", "srun": "berth run --image IMAGE -- COMMAND",
 	"sshare": "berth usage --fair", "sstat": "berth top --instances",
 }
 
@@ -64,7 +64,7 @@ func SlurmHint(option string) string {
 	return SlurmOptions[at].Hint
 }
 
-// slurmHintFor is SlurmHint for a command of berth. Only commands that describe a job or an instance give such hints.
+// slurmHintFor is SlurmHint for a command of berth. Only commands that describe a job or an transfer such hints.
 func slurmHintFor(c *cobra.Command, option string) string {
 	if c.Flags().Lookup("max-duration") == nil {
 		return ""

@@ -86,7 +86,7 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 		return "", model.Errorf(model.CodeConflict, "%s is %s: its page can only be opened while it runs", access.Name, strings.ToLower(string(access.Status)))
 	}
 	return "", model.Errorf(model.CodeConflict,
-		"%s has no page with an address here: berth instance access %s shows how to reach its ports", access.Name, access.Name)
+		"%s has no page with an address here: berth get %s shows how to reach its ports", access.Name, access.Name)
 }
 
 func hasDesktop() bool {

@@ -12,14 +12,16 @@ import (
 	"berth/cmd/berth/output"
 )
 
-type watchFlags struct {
-	enabled bool
+// WatchFlags are --watch and --timeout.
+type WatchFlags struct {
+	Enabled bool
 	timeout time.Duration
 }
 
-func addWatchFlags(c *cobra.Command) *watchFlags {
-	w := &watchFlags{}
-	c.Flags().BoolVar(&w.enabled, "watch", false, "keep running and show changes")
+// AddWatchFlags adds the flags for ShowList and ShowObject.
+func AddWatchFlags(c *cobra.Command) *WatchFlags {
+	w := &WatchFlags{}
+	c.Flags().BoolVar(&w.Enabled, "watch", false, "keep running and show changes")
 	c.Flags().DurationVar(&w.timeout, "timeout", 0, "stop --watch after this time (0: never)")
 	return w
 }

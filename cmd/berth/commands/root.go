@@ -41,8 +41,8 @@ Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 			workload.ShareCommand(a), tenancy.SecretCommand(a)}},
 		{"Team", []*cobra.Command{admin.StatusCommand(a), tenancy.UsageCommand(a), admin.EventsCommand(a),
 			tenancy.WorkspaceCommand(a), tenancy.MemberCommand(a), tenancy.ProjectCommand(a)}},
-		{"You", []*cobra.Command{cli.LoginCommand(a), tenancy.WhoamiCommand(a), cli.ContextCommand(a), tenancy.KeyCommand(a),
-			tenancy.SSHKeyCommand(a), tenancy.NotifyCommand(a), completionCommand(), versionCommand(a, version)}},
+		{"You", []*cobra.Command{cli.LoginCommand(a), cli.LogoutCommand(a), tenancy.WhoamiCommand(a), cli.ContextCommand(a),
+			tenancy.KeyCommand(a), tenancy.SSHKeyCommand(a), tenancy.NotifyCommand(a), completionCommand(), versionCommand(a, version)}},
 		{"Operators", []*cobra.Command{adminCommand(a), manCommand()}},
 	}
 	for _, s := range sections {
@@ -52,7 +52,7 @@ Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 	setHelp(root, sections)
 	// When a message suggests a command, berth adds the flags that select the daemon and the workspace. Commands with
 	// ScopeHost get neither, and commands with ScopeCluster get only the flags for the daemon.
-	cli.SetScope(root, cli.ScopeHost, "login", "context", "admin doctor", "admin runbook", "completion", "basics")
+	cli.SetScope(root, cli.ScopeHost, "login", "logout", "context", "admin doctor", "admin runbook", "completion", "basics")
 	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "admin", "template", "whoami", "version",
 		"workspace ls", "workspace create", "workspace set", "workspace kill-switch", "key ls", "key rotate", "key revoke", "notify")
 	cli.SetScope(root, cli.ScopeWorkspace, "admin audit", "admin ledger", "admin placement")
@@ -64,7 +64,7 @@ func adminCommand(a *cli.App) *cobra.Command {
 	return a.Group("admin", "Operate the cluster: nodes, GPUs, prices, reservations, users", nil, nil,
 		admin.NodeCommand(a), admin.DeviceCommand(a), clusterCommand(a), admin.DoctorCommand(a), admin.RunbookCommand(a),
 		workload.PlacementCommand(a),
-		admin.ReserveCommand(a), admin.ReservationCommand(a), tenancy.PriceCommand(a), tenancy.LedgerCommand(a),
+		admin.ReservationCommand(a), tenancy.PriceCommand(a), tenancy.LedgerCommand(a),
 		admin.RegistryCommand(a), tenancy.UserCommand(a), admin.AuditCommand(a))
 }
 

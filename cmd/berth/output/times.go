@@ -33,15 +33,20 @@ func Remaining(at time.Time) string {
 	return "now"
 }
 
+// Relative returns a past or future moment as Ago or Remaining does, or "" for the zero time. Tables use it.
+func Relative(at time.Time) string {
+	if time.Until(at) > 0 {
+		return Remaining(at)
+	}
+	return Ago(at)
+}
+
 // Time returns a moment with its distance from now, or "" for the zero time.
 func Time(at time.Time) string {
-	switch {
-	case at.IsZero():
+	if at.IsZero() {
 		return ""
-	case time.Until(at) > 0:
-		return words.ExactTime(at) + " (" + Remaining(at) + ")"
 	}
-	return words.ExactTime(at) + " (" + Ago(at) + ")"
+	return words.ExactTime(at) + " (" + Relative(at) + ")"
 }
 
 // ExpectedTime is Time for a future moment that isn't known to the second.

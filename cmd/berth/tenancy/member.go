@@ -153,7 +153,7 @@ func memberRemoveCommand(a *cli.App) *cobra.Command {
 		Long: `Removes users from a workspace, and lists what has ended: their runs, keys, secrets and
 connections there, and the service keys that they have issued, with the runs of these keys.
 With the last workspace, their other keys and notification targets end too. Their instances
-and files are kept for berth instance give. berth admin user rm removes a user everywhere.`,
+and files are kept for berth transfer. berth admin user rm removes a user everywhere.`,
 		Example: `  berth member rm anna -w vision`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 			return a.ForEach(c.Context(), args, "%s removed from workspace "+ref, func(user string) error {

@@ -61,13 +61,13 @@ func targetStatus(t *model.NotificationTarget) string {
 	case t.HasExpired(time.Now()):
 		return "expired with its credential: add the URL again"
 	case t.LastError != "" && t.Dropped > 0:
-		return fmt.Sprintf("fails since %s, %d dropped: %s", words.Time(t.FailingSince), t.Dropped, t.LastError)
+		return fmt.Sprintf("failing for %s, %d dropped: %s", output.Age(t.FailingSince), t.Dropped, t.LastError)
 	case t.LastError != "":
-		return "fails since " + words.Time(t.FailingSince) + ": " + t.LastError
+		return "failing for " + output.Age(t.FailingSince) + ": " + t.LastError
 	case t.DeliveredAt.IsZero():
 		return "nothing sent yet"
 	}
-	return "delivered " + words.Time(t.DeliveredAt)
+	return "delivered " + output.Ago(t.DeliveredAt)
 }
 
 func notifyListCommand(a *cli.App) *cobra.Command {

@@ -24,7 +24,8 @@ func sshKeyView(*cli.NameResolver) output.View[model.SSHKey] {
 		Columns: []output.Column[model.SSHKey]{
 			{Title: "NAME", Cell: func(k *model.SSHKey) string { return k.Name }},
 			{Title: "FINGERPRINT", Cell: (*model.SSHKey).Fingerprint},
-			{Title: "EXPIRES", Cell: func(k *model.SSHKey) string { return cmp.Or(words.Time(k.ExpiresAt), "never") }},
+			{Title: "EXPIRES", Cell: func(k *model.SSHKey) string { return cmp.Or(output.Relative(k.ExpiresAt), "never") }},
+			{Title: "EXPIRES AT", Wide: true, Cell: func(k *model.SSHKey) string { return words.Time(k.ExpiresAt) }},
 			{Title: "AGE", Cell: func(k *model.SSHKey) string { return output.Age(k.CreatedAt) }},
 			{Title: "CLIENTS", Wide: true, Cell: func(k *model.SSHKey) string { return cmp.Or(strings.Join(k.AllowedIPs, ","), "all") }},
 			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.SSHKey) string { return strings.Join(k.IssuedWith, ",") }},

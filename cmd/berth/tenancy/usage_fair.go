@@ -71,7 +71,7 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 	add("NEXT", func(r *model.FairShareUser) string { return r.NextName })
 	start := func(r *model.FairShareUser) string {
 		if e := n.QueueEntry(r.NextInstance); e != nil && !e.StartsAt.IsZero() {
-			return output.Time(e.StartsAt)
+			return output.Remaining(e.StartsAt)
 		}
 		return ""
 	}

@@ -26,7 +26,7 @@ func userRemoveCommand(a *cli.App) *cobra.Command {
 		Long: `Removes users from all workspaces, and lists what has ended: their runs, API keys, SSH keys,
 sessions, connections, secrets, notification targets, reservations and join tokens. The API
 keys that they have issued for others end too, because they have seen the secrets. Their
-instances and files are kept for berth instance give. A later user with the same name gets
+instances and files are kept for berth transfer. A later user with the same name gets
 none of this.
 
 Also block the person at your identity provider, and take the person out of the group berth

@@ -91,7 +91,7 @@ func resetText(now, at time.Time) string {
 	if at.IsZero() {
 		return "never"
 	}
-	return fmt.Sprintf("in %s, at %s", words.RoughDuration(at.Sub(now)), words.Time(at))
+	return "in " + words.RoughDuration(at.Sub(now))
 }
 
 var budgetNames = map[string]string{
@@ -110,7 +110,7 @@ func budgetRows(u *model.WorkspaceUsage) [][]string {
 func holderRows(n *cli.NameResolver, holders []model.ConcurrencyHolder) [][]string {
 	return withHeader(output.Map(holders, func(h model.ConcurrencyHolder) []string {
 		return []string{cmp.Or(h.Name, h.Run), h.User, string(h.Kind), string(h.Phase), n.Node(h.Node),
-			output.Time(h.Since), words.Money(h.Rate), words.ExactTime(h.PaidUntil)}
+			output.Ago(h.Since), words.Money(h.Rate), output.Relative(h.PaidUntil)}
 	}), "NAME", "USER", "KIND", "PHASE", "NODE", "SINCE", "PER HOUR", "PAID UNTIL")
 }
 

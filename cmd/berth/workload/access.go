@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
@@ -18,49 +16,6 @@ import (
 
 // An endpoint is a port of an instance. People reach it in up to three ways: as a page, through berthd's web proxy; as a
 // published port of the host; or with a command such as berth port-forward.
-
-func instanceAccessCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
-		Use:   "access NAME",
-		Short: "Show the endpoints of an instance with their secrets",
-		Long: `Shows how to reach a running instance: the addresses of its pages, which need a login at
-berth, commands for its other ports, the addresses of published ports with their tokens,
-and generated secrets. Anybody with the tokens can access published ports.
-
-Other members of the workspace see the addresses of the pages, if the instance has
---access web=members or --access web=public.`,
-		Example: `  berth instance access nb
-  berth instance access nb -o json | jq -r '.endpoints[0].page'`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			access, err := cl.InstanceAccess(c.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			if len(access.Endpoints) == 0 && !a.IsMachineReadable() {
-				a.PrintNote("%s is %s and has no endpoints; while it runs, its owner needs none for berth exec %s and berth port-forward %s PORT",
-					access.Name, strings.ToLower(string(access.Status)), access.Name, access.Name)
-			}
-			if err := output.PrintObject(a.Printer, access, access.Name, accessDetail); err != nil || !a.IsForPeople() {
-				return err
-			}
-			if advice := portForwardAdvice(c.Context(), cl, access); advice != "" {
-				a.PrintLine("%s", advice)
-			}
-			return nil
-		}),
-	}
-}
-
-func accessDetail(x *model.InstanceEndpoints) []output.Section {
-	return []output.Section{
-		{Label: "Name", Text: x.Name},
-		{Label: "Status", Text: string(x.Status)},
-		{Label: "Pages", Rows: output.Map(pagesOf(x), func(w model.Endpoint) []string { return []string{w.Name, w.Page} })},
-		{Label: "Pages open to", Text: string(x.WebAccess)},
-		{Label: "Endpoints", Rows: output.Map(directEndpoints(x), func(w model.Endpoint) []string { return []string{w.Name, w.Protocol, endpointText(w)} })},
-		{Label: "Secrets", IsVerbatim: true, Rows: variableRows(x.Secrets)},
-	}
-}
 
 // pagesOf returns the endpoints that have a page address: a URL by host name, which needs a login at berth.
 func pagesOf(x *model.InstanceEndpoints) []model.Endpoint {
@@ -79,7 +34,7 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	case inst.Desired != model.DesiredRunning || inst.Kind == model.KindJob:
 		return nil
 	case inst.Status == model.StatusPending:
-		return []string{fmt.Sprintf("when it runs: berth exec %s for a shell, berth instance access %s for its addresses", inst.Name, inst.Name)}
+		return []string{fmt.Sprintf("when it runs: berth exec %s for a shell, berth get %s for its addresses", inst.Name, inst.Name)}
 	case inst.Status != model.StatusRunning:
 		return nil
 	}
@@ -147,16 +102,4 @@ func runsOnAnotherHost(ctx context.Context, cl *client.Client, instance string) 
 	}
 	status, err := cl.Status(ctx)
 	return err == nil && status.Server != run.Node
-}
-
-// pathWithoutSecrets hides the variables in the path of a URL, since variables may be secret. If the path has a
-// variable, the query is removed. If a variable remains after that, the result is "".
-func pathWithoutSecrets(path string) string {
-	if strings.Contains(path, "${") {
-		path, _, _ = strings.Cut(path, "?")
-	}
-	if strings.Contains(path, "${") {
-		return ""
-	}
-	return path
 }

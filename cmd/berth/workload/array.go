@@ -149,7 +149,7 @@ func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		return []output.Section{{Label: "Values", IsVerbatim: true, Text: valuesText(i)}}
 	}
 	return []output.Section{
-		{Label: "Jobs", Text: n.About(i, fmt.Sprintf("%d: berth job ls --array %s", a.Counts.Total, i.Name))},
+		{Label: "Jobs", Text: n.About(i, fmt.Sprintf("%d: berth ps -a --array %s", a.Counts.Total, i.Name))},
 		{Label: "Indexes", Text: a.Indexes},
 		{Label: "Sweep", IsVerbatim: true, Rows: output.Map(a.Sweep, func(p model.SweepParameter) []string { return []string{p.Name, strings.Join(p.Values, ",")} })},
 		{Label: "Price", Text: arrayPriceText(i)},

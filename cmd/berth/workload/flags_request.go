@@ -35,7 +35,7 @@ func (r *requestFlags) addFlags(c *cobra.Command) {
 	r.access.addFlag(c)
 	f.StringVar(&r.request.Project, "project", "", "title or id of the project (see berth project ls)")
 	f.StringVar(&r.request.Description, "description", "", "description")
-	f.Var(quantity.DurationFlag(&r.lifetime), "lifetime", "delete the instance after this time, such as 8h or 7d (see berth instance extend)")
+	f.Var(quantity.DurationFlag(&r.lifetime), "lifetime", "delete the instance after this time, such as 8h or 7d (see berth keep)")
 	r.upload.addFlags(c)
 }
 

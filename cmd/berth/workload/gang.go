@@ -59,6 +59,7 @@ func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 	}
 	sections := []output.Section{
 		{Label: "Jobs", Rows: rows},
+		{Label: "Attempt", Text: strconv.Itoa(gang.Attempts)},
 		{Label: "Exit code", Text: latestRunText(gang, exitText)},
 		{Label: "Rate", Text: priceText(gang.Price)},
 		{Label: "Cost", Text: totalCostText(gang)},
@@ -81,7 +82,7 @@ func networkSections(network *model.GangNetwork) []output.Section {
 	}
 	sections := []output.Section{
 		{Label: "Network", Text: network.Summary},
-		{Label: "Jobs", Rows: output.Map(network.Members, func(m model.MemberAddress) []string {
+		{Label: "Addresses", Rows: output.Map(network.Members, func(m model.MemberAddress) []string {
 			return []string{m.Name, m.NodeName, cmp.Or(m.Interface.String(), m.Address)}
 		})},
 	}

@@ -30,7 +30,7 @@ func printGangLogs(ctx context.Context, a *cli.App, cl *client.Client, gang *mod
 	} else if at := slices.IndexFunc(runs, func(r model.Run) bool { return r.ID == o.Run }); at >= 0 {
 		attempt = runs[at].Attempt
 	} else if o.Run != "" {
-		return model.Errorf(model.CodeNotFound, "gang %s has no started run %q: berth runs ls --instance %[1]s shows the runs", gang.Name, o.Run)
+		return model.Errorf(model.CodeNotFound, "gang %s has no started run %q: berth get %[1]s -o wide shows the runs", gang.Name, o.Run)
 	}
 	if !slices.ContainsFunc(runs, func(r model.Run) bool { return r.Attempt == attempt }) {
 		return noGangOutputError(gang, attempt, isLive)

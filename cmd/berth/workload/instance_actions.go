@@ -4,14 +4,11 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -130,26 +127,4 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		}
 	}
 	return nil
-}
-
-func instanceKeepCommand(a *cli.App) *cobra.Command {
-	span := new(4 * time.Hour)
-	c := &cobra.Command{
-		Use:   "keep NAME [--for DURATION]",
-		Short: "Keep an idle instance running for some time",
-		Long: `Keeps an instance with an idle timeout running for some time, even if its GPUs are idle.
-This applies to the present run only, not after the next start. If the workspace limits the
-idle timeout, an instance can be kept for at most that time after its first warning.`,
-		Example: "  berth instance keep nb --for 4h",
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			until := time.Now().Add(*span).UTC().Truncate(time.Second)
-			inst, err := cl.KeepInstance(c.Context(), args[0], until)
-			if err != nil {
-				return err
-			}
-			return a.PrintResult(inst, inst.Name, "%s isn't stopped for being idle before %s", inst.Name, output.Time(until))
-		}),
-	}
-	c.Flags().Var(quantity.DurationFlag(&span), "for", "time from now, such as 4h or 2d (default: 4h)")
-	return c
 }

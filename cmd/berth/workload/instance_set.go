@@ -35,8 +35,7 @@ run that it has passed still waits. An instance with a volume stays on the node 
 volume, so this node must have the new resources.
 
 The image, the command, the ports and the shares can't be changed: berth up --recreate
-replaces the instance and keeps the files. berth instance extend changes the time of the
-deletion.`,
+replaces the instance and keeps the files. berth keep postpones the deletion.`,
 		Example: `  berth set nb --gpus 2 --cpus 8 --memory 32GiB --storage 200GiB --idle-timeout 2h
   berth set train --max-duration 12h
   berth set sweep --max-parallel 4

@@ -34,7 +34,7 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 job runs its command again; of an array, the failed and cancelled jobs do. All flags
 of berth set work here too, and change the settings first.
 
-If no GPU is free, the run waits in the queue; berth explain shows why. If another node
+If no GPU is free, the run waits in the queue; berth get shows why. If another node
 lets it start much sooner, its volume moves there; --wait shows the progress.
 
 --fresh-volume starts with an empty volume. A job gets its uploaded files again. The old

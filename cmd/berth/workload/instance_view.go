@@ -16,22 +16,33 @@ import (
 	"berth/model"
 )
 
-// instanceView shows instances in a list with the flags l.
-func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance] {
-	return l.viewWith(n, []output.Column[model.Instance]{
+// detailColumns returns the columns after the status. What only matters after a run has ended needs -o wide in a list of
+// current work, and so does what only matters to interactive instances in a list of jobs.
+func (l *listFlags) detailColumns() []output.Column[model.Instance] {
+	isJobList := l.Array != "" || l.Kind == string(model.KindJob)
+	ofRun := func(show func(*model.RunSummary) string) func(*model.Instance) string {
+		return func(i *model.Instance) string { return latestRunText(i, show) }
+	}
+	return []output.Column[model.Instance]{
+		{Title: "ATTEMPT", Wide: true, Cell: attemptText},
+		{Title: "EXIT", Wide: l.Current, Cell: ofRun(exitText)},
 		{Title: "GPUS", Cell: gpusCell},
+		{Title: "COST", Wide: l.Current, Cell: totalCostText},
 		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return orAuto(i.ResourcesInUse().CPUMilli, words.Milli) }},
 		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return orAuto(i.ResourcesInUse().MemoryMiB, words.Size) }},
 		{Title: "TEMPLATE", Wide: true, Cell: func(i *model.Instance) string { return i.Template.Name }},
-		{Title: "ACCESS", Cell: accessText},
-		{Title: "AGE", Wide: true, Cell: func(i *model.Instance) string { return output.Age(i.CreatedAt) }},
-		{Title: "ENDS", Cell: endText},
-	})
+		{Title: "ACCESS", Wide: isJobList, Cell: accessText},
+		{Title: "STARTED", Wide: true, Cell: ofRun(func(r *model.RunSummary) string { return output.Ago(r.StartedAt) })},
+		{Title: "ENDED", Wide: true, Cell: ofRun(func(r *model.RunSummary) string { return output.Ago(r.EndedAt) })},
+		{Title: "AGE", Wide: l.Current, Cell: func(i *model.Instance) string { return output.Age(i.CreatedAt) }},
+		{Title: "ENDS", Wide: isJobList && !l.Current, Cell: endText},
+		{Title: "KEPT UNTIL", Wide: true, Cell: keptUntilCell},
+	}
 }
 
-// viewWith returns a view with the columns that instances and jobs have in common, and the columns in own between them.
-// If all workspaces are listed, the table has a column for the workspace.
-func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Instance]) output.View[model.Instance] {
+// instanceView shows instances and jobs in a list with the flags l.
+func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance] {
+	own := l.detailColumns()
 	if l.Array != "" {
 		own = append(own, output.Column[model.Instance]{Title: "VALUES", Cell: valuesText})
 		own = append(own, l.metrics.columns()...)
@@ -49,7 +60,6 @@ func (l *listFlags) viewWith(n *cli.NameResolver, own []output.Column[model.Inst
 			{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
 			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string { return n.About(i, i.Message) }},
 		}),
-		Detail: func(i *model.Instance) []output.Section { return instanceDetail(n, i) },
 		Notes: func(i *model.Instance) []string {
 			return slices.Concat(warningNotes(n, i), waiting.next(i), l.metrics.problemNotes(i))
 		},
@@ -119,7 +129,9 @@ func gpusText(r *model.Resources) string {
 	return count
 }
 
-func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
+// instanceDetail returns the page of berth get. isWide shows all runs.
+func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []output.Section {
+	i := r.Instance
 	state := []output.Section{
 		{Label: "Name", Text: i.Name},
 		{Label: "Description", IsVerbatim: true, Text: i.Description},
@@ -139,7 +151,6 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "After", Rows: dependencyRows(i.After)},
 	}
 	request := []output.Section{
-		{Label: "Addresses", Rows: output.Map(i.Access, accessCells)},
 		{Label: "Template", Text: i.Template.Name},
 		{Label: "Variables", IsVerbatim: true, Rows: variableRows(i.Template.Variables)},
 		{Label: "Resources", Text: resourcesText(i.ResourcesInUse())},
@@ -160,7 +171,8 @@ func instanceDetail(n *cli.NameResolver, i *model.Instance) []output.Section {
 		runs = gangSections
 	}
 	warnings := warningSections(i.Warnings, func(text string) string { return n.About(i, text) })
-	return slices.Concat(state, warnings, arraySections(n, i), runs(n, i), request, volumeSections(n, i), lifetime)
+	return slices.Concat(state, warnings, r.explanationSections(n), r.endpointSections(n), arraySections(n, i), runs(n, i),
+		request, volumeSections(n, i), lifetime, r.historySections(n, isWide))
 }
 
 func imageUpdateText(image *model.PinnedImage) string {
@@ -253,12 +265,8 @@ func priorityText(i *model.Instance) string {
 	return ""
 }
 
-func accessCells(i model.AccessInfo) []string {
-	return []string{i.Protocol, accessURL(i), i.Name}
-}
-
 func accessURL(i model.AccessInfo) string {
-	return strings.ToLower(i.Protocol) + "://" + net.JoinHostPort(i.Host, strconv.Itoa(i.Port)) + pathWithoutSecrets(i.Path)
+	return strings.ToLower(i.Protocol) + "://" + net.JoinHostPort(i.Host, strconv.Itoa(i.Port)) + model.PathWithoutSecrets(i.Path)
 }
 
 func variableRows(values map[string]string) [][]string {

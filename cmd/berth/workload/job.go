@@ -11,15 +11,15 @@ import (
 )
 
 func jobCommand(a *cli.App) *cobra.Command {
-	return a.Group("job", "List jobs, get their results and metrics, keep or prune them", []string{"jobs"}, jobNames,
-		jobListCommand(a), jobResultsCommand(a), jobMetricsCommand(a), jobKeepCommand(a), jobPruneCommand(a))
+	return a.Group("job", "Get the results and metrics of jobs, or prune old jobs", []string{"jobs"}, jobNames,
+		jobResultsCommand(a), jobMetricsCommand(a), jobPruneCommand(a))
 }
 
 // findJob returns a job by name or id. An interactive instance is an error.
 func findJob(ctx context.Context, cl *client.Client, ref string) (*model.Instance, error) {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if err == nil && inst.Kind != model.KindJob {
-		return nil, model.Errorf(model.CodeConflict, "%s is an interactive instance, not a job: berth job ls shows the jobs", inst.Name)
+		return nil, model.Errorf(model.CodeConflict, "%s is an interactive instance, not a job: berth ps -a shows the jobs", inst.Name)
 	}
 	return inst, err
 }

@@ -55,7 +55,7 @@ gang, name a job, such as train-0.`,
 			return err
 		}),
 	}
-	c.Flags().StringVar(&run, "run", "", "only the volume that the attempt with this id has used (see berth runs ls)")
+	c.Flags().StringVar(&run, "run", "", "only the volume that the attempt with this id has used (see berth get NAME -o wide)")
 	return c
 }
 

@@ -19,7 +19,7 @@ import (
 // and writes the table of the members. A member whose results can't be copied doesn't stop the copies of the other members.
 func fetchResultsOfMembers(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
 	if to == "-" {
-		return cli.Usagef("the results of %s are many archives: name a directory, or one job (berth job ls --array %[1]s shows the jobs)", array.Name)
+		return cli.Usagef("the results of %s are many archives: name a directory, or one job (berth ps -a --array %[1]s shows the jobs)", array.Name)
 	}
 	members, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array.ID})
 	if err != nil {

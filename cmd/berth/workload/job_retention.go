@@ -26,6 +26,9 @@ func jobRetentionText(j *model.Instance) string {
 	case j.Keep || !j.EndedAt.IsZero():
 		return "until you delete the job"
 	}
+	if j.KeptUntil.After(time.Now()) {
+		return "at least until " + output.Time(j.KeptUntil)
+	}
 	return "for the workspace's retention after the end of the job"
 }
 
@@ -37,31 +40,6 @@ func keptUntilCell(j *model.Instance) string {
 		return "no limit"
 	}
 	return ""
-}
-
-func jobKeepCommand(a *cli.App) *cobra.Command {
-	undo := false
-	c := &cobra.Command{
-		Use:   "keep NAME...",
-		Short: "Keep jobs and their files until you delete them",
-		Long: `An ended job is deleted with its volume, logs and results after the retention of its
-workspace, 90 days by default. This command exempts jobs, gangs and arrays, also before
-their end, and removes their lifetime.`,
-		Example: `  berth job keep train
-  berth job keep train --undo`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			return cli.ForEach(c.Context(), args, func(ref string) error {
-				change := model.UpdateInstanceRequest{Keep: new(!undo), ToBeDeletedAt: model.Optional[time.Time]{Set: !undo}}
-				j, err := cl.Instances.Update(c.Context(), ref, change, 0)
-				if err != nil {
-					return err
-				}
-				return a.PrintResult(j, j.Name, "%s is kept %s", j.Name, jobRetentionText(j))
-			})
-		}),
-	}
-	c.Flags().BoolVar(&undo, "undo", false, "let the retention apply again")
-	return c
 }
 
 // pruneFlags select the jobs that berth job prune deletes.
@@ -77,7 +55,7 @@ func jobPruneCommand(a *cli.App) *cobra.Command {
 		Use:   "prune",
 		Short: "Delete many ended jobs with their files, by age and status",
 		Long: `Deletes your ended jobs, gangs and arrays now, with their volumes, logs and results. Jobs
-that berth job keep has marked stay, and so do the costs in the ledger. A volume with a
+that berth keep has marked stay, and so do the costs in the ledger. A volume with a
 --storage-policy, or one that was attached with --volume, follows its storage policy.
 Backups stay for up to seven days. The command lists the jobs and asks first;
 scripts need --yes.`,
@@ -133,7 +111,7 @@ func (f *pruneFlags) selectJobs(ctx context.Context, cl *client.Client) (selecte
 	for i := range all {
 		j := &all[i]
 		isOfOwner := f.owner == "" || f.owner == "*" || f.owner == j.Owner
-		isPrunable := !j.EndedAt.IsZero() && !j.Keep
+		isPrunable := !j.EndedAt.IsZero() && !j.IsKeptAt(time.Now())
 		isOldEnough := f.olderThan == nil || time.Since(j.EndedAt) >= *f.olderThan
 		if !isPrunable || !isOfOwner || !isOldEnough || isSeen[j.Group] {
 			continue

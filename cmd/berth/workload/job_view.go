@@ -4,30 +4,10 @@ import (
 	"fmt"
 	"strconv"
 
-	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/model"
 )
-
-// jobView shows jobs in a list with the flags l.
-func (l *listFlags) jobView(n *cli.NameResolver) output.View[model.Instance] {
-	return l.viewWith(n, []output.Column[model.Instance]{
-		{Title: "ATTEMPT", Wide: true, Cell: attemptText},
-		{Title: "EXIT", Cell: func(j *model.Instance) string { return latestRunText(j, exitText) }},
-		{Title: "GPUS", Cell: gpusCell},
-		{Title: "COST", Cell: totalCostText},
-		{Title: "STARTED", Wide: true, Cell: func(j *model.Instance) string {
-			return latestRunText(j, func(r *model.RunSummary) string { return output.Ago(r.StartedAt) })
-		}},
-		{Title: "ENDED", Wide: true, Cell: func(j *model.Instance) string {
-			return latestRunText(j, func(r *model.RunSummary) string { return output.Ago(r.EndedAt) })
-		}},
-		{Title: "AGE", Cell: func(j *model.Instance) string { return output.Age(j.CreatedAt) }},
-		{Title: "ENDS", Wide: true, Cell: endText},
-		{Title: "KEPT UNTIL", Wide: true, Cell: keptUntilCell},
-	})
-}
 
 // latestRunText applies show to the latest run, or returns "" for a job that was never started.
 func latestRunText(j *model.Instance, show func(*model.RunSummary) string) string {
@@ -80,7 +60,6 @@ func totalCostText(i *model.Instance) string {
 // jobSections describe the retries and the times of a job's latest run.
 func jobSections(j *model.Instance, r *model.Run) []output.Section {
 	return []output.Section{
-		{Label: "Attempt", Text: strconv.Itoa(r.Attempt)},
 		{Label: "Restarts left", Text: retriesText(j)},
 		{Label: "Not before", Text: notBeforeText(r)},
 		{Label: "Started", Text: output.Time(r.Times.Running)},

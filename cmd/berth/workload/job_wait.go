@@ -28,7 +28,7 @@ const maxJobWait = 10 * 365 * 24 * time.Hour
 // error.
 func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, w jobWaitFlags) error {
 	if w.logs && job.JobArray != nil {
-		return cli.Usagef("--logs can't show all jobs of an array: name one job (berth job ls --array %s shows the jobs)", job.Name)
+		return cli.Usagef("--logs can't show all jobs of an array: name one job (berth ps -a --array %s shows the jobs)", job.Name)
 	}
 	again := "berth wait " + job.Name
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)

@@ -53,7 +53,7 @@ then also waits for the start, and follows the gang through its restarts.`,
 	f.StringVar(&o.Since, "since", "", "only lines that are newer: a duration such as 10m, or a time such as 2026-01-31T12:00:00Z")
 	f.BoolVarP(&o.Timestamps, "timestamps", "t", false, "begin each line with its time in UTC")
 	f.BoolVarP(&o.Previous, "previous", "p", false, "output of the run before the latest one, for example before a restart")
-	f.StringVar(&o.Run, "run", "", "id of an earlier run (see berth runs ls --instance NAME)")
+	f.StringVar(&o.Run, "run", "", "id of an earlier run (see berth get NAME -o wide)")
 	return c
 }
 

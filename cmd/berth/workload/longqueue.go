@@ -60,6 +60,6 @@ func fetchQueueTable(ctx context.Context, a *cli.App, c *cobra.Command, cl *clie
 	if err != nil {
 		return nil, err
 	}
-	noteOmitted(a, c, page.Total-len(page.Items), "%d more runs wait: berth explain NAME shows the position of one, and berth queue -a all")
+	noteOmitted(a, c, page.Total-len(page.Items), "%d more runs wait: berth get NAME shows the position of one, and berth queue -a all")
 	return page.Items, nil
 }

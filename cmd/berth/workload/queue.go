@@ -30,7 +30,7 @@ Runs of other workspaces are left out, but count for the positions. A run withou
 position waits for something else first, such as a limit.
 
 An expected start assumes that each run uses its whole max duration, and that no new run
-goes first. berth explain shows who is in the way of a run, and what would make it start
+goes first. berth get NAME shows who is in the way of a run, and what would make it start
 sooner.`,
 		Example: `  berth queue
   berth queue -o wide`,
@@ -50,8 +50,10 @@ func queueView(n *cli.NameResolver) output.View[model.QueueEntry] {
 			{Title: "USER", Cell: func(e *model.QueueEntry) string { return e.User }},
 			{Title: "GPUS", Cell: func(e *model.QueueEntry) string { return gpusText(&e.Resources) }},
 			{Title: "WAITED", Cell: func(e *model.QueueEntry) string { return output.Age(e.Since) }},
-			{Title: "REASON", Wide: true, Cell: func(e *model.QueueEntry) string { return words.Reason(e.Reason) }},
-			{Title: "START", HasAdvice: true, Cell: func(e *model.QueueEntry) string { return n.InWorkspace(e.Workspace, expectedStartText(e)) }},
+			{Title: "REASON", Cell: func(e *model.QueueEntry) string { return words.Reason(e.Reason) }},
+			{Title: "START", Cell: startCell},
+			{Title: "STARTS AT", Wide: true, Cell: func(e *model.QueueEntry) string { return words.Time(e.StartsAt) }},
+			{Title: "WHY", Wide: true, HasAdvice: true, Cell: func(e *model.QueueEntry) string { return n.InWorkspace(e.Workspace, e.Why) }},
 		},
 	}
 }
@@ -63,10 +65,17 @@ func positionText(e *model.QueueEntry) string {
 	return strconv.Itoa(e.Position)
 }
 
+func startCell(e *model.QueueEntry) string {
+	if e.StartsAt.IsZero() {
+		return "unknown"
+	}
+	return output.Remaining(e.StartsAt)
+}
+
 // expectedStartText returns the expected start of a run, or why the start is unknown.
 func expectedStartText(e *model.QueueEntry) string {
 	if e.StartsAt.IsZero() {
 		return "unknown, because " + e.UnknownBecause
 	}
-	return output.Time(e.StartsAt) + ", " + e.Why
+	return output.Remaining(e.StartsAt) + ", " + e.Why
 }

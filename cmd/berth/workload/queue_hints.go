@@ -12,11 +12,11 @@ import (
 	"berth/model"
 )
 
-// Commands such as explain, start and ps tell the user when a waiting run will start, and what would help. The server
+// Commands such as get, start and ps tell the user when a waiting run will start, and what would help. The server
 // computes this as a model.QueueEntry. The position 0 means that something else, such as a limit, keeps the run out of the
 // queue.
 
-// queueSections describe the wait of a run for berth explain. e may be nil.
+// queueSections describe the wait of a run for berth get. e may be nil.
 func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
 	if e == nil || e.Position == 0 {
 		return nil
@@ -77,7 +77,7 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 		return nil // error ignored: the lines are only an addition
 	}
 	e := why.Queue
-	start := positionAndStartText(e)
+	start := fmt.Sprintf("position %d in the queue; expected start: %s", e.Position, expectedStartText(e))
 	if e.MaxRate > 0 && e.Array == "" { // an array has its own line with the price
 		start += "; it will cost at most " + words.Money(e.MaxRate) + "/h"
 	}
@@ -111,11 +111,7 @@ func (w *waitNotes) next(i *model.Instance) []string {
 	if w.count > maxWaitNotes {
 		return []string{"berth queue shows the expected starts of all waiting runs"}
 	}
-	return []string{fmt.Sprintf("%s: %s", e.Name, positionAndStartText(e))}
-}
-
-func positionAndStartText(e *model.QueueEntry) string {
-	return fmt.Sprintf("position %d in the queue; expected start: %s", e.Position, expectedStartText(e))
+	return []string{fmt.Sprintf("%s: position %d in the queue; expected start: %s", e.Name, e.Position, startCell(e))}
 }
 
 // isQueued reports whether the scheduler has tried to place the run of an instance, and the run still waits. A run has

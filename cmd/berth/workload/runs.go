@@ -1,30 +1,22 @@
 package workload
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/spf13/cobra"
-
-	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/cmd/berth/quantity"
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
 )
 
-func runsCommand(a *cli.App) *cobra.Command {
-	return a.Group("runs", "Show earlier and current runs of instances", nil, runIDs, runListCommand(a), runGetCommand(a))
-}
-
 func runView(n *cli.NameResolver) output.View[model.Run] {
 	return output.View[model.Run]{
 		Columns: []output.Column[model.Run]{
+			// A run has no name: users type the ID in berth get and berth logs --run.
 			{Title: "ID", Cell: func(r *model.Run) string { return r.ID }},
 			{Title: "INSTANCE", Cell: func(r *model.Run) string { return n.Instance(r.Instance) }},
 			{Title: "ATTEMPT", Cell: func(r *model.Run) string { return strconv.Itoa(r.Attempt) }},
@@ -121,41 +113,6 @@ func deviceRows(n *cli.NameResolver, r *model.Run) [][]string {
 		}
 		return row
 	})
-}
-
-func runListCommand(a *cli.App) *cobra.Command {
-	var l listFlags
-	var instance string
-	c := cli.ListCommand(a, cobra.Command{
-		Short: "List runs",
-		Long: `Lists the runs of a workspace, oldest first, including ended runs. Each start of an
-instance makes a new run with one container.`,
-		Example: `  berth runs ls --instance demo
-  berth runs ls --phase running -A
-  berth runs ls --watch`,
-	}, func(ctx context.Context, cl *client.Client) ([]model.Run, error) {
-		if instance != "" {
-			i, err := cl.Instances.Get(ctx, instance)
-			if err != nil {
-				return nil, err
-			}
-			l.Instance = i.ID
-		}
-		return cli.ListAll(ctx, cl.Runs, l.ListOptions)
-	}, runView)
-	l.addAllWorkspacesFlag(c)
-	c.Flags().StringVar(&instance, "instance", "", "only runs of this instance")
-	c.Flags().StringVar(&l.Phase, "phase", "", "only those in a phase, such as running")
-	c.Flags().Var(quantity.WordFlag(&l.Kind, "interactive", "job", "external"), "kind", "only runs of this kind: interactive, job or external")
-	return c
-}
-
-func runGetCommand(a *cli.App) *cobra.Command {
-	return cli.GetCommand(a, cobra.Command{
-		Use:     "get ID",
-		Short:   "Show one run with image, node, GPUs, times and exit code",
-		Example: `  berth runs get 0190a2b4-0000-7000-8000-000000000001 -o json`,
-	}, cli.Runs.Get, runView)
 }
 
 var runIDs = cli.Runs.All().Names(func(r *model.Run) string { return r.ID })

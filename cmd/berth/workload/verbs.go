@@ -1,13 +1,12 @@
+// Package workload implements the commands for instances, jobs, runs, templates, volumes, and the
+// commands inside an instance: exec, logs, cp, port-forward.
 package workload
 
 import (
-	"context"
-
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/model"
 	"berth/model/process"
 )
 
@@ -21,35 +20,8 @@ func VerbCommands(a *cli.App) (everyDay, inside []*cobra.Command) {
 
 // ManagingCommands returns the other commands for instances and jobs.
 func ManagingCommands(a *cli.App) []*cobra.Command {
-	return []*cobra.Command{instanceGetCommand(a), instanceExplainCommand(a), instanceSetCommand(a), instanceRestartCommand(a),
-		waitCommand(a), instanceCommand(a), jobCommand(a), runsCommand(a)}
-}
-
-func psCommand(a *cli.App) *cobra.Command {
-	var l listFlags
-	all := false
-	var c *cobra.Command
-	fetch := func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
-		if l.Current = !all && l.status == ""; l.Current && l.Array == "" && mayCutList(a, c) {
-			return l.fetchTable(ctx, a, c, cl)
-		}
-		return l.fetch(ctx, cl)
-	}
-	c = cli.ListCommand(a, cobra.Command{
-		Use:   "ps",
-		Short: "List instances and jobs that run, wait or need attention",
-		Long: `Lists the instances and jobs of a workspace that run or wait, and failed instances.
-The table has the newest 100 of the waiting jobs; --status PENDING and -o json have all.
--a also lists stopped instances and ended jobs. With --watch the command keeps running
-and prints each instance that changes.`,
-		Example: `  berth ps
-  berth ps -a --mine
-  berth ps --status FAILED -o wide
-  berth ps -a -o json | jq '.[].name'`,
-	}, l.withMetrics(fetch), l.instanceView)
-	l.addFlags(c, "PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED")
-	c.Flags().BoolVarP(&all, "all", "a", false, "also stopped instances and ended jobs")
-	return c
+	return []*cobra.Command{getCommand(a), instanceSetCommand(a), instanceRestartCommand(a), waitCommand(a),
+		keepCommand(a), transferCommand(a), jobCommand(a)}
 }
 
 // loginShell starts the best shell of an image.

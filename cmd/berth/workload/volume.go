@@ -18,7 +18,7 @@ import (
 func VolumeCommand(a *cli.App) *cobra.Command {
 	return a.Group("volume", "Manage volumes and their backups, also of deleted instances", []string{"volumes", "vol"}, allVolumeNames,
 		volumeListCommand(a), volumeGetCommand(a), volumeMoveCommand(a), volumeBackupCommand(a), volumeBackupsCommand(a), volumeRestoreCommand(a),
-		volumeKeepCommand(a), volumeGiveCommand(a), volumeRemoveCommand(a), volumePruneCommand(a))
+		volumeRemoveCommand(a), volumePruneCommand(a))
 }
 
 // volumeView shows volumes in a list with the flags l.
@@ -164,7 +164,7 @@ is the space that the volume takes from its node: the whole size while a run use
 volume, otherwise only the space for its files.
 
 States: attached (used by an instance); detached (its instance was deleted; the volume
-is deleted at the time shown, unless you keep it with berth volume keep or use it with
+is deleted at the time shown, unless you keep it with berth keep or use it with
 berth up --volume); lost (its node no longer has the data); deleted (only its backups
 are left, until the time shown); moving;
 restoring; opened backup (berth cp or berth ls has read a backup; deleted after a day).`,
@@ -181,34 +181,6 @@ func volumeGetCommand(a *cli.App) *cobra.Command {
 		Short:   "Show one volume",
 		Example: `  berth volume get nb`,
 	}, cli.Volumes.Get, new(listFlags).volumeView)
-}
-
-func volumeKeepCommand(a *cli.App) *cobra.Command {
-	var policy string
-	c := &cobra.Command{
-		Use:   "keep NAME...",
-		Short: "Keep detached volumes",
-		Long: `Changes the storage policy of detached volumes, so that they are kept until somebody
-removes them, or as long as --policy says from now on.`,
-		Example: `  berth volume keep nb
-  berth volume keep nb --policy retain:90`,
-		ValidArgsFunction: a.Complete(detachedVolumeNames),
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			return cli.ForEach(c.Context(), args, func(id string) error {
-				v, err := cl.KeepVolume(c.Context(), id, policy)
-				if err != nil {
-					return err
-				}
-				until := "until it is removed"
-				if !v.PurgeAt.IsZero() {
-					until = "until " + words.ExactTime(v.PurgeAt)
-				}
-				return a.PrintResult(v, v.ID, "volume %s is kept %s", v.ID, until)
-			})
-		}),
-	}
-	c.Flags().StringVar(&policy, "policy", "retain", "storage policy: retain or retain:DAYS")
-	return c
 }
 
 func volumeRemoveCommand(a *cli.App) *cobra.Command {
@@ -322,11 +294,16 @@ func detachedVolumeNames(ctx context.Context, cl *client.Client) ([]string, erro
 	return volumeNames(items), err
 }
 
-var listDetached = cli.Volumes.All().Only(func(v *model.Volume) bool { return v.Detached && !v.Purging })
+var listDetached = cli.Volumes.Where(&client.ListOptions{Detached: true}).Only(func(v *model.Volume) bool { return !v.Purging })
 
 func volumeRetentionText(v *model.Volume) string {
-	if v.PurgeAt.IsZero() {
-		return "until you delete them"
+	switch {
+	case v.Policy == model.PolicyWithJob:
+		return "as long as the job"
+	case v.AwaitsNode && v.Policy != "retain":
+		return "until the node is back, and then by the storage policy " + v.Policy
+	case v.PurgeAt.IsZero():
+		return "indefinitely"
 	}
-	return "until " + words.Time(v.PurgeAt)
+	return "until " + output.ExpectedTime(v.PurgeAt)
 }

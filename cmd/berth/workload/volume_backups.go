@@ -65,13 +65,14 @@ func backupView(n *cli.NameResolver) output.View[model.Backup] {
 	return output.View[model.Backup]{
 		Name: func(c *model.Backup) string { return c.ID },
 		Columns: []output.Column[model.Backup]{
+			// The time is the name of a backup: users type it in NAME@WHEN.
 			{Title: "TIME", Cell: func(c *model.Backup) string { return words.ExactTime(c.CreatedAt) }},
 			{Title: "AGE", Cell: func(c *model.Backup) string { return output.Age(c.CreatedAt) }},
 			{Title: "DATA", Cell: func(c *model.Backup) string { return words.Size(c.DataMiB) }},
 			{Title: "STORED", Wide: true, Cell: func(c *model.Backup) string { return words.Size(c.StoredMiB) }},
 			{Title: "STORE", Cell: func(c *model.Backup) string { return storeText(n, c) }},
 			{Title: "STATE", Cell: backupState},
-			{Title: "ID", Cell: func(c *model.Backup) string { return c.ID }},
+			{Title: "ID", Wide: true, Cell: func(c *model.Backup) string { return c.ID }},
 			{Title: "VOLUME", Wide: true, Cell: func(c *model.Backup) string { return c.Subject.ID }},
 			{Title: "PROBLEM", Wide: true, Cell: func(c *model.Backup) string { return c.Problem }},
 		},

@@ -74,7 +74,7 @@ func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		return c.ID != model.CanonicalID(when) && (invalid != nil || c.CreatedAt.Before(first) || c.CreatedAt.After(last))
 	})
 	if len(all) != 1 {
-		return cli.Usagef("%s isn't the id, the day or the time of exactly one backup, so nothing is deleted: berth volume backups %s shows them", ref, name)
+		return cli.Usagef("%s isn't the id, the day or the time of exactly one backup, so nothing is deleted: berth volume backups %s -o wide shows them", ref, name)
 	}
 	at := words.ExactTime(all[0].CreatedAt)
 	if err := a.ConfirmOnTerminal("Delete the backup of %s from %s?", name, at); err != nil {

@@ -45,8 +45,8 @@ func (h *Host) FindSecrets(context.Context, model.SecretSearch) ([]secretscan.Fi
 	return nil, nil
 }
 
-// GiveImage implements [model.NodeService], and always fails.
-func (h *Host) GiveImage(context.Context, string, string, ...string) (model.NodeImage, error) {
+// PublishImage implements [model.NodeService], and always fails.
+func (h *Host) PublishImage(context.Context, string, string, ...string) (model.NodeImage, error) {
 	return model.NodeImage{}, errNoDisk
 }
 

@@ -129,11 +129,11 @@ func (s *Store) storeDocument(ctx context.Context, mediaType string, document an
 	return d, s.newBlobStore(ctx)(d.Digest, d.Size, bytes.NewReader(text))
 }
 
-// GiveImage implements runtime.Saver. If the image is a copy from another host, it may lack layers, and can't be given.
-func (s *Store) GiveImage(ctx context.Context, reference, name string, needed ...string) (runtime.Image, error) {
-	giver, _ := oci.CutScope(reference)
-	given := images.Image{Name: name, Labels: map[string]string{labelGiver: giver}}
-	stored, err := s.importForWorkspace(ctx, giver, []images.Image{given}, needed, func(ctx context.Context, _ *importSpace) ([]images.Image, error) {
+// PublishImage implements runtime.Saver. If the image is a copy from another host, it may lack layers, and can't be given.
+func (s *Store) PublishImage(ctx context.Context, reference, name string, needed ...string) (runtime.Image, error) {
+	publisher, _ := oci.CutScope(reference)
+	given := images.Image{Name: name, Labels: map[string]string{labelPublisher: publisher}}
+	stored, err := s.importForWorkspace(ctx, publisher, []images.Image{given}, needed, func(ctx context.Context, _ *importSpace) ([]images.Image, error) {
 		own, err := s.client.ImageService().Get(ctx, reference)
 		if err != nil {
 			return nil, s.client.WrapError(err, "image %s", reference)

@@ -135,8 +135,8 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 			return nil, s.client.WrapError(err, "size of image %s", image.Name)
 		}
 		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
-		if image.Labels[labelGiver] != "" { // the image of the giver has the space already
-			found[i].Labels[labelGiver], need = scope, 0
+		if image.Labels[labelPublisher] != "" { // the image of the publisher has the space already
+			found[i].Labels[labelPublisher], need = scope, 0
 		}
 		if total += need; total > left {
 			return nil, errFull

@@ -26,17 +26,17 @@ import (
 // bytes that the image needs, stored and unpacked.
 const labelSpace = "berth.dev/space"
 
-// labelGiver is the label of an image that a member has given to the workspace. Its value is the scope of the member, for
+// labelPublisher is the label of an image that a member has given to the workspace. Its value is the scope of the member, for
 // whose limits the image still counts.
-const labelGiver = "berth.dev/giver"
+const labelPublisher = "berth.dev/publisher"
 
-// chargedSpace returns the bytes with which an image counts. A given image is free while the giver has the same image among
+// chargedSpace returns the bytes with which an image counts. A given image is free while the publisher has the same image among
 // the stored images.
 func chargedSpace(image images.Image, stored []images.Image) int64 {
-	giver := image.Labels[labelGiver]
-	if giver != "" && slices.ContainsFunc(stored, func(own images.Image) bool {
+	publisher := image.Labels[labelPublisher]
+	if publisher != "" && slices.ContainsFunc(stored, func(own images.Image) bool {
 		scope, _ := oci.CutScope(own.Name)
-		return scope == giver && own.Target.Digest == image.Target.Digest && own.Labels[labelPulled] == ""
+		return scope == publisher && own.Target.Digest == image.Target.Digest && own.Labels[labelPulled] == ""
 	}) {
 		return 0
 	}
@@ -97,7 +97,7 @@ func (s *Store) importSpaceLeft(ctx context.Context, scope string, added []image
 	ownLeft := s.policy.Load().MaxMemberBytes
 	count := len(added)
 	for _, image := range stored {
-		if of, _ := oci.CutScope(image.Name); cmp.Or(image.Labels[labelGiver], of) == scope && image.Labels[labelPulled] == "" {
+		if of, _ := oci.CutScope(image.Name); cmp.Or(image.Labels[labelPublisher], of) == scope && image.Labels[labelPulled] == "" {
 			ownLeft -= chargedSpace(image, stored)
 			count++
 		}

@@ -54,7 +54,7 @@ func (s *script) fillWorkspace(name string) {
 	s.run("project create thesis --description chapters" + in)
 	s.runWithInput("shared", "secret set S3_KEY --shared"+in)
 	s.runWithInput("password", "admin registry login registry.example.org -u robot --password-stdin"+in)
-	s.run("admin reserve 1 --from", time.Now().AddDate(0, 0, 300).Format("2006-01-02 09:00"), "--for", "4h", "--for-workspace", name, "--name", "course-"+name, "--yes")
+	s.run("admin reservation create 1 --from", time.Now().AddDate(0, 0, 300).Format("2006-01-02 09:00"), "--for", "4h", "--for-workspace", name, "--name", "course-"+name, "--yes")
 
 	s.client.Key = s.run("key create " + name + " --user " + releases.User + in)
 	s.runWithInput(releases.SecretValue, "secret set "+releases.SecretName+in)
@@ -101,12 +101,12 @@ func questions() []releases.Answer {
 	all := []releases.Answer{{Command: "admin audit -n 0 -o json", Grows: true}, {Command: "admin cluster token ls -o json", NotRestored: true}}
 	for _, command := range []string{
 		"admin cluster get", "template get box", "workspace ls", "admin user ls", "key ls", "admin price ls", "notify ls", "admin reservation ls",
-		"ps -a -A", "job ls -A", "runs ls -A", "admin ledger export --since 2020-01-01", "usage --by workspace,user --since 2020-01-01",
+		"ps -a -A", "ps -a -A --kind job", "ps --runs -A", "admin ledger export --since 2020-01-01", "usage --by workspace,user --since 2020-01-01",
 	} {
 		all = append(all, releases.Answer{Command: command + " -o json"})
 	}
 	for _, w := range releases.Workspaces {
-		for _, command := range []string{"member ls", "project ls", "secret ls", "admin registry ls", "volume ls", "job ls --array sweep"} {
+		for _, command := range []string{"member ls", "project ls", "secret ls", "admin registry ls", "volume ls", "ps -a --array sweep"} {
 			all = append(all, releases.Answer{Command: command + " -o json -w " + w})
 		}
 		for _, command := range []string{"logs train", "job metrics train -o json"} {

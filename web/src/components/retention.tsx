@@ -64,7 +64,7 @@ export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onC
           ))}
           {(end || (isJob && !instance.keep)) && <Action run={set(undefined)}>Never delete</Action>}
         </div>
-        <Command text={berth("instance extend", instance, "--by 1d")} />
+        <Command text={berth("keep", instance, "--for 7d")} />
       </div>
     </Dialog>
   );

@@ -44,14 +44,16 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
   const { isIdleAllowed, ...change } = postpone(instance, run, until);
   const hasChange = !!(change.max_duration_seconds || change.to_be_deleted_at);
   const keep = async () => {
-    const notice = hasChange && (await update((await readInstance(instance.id)) ?? instance, change));
-    if (isIdleAllowed)
-      await bodyOf(
-        api.POST("/berth/v1/instances/{id}/keep", {
-          params: { path: { id: instance.id } },
-          body: { until: new Date(until).toISOString() },
-        }),
-      );
+    const { max_duration_seconds } = change;
+    let notice = max_duration_seconds ? await update((await readInstance(instance.id)) ?? instance, { max_duration_seconds }) : "";
+    if (isIdleAllowed || change.to_be_deleted_at) {
+      const request = api.POST("/berth/v1/instances/{id}/keep", {
+        params: { path: { id: instance.id } },
+        body: { until: new Date(until).toISOString() },
+      });
+      await bodyOf(request);
+      notice ||= (await request).response.headers.get("X-Berth-Notice") ?? "";
+    }
     onChange();
     if (notice) throw new ApiError(`Saved, but ${notice}`, "conflict");
     toast(`${instance.name} is kept until ${when(until)}.`);

@@ -52,7 +52,7 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
             </div>
           </Section>
         )}
-        {others.length > 0 && !instance.group && <HandOver instance={instance} users={others.map(({ user }) => user)} />}
+        {others.length > 0 && !instance.group && <TransferOwnership instance={instance} users={others.map(({ user }) => user)} />}
       </div>
     </Dialog>
   );
@@ -148,19 +148,19 @@ function Addresses({ instance, details }: Pick<ShareProps, "instance" | "details
 }
 
 /** Only a stopped instance can be handed over. If the run doesn't end in time, the server refuses and says why. */
-async function stopAndGive(instance: Instance, to: string) {
+async function stopAndTransfer(instance: Instance, to: string) {
   const params = { path: { id: instance.id } };
   const hasEnded = (present: Instance | undefined) => !present?.latest_run || !!present.latest_run.ended_at;
   if (!hasEnded(instance)) await bodyOf(api.POST("/berth/v1/instances/{id}/stop", { params }));
   const deadline = Date.now() + ((instance.stop_grace_seconds ?? 0) + 180) * 1000;
   while (!hasEnded(await readInstance(instance.id)) && Date.now() < deadline) await new Promise((resolve) => setTimeout(resolve, 500));
-  const given = await bodyOf(api.POST("/berth/v1/instances/{id}/give", { params, body: { to } }));
+  const given = await bodyOf(api.POST("/berth/v1/instances/{id}/transfer", { params, body: { to } }));
   toast(`${instance.name} belongs to ${to} now.`);
   if (location.pathname.match(`/(${instance.id}|${instance.name})$`))
     navigate(`${instance.kind === "job" ? "jobs" : "instances"}/${given.id}`, { replace: true });
 }
 
-function HandOver({ instance, users }: { instance: Instance; users: string[] }) {
+function TransferOwnership({ instance, users }: { instance: Instance; users: string[] }) {
   const to = useSignal("");
   const runs = !!instance.latest_run && !instance.latest_run.ended_at;
   return (
@@ -169,7 +169,7 @@ function HandOver({ instance, users }: { instance: Instance; users: string[] }) 
         <div class="buttons">
           <UserChoice label="New owner" users={users} chosen={to} />
           {to.value && (
-            <Action kind="danger" run={() => stopAndGive(instance, to.value)}>
+            <Action kind="danger" run={() => stopAndTransfer(instance, to.value)}>
               {runs ? "Stop and hand over" : "Hand over"} to {to.value}
             </Action>
           )}

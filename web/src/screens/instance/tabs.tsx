@@ -43,7 +43,7 @@ const tabs: Tab[] = [
   },
   { name: "files", title: "Files", view: Files, command: copyCommand, isHidden: (instance) => !mayRead(instance), staysOpen: true },
   { name: "metrics", title: "Measurements", view: Metrics, command: ({ resources }) => (resources.gpu_count ? "berth top" : undefined) },
-  { name: "history", title: "History", view: History, command: (instance) => berth("explain", instance) },
+  { name: "history", title: "History", view: History, command: (instance) => berth("get", instance) },
 ];
 
 export function Tabs({ instance }: { instance: Instance }) {

@@ -6,8 +6,8 @@ import (
 	"berth/model/process"
 )
 
-// GiveRequest hands an instance or a detached volume (one without an instance) over to another member of the workspace.
-type GiveRequest struct {
+// TransferOwnershipRequest hands an instance or a detached volume (one without an instance) over to another member of the workspace.
+type TransferOwnershipRequest struct {
 	To           string `json:"to" required:"true" doc:"user who becomes the owner"`
 	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip the search for the values of the owner's secrets"`
 }

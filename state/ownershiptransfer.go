@@ -12,12 +12,12 @@ import (
 	"berth/model/process"
 )
 
-// GiveInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a new
+// TransferInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a new
 // instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and the logins to its web
 // pages (such as Jupyter), aren't handed over. The new instance is stopped. It has no secrets or SSH keys of the old
 // owner and no published ports, and only its owner may open its pages and read its results. An array or a gang is handed over with all its
 // members.
-type GiveInstance struct {
+type TransferInstance struct {
 	ID    string `cbor:"1,keyasint"`
 	To    string `cbor:"2,keyasint"`
 	NewID string `cbor:"3,keyasint"`
@@ -27,22 +27,22 @@ type GiveInstance struct {
 	Secrets   map[string]model.SealedSecret `cbor:"6,keyasint,omitempty"`
 }
 
-func (c *GiveInstance) apply(t *entryTx) error {
+func (c *TransferInstance) apply(t *entryTx) error {
 	old, err := t.instances.require(c.ID)
 	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err != nil {
 		return err
 	}
-	if err := t.checkReceiver(old, c.To); err != nil {
+	if err := t.checkNewOwner(old, c.To); err != nil {
 		return err
 	}
 	if old.Group != "" && c.ID == old.ID {
 		return model.Errorf(model.CodeConflict, "%s is a job of a gang, which is handed over as a whole", old.Name).
-			Advise("`berth instance give %s --to %s`", old.JobName(), model.ShellWord(c.To))
+			Advise("`berth transfer %s --to %s`", old.JobName(), model.ShellWord(c.To))
 	}
 	if err := checkNewID("instance", c.NewID, instances.Get(t, "id", c.NewID)); err != nil {
 		return err
 	}
-	t.dependencies.followHandOver(old, c.NewID)
+	t.dependencies.followOwnershipTransfer(old, c.NewID)
 	id := c.NewID
 	for member := range namedInstances(t, c.ID) {
 		if err := c.replace(t, member, c.newInstance(t, member, id)); err != nil {
@@ -55,19 +55,19 @@ func (c *GiveInstance) apply(t *entryTx) error {
 	if n.Group != "" {
 		t.result.Object = model.GangID(n.Group)
 	}
-	t.addEventOf("instance.given", n, "", fmt.Sprintf(
+	t.addEventOf("instance.transferred", n, "", fmt.Sprintf(
 		"%s has handed instance %s of %s over to %s; it is stopped, and has the programs and files of %s: berth start %s starts it",
 		t.env.Principal, n.JobName(), old.Owner, c.To, old.Owner, n.JobName()))
-	return t.checkSpaceOfReceiver(n)
+	return t.checkSpaceOfNewOwner(n)
 }
 
 // replace deletes an instance, and writes the instance of the receiver, which gets the volumes.
-func (c *GiveInstance) replace(t *entryTx, old, n *model.Instance) error {
-	if err := cmp.Or(t.instances.checkGivable(old, c.To), n.Validate()); err != nil {
+func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) error {
+	if err := cmp.Or(t.instances.checkTransferable(old, c.To), n.Validate()); err != nil {
 		return err
 	}
 	t.dependencies.loseResults(old)
-	t.volumes.giveLeftBehind(old, n)
+	t.volumes.transferLeftBehind(old, n)
 	withoutVolume := *old
 	withoutVolume.Volume = ""
 	t.instances.delete(&withoutVolume, "handed over to "+c.To+" by "+t.env.Principal)
@@ -87,10 +87,10 @@ func (c *GiveInstance) replace(t *entryTx, old, n *model.Instance) error {
 	return nil
 }
 
-// followHandOver makes the instances that depend on a job (--after) depend on the receiver's new job. Nothing changes if
+// followOwnershipTransfer makes the instances that depend on a job (--after) depend on the receiver's new job. Nothing changes if
 // the old job has succeeded. A dependent that is waiting now also keeps the old job, if the end of that job meets its
 // condition.
-func (t dependencyRules) followHandOver(job *model.Instance, newID string) {
+func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID string) {
 	id := dependencyID(job)
 	if judgeDependency(t, model.Dependency{ID: id, Condition: model.AfterOK}).State == model.DependencyMet {
 		return
@@ -105,8 +105,8 @@ func (t dependencyRules) followHandOver(job *model.Instance, newID string) {
 	}
 }
 
-// giveLeftBehind hands over the volumes that a job has left on other nodes, and the volumes of the members of an array.
-func (t volumeRules) giveLeftBehind(old, n *model.Instance) {
+// transferLeftBehind hands over the volumes that a job has left on other nodes, and the volumes of the members of an array.
+func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 	for v := range volumes.Scan(t, "job", old.ID) {
 		if v.Detached && !v.Purging {
 			given := *v
@@ -121,11 +121,12 @@ func (t volumeRules) giveLeftBehind(old, n *model.Instance) {
 }
 
 // newInstance returns the instance of the receiver. Fields that aren't named here aren't handed over.
-func (c *GiveInstance) newInstance(t *entryTx, old *model.Instance, id string) *model.Instance {
+func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance, id string) *model.Instance {
 	n := &model.Instance{
 		ID: id, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
 		ClusterID: old.ClusterID, Template: old.Template, Secrets: c.Secrets, Resources: old.Resources, Kind: old.Kind, Spec: old.Spec,
-		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, FromBackup: old.FromBackup, Keep: old.Keep, After: old.After, CreatedAt: t.at,
+		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, FromBackup: old.FromBackup, After: old.After, CreatedAt: t.at,
+		Keep: old.Keep, KeptUntil: old.KeptUntil,
 	}
 	if a := old.JobArray; a != nil {
 		n.JobArray = a.Clone()
@@ -134,7 +135,7 @@ func (c *GiveInstance) newInstance(t *entryTx, old *model.Instance, id string) *
 	if old.Budget != nil { // the account of the new array begins at 0
 		n.Budget = new(max(1, *old.Budget-t.books().ArrayAccount(old.ID).Spent))
 	}
-	if old.Code != nil { // drop the uploaded archive: it may have files that the giver has deleted from the volume
+	if old.Code != nil { // drop the uploaded archive: it may have files that the previous owner has deleted from the volume
 		n.Code, n.Spec.Upload = &model.Upload{}, nil
 	}
 	// A priority above 0 isn't handed over, because only a cluster admin may grant it.
@@ -150,7 +151,7 @@ func (c *GiveInstance) newInstance(t *entryTx, old *model.Instance, id string) *
 		n.Spec.Ports[i].Publish = false
 	}
 	for _, name := range slices.Sorted(maps.Keys(old.Template.Variables)) {
-		if key := old.Template.Variables[name]; model.IsPublicKey(key) && c.Variables[name] == "" { // the command may contain the giver's SSH key
+		if key := old.Template.Variables[name]; model.IsPublicKey(key) && c.Variables[name] == "" { // the command may contain the previous owner's SSH key
 			for _, words := range [][]string{n.Spec.Command, n.Spec.Entrypoint} {
 				for i := range words {
 					words[i] = strings.ReplaceAll(words[i], key, "")
@@ -161,7 +162,7 @@ func (c *GiveInstance) newInstance(t *entryTx, old *model.Instance, id string) *
 	return n
 }
 
-// describeLeftBehind tells the giver which settings the receiver doesn't get. Empty: the receiver gets all settings.
+// describeLeftBehind tells the previous owner which settings the receiver doesn't get. Empty: the receiver gets all settings.
 func describeLeftBehind(old, n *model.Instance) string {
 	var names []string
 	for _, c := range old.ChangesTo(n) {
@@ -178,8 +179,8 @@ func describeLeftBehind(old, n *model.Instance) string {
 	return n.Owner + " doesn't get these settings of " + old.Owner + ": " + shortList(names)
 }
 
-// checkGivable refuses the hand-over of an instance that is in use, or that the receiver could never start.
-func (t instanceRules) checkGivable(inst *model.Instance, to string) error {
+// checkTransferable refuses the hand-over of an instance that is in use, or that the receiver could never start.
+func (t instanceRules) checkTransferable(inst *model.Instance, to string) error {
 	digest := inst.Spec.ImageDigest
 	isPrivate := t.view().ImportScope(digest, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}).Owner != ""
 	switch run := t.latestRun(inst); {
@@ -205,22 +206,22 @@ func (t instanceRules) adviseOnlyFiles(inst *model.Instance, to string) string {
 	case v == nil || !v.OnDisk:
 		return ""
 	}
-	return fmt.Sprintf("; to hand over only the files: berth set %s --storage-policy retain && berth rm %[1]s && berth volume give %s --to %s",
+	return fmt.Sprintf("; to hand over only the files: berth set %s --storage-policy retain && berth rm %[1]s && berth transfer %s --to %s",
 		inst.Name, inst.Volume, model.ShellWord(to))
 }
 
-// GiveVolume hands a detached volume over to another member of the workspace. The retention time counts from now.
-type GiveVolume struct {
+// TransferVolumeOwnership hands a detached volume over to another member of the workspace. The retention time counts from now.
+type TransferVolumeOwnership struct {
 	ID string `cbor:"1,keyasint"`
 	To string `cbor:"2,keyasint"`
 }
 
-func (c *GiveVolume) apply(t *entryTx) error {
+func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 	v, err := t.volumes.require(c.ID)
 	if err != nil {
 		return err
 	}
-	switch err := t.checkReceiver(v, c.To); {
+	switch err := t.checkNewOwner(v, c.To); {
 	case err != nil:
 		return err
 	case v.Array != "":
@@ -230,7 +231,7 @@ func (c *GiveVolume) apply(t *entryTx) error {
 	case !v.Detached:
 		return model.Errorf(model.CodeConflict,
 			"volume %s belongs to instance %s, which is handed over together with its files", v.ID, v.Name).
-			Advise("`berth instance give %s --to %s`", v.Name, model.ShellWord(c.To))
+			Advise("`berth transfer %s --to %s`", v.Name, model.ShellWord(c.To))
 	case v.Purging:
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
 	}
@@ -242,14 +243,14 @@ func (c *GiveVolume) apply(t *entryTx) error {
 	fate := t.volumes.setPurgeTime(&n)
 	t.volumes.withdrawBackups(&n)
 	t.result.Object = n.ID
-	t.addEventOf("volume.given", &n, "",
+	t.addEventOf("volume.transferred", &n, "",
 		fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth up NAME --volume %s uses it",
 			t.env.Principal, n.Name, v.Owner, c.To, fate, n.ID))
-	return t.checkSpaceOfReceiver(&n)
+	return t.checkSpaceOfNewOwner(&n)
 }
 
-// checkReceiver checks that a user can become the owner of an object.
-func (t *entryTx) checkReceiver(x model.Owned, user string) error {
+// checkNewOwner checks that a user can become the owner of an object.
+func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 	o := x.Ownership()
 	w := t.workspace(o.Workspace)
 	switch m := members.Get(t, "id", w.ID, user); {
@@ -263,10 +264,10 @@ func (t *entryTx) checkReceiver(x model.Owned, user string) error {
 	return nil
 }
 
-// checkSpaceOfReceiver refuses a hand-over after which the receiver uses more than half of the receiver's space in the
+// checkSpaceOfNewOwner refuses a hand-over after which the receiver uses more than half of the receiver's space in the
 // state. Nobody asks the receiver, so hand-overs must leave room for the receiver's own work. A member could fill the
 // whole workspace through several receivers, so hand-overs by members also end at half of the workspace's space.
-func (t *entryTx) checkSpaceOfReceiver(row any) error {
+func (t *entryTx) checkSpaceOfNewOwner(row any) error {
 	s := spaceUseOf(row)
 	if sum, limit := spaceOf(t, s, s.user); sum.Bytes > limit.bytes/2 {
 		return model.Errorf(model.CodeConflict, "%s has too many %s to get more from others: ask %s to delete some", s.user, limit.what, s.user)

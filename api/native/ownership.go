@@ -10,21 +10,22 @@ import (
 	"berth/state"
 )
 
-type giveInstanceInput struct {
+type transferInstanceInput struct {
 	InstanceTarget
-	Body model.GiveRequest
+	Body model.TransferOwnershipRequest
 }
 
-func registerHandover(r *api.Router) {
-	api.AddObject(r, "POST /instances/{id}/give", "give-instance",
-		"Hand a stopped instance with its volume over to another member. The answer is the instance of the receiver, with a new id",
-		giveInstance, api.Conditional)
-	api.AddObject(r, "POST /volumes/{id}/give", "give-volume", "Hand a detached volume over to another member", api.WithTarget(giveVolume), api.Conditional)
+func registerOwnershipTransfer(r *api.Router) {
+	api.AddObject(r, "POST /instances/{id}/transfer", "transfer-instance",
+		"Transfer a stopped instance and its volume to another member. The response is the new owner's instance, with a new ID",
+		transferInstance, api.Conditional)
+	api.AddObject(r, "POST /volumes/{id}/transfer", "transfer-volume",
+		"Transfer a detached volume to another member", api.WithTarget(transferVolumeOwnership), api.Conditional)
 }
 
-// giveInstance hands an instance over to another user. The template is rendered again with new random secrets, so that
+// transferInstance hands an instance over to another user. The template is rendered again with new random secrets, so that
 // neither owner knows the secrets of the other.
-func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*model.Instance, error) {
+func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInput) (*model.Instance, error) {
 	return changeInstance(ctx, v, &in.InstanceTarget, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 		var err error
 		secrets := map[string]model.Secret{}
@@ -33,7 +34,7 @@ func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*mod
 				return nil, err
 			}
 		}
-		cmd := &state.GiveInstance{ID: inst.ID, To: in.Body.To, Secrets: map[string]model.SealedSecret{}}
+		cmd := &state.TransferInstance{ID: inst.ID, To: in.Body.To, Secrets: map[string]model.SealedSecret{}}
 		template := cmp.Or(v.Template(inst.Template.Name), &model.Template{}) // the template may be deleted
 		cmd.Variables, cmd.Env, secrets = template.RenderForNewOwner(inst, secrets, rand.Text)
 		for name, secret := range secrets {
@@ -48,13 +49,13 @@ func giveInstance(ctx context.Context, v *api.View, in *giveInstanceInput) (*mod
 	})
 }
 
-type giveVolumeInput struct {
+type transferVolumeInput struct {
 	VolumeTarget
-	Body model.GiveRequest
+	Body model.TransferOwnershipRequest
 }
 
-func giveVolume(ctx context.Context, v *api.View, volume *model.Volume, in *giveVolumeInput) (*model.Volume, error) {
-	cmd := &state.GiveVolume{ID: volume.ID, To: in.Body.To}
+func transferVolumeOwnership(ctx context.Context, v *api.View, volume *model.Volume, in *transferVolumeInput) (*model.Volume, error) {
+	cmd := &state.TransferVolumeOwnership{ID: volume.ID, To: in.Body.To}
 	earlier, err := v.ReplayedResult(ctx)
 	if err == nil && earlier == nil && !in.Body.AllowSecrets {
 		err = checkVolumeForSecrets(ctx, v, volume, cmd)

@@ -18,7 +18,7 @@ import (
 	"berth/model"
 )
 
-// reserveFlags are the flags of berth admin reserve.
+// reserveFlags are the flags of berth admin reservation create.
 type reserveFlags struct {
 	request model.CreateReservationRequest
 	periodFlags
@@ -57,10 +57,10 @@ func (f *periodFlags) parse(now, start time.Time) (from, until time.Time, second
 	return from, until, seconds, err
 }
 
-func ReserveCommand(a *cli.App) *cobra.Command {
+func reservationCreateCommand(a *cli.App) *cobra.Command {
 	var flags reserveFlags
 	c := &cobra.Command{
-		Use:   "reserve GPUS",
+		Use:   "create GPUS",
 		Short: "Reserve GPUs for a person or a workspace, for a period",
 		Long: `Reserves GPUs, with their part of the cores and memory of the node. Only cluster admins may
 reserve. GPUS is a number, or a number and a type, such as 8xH100. The GPUs are on one
@@ -74,9 +74,9 @@ on after the end.
 Times are in your time zone (TZ): now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00",
 "2026-12-31 9:00", also with UTC or an offset at the end. A weekday or a time of day means
 the next such time; for --until, the next after the start.`,
-		Example: `  berth admin reserve 8xH100 --from "Thu 9:00" --for 4h --for-user anna
-  berth admin reserve 12 --from "2027-01-11 14:00" --until 16:00 --for-workspace course --name lab-1
-  berth admin reserve 2 --from now --for 30m --for-user anna --dry-run`,
+		Example: `  berth admin reservation create 8xH100 --from "Thu 9:00" --for 4h --for-user anna
+  berth admin reservation create 12 --from "2027-01-11 14:00" --until 16:00 --for-workspace course --name lab-1
+  berth admin reservation create 2 --from now --for 30m --for-user anna --dry-run`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if err := cmp.Or(flags.setGPUs(args[0]), cli.RejectBoth(c, "for", "until"), flags.setPeriod(time.Now())); err != nil {

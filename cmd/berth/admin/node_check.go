@@ -18,11 +18,11 @@ import (
 	"berth/model"
 )
 
-func nodeVerifyCommand(a *cli.App) *cobra.Command {
+func nodeCheckCommand(a *cli.App) *cobra.Command {
 	var load time.Duration
 	var with string
 	c := &cobra.Command{
-		Use:   "verify [NODE...]",
+		Use:   "check [NODE...]",
 		Short: "Test the free GPUs of nodes, or the network between nodes",
 		Long: `Tests the free GPUs of the given nodes, or of all nodes, in a container like that of a
 run. The driver compiles a small program, which computes on each GPU. The command checks
@@ -37,9 +37,9 @@ With --with, the command tests no GPUs, but the path that the packets of gangs t
 that node and each of the given nodes, or all other nodes: whether full-size packets get
 through, the round-trip time, and the bandwidth. The test fills the link for 2 seconds in
 each direction. The exit code is 1 if gangs can't use a path.`,
-		Example: `  berth admin node verify gpu-1
-  berth admin node verify --load 60s
-  berth admin node verify gpu-1 --with gpu-2`,
+		Example: `  berth admin node check gpu-1
+  berth admin node check --load 60s
+  berth admin node check gpu-1 --with gpu-2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, nodes []string) (err error) {
 			if c.Flags().Changed("with") {
 				if with == "" || load != 0 {

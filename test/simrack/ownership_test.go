@@ -42,18 +42,18 @@ func TestMembersAreHandedOver(t *testing.T) {
 				bob.AwaitRunning(c.member+"0", 1)
 				bob.AwaitRunning(c.member+"1", 1)
 				time.Sleep(10 * time.Second)
-				wantRefusal(t, bob, "berth stop job --wait", "instance", "give", "job", "--to", "anna")
+				wantRefusal(t, bob, "berth stop job --wait", "transfer", "job", "--to", "anna")
 				host.Berth("admin", "user", "rm", "bob")
 				time.Sleep(time.Minute)
-				wantRefusal(t, host.User, "is a job of", "instance", "give", c.member+"1", "--to", "anna")
+				wantRefusal(t, host.User, "is a job of", "transfer", c.member+"1", "--to", "anna")
 				if text := followAdvice(t, host.User, "start", "job"); !strings.Contains(text, "settings of former:bob: env TOKEN") {
 					t.Errorf("the variable isn't named: %s", text)
 				}
 				time.Sleep(time.Minute)
-				for _, command := range []string{"job ls", "job ls --array job", "get job", "explain job", "set job -e A=b", "stop job", "status"} {
+				for _, command := range []string{"ps -a", "ps -a --array job", "get job", "set job -e A=b", "stop job", "status"} {
 					anna.Berth(strings.Fields(command)...)
 				}
-				wantRefusal(t, anna, "isn't running", "instance", "keep", "job")
+				anna.Berth("keep", "job", "--for", "1h")
 				anna.Await(c.setting, "get", "job", "-o", "json")
 				wantResults(t, anna, "job", "0/best.pt", "1/best.pt")
 				wantDownload(t, anna, "job", "best.pt")
@@ -82,7 +82,7 @@ func TestDependenciesAreHandedOver(t *testing.T) {
 		submit(bob, "late", "--after=first:any", "--", "sleep", "1")
 		host.Berth("admin", "user", "rm", "bob")
 		time.Sleep(30 * time.Second)
-		host.Berth("instance", "give", "early", "done", "first", "late", "--to", "anna")
+		host.Berth("transfer", "early", "done", "first", "late", "--to", "anna")
 		anna.Berth("start", "first", "early", "late")
 		anna.Await("waits until first has succeeded", "get", "early")
 		anna.Await("waits until first has ended", "get", "late")
@@ -104,15 +104,15 @@ func TestAdviceForAPrivateImage(t *testing.T) {
 		bob.AwaitRunning("used", 1)
 		host.Berth("admin", "user", "rm", "bob")
 		time.Sleep(30 * time.Second)
-		followAdvice(t, host.User, "instance", "give", "used", "--to", "anna")
+		followAdvice(t, host.User, "transfer", "used", "--to", "anna")
 		time.Sleep(30 * time.Second)
 		wantResults(t, anna, "used", "best.pt")
 
-		if text, err := host.TryBerth(t.Context(), "instance", "give", "unused", "--to", "anna"); err == nil || strings.Contains(text, "berth rm") {
+		if text, err := host.TryBerth(t.Context(), "transfer", "unused", "--to", "anna"); err == nil || strings.Contains(text, "berth rm") {
 			t.Errorf("want a refusal that advises no deletion, got: %s", text)
 		}
 		anna.Berth("image", "import", archive, "--name", "own:1")
-		host.Berth("instance", "give", "unused", "--to", "anna")
+		host.Berth("transfer", "unused", "--to", "anna")
 	})
 }
 
@@ -125,11 +125,11 @@ func TestArrayWithSecretInItsUploadIsNotHandedOver(t *testing.T) {
 		anna.Berth("secret", "set", "TOKEN", "--from-file", file)
 		submit(anna, "s", "--array", "0-1", "--upload", dir, "--", "sleep", "1")
 		anna.Berth("wait", "s")
-		if said, _ := anna.TryBerth(t.Context(), "instance", "give", "s", "--to", "bob"); !strings.Contains(said, "/login. Remove the value") {
+		if said, _ := anna.TryBerth(t.Context(), "transfer", "s", "--to", "bob"); !strings.Contains(said, "/login. Remove the value") {
 			t.Error(said)
 		}
 		anna.Berth("secret", "rm", "TOKEN")
 		anna.Berth("secret", "set", "OTHER", "--from-file", "/proc/sys/kernel/random/uuid")
-		anna.Berth("instance", "give", "s", "--to", "bob")
+		anna.Berth("transfer", "s", "--to", "bob")
 	})
 }

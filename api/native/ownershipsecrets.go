@@ -23,7 +23,7 @@ import (
 var generatedValue = regexp.MustCompile(`(?i)^[A-Z2-7]{26}$`)
 
 // checkInstanceForSecrets refuses a hand-over that would give the receiver a secret of the old owner.
-func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Instance, give state.GiveInstance) error {
+func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Instance, give state.TransferInstance) error {
 	give.NewID = api.NewID()
 	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), &give); err != nil { // the rest can take minutes
 		return err
@@ -65,7 +65,7 @@ func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, vari
 	if err := scanner.Scan(ctx, "its command or settings", strings.NewReader(givenSettings(inst, variables))); err != nil {
 		return err
 	}
-	if upload := inst.Spec.Upload; upload != nil && inst.Code == nil { // as in state.GiveInstance
+	if upload := inst.Spec.Upload; upload != nil && inst.Code == nil { // as in state.TransferInstance
 		if err := scanUpload(ctx, v, scanner, upload); err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return api.SearchError(inst.Name, err)
 		}
@@ -130,7 +130,7 @@ func givenVolumes(v *api.View, inst *model.Instance) (given []*model.Volume) {
 }
 
 // checkVolumeForSecrets is checkInstanceForSecrets for a detached volume.
-func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volume, give *state.GiveVolume) error {
+func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volume, give *state.TransferVolumeOwnership) error {
 	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), give); err != nil {
 		return err
 	}

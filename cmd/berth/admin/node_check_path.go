@@ -13,7 +13,7 @@ import (
 	"berth/model"
 )
 
-// verifyPaths is berth admin node verify --with. It measures the network paths between the node "with" and the given nodes, or
+// verifyPaths is berth admin node check --with. It measures the network paths between the node "with" and the given nodes, or
 // all other nodes that answer. The paths are measured one after the other, because they share the link of that node.
 func verifyPaths(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, with string) error {
 	peer, err := cl.Nodes.Get(ctx, with)

@@ -15,8 +15,8 @@ import (
 
 // Commands that test GPUs. berthd starts verifyGPUs in a container, and verifyGPUs starts verifyChild.
 const (
-	verifyGPUs  = "verify-gpus"
-	verifyChild = "verify-gpus-child"
+	verifyGPUs  = "check-gpus-compute"
+	verifyChild = "check-gpus-compute-child"
 )
 
 // newVerifier returns the part of the agent that tests GPUs, with this program in a container.

@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"cmp"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/model"
+)
+
+func LogoutCommand(a *App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "logout [CONTEXT]",
+		Short: "Remove a saved login from this machine",
+		Long: `Removes the current context, or the one you name, and its API key from this machine. It
+doesn't contact the cluster, so the key stays valid. To revoke it, run berth key revoke
+before you log out.`,
+		Example: `  berth logout
+  berth logout lab`,
+		ValidArgsFunction: contextNames,
+		RunE: func(_ *cobra.Command, args []string) error {
+			err := logOut(a, cmp.Or(append(args, a.context, os.Getenv("BERTH_CONTEXT"))...))
+			if os.Getenv("BERTH_TOKEN") != "" {
+				a.PrintNote("BERTH_TOKEN is set, so commands still use that key: %s", unsetCommand("BERTH_TOKEN"))
+			}
+			return err
+		},
+	}
+}
+
+// logOut removes a saved login; an empty name stands for the current context.
+func logOut(a *App, name string) error {
+	known, err := loadLogins()
+	if err != nil {
+		return err
+	}
+	name = cmp.Or(name, known.Current, localContext)
+	login, ok := known.Logins[name]
+	switch {
+	case name == localContext:
+		return model.Errorf(model.CodeNotFound, "not logged in: context local has no API key, because berthd's socket identifies you by your Unix account").
+			Advise("To list your logins: `berth context ls`")
+	case !ok:
+		return Usagef("context %q doesn't exist: see berth context ls", name)
+	}
+	delete(known.Logins, name)
+	wasCurrent := known.Current == name
+	if wasCurrent {
+		known.Current = ""
+	}
+	if err := known.save(); err != nil {
+		return err
+	}
+	a.PrintLine("logged out of %s (context %s)", login.endpoint(), name)
+	id, _, _ := model.ParseKey(login.Token)
+	a.PrintNote("The API key is still valid. To revoke it, use another login or ask an admin: 'berth key revoke %s'", cmp.Or(id, "ID"))
+	if _, err := os.Stat(client.DefaultSocket); err == nil && wasCurrent {
+		a.PrintNote("Commands now go to this node's berthd, which identifies you by your Unix account.")
+	}
+	return nil
+}

@@ -1,0 +1,141 @@
+package cli
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// CommandHints says what to use instead of a command that berth doesn't have. A key is the words after "berth", and the
+// longest match wins. A key with a flag is for a flag that people try in place of another command. SlurmCommands has the
+// commands of Slurm.
+var CommandHints = map[string]string{
+	// Former commands of berth.
+	"explain": getHint, "runs": runsHint, "runs ls": runsHint, "runs list": runsHint, "runs get": "berth get RUN_ID",
+	"instance": "berth ps, berth get NAME, berth keep NAME or berth transfer NAME --to USER", "instance access": urlHint,
+	"instance keep": keepHint, "instance extend": keepHint, "job keep": keepHint, "volume keep": keepHint,
+	"instance give": transferHint, "volume give": transferHint, "job ls": jobsHint, "job list": jobsHint,
+	"instance ask": "berth get NAME to see who owns it; owners who block the queue are notified automatically",
+	"image give":   "berth image publish IMAGE", "image prefetch": pullHint, "admin reserve": reserveHint,
+	"admin node verify": "berth admin node check", "context rm": logoutHint, "context delete": logoutHint,
+
+	// Guesses from docker, kubectl, SkyPilot, gh and others.
+	"again": againHint, "rerun": againHint, "retry": againHint, "job again": againHint,
+	"apply": "berth up -f FILE", "create": upHint, "launch": upHint, "instance create": upHint, "instance new": upHint,
+	"compose": fileHint, "init": fileHint, "submit": "berth run NAME -- COMMAND", "job run": "berth run NAME -- COMMAND",
+	"job submit": submitHint, "job create": submitHint, "job launch": submitHint, "job queue": jobsHint,
+	"cancel": stopHint, "down": stopHint, "kill": stopHint, "pause": stopHint, "job cancel": stopHint,
+	"resume": "berth start NAME", "unpause": "berth start NAME", "rollout": "berth restart NAME",
+	"prune": "berth job prune or berth volume prune", "autostop": "berth set NAME --idle-timeout 2h",
+	"describe": getHint, "inspect": getHint, "env": getHint, "why": getHint, "history": runsHint, "open": "berth ui NAME", "port": urlHint,
+	"list": "berth ps", "container": "berth ps", "instance ls": "berth ps -a", "instance list": "berth ps -a",
+	"attach": "berth logs -f NAME", "connect": "berth shell NAME", "enter": "berth shell NAME", "debug": "berth shell NAME",
+	"forward": "berth port-forward NAME PORT", "expose": "berth port-forward NAME PORT",
+	"serve": "berth up NAME --image IMAGE --ports 8000 to run a server with a URL",
+	"sync":  copyHint, "rsync": copyHint, "upload": copyHint, "download": "berth cp NAME:PATH DIR or berth job results NAME",
+	"results": "berth job results NAME", "storage": "berth volume ls or berth share ls",
+	"edit": setHint, "patch": setHint, "scale": "berth set NAME --gpus 2", "rename": "berth set NAME --name NEW",
+	"extend": keepHint, "give": transferHint, "handover": transferHint, "hand-over": transferHint, "chown": transferHint,
+	"build": buildHint, "image build": buildHint, "commit": "berth image save NAME IMAGE", "pull": pullHint, "prefetch": pullHint,
+	"import": "berth image import FILE", "load": "berth image import FILE", "rmi": "berth image rm NAME",
+	"push": "berth image import FILE, on a node with the image's archive",
+	"info": "berth status", "cluster-info": "berth status", "check": "berth admin doctor", "dashboard": "berth ui", "browse": "berth ui",
+	"stats": "berth top", "nvidia-smi": "berth top", "gpus": "berth top", "show-gpus": "berth admin device ls",
+	"cost": "berth usage", "cost-report": "berth usage", "quota": "berth workspace usage", "reserve": reserveHint,
+	"nodes": "berth admin node ls", "cordon": "berth admin node cordon NODE", "uncordon": "berth admin node uncordon NODE",
+	"drain": "berth admin node drain NODE", "auth": "berth login, berth logout or berth whoami", "config": "berth context ls",
+
+	"set --owner": "use " + transferHint, "set --lifetime": "to postpone the deletion, use " + keepHint,
+}
+
+const (
+	againHint    = "berth start NAME to repeat a job with its files, or berth run --like NAME for a new job with its code"
+	buildHint    = "setup: in berth.yaml (see berth up --help), or berth image save NAME IMAGE"
+	copyHint     = "berth cp PATH NAME: to copy files into an instance, or berth run --upload . for a job"
+	fileHint     = "a berth.yaml file in your project (see berth up --help)"
+	getHint      = "berth get NAME"
+	jobsHint     = "berth ps -a --kind job"
+	keepHint     = "berth keep NAME --for 4h, or berth keep NAME to keep it until you delete it"
+	logoutHint   = "berth logout CONTEXT"
+	pullHint     = "berth image pull IMAGE"
+	reserveHint  = "berth admin reservation create GPUS"
+	runsHint     = "berth get NAME for the runs of one instance or job, or berth ps --runs for all"
+	setHint      = "berth set NAME --memory SIZE"
+	stopHint     = "berth stop NAME"
+	submitHint   = "berth run -d NAME -- COMMAND"
+	transferHint = "berth transfer NAME --to USER"
+	upHint       = "berth up NAME"
+	urlHint      = "berth get NAME, with --show-secrets for tokens"
+)
+
+func showHelp(c *cobra.Command, _ []string) error { return c.Help() }
+
+// checkCommandExists returns an error with a hint if a command line names an unknown command. It runs before cobra, which
+// would report an unknown flag instead, and succeed with --help.
+func checkCommandExists(root *cobra.Command, args []string) error {
+	typed := withoutFlags(args)
+	for len(typed) > 0 && typed[0] == "help" {
+		typed = typed[1:]
+	}
+	c, rest, _ := root.Find(typed) // no error, because the root accepts any arguments
+	if len(rest) == 0 || !c.HasSubCommands() || strings.HasPrefix(rest[0], cobra.ShellCompRequestCmd) {
+		return nil
+	}
+	return Usagef("%s has no command %q: %s", c.CommandPath(), rest[0], suggestCommand(c, rest))
+}
+
+// withoutFlags returns the positional arguments before "--". Like cobra, it assumes that an unknown flag takes a value.
+func withoutFlags(args []string) (words []string) {
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		switch arg := args[i]; {
+		case !strings.HasPrefix(arg, "-"):
+			words = append(words, arg)
+		case slices.Contains([]string{"-h", "--help", "-v", "--version", "--no-headers"}, arg), strings.Contains(arg, "="):
+		case strings.HasPrefix(arg, "--") || len(arg) == 2:
+			i++
+		}
+	}
+	return words
+}
+
+// suggestCommand returns the advice for words that name no subcommand of a group.
+func suggestCommand(group *cobra.Command, words []string) string {
+	path := strings.Fields(group.CommandPath())[1:]
+	typed := slices.Concat(path, words[:min(2, len(words))])
+	if typed[0] == "instances" {
+		typed[0] = "instance"
+	}
+	hint := CommandHints[strings.Join(typed, " ")]
+	if isAboutWork := typed[0] == "instance" || typed[0] == "job"; isAboutWork && len(typed) > 1 { // e.g. berth job stop
+		hint = cmp.Or(hint, CommandHints[typed[0]+" "+typed[1]], findElsewhere(group.Root(), typed[1]))
+	}
+	if hint = cmp.Or(hint, CommandHints[strings.Join(typed[:len(path)+1], " ")]); !group.HasParent() {
+		hint = cmp.Or(hint, SlurmCommands[words[0]], findElsewhere(group, words[0]))
+	}
+	if hint != "" {
+		return "use " + hint
+	}
+	group.SuggestionsMinimumDistance = 2
+	if near := group.SuggestionsFor(words[0]); len(near) > 0 {
+		return "did you mean " + strings.Join(near, " or ") + "?"
+	}
+	var names []string
+	for _, sub := range group.Commands() {
+		if sub.IsAvailableCommand() {
+			names = append(names, sub.Name())
+		}
+	}
+	return "it has " + strings.Join(names, ", ")
+}
+
+// findElsewhere returns the path of the command with a name in berth or berth admin, or "".
+func findElsewhere(root *cobra.Command, name string) string {
+	for _, path := range [][]string{{name}, {"admin", name}} {
+		if other, rest, _ := root.Find(path); len(rest) == 0 && other.IsAvailableCommand() {
+			return other.CommandPath()
+		}
+	}
+	return ""
+}

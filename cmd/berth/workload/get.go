@@ -1,0 +1,198 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/internal/words"
+	"berth/model"
+)
+
+func getCommand(a *cli.App) *cobra.Command {
+	var showSecrets bool
+	c := &cobra.Command{
+		Use:   "get NAME",
+		Short: "Show the status, URLs and runs of an instance or a job",
+		Long: `Shows an instance or a job: its status, URLs, resources, cost and recent runs. If it's
+pending, you also see its position in the queue, its expected start, what's blocking it,
+and what would help. Pass a run ID instead of a name to see that run.
+
+Tokens and generated passwords are hidden unless you add --show-secrets. Anyone who has
+them can use the instance's published ports.`,
+		Example: `  berth get nb
+  berth get nb --show-secrets
+  berth get train -o wide
+  berth get train -o json | jq .latest_run.exit_code`,
+	}
+	w := cli.AddWatchFlags(c)
+	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+		if err := cli.RejectBoth(c, "watch", "show-secrets"); err != nil {
+			return err
+		}
+		ctx, ref := c.Context(), args[0]
+		inst, err := cl.Instances.Get(ctx, ref)
+		switch {
+		case model.CodeOf(err) == model.CodeNotFound && isRunID(ctx, cl, ref):
+			return cli.ShowObject(ctx, a, cl, w, ref, cli.Runs.Get, runView)
+		case err != nil:
+			return err
+		case w.Enabled:
+			return cli.ShowObject(ctx, a, cl, w, ref, cli.Instances.Get, (&listFlags{ListOptions: client.ListOptions{Current: true}}).instanceView)
+		case a.Format == "name":
+			return a.PrintResult(inst, inst.Name, "")
+		}
+		r, err := newInstanceReport(ctx, a, cl, inst, showSecrets)
+		if err != nil {
+			return err
+		}
+		return output.PrintObject(a.Printer, r, inst.Name, func(r *instanceReport) []output.Section {
+			return instanceDetail(cli.NewNameResolver(ctx, cl), r, a.Format == "wide")
+		})
+	})
+	c.Flags().BoolVar(&showSecrets, "show-secrets", false, "show tokens and generated passwords, also in URLs")
+	return c
+}
+
+func isRunID(ctx context.Context, cl *client.Client, ref string) bool {
+	_, err := cl.Runs.Get(ctx, ref)
+	return err == nil
+}
+
+// instanceReport is the output of berth get: an instance, its model.Explanation and model.InstanceEndpoints without the
+// fields that the instance has already, and its runs.
+type instanceReport struct {
+	*model.Instance
+	Queue        *model.QueueEntry  `json:"queue,omitempty"`
+	Placement    *model.Placement   `json:"placement,omitempty"`
+	Idle         string             `json:"idle,omitempty"`
+	Network      *model.GangNetwork `json:"network,omitempty"`
+	Endpoints    []model.Endpoint   `json:"endpoints,omitempty"`
+	SecretValues map[string]string  `json:"secret_values,omitempty"` // only with --show-secrets
+	Runs         []model.Run        `json:"runs,omitempty"`          // oldest first
+
+	hiddenSecrets []string // names
+	forwardAdvice string
+}
+
+// newInstanceReport requests what the instance doesn't say itself. A part that fails is left out with a note, so that the
+// status is always available; only secrets that the user has asked for are required.
+func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, showSecrets bool) (*instanceReport, error) {
+	r := &instanceReport{Instance: inst}
+	note := func(part string, err error) {
+		if code := model.CodeOf(err); err != nil && code != model.CodeDenied && code != model.CodeNotFound {
+			a.PrintNote("couldn't get the %s of %s: %s", part, inst.Name, cli.ErrorText(err))
+		}
+	}
+	err := r.addEndpoints(ctx, cl, showSecrets)
+	if err != nil && showSecrets {
+		return nil, err
+	}
+	note("URLs", err)
+	if inst.Status == model.StatusPending || inst.Status == model.StatusRunning {
+		why, err := cl.ExplainInstance(ctx, inst.ID)
+		if note("scheduling details", err); err == nil {
+			r.Queue, r.Placement, r.Idle, r.Network = why.Queue, why.Placement, why.Idle, why.Network
+		}
+	}
+	if inst.Attempts > 1 || a.Format != "table" {
+		r.Runs, err = cli.ListAll(ctx, cl.InstanceRuns(inst.ID), client.ListOptions{})
+		note("runs", err)
+	}
+	return r, ctx.Err()
+}
+
+func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, showSecrets bool) error {
+	get := cl.InstanceAddresses
+	if showSecrets {
+		get = cl.InstanceAccess
+	} else if r.JobArray != nil { // an array has no container
+		return nil
+	}
+	access, err := get(ctx, r.ID)
+	if err != nil {
+		return err
+	}
+	r.Endpoints, r.forwardAdvice = access.Endpoints, portForwardAdvice(ctx, cl, access)
+	if showSecrets {
+		r.SecretValues = access.Secrets
+	} else {
+		r.hiddenSecrets = slices.Sorted(maps.Keys(access.Secrets))
+	}
+	return nil
+}
+
+// explanationSections say why a run is pending or idle, and which network a gang uses.
+func (r *instanceReport) explanationSections(n *cli.NameResolver) []output.Section {
+	sections := slices.Concat(queueSections(n, r.Queue), networkSections(r.Network), []output.Section{{Label: "Idle", Text: r.Idle}})
+	if p := r.Placement; p != nil && (p.Fits || p.Message != r.Message) {
+		sections = append(sections, output.Section{Label: "Placement", Text: n.About(r.Instance, placementText(n, p))})
+	}
+	if r.Lent && r.HasMembers() { // a single run says so in runSections
+		sections = append(sections, output.Section{Label: "Guarantee", Text: "none, " + lentText})
+	}
+	return sections
+}
+
+// endpointSections list each way to reach the instance once.
+func (r *instanceReport) endpointSections(n *cli.NameResolver) []output.Section {
+	var rows [][]string
+	for _, e := range r.Endpoints {
+		if e.Page != "" {
+			rows = append(rows, []string{e.Name, e.Page})
+		}
+		if e.Port != 0 || e.Page == "" { // a web app needs no port-forward
+			rows = append(rows, []string{e.Name, n.About(r.Instance, endpointText(e))})
+		}
+	}
+	if rows == nil { // a restricted key may still see the published ports
+		rows = output.Map(r.Access, func(i model.AccessInfo) []string { return []string{i.Name, accessURL(i)} })
+	}
+	secrets := output.Section{Label: "Secrets", IsVerbatim: true, Rows: variableRows(r.SecretValues)}
+	if len(r.hiddenSecrets) > 0 {
+		secrets.Text = strings.Join(r.hiddenSecrets, ", ") + " (add --show-secrets to see the values)"
+	}
+	return []output.Section{{Label: "Endpoints", Rows: rows}, {Label: "Note", Text: n.About(r.Instance, r.forwardAdvice)}, secrets}
+}
+
+// recentRuns is the number of runs that berth get shows without -o wide.
+const recentRuns = 5
+
+// historySections list the latest runs, or with isWide all runs with their IDs.
+func (r *instanceReport) historySections(n *cli.NameResolver, isWide bool) []output.Section {
+	shown, label := r.Runs, "Runs"
+	if len(shown) == 0 {
+		return nil
+	}
+	if !isWide && len(shown) > recentRuns {
+		shown, label = shown[len(shown)-recentRuns:], fmt.Sprintf("Runs (last %d of %d; -o wide shows all)", recentRuns, len(shown))
+	}
+	rows := [][]string{{"ATTEMPT", "PHASE", "REASON", "NODE", "EXIT", "COST", "AGE"}}
+	if r.IsGang() {
+		rows[0] = append(rows[0], "NAME")
+	}
+	if isWide {
+		rows[0] = append(rows[0], "ID")
+	}
+	for i := range shown {
+		run := &shown[i]
+		row := []string{strconv.Itoa(run.Attempt), string(run.Phase), words.Reason(run.Reason), n.Node(run.Node),
+			exitText(run.Summary()), costText(run), output.Age(run.Times.Created)}
+		if r.IsGang() {
+			row = append(row, n.Instance(run.Instance))
+		}
+		if isWide {
+			row = append(row, run.ID)
+		}
+		rows = append(rows, row)
+	}
+	return []output.Section{{Label: label, Rows: rows}}
+}

@@ -1,0 +1,50 @@
+package workload
+
+import (
+	"context"
+	"slices"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+)
+
+// instanceOrVolume is what an argument of berth keep or berth transfer names. Either instance or volume is set.
+type instanceOrVolume struct {
+	instance *model.Instance
+	volume   *model.Volume
+	// namesake is the volume of a deleted instance that had the same name and owner as instance; nil: there is none.
+	namesake *model.Volume
+}
+
+// findInstanceOrVolume prefers an instance or a job to the volume of a deleted one. The ID of a volume selects the volume.
+func findInstanceOrVolume(ctx context.Context, cl *client.Client, ref string) (found instanceOrVolume, err error) {
+	inst, err := cl.Instances.Get(ctx, ref)
+	if model.CodeOf(err) == model.CodeNotFound {
+		v, volumeErr := cl.Volumes.Get(ctx, ref)
+		if model.CodeOf(volumeErr) != model.CodeNotFound {
+			return instanceOrVolume{volume: v}, volumeErr
+		}
+	}
+	if found.instance = inst; err != nil || inst.ID == model.CanonicalID(ref) {
+		return found, err
+	}
+	volumes, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Workspace: inst.Workspace, Detached: true})
+	for i := range volumes {
+		v := &volumes[i]
+		if v.Name == inst.Name && v.Owner == inst.Owner && v.Instance != inst.ID && v.MayHaveData() && !v.Purging && v.ShowsBackup == "" {
+			found.namesake = v
+		}
+	}
+	return found, err
+}
+
+// instanceAndVolumeNames completes instances, jobs, and the volumes of deleted ones.
+func instanceAndVolumeNames(ctx context.Context, cl *client.Client) ([]string, error) {
+	instances, err := cli.InstanceNames(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+	volumes, err := detachedVolumeNames(ctx, cl)
+	return slices.Compact(slices.Sorted(slices.Values(append(instances, volumes...)))), err
+}

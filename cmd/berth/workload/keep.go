@@ -1,0 +1,117 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/cmd/berth/quantity"
+	"berth/internal/words"
+	"berth/model"
+)
+
+func keepCommand(a *cli.App) *cobra.Command {
+	var r model.KeepRequest
+	var span *time.Duration
+	var until string
+	c := &cobra.Command{
+		Use:   "keep NAME... [--for DURATION | --until TIME | --undo]",
+		Short: "Postpone the automatic stop or deletion of instances, jobs or volumes",
+		Long: `Prevents an automatic stop or deletion before a given time. This covers
+an instance's idle timeout and lifetime, a job's retention, and the retention of a deleted
+instance's volume. It only postpones: anything that's already due later stays as it is.
+
+Without a flag, it's kept until you delete it, and an idle stop is postponed by 4 hours.
+Idle stops are postponed only for the current run, and within the workspace's limit. To
+change a max duration, use berth set.
+
+--undo restores the default retention and idle timeout, and you still get a warning
+first. It doesn't restore an earlier lifetime.
+
+If an instance and a deleted instance's volume share a name, the name means the instance.
+Use the volume's ID to select the volume.`,
+		Example: `  berth keep nb --for 4h
+  berth keep nb --until "Fri 18:00"
+  berth keep train
+  berth keep train --undo`,
+		ValidArgsFunction: a.Complete(instanceAndVolumeNames),
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
+			if err := cmp.Or(cli.RejectBoth(c, "for", "until"), cli.RejectBoth(c, "for", "undo"), cli.RejectBoth(c, "until", "undo")); err != nil {
+				return err
+			}
+			if now := time.Now().Truncate(time.Second); span != nil {
+				r.Until = now.Add(*span)
+			} else if c.Flags().Changed("until") {
+				if r.Until, err = quantity.ParseMoment(until, now, now); err != nil {
+					return cli.Usagef("--until: %v", err)
+				}
+			}
+			return cli.ForEach(c.Context(), args, func(ref string) error { return keep(c.Context(), a, cl, ref, r) })
+		}),
+	}
+	c.Flags().Var(quantity.DurationFlag(&span), "for", "keep for this long from now, e.g. 4h or 30d")
+	c.Flags().StringVar(&until, "until", "", `keep until this `+"`time`"+`, e.g. 18:00, "Fri 9:00" or 2027-03-31`)
+	c.Flags().BoolVar(&r.Undo, "undo", false, "restore the default retention and idle timeout")
+	return c
+}
+
+func keep(ctx context.Context, a *cli.App, cl *client.Client, ref string, r model.KeepRequest) error {
+	found, err := findInstanceOrVolume(ctx, cl, ref)
+	if err != nil {
+		return err
+	}
+	if found.volume != nil {
+		v, err := cl.Volumes.Keep(ctx, found.volume.ID, r)
+		if err != nil {
+			return err
+		}
+		return a.PrintResult(v, v.ID, "volume %s is kept %s", v.Name, volumeRetentionText(v))
+	}
+	inst, err := cl.Instances.Keep(ctx, found.instance.ID, r)
+	if err != nil {
+		return err
+	}
+	if v := found.namesake; v != nil && !v.PurgeAt.IsZero() && !r.Undo {
+		a.PrintNote("note: the volume of an earlier %s will be deleted %s; to keep it too: berth keep %s", v.Name, output.Remaining(v.PurgeAt), v.ID)
+	}
+	if !a.IsForPeople() {
+		return a.PrintResult(inst, inst.Name, "")
+	}
+	n := cli.NewNameResolver(ctx, cl)
+	for _, line := range keptLines(n, inst, r) {
+		a.PrintLine("%s %s", inst.Name, n.About(inst, line))
+	}
+	return nil
+}
+
+// keptLines say when berth will now stop or delete an instance. Each line continues after the instance's name.
+func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lines []string) {
+	run, err := n.Run(i.Run)
+	if i.Run == "" || err != nil || run.Phase.IsTerminal() {
+		run = &model.Run{}
+	}
+	switch {
+	case run.KeptUntil.After(time.Now()):
+		lines = append(lines, "won't be stopped for being idle before "+output.Time(run.KeptUntil))
+	case run.Spec.IdleTimeout > 0:
+		lines = append(lines, "will be stopped if it's idle for "+words.Seconds(run.Spec.IdleTimeout))
+	}
+	switch {
+	case i.Array != "": // a task is deleted with its array
+	case i.Kind == model.KindJob:
+		lines = append(lines, "is kept "+jobRetentionText(i))
+	case !i.ToBeDeletedAt.IsZero():
+		lines = append(lines, "is kept until "+output.Time(i.ToBeDeletedAt))
+	case len(lines) == 0 || r.Until.IsZero():
+		lines = append(lines, "is kept until you delete it")
+	}
+	if end := run.LatestEnd(); !end.IsZero() && !r.Undo && (r.Until.IsZero() || end.Before(r.Until)) {
+		lines = append(lines, "still reaches its max duration "+output.Remaining(end)+"; to change it: berth set "+i.Name+" --max-duration DURATION")
+	}
+	return lines
+}

@@ -1,0 +1,67 @@
+package workload
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+)
+
+func transferCommand(a *cli.App) *cobra.Command {
+	var r model.TransferOwnershipRequest
+	c := &cobra.Command{
+		Use:   "transfer NAME... --to USER",
+		Short: "Transfer a stopped instance, a job or a volume to another member",
+		Long: `Transfers a stopped instance or job, or the volume of a deleted one, to another member of
+the workspace. You lose access, and past costs stay with you. Workspace owners and admins
+can transfer anyone's work. An array or a gang is transferred as a whole. A volume's
+retention period restarts.
+
+The new owner gets the files, image, command and resources, but not your environment
+variables, secrets, SSH keys or logs. Template secrets are regenerated, and web apps and
+ports become private.
+
+All files are included, even the home directory. The transfer fails if they contain one
+of your stored secrets. Delete any other credentials first.`,
+		Example:           `  berth stop nb --wait && berth transfer nb --to bob`,
+		ValidArgsFunction: a.Complete(instanceAndVolumeNames),
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			if r.To == "" {
+				return cli.Usagef("--to USER is required").Advise("To list the members: `berth member ls`")
+			}
+			return cli.ForEach(c.Context(), args, func(ref string) error { return transferOwnership(c.Context(), a, cl, ref, r) })
+		}),
+	}
+	c.Flags().StringVar(&r.To, "to", "", "the new owner, a `member` of the workspace")
+	c.Flags().BoolVar(&r.AllowSecrets, "allow-secrets", false, "don't check the files for the owner's secrets")
+	return a.WithYesFlag(c)
+}
+
+func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref string, r model.TransferOwnershipRequest) error {
+	found, err := findInstanceOrVolume(ctx, cl, ref)
+	if err != nil {
+		return err
+	}
+	if found.namesake != nil { // a transfer can't be undone, so don't guess
+		return model.Errorf(model.CodeConflict, "%s is both an instance and the volume of a deleted one", ref).
+			Advise("Use an ID: %s for the instance, or %s for the volume", found.instance.ID, found.namesake.ID)
+	}
+	if err := a.ConfirmOnTerminal("Transfer %s to %s with all its files, including any credentials in them?", ref, r.To); err != nil {
+		return err
+	}
+	if found.volume != nil {
+		v, err := cl.Volumes.TransferOwnership(ctx, found.volume.ID, r)
+		if err != nil {
+			return err
+		}
+		return a.PrintResult(v, v.ID, "volume %s transferred to %s", v.Name, v.Owner)
+	}
+	inst, err := cl.Instances.TransferOwnership(ctx, found.instance.ID, r)
+	if err != nil {
+		return err
+	}
+	return a.PrintResult(inst, inst.Name, "%s transferred to %s", inst.Name, inst.Owner)
+}

@@ -1,0 +1,95 @@
+package workload
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/quantity"
+	"berth/model"
+)
+
+// listFlags select instances, jobs, runs or volumes for a list.
+type listFlags struct {
+	client.ListOptions
+	status  string // as JobStatus returns it
+	metrics memberMetrics
+	isCut   bool // the list lacks the jobs that have waited longest
+}
+
+// addAllWorkspacesFlag adds the flag -A.
+func (l *listFlags) addAllWorkspacesFlag(c *cobra.Command) {
+	isSet := c.Flags().BoolP("all-workspaces", "A", false, "of all workspaces")
+	c.PreRun = func(*cobra.Command, []string) {
+		if *isSet {
+			l.Workspace = "*"
+		}
+	}
+}
+
+// fetch returns all instances that the flags select.
+func (l *listFlags) fetch(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
+	o := l.ListOptions
+	o.Status = l.status
+	return cli.ListAll(ctx, cl.Instances, o)
+}
+
+// fetchRuns returns all runs that the flags select. The status of a run is its phase.
+func (l *listFlags) fetchRuns(ctx context.Context, cl *client.Client) ([]model.Run, error) {
+	o := l.ListOptions
+	o.Phase = strings.ToLower(l.status)
+	return cli.ListAll(ctx, cl.Runs, o)
+}
+
+func psCommand(a *cli.App) *cobra.Command {
+	var l listFlags
+	var all, runs bool
+	c := &cobra.Command{
+		Use:   "ps",
+		Short: "List instances and jobs that run, wait or need attention",
+		Long: `Lists the running, pending and failed instances of a workspace, and its running and
+pending jobs. The table shows the newest 100 pending jobs; --status PENDING and -o json
+show them all.
+
+-a adds stopped instances and completed jobs, with exit codes and the cost of all
+attempts. An array is one row; --array lists its tasks with their metrics.
+
+--runs lists every attempt instead, including those of deleted instances and external
+runs (work that a client reports from outside the cluster).`,
+		Example: `  berth ps
+  berth ps -a --mine
+  berth ps --kind job --status FAILED -o wide
+  berth ps -a --array sweep
+  berth ps --kind external
+  berth ps -a -o json | jq '.[].name'`,
+	}
+	w := cli.AddWatchFlags(c)
+	fetch := func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
+		if l.Current = !all && l.status == ""; l.Current && l.Array == "" && mayCutList(a, c) {
+			return l.fetchTable(ctx, a, c, cl)
+		}
+		return l.fetch(ctx, cl)
+	}
+	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+		if !runs && l.Kind != string(model.KindExternal) {
+			return cli.ShowList(c.Context(), a, cl, w, l.withMetrics(fetch), l.instanceView)
+		}
+		if l.Mine || l.Array != "" {
+			return cli.Usagef("--mine and --array don't apply to runs")
+		}
+		return cli.ShowList(c.Context(), a, cl, w, l.fetchRuns, runView)
+	})
+	statuses := []string{"PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED"}
+	l.addAllWorkspacesFlag(c)
+	f := c.Flags()
+	f.BoolVarP(&all, "all", "a", false, "also stopped instances and ended jobs")
+	f.BoolVar(&l.Mine, "mine", false, "only your own")
+	f.StringVar(&l.Array, "array", "", "list the jobs of the array or gang with this name")
+	f.Var(quantity.WordFlag(&l.status, statuses...), "status", "only with this status: "+strings.Join(statuses, ", "))
+	f.Var(quantity.WordFlag(&l.Kind, "interactive", "job", "external"), "kind", "only this kind: interactive, job or external (implies --runs)")
+	f.BoolVar(&runs, "runs", false, "list all runs instead of instances and jobs")
+	return c
+}

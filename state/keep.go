@@ -1,0 +1,201 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+)
+
+// KeepInstance postpones whichever automatic ends an instance has: its lifetime, the retention of a job, and the idle stop
+// of its current run. It applies to all ranks of a gang. Only Undo can bring an end forward.
+type KeepInstance struct {
+	ID    string    `cbor:"1,keyasint"`
+	Until time.Time `cbor:"2,keyasint,omitzero"`  // zero: no deletion at all, and no idle stop for model.DefaultIdleKeep
+	Undo  bool      `cbor:"3,keyasint,omitempty"` // restores the retention and the idle timeout, but not an earlier lifetime
+}
+
+func (c *KeepInstance) apply(t *entryTx) error {
+	inst, err := t.instances.require(c.ID)
+	if err != nil {
+		return cmp.Or(t.arrays.refuseMember(c.ID), err)
+	}
+	if err := t.checkKeepTime(c.Until, c.Undo); err != nil {
+		return err
+	}
+	id := inst.ID
+	if inst.Group != "" {
+		id = model.GangID(inst.Group)
+	}
+	all := slices.Collect(namedInstances(t, id))
+	if inst.JobArray != nil {
+		all = slices.AppendSeq(all, storedMembers(t, inst.ID))
+	}
+	idle := t.runsWithIdleTimeout(all)
+	hasDeletion := inst.Array == "" && (inst.Kind == model.KindJob || !inst.ToBeDeletedAt.IsZero())
+	switch {
+	case len(idle) > 0:
+		t.result.Run = idle[0].ID
+		err = c.keepRuns(t, inst, idle, hasDeletion)
+	case inst.Array != "":
+		err = t.arrays.refuseMember(c.ID)
+	case !hasDeletion && inst.Spec.IdleTimeout > 0 && !c.Until.IsZero(): // the owner has probably missed the idle stop
+		err = model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).Advise("To start it: `berth start %s`", inst.Name)
+	}
+	if err != nil {
+		return err
+	}
+	for named := range namedInstances(t, id) {
+		if named.Array == "" { // a task is deleted with its array
+			c.postponeDeletion(t, named)
+		}
+	}
+	t.result.Object = c.ID
+	return nil
+}
+
+// checkKeepTime rejects a time in the past or beyond the longest retention.
+func (t *entryTx) checkKeepTime(until time.Time, isUndo bool) error {
+	switch {
+	case until.IsZero():
+	case isUndo:
+		return model.InvalidField("until", "can't be combined with undo")
+	case !until.After(t.at):
+		return model.InvalidField("until", "%s is in the past", words.ExactTime(until))
+	case until.After(t.at.AddDate(0, 0, model.MaxRetentionDays)):
+		return model.InvalidField("until", "%s is too far in the future (max %d days)", words.ExactTime(until), model.MaxRetentionDays)
+	}
+	return nil
+}
+
+// runsWithIdleTimeout returns the runs of some instances that an idle timeout may still stop.
+func (t *entryTx) runsWithIdleTimeout(all []*model.Instance) (found []*model.Run) {
+	for _, inst := range all {
+		if run := t.latestRun(inst); run != nil && !run.Phase.IsTerminal() && run.Desired != model.RunDesiredStopped && run.Spec.IdleTimeout > 0 {
+			found = append(found, run)
+		}
+	}
+	return found
+}
+
+// keepRuns postpones the idle stop of runs as far as the limits allow. A time beyond the limits is an error, unless it may
+// be meant for the deletion of the instance.
+func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.Run, hasDeletion bool) error {
+	until := cmp.Or(c.Until, t.at.Add(model.DefaultIdleKeep)).UTC()
+	latest, limit := t.at.Add(model.MaxIdleTimeout*time.Second), "the longest idle timeout is "+words.Seconds(model.MaxIdleTimeout)
+	for _, run := range idle {
+		if deadline := t.view().keepDeadline(run, t.at); !deadline.IsZero() && deadline.Before(latest) {
+			w := t.workspace(run.Workspace)
+			latest, limit = deadline, fmt.Sprintf("workspace %s limits the idle timeout to %s", w.Slug, words.Seconds(*w.Limits.IdleTimeout))
+		}
+	}
+	if until.After(latest) && !c.Undo {
+		text := fmt.Sprintf("%s, so %s can stay idle only until %s", limit, inst.JobName(), words.ExactTime(latest))
+		if !hasDeletion && (!c.Until.IsZero() || !latest.After(t.at)) {
+			return model.InvalidField("until", "%s", text)
+		}
+		until, t.result.Notice = latest, text
+	}
+	for _, run := range idle {
+		n := *run
+		switch {
+		case c.Undo && run.KeptUntil.After(t.at):
+			n.KeptUntil = time.Time{}
+		case !c.Undo && until.After(latestOf(run.KeptUntil, t.at)):
+			n.KeptUntil = until
+		default:
+			continue
+		}
+		if n.Warnings.Of(model.ReasonIdle) != nil {
+			t.runs.warnIdle(&n)
+		} else {
+			t.runs.put(&n)
+		}
+	}
+	return nil
+}
+
+// postponeDeletion changes the lifetime and the retention of one instance. retentionRules.updateAll then derives the expiry,
+// which always leaves time for a warning.
+func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
+	n, until, what := *old, c.Until.UTC(), "is kept until "+words.Time(c.Until)
+	switch isJob := old.Kind == model.KindJob; {
+	case c.Undo && old.IsKeptAt(t.at):
+		n.Keep, n.KeptUntil, n.Expiry, what = false, time.Time{}, model.Expiry{EndedAt: old.EndedAt}, "has the default retention again"
+	case c.Undo:
+	case until.IsZero():
+		n.Keep, n.ToBeDeletedAt, what = isJob, time.Time{}, "is kept until someone deletes it"
+	case !old.ToBeDeletedAt.IsZero():
+		n.ToBeDeletedAt = latestOf(old.ToBeDeletedAt, until)
+	case isJob && !old.Keep:
+		n.KeptUntil = latestOf(old.KeptUntil, until)
+	}
+	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
+		n.Warning = nil
+	} else if n.Keep == old.Keep && n.KeptUntil.Equal(old.KeptUntil) {
+		return
+	}
+	t.instances.put(&n)
+	t.addEventOf("instance.extended", &n, "", fmt.Sprintf("instance %s %s (requested by %s)", n.Name, what, t.env.Principal))
+}
+
+// KeepVolume postpones the deletion of a detached volume. Only Undo can bring it forward.
+type KeepVolume struct {
+	ID    string    `cbor:"1,keyasint"`
+	Until time.Time `cbor:"2,keyasint,omitzero"`  // zero: until a user deletes the volume
+	Undo  bool      `cbor:"3,keyasint,omitempty"` // limits the retention to model.DefaultStoragePolicy, counted from now
+}
+
+func (c *KeepVolume) apply(t *entryTx) error {
+	v, err := t.volumes.requireDetached(c.ID)
+	if err = cmp.Or(err, t.checkKeepTime(c.Until, c.Undo)); err != nil {
+		return err
+	}
+	switch array, _, _ := model.SplitMemberRef(v.Name); {
+	case v.Array != "":
+		return model.Errorf(model.CodeConflict, "volume %s is deleted with its array", v.ID).Advise("To keep the array: `berth keep %s`", array)
+	case v.Purging:
+		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
+	case v.Policy == model.PolicyWithJob && !c.Until.IsZero(): // its deletion has no time yet, so any time might be earlier
+		return model.Errorf(model.CodeConflict, "volume %s is deleted with its job", v.ID).Advise("To keep the job: `berth keep %s`", v.Name)
+	}
+	t.result.Object = v.ID
+	n := *v
+	if n.Policy, n.PurgeAt = c.retention(v, t.at); n.Policy == v.Policy && n.PurgeAt.Equal(v.PurgeAt) {
+		return nil
+	}
+	n.Job, n.ShowsBackup, n.PurgeAnnounced = "", "", v.PurgeAnnounced && n.PurgeAt.Equal(v.PurgeAt)
+	t.volumes.protectBackups(&n)
+	t.volumes.put(&n)
+	end := cmp.Or(words.Time(cmp.Or(n.PurgeAt, c.Until)), "someone deletes it")
+	t.addEventOf("volume.retained", &n, "", fmt.Sprintf("the volume of instance %s is kept until %s (requested by %s)", n.Name, end, t.env.Principal))
+	return nil
+}
+
+// retention returns the storage policy and the deletion time that a volume has after the command. The policy must cover
+// Until too, because it applies again after a change of owner or the return of the volume's node.
+func (c *KeepVolume) retention(v *model.Volume, now time.Time) (policy string, purgeAt time.Time) {
+	policy, purgeAt = v.Policy, v.PurgeAt
+	byPolicy, isImmediate := model.PurgeTime(v.Policy, now)
+	switch byDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, now); {
+	case c.Undo && v.AwaitsNode: // the retention starts when the node returns
+		return model.DefaultStoragePolicy, purgeAt
+	case c.Undo && v.Policy != model.PolicyWithJob && isLaterEnd(v.PurgeAt, byDefault):
+		return model.DefaultStoragePolicy, byDefault
+	case c.Undo:
+		return policy, purgeAt
+	case c.Until.IsZero():
+		return "retain", time.Time{}
+	}
+	if isImmediate || isLaterEnd(c.Until, byPolicy) {
+		const day = 24 * time.Hour
+		policy = fmt.Sprintf("retain:%d", (c.Until.Sub(now)+day-1)/day)
+	}
+	if isLaterEnd(c.Until, purgeAt) {
+		purgeAt = c.Until.UTC()
+	}
+	return policy, purgeAt
+}
