@@ -494,7 +494,7 @@ func TestVisitors(t *testing.T) {
 	share := func(by *browser, visitors string) testResponse {
 		return by.send("PATCH", path, `{"web_users":[`+visitors+`]}`, "Content-Type", "application/json")
 	}
-	wantProblem(t, share(p.ann, `"bob","stranger"`), 422, model.CodeInvalid, "web_users")
+	wantProblem(t, share(p.ann, `"bob","stranger"`), 422, model.CodeInvalid, "web users")
 	decode[model.Instance](t, share(p.ann, `"bob"`), 200)
 	page, login := p.visit(bob, "/")
 	if to := login.Header.Get("Location"); !strings.HasPrefix(to, "/lab?token=") || page.send("GET", "/", "").Status != 200 {
@@ -530,5 +530,5 @@ func TestVisitors(t *testing.T) {
 		names[i] = fmt.Sprintf(`"user%d"`, i)
 	}
 	decode[model.Instance](t, share(p.ann, strings.Join(names[1:], ",")), 200)
-	wantProblem(t, share(p.ann, strings.Join(names, ",")), 422, model.CodeInvalid, "web_users")
+	wantProblem(t, share(p.ann, strings.Join(names, ",")), 422, model.CodeInvalid, "web users")
 }
