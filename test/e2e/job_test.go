@@ -60,7 +60,7 @@ func TestJob(t *testing.T) {
 		t.Errorf("a second wait: %+v", left)
 	}
 	d.Run("rm", "good", "bad", "shared", "forks", "other", "silent", "--yes", "--wait")
-	equal(t, "jobs left", d.Run("ps", "-a", "-o", "name"), "")
+	equal(t, "jobs left", d.Run("ps", "-a", "--kind", "job", "-o", "name"), "")
 	d.allFree()
 }
 

@@ -29,7 +29,7 @@ func TestRunsMakeRoom(t *testing.T) {
 		openNotebook(anna, "later")
 		anna.AwaitRunning("later", 1)
 		anna.Await(`later .*\(lent\)`, "ps")
-		anna.Await(`Lent: .*may be stopped`, "get", "later")
+		anna.Await(`Guarantee: .*may be stopped`, "get", "later")
 		anna.Berth("stop", "first")
 		time.Sleep(time.Minute)
 		root.Berth("wait", "urgent")

@@ -121,7 +121,7 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 			return nil
 		})
 		skipDays(r, 7)
-		anna.Await("AGE paper anna SUCCEEDED .* 91 days$", "ps", "-a")
+		anna.Await("AGE paper anna SUCCEEDED .* 91 days$", "ps", "-a", "--kind", "job")
 		time.Sleep(time.Minute)
 		if disks, err := host.Volumes.List(t.Context()); len(disks) != 1 {
 			t.Errorf("the host has the disks %+v (%v)", disks, err)
